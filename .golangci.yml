@@ -359,7 +359,7 @@ linters:
       # The deadlines of tables with WallClockTTL. A jump changes when their keys expire, but the replicas still agree.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^replica/internal/server/wallclock\.go
+        path: ^replica/internal/(backup/restore|server/wallclock)\.go
       # A difference between the wall clock and the monotonic clock reveals a suspended machine.
       - linters: [forbidigo]
         text: "wall-clock:"

@@ -28,6 +28,8 @@ import "github.com/skshohagmiah/clusterkit/topology"
 //   - SplitAt uint64: the Raft index at which the last split completed.
 //   - Rebalance *topology.Rebalance: the current or most recent rebalance, or nil.
 //   - Data []*topology.Datum: the custom data, sorted by key.
+//   - Tables []*topology.Table: the catalog of package replica, sorted by name.
+//   - DroppedTables []topology.DroppedTable: the last drop of each name.
 //   - Offsets topology.Offsets: where the fencing tokens continue after a restore.
 type Topology = topology.Topology
 
@@ -47,6 +49,7 @@ type Topology = topology.Topology
 //   - Services map[string]string: the node's service addresses, by service name.
 //   - Stores []string: the replicated data sets that the node's program declares.
 //   - EnabledStores []string: used only while a node registers; empty in a Topology.
+//   - Tables []string: the tables that the node's program declares.
 //   - Volatile bool: the node loses its application data when it restarts.
 //   - Release string: the ClusterKit release with which the node last registered.
 //   - MinClusterVersion int: the lowest cluster version that this release supports.

@@ -140,11 +140,8 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 		runAPI(t, config, func(l *apiLab) {
 			tenant := l.dialAs("tenant")
 			l.checkTenant(l.ctx, tenant)
-			describe := protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{{}}}
-			list, err := tenant.numbers.raw.Send(l.ctx, "", &describe)
-			if err != nil || len(list.Records) != 1 {
-				l.T.Errorf("the role sees the tables %v, %v; want only numbers", list.Records, err)
-			}
+			_, err := tenant.numbers.raw.Send(l.ctx, "", &protocol.Request{Op: protocol.OpExport})
+			wantError(l.T, err, ErrDenied)
 			must(l.T, l.dialAs("operator").texts.Set(l.ctx, "any", "text"))
 			err = l.dial().texts.Set(l.ctx, "any", "text")
 			wantError(l.T, err, ErrDenied)
@@ -162,7 +159,7 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 				var chunk []byte
 				chunk, cursor, err = l.on(2).numbers.service.Export(reader, cursor)
 				must(l.T, err)
-				if strings.Contains(string(chunk), `"key"`) {
+				if strings.Contains(string(chunk), `"entries"`) {
 					err := l.on(2).numbers.service.Import(reader, chunk)
 					wantError(l.T, err, ErrDenied)
 					if offsets := l.kit(2).Snapshot().Offsets; offsets.Revision != 0 {

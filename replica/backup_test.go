@@ -13,8 +13,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func declareNotes(node *clusterkit.ClusterKit) *Table[string] {
@@ -37,7 +38,7 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 	for i := range 120 {
 		want[fmt.Sprint(i)] = strings.Repeat("v", 100<<10) + fmt.Sprint(i)
 	}
-	var chunks []json.RawMessage
+	var export exportedTables
 	var deletedRevision uint64
 	var sourceClock time.Duration
 	lab.Run(t, 4, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
@@ -48,8 +49,9 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 		}
 		setOrFail(t, notes, "lease", "x", WithTTL(time.Hour))
 		time.Sleep(5 * time.Minute) // A failover may extend the TTL by up to a minute.
-		for cursor := ""; cursor != "" || len(chunks) == 0; {
-			switch len(chunks) {
+		export.t = t
+		for more := true; more; {
+			switch len(export.chunks) {
 			case 2:
 				l.Crash(4)
 			case 3:
@@ -66,34 +68,18 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 				}
 				deletedRevision = entry.Revision
 			}
-			chunk, next, err := l.Running()[1+len(chunks)%3].App.service.Export(ctx, cursor)
-			if err != nil {
-				t.Fatal(err)
-			}
-			chunks = append(chunks, chunk)
-			cursor = next
+			more = export.next(l.Running()[1+len(export.chunks)%3].App.service)
 		}
 	})
-	entries := 0
-	for _, data := range chunks {
-		var chunk backup.Chunk
-		if err := json.Unmarshal(data, &chunk); err != nil {
-			t.Fatal(err)
-		}
-		entries += len(chunk.Entries)
-	}
-	if entries != len(want)+1 || deletedRevision == 0 {
-		t.Fatalf("%d chunks have %d entries, want %d", len(chunks), entries, len(want)+1)
+	if keys := export.keys(t); len(keys) != len(want)+1 || deletedRevision == 0 {
+		t.Fatalf("%d chunks have %d entries, want %d", len(export.chunks), len(keys), len(want)+1)
 	}
 
 	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
 		t, ctx := l.T, l.T.Context()
 		notes := l.Running()[1].App
-		for _, chunk := range append(chunks, chunks...) {
-			if err := notes.service.Import(ctx, chunk); err != nil {
-				t.Fatal(err)
-			}
-		}
+		requests := export.requests(t, tablebackup.Options{Overwrite: true})
+		must(t, importChunks(t, notes.service, append(requests, requests...)...))
 		for key, value := range want {
 			if got, err := notes.Get(ctx, key); got != value || err != nil {
 				t.Errorf("Get(%q) = %.20q, %v", key, got, err)
@@ -126,23 +112,30 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
 		t, node := l.T, l.Running()[1]
-		otherSchema := retyped[int](t, node.App).values.Codec.Schema()
-		changed := func(change func(*backup.Chunk)) string {
-			chunk := backup.Chunk{
-				Format: backup.Version, Table: "notes", Schema: node.App.values.Codec.Schema(), Revision: 1 << 50,
-				Entries: []backup.Entry{{Key: []byte("k")}, {Key: []byte("other")}},
+		otherFormat := retyped[int](t, node.App).values.Codec.Format()
+		part := func(key string) tablebackup.Part {
+			var packer tablebackup.Packer
+			packer.Add(tablebackup.Entry{Table: "notes", Key: []byte(key)})
+			return tablebackup.Part{Entries: packer.Bytes()}
+		}
+		changed := func(change func(*tablebackup.Chunk)) string {
+			notes := topology.Table{Name: "notes", Format: node.App.values.Codec.Format()}
+			chunk := tablebackup.Chunk{
+				Format: tablebackup.Version, Revision: 1 << 50, Parts: []tablebackup.Part{part("k"), part("other")},
+				Catalog: &tablebackup.Catalog{Tables: []topology.Table{notes}},
 			}
 			change(&chunk)
 			data, _ := json.Marshal(chunk)
 			return string(data)
 		}
+		longKey := strings.Repeat("k", MaxKeyBytes+1)
 		for want, chunk := range map[string]string{
-			"format version 2":  changed(func(c *backup.Chunk) { c.Format = 2 }),
-			`table "unknown"`:   changed(func(c *backup.Chunk) { c.Table = "unknown" }),
-			"another type":      changed(func(c *backup.Chunk) { c.Schema = otherSchema }),
-			"out of range":      changed(func(c *backup.Chunk) { c.Revision = 1<<64 - 1 }),
-			"length of the key": changed(func(c *backup.Chunk) { c.Entries[1].Key = make([]byte, MaxKeyBytes+1) }),
-			"malformed":         changed(func(c *backup.Chunk) { c.Entries[1].Key = []byte("k") }),
+			"format version 3":  changed(func(c *tablebackup.Chunk) { c.Format = 3 }),
+			"replaces keys":     changed(func(c *tablebackup.Chunk) { c.Parts[1].Repeats = true }),
+			"another type":      changed(func(c *tablebackup.Chunk) { c.Catalog.Tables[0].Format = otherFormat }),
+			"out of range":      changed(func(c *tablebackup.Chunk) { c.Revision = 1<<64 - 1 }),
+			"length of the key": changed(func(c *tablebackup.Chunk) { c.Parts[1] = part(longKey) }),
+			"malformed":         changed(func(c *tablebackup.Chunk) { c.Parts[1] = part("k") }),
 			"format version 0":  `{}`,
 			"not from a backup": `[]`,
 		} {
@@ -151,7 +144,8 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 				t.Errorf("got %v, want ErrInvalid with %q", err, want)
 			}
 		}
-		for _, chunk := range []string{`{"check":` + changed(func(*backup.Chunk) {}) + `}`, `{"format":1}`} {
+		dryRun := changed(func(c *tablebackup.Chunk) { c.Restore.DryRun = true })
+		for _, chunk := range []string{dryRun, `{"format":1}`} {
 			if offsets := node.Kit.Snapshot().Offsets; offsets.Revision != 0 {
 				t.Errorf("a refused or checked chunk has set the offsets %+v", offsets)
 			}
@@ -212,20 +206,4 @@ func readTree(t *testing.T, dir string) map[string]string {
 		t.Fatal(err)
 	}
 	return tree
-}
-
-func TestExport_FailsIfItsNodeLacksATable(t *testing.T) {
-	declare := func(node *clusterkit.ClusterKit) {
-		if node.GetMyNodeID() != "node-1" {
-			New[int](node, "recent", Options{})
-		}
-	}
-	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
-		_, cursor, err := l.on(1).numbers.service.Export(l.ctx, "")
-		for cursor != "" {
-			_, cursor, err = l.on(1).numbers.service.Export(l.ctx, cursor)
-		}
-		wantError(l.T, err, ErrInvalid)
-		wantErrorText(l.T, err, `"recent"`)
-	})
 }

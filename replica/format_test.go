@@ -19,7 +19,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -27,10 +26,6 @@ import (
 
 func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 	t.Parallel()
-	golden.JSON(t, "testdata/v1-backup-chunk.json", backup.Chunk{
-		Format: backup.Version, Table: "notes", Schema: []byte("{}"), Revision: 9, Clock: time.Hour,
-		Entries: []backup.Entry{{Key: []byte("k"), Value: []byte{0, 255}, TTL: time.Minute, Remaining: time.Second}},
-	})
 	golden.JSON(t, "testdata/v1-offsets.json", map[string]topology.Offsets{
 		fsm.LegacyOffsetsKey: {Revision: 1 << 40, Clock: time.Hour},
 	})

@@ -34,6 +34,9 @@ type Table struct {
 	Options TableOptions `json:"options,omitzero"`
 	// Created is the Raft index at which the table was recorded. It distinguishes tables that have had the same name.
 	Created uint64 `json:"created"`
+	// Restoring identifies the source of a restore that has begun to write the table and has not finished, or is "".
+	// The same restore may run again although the table has keys.
+	Restoring string `json:"restoring,omitempty"`
 }
 
 // TableOptions are the options of a table that the whole cluster shares. replica.Options documents the fields.

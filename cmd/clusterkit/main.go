@@ -59,10 +59,11 @@ type cli struct {
 	Resume    rebalanceCmd `cmd:"" help:"Resume healing and balancing."`
 	Post      postCmd      `cmd:"" help:"Send a POST request to any path of the HTTP API."`
 
-	Backup  backupCmd  `cmd:"" help:"Write a backup of settings, metadata and tables to standard output."`
-	Restore restoreCmd `cmd:"" help:"Restore a backup into a cluster."`
-	Inspect inspectCmd `cmd:"" help:"Show the Raft state in the data directory of a stopped node."`
-	Recover recoverCmd `cmd:"" help:"Recover a cluster that has permanently lost its Raft quorum."`
+	Backup       backupCmd       `cmd:"" help:"Write a backup of settings, metadata and tables to standard output."`
+	VerifyBackup verifyBackupCmd `cmd:"" help:"Verify and describe a backup file, without a cluster."`
+	Restore      restoreCmd      `cmd:"" help:"Restore a backup into a cluster."`
+	Inspect      inspectCmd      `cmd:"" help:"Show the Raft state in the data directory of a stopped node."`
+	Recover      recoverCmd      `cmd:"" help:"Recover a cluster that has permanently lost its Raft quorum."`
 
 	Keys       keysCmd       `cmd:"" help:"Generate gossip encryption keys."`
 	Cert       certCmd       `cmd:"" help:"Create a CA, and certificates for nodes and clients."`

@@ -182,7 +182,7 @@ func TestBackup_RestoresTables(t *testing.T) {
 	}
 }
 
-func TestRestore_WritesNothingIfATableIsMissing(t *testing.T) {
+func TestRestore_WritesNothingIfATableHasAnotherType(t *testing.T) {
 	t.Parallel()
 	var carts, names *replica.Table[string]
 	declareCarts := func(ck *clusterkit.ClusterKit) { carts = replica.New[string](ck, "carts", replica.Options{}) }
@@ -203,10 +203,11 @@ func TestRestore_WritesNothingIfATableIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	target := startNode(t, clusterkit.Options{NodeID: "node-1"}, declareCarts)
+	declareNumbers := func(ck *clusterkit.ClusterKit) { replica.New[int](ck, "names", replica.Options{}) }
+	target := startNode(t, clusterkit.Options{NodeID: "node-1"}, declareCarts, declareNumbers)
 	code, _, stderr = runCLI(ctx, "restore", file, "--addr", target.Snapshot().Node("node-1").IP)
 	if code != exitFailed || !strings.Contains(stderr, `table "names"`) {
-		t.Errorf("restore without a table: exit %d, %s; want an error that names it", code, stderr)
+		t.Errorf("restore into another type: exit %d, %s; want an error that names it", code, stderr)
 	}
 	_, hasFlag := target.GetCustomData("flag")
 	if _, err := carts.Get(ctx, "ann"); hasFlag || !errors.Is(err, replica.ErrNotFound) {

@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -91,4 +92,92 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 			t.Errorf("exit %d, %s; a key was written: %t; want a refusal without a write", code, output, written)
 		}
 	})
+}
+
+func TestRestore_SelectsAndProtectsTables(t *testing.T) {
+	t.Parallel()
+	n := startTableNode(t)
+	run := func(wantCode int, want string, args ...string) string {
+		t.Helper()
+		code, stdout, stderr := runCLI(n.ctx, args...)
+		if code != wantCode || !strings.Contains(stdout+stderr, want) {
+			t.Fatalf("%q: got exit %d and %q, want exit %d and %q", args, code, stdout+stderr, wantCode, want)
+		}
+		return stdout
+	}
+	file := filepath.Join(t.TempDir(), "backup")
+	restore := func(wantCode int, want, flags string) {
+		t.Helper()
+		run(wantCode, want, append([]string{"restore", file, "--addr", n.addr}, strings.Fields(flags)...)...)
+	}
+	store := func(text string) {
+		n.must(errors.Join(n.notes.Set(n.ctx, "k", text), n.files.Set(n.ctx, "k", []byte(text)),
+			n.kit.SetCustomData(n.ctx, "k", []byte(text))))
+	}
+	wantStored := func(want string) {
+		t.Helper()
+		note, _ := n.notes.Get(n.ctx, "k")
+		content, _ := n.files.Get(n.ctx, "k")
+		data, _ := n.kit.GetCustomData("k")
+		if got := fmt.Sprintf("%s %s %s", note, content, data); got != want {
+			t.Fatalf("the note, the file and the custom data are %q, want %q", got, want)
+		}
+	}
+	store("old")
+	backup := run(exitOK, "", "backup", "--addr", n.addr)
+	n.must(os.WriteFile(file, []byte(backup[:len(backup)/2]), 0o600))
+	run(exitFailed, "truncated", "verify-backup", file)
+	n.must(os.WriteFile(file, []byte(backup), 0o600))
+	run(exitOK, "files          raw    1 ", "verify-backup", file)
+	run(exitOK, `"created": "2`, "verify-backup", file, "--json")
+	store("new")
+
+	restore(exitFailed, `["files" "team/notes.v1"] are not empty`, "")
+	restore(exitFailed, "not empty", "--dry-run")
+	restore(exitFailed, `no table "missing"`, "--table missing")
+	restore(exitFailed, "exactly one", "--as copy")
+	restore(exitFailed, "another type", "--table files --as users")
+	restore(exitOK, "Dry run", "--overwrite --dry-run")
+	restore(exitOK, "Dry run", "--table files --as copy --dry-run")
+	if s := n.kit.Snapshot(); s.Table("copy") != nil || s.Offsets.Epoch != 0 {
+		t.Error("a refusal or a dry run has changed the topology")
+	}
+	restore(exitOK, "copy", "--table files --as copy")
+	restore(exitFailed, `["copy"] are not empty`, "--table files --as copy")
+	wantStored("new new new")
+	restore(exitOK, "Done", "--table files --overwrite")
+	wantStored("new old new")
+
+	n.must(errors.Join(n.notes.Delete(n.ctx, "k"), n.files.Delete(n.ctx, "k")))
+	restore(exitFailed, `the custom data "k" has another value`, "")
+	restore(exitOK, "Done", "--overwrite")
+	wantStored("old old old")
+}
+
+// interruptingWriter calls interrupt before its first write.
+type interruptingWriter struct {
+	strings.Builder
+	interrupt func()
+}
+
+func (w *interruptingWriter) Write(p []byte) (int, error) {
+	if w.Len() == 0 {
+		w.interrupt()
+	}
+	return w.Builder.Write(p)
+}
+
+func TestBackup_ContinuesOnAnotherNode(t *testing.T) {
+	t.Parallel()
+	declare := func(ck *clusterkit.ClusterKit) { replica.New[int](ck, "numbers", replica.Options{}) }
+	config := &clusterkit.Config{PartitionCount: 1, ReplicationFactor: 1}
+	first := startNode(t, clusterkit.Options{NodeID: "node-1", Config: config}, declare)
+	second := startNode(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Node("node-1").IP}, declare)
+	stdout := interruptingWriter{interrupt: func() { _ = second.Stop() }}
+	var stderr strings.Builder
+	args := []string{"backup", "--addr", second.Snapshot().Node("node-2").IP}
+	if code := run(t.Context(), args, &stdout, &stderr); code != exitOK {
+		t.Fatalf("exit %d, %s", code, &stderr)
+	}
+	wantContains(t, "the backup", stdout.String(), `"numbers"`)
 }

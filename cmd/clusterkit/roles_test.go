@@ -68,7 +68,7 @@ func TestCommands_ApplyTheRoleOfTheToken(t *testing.T) {
 	}
 	run("backup", false, "restore", file)
 	run("on-call", false, "restore", file)
-	run("admin", true, "restore", file)
+	run("admin", true, "restore", file, "--overwrite")
 }
 
 func TestCommands_WithACertificateDoNotContinueAsTheLocalUser(t *testing.T) {

@@ -23,6 +23,7 @@ type fakeTables struct {
 }
 
 func (f *fakeTables) Open(tablehost.Config) (tablehost.Replicas, error) { return f, nil }
+func (f *fakeTables) Declarations() []fsm.TableDeclaration              { return nil }
 func (f *fakeTables) Run(context.Context) error                         { return nil }
 func (f *fakeTables) Position(int) topology.Position                    { return topology.Position{Known: true} }
 

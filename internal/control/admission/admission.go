@@ -90,7 +90,7 @@ func isProposable(cmd fsm.Command) bool {
 		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves, fsm.RaiseTokens, fsm.RaiseOffsets,
 		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion,
 		fsm.RebuildTables, fsm.ReportDamage, fsm.ReportSpace, fsm.MarkMismatch, fsm.MarkFallingBehind,
-		fsm.CreateTable, fsm.AlterTable, fsm.DropTable:
+		fsm.CreateTable, fsm.AlterTable, fsm.DropTable, fsm.FinishRestore:
 		return true
 	case fsm.PromoteReplica:
 		return cmd.Node != ""

@@ -153,6 +153,7 @@ var commandsByKind = map[string]Command{
 	"create_table":          CreateTable{},
 	"alter_table":           AlterTable{},
 	"drop_table":            DropTable{},
+	"finish_restore":        FinishRestore{},
 }
 
 // kindsByType is the inverse of commandsByKind.

@@ -71,6 +71,7 @@ func sampleCommands() []Command {
 		MarkFallingBehind{Partition: 1, Epoch: 2, Node: "node-1", Session: 4, FallingBehind: true},
 		CreateTable{Name: "users", Format: usersTable("cbor", "").Format, Options: topology.TableOptions{TTL: 1}},
 		AlterTable{Name: "users", TTL: new(time.Hour), PrimaryOnly: new(false), ResetFormat: true},
+		FinishRestore{Tables: map[string]string{"users": "backup/users"}},
 		DropTable{Name: "users", Created: 3},
 	}
 }

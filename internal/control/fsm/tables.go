@@ -23,7 +23,10 @@ import (
 //   - A recorded codec never changes.
 //   - A declaration only adds positions to a recorded format. It changes no recorded option.
 
-const maxTableNameBytes = 128
+const (
+	maxTableNameBytes = 128
+	maxRestoringBytes = 256
+)
 
 // TableDeclaration is a table of a registering node. If it has no codec, the node does not declare the table, but has
 // found its keys in a DataDir from before the catalog.
@@ -42,6 +45,14 @@ type CreateTable struct {
 	Name    string
 	Format  topology.TableFormat  `json:",omitzero"`
 	Options topology.TableOptions `json:",omitzero"`
+	// Restoring, unless it is empty, sets Table.Restoring. It has at most 256 printable bytes.
+	Restoring string `json:",omitempty"`
+}
+
+// FinishRestore clears Table.Restoring. It fails if a table was dropped, or if another restore has begun to write one.
+type FinishRestore struct {
+	// Tables maps the name of each table to its CreateTable.Restoring.
+	Tables map[string]string
 }
 
 // AlterTable changes the options of a table that are not nil.
@@ -201,6 +212,9 @@ func (c CreateTable) Check(t *topology.Topology) error {
 	if err := validateTable(c.Name, c.Options); err != nil {
 		return err
 	}
+	if !textcheck.IsPrintable(c.Restoring, maxRestoringBytes) {
+		return fmt.Errorf("the ID of the restore is invalid: use at most %d printable bytes", maxRestoringBytes)
+	}
 	recorded := t.Table(c.Name)
 	if recorded == nil {
 		return checkTableCount(len(t.Tables) + 1)
@@ -222,7 +236,38 @@ func (c CreateTable) apply(d *draft) Outcome {
 	if err := c.Check(&d.next); err != nil {
 		return invalid(err.Error())
 	}
-	return d.recordTable(c.Name, c.Format, c.Options)
+	outcome := d.recordTable(c.Name, c.Format, c.Options)
+	if c.Restoring != "" && d.setRestoring(c.Name, c.Restoring) {
+		return changed()
+	}
+	return outcome
+}
+
+func (c FinishRestore) apply(d *draft) Outcome {
+	names := slices.Sorted(maps.Keys(c.Tables))
+	for _, name := range names {
+		if table := d.next.Table(name); table == nil || (table.Restoring != "" && table.Restoring != c.Tables[name]) {
+			return conflict(fmt.Sprintf("a drop or another restore has changed table %.130q: restore it again", name))
+		}
+	}
+	outcome := unchanged("the restore is already finished")
+	for _, name := range names {
+		if d.setRestoring(name, "") {
+			outcome = changed()
+		}
+	}
+	return outcome
+}
+
+// setRestoring sets Table.Restoring of an existing table, and reports whether that has changed it.
+func (d *draft) setRestoring(name, source string) bool {
+	table := *d.next.Table(name)
+	if table.Restoring == source {
+		return false
+	}
+	table.Restoring = source
+	d.putTable(&table)
+	return true
 }
 
 func (c AlterTable) apply(d *draft) Outcome {

@@ -1,7 +1,7 @@
-// Package backup exports and restores tables in chunks of JSON.
+// Package backup exports and restores tables in the chunks that package tablebackup defines.
 //
-// An export scans one partition of one table after another, so it is not a snapshot. Its cursor holds all its
-// state. Any node can therefore continue it, even after a failover or a split.
+// An export reads a snapshot of one partition after another. Each primary holds its snapshot, and the cursor holds
+// all other state, so any node can continue an export.
 //
 // A restore writes the entries as ordinary writes, so the target may have any number of partitions. The entries
 // get new revisions. Applications use revisions as fencing tokens, so the restore first raises the revisions and
@@ -9,27 +9,20 @@
 package backup
 
 import (
-	"cmp"
 	"context"
-	"encoding/base64"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 const (
-	// Version is the value of Chunk.Format.
-	Version = 1
-	// A chunk gets no further page once it has chunkBytes, counting chunkEntryOverhead for each entry.
-	chunkBytes         = 512 << 10
-	chunkEntryOverhead = 64
+	// A chunk gets no further part once it has chunkBytes, counting partOverhead for each part.
+	chunkBytes   = 256 << 10
+	partOverhead = 128
 	// chunkTimeout limits the export of one chunk, and each step of its import.
 	chunkTimeout = 30 * time.Second
 	// importStepWrites is the number of partitions that one step of an import writes to at most.
@@ -41,12 +34,6 @@ const (
 	maxRestoredRevision = 1 << 63
 )
 
-// Format describes the type and codec of a table's values, as codec.Typed does.
-type Format interface {
-	Schema() []byte
-	Compatible(schema []byte) error
-}
-
 // Host is what a Manager needs from its node.
 type Host interface {
 	tablehost.View
@@ -57,163 +44,52 @@ type Host interface {
 type Manager struct {
 	host   Host
 	router *router.Router
-	tables map[string]Format
 }
 
-// NewManager returns a Manager for the application's tables, which are indexed by name. The map must not change.
-func NewManager(host Host, r *router.Router, tables map[string]Format) *Manager {
-	return &Manager{host: host, router: r, tables: tables}
-}
-
-// Chunk holds some entries of one table. Durations are in nanoseconds.
-type Chunk struct {
-	Format int    `json:"format"`
-	Table  string `json:"table"`
-	Schema []byte `json:"schema"`
-	// Revision and Clock are the highest that the chunk's partitions had issued, for any key of any table.
-	Revision uint64        `json:"revision"`
-	Clock    time.Duration `json:"clock"`
-	Entries  []Entry       `json:"entries"`
-}
-
-// Entry is a key with its encoded value. TTL, Remaining and Deadline are as in protocol.Record.
-type Entry struct {
-	// Key is not a string, because JSON would change a key that is not UTF-8.
-	Key       []byte        `json:"key"`
-	Value     []byte        `json:"value"`
-	TTL       time.Duration `json:"ttl,omitempty"`
-	Remaining time.Duration `json:"remaining,omitempty"`
-	Deadline  int64         `json:"deadline,omitempty"`
-}
+// NewManager returns a Manager that sends its requests through r.
+func NewManager(host Host, r *router.Router) *Manager { return &Manager{host: host, router: r} }
 
 // Export returns the chunk at a cursor, and the next cursor. The first cursor and the one after the last chunk
-// are empty. Each key has a value that it held during the export. The error is ErrInvalid if the cursor is
-// malformed, or if a primary declares a table that this node does not.
+// are empty. A call may be repeated. The error is ErrInvalid if the cursor is malformed.
 func (m *Manager) Export(ctx context.Context, cursor string) (data json.RawMessage, next string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
-	walk, err := m.parseExportCursor(cursor)
+	w, err := parseCursor(cursor)
 	if err != nil {
 		return nil, "", err
 	}
-	chunk := Chunk{Format: Version, Table: walk.Table}
-	if walk.Table != "" {
-		if err := m.fillChunk(ctx, &chunk, &walk); err != nil {
-			return nil, "", fmt.Errorf("export table %q: %w", walk.Table, err)
+	chunk := tablebackup.Chunk{Format: tablebackup.Version}
+	started := time.Now()
+	for size := 0; size < chunkBytes && !w.done() && time.Since(started) < chunkFillTime; {
+		if err := w.addPart(ctx, m.router, &chunk); err != nil {
+			return nil, "", err
 		}
+		size += partOverhead + len(chunk.Parts[len(chunk.Parts)-1].Entries)
 	}
-	// This node's declarations have selected the first table, or select the next one.
-	if cursor == "" || walk.done() {
-		if err := m.checkDeclaresAllTables(ctx); err != nil {
-			return nil, "", fmt.Errorf("list the tables of the cluster: %w", err)
+	if cursor == "" || w.done() {
+		if chunk.Catalog, err = m.catalog(ctx, &w); err != nil {
+			return nil, "", err
 		}
-	}
-	if walk.done() {
-		walk = tableWalk{Table: m.tableAfter(walk.Table)}
-	}
-	if walk.Table != "" {
-		encoded, _ := json.Marshal(walk) // The type always has a JSON form.
-		next = base64.RawURLEncoding.EncodeToString(encoded)
 	}
 	data, err = json.Marshal(chunk)
-	return data, next, err
+	return data, w.cursor(), err
 }
 
-// checkDeclaresAllTables returns an error if a primary declares a table that this node does not.
-func (m *Manager) checkDeclaresAllTables(ctx context.Context) error {
-	responses, err := m.askPrimaries(ctx, &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{{}}})
-	if err != nil {
-		return err
+// catalog returns a catalog that is at least as new as all snapshots of the walk.
+func (m *Manager) catalog(ctx context.Context, w *walk) (*tablebackup.Catalog, error) {
+	if err := m.host.WaitVersion(ctx, w.Version); err != nil {
+		return nil, tableerr.Outcome(false, err)
 	}
-	for _, response := range responses {
-		for _, table := range response.Records {
-			if _, err := m.formatOf(table.Name); err != nil {
-				return err
-			}
+	t := m.host.Topology()
+	w.Version = t.Version
+	catalog := &tablebackup.Catalog{}
+	for _, table := range t.Tables {
+		catalog.Tables = append(catalog.Tables, *table)
+	}
+	for _, dropped := range t.DroppedTables {
+		if dropped.Index > w.FirstVersion {
+			catalog.Dropped = append(catalog.Dropped, dropped)
 		}
 	}
-	return nil
-}
-
-func (m *Manager) parseExportCursor(cursor string) (walk tableWalk, err error) {
-	if cursor == "" {
-		return tableWalk{Table: m.tableAfter("")}, nil
-	}
-	encoded, err := base64.RawURLEncoding.DecodeString(cursor)
-	if err != nil || json.Unmarshal(encoded, &walk) != nil || walk.done() {
-		return walk, fmt.Errorf("%w: the cursor is malformed: pass the one from the previous chunk",
-			tableerr.ErrInvalid)
-	}
-	_, err = m.formatOf(walk.Table)
-	return walk, err
-}
-
-// tableAfter returns the application's next table in the order of names, or "".
-func (m *Manager) tableAfter(previous string) (next string) {
-	for name := range m.tables {
-		if name > previous && (next == "" || name < next) {
-			next = name
-		}
-	}
-	return next
-}
-
-// formatOf returns the format of one of the application's tables.
-func (m *Manager) formatOf(name string) (Format, error) {
-	format := m.tables[name]
-	if format == nil {
-		return nil, fmt.Errorf("%w: node %s does not declare the table %q: declare it on all nodes with New",
-			tableerr.ErrInvalid, m.host.ID(), name)
-	}
-	return format, nil
-}
-
-func (m *Manager) fillChunk(ctx context.Context, chunk *Chunk, walk *tableWalk) error {
-	chunk.Schema = m.tables[walk.Table].Schema()
-	chunk.Revision = fsm.OffsetsOf(m.host.Topology()).Revision
-	started := time.Now()
-	for size := 0; size < chunkBytes && !walk.done() && time.Since(started) < chunkFillTime; {
-		page, err := walk.nextPage(ctx, m.router)
-		if err != nil {
-			return err
-		}
-		chunk.Revision = max(chunk.Revision, page.Revision)
-		chunk.Clock = max(chunk.Clock, page.Clock)
-		for _, record := range page.Records {
-			entry := Entry{Key: []byte(record.Name), Value: record.Value, TTL: record.TTL, Deadline: record.Deadline}
-			if record.TTL > 0 {
-				entry.Remaining = max(record.Remaining, 1) // Zero would restart the TTL.
-			}
-			chunk.Entries = append(chunk.Entries, entry)
-			size += chunkEntryOverhead + len(entry.Key) + len(entry.Value)
-		}
-	}
-	return nil
-}
-
-// askPrimaries sends a request to each node that is a primary, and returns the responses.
-func (m *Manager) askPrimaries(ctx context.Context, request *protocol.Request) ([]protocol.Response, error) {
-	routes, err := m.router.Routes(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var responses []protocol.Response
-	asked := make(map[string]bool)
-	for _, target := range router.ShardsOf(routes, "") {
-		node, _ := routes.Primary(target.Partition)
-		if asked[node] {
-			continue
-		}
-		asked[node] = true
-		var response protocol.Response
-		err := m.router.SendToShard(ctx, target, request, &response)
-		if errors.Is(err, tableerr.ErrSplit) {
-			return m.askPrimaries(ctx, request)
-		}
-		if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
-			return nil, err
-		}
-		responses = append(responses, response)
-	}
-	return responses, nil
+	return catalog, nil
 }

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -18,33 +19,115 @@ import (
 )
 
 // Import restores a chunk, and may be repeated. It checks the whole chunk before it writes anything.
-// It also accepts {"check": data}, which only checks data.
+// The error is ErrInvalid if the chunk is malformed or has another format than a table, and topology.ErrConflict if it
+// would overwrite data without permission.
 func (m *Manager) Import(ctx context.Context, data json.RawMessage) error {
 	if c := access.FromContext(ctx); c != nil && !c.CanWrite(access.Any, "") {
 		return tableerr.FromStatus(protocol.StatusDenied, c.Denial("restore a backup, which changes all tables"))
 	}
-	var request struct {
-		Check json.RawMessage `json:"check"`
-	}
-	if err := decodeChunk(data, &request); err != nil {
-		return err
-	}
-	if request.Check != nil {
-		_, err := m.parseChunk(request.Check)
-		return err
-	}
-	chunk, err := m.parseChunk(data)
+	chunk, err := tablebackup.Parse(data)
 	if err != nil {
+		return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
+	}
+	if chunk.Restore.Finish {
+		return m.host.Operate(ctx, fsm.FinishRestore{Tables: chunk.Restore.Targets})
+	}
+	mutations, err := mutationsOf(chunk)
+	if err != nil {
+		return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
+	}
+	creations, err := m.planTables(ctx, chunk)
+	if err != nil || chunk.Restore.DryRun {
 		return err
 	}
 
+	for _, create := range creations {
+		if err := m.host.Operate(ctx, create); err != nil {
+			return fmt.Errorf("record table %q: %w", create.Name, err)
+		}
+	}
 	if err := m.raiseOffsets(ctx, topology.Offsets{Revision: chunk.Revision, Clock: chunk.Clock}); err != nil {
 		return fmt.Errorf("raise the revisions above those of the backup: %w", err)
 	}
-	if err := m.writeInSteps(ctx, chunk.mutations()); err != nil {
-		return fmt.Errorf("restore table %q: %w", chunk.Table, err)
+	return m.writeInSteps(ctx, m.applyDeadlines(mutations, chunk.Restore.BackupTime))
+}
+
+// planTables checks the tables of a chunk against those of the cluster, and returns the commands that record them.
+func (m *Manager) planTables(ctx context.Context, chunk *tablebackup.Chunk) ([]fsm.CreateTable, error) {
+	if chunk.Catalog == nil {
+		return nil, nil
 	}
-	return nil
+	if err := m.syncWithPrimaries(ctx); err != nil {
+		return nil, err
+	}
+	t := m.host.Topology()
+	var creations []fsm.CreateTable
+	var occupied []string
+	for _, table := range chunk.Catalog.Tables {
+		source := chunk.Restore.Targets[table.Name]
+		create := fsm.CreateTable{Name: table.Name, Format: table.Format, Options: table.Options, Restoring: source}
+		if err := create.Check(t); err != nil {
+			return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
+		}
+		creations = append(creations, create)
+		recorded := t.Table(table.Name)
+		if source == "" || recorded == nil || recorded.Restoring == source || chunk.Restore.Overwrite {
+			continue
+		}
+		hasKeys, err := m.hasKeys(ctx, table.Name)
+		if err != nil {
+			return nil, fmt.Errorf("check whether table %q is empty: %w", table.Name, err)
+		}
+		if hasKeys {
+			occupied = append(occupied, table.Name)
+		}
+	}
+	if len(occupied) > 0 {
+		return nil, fmt.Errorf("%w: the tables %q are not empty: empty them with \"clusterkit table delete --all\", "+
+			"restore under another name with --table and --as, or pass --overwrite", topology.ErrConflict, occupied)
+	}
+	return creations, nil
+}
+
+// hasKeys reports whether any partition has a key of the table.
+func (m *Manager) hasKeys(ctx context.Context, table string) (bool, error) {
+	for _, shard := range router.ShardsOf(router.RoutesOf(m.host.Topology()), "") {
+		request := protocol.Request{Op: protocol.OpScan, Range: protocol.Range{Table: table, Limit: 1, KeysOnly: true}}
+		page, err := m.send(ctx, shard, &request)
+		if errors.Is(err, tableerr.ErrSplit) {
+			return m.hasKeys(ctx, table)
+		}
+		if err != nil || len(page.Records) > 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// send sends one request with its own timeout, and converts the status of the response to an error.
+func (m *Manager) send(ctx context.Context, shard router.Shard, request *protocol.Request) (protocol.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
+	defer cancel()
+	var response protocol.Response
+	err := m.router.SendToShard(ctx, shard, request, &response)
+	return response, cmp.Or(err, tableerr.FromResponse(&response))
+}
+
+// applyDeadlines gives a wall-clock deadline to each expiring key of a table with WallClockTTL. It removes the keys
+// whose deadlines have passed, so that no watch reports them.
+func (m *Manager) applyDeadlines(mutations []protocol.Mutation, backupTime time.Time) []protocol.Mutation {
+	t := m.host.Topology()
+	for i := range mutations {
+		mutation := &mutations[i]
+		if mutation.Remaining == 0 || mutation.Deadline != 0 || backupTime.IsZero() {
+			continue
+		}
+		if table := t.Table(mutation.Key.Table); table != nil && table.Options.WallClockTTL {
+			mutation.Deadline = max(backupTime.Add(mutation.Remaining).UnixNano(), 1)
+		}
+	}
+	now := time.Now().UnixNano()
+	return slices.DeleteFunc(mutations, func(m protocol.Mutation) bool { return m.Deadline != 0 && m.Deadline <= now })
 }
 
 // writeInSteps writes the mutations of a chunk. With many partitions, almost every key is a write of its own.
@@ -66,75 +149,41 @@ func (m *Manager) writeInSteps(ctx context.Context, mutations []protocol.Mutatio
 	return nil
 }
 
-func decodeChunk(data []byte, into any) error {
-	if err := json.Unmarshal(data, into); err != nil {
-		return fmt.Errorf("%w: the chunk is not from a backup of tables: %w", tableerr.ErrInvalid, err)
+// mutationsOf returns the writes of a chunk, or an error if a primary would refuse one.
+func mutationsOf(chunk *tablebackup.Chunk) ([]protocol.Mutation, error) {
+	if chunk.Revision > maxRestoredRevision || chunk.Clock > protocol.MaxTTL {
+		return nil, errors.New("the chunk's revision or clock is out of range: restore another copy")
 	}
-	return nil
-}
-
-// parseChunk decodes a chunk, and checks that this cluster can restore it.
-func (m *Manager) parseChunk(data []byte) (*Chunk, error) {
-	var envelope struct {
-		Format int `json:"format"`
+	repeats := slices.ContainsFunc(chunk.Parts, func(part tablebackup.Part) bool { return part.Repeats })
+	if repeats || (chunk.Catalog != nil && len(chunk.Catalog.Dropped) > 0) {
+		return nil, errors.New(`the chunk replaces keys of earlier chunks: restore this backup with "clusterkit restore"`)
 	}
-	if err := decodeChunk(data, &envelope); err != nil {
-		return nil, err
-	}
-	if err := version.Only(Version).Check("the backup's tables have format version", envelope.Format); err != nil {
-		return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
-	}
-	var chunk Chunk
-	if err := decodeChunk(data, &chunk); err != nil {
-		return nil, err
-	}
-	return &chunk, cmp.Or(m.checkSchema(&chunk), chunk.validate())
-}
-
-func (m *Manager) checkSchema(chunk *Chunk) error {
-	if len(chunk.Entries) == 0 {
-		return nil // The program need not declare an empty table.
-	}
-	format, err := m.formatOf(chunk.Table)
-	if err != nil {
-		return err
-	}
-	if err := format.Compatible(chunk.Schema); err != nil {
-		return fmt.Errorf("%w: the backup has another type or codec for table %q: %w",
-			tableerr.ErrInvalid, chunk.Table, err)
-	}
-	return nil
-}
-
-func (c *Chunk) mutations() []protocol.Mutation {
-	mutations := make([]protocol.Mutation, len(c.Entries))
-	for i, entry := range c.Entries {
-		mutations[i] = protocol.Mutation{
-			Key:   protocol.Key{Table: c.Table, Name: string(entry.Key)},
-			Value: entry.Value, TTL: cmp.Or(entry.TTL, protocol.NoTTL), Remaining: entry.Remaining,
-			Deadline: entry.Deadline,
+	var mutations []protocol.Mutation
+	for _, part := range chunk.Parts {
+		err := tablebackup.Unpack(part.Entries, func(e tablebackup.Entry) {
+			mutations = append(mutations, protocol.Mutation{
+				Key: protocol.Key{Table: e.Table, Name: string(e.Key)}, Value: e.Value,
+				TTL: cmp.Or(e.TTL, protocol.NoTTL), Remaining: e.Remaining, Deadline: e.Deadline,
+			})
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
-	return mutations
+	return mutations, validateMutations(mutations)
 }
 
-// validate returns an error if a primary would refuse one of the mutations.
-func (c *Chunk) validate() error {
-	if c.Revision > maxRestoredRevision || c.Clock > protocol.MaxTTL {
-		return fmt.Errorf("%w: the chunk's revision or clock is out of range: restore another copy",
-			tableerr.ErrInvalid)
-	}
+func validateMutations(mutations []protocol.Mutation) error {
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{Calls: make([]protocol.Call, 1)}}
-	seen := make(map[string]bool, len(c.Entries))
-	for one := range slices.Chunk(c.mutations(), 1) {
-		key := one[0].Key.Name
+	seen := make(map[protocol.Key]bool, len(mutations))
+	for one := range slices.Chunk(mutations, 1) {
+		key := one[0].Key
 		request.Write.Mutations = one
 		if err := request.Validate(); err != nil {
-			return fmt.Errorf("%w: key %.100q of table %q: %s", tableerr.ErrInvalid, key, c.Table, err.Message)
+			return fmt.Errorf("key %.100q of table %.130q: %s", key.Name, key.Table, err.Message)
 		}
 		if seen[key] || (one[0].Remaining > 0 && one[0].TTL == protocol.NoTTL) {
-			return fmt.Errorf("%w: key %q of table %q is malformed: restore another copy",
-				tableerr.ErrInvalid, key, c.Table)
+			return fmt.Errorf("key %.100q of table %q is malformed: restore another copy", key.Name, key.Table)
 		}
 		seen[key] = true
 	}
@@ -166,11 +215,35 @@ func (m *Manager) raiseOffsets(ctx context.Context, floor topology.Offsets) erro
 			return err
 		}
 	}
-	return m.waitForPrimaries(ctx)
+	return m.syncWithPrimaries(ctx)
 }
 
-// waitForPrimaries returns when every primary has applied the topology that this node has.
-func (m *Manager) waitForPrimaries(ctx context.Context) error {
-	_, err := m.askPrimaries(ctx, &protocol.Request{Op: protocol.OpGet})
-	return err
+// syncWithPrimaries returns when every primary has applied the topology that this node has, and this node has applied
+// theirs. The requests of one restore may reach different nodes.
+func (m *Manager) syncWithPrimaries(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
+	defer cancel()
+	routes, err := m.router.Routes(ctx)
+	if err != nil {
+		return err
+	}
+	asked := make(map[string]bool)
+	for _, shard := range router.ShardsOf(routes, "") {
+		node, _ := routes.Primary(shard.Partition)
+		if asked[node] {
+			continue
+		}
+		asked[node] = true
+		response, err := m.send(ctx, shard, &protocol.Request{Op: protocol.OpGet})
+		if errors.Is(err, tableerr.ErrSplit) {
+			return m.syncWithPrimaries(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		if err := m.host.WaitVersion(ctx, response.TopologyVersion); err != nil {
+			return tableerr.Outcome(false, err)
+		}
+	}
+	return nil
 }

@@ -3,78 +3,141 @@ package backup
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// tableWalk reads a table one partition after another. A key that exists during the whole walk appears
-// exactly once, even across failovers and splits. Its JSON form is the cursor of a backup, so any node can
-// continue it. Set only Table to start a walk.
-type tableWalk struct {
-	Table string `json:"table"`
+// maxLostSnapshots is how often an export repeats one partition.
+const maxLostSnapshots = 20
+
+// walk reads one partition after another. Each key is in exactly one complete snapshot, even across failovers and
+// splits. Its JSON form is the cursor of a backup, so any node can continue it. The zero value starts a walk.
+type walk struct {
 	// Count is the number of partitions at the start, and Next is the first of them that is still unread.
 	Count int `json:"count"`
 	Next  int `json:"next"`
 	// Pending is a stack of the unread rest of partition Next-1. It has several elements only after a split.
-	Pending []walkRange `json:"pending"`
-	// Version is the latest topology version that the walk has used.
-	Version uint64 `json:"version"`
+	Pending []router.Shard `json:"pending"`
+	// Position is the progress in the last element of Pending.
+	Position protocol.Export `json:"position"`
+	// Lost counts the incomplete snapshots since the last complete one.
+	Lost int `json:"lost"`
+	// FirstVersion and Version are the first and the latest topology version that the walk has used.
+	FirstVersion uint64 `json:"first_version"`
+	Version      uint64 `json:"version"`
 }
 
-// walkRange is the keys of a shard that are not less than Start.
-type walkRange struct {
-	Partition int    `json:"partition"`
-	Count     int    `json:"count"`
-	Start     []byte `json:"start"`
-}
-
-func (w *tableWalk) done() bool { return w.Count > 0 && w.Next >= w.Count && len(w.Pending) == 0 }
-
-// nextPage returns the next page, which may be empty. The walk must not be done.
-func (w *tableWalk) nextPage(ctx context.Context, r *router.Router) (protocol.Response, error) {
-	var page protocol.Response
-	if err := r.Cluster().WaitVersion(ctx, w.Version); err != nil {
-		return page, tableerr.Outcome(false, err)
+func parseCursor(cursor string) (w walk, err error) {
+	if cursor == "" {
+		return w, nil
 	}
+	encoded, err := base64.RawURLEncoding.DecodeString(cursor)
+	if err != nil || json.Unmarshal(encoded, &w) != nil || w.done() {
+		return w, fmt.Errorf("%w: the cursor is malformed: pass the one from the previous chunk", tableerr.ErrInvalid)
+	}
+	return w, nil
+}
+
+// cursor is the inverse of parseCursor. It returns "" if the walk is done.
+func (w *walk) cursor() string {
+	if w.done() {
+		return ""
+	}
+	encoded, _ := json.Marshal(w) // The type always has a JSON form.
+	return base64.RawURLEncoding.EncodeToString(encoded)
+}
+
+func (w *walk) done() bool { return w.Count > 0 && w.Next >= w.Count && len(w.Pending) == 0 }
+
+// addPart appends the next part to a chunk. The walk must not be done.
+func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup.Chunk) error {
 	for {
-		routes, err := r.Routes(ctx)
+		shard, err := w.currentShard(ctx, r)
 		if err != nil {
-			return page, err
+			return err
 		}
-		w.Version = routes.Version()
-		w.Count = cmp.Or(w.Count, routes.PartitionCount())
-		if len(w.Pending) == 0 {
-			w.Pending = append(w.Pending, walkRange{Partition: w.Next, Count: w.Count})
-			w.Next++
+		var page protocol.Response
+		err = r.SendToShard(ctx, shard, &protocol.Request{Op: protocol.OpExport, Export: w.Position}, &page)
+		switch {
+		case errors.Is(err, tableerr.ErrSplit):
+			w.splitShard()
+		case err == nil && page.Status == protocol.StatusOK:
+			chunk.Revision = max(chunk.Revision, page.Revision)
+			chunk.Clock = max(chunk.Clock, page.Clock)
+			chunk.Parts = append(chunk.Parts, w.advance(shard, &page))
+			return nil
+		case err != nil || page.Status != protocol.StatusCompacted:
+			err = cmp.Or(err, tableerr.FromResponse(&page))
+			return fmt.Errorf("export %s: %w", topology.PartitionID(shard.Partition), err)
+		case w.Lost >= maxLostSnapshots:
+			return fmt.Errorf("%w: %d snapshots of %s have ended early (%s): check the cluster, and that the output "+
+				"does not stall", topology.ErrConflict, w.Lost, topology.PartitionID(shard.Partition), page.Message)
+		default:
+			w.Position = protocol.Export{}
+			w.Lost++
 		}
-		last := len(w.Pending) - 1
-		current := w.Pending[last]
-		if current.Partition < 0 || current.Partition >= current.Count || routes.PartitionCount()%current.Count != 0 {
-			return page, fmt.Errorf("%w: the cursor does not belong to this cluster: start again", tableerr.ErrInvalid)
-		}
-		request := protocol.Request{
-			Op: protocol.OpScan, Range: protocol.Range{Table: w.Table, Start: string(current.Start)},
-		}
-		err = r.SendToShard(ctx, router.Shard{Partition: current.Partition, Count: current.Count}, &request, &page)
-		if errors.Is(err, tableerr.ErrSplit) {
-			w.Pending[last].Count *= 2
-			sibling := w.Pending[last]
-			sibling.Partition += current.Count
-			w.Pending = append(w.Pending, sibling)
-			continue
-		}
-		if err := cmp.Or(err, tableerr.FromResponse(&page)); err != nil {
-			return page, err
-		}
-		if page.More && len(page.Records) > 0 {
-			w.Pending[last].Start = []byte(page.NextStart())
-		} else {
-			w.Pending = w.Pending[:last]
-		}
-		return page, nil
 	}
+}
+
+// currentShard returns the partition to read.
+func (w *walk) currentShard(ctx context.Context, r *router.Router) (router.Shard, error) {
+	if err := r.Cluster().WaitVersion(ctx, w.Version); err != nil {
+		return router.Shard{}, tableerr.Outcome(false, err)
+	}
+	routes, err := r.Routes(ctx)
+	if err != nil {
+		return router.Shard{}, err
+	}
+	w.Version = routes.Version()
+	w.FirstVersion = cmp.Or(w.FirstVersion, w.Version)
+	w.Count = cmp.Or(w.Count, routes.PartitionCount())
+	if len(w.Pending) == 0 {
+		w.Pending = append(w.Pending, router.Shard{Partition: w.Next, Count: w.Count})
+		w.Next++
+	}
+	shard := w.Pending[len(w.Pending)-1]
+	if shard.Partition < 0 || shard.Partition >= shard.Count || routes.PartitionCount()%shard.Count != 0 {
+		return shard, fmt.Errorf("%w: the cursor does not belong to this cluster: start again", tableerr.ErrInvalid)
+	}
+	return shard, nil
+}
+
+// splitShard replaces the current partition with its children.
+func (w *walk) splitShard() {
+	last := len(w.Pending) - 1
+	parent := w.Pending[last]
+	w.Pending[last].Count *= 2
+	w.Pending = append(w.Pending, router.Shard{Partition: parent.Partition + parent.Count, Count: 2 * parent.Count})
+	if w.Position.Snapshot != 0 {
+		w.Position = protocol.Export{}
+		w.Lost++
+	}
+}
+
+// advance moves past a page, and returns it as a part.
+func (w *walk) advance(shard router.Shard, page *protocol.Response) tablebackup.Part {
+	part := tablebackup.Part{
+		Snapshot: tablebackup.Snapshot{
+			ID: page.LockID, Partition: shard.Partition, Count: shard.Count,
+			Index: page.ReadIndex, Version: page.TopologyVersion,
+		},
+		Repeats: w.Lost > 0, Last: len(page.Records) == 0, Entries: page.Result,
+	}
+	w.Version = max(w.Version, page.TopologyVersion)
+	if !part.Last {
+		w.Position = protocol.Export{Snapshot: page.LockID, From: page.Records[0].Value}
+		return part
+	}
+	w.Pending = w.Pending[:len(w.Pending)-1]
+	w.Position = protocol.Export{}
+	w.Lost = 0
+	return part
 }

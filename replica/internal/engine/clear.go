@@ -197,7 +197,8 @@ func (o *overlay) removeTable(table string) {
 // operation then starts again after the next clear, or has failed because the primary cannot commit that entry.
 func (e *Engine) awaitClear(op *Operation) bool {
 	p := op.partition
-	if e.drops.findAfter(&op.Request, p.applied.clearedDrop) == "" {
+	exportsDropped := op.Request.Op == protocol.OpExport && p.applied.clearedDrop < e.drops.newest
+	if !exportsDropped && e.drops.findAfter(&op.Request, p.applied.clearedDrop) == "" {
 		return false
 	}
 	switch {

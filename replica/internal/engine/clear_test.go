@@ -120,3 +120,17 @@ func TestDrop_LeavesOnlyTheAppliedState(t *testing.T) {
 	}
 	golden.Binary(t, "testdata/v1-drop.golden", append(slices.Clone(n.batches), state)...)
 }
+
+func TestDrop_DelaysAnExportUntilTheKeysAreDeleted(t *testing.T) {
+	n := newSampleNode(t)
+	n.drop("t")
+	export := &Operation{Request: protocol.Request{Op: protocol.OpExport, PartitionCount: 1}}
+	n.Submit(export)
+	if export.Export != nil {
+		t.Error("the export starts while storage has the dropped keys")
+	}
+	n.submit(sampleRead(protocol.OpGet))
+	if export.Export == nil {
+		t.Errorf("got %+v after the clear", export.Response)
+	}
+}

@@ -48,6 +48,8 @@ type Operation struct {
 	// Advance at that time. The driver may read them when the operation is complete.
 	ProposedIndex uint64
 	ProposedAt    time.Duration
+	// Export is the result of a successful OpExport.
+	Export *Export
 	// Context is for the driver's own use.
 	Context any
 
@@ -65,6 +67,8 @@ type Operation struct {
 	hasStarted bool
 	// waitIndex is the entry that the operation waits for.
 	waitIndex uint64
+	// awaitedWrites means that a scan or an export has waited for the writes that were acknowledged before their commit.
+	awaitedWrites bool
 	// queuedBytes and reservedBytes are the size of a write while it is queued or admitted.
 	queuedBytes, reservedBytes int
 	// lockID is the ID of the lock that an OpGetForUpdate was granted, or 0.
@@ -163,6 +167,8 @@ func (e *Engine) start(op *Operation) {
 		e.acquireKeyLock(op)
 	case protocol.OpScan:
 		e.startScan(op)
+	case protocol.OpExport:
+		e.startExport(op)
 	case protocol.OpChanges:
 		e.startChanges(op)
 	case protocol.OpWrite:

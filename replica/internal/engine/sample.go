@@ -55,7 +55,7 @@ func (s *Sample) Run(store kv.Reader, visit func(table string, value []byte)) er
 		table, _, isRecord := bytes.Cut(qualifiedNameOf(key), []byte{0})
 		switch {
 		case !isRecord:
-			valid = iterator.SeekGE(appendKeyPrefix(nil, ordinalOf(key), key[ordinalBytes]+1))
+			valid = iterator.SeekGE(nextKind(key))
 		case !s.take(table):
 			valid = iterator.SeekGE(append(bytes.Clone(key[:keyPrefixBytes+len(table)]), 1))
 		default:

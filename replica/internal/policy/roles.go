@@ -27,7 +27,7 @@ func Denial(c *access.Client, request *protocol.Request) (denial string) {
 		case protocol.OpGet, protocol.OpGetStale, protocol.OpWatchKey:
 			allowed = c.CanRead(key.Table, key.Name)
 		case protocol.OpDescribe:
-			if key.Table == "" || c.CanSee(key.Table) { // The list of tables has only those that c can see.
+			if c.CanSee(key.Table) {
 				continue
 			}
 			return c.Denial(fmt.Sprintf("use table %.130q", key.Table))
@@ -39,6 +39,9 @@ func Denial(c *access.Client, request *protocol.Request) (denial string) {
 		if !allowed {
 			return keyDenial(c, verb, key)
 		}
+	}
+	if request.Op == protocol.OpExport && !c.CanRead(access.Any, "") {
+		return c.Denial("make a backup, which reads all tables")
 	}
 	// The engine never leaves the prefix, whatever the start key or the position of a cursor is.
 	isRange := request.Op == protocol.OpScan || request.Op == protocol.OpChanges

@@ -55,6 +55,9 @@ func (r *Request) AppendTo(b []byte) []byte {
 		if r.Op == OpChanges {
 			b = r.Filter.appendTo(b)
 		}
+	case OpExport:
+		b = wire.AppendUint(b, r.Export.Snapshot)
+		b = wire.AppendBytes(b, r.Export.From)
 	case OpWrite:
 		b = r.Write.appendTo(b)
 	case OpMethod:
@@ -104,6 +107,8 @@ func (r *Request) Decode(b []byte) error {
 		if r.Op == OpChanges {
 			r.Filter.decode(&d)
 		}
+	case OpExport:
+		r.Export = Export{Snapshot: d.Uint(), From: d.Bytes()}
 	case OpWrite:
 		r.Write.decode(&d)
 	case OpMethod:

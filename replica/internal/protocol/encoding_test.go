@@ -28,6 +28,7 @@ var optionalFields = map[string][]Op{
 	"Write":    {OpWrite, OpMethod},
 	"LockID":   {OpGetForUpdate},
 	"Priority": {OpGetForUpdate},
+	"Export":   {OpExport},
 	"Method":   {OpMethod},
 
 	"ValueLimit": {OpGet, OpGetStale},
@@ -118,7 +119,7 @@ func checkRoundTrip(t rapid.TB, want, got message) {
 
 func TestRequest_EveryFieldSurvivesARoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		for op := OpGet; op <= OpDescribe; op++ {
+		for op := OpGet; op <= OpExport; op++ {
 			checkRoundTrip(t, newRequest(op, randomSource(t)), newRequest(OpMethod, counter()))
 		}
 	})
@@ -131,7 +132,7 @@ func TestResponse_EveryFieldSurvivesARoundTrip(t *testing.T) {
 // samples returns a response, and a request for each operation.
 func samples() []message {
 	messages := []message{newResponse(counter())}
-	for op := OpGet; op <= OpDescribe; op++ {
+	for op := OpGet; op <= OpExport; op++ {
 		messages = append(messages, newRequest(op, counter()))
 	}
 	return messages
@@ -143,8 +144,8 @@ func TestEncoding_MatchesTheGoldenFile(t *testing.T) {
 		got = fmt.Appendf(got, "%+v\n%x\n\n", m, m.AppendTo(nil))
 		checkRoundTrip(t, m, reflect.New(reflect.TypeOf(m).Elem()).Interface().(message))
 	}
-	golden.Format(t, "testdata/v2.golden", got)
-	golden.Constants(t, "testdata/v2-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
+	golden.Format(t, "testdata/v3.golden", got)
+	golden.Constants(t, "testdata/v3-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
 }
 
 func TestDecode_RejectsDamagedMessages(t *testing.T) {

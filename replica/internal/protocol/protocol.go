@@ -84,9 +84,13 @@ const (
 	OpMethod
 	// OpDescribe asks any node for the record of the table Keys[0].Table. Result is its format in JSON, and Revision
 	// is its FormatID. The names of the Records are the prefixes that the sender may write.
-	// If the table is empty, the response instead has Records with the names of the application's tables.
 	// The engine does not handle it; package service does.
 	OpDescribe
+	// OpExport reads the page at Export from a snapshot of all tables. Result has the entries in the form of package
+	// tablebackup. LockID identifies the snapshot, which ReadIndex, Revision, Clock and TopologyVersion describe.
+	// Unless the page is the last, Records[0].Value is the next Export.From. The response is StatusCompacted if the
+	// node does not have the snapshot.
+	OpExport
 )
 
 // Key identifies a record.
@@ -129,6 +133,7 @@ type Request struct {
 	Revision uint64
 	Write    Write
 	Method   Method
+	Export   Export
 	// NoWait makes OpWatchKey and OpChanges respond immediately, even if they have no records.
 	NoWait bool
 	// ValueLimit, unless it is 0, makes OpGet and OpGetStale respond with StatusTooLarge instead of a value

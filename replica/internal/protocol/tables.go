@@ -32,3 +32,9 @@ type FormatSum uint64
 
 // Plus returns the checksum with one more table.
 func (s FormatSum) Plus(formatID uint32) FormatSum { return 31*s + FormatSum(formatID) + 1 }
+
+// Export is a position in the snapshot of a partition. The zero value opens a new snapshot.
+type Export struct {
+	Snapshot uint64
+	From     []byte
+}

@@ -86,7 +86,7 @@ func (r *Request) Validate() *Error {
 		}
 	}
 	switch r.Op {
-	case OpGet, OpGetStale:
+	case OpGet, OpGetStale, OpExport:
 		return nil
 	case OpGetForUpdate:
 		return r.validateGetForUpdate()

@@ -105,7 +105,7 @@ func forEachShard[T any](
 	running.Wait()
 }
 
-// WriteMutations applies unconditional mutations with distinct keys of one table. Each must be valid.
+// WriteMutations applies unconditional mutations with distinct keys. Each must be valid.
 // They are not atomic: each key has its own outcome, which Err reports.
 func (b *Batch) WriteMutations(ctx context.Context, mutations []protocol.Mutation) {
 	forEachShard(ctx, b, mutations, mutationName, func(target Shard, group []protocol.Mutation) {

@@ -8,9 +8,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
-	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -53,8 +51,8 @@ func (s *Service) sampleStore() {
 	s.server.Inspect(func(e *engine.Engine) { sample = e.NewSample() })
 	s.stored = make(map[string]storedTable)
 	err := sample.Run(s.server.Storage(), func(name string, value []byte) {
-		if !textcheck.IsPrintable(name, protocol.MaxTableBytes) {
-			return // The table is internal.
+		if isInternalTable(name) {
+			return
 		}
 		table := s.stored[name]
 		table.values++

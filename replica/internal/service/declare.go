@@ -9,7 +9,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
-	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
@@ -20,7 +19,6 @@ import (
 type Declaration struct {
 	// Table has the declared Name, Format and Options. Requests use those of the catalog instead.
 	topology.Table
-	Codec backup.Format
 	// CheckValue returns an error unless the program can read a stored value.
 	CheckValue func(stored []byte) error
 	// HTTP serves the table on the node's HTTP API.

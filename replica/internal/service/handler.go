@@ -37,6 +37,8 @@ type incoming struct {
 	service *Service
 	// method is set while the request is a call of a method.
 	method *combiner.Modification
+	// cancelExport is set while the service reads the page of an OpExport.
+	cancelExport context.CancelFunc
 	// awaitsCatalog means that the sender has a later topology, whose catalog applies when it arrives.
 	awaitsCatalog bool
 	// span is nil unless the request is traced.
@@ -98,6 +100,10 @@ func (in *incoming) refuse(status protocol.Status, message string) {
 // cancel completes a request that prepare has accepted, as soon as possible.
 func (in *incoming) cancel() {
 	in.measurement.Cancel()
+	if in.cancelExport != nil {
+		in.cancelExport()
+		return
+	}
 	if in.method != nil {
 		in.service.methodCalls.Abandon(in.method, context.Canceled)
 		return
@@ -124,14 +130,8 @@ func (s *Service) prepare(in *incoming) disposition {
 		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" has not started")
 		return completed
 	}
-	if in.Request.Op == protocol.OpDescribe && in.Request.Keys[0].Table == "" {
-		for _, table := range s.node.Topology().Tables {
-			if name := table.Name; in.client.CanSee(name) {
-				in.Response.Records = append(in.Response.Records, protocol.Record{Name: name})
-			}
-		}
-		in.Complete()
-		return completed
+	if in.Request.Op == protocol.OpExport {
+		return s.startExport(in)
 	}
 	c := s.latestCatalog()
 	isBehind := c.topology.Version < in.Request.TopologyVersion
@@ -201,9 +201,14 @@ func (s *Service) runLocal(ctx context.Context, in *incoming, response *protocol
 	if s.prepare(in) == forEngine {
 		s.server.Submit(&in.Operation)
 	}
+	s.awaitLocal(ctx, in)
+	*response = in.Response
+}
+
+// awaitLocal returns when a local request is complete. It cancels the request if ctx is done or the node stops.
+func (s *Service) awaitLocal(ctx context.Context, in *incoming) {
 	select {
 	case <-in.done:
-		*response = in.Response
 		return
 	case <-ctx.Done():
 	case <-s.tasks.Context().Done():
@@ -214,7 +219,6 @@ func (s *Service) runLocal(ctx context.Context, in *incoming, response *protocol
 		in.cancel()
 		<-in.done
 	}
-	*response = in.Response
 }
 
 // requestConnection is the state of one connection that carries requests.

@@ -19,7 +19,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
 	"path/filepath"
 	"slices"
@@ -53,6 +52,9 @@ type Service struct {
 	db     *rawtable.DB
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls *combiner.Combiner
+	// snapshots holds the exports of local partitions. exportSlots is a semaphore for reading them.
+	snapshots   idleSnapshots
+	exportSlots chan struct{}
 	// catalog and accepted cache the results of latestCatalog and isAccepted.
 	catalog  atomic.Pointer[catalog]
 	accepted atomic.Bool
@@ -90,6 +92,7 @@ type Service struct {
 func newService(node tablehost.Host) tablehost.Service {
 	s := &Service{node: node, nodeID: node.ID(), declared: make(map[string]*declaredTable)}
 	s.reconcileFuncs = make(map[string]reconcile.Func)
+	s.exportSlots = make(chan struct{}, maxExportPages)
 	config := router.NodeConfig(node)
 	config.Transport = localTransport{Transport: config.Transport, service: s}
 	config.OnGiveUp = s.countGiveUp
@@ -178,7 +181,8 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 	if s.scrubListener, err = s.node.ListenStream(scrub.Protocol); err != nil {
 		return err
 	}
-	s.initCountersAndBackups()
+	s.counters = stats.NewCounters(s.node)
+	s.backups = backup.NewManager(s.node, s.router)
 	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
 	config := server.Config{
@@ -236,16 +240,6 @@ func (s *Service) newScrubber(options Options, nodeOptions tablehost.Config) *sc
 	return scrub.New(config)
 }
 
-func (s *Service) initCountersAndBackups() {
-	formats := make(map[string]backup.Format)
-	for _, name := range slices.Sorted(maps.Keys(s.declared)) {
-		table := s.declared[name]
-		formats[name] = table.Codec
-	}
-	s.counters = stats.NewCounters(s.node)
-	s.backups = backup.NewManager(s.node, s.router, formats)
-}
-
 func (s *Service) closeListeners() {
 	for _, listener := range s.listeners {
 		_ = listener.Close() // It fails only if the node has closed it already.
@@ -267,6 +261,7 @@ func (s *Service) Run(ctx context.Context) error {
 	s.tasks.Go(s.reporter.SampleLoad)
 	s.tasks.Go(func() { s.accept(s.scrubListener, s.scrubber.Serve) })
 	s.tasks.Go(s.scrubber.Run)
+	s.tasks.Go(s.pruneSnapshots)
 	s.tasks.Go(s.reviewDeclarations)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

@@ -6,6 +6,7 @@ package backupfile
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -13,9 +14,11 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // formatVersion is the version that this package writes, and the only one that it reads.
@@ -33,7 +36,8 @@ var (
 type Header struct {
 	Format    int                  `json:"format"` // set by NewWriter
 	ClusterID string               `json:"cluster_id"`
-	Version   uint64               `json:"version"` // topology version
+	Version   uint64               `json:"version"`          // topology version
+	Created   time.Time            `json:"created,omitzero"` // when the backup began; zero in the files of earlier builds
 	Settings  api.SettingsDocument `json:"settings"`
 	Data      map[string][]byte    `json:"data"` // the replicated metadata
 }
@@ -80,37 +84,23 @@ func (w *Writer) Finish() error {
 	return w.encoder.Encode(map[string]trailer{"end": w.trailer})
 }
 
-// Read verifies the whole file. Only then does it call onHeader, followed by onChunk for each
-// chunk. It holds one chunk in memory at a time, and stops at the first error of a callback.
-// An invalid file results in ErrDamaged or ErrUnsupported.
-func Read(file io.ReadSeeker, onHeader func(Header) error, onChunk func(Chunk) error) error {
-	err := scan(file, func(Header) error { return nil }, func(Chunk) error { return nil })
-	if err != nil {
-		return err
-	}
-	return scan(file, onHeader, onChunk)
-}
+// maxLineBytes limits the memory of Read. The longest valid line is a header with all custom data in base64.
+const maxLineBytes = 4*topology.MaxDataBytes + 16<<20
 
-// scan makes one pass over the file.
-func scan(file io.ReadSeeker, onHeader func(Header) error, onChunk func(Chunk) error) error {
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return err
+// Read makes one pass over a file, and returns its header and its checksum in hexadecimal. It calls onChunk for each
+// chunk, before it has verified the file, and stops at the first error. It holds one chunk in memory at a time.
+// An invalid file results in ErrDamaged or ErrUnsupported.
+func Read(file io.Reader, onChunk func(Chunk) error) (header Header, checksum string, err error) {
+	lines := bufio.NewScanner(file)
+	lines.Buffer(nil, maxLineBytes)
+	if !lines.Scan() {
+		return header, "", notBackup(cmp.Or(lines.Err(), io.EOF))
 	}
-	var first json.RawMessage
-	if err := json.NewDecoder(file).Decode(&first); err != nil {
-		return notBackup(err)
+	if header, err = parseHeader(lines.Bytes()); err != nil {
+		return header, "", err
 	}
-	header, err := parseHeader(first)
-	if err != nil {
-		return err
-	}
-	if err := onHeader(header); err != nil {
-		return err
-	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	return scanLines(bufio.NewReader(file), len(header.Data), onChunk)
+	checksum, err = readChunks(lines, len(header.Data), onChunk)
+	return header, checksum, err
 }
 
 func parseHeader(data []byte) (Header, error) {
@@ -137,42 +127,37 @@ func parseHeader(data []byte) (Header, error) {
 	return header, nil
 }
 
-// scanLines reads a file from its beginning.
-func scanLines(r *bufio.Reader, keys int, onChunk func(Chunk) error) error {
+// readChunks reads the lines after the current one, which is the header.
+func readChunks(lines *bufio.Scanner, keys int, onChunk func(Chunk) error) (checksum string, err error) {
 	sum := sha256.New()
+	hashLine := func() {
+		sum.Write(lines.Bytes())
+		sum.Write([]byte{'\n'})
+	}
+	hashLine()
 	found := trailer{Keys: keys}
-	for number := 1; ; number++ {
-		line, err := r.ReadBytes('\n')
-		if err != nil && !errors.Is(err, io.EOF) {
-			return err
-		}
-		if len(line) == 0 {
-			return damaged("it ends after %d chunks without a trailer", found.Chunks)
-		}
-		if number == 1 {
-			sum.Write(line)
-			continue
-		}
+	for lines.Scan() {
 		var record struct {
 			Chunk
 			End *trailer `json:"end"`
 		}
-		if err := json.Unmarshal(line, &record); err != nil {
-			return damaged("line %d: %v", number, err)
+		if err := json.Unmarshal(lines.Bytes(), &record); err != nil {
+			return "", damaged("line %d: %v", found.Chunks+2, cmp.Or(lines.Err(), err))
 		}
 		if record.End != nil {
 			found.SHA256 = hex.EncodeToString(sum.Sum(nil))
-			return checkEnd(r, *record.End, found)
+			return found.SHA256, checkEnd(lines, *record.End, found)
 		}
-		sum.Write(line)
+		hashLine()
 		found.Chunks++
 		if err := onChunk(record.Chunk); err != nil {
-			return err
+			return "", err
 		}
 	}
+	return "", damaged("it ends after %d chunks without a trailer (%v)", found.Chunks, cmp.Or(lines.Err(), io.EOF))
 }
 
-func checkEnd(r *bufio.Reader, want, found trailer) error {
+func checkEnd(lines *bufio.Scanner, want, found trailer) error {
 	if found.Keys != want.Keys || found.Chunks != want.Chunks {
 		return damaged("it has %d keys and %d chunks instead of %d and %d",
 			found.Keys, found.Chunks, want.Keys, want.Chunks)
@@ -180,7 +165,7 @@ func checkEnd(r *bufio.Reader, want, found trailer) error {
 	if found.SHA256 != want.SHA256 {
 		return damaged("its checksum does not match")
 	}
-	if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
+	if lines.Scan() || lines.Err() != nil {
 		return damaged("it continues after its trailer")
 	}
 	return nil

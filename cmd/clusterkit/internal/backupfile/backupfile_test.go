@@ -36,15 +36,9 @@ func write(t *testing.T, chunks []Chunk) string {
 	return file.String()
 }
 
-// read fails the test if Read delivers anything from a file that it refuses.
 func read(t *testing.T, file string) (header Header, chunks []Chunk, err error) {
 	t.Helper()
-	err = Read(strings.NewReader(file),
-		func(h Header) error { header = h; return nil },
-		func(c Chunk) error { chunks = append(chunks, c); return nil })
-	if err != nil && (header.ClusterID != "" || chunks != nil) {
-		t.Errorf("Read delivered data before it failed with %v", err)
-	}
+	header, _, err = Read(strings.NewReader(file), func(c Chunk) error { chunks = append(chunks, c); return nil })
 	return header, chunks, err
 }
 

@@ -1,0 +1,129 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"text/tabwriter"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// verifyBackupCmd verifies and describes a backup file. It contacts no node.
+type verifyBackupCmd struct {
+	File string `arg:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
+	outputFlags
+}
+
+// backupDocument is the output of "clusterkit verify-backup --json".
+type backupDocument struct {
+	ClusterID string    `json:"cluster_id"`
+	Created   time.Time `json:"created,omitzero"`
+	SHA256    string    `json:"sha256"`
+	// WholeTransactions is false for the tables of an earlier build.
+	WholeTransactions bool `json:"whole_transactions"`
+	CustomDataKeys    int  `json:"custom_data_keys"`
+	// Stores has the number of chunks of each of the application's own stores.
+	Stores map[string]int             `json:"stores"`
+	Tables []tablebackup.TableSummary `json:"tables"`
+}
+
+// Run reads the whole file, and prints its description if it is intact.
+func (c *verifyBackupCmd) Run(e *env) error {
+	input := e.stdin
+	if c.File != "-" {
+		file, err := os.Open(c.File)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = file.Close() }() // opened read-only
+		input = file
+	}
+	backup, err := verifyBackup(e, input)
+	if err != nil {
+		return err
+	}
+	document := backupDocument{
+		ClusterID: backup.header.ClusterID, Created: backup.header.Created, SHA256: backup.checksum,
+		WholeTransactions: backup.tables.Format != 1, CustomDataKeys: len(backup.header.Data),
+		Stores: backup.storeChunks, Tables: backup.tables.Tables(),
+	}
+	if c.wantsJSON() {
+		return printJSON(e.stdout, document)
+	}
+	return document.print(e.stdout)
+}
+
+func (d *backupDocument) print(out io.Writer) error {
+	created := "unknown"
+	if !d.Created.IsZero() {
+		created = d.Created.Format(time.RFC3339)
+	}
+	safePrintf(out, "The backup is intact.\n")
+	safePrintf(out, "cluster      %s\ncreated      %s\ncustom data  %d keys\n", d.ClusterID, created, d.CustomDataKeys)
+	for _, store := range sortedKeys(d.Stores) {
+		safePrintf(out, "store        %s, %d chunks\n", store, d.Stores[store])
+	}
+	if !d.WholeTransactions {
+		safePrintf(out, "An earlier build has written the backup, so it may hold parts of transactions.\n")
+	}
+	return printBackupTables(out, d.Tables)
+}
+
+func printBackupTables(out io.Writer, tables []tablebackup.TableSummary) error {
+	if len(tables) == 0 {
+		return nil
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	safePrintf(w, "\nTABLE\tCODEC\tKEYS\tSIZE\tTTL\tWALL CLOCK\tPRIMARY ONLY\n")
+	for _, t := range tables {
+		safePrintf(w, "%s\t%s\t%d\t%s\t%v\t%t\t%t\n", t.Name, cmp.Or(t.Format.Codec, "unknown"), t.Keys,
+			formatBytes(t.Bytes), t.Options.TTL, t.Options.WallClockTTL, t.Options.PrimaryOnly)
+	}
+	return w.Flush()
+}
+
+// verifiedBackup describes an intact backup file.
+type verifiedBackup struct {
+	header   backupfile.Header
+	checksum string
+	// bytes is the size of all chunks.
+	bytes  int64
+	tables *tablebackup.Summary
+	// storeChunks counts the chunks of the application's own stores.
+	storeChunks map[string]int
+}
+
+// verifyBackup reads a whole file. It checks the checksum, and decodes every entry of the tables.
+func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
+	backup := &verifiedBackup{tables: tablebackup.NewSummary(), storeChunks: make(map[string]int)}
+	progress := e.startProgress()
+	defer progress.clear()
+	var err, chunkErr error
+	backup.header, backup.checksum, err = backupfile.Read(file, func(chunk backupfile.Chunk) error {
+		progress.update("verified %s", formatBytes(backup.bytes))
+		chunkErr = cmp.Or(chunkErr, backup.add(chunk)) // A wrong checksum would explain that error better.
+		return e.ctx.Err()
+	})
+	if err == nil && chunkErr != nil {
+		err = fmt.Errorf("%w: %w", backupfile.ErrUnsupported, chunkErr)
+	}
+	return backup, err
+}
+
+func (b *verifiedBackup) add(chunk backupfile.Chunk) error {
+	b.bytes += int64(len(chunk.Data))
+	if chunk.Store != topology.TableStore {
+		b.storeChunks[chunk.Store]++
+		return nil
+	}
+	tables, err := tablebackup.Parse(chunk.Data)
+	if err != nil {
+		return err
+	}
+	return b.tables.Add(tables)
+}

@@ -1,0 +1,295 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// restoreCmd loads a backup into a cluster.
+type restoreCmd struct {
+	batchClient
+	File string `arg:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
+
+	Table     []string `sep:"none" placeholder:"NAME" help:"Restore only this table, and no settings or other data. May be repeated."`
+	As        string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
+	DryRun    bool     `help:"Make all checks and show what would be restored, but change nothing."`
+	Overwrite bool     `help:"Write into tables that have keys, and replace custom data. Keys that are not in the backup stay."`
+}
+
+// Help implements kong.HelpProvider.
+func (*restoreCmd) Help() string {
+	return "The command verifies the whole backup, including its stores, tables and types, " +
+		"before it writes anything. It creates missing tables, and refuses a table that has keys. " +
+		"It raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
+		"If it is interrupted, run the same command again."
+}
+
+// Run verifies the backup. It then restores the settings, the metadata and the application data.
+func (c *restoreCmd) Run(e *env) error {
+	if c.File == "-" {
+		return c.restoreStream(e, e.stdin)
+	}
+	file, err := os.Open(c.File)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }() // opened read-only
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() {
+		return c.restoreStream(e, file)
+	}
+	return c.restore(e, file, file)
+}
+
+// restoreStream copies r to a temporary file, because restore reads the backup twice.
+func (c *restoreCmd) restoreStream(e *env, r io.Reader) error {
+	file, err := os.CreateTemp("", "clusterkit-restore-")
+	if err != nil {
+		return err
+	}
+	defer func() {
+		_ = file.Close()
+		_ = os.Remove(file.Name())
+	}()
+	return c.restore(e, io.TeeReader(r, file), file)
+}
+
+// restore verifies the backup in first, checks it against the cluster, and then restores it from file.
+func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error {
+	if _, err := c.pinCluster(e.ctx); err != nil {
+		return err
+	}
+	backup, err := verifyBackup(e, first)
+	if err != nil {
+		return err
+	}
+	plan, err := backup.tables.Plan(tablebackup.Options{
+		BackupID: backup.checksum, BackupTime: backup.header.Created, Overwrite: c.Overwrite, Tables: c.Table, As: c.As,
+	})
+	if err != nil {
+		return err
+	}
+	c.headerTimeout = importTimeout
+	r := restoration{restoreCmd: c, backup: backup, plan: plan}
+	if err := r.check(e.ctx); err != nil {
+		return err
+	}
+	if c.DryRun {
+		safePrintf(e.stdout, "Dry run: nothing was changed. The command would restore %s.\n", r.describe())
+	} else {
+		if err := r.write(e, file); err != nil {
+			return fmt.Errorf("%w; the restore is incomplete: run the same command again", err)
+		}
+		safePrintf(e.stdout, "Done (topology version %d). Restored %s.\n", r.result.Version, r.describe())
+	}
+	for _, note := range r.notes {
+		safePrintf(e.stdout, "%s\n", note)
+	}
+	return printBackupTables(e.stdout, plan.Tables)
+}
+
+// restoration is the state of one restore.
+type restoration struct {
+	*restoreCmd
+	backup *verifiedBackup
+	plan   *tablebackup.Plan
+	// metadataKeys are the keys of the custom data, in the order of their writes.
+	metadataKeys []string
+	// result is that of the latest write.
+	result operationResult
+	// notes tell the operator what the cluster does not take from the backup.
+	notes []string
+}
+
+// isFull reports whether the restore includes the settings, the custom data and the application's own stores.
+func (r *restoration) isFull() bool { return len(r.Table) == 0 }
+
+func (r *restoration) describe() string {
+	tables := fmt.Sprintf("%d tables from cluster %s", len(r.plan.Tables), r.backup.header.ClusterID)
+	if !r.isFull() {
+		return tables
+	}
+	return fmt.Sprintf("the settings, %d keys of custom data, %d other stores and %s",
+		len(r.metadataKeys), len(r.backup.storeChunks), tables)
+}
+
+// check asks the cluster whether it can take the backup. It writes nothing.
+func (r *restoration) check(ctx context.Context) error {
+	if err := r.postTables(ctx, r.plan.Begin(true)); err != nil || !r.isFull() {
+		return err
+	}
+	for _, store := range sortedKeys(r.backup.storeChunks) {
+		if err := r.post(ctx, "backup", map[string]string{"store": store}, &r.result); err != nil {
+			return err
+		}
+	}
+	return r.checkMetadata(ctx)
+}
+
+// checkMetadata sets r.metadataKeys. It returns an error if they do not fit, or would replace other values.
+func (r *restoration) checkMetadata(ctx context.Context) (err error) {
+	var existing keyListing
+	if err := r.get(ctx, "data", nil, &existing); err != nil {
+		return err
+	}
+	if r.metadataKeys, err = planMetadata(r.backup.header, existing); err != nil || r.Overwrite {
+		return err
+	}
+	for _, entry := range existing.Keys {
+		if !slices.Contains(r.metadataKeys, entry.Key) {
+			continue
+		}
+		value, err := r.getValue(ctx, entry.Key, entry.Version)
+		if err != nil {
+			return err
+		}
+		if !bytes.Equal(value, r.backup.header.Data[entry.Key]) {
+			return fmt.Errorf("the custom data %q has another value in this cluster: pass --overwrite to replace it, "+
+				"or restore only tables with --table", entry.Key)
+		}
+	}
+	return nil
+}
+
+// postTables sends a request of the plan, unless the plan has no tables.
+func (r *restoration) postTables(ctx context.Context, request *tablebackup.Chunk) error {
+	if len(r.plan.Tables) == 0 {
+		return nil
+	}
+	return r.post(ctx, "backup", map[string]any{"store": topology.TableStore, "data": request}, &r.result)
+}
+
+func (r *restoration) write(e *env, file io.ReadSeeker) error {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	if r.isFull() {
+		if err := r.writeHeader(e.ctx); err != nil {
+			return err
+		}
+	}
+	if err := r.postTables(e.ctx, r.plan.Begin(false)); err != nil {
+		return err
+	}
+	progress := e.startProgress()
+	defer progress.clear()
+	var done int64
+	_, checksum, err := backupfile.Read(file, func(chunk backupfile.Chunk) error {
+		total := max(r.backup.bytes, 1)
+		progress.update("restored %s of %s (%d%%)", formatBytes(done), formatBytes(total), 100*done/total)
+		done += int64(len(chunk.Data))
+		return cmp.Or(r.writeChunk(e.ctx, chunk), e.ctx.Err())
+	})
+	if err != nil {
+		return err
+	}
+	if checksum != r.backup.checksum {
+		return fmt.Errorf("%s has changed during the restore", r.File)
+	}
+	return r.postTables(e.ctx, r.plan.Finish())
+}
+
+// writeHeader raises the fencing tokens, and restores the settings and the custom data.
+func (r *restoration) writeHeader(ctx context.Context) error {
+	header := r.backup.header
+	var begun struct {
+		operationResult
+		Settings api.SettingsDocument `json:"settings"`
+	}
+	if err := r.post(ctx, "backup/begin", map[string]any{"settings": header.Settings}, &begun); err != nil {
+		return err
+	}
+	r.result = begun.operationResult
+	for _, note := range describeKeptSettings(begun.Settings.Settings(), header.Settings.Settings()) {
+		r.notes = append(r.notes, note+` Use "clusterkit settings" to change it.`)
+	}
+	for _, key := range r.metadataKeys {
+		if err := r.retry(ctx, func() error { return r.setValue(ctx, key, header.Data[key], &r.result) }); err != nil {
+			return fmt.Errorf("key %q: %w", key, err)
+		}
+	}
+	return nil
+}
+
+func (r *restoration) writeChunk(ctx context.Context, chunk backupfile.Chunk) error {
+	if chunk.Store != topology.TableStore {
+		if !r.isFull() {
+			return nil
+		}
+		return r.post(ctx, "backup", chunk, &r.result)
+	}
+	exported, err := tablebackup.Parse(chunk.Data)
+	if err != nil {
+		return err
+	}
+	request, keys, err := r.plan.Convert(exported)
+	if err != nil || keys == 0 {
+		return err
+	}
+	return r.postTables(ctx, request)
+}
+
+// describeKeptSettings returns a sentence for each setting of the backup that the cluster has not taken.
+func describeKeptSettings(cluster, backup topology.Settings) []string {
+	backup = backup.Or(cluster)
+	var notes []string
+	compare := func(name string, kept, skipped any) {
+		if kept != skipped {
+			notes = append(notes, fmt.Sprintf("This cluster keeps %s %v, and the backup has %v.", name, kept, skipped))
+		}
+	}
+	compare("replication-factor", cluster.ReplicationFactor, backup.ReplicationFactor)
+	compare("min-in-sync-replicas", cluster.MinInSyncReplicas, backup.MinInSyncReplicas)
+	compare("max-voters", cluster.MaxVoters, backup.MaxVoters)
+	compare("heal-after", cluster.HealAfter, backup.HealAfter)
+	return notes
+}
+
+// planMetadata returns the metadata keys to restore, or an error if they do not fit with the existing ones. Values
+// that shrink come first, so that no intermediate state exceeds the limit.
+func planMetadata(header backupfile.Header, existing keyListing) ([]string, error) {
+	keys := slices.DeleteFunc(sortedKeys(header.Data), func(key string) bool { return key == fsm.LegacyOffsetsKey })
+	sizes := make(map[string]int)
+	for _, entry := range existing.Keys {
+		sizes[entry.Key] = len(entry.Key) + entry.Bytes
+	}
+	delete(sizes, fsm.LegacyOffsetsKey) // The start of the restore removes it.
+	growth := func(key string) int { return len(key) + len(header.Data[key]) - sizes[key] }
+	slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(growth(a), growth(b)) })
+
+	for _, key := range keys {
+		sizes[key] += growth(key)
+	}
+	total := 0
+	for _, size := range sizes {
+		total += size
+	}
+	if len(sizes) > topology.MaxDataKeys || total > topology.MaxDataBytes {
+		return nil, fmt.Errorf("the custom data of the backup and of this cluster have %d keys and %d bytes, "+
+			"and the limits are %d and %d: delete some keys of this cluster",
+			len(sizes), total, topology.MaxDataKeys, topology.MaxDataBytes)
+	}
+	return keys, nil
+}
+
+// setValue writes one metadata key.
+func (c *restoreCmd) setValue(ctx context.Context, key string, value []byte, result *operationResult) error {
+	u := c.Addr.base.JoinPath("data")
+	u.RawQuery = url.Values{"key": {key}}.Encode()
+	return c.postBytes(ctx, u, "application/octet-stream", value, result)
+}

@@ -1,0 +1,128 @@
+// Package tablebackup defines the form of tables in a backup. Nodes export and import it, and the CLI reads it
+// without a cluster. The package performs no I/O.
+//
+// An export is a sequence of chunks. The first and the last chunk have the catalog. The keys of each partition come
+// from one snapshot, in consecutive parts. If a failover, a move or a split ends a snapshot early, the export reads the
+// partition again. It cannot take back what it has written to a pipe, so a restore first reads all chunks into
+// a [Summary], and then skips the parts of incomplete snapshots.
+package tablebackup
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Version is the value of Chunk.Format that an export writes. Parse also reads version 1, which has no snapshots.
+const Version = 2
+
+// Chunk is one response of an export, or one request of a restore.
+type Chunk struct {
+	Format int `json:"format"`
+	// Revision and Clock are the highest that the chunk's partitions had issued, for any key of any table.
+	Revision uint64        `json:"revision,omitempty"`
+	Clock    time.Duration `json:"clock,omitempty"`
+	// Catalog may be nil. In a restore, the node records its tables before it writes the parts.
+	Catalog *Catalog `json:"catalog,omitempty"`
+	Parts   []Part   `json:"parts,omitempty"`
+	// Restore is zero in an export.
+	Restore Restore `json:"restore,omitzero"`
+}
+
+// Catalog describes the tables of a backup.
+type Catalog struct {
+	Tables []topology.Table `json:"tables"`
+	// Dropped has the tables that were dropped during the export.
+	Dropped []topology.DroppedTable `json:"dropped,omitempty"`
+}
+
+// Snapshot identifies the state of all tables in one partition.
+type Snapshot struct {
+	// ID is random. It is 0 in version 1.
+	ID uint64 `json:"id"`
+	// Partition is an index below Count, the number of partitions at that time.
+	Partition int `json:"partition"`
+	Count     int `json:"count"`
+	// Index is the last log entry that the snapshot includes.
+	Index uint64 `json:"index"`
+	// Version is a topology version. The snapshot reflects exactly the drops up to it.
+	Version uint64 `json:"version"`
+}
+
+// Part holds some keys of a snapshot.
+type Part struct {
+	Snapshot Snapshot `json:"snapshot,omitzero"`
+	// Repeats means that the snapshot replaces an incomplete one.
+	Repeats bool `json:"repeats,omitempty"`
+	// Last means that the snapshot is complete.
+	Last bool `json:"last,omitempty"`
+	// Entries is the result of a Packer.
+	Entries []byte `json:"entries,omitempty"`
+}
+
+// Restore has the instructions of "clusterkit restore" for one chunk.
+type Restore struct {
+	// Targets maps each table that gets keys to an ID of their source, for topology.Table.Restoring.
+	// Each must be empty or already have that ID, unless Overwrite is set.
+	Targets   map[string]string `json:"targets,omitempty"`
+	Overwrite bool              `json:"overwrite,omitempty"`
+	// DryRun makes the node only check the chunk.
+	DryRun bool `json:"dry_run,omitempty"`
+	// Finish means that all keys of the Targets are written.
+	Finish bool `json:"finish,omitempty"`
+	// BackupTime is when the export began, or zero. In a table with WallClockTTL, Entry.Remaining counts from it.
+	BackupTime time.Time `json:"backup_time,omitzero"`
+}
+
+// version1Fields are the fields that only a chunk of version 1 has. It holds some entries of one table.
+type version1Fields struct {
+	Table   string `json:"table"`
+	Schema  []byte `json:"schema"`
+	Entries []struct {
+		Key       []byte        `json:"key"`
+		Value     []byte        `json:"value"`
+		TTL       time.Duration `json:"ttl"`
+		Remaining time.Duration `json:"remaining"`
+	} `json:"entries"`
+}
+
+// Parse decodes a chunk. It converts the content of version 1, and leaves its Format. The error is
+// version.ErrIncompatible for an unknown version.
+func Parse(data []byte) (*Chunk, error) {
+	var decoded struct {
+		Chunk
+		version1Fields
+	}
+	err := json.Unmarshal(data, &decoded)
+	// Another version may have other types. Unmarshal still decodes the fields that fit.
+	if err == nil || decoded.Format != 0 {
+		supported := version.Range{Min: 1, Max: Version}
+		if err := supported.Check("the backup's tables have format version", decoded.Format); err != nil {
+			return nil, err
+		}
+	}
+	if err == nil && decoded.Format == 1 && decoded.Table != "" {
+		err = decoded.convertTo(&decoded.Chunk)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the chunk is not from a backup of tables: %w", err)
+	}
+	return &decoded.Chunk, nil
+}
+
+func (old *version1Fields) convertTo(chunk *Chunk) error {
+	table := topology.Table{Name: old.Table}
+	if err := json.Unmarshal(old.Schema, &table.Format); err != nil {
+		return err
+	}
+	var packer Packer
+	for _, e := range old.Entries {
+		packer.Add(Entry{Table: old.Table, Key: e.Key, Value: e.Value, TTL: e.TTL, Remaining: e.Remaining})
+	}
+	chunk.Catalog = &Catalog{Tables: []topology.Table{table}}
+	chunk.Parts = []Part{{Last: true, Entries: packer.Bytes()}}
+	return nil
+}

@@ -1,0 +1,192 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// exportPageBytes is the size of the records at which a response to OpExport is complete.
+	exportPageBytes = 512 << 10
+	// An open snapshot keeps overwritten data on disk and in memory. A node therefore keeps at most maxIdleSnapshots,
+	// each for snapshotIdleTimeout after its last page. A backup repeats the partition of a closed one.
+	maxIdleSnapshots    = 8
+	snapshotIdleTimeout = 2 * time.Minute
+	// maxExportPages limits the pages that a node reads at a time.
+	maxExportPages = 8
+)
+
+// exportSnapshot is an open export of one partition.
+type exportSnapshot struct {
+	*engine.Export
+	id uint64
+	// header has the fields that all responses share.
+	header    protocol.Response
+	idleSince time.Time
+}
+
+// idleSnapshots holds the snapshots between two requests. A request takes its snapshot out, so nothing else uses or
+// closes it. The methods may be called concurrently.
+type idleSnapshots struct {
+	mu sync.Mutex
+	// snapshots is ordered by idleSince.
+	snapshots []*exportSnapshot
+}
+
+// take removes and returns a snapshot, or returns nil.
+func (idle *idleSnapshots) take(id uint64) *exportSnapshot {
+	idle.mu.Lock()
+	defer idle.mu.Unlock()
+	i := slices.IndexFunc(idle.snapshots, func(snapshot *exportSnapshot) bool { return snapshot.id == id })
+	if i < 0 {
+		return nil
+	}
+	snapshot := idle.snapshots[i]
+	idle.snapshots = slices.Delete(idle.snapshots, i, i+1)
+	return snapshot
+}
+
+func (idle *idleSnapshots) put(snapshot *exportSnapshot) {
+	idle.mu.Lock()
+	snapshot.idleSince = time.Now()
+	idle.snapshots = append(idle.snapshots, snapshot)
+	idle.mu.Unlock()
+	idle.prune()
+}
+
+// prune closes the snapshots that exceed a limit.
+func (idle *idleSnapshots) prune() {
+	idle.mu.Lock()
+	defer idle.mu.Unlock()
+	for len(idle.snapshots) > 0 {
+		oldest := idle.snapshots[0]
+		if len(idle.snapshots) <= maxIdleSnapshots && time.Since(oldest.idleSince) < snapshotIdleTimeout {
+			return
+		}
+		_ = oldest.Close() // Its pages so far had no error.
+		idle.snapshots = slices.Delete(idle.snapshots, 0, 1)
+	}
+}
+
+// pruneSnapshots runs until the node stops. Storage then closes the remaining iterators.
+func (s *Service) pruneSnapshots() {
+	for wakeup.Sleep(s.tasks.Context(), snapshotIdleTimeout/8) {
+		s.snapshots.prune()
+	}
+}
+
+// startExport reads the page of an OpExport on another goroutine.
+func (s *Service) startExport(in *incoming) disposition {
+	select {
+	case s.exportSlots <- struct{}{}:
+	default:
+		in.refuse(protocol.StatusOverloaded, "node "+s.nodeID+" serves too many backups")
+		return completed
+	}
+	ctx, cancel := context.WithCancel(s.tasks.Context())
+	in.cancelExport = cancel
+	finish := func(response protocol.Response) {
+		cancel()
+		<-s.exportSlots
+		in.Response = response
+		in.Complete()
+	}
+	if !s.tasks.Go(func() { finish(s.exportPage(ctx, &in.Request)) }) {
+		finish(protocol.Response{Status: protocol.StatusRedirect, Message: "the node has stopped"})
+		return completed
+	}
+	return started
+}
+
+func (s *Service) exportPage(ctx context.Context, request *protocol.Request) protocol.Response {
+	snapshot := s.snapshots.take(request.Export.Snapshot)
+	if snapshot == nil && request.Export.Snapshot != 0 {
+		return protocol.Response{Status: protocol.StatusCompacted, Message: "the primary does not have the snapshot"}
+	}
+	if snapshot == nil {
+		var refusal protocol.Response
+		if snapshot, refusal = s.openSnapshot(ctx, request); snapshot == nil {
+			return refusal
+		}
+	}
+
+	var packer tablebackup.Packer
+	var table string
+	next, err := snapshot.Read(request.Export.From, exportPageBytes, func(tableName, key []byte, r protocol.Record) {
+		if table != string(tableName) {
+			table = string(tableName)
+		}
+		if !isInternalTable(table) {
+			packer.Add(tablebackup.Entry{
+				Table: table, Key: key, Value: r.Value, TTL: r.TTL, Remaining: r.Remaining, Deadline: r.Deadline,
+			})
+		}
+	})
+	response := snapshot.header
+	response.Result = packer.Bytes()
+	if next != nil {
+		response.Records = []protocol.Record{{Value: next}}
+		s.snapshots.put(snapshot)
+	} else if err := errors.Join(err, snapshot.Close()); err != nil {
+		return s.handleExportError(err)
+	}
+	return response
+}
+
+// isInternalTable reports whether the library owns a table. Its name starts with a control character.
+func isInternalTable(name string) bool { return name < " " }
+
+// openSnapshot takes the steps that engine/export.go describes. It returns a snapshot, or nil and the refusal.
+func (s *Service) openSnapshot(ctx context.Context, request *protocol.Request) (*exportSnapshot, protocol.Response) {
+	before := s.submitExport(ctx, request)
+	if before.Response.Status != protocol.StatusOK {
+		return nil, before.Response
+	}
+	index, err := before.Export.Open(s.server.Storage())
+	if err != nil {
+		return nil, s.handleExportError(err)
+	}
+	header := s.submitExport(ctx, request).Response
+	isLater := func(dropped topology.DroppedTable) bool { return dropped.Index > before.Response.TopologyVersion }
+	changed := header.Epoch != before.Response.Epoch || slices.ContainsFunc(s.node.Topology().DroppedTables, isLater)
+	if header.Status == protocol.StatusOK && changed {
+		header = protocol.Response{Status: protocol.StatusRedirect, Message: "the topology has changed"}
+	}
+	if header.Status != protocol.StatusOK {
+		_ = before.Export.Close() // It has read no record.
+		return nil, header
+	}
+	header.ReadIndex = index
+	header.LockID = max(rand.Uint64(), 1) //#nosec G404 -- every sender may read all snapshots
+	return &exportSnapshot{Export: before.Export, id: header.LockID, header: header}, protocol.Response{}
+}
+
+// submitExport passes an OpExport to the engine, and returns the complete operation.
+func (s *Service) submitExport(ctx context.Context, request *protocol.Request) *engine.Operation {
+	in := s.newLocalIncoming(request)
+	in.Context = in
+	s.server.Submit(&in.Operation)
+	s.awaitLocal(ctx, in)
+	return &in.Operation
+}
+
+// handleExportError returns the response that makes the sender repeat the partition. The engine then decides whether
+// a replica can serve it.
+func (s *Service) handleExportError(err error) protocol.Response {
+	if damage, ok := errors.AsType[*kv.DamageError](err); ok {
+		s.server.Inspect(func(e *engine.Engine) { e.ReportDamage(damage.Span) })
+		return protocol.Response{Status: protocol.StatusCompacted, Message: "the snapshot is damaged: " + err.Error()}
+	}
+	return protocol.Response{Status: protocol.StatusRedirect, Message: "reading the snapshot failed: " + err.Error()}
+}
