@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -40,7 +41,7 @@ func TestBackup_WorksThroughBalancerWithDeadNode(t *testing.T) {
 		return false
 	})
 	code, backup, stderr := runCLI(t.Context(), "backup", "--addr", n.addr)
-	if code != 0 || backup != want {
+	if code != 0 || withoutDate(backup) != withoutDate(want) {
 		t.Fatalf("backup exited with %d and %q, and printed %q, want %q", code, stderr, backup, want)
 	}
 	if code, stderr := n.restore(t, backup); code != 0 {
@@ -68,7 +69,13 @@ func TestBackup_IgnoresValueFromStaleNode(t *testing.T) {
 		}
 		return true
 	})
-	if code, backup, stderr := runCLI(t.Context(), "backup", "--addr", addr); code != 0 || backup != want {
+	code, backup, stderr := runCLI(t.Context(), "backup", "--addr", addr)
+	if code != 0 || withoutDate(backup) != withoutDate(want) {
 		t.Errorf("backup exited with %d and %q, and printed %q, want %q", code, stderr, backup, want)
 	}
+}
+
+// withoutDate removes the date of a backup, and the checksum that covers it.
+func withoutDate(backup string) string {
+	return regexp.MustCompile(`"(created|sha256)":"[^"]*"`).ReplaceAllString(backup, "")
 }

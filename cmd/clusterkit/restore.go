@@ -130,7 +130,10 @@ func (r *restoration) describe() string {
 
 // check asks the cluster whether it can take the backup. It writes nothing.
 func (r *restoration) check(ctx context.Context) error {
-	if err := r.postTables(ctx, r.plan.Begin(true)); err != nil || !r.isFull() {
+	if err := r.postTables(ctx, r.plan.Begin(true)); err != nil {
+		return err
+	}
+	if err := r.compareOptions(ctx); err != nil || !r.isFull() {
 		return err
 	}
 	for _, store := range sortedKeys(r.backup.storeChunks) {
@@ -139,6 +142,28 @@ func (r *restoration) check(ctx context.Context) error {
 		}
 	}
 	return r.checkMetadata(ctx)
+}
+
+// compareOptions adds a note for each existing table that has other options than in the backup.
+func (r *restoration) compareOptions(ctx context.Context) error {
+	if r.backup.tables.Format != tablebackup.Version || len(r.plan.Tables) == 0 {
+		return nil // The backup has no options.
+	}
+	var report api.TableReport
+	if err := r.get(ctx, "tables", nil, &report); err != nil {
+		return err
+	}
+	for _, kept := range report.Tables {
+		differs := func(t tablebackup.TableSummary) bool {
+			return t.Name == kept.Name && (t.Options.TTL.Seconds() != kept.TTLSeconds ||
+				t.Options.PrimaryOnly != kept.PrimaryOnly || t.Options.WallClockTTL != kept.WallClockTTL)
+		}
+		if slices.ContainsFunc(r.plan.Tables, differs) {
+			r.notes = append(r.notes, fmt.Sprintf("Table %q keeps its options, and the backup has those below. "+
+				`Use "clusterkit table alter" to change them.`, kept.Name))
+		}
+	}
+	return nil
 }
 
 // checkMetadata sets r.metadataKeys. It returns an error if they do not fit, or would replace other values.

@@ -145,7 +145,8 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	restore(exitOK, "copy", "--table files --as copy")
 	restore(exitFailed, `["copy"] are not empty`, "--table files --as copy")
 	wantStored("new new new")
-	restore(exitOK, "Done", "--table files --overwrite")
+	run(exitOK, "", "table", "alter", "files", "--ttl=1h", "--addr", n.addr)
+	restore(exitOK, `"files" keeps its options`, "--table files --overwrite")
 	wantStored("new old new")
 
 	n.must(errors.Join(n.notes.Delete(n.ctx, "k"), n.files.Delete(n.ctx, "k")))

@@ -26,7 +26,7 @@ func (e *Engine) startExport(op *Operation) {
 	p := op.partition
 	// PrimaryOnly tables acknowledge writes before storage has them.
 	if !op.awaitedWrites && p.applied.Index < p.primary.releasedIndex {
-op.awaitedWrites = true
+		op.awaitedWrites = true
 		e.await(op, operationRetrying, p.primary.releasedIndex)
 		return
 	}

@@ -19,7 +19,7 @@ func (e *Engine) startScan(op *Operation) {
 	p := op.partition
 	if op.PrimaryOnly && !op.awaitedWrites && p.applied.Index < p.lastIndex() {
 		// The scan reads only storage, and must include the writes that the primary has acknowledged early.
-op.awaitedWrites = true
+		op.awaitedWrites = true
 		e.await(op, operationRetrying, p.lastIndex())
 		return
 	}
