@@ -57,10 +57,7 @@ func (c *backupCmd) Run(e *env) error {
 		header.Data = make(map[string][]byte, len(before.Keys))
 		complete := true
 		for _, key := range before.Keys {
-			err := c.retry(e.ctx, func() (err error) {
-				header.Data[key.Key], err = c.getValue(e.ctx, key.Key, key.Version)
-				return err
-			})
+			header.Data[key.Key], err = c.getValue(e.ctx, key.Key, key.Version)
 			if hasErrorCode(err, "not_found") {
 				complete = false
 			} else if err != nil {
@@ -113,7 +110,15 @@ func (c *backupCmd) printBackup(e *env, header backupfile.Header) error {
 
 // getValue returns the value of one metadata key. The error has the code not_found unless the node has that version
 // of it. Behind a load balancer, the node may lag behind the one that has listed the keys.
-func (c *batchClient) getValue(ctx context.Context, key string, version uint64) ([]byte, error) {
+func (c *batchClient) getValue(ctx context.Context, key string, version uint64) (value []byte, err error) {
+	err = c.retry(ctx, func() (err error) {
+		value, err = c.getValueOnce(ctx, key, version)
+		return err
+	})
+	return value, err
+}
+
+func (c *batchClient) getValueOnce(ctx context.Context, key string, version uint64) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	resp, err := c.openGet(ctx, "data", url.Values{"key": {key}})
