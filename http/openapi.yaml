@@ -442,7 +442,7 @@ paths:
                 ttl: {type: string, description: A duration such as 2h; 0s removes the default TTL}
                 primary_only: {type: boolean}
                 wall_clock_ttl: {type: boolean}
-                reset_format: {type: boolean, description: Forget the recorded type; the codec stays}
+                reset_format: {type: boolean, description: Forget the recorded type; the codec stays if a node declares the table}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Error"}

@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -27,7 +26,7 @@ type Table struct {
 	// Format has every field that any declaration has had, because stored values may still contain it. It is zero
 	// for a table that a node has found in an older DataDir, until a node declares that table.
 	Format TableFormat `json:"format,omitzero"`
-	// FormatID is a hash of the first Format that had a codec, or 0. Added fields do not change it. A client uses it
+	// FormatID is a hash of the Format with which the table was created. It never changes. A client uses it
 	// to detect that the table was dropped and created again with another type.
 	FormatID uint32 `json:"format_id,omitempty"`
 	// Options apply on all nodes, whatever their programs declare.
@@ -51,7 +50,8 @@ type TableFormat struct {
 	// Codec is the name of the codec. It is "raw" for strings and byte slices that are stored as they are.
 	Codec string `json:"codec"`
 	// Kinds maps each position in a value, such as "value.Items[].Price", to the kind stored there, such as "int64".
-	// It omits the deepest positions of a large type.
+	// A suffix in parentheses names a tag or an order of fields that changes the encoding.
+	// The map omits the deepest positions of a large type.
 	Kinds map[string]string `json:"kinds"`
 }
 
@@ -101,30 +101,57 @@ func (f TableFormat) CheckReader(program TableFormat) error {
 	if f.Codec != program.Codec {
 		return fmt.Errorf("the table uses the codec %q, but this program uses %q", f.Codec, program.Codec)
 	}
-	sharesField := false
 	for _, path := range slices.Sorted(maps.Keys(f.Kinds)) {
 		kind, shared := program.Kinds[path]
 		if shared && kind != f.Kinds[path] && !f.widensTo(path, kind) {
 			return fmt.Errorf("%s is %s in the table, but %s in this program", path, f.Kinds[path], kind)
 		}
-		sharesField = sharesField || (shared && isField(path))
 	}
-	stored, declared := f.fields(), program.fields()
-	if !sharesField && len(stored) > 0 && len(declared) > 0 {
-		return errors.New("the table has the fields " + listFields(stored) + ", but this program has only others: " +
-			listFields(declared))
+	stored, declared := f.fieldsByParent(), program.fieldsByParent()
+	for _, parent := range slices.Sorted(maps.Keys(stored)) {
+		if err := checkFields(stored[parent], declared[parent]); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
+// checkFields compares the fields of one struct. A program reads a renamed field as its zero value. In general that
+// looks like a removed and an added field, but two cases are almost certainly mistakes: a struct without any of the
+// stored fields, and a new spelling, which comes from adding a tag such as json:"user_id".
+func checkFields(stored, declared []string) error {
+	without := func(fields, others []string) []string {
+		return slices.DeleteFunc(slices.Clone(fields), func(path string) bool { return slices.Contains(others, path) })
+	}
+	removed, added := without(stored, declared), without(declared, stored)
+	for _, before := range removed {
+		for _, after := range added {
+			if strings.EqualFold(separators.Replace(before), separators.Replace(after)) {
+				return fmt.Errorf("the table has the field %s, but this program calls it %s", before, after)
+			}
+		}
+	}
+	if len(removed) == len(stored) && len(added) > 0 {
+		return fmt.Errorf("the table has the fields %s, but this program has only others: %s",
+			listFields(stored), listFields(declared))
+	}
+	return nil
+}
+
+var separators = strings.NewReplacer("_", "", "-", "")
+
 // widerIntegers lists, for each kind of integer, the other kinds that hold all its values.
 var widerIntegers = map[string][]string{
-	"int8":   {"int16", "int32", "int64"},
-	"int16":  {"int32", "int64"},
-	"int32":  {"int64"},
-	"uint8":  {"uint16", "uint32", "uint64", "int16", "int32", "int64"},
-	"uint16": {"uint32", "uint64", "int32", "int64"},
-	"uint32": {"uint64", "int64"},
+	"int8":            {"int16", "int32", "int64"},
+	"int16":           {"int32", "int64"},
+	"int32":           {"int64"},
+	"sint32":          {"sint64"},
+	"repeated int32":  {"repeated int64"},
+	"repeated sint32": {"repeated sint64"},
+	"repeated uint32": {"repeated uint64", "repeated int64"},
+	"uint8":           {"uint16", "uint32", "uint64", "int16", "int32", "int64"},
+	"uint16":          {"uint32", "uint64", "int32", "int64"},
+	"uint32":          {"uint64", "int64"},
 }
 
 // widensTo reports whether kind is a wider integer than the one at path, with the same encoding.
@@ -134,11 +161,15 @@ func (f TableFormat) widensTo(path, kind string) bool {
 	return ignoresWidth && !isByteString && slices.Contains(widerIntegers[f.Kinds[path]], kind)
 }
 
-func isField(path string) bool { return strings.Contains(path, ".") }
-
-// fields returns the sorted positions that are inside a struct or a message.
-func (f TableFormat) fields() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Kinds)), func(path string) bool { return !isField(path) })
+// fieldsByParent returns the sorted fields of each struct or message, by its position.
+func (f TableFormat) fieldsByParent() map[string][]string {
+	fields := make(map[string][]string)
+	for _, path := range slices.Sorted(maps.Keys(f.Kinds)) {
+		if dot := strings.LastIndexByte(path, '.'); dot >= 0 && !strings.HasSuffix(path, "]") {
+			fields[path[:dot]] = append(fields[path[:dot]], path)
+		}
+	}
+	return fields
 }
 
 func listFields(paths []string) string {

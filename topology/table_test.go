@@ -28,6 +28,8 @@ func TestTableFormat_CheckReader(t *testing.T) {
 		{"added and removed", "cbor value.A=bool value.B=bool", "cbor value.B=bool value.C=bool", ""},
 		{"first field", "cbor value=struct", "cbor value=struct value.A=bool", ""},
 		{"another struct", "cbor value=struct value.A=bool", "cbor value=struct value.B=bool", "only others: value.B"},
+		{"another element", "cbor value.A=list value.A[].B=bool", "cbor value.A=list value.A[].C=bool", "only others"},
+		{"new tag", "cbor value.A=bool value.UserID=bool", "cbor value.A=bool value.user_id=bool", "it value.user_id"},
 		{"wider", "json value=uint32", "json value=int64", ""},
 		{"narrower", "cbor value=int64", "cbor value=int32", "but int32"},
 		{"unsigned", "cbor value=int32", "cbor value=uint64", "but uint64"},

@@ -84,6 +84,11 @@ func TestCatalog_RemembersFieldsUntilTheFormatIsReset(t *testing.T) {
 	c.want(OutcomeChanged, FailNode{Node: "b", UUID: "b", Incarnation: running.Node.Incarnation, Reason: "test"})
 	c.want(OutcomeChanged, running)
 	c.want(OutcomeInvalid, c.start("b", usersTable("cbor", "int64")))
+
+	c.want(OutcomeChanged, c.start("a"))
+	c.want(OutcomeChanged, c.start("b"))
+	c.want(OutcomeChanged, AlterTable{Name: "users", ResetFormat: true})
+	c.want(OutcomeChanged, c.start("a", usersTable("json", "")))
 }
 
 func TestCatalog_DropsOnlyUndeclaredTables(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 // the record. Invariants:
 //
 //   - Every table in the record of a node is in the catalog. A drop therefore never surprises a node's program.
-//   - A recorded codec never changes.
+//   - The codec of a table does not change while a node declares it.
 //   - A declaration only adds positions to a recorded format. It changes no recorded option.
 
 const (
@@ -61,7 +61,8 @@ type AlterTable struct {
 	TTL          *time.Duration `json:",omitempty"`
 	PrimaryOnly  *bool          `json:",omitempty"`
 	WallClockTTL *bool          `json:",omitempty"`
-	// ResetFormat forgets the recorded type, so that the next node that starts records its own. The codec stays.
+	// ResetFormat forgets the recorded type, so that the next node that starts records its own. If no node declares
+	// the table, it also forgets the codec, which an adoption may have recorded wrongly.
 	ResetFormat bool `json:",omitempty"`
 }
 
@@ -163,7 +164,7 @@ func (d *draft) recordDeclarations(declarations []TableDeclaration) {
 
 // recordTable creates a record, completes one that has no codec, or adds the new positions of a compatible format.
 func (d *draft) recordTable(name string, format topology.TableFormat, options topology.TableOptions) Outcome {
-	table := topology.Table{Name: name, Options: options, Created: d.index}
+	table := topology.Table{Name: name, FormatID: formatID(format), Options: options, Created: d.index}
 	old := d.next.Table(name)
 	if old != nil {
 		table = *old
@@ -171,7 +172,6 @@ func (d *draft) recordTable(name string, format topology.TableFormat, options to
 	if format.Codec != "" {
 		if table.Format.Codec == "" {
 			table.Format.Codec = format.Codec
-			table.FormatID = formatID(format)
 			if table.Options == (topology.TableOptions{}) { // Otherwise an operator has set them.
 				table.Options = options
 			}
@@ -181,17 +181,21 @@ func (d *draft) recordTable(name string, format topology.TableFormat, options to
 		maps.Copy(kinds, table.Format.Kinds)
 		table.Format.Kinds = kinds
 	}
-	if old != nil && old.Format.Codec == table.Format.Codec && len(old.Format.Kinds) == len(table.Format.Kinds) {
+	if old != nil && isSameFormat(old.Format, table.Format) {
 		return unchanged("the table is already recorded")
 	}
 	d.putTable(&table)
 	return changed()
 }
 
-// formatID returns a value for Table.FormatID, which is not 0.
+func isSameFormat(a, b topology.TableFormat) bool {
+	return a.Codec == b.Codec && maps.Equal(a.Kinds, b.Kinds)
+}
+
+// formatID returns a value for Table.FormatID.
 func formatID(format topology.TableFormat) uint32 {
 	encoded, _ := json.Marshal(format) // The type always has a JSON form, with sorted keys.
-	return max(crc32.ChecksumIEEE(encoded), 1)
+	return crc32.ChecksumIEEE(encoded)
 }
 
 // putTable inserts table, or replaces the table with the same name.
@@ -287,11 +291,14 @@ func (c AlterTable) apply(d *draft) Outcome {
 	}
 	if c.ResetFormat {
 		table.Format.Kinds = nil
+		if len(d.next.DeclaringNodes(c.Name)) == 0 {
+			table.Format.Codec = ""
+		}
 	}
 	if err := validateTable(table.Name, table.Options); err != nil {
 		return invalid(err.Error())
 	}
-	if table.Options == old.Options && len(table.Format.Kinds) == len(old.Format.Kinds) {
+	if table.Options == old.Options && isSameFormat(old.Format, table.Format) {
 		return unchanged("the table already has these options")
 	}
 	d.putTable(&table)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
@@ -64,13 +65,16 @@ func (m *Manager) planTables(ctx context.Context, chunk *tablebackup.Chunk) ([]f
 	var creations []fsm.CreateTable
 	var occupied []string
 	for _, table := range chunk.Catalog.Tables {
+		recorded := t.Table(table.Name)
+		if chunk.Format == 1 && recorded != nil {
+			addKindSuffixes(table.Format, recorded.Format)
+		}
 		source := chunk.Restore.Targets[table.Name]
 		create := fsm.CreateTable{Name: table.Name, Format: table.Format, Options: table.Options, Restoring: source}
 		if err := create.Check(t); err != nil {
 			return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 		}
 		creations = append(creations, create)
-		recorded := t.Table(table.Name)
 		if source == "" || recorded == nil || recorded.Restoring == source || chunk.Restore.Overwrite {
 			continue
 		}
@@ -87,6 +91,15 @@ func (m *Manager) planTables(ctx context.Context, chunk *tablebackup.Chunk) ([]f
 			"restore under another name with --table and --as, or pass --overwrite", topology.ErrConflict, occupied)
 	}
 	return creations, nil
+}
+
+// addKindSuffixes completes a format from a backup of version 1, whose kinds lack the suffixes in parentheses.
+func addKindSuffixes(old, recorded topology.TableFormat) {
+	for path, kind := range old.Kinds {
+		if strings.HasPrefix(recorded.Kinds[path], kind+" (") {
+			old.Kinds[path] = recorded.Kinds[path]
+		}
+	}
 }
 
 // hasKeys reports whether any partition has a key of the table.

@@ -54,3 +54,30 @@ func TestEncode_MatchesTheGoldenFile(t *testing.T) {
 		describeEncoding(t, nil, durationpb.New(time.Second))
 	golden.Format(t, "testdata/v1-values.golden", []byte(got))
 }
+
+func TestCompatible_ComparesTagsThatChangeTheEncoding(t *testing.T) {
+	type booking struct {
+		_             struct{} `cbor:",toarray"`
+		Debit, Credit int
+	}
+	type swapped struct {
+		_             struct{} `cbor:",toarray"`
+		Credit, Debit int
+	}
+	type plain struct {
+		ID int `cbor:"1" json:"id"`
+	}
+	type tagged struct {
+		ID int `cbor:"1,keyasint" json:"id,string"`
+	}
+	wantError(t, mustFor[swapped](t, CBOR).Compatible(mustFor[booking](t, CBOR).Schema()), ErrTypeMismatch)
+	for _, c := range []Codec{CBOR, JSON} {
+		wantError(t, mustFor[tagged](t, c).Compatible(mustFor[plain](t, c).Schema()), ErrTypeMismatch)
+	}
+}
+
+func TestCheckValue_RefusesAnUnrelatedStruct(t *testing.T) {
+	stored := encode(t, CBOR, struct{ A, B int }{})
+	wantError(t, mustFor[struct{ B, C int }](t, CBOR).CheckValue(stored), nil)
+	wantError(t, mustFor[struct{ C int }](t, CBOR).CheckValue(stored), ErrTypeMismatch)
+}

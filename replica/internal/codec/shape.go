@@ -24,6 +24,7 @@ type shape struct {
 	kind      string
 	name      string           // distinguishes types of one kind in a schema
 	fields    map[rawKey]field // of a struct
+	order     []string         // the names of the fields, as declared
 	key, elem *shape           // of a map or a list
 	complete  bool
 }
@@ -33,6 +34,8 @@ type field struct {
 	shape  *shape
 	typ    reflect.Type
 	quoted bool // the tag has the option "string"
+	// encoding is the option of the tag that changes the stored form, or "".
+	encoding string
 }
 
 // The kinds of shape that are not compared byte by byte.
@@ -42,6 +45,9 @@ const (
 	kindList   = "list"
 	kindOpaque = "self-encoded"
 )
+
+// kindTuple is a struct with the CBOR option toarray, which stores no names.
+const kindTuple = "tuple"
 
 // An inspector computes the shape of a type, and collects the reasons to refuse the type.
 type inspector struct {
@@ -166,7 +172,7 @@ func (in *inspector) inspectFields(s *shape, t reflect.Type, path string, outer 
 	for f := range t.Fields() {
 		name, options := in.format.parseTag(f)
 		if f.Name == "_" && strings.Contains(options, "toarray") {
-			s.kind = "tuple"
+			s.kind = kindTuple
 		}
 		if in.format.skips(f) {
 			continue
@@ -197,12 +203,24 @@ func (in *inspector) inspectFields(s *shape, t reflect.Type, path string, outer 
 			if _, taken := s.fields[key]; taken {
 				in.refuse("%s is the second field that is stored as %q: rename one with a tag", fieldPath, name)
 			}
+			s.order = append(s.order, name)
 			s.fields[key] = field{
 				name: name, shape: in.inspect(f.Type, fieldPath), typ: f.Type,
-				quoted: strings.Contains(options, "string"),
+				quoted: strings.Contains(options, "string"), encoding: in.format.encodingOption(options),
 			}
 		}
 	}
+}
+
+// encodingOption returns the value for field.encoding.
+func (f *format) encodingOption(options string) string {
+	switch {
+	case f == jsonFormat && strings.Contains(options, "string"):
+		return "string"
+	case f == cborFormat && strings.Contains(options, "keyasint"):
+		return "keyasint"
+	}
+	return ""
 }
 
 func indirect(t reflect.Type) reflect.Type {
@@ -228,12 +246,21 @@ const (
 // addShape describes s. outer lists the shapes that contain s, where a recursive type ends.
 func (sc schema) addShape(path string, s *shape, outer ...*shape) {
 	sc.Kinds[path] = strings.TrimSpace(s.kind + " " + s.name)
+	// The codec compares a tuple and a map key byte by byte, so no struct in them may change its fields.
+	isTuple := func(s *shape) bool { return s.kind == kindTuple }
+	isFixed := isTuple(s) || slices.ContainsFunc(outer, isTuple) || strings.Contains(path, "[key]")
+	if isFixed && len(s.order) > 0 {
+		sc.Kinds[path] += " (" + strings.Join(s.order, ", ") + ")"
+	}
 	if slices.Contains(outer, s) || len(outer) == maxSchemaDepth {
 		return
 	}
 	outer = append(outer, s)
 	for _, f := range s.fields {
 		sc.addShape(path+"."+f.name, f.shape, outer...)
+		if f.encoding != "" {
+			sc.Kinds[path+"."+f.name] += " (" + f.encoding + ")"
+		}
 	}
 	if s.key != nil {
 		sc.addShape(path+"[key]", s.key, outer...)
@@ -269,8 +296,17 @@ func (t *Typed[V]) Format() topology.TableFormat {
 	return topology.TableFormat{Codec: t.schema.Codec, Kinds: t.schema.Kinds}
 }
 
-// CheckValue returns the error that Decode would return.
+// CheckValue returns the error that Decode would return. It also refuses a stored struct if V has none of its fields.
 func (t *Typed[V]) CheckValue(data []byte) error {
-	_, err := t.Decode(data)
+	if _, err := t.Decode(data); err != nil || t.shape == nil || t.shape.kind != kindStruct {
+		return err
+	}
+	var err error
+	for key := range t.format.splitMap(data) {
+		if _, known := t.shape.fields[key]; known {
+			return nil
+		}
+		err = fmt.Errorf("%w: the type has none of the stored fields", ErrTypeMismatch)
+	}
 	return err
 }

@@ -127,6 +127,9 @@ func (s *Service) reviewDeclarations() {
 		if declared == nil {
 			continue
 		}
+		if problem := s.stored[recorded.Name].problem(declared.Format.Codec); problem != "" {
+			s.logger.Error("a table's record does not fit its stored values", "table", recorded.Name, "error", problem)
+		}
 		if differences := recorded.Differences(declared.Table); len(differences) > 0 {
 			s.logger.Warn("a table's declaration differs from its record; "+
 				`the recorded options apply until "clusterkit table alter" changes them`,
