@@ -65,7 +65,7 @@ type Node interface {
 	// stream to the application. access.OfConn returns the connection's client.
 	AcceptStream(net.Conn)
 	// ServeKeys serves an authorized request for the keys of a table, and blocks until the response is complete.
-	// It returns topology.ErrNotFound, without a response, if the catalog has no such table.
+	// It returns topology.ErrNotFound, without a response, if the cluster has never had the table.
 	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
 	Forwarder
 	Operator

@@ -84,6 +84,8 @@ func TestTable_CommandsOnRealNode(t *testing.T) {
 	checkScanAndDelete(n)
 	checkWatch(n)
 	checkKeyLookup(n)
+	checkAlter(n)
+	checkDrop(n)
 }
 
 // checkKeyLookup compares "clusterkit key" with the partitions that the table and GetPartition select.
@@ -109,7 +111,7 @@ func checkPut(n *tableNode) {
 	n.run(exitFailed, "cannot unmarshal", `put users new {"name":7}`)
 	n.run(exitFailed, "needs a JSON value", `put users new Ann`)
 	n.run(exitFailed, `has no key "new"`, "get users new")
-	n.run(exitFailed, "does not declare", "get nothing ann")
+	n.run(exitFailed, "has no table", "get nothing ann")
 	n.run(exitFailed, "omits .visits", `put users ann {"name":"Anne"}`)
 	n.run(exitFailed, "omits .name, .visits", `put users ann null`)
 	n.run(exitFailed, "exists", `put users ann {} --if-absent`)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/fxamacker/cbor/v2"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -83,6 +84,10 @@ func For[V any](c Codec) (*Typed[V], error) {
 		t.format = cborFormat
 	case jsonCodec:
 		t.format = jsonFormat
+	default:
+		if slices.Contains([]string{rawCodec{}.Name(), CBOR.Name(), JSON.Name()}, t.Name()) {
+			t.schema.Kinds[rootPath+customSuffix] = customMark
+		}
 	}
 	in := inspector{format: t.format, shapes: map[reflect.Type]*shape{}}
 	root := in.inspect(typ, typ.String())

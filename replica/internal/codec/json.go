@@ -25,6 +25,8 @@ import (
 //
 // Everything in given must be in shown. shown may have more, because a client may omit fields.
 
+var errNotJSON = errors.New("the body is not a single JSON value")
+
 var errNotUnicode = errors.New("a string is not valid Unicode: use UTF-8 and complete surrogate pairs")
 
 // UnmarshalStrict is json.Unmarshal for a request that consists of structs and slices. It refuses invalid Unicode,
@@ -74,7 +76,7 @@ func checkFields(decoder *json.Decoder, s *shape) error {
 // unmarshalKnown is like json.Unmarshal, but refuses unknown fields.
 func unmarshalKnown(body []byte, v any) error {
 	if !json.Valid(body) {
-		return errors.New("the body is not a single JSON value")
+		return errNotJSON
 	}
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
@@ -98,17 +100,26 @@ func checkShown(s *shape, given, shown []byte) error {
 	if bytes.Equal(bytes.TrimSpace(given), shown) {
 		return nil
 	}
-	if text.commas-text.names > protocol.MaxValueBytes { // Each element needs a byte. This limits the size of the tree.
-		return fmt.Errorf("%w: it has more than %d elements", ErrTooLarge, protocol.MaxValueBytes)
-	}
-	tree := parseTree(given)
-	if countNames(tree) != text.names {
-		return errors.New("an object repeats a name: use each name once")
+	tree, err := parseGiven(given, text)
+	if err != nil {
+		return err
 	}
 	if err := compareTrees(s, tree, parseTree(shown)); err != nil {
 		return fmt.Errorf("%s%w", rootPath, err)
 	}
 	return nil
+}
+
+// parseGiven is parseTree for a client's document. It refuses repeated names, and more elements than a value can have.
+func parseGiven(given []byte, text jsonText) (any, error) {
+	if text.commas-text.names > protocol.MaxValueBytes { // Each element needs a byte. This limits the size of the tree.
+		return nil, fmt.Errorf("%w: it has more than %d elements", ErrTooLarge, protocol.MaxValueBytes)
+	}
+	tree := parseTree(given)
+	if countNames(tree) != text.names {
+		return nil, errors.New("an object repeats a name: use each name once")
+	}
+	return tree, nil
 }
 
 // jsonText has the properties of a JSON document that parsing hides.

@@ -26,6 +26,7 @@ type shape struct {
 	fields    map[rawKey]field // of a struct
 	order     []string         // the names of the fields, as declared
 	key, elem *shape           // of a map or a list
+	custom    bool             // the kind does not determine which encodings the type reads
 	complete  bool
 }
 
@@ -86,7 +87,8 @@ func (in *inspector) inspect(t reflect.Type, path string) *shape {
 		in.inspectOpaque(s, t, path)
 		return s
 	}
-	in.readBack = in.readBack || in.format.decodesItself(t)
+	s.custom = in.format.decodesItself(t)
+	in.readBack = in.readBack || s.custom
 	switch t.Kind() {
 	case reflect.Struct:
 		s.kind = kindStruct
@@ -95,6 +97,7 @@ func (in *inspector) inspect(t reflect.Type, path string) *shape {
 	case reflect.Slice, reflect.Array:
 		s.kind = kindList
 		s.elem = in.inspect(t.Elem(), path+"[]")
+		s.custom = s.custom || isBytePointer(t.Elem())
 		if t.Kind() == reflect.Array {
 			s.name = fmt.Sprintf("of %d", t.Len())
 		}
@@ -223,6 +226,11 @@ func (f *format) encodingOption(options string) string {
 	return ""
 }
 
+// isBytePointer reports whether a list of t has the kinds of a byte slice, but not its encoding.
+func isBytePointer(t reflect.Type) bool {
+	return t.Kind() == reflect.Pointer && t.Elem().Kind() == reflect.Uint8
+}
+
 func indirect(t reflect.Type) reflect.Type {
 	if t.Kind() == reflect.Pointer {
 		return t.Elem()
@@ -239,6 +247,10 @@ type schema struct {
 
 const (
 	rootPath = "value"
+	// customSuffix follows a position whose encoding its kind does not determine, so that Recorded does not write it.
+	// The mark is an entry of its own, which keeps the schema compatible with one that lacks it.
+	customSuffix = "[encoding]"
+	customMark   = "custom"
 	// maxSchemaDepth keeps the schema of mutually recursive types small. Decode checks all levels.
 	maxSchemaDepth = 6
 )
@@ -251,6 +263,9 @@ func (sc schema) addShape(path string, s *shape, outer ...*shape) {
 	isFixed := isTuple(s) || slices.ContainsFunc(outer, isTuple) || strings.Contains(path, "[key]")
 	if isFixed && len(s.order) > 0 {
 		sc.Kinds[path] += " (" + strings.Join(s.order, ", ") + ")"
+	}
+	if s.custom {
+		sc.Kinds[path+customSuffix] = customMark
 	}
 	if slices.Contains(outer, s) || len(outer) == maxSchemaDepth {
 		return

@@ -27,16 +27,21 @@ func NewDB(r *router.Router) *DB {
 	return &DB{router: r, updates: combiner.NewUpdater(r), watches: watch.NewSet(r), formats: &verifiedFormats{}}
 }
 
+// NewRemoteDB returns a DB for the results of RemoteTable. Its requests fail if a table has been replaced by one
+// with another format since it was verified.
+func NewRemoteDB(config router.Config) *DB {
+	formats := &verifiedFormats{}
+	config.Transport = formatTransport{Transport: config.Transport, formats: formats}
+	db := NewDB(router.New(config))
+	db.formats = formats
+	return db
+}
+
 // ClientDB returns the DB of a client. Closing the client closes it.
 func ClientDB(c *client.Client) *DB {
 	return resources.GetOrCreate(c, func() *DB {
-		formats := &verifiedFormats{}
-		config := router.ClientConfig(c)
-		config.Transport = formatTransport{Transport: config.Transport, formats: formats}
-		r := router.New(config)
-		r.Tracer().SetProvider(c.TracerProvider())
-		db := NewDB(r)
-		db.formats = formats
+		db := NewRemoteDB(router.ClientConfig(c))
+		db.router.Tracer().SetProvider(c.TracerProvider())
 		return db
 	})
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var errNotStarted = fmt.Errorf("%w: the node has not started", tableerr.ErrUnavailable)
@@ -118,7 +117,7 @@ func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, err
 }
 
 // ServeKeys serves /tables/{table}/keys of the node's HTTP API, which has authenticated the request.
-// It returns topology.ErrNotFound, without a response, if this node does not declare the table.
+// It returns topology.ErrNotFound, without a response, if the cluster has never had the table.
 func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string) error {
 	if !s.running.Load() {
 		tablehttp.WriteAPIError(w, errNotStarted)
@@ -128,12 +127,19 @@ func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string)
 		tablehttp.WriteAPIError(w, err)
 		return nil
 	}
-	table := s.declared[name]
-	if table == nil || table.HTTP == nil {
-		return fmt.Errorf("%w: node %s does not declare the table %.130q: GET /tables lists the tables",
-			topology.ErrNotFound, s.nodeID, name)
+	t := s.node.Topology()
+	switch declared, record := s.declared[name], t.Table(name); {
+	case declared != nil && declared.HTTP != nil:
+		declared.HTTP.ServeNodeAPI(w, r)
+	case record != nil:
+		tablehttp.NewRecordedTable(s.undeclaredDB, record, t.DeclaringNodes(name)).ServeNodeAPI(w, r)
+	case !s.isAccepted():
+		tablehttp.WriteAPIError(w, errNotStarted) // Its catalog may be outdated.
+	case t.WasDropped(name):
+		tablehttp.WriteAPIError(w, fmt.Errorf("%w: %q", tableerr.ErrTableDropped, name))
+	default:
+		return tablehost.MissingTable(t, name)
 	}
-	table.HTTP.ServeNodeAPI(w, r)
 	return nil
 }
 

@@ -50,6 +50,9 @@ type Service struct {
 	tasks  *tasks.Group
 	router *router.Router
 	db     *rawtable.DB
+	// undeclaredDB serves the HTTP API for the tables that the node does not declare. They can be dropped and created
+	// again at any time, so it verifies their formats as a client does.
+	undeclaredDB *rawtable.DB
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls *combiner.Combiner
 	// snapshots holds the exports of local partitions. exportSlots is a semaphore for reading them.
@@ -99,6 +102,7 @@ func newService(node tablehost.Host) tablehost.Service {
 	s.tasks = config.Tasks
 	s.router = router.New(config)
 	s.db = rawtable.NewDB(s.router)
+	s.undeclaredDB = rawtable.NewRemoteDB(config)
 	s.methodCalls = combiner.New(combiner.Config{Spawn: s.spawnForMethods, Send: s.sendToEngine, Slots: s.methodSlots})
 	return s
 }
@@ -185,6 +189,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 	s.backups = backup.NewManager(s.node, s.router)
 	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
+	s.undeclaredDB.Router().Tracer().SetProvider(nodeOptions.TracerProvider)
 	config := server.Config{
 		Host:    s.node,
 		Options: nodeOptions,

@@ -115,15 +115,30 @@ func (c *sizeCache) retain(primaries map[int]partitionSize) {
 // primaryPartitions returns the partitions that this node is the primary of, by index and without their tables.
 func (r *Reporter) primaryPartitions() map[int]partitionSize {
 	primaries := make(map[int]partitionSize)
-	catalog := r.host.Topology().Tables
+	t := r.host.Topology()
 	r.server.Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
 			if span, ok := e.Span(partition.Index); ok && partition.Primary {
+				catalog := measurableTables(e, t, partition.Index)
 				primaries[partition.Index] = partitionSize{span: span, applied: partition.Applied, catalog: catalog}
 			}
 		}
 	})
 	return primaries
+}
+
+// measurableTables returns the tables of t, except those under whose name a partition still stores a dropped table.
+func measurableTables(e *engine.Engine, t *topology.Topology, partition int) []*topology.Table {
+	tables := t.Tables
+	for _, dropped := range slices.Backward(t.DroppedTables) {
+		if !e.HasDroppedKeys(t, partition, dropped.Name) {
+			break // A partition applies the drops in order.
+		}
+		if successor := t.Table(dropped.Name); successor != nil {
+			tables = slices.DeleteFunc(slices.Clone(tables), func(t *topology.Table) bool { return t == successor })
+		}
+	}
+	return tables
 }
 
 // partitionSizes returns the estimates for the partitions that this node is the primary of, by index and table.

@@ -1,0 +1,100 @@
+package tablehttp
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// NewRecordedTable returns the handler for a table that the node does not declare. It converts values by the record,
+// and refers a write that needs the Go type to declaringNodes. db must be a result of rawtable.NewRemoteDB.
+func NewRecordedTable(db *rawtable.DB, record *topology.Table, declaringNodes []string) *Table {
+	raw := db.RemoteTable(record.Name, 0, func(schema []byte) error { return checkRecord(record.Format, schema) })
+	if typed, ok := codec.PlainForRecord[string](record.Format); ok {
+		return NewTable(raw, rawtable.Values[string]{Table: record.Name, Codec: typed})
+	}
+	if typed, ok := codec.PlainForRecord[[]byte](record.Format); ok {
+		return NewTable(raw, rawtable.Values[[]byte]{Table: record.Name, Codec: typed})
+	}
+	recorded, isConvertible := codec.ForRecord(record.Format)
+	decode := func(key string, exists bool, stored []byte) (jsonValue, error) {
+		value := opaqueValue{table: record.Name, key: key, stored: stored, declaringNodes: declaringNodes}
+		if isConvertible {
+			return recordedValue{opaqueValue: value, codec: recorded, exists: exists}, nil
+		}
+		return value, nil
+	}
+	if isConvertible {
+		return &Table{raw: raw, valueType: valueType[any](), decode: decode}
+	}
+	return &Table{raw: raw, valueType: valueType[[]byte](), decode: decode}
+}
+
+// checkRecord compares this node's record of a table with that of a primary, which may be newer.
+func checkRecord(local topology.TableFormat, schema []byte) error {
+	var current topology.TableFormat
+	if err := json.Unmarshal(schema, &current); err != nil {
+		return fmt.Errorf("the table's schema is invalid: %w", err)
+	}
+	if current.Codec != local.Codec || local.CheckReader(current) != nil {
+		return fmt.Errorf("%w: the table's format has just changed: repeat the request", tableerr.ErrUnavailable)
+	}
+	return nil
+}
+
+// opaqueValue is a value that only a program with its Go type can convert. Its JSON form is that of the stored bytes.
+type opaqueValue struct {
+	table, key     string
+	stored         []byte
+	declaringNodes []string
+}
+
+func (v opaqueValue) toJSON() ([]byte, error) { return json.Marshal(append([]byte{}, v.stored...)) }
+
+func (v opaqueValue) toText() string { return strconv.Quote(string(v.stored)) }
+
+func (opaqueValue) asString() string { return "" }
+
+func (v opaqueValue) replace([]byte) ([]byte, error) { return nil, v.writeError(codec.ErrNeedsType) }
+
+// writeError adds the key to the error of a conversion, and the way forward to codec.ErrNeedsType.
+func (v opaqueValue) writeError(err error) error {
+	err = fmt.Errorf("replica: write key %q of table %q: %w", v.key, v.table, err)
+	switch {
+	case !errors.Is(err, codec.ErrNeedsType):
+		return err
+	case len(v.declaringNodes) == 0:
+		return fmt.Errorf("%w: no node declares the table, so write from a program with replica.Dial", err)
+	}
+	return fmt.Errorf("%w: send the request to a node that declares the table: %s",
+		err, strings.Join(v.declaringNodes, ", "))
+}
+
+// recordedValue is a value in CBOR or JSON.
+type recordedValue struct {
+	opaqueValue
+	codec  codec.Recorded
+	exists bool
+}
+
+func (v recordedValue) toJSON() ([]byte, error) { return v.codec.ToJSON(v.stored) }
+
+func (v recordedValue) toText() string { return v.codec.ToText(v.stored) }
+
+func (v recordedValue) replace(document []byte) ([]byte, error) {
+	encoded, err := v.codec.FromJSON(document)
+	if err == nil && v.exists {
+		err = v.codec.CheckReplaceable(v.stored)
+	}
+	if err != nil {
+		return nil, v.writeError(err)
+	}
+	return encoded, nil
+}
