@@ -67,7 +67,7 @@ type Operation struct {
 	hasStarted bool
 	// waitIndex is the entry that the operation waits for.
 	waitIndex uint64
-	// awaitedWrites means that a scan or an export has waited for the writes that were acknowledged before their commit.
+	// awaitedWrites means that a scan or an export has waited for the writes that were acknowledged early.
 	awaitedWrites bool
 	// queuedBytes and reservedBytes are the size of a write while it is queued or admitted.
 	queuedBytes, reservedBytes int

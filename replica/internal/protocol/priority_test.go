@@ -64,7 +64,8 @@ func TestClaimSet_AgreesWithItsKeys(t *testing.T) {
 		for _, name := range names {
 			inA, inB := has(a, name), has(b, name)
 			overlaps = overlaps || (inA && inB)
-			if setA.Has(Key{Name: name}) != inA || setA.Has(Key{Table: "other", Name: name}) || (covers && inB && !inA) {
+			inOtherTable := setA.Has(Key{Table: "other", Name: name})
+			if setA.Has(Key{Name: name}) != inA || inOtherTable || (covers && inB && !inA) {
 				t.Fatalf("the set is wrong about %q", name)
 			}
 		}
