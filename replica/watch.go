@@ -55,8 +55,8 @@ type Event[V any] struct {
 // The caller may continue after two kinds of errors. [ErrUnavailable] repeats every few seconds while the
 // key's primary is unreachable. A value that cannot be decoded comes as an EventPut without a Value.
 // Any other error is the last one: the cause of ctx, clusterkit.ErrStopped, client.ErrClosed,
-// [ErrTooManyWatches], [ErrIncompatible], [ErrDamaged], client.ErrClusterChanged, or an error about the table or
-// the key.
+// [ErrTooManyWatches], [ErrIncompatible], [ErrDamaged], [ErrTableDropped], client.ErrClusterChanged, or an error about
+// the table or the key.
 //
 // The watch runs while the caller ranges over it. Leaving the loop releases everything.
 func (t *Table[V]) Watch(ctx context.Context, key string) iter.Seq2[Event[V], error] {
@@ -85,6 +85,7 @@ type WatchOption struct{ from watch.Cursor }
 // ResumeFrom continues with the event after the one that had the cursor, without a listing or an EventSynced.
 // If the cursor is too old or belongs to another cluster, the first event is EventResync. A cursor of another
 // table or prefix is [ErrInvalid]. The zero Cursor has no effect: start with an empty state.
+// A cursor from before a drop of the table gets [ErrTableDropped], unless it is too old.
 func ResumeFrom(cursor Cursor) WatchOption { return WatchOption{from: cursor.raw} }
 
 // WatchPrefix follows the keys that start with prefix. It lists the current entries as EventPut, in no particular

@@ -27,4 +27,10 @@ func TestSpace_ReportsRarelyAndBeforeTheDiskIsFull(t *testing.T) {
 	if room := topo.DiskUsage().Room(self, topology.WatermarkHigh); room >= 0 || reports > 50 {
 		t.Errorf("got %d reports and room for %d bytes, want at most 50 and no room", reports, room)
 	}
+
+	topo.PartitionBytes[0] = step
+	emptied := Space{CapacityBytes: self.CapacityBytes, PartitionBytes: map[int]int64{0: 0}}
+	if _, needed := emptied.Report(topo, self); !needed {
+		t.Error("the deletion of all data causes no report")
+	}
 }

@@ -110,9 +110,9 @@ type DB struct {
 	wake          chan struct{} // asks the monitor for a new status
 	uncounted     atomic.Int64  // bytes written since the status was taken
 	stalls        atomic.Int64
-	deletes       atomic.Int64 // deletes that the reclaimer has not seen
-	deletedRange  atomic.Bool  // there are range deletes that the reclaimer has not seen
-	snapshotFiles atomic.Int64 // numbers the snapshot files
+	deletes       atomic.Int64  // deletes that the reclaimer has not seen
+	rangeDeleted  chan struct{} // wakes the reclaimer
+	snapshotFiles atomic.Int64  // numbers the snapshot files
 }
 
 var _ kv.Reader = (*DB)(nil)
@@ -121,13 +121,14 @@ var _ kv.Reader = (*DB)(nil)
 // truncated, or if the metadata is damaged, the error wraps a *kv.DamageError. A bad block does not make Open fail.
 func Open(config Config) (*DB, error) {
 	db := &DB{
-		config:      config,
-		failed:      make(chan struct{}),
-		drained:     make(chan struct{}),
-		resources:   make(map[io.Closer]struct{}),
-		lastFlush:   make(chan (<-chan struct{}), 1),
-		replaceLock: make(chan struct{}, 1),
-		wake:        make(chan struct{}, 1),
+		config:       config,
+		failed:       make(chan struct{}),
+		drained:      make(chan struct{}),
+		resources:    make(map[io.Closer]struct{}),
+		lastFlush:    make(chan (<-chan struct{}), 1),
+		replaceLock:  make(chan struct{}, 1),
+		rangeDeleted: make(chan struct{}, 1),
+		wake:         make(chan struct{}, 1),
 	}
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
 	db.scheduler.db = db

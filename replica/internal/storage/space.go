@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 const (
@@ -246,14 +248,22 @@ func (db *DB) reclaimLoop() {
 		changed   = true // there were deletes since the last compaction
 		delay     = idleInterval
 	)
-	for db.sleep(delay) == nil {
+	for {
+		select {
+		case <-db.ctx.Done():
+			return
+		case <-time.After(delay):
+		case <-db.rangeDeleted:
+			if db.flushRangeDeletes() != nil {
+				return
+			}
+			changed = true
+		}
 		delay = idleInterval
 		recent := db.deletes.Swap(0)
 		unflushed += recent
 		burstEnded := recent < manyDeletes && unflushed >= manyDeletes
-		isFlushDue := unflushed > 0 && (db.Full() || burstEnded || time.Since(lastFlush) > maxDeleteAge)
-		// An iterator has to step over each key that a range delete covers in the same memtable.
-		if db.deletedRange.Swap(false) || isFlushDue {
+		if unflushed > 0 && (db.Full() || burstEnded || time.Since(lastFlush) > maxDeleteAge) {
 			if db.Flush(db.ctx) != nil {
 				return
 			}
@@ -280,6 +290,29 @@ func (db *DB) reclaimLoop() {
 		changed = err != nil
 		delay += idleInterval + 4*time.Since(start) // leaves most of the disk's time to other work
 	}
+}
+
+// flushRangeDeletes flushes a burst of range deletes, and waits for a new status. The flush also helps reads, because
+// an iterator has to step over each key that a range delete covers in the same memtable.
+func (db *DB) flushRangeDeletes() error {
+	if err := db.sleep(busyInterval); err != nil {
+		return err
+	}
+	select {
+	case <-db.rangeDeleted: // The flush includes these too.
+	default:
+	}
+	if err := db.Flush(db.ctx); err != nil {
+		return err
+	}
+	// Pebble estimates the deleted bytes in the background. If that takes longer, a later status has them.
+	if err := db.sleep(busyInterval); err != nil {
+		return err
+	}
+	replaced := db.status.Load().replaced
+	wakeup.Signal(db.wake)
+	_, err := receive(db.ctx, db, replaced)
+	return err
 }
 
 // compactAll moves all data to the last level, in pieces that fit the headroom.

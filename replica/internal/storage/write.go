@@ -98,7 +98,7 @@ func (b *Batch) Commit() error {
 	}
 	db.deletes.Add(b.deletes)
 	if b.hasRangeDeletes {
-		db.deletedRange.Store(true)
+		wakeup.Signal(db.rangeDeleted)
 	}
 	return errors.Join(b.batch.Close(), db.stopError())
 }
