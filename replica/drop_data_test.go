@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"iter"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -44,6 +45,13 @@ func TestDrop_EndsWatchesAlthoughTheNameIsUsedAgain(t *testing.T) {
 				})
 			}
 		}
+		watches.Go(func() {
+			response := httptest.NewRecorder()
+			stock.ServeHTTP(response, httptest.NewRequestWithContext(ctx, "GET", "/?watch=true", nil))
+			if body := response.Body.String(); !strings.Contains(body, "table_dropped") || ctx.Err() != nil {
+				l.T.Errorf("the HTTP watch ends with %q", body)
+			}
+		})
 		time.Sleep(time.Second)
 		l.operate(fsm.DropTable{Name: "stock"})
 		must(l.T, l.deploy(3, withStock(Options{})))

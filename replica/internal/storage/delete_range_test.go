@@ -10,7 +10,9 @@ import (
 
 func TestDeleteRange_FreesSpaceWithoutFurtherWrites(t *testing.T) {
 	const bucketCount, keys, deletedKeys, valueBytes = 16, 50, 5, 4 << 10
-	for _, c := range []struct{ volatile, restart bool }{{}, {volatile: true}, {restart: true}} {
+	for _, c := range []struct{ volatile, restart, inL0 bool }{
+		{}, {volatile: true}, {restart: true}, {inL0: true}, {inL0: true, restart: true},
+	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				config := Config{Dir: t.TempDir(), Volatile: c.volatile, ReserveBytes: -1}
@@ -22,7 +24,10 @@ func TestDeleteRange_FreesSpaceWithoutFurtherWrites(t *testing.T) {
 					}
 					deletes.DeleteRange(kv.Span{Start: key(bucket, 0), End: key(bucket, deletedKeys)})
 				}
-				check(t, db.compactAll())
+				check(t, db.Flush(t.Context()))
+				if !c.inL0 {
+					check(t, db.compactAll())
+				}
 				check(t, deletes.Commit())
 				if c.restart {
 					check(t, db.Flush(t.Context()))

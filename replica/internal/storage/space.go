@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 const (
@@ -246,6 +244,7 @@ func (db *DB) reclaimLoop() {
 		unflushed int64 // deletes that may be in a memtable
 		lastFlush = time.Now()
 		changed   = true // there were deletes since the last compaction
+		checkL0   = true // L0 may have range deletes
 		delay     = idleInterval
 	)
 	for {
@@ -258,6 +257,14 @@ func (db *DB) reclaimLoop() {
 				return
 			}
 			changed = true
+			checkL0 = true
+		}
+		if checkL0 && !db.healer.isBlocked() {
+			err := db.compactRangeDeletesInL0()
+			if err != nil {
+				db.backgroundError(err)
+			}
+			checkL0 = err != nil
 		}
 		delay = idleInterval
 		recent := db.deletes.Swap(0)
@@ -290,29 +297,6 @@ func (db *DB) reclaimLoop() {
 		changed = err != nil
 		delay += idleInterval + 4*time.Since(start) // leaves most of the disk's time to other work
 	}
-}
-
-// flushRangeDeletes flushes a burst of range deletes, and waits for a new status. The flush also helps reads, because
-// an iterator has to step over each key that a range delete covers in the same memtable.
-func (db *DB) flushRangeDeletes() error {
-	if err := db.sleep(busyInterval); err != nil {
-		return err
-	}
-	select {
-	case <-db.rangeDeleted: // The flush includes these too.
-	default:
-	}
-	if err := db.Flush(db.ctx); err != nil {
-		return err
-	}
-	// Pebble estimates the deleted bytes in the background. If that takes longer, a later status has them.
-	if err := db.sleep(busyInterval); err != nil {
-		return err
-	}
-	replaced := db.status.Load().replaced
-	wakeup.Signal(db.wake)
-	_, err := receive(db.ctx, db, replaced)
-	return err
 }
 
 // compactAll moves all data to the last level, in pieces that fit the headroom.
