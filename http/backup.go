@@ -1,14 +1,17 @@
 package http
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // BackupService exports and imports the application data that the nodes store, for backup and restore.
@@ -53,7 +56,7 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	body, err := json.Marshal(chunk)
+	body, err := encodeChunk(chunk)
 	if err != nil {
 		return codeInternal.errorf("store %q has exported invalid JSON: %v", chunk.Store, err)
 	}
@@ -65,6 +68,16 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Cache-Control", "no-store")
 	writeBody(w, http.StatusOK, "application/json", body)
 	return nil
+}
+
+// encodeChunk returns the JSON form of a chunk. It does not validate the data of the tables, because encoding/json
+// has produced it. That would take longer than reading the keys.
+func encodeChunk(chunk BackupChunk) ([]byte, error) {
+	if chunk.Store != topology.TableStore || len(chunk.Data) == 0 {
+		return json.Marshal(chunk)
+	}
+	envelope, err := json.Marshal(BackupChunk{Store: chunk.Store, Next: chunk.Next})
+	return fmt.Appendf(bytes.TrimSuffix(envelope, []byte("}")), `,"data":%s}`, chunk.Data), err
 }
 
 // beginRestore serves POST /backup/begin. It raises the fencing tokens, and applies those settings of a backup that

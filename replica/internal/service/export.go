@@ -25,6 +25,10 @@ const (
 	snapshotIdleTimeout = 2 * time.Minute
 	// maxExportPages limits the pages that a node reads at a time.
 	maxExportPages = 8
+	// A node that receives writes pauses after each page, for exportPauseFactor times as long as it has read, and at
+	// most for maxExportPause. The rest of the backup waits too, which leaves CPU and disk time to the writes.
+	exportPauseFactor = 3
+	maxExportPause    = 100 * time.Millisecond
 )
 
 // exportSnapshot is an open export of one partition.
@@ -121,6 +125,7 @@ func (s *Service) exportPage(ctx context.Context, request *protocol.Request) pro
 		}
 	}
 
+	defer s.yieldToWrites(ctx, time.Now())
 	var packer tablebackup.Packer
 	var table string
 	next, err := snapshot.Read(request.Export.From, exportPageBytes, func(tableName, key []byte, r protocol.Record) {
@@ -142,6 +147,19 @@ func (s *Service) exportPage(ctx context.Context, request *protocol.Request) pro
 		return s.handleExportError(err)
 	}
 	return response
+}
+
+// yieldToWrites pauses after a page if the node has written its log since the previous page.
+func (s *Service) yieldToWrites(ctx context.Context, pageStarted time.Time) {
+	if s.loggedSinceExport.Swap(false) {
+		wakeup.Sleep(ctx, min(exportPauseFactor*time.Since(pageStarted), maxExportPause))
+	}
+}
+
+// observeLogWrite is server.Config.OnLogWrite.
+func (s *Service) observeLogWrite(took time.Duration) {
+	s.counters.ObserveLogWrite(took)
+	s.loggedSinceExport.Store(true)
 }
 
 // isInternalTable reports whether the library owns a table. Its name starts with a control character.

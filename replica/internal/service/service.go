@@ -58,6 +58,8 @@ type Service struct {
 	// snapshots holds the exports of local partitions. exportSlots is a semaphore for reading them.
 	snapshots   idleSnapshots
 	exportSlots chan struct{}
+	// loggedSinceExport is set by each write to the log, and cleared by each page of an export.
+	loggedSinceExport atomic.Bool
 	// catalog and accepted cache the results of latestCatalog and isAccepted.
 	catalog  atomic.Pointer[catalog]
 	accepted atomic.Bool
@@ -203,7 +205,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		SlowThreshold: options.SlowReplicaThreshold,
 		Admit:         s.applyAwaitedCatalog,
 		OnNotice:      s.handleNotice,
-		OnLogWrite:    s.counters.ObserveLogWrite,
+		OnLogWrite:    s.observeLogWrite,
 	}
 	for _, adjust := range slices.Backward(s.serverAdjustments) {
 		adjust(&config)

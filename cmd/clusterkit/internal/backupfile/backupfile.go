@@ -6,6 +6,7 @@ package backupfile
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
@@ -56,6 +57,7 @@ type trailer struct {
 
 // A Writer writes one file. It is not safe for concurrent use.
 type Writer struct {
+	out     io.Writer // also writes to sum
 	encoder *json.Encoder
 	sum     hash.Hash
 	trailer trailer
@@ -65,17 +67,23 @@ type Writer struct {
 func NewWriter(w io.Writer, header Header) (*Writer, error) {
 	header.Format = formatVersion
 	sum := sha256.New()
-	encoder := json.NewEncoder(io.MultiWriter(w, sum))
+	out := io.MultiWriter(w, sum)
+	encoder := json.NewEncoder(out)
 	if err := encoder.Encode(header); err != nil {
 		return nil, err
 	}
-	return &Writer{encoder: encoder, sum: sum, trailer: trailer{Keys: len(header.Data)}}, nil
+	return &Writer{out: out, encoder: encoder, sum: sum, trailer: trailer{Keys: len(header.Data)}}, nil
 }
 
-// Add writes one chunk.
+// Add writes one chunk, whose data must be valid JSON.
 func (w *Writer) Add(chunk Chunk) error {
 	w.trailer.Chunks++
-	return w.encoder.Encode(chunk)
+	if bytes.IndexByte(chunk.Data, '\n') >= 0 {
+		return w.encoder.Encode(chunk) // It puts the data on one line, but is slow.
+	}
+	store, _ := json.Marshal(chunk.Store) // A string always has a JSON form.
+	_, err := fmt.Fprintf(w.out, `{"store":%s,"data":%s}`+"\n", store, chunk.Data)
+	return err
 }
 
 // Finish writes the trailer. Read refuses a file without it, so do not call Finish after an error.
