@@ -66,6 +66,7 @@ func (c *restoreCmd) restoreStream(e *env, r io.Reader) error {
 		_ = file.Close()
 		_ = os.Remove(file.Name())
 	}()
+	_ = os.Remove(file.Name()) // Where that works for an open file, a killed process leaves no copy.
 	return c.restore(e, io.TeeReader(r, file), file)
 }
 
@@ -146,8 +147,13 @@ func (r *restoration) check(ctx context.Context) error {
 
 // compareOptions adds a note for each existing table that has other options than in the backup.
 func (r *restoration) compareOptions(ctx context.Context) error {
-	if r.backup.tables.Format != tablebackup.Version || len(r.plan.Tables) == 0 {
-		return nil // The backup has no options.
+	if len(r.plan.Tables) == 0 {
+		return nil
+	}
+	if r.backup.tables.Format == 1 {
+		r.notes = append(r.notes, "This older backup has no table options, so a table that it creates has no TTL. "+
+			`Use "clusterkit table alter" to set one.`)
+		return nil
 	}
 	var report api.TableReport
 	if err := r.get(ctx, "tables", nil, &report); err != nil {

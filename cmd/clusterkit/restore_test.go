@@ -145,6 +145,12 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	restore(exitOK, "copy", "--table files --as copy")
 	restore(exitFailed, `["copy"] are not empty`, "--table files --as copy")
 	wantStored("new new new")
+	if n.kit.Snapshot().Offsets.Epoch != 0 {
+		t.Error("a restore under another name has raised the epochs")
+	}
+	n.must(n.users.Set(n.ctx, "newer than the backup", testUser{}))
+	restore(exitFailed, `["users"] are not empty`, "--table users")
+	n.must(n.users.Delete(n.ctx, "newer than the backup"))
 	run(exitOK, "", "table", "alter", "files", "--ttl=1h", "--addr", n.addr)
 	restore(exitOK, `"files" keeps its options`, "--table files --overwrite")
 	wantStored("new old new")

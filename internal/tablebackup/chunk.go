@@ -65,10 +65,12 @@ type Part struct {
 
 // Restore has the instructions of "clusterkit restore" for one chunk.
 type Restore struct {
-	// Targets maps each table that gets keys to an ID of their source, for topology.Table.Restoring.
+	// Targets maps each restored table to an ID of its source, for topology.Table.Restoring.
 	// Each must be empty or already have that ID, unless Overwrite is set.
 	Targets   map[string]string `json:"targets,omitempty"`
 	Overwrite bool              `json:"overwrite,omitempty"`
+	// KeepTokens leaves the epochs, revisions and clocks of the cluster alone. A renamed table has new keys.
+	KeepTokens bool `json:"keep_tokens,omitempty"`
 	// DryRun makes the node only check the chunk.
 	DryRun bool `json:"dry_run,omitempty"`
 	// Finish means that all keys of the Targets are written.

@@ -51,12 +51,12 @@ func (s *Summary) Plan(options Options) (*Plan, error) {
 		table.Name = cmp.Or(options.As, source)
 		p.Tables = append(p.Tables, table)
 		p.newNames[source] = table.Name
-		if table.Keys > 0 {
-			p.targets[table.Name] = options.BackupID + "/" + source
-		}
+		p.targets[table.Name] = options.BackupID + "/" + source
 	}
 	return p, nil
 }
+
+func (p *Plan) renames() bool { return p.options.As != "" && p.options.As != p.options.Tables[0] }
 
 // Begin returns the request that checks the tables. Unless dryRun is set, it also records them, and raises the
 // revisions above those of the backup.
@@ -67,7 +67,7 @@ func (p *Plan) Begin(dryRun bool) *Chunk {
 	}
 	return &Chunk{
 		Format: p.summary.Format, Revision: p.summary.revision, Clock: p.summary.clock, Catalog: catalog,
-		Restore: Restore{Targets: p.targets, Overwrite: p.options.Overwrite, DryRun: dryRun},
+		Restore: Restore{Targets: p.targets, Overwrite: p.options.Overwrite, DryRun: dryRun, KeepTokens: p.renames()},
 	}
 }
 
@@ -91,7 +91,7 @@ func (p *Plan) Convert(exported *Chunk) (request *Chunk, keys int64, err error) 
 	}
 	return &Chunk{
 		Format: Version, Revision: p.summary.revision, Clock: p.summary.clock, Parts: []Part{{Entries: packer.Bytes()}},
-		Restore: Restore{BackupTime: p.options.BackupTime},
+		Restore: Restore{BackupTime: p.options.BackupTime, KeepTokens: p.renames()},
 	}, keys, nil
 }
 

@@ -49,7 +49,7 @@ type CreateTable struct {
 	Restoring string `json:",omitempty"`
 }
 
-// FinishRestore clears Table.Restoring. It fails if a table was dropped, or if another restore has begun to write one.
+// FinishRestore clears Table.Restoring. It fails if a table is missing, or has the ID of another restore.
 type FinishRestore struct {
 	// Tables maps the name of each table to its CreateTable.Restoring.
 	Tables map[string]string
@@ -95,7 +95,7 @@ func (c RegisterNode) CheckTables(t *topology.Topology) error {
 		}
 		errs = append(errs, table.check(t))
 	}
-	return errors.Join(append(errs, checkTableCount(total))...)
+	return errors.Join(append(errs, CheckTableCount(total))...)
 }
 
 // DeclaredNames returns the value of Node.Tables for a registration with the given tables.
@@ -145,7 +145,8 @@ func validateTable(name string, options topology.TableOptions) error {
 	return nil
 }
 
-func checkTableCount(count int) error {
+// CheckTableCount returns an error if a catalog cannot have that many tables.
+func CheckTableCount(count int) error {
 	if count > topology.MaxTables {
 		return fmt.Errorf("the cluster would have %d tables, and the limit is %d: drop some", count, topology.MaxTables)
 	}
@@ -221,7 +222,7 @@ func (c CreateTable) Check(t *topology.Topology) error {
 	}
 	recorded := t.Table(c.Name)
 	if recorded == nil {
-		return checkTableCount(len(t.Tables) + 1)
+		return CheckTableCount(len(t.Tables) + 1)
 	}
 	if recorded.Format.Codec == "" {
 		return nil

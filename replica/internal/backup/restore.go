@@ -47,7 +47,7 @@ func (m *Manager) Import(ctx context.Context, data json.RawMessage) error {
 			return fmt.Errorf("record table %q: %w", create.Name, err)
 		}
 	}
-	if err := m.raiseOffsets(ctx, topology.Offsets{Revision: chunk.Revision, Clock: chunk.Clock}); err != nil {
+	if err := m.raiseOffsets(ctx, chunk); err != nil {
 		return fmt.Errorf("raise the revisions above those of the backup: %w", err)
 	}
 	return m.writeInSteps(ctx, m.applyDeadlines(mutations, chunk.Restore.BackupTime))
@@ -64,10 +64,11 @@ func (m *Manager) planTables(ctx context.Context, chunk *tablebackup.Chunk) ([]f
 	t := m.host.Topology()
 	var creations []fsm.CreateTable
 	var occupied []string
+	total := len(t.Tables)
 	for _, table := range chunk.Catalog.Tables {
 		recorded := t.Table(table.Name)
-		if chunk.Format == 1 && recorded != nil {
-			addKindSuffixes(table.Format, recorded.Format)
+		if chunk.Format == 1 {
+			upgradeKinds(table.Format, recorded)
 		}
 		source := chunk.Restore.Targets[table.Name]
 		create := fsm.CreateTable{Name: table.Name, Format: table.Format, Options: table.Options, Restoring: source}
@@ -75,7 +76,11 @@ func (m *Manager) planTables(ctx context.Context, chunk *tablebackup.Chunk) ([]f
 			return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 		}
 		creations = append(creations, create)
-		if source == "" || recorded == nil || recorded.Restoring == source || chunk.Restore.Overwrite {
+		if recorded == nil {
+			total++
+			continue
+		}
+		if source == "" || recorded.Restoring == source || chunk.Restore.Overwrite {
 			continue
 		}
 		hasKeys, err := m.hasKeys(ctx, table.Name)
@@ -90,15 +95,27 @@ func (m *Manager) planTables(ctx context.Context, chunk *tablebackup.Chunk) ([]f
 		return nil, fmt.Errorf("%w: the tables %q are not empty: empty them with \"clusterkit table delete --all\", "+
 			"restore under another name with --table and --as, or pass --overwrite", topology.ErrConflict, occupied)
 	}
+	if err := fsm.CheckTableCount(total); err != nil {
+		return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
+	}
 	return creations, nil
 }
 
-// addKindSuffixes completes a format from a backup of version 1, whose kinds lack the suffixes in parentheses.
-func addKindSuffixes(old, recorded topology.TableFormat) {
+// upgradeKinds adapts a format from a backup of version 1, whose kinds lack the suffixes in parentheses. It takes them
+// from the table's record, which may be nil. Without a recorded type it removes a composite one, because the cluster
+// could otherwise refuse the program that has written the values.
+func upgradeKinds(old topology.TableFormat, recorded *topology.Table) {
+	var known map[string]string
+	if recorded != nil {
+		known = recorded.Format.Kinds
+	}
 	for path, kind := range old.Kinds {
-		if strings.HasPrefix(recorded.Kinds[path], kind+" (") {
-			old.Kinds[path] = recorded.Kinds[path]
+		if strings.HasPrefix(known[path], kind+" (") {
+			old.Kinds[path] = known[path]
 		}
+	}
+	if len(known) == 0 && len(old.Kinds) > 1 {
+		clear(old.Kinds)
 	}
 }
 
@@ -203,19 +220,22 @@ func validateMutations(mutations []protocol.Mutation) error {
 	return nil
 }
 
-// raiseOffsets makes all partitions issue revisions and clocks above floor. The offsets apply to all
+// raiseOffsets makes all partitions issue revisions and clocks above those of a chunk. The offsets apply to all
 // partitions, because a key may have been in any partition of the source.
-func (m *Manager) raiseOffsets(ctx context.Context, floor topology.Offsets) error {
+func (m *Manager) raiseOffsets(ctx context.Context, chunk *tablebackup.Chunk) error {
+	if chunk.Restore.KeepTokens {
+		return m.syncWithPrimaries(ctx)
+	}
 	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
 	current := m.host.Topology().Offsets
 	var commands []fsm.Command
-	// POST /backup/begin has raised the tokens already, unless the caller only imports chunks.
-	if current.Epoch == 0 || current.Revision < floor.Revision {
-		commands = append(commands, fsm.RaiseTokens{Revision: floor.Revision})
+	beginsRestore := len(chunk.Restore.Targets) > 0
+	if beginsRestore || current.Epoch == 0 || current.Revision < chunk.Revision {
+		commands = append(commands, fsm.RaiseTokens{Revision: chunk.Revision})
 	}
-	if current.Clock < floor.Clock {
-		commands = append(commands, fsm.RaiseOffsets{Clock: floor.Clock.Truncate(time.Second) + time.Second})
+	if current.Clock < chunk.Clock {
+		commands = append(commands, fsm.RaiseOffsets{Clock: chunk.Clock.Truncate(time.Second) + time.Second})
 	}
 	if len(commands) > 0 {
 		if err := m.host.Operate(ctx, commands...); err != nil {
@@ -223,7 +243,7 @@ func (m *Manager) raiseOffsets(ctx context.Context, floor topology.Offsets) erro
 		}
 	}
 	// If another node has raised the clock first, this node may not have applied that yet.
-	for t := m.host.Topology(); t.Offsets.Clock < floor.Clock; t = m.host.Topology() {
+	for t := m.host.Topology(); t.Offsets.Clock < chunk.Clock; t = m.host.Topology() {
 		if err := m.host.WaitVersion(ctx, t.Version+1); err != nil {
 			return err
 		}
