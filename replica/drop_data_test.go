@@ -111,3 +111,27 @@ func TestDrop_FreesTheDiskOfEveryReplica(t *testing.T) {
 		l.wantNumber(l.on(2), "kept", 1)
 	})
 }
+
+func TestDrop_EndsAScanAlthoughTheNameIsUsedAgain(t *testing.T) {
+	runDeploy(t, func(l *deployLab) {
+		values := make(map[string]int)
+		for i := range 1000 {
+			values[fmt.Sprint("{tag}", i)] = i
+		}
+		l.operate(fsm.CreateTable{Name: "stock"})
+		stock := l.dialStock()
+		fill := func() bool { return stock.SetMany(l.ctx, values) == nil }
+		l.Await(time.Second, "the table works", fill)
+		recreate := sync.OnceFunc(func() {
+			time.Sleep(time.Second) // The scan fetches one page ahead.
+			must(l.T, l.kit(1).Admin().DropTable(l.ctx, "stock"))
+			l.operate(fsm.CreateTable{Name: "stock"})
+			l.Await(time.Second, "the new table works", fill)
+		})
+		var last error
+		for _, last = range stock.Scan(l.ctx, "{tag}") {
+			recreate()
+		}
+		wantError(l.T, last, ErrTableDropped)
+	})
+}

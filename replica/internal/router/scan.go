@@ -57,6 +57,7 @@ type scanner struct {
 	router  *Router
 	keys    protocol.Range
 	timeout time.Duration
+	catalog CatalogVersion
 	// remaining is the number of records that the caller still wants, and last is the latest that it got.
 	remaining int
 	last      *protocol.Record
@@ -229,10 +230,12 @@ func (s *scanner) fetch(ctx context.Context, target Shard, keys protocol.Range, 
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	var response protocol.Response
-	err := s.router.SendToShard(ctx, target, &protocol.Request{Op: protocol.OpScan, Range: keys}, &response)
+	request := protocol.Request{Op: protocol.OpScan, Range: keys, CatalogVersion: s.catalog.Load()}
+	err := s.router.SendToShard(ctx, target, &request, &response)
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return scanPage{err: err}
 	}
+	s.catalog.Observe(response.TopologyVersion)
 	records := response.Records
 	if len(records) == 0 {
 		return scanPage{}

@@ -17,7 +17,7 @@ import (
 type partitionFollower struct {
 	set      *Set
 	keys     protocol.Range
-	catalog  *catalogVersion
+	catalog  *router.CatalogVersion
 	target   router.Shard
 	index    int
 	progress partitionProgress
@@ -89,7 +89,7 @@ func (f *partitionFollower) poll(
 	request.CatalogVersion = f.catalog.Load()
 	err := f.set.poll(ctx, f.target, request, response, timeout)
 	if err == nil {
-		f.catalog.observe(response.TopologyVersion)
+		f.catalog.Observe(response.TopologyVersion)
 	}
 	return err
 }

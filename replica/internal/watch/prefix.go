@@ -61,7 +61,7 @@ type prefixWatch struct {
 	held *policy.Reservation
 
 	clusterID string
-	catalog   catalogVersion
+	catalog   router.CatalogVersion
 	// progress is what the consumer has got of each partition. It is nil before a listing.
 	progress []partitionProgress
 	// unlisted counts the partitions whose listing is incomplete. The cursor is zero until there are none.
