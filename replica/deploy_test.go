@@ -203,6 +203,9 @@ func TestDeploy_AdoptsTheTablesOfOlderDataDirs(t *testing.T) {
 		checkGroup(l.T, l.Running()[3].App, inPebble)
 		_, err := os.Stat(filepath.Join(server.Dir(l.Dir(3)), "adopted"))
 		must(l.T, err)
+		if format, err := os.ReadFile(filepath.Join(server.Dir(l.Dir(3)), "format")); string(format) != "3\n" {
+			l.T.Errorf("got the format %q, %v; an older build would open the store", format, err)
+		}
 	})
 }
 

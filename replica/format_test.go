@@ -54,7 +54,7 @@ func TestStart_RefusesANewerDataDirAndChangesNothing(t *testing.T) {
 		for _, change := range []struct{ file, old, newer string }{
 			{"identity.json", `"format": 2`, `"format": 9`},
 			{"identity.json", `"cluster_version": 1`, `"cluster_version": 9`},
-			{"replica/format", "1", "9"},
+			{"replica/format", "3", "9"},
 			{"replica/wal/segment-1.wal", "CKITWAL\n\x01", "CKITWAL\n\x09"},
 		} {
 			path := filepath.Join(dir, change.file)

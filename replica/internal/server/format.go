@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,10 +21,8 @@ const (
 	formatFile = "format"
 	// dirFormat is the version of everything in Dir: the log and its batches, pebble's files, the keys and the values.
 	// A release must raise the number in formatFile before it writes a newer format of any of them.
-	dirFormat = 1
-	// quarantineFormat adds the file data/DAMAGE. A build that ignores it would report unreadable keys as absent.
-	// A directory gets this version only when it first needs the file, so an intact node can still roll back.
-	quarantineFormat = 2
+	// Version 2 added the file data/DAMAGE. Version 3 added dropped tables and wall-clock deadlines.
+	dirFormat = 3
 )
 
 // checkFormat returns version.ErrIncompatible if the tables in dir have a format that this release cannot read.
@@ -41,7 +40,7 @@ func checkFormat(dir string) error {
 	if err != nil || found < 1 {
 		return &kv.DamageError{File: path, Err: fmt.Errorf("it holds %.20q and not a version", content)}
 	}
-	supported := version.Range{Min: dirFormat, Max: quarantineFormat}
+	supported := version.Range{Min: 1, Max: dirFormat}
 	return supported.Check("the tables in "+dir+" have format version", found)
 }
 
@@ -65,10 +64,17 @@ func writeFormat(dir string) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return fsutil.WriteDurably(path, fmt.Appendln(nil, dirFormat))
+	return raiseFormat(dir)
 }
 
-// writeQuarantineFormat raises the version in formatFile atomically and durably.
-func writeQuarantineFormat(dir string) error {
-	return fsutil.WriteDurably(filepath.Join(dir, formatFile), fmt.Appendln(nil, quarantineFormat))
+// raiseFormat sets formatFile to dirFormat atomically and durably. It writes nothing if the file has that version, so
+// it then works on a full disk.
+func raiseFormat(dir string) error {
+	path := filepath.Join(dir, formatFile)
+	want := fmt.Appendln(nil, dirFormat)
+	content, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir
+	if err == nil && bytes.Equal(content, want) {
+		return nil
+	}
+	return fsutil.WriteDurably(path, want)
 }

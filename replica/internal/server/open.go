@@ -56,7 +56,7 @@ func (config *Config) storageConfig() storage.Config {
 	complete := config.Storage
 	complete.Dir = filepath.Join(dir, "data")
 	complete.SealPath = filepath.Join(dir, "seal")
-	complete.BeforeQuarantine = func() error { return writeQuarantineFormat(dir) }
+	complete.BeforeQuarantine = func() error { return raiseFormat(dir) }
 	complete.Volatile = config.Options.Volatile
 	complete.Logger = config.Options.Logger
 	return complete
