@@ -25,9 +25,9 @@ import (
 func (e *Engine) startExport(op *Operation) {
 	p := op.partition
 	// PrimaryOnly tables acknowledge writes before storage has them.
-	if !op.awaitedWrites && p.applied.Index < p.primary.releasedIndex {
+	if !op.awaitedWrites && p.applied.Index < p.primary.maxReleasedIndex {
 		op.awaitedWrites = true
-		e.await(op, operationRetrying, p.primary.releasedIndex)
+		e.await(op, operationRetrying, p.primary.maxReleasedIndex)
 		return
 	}
 	if e.IsDamaged(p.index) || e.isDiverged(p) {

@@ -251,6 +251,7 @@ func (e *Engine) releasePrimaryOnly(p *partition) {
 	}
 	if index > primary.releasedIndex || primary.awaitingLog[len(primary.awaitingLog)-1].waitIndex <= index {
 		primary.releasedIndex = index
+		primary.maxReleasedIndex = max(primary.maxReleasedIndex, index)
 		e.resumeThrough(&primary.awaitingLog, index)
 	}
 }

@@ -73,6 +73,8 @@ type primary struct {
 	awaitingApply, awaitingLog []*Operation
 	// releasedIndex is the index up to which awaitingLog was last released.
 	releasedIndex uint64
+	// maxReleasedIndex is its highest value. releasedIndex decreases while the partition cannot commit.
+	maxReleasedIndex uint64
 	// mixed lists the unapplied entries of operations that are Mixed, in order.
 	mixed []uint64
 
