@@ -162,3 +162,27 @@ func TestPriority_DelaysOnlyKeysThatTheRoleMayWrite(t *testing.T) {
 		}))
 	})
 }
+
+func TestPriority_CoversKeysThatAreWrittenWithoutARead(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		remote := l.dial()
+		defer startRival(l.T, func(n int) error { return remote.numbers.Set(l.ctx, "{a}hot", n) })()
+		defer startRival(l.T, func(n int) error { return remote.numbers.Set(l.ctx, "{a}total", n) })()
+		for range 4 { // One of these always has priority for the total.
+			defer startRival(l.T, func(int) error {
+				return remote.transact(l.ctx, func(t TxnTable[int]) error {
+					defer time.Sleep(3 * slowRun)
+					return addInTxn(t, "{a}total", 1)
+				})
+			})()
+		}
+		time.Sleep(7 * slowRun)
+		runs := 0
+		err := remote.transact(l.ctx, func(t TxnTable[int]) error {
+			runs++
+			defer time.Sleep(slowRun)
+			return t.Set("{a}total", len(scanInTxn(t, "{a}hot")))
+		})
+		wantRunWithPriority(l.T, "Transact", runs, err)
+	})
+}

@@ -3,6 +3,7 @@ package rawtable
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
@@ -12,10 +13,21 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// nextPriority returns what the next attempt asks for, after this one has had a conflict.
+// nextPriority returns what the next attempt asks for, after this one has had a conflict. It also claims the keys
+// that were only written. Otherwise the commit could wait for their holder until its own priority has ended.
 func (txn *Txn) nextPriority(conflicts int) protocol.Priority {
+	claims := slices.Clone(txn.write.Reads)
+	var claimed protocol.ClaimSet
+	for _, read := range claims {
+		claimed.Add(read, 0)
+	}
+	for key := range txn.mutations {
+		if !claimed.Has(key) && len(claims) < protocol.MaxItems {
+			claims = append(claims, protocol.Read{Key: key})
+		}
+	}
 	return protocol.Priority{
-		Claims: txn.write.Reads, Duration: protocol.PriorityDuration(conflicts, txn.elapsed), MaxWait: txn.maxWait,
+		Claims: claims, Duration: protocol.PriorityDuration(conflicts, txn.elapsed), MaxWait: txn.maxWait,
 	}
 }
 
