@@ -25,13 +25,13 @@ type restoreCmd struct {
 	Table     []string `sep:"none" placeholder:"NAME" help:"Restore only this table, and no settings or other data. May be repeated."`
 	As        string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
 	DryRun    bool     `help:"Make all checks and show what would be restored, but change nothing."`
-	Overwrite bool     `help:"Write into tables that have keys, and replace custom data. Keys that are not in the backup stay."`
+	Overwrite bool     `help:"Overwrite existing keys and custom data. Keys that are not in the backup stay."`
 }
 
 // Help implements kong.HelpProvider.
 func (*restoreCmd) Help() string {
 	return "The command verifies the whole backup, including its stores, tables and types, " +
-		"before it writes anything. It creates missing tables, and refuses a table that has keys. " +
+		"before it writes anything. It creates missing tables, and refuses to overwrite a key. " +
 		"It raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
 		"If it is interrupted, run the same command again."
 }
@@ -56,7 +56,7 @@ func (c *restoreCmd) Run(e *env) error {
 	return c.restore(e, file, file)
 }
 
-// restoreStream copies r to a temporary file, because restore reads the backup twice.
+// restoreStream copies r to a temporary file, because restore reads the backup several times.
 func (c *restoreCmd) restoreStream(e *env, r io.Reader) error {
 	file, err := os.CreateTemp("", "clusterkit-restore-")
 	if err != nil {
@@ -87,7 +87,7 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 	}
 	c.headerTimeout = importTimeout
 	r := restoration{restoreCmd: c, backup: backup, plan: plan}
-	if err := r.check(e.ctx); err != nil {
+	if err := r.check(e, file); err != nil {
 		return err
 	}
 	if c.DryRun {
@@ -130,8 +130,9 @@ func (r *restoration) describe() string {
 }
 
 // check asks the cluster whether it can take the backup. It writes nothing.
-func (r *restoration) check(ctx context.Context) error {
-	if err := r.postTables(ctx, r.plan.Begin(true)); err != nil {
+func (r *restoration) check(e *env, file io.ReadSeeker) error {
+	ctx := e.ctx
+	if err := r.checkTables(e, file); err != nil {
 		return err
 	}
 	if err := r.compareOptions(ctx); err != nil || !r.isFull() {
@@ -143,6 +144,23 @@ func (r *restoration) check(ctx context.Context) error {
 		}
 	}
 	return r.checkMetadata(ctx)
+}
+
+// checkTables checks the formats, and that the restore overwrites no key. That takes one request if all tables are
+// empty, and otherwise another pass over the file.
+func (r *restoration) checkTables(e *env, file io.ReadSeeker) error {
+	if err := r.postTables(e.ctx, r.plan.Begin(true)); !hasErrorCode(err, "conflict") {
+		return err
+	}
+	err := r.forEachChunk(e, file, "checked", func(ctx context.Context, chunk backupfile.Chunk) error {
+		return r.postConverted(ctx, chunk, r.plan.CheckKeys)
+	})
+	if err != nil {
+		return err
+	}
+	r.plan.AllowOtherKeys()
+	r.notes = append(r.notes, "Some tables have keys that are not in the backup. Those keys stay.")
+	return nil
 }
 
 // compareOptions adds a note for each existing table that has other options than in the backup.
@@ -206,9 +224,6 @@ func (r *restoration) postTables(ctx context.Context, request *tablebackup.Chunk
 }
 
 func (r *restoration) write(e *env, file io.ReadSeeker) error {
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
 	if r.isFull() {
 		if err := r.writeHeader(e.ctx); err != nil {
 			return err
@@ -217,14 +232,27 @@ func (r *restoration) write(e *env, file io.ReadSeeker) error {
 	if err := r.postTables(e.ctx, r.plan.Begin(false)); err != nil {
 		return err
 	}
+	if err := r.forEachChunk(e, file, "restored", r.writeChunk); err != nil {
+		return err
+	}
+	return r.postTables(e.ctx, r.plan.Finish())
+}
+
+// forEachChunk reads the verified file again. The verb describes the progress.
+func (r *restoration) forEachChunk(
+	e *env, file io.ReadSeeker, verb string, handle func(context.Context, backupfile.Chunk) error,
+) error {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
 	progress := e.startProgress()
 	defer progress.clear()
 	var done int64
 	_, checksum, err := backupfile.Read(file, func(chunk backupfile.Chunk) error {
 		total := max(r.backup.bytes, 1)
-		progress.update("restored %s of %s (%d%%)", formatBytes(done), formatBytes(total), 100*done/total)
+		progress.update("%s %s of %s (%d%%)", verb, formatBytes(done), formatBytes(total), 100*done/total)
 		done += int64(len(chunk.Data))
-		return cmp.Or(r.writeChunk(e.ctx, chunk), e.ctx.Err())
+		return cmp.Or(handle(e.ctx, chunk), e.ctx.Err())
 	})
 	if err != nil {
 		return err
@@ -232,7 +260,7 @@ func (r *restoration) write(e *env, file io.ReadSeeker) error {
 	if checksum != r.backup.checksum {
 		return fmt.Errorf("%s has changed during the restore", r.File)
 	}
-	return r.postTables(e.ctx, r.plan.Finish())
+	return nil
 }
 
 // writeHeader raises the fencing tokens, and restores the settings and the custom data.
@@ -258,17 +286,24 @@ func (r *restoration) writeHeader(ctx context.Context) error {
 }
 
 func (r *restoration) writeChunk(ctx context.Context, chunk backupfile.Chunk) error {
-	if chunk.Store != topology.TableStore {
-		if !r.isFull() {
-			return nil
-		}
+	if chunk.Store != topology.TableStore && r.isFull() {
 		return r.post(ctx, "backup", chunk, &r.result)
+	}
+	return r.postConverted(ctx, chunk, r.plan.Convert)
+}
+
+// postConverted sends the request that convert derives from a chunk of tables. It ignores other chunks.
+func (r *restoration) postConverted(
+	ctx context.Context, chunk backupfile.Chunk, convert func(*tablebackup.Chunk) (*tablebackup.Chunk, int64, error),
+) error {
+	if chunk.Store != topology.TableStore {
+		return nil
 	}
 	exported, err := tablebackup.Parse(chunk.Data)
 	if err != nil {
 		return err
 	}
-	request, keys, err := r.plan.Convert(exported)
+	request, keys, err := convert(exported)
 	if err != nil || keys == 0 {
 		return err
 	}

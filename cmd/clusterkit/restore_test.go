@@ -132,8 +132,8 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	run(exitOK, `"created": "2`, "verify-backup", file, "--json")
 	store("new")
 
-	restore(exitFailed, `["files" "team/notes.v1"] are not empty`, "")
-	restore(exitFailed, "not empty", "--dry-run")
+	restore(exitFailed, `keys of the backup, such as "k"`, "")
+	restore(exitFailed, "--overwrite", "--dry-run")
 	restore(exitFailed, `no table "missing"`, "--table missing")
 	restore(exitFailed, "exactly one", "--as copy")
 	restore(exitFailed, "another type", "--table files --as users")
@@ -143,14 +143,15 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 		t.Error("a refusal or a dry run has changed the topology")
 	}
 	restore(exitOK, "copy", "--table files --as copy")
-	restore(exitFailed, `["copy"] are not empty`, "--table files --as copy")
+	restore(exitFailed, `"copy" already has keys`, "--table files --as copy")
 	wantStored("new new new")
 	if n.kit.Snapshot().Offsets.Epoch != 0 {
 		t.Error("a restore under another name has raised the epochs")
 	}
-	n.must(n.users.Set(n.ctx, "newer than the backup", testUser{}))
-	restore(exitFailed, `["users"] are not empty`, "--table users")
-	n.must(n.users.Delete(n.ctx, "newer than the backup"))
+	n.must(errors.Join(n.files.Delete(n.ctx, "k"), n.files.Set(n.ctx, "newer than the backup", nil)))
+	restore(exitOK, "Those keys stay", "--table files")
+	wantStored("new old new")
+	store("new")
 	run(exitOK, "", "table", "alter", "files", "--ttl=1h", "--addr", n.addr)
 	restore(exitOK, `"files" keeps its options`, "--table files --overwrite")
 	wantStored("new old new")

@@ -71,7 +71,7 @@ type Restore struct {
 	Overwrite bool              `json:"overwrite,omitempty"`
 	// KeepTokens leaves the epochs, revisions and clocks of the cluster alone. A renamed table has new keys.
 	KeepTokens bool `json:"keep_tokens,omitempty"`
-	// DryRun makes the node only check the chunk.
+	// DryRun makes the node only check the chunk. None of its keys may exist, unless their table has that ID.
 	DryRun bool `json:"dry_run,omitempty"`
 	// Finish means that all keys of the Targets are written.
 	Finish bool `json:"finish,omitempty"`

@@ -95,6 +95,17 @@ func (p *Plan) Convert(exported *Chunk) (request *Chunk, keys int64, err error) 
 	}, keys, nil
 }
 
+// CheckKeys is like Convert, but the request only checks that none of the keys exists.
+func (p *Plan) CheckKeys(exported *Chunk) (request *Chunk, keys int64, err error) {
+	if request, keys, err = p.Convert(exported); err == nil {
+		request.Restore = Restore{Targets: p.targets, DryRun: true}
+	}
+	return request, keys, err
+}
+
+// AllowOtherKeys makes Begin accept tables that are not empty. Call it when all requests of CheckKeys have succeeded.
+func (p *Plan) AllowOtherKeys() { p.options.Overwrite = true }
+
 // Finish returns the request that completes the restore. After it, the same restore needs Options.Overwrite.
 func (p *Plan) Finish() *Chunk {
 	return &Chunk{Format: Version, Restore: Restore{Targets: p.targets, Finish: true}}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
@@ -38,8 +39,11 @@ func (m *Manager) Import(ctx context.Context, data json.RawMessage) error {
 		return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 	}
 	creations, err := m.planTables(ctx, chunk)
-	if err != nil || chunk.Restore.DryRun {
+	if err != nil {
 		return err
+	}
+	if chunk.Restore.DryRun {
+		return m.checkAbsent(ctx, mutations, chunk.Restore.Targets)
 	}
 
 	for _, create := range creations {
@@ -91,14 +95,41 @@ func (m *Manager) planTables(ctx context.Context, chunk *tablebackup.Chunk) ([]f
 			occupied = append(occupied, table.Name)
 		}
 	}
-	if len(occupied) > 0 {
-		return nil, fmt.Errorf("%w: the tables %q are not empty: empty them with \"clusterkit table delete --all\", "+
-			"restore under another name with --table and --as, or pass --overwrite", topology.ErrConflict, occupied)
-	}
 	if err := fsm.CheckTableCount(total); err != nil {
 		return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 	}
+	if len(occupied) > 0 {
+		return nil, fmt.Errorf("%w: the tables %q are not empty: stop their writers", topology.ErrConflict, occupied)
+	}
 	return creations, nil
+}
+
+// checkAbsent returns topology.ErrConflict if one of the keys exists. It skips the tables that the same restore has
+// begun to write.
+func (m *Manager) checkAbsent(ctx context.Context, mutations []protocol.Mutation, targets map[string]string) error {
+	t := m.host.Topology()
+	keysByTable := make(map[string][]protocol.Key)
+	for i := range mutations {
+		key := mutations[i].Key
+		if table := t.Table(key.Table); table != nil && table.Restoring != targets[key.Table] {
+			keysByTable[key.Table] = append(keysByTable[key.Table], key)
+		}
+	}
+	for table, keys := range keysByTable {
+		var existing atomic.Pointer[string]
+		readCtx, cancel := context.WithTimeout(ctx, chunkTimeout)
+		batch := router.NewBatch(m.router)
+		batch.ReadKeys(readCtx, keys, func(name string, _ *protocol.Record) { existing.Store(&name) })
+		cancel()
+		if name := existing.Load(); name != nil {
+			return fsm.OutcomeConflict.Errorf("table %q already has keys of the backup, such as %.100q: "+
+				"pass --overwrite, or restore under another name with --table and --as", table, *name)
+		}
+		if err := batch.Err(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // upgradeKinds adapts a format from a backup of version 1, whose kinds lack the suffixes in parentheses. It takes them
