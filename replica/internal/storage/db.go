@@ -2,6 +2,7 @@
 //
 // The write-ahead log of pebble is disabled, because the replication log takes its place. After a
 // crash the store holds a prefix of the committed batches that reaches at least to the last Flush.
+// Small batches reach pebble through a writeBuffer, which sorts them.
 //
 // Close interrupts every call that waits, and an I/O error stops only the store. Three guards provide
 // that: DB.admit applies backpressure, DB.replaceSpan orders ingests, and guardFS handles I/O errors.
@@ -83,6 +84,7 @@ type DB struct {
 	memory       *memoryFS // nil unless the store is Volatile
 	scheduler    scheduler
 	space        space
+	buffer       writeBuffer
 	damage       damageTracker
 	healer       healer
 	initialFiles []string // the names that Open found in the directory
@@ -135,6 +137,7 @@ func Open(config Config) (*DB, error) {
 	db.damage.current.Store(&damageSet{})
 	db.damage.changed = make(chan struct{}, 1)
 	db.healer = healer{wake: make(chan struct{}, 1), suspects: map[string]bool{}, blockers: map[string]bool{}}
+	db.buffer.init()
 	db.lastFlush <- nil
 	db.replaceLock <- struct{}{}
 	if err := db.open(); err != nil {
@@ -145,6 +148,7 @@ func Open(config Config) (*DB, error) {
 	}
 	db.opened.Store(true)
 	db.calls.Go(db.monitor)
+	db.calls.Go(db.drainLoop)
 	db.calls.Go(db.reclaimLoop)
 	db.calls.Go(db.healLoop)
 	return db, nil

@@ -27,7 +27,8 @@ const (
 // tableBudget returns the part of MemoryBytes that is left for tables. Without cgo, the block cache and the memtables
 // are on the Go heap.
 func (db *DB) tableBudget() int64 {
-	memtables := (maxMemtables + 1) * db.memtableSize
+	// The write buffer has two sets, and the batch of a drain.
+	memtables := (maxMemtables+1)*db.memtableSize + 3*db.writeBufferBytes()
 	buffers := min(db.config.MemoryBytes/16, 16*mib) // of requests, flushes and compactions
 	budget := db.config.MemoryBytes - heapCost*(db.config.CacheBytes+memtables+buffers+db.config.CallerHeapBytes)
 	return budget - min(budget/4, heapCost*valueCopies*db.memory.largestValue.Load())

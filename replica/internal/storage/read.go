@@ -20,7 +20,10 @@ func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
 	defer db.calls.Done()
 	for {
 		damage := db.damage.current.Load()
-		value, found, err = db.lookup(key)
+		value, found, buffered := db.buffer.get(key)
+		if !buffered {
+			value, found, err = db.lookup(key)
+		}
 		if err != nil {
 			return nil, false, db.diagnose(err, kv.KeySpan(key))
 		}
@@ -97,7 +100,7 @@ func (db *DB) NewIterator(span kv.Span) (kv.Iterator, error) {
 	}
 	for {
 		damage := db.damage.current.Load()
-		iter, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})
+		iter, err := db.newMergedIter(span)
 		if err != nil {
 			return nil, db.fail(err)
 		}

@@ -79,7 +79,7 @@ func (b *Batch) Commit() error {
 		return err
 	}
 	defer db.calls.Done()
-	if err := db.admit(int64(b.batch.Len()) + entryOverhead*int64(b.batch.Count())); err != nil {
+	if err := db.admit(batchBytes(b.batch)); err != nil {
 		return err
 	}
 	db.commitMu.RLock()
@@ -91,7 +91,7 @@ func (b *Batch) Commit() error {
 		}
 		db.commitMu.RLock()
 	}
-	err := db.pebble.Apply(b.batch, pebble.NoSync)
+	err := db.apply(b)
 	db.commitMu.RUnlock()
 	if err != nil {
 		return db.fail(err)
@@ -160,6 +160,9 @@ func (db *DB) startFlush(ctx context.Context) (<-chan struct{}, error) {
 		if _, err := receive(ctx, db, last); err != nil {
 			return nil, err
 		}
+	}
+	if err := db.drainBuffer(ctx); err != nil {
+		return nil, err
 	}
 	last, err = db.pebble.AsyncFlush()
 	if err != nil {
