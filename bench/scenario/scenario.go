@@ -15,6 +15,7 @@ func All() []command.Command {
 		tourCommand,
 		runCommand,
 		compareCommand,
+		writesCommand,
 		failoverCommand,
 		formCommand,
 		joinCommand,
