@@ -5,7 +5,8 @@
 // # Driving the engine
 //
 // The driver calls the methods one at a time. It calls Advance before each input, and TakeEffects after
-// one or more inputs. The engine starts slow work by returning it, and the driver reports the result:
+// one or more inputs, and both at Effects.WakeAt.
+// The engine starts slow work by returning it, and the driver reports the result:
 //
 //	work                     started by             result
 //	write the log            NextLogBatch           LogWritten
@@ -43,4 +44,5 @@
 //	checkpoints          checkpoint.go  lost spans               lost.go
 //	watch history        history.go     priority                 priority.go
 //	dropped tables       clear.go       their expiry index       purge.go
+//	group commit         groupcommit.go
 package engine

@@ -41,6 +41,8 @@ type Config struct {
 	RetainBytes int
 	// QueueBytes limits the writes that wait for admission or for the lock of their tag.
 	QueueBytes int
+	// BusyCallers is the number of concurrent callers above which the node uses group commit. With 0, it never does.
+	BusyCallers int
 	// SlowThreshold is how far a replica may lag behind all others before the delay counts against it.
 	SlowThreshold time.Duration
 }
@@ -97,6 +99,9 @@ type Effects struct {
 
 	// StateChanged means that TopologyVersion, Drained, DamageReports or Impairment may have a new result.
 	StateChanged bool
+	// WakeAt is the time at which the driver must call Advance and TakeEffects even if it has no input, or 0.
+	// It replaces the previous value.
+	WakeAt time.Duration
 
 	// clientChanges counts the records in Completed toward maxClientChanges.
 	clientChanges int
@@ -126,6 +131,7 @@ type Engine struct {
 	partitions []*partition
 
 	wal     walState
+	group   groupCommit
 	storage storageState
 	damage  damageState
 	archive archiveState
@@ -247,9 +253,17 @@ func (e *Engine) Advance(now time.Duration) {
 
 // TakeEffects returns the work that the inputs since the last call have caused.
 func (e *Engine) TakeEffects() Effects {
+	e.advanceGroupCommit()
 	effects := e.effects
 	e.effects = Effects{}
 	return effects
+}
+
+// wakeAt lowers Effects.WakeAt to a future value of Engine.now.
+func (e *Engine) wakeAt(at time.Duration) {
+	if e.effects.WakeAt == 0 || at < e.effects.WakeAt {
+		e.effects.WakeAt = at
+	}
 }
 
 // Tick does the work that depends on time. Call it every TickInterval.
@@ -307,6 +321,9 @@ func (e *Engine) Stop() {
 // scheduleWork schedules the work that a change of the partition has made possible.
 func (e *Engine) scheduleWork(p *partition) {
 	e.updateRole(p)
+	if p.primary != nil {
+		e.holdOrRelease(p)
+	}
 	e.scheduleLogWrite(p)
 	e.updateUsage(p)
 	e.continueComparison(p)

@@ -82,6 +82,7 @@ type primary struct {
 	retries     map[protocol.CallID]retry
 	retriesFrom uint64
 
+	round      roundState
 	overlay    overlay
 	keyLocks   keyLocks
 	priorities priorities

@@ -52,6 +52,9 @@ type peer struct {
 	trend    copyTrend
 	// notified is true from the node's appearance in Effects.Peers until pending is empty.
 	notified bool
+	// roundEnd and source are the state of group commit for the node as a follower and as a primary.
+	roundEnd roundEnd
+	source   logSource
 }
 
 // peer returns the record of a node, and creates it if necessary.
@@ -160,7 +163,7 @@ func (e *Engine) scheduleMessage(p *partition, node string) {
 // that has proposed more than its share of every log sends an entry to one follower after the other, by node ID.
 // The full follower with the highest ID then holds an entry that waits only for nodes with room.
 func (e *Engine) sendLimit(p *partition, m *member) uint64 {
-	limit := p.lastIndex()
+	limit := p.lastReleased()
 	if e.topology.MinInSyncReplicas() <= 2 || e.usage.proposed <= e.config.maxUnorderedBytes(len(e.topology.Nodes)) {
 		return limit
 	}
@@ -353,6 +356,9 @@ func (e *Engine) handleAppend(p *partition, node string, message *replog.Append)
 			f.starved = true
 			e.starved.push(p.index)
 		}
+	}
+	if len(message.Entries) > 0 {
+		e.group.observeEntries(&e.peer(node).source)
 	}
 	rejection := p.replica.HandleAppend(message)
 	// A starved replica rejects only probes. Otherwise the primary would resend entries in a tight loop.

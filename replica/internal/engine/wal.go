@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -103,7 +104,8 @@ func (e *Engine) scheduleLogWrite(p *partition) {
 	case e.config.Volatile:
 		p.replica.MarkWritten(p.lastIndex())
 		p.replica.MarkStored()
-	case written < p.lastIndex():
+	case written < p.lastReleased():
+		e.group.logDue = cmp.Or(e.group.logDue, e.now+maxLogDelay)
 		if e.wal.unwritten.push(p.index) {
 			e.effects.LogReady = true
 		}
@@ -113,9 +115,9 @@ func (e *Engine) scheduleLogWrite(p *partition) {
 }
 
 // NextLogBatch returns the next write to the log. It returns nil if there is none, if one is in flight,
-// or if the log is full until the next call of Flushed.
+// if group commit delays it, or if the log is full until the next call of Flushed.
 func (e *Engine) NextLogBatch() *LogBatch {
-	if e.wal.inFlight != nil {
+	if e.wal.inFlight != nil || e.delaysLogWrite() {
 		return nil
 	}
 	batch := &LogBatch{started: e.uptime}
@@ -129,6 +131,7 @@ func (e *Engine) NextLogBatch() *LogBatch {
 		return nil
 	}
 	e.wal.inFlight = batch
+	e.expectSources()
 	return batch
 }
 

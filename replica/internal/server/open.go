@@ -68,6 +68,7 @@ func newServer(config Config) (*Server, error) {
 		config:          config,
 		logger:          config.Options.Logger,
 		started:         time.Now(),
+		wakeTimer:       time.NewTimer(0),
 		logReady:        make(chan struct{}, 1),
 		storageReady:    make(chan struct{}, 1),
 		snapshotSlots:   make(chan struct{}, maxConcurrentSnapshots),
@@ -91,6 +92,7 @@ func (s *Server) open() (err error) {
 	options := s.config.Options
 	dir := Dir(options.DataDir)
 	engineConfig := engine.Config{
+		BusyCallers:   engine.DefaultBusyCallers,
 		NodeID:        s.config.Host.ID(),
 		HasLease:      s.hasLease,
 		MayCopy:       s.mayCopy,

@@ -12,7 +12,8 @@
 // complete operations, so a Completer may submit the next one.
 //
 // One goroutine writes the log, one writes storage, and one sends to each other node. Each takes its next batch from
-// the engine when it has finished the last one. Batches therefore grow with the load, and need no timer.
+// the engine when it has finished the last one. Batches therefore grow with the load. One timer ends the waits of
+// group commit.
 //
 // # The node
 //
@@ -39,6 +40,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"runtime"
 	"slices"
 	"sync"
@@ -133,6 +135,9 @@ type Server struct {
 	// topology is the last topology that the engine was given, or nil.
 	topology *topology.Topology
 	stopped  bool
+	// wakeTimer fires at wakeAt, which is the last Effects.WakeAt.
+	wakeTimer *time.Timer
+	wakeAt    time.Duration
 	// early holds the operations that wait for a topology. earlyVersion is the engine's version when they
 	// were last examined.
 	early        []earlyOperation
@@ -182,6 +187,7 @@ func (s *Server) unlock() {
 
 // dispatch hands effects to other goroutines. The caller holds the mutex.
 func (s *Server) dispatch(effects *engine.Effects) {
+	s.setWakeTimer(effects.WakeAt)
 	if effects.LogReady {
 		wakeup.Signal(s.logReady)
 	}
@@ -221,6 +227,30 @@ func (s *Server) dispatch(effects *engine.Effects) {
 		if !s.memberships[change] {
 			s.memberships[change] = true
 			s.spawn(func() { s.changeMembership(change) })
+		}
+	}
+}
+
+// setWakeTimer applies Effects.WakeAt. The caller holds the mutex.
+func (s *Server) setWakeTimer(at time.Duration) {
+	switch at {
+	case s.wakeAt:
+	case 0:
+		s.wakeTimer.Stop()
+	default:
+		s.wakeTimer.Reset(at - s.Now())
+	}
+	s.wakeAt = at
+}
+
+// wakeEngine takes the engine's effects whenever wakeTimer fires.
+func (s *Server) wakeEngine() {
+	for {
+		select {
+		case <-s.wakeTimer.C:
+			s.Inspect(func(*engine.Engine) {})
+		case <-s.ctx.Done():
+			return
 		}
 	}
 }
@@ -324,6 +354,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.tasks.Go(s.deleteSetAsideStores)
 	}
 	s.tasks.Go(s.writeStorage)
+	s.tasks.Go(s.wakeEngine)
 	s.tasks.Go(s.followTopology)
 	s.tasks.Go(s.reportImpairments)
 	s.tasks.Go(s.reportDamage)
@@ -354,9 +385,12 @@ var errStopped = errors.New("the table server has stopped")
 func (s *Server) tick() {
 	ticker := time.NewTicker(engine.TickInterval)
 	defer ticker.Stop()
+	cpu := cpuMeter{proc: os.DirFS("/proc")}
 	for {
 		s.lock()
 		s.engine.SetDiskFull(s.storage.Full())
+		s.engine.SetCPUUtilization(cpu.utilization)
+		measuresCPU := s.engine.HasConcurrentWrites()
 		s.updateDamage()
 		s.updateArchiveSpace()
 		started := time.Now()
@@ -367,6 +401,11 @@ func (s *Server) tick() {
 			ticker.Reset(engine.TickInterval)
 		}
 		s.unlock()
+		if measuresCPU {
+			cpu.update(runtime.GOMAXPROCS(0))
+		} else {
+			cpu.suspend()
+		}
 		select {
 		case <-ticker.C:
 		case <-s.storage.Failed():

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -75,6 +76,8 @@ type process struct {
 	replacedKeys []string
 
 	pullingLog, pullingStorage bool
+	// wakeAt is the last Effects.WakeAt.
+	wakeAt time.Duration
 	// acknowledgedBatches is the number of storage batches that the engine knows to be written.
 	acknowledgedBatches int
 	// recoveredBytes bounds the size of the recovered entries that are not applied yet.
@@ -123,6 +126,7 @@ func (m *machine) boot() {
 	config := engine.Config{
 		NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile, SlowThreshold: 20 * ms,
 		SegmentBytes: s.segmentBytes, RetainBytes: s.retainBytes, QueueBytes: s.queueBytes,
+		BusyCallers: cmp.Or(s.busyCallers, engine.DefaultBusyCallers),
 	}
 	var err error
 	p.engine, err = recovery.Finish(config, rottenReader{m.store.current(), p}, m.remaining)
@@ -218,6 +222,7 @@ func (p *process) tick() {
 	p.sim.checkProgress(p)
 	p.updateDamage()
 	p.updateArchiveSpace()
+	p.engine.SetCPUUtilization(1 - p.sim.idleCPU)
 	p.engine.Tick()
 	p.contactControl()
 }
@@ -225,6 +230,7 @@ func (p *process) tick() {
 func (p *process) startEffects() {
 	s := p.sim
 	effects := p.engine.TakeEffects()
+	p.setWakeTimer(effects.WakeAt)
 	if effects.StateChanged {
 		p.updateView()
 		p.report()
@@ -259,6 +265,23 @@ func (p *process) startEffects() {
 	p.startScrubWork(&effects)
 	p.startRepairWork(&effects)
 	p.startCatchUpWork(&effects)
+}
+
+func (p *process) setWakeTimer(at time.Duration) {
+	s := p.sim
+	wait := p.booted + at - s.now
+	if at != 0 && wait <= 0 {
+		s.failf("%s sets a timer that has expired %v ago", p.id, -wait)
+	}
+	if at != 0 && at != p.wakeAt {
+		s.wakeups++
+		s.after(wait+s.delay(10*us, 5*ms), func() {
+			if p.wakeAt == at {
+				p.input(func() {})
+			}
+		})
+	}
+	p.wakeAt = at
 }
 
 func (p *process) startReplicaWork(effects *engine.Effects) {
@@ -334,6 +357,7 @@ func (p *process) writeLog() {
 		p.older = nil
 		p.crashSometimes()
 	}
+	s.logWrites++
 	d := s.delay(300*us, 60*ms)
 	if p.logDelay != nil {
 		d += p.logDelay()

@@ -69,6 +69,7 @@ func (s *simulation) randomHistory() {
 	o.replicationFactor = min(pick(s, 1, 2, 2, 3, 3, 3, 3, 4), o.nodes)
 	o.archiveBytes = pick[int64](s, 0, 4<<10, 1<<20, 1<<20)
 	o.archiveFaults = pick(s, 0, 0, 0.1)
+	o.busyCallers = pick(s, 0, 1) // The few clients seldom reach the default.
 	s.start(o)
 	s.jitter = pick(s, 0, 0.005, 0.02, 0.05, 0.1)
 	s.aimedCrashes = pick(s, 0, 0, 0.02, 0.2)
@@ -82,6 +83,12 @@ func (s *simulation) randomHistory() {
 	for range 2 {
 		s.spawn(func(c *client) { c.watchKey(pick(s, hot...)) })
 		s.spawn(func(c *client) { c.watchPrefix(pick(s, hot...)) })
+	}
+
+	if o.busyCallers != 0 {
+		for range 4 {
+			s.spawn(func(c *client) { c.writeInBursts(pause) })
+		}
 	}
 
 	s.keepComparing(pause)
@@ -214,6 +221,10 @@ func (s *simulation) faults() []func(*machine, time.Duration) {
 			s.commit(fsm.Configure{Settings: topology.Settings{MinInSyncReplicas: 1 + s.random.IntN(3)}})
 		},
 		func(*machine, time.Duration) { s.raiseOffsets() },
+		func(_ *machine, d time.Duration) {
+			s.idleCPU = 1
+			s.after(d, func() { s.idleCPU = 0 })
+		},
 	}
 }
 

@@ -39,6 +39,10 @@ type options struct {
 	lease time.Duration
 	// acceptLoss lets the operator promote replicas that are not in-sync.
 	acceptLoss bool
+	// busyCallers replaces engine.DefaultBusyCallers, unless it is 0.
+	busyCallers int
+	// idleCPU is the unused share of the CPU that the nodes report. The simulator itself charges no CPU time.
+	idleCPU float64
 }
 
 // simulation is one history.
@@ -68,6 +72,8 @@ type simulation struct {
 	notices         []notice
 	// snapshots counts the snapshots that were sent.
 	snapshots int
+	// logWrites counts the syncs of all logs, and wakeups the timers that the engines have set.
+	logWrites, wakeups int
 	// Each snapshot waits for at least snapshotQueueTime, and then takes at least snapshotTransferTime.
 	snapshotQueueTime, snapshotTransferTime time.Duration
 	// verdicts counts the results of comparisons.
