@@ -68,7 +68,7 @@ func (p *partition) trim(index uint64) {
 	base := p.log().Base().Index
 	after := max(base, index-min(index, maxTrimmedReceipts))
 	if after > base || p.trimmed.receipts == nil {
-		p.trimmed = trimmedReceipts{after: after, receipts: []receipt{}}
+		p.trimmed = trimmedReceipts{after: after, receipts: make([]receipt, 0, index-after)}
 	}
 	t := &p.trimmed
 	for _, entry := range p.log().Entries(after, index, math.MaxInt) {

@@ -225,6 +225,9 @@ func (p *partition) finishApplying() {
 
 // trimLogs discards old applied entries when they exceed Config.RetainBytes. It trims the largest logs
 // to a common size, so that a busy partition does not evict the entries of quiet ones.
+//
+// Trimming reads every discarded entry while the node serves nothing. For all logs together that takes tens of
+// milliseconds, and the replicas would pause one after the other. One call therefore trims only a few logs.
 func (e *Engine) trimLogs() {
 	if e.usage.retained <= e.trimThreshold {
 		return
@@ -236,9 +239,23 @@ func (e *Engine) trimLogs() {
 			candidates = append(candidates, p)
 		}
 	}
-	slices.SortStableFunc(candidates, func(a, b *partition) int { return a.usage.retained - b.usage.retained })
+	target := budget - budget/128
+	for count := 1 + len(candidates)/32; e.usage.retained > target && count < 2*len(candidates); count *= 2 {
+		e.trimLargest(candidates, count)
+	}
+	e.finishArchiveFile()
+	e.limitHistories()
+	e.trimThreshold = budget
+	if e.usage.retained > target {
+		e.trimThreshold = e.usage.retained + budget/4 // Repairs retain the excess.
+	}
+}
 
-	available := budget * 3 / 4
+// trimLargest divides three quarters of Config.RetainBytes among the logs, and trims the count largest ones to their
+// shares. It sorts the candidates.
+func (e *Engine) trimLargest(candidates []*partition, count int) {
+	slices.SortStableFunc(candidates, func(a, b *partition) int { return a.usage.retained - b.usage.retained })
+	available := e.config.RetainBytes * 3 / 4
 	repairReserve := e.config.repairLogBytes()
 	for i, p := range candidates {
 		share := max(available, 0) / (len(candidates) - i)
@@ -248,6 +265,10 @@ func (e *Engine) trimLogs() {
 			available += extra
 			share += extra
 		}
+		if i < len(candidates)-count {
+			available -= min(p.usage.retained, share)
+			continue
+		}
 		if excess := p.usage.retained - share; excess > 0 {
 			oldest := p.log().Entries(p.log().Base().Index, p.applied.Index, excess)
 			e.archiveEntries(p, oldest[len(oldest)-1].Index)
@@ -256,9 +277,6 @@ func (e *Engine) trimLogs() {
 		}
 		available -= p.usage.retained
 	}
-	e.finishArchiveFile()
-	e.limitHistories()
-	e.trimThreshold = max(budget, e.usage.retained+budget/4)
 }
 
 // Drop asks the driver to delete a span atomically and durably. The driver then calls SpanDeleted, saves a

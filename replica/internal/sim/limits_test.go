@@ -214,3 +214,25 @@ func TestPacketLossOfOneNode_BlamesThatNode(t *testing.T) {
 		}
 	})
 }
+
+// The engine serves nothing while it trims, so one step must discard only a small part of the retained entries.
+func TestRetainedEntries_AreTrimmedInSmallSteps(t *testing.T) {
+	o := threeNodes()
+	o.partitions = 16
+	o.plainKeys = 128
+	o.retainBytes = 128 << 10
+	scenario(t, o, func(s *simulation) {
+		s.startWriters(4, s.keysWhere(func(int) bool { return true }))
+		previous, largestStep := 0, 0
+		for range 1000 {
+			s.runFor(ms)
+			retained := s.machines[0].process.engine.Status().RetainedBytes
+			largestStep = max(largestStep, previous-retained)
+			previous = retained
+		}
+		s.stopping = true
+		if largestStep == 0 || largestStep > o.retainBytes/8 {
+			s.failf("the largest step discards %d of %d bytes", largestStep, o.retainBytes)
+		}
+	})
+}
