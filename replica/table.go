@@ -190,8 +190,8 @@ func (t *Table[V]) read(
 			read.ValueLimit = option.valueLimit
 		}
 	}
-	err = t.raw.Get(ctx, key, read, func(record *protocol.Record) (err error) {
-		entry, err = t.entry(key, record)
+	err = t.raw.Get(ctx, key, read, func(record protocol.Record) (err error) {
+		entry, err = t.entry(key, &record)
 		return err
 	})
 	return entry, err

@@ -3,14 +3,19 @@ package fsm
 import "github.com/skshohagmiah/clusterkit/topology"
 
 const (
-	minDefaultBuckets = 1024
+	// A scan that misses the cache seeks in every bucket, so the default has no more than the splits need.
+	minDefaultBuckets = 256
 	defaultSplits     = 4 // the number of splits for which the default leaves room
+	// minDerivedBuckets was the minimum when clusters did not record their buckets. Stored keys depend on it.
+	minDerivedBuckets = 1024
 )
 
 // DefaultBuckets returns the default of Config.Buckets for a partition count from 1 to MaxPartitions. It doubles the
-// count until the result is at least 1,024 and allows four splits, or until another doubling would exceed MaxBuckets.
-func DefaultBuckets(partitions int) int {
-	target := max(minDefaultBuckets, partitions<<defaultSplits)
+// count until the result is at least 256 and allows four splits, or until another doubling would exceed MaxBuckets.
+func DefaultBuckets(partitions int) int { return bucketsFor(partitions, minDefaultBuckets) }
+
+func bucketsFor(partitions, minimum int) int {
+	target := max(minimum, partitions<<defaultSplits)
 	buckets := max(partitions, 1)
 	for buckets < target && 2*buckets <= topology.MaxBuckets {
 		buckets *= 2
@@ -28,7 +33,7 @@ func deriveBuckets(t *topology.Topology) {
 		odd /= 2
 	}
 	t.InitialPartitions = odd
-	t.Buckets = max(DefaultBuckets(odd), t.Config.PartitionCount)
+	t.Buckets = max(bucketsFor(odd, minDerivedBuckets), t.Config.PartitionCount)
 }
 
 // checkBuckets verifies that splits lead from InitialPartitions to the partition count, and from there to Buckets.

@@ -150,7 +150,12 @@ func (t *Typed[V]) Decode(data []byte) (v V, err error) {
 // Both libraries convert between types silently, so decode compares that encoding with data.
 func (t *Typed[V]) decode(data []byte) (v V, known []byte, err error) {
 	var zero V
-	if err := t.codec.Unmarshal(data, &v); err != nil {
+	input := data
+	if t.readBack {
+		// The application's own unmarshaler may keep or change its input, which the row cache shares.
+		input = bytes.Clone(data)
+	}
+	if err := t.codec.Unmarshal(input, &v); err != nil {
 		return zero, nil, err
 	}
 	if t.shape == nil {

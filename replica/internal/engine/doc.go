@@ -44,5 +44,5 @@
 //	checkpoints          checkpoint.go  lost spans               lost.go
 //	watch history        history.go     priority                 priority.go
 //	dropped tables       clear.go       their expiry index       purge.go
-//	group commit         groupcommit.go
+//	group commit         groupcommit.go row cache                cache.go
 package engine

@@ -39,6 +39,8 @@ type Config struct {
 	// RetainBytes is the memory for applied entries. They serve followers that catch up, prefix watches,
 	// retries and the validation of reads. Older entries go to the archive if a replica needs them.
 	RetainBytes int
+	// CacheBytes limits the row cache. With 0, the engine has none.
+	CacheBytes int64
 	// QueueBytes limits the writes that wait for admission or for the lock of their tag.
 	QueueBytes int
 	// BusyCallers is the number of concurrent callers above which the node uses group commit. With 0, it never does.
@@ -133,6 +135,7 @@ type Engine struct {
 	wal     walState
 	group   groupCommit
 	storage storageState
+	cache   *rowCache
 	damage  damageState
 	archive archiveState
 	peers   map[string]*peer
@@ -205,6 +208,8 @@ type partition struct {
 	archive []*archivePiece
 	trimmed trimmedReceipts
 	history history
+	// rows is the partition's part of the row cache, or nil.
+	rows *rowSet
 	// applied is the last entry that StorageWritten has reported, so a lookup may see later ones.
 	// Invariant: log().Base().Index <= applied.Index <= applicableIndex().
 	applied appliedState

@@ -133,6 +133,10 @@ func ordinalsOf(span kv.Span) (first, last int) {
 // dataKey returns the storage key of a table's record.
 func dataKey(ordinal int, table, name string) []byte {
 	b := appendKeyPrefix(make([]byte, 0, keyPrefixBytes+len(table)+1+len(name)), ordinal, kindData)
+	return appendQualifiedName(b, table, name)
+}
+
+func appendQualifiedName(b []byte, table, name string) []byte {
 	return append(append(append(b, table...), 0), name...)
 }
 

@@ -21,6 +21,8 @@ type Lookup struct {
 	index uint64
 	// op is nil for a sweep, a purge and a copy.
 	op *Operation
+	// rows is the part of the row cache that gets the result, or nil.
+	rows *rowSet
 	// skipped means that no operation needs the result.
 	skipped bool
 	// damage is what Run has found, or nil. unusable means that the result may be incomplete or wrong.
@@ -167,6 +169,9 @@ func (e *Engine) LookupDone(l *Lookup) {
 		e.ReportDamage(l.damage.Span)
 	}
 	l.unusable = l.unusable || l.damage != nil || e.isDiverged(p)
+	if !l.unusable {
+		e.cacheResult(l)
+	}
 	if l.copy != nil {
 		e.finishCopyLookup(p, l)
 		return
@@ -191,7 +196,7 @@ func (e *Engine) LookupDone(l *Lookup) {
 	case !e.requireServing(op):
 		// The lease must be valid after the read. Otherwise a successor may have acknowledged newer writes.
 	case l.scan != nil:
-		e.finishScan(op, l.scan)
+		e.finishScan(op, l)
 	case op.Request.Op == protocol.OpWatchKey:
 		e.finishKeyWatch(op, l)
 	case op.Request.Op == protocol.OpGetForUpdate || op.PrimaryOnly:

@@ -43,7 +43,9 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 
 		remaining := slices.Sorted(maps.Keys(model))
 		for more := true; more; {
-			s := &scanLookup{Range: query, span: l.span(partition), stateKey: l.stateKey(partition)}
+			s := newScanLookup(query)
+			s.span = l.span(partition)
+			s.stateKey = l.stateKey(partition)
 			s.firstOrdinal, s.lastOrdinal = l.ordinals(partition)
 			if err := (&Lookup{scan: s}).Run(store); err != nil || s.state != state {
 				t.Fatalf("got the state %+v, %v, want %+v", s.state, err, state)
@@ -51,15 +53,15 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 			size := 0
 			for i, got := range s.records {
 				if len(remaining) == 0 || i == query.Limit || size >= maxPageBytes {
-					t.Fatalf("the page has the extra key %q", s.keys[i])
+					t.Fatalf("the page has the extra key %q", got.name)
 				}
 				name := remaining[0]
 				remaining = remaining[1:]
 				sameRecord := got.revision == model[name].revision && bytes.Equal(got.value, model[name].value)
-				if string(qualifiedNameOf(s.keys[i])) != qualifiedName("t", name) || !sameRecord {
-					t.Fatalf("got %q at %d, want %q at %d", s.keys[i], got.revision, name, model[name].revision)
+				if got.name != qualifiedName("t", name) || !sameRecord {
+					t.Fatalf("got %q at %d, want %q at %d", got.name, got.revision, name, model[name].revision)
 				}
-				size += len(s.keys[i]) + len(got.value)
+				size += len(got.name) + len(got.value)
 				query.Start = name + "\x00"
 			}
 			more = len(remaining) > 0

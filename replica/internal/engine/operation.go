@@ -69,6 +69,8 @@ type Operation struct {
 	waitIndex uint64
 	// awaitedWrites means that a scan or an export has waited for the writes that were acknowledged early.
 	awaitedWrites bool
+	// bypassesCache means that a scan starts again because a record has appeared in the range that it has skipped.
+	bypassesCache bool
 	// queuedBytes and reservedBytes are the size of a write while it is queued or admitted.
 	queuedBytes, reservedBytes int
 	// lockID is the ID of the lock that an OpGetForUpdate was granted, or 0.

@@ -6,12 +6,21 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // lookUpKeys reads the records of Request.Keys.
 func (e *Engine) lookUpKeys(op *Operation) {
+	isGet := op.Request.Op == protocol.OpGet || op.Request.Op == protocol.OpGetStale
+	usesCache := isGet && len(op.keys) == 1
+	if usesCache && e.completeFromCache(op) {
+		return
+	}
 	l := &Lookup{op: op, keys: keyLookup{keys: op.keys, withValues: true, valueLimit: op.Request.ValueLimit}}
+	if usesCache {
+		l.rows = e.usableRows(op.partition)
+	}
 	if len(op.keys) > 1 {
 		l.keys.span = e.layout.span(op.partition.index)
 	}
@@ -26,8 +35,13 @@ func (e *Engine) setRecords(op *Operation, records []record, readIndex uint64, c
 		response.Records[i] = r.export(e.clocks(clock))
 	}
 	response.More = len(records) < len(op.keys)
-	response.ReadIndex = readIndex
-	response.Clock = clock + e.offsets.Clock
+	e.setReadPosition(op, readIndex, clock)
+}
+
+// setReadPosition puts the index and the partition's clock at the time of a read into the response.
+func (e *Engine) setReadPosition(op *Operation, readIndex uint64, clock time.Duration) {
+	op.Response.ReadIndex = readIndex
+	op.Response.Clock = clock + e.offsets.Clock
 }
 
 // finishRead responds with committed records.
@@ -120,14 +134,19 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 	e.await(op, operationEvaluated, dependency)
 }
 
-func (e *Engine) startStaleRead(op *Operation) {
-	p := op.partition
+// hasReached reports whether the local replica is in-sync and has applied a position.
+func (e *Engine) hasReached(p *partition, position replog.Position) bool {
 	assignment := e.topology.Partitions[p.index]
 	own := assignment.Replica(e.config.NodeID)
 	inSync := p.state == partitionActive && own != nil && own.State == topology.ReplicaInSync
-	hasDroppedKeys := e.drops.findAfter(&op.Request, p.applied.clearedDrop) != ""
 	// A transfer applies entries that the election could still discard.
-	if !inSync || hasDroppedKeys || assignment.TransfersTables || p.applied.Compare(op.Request.After) < 0 {
+	return inSync && !assignment.TransfersTables && p.applied.Compare(position) >= 0
+}
+
+func (e *Engine) startStaleRead(op *Operation) {
+	p := op.partition
+	hasDroppedKeys := e.drops.findAfter(&op.Request, p.applied.clearedDrop) != ""
+	if hasDroppedKeys || !e.hasReached(p, op.Request.After) {
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" is behind")
 		return
 	}

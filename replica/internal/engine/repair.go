@@ -303,6 +303,7 @@ func (e *Engine) PatchDone(installed bool) {
 		e.storage.nextPatch = e.uptime + patchRetryInterval
 	}
 	if p := patch.partition; p != nil {
+		p.discardRows()
 		p.finishApplying()
 		e.scheduleWork(p)
 	}

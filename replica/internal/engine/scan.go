@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 	"container/heap"
+	"math"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -11,25 +12,49 @@ import (
 const (
 	// maxPageRecords is the maximum number of records in one response.
 	maxPageRecords = 4096
-	// maxBufferedValueBytes is the size of the largest value that a scan reads ahead.
-	maxBufferedValueBytes = 1 << 10
+	// maxBufferedValueBytes is the size of the largest value that a scan reads before it knows that it needs it.
+	maxBufferedValueBytes = 2 << 10
+	// prefetchPerBucket is how many records a scan reads per seek while the cache has room for them.
+	prefetchPerBucket = 4
 )
+
+// nameRange holds the qualified names from start, inclusive, to end, exclusive.
+type nameRange struct{ start, end string }
+
+func (r nameRange) contains(name []byte) bool { return r.start <= string(name) && string(name) < r.end }
+
+// namesOf returns the names that a scan covers.
+func namesOf(r protocol.Range) nameRange {
+	// The loop stops at the latest at the NUL after the table.
+	last := appendQualifiedName(nil, r.Table, r.Prefix)
+	for last[len(last)-1] == math.MaxUint8 {
+		last = last[:len(last)-1]
+	}
+	last[len(last)-1]++
+	end := string(last)
+	return nameRange{start: min(qualifiedName(r.Table, max(r.Prefix, r.Start)), end), end: end}
+}
+
+// namedRecord is a record with its qualifiedName.
+type namedRecord struct {
+	name string
+	record
+}
+
+func (r *namedRecord) size() int { return len(r.name) + len(r.value) }
 
 func (e *Engine) startScan(op *Operation) {
 	p := op.partition
 	if op.PrimaryOnly && !op.awaitedWrites && p.applied.Index < p.lastIndex() {
-		// The scan reads only storage, and must include the writes that the primary has acknowledged early.
+		// The scan reads only applied entries, and must include the writes that the primary has acknowledged early.
 		op.awaitedWrites = true
 		e.await(op, operationRetrying, p.lastIndex())
 		return
 	}
-	s := &scanLookup{Range: op.Request.Range, span: e.layout.span(p.index), stateKey: e.layout.stateKey(p.index)}
-	if s.Limit <= 0 || s.Limit > maxPageRecords {
-		s.Limit = maxPageRecords
-	}
+	s := newScanLookup(op.Request.Range)
 	s.firstOrdinal, s.lastOrdinal = e.layout.ordinals(p.index)
-	if _, tagged := protocol.HashTag(s.Prefix); tagged {
-		partition, ordinal := e.layout.locate(e.hash, s.Prefix)
+	if _, tagged := protocol.HashTag(op.Request.Range.Prefix); tagged {
+		partition, ordinal := e.layout.locate(e.hash, op.Request.Range.Prefix)
 		if partition != p.index {
 			e.fail(op, protocol.StatusInvalid, "the prefix does not belong to the partition")
 			return
@@ -37,18 +62,66 @@ func (e *Engine) startScan(op *Operation) {
 		s.firstOrdinal = ordinal
 		s.lastOrdinal = ordinal
 	}
-	e.startLookup(p, &Lookup{op: op, scan: s})
-}
-
-func (e *Engine) finishScan(op *Operation, s *scanLookup) {
-	if e.retryAfterExpiry(op, s.keys, s.records) {
+	rows := e.usableRows(p)
+	if rows != nil && !op.bypassesCache && e.readCachedPage(p, rows, s) {
+		e.completeScan(op, s)
 		return
 	}
-	e.setRecords(op, s.records, s.state.Index, op.partition.primary.clock)
+	s.span = e.layout.span(p.index)
+	s.stateKey = e.layout.stateKey(p.index)
+	l := &Lookup{op: op, scan: s}
+	if rows != nil && s.limit <= maxCachedPageRecords {
+		l.rows = rows
+		s.prefetch = e.prefetchFor(s)
+	}
+	e.startLookup(p, l)
+}
+
+// prefetchFor returns how many records after its page a scan reads for the cache. The cache needs the first of them to
+// know that more records follow. The others cost little once the scan has done its seeks, but must not evict rows.
+func (e *Engine) prefetchFor(s *scanLookup) int {
+	if e.cache.bytes > e.cache.limit-e.cache.limit/64 {
+		return 1
+	}
+	return min(prefetchPerBucket*s.buckets(), maxCachedPageRecords)
+}
+
+func (e *Engine) finishScan(op *Operation, l *Lookup) {
+	s := l.scan
+	hasSkipped := s.skipped.start < s.skipped.end
+	if hasSkipped && op.partition.mayHaveChanged(l.index, s.state.Index, math.MaxInt, s.skipped.contains) {
+		op.bypassesCache = true
+		e.start(op)
+		return
+	}
+	if len(s.records) > s.limit {
+		s.records = s.records[:s.limit]
+		s.more = true
+	}
+	var overdueKeys [][]byte
+	var overdue []record
+	table := op.Request.Range.Table
+	for _, r := range s.records {
+		if r.isOverdue(op.startedAt) {
+			name := r.name[len(table)+1:]
+			_, ordinal := e.layout.locate(e.hash, name)
+			overdueKeys = append(overdueKeys, dataKey(ordinal, table, name))
+			overdue = append(overdue, r.record)
+		}
+	}
+	if !e.retryAfterExpiry(op, overdueKeys, overdue) {
+		e.completeScan(op, s)
+	}
+}
+
+func (e *Engine) completeScan(op *Operation, s *scanLookup) {
+	clock := op.partition.primary.clock
+	e.setReadPosition(op, s.state.Index, clock)
 	response := &op.Response
-	nameOffset := keyPrefixBytes + len(s.Table) + 1
-	for i, key := range s.keys {
-		response.Records[i].Name = string(key[nameOffset:])
+	response.Records = make([]protocol.Record, len(s.records))
+	for i, r := range s.records {
+		response.Records[i] = r.export(e.clocks(clock))
+		response.Records[i].Name = r.name[len(op.Request.Range.Table)+1:]
 	}
 	response.More = s.more
 	response.Position = s.state.Position
@@ -58,44 +131,59 @@ func (e *Engine) finishScan(op *Operation, s *scanLookup) {
 
 // scanLookup reads one page of a range. Each bucket is sorted, so it merges the buckets.
 type scanLookup struct {
-	protocol.Range
+	// names is the range to read. If more records follow, run lowers its end to the first of them.
+	names nameRange
+	// skipped precedes names. It had no records when the lookup started.
+	skipped nameRange
+	// limit is the size of the page. The lookup reads up to prefetch further records.
+	limit, prefetch           int
+	keysOnly                  bool
 	span                      kv.Span
 	stateKey                  []byte
 	firstOrdinal, lastOrdinal int
+	// seekKey and endKey are buffers of refill.
+	seekKey, endKey []byte
 
 	state   appliedState
-	keys    [][]byte
-	records []record
+	records []namedRecord
 	more    bool
 }
 
+func newScanLookup(r protocol.Range) *scanLookup {
+	s := &scanLookup{names: namesOf(r), limit: r.Limit, keysOnly: r.KeysOnly}
+	if s.limit <= 0 || s.limit > maxPageRecords {
+		s.limit = maxPageRecords
+	}
+	return s
+}
+
+func (s *scanLookup) buckets() int { return s.lastOrdinal - s.firstOrdinal + 1 }
+
 // bucketCursor holds the next records of one bucket. All buckets share one iterator, so each reads ahead.
 type bucketCursor struct {
-	prefix   []byte
-	buffered []bufferedRecord
-	// resume is the first key that is not buffered, or nil if there is none.
-	resume []byte
+	ordinal  int
+	buffered []namedRecord
+	// resume is the name of the first record that is not buffered, or "" if there is none.
+	resume string
 	// readAhead is the number of records to buffer next. It doubles with each refill.
 	readAhead int
 }
 
-type bufferedRecord struct {
-	key []byte
-	record
-	// valueOmitted means that the value was too large to buffer.
-	valueOmitted bool
+// nextName returns the name of the cursor's first record, or "" if there is none.
+func (c *bucketCursor) nextName() string {
+	if len(c.buffered) > 0 {
+		return c.buffered[0].name
+	}
+	return c.resume
 }
 
-// cursorHeap orders non-empty cursors by their first key.
+// cursorHeap orders non-empty cursors by their first name.
 type cursorHeap []*bucketCursor
 
-func (h cursorHeap) Len() int      { return len(h) }
-func (h cursorHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *cursorHeap) Push(c any)   { *h = append(*h, c.(*bucketCursor)) }
-
-func (h cursorHeap) Less(i, j int) bool {
-	return bytes.Compare(h[i].buffered[0].key[keyPrefixBytes:], h[j].buffered[0].key[keyPrefixBytes:]) < 0
-}
+func (h cursorHeap) Len() int           { return len(h) }
+func (h cursorHeap) Less(i, j int) bool { return h[i].nextName() < h[j].nextName() }
+func (h cursorHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *cursorHeap) Push(c any)        { *h = append(*h, c.(*bucketCursor)) }
 
 func (h *cursorHeap) Pop() any {
 	last := (*h)[len(*h)-1]
@@ -111,81 +199,72 @@ func (s *scanLookup) run(iterator kv.Iterator) (err error) {
 		}
 		return err
 	}
-
-	var cursors cursorHeap
-	buckets := s.lastOrdinal - s.firstOrdinal + 1
+	cursors := make(cursorHeap, 0, s.buckets())
 	for ordinal := s.firstOrdinal; ordinal <= s.lastOrdinal; ordinal++ {
-		c := &bucketCursor{
-			prefix:    dataKey(ordinal, s.Table, s.Prefix),
-			resume:    dataKey(ordinal, s.Table, max(s.Prefix, s.Start)),
-			readAhead: s.Limit/buckets + 1,
-		}
-		if err := s.refill(iterator, c); err != nil {
+		c := &bucketCursor{ordinal: ordinal, resume: s.names.start, readAhead: (s.limit+s.prefetch)/s.buckets() + 1}
+		if err := s.refill(iterator, c, false); err != nil {
 			return err
 		}
-		if len(c.buffered) > 0 {
+		if c.nextName() != "" {
 			heap.Push(&cursors, c)
 		}
 	}
 	return s.merge(iterator, cursors)
 }
 
-func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) (err error) {
+func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
 	size := 0
-	for len(cursors) > 0 && len(s.records) < s.Limit && size < maxPageBytes {
+	for len(cursors) > 0 && len(s.records) < s.limit+s.prefetch && size < maxPageBytes {
 		c := cursors[0]
-		next := c.buffered[0]
-		c.buffered = c.buffered[1:]
-		if next.valueOmitted {
-			value, _ := seekExact(iterator, next.key)
-			if next.record, err = decodeRecord(bytes.Clone(value)); err != nil {
-				return err
-			}
-		}
-		s.keys = append(s.keys, next.key)
-		s.records = append(s.records, next.record)
-		size += len(next.key) + len(next.value)
-
-		if len(c.buffered) == 0 && c.resume != nil {
-			c.readAhead = min(c.readAhead, s.Limit-len(s.records)+1)
-			if err := s.refill(iterator, c); err != nil {
-				return err
-			}
-		}
 		if len(c.buffered) == 0 {
+			if len(s.records) > s.limit {
+				break // A prefetch is not worth another seek.
+			}
+			if err := s.refill(iterator, c, true); err != nil || len(c.buffered) == 0 {
+				return err // The record exists, so the iterator has failed. Close returns its error.
+			}
+		}
+		s.records = append(s.records, c.buffered[0])
+		size += c.buffered[0].size()
+		c.buffered = c.buffered[1:]
+		if c.nextName() == "" {
 			heap.Pop(&cursors)
 		} else {
 			heap.Fix(&cursors, 0)
 		}
 	}
 	s.more = len(cursors) > 0
+	if s.more {
+		s.names.end = cursors[0].nextName()
+	}
 	return nil
 }
 
-// refill buffers the next records of a bucket.
-func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor) error {
-	valid := iterator.SeekGE(c.resume)
-	c.resume = nil
-	for ; valid && bytes.HasPrefix(iterator.Key(), c.prefix); valid = iterator.Next() {
-		key := iterator.Key()
-		if len(c.buffered) == c.readAhead {
-			c.resume = bytes.Clone(key)
-			break
-		}
+// refill buffers the next records of a bucket. It stops before a large value, unless that is the first one and
+// needsFirst is true.
+func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor, needsFirst bool) error {
+	count := min(c.readAhead, s.limit+s.prefetch-len(s.records))
+	c.readAhead = 2 * count
+	s.seekKey = append(appendKeyPrefix(s.seekKey[:0], c.ordinal, kindData), c.resume...)
+	s.endKey = append(appendKeyPrefix(s.endKey[:0], c.ordinal, kindData), s.names.end...)
+	kv.SetLimit(iterator, s.endKey)
+	c.resume = ""
+	for valid := iterator.SeekGE(s.seekKey); valid && precedes(iterator.Key(), s.endKey); valid = iterator.Next() {
 		r, err := decodeRecord(iterator.Value())
 		if err != nil {
 			return err
 		}
-		omitted := !s.KeysOnly && len(r.value) > maxBufferedValueBytes
-		if omitted || s.KeysOnly {
+		if s.keysOnly {
 			r.value = nil
 		}
-		// One allocation holds both the key and the value.
-		copied := append(append(make([]byte, 0, len(key)+len(r.value)), key...), r.value...)
-		r.value = copied[len(key):]
-		key = copied[:len(key):len(key)]
-		c.buffered = append(c.buffered, bufferedRecord{key: key, record: r, valueOmitted: omitted})
+		name := string(qualifiedNameOf(iterator.Key()))
+		isNeeded := needsFirst && len(c.buffered) == 0
+		if len(c.buffered) == count || (len(r.value) > maxBufferedValueBytes && !isNeeded) {
+			c.resume = name
+			break
+		}
+		r.value = bytes.Clone(r.value)
+		c.buffered = append(c.buffered, namedRecord{name: name, record: r})
 	}
-	c.readAhead *= 2
 	return nil
 }

@@ -165,6 +165,7 @@ func (e *Engine) OfferSnapshot(s *IncomingSnapshot) bool {
 		return false
 	}
 	p.state = partitionInstalling
+	p.discardRows()
 	p.incomingDrop = s.state.clearedDrop
 	e.releaseArchive(p, p.lastIndex())
 	p.whenNotApplying(func() { e.effects.Installs = append(e.effects.Installs, s) })

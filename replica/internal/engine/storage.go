@@ -182,7 +182,9 @@ func (e *Engine) StorageWritten() {
 		p := e.partitions[a.index]
 		if a.state.clearedDrop != p.applied.clearedDrop {
 			p.history.observeClears(a.entries)
+			p.discardRows()
 		}
+		e.applyToCache(p, a.entries)
 		p.applied = a.state
 		e.updateUsage(p)
 		p.finishApplying()
@@ -290,6 +292,7 @@ type Drop struct {
 func (e *Engine) startDrop(p *partition) {
 	e.suspend(p)
 	p.state = partitionDropping
+	p.discardRows()
 	e.releaseArchive(p, p.lastIndex())
 	p.whenNotApplying(func() {
 		e.effects.Drops = append(e.effects.Drops, Drop{Partition: p.index, Span: e.layout.span(p.index)})

@@ -139,6 +139,7 @@ func (e *Engine) finishLayoutChange(next layout) {
 	e.partitions = append(e.partitions, make([]*partition, next.partitions-e.layout.partitions)...)
 	for child := e.layout.partitions; child < next.partitions; child++ {
 		if parent := e.parentOf(child); parent != nil {
+			parent.discardRows()
 			commit := parent.applied.Index
 			e.addPartition(&partition{
 				index: child, replica: replog.New(parent.log().Clone(), commit),

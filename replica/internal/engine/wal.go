@@ -266,6 +266,7 @@ func (r *Recovery) Replay(batch []byte) error {
 func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engine, error) {
 	e := &Engine{
 		config:        config,
+		cache:         newRowCache(config.CacheBytes),
 		peers:         make(map[string]*peer),
 		wal:           walState{remaining: remaining},
 		trimThreshold: config.RetainBytes,

@@ -70,6 +70,15 @@ type Iterator interface {
 	Close() error
 }
 
+// SetLimit tells an iterator that the following moves need no key from limit on. The iterator may then report that
+// there is none, instead of stepping over deleted or damaged keys to find one. The iterator keeps limit until the next
+// call. SetLimit does nothing if the iterator has no method of that name.
+func SetLimit(iterator Iterator, limit []byte) {
+	if limited, ok := iterator.(interface{ SetLimit([]byte) }); ok {
+		limited.SetLimit(limit)
+	}
+}
+
 // Writer collects changes that the store applies atomically. It copies its arguments.
 type Writer interface {
 	// Set stores value under key.

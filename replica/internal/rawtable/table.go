@@ -116,7 +116,7 @@ type ReadOptions struct {
 
 // Get reads a key and passes its record to decode. The error is ErrNotFound if the key does not exist.
 func (t *Table) Get(
-	ctx context.Context, key string, options ReadOptions, decode func(*protocol.Record) error,
+	ctx context.Context, key string, options ReadOptions, decode func(protocol.Record) error,
 ) (err error) {
 	operation := "Get"
 	if options.MaxAge > 0 {
@@ -124,13 +124,32 @@ func (t *Table) Get(
 	}
 	ctx, span := t.router.Tracer().StartCall(ctx, operation, t.name)
 	defer span.End(&err)
+	if t.err != nil {
+		return t.err
+	}
+	record, cached := t.router.ReadCached(ctx, t.Key(key), options.MaxAge, options.ValueLimit)
+	if !cached {
+		received, err := t.sendGet(ctx, key, options)
+		if err != nil {
+			return err
+		}
+		record = *received
+	}
+	if !record.Exists {
+		return tableerr.ErrNotFound
+	}
+	return decode(record)
+}
+
+// sendGet reads a key with a request.
+func (t *Table) sendGet(ctx context.Context, key string, options ReadOptions) (*protocol.Record, error) {
 	ctx, cancel, err := t.begin(ctx, key)
 	defer cancel()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if options.ValueLimit < 0 {
-		return fmt.Errorf("%w: the value limit is negative: use 0 for no limit", tableerr.ErrInvalid)
+		return nil, fmt.Errorf("%w: the value limit is negative: use 0 for no limit", tableerr.ErrInvalid)
 	}
 	request := protocol.Request{Op: protocol.OpGet, Keys: []protocol.Key{t.Key(key)}}
 	request.ValueLimit = min(options.ValueLimit, protocol.MaxValueBytes)
@@ -141,16 +160,9 @@ func (t *Table) Get(
 		err = t.router.SendByKey(ctx, key, &request, &response)
 	}
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
-		return err
+		return nil, err
 	}
-	record, err := response.OnlyRecord()
-	if err != nil {
-		return err
-	}
-	if !record.Exists {
-		return tableerr.ErrNotFound
-	}
-	return decode(record)
+	return response.OnlyRecord()
 }
 
 // Set stores the result of encode under a key.

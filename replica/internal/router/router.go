@@ -43,6 +43,8 @@ type Config struct {
 	Tasks *tasks.Group
 	// LocalNode is the ID of the node that the router runs on, or "" in a client. Stale reads prefer it.
 	LocalNode string
+	// ReadCached, if set, reads the row cache of LocalNode. It reports false on a miss.
+	ReadCached func(protocol.CachedRead) (protocol.Record, bool)
 	// OnGiveUp, if set, receives each request that fails after its retries. It must not block.
 	OnGiveUp func(request *protocol.Request, err error)
 }
@@ -50,12 +52,13 @@ type Config struct {
 // Router sends requests to the primaries of their partitions, and retries them. All tables of a node or
 // a client share one. Its methods may be called concurrently.
 type Router struct {
-	cluster   Cluster
-	transport Transport
-	tasks     *tasks.Group
-	localNode string
-	onGiveUp  func(*protocol.Request, error)
-	tracer    tracing.Tracer
+	cluster    Cluster
+	transport  Transport
+	tasks      *tasks.Group
+	localNode  string
+	readCached func(protocol.CachedRead) (protocol.Record, bool)
+	onGiveUp   func(*protocol.Request, error)
+	tracer     tracing.Tracer
 
 	// callPrefix and lastCall form the IDs of calls.
 	callPrefix [8]byte
@@ -109,6 +112,7 @@ func New(config Config) *Router {
 		transport:     config.Transport,
 		tasks:         config.Tasks,
 		localNode:     config.LocalNode,
+		readCached:    config.ReadCached,
 		onGiveUp:      config.OnGiveUp,
 		routesChanged: make(chan struct{}),
 		hints:         make(map[Shard]partitionHints),

@@ -179,7 +179,7 @@ func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 	bufferBytes := min(scanBufferBytes, access.FromContext(ctx).Limit(access.Bytes)/16)
 	s.share = int(bufferBytes) / len(shards)
 	s.fetches = make(chan func(), len(shards))
-	first := scanPage{more: true, start: s.keys.Start, limit: FirstPageRecords}
+	first := scanPage{more: true, start: s.keys.Start, limit: firstPageLimit(s.remaining, len(shards))}
 	if s.last != nil {
 		first.start = protocol.KeyAfter(s.last.Name)
 	}
@@ -187,13 +187,18 @@ func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 	for i, target := range shards {
 		streams[i] = &scanStream{target: target, scanPage: first}
 	}
-	// The margin makes it likely that one page per partition reaches a small limit.
-	average := min(s.remaining/len(shards), FirstPageRecords)
 	for _, stream := range streams {
-		stream.limit = min(2*average+4, FirstPageRecords)
 		s.requestPage(ctx, stream)
 	}
 	return streams, nil
+}
+
+// firstPageLimit returns how many records to request from one of several partitions, if the caller wants a number of
+// records from all of them. Hashing gives each partition about a Poisson share. A margin of two standard deviations
+// makes a second request rare.
+func firstPageLimit(wanted, partitions int) int {
+	mean := float64(wanted) / float64(partitions)
+	return int(min(mean+2*math.Sqrt(mean)+2, FirstPageRecords))
 }
 
 // requestPage starts to fetch the next page of a stream, unless that has happened already.

@@ -24,6 +24,15 @@ type freshness struct {
 	at       time.Time
 }
 
+// freshPosition returns a position that covers every write that was acknowledged more than maxAge ago. It reports
+// false if the router knows of none.
+func (r *Router) freshPosition(part tableShard, maxAge time.Duration) (replog.Position, bool) {
+	r.mu.Lock()
+	fresh := r.fresh[part]
+	r.mu.Unlock()
+	return fresh.position, time.Since(fresh.at) < maxAge
+}
+
 // SendStale sends an OpGet for one key to a replica that has every write that was acknowledged more than
 // maxAge ago. If it knows of none, it asks the primary, and learns from that what the replicas must have.
 func (r *Router) SendStale(
@@ -36,17 +45,14 @@ func (r *Router) SendStale(
 	name := request.Keys[0].Name
 	target := ShardOf(routes, name)
 	part := tableShard{table: request.Keys[0].Table, Shard: target}
-	r.mu.Lock()
-	fresh := r.fresh[part]
-	r.mu.Unlock()
+	after, isFresh := r.freshPosition(part, maxAge)
 	replicas := routes.InSync(target.Partition)
-	isFresh := time.Since(fresh.at) < maxAge
 	if isFresh && len(replicas) > 0 && request.Validate() == nil {
 		node := replicas[r.lastCall.Add(1)%uint64(len(replicas))]
 		if slices.Contains(replicas, r.localNode) {
 			node = r.localNode
 		}
-		stale := protocol.Request{Op: protocol.OpGetStale, Keys: request.Keys, After: fresh.position}
+		stale := protocol.Request{Op: protocol.OpGetStale, Keys: request.Keys, After: after}
 		stale.ValueLimit = request.ValueLimit
 		timeout := staleReadTimeout
 		if deadline, ok := ctx.Deadline(); ok {

@@ -160,12 +160,14 @@ type earlyOperation struct {
 // Now returns the time since Open. It is the clock of the engine.
 func (s *Server) Now() time.Duration { return time.Since(s.started) }
 
-// lock acquires the mutex and prepares the engine for inputs.
-func (s *Server) lock() {
+// lock acquires the mutex and prepares the engine for inputs. It returns the engine's time.
+func (s *Server) lock() time.Duration {
 	s.mu.Lock()
 	now := time.Now()
-	s.engine.Advance(now.Sub(s.started))
+	elapsed := now.Sub(s.started)
+	s.engine.Advance(elapsed)
 	s.engine.SetWallTime(s.wallTime(now))
+	return elapsed
 }
 
 // unlock starts the work that the inputs have caused, and releases the mutex.
@@ -400,12 +402,14 @@ func (s *Server) tick() {
 			// requests would hardly ever get the mutex.
 			ticker.Reset(engine.TickInterval)
 		}
+		cachedBytes := s.engine.CachedBytes()
 		s.unlock()
 		if measuresCPU {
 			cpu.update(runtime.GOMAXPROCS(0))
 		} else {
 			cpu.suspend()
 		}
+		s.storage.ReserveCache(cachedBytes)
 		select {
 		case <-ticker.C:
 		case <-s.storage.Failed():

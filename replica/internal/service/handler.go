@@ -189,6 +189,25 @@ func (s *Service) HandleLocal(ctx context.Context, request *protocol.Request, re
 	s.runLocal(ctx, in, response)
 }
 
+// readCached is router.Config.ReadCached. It applies the catalog and counts a hit, as HandleLocal would.
+func (s *Service) readCached(read protocol.CachedRead) (protocol.Record, bool) {
+	if !s.running.Load() || !s.isAccepted() || s.tasks.Err() != nil {
+		return protocol.Record{}, false
+	}
+	arrived := s.server.Now()
+	table := s.latestCatalog().tables[read.Key.Table]
+	if table == nil {
+		return protocol.Record{}, false
+	}
+	read.TopologyVersion = max(read.TopologyVersion, table.Created)
+	read.PrimaryOnly = table.Options.PrimaryOnly
+	record, readAt, ok := s.server.ReadCached(&read)
+	if ok {
+		s.counters.CountCachedRead(&read, readAt-arrived)
+	}
+	return record, ok
+}
+
 func (s *Service) newLocalIncoming(request *protocol.Request) *incoming {
 	return &incoming{Operation: engine.Operation{Request: *request}, service: s, done: make(chan struct{})}
 }

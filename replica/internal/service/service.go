@@ -102,9 +102,10 @@ func newService(node tablehost.Host) tablehost.Service {
 	config.Transport = localTransport{Transport: config.Transport, service: s}
 	config.OnGiveUp = s.countGiveUp
 	s.tasks = config.Tasks
+	s.undeclaredDB = rawtable.NewRemoteDB(config)
+	config.ReadCached = s.readCached
 	s.router = router.New(config)
 	s.db = rawtable.NewDB(s.router)
-	s.undeclaredDB = rawtable.NewRemoteDB(config)
 	s.methodCalls = combiner.New(combiner.Config{Spawn: s.spawnForMethods, Send: s.sendToEngine, Slots: s.methodSlots})
 	return s
 }

@@ -101,6 +101,7 @@ func (p *process) submit(x *exchange) {
 	x.Context = x
 	x.deadline = s.now + x.Timeout
 	p.inFlight = append(p.inFlight, x)
+	s.checkCachedRead(p, x)
 	p.engine.Submit(&x.Operation)
 }
 

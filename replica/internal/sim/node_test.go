@@ -125,8 +125,8 @@ func (m *machine) boot() {
 	p.loadCheckpoint(&recovery)
 	config := engine.Config{
 		NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile, SlowThreshold: 20 * ms,
-		SegmentBytes: s.segmentBytes, RetainBytes: s.retainBytes, QueueBytes: s.queueBytes,
 		BusyCallers: cmp.Or(s.busyCallers, engine.DefaultBusyCallers),
+		SegmentBytes: s.segmentBytes, RetainBytes: s.retainBytes, QueueBytes: s.queueBytes, CacheBytes: s.cacheBytes,
 	}
 	var err error
 	p.engine, err = recovery.Finish(config, rottenReader{m.store.current(), p}, m.remaining)

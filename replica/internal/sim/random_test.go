@@ -68,6 +68,7 @@ func (s *simulation) randomHistory() {
 	}
 	o.replicationFactor = min(pick(s, 1, 2, 2, 3, 3, 3, 3, 4), o.nodes)
 	o.archiveBytes = pick[int64](s, 0, 4<<10, 1<<20, 1<<20)
+	o.cacheBytes = s.randomCacheBytes()
 	o.archiveFaults = pick(s, 0, 0, 0.1)
 	o.busyCallers = pick(s, 0, 1) // The few clients seldom reach the default.
 	s.start(o)

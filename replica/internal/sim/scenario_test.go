@@ -17,6 +17,7 @@ import (
 // threeNodes returns a cluster with one partition, whose primary is n0.
 func threeNodes() options {
 	return options{
+		cacheBytes: 8 << 10,
 		nodes: 3, partitions: 1, replicationFactor: 3, plainKeys: 8, latency: 100 * us, lease: 400 * ms,
 		segmentBytes: 1 << 20, retainBytes: 1 << 20, queueBytes: 1 << 20,
 	}

@@ -24,6 +24,7 @@ type options struct {
 	nodes, partitions, replicationFactor, minInSync int
 	segmentBytes, retainBytes, queueBytes           int
 	volatile                                        bool
+	cacheBytes                                      int64
 	// archiveBytes is the budget of each archive. archiveFaults is the probability that one of its files is bad.
 	archiveBytes  int64
 	archiveFaults float64
@@ -50,8 +51,10 @@ type simulation struct {
 	options
 	random *rand.Rand
 	trace  io.Writer
-	now    time.Duration
-	events eventQueue
+	// cacheHits counts the successful calls of Engine.ReadCached.
+	cacheHits int
+	now       time.Duration
+	events    eventQueue
 	// held releases the events that wait for a change of the topology.
 	held []func()
 	// scheduled counts the events. digest summarizes all packets and responses.

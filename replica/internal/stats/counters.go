@@ -230,8 +230,18 @@ func (c *Counters) Finish(m *Measurement, op *engine.Operation, now time.Duratio
 		c.countOtherTables(m, op, failure, latency)
 	}
 	if m.operation != operationWatch {
-		c.countPartition(&op.Request)
+		c.countPartition(op.Request.Partition, op.Request.PartitionCount)
 	}
+}
+
+// CountCachedRead counts a read that the row cache has served like a request.
+func (c *Counters) CountCachedRead(read *protocol.CachedRead, latency time.Duration) {
+	operation := operationGet
+	if read.Stale {
+		operation = operationGetStale
+	}
+	c.table(read.Key.Table).count(operation, protocol.StatusOK, failureNone, latency)
+	c.countPartition(read.Partition, read.PartitionCount)
 }
 
 // hasTimedOut reports whether the likely reason for a cancellation is the caller's deadline. The protocol does
@@ -265,15 +275,15 @@ func (c *Counters) countOtherTables(m *Measurement, op *engine.Operation, failur
 }
 
 // countPartition counts a request for its partition, unless its routing is wrong.
-func (c *Counters) countPartition(request *protocol.Request) {
+func (c *Counters) countPartition(index, count int) {
 	partitions := c.partitions.Load()
-	if count := request.PartitionCount; count > len(*partitions) && count == len(c.view.Topology().Partitions) {
+	if count > len(*partitions) && count == len(c.view.Topology().Partitions) {
 		grown := make([]atomic.Int64, count)
 		c.partitions.CompareAndSwap(partitions, &grown)
 		partitions = c.partitions.Load()
 	}
-	if request.PartitionCount == len(*partitions) && request.Partition < len(*partitions) {
-		(*partitions)[request.Partition].Add(1)
+	if count == len(*partitions) && index < count {
+		(*partitions)[index].Add(1)
 	}
 }
 

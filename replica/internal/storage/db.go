@@ -80,6 +80,7 @@ type DB struct {
 	memtableSize int64  // also the unit of the other sizes that scale with the capacity
 	pebble       *pebble.DB
 	options      *pebble.Options
+	cache        blockCache
 	lock         *pebble.Lock
 	memory       *memoryFS // nil unless the store is Volatile
 	scheduler    scheduler
@@ -166,7 +167,6 @@ func (db *DB) open() error {
 	case config.Volatile:
 		db.memory = newMemoryFS()
 		config.FS, config.Dir, config.ReserveBytes = db.memory, "volatile", -1
-		config.CacheBytes = cmp.Or(config.CacheBytes, min(64*mib, config.MemoryBytes/32))
 	case config.Dir == "":
 		return errors.New("no directory is configured; set Dir or Volatile")
 	case config.FS == nil:
@@ -176,7 +176,7 @@ func (db *DB) open() error {
 		return err
 	}
 	capacity := db.capacity()
-	config.CacheBytes = cmp.Or(config.CacheBytes, 64*mib)
+	config.CacheBytes = config.CacheLimit()
 	config.ReserveBytes = max(0, cmp.Or(config.ReserveBytes, min(56*mib, capacity/8)))
 	db.memtableSize = min(16*mib, max(mib/2, capacity/64))
 	if config.Volatile {
@@ -186,6 +186,9 @@ func (db *DB) open() error {
 			return errors.New("MemoryBytes leaves no room for data; raise it, or lower CacheBytes or RetainBytes")
 		}
 	}
+	// Pebble charges the active memtable and a spare one to the cache.
+	db.cache.Cache = pebble.NewCache(config.CacheBytes + 2*db.memtableSize)
+	defer db.cache.Unref() // Pebble takes its own reference.
 	db.options = db.pebbleOptions()
 	// These compactions would bypass the scheduler, so they could remove a table during a pause. Pebble has no
 	// field for the option.
@@ -213,9 +216,8 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		DisableWAL:         true,
 		FormatMajorVersion: pebble.FormatTableFormatV6, // A newer format would prevent a rollback.
 		// Without its marker file, pebble would create a new store and delete the tables.
-		ErrorIfNotExists: db.hasFile("", tableSuffix),
-		// Pebble charges the active memtable and a spare one to the cache.
-		CacheSize:             db.config.CacheBytes + 2*db.memtableSize,
+		ErrorIfNotExists:      db.hasFile("", tableSuffix),
+		Cache:                 db.cache.Cache,
 		MemTableSize:          uint64(db.memtableSize), //#nosec G115 -- positive
 		LBaseMaxBytes:         4 * db.memtableSize,
 		L0CompactionThreshold: 8, // four sublevels

@@ -124,15 +124,23 @@ type iterator struct {
 	db         *DB
 	iter       *pebble.Iterator // nil after Close
 	span       kv.Span
+	limit      []byte     // nil without a limit
 	damage     *damageSet // as of the creation of iter
 	key, value []byte
 	err        error
 }
 
 func (it *iterator) SeekGE(key []byte) bool {
-	return it.move(key, func() bool { return it.iter.SeekGE(key) })
+	return it.move(key, func() bool { return it.iter.SeekGEWithLimit(key, it.limit) == pebble.IterValid })
 }
-func (it *iterator) Next() bool    { return it.move(it.key, it.iter.Next) }
+
+func (it *iterator) Next() bool {
+	return it.move(it.key, func() bool { return it.iter.NextWithLimit(it.limit) == pebble.IterValid })
+}
+
+// SetLimit implements kv.SetLimit.
+func (it *iterator) SetLimit(limit []byte) { it.limit = limit }
+
 func (it *iterator) Key() []byte   { return it.key }
 func (it *iterator) Value() []byte { return it.value }
 
@@ -166,6 +174,8 @@ func (it *iterator) checkStep(from []byte, valid bool) error {
 	passed := kv.Span{Start: bytes.Clone(maxKey(from, it.span.Start)), End: it.span.End}
 	if valid {
 		passed.End = successor(it.iter.Key())
+	} else if it.limit != nil && it.iter.Error() == nil {
+		passed.End = it.limit
 	}
 	if err := it.iter.Error(); err != nil {
 		return it.db.diagnose(err, passed)

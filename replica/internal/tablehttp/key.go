@@ -114,8 +114,8 @@ func (t *Table) serveGet(w http.ResponseWriter, r *http.Request, key string, que
 	}
 	var record protocol.Record
 	var value jsonValue
-	err := t.raw.Get(r.Context(), key, rawtable.ReadOptions{}, func(found *protocol.Record) (err error) {
-		record = *found
+	err := t.raw.Get(r.Context(), key, rawtable.ReadOptions{}, func(found protocol.Record) (err error) {
+		record = found
 		record.Name = key
 		value, err = t.decode(key, true, found.Value)
 		return err

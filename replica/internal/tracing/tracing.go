@@ -151,6 +151,12 @@ func (t *Tracer) SpanOf(ctx context.Context) trace.Span {
 	return trace.SpanFromContext(ctx)
 }
 
+// IsSampled reports whether ctx has a span that is exported, so that a request would get a span too.
+func (t *Tracer) IsSampled(ctx context.Context) bool {
+	span := t.SpanOf(ctx)
+	return span != nil && spanContextOf(span).IsSampled()
+}
+
 // RecordRetry records why a call waits before its next attempt.
 func (t *Tracer) RecordRetry(ctx context.Context, request *protocol.Request, cause error) {
 	if span := t.SpanOf(ctx); span != nil && !request.Op.IsWatch() {

@@ -1,0 +1,269 @@
+package engine
+
+import (
+	"iter"
+	"math"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+// Row cache
+//
+// A lookup changes goroutines twice. A scan also seeks in every bucket, and steps over every deleted key. The row cache
+// avoids all that for recently read data. It holds records, absent keys, and the empty ranges between records, as the
+// cache of ScyllaDB does. It orders the names of a partition regardless of their buckets.
+//
+//  1. A read that finds all its rows completes within its input. Any other read starts a Lookup.
+//  2. LookupDone adds the result to the cache. Storage may have applied entries during the lookup, so the engine first
+//     compares the result with those entries.
+//  3. StorageWritten applies each entry to the cache, before it acknowledges a write.
+//
+// Invariant: the rows of a partition are true at its applied index. They hold only committed data, so they remain valid
+// when the replica's role changes. The engine discards them whenever storage changes other than by a put or a delete:
+// by a snapshot, a patch, a split, a dropped table or a dropped replica. A lookup adds its result only to the rowSet
+// that the partition had when the lookup started.
+//
+// A storage batch in flight is visible to lookups before the cache has it. A linearizable read must not return an
+// older state than such a lookup. During the batch, the primary therefore looks up all scans and the changed keys.
+//
+// The cache never decides that a record has expired. An overdue record is a miss.
+
+const (
+	// maxCachedPageRecords is the limit of the largest page that enters the cache. A long scan requests larger pages,
+	// so it does not evict the rows of other reads.
+	maxCachedPageRecords = 128
+	// maxComparedBytes limits the entries that step 2 reads for one key.
+	maxComparedBytes = 32 << 10
+	// inlineKeyBytes is the size up to which a cached read builds its key without an allocation.
+	inlineKeyBytes = 256
+)
+
+// CachedBytes returns the memory of the row cache. It is at most Config.CacheBytes.
+func (e *Engine) CachedBytes() int64 { return e.cache.bytes }
+
+// usableRows returns the cached rows of a partition, or nil while its storage may differ from the applied entries.
+func (e *Engine) usableRows(p *partition) *rowSet {
+	isPatching := e.storage.patch != nil && e.storage.patch.partition == p
+	if p.state != partitionActive || isPatching || p.applied.isReplaying() || e.IsDamaged(p.index) {
+		return nil
+	}
+	if p.rows == nil && e.cache.limit > 0 {
+		p.rows = newRowSet(e.cache)
+	}
+	return p.rows
+}
+
+func (p *partition) discardRows() {
+	if p.rows != nil {
+		p.rows.discard()
+		p.rows = nil
+	}
+}
+
+// recordChanges yields the changes that entries make to the records of tables.
+func recordChanges(entries []replog.Entry) iter.Seq[change] {
+	return func(yield func(change) bool) {
+		for _, entry := range entries {
+			r := readEntry(entry.Data)
+			for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
+				if qualifiedNameOf(c.key) != nil && !yield(c) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// applyToCache applies entries to the cached rows of a partition.
+func (e *Engine) applyToCache(p *partition, entries []replog.Entry) {
+	if p.rows == nil || len(p.rows.byName) == 0 {
+		return
+	}
+	first, last := e.layout.ordinals(p.index)
+	for c := range recordChanges(entries) {
+		// An entry from before a split also has keys of the other child.
+		if ordinal := ordinalOf(c.key); first <= ordinal && ordinal <= last {
+			p.rows.apply(c)
+		}
+	}
+	e.cache.evict()
+}
+
+// recentEntries returns the entries with indexes in (after, through]. It reports false if the log no longer has
+// all of them, or if they exceed maxBytes.
+func (p *partition) recentEntries(after, through uint64, maxBytes int) ([]replog.Entry, bool) {
+	if after >= through {
+		return nil, true
+	}
+	if after < p.log().Base().Index || p.log().Bytes(after, through) > maxBytes {
+		return nil, false
+	}
+	return p.log().Entries(after, through, math.MaxInt), true
+}
+
+// mayHaveChanged reports false if no entry with an index in (after, through] changes a record that matches.
+func (p *partition) mayHaveChanged(after, through uint64, maxBytes int, matches func(name []byte) bool) bool {
+	entries, ok := p.recentEntries(after, through, maxBytes)
+	for c := range recordChanges(entries) {
+		if matches(qualifiedNameOf(c.key)) {
+			return true
+		}
+	}
+	return !ok
+}
+
+// cacheResult adds the result of a usable lookup to the cache.
+func (e *Engine) cacheResult(l *Lookup) {
+	if l.rows == nil || l.skipped || l.rows != e.usableRows(l.partition) {
+		return
+	}
+	if l.scan != nil {
+		e.cacheRange(l.partition, l.scan)
+	} else if l.keys.tooLarge == 0 {
+		e.cacheKey(l)
+	}
+	e.cache.evict()
+}
+
+// cacheKey adds the record of a lookup of one key. The lookup does not know which of the recent entries it has seen,
+// so none of them may change the key.
+func (e *Engine) cacheKey(l *Lookup) {
+	p := l.partition
+	stored := l.keys.records[0]
+	name := string(qualifiedNameOf(l.keys.keys[0]))
+	lastVisible := p.applied.Index
+	if p.applying {
+		lastVisible = p.applicableIndex()
+	}
+	isKey := func(changed []byte) bool { return string(changed) == name }
+	if e.cache.acceptsValue(stored.value) && !p.mayHaveChanged(l.index, lastVisible, maxComparedBytes, isKey) {
+		p.rows.put(name, stored, false)
+	}
+}
+
+// cacheRange adds the records of a scan, and applies the entries that the scan has missed. Entries are blind writes, so
+// applying them again leaves the other rows as they are.
+func (e *Engine) cacheRange(p *partition, s *scanLookup) {
+	maxBytes := e.config.maxBatchBytes()
+	missed, ok := p.recentEntries(s.state.Index, p.applied.Index, maxBytes)
+	isAhead := p.mayHaveChanged(p.applied.Index, s.state.Index, maxBytes, s.names.contains)
+	if ok && !isAhead && s.names.start < s.names.end {
+		p.rows.putRange(s.names, s.records, s.keysOnly)
+		e.applyToCache(p, missed)
+	}
+}
+
+// ReadCached performs an OpGet or an OpGetStale of one key, if the cache has the answer. Otherwise it reports false,
+// and the driver submits an Operation. ReadCached has no Effects. The driver must not modify the value.
+func (e *Engine) ReadCached(read *protocol.CachedRead) (protocol.Record, bool) {
+	p := e.partition(read.Partition)
+	isRouted := p != nil && e.topology != nil && e.nextTopology == nil && read.PartitionCount == len(e.partitions)
+	if !isRouted || e.topology.Version < read.TopologyVersion || p.applied.clearedDrop < e.drops.newest {
+		return protocol.Record{}, false
+	}
+	r := e.cachedRow(p, read.Key)
+	if r == nil || (read.ValueLimit > 0 && len(r.value) > read.ValueLimit) {
+		return protocol.Record{}, false
+	}
+	if read.Stale {
+		serves := e.hasReached(p, read.After) && !e.isAheadOfCatalog(p) && !e.isPastWallDeadline(r.record)
+		return r.export(e.clocks(p.applied.clock)), serves
+	}
+	if p.primary == nil || !p.primary.open || e.mayHaveRevealedChange(p, read) {
+		return protocol.Record{}, false
+	}
+	// The lease must be valid after the read. Otherwise a successor may have acknowledged newer writes.
+	if p.primary.revoked || !e.hasLease(p) {
+		return protocol.Record{}, false
+	}
+	if r.deadline != 0 {
+		e.advanceClock(p, true)
+	}
+	now := e.clocks(p.primary.clock)
+	return r.export(now), !r.isOverdue(now)
+}
+
+// cachedRow returns the row that has the whole record of a key, or nil.
+func (e *Engine) cachedRow(p *partition, key protocol.Key) *row {
+	rows := e.usableRows(p)
+	if rows == nil {
+		return nil
+	}
+	var buffer [inlineKeyBytes]byte
+	r := rows.byName[string(appendQualifiedName(buffer[:0], key.Table, key.Name))]
+	if r == nil || r.valueOmitted {
+		return nil
+	}
+	r.used = true
+	return r
+}
+
+// mayHaveRevealedChange reports whether a response may have shown a change of the key that the cache lacks.
+func (e *Engine) mayHaveRevealedChange(p *partition, read *protocol.CachedRead) bool {
+	if p.applied.Index == p.lastIndex() || (!p.applying && !read.PrimaryOnly) {
+		return false
+	}
+	var buffer [inlineKeyBytes]byte
+	_, ordinal := e.layout.locate(e.hash, read.Key.Name)
+	key := appendQualifiedName(appendKeyPrefix(buffer[:0], ordinal, kindData), read.Key.Table, read.Key.Name)
+	change, _ := p.primary.overlay.get(key)
+	return change.index > p.applied.Index
+}
+
+// completeFromCache completes an OpGet or an OpGetStale of one key, and reports whether the cache had the answer.
+func (e *Engine) completeFromCache(op *Operation) bool {
+	p, request := op.partition, &op.Request
+	if op.PrimaryOnly && p.applied.Index < p.lastIndex() {
+		return false // Response.ReadIndex must cover the writes to other keys that were acknowledged early.
+	}
+	read := protocol.CachedRead{
+		Key: request.Keys[0], Partition: request.Partition, PartitionCount: request.PartitionCount,
+		ValueLimit: request.ValueLimit, Stale: request.Op == protocol.OpGetStale, After: request.After,
+	}
+	cached, ok := e.ReadCached(&read)
+	if !ok {
+		return false
+	}
+	clock := p.applied.clock
+	if !read.Stale {
+		clock = p.primary.clock
+		op.Response.Revision = e.lastRevision(p.primary)
+	}
+	e.setReadPosition(op, p.applied.Index, clock)
+	op.Response.Records = []protocol.Record{cached}
+	e.complete(op)
+	return true
+}
+
+// readCachedPage fills a scan from the cache, and reports whether the cache had the whole page. In any case it
+// removes the names from the start of the scan that are known to be absent.
+func (e *Engine) readCachedPage(p *partition, rows *rowSet, s *scanLookup) bool {
+	r, emptyUntil := rows.firstRecord(s.names)
+	s.skipped = nameRange{start: s.names.start, end: emptyUntil}
+	s.names.start = emptyUntil
+	if p.applying {
+		return false
+	}
+	records := make([]namedRecord, 0, min(s.limit, maxCachedPageRecords))
+	size := 0
+	for r != nil && len(records) < s.limit && size < maxPageBytes {
+		next := namedRecord{name: r.name, record: r.record}
+		if s.keysOnly {
+			next.value = nil
+		}
+		if (r.valueOmitted && !s.keysOnly) || r.isOverdue(e.clocks(p.primary.clock)) {
+			return false
+		}
+		records = append(records, next)
+		size += next.size()
+		r, emptyUntil = rows.firstRecord(nameRange{start: r.end, end: s.names.end})
+	}
+	if r == nil && emptyUntil < s.names.end {
+		return false
+	}
+	s.state = p.applied
+	s.records = records
+	s.more = r != nil
+	return true
+}

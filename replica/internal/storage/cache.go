@@ -1,0 +1,45 @@
+package storage
+
+import (
+	"cmp"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// CacheLimit returns CacheBytes, or its default.
+func (c Config) CacheLimit() int64 {
+	if c.Volatile {
+		return cmp.Or(c.CacheBytes, min(64*mib, cmp.Or(c.MemoryBytes, defaultMemoryBytes)/32))
+	}
+	return cmp.Or(c.CacheBytes, 64*mib)
+}
+
+// blockCache is the cache of pebble, and the part of it that ReserveCache has taken away.
+type blockCache struct {
+	*pebble.Cache
+
+	mu       sync.Mutex
+	reserved int64
+	release  func() // nil before the first reservation
+}
+
+// ReserveCache shrinks the block cache, so that the caller can use that part of CacheBytes for a cache of its own.
+// Each call replaces the previous reservation. It does not wait for the disk.
+func (db *DB) ReserveCache(bytes int64) {
+	if db.beginCall() != nil {
+		return
+	}
+	defer db.calls.Done()
+	c := &db.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if bytes == c.reserved {
+		return
+	}
+	if c.release != nil {
+		c.release()
+	}
+	c.reserved = bytes
+	c.release = c.Reserve(int(bytes))
+}
