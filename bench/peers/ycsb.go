@@ -33,7 +33,7 @@ var ycsbMixes = []ycsbMix{
 	{name: "B", distribution: "zipfian", read: 0.95, update: 0.05, target: 2},
 	{name: "C", distribution: "zipfian", read: 1},
 	{name: "D", distribution: "latest", read: 0.95, insert: 0.05},
-	{name: "E", distribution: "zipfian", scan: 0.95, insert: 0.05},
+	{name: "E", distribution: "zipfian", scan: 0.95, insert: 0.05, target: 2},
 	{name: "F", distribution: "zipfian", read: 0.5, readModifyWrite: 0.5, target: 2},
 }
 

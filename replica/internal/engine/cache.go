@@ -260,6 +260,7 @@ func (e *Engine) readCachedPage(p *partition, rows *rowSet, s *scanLookup) bool 
 		r, emptyUntil = rows.firstRecord(nameRange{start: r.end, end: s.names.end})
 	}
 	if r == nil && emptyUntil < s.names.end {
+		s.prefetchEnd = rows.endOfUnknown(nameRange{start: emptyUntil, end: s.names.end})
 		return false
 	}
 	s.state = p.applied

@@ -44,12 +44,14 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 		remaining := slices.Sorted(maps.Keys(model))
 		for more := true; more; {
 			s := newScanLookup(query)
+			s.prefetchEnd = rapid.SampledFrom([]string{"", qualifiedName("t", "b"), "u"}).Draw(t, "prefetchEnd")
 			s.span = l.span(partition)
 			s.stateKey = l.stateKey(partition)
 			s.firstOrdinal, s.lastOrdinal = l.ordinals(partition)
 			if err := (&Lookup{scan: s}).Run(store); err != nil || s.state != state {
 				t.Fatalf("got the state %+v, %v, want %+v", s.state, err, state)
 			}
+			s.cutToPage()
 			size := 0
 			for i, got := range s.records {
 				if len(remaining) == 0 || i == query.Limit || size >= maxPageBytes {

@@ -83,6 +83,9 @@ func (c *rowCache) evict() {
 	}
 }
 
+// hasRoom reports whether the cache can take more than a few rows without an eviction.
+func (c *rowCache) hasRoom() bool { return c.bytes < c.limit-c.limit/64 }
+
 // acceptsValue reports whether a value is small enough to be cached.
 func (c *rowCache) acceptsValue(value []byte) bool {
 	return int64(len(value)) <= min(maxCachedValueBytes, c.limit/8)
@@ -295,4 +298,14 @@ func (s *rowSet) firstRecord(names nameRange) (first *row, emptyUntil string) {
 		r = s.rangeAt(at)
 	}
 	return nil, min(at, names.end)
+}
+
+// endOfUnknown returns the start of the first range within names, or the end of names if there is none.
+func (s *rowSet) endOfUnknown(names nameRange) string {
+	s.pivot.name = names.start
+	s.ranges.AscendGreaterOrEqual(&s.pivot, func(r *row) bool {
+		names.end = min(names.end, r.name)
+		return false
+	})
+	return names.end
 }

@@ -14,8 +14,8 @@ const (
 	maxPageRecords = 4096
 	// maxBufferedValueBytes is the size of the largest value that a scan reads before it knows that it needs it.
 	maxBufferedValueBytes = 2 << 10
-	// prefetchPerBucket is how many records a scan reads per seek while the cache has room for them.
-	prefetchPerBucket = 4
+	// prefetchPerBucket is how many further records a scan may read per seek while the cache has room for them.
+	prefetchPerBucket = 8
 )
 
 // nameRange holds the qualified names from start, inclusive, to end, exclusive.
@@ -70,20 +70,13 @@ func (e *Engine) startScan(op *Operation) {
 	s.span = e.layout.span(p.index)
 	s.stateKey = e.layout.stateKey(p.index)
 	l := &Lookup{op: op, scan: s}
-	if rows != nil && s.limit <= maxCachedPageRecords {
+	if s.limit <= maxCachedPageRecords {
 		l.rows = rows
-		s.prefetch = e.prefetchFor(s)
+	}
+	if l.rows == nil || !e.cache.hasRoom() {
+		s.prefetchEnd = ""
 	}
 	e.startLookup(p, l)
-}
-
-// prefetchFor returns how many records after its page a scan reads for the cache. The cache needs the first of them to
-// know that more records follow. The others cost little once the scan has done its seeks, but must not evict rows.
-func (e *Engine) prefetchFor(s *scanLookup) int {
-	if e.cache.bytes > e.cache.limit-e.cache.limit/64 {
-		return 1
-	}
-	return min(prefetchPerBucket*s.buckets(), maxCachedPageRecords)
 }
 
 func (e *Engine) finishScan(op *Operation, l *Lookup) {
@@ -94,10 +87,7 @@ func (e *Engine) finishScan(op *Operation, l *Lookup) {
 		e.start(op)
 		return
 	}
-	if len(s.records) > s.limit {
-		s.records = s.records[:s.limit]
-		s.more = true
-	}
+	s.cutToPage()
 	var overdueKeys [][]byte
 	var overdue []record
 	table := op.Request.Range.Table
@@ -135,8 +125,12 @@ type scanLookup struct {
 	names nameRange
 	// skipped precedes names. It had no records when the lookup started.
 	skipped nameRange
-	// limit is the size of the page. The lookup reads up to prefetch further records.
-	limit, prefetch           int
+	// limit is the size of the page. The lookup reads at least one more record, from which the cache learns that the
+	// range continues.
+	limit int
+	// prefetchEnd, if set, is the name up to which the cache wants further records. They cost little once the scan
+	// has done its seeks.
+	prefetchEnd               string
 	keysOnly                  bool
 	span                      kv.Span
 	stateKey                  []byte
@@ -158,6 +152,14 @@ func newScanLookup(r protocol.Range) *scanLookup {
 }
 
 func (s *scanLookup) buckets() int { return s.lastOrdinal - s.firstOrdinal + 1 }
+
+// cutToPage removes the records that the lookup has read only for the cache.
+func (s *scanLookup) cutToPage() {
+	if len(s.records) > s.limit {
+		s.records = s.records[:s.limit]
+		s.more = true
+	}
+}
 
 // bucketCursor holds the next records of one bucket. All buckets share one iterator, so each reads ahead.
 type bucketCursor struct {
@@ -200,8 +202,9 @@ func (s *scanLookup) run(iterator kv.Iterator) (err error) {
 		return err
 	}
 	cursors := make(cursorHeap, 0, s.buckets())
-	for ordinal := s.firstOrdinal; ordinal <= s.lastOrdinal; ordinal++ {
-		c := &bucketCursor{ordinal: ordinal, resume: s.names.start, readAhead: (s.limit+s.prefetch)/s.buckets() + 1}
+	// Pebble would mistake ascending seeks for a sequential read, and read ahead after each of them.
+	for ordinal := s.lastOrdinal; ordinal >= s.firstOrdinal; ordinal-- {
+		c := &bucketCursor{ordinal: ordinal, resume: s.names.start, readAhead: s.limit/s.buckets() + 1}
 		if err := s.refill(iterator, c, false); err != nil {
 			return err
 		}
@@ -214,7 +217,7 @@ func (s *scanLookup) run(iterator kv.Iterator) (err error) {
 
 func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
 	size := 0
-	for len(cursors) > 0 && len(s.records) < s.limit+s.prefetch && size < maxPageBytes {
+	for len(cursors) > 0 && size < maxPageBytes {
 		c := cursors[0]
 		if len(c.buffered) == 0 {
 			if len(s.records) > s.limit {
@@ -243,7 +246,7 @@ func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
 // refill buffers the next records of a bucket. It stops before a large value, unless that is the first one and
 // needsFirst is true.
 func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor, needsFirst bool) error {
-	count := min(c.readAhead, s.limit+s.prefetch-len(s.records))
+	count := min(c.readAhead, s.limit+1-len(s.records))
 	c.readAhead = 2 * count
 	s.seekKey = append(appendKeyPrefix(s.seekKey[:0], c.ordinal, kindData), c.resume...)
 	s.endKey = append(appendKeyPrefix(s.endKey[:0], c.ordinal, kindData), s.names.end...)
@@ -259,8 +262,11 @@ func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor, needsFirst bo
 		}
 		name := string(qualifiedNameOf(iterator.Key()))
 		isNeeded := needsFirst && len(c.buffered) == 0
-		if len(c.buffered) == count || (len(r.value) > maxBufferedValueBytes && !isNeeded) {
+		prefetches := name < s.prefetchEnd && len(c.buffered) < count+prefetchPerBucket
+		isWanted := (len(c.buffered) < count || prefetches) && len(r.value) <= maxBufferedValueBytes
+		if !isNeeded && !isWanted {
 			c.resume = name
+			s.prefetchEnd = min(s.prefetchEnd, name) // The merge could not use later records without another seek.
 			break
 		}
 		r.value = bytes.Clone(r.value)

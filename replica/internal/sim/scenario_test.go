@@ -18,7 +18,7 @@ import (
 func threeNodes() options {
 	return options{
 		cacheBytes: 8 << 10,
-		nodes: 3, partitions: 1, replicationFactor: 3, plainKeys: 8, latency: 100 * us, lease: 400 * ms,
+		nodes:      3, partitions: 1, replicationFactor: 3, plainKeys: 8, latency: 100 * us, lease: 400 * ms,
 		segmentBytes: 1 << 20, retainBytes: 1 << 20, queueBytes: 1 << 20,
 	}
 }
