@@ -194,11 +194,11 @@ func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 }
 
 // firstPageLimit returns how many records to request from one of several partitions, if the caller wants a number of
-// records from all of them. Hashing gives each partition about a Poisson share. A margin of two standard deviations
-// makes a second request rare.
+// records from all of them. Hashing gives each partition about a Poisson share. The margin of 1.5 standard deviations
+// balances unused records against second requests.
 func firstPageLimit(wanted, partitions int) int {
 	mean := float64(wanted) / float64(partitions)
-	return int(min(mean+2*math.Sqrt(mean)+2, FirstPageRecords))
+	return int(min(mean+1.5*math.Sqrt(mean)+2, FirstPageRecords))
 }
 
 // requestPage starts to fetch the next page of a stream, unless that has happened already.
