@@ -30,9 +30,8 @@ import (
 // The cache never decides that a record has expired. An overdue record is a miss.
 
 const (
-	// maxCachedPageRecords is the limit of the largest page that enters the cache. A long scan requests larger pages,
-	// so it does not evict the rows of other reads.
-	maxCachedPageRecords = 128
+	// shortPageRecords is the highest limit of a short page. It is that of the first page of a long scan.
+	shortPageRecords = 128
 	// maxComparedBytes limits the entries that step 2 reads for one key.
 	maxComparedBytes = 32 << 10
 	// inlineKeyBytes is the size up to which a cached read builds its key without an allocation.
@@ -142,9 +141,18 @@ func (e *Engine) cacheKey(l *Lookup) {
 	}
 }
 
+// isWorthCaching reports whether the page is short, or has more deleted keys than records. A long scan requests large
+// pages, so it does not evict the rows of other reads.
+func (s *scanLookup) isWorthCaching() bool {
+	return s.limit <= shortPageRecords || s.wastedSteps > int64(len(s.records))
+}
+
 // cacheRange adds the records of a scan, and applies the entries that the scan has missed. Entries are blind writes, so
 // applying them again leaves the other rows as they are.
 func (e *Engine) cacheRange(p *partition, s *scanLookup) {
+	if !s.isWorthCaching() {
+		return
+	}
 	maxBytes := e.config.maxBatchBytes()
 	missed, ok := p.recentEntries(s.state.Index, p.applied.Index, maxBytes)
 	isAhead := p.mayHaveChanged(p.applied.Index, s.state.Index, maxBytes, s.names.contains)
@@ -245,7 +253,7 @@ func (e *Engine) readCachedPage(p *partition, rows *rowSet, s *scanLookup) bool 
 	if p.applying {
 		return false
 	}
-	records := make([]namedRecord, 0, min(s.limit, maxCachedPageRecords))
+	records := make([]namedRecord, 0, min(s.limit, shortPageRecords))
 	size := 0
 	for r != nil && len(records) < s.limit && size < maxPageBytes {
 		next := namedRecord{name: r.name, record: r.record}

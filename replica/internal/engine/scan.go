@@ -69,14 +69,10 @@ func (e *Engine) startScan(op *Operation) {
 	}
 	s.span = e.layout.span(p.index)
 	s.stateKey = e.layout.stateKey(p.index)
-	l := &Lookup{op: op, scan: s}
-	if s.limit <= maxCachedPageRecords {
-		l.rows = rows
-	}
-	if l.rows == nil || !e.cache.hasRoom() {
+	if !s.isWorthCaching() || !e.cache.hasRoom() {
 		s.prefetchEnd = ""
 	}
-	e.startLookup(p, l)
+	e.startLookup(p, &Lookup{op: op, scan: s, rows: rows})
 }
 
 func (e *Engine) finishScan(op *Operation, l *Lookup) {
@@ -141,6 +137,8 @@ type scanLookup struct {
 	state   appliedState
 	records []namedRecord
 	more    bool
+	// wastedSteps is the result of kv.SkippingIterator.WastedSteps.
+	wastedSteps int64
 }
 
 func newScanLookup(r protocol.Range) *scanLookup {
@@ -212,7 +210,11 @@ func (s *scanLookup) run(iterator kv.Iterator) (err error) {
 			heap.Push(&cursors, c)
 		}
 	}
-	return s.merge(iterator, cursors)
+	err = s.merge(iterator, cursors)
+	if skipping, ok := iterator.(kv.SkippingIterator); ok {
+		s.wastedSteps = skipping.WastedSteps()
+	}
+	return err
 }
 
 func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
@@ -250,7 +252,9 @@ func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor, needsFirst bo
 	c.readAhead = 2 * count
 	s.seekKey = append(appendKeyPrefix(s.seekKey[:0], c.ordinal, kindData), c.resume...)
 	s.endKey = append(appendKeyPrefix(s.endKey[:0], c.ordinal, kindData), s.names.end...)
-	kv.SetLimit(iterator, s.endKey)
+	if skipping, ok := iterator.(kv.SkippingIterator); ok {
+		skipping.SetLimit(s.endKey)
+	}
 	c.resume = ""
 	for valid := iterator.SeekGE(s.seekKey); valid && precedes(iterator.Key(), s.endKey); valid = iterator.Next() {
 		r, err := decodeRecord(iterator.Value())

@@ -70,13 +70,14 @@ type Iterator interface {
 	Close() error
 }
 
-// SetLimit tells an iterator that the following moves need no key from limit on. The iterator may then report that
-// there is none, instead of stepping over deleted or damaged keys to find one. The iterator keeps limit until the next
-// call. SetLimit does nothing if the iterator has no method of that name.
-func SetLimit(iterator Iterator, limit []byte) {
-	if limited, ok := iterator.(interface{ SetLimit([]byte) }); ok {
-		limited.SetLimit(limit)
-	}
+// SkippingIterator is an Iterator of a store in which deleted keys cost time until a compaction removes them.
+type SkippingIterator interface {
+	Iterator
+	// SetLimit says that the following moves need no key from limit on. The iterator may then report that there is
+	// none, instead of stepping over deleted or damaged keys to find one. It keeps limit until the next call.
+	SetLimit(limit []byte)
+	// WastedSteps returns about how many deleted or overwritten entries the iterator has passed.
+	WastedSteps() int64
 }
 
 // Writer collects changes that the store applies atomically. It copies its arguments.

@@ -85,7 +85,7 @@ func BenchmarkInstrumentation(b *testing.B) {
 	s, table := startLoneNode(b)
 	tracing, metrics := instrumentation(ctx, s, table)
 	get := func() {
-		err := table.Get(ctx, "key", rawtable.ReadOptions{}, func(*protocol.Record) error { return nil })
+		err := table.Get(ctx, "key", rawtable.ReadOptions{}, func(protocol.Record) error { return nil })
 		if err != nil {
 			b.Fatal(err)
 		}

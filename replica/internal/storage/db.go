@@ -88,6 +88,7 @@ type DB struct {
 	buffer       writeBuffer
 	damage       damageTracker
 	healer       healer
+	waste        wasteCounter
 	initialFiles []string // the names that Open found in the directory
 
 	// ctx ends when the store fails or starts to close. From then on nothing on disk changes.

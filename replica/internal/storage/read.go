@@ -126,9 +126,12 @@ type iterator struct {
 	span       kv.Span
 	limit      []byte     // nil without a limit
 	damage     *damageSet // as of the creation of iter
+	moves      int64
 	key, value []byte
 	err        error
 }
+
+var _ kv.SkippingIterator = (*iterator)(nil)
 
 func (it *iterator) SeekGE(key []byte) bool {
 	return it.move(key, func() bool { return it.iter.SeekGEWithLimit(key, it.limit) == pebble.IterValid })
@@ -138,7 +141,7 @@ func (it *iterator) Next() bool {
 	return it.move(it.key, func() bool { return it.iter.NextWithLimit(it.limit) == pebble.IterValid })
 }
 
-// SetLimit implements kv.SetLimit.
+// SetLimit implements kv.SkippingIterator.
 func (it *iterator) SetLimit(limit []byte) { it.limit = limit }
 
 func (it *iterator) Key() []byte   { return it.key }
@@ -154,6 +157,7 @@ func (it *iterator) move(from []byte, step func() bool) bool {
 		return false
 	}
 	defer it.db.calls.Done()
+	it.moves++
 	valid := step()
 	if it.iter.Error() != nil || len(it.damage.unreadable) > 0 {
 		it.err = it.checkStep(from, valid)
@@ -185,6 +189,7 @@ func (it *iterator) checkStep(from []byte, valid bool) error {
 
 func (it *iterator) Close() error {
 	if it.iter != nil {
+		it.countWaste()
 		err := it.db.closeResource(it.iter)
 		it.iter, it.err = nil, cmp.Or(it.err, err)
 	}

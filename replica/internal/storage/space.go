@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
 const (
@@ -266,6 +268,9 @@ func (db *DB) reclaimLoop() {
 			}
 			checkL0 = err != nil
 		}
+		if err := db.compactForScans(); err != nil {
+			db.backgroundError(err)
+		}
 		delay = idleInterval
 		recent := db.deletes.Swap(0)
 		unflushed += recent
@@ -299,36 +304,46 @@ func (db *DB) reclaimLoop() {
 	}
 }
 
-// compactAll moves all data to the last level, in pieces that fit the headroom.
+// compactAll moves all data to the last level.
 func (db *DB) compactAll() error {
 	// Drop and Install have removed parts of the files of virtual tables.
 	if err := db.markTables(func(t table) bool { return t.virtual }); err != nil {
 		return err
 	}
+	tables, err := db.tables(func(table) bool { return true })
+	if err != nil || len(tables) == 0 {
+		return err
+	}
+	var all kv.Span
+	for _, t := range tables {
+		all.End = maxKey(all.End, t.span.End)
+	}
+	return db.compactSpan(all)
+}
+
+// compactSpan moves the tables of a span to the last level, in pieces that fit the headroom.
+func (db *DB) compactSpan(span kv.Span) error {
 	levels, err := db.pebble.SSTables()
 	if err != nil {
 		return err
 	}
-	var start, last []byte
-	for _, level := range levels {
-		for _, table := range level {
-			if bytes.Compare(table.Largest.UserKey, last) > 0 {
-				last = table.Largest.UserKey
-			}
-		}
-	}
 	var size int64
 	for _, table := range levels[len(levels)-1] {
-		size += byteCount(table.Size)
-		if size < 2*db.memtableSize || bytes.Compare(start, table.Largest.UserKey) >= 0 {
+		last := table.Largest.UserKey
+		if !span.Contains(last) {
 			continue
 		}
-		if err := db.pebble.Compact(db.ctx, start, table.Largest.UserKey, false); err != nil {
+		size += byteCount(table.Size)
+		if size < 2*db.memtableSize || bytes.Equal(span.Start, last) {
+			continue
+		}
+		if err := db.pebble.Compact(db.ctx, span.Start, last, false); err != nil {
 			return err
 		}
-		start, size = table.Largest.UserKey, 0
+		span.Start = last
+		size = 0
 	}
-	return db.pebble.Compact(db.ctx, start, successor(last), false)
+	return db.pebble.Compact(db.ctx, span.Start, span.End, false)
 }
 
 func successor(key []byte) []byte { return append(bytes.Clone(key), 0) }

@@ -1,0 +1,264 @@
+package engine
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// cachingNode is a primary without followers that has a row cache.
+type cachingNode struct {
+	*singleNode
+	calls uint64
+}
+
+func newCachingNode(t rapid.TB, cacheBytes int64) *cachingNode {
+	n := &cachingNode{singleNode: newSingleNode(t, "a", singleTopology("a"))}
+	n.cache = newRowCache(cacheBytes)
+	return n
+}
+
+func tableKey(name string) protocol.Key { return protocol.Key{Table: "t", Name: name} }
+
+func getRequest(name string) protocol.Request {
+	return protocol.Request{Op: protocol.OpGet, PartitionCount: 1, Keys: []protocol.Key{tableKey(name)}}
+}
+
+func scanRequest(r protocol.Range) protocol.Request {
+	r.Table = "t"
+	return protocol.Request{Op: protocol.OpScan, PartitionCount: 1, Range: r}
+}
+
+// setRequest returns a write of one key. An empty value deletes the key.
+func (n *cachingNode) setRequest(name, value string) protocol.Request {
+	n.calls++
+	var call protocol.Call
+	binary.BigEndian.PutUint64(call.ID[:], n.calls)
+	mutation := protocol.Mutation{Key: tableKey(name), Value: []byte(value), Delete: value == "", TTL: protocol.NoTTL}
+	return writeRequest(call, mutation)
+}
+
+func (n *cachingNode) isCached(name string, primaryOnly bool) bool {
+	_, hit := n.ReadCached(&protocol.CachedRead{Key: tableKey(name), PartitionCount: 1, PrimaryOnly: primaryOnly})
+	return hit
+}
+
+// storedValues returns the values in storage by their qualified names.
+func (n *cachingNode) storedValues() map[string]string {
+	values := make(map[string]string)
+	for key, encoded := range n.store {
+		if name := qualifiedNameOf([]byte(key)); name != nil {
+			r, err := decodeRecord(encoded)
+			n.must(err)
+			values[string(name)] = string(r.value)
+		}
+	}
+	return values
+}
+
+// checkRows verifies the invariants of the cache against the applied values.
+func (n *cachingNode) checkRows(applied map[string]string) {
+	var size int64
+	var ranges []*row
+	for r := n.cache.queue.newer; r != &n.cache.queue; r = r.newer {
+		size += int64(r.size)
+		value, exists := applied[r.name]
+		if r.exists() != exists || (!r.valueOmitted && string(r.value) != value) || r.set.byName[r.name] != r {
+			n.t.Fatalf("the row %q has %+v, want %q", r.name, r.record, value)
+		}
+		for name := range applied {
+			if r.name < name && name < r.end {
+				n.t.Fatalf("the range from %q to %q hides %q", r.name, r.end, name)
+			}
+		}
+		if r.end != "" {
+			ranges = append(ranges, r)
+		}
+	}
+	if size != n.CachedBytes() || size > n.cache.limit {
+		n.t.Fatalf("the rows have %d bytes, and the cache counts %d of %d", size, n.CachedBytes(), n.cache.limit)
+	}
+	slices.SortFunc(ranges, func(a, b *row) int { return strings.Compare(a.name, b.name) })
+	for i := 1; i < len(ranges); i++ {
+		previous, r := ranges[i-1], ranges[i]
+		if previous.end > r.name || (previous.end == r.name && !r.exists()) {
+			n.t.Fatalf("the range at %q overlaps or continues that from %q to %q", r.name, previous.name, previous.end)
+		}
+	}
+}
+
+// checkPage compares the response to a scan with the values at its position.
+func checkPage(t rapid.TB, op *Operation, values map[string]string) {
+	query := op.Request.Range
+	var got, want []string
+	for _, qualified := range slices.Sorted(maps.Keys(values)) {
+		name := strings.TrimPrefix(qualified, qualifiedName("t", ""))
+		switch {
+		case !strings.HasPrefix(name, query.Prefix) || name < query.Start:
+		case query.KeysOnly:
+			want = append(want, name+"=")
+		default:
+			want = append(want, name+"="+values[qualified])
+		}
+	}
+	for _, r := range op.Response.Records {
+		got = append(got, r.Name+"="+string(r.Value))
+	}
+	if !slices.Equal(got, want[:min(len(want), query.Limit)]) || op.Response.More != (len(want) > query.Limit) {
+		t.Fatalf("the scan %+v has %q and more=%v, want the start of %q", query, got, op.Response.More, want)
+	}
+}
+
+// cacheMachine runs the steps of lookups and storage batches in any order.
+type cacheMachine struct {
+	*cachingNode
+	// waiting have not read storage, and finished have not been reported.
+	waiting, finished []*Lookup
+	// states has the values in storage after each batch, by index.
+	states map[uint64]map[string]string
+}
+
+func drawName(t *rapid.T, label string) string {
+	return string(rapid.SliceOfN(rapid.SampledFrom([]byte("\x00a\xff")), 0, 2).Draw(t, label))
+}
+
+func (m *cacheMachine) write(t *rapid.T) {
+	value := strings.Repeat(fmt.Sprint(m.calls), rapid.SampledFrom([]int{0, 1, 1, 300}).Draw(t, "size"))
+	m.Submit(&Operation{Request: m.setRequest(drawName(t, "name"), value)})
+}
+
+func (m *cacheMachine) scan(t *rapid.T) {
+	m.Submit(&Operation{Request: scanRequest(protocol.Range{
+		Prefix: rapid.SampledFrom([]string{"", "", "a", "\xff"}).Draw(t, "prefix"), Start: drawName(t, "start"),
+		Limit: rapid.IntRange(1, 4).Draw(t, "limit"), KeysOnly: rapid.Bool().Draw(t, "keysOnly"),
+	})})
+}
+
+func (m *cacheMachine) get(t *rapid.T) {
+	m.Submit(&Operation{Request: getRequest(drawName(t, "name"))})
+}
+
+func (m *cacheMachine) runLookups(*rapid.T) {
+	for _, l := range m.waiting {
+		m.must(l.Run(m.store))
+	}
+	m.finished = append(m.finished, m.waiting...)
+	m.waiting = nil
+}
+
+func (m *cacheMachine) reportLookups(t *rapid.T) {
+	m.finished = slices.DeleteFunc(m.finished, func(l *Lookup) bool {
+		isReported := rapid.Bool().Draw(t, "report")
+		if isReported {
+			m.LookupDone(l)
+		}
+		return isReported
+	})
+}
+
+// stepStorage writes a batch, or reports the one that it has written.
+func (m *cacheMachine) stepStorage(*rapid.T) {
+	if m.NextLogBatch() != nil {
+		m.LogWritten(singleSegmentBytes)
+	}
+	if m.storage.inFlight != nil {
+		m.StorageWritten()
+	} else if batch := m.NextStorageBatch(); batch != nil {
+		m.must(batch.WriteTo(m.store))
+		m.states[batch.applies[0].state.Index] = m.storedValues()
+	}
+}
+
+func TestRowCache_AgreesWithStorageInAnyOrderOfEvents(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		n := newCachingNode(t, rapid.SampledFrom([]int64{1 << 10, 2 << 10, 1 << 20}).Draw(t, "cacheBytes"))
+		m := &cacheMachine{cachingNode: n, states: make(map[uint64]map[string]string)}
+		steps := []func(*rapid.T){m.write, m.stepStorage, m.scan, m.get, m.runLookups, m.reportLookups}
+		for range 300 {
+			m.Advance(m.now + time.Millisecond)
+			steps[rapid.IntRange(0, len(steps)-1).Draw(t, "step")](t)
+			effects := m.TakeEffects()
+			m.waiting = append(m.waiting, effects.Lookups...)
+			for _, op := range effects.Completed {
+				if op.Request.Op == protocol.OpScan {
+					checkPage(t, op, m.states[op.Response.ReadIndex])
+				}
+			}
+			m.checkRows(m.states[m.partitions[0].applied.Index])
+		}
+	})
+}
+
+func TestRowCache_KeepsTheHeadOfAQueueInOneRow(t *testing.T) {
+	const length, jobs = 50, 300
+	n := newCachingNode(t, 1<<20)
+	job := func(i int) string { return fmt.Sprintf("{q}/%04d", i) }
+	for i := range length {
+		n.submit(n.setRequest(job(i), "job"))
+	}
+	head := scanRequest(protocol.Range{Prefix: "{q}/", Limit: 1})
+	n.submit(head)
+	for i := range jobs {
+		n.submit(n.setRequest(job(i+length), "job"))
+		n.submit(n.setRequest(job(i), ""))
+		op := &Operation{Request: head}
+		n.Submit(op)
+		for _, l := range n.effects.Lookups {
+			if start := l.scan.names.start; start <= qualifiedName("t", job(i)) {
+				t.Fatalf("after job %d, a lookup starts among the deleted keys, at %q", i, start)
+			}
+		}
+		n.must(n.settle())
+		checkPage(t, op, n.storedValues())
+	}
+	if rows := len(n.partitions[0].rows.byName); rows > length+1 {
+		t.Errorf("the cache has %d rows for %d jobs", rows, length)
+	}
+}
+
+func TestReadCached_MissesWhileAnotherReadMaySeeANewerValue(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	n.submit(getRequest("changed"))
+	n.submit(getRequest("other"))
+	require := func(stage string, want, wantPrimaryOnly bool) {
+		t.Helper()
+		got, gotPrimaryOnly := n.isCached("changed", false), n.isCached("changed", true)
+		if got != want || gotPrimaryOnly != wantPrimaryOnly {
+			t.Errorf("%s: the hits are %v and %v, want %v and %v", stage, got, gotPrimaryOnly, want, wantPrimaryOnly)
+		}
+		if !n.isCached("other", false) || !n.isCached("other", true) {
+			t.Errorf("%s: another key misses", stage)
+		}
+	}
+	n.Submit(&Operation{Request: n.setRequest("changed", "new")})
+	n.TakeEffects()
+	n.NextLogBatch()
+	n.LogWritten(singleSegmentBytes)
+	require("logged", true, false)
+	n.must(n.NextStorageBatch().WriteTo(n.store))
+	require("in storage", false, false)
+	n.StorageWritten()
+	require("applied", true, true)
+}
+
+func TestRowCache_KeepsAUsedRowDuringOtherReads(t *testing.T) {
+	n := newCachingNode(t, 4<<10)
+	n.submit(getRequest("hot"))
+	for i := range 200 {
+		n.submit(getRequest(fmt.Sprint(i)))
+		if !n.isCached("hot", false) {
+			t.Fatalf("read %d has evicted the hot key", i)
+		}
+	}
+	if n.isCached("0", false) {
+		t.Error("the cache has evicted nothing")
+	}
+}
