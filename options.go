@@ -121,9 +121,9 @@ type Config struct {
 	// preferred over a learner. This can lose acknowledged writes. Default: false.
 	AllowUncleanPromotion bool
 	// Buckets is the number of groups in which tables store their keys. A cluster with tables cannot
-	// split into more partitions than this. A scan of a whole table visits every bucket. It must be
+	// split into more partitions than this. A scan that misses the cache visits every bucket. It must be
 	// PartitionCount times a power of two, and at most 65,536. Default: the smallest such number that
-	// is at least 1,024 and allows four splits, within that limit.
+	// is at least 256 and allows four splits, within that limit.
 	Buckets int
 	// Hash is the function that maps keys to partitions: "xxhash64", "fnv1a" or "md5".
 	// It cannot change after bootstrap. Default: "xxhash64".

@@ -83,8 +83,8 @@ func (o *Options) validate() error {
 // NodeOptions configure the resources that all tables of one node share. They may differ between nodes.
 // The zero value of a field selects its default.
 type NodeOptions struct {
-	// CacheBytes is the size of the cache for data on disk. A read that misses the cache reads the disk.
-	// Default: 64 MiB.
+	// CacheBytes is the memory for recently read data. Up to three quarters of it hold records on the Go heap, and
+	// the rest holds blocks of files. A read that misses both reads the disk. Default: 64 MiB.
 	CacheBytes int64
 	// LogBytes is the size of the replication log on disk, from 32 MiB to 2 GiB. It applies when the log
 	// is created. A larger log allows more writes in flight and slows down a restart. Default: 64 MiB.

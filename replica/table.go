@@ -163,6 +163,8 @@ func WithValueLimit(bytes int) ReadOption { return ReadOption{valueLimit: bytes}
 
 // Get returns the value of a key. It reflects every write that was acknowledged before the call.
 // The error is [ErrNotFound] if the key does not exist, or [ErrTypeMismatch] if V cannot hold its value.
+//
+// On the key's primary, Get reads a cached key on the caller's goroutine, without a request.
 func (t *Table[V]) Get(ctx context.Context, key string, options ...ReadOption) (V, error) {
 	entry, err := t.GetEntry(ctx, key, options...)
 	return entry.Value, err

@@ -328,3 +328,27 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+// keptBytes keeps the input of its unmarshaler.
+type keptBytes struct{ data []byte }
+
+func (k keptBytes) MarshalBinary() ([]byte, error) { return k.data, nil }
+
+func (k *keptBytes) UnmarshalBinary(data []byte) error {
+	k.data = data
+	return nil
+}
+
+func TestDecode_SharesNoMemoryWithItsInput(t *testing.T) {
+	typed, err := For[keptBytes](nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const stored = "\x41a"
+	input := []byte(stored)
+	decoded, err := typed.Decode(input)
+	clear(decoded.data)
+	if err != nil || string(input) != stored {
+		t.Errorf("the input is %q, %v; want %q", input, err, stored)
+	}
+}

@@ -262,3 +262,21 @@ func TestRowCache_KeepsAUsedRowDuringOtherReads(t *testing.T) {
 		t.Error("the cache has evicted nothing")
 	}
 }
+
+func TestRowCache_AMissCanBeCanceledWhileHitsContinue(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	n.submit(getRequest("cached"))
+	miss, hit := &Operation{Request: getRequest("other")}, &Operation{Request: getRequest("cached")}
+	n.Submit(miss)
+	n.Submit(hit)
+	n.Cancel(miss)
+	effects := n.TakeEffects()
+	if !slices.Equal(effects.Completed, []*Operation{hit, miss}) || len(effects.Lookups) != 1 {
+		t.Fatalf("got %d responses and %d lookups, want 2 and 1", len(effects.Completed), len(effects.Lookups))
+	}
+	effects.Lookups[0].SkipIfAbandoned()
+	n.LookupDone(effects.Lookups[0])
+	if n.isCached("other", false) {
+		t.Error("the cache has the result of a lookup that has read nothing")
+	}
+}

@@ -13,6 +13,8 @@ type Status struct {
 	RetainedBytes, UnappliedBytes, QueuedBytes int
 	// HistoryBytes is the size of the older entries that the node keeps for watches.
 	HistoryBytes int
+	// CachedBytes is the result of Engine.CachedBytes.
+	CachedBytes int64
 	// ArchiveBytes is the result of Engine.ArchiveBytes.
 	ArchiveBytes int64
 	// Quarantined lists the other nodes that this node treats as outliers.
@@ -52,6 +54,7 @@ type FollowerStatus struct {
 // Status returns a summary of the engine's state. The caller owns the result.
 func (e *Engine) Status() Status {
 	status := Status{RetainedBytes: e.usage.retained, UnappliedBytes: e.usage.unapplied, QueuedBytes: e.queuedBytes}
+	status.CachedBytes = e.cache.bytes
 	status.ArchiveBytes = e.archive.bytes
 	for _, sizes := range e.historySizes() {
 		status.HistoryBytes += sumOf(sizes)

@@ -109,3 +109,20 @@ func BenchmarkInstrumentation(b *testing.B) {
 	b.ReportMetric(100*float64(tracingTime)/float64(getTime), "%tracing-off")
 	b.ReportMetric(100*float64(metricsTime)/float64(getTime), "%metrics")
 }
+
+func TestGet_DoesNotAllocateForACachedKey(t *testing.T) {
+	_, table := startLoneNode(t)
+	ctx := t.Context()
+	for _, maxAge := range []time.Duration{0, time.Hour} {
+		options := rawtable.ReadOptions{MaxAge: maxAge}
+		get := func() {
+			err := table.Get(ctx, "key", options, func(protocol.Record) error { return nil })
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if allocations := testing.AllocsPerRun(100_000, get); allocations != 0 {
+			t.Errorf("with a MaxAge of %v, a read allocates %v times before it decodes, want 0", maxAge, allocations)
+		}
+	}
+}

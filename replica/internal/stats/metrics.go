@@ -124,6 +124,7 @@ func (r *Reporter) collectReplication(out metricWriter, status *engine.Status) {
 	out.gauge("replica_queue_bytes", "Size of the writes that wait for admission.", float64(status.QueuedBytes))
 	out.gauge("replica_unapplied_bytes", "Size of the log entries that wait for their commit or for storage.",
 		float64(status.UnappliedBytes))
+	out.gauge("replica_row_cache_bytes", "Size of the cached records and key ranges.", float64(status.CachedBytes))
 	out.gauge("replica_log_bytes", "Size of the log entries in memory.",
 		float64(status.RetainedBytes+status.UnappliedBytes))
 	for _, node := range status.Quarantined {
