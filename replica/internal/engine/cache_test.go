@@ -280,3 +280,12 @@ func TestRowCache_AMissCanBeCanceledWhileHitsContinue(t *testing.T) {
 		t.Error("the cache has the result of a lookup that has read nothing")
 	}
 }
+
+func TestReadCached_MissesOnADivergedReplica(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	n.submit(getRequest("a"))
+	n.ReportDiverged(n.layout.span(0))
+	if n.isCached("a", false) {
+		t.Error("a diverged replica serves a cached key")
+	}
+}
