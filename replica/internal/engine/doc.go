@@ -34,7 +34,7 @@
 //
 //	write pipeline       primary.go     log rotation             wal.go
 //	backpressure         admission.go   catch-up and snapshots   snapshot.go
-//	overlay              overlay.go     outlier detection        health.go
+//	overlay              overlay.go     slow replicas            health.go
 //	retry receipts       receipts.go    expiry                   expiry.go, deadline.go
 //	read validation      write.go       watches                  watch.go
 //	advisory key locks   keylocks.go    splits                   topology.go

@@ -21,6 +21,9 @@ const (
 	timeoutScanInterval = 500 * time.Millisecond
 )
 
+// timestamp is a value of Engine.uptime.
+type timestamp = time.Duration
+
 // Config holds the parameters of an Engine. All sizes and durations must be positive.
 type Config struct {
 	// NodeID is the ID of this node in the topology.
@@ -45,7 +48,7 @@ type Config struct {
 	QueueBytes int
 	// BusyCallers is the number of concurrent callers above which the node uses group commit. With 0, it never does.
 	BusyCallers int
-	// SlowThreshold is how far a replica may lag behind all others before the delay counts against it.
+	// SlowThreshold is how long a replica may be behind all others; see health.go.
 	SlowThreshold time.Duration
 }
 
@@ -85,6 +88,8 @@ type Effects struct {
 	LogReady, StorageReady bool
 	// Flush asks the driver to make all storage batches durable that it has reported as written.
 	Flush bool
+	// CheckLag asks the driver to call CheckLag after LagCheckInterval.
+	CheckLag bool
 	// Patch replaces a damaged span, or is nil.
 	Patch *Patch
 	// Verifications are spans that the driver must read from disk to find their damage.
@@ -141,9 +146,9 @@ type Engine struct {
 	peers   map[string]*peer
 	// peerOrder has the keys of peers in a deterministic order.
 	peerOrder []string
-	// self is this node's record as an outlier among the replicas, and impairment is the reason.
-	self       outlierRecord
-	impairment topology.Impairment
+
+	lagMonitor lagMonitor
+	disk       diskHealth
 	diskFull   bool
 
 	// usage is the sum of partition.usage over all local replicas; setUsage maintains it. The engine limits

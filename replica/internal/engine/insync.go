@@ -7,6 +7,53 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
+const (
+	// openTimeout is how long a follower may keep an epoch from opening or draining. It is then removed, even if
+	// that leaves fewer than MinInSyncReplicas. The partition can then serve reads again.
+	openTimeout = 3 * time.Second
+	// probeInterval is how long a primary waits for an acknowledgement before it probes the follower.
+	probeInterval = 250 * time.Millisecond
+	// catchUpLatency is the highest replication latency at which a learner counts as caught up.
+	catchUpLatency = replicaLagTimeout / 2
+	// membershipRetryInterval is how long the primary waits before it repeats a MembershipChange.
+	membershipRetryInterval = 500 * time.Millisecond
+)
+
+// member is the primary's record of one replica. For the primary's own replica, follower and peer are nil.
+type member struct {
+	follower *replog.Follower
+	peer     *peer
+
+	// match is the last index that the replica has stored. progressAt is when it last advanced or had
+	// nothing to store.
+	match      uint64
+	progressAt timestamp
+	probedAt   timestamp
+	sample     lagSample
+	// latency is a moving average of the samples.
+	latency time.Duration
+	// caughtUp reports whether the last sample took at most catchUpLatency.
+	caughtUp bool
+
+	// nextRequest is the earliest time for another MembershipChange. evicted means that the last one
+	// was a removal. It stays set in the session that the removal starts.
+	nextRequest timestamp
+	evicted     bool
+	// awaitsHooks means that the learner has responded, but may not replicate yet; see Config.MayCopy.
+	awaitsHooks bool
+
+	snapshot     *OutgoingSnapshot
+	nextSnapshot timestamp
+	copy         copyState
+}
+
+func (m *member) isRequired() bool { return m.follower == nil || m.follower.Required }
+
+// isJoining reports whether commits wait for a learner that is not in the in-sync set yet.
+func (m *member) isJoining() bool {
+	return m.follower != nil && m.follower.Required && !m.follower.InSync
+}
+
 // MembershipChange asks the driver to add a replica to the in-sync set or to remove it. The change must be
 // conditional on Epoch, and an addition also on Session. The driver may drop it; the engine repeats it.
 type MembershipChange struct {
@@ -14,7 +61,7 @@ type MembershipChange struct {
 	Epoch, Session uint64
 	Node           string
 	InSync         bool
-	// Transient marks a removal that must not count against the node; see outage.go.
+	// Transient marks a removal that must not count against the node; see isFaulty.
 	Transient bool
 }
 
@@ -30,16 +77,21 @@ func (e *Engine) checkMembers(p *partition, hasLease bool) {
 		if waiting && e.uptime-m.sample.started > catchUpLatency {
 			m.caughtUp = false
 		}
-		if !hasLease && !p.primary.revoked {
-			// This node may be the one that is cut off, so it does not blame the others.
-			m.sample = lagSample{}
-			continue
+		if waiting && !m.caughtUp && !m.awaitsHooks && !e.isTimed(p, m) {
+			m.peer.copyingUntil = e.uptime + catchUpLatency
 		}
-		e.observeSilence(m)
-		if m.isRequired() && e.isStalled(m, own) {
-			e.quarantine(p, m, topology.ImpairmentDiskStuck)
+		if !hasLease && !p.primary.revoked {
+			m.restartSample(e.uptime) // See canJudge.
+		}
+		// If two followers stop, neither is the only one that lacks an entry.
+		if !m.sample.behind && m.match < own.match && e.uptime-m.progressAt >= replicaLagTimeout {
+			e.markBehind(p, m, 0)
 		}
 	}
+	e.evictFollowers(p)
+}
+
+func (e *Engine) evictFollowers(p *partition) {
 	// Followers that block commits go first, because MinInSyncReplicas may not allow evicting all.
 	for _, blocking := range []bool{true, false} {
 		for _, m := range p.primary.followers() {
@@ -50,39 +102,32 @@ func (e *Engine) checkMembers(p *partition, hasLease bool) {
 	}
 }
 
-// isStalled reports whether a replica has been behind all others, or behind this node's own replica without any
-// progress, for replicaLagTimeout. While other followers lag as well, it has openTimeout instead.
-func (e *Engine) isStalled(m, own *member) bool {
-	var lag time.Duration
-	if m.sample.othersDone {
-		lag = e.uptime - m.sample.othersDoneAt
-	}
-	if m.sample.index != 0 && m.match < own.match {
-		lag = max(lag, e.uptime-m.progressAt)
-	}
-	return lag >= openTimeout || (lag >= replicaLagTimeout && e.isLagOutlier(m, lag))
-}
-
 // isBlocking reports whether commits have been waiting for a replica that makes no progress.
 func (e *Engine) isBlocking(m *member) bool {
 	return m.isRequired() && m.sample.index != 0 && e.uptime-m.progressAt >= replicaLagTimeout
 }
 
-// isUnhealthy reports whether a node should stay out of the in-sync sets. A full disk counts only if this node's
+// isImpaired reports whether a node's disk keeps it out of the in-sync sets. A full disk counts only if this node's
 // disk has space, because the partition cannot grow otherwise.
-func (e *Engine) isUnhealthy(peer *peer) bool {
-	return (peer.diskFull && !e.diskFull) || peer.diskSlowOrStuck || peer.outlier.isQuarantined(e.uptime)
+func (e *Engine) isImpaired(peer *peer) bool {
+	return (peer.diskFull && !e.diskFull) || peer.diskSlowOrStuck
 }
 
+// shouldEvict reports whether the primary should request the removal of a follower. A late follower leaves only this
+// partition's in-sync set, and an impaired or faulty one leaves all. It stays if the partition needs it for
+// MinInSyncReplicas, unless it blocks reads.
 func (e *Engine) shouldEvict(p *partition, m *member) bool {
 	if !m.follower.Required {
-		return e.mustRepeatEviction(p, m)
+		// The primary repeats a transient eviction when the node turns out to be faulty.
+		r := e.topology.Partitions[p.index].Replica(m.peer.id)
+		return m.sample.late && !r.Missed && !r.Damaged && e.isFaulty(m)
 	}
 	// Commits cannot continue until the snapshot is installed, and it may wait for a commit.
 	if m.follower.State == replog.NeedsSnapshot {
 		return true
 	}
-	if !e.isUnhealthy(m.peer) {
+	// A removal with an unknown outcome may still commit. The primary repeats it, and does not count on that follower.
+	if !m.sample.late && !m.evicted && !e.isImpaired(m.peer) && !e.isFaulty(m) {
 		return false
 	}
 	if !m.follower.InSync {
@@ -90,9 +135,13 @@ func (e *Engine) shouldEvict(p *partition, m *member) bool {
 	}
 	remaining := 1
 	for _, other := range p.primary.followers() {
-		if other != m && other.follower.InSync && !e.isEvicting(other) {
+		if other != m && other.follower.InSync && !other.evicted {
 			remaining++
 		}
+	}
+	// A partition cannot fail over without a follower, so the last one does not leave for a short pause.
+	if remaining == 1 && m.peer.lag < replicaLagTimeout && !e.isBlocking(m) && !e.isImpaired(m.peer) {
+		return false
 	}
 	return remaining >= e.topology.MinInSyncReplicas() || e.blocksReads(p, m)
 }
@@ -129,10 +178,11 @@ func (e *Engine) promoteIfReady(p *partition, m *member) {
 		return
 	}
 	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {
-		keepsUp := !e.isUnhealthy(m.peer) && !m.peer.isCongested(e.uptime)
+		keepsUp := !e.isImpaired(m.peer) && !m.peer.isQuarantined(e.uptime) && !m.peer.isCongested(e.uptime)
 		if keepsUp || e.needsReplica(p) {
 			p.replica.Require(f)
-			m.sample = lagSample{}
+			m.evicted = false
+			m.restartSample(e.uptime)
 		}
 	}
 	if p.replica.CanPromote(f) {
@@ -143,28 +193,29 @@ func (e *Engine) promoteIfReady(p *partition, m *member) {
 // isBlockedLearner reports whether the local replica is a learner on a node whose log does not finish a write.
 // Such a learner responds to probes, but reports no progress. It has the whole log of an idle partition without
 // writing anything, so a primary that needs a replica would promote it, and the next write would block.
-// The primary cannot use the node's impairment instead, because that outlasts the fault by a quarantine.
+// The primary cannot use the node's impairment instead, because that outlasts the fault by minImpairment.
 func (e *Engine) isBlockedLearner(p *partition) bool {
 	batch := e.wal.inFlight
-	if batch == nil || e.uptime-batch.started <= catchUpLatency {
-		return false
-	}
-	own := e.topology.Partitions[p.index].Replica(e.config.NodeID)
+	return batch != nil && e.uptime-batch.started > catchUpLatency && e.isLearnerOf(e.topology.Partitions[p.index])
+}
+
+func (e *Engine) isLearnerOf(assignment *topology.Partition) bool {
+	own := assignment.Replica(e.config.NodeID)
 	return own != nil && own.State == topology.ReplicaLearner
 }
 
 // isEvicting reports whether the removal of a replica may be in flight.
-func (e *Engine) isEvicting(m *member) bool { return m.evicting && e.uptime < m.nextRequest }
+func (e *Engine) isEvicting(m *member) bool { return m.evicted && e.uptime < m.nextRequest }
 
 func (e *Engine) requestMembership(p *partition, m *member, inSync bool) {
-	repeats := m.evicting != inSync
+	repeats := m.evicted != inSync
 	if repeats && e.uptime < m.nextRequest {
 		return
 	}
-	m.evicting = !inSync
+	m.evicted = !inSync
 	m.nextRequest = e.uptime + membershipRetryInterval
 	change := MembershipChange{Partition: p.index, Epoch: p.primary.epoch, Node: m.peer.id, InSync: inSync}
 	change.Session = e.topology.Partitions[p.index].Replica(m.peer.id).Session
-	change.Transient = !inSync && e.isQuarantinedFor(m.peer, causeShortOutage)
+	change.Transient = !inSync && !e.isImpaired(m.peer) && !e.isFaulty(m)
 	e.effects.Memberships = append(e.effects.Memberships, change)
 }

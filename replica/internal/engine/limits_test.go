@@ -150,11 +150,13 @@ func TestStarvedProcess_DoesNotBlameItsDisk(t *testing.T) {
 		},
 	} {
 		n, follower, _ := newSamplePair(t)
+		n.config.SlowThreshold = 40 * time.Millisecond
 		block(n, follower)
 		tick := func(interval time.Duration) topology.Impairment {
 			for range 40 {
 				n.Advance(n.now + interval)
 				n.Tick()
+				n.CheckLag()
 			}
 			return n.Impairment()
 		}

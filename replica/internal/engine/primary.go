@@ -134,7 +134,7 @@ func (e *Engine) updatePrimary(p *partition, assignment *topology.Partition) {
 	for _, f := range p.replica.Followers() {
 		m := primary.member(f.Node)
 		if m == nil || m.follower != f {
-			m = &member{follower: f, peer: e.peer(f.Node)}
+			m = &member{follower: f, peer: e.peer(f.Node), evicted: m != nil && m.evicted && !f.InSync}
 		}
 		members = append(members, m)
 	}
@@ -181,6 +181,7 @@ func (e *Engine) propose(p *partition, b *entryBuilder) uint64 {
 	primary.loggedClock = b.now[partitionClock]
 	data := b.finish()
 	index := p.replica.Propose(data).Index
+	e.lagMonitor.catchUpTime += time.Duration(len(data)) * catchUpTimePerByte
 
 	r := readEntry(data)
 	for c, ok := r.nextEffectiveChange(); ok; c, ok = r.nextEffectiveChange() {

@@ -23,18 +23,18 @@ const (
 // peer is this node's record of another node.
 type peer struct {
 	id string
-	// incarnation identifies the process that the outlier record is about.
+	// incarnation identifies the process that lagRecord is about.
 	incarnation uint64
 	diskFull    bool
 	// diskSlowOrStuck means that the node reports a slow or stuck disk.
 	diskSlowOrStuck bool
 	// isFollower means that the node has a replica of a partition that this node is the primary of.
 	isFollower bool
-	outlier    outlierRecord
+	lagRecord
+	// copyingUntil is in the future while the node receives a snapshot or a backlog.
+	copyingUntil timestamp
 	// lowestLatency is the shortest time in which the process has stored a new entry, or 0 if it is unknown.
 	lowestLatency time.Duration
-	// lastAck is when the node last responded as a follower of any partition.
-	lastAck timestamp
 	// pending are the partitions that may have a message for the node.
 	pending partitionQueue
 	// repairMessages wait for a packet. sentRepairLast means that the last packet had one.
@@ -84,7 +84,7 @@ func (e *Engine) updatePeers() {
 		// The control plane handles a node that is down. Its silence must not delay its return.
 		if peer.incarnation != n.Incarnation || n.State == topology.NodeDown {
 			peer.incarnation = n.Incarnation
-			peer.outlier = outlierRecord{}
+			peer.lagRecord = lagRecord{}
 			peer.lowestLatency = 0
 		}
 	}
@@ -332,6 +332,10 @@ func (e *Engine) Receive(node string, packet []byte) error {
 
 func (e *Engine) handleAppend(p *partition, node string, message *replog.Append) {
 	if !p.replica.IsCurrent(message) {
+		if message.Probe && p.replica.Session() == 0 && e.topology != nil {
+			// An Ack without a session acknowledges nothing. It tells the primary that the node is not cut off.
+			p.follower = followerRole{primary: node, ackDue: true}
+		}
 		return
 	}
 	f := &p.follower
@@ -389,7 +393,7 @@ func (e *Engine) handleAck(p *partition, node string, ack *replog.Ack) {
 	if m == nil {
 		return
 	}
-	m.peer.lastAck = e.uptime
+	m.awaitsHooks = ack.Session == 0
 	if !p.replica.HandleAck(m.follower, ack) {
 		return
 	}

@@ -17,7 +17,7 @@ type Status struct {
 	CachedBytes int64
 	// ArchiveBytes is the result of Engine.ArchiveBytes.
 	ArchiveBytes int64
-	// Quarantined lists the other nodes that this node treats as outliers.
+	// Quarantined lists the other nodes that were late recently, and may not return to the in-sync sets yet.
 	Quarantined []string
 	// Expirations has the number of records that this node has expired as their primary, by table.
 	Expirations map[string]int64
@@ -64,7 +64,7 @@ func (e *Engine) Status() Status {
 		status.Expirations[table] = *count
 	}
 	for _, id := range e.peerOrder {
-		if e.peers[id].outlier.isQuarantined(e.uptime) {
+		if e.peers[id].isQuarantined(e.uptime) {
 			status.Quarantined = append(status.Quarantined, id)
 		}
 	}

@@ -127,6 +127,20 @@ func (s *Server) mayCopy(partition int, session uint64) bool {
 	return s.copySessions[partition] == session
 }
 
+// checkLag calls the engine's CheckLag whenever lagTimer fires.
+func (s *Server) checkLag() {
+	for {
+		select {
+		case <-s.lagTimer.C:
+			s.lock()
+			s.engine.CheckLag()
+			s.unlock()
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
 func (s *Server) changeMembership(change engine.MembershipChange) {
 	defer func() {
 		s.mu.Lock()

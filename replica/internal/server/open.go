@@ -76,6 +76,7 @@ func newServer(config Config) (*Server, error) {
 		checkpoints:     checkpointQueue{slot: make(chan struct{}, 1)},
 		shortLookups:    lookupQueue{ready: make(chan struct{}, 1), batchSize: shortLookupBatch},
 		longLookups:     lookupQueue{ready: make(chan struct{}, 1), batchSize: 1},
+		lagTimer:        time.NewTimer(engine.LagCheckInterval),
 		outgoing:        make(map[string]*link),
 		incoming:        make(map[string]*link),
 		memberships:     make(map[engine.MembershipChange]bool),

@@ -127,6 +127,8 @@ type Server struct {
 	// snapshotSlots and membershipSlots are semaphores.
 	snapshotSlots, membershipSlots chan struct{}
 	checkpoints                    checkpointQueue
+	// lagTimer fires when the engine is due a call of CheckLag.
+	lagTimer *time.Timer
 	// snapshotLackedRoom is set when an incoming snapshot does not fit on the disk.
 	snapshotLackedRoom atomic.Bool
 
@@ -198,6 +200,9 @@ func (s *Server) dispatch(effects *engine.Effects) {
 	}
 	if effects.StateChanged {
 		s.stateChanged.Wake()
+	}
+	if effects.CheckLag {
+		s.lagTimer.Reset(engine.LagCheckInterval)
 	}
 	if effects.Flush {
 		s.spawn(s.flush)
@@ -358,6 +363,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.tasks.Go(s.writeStorage)
 	s.tasks.Go(s.wakeEngine)
 	s.tasks.Go(s.followTopology)
+	s.tasks.Go(s.checkLag)
 	s.tasks.Go(s.reportImpairments)
 	s.tasks.Go(s.reportDamage)
 	s.tasks.Go(s.reportSpace)

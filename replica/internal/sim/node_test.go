@@ -34,6 +34,8 @@ type machine struct {
 	rot                   []rot
 	// copyDelay is added to each lookup that reads many keys.
 	copyDelay time.Duration
+	// runsHooks keeps the learners from replicating.
+	runsHooks bool
 	// diverged means that a test has made the stored keys wrong.
 	diverged bool
 	// checkpoint is the last saved result of Engine.Checkpoint. rewound means that a recovery may have used one.
@@ -125,8 +127,9 @@ func (m *machine) boot() {
 	p.loadCheckpoint(&recovery)
 	config := engine.Config{
 		NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile, SlowThreshold: 20 * ms,
-		BusyCallers: cmp.Or(s.busyCallers, engine.DefaultBusyCallers),
+		BusyCallers:  cmp.Or(s.busyCallers, engine.DefaultBusyCallers),
 		SegmentBytes: s.segmentBytes, RetainBytes: s.retainBytes, QueueBytes: s.queueBytes, CacheBytes: s.cacheBytes,
+		MayCopy: func(int, uint64) bool { return !m.runsHooks },
 	}
 	var err error
 	p.engine, err = recovery.Finish(config, rottenReader{m.store.current(), p}, m.remaining)
@@ -305,6 +308,9 @@ func (p *process) startReplicaWork(effects *engine.Effects) {
 			})
 			p.crashSometimes()
 		})
+	}
+	if effects.CheckLag {
+		p.after(engine.LagCheckInterval, p.engine.CheckLag)
 	}
 	for _, change := range effects.Memberships {
 		p.requestMembership(change)

@@ -15,7 +15,7 @@ func (s *simulation) blockInbound(to *machine, d time.Duration) {
 
 func (s *simulation) hasMarkedNode() bool { return len(s.topology.UnreachableNodes()) > 0 }
 
-// Each machine in turn is unreachable for a little longer than a follower may delay a commit.
+// Each machine in turn is unreachable for over a second.
 func TestShortOutages_MarkNoNode(t *testing.T) {
 	for _, outage := range []time.Duration{1050 * ms, 1400 * ms} {
 		t.Run(fmt.Sprint(outage), func(t *testing.T) {
@@ -45,8 +45,8 @@ func TestLongOutage_EvictsFirstAndMarksLater(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		s.startLoad(s.plainKey(0))
 		s.blockInbound(s.machines[2], 10*time.Second)
-		s.await("the eviction", 1200*ms, func() bool { return !s.isInSync("n2") })
-		s.requireUnchanged(2 * time.Second)
+		s.await("the eviction", 60*ms, func() bool { return !s.isInSync("n2") })
+		s.requireUnchanged(3 * time.Second)
 		if s.hasMarkedNode() {
 			s.failf("the node is marked after an outage of 3 s")
 		}
@@ -64,16 +64,7 @@ func TestShortOutage_DoesNotHideASlowDisk(t *testing.T) {
 	})
 }
 
-// A follower with a stuck disk still responds to probes, so its primary does not mistake it for an outage.
-func TestStuckFollower_IsMarkedWithItsEviction(t *testing.T) {
-	scenario(t, threeNodes(), func(s *simulation) {
-		s.startLoad(s.plainKey(0))
-		s.machines[2].logStuck = s.now + 3*time.Second
-		s.await("the mark", 1200*ms, s.hasMarkedNode)
-	})
-}
-
-// The quarantine ends before the cluster can count the eviction, and the follower is still silent.
+// The primary stops timing the follower while it has no lease.
 func TestLongOutage_IsMarkedAfterARaftElection(t *testing.T) {
 	for _, start := range []time.Duration{time.Second, 2900 * ms} {
 		t.Run(fmt.Sprint(start), func(t *testing.T) {

@@ -426,6 +426,7 @@ func TestConnectionReset_ResendsImmediately(t *testing.T) {
 func TestStarvedFollower_ResumesImmediately(t *testing.T) {
 	o := threeNodes()
 	o.segmentBytes = 8 << 10
+	o.minInSync = 3 // The follower cannot leave the in-sync set.
 	scenario(t, o, func(s *simulation) {
 		s.machines[2].writesStuck = s.now + 600*ms
 		l := s.startLoad(s.plainKey(0))

@@ -18,12 +18,12 @@ func TestSlowFollower_LeavesAndStaysOut(t *testing.T) {
 			scenario(t, threeNodes(), func(s *simulation) {
 				l := s.startLoad(s.plainKey(0))
 				s.machines[2].logDelay = func() time.Duration { return delay(s.now) }
-				s.await("the eviction", 1500*ms, func() bool { return !s.isInSync("n2") })
+				s.await("the eviction", 60*ms, func() bool { return !s.isInSync("n2") })
 				if !s.hasNotice(engine.NoticeQuarantined, "n2") {
 					s.failf("no notice names the slow node")
 				}
-				s.runFor(200 * ms)
-				s.requireFast(l, time.Second, 3*ms)
+				s.runFor(time.Second)
+				s.requireFast(l, 5*time.Second, 3*ms)
 				s.requireUnchanged(20 * time.Second)
 			})
 		})
@@ -181,24 +181,26 @@ func TestSlowDisk_IsReportedAsStuckWhenItBlocks(t *testing.T) {
 	})
 }
 
-func TestQuarantine_DoublesWithEachRelapse(t *testing.T) {
+func TestImpairment_DoublesWithEachRelapse(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
-		relapses := []struct{ healthy, quarantine time.Duration }{
+		s.keepRoles = true
+		relapses := []struct{ healthy, impaired time.Duration }{
 			{0, 4 * time.Second}, {time.Second, 8 * time.Second}, {time.Second, 16 * time.Second},
 			{70 * time.Second, 4 * time.Second},
 		}
+		isImpaired := func() bool { return s.topology.Node("n0").Impaired() }
 		for _, relapse := range relapses {
 			s.runFor(relapse.healthy)
 			l := s.startLoad(s.plainKey(0))
-			s.machines[2].logDelay = constant(100 * ms)
-			s.await("the eviction", 1500*ms, func() bool { return !s.isInSync("n2") })
+			s.machines[0].logDelay = constant(100 * ms)
+			s.await("the report", 1500*ms, isImpaired)
 			l.stopped = true
-			s.machines[2].logDelay = nil
-			s.runFor(relapse.quarantine - 500*ms)
-			if s.isInSync("n2") {
-				s.failf("the node returns before %v", relapse.quarantine)
+			s.machines[0].logDelay = nil
+			s.runFor(relapse.impaired - 500*ms)
+			if !isImpaired() {
+				s.failf("the report ends before %v", relapse.impaired)
 			}
-			s.await("the readmission", time.Second, s.isHealthy)
+			s.await("the recovery", time.Second, s.isHealthy)
 		}
 	})
 }
@@ -272,6 +274,6 @@ func TestStuckLearner_StaysOutOfAnIdlePartitionThatNeedsIt(t *testing.T) {
 			}
 			s.runFor(10 * ms)
 		}
-		s.await("the return, before the quarantine ends", time.Second, func() bool { return inSync() == 2 })
+		s.await("the return, before the impairment ends", time.Second, func() bool { return inSync() == 2 })
 	})
 }
