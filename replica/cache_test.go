@@ -134,6 +134,9 @@ func TestCache_ForgetsADroppedTable(t *testing.T) {
 		stock := l.dialStock()
 		values := l.writeGeneration(stock, 1)
 		must(l.T, l.deploy(3, withoutStock))
+		for _, err := range stock.Scan(l.ctx, "") { // This fills the caches.
+			must(l.T, err)
+		}
 		for key, value := range values {
 			l.wantNumber(&apiTables{numbers: stock}, key, value)
 		}

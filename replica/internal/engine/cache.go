@@ -19,19 +19,22 @@ import (
 //     compares the result with those entries.
 //  3. StorageWritten applies each entry to the cache, before it acknowledges a write.
 //
-// Invariant: the rows of a partition are true at its applied index. They hold only committed data, so they remain valid
-// when the replica's role changes. The engine discards them whenever storage changes other than by a put or a delete:
-// by a snapshot, a patch, a split, a dropped table or a dropped replica. A lookup adds its result only to the rowSet
-// that the partition had when the lookup started.
+// Invariant: the rows of a partition match storage at its applied index. They hold only committed data, so they remain
+// valid when the replica's role changes. The engine discards them whenever storage changes other than by a put or a
+// delete: by a snapshot, a patch, a split, a dropped table or a dropped replica. A lookup adds its result only to the
+// rowSet that the partition had when the lookup started.
 //
 // A storage batch in flight is visible to lookups before the cache has it. A linearizable read must not return an
-// older state than such a lookup. During the batch, the primary therefore looks up all scans and the changed keys.
+// older state than such a lookup. During the batch, the primary therefore looks up the changed keys. Once a lookup
+// may have responded with a part of the batch, the primary also looks up all scans.
 //
-// The cache never decides that a record has expired. An overdue record is a miss.
+// The cache never decides that a record has expired. A read of an overdue record waits for the entry that expires it.
 
 const (
-	// shortPageRecords is the highest limit of a short page. It is that of the first page of a long scan.
+	// shortPageRecords is the highest limit of a short page. It equals router.FirstPageRecords.
 	shortPageRecords = 128
+	// shortPageBytes is the size of the largest short page.
+	shortPageBytes = 256 << 10
 	// maxComparedBytes limits the entries that step 2 reads for one key.
 	maxComparedBytes = 32 << 10
 	// inlineKeyBytes is the size up to which a cached read builds its key without an allocation.
@@ -141,10 +144,23 @@ func (e *Engine) cacheKey(l *Lookup) {
 	}
 }
 
-// isWorthCaching reports whether the page is short, or has more deleted keys than records. A long scan requests large
-// pages, so it does not evict the rows of other reads.
+// mayRevealBatch reports whether the response to a lookup may show a change of the storage batch in flight. The
+// response to a write waits for the entries that it depends on.
+func (l *Lookup) mayRevealBatch() bool {
+	if l.scan != nil {
+		return l.scan.state.Index > l.partition.applied.Index
+	}
+	return l.partition.applying && l.op != nil && l.op.Request.Op != protocol.OpWrite
+}
+
+// isWorthCaching reports whether the page is short, or has more deleted keys than records. The large pages of a long
+// scan would evict the rows of other reads.
 func (s *scanLookup) isWorthCaching() bool {
-	return s.limit <= shortPageRecords || s.wastedSteps > int64(len(s.records))
+	size := 0
+	for i := range min(len(s.records), s.limit) {
+		size += s.records[i].size()
+	}
+	return (s.limit <= shortPageRecords && size <= shortPageBytes) || s.wastedSteps > int64(len(s.records))
 }
 
 // cacheRange adds the records of a scan, and applies the entries that the scan has missed. Entries are blind writes, so
@@ -246,11 +262,11 @@ func (e *Engine) completeFromCache(op *Operation) bool {
 
 // readCachedPage fills a scan from the cache, and reports whether the cache had the whole page. In any case it
 // removes the names from the start of the scan that are known to be absent.
-func (e *Engine) readCachedPage(p *partition, rows *rowSet, s *scanLookup) bool {
+func (p *partition) readCachedPage(rows *rowSet, s *scanLookup) bool {
 	r, emptyUntil := rows.firstRecord(s.names)
 	s.skipped = nameRange{start: s.names.start, end: emptyUntil}
 	s.names.start = emptyUntil
-	if p.applying {
+	if p.mayHaveRevealedBatch {
 		return false
 	}
 	records := make([]namedRecord, 0, min(s.limit, shortPageRecords))
@@ -260,7 +276,7 @@ func (e *Engine) readCachedPage(p *partition, rows *rowSet, s *scanLookup) bool 
 		if s.keysOnly {
 			next.value = nil
 		}
-		if (r.valueOmitted && !s.keysOnly) || r.isOverdue(e.clocks(p.primary.clock)) {
+		if r.valueOmitted && !s.keysOnly {
 			return false
 		}
 		records = append(records, next)

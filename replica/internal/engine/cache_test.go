@@ -69,6 +69,9 @@ func (n *cachingNode) checkRows(applied map[string]string) {
 	var size int64
 	var ranges []*row
 	for r := n.cache.queue.newer; r != &n.cache.queue; r = r.newer {
+		if r.set.isDiscarded {
+			continue
+		}
 		size += int64(r.size)
 		value, exists := applied[r.name]
 		if r.exists() != exists || (!r.valueOmitted && string(r.value) != value) || r.set.byName[r.name] != r {
@@ -287,5 +290,65 @@ func TestReadCached_MissesOnADivergedReplica(t *testing.T) {
 	n.ReportDiverged(n.layout.span(0))
 	if n.isCached("a", false) {
 		t.Error("a diverged replica serves a cached key")
+	}
+}
+
+func TestRowCache_ServesAScanWhileABatchIsInFlight(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	scan := scanRequest(protocol.Range{Limit: 1})
+	n.submit(scan)
+	n.Submit(&Operation{Request: n.setRequest("job", "new")})
+	n.NextLogBatch()
+	n.LogWritten(singleSegmentBytes)
+	n.must(n.NextStorageBatch().WriteTo(n.store))
+	n.Submit(&Operation{Request: scan})
+	if len(n.TakeEffects().Lookups) > 0 {
+		t.Fatal("the scan reads storage, although no response has shown the batch")
+	}
+
+	runLookup := func(op *Operation) {
+		n.Submit(op)
+		for _, l := range n.TakeEffects().Lookups {
+			n.must(l.Run(n.store))
+			n.LookupDone(l)
+		}
+	}
+	runLookup(&Operation{Request: getRequest("job")})
+	later := &Operation{Request: scan}
+	runLookup(later)
+	n.StorageWritten()
+	checkPage(t, later, n.storedValues())
+}
+
+func TestRowCache_KeepsNeitherUnreadWritesNorRemoteReads(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	n.submit(scanRequest(protocol.Range{Limit: 1}))
+	for i := range 100 {
+		name := fmt.Sprintf("%03d", i)
+		n.submit(n.setRequest(name, "event"))
+		n.Submit(&Operation{Request: getRequest(name), Remote: true})
+	}
+	n.checkRows(n.storedValues())
+	if rows := len(n.partitions[0].rows.byName); rows > maxUnreadSplits+1 {
+		t.Errorf("the cache has %d rows", rows)
+	}
+}
+
+func TestRowCache_FreesDiscardedRowsInSteps(t *testing.T) {
+	n := newCachingNode(t, 1<<30)
+	rows := n.usableRows(n.partitions[0])
+	for i := range maxUnlinkedRows + 1 {
+		rows.put(fmt.Sprint(i), record{}, false)
+	}
+	n.partitions[0].discardRows()
+	n.checkRows(nil)
+	for _, want := range []int{1, 0} {
+		n.Tick()
+		if len(rows.byName) != want {
+			t.Errorf("%d rows remain, want %d", len(rows.byName), want)
+		}
+	}
+	if n.cache.queue.newer != &n.cache.queue || len(n.cache.discarded) > 0 {
+		t.Error("the cache still refers to the set")
 	}
 }

@@ -220,6 +220,8 @@ type partition struct {
 	applied appliedState
 	// applying is true while the storage batch in flight has entries of this partition, and during its Patch.
 	applying bool
+	// mayHaveRevealedBatch means that a read may have responded with a change of that batch.
+	mayHaveRevealedBatch bool
 	// incomingDrop is the clearedDrop of the last batch or snapshot that the engine has passed to storage.
 	incomingDrop uint64
 	// afterApply starts the install or the drop that waits for that batch.
@@ -314,6 +316,7 @@ func (e *Engine) Tick() {
 	e.continueRepairs()
 	e.expireDeliveries()
 	e.measureCopies()
+	e.cache.freeDiscarded()
 	e.checkOwnHealth()
 	e.wakePeers()
 }

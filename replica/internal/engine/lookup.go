@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 	"errors"
+	"slices"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -104,8 +105,17 @@ func (l *keyLookup) runAtomically(iterator kv.Iterator) error {
 	})
 }
 
+// setLimit calls kv.SkippingIterator.SetLimit, if the iterator has it.
+func setLimit(iterator kv.Iterator, limit []byte) {
+	if skipping, ok := iterator.(kv.SkippingIterator); ok {
+		skipping.SetLimit(limit)
+	}
+}
+
 // seekExact returns the value of a key. The value is valid until the iterator moves.
 func seekExact(iterator kv.Iterator, key []byte) (value []byte, found bool) {
+	setLimit(iterator, append(slices.Clip(key), 0))
+	defer setLimit(iterator, nil)
 	if !iterator.SeekGE(key) || !bytes.Equal(iterator.Key(), key) {
 		return nil, false
 	}
@@ -183,6 +193,7 @@ func (e *Engine) LookupDone(l *Lookup) {
 	if l.primary != p.primary {
 		return // The end of the role has completed the operation.
 	}
+	p.mayHaveRevealedBatch = p.mayHaveRevealedBatch || l.mayRevealBatch()
 	switch {
 	case l.purge != nil:
 		e.finishPurgePage(p, l)

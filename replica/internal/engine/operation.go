@@ -42,7 +42,10 @@ type Operation struct {
 	// ReadOnly means that the sender may write no key, so no attempt of its calls has an effect. The primary
 	// keeps no record of these attempts. The caller must have refused mutations and idempotency keys.
 	ReadOnly bool
-	// Response may point into log entries, so the driver must not modify its byte slices.
+	// Remote means that the request has crossed the network, which costs more than a lookup of one key. Such a
+	// lookup does not add its record to the row cache, because the block cache holds more records in the same memory.
+	Remote bool
+	// Response may point into log entries and the cache, so the driver must not modify its byte slices.
 	Response protocol.Response
 	// ProposedIndex is the log entry that the operation has appended, or 0. ProposedAt is the argument of
 	// Advance at that time. The driver may read them when the operation is complete.
@@ -69,8 +72,8 @@ type Operation struct {
 	waitIndex uint64
 	// awaitedWrites means that a scan or an export has waited for the writes that were acknowledged early.
 	awaitedWrites bool
-	// bypassesCache means that a scan starts again because a record has appeared in the range that it has skipped.
-	bypassesCache bool
+	// scanRestarts counts the lookups of a scan during which a record has appeared in the skipped range.
+	scanRestarts uint8
 	// queuedBytes and reservedBytes are the size of a write while it is queued or admitted.
 	queuedBytes, reservedBytes int
 	// lockID is the ID of the lock that an OpGetForUpdate was granted, or 0.

@@ -18,7 +18,7 @@ func (e *Engine) lookUpKeys(op *Operation) {
 		return
 	}
 	l := &Lookup{op: op, keys: keyLookup{keys: op.keys, withValues: true, valueLimit: op.Request.ValueLimit}}
-	if usesCache {
+	if usesCache && !op.Remote {
 		l.rows = e.usableRows(op.partition)
 	}
 	if len(op.keys) > 1 {

@@ -15,9 +15,14 @@ const (
 	rowOverhead = 176
 	// maxCachedValueBytes is the size of the largest value in the cache. Copying a larger one costs more than a lookup.
 	maxCachedValueBytes = 64 << 10
-	// maxSecondChances limits the rows that one eviction skips, and with them the duration of an input.
+	// maxSecondChances limits the rows that the eviction of one row skips.
 	maxSecondChances = 64
-	rowTreeDegree    = 16
+	// maxUnreadSplits is how often puts may divide a range that no scan uses. After that, a put shortens the range. One
+	// scan of an empty table would otherwise make the cache keep all later writes.
+	maxUnreadSplits = 8
+	// maxUnlinkedRows limits the discarded rows that one tick frees.
+	maxUnlinkedRows = 4096
+	rowTreeDegree   = 16
 )
 
 // row is what the cache knows about one key, and optionally about the names that follow it.
@@ -32,6 +37,8 @@ type row struct {
 	valueOmitted bool
 	// used means that a read has used the row since it last entered the eviction queue.
 	used bool
+	// unreadSplits counts the puts that have divided the range since a scan has last used it.
+	unreadSplits uint8
 	// size is the row's part of rowCache.bytes.
 	size int32
 
@@ -45,6 +52,8 @@ type rowCache struct {
 	bytes, limit int64
 	// queue is the sentinel of a circular list. queue.newer is the oldest row.
 	queue row
+	// discarded are the sets whose rows are still in the queue, although they no longer count.
+	discarded []*rowSet
 }
 
 func newRowCache(limit int64) *rowCache {
@@ -64,6 +73,8 @@ func (c *rowCache) enqueue(r *row) {
 func (r *row) dequeue() {
 	r.older.newer = r.newer
 	r.newer.older = r.older
+	r.older = nil
+	r.newer = nil
 }
 
 // evict removes rows until the cache is within its limit.
@@ -71,6 +82,10 @@ func (c *rowCache) evict() {
 	skipped := 0
 	for c.bytes > c.limit {
 		oldest := c.queue.newer
+		if oldest.set.isDiscarded {
+			oldest.set.unlink(oldest)
+			continue
+		}
 		if oldest.used && skipped < maxSecondChances {
 			skipped++
 			oldest.used = false
@@ -80,6 +95,23 @@ func (c *rowCache) evict() {
 		}
 		skipped = 0
 		oldest.set.remove(oldest)
+	}
+}
+
+// freeDiscarded frees a limited number of discarded rows. Their order has no effect on the engine.
+func (c *rowCache) freeDiscarded() {
+	freed := 0
+	for len(c.discarded) > 0 {
+		set := c.discarded[0]
+		for _, r := range set.byName {
+			if freed == maxUnlinkedRows {
+				return
+			}
+			set.unlink(r)
+			freed++
+		}
+		c.discarded[0] = nil
+		c.discarded = c.discarded[1:]
 	}
 }
 
@@ -95,12 +127,15 @@ func (c *rowCache) acceptsValue(value []byte) bool {
 //
 // A row with an end describes the range from its name to its end. Invariants:
 //
-//   - Each row is true by itself, so an eviction does not affect other rows.
+//   - Each row is valid independently of the others, so an eviction changes only one row.
 //   - Ranges do not overlap. A scan follows them for as long as each starts at the end of the previous one.
 //   - A range that follows another starts with a record. Any number of deleted keys thus takes at most one row.
 type rowSet struct {
 	cache  *rowCache
 	byName map[string]*row
+	// bytes is the sum of the sizes of the rows.
+	bytes       int64
+	isDiscarded bool
 	// peak is the highest length that byName has had. A map does not shrink by itself.
 	peak int
 	// ranges has the rows with an end.
@@ -143,17 +178,26 @@ func (s *rowSet) setEnd(r *row, end string) {
 
 func (s *rowSet) updateSize(r *row) {
 	size := int32(rowOverhead + len(r.name) + len(r.end) + cap(r.value)) //#nosec G115 -- keys and values are limited
-	s.cache.bytes += int64(size - r.size)
+	s.addBytes(int64(size - r.size))
 	r.size = size
 }
 
-func (s *rowSet) remove(r *row) {
+func (s *rowSet) addBytes(delta int64) {
+	s.bytes += delta
+	s.cache.bytes += delta
+}
+
+func (s *rowSet) unlink(r *row) {
 	delete(s.byName, r.name)
+	r.dequeue()
+}
+
+func (s *rowSet) remove(r *row) {
+	s.unlink(r)
 	if r.end != "" {
 		s.ranges.Delete(r)
 	}
-	r.dequeue()
-	s.cache.bytes -= int64(r.size)
+	s.addBytes(-int64(r.size))
 	if len(s.byName) < s.peak/4 {
 		s.shrinkMap()
 	}
@@ -166,12 +210,12 @@ func (s *rowSet) shrinkMap() {
 	s.peak = len(smaller)
 }
 
-// discard removes all rows from the cache. The set must not be used afterwards.
+// discard removes all rows from the cache in constant time. The set must not be used afterwards.
 func (s *rowSet) discard() {
-	for _, r := range s.byName {
-		r.dequeue()
-		s.cache.bytes -= int64(r.size)
-	}
+	s.addBytes(-s.bytes)
+	s.isDiscarded = true
+	s.ranges = nil
+	s.cache.discarded = append(s.cache.discarded, s)
 }
 
 // rangeBefore returns the last range that starts before a name, or nil.
@@ -195,12 +239,31 @@ func (s *rowSet) rangeAt(name string) *row {
 	return nil
 }
 
-// splitAt makes a range start at a name that is inside another range. It does nothing for any other name.
-// The caller must then give the new row a record, remove it, or call mergeAt.
-func (s *rowSet) splitAt(name string) {
-	if previous := s.rangeBefore(name); previous != nil && name < previous.end {
-		s.setEnd(s.put(name, record{}, false), previous.end)
-		s.setEnd(previous, name)
+// rangeAround returns the range that has a name and starts before it, or nil.
+func (s *rowSet) rangeAround(name string) *row {
+	if r := s.rangeBefore(name); r != nil && name < r.end {
+		return r
+	}
+	return nil
+}
+
+// split divides a range at a name. The caller must then give the new row a record, remove it, or call mergeAt.
+func (s *rowSet) split(first *row, name string) {
+	second := s.put(name, record{}, false)
+	second.unreadSplits = first.unreadSplits
+	s.setEnd(second, first.end)
+	s.setEnd(first, name)
+}
+
+// prepareInsert ends the range that would hide a new record.
+func (s *rowSet) prepareInsert(name string) {
+	switch around := s.rangeAround(name); {
+	case around == nil:
+	case around.unreadSplits < maxUnreadSplits:
+		around.unreadSplits++
+		s.split(around, name)
+	default:
+		s.setEnd(around, name)
 	}
 }
 
@@ -222,7 +285,7 @@ func (s *rowSet) apply(c change) {
 	r := s.byName[string(name)]
 	startsRange := r != nil && r.end != ""
 	if c.kind == changePut && !startsRange && s.ranges.Len() > 0 {
-		s.splitAt(string(name))
+		s.prepareInsert(string(name))
 		r = s.byName[string(name)]
 	}
 	if r == nil {
@@ -238,11 +301,14 @@ func (s *rowSet) apply(c change) {
 	}
 }
 
-// putRange replaces what the set knows about a range that is not empty. The arguments are all records of the range,
-// in order. The set keeps their values.
+// putRange replaces what the set knows about a range, whose start must precede its end. The arguments are all
+// records of the range, in order. The set keeps their values.
 func (s *rowSet) putRange(names nameRange, records []namedRecord, valuesOmitted bool) {
-	s.splitAt(names.start)
-	s.splitAt(names.end)
+	for _, bound := range []string{names.start, names.end} {
+		if around := s.rangeAround(bound); around != nil {
+			s.split(around, bound)
+		}
+	}
 	s.removeOtherRanges(names, records)
 	end := names.end
 	for _, stored := range slices.Backward(records) {
@@ -291,6 +357,7 @@ func (s *rowSet) firstRecord(names nameRange) (first *row, emptyUntil string) {
 	}
 	for r != nil && at < r.end && at < names.end {
 		r.used = true
+		r.unreadSplits = 0
 		if r.name == at && r.exists() {
 			return r, at
 		}

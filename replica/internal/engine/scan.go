@@ -16,6 +16,8 @@ const (
 	maxBufferedValueBytes = 2 << 10
 	// prefetchPerBucket is how many further records a scan may read per seek while the cache has room for them.
 	prefetchPerBucket = 8
+	// maxScanRestarts is the value of Operation.scanRestarts from which a scan skips nothing.
+	maxScanRestarts = 3
 )
 
 // nameRange holds the qualified names from start, inclusive, to end, exclusive.
@@ -63,13 +65,13 @@ func (e *Engine) startScan(op *Operation) {
 		s.lastOrdinal = ordinal
 	}
 	rows := e.usableRows(p)
-	if rows != nil && !op.bypassesCache && e.readCachedPage(p, rows, s) {
-		e.completeScan(op, s)
+	if rows != nil && op.scanRestarts < maxScanRestarts && p.readCachedPage(rows, s) {
+		e.finishPage(op, s)
 		return
 	}
 	s.span = e.layout.span(p.index)
 	s.stateKey = e.layout.stateKey(p.index)
-	if !s.isWorthCaching() || !e.cache.hasRoom() {
+	if s.limit > shortPageRecords || !e.cache.hasRoom() {
 		s.prefetchEnd = ""
 	}
 	e.startLookup(p, &Lookup{op: op, scan: s, rows: rows})
@@ -78,12 +80,18 @@ func (e *Engine) startScan(op *Operation) {
 func (e *Engine) finishScan(op *Operation, l *Lookup) {
 	s := l.scan
 	hasSkipped := s.skipped.start < s.skipped.end
-	if hasSkipped && op.partition.mayHaveChanged(l.index, s.state.Index, math.MaxInt, s.skipped.contains) {
-		op.bypassesCache = true
-		e.start(op)
+	if hasSkipped && op.partition.mayHaveChanged(l.index, s.state.Index, e.config.maxBatchBytes(), s.skipped.contains) {
+		// Storage has the change, so the cache has it too after a short wait.
+		op.scanRestarts++
+		e.await(op, operationRetrying, s.state.Index)
 		return
 	}
 	s.cutToPage()
+	e.finishPage(op, s)
+}
+
+// finishPage responds with a page, unless it has overdue records.
+func (e *Engine) finishPage(op *Operation, s *scanLookup) {
 	var overdueKeys [][]byte
 	var overdue []record
 	table := op.Request.Range.Table
@@ -121,11 +129,11 @@ type scanLookup struct {
 	names nameRange
 	// skipped precedes names. It had no records when the lookup started.
 	skipped nameRange
-	// limit is the size of the page. The lookup reads at least one more record, from which the cache learns that the
+	// limit is the size of the page. The lookup tries to read one more record, from which the cache learns that the
 	// range continues.
 	limit int
-	// prefetchEnd, if set, is the name up to which the cache wants further records. They cost little once the scan
-	// has done its seeks.
+	// prefetchEnd, if set, is the name up to which the scan prefetches records for the cache. They cost little once
+	// the scan has done its seeks.
 	prefetchEnd               string
 	keysOnly                  bool
 	span                      kv.Span
@@ -252,9 +260,7 @@ func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor, needsFirst bo
 	c.readAhead = 2 * count
 	s.seekKey = append(appendKeyPrefix(s.seekKey[:0], c.ordinal, kindData), c.resume...)
 	s.endKey = append(appendKeyPrefix(s.endKey[:0], c.ordinal, kindData), s.names.end...)
-	if skipping, ok := iterator.(kv.SkippingIterator); ok {
-		skipping.SetLimit(s.endKey)
-	}
+	setLimit(iterator, s.endKey)
 	c.resume = ""
 	for valid := iterator.SeekGE(s.seekKey); valid && precedes(iterator.Key(), s.endKey); valid = iterator.Next() {
 		r, err := decodeRecord(iterator.Value())

@@ -219,6 +219,7 @@ func (p *partition) whenNotApplying(start func()) {
 // finishApplying starts the work that whenNotApplying has delayed.
 func (p *partition) finishApplying() {
 	p.applying = false
+	p.mayHaveRevealedBatch = false
 	if p.afterApply != nil {
 		p.afterApply()
 		p.afterApply = nil

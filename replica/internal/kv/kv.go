@@ -75,6 +75,7 @@ type SkippingIterator interface {
 	Iterator
 	// SetLimit says that the following moves need no key from limit on. The iterator may then report that there is
 	// none, instead of stepping over deleted or damaged keys to find one. It keeps limit until the next call.
+	// Nil means no limit.
 	SetLimit(limit []byte)
 	// WastedSteps returns about how many deleted or overwritten entries the iterator has passed.
 	WastedSteps() int64

@@ -6,10 +6,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// rowCacheBytes returns the limit of the engine's row cache. The block cache of storage has what the rows do not use,
-// and always keeps a quarter for its indexes and filters.
-func rowCacheBytes(cacheBytes int64) int64 { return cacheBytes - cacheBytes/4 }
-
 // ReadCached calls engine.Engine.ReadCached on the caller's goroutine. It also returns the value of Now at the read.
 func (s *Server) ReadCached(read *protocol.CachedRead) (_ protocol.Record, readAt time.Duration, ok bool) {
 	readAt = s.lock()

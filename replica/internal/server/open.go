@@ -100,7 +100,7 @@ func (s *Server) open() (err error) {
 		Volatile:      options.Volatile,
 		SegmentBytes:  int(s.config.LogBytes / 2),
 		RetainBytes:   s.config.RetainBytes,
-		CacheBytes:    rowCacheBytes(s.config.storageConfig().CacheLimit()),
+		CacheBytes:    s.config.storageConfig().ReservableCacheBytes(),
 		QueueBytes:    queueBytes,
 		SlowThreshold: s.config.SlowThreshold,
 	}

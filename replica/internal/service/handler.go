@@ -265,6 +265,7 @@ func (s *Service) ServeConn(conn net.Conn) {
 func (c *requestConnection) handle(remote *rpc.Request) {
 	in := &incoming{service: c.service, remote: remote, budget: &c.requestBudget, client: c.client}
 	in.Timeout = remote.Timeout
+	in.Remote = true
 	if remote.Dropped != nil {
 		in.refuse(protocol.StatusTooManyBytes, remote.Dropped.Error())
 		return

@@ -234,7 +234,7 @@ func (c *Counters) Finish(m *Measurement, op *engine.Operation, now time.Duratio
 	}
 }
 
-// CountCachedRead counts a read that the row cache has served like a request.
+// CountCachedRead counts a hit of the row cache as a request.
 func (c *Counters) CountCachedRead(read *protocol.CachedRead, latency time.Duration) {
 	operation := operationGet
 	if read.Stale {

@@ -177,7 +177,7 @@ func (db *DB) open() error {
 		return err
 	}
 	capacity := db.capacity()
-	config.CacheBytes = config.CacheLimit()
+	config.CacheBytes = config.cacheLimit()
 	config.ReserveBytes = max(0, cmp.Or(config.ReserveBytes, min(56*mib, capacity/8)))
 	db.memtableSize = min(16*mib, max(mib/2, capacity/64))
 	if config.Volatile {

@@ -46,6 +46,9 @@ type status struct {
 	cleared  int64         // estimate of the bytes under range deletes, which garbage omits
 	unmerged int64         // bytes above the last level, which may hide overwritten values
 	replaced chan struct{} // closed when there is a newer status
+
+	// allMemtables is MemtableBytes plus the flushed memtables that are still allocated.
+	allMemtables int64
 }
 
 // space is the state of the disk.
@@ -149,6 +152,7 @@ func (db *DB) refreshStatus() {
 		cleared:  byteCount(metrics.Table.Garbage.RangeDeletionsBytesEstimate),
 		replaced: make(chan struct{}),
 	}
+	next.allMemtables = next.MemtableBytes + byteCount(metrics.MemTable.ZombieSize)
 	next.garbage += max(0, byteCount(metrics.Table.BackingTableSize)-byteCount(metrics.VirtualSize()))
 	for _, level := range metrics.Levels[:len(metrics.Levels)-1] {
 		next.unmerged += level.TablesSize
@@ -268,9 +272,7 @@ func (db *DB) reclaimLoop() {
 			}
 			checkL0 = err != nil
 		}
-		if err := db.compactForScans(); err != nil {
-			db.backgroundError(err)
-		}
+		db.compactForScans()
 		delay = idleInterval
 		recent := db.deletes.Swap(0)
 		unflushed += recent

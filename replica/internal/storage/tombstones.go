@@ -2,6 +2,7 @@ package storage
 
 import (
 	"sync"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
@@ -9,8 +10,8 @@ import (
 // Compactions for scans
 //
 // An iterator steps over every deleted key and every old version that no compaction has removed. Small deleted records
-// take little space, so nothing else compacts them. The store therefore counts these steps for each span that is
-// scanned. It compacts a span when they have cost as much as the compaction will. Scans thus waste a bounded amount of
+// take little space, so their compaction may be far off. The store therefore counts these steps for each scanned
+// span. It compacts a span when they have cost as much as the compaction will. Scans thus waste a bounded amount of
 // time on a deletion, and the compactions take about as much time as the scans have wasted.
 
 const (
@@ -25,6 +26,9 @@ type wasteCounter struct {
 	mu sync.Mutex
 	// steps has one entry for each span, which is a partition.
 	steps map[spanKey]int64
+
+	// nextCompaction is the end of the pause after a compaction. Only reclaimLoop uses it.
+	nextCompaction time.Time
 }
 
 type spanKey struct{ start, end string }
@@ -66,7 +70,7 @@ func (it *iterator) WastedSteps() int64 {
 	return max(byteCount(it.iter.Stats().InternalStats.PointCount)-ordinarySteps*it.moves, 0)
 }
 
-// countWaste counts the steps of a scan. Other iterators have no limit, and rarely read a span twice.
+// countWaste counts the steps of a scan. Snapshots, exports and the scrub set no limit.
 func (it *iterator) countWaste() {
 	if it.limit == nil {
 		return
@@ -76,25 +80,27 @@ func (it *iterator) countWaste() {
 	}
 }
 
-// compactForScans compacts the spans in which scans have wasted enough steps. The cost includes a flush.
-func (db *DB) compactForScans() error {
+// compactForScans compacts one span in which scans have wasted enough steps. The cost includes a flush.
+func (db *DB) compactForScans() {
+	started := time.Now()
+	if started.Before(db.waste.nextCompaction) || db.Full() || db.healer.isBlocked() {
+		return
+	}
 	for key, steps := range db.waste.candidates(db.memtableSize / compactedBytesPerStep) {
 		span := kv.Span{Start: []byte(key.start), End: []byte(key.end)}
-		size, err := db.SpanBytes(span)
-		if err != nil {
-			return err
-		}
-		if steps*compactedBytesPerStep < size+db.memtableSize || db.Full() || db.healer.isBlocked() {
+		size, err := db.SpanBytes(span) // An error means that the store has stopped, or that the span is damaged.
+		if err != nil || steps*compactedBytesPerStep < size+db.memtableSize {
 			continue
 		}
-		if err := db.Flush(db.ctx); err != nil {
-			return err
+		if db.Flush(db.ctx) != nil {
+			return
 		}
-		err = db.compactSpan(span)
+		if err := db.compactSpan(span); err != nil {
+			db.backgroundError(err)
+		}
 		db.waste.reset(key)
-		if err != nil {
-			return err
-		}
+		// The pause leaves most of the disk's time to other work.
+		db.waste.nextCompaction = time.Now().Add(4 * time.Since(started))
+		return
 	}
-	return nil
 }
