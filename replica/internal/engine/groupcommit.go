@@ -17,7 +17,7 @@ import (
 //  1. A round waits until the replicas of one held partition have stored the previous round, as in Nagle's algorithm.
 //     A partition thus never waits for the acknowledgement of a node that is not its follower.
 //  2. The callers of the previous round are likely to write again. The round waits until most of the usual number of
-//     entries have arrived.
+//     entries have arrived; see isRoundFull.
 //  3. A log write waits for the next round of each primary that keeps pace with this node. The nodes fall into step,
 //     and one sync serves the rounds of all of them.
 //
@@ -270,10 +270,21 @@ func (e *Engine) roundDue() time.Duration {
 		return e.now
 	case g.ownEnd.isPending(g.round) || !slices.ContainsFunc(g.held.items, e.hasIdleFollowers):
 		return latest
-	case float64(g.heldEntries) < roundFill*g.usualEntries:
+	case !g.isRoundFull():
 		return min(g.committedAt+maxFillDelay, latest)
 	}
 	return e.now
+}
+
+// isRoundFull reports whether the next round should stop waiting for callers.
+//
+// A node's share of the callers varies, and the node with the smallest share would delay all others. If its log waits
+// only for its own round, half as many new entries as it has just committed are therefore enough. Without that
+// minimum, a late node would start its rounds before its callers return, and would stay out of step.
+func (g *groupCommit) isRoundFull() bool {
+	isLast := g.logDue != 0 && g.expected == 1 && g.own.expected
+	sinceCommit := g.committed + g.heldEntries - g.inFlight
+	return float64(g.heldEntries) >= roundFill*g.usualEntries || (isLast && 2*sinceCommit >= g.committed)
 }
 
 // hasIdleFollowers reports whether the required followers of a partition have stored the last round.

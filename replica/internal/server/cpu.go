@@ -4,10 +4,15 @@ import (
 	"io/fs"
 	"strconv"
 	"strings"
+	"time"
 )
 
-// minCPUTicks is the shortest period that a cpuMeter measures, in the kernel's clock ticks of 10 ms.
-const minCPUTicks = 15
+const (
+	// minCPUTicks is the shortest period that a cpuMeter measures, in the kernel's clock ticks of 10 ms.
+	minCPUTicks = 15
+	// cpuSampleInterval is how often the server updates its cpuMeter.
+	cpuSampleInterval = 200 * time.Millisecond
+)
 
 // cpuMeter measures CPU utilization with the proc file system of Linux. Without it, the utilization stays 0.
 // A cpuMeter is not safe for concurrent use.

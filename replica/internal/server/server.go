@@ -394,6 +394,7 @@ func (s *Server) tick() {
 	ticker := time.NewTicker(engine.TickInterval)
 	defer ticker.Stop()
 	cpu := cpuMeter{proc: os.DirFS("/proc")}
+	var cpuSampled time.Time
 	for {
 		s.lock()
 		s.engine.SetDiskFull(s.storage.Full())
@@ -410,10 +411,11 @@ func (s *Server) tick() {
 		}
 		cachedBytes := s.engine.CachedBytes()
 		s.unlock()
-		if measuresCPU {
-			cpu.update(runtime.GOMAXPROCS(0))
-		} else {
+		if !measuresCPU {
 			cpu.suspend()
+		} else if started.Sub(cpuSampled) >= cpuSampleInterval {
+			cpu.update(runtime.GOMAXPROCS(0))
+			cpuSampled = started
 		}
 		s.storage.ReserveCache(cachedBytes)
 		select {
