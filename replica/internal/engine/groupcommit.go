@@ -19,7 +19,8 @@ import (
 //  2. The callers of the previous round are likely to write again. The round waits until most of the usual number of
 //     entries have arrived; see isRoundFull.
 //  3. A log write waits for the next round of each primary that keeps pace with this node. The nodes fall into step,
-//     and one sync serves the rounds of all of them.
+//     and one sync serves the rounds of all of them. The slowest node then sets the pace. This step therefore applies
+//     only if every node has every partition.
 //
 // Rounds save CPU time, but the steps of different writes no longer overlap. They pay only if the CPU is scarce, if
 // other writes arrive during the wait, and if a round trip is short. Otherwise the node delays nothing.
@@ -335,7 +336,8 @@ func (g *groupCommit) observeEntries(source *logSource) {
 // delaysLogWrite reports whether the next log write waits for the round of another primary.
 func (e *Engine) delaysLogWrite() bool {
 	g := &e.group
-	return g.expected > 0 && e.now < g.logDue && e.wal.inFlight == nil && e.isBusy()
+	waits := g.expected > 0 && e.now < g.logDue && e.wal.inFlight == nil && e.isBusy()
+	return waits && len(e.topology.Nodes) <= e.topology.Config.ReplicationFactor
 }
 
 // expectSources chooses the primaries that the next log write waits for. Call it when a log write starts.
