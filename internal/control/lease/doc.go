@@ -66,6 +66,7 @@
 //   - A new leader gives each node one second to respond. The previous leader gets no such grace
 //     period, because its silence is the usual reason for the election.
 //   - A leader that was paused gives the nodes time to respond before it reports any lease as ended.
+//   - While several nodes lose packets, the leader waits longer before it reports a lease as ended (loss.go).
 //   - A leader that has lost quorum confirmation for longer than D reports no lease as ended. If that
 //     lasts, the node transfers its Raft leadership.
 //   - The leader replaces a stream that carries no pong for 3/4 of D, and uses it until the new one

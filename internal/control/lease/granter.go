@@ -61,6 +61,7 @@ type granter struct {
 	roundStarts [keptRounds]time.Duration // start times of recent rounds, indexed by round modulo keptRounds
 	quorumRTT   time.Duration             // how long the last confirmed round took to reach a quorum
 	maxLatency  time.Duration             // see TakeMaxLatency
+	loss        lossDetector
 
 	round       uint64            // the latest round started
 	ackedRounds map[string]uint64 // by voter UUID: the latest round acknowledged in this term
@@ -387,8 +388,9 @@ func (g *granter) State(n Node, now time.Duration) State {
 		return State{Remaining: expiryBound(MaxDuration)}
 	}
 	endsAt := max(h.expiry, h.priorExpiry)
-	if now >= endsAt {
-		h.ended = true
+	if !h.ended {
+		endsAt = max(endsAt, h.expiry+g.loss.grace(h.lastRequest))
+		h.ended = now >= endsAt
 	}
 	// A node counts as renewing if its last request arrived within 3/4 of the lease duration.
 	return State{

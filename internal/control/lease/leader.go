@@ -384,6 +384,7 @@ func (l *Leases) handlePong(nodeLink *link, f frame) {
 	nodeLink.lastPong = now
 	if g := l.leader.granter; g != nil {
 		g.HandlePong(nodeLink.node.Incarnation, f.term, f.round, f.request, f.duration, now)
+		g.DetectLoss(nodeLink.node.Incarnation, now)
 		l.leader.schedule.recordPong(f.round)
 	}
 	batching := l.leader.schedule.shouldBatch()
