@@ -108,9 +108,9 @@ type NodeOptions struct {
 	// space that is left for data. A Volatile node keeps them in memory, within MemoryBytes. A negative value means
 	// none. Default: no further limit.
 	CatchUpBytes int64
-	// SlowReplicaThreshold is how far a replica may lag behind all others before the delay counts against it.
-	// A replica with frequent delays leaves the in-sync set. Raise the threshold if one replica is much
-	// farther away than the others. Default: 50 ms.
+	// SlowReplicaThreshold is how long one follower may hold up a write that all other replicas have stored.
+	// It then leaves the in-sync set until it keeps up again. Raise the threshold if one replica is much
+	// farther away than the others and must stay in sync. Default: 40 ms.
 	SlowReplicaThreshold time.Duration
 	// ScrubInterval is how often the node reads each of its replicas from disk, and compares the checksums of the
 	// partitions that it is the primary of. The first pass begins within a minute of Start. The minimum is one

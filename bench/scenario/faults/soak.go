@@ -21,8 +21,8 @@ import (
 const (
 	// maxGrowth is the factor by which resource usage may grow. One leak per fault exceeds it.
 	maxGrowth = 1.1
-	// maxQuarantine is how long the table engine keeps a node out of the in-sync sets after repeated faults.
-	maxQuarantine = 64 * time.Second
+	// maxImpairment is how long the table engine keeps a node out of the in-sync sets after repeated disk faults.
+	maxImpairment = 64 * time.Second
 	// idleTimeout is longer than any unused connection stays open.
 	idleTimeout = 75 * time.Second
 	// soakCacheBytes is the size of each node's block cache. The scenarios fill and empty the cache in random order.
@@ -58,7 +58,7 @@ func (r *runner) soak(ctx context.Context, duration time.Duration) error {
 	for r.deployment == nil || time.Since(start) < duration {
 		s := scenarios[rng.IntN(len(scenarios))]
 		s.maxEpochs = unlimited // the previous fault may still cause moves
-		s.backoff = maxQuarantine
+		s.backoff = maxImpairment
 		outcome, err := r.run(ctx, s)
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)

@@ -20,7 +20,7 @@ import (
 const (
 	// sickNodeTimeout limits the time until a node with a slow, stuck or full disk delays no partition.
 	sickNodeTimeout = 3 * time.Second
-	// sickDiskDelay is twice the default of replica.NodeOptions.SlowReplicaThreshold.
+	// sickDiskDelay is over twice the default of replica.NodeOptions.SlowReplicaThreshold.
 	sickDiskDelay = 100 * time.Millisecond
 	// sampleKeys is a number of keys that reaches every partition.
 	sampleKeys = 10 * partitions
@@ -88,7 +88,7 @@ func requireImpaired(t *trial, n *cluster.Node, reason string) {
 }
 
 // sickTableLog applies a fault to a node that is both a primary and a follower. The node must leave
-// all in-sync sets, and stay out for longer than its first quarantine.
+// all in-sync sets, and stay out for longer than its first report of an impairment lasts.
 func sickTableLog(f fault.Fault, reason string) func(*trial) {
 	return func(t *trial) {
 		n := t.follower()

@@ -13,6 +13,7 @@ import (
 // primary compares each replica with the others. A replica is behind while it is the only one that lacks an entry.
 // It is late once it has been behind for Config.SlowThreshold, and for twice as long as the others took. A late
 // follower leaves the in-sync set immediately (insync.go), and the primary continues to time it as a learner.
+// compareWithOthers allows more time where a delay is expected, or where the return would be expensive.
 //
 // The waits for late replicas add up to the lag of their node, which decays. The lag decides everything else:
 //
@@ -214,7 +215,7 @@ func (e *Engine) addLag(p *partition, m *member) {
 	}
 	record.lag += e.lagMonitor.clock - max(m.sample.since, record.countedUntil)
 	record.countedUntil = e.lagMonitor.clock
-	quarantine := min(quarantineFactor*record.lag, maxQuarantine)
+	quarantine := min(quarantineFactor*record.lag, maxQuarantine).Round(time.Millisecond)
 	if m.peer == nil {
 		e.checkDiskLag(m.sample.limit)
 	} else if !record.isQuarantined(e.uptime) {
