@@ -37,7 +37,7 @@ const (
 	// lagDecayTime is the time constant of the decay. It is also the lag of a node that is always late.
 	lagDecayTime     = 5 * time.Second
 	quarantineFactor = 4
-	maxQuarantine    = 4 * time.Second
+	maxQuarantine    = 2 * time.Second
 	// faultyLag is the lag of a node that is late half of the time, or for 3.5 s in a row.
 	faultyLag = lagDecayTime / 2
 	// outlierRatio is how many times the lag of a faulty node exceeds that of other followers.
