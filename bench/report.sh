@@ -35,6 +35,9 @@ step() {
 # The targets.
 step compare $peers compare -faults= -duration 1500ms \
 	-system $tables,etcd,etcd-leader,etcd-batched,dragonboat,dragonboat-tan,redis-fast-sync,redis
+step writes $peers writes -system $table,etcd-batched,dragonboat -callers 64 -rounds 2
+step writes-512 $peers writes -system $table,etcd-batched,dragonboat -callers 512 -duration 10s -rounds 1
+step ycsb-tuned $peers ycsb -system $table,etcd-batched -workloads B,E -duration 5s
 step ycsb $peers ycsb -duration 2s
 failover=("$peers" failover -trials 20 -kinds kill-follower,kill-leader,lose-follower,lose-leader)
 step failover "${failover[@]}" -system $table,etcd-fastest

@@ -237,7 +237,7 @@ func (c *Cluster[A]) newProcess(i int) *process[A] {
 	}
 	app := c.setup(node)
 	if tables := service.Of(tablehost.Of(node)); tables != nil {
-		tables.AdjustServer(server.SkipAllocation)
+		tables.AdjustServer(server.AdjustForTests)
 		tables.AdjustServer(func(config *server.Config) { config.WallClockOffset = c.advancedTime })
 	}
 	return &process[A]{node: node, app: app, network: network}

@@ -12,18 +12,18 @@ import (
 //
 // Most of the cost of a write is per batch: a sync on each replica, and a packet in each direction. Primaries that
 // send each entry immediately make small batches, and each of them starts its own syncs on the others. A busy node
-// therefore holds the new entries of all its partitions, and releases them to its log and its followers in rounds:
+// therefore holds the new entries of all its partitions, and releases them in rounds:
 //
 //  1. A round waits until the replicas of one held partition have stored the previous round, as in Nagle's algorithm.
 //     A partition thus never waits for the acknowledgement of a node that is not its follower.
 //  2. The callers of the previous round are likely to write again. The round waits until most of the usual number of
 //     entries have arrived; see isRoundFull.
-//  3. A log write waits for the next round of each primary that keeps pace with this node. The nodes fall into step,
-//     and one sync serves the rounds of all of them. The slowest node then sets the pace. This step therefore applies
-//     only if every node has every partition.
+//  3. A log write waits for the next round of each primary that sends entries regularly. The nodes synchronize,
+//     and one sync serves the rounds of all of them. The slowest node then delays the others. This step therefore
+//     applies only if every node has every partition.
 //
-// Rounds save CPU time, but the steps of different writes no longer overlap. They pay only if the CPU is scarce, if
-// other writes arrive during the wait, and if a round trip is short. Otherwise the node delays nothing.
+// Rounds save CPU time, but the steps of different writes no longer overlap. They pay off only if the CPU is scarce,
+// if other writes arrive during the wait, and if a round trip is short. Otherwise the node delays nothing.
 //
 // Invariants:
 //
@@ -45,11 +45,12 @@ const (
 	roundFill = 0.7
 	// maxRoundEntries is the size at which a larger round would save little more.
 	maxRoundEntries = 256
-	// minSourceShare is the share of the recent log writes that a primary must have been part of to keep pace.
+	// minSourceShare is the share of the recent log writes from which a primary counts as regular.
 	minSourceShare = 0.5
 	// minMixedWriters replaces Config.BusyCallers for the writers while a node has many readers.
 	minMixedWriters = 1.5
-	// The CPU is scarce from highUtilization until it falls below lowUtilization. The gap is what group commit saves.
+	// The CPU is scarce from highUtilization until it falls below lowUtilization.
+	// The hysteresis is needed because group commit lowers the utilization.
 	highUtilization = 0.75
 	lowUtilization  = 0.4
 	// loadMemory is how long an observation of the load stays valid.
@@ -183,7 +184,7 @@ func (e *Engine) holdOrRelease(p *partition) {
 	g.heldBytes += bytes
 }
 
-// release lets a primary send and write all its entries. The node releases roundEntries entries together.
+// release makes a primary send and log all its entries. The node releases roundEntries entries together.
 func (e *Engine) release(p *partition, roundEntries int) {
 	g, r := &e.group, &p.primary.round
 	r.released = p.lastIndex()

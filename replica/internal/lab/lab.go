@@ -134,7 +134,7 @@ func (l *Lab[A]) Try(i int) error {
 	}
 	app := l.setup(kit)
 	if tables := service.Of(tablehost.Of(kit)); tables != nil {
-		tables.AdjustServer(server.SkipAllocation)
+		tables.AdjustServer(server.AdjustForTests)
 	}
 	if err := kit.Start(); err != nil {
 		return err

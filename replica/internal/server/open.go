@@ -227,8 +227,10 @@ func (s *Server) closeAfterError() error {
 	return err
 }
 
-// SkipAllocation makes a new node start faster in a test. Its log is sparse, and by default it has no reserve.
-func SkipAllocation(config *Config) {
+// AdjustForTests makes a new node start faster in a test. Its log is sparse, and by default it has no reserve.
+// Its behavior does not depend on the load of the machine.
+func AdjustForTests(config *Config) {
 	config.SparseLog = true
+	config.IgnoreCPU = true
 	config.Storage.ReserveBytes = cmp.Or(config.Storage.ReserveBytes, -1)
 }

@@ -93,6 +93,8 @@ type Config struct {
 	OnLogWrite func(time.Duration)
 	// SparseLog lets a test create the log without allocating its space.
 	SparseLog bool
+	// IgnoreCPU makes the CPU count as idle, which disables group commit. Virtual time has no relation to CPU time.
+	IgnoreCPU bool
 	// WallClockOffset, if set, lets a test shift the wall clock of TTLs. It must not block.
 	WallClockOffset func() time.Duration
 	// WrapLog, if set, lets a test inject faults into the log.
@@ -399,7 +401,7 @@ func (s *Server) tick() {
 		s.lock()
 		s.engine.SetDiskFull(s.storage.Full())
 		s.engine.SetCPUUtilization(cpu.utilization)
-		measuresCPU := s.engine.HasConcurrentWrites()
+		measuresCPU := s.engine.HasConcurrentWrites() && !s.config.IgnoreCPU
 		s.updateDamage()
 		s.updateArchiveSpace()
 		started := time.Now()
