@@ -17,10 +17,12 @@ import (
 //
 // The waits for late replicas add up to the lag of their node, which decays. The lag decides everything else:
 //
-//   - The node is quarantined until it has been on time for quarantineFactor times its lag. It thus returns soon after
-//     one pause, and stays out if the pauses repeat.
+//   - The node is quarantined until it has not been late for quarantineFactor times its lag, or for maxQuarantine. It
+//     thus returns soon after one pause.
 //   - The node keeps its own primary roles unless its lag reaches faultyLag; see isFaulty.
 //   - The lag of the primary's own replicas shows a slow disk; see impairment.go.
+//
+// Rare writes cause little lag. A node that is late for maxLateStreak of them in a row counts as slow nevertheless.
 //
 // The rule only requests changes. Commits wait for a follower until the topology removes it, so a wrong decision loses
 // no committed write. The records are local and in memory. updatePeers resets that of a node that restarts or is down.
@@ -38,6 +40,8 @@ const (
 	lagDecayTime     = 5 * time.Second
 	quarantineFactor = 4
 	maxQuarantine    = 2 * time.Second
+	// From maxLateStreak on, a follower returns only after a timely write, or after lagDecayTime without a write.
+	maxLateStreak = 3
 	// faultyLag is the lag of a node that is late half of the time, or for 3.5 s in a row.
 	faultyLag = lagDecayTime / 2
 	// outlierRatio is how many times the lag of a faulty node exceeds that of other followers.
@@ -63,9 +67,23 @@ type lagRecord struct {
 	// countedUntil is a value of lagMonitor.clock. It keeps a wait in several partitions from counting twice.
 	countedUntil     time.Duration
 	quarantinedUntil timestamp
+	// lateStreak counts the quarantines that have started since the node last stored an entry on time.
+	lateStreak int
 }
 
 func (r *lagRecord) isQuarantined(now timestamp) bool { return now < r.quarantinedUntil }
+
+// isAlwaysLate reports whether the node has been late for each of its recent writes.
+func (r *lagRecord) isAlwaysLate(now timestamp) bool {
+	return r.lateStreak >= maxLateStreak && now < r.quarantinedUntil+lagDecayTime
+}
+
+func (e *Engine) lagRecordOf(m *member) *lagRecord {
+	if m.peer == nil {
+		return &e.disk.lagRecord
+	}
+	return &m.peer.lagRecord
+}
 
 // decay ages the lag by one tick.
 func (r *lagRecord) decay() { r.lag -= r.lag / (lagDecayTime / TickInterval) }
@@ -93,9 +111,12 @@ func (e *Engine) measureLag(p *partition) {
 		if match > m.match || wasIdle || e.isWithheld(p, m) {
 			m.progressAt = e.uptime
 		}
+		if match > m.match && e.hasBacklog(p, m) {
+			m.sample.since = e.lagMonitor.clock // A learner that catches up is late only if it stops.
+		}
 		m.match = match
 		if !wasIdle && match >= m.sample.index {
-			m.finishSample(e.uptime)
+			e.finishSample(m)
 		}
 		if m.sample.index == 0 && match < p.lastIndex() {
 			m.sample = lagSample{index: p.lastIndex(), started: e.uptime, isRoundTrip: wasIdle}
@@ -108,8 +129,20 @@ func (e *Engine) measureLag(p *partition) {
 	}
 }
 
-func (m *member) finishSample(now timestamp) {
-	latency := max(now-m.sample.started, 1)
+// hasBacklog reports whether a learner lacks more entries than the primary may send without an acknowledgement.
+func (e *Engine) hasBacklog(p *partition, m *member) bool {
+	if m.isRequired() {
+		return false
+	}
+	return m.match < p.log().Base().Index || p.log().Bytes(m.match, p.lastIndex()) > e.config.maxBatchBytes()
+}
+
+func (e *Engine) finishSample(m *member) {
+	// During a quarantine, a sample may cover only the end of a slow write.
+	if record := e.lagRecordOf(m); !record.isQuarantined(m.sample.started) {
+		record.lateStreak = 0
+	}
+	latency := max(e.uptime-m.sample.started, 1)
 	m.caughtUp = latency <= catchUpLatency
 	m.latency += (latency - m.latency) / 4
 	if m.peer != nil && m.sample.isRoundTrip {
@@ -142,8 +175,9 @@ func (e *Engine) compareWithOthers(p *partition, m *member) {
 	switch {
 	case others == 0:
 		return
-	case !p.primary.open || m.isJoining():
-		baseline = replicaLagTimeout // The replica may have to finish a split or a backlog first.
+	case !p.primary.open || p.primary.revoked || m.isJoining():
+		// The replica may have to finish a split or a backlog first, and an eviction would abort a move or a split.
+		baseline = replicaLagTimeout
 	case others == 1 && m.peer != nil:
 		// The primary's own latency includes no network, so an only follower is compared with its own best.
 		baseline = max(baseline, m.peer.lowestLatency)
@@ -177,7 +211,7 @@ func (e *Engine) isTimed(p *partition, m *member) bool {
 	if m.isRequired() {
 		return true
 	}
-	return m.evicted && !m.awaitsHooks && m.follower.State == replog.Replicating && !e.isReplicationPaused(p, m)
+	return m.evicted && !e.awaitsHooks(m) && m.follower.State == replog.Replicating && !e.isReplicationPaused(p, m)
 }
 
 // CheckLag finds the late replicas, and evicts them. Call it once for each Effects.CheckLag.
@@ -209,9 +243,9 @@ func (e *Engine) canJudge(p *partition) bool { return p.primary.revoked || e.has
 
 // addLag adds the wait for a late replica to the lag of its node, and starts or extends the node's quarantine.
 func (e *Engine) addLag(p *partition, m *member) {
-	record := &e.disk.lagRecord
-	if m.peer != nil {
-		record = &m.peer.lagRecord
+	record := e.lagRecordOf(m)
+	if !record.isQuarantined(e.uptime) {
+		record.lateStreak++
 	}
 	record.lag += e.lagMonitor.clock - max(m.sample.since, record.countedUntil)
 	record.countedUntil = e.lagMonitor.clock

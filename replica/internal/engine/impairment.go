@@ -48,7 +48,7 @@ func (e *Engine) impair(reason topology.Impairment) {
 // checkDiskLag reports a slow disk if this node's lag is high. A local replica has just exceeded limit.
 func (e *Engine) checkDiskLag(limit time.Duration) {
 	e.disk.limit = limit
-	if e.disk.lag >= replicaLagTimeout {
+	if e.disk.lag >= replicaLagTimeout || e.disk.isAlwaysLate(e.uptime) {
 		e.impair(topology.ImpairmentDiskSlow)
 	}
 }
@@ -100,7 +100,10 @@ func (e *Engine) isBehindOtherNodes() bool {
 	if e.disk.impairment != topology.ImpairmentNone || e.disk.isQuarantined(e.uptime) {
 		return true
 	}
-	return e.topology != nil && slices.ContainsFunc(e.topology.Partitions, e.isLearnerOf)
+	isOut := func(p *topology.Partition) bool {
+		return e.isLearnerOf(p) && (p.Move == nil || p.Move.To != e.config.NodeID)
+	}
+	return e.topology != nil && slices.ContainsFunc(e.topology.Partitions, isOut)
 }
 
 // SetDiskFull reports whether storage is too full for writes that add data.

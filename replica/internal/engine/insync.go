@@ -36,11 +36,11 @@ type member struct {
 	caughtUp bool
 
 	// nextRequest is the earliest time for another MembershipChange. evicted means that the last one
-	// was a removal. It stays set in the session that the removal starts.
+	// was a removal. It stays set in the session that the removal starts, until commits wait for the replica again.
 	nextRequest timestamp
 	evicted     bool
-	// awaitsHooks means that the learner has responded, but may not replicate yet; see Config.MayCopy.
-	awaitsHooks bool
+	// awaitsHooksUntil is when the learner's last Ack without a session expires, or 0.
+	awaitsHooksUntil timestamp
 
 	snapshot     *OutgoingSnapshot
 	nextSnapshot timestamp
@@ -48,6 +48,9 @@ type member struct {
 }
 
 func (m *member) isRequired() bool { return m.follower == nil || m.follower.Required }
+
+// awaitsHooks reports whether a learner responds, but may not replicate yet; see Config.MayCopy.
+func (e *Engine) awaitsHooks(m *member) bool { return e.uptime < m.awaitsHooksUntil }
 
 // isJoining reports whether commits wait for a learner that is not in the in-sync set yet.
 func (m *member) isJoining() bool {
@@ -77,7 +80,7 @@ func (e *Engine) checkMembers(p *partition, hasLease bool) {
 		if waiting && e.uptime-m.sample.started > catchUpLatency {
 			m.caughtUp = false
 		}
-		if waiting && !m.caughtUp && !m.awaitsHooks && !e.isTimed(p, m) {
+		if waiting && !m.caughtUp && !e.awaitsHooks(m) && !e.isTimed(p, m) {
 			m.peer.copyingUntil = e.uptime + catchUpLatency
 		}
 		if !hasLease && !p.primary.revoked {
@@ -171,6 +174,13 @@ func (e *Engine) isReplicationPaused(p *partition, m *member) bool {
 	return m.peer.diskFull && !m.follower.Required && !e.diskFull && !e.needsReplica(p)
 }
 
+// keepsUp reports whether a learner's node is fast enough for an in-sync set. It must be false for every node that
+// shouldEvict would remove again immediately.
+func (e *Engine) keepsUp(m *member) bool {
+	isSlow := m.peer.isQuarantined(e.uptime) || m.peer.isAlwaysLate(e.uptime) || m.peer.isCongested(e.uptime)
+	return !isSlow && !e.isImpaired(m.peer) && !e.isFaulty(m)
+}
+
 // promoteIfReady adds a learner to the in-sync set. It is the last step of a catch-up; see snapshot.go.
 func (e *Engine) promoteIfReady(p *partition, m *member) {
 	f := m.follower
@@ -178,8 +188,7 @@ func (e *Engine) promoteIfReady(p *partition, m *member) {
 		return
 	}
 	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {
-		keepsUp := !e.isImpaired(m.peer) && !m.peer.isQuarantined(e.uptime) && !m.peer.isCongested(e.uptime)
-		if keepsUp || e.needsReplica(p) {
+		if e.keepsUp(m) || e.needsReplica(p) {
 			p.replica.Require(f)
 			m.evicted = false
 			m.restartSample(e.uptime)

@@ -393,7 +393,10 @@ func (e *Engine) handleAck(p *partition, node string, ack *replog.Ack) {
 	if m == nil {
 		return
 	}
-	m.awaitsHooks = ack.Session == 0
+	m.awaitsHooksUntil = 0
+	if ack.Session == 0 {
+		m.awaitsHooksUntil = e.uptime + replicaLagTimeout
+	}
 	if !p.replica.HandleAck(m.follower, ack) {
 		return
 	}

@@ -222,7 +222,7 @@ func (e *Engine) applyAssignment(index int) {
 		MinInSync: e.topology.MinInSyncReplicas(),
 	}
 	if own.State == topology.ReplicaLearner && e.config.MayCopy != nil && !e.config.MayCopy(index, own.Session) {
-		view.Session = 0 // The replica ignores all messages.
+		view.Session = 0 // The replica accepts no entries.
 	}
 	for i := range assignment.Replicas {
 		r := &assignment.Replicas[i]
