@@ -298,8 +298,8 @@ func (s *Service) accept(listener net.Listener, serve func(net.Conn)) {
 func (s *Service) handleNotice(notice engine.Notice) {
 	switch notice.Kind {
 	case engine.NoticeQuarantined:
-		s.logger.Warn("a node is slow or unreachable and leaves the in-sync sets that can spare it", "node", notice.Node,
-			"partition", notice.Partition, "for_at_least", notice.Duration)
+		s.logger.Warn("a node is slow or unreachable and leaves the in-sync sets that can spare it",
+			"node", notice.Node, "partition", notice.Partition, "for_at_least", notice.Duration)
 	case engine.NoticeLostEntries:
 		s.logger.Warn("a replica returned without writes that it had acknowledged; "+
 			"check that its disk honors fsync and was not restored from a backup",
