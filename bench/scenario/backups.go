@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,9 +22,10 @@ const restoredBackups = 3
 
 // backupLoad takes one backup after another while a bank is in use.
 type backupLoad struct {
-	bank *check.Bank
-	dir  string
-	load *workload.Load
+	bank   *check.Bank
+	client cluster.Client
+	dir    string
+	load   *workload.Load
 	// slowest has the backups that took longest, because those have most likely met a fault.
 	slowest []bankBackup
 }
@@ -46,7 +48,7 @@ func startBackupLoad(
 	if err != nil {
 		return nil, err
 	}
-	b := &backupLoad{bank: bank, dir: dir}
+	b := &backupLoad{bank: bank, client: client, dir: dir}
 	config := workload.Config{Pause: 250 * time.Millisecond, Timeout: 15 * time.Second, Seed: t.Seed}
 	b.load = workload.Start(ctx, config, func(ctx context.Context, op *workload.Op) error {
 		nodes := t.Cluster.Running()
@@ -101,5 +103,16 @@ func (b *backupLoad) verify(ctx context.Context, t *command.Trial) error {
 			return fmt.Errorf("restore %s: %w", backup.path, err)
 		}
 	}
-	return os.RemoveAll(b.dir)
+	return errors.Join(os.RemoveAll(b.dir), b.deletePadding(ctx))
+}
+
+// deletePadding keeps the backups of later histories small enough to finish between two faults.
+func (b *backupLoad) deletePadding(ctx context.Context) error {
+	const deletesInFlight = 64
+	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
+	defer cancel()
+	keys := slices.Collect(maps.Keys(b.bank.Padding()))
+	return workload.ForEach(ctx, deletesInFlight, len(keys), func(ctx context.Context, i int) error {
+		return cluster.Poll(ctx, "a delete", func() error { return b.client.Delete(ctx, keys[i]) })
+	})
 }
