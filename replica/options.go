@@ -108,7 +108,7 @@ type NodeOptions struct {
 	// space that is left for data. A Volatile node keeps them in memory, within MemoryBytes. A negative value means
 	// none. Default: no further limit.
 	CatchUpBytes int64
-	// SlowReplicaThreshold is how long one follower may hold up a write that all other replicas have stored.
+	// SlowReplicaThreshold is how long one follower may block a write that all other replicas have stored.
 	// It then leaves the in-sync set until it keeps up again. Raise the threshold if one replica is much
 	// farther away than the others and must stay in sync. Default: 40 ms.
 	SlowReplicaThreshold time.Duration
