@@ -111,7 +111,6 @@ linters:
           list-mode: lax
           files: ["${base-path}/replica/internal/tablehttp/**", "!$test"]
           allow:
-            - github.com/skshohagmiah/clusterkit/replica/internal/codec
             - github.com/skshohagmiah/clusterkit/replica/internal/combiner
             - github.com/skshohagmiah/clusterkit/replica/internal/policy
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
@@ -131,7 +130,6 @@ linters:
             - github.com/skshohagmiah/clusterkit/replica/internal/scrub
             - github.com/skshohagmiah/clusterkit/replica/internal/server
             - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
-            - github.com/skshohagmiah/clusterkit/replica/internal/tasks
           deny: *tables
         tables-scrub:
           list-mode: lax
@@ -140,13 +138,11 @@ linters:
             - github.com/skshohagmiah/clusterkit/replica/internal/engine
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
             - github.com/skshohagmiah/clusterkit/replica/internal/server
-            - github.com/skshohagmiah/clusterkit/replica/internal/tasks
           deny: *tables
         tables-calls:
           list-mode: lax
           files: ["${base-path}/replica/internal/rawtable/**", "!$test"]
           allow:
-            - github.com/skshohagmiah/clusterkit/replica/internal/codec
             - github.com/skshohagmiah/clusterkit/replica/internal/combiner
             - github.com/skshohagmiah/clusterkit/replica/internal/policy
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
@@ -173,9 +169,7 @@ linters:
             - github.com/skshohagmiah/clusterkit/replica/internal/policy
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
             - github.com/skshohagmiah/clusterkit/replica/internal/replog
-            - github.com/skshohagmiah/clusterkit/replica/internal/rpc
             - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
-            - github.com/skshohagmiah/clusterkit/replica/internal/tasks
             - github.com/skshohagmiah/clusterkit/replica/internal/tracing
           deny: *tables
         tables-server:
@@ -186,16 +180,14 @@ linters:
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
             - github.com/skshohagmiah/clusterkit/replica/internal/replog
-            - github.com/skshohagmiah/clusterkit/replica/internal/rpc
             - github.com/skshohagmiah/clusterkit/replica/internal/storage
             - github.com/skshohagmiah/clusterkit/replica/internal/wal
             - github.com/skshohagmiah/clusterkit/replica/internal/wire
           deny: *tables
         tables-support:
           list-mode: lax
-          files: ["${base-path}/replica/internal/{codec,policy,rpc,storage,tableerr,tasks,tracing,wal}/**", "!$test"]
+          files: ["${base-path}/replica/internal/{policy,storage,tableerr,tracing,wal}/**", "!$test"]
           allow:
-            - github.com/skshohagmiah/clusterkit/replica/internal/codec
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
             - github.com/skshohagmiah/clusterkit/replica/internal/replog

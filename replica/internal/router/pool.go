@@ -13,11 +13,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
+	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
-	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 )
 
 const (

@@ -18,10 +18,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
-	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 

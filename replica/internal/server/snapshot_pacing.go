@@ -5,7 +5,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 )
 
 // ackChunk acknowledges one segment. The sender cuts a snapshot stream into segments, whose size and timing an rpc.Flow

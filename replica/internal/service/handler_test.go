@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 )
 
 func newClient(grants ...access.Grant) *access.Client {

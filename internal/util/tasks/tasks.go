@@ -1,4 +1,4 @@
-// Package tasks ties the goroutines of tables to the lifetime of their node or client.
+// Package tasks ties the goroutines of tables and caches to the lifetime of their node or client.
 package tasks
 
 import (

@@ -1,4 +1,4 @@
-// Package codec converts table values to and from their stored form. A value that Encode accepts
+// Package codec converts the values of tables and caches to and from their stored form. A value that Encode accepts
 // comes back equal from Decode. The package refuses every conversion that might lose data.
 package codec
 
@@ -16,6 +16,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
+
+// MaxJSONValueBytes limits the stored form of a value that arrives as JSON. It equals the limit of a table.
+const MaxJSONValueBytes = 1 << 20
 
 var (
 	// ErrType means that a type or a value would not come back equal from storage.

@@ -13,8 +13,6 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
-
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 // Parsing JSON into a Go type can round numbers, cut or pad arrays, and ignore nulls and repeated names, all without
@@ -85,8 +83,8 @@ func unmarshalKnown(body []byte, v any) error {
 
 // checkSize refuses a value that no table would store, before the comparison spends memory on it.
 func checkSize(encoded []byte) error {
-	if len(encoded) > protocol.MaxValueBytes {
-		return fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, len(encoded), protocol.MaxValueBytes)
+	if len(encoded) > MaxJSONValueBytes {
+		return fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, len(encoded), MaxJSONValueBytes)
 	}
 	return nil
 }
@@ -112,8 +110,8 @@ func checkShown(s *shape, given, shown []byte) error {
 
 // parseGiven is parseTree for a client's document. It refuses repeated names, and more elements than a value can have.
 func parseGiven(given []byte, text jsonText) (any, error) {
-	if text.commas-text.names > protocol.MaxValueBytes { // Each element needs a byte. This limits the size of the tree.
-		return nil, fmt.Errorf("%w: it has more than %d elements", ErrTooLarge, protocol.MaxValueBytes)
+	if text.commas-text.names > MaxJSONValueBytes { // Each element needs a byte. This limits the size of the tree.
+		return nil, fmt.Errorf("%w: it has more than %d elements", ErrTooLarge, MaxJSONValueBytes)
 	}
 	tree := parseTree(given)
 	if countNames(tree) != text.names {
