@@ -165,7 +165,7 @@ func TestDocs_ListCommonTypes(t *testing.T) {
 		fmt.Sprintf("| field tagged `json:\"-\" cbor:\"Hash\"` | %s | not stored | %s |\n",
 			outcome(t, nil, hidden{"x"}), httpOutcome(t, hidden{"x"}))
 
-	const path, begin, end = "../../../docs/values.md", "<!-- begin types -->\n", "<!-- end types -->"
+	const path, begin, end = "../../docs/values.md", "<!-- begin types -->\n", "<!-- end types -->"
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
