@@ -1,5 +1,6 @@
-// Package membership decides how a node takes part in its cluster. It has four state machines:
+// Package membership decides how a node takes part in its cluster. It has five state machines:
 //
+//   - [Formation] chooses the node that bootstraps a cluster of identical nodes.
 //   - [Registrar] keeps the node's record in the topology.
 //   - [Departure] removes the node permanently once it has been drained.
 //   - [Shutdown] orders the steps of a graceful stop.
