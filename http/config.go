@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -42,6 +43,8 @@ type Node interface {
 	// ClusterID returns the cluster that the node's DataDir belongs to, or "" if there is none. The ID is
 	// available before the node has a topology.
 	ClusterID() string
+	// Ballot returns the node's vote for a bootstrap node, or nil if it has none.
+	Ballot() *membership.Ballot
 	// Lease returns the state of the node's lease.
 	Lease() Lease
 	// Certificates returns the time until each of the node's certificates expires, by file name.

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -117,11 +118,12 @@ func (f *fakeNode) Encoding() string {
 	return "uint64"
 }
 
-func (f *fakeNode) ID() string           { return "node-1" }
-func (f *fakeNode) Hooks() fsm.HookStats { return fsm.HookStats{Calls: 3, Failures: 1} }
-func (f *fakeNode) Ready() []Check       { return f.ready }
-func (f *fakeNode) GossipAddr() string   { return "" }
-func (f *fakeNode) ClusterID() string    { return "" }
+func (f *fakeNode) ID() string                 { return "node-1" }
+func (f *fakeNode) Hooks() fsm.HookStats       { return fsm.HookStats{Calls: 3, Failures: 1} }
+func (f *fakeNode) Ready() []Check             { return f.ready }
+func (f *fakeNode) GossipAddr() string         { return "" }
+func (f *fakeNode) Ballot() *membership.Ballot { return nil }
+func (f *fakeNode) ClusterID() string          { return "" }
 
 func (f *fakeNode) Consensus() fsm.RaftStatus {
 	f.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -23,6 +24,8 @@ type JoinInfo struct {
 	Hash   string              `json:"hash,omitempty"`
 	// ClusterVersion is the cluster version in the node's topology, or 0 until it has one.
 	ClusterVersion int `json:"cluster_version,omitempty"`
+	// Ballot is set while the node waits to form a cluster with BootstrapExpect and JoinAddr.
+	Ballot *membership.Ballot `json:"ballot,omitempty"`
 }
 
 // serveJoinInfo serves GET /join-info. It requires no bearer token, so that a joining node never sends
@@ -48,6 +51,9 @@ func (h *Handler) serveJoinInfo(w http.ResponseWriter, r *http.Request) error {
 				info.GossipAddrs = append(info.GossipAddrs, n.GossipAddr)
 			}
 		}
+	}
+	if info.ClusterID == "" {
+		info.Ballot = h.node.Ballot()
 	}
 	return writeOK(w, info)
 }

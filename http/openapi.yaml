@@ -658,6 +658,7 @@ paths:
                   config: {type: object}
                   hash: {type: string}
                   cluster_version: {type: integer}
+                  ballot: {type: object, description: The vote of a node that waits to form a cluster with BootstrapExpect}
         "403": {$ref: "#/components/responses/Error"}
   /health:
     get:

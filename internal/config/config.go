@@ -239,8 +239,11 @@ func (c *Config) setBootstrap(reject rejectFunc) {
 	}
 	slices.SortFunc(c.BootstrapMembers, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
 	if len(c.BootstrapMembers) == 0 {
-		if c.BootstrapExpect != 0 {
-			reject("BootstrapExpect needs InitialMembers: list the members that are expected")
+		if c.BootstrapExpect < 0 {
+			reject("BootstrapExpect %d: use the number of nodes that form the cluster, such as 3", c.BootstrapExpect)
+		}
+		if c.BootstrapExpect > 0 && c.JoinAddr == "" {
+			reject("BootstrapExpect needs JoinAddr or InitialMembers: set JoinAddr to a DNS name for all nodes")
 		}
 		return
 	}
@@ -253,6 +256,9 @@ func (c *Config) setBootstrap(reject rejectFunc) {
 			c.BootstrapExpect, len(c.BootstrapMembers))
 	}
 }
+
+// DiscoversMembers reports whether the nodes behind JoinAddr form a cluster if none of them has one.
+func (c *Config) DiscoversMembers() bool { return c.BootstrapExpect > 0 && c.JoinAddr != "" }
 
 // parsePort returns the port of host:port.
 func parsePort(addr string) (int, error) {

@@ -70,7 +70,8 @@ type Node struct {
 	lifecycle lifecycle
 	stop      stopSignals
 	readiness readiness
-	member    atomic.Pointer[member] // nil until the node has found its cluster
+	joiner    atomic.Pointer[join.Joiner] // nil until Start
+	member    atomic.Pointer[member]      // nil until the node has found its cluster
 
 	mu           sync.Mutex
 	identity     *raftstore.Identity // set once by Start, under mu

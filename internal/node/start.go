@@ -25,6 +25,9 @@ const (
 	// joinBackoffMin and joinBackoffMax bound the delay between join attempts.
 	joinBackoffMin = 100 * time.Millisecond
 	joinBackoffMax = 5 * time.Second
+	// discoveryBackoffMax replaces joinBackoffMax for a node that discovers its InitialMembers.
+	// The nodes need several rounds to agree, and the new cluster depends on one node until the others join.
+	discoveryBackoffMax = 500 * time.Millisecond
 )
 
 // Start opens the node's ports and joins or bootstraps its cluster. If Start fails, it has released
@@ -70,6 +73,8 @@ func (n *Node) start() error {
 	if store := n.ports.Certs(); store != nil {
 		n.startTask("certificates", store.Run)
 	}
+	j := join.New(n.config, n.ports, n.identity, n.logger)
+	n.joiner.Store(j)
 	if err := n.serveHTTP(); err != nil {
 		return err
 	}
@@ -79,7 +84,6 @@ func (n *Node) start() error {
 		n.startTask("isolation", n.watchIsolation)
 	}
 
-	j := join.New(n.config, n.ports, n.identity, n.logger)
 	if permanent, err := n.joinCluster(n.ctx, j); err != nil {
 		if permanent {
 			return err
@@ -135,10 +139,14 @@ func (n *Node) joinCluster(ctx context.Context, j *join.Joiner) (permanent bool,
 }
 
 // retryJoin looks for the cluster with exponential backoff, until it succeeds or fails permanently.
-// An unreachable cluster never makes the node bootstrap a cluster of its own.
+// An unreachable peer never counts toward a bootstrap.
 func (n *Node) retryJoin(ctx context.Context, j *join.Joiner) error {
 	started := time.Now()
-	for failures := 1; backOff(ctx, failures); failures++ {
+	maxDelay := joinBackoffMax
+	if n.config.DiscoversMembers() {
+		maxDelay = discoveryBackoffMax
+	}
+	for failures := 1; wakeup.Sleep(ctx, wakeup.Backoff(failures, joinBackoffMin, maxDelay)); failures++ {
 		permanent, err := n.joinCluster(ctx, j)
 		if err == nil || permanent {
 			return err

@@ -6,6 +6,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -45,6 +46,14 @@ func (n *Node) ClusterID() string {
 		return ""
 	}
 	return n.identity.ClusterID()
+}
+
+// Ballot returns the node's vote for a bootstrap node, or nil if it has none.
+func (n *Node) Ballot() *membership.Ballot {
+	if j := n.joiner.Load(); j != nil {
+		return j.Ballot()
+	}
+	return nil
 }
 
 // Incarnation returns the Node.Incarnation of this process, or 0 until the node has opened its cluster port.

@@ -7,7 +7,9 @@
 //  2. With Bootstrap, the node creates a cluster.
 //  3. With InitialMembers, it joins the cluster of any of them. If enough of them report that they have none, the first
 //     one creates it.
-//  4. Otherwise it requests the cluster ID and gossip seeds from JoinAddr.
+//  4. With BootstrapExpect and JoinAddr, it joins the cluster of any node behind JoinAddr. If there is none, those
+//     nodes choose their InitialMembers (see membership.Formation), and the first one follows rule 3.
+//  5. Otherwise it requests the cluster ID and gossip seeds from JoinAddr.
 //
 // An unreachable peer never counts as a peer without a cluster. FindCluster stores nothing, so a crash only repeats it.
 //
@@ -82,6 +84,10 @@ type Joiner struct {
 	identity *raftstore.Identity
 	logger   *slog.Logger
 
+	// discovery is nil unless the node has both BootstrapExpect and JoinAddr.
+	discovery *discovery
+	// foundCluster is true once a member has supplied the cluster ID. The node must never bootstrap with that ID.
+	foundCluster bool
 	// calledWithoutRecall is true once another cluster has called without saying which node it expects.
 	calledWithoutRecall bool
 	incompatibleLogged  sync.Once
@@ -89,7 +95,11 @@ type Joiner struct {
 
 // New returns a Joiner. The credentials of ports must be loaded.
 func New(c *config.Config, ports *listen.Ports, identity *raftstore.Identity, logger *slog.Logger) *Joiner {
-	return &Joiner{config: c, ports: ports, identity: identity, logger: logger}
+	j := &Joiner{config: c, ports: ports, identity: identity, logger: logger}
+	if c.DiscoversMembers() {
+		j.discovery = newDiscovery(c)
+	}
+	return j
 }
 
 // Target is the cluster that a node is about to join or bootstrap.
@@ -121,7 +131,9 @@ func (j *Joiner) FindCluster(ctx context.Context) (Target, error) {
 		}
 		return target, err
 	case len(j.config.BootstrapMembers) > 0:
-		return j.joinInitialMembers(ctx)
+		return j.joinInitialMembers(ctx, j.config.BootstrapMembers)
+	case j.config.DiscoversMembers():
+		return j.joinDiscoveredMembers(ctx)
 	case j.config.JoinAddr == "":
 		return Target{}, fmt.Errorf("%w: DataDir %s belongs to no cluster, and JoinAddr is empty: set JoinAddr "+
 			"to the HTTP address of a member, or Bootstrap on the first node of a new cluster",
@@ -134,8 +146,10 @@ func (j *Joiner) FindCluster(ctx context.Context) (Target, error) {
 // may be unauthenticated, so it never stops such a node. The Raft leader refuses an incompatible release instead.
 func (j *Joiner) rejoin(ctx context.Context, clusterID string) (Target, error) {
 	// A bootstrap node may have crashed after it stored the ID but before it wrote the first log
-	// entry. It then bootstraps again with the same ID.
-	target := Target{ClusterID: clusterID, Bootstrap: j.MayBootstrap()}
+	// entry. It then bootstraps again with the same ID. With discovery, any node may be that node.
+	// The others store the ID only after they have received the log, which makes the bootstrap a no-op.
+	mayHaveBootstrapped := j.MayBootstrap() || j.config.DiscoversMembers()
+	target := Target{ClusterID: clusterID, Bootstrap: mayHaveBootstrapped && !j.foundCluster}
 	if j.config.JoinAddr == "" {
 		return target, nil
 	}
@@ -176,6 +190,7 @@ func (j *Joiner) prepareBootstrap(ctx context.Context) (Target, error) {
 }
 
 // MayBootstrap reports whether the options make this node bootstrap a cluster if its DataDir is empty.
+// It is false with discovery, where the options single out no node.
 func (j *Joiner) MayBootstrap() bool { return j.config.Bootstrap || j.isFirstInitialMember() }
 
 // isFirstInitialMember reports whether this node is the one in InitialMembers that bootstraps the cluster.
@@ -183,12 +198,12 @@ func (j *Joiner) isFirstInitialMember() bool {
 	return len(j.config.BootstrapMembers) > 0 && j.config.BootstrapMembers[0].ID == j.config.NodeID
 }
 
-// joinInitialMembers joins the cluster of any node in InitialMembers. If none has a cluster, the
+// joinInitialMembers joins the cluster of any of the initial members. If none has a cluster, the
 // first node bootstraps one, provided that BootstrapExpect nodes have confirmed that they have none.
-func (j *Joiner) joinInitialMembers(ctx context.Context) (Target, error) {
+func (j *Joiner) joinInitialMembers(ctx context.Context, members []config.Member) (Target, error) {
 	withoutCluster := 1 // this node
 	var errs []error
-	for _, other := range j.config.BootstrapMembers {
+	for _, other := range members {
 		if other.ID == j.config.NodeID {
 			continue
 		}
@@ -201,9 +216,8 @@ func (j *Joiner) joinInitialMembers(ctx context.Context) (Target, error) {
 		}
 		errs = append(errs, err)
 	}
-	if !j.isFirstInitialMember() {
-		return Target{}, fmt.Errorf("waiting for %s to bootstrap the cluster: %w", j.config.BootstrapMembers[0].ID,
-			errors.Join(errs...))
+	if members[0].ID != j.config.NodeID {
+		return Target{}, fmt.Errorf("waiting for %s to bootstrap the cluster: %w", members[0].ID, errors.Join(errs...))
 	}
 	if withoutCluster < j.config.BootstrapExpect {
 		return Target{}, fmt.Errorf("%d of the %d expected InitialMembers are reachable: %w", withoutCluster,
@@ -224,8 +238,7 @@ func (j *Joiner) join(ctx context.Context, addrs ...string) (Target, error) {
 		mismatches = append(mismatches, fmt.Errorf("this node's version is too old: %w", err))
 	}
 	if err := errors.Join(mismatches...); err != nil {
-		name := j.config.Requested.ClusterName
-		if name != "" && name != info.Config.ClusterName && slices.ContainsFunc(addrs, listen.DependsOnDNS) {
+		if j.isOtherCluster(info) && slices.ContainsFunc(addrs, listen.DependsOnDNS) {
 			// A stale DNS record can point to an address that another cluster has taken over.
 			return Target{}, fmt.Errorf("%w (the cluster at %s; waiting in case DNS is stale)", err, from)
 		}
@@ -238,5 +251,6 @@ func (j *Joiner) join(ctx context.Context, addrs ...string) (Target, error) {
 	if err := j.config.CheckMutuallyReachable(from, info.GossipAddrs); err != nil {
 		return Target{}, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
+	j.foundCluster = true
 	return Target{ClusterID: info.ClusterID, Seeds: info.GossipAddrs}, nil
 }

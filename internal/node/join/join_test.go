@@ -47,6 +47,24 @@ func TestRejoin_IgnoresVersionReportedByJoinAddr(t *testing.T) {
 	}
 }
 
+// TestRejoin_BootstrapsOnlyWithOwnClusterID covers a node that found a cluster, but could not open its ports yet.
+func TestRejoin_BootstrapsOnlyWithOwnClusterID(t *testing.T) {
+	t.Parallel()
+	j := newTestJoiner(t, config.Options{
+		NodeID: "a", JoinAddr: "127.0.0.1:1", BootstrapExpect: 3,
+		Network: cannedNetwork{response: okHeader + validBody},
+	})
+	if target, err := j.rejoin(t.Context(), "c-1"); err != nil || !target.Bootstrap {
+		t.Errorf("with a stored ID: got %+v, %v, want to complete an interrupted bootstrap", target, err)
+	}
+	if _, err := j.joinDiscoveredMembers(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if target, err := j.rejoin(t.Context(), "c-1"); err != nil || target.Bootstrap {
+		t.Errorf("with the ID from a member: got %+v, %v, want no bootstrap", target, err)
+	}
+}
+
 // TestInitialMembers_AmbiguousResponsePreventsBootstrap checks that a node bootstraps only if its
 // peers explicitly report that they belong to no cluster.
 func TestInitialMembers_AmbiguousResponsePreventsBootstrap(t *testing.T) {
@@ -72,7 +90,7 @@ func TestInitialMembers_AmbiguousResponsePreventsBootstrap(t *testing.T) {
 			InitialMembers: []string{"node-1=127.0.0.1:1", "node-2=" + server.Listener.Addr().String()},
 			RaftAddr:       "127.0.0.1:0",
 		})
-		target, err := j.joinInitialMembers(t.Context())
+		target, err := j.joinInitialMembers(t.Context(), j.config.BootstrapMembers)
 		if tc.wantBootstrap != (err == nil && target.Bootstrap) {
 			t.Errorf("%s: bootstrap = %v, err = %v", tc.name, target.Bootstrap, err)
 		}

@@ -175,6 +175,9 @@ func (j *Joiner) describeExistingCluster(from string) string {
 	if len(j.config.BootstrapMembers) > 0 {
 		advice = "it joins as a new node as soon as another node in InitialMembers responds"
 	}
+	if j.config.DiscoversMembers() {
+		advice = "it joins as a new node as soon as JoinAddr leads to a member"
+	}
 	return fmt.Sprintf("DataDir %s is empty, and the cluster of the node at %s knows node %s at RaftAddr %s: %s; "+
 		"to bootstrap a separate cluster, choose another Config.ClusterName, NodeID or RaftAddr, or run "+
 		`"clusterkit remove %[3]s --force" in the existing cluster (twice if it still lists the node)`,

@@ -63,6 +63,13 @@ func (j *Joiner) logIncompatiblePeer(addr string, err error) {
 	})
 }
 
+// joinResponse is the result of a request for join information.
+type joinResponse struct {
+	info ckhttp.JoinInfo
+	from string
+	err  error
+}
+
 // queryMembers concurrently queries every address that the given names resolve to, which may include
 // this node's own. It returns the first usable response and its source, or the most significant error.
 func (j *Joiner) queryMembers(ctx context.Context, members []string) (info ckhttp.JoinInfo, from string, err error) {
@@ -70,22 +77,12 @@ func (j *Joiner) queryMembers(ctx context.Context, members []string) (info ckhtt
 	var queries sync.WaitGroup
 	defer queries.Wait()
 	defer cancel()
-	type response struct {
-		info ckhttp.JoinInfo
-		from string
-		err  error
-	}
-	expanded := make([][]string, len(members))
-	for i, addr := range members {
-		queries.Go(func() { expanded[i] = j.expandAddr(ctx, addr) })
-	}
-	queries.Wait()
-	addrs := slices.Concat(expanded...)
-	responses := make(chan response, len(addrs))
+	addrs := j.expandAddrs(ctx, members)
+	responses := make(chan joinResponse, len(addrs))
 	for _, addr := range addrs {
 		queries.Go(func() {
 			info, err := j.queryMember(ctx, addr)
-			responses <- response{info, addr, err}
+			responses <- joinResponse{info, addr, err}
 		})
 	}
 	for range addrs {
@@ -119,8 +116,19 @@ type resolver interface {
 	LookupHost(ctx context.Context, host string) ([]netip.Addr, error)
 }
 
-// expandAddr returns one address for each IP address of the host in addr. If the lookup fails or
-// finds only one IP address, it returns addr unchanged, and the dialer resolves the host.
+// expandAddrs concurrently applies expandAddr to all addresses.
+func (j *Joiner) expandAddrs(ctx context.Context, addrs []string) []string {
+	expanded := make([][]string, len(addrs))
+	var lookups sync.WaitGroup
+	for i, addr := range addrs {
+		lookups.Go(func() { expanded[i] = j.expandAddr(ctx, addr) })
+	}
+	lookups.Wait()
+	return slices.Concat(expanded...)
+}
+
+// expandAddr returns one address for each IP address of the host in addr. If the lookup fails,
+// it returns addr unchanged, and the dialer resolves the host.
 func (j *Joiner) expandAddr(ctx context.Context, addr string) []string {
 	host, port, err := net.SplitHostPort(addr)
 	hostResolver, canResolve := j.ports.Network.(resolver)
@@ -130,7 +138,11 @@ func (j *Joiner) expandAddr(ctx context.Context, addr string) []string {
 	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
 	defer cancel()
 	ips, err := hostResolver.LookupHost(ctx, host)
-	if err != nil || len(ips) < 2 {
+	if err != nil || len(ips) == 0 {
+		return []string{addr}
+	}
+	// A single address may be a proxy that routes by name. Discovery needs the IP address, to query the node again.
+	if len(ips) == 1 && !j.config.DiscoversMembers() {
 		return []string{addr}
 	}
 	addrs := make([]string, len(ips))

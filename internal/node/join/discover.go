@@ -1,0 +1,169 @@
+package join
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+)
+
+// discovery is the state of a node that finds its InitialMembers through JoinAddr.
+type discovery struct {
+	formation membership.Formation
+	started   time.Time                         // the origin of the formation's clock
+	ballot    atomic.Pointer[membership.Ballot] // a copy of the formation's ballot for the HTTP server
+	// lastResponse holds the addresses at which peers have responded recently. The node keeps querying them,
+	// so that partial DNS answers add up, and a changed answer cannot hide a known peer.
+	lastResponse map[string]time.Time
+}
+
+func newDiscovery(c *config.Config) *discovery {
+	ballot := membership.Ballot{Process: rand.Text(), ClusterName: c.Cluster.ClusterName, Expect: c.BootstrapExpect}
+	d := &discovery{
+		formation:    membership.NewFormation(membership.FreshNode{ID: c.NodeID, Addr: c.HTTPAddr, Ballot: ballot}),
+		started:      time.Now(),
+		lastResponse: make(map[string]time.Time),
+	}
+	d.ballot.Store(new(d.formation.Ballot()))
+	return d
+}
+
+// knownAddrs returns the addresses to query in addition to those in DNS. It forgets the ones that stay silent.
+func (d *discovery) knownAddrs() []string {
+	maps.DeleteFunc(d.lastResponse, func(addr string, responded time.Time) bool {
+		return addr != d.formation.AwaitedAddr() && time.Since(responded) > membership.FormationTimeout
+	})
+	return slices.Collect(maps.Keys(d.lastResponse))
+}
+
+// decide passes a survey to the formation, and publishes the new ballot. It returns the InitialMembers if this
+// node may bootstrap the cluster. Otherwise the error says what the node waits for.
+func (d *discovery) decide(s survey) ([]config.Member, error) {
+	nodes, err := d.formation.Next(membership.FormationObservation{
+		Now:           time.Since(d.started),
+		ClusterExists: len(s.memberAddrs) > 0,
+		Nodes:         s.freshNodes,
+	})
+	d.ballot.Store(new(d.formation.Ballot()))
+	if err != nil {
+		return nil, errors.Join(err, errors.Join(s.uncounted...))
+	}
+	members := make([]config.Member, len(nodes))
+	for i, node := range nodes {
+		members[i] = config.Member{ID: node.ID, Addr: node.Addr}
+	}
+	return members, nil
+}
+
+// Ballot returns the node's vote for a bootstrap node, or nil unless it has both BootstrapExpect and JoinAddr.
+// The caller must not modify the result.
+func (j *Joiner) Ballot() *membership.Ballot {
+	if j.discovery == nil {
+		return nil
+	}
+	return j.discovery.ballot.Load()
+}
+
+// joinDiscoveredMembers joins the cluster of any node behind JoinAddr. If there is none and the nodes have chosen
+// this one, it runs the InitialMembers protocol with them.
+func (j *Joiner) joinDiscoveredMembers(ctx context.Context) (Target, error) {
+	found := j.surveyPeers(ctx)
+	members, err := j.discovery.decide(found)
+	if len(found.memberAddrs) > 0 {
+		return j.join(ctx, found.memberAddrs...)
+	}
+	if err != nil {
+		return Target{}, fmt.Errorf("JoinAddr %s: %w", j.config.JoinAddr, err)
+	}
+	target, err := j.joinInitialMembers(ctx, members)
+	if err != nil || !target.Bootstrap {
+		return target, err
+	}
+	// While the node listened for recalls, it may have lost its voters, or DNS may have revealed a cluster.
+	members, err = j.discovery.decide(j.surveyPeers(ctx))
+	if err := errors.Join(err, ctx.Err()); err != nil {
+		return Target{}, fmt.Errorf("JoinAddr %s: %w", j.config.JoinAddr, err)
+	}
+	j.logger.Info("found the expected nodes, bootstrapping the cluster", "initial_members", members)
+	return target, nil
+}
+
+// survey is the result of one round of requests.
+type survey struct {
+	memberAddrs []string // the addresses of nodes that belong to a cluster
+	freshNodes  []membership.FreshNode
+	uncounted   []error // why each of the other addresses does not count
+}
+
+// surveyPeers queries all addresses of JoinAddr and of known peers, and classifies the responses.
+func (j *Joiner) surveyPeers(ctx context.Context) survey {
+	addrs := append(j.discovery.knownAddrs(), j.expandAddrs(ctx, j.config.JoinAddrs)...)
+	slices.Sort(addrs)
+	var s survey
+	for _, r := range j.queryAll(ctx, slices.Compact(addrs)) {
+		if err := j.checkPeer(r); err != nil {
+			s.uncounted = append(s.uncounted, fmt.Errorf("%s does not count: %w", r.from, err))
+			continue
+		}
+		j.discovery.lastResponse[r.from] = time.Now()
+		if r.info.ClusterID != "" {
+			s.memberAddrs = append(s.memberAddrs, r.from)
+			continue
+		}
+		node := membership.FreshNode{ID: r.info.NodeID, Addr: r.from, Ballot: *r.info.Ballot}
+		s.freshNodes = append(s.freshNodes, node)
+	}
+	return s
+}
+
+// queryAll concurrently fetches the join information from all addresses. It cancels the remaining requests once
+// it has found a cluster to join, so that stale DNS records do not delay the node.
+func (j *Joiner) queryAll(ctx context.Context, addrs []string) []joinResponse {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	responses := make([]joinResponse, len(addrs))
+	var queries sync.WaitGroup
+	for i, addr := range addrs {
+		queries.Go(func() {
+			info, err := j.fetchJoinInfo(ctx, addr)
+			responses[i] = joinResponse{info, addr, err}
+			if info.ClusterID != "" && info.Config != nil && j.checkPeer(responses[i]) == nil {
+				cancel()
+			}
+		})
+	}
+	queries.Wait()
+	return responses
+}
+
+// checkPeer returns an error unless the responder belongs to a cluster that may be this node's, or wants to form it.
+func (j *Joiner) checkPeer(r joinResponse) error {
+	switch {
+	case r.err != nil:
+		return r.err
+	case j.isOtherCluster(r.info):
+		return fmt.Errorf("it belongs to a cluster with the ClusterName %.64q", r.info.Config.ClusterName)
+	case r.info.ClusterID != "":
+		return nil
+	case r.info.Ballot == nil:
+		return errors.New("it does not have both BootstrapExpect and JoinAddr")
+	case r.info.Ballot.ClusterName != j.config.Cluster.ClusterName:
+		return fmt.Errorf("its ClusterName is %.64q, not %q", r.info.Ballot.ClusterName, j.config.Cluster.ClusterName)
+	}
+	return nil
+}
+
+// isOtherCluster reports whether the options name a different cluster than info does.
+func (j *Joiner) isOtherCluster(info ckhttp.JoinInfo) bool {
+	name := j.config.Requested.ClusterName
+	return name != "" && info.Config != nil && info.Config.ClusterName != name
+}
