@@ -111,6 +111,7 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 	}
 	e.CacheBytes = int64(number("CACHE_BYTES"))
 	e.Options.Bootstrap = boolean("BOOTSTRAP")
+	e.Options.BootstrapExpect = number("BOOTSTRAP_EXPECT")
 	e.Options.Security.Insecure = boolean("INSECURE")
 	e.Options.Security.AuthReads = boolean("AUTH_READS")
 	e.Options.Security.Profiling = boolean("PROFILING")

@@ -69,6 +69,10 @@ func TestReadEnv_ParsesAndValidates(t *testing.T) {
 	if got := e.Options.InitialMembers; err != nil || len(got) != 2 || got[1] != "m=10.0.0.2:1" {
 		t.Errorf("got %q, %v", got, err)
 	}
+	e, err = ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:1", "KV_ADDR=:2", "JOIN_ADDR=nodes:1", "BOOTSTRAP_EXPECT=3"))
+	if got := e.Options.BootstrapExpect; err != nil || got != 3 {
+		t.Errorf("got BootstrapExpect %d, %v", got, err)
+	}
 	e, err = ReadEnv(env("NODE_ID=n", "INSECURE=true", "HTTP_ADDR=192.0.2.7:80", "HTTP_BIND_ADDR=:8080",
 		"RAFT_ADDR=192.0.2.7:7001", "RAFT_BIND_ADDR=:9001", "GOSSIP_BIND_ADDR=:7946",
 		"ALLOWED_CIDRS=192.0.2.0/24,10.0.0.0/8", "FORWARD_SERVICES=kv"))
