@@ -37,6 +37,7 @@ linters:
           list-mode: lax
           files:
             - ${base-path}/{topology,http/api,internal/control/fsm,internal/version,ring,rebalance/placement}/**
+            - ${base-path}/replica/lock/internal/queue/**
             - ${base-path}/internal/control/{admission,membership}/**
             - ${base-path}/replica/internal/{engine,kv,protocol,replog,wire}/**
             - "!$test"
@@ -119,6 +120,17 @@ linters:
             - github.com/skshohagmiah/clusterkit/replica/internal/watch
           deny: &tables
             - {pkg: github.com/skshohagmiah/clusterkit/replica, desc: imports point down; see the layers of tables in ARCHITECTURE.md}
+        tables-locks:
+          list-mode: lax
+          files: ["${base-path}/replica/lock/*.go", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica$
+            - github.com/skshohagmiah/clusterkit/replica/internal/rawtable
+            - github.com/skshohagmiah/clusterkit/replica/internal/router
+            - github.com/skshohagmiah/clusterkit/replica/internal/service
+            - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/lock/internal/queue
+          deny: *tables
         tables-stats:
           list-mode: lax
           files: ["${base-path}/replica/internal/stats/**", "!$test"]
@@ -327,7 +339,7 @@ linters:
         path: _test\.go$|^(bench|examples)/
       - linters: [forbidigo]
         text: "pure-clock:"
-        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership)|ring|rebalance/placement|replica/internal/(engine|kv|protocol|replog|wire))/
+        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(engine|kv|protocol|replog|wire))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
         path: ^(cmd|lab|internal/testutil)/ # No node runs this code.

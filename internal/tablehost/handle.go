@@ -1,13 +1,31 @@
 package tablehost
 
+import (
+	"context"
+	"time"
+)
+
 // Node is a Host that a Service can be attached to.
 type Node interface {
 	Host
+	Liveness
 	// Attach returns the node's Service. If there is none, it attaches the result of create, which must not
 	// block or call Attach or Service. It returns ErrStarted or ErrStopped if it is too late for that.
 	Attach(create func(Host) Service) (Service, error)
 	// Service returns the attached Service, or nil.
 	Service() Service
+}
+
+// Liveness tells how long the cluster cannot declare a node failed.
+type Liveness interface {
+	// LeaseRemaining returns the time left on the node's lease for a registration, which is a Node.StateIndex, or 0.
+	// The result does not depend on OnQuorumLoss.
+	LeaseRemaining(registration uint64) time.Duration
+	// Subscribe returns a channel that signals changes of the topology and the lease, and a function that ends
+	// the subscription.
+	Subscribe() (<-chan struct{}, func())
+	// WaitUntil evaluates condition after each such change, until it holds or fails, the node stops, or ctx is done.
+	WaitUntil(ctx context.Context, condition func() (bool, error)) error
 }
 
 // Handle refers to a Node. It has no exported methods, so clusterkit.ClusterKit embeds it without adding to

@@ -1,0 +1,128 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
+)
+
+var (
+	errNotRenewed = errors.New("no renewal has succeeded within the TTL")
+	errNoLease    = errors.New("the node's lease has ended")
+)
+
+// Held is one acquisition of a lock. Its methods may be called concurrently.
+type Held struct {
+	ticket *ticket
+	token  uint64
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+
+	// removed is set once an Unlock has removed the ticket.
+	removed atomic.Bool
+	// backgroundRemoval starts after the first failed Unlock.
+	backgroundRemoval sync.Once
+}
+
+// newHeld starts to renew and monitor a ticket that holds its lock.
+func newHeld(ctx context.Context, ticket *ticket, token uint64) (*Held, error) {
+	h := &Held{ticket: ticket, token: token}
+	h.ctx, h.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	tasks := ticket.table.router.Tasks()
+	if !tasks.Go(h.monitor) || !tasks.Go(h.renew) {
+		return nil, tasks.Err()
+	}
+	return h, nil
+}
+
+// Token returns the fencing token. It is higher than that of every earlier holder of the lock. It can exceed 2^53,
+// so send it as a string to programs that read JSON numbers as floating point.
+func (h *Held) Token() uint64 { return h.token }
+
+// Context returns a context that ends before another caller can acquire the lock. It has the values of the context
+// that was passed to Lock. After Unlock, its cause is context.Canceled. Otherwise the cause matches [ErrLost]:
+// no renewal has succeeded for 90 % of the TTL, the node has lost its lease or stopped, or the client has closed.
+//
+// Its Err method reads the clock, so it reports a loss immediately when a paused process resumes.
+func (h *Held) Context() context.Context { return heldContext{Context: h.ctx, held: h} }
+
+type heldContext struct {
+	context.Context
+	held *Held
+}
+
+func (c heldContext) Err() error {
+	c.held.check()
+	return c.Context.Err()
+}
+
+// Unlock ends the lock's context and its renewals, and passes the lock to the next waiter. Call it also after a loss,
+// so that the next waiter need not wait for the TTL. It never affects another holder, and may be called repeatedly.
+//
+// The error matches [ErrLost] if the lock's context had ended before the first call. It matches
+// replica.ErrUnavailable or replica.ErrUnknown if the cluster has not confirmed the release before ctx was done, or
+// within 10 s if ctx has no deadline. The release then continues in the background for up to ten minutes.
+func (h *Held) Unlock(ctx context.Context) error {
+	h.check()
+	h.cancel(nil)
+	var lost error
+	if cause := context.Cause(h.ctx); errors.Is(cause, ErrLost) {
+		lost = cause
+	}
+	if h.removed.Load() {
+		return lost
+	}
+	if err := h.ticket.remove(ctx); err != nil {
+		h.backgroundRemoval.Do(func() { h.ticket.startRemoval() })
+		return errors.Join(lost, err)
+	}
+	h.removed.Store(true)
+	return lost
+}
+
+// lose ends the context. It leaves the ticket in the queue, which gives the holder time to stop its work.
+func (h *Held) lose(reason error) { h.cancel(fmt.Errorf("%w: %w", ErrLost, reason)) }
+
+// check returns how long the lock is certainly held. If no time is left, it ends the context.
+func (h *Held) check() time.Duration {
+	ttlLeft := h.ticket.ttlLeft()
+	leaseLeft := h.ticket.leaseLeft()
+	switch {
+	case ttlLeft <= 0:
+		h.lose(errNotRenewed)
+	case leaseLeft <= 0:
+		h.lose(errNoLease)
+	}
+	return min(ttlLeft, leaseLeft)
+}
+
+// monitor ends the context on time. It never waits for the network.
+func (h *Held) monitor() {
+	tasks := h.ticket.table.router.Tasks()
+	nodeChanged, unsubscribe := h.ticket.table.subscribe()
+	defer unsubscribe()
+	for h.ctx.Err() == nil {
+		select {
+		case <-time.After(h.check()):
+		case <-nodeChanged:
+		case <-h.ctx.Done():
+		case <-tasks.Context().Done():
+			h.lose(tasks.Err())
+		}
+	}
+}
+
+// renew renews the ticket until the context ends.
+func (h *Held) renew() {
+	for wakeup.Sleep(h.ctx, max(h.ticket.untilRenewal(), retryDelay)) {
+		if _, err := h.ticket.extend(h.ctx, queue.Renew); err != nil && !isTransient(err) {
+			h.lose(err)
+		}
+	}
+}
