@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/adapters/valkeyriestore"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/lock"
 )
 
 func Example() {
@@ -23,16 +24,16 @@ func Example() {
 	})
 	exitOnError(err)
 	values := replica.New[[]byte](node, "values", replica.Options{})
-	locks := replica.New[string](node, "locks", replica.Options{})
+	locks := lock.New(node, "locks")
 	exitOnError(node.Start())
 	defer func() { exitOnError(node.Stop()) }()
 	kv := valkeyriestore.New(values, locks)
 	defer kv.Close()
 
 	ctx := context.Background()
-	lock, err := kv.NewLock(ctx, "service/leader", &store.LockOptions{Value: []byte("node-1")})
+	locker, err := kv.NewLock(ctx, "service/leader", &store.LockOptions{Value: []byte("node-1")})
 	exitOnError(err)
-	_, err = lock.Lock(ctx)
+	_, err = locker.Lock(ctx)
 	exitOnError(err)
 	exitOnError(kv.Put(ctx, "service/port", []byte("443"), nil))
 	pairs, err := kv.List(ctx, "service", nil)
@@ -40,7 +41,7 @@ func Example() {
 	for _, pair := range pairs {
 		fmt.Println(pair.Key, string(pair.Value))
 	}
-	exitOnError(lock.Unlock(ctx))
+	exitOnError(locker.Unlock(ctx))
 	// Output:
 	// service/leader node-1
 	// service/port 443

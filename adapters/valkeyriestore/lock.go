@@ -1,8 +1,8 @@
 package valkeyriestore
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -11,179 +11,158 @@ import (
 	"github.com/kvtools/valkeyrie/store"
 
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/lock"
 )
 
 // DefaultLockTTL is the TTL of a lock whose options have none.
 const DefaultLockTTL = 20 * time.Second
 
-// ErrNotHeld means that Unlock was called on a lock that was not acquired or has expired.
+// releaseWait is how long the store waits for a release that no Unlock has requested.
+const releaseWait = time.Second
+
+// ErrNotHeld means that Unlock was called on a lock that was not acquired or was lost.
 var ErrNotHeld = errors.New("valkeyriestore: the lock is not held")
 
-// NewLock returns a lock that is not yet held. A negative TTL is replica.ErrInvalid.
+// NewLock returns a lock of package lock that is not yet held. A TTL below lock.MinTTL or above lock.MaxTTL is
+// replica.ErrInvalid.
 //
-// Lock waits until the lock is free, and then stores options.Value under the key. Its context limits only the
-// call. The store renews the lock three times per TTL, until Unlock, Close, or the closing of options.RenewLock.
-// With DeleteOnUnlock, each renewal also rewrites the key, which its watchers see.
+// Lock waits for its turn, and then stores options.Value under the key. Its context limits only the call. The lock
+// is held until Unlock, Close, or the closing of options.RenewLock. With DeleteOnUnlock, the key has the lock's TTL,
+// and the store rewrites it three times per TTL, which its watchers see. A failed Unlock can be repeated.
 //
-// The channel that Lock returns closes when the renewals end or fail. A paused process may notice that after
-// the lock has expired, so protect writes with AtomicPut. Locks are advisory, and waiters have no order.
+// The channel that Lock returns closes before another caller can acquire the lock. A paused process may notice that
+// late, so protect writes with AtomicPut. Locks are advisory.
 func (s *Store) NewLock(_ context.Context, key string, options *store.LockOptions) (store.Locker, error) {
-	l := &lock{store: s, key: key}
+	l := &locker{store: s, key: key}
 	if options != nil {
 		l.options = *options
 	}
-	if l.options.TTL < 0 {
-		return nil, fmt.Errorf("%w: the lock's TTL is %v; use a positive one", replica.ErrInvalid, l.options.TTL)
-	}
-	if l.options.TTL == 0 {
-		l.options.TTL = DefaultLockTTL
+	l.options.TTL = cmp.Or(l.options.TTL, DefaultLockTTL)
+	if l.options.TTL < lock.MinTTL || l.options.TTL > lock.MaxTTL {
+		return nil, fmt.Errorf("%w: the lock's TTL is %v: use %v to %v",
+			replica.ErrInvalid, l.options.TTL, lock.MinTTL, lock.MaxTTL)
 	}
 	return l, nil
 }
 
-type lock struct {
+// locker adds valkeyrie's value to a lock.
+type locker struct {
 	store   *Store
 	key     string
 	options store.LockOptions
-	held    atomic.Pointer[lease]
+	current atomic.Pointer[acquisition]
 }
 
-// lease is one acquisition of a lock.
-type lease struct {
-	owner string // the random value of the key in the table of locks
-	stop  context.CancelFunc
-	ended chan struct{}
+// acquisition is the result of one Lock.
+type acquisition struct {
+	*lock.Held
+	// revision is that of the holder's last write of the value.
+	revision atomic.Uint64
 }
 
-func (l *lock) Lock(ctx context.Context) (<-chan struct{}, error) {
+func (l *locker) Lock(ctx context.Context) (<-chan struct{}, error) {
 	ctx, cancel := l.store.untilClosed(ctx)
 	defer cancel()
-	owner := rand.Text()
-	expiry, err := l.acquire(ctx, owner)
-	if err == nil {
-		err = l.storeValue(ctx, expiry)
-	}
+	held, err := l.store.locks.Lock(ctx, l.key, lock.WithTTL(l.options.TTL))
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", store.ErrCannotLock, err) // A lock that was acquired expires.
-	}
-
-	renewing, stop := context.WithCancel(context.WithoutCancel(ctx))
-	held := &lease{owner: owner, stop: stop, ended: make(chan struct{})}
-	err = l.store.start(renewing, func(ctx context.Context) {
-		defer close(held.ended)
-		l.keepAlive(ctx, owner, expiry)
-	})
-	if err != nil {
-		stop()
 		return nil, fmt.Errorf("%w: %w", store.ErrCannotLock, err)
 	}
-	l.held.Store(held)
-	return held.ended, nil
-}
-
-// acquire waits until it has taken the lock, and returns the earliest time at which the lock can expire.
-func (l *lock) acquire(ctx context.Context, owner string) (time.Time, error) {
-	for event, err := range l.store.locks.Watch(ctx, l.key) {
-		if errors.Is(err, replica.ErrUnavailable) || event.Type == replica.EventPut {
-			continue
-		}
-		if err != nil {
-			return time.Time{}, err
-		}
-		expiry := time.Now().Add(l.options.TTL)
-		err = l.store.locks.Set(ctx, l.key, owner, replica.IfAbsent(), replica.WithTTL(l.options.TTL))
-		if !errors.Is(err, replica.ErrConditionFailed) {
-			return expiry, err
-		}
+	acquired := &acquisition{Held: held}
+	err = l.changeValue(ctx, acquired, func(value *[]byte, _ *replica.KeyState) { *value = l.options.Value })
+	if err == nil {
+		err = l.store.start(held.Context(), func(ctx context.Context) { l.maintain(ctx, acquired) })
 	}
-	return time.Time{}, errors.Join(replica.ErrUnavailable, context.Cause(ctx))
+	if err != nil {
+		acquired.release()
+		return nil, fmt.Errorf("%w: %w", store.ErrCannotLock, err)
+	}
+	l.current.Store(acquired)
+	return held.Context().Done(), nil
 }
 
-func (l *lock) storeValue(ctx context.Context, expiry time.Time) error {
-	ctx, cancel := context.WithDeadline(ctx, expiry)
-	defer cancel()
-	var options store.WriteOptions
+// changeValue changes the key while the lock is held. Update writes only if the key is unchanged since that check,
+// so a late write cannot replace the value of the next holder.
+func (l *locker) changeValue(ctx context.Context, a *acquisition, change func(*[]byte, *replica.KeyState)) error {
+	var ttl time.Duration
 	if l.options.DeleteOnUnlock {
-		options.TTL = l.options.TTL
+		ttl = l.options.TTL
 	}
-	return l.store.Put(ctx, l.key, l.options.Value, &options)
-}
-
-// keepAlive renews the lock. It returns at the latest when the lock can expire.
-func (l *lock) keepAlive(ctx context.Context, owner string, expiry time.Time) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.options.RenewLock:
-			return
-		case <-time.After(time.Until(expiry) - l.options.TTL/3*2):
-		}
-		next := time.Now().Add(l.options.TTL)
-		if err := l.renew(ctx, owner, expiry); err != nil {
-			return
-		}
-		expiry = next
-	}
-}
-
-// renew restarts the TTL of the lock. With DeleteOnUnlock it also restarts that of the value.
-func (l *lock) renew(ctx context.Context, owner string, deadline time.Time) error {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	err := l.updateIfOwner(ctx, owner, func(*replica.KeyState) {})
-	if err != nil || !l.options.DeleteOnUnlock {
-		return err
-	}
-	_, err = l.store.values.Update(ctx, l.key, func(_ *[]byte, state *replica.KeyState) error {
-		if !state.Exists() {
-			state.Delete()
-		}
-		state.SetTTL(l.options.TTL)
-		return nil
-	})
-	return err
-}
-
-func (l *lock) Unlock(ctx context.Context) error {
-	held := l.held.Swap(nil)
-	if held == nil {
-		return ErrNotHeld
-	}
-	held.stop()
-	<-held.ended
-	if l.options.DeleteOnUnlock {
-		if err := l.deleteValue(ctx, held.owner); err != nil {
-			return err
-		}
-	}
-	return l.updateIfOwner(ctx, held.owner, (*replica.KeyState).Delete)
-}
-
-// deleteValue reads the revision before it checks the owner, so that it never deletes a later owner's value.
-func (l *lock) deleteValue(ctx context.Context, owner string) error {
-	entry, err := l.store.values.GetEntry(ctx, l.key)
-	if err != nil && !errors.Is(err, replica.ErrNotFound) {
-		return err
-	}
-	if err := l.updateIfOwner(ctx, owner, func(*replica.KeyState) {}); err != nil {
-		return err
-	}
-	err = l.store.values.Delete(ctx, l.key, replica.IfRevision(entry.Revision))
-	if errors.Is(err, replica.ErrConditionFailed) {
-		return nil // The value is someone else's, or a canceled renewal has rewritten it and it will expire.
-	}
-	return err
-}
-
-// updateIfOwner restarts the lock's TTL and applies change, or fails with ErrNotHeld.
-func (l *lock) updateIfOwner(ctx context.Context, owner string, change func(*replica.KeyState)) error {
-	_, err := l.store.locks.Update(ctx, l.key, func(current *string, state *replica.KeyState) error {
-		if *current != owner {
+	var revision uint64
+	_, err := l.store.values.Update(ctx, l.key, func(value *[]byte, state *replica.KeyState) error {
+		if a.Context().Err() != nil {
 			return ErrNotHeld
 		}
-		change(state)
+		change(value, state)
 		return nil
-	})
+	}, replica.WithTTL(ttl), replica.ReturnRevision(&revision))
+	if err == nil {
+		a.revision.Store(revision)
+	}
+	return err
+}
+
+// maintain keeps the value from expiring. It releases the lock when the store or RenewLock closes.
+func (l *locker) maintain(ctx context.Context, a *acquisition) {
+	var refresh <-chan time.Time
+	if l.options.DeleteOnUnlock {
+		refresh = time.Tick(l.options.TTL / 3)
+	}
+	for {
+		select {
+		case <-refresh:
+			_ = l.changeValue(ctx, a, keepValue) // The next tick tries again.
+		case <-l.options.RenewLock:
+			a.release()
+			return
+		case <-ctx.Done():
+			if a.Context().Err() == nil {
+				a.release()
+			}
+			return
+		}
+	}
+}
+
+// keepValue is a change that only restarts the TTL of an existing key.
+func keepValue(_ *[]byte, state *replica.KeyState) {
+	if !state.Exists() {
+		state.Delete()
+	}
+}
+
+func (a *acquisition) release() {
+	ctx, cancel := context.WithTimeout(context.Background(), releaseWait)
+	defer cancel()
+	_ = a.Unlock(ctx) // After a failure, the release continues in the background.
+}
+
+func (l *locker) Unlock(ctx context.Context) error {
+	acquired := l.current.Load()
+	if acquired == nil {
+		return ErrNotHeld
+	}
+	var deleteErr error
+	if l.options.DeleteOnUnlock {
+		deleteErr = l.deleteValue(ctx, acquired)
+	}
+	err := errors.Join(deleteErr, acquired.Unlock(ctx))
+	if errors.Is(err, lock.ErrLost) {
+		return fmt.Errorf("%w: %w", ErrNotHeld, err)
+	}
+	if err == nil {
+		l.current.CompareAndSwap(acquired, nil)
+	}
+	return err
+}
+
+// deleteValue deletes the key. Once the lock has ended, it deletes only the holder's own last write.
+func (l *locker) deleteValue(ctx context.Context, a *acquisition) error {
+	err := l.changeValue(ctx, a, func(_ *[]byte, state *replica.KeyState) { state.Delete() })
+	if errors.Is(err, ErrNotHeld) {
+		err = l.store.values.Delete(ctx, l.key, replica.IfRevision(a.revision.Load()))
+	}
+	if errors.Is(err, replica.ErrConditionFailed) {
+		return nil
+	}
 	return err
 }

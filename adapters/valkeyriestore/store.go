@@ -14,6 +14,7 @@ import (
 	"github.com/kvtools/valkeyrie/store"
 
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/lock"
 )
 
 // ErrClosed means that a watch or a lock was requested from a closed store.
@@ -23,7 +24,7 @@ var ErrClosed = errors.New("valkeyriestore: the store is closed")
 // where one applies, and otherwise those of the tables. KVPair.LastIndex is the key's revision.
 type Store struct {
 	values *replica.Table[[]byte]
-	locks  *replica.Table[string]
+	locks  *lock.Table
 
 	mu      sync.Mutex // orders the start of a task and Close
 	running context.Context
@@ -33,15 +34,15 @@ type Store struct {
 
 var _ store.Store = (*Store)(nil)
 
-// New returns a store that keeps its keys in values, and the owners of its locks in locks.
+// New returns a store that keeps its keys in values, and its locks in locks.
 // Several stores may share the tables. Call Close to release the store.
-func New(values *replica.Table[[]byte], locks *replica.Table[string]) *Store {
+func New(values *replica.Table[[]byte], locks *lock.Table) *Store {
 	s := &Store{values: values, locks: locks}
 	s.running, s.stop = context.WithCancel(context.Background())
 	return s
 }
 
-// Close ends the store's watches and stops renewing its locks, which then expire. The error is always nil.
+// Close ends the store's watches and releases its locks, for which it waits up to 1 s. The error is always nil.
 // The caller owns the node or client of the tables.
 func (s *Store) Close() error {
 	s.mu.Lock()

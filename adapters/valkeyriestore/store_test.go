@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/adapters/valkeyriestore"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/lock"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
@@ -23,7 +24,7 @@ type cluster = replicatest.Cluster[store.Store]
 
 func newStore(node *clusterkit.ClusterKit) store.Store {
 	values := replica.New[[]byte](node, "values", replica.Options{})
-	locks := replica.New[string](node, "locks", replica.Options{})
+	locks := lock.New(node, "locks")
 	return valkeyriestore.New(values, locks)
 }
 
@@ -90,7 +91,7 @@ func TestWatch_DoesNotReportARedeploymentAsADelete(t *testing.T) {
 		connection := c.Client()
 		values, err := replica.Dial[[]byte](connection, "values", replica.Options{})
 		require.NoError(t, err)
-		locks, err := replica.Dial[string](connection, "locks", replica.Options{})
+		locks, err := lock.Dial(connection, "locks")
 		require.NoError(t, err)
 		kv := valkeyriestore.New(values, locks)
 		defer kv.Close()
@@ -123,15 +124,15 @@ func TestLock_HasOneHolder(t *testing.T) {
 		var holders atomic.Int32
 		var wg sync.WaitGroup
 		for i := range 9 {
-			lock, err := c.App(i%3).NewLock(t.Context(), "leader", nil)
+			locker, err := c.App(i%3).NewLock(t.Context(), "leader", nil)
 			require.NoError(t, err)
 			wg.Go(func() {
-				_, err := lock.Lock(t.Context())
+				_, err := locker.Lock(t.Context())
 				assert.NoError(t, err)
 				assert.EqualValues(t, 1, holders.Add(1))
 				time.Sleep(100 * time.Millisecond)
 				holders.Add(-1)
-				assert.NoError(t, lock.Unlock(t.Context()))
+				assert.NoError(t, locker.Unlock(t.Context()))
 			})
 		}
 		wg.Wait()

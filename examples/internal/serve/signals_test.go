@@ -27,7 +27,7 @@ type program struct {
 var programs = []program{
 	{"sessions", "-site", "POST", "/login?user=ann"},
 	{"own-storage", "-kv", "POST", "/set/color/blue"},
-	{"locks", "-locks", "POST", "/locks/report?owner=ann&ttl=30s"},
+	{"locks", "-locks", "POST", "/locks/report?hold=30s"},
 	{"queue", "-queue", "POST", "/mail?work=a"},
 	{"scheduler", "-jobs", "PUT", "/jobs/report?every=1h"},
 	{"limiter", "-limiter", "POST", "/ann"},
