@@ -223,6 +223,15 @@ linters:
           files: [$all, "!$test", "!${base-path}/{bench,examples}/**", "!${base-path}/replica/internal/storage/**"]
           deny:
             - {pkg: github.com/cockroachdb/pebble, desc: only replica/internal/storage imports pebble}
+        otter-owner:
+          files: [$all, "!$test", "!${base-path}/cache/**"]
+          deny:
+            - {pkg: github.com/maypok86/otter, desc: only cache imports otter}
+        cache:
+          files: ["${base-path}/cache/**", "!$test"]
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/node, desc: caches use the public API and internal/tablehost}
+            - {pkg: github.com/skshohagmiah/clusterkit/replica, desc: a program with only caches must not link pebble}
         consistent-owner:
           files: [$all, "!$test", "!${base-path}/bench/**", "!${base-path}/ring/hashring/**"]
           deny:
@@ -265,6 +274,7 @@ linters:
             - ${base-path}/examples/**
             - "!$test"
           allow:
+            - github.com/skshohagmiah/clusterkit/cache
             - github.com/skshohagmiah/clusterkit/client
             - github.com/skshohagmiah/clusterkit/examples
             - github.com/skshohagmiah/clusterkit/http/api

@@ -49,8 +49,8 @@ type Node interface {
 	Lease() Lease
 	// Certificates returns the time until each of the node's certificates expires, by file name.
 	Certificates() map[string]time.Duration
-	// CollectTables sends the metrics of the node's tables.
-	CollectTables(chan<- prometheus.Metric)
+	// CollectStores sends the metrics of the node's caches and tables.
+	CollectStores(chan<- prometheus.Metric)
 	// Tables returns the size and the load of the cluster's tables. It waits for the other nodes for a
 	// bounded time. The caller must not modify the result.
 	Tables(context.Context) (api.TableReport, error)

@@ -117,7 +117,7 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectOperations(t)
 	s.collectDamage(t)
 	s.collectSpace(t)
-	h.node.CollectTables(out)
+	h.node.CollectStores(out)
 }
 
 func (s scrape) collectProcess() {

@@ -76,6 +76,7 @@ type Node struct {
 	mu           sync.Mutex
 	identity     *raftstore.Identity // set once by Start, under mu
 	stores       []Store             // guarded by mu
+	collectors   []collectFunc       // guarded by mu
 	storeNames   []string            // the value of Node.Stores, set during Start
 	storesOnDisk []string            // the names of the stores that have data in DataDir
 

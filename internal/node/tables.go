@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"time"
@@ -83,6 +84,19 @@ func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tableh
 // Service implements tablehost.Node.
 func (h tableHost) Service() tablehost.Service { return h.attachedTables() }
 
+// Logger implements tablehost.Node.
+func (h tableHost) Logger() *slog.Logger { return h.logger }
+
+// collectFunc sends current metrics.
+type collectFunc = func(chan<- prometheus.Metric)
+
+// AddMetrics implements tablehost.Node.
+func (h tableHost) AddMetrics(collect collectFunc) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.collectors = append(h.collectors, collect)
+}
+
 // attachedTables returns the node's tables, or nil if the program declares none.
 func (n *Node) attachedTables() tablehost.Service {
 	n.mu.Lock()
@@ -142,8 +156,14 @@ func (n *Node) ServeKeys(w http.ResponseWriter, r *http.Request, table string) e
 	return fmt.Errorf("%w: this node's program has no tables: declare them with replica.New", topology.ErrNotFound)
 }
 
-// CollectTables sends the metrics of the tables.
-func (n *Node) CollectTables(out chan<- prometheus.Metric) {
+// CollectStores sends the metrics of the caches and the tables.
+func (n *Node) CollectStores(out chan<- prometheus.Metric) {
+	n.mu.Lock()
+	collectors := n.collectors
+	n.mu.Unlock()
+	for _, collect := range collectors {
+		collect(out)
+	}
 	if tables := n.attachedTables(); tables != nil {
 		// After a fault the scrape continues with the node's own metrics.
 		_ = n.callStore(topology.TableStore, func() error {

@@ -2,10 +2,13 @@ package tablehost
 
 import (
 	"context"
+	"log/slog"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Node is a Host that a Service can be attached to.
+// Node is a Host that a Service can be attached to. Package cache also uses it.
 type Node interface {
 	Host
 	Liveness
@@ -14,6 +17,10 @@ type Node interface {
 	Attach(create func(Host) Service) (Service, error)
 	// Service returns the attached Service, or nil.
 	Service() Service
+	// Logger returns the node's logger.
+	Logger() *slog.Logger
+	// AddMetrics makes each scrape of the node's metrics call collect. Scrapes may be concurrent.
+	AddMetrics(collect func(chan<- prometheus.Metric))
 }
 
 // Liveness tells how long the cluster cannot declare a node failed.
