@@ -68,7 +68,7 @@ type Config struct {
 	Wake <-chan struct{}
 	// OnLeaderSilent is called periodically while this node receives no pings. It must not block.
 	OnLeaderSilent func()
-	// Changed is called when this node's lease begins or ends. On the leader it is also called when
+	// Changed is called when this node's lease begins, ends or is about to end. On the leader it is also called when
 	// another node's lease ends. It is called without locks held and must not block.
 	Changed func()
 	Logger  *slog.Logger
@@ -99,7 +99,8 @@ type Leases struct {
 	silenceTimer *time.Timer   // wakes watchLeader
 	voters       []string      // the voter set last observed
 	votersSince  time.Duration // when that set was first observed
-	wasValid     bool          // the validity last reported through Config.Changed
+	reported     ownLeaseState // the state last reported through Config.Changed
+	expiryTimer  *time.Timer   // wakes watchLeader when that state ends
 	// deferredGrant is the latest grant that arrived before this node applied its registration, or nil.
 	deferredGrant *grant
 
@@ -119,6 +120,7 @@ func New(c Config) *Leases {
 		config: c, record: newVoterRecord(now), duration: c.BaseDuration, lastPing: now,
 		voters: voters, votersSince: now,
 		silenceTimer: time.NewTimer(silenceTimeout(DefaultDuration)),
+		expiryTimer:  time.NewTimer(DefaultDuration),
 		leader:       leader{links: make(map[Incarnation]*link), timer: time.NewTimer(0), wake: make(chan struct{}, 1)},
 	}
 }
@@ -238,30 +240,6 @@ func (l *Leases) applyGrant(g grant) {
 	l.notifyIfChanged()
 }
 
-// notifyIfChanged calls Config.Changed if the lease has begun or ended since the last notification.
-func (l *Leases) notifyIfChanged() {
-	for {
-		valid := l.Valid(l.config.Topology.Registration())
-		l.mu.Lock()
-		changed := valid != l.wasValid
-		l.wasValid = valid
-		l.mu.Unlock()
-		if !changed {
-			return
-		}
-		// Check again afterwards, because a concurrent call may have seen a newer state.
-		l.config.Changed()
-	}
-}
-
-// expire discards an expired lease and reports the change.
-func (l *Leases) expire() {
-	if w := l.validity.Load(); w != nil && l.config.Clock.Now() >= w.lease.Until {
-		l.validity.CompareAndSwap(w, nil)
-	}
-	l.notifyIfChanged()
-}
-
 // Run maintains this node's lease, and grants leases while the node is the leader. It returns nil after
 // ctx is canceled, Config.Streams is closed, and all its goroutines have exited.
 func (l *Leases) Run(ctx context.Context) error {
@@ -270,6 +248,7 @@ func (l *Leases) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer l.silenceTimer.Stop()
+	defer l.expiryTimer.Stop()
 	tasks.Go(func() { l.acceptLoop(ctx, &tasks) })
 	tasks.Go(func() { l.watchLeader(ctx, &tasks) })
 	l.runLeader(ctx, &tasks)

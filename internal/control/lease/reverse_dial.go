@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // Normally the leader dials each node. If it cannot connect, for example while the node's firewall
@@ -34,11 +32,18 @@ func (l *Leases) LeaderSilent(term uint64) bool {
 }
 
 // watchLeader reports the expiry of this node's lease, and dials the leader whenever pings stop. Each
-// ping resets its timer. It returns when ctx is canceled.
+// ping resets the silence timer. It returns when ctx is canceled.
 func (l *Leases) watchLeader(ctx context.Context, tasks *sync.WaitGroup) {
 	var dialing atomic.Bool // allows one dial at a time, because a dial to a hung leader blocks
-	for wakeup.Wait(ctx, l.silenceTimer.C) {
-		l.expire()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.expiryTimer.C:
+			l.expire()
+			continue
+		case <-l.silenceTimer.C:
+		}
 		wait := l.timeUntilSilent()
 		if wait <= 0 {
 			l.config.OnLeaderSilent()
@@ -52,9 +57,6 @@ func (l *Leases) watchLeader(ctx context.Context, tasks *sync.WaitGroup) {
 				})
 			}
 			wait = redialInterval
-		}
-		if left := l.Remaining(); left > 0 {
-			wait = min(wait, left+time.Millisecond) // wake just after the lease expires, to report that
 		}
 		l.silenceTimer.Reset(wait)
 	}
