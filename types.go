@@ -50,6 +50,7 @@ type Topology = topology.Topology
 //   - Stores []string: the replicated data sets that the node's program declares.
 //   - EnabledStores []string: used only while a node registers; empty in a Topology.
 //   - Tables []string: the tables that the node's program declares.
+//   - Workloads []Workload: the routes and jobs that the node's program declares.
 //   - Volatile bool: the node loses its application data when it restarts.
 //   - Release string: the ClusterKit release with which the node last registered.
 //   - MinClusterVersion int: the lowest cluster version that this release supports.
@@ -162,6 +163,7 @@ const (
 //   - RoleOnly bool: only the primary role moves. If From equals To, the partition is splitting.
 //   - Stage topology.MoveStage: the progress of the move.
 //   - Reason topology.MoveReason: why the move started.
+//   - Releasing bool: the source still serves while it ends its jobs and routed requests.
 //   - Drained bool: during a split, the primary has finished its writes in flight.
 type Move = topology.Move
 

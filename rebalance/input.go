@@ -25,6 +25,9 @@ const (
 	positionTimeout = 30 * time.Second
 	// revokeTimeout is how long a primary may take to release its role before the move is aborted.
 	revokeTimeout = 10 * time.Second
+	// releaseTimeout precedes revokeTimeout while the primary ends its jobs and requests. The primary's own limit
+	// is 14 s.
+	releaseTimeout = 20 * time.Second
 	// splitTimeout replaces revokeTimeout while partitions are being split. It is short because a split
 	// blocks all writes.
 	splitTimeout = 150 * time.Millisecond
@@ -148,6 +151,7 @@ type fact struct {
 	Partition   int
 	Session     uint64
 	Stage       topology.MoveStage
+	Releasing   bool
 }
 
 func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Process()} }
@@ -157,7 +161,9 @@ func activeFact(n *topology.Node) fact {
 }
 
 func stageFact(p *topology.Partition) fact {
-	return fact{Kind: factStage, Partition: p.Index, Session: p.Move.Session, Stage: p.Move.Stage}
+	return fact{
+		Kind: factStage, Partition: p.Index, Session: p.Move.Session, Stage: p.Move.Stage, Releasing: p.Move.Releasing,
+	}
 }
 
 // Observe returns m updated for the topology t. Facts that still hold keep their start time, new facts

@@ -198,6 +198,8 @@ func advanceMoves(in *Input, out *Output) []fsm.Command {
 			timeout := revokeTimeout
 			if m.IsSplit() {
 				timeout = splitTimeout
+			} else if m.Releasing {
+				timeout = releaseTimeout
 			}
 			if !m.IsSplit() && in.Topology.Node(m.From).RestartTTL != 0 {
 				continue // The primary is about to stop, so it limits the wait itself. An abort would cancel its hooks.

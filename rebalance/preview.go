@@ -163,10 +163,15 @@ func (d *dryRun) acknowledgeHooks() {
 	}
 	for i, p := range d.topo.Partitions {
 		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
-			cmds = append(cmds, fsm.Ack{
+			ack := fsm.Ack{
 				Partition: i, Node: m.From, Incarnation: d.topo.Node(m.From).Incarnation, Session: m.Session,
-				Step: fsm.AckRevoked,
-			})
+			}
+			if m.Releasing {
+				ack.Step = fsm.AckReleased
+				cmds = append(cmds, ack)
+			}
+			ack.Step = fsm.AckRevoked
+			cmds = append(cmds, ack)
 		}
 	}
 	d.apply(cmds...)

@@ -49,7 +49,7 @@ func (t *Topology) Assignment(node *Node, p *Partition) Assignment {
 		a.Role = RoleError
 	case p.Primary != node.ID:
 		a.Role = RoleReplica
-	case p.Move != nil && p.Move.Stage == StageRevoke:
+	case p.Serving() == "":
 		a.Role, a.Epoch, a.Session = RoleRevoked, p.Epoch, p.Move.Session
 	default:
 		a.Role, a.Epoch = RolePrimary, p.Epoch

@@ -91,6 +91,8 @@ type Node struct {
 	// Tables has the sorted names of the tables that the node's program declares. The node also serves all other
 	// tables in Topology.Tables.
 	Tables []string `json:",omitempty"`
+	// Workloads lists the routes and jobs that the node's program has declared, in the order of their declaration.
+	Workloads []Workload `json:",omitempty"`
 	// Volatile reports whether the application keeps its data only in memory, and so loses it on restart.
 	Volatile bool `json:",omitempty"`
 	// Release is the ClusterKit release with which the node last registered, such as "0.1.0".

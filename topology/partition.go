@@ -147,6 +147,9 @@ type Move struct {
 	Stage MoveStage
 	// Reason is the reason why the move was started.
 	Reason MoveReason
+	// Releasing reports, in StageRevoke, whether the source is still ending its jobs and routed requests. It serves as
+	// the primary until then, because they may write to the partition. Only a node with Workloads has this step.
+	Releasing bool `json:",omitempty"`
 	// Drained reports, during a split, whether the primary has finished its in-flight writes.
 	Drained bool `json:",omitempty"`
 }
@@ -212,7 +215,7 @@ func (p *Partition) InSync() int {
 // Serving returns the ID of the node that may act as the primary now. It returns "" if the partition has no primary,
 // or if a move has revoked the primary.
 func (p *Partition) Serving() string {
-	if p.Move != nil && p.Move.Stage == StageRevoke {
+	if p.Move != nil && p.Move.Stage == StageRevoke && !p.Move.Releasing {
 		return ""
 	}
 	return p.Primary

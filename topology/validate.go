@@ -74,7 +74,7 @@ func (n Node) Validate() error {
 				"at most %d printable bytes", name, maxIDBytes, maxServiceBytes)
 		}
 	}
-	return nil
+	return validateWorkloads(n.Workloads)
 }
 
 // Validate checks every field. The error names the first invalid field and its allowed values.

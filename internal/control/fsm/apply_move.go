@@ -36,13 +36,19 @@ func (c MoveStart) apply(d *draft) Outcome {
 	d.recordMoveStarted(c.Reason, copiesData)
 	switch {
 	case c.RoleOnly:
-		p.Move.Stage = topology.StageRevoke
+		d.beginRevoke(p)
 	case c.To == "":
 		d.releaseSource(p)
 	default:
 		addReplica(p, topology.Replica{Node: c.To, State: topology.ReplicaLearner, Session: d.index})
 	}
 	return changed()
+}
+
+// beginRevoke starts the transfer of the primary role of p, which must be mutable.
+func (d *draft) beginRevoke(p *topology.Partition) {
+	p.Move.Stage = topology.StageRevoke
+	p.Move.Releasing = len(d.next.Node(p.Primary).Workloads) > 0
 }
 
 // checkSourceAndTarget returns changed() if the move is allowed, and otherwise the outcome that rejects it.
@@ -132,6 +138,8 @@ func (c Ack) apply(d *draft) Outcome {
 	}
 	r := p.Replica(c.Node)
 	switch {
+	case c.Step == AckReleased:
+		return c.applyReleased(d, p)
 	case c.Step == AckRevoked:
 		return c.applyRevoked(d, p)
 	case c.Step != AckCopied && c.Step != AckFailed:
@@ -165,7 +173,7 @@ func (d *draft) markInSync(partition int, nodeID string) {
 	case "":
 		p.Move = nil
 	case p.Primary:
-		p.Move.Stage = topology.StageRevoke
+		d.beginRevoke(p)
 	default:
 		d.releaseSource(p)
 	}
@@ -192,11 +200,31 @@ func (c Ack) applyFailed(d *draft) Outcome {
 	return changed()
 }
 
+// isFromSourceOf reports whether move is in StageRevoke, and c comes from its source. The move may be nil.
+func (c Ack) isFromSourceOf(move *topology.Move) bool {
+	return move != nil && move.Stage == topology.StageRevoke && move.Session == c.Session && move.From == c.Node
+}
+
+// applyReleased revokes the primary, now that its jobs and routed requests have ended.
+func (c Ack) applyReleased(d *draft, p *topology.Partition) Outcome {
+	if !c.isFromSourceOf(p.Move) {
+		return conflict(reasonStaleMove)
+	}
+	if !p.Move.Releasing {
+		return unchanged("the primary is already revoked")
+	}
+	d.mutablePartition(c.Partition).Move.Releasing = false
+	return changed()
+}
+
 // applyRevoked transfers the primary role to the move's target, now that the old primary has stopped writing.
 func (c Ack) applyRevoked(d *draft, p *topology.Partition) Outcome {
 	move := p.Move
-	if move == nil || move.Stage != topology.StageRevoke || move.Session != c.Session || move.From != c.Node {
+	if !c.isFromSourceOf(move) {
 		return conflict(reasonStaleMove)
+	}
+	if move.Releasing {
+		return conflict("the primary has not released its jobs and requests")
 	}
 	if move.IsSplit() {
 		return d.markDrained(c.Partition)

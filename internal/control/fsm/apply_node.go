@@ -85,6 +85,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Services = maps.Clone(n.Services)
 	n.Stores = slices.Clone(n.Stores)
 	n.Tables = slices.Clone(n.Tables)
+	n.Workloads = slices.Clone(n.Workloads)
 	n.EnabledStores = nil
 	n.State = topology.NodeActive
 	n.Reason = ""
@@ -119,7 +120,8 @@ func inheritOverrides(n, old *topology.Node) {
 
 // updateNodeRecord handles a repeated registration of an active incarnation. The node's replicas are not affected.
 func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
-	if SameRecord(old, n) {
+	// A process only adds workloads, so a shorter list belongs to a delayed registration.
+	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) {
 		return unchanged("already registered")
 	}
 	n.StateIndex = old.StateIndex
@@ -320,7 +322,7 @@ func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
 }
 
 // SameRecord reports whether registering other would leave n unchanged. It ignores Weight if an operator has
-// overridden the weight of n.
+// overridden the weight of n. It also ignores Workloads, which a registered process may extend.
 func SameRecord(n, other *topology.Node) bool {
 	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
 		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&

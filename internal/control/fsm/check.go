@@ -213,6 +213,9 @@ func checkMove(t *topology.Topology, p *topology.Partition, report reportFunc) {
 	if move.RoleOnly && move.Stage != topology.StageRevoke {
 		report("a role-only move is in stage %s", move.Stage)
 	}
+	if move.Releasing && (move.Stage != topology.StageRevoke || move.IsSplit()) {
+		report("a move that transfers no primary role is releasing")
+	}
 	if violation := moveViolation(t, p); violation != "" {
 		report("a move %s", violation)
 	}

@@ -156,6 +156,8 @@ type AckStep string
 const (
 	// AckCopied means that the learner has copied the partition.
 	AckCopied AckStep = "copied"
+	// AckReleased means that the primary has ended its jobs and routed requests; see topology.Move.Releasing.
+	AckReleased AckStep = "released"
 	// AckRevoked means that the revoked primary has stopped accepting writes and has finished those in flight.
 	AckRevoked AckStep = "revoked"
 	// AckFailed means that the learner's hook has failed permanently. Detail gives the cause.
@@ -167,7 +169,7 @@ type Ack struct {
 	Partition   int
 	Node        string
 	Incarnation uint64
-	// Session is the move's session for AckRevoked, and the replica's session otherwise.
+	// Session is the move's session for AckReleased and AckRevoked, and the replica's session otherwise.
 	Session uint64
 	Step    AckStep
 	// Detail is the hook's error message for AckFailed. It has at most 256 printable bytes.

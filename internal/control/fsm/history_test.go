@@ -169,6 +169,9 @@ func (h *history) randomCommand() Command {
 		if p.Move != nil {
 			node = p.Move.From
 		}
+		if p.Move != nil && p.Move.Releasing && h.pick(4) != 0 {
+			return h.randomAck(p, node, moveSession, AckReleased)
+		}
 		return h.randomAck(p, node, moveSession, AckRevoked)
 	}
 	// Usually acknowledge a learner. Sometimes use an arbitrary node, or a stale session.
@@ -302,6 +305,7 @@ func (h *history) randomRegistration(id string) Command {
 			n.UUID = nodeName(h.pick(7)) + "-0"
 		}
 	}
+	n.Workloads = testWorkloads[:h.pick(2)]
 	return RegisterNode{Node: n, ReportsPositions: h.pick(2) == 0}
 }
 

@@ -18,6 +18,7 @@ const sendBufferBytes = 128 << 10
 type Conn struct {
 	net.Conn
 	listener      *Listener
+	pool          *Listener // listener or its secondary pool; guarded by listener.mu
 	source        *source
 	lastActive    atomic.Uint64 // listener.clock at the last read or write
 	authenticated atomic.Bool
@@ -79,11 +80,32 @@ func (c *Conn) Limited() bool { return c != nil && !c.authenticated.Load() }
 // Every 16 KiB count as one more connection, so Charge may evict connections, including c.
 func (c *Conn) Charge(n int) {
 	c.listener.mu.Lock()
+	pool := c.pool
 	if c.bytes > 0 {
-		c.listener.chargeLocked(c, n)
+		pool.chargeLocked(c, n)
 	}
 	c.listener.mu.Unlock()
-	c.listener.enforceLimit()
+	pool.enforceLimit()
+}
+
+// MoveToSecondaryPool counts the connection toward the limit of [Listener.WithSecondaryPool] from now on. A connection
+// evicts only those of its own pool. The call does nothing if the listener has no such pool, or if the connection is
+// closed or authenticated.
+func (c *Conn) MoveToSecondaryPool() {
+	if c == nil || c.listener.secondary == nil {
+		return
+	}
+	secondary := c.listener.secondary
+	c.listener.mu.Lock()
+	moves := c.pool != secondary && c.bytes > 0
+	if moves {
+		c.pool.removeLocked(c)
+		secondary.trackLocked(c)
+	}
+	c.listener.mu.Unlock()
+	if moves {
+		secondary.enforceLimit()
+	}
 }
 
 // LimitSendBuffer limits the kernel's send buffer to 128 KiB, so that a client that does not read
@@ -130,7 +152,7 @@ func (c *Conn) recordActivity(transferred int) {
 func (c *Conn) untrack() {
 	c.listener.mu.Lock()
 	defer c.listener.mu.Unlock()
-	c.listener.removeLocked(c)
+	c.pool.removeLocked(c)
 }
 
 // CountRefusal records a failed handshake in [Refusals]. The caller closes the connection.

@@ -29,7 +29,8 @@ const (
 	// connBytes estimates the memory of an idle connection: its goroutine and its buffers.
 	connBytes = 16 << 10
 	// fileLimitDivisor limits a listener to one eighth of the open-file limit. A node has up to four
-	// listeners, so half of the files remain for storage and authenticated connections.
+	// listeners and two such limits for the application's requests, so a quarter of the files remain for
+	// storage and authenticated connections.
 	fileLimitDivisor = 8
 	// minConns is the connection limit under a very low open-file limit.
 	minConns = 4
@@ -48,13 +49,14 @@ type Listener struct {
 	fileLimit func() int
 	logger    *slog.Logger
 	warnings  rate.Sometimes
+	secondary *Listener       // accepts nothing; nil without WithSecondaryPool
 	ctx       context.Context // canceled by Close
 	cancel    context.CancelFunc
 	clock     atomic.Uint64 // logical time; advances with every accept, read and write
 
-	mu      sync.Mutex
-	conns   []*Conn // the open, unauthenticated connections
-	bytes   int     // the sum of Conn.bytes over conns
+	mu      *sync.Mutex // shared with the secondary pool, so that a connection moves atomically
+	conns   []*Conn     // the open, unauthenticated connections
+	bytes   int         // the sum of Conn.bytes over conns
 	sources map[netip.Addr]*source
 }
 
@@ -75,8 +77,23 @@ func NewListener(inner net.Listener, name string, maxConns int, logger *slog.Log
 	return &Listener{
 		Listener: inner, name: name, maxConns: maxConns, fileLimit: fileLimit, logger: logger,
 		warnings: rate.Sometimes{Interval: logInterval},
-		ctx:      ctx, cancel: cancel, sources: make(map[netip.Addr]*source),
+		ctx:      ctx, cancel: cancel, mu: new(sync.Mutex), sources: make(map[netip.Addr]*source),
 	}
+}
+
+// WithSecondaryPool gives l a second, independent limit, and returns l. Call it before Accept.
+// See [Conn.MoveToSecondaryPool].
+func (l *Listener) WithSecondaryPool(name string, maxConns int) *Listener {
+	l.secondary = NewListener(nil, name, maxConns, l.logger)
+	l.secondary.mu = l.mu
+	return l
+}
+
+// WithinFileLimit returns maxConns, or an eighth of the process's open-file limit if that is less.
+func WithinFileLimit(maxConns int) int { return limitForFiles(maxConns, fileLimit()) }
+
+func limitForFiles(maxConns, files int) int {
+	return min(maxConns, max(files/fileLimitDivisor, minConns))
 }
 
 // Accept returns the next connection, which is a *[Conn]. It retries after every error until
@@ -92,9 +109,16 @@ func (l *Listener) Accept() (net.Conn, error) {
 		}
 		l.warn("cannot accept connections, retrying", "error", err)
 		if errors.Is(err, netutil.ErrTooManySockets) || errors.Is(err, syscall.ENFILE) {
-			l.evictAbove(0, reasonFiles) // free a file descriptor for the next attempt
+			l.freeFile()
 		}
 		wakeup.Sleep(l.ctx, backoff)
+	}
+}
+
+// freeFile evicts one connection, preferably from the secondary pool.
+func (l *Listener) freeFile() {
+	if l.secondary == nil || l.secondary.evictAbove(0, reasonFiles) == nil {
+		l.evictAbove(0, reasonFiles)
 	}
 }
 
@@ -107,20 +131,24 @@ func (l *Listener) Close() error {
 // add starts to track an accepted connection.
 func (l *Listener) add(conn net.Conn) *Conn {
 	c := &Conn{Conn: conn, listener: l}
-	c.lastActive.Store(l.clock.Add(1))
-	addr := sourceAddr(conn.RemoteAddr())
-
 	l.mu.Lock()
+	l.trackLocked(c)
+	l.mu.Unlock()
+	l.enforceLimit()
+	return c
+}
+
+// trackLocked counts c toward the limit of l.
+func (l *Listener) trackLocked(c *Conn) {
+	c.pool = l
+	c.lastActive.Store(c.listener.clock.Add(1))
+	addr := sourceAddr(c.RemoteAddr())
 	if l.sources[addr] == nil {
 		l.sources[addr] = &source{addr: addr}
 	}
 	c.source = l.sources[addr]
 	l.conns = append(l.conns, c)
 	l.chargeLocked(c, connBytes)
-	l.mu.Unlock()
-
-	l.enforceLimit()
-	return c
 }
 
 // chargeLocked adds bytes, which may be negative, to the usage of c, of its source and of the listener.
@@ -146,7 +174,7 @@ func (l *Listener) removeLocked(c *Conn) {
 // enforceLimit evicts connections until the rest fit. It reads the open-file limit on every
 // call, because an operator can change the limit of a running process.
 func (l *Listener) enforceLimit() {
-	limit := min(l.maxConns, max(l.fileLimit()/fileLimitDivisor, minConns))
+	limit := limitForFiles(l.maxConns, l.fileLimit())
 	reason, cause := reasonFull, "the connection limit is reached"
 	if limit < l.maxConns {
 		reason, cause = reasonFiles, "too many open files: raise the limit of this process (ulimit -n)"

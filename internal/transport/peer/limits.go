@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"sync"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 )
 
 // Limits bounds the resources that clients can hold on a port. The defaults suffice for a cluster of a
@@ -20,6 +22,9 @@ type Limits struct {
 	// Tunnels is the maximum number of open Tunnel streams per caller. They do not count toward Streams, because
 	// clients decide how many there are. The default is the value of Streams.
 	Tunnels int
+	// Routes is the maximum number of open Route streams of all callers together. They do not count toward Streams
+	// either. The default is an eighth of the process's open-file limit, and at most 65,536.
+	Routes int
 }
 
 func (l Limits) withDefaults() Limits {
@@ -27,6 +32,7 @@ func (l Limits) withDefaults() Limits {
 	l.HandshakeTimeout = cmp.Or(l.HandshakeTimeout, 5*time.Second)
 	l.Streams = cmp.Or(l.Streams, 2048)
 	l.Tunnels = cmp.Or(l.Tunnels, l.Streams)
+	l.Routes = cmp.Or(l.Routes, connlimit.WithinFileLimit(1<<16))
 	return l
 }
 

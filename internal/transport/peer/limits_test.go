@@ -316,12 +316,12 @@ func (buf *syncBuffer) String() string {
 	return buf.b.String()
 }
 
-func TestPort_TunnelsHaveTheirOwnQuota(t *testing.T) {
+func TestPort_TunnelsAndRoutesHaveTheirOwnQuotas(t *testing.T) {
 	t.Parallel()
 	p := startPort(t, Config{Limits: Limits{Streams: 1, Tunnels: 2, HandshakeTimeout: time.Minute}})
 	timeout := time.AfterFunc(time.Minute, p.Close)
 	defer timeout.Stop()
-	for _, kind := range []Kind{Tunnel, Tunnel, Raft} {
+	for _, kind := range []Kind{Tunnel, Tunnel, Route, Route, Raft} {
 		out, err := p.Dial(t.Context(), kind, p.Addr().String())
 		if err != nil {
 			t.Fatal(err)

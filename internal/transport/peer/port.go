@@ -30,11 +30,12 @@ const (
 	Lease  Kind = 'l'
 	App    Kind = 'A'
 	Tunnel Kind = 'T'
+	Route  Kind = 'H'
 )
 
 // kindNames lists every kind, with its name for logs.
 var kindNames = map[Kind]string{
-	Raft: "raft", Calls: "calls", Link: "link", Lease: "lease", App: "application", Tunnel: "tunnel",
+	Raft: "raft", Calls: "calls", Link: "link", Lease: "lease", App: "application", Tunnel: "tunnel", Route: "route",
 }
 
 // String returns the kind's name for logs.
@@ -81,7 +82,8 @@ type Port struct {
 	listener          net.Listener
 	tag               [tagBytes]byte
 	streams           map[Kind]*Streams
-	quota             *quota // streams that have completed the handshake, except tunnels
+	quota             *quota // streams that have completed the handshake, except tunnels and routes
+	routeQuota        *quota
 	tunnelQuota       *quota
 	otherClusterCalls chan OtherClusterCall
 
@@ -107,6 +109,7 @@ func Listen(c Config) (*Port, error) {
 	p := &Port{
 		config: c, listener: l, tag: clusterTag(c.ClusterID),
 		streams: make(map[Kind]*Streams), quota: newQuota(c.Limits.Streams), tunnelQuota: newQuota(c.Limits.Tunnels),
+		routeQuota:        newQuota(c.Limits.Routes),
 		otherClusterCalls: make(chan OtherClusterCall, otherClusterBacklog),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -149,8 +152,12 @@ func (p *Port) dispatch(s *stream) {
 	kind, err := p.handshake(s)
 	caller := p.RemoteCaller(s).quotaKey()
 	slots := p.quota
-	if kind == Tunnel {
+	switch kind {
+	case Tunnel:
 		slots = p.tunnelQuota
+	case Route:
+		slots = p.routeQuota
+		caller = "" // All callers share this quota.
 	}
 	if err == nil && !slots.acquire(caller) {
 		err = errors.New("too many open streams from this caller")
