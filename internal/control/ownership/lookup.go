@@ -11,6 +11,15 @@ func (m *Manager) GetPartition(key string) (*topology.Partition, error) {
 	return v.topology.Partitions[v.locator.Locate(key)], nil
 }
 
+// Locate returns the published topology and the key's partition in it. Both are nil before the first Publish.
+func (m *Manager) Locate(key string) (*topology.Topology, *topology.Partition) {
+	v := m.view.Load()
+	if v == nil {
+		return nil, nil
+	}
+	return v.topology, v.partitionOf(key)
+}
+
 // viewContaining returns the current view, or nil if p is not one of its partitions.
 func (m *Manager) viewContaining(p *topology.Partition) *view {
 	v := m.view.Load()

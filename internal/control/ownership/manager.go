@@ -45,6 +45,7 @@ type Manager struct {
 	view        atomic.Pointer[view] // nil until the first Publish
 	subscribers wakeup.Set
 	writes      inflight.Writes // the writes that this node is executing as a primary
+	holds       holdSet         // the jobs and routed requests that this node is running
 	unreachable unreachableReplicas
 
 	config   Config
@@ -56,6 +57,8 @@ type Manager struct {
 func (m *Manager) Init(lifetime context.Context, config Config) {
 	m.lifetime = lifetime
 	m.config = config
+	m.holds.holds = make(map[*Hold]struct{})
+	m.holds.closedBy = make(map[int]uint64)
 }
 
 // Process describes the running process for which a topology is published.

@@ -146,6 +146,11 @@ func (v *view) hasLease() bool {
 	return v.leases == nil || v.leases.Valid(v.registration)
 }
 
+// hasStableLease is like hasLease, but becomes false shortly before the lease expires.
+func (v *view) hasStableLease() bool {
+	return v.leases == nil || v.leases.Stable(v.registration)
+}
+
 // notPrimaryError returns an error that redirects the caller to the partition's current or next
 // primary. Its Primary field is nil if no such node is known, or if it would name this node.
 func (v *view) notPrimaryError(partition int) *topology.NotPrimaryError {
