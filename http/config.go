@@ -38,6 +38,8 @@ type Node interface {
 	Ready() []Check
 	// Hooks returns the hook statistics.
 	Hooks() fsm.HookStats
+	// WorkloadStats returns the counters of the node's routes and jobs.
+	WorkloadStats() []WorkloadStats
 	// GossipAddr returns this process's gossip address as host:port, or "" before gossip starts.
 	GossipAddr() string
 	// ClusterID returns the cluster that the node's DataDir belongs to, or "" if there is none. The ID is

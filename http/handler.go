@@ -258,8 +258,7 @@ func (h *Handler) sanitizeRequest(w http.ResponseWriter, r *http.Request) (*http
 		}
 	}
 	urlPath := cmp.Or(r.URL.Path, "/")
-	// Some load balancers and scrapers append a slash.
-	if trimmed := strings.TrimSuffix(urlPath, "/"); isProbe(trimmed) || trimmed == "/metrics" {
+	if trimmed := strings.TrimSuffix(urlPath, "/"); allowsTrailingSlash(trimmed) {
 		urlPath = trimmed
 	}
 	// The mux would respond to a non-canonical path with an HTML redirect.
@@ -278,6 +277,9 @@ func (h *Handler) sanitizeRequest(w http.ResponseWriter, r *http.Request) (*http
 	}
 	return sanitized, nil
 }
+
+// allowsTrailingSlash reports whether path serves load balancers or scrapers, some of which append a slash.
+func allowsTrailingSlash(path string) bool { return isProbe(path) || path == "/metrics" }
 
 var errBodyTooLarge = codeBodyTooLarge.errorf("the body has more than %d bytes: send this request without one",
 	maxRequestBody)

@@ -125,6 +125,8 @@ func (f *fakeNode) GossipAddr() string         { return "" }
 func (f *fakeNode) Ballot() *membership.Ballot { return nil }
 func (f *fakeNode) ClusterID() string          { return "" }
 
+func (f *fakeNode) WorkloadStats() []WorkloadStats { return nil }
+
 func (f *fakeNode) Consensus() fsm.RaftStatus {
 	f.mu.Lock()
 	defer f.mu.Unlock()

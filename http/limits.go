@@ -39,7 +39,7 @@ const (
 // Listener wraps l for a server from [NewServer]. It keeps at most 2,048 unauthenticated
 // connections, and evicts the longest-idle one to accept another. Its Accept fails only after Close.
 func Listener(l net.Listener, logger *slog.Logger) net.Listener {
-	return connlimit.NewListener(l, "HTTPAddr", maxConns, logger)
+	return connlimit.NewListener(l, "HTTPAddr", maxConns, logger).WithSecondaryPool("Mount", maxApplicationConns)
 }
 
 // connInfo holds the wrappers around a request's connection. A field is nil if the connection has no

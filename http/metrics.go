@@ -112,6 +112,7 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	t := h.node.Topology()
 	s.collectProcess()
 	s.collectHooks(h.node.Hooks())
+	s.collectWorkloads(h.node.WorkloadStats())
 	s.collectConsensus(h.node.Consensus())
 	s.collectPartitions(t)
 	s.collectOperations(t)

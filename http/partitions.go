@@ -164,7 +164,7 @@ func (h *Handler) partitionStats(t *topology.Topology) any {
 		"count": len(t.Partitions), "replication_factor": t.Config.ReplicationFactor, "version": t.Version,
 		"states": h.countPartitionsByState(t), "moves": countMoves(t), "nodes": b.nodes,
 		"primaries": b.primaries, "replicas": b.replicas, "waiting": describeWaiting(t),
-		"data_problems": describeDataProblems(t),
+		"data_problems": describeDataProblems(t), "singletons": h.describeSingletons(t),
 	}
 }
 

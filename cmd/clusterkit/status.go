@@ -40,6 +40,8 @@ type statusJSON struct {
 	Waiting []httpjson.Waiting `json:"waiting,omitempty"`
 	// DataProblems lists damaged replicas and other problems of the stored data.
 	DataProblems []httpjson.DataProblem `json:"data_problems,omitempty"`
+	// Singletons says where each singleton job runs.
+	Singletons []httpjson.Singleton `json:"singletons,omitempty"`
 	// NotReady explains why the queried node has no leader. It is empty if there is a leader.
 	NotReady string `json:"not_ready,omitempty"`
 	rebalanceStatus
@@ -90,12 +92,13 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Nodes []statusNode `json:"nodes"`
 	}
 	var stats struct {
-		States    map[topology.PartitionState]int `json:"states"`
-		Moves     int                             `json:"moves"`
-		Primaries httpjson.Spread                 `json:"primaries"`
-		Replicas  httpjson.Spread                 `json:"replicas"`
-		Waiting   []httpjson.Waiting              `json:"waiting"`
-		Problems  []httpjson.DataProblem          `json:"data_problems"`
+		States     map[topology.PartitionState]int `json:"states"`
+		Moves      int                             `json:"moves"`
+		Primaries  httpjson.Spread                 `json:"primaries"`
+		Replicas   httpjson.Spread                 `json:"replicas"`
+		Waiting    []httpjson.Waiting              `json:"waiting"`
+		Problems   []httpjson.DataProblem          `json:"data_problems"`
+		Singletons []httpjson.Singleton            `json:"singletons"`
 	}
 	var leader struct {
 		ID string `json:"leader_id"`
@@ -154,7 +157,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Partitions: stats.States, Primaries: stats.Primaries, Replicas: stats.Replicas, Moves: stats.Moves,
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
 		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, Upgrade: upgrade,
-		DataProblems: stats.Problems, copyStatus: c.fetchCopies(ctx, nodes.Nodes),
+		DataProblems: stats.Problems, Singletons: stats.Singletons, copyStatus: c.fetchCopies(ctx, nodes.Nodes),
 	}, nil
 }
 
@@ -221,6 +224,7 @@ func printStatus(out io.Writer, s statusJSON) {
 	for _, problem := range s.DataProblems {
 		safePrintf(out, "problem     %s\n", problem.Text)
 	}
+	printSingletons(out, s.Singletons)
 	s.copyStatus.print(out)
 	s.rebalanceStatus.print(out)
 	safePrintf(out, "\n")
@@ -242,6 +246,17 @@ func printStatus(out io.Writer, s statusJSON) {
 		safePrintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\n", n.ID, n.IP, state, raft, n.Primaries, n.Replicas, n.Learners)
 	}
 	_ = w.Flush() // there is nowhere to report a failed write
+}
+
+// printSingletons prints the node of each singleton job, or the reason why it has none.
+func printSingletons(out io.Writer, singletons []httpjson.Singleton) {
+	for _, s := range singletons {
+		if s.Node == "" {
+			safePrintf(out, "singleton   %s: %s\n", s.Name, s.Problem)
+		} else {
+			safePrintf(out, "singleton   %s on %s (%s, epoch %d)\n", s.Name, s.Node, s.Partition, s.Epoch)
+		}
+	}
 }
 
 // print prints the pause, the failed replicas and the placement conflicts.

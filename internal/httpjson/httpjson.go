@@ -129,3 +129,12 @@ type TableChange struct {
 	WallClockTTL *bool   `json:"wall_clock_ttl,omitempty"`
 	ResetFormat  bool    `json:"reset_format,omitempty"`
 }
+
+// Singleton says where a singleton job runs. Either Node or Problem is set.
+type Singleton struct {
+	Name      string `json:"name"`
+	Partition string `json:"partition"`
+	Epoch     uint64 `json:"epoch"`
+	Node      string `json:"node,omitempty"`
+	Problem   string `json:"problem,omitempty"`
+}

@@ -108,8 +108,8 @@ func copyAckLinger(nodes int) time.Duration {
 	return min(time.Duration(max(0, nodes-freeNodes))*perNode, limit)
 }
 
-// isRevocationAck reports whether cmd ends a pause in the writes of a partition.
+// isRevocationAck reports whether cmd ends a pause in the writes or the routed requests of a partition.
 func isRevocationAck(cmd fsm.Command) bool {
 	ack, ok := cmd.(fsm.Ack)
-	return ok && ack.Step == fsm.AckRevoked
+	return ok && (ack.Step == fsm.AckReleased || ack.Step == fsm.AckRevoked)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Handler returns the HTTP API, which the application can also mount in its own server.
@@ -41,7 +42,9 @@ func (n *Node) serveHTTP() error {
 	n.ports.LogHTTPExposure()
 	n.httpAddr = n.ports.AdvertisedHTTPAddr(boundAddr)
 
-	server := ckhttp.NewServer(tlsStateHandler{n.handler}, n.logger)
+	server := ckhttp.NewServer(http.HandlerFunc(n.dispatchHTTP), n.logger)
+	server.RegisterOnShutdown(n.handler.Close)
+	n.httpServer = server
 	connContext := server.ConnContext
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		return certs.ConnContext(connContext(ctx, conn), conn)
@@ -69,17 +72,30 @@ func (n *Node) serveHTTP() error {
 		if err := server.Serve(secured); !errors.Is(err, http.ErrServerClosed) {
 			return fmt.Errorf("clusterkit: serve HTTPAddr %s: %w", n.httpAddr, err)
 		}
+		<-ctx.Done() // drainRequests closes the listener first, and waits for the requests in flight.
 		return nil
 	})
 	return nil
 }
 
-// tlsStateHandler sets Request.TLS before it calls the API.
-type tlsStateHandler struct{ *ckhttp.Handler }
+// dispatchHTTP passes a request at HTTPAddr to the API or to the mounted handler.
+func (n *Node) dispatchHTTP(w http.ResponseWriter, r *http.Request) {
+	if mounted := n.mounted.Load(); mounted != nil && !n.handler.Serves(r) {
+		n.handler.ServeApplication(w, r, *mounted)
+		return
+	}
+	n.handler.ServeHTTP(w, withTLSState(r))
+}
 
-// ServeHTTP implements http.Handler.
-func (h tlsStateHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h.Handler.ServeHTTP(w, withTLSState(r))
+// Mount serves an application's handler at HTTPAddr. ClusterKit.Mount documents the details.
+func (n *Node) Mount(handler http.Handler) error {
+	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
+	handler = guardApplication(httpauth.NewGuard(n.config.HostNames()...), handler)
+	if !n.mounted.CompareAndSwap(nil, &handler) {
+		return fmt.Errorf("%w: a handler is already mounted: combine the handlers with an http.ServeMux",
+			topology.ErrConflict)
+	}
+	return nil
 }
 
 // withTLSState sets Request.TLS. The HTTP server leaves that field nil because the listener wraps its TLS connections.

@@ -35,6 +35,7 @@ type member struct {
 	joiner    *join.Joiner
 	ownership *ownership.Manager
 	splitter  *splitter
+	workloads *workloads
 	positions *positionSource
 	tables    tablehost.Replicas // nil if the program declares no tables
 	// declarations are the tables that this node registers.

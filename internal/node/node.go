@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,16 +57,19 @@ type Node struct {
 	ports     *listen.Ports
 
 	handler       *ckhttp.Handler
-	httpAddr      string           // the advertised address, once the HTTP listener is open
-	peerStreams   streams.Mux      // application streams from other nodes
-	clientStreams streams.Mux      // application streams from programs outside the cluster
-	tunnels       *tunnel.Listener // the connections that other nodes forward to the HTTP API
+	httpServer    *http.Server                 // set during Start, before the node joins
+	mounted       atomic.Pointer[http.Handler] // the application's handler on HTTPAddr, or nil
+	httpAddr      string                       // the advertised address, once the HTTP listener is open
+	peerStreams   streams.Mux                  // application streams from other nodes
+	clientStreams streams.Mux                  // application streams from programs outside the cluster
+	tunnels       *tunnel.Listener             // the connections that other nodes forward to the HTTP API
 
 	history   history.History
 	hooks     *hooks.Dispatcher
 	events    *hooks.Lifecycle
 	positions positionSource
 	splitter  splitter
+	workloads workloads
 
 	lifecycle lifecycle
 	stop      stopSignals
@@ -106,11 +110,11 @@ func New(c *config.Config) *Node {
 	n.Manager.Init(n.ctx, ownership.Config{
 		NodeID: c.NodeID,
 		Commit: n.Operate,
-		// These goroutines are not tasks, because Stop must not wait for an application callback.
-		Go:     func(f func()) { go f() },
+		Go:     goDetached,
 		Logger: n.logger,
 	})
 	n.hooks = hooks.New(hooks.Config{NodeID: c.NodeID, Source: n, Logger: n.logger})
+	n.workloads.router = n.newRouter()
 	n.handler = ckhttp.New(ckhttp.Config{
 		Node: apiNode{n}, Access: n.ports.HTTPAccess(), Names: c.HostNames(), Profiles: c.Profiling,
 		ForwardServices: c.ForwardServices,
@@ -119,6 +123,9 @@ func New(c *config.Config) *Node {
 	n.events = hooks.NewLifecycle(n, n.logger)
 	return n
 }
+
+// goDetached runs f in a goroutine that is not a task, because Stop must not wait for an application callback.
+func goDetached(f func()) { go f() }
 
 // startTask runs f in a goroutine. Once its context is canceled, f must release its resources and
 // return promptly. If f returns an error before that, the node terminates.

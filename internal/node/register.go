@@ -55,7 +55,7 @@ func (m *member) maintainMembership(ctx context.Context) error {
 
 		action := reg.registrar.Next(membership.RegistrationObservation{
 			Now:                now,
-			Registered:         m.isRegistered(t),
+			Registered:         m.isRecordCurrent(t),
 			PositionsRequested: m.positions.isRequested(t, m.record.ID),
 		})
 		switch action {
@@ -65,7 +65,7 @@ func (m *member) maintainMembership(ctx context.Context) error {
 				return err
 			}
 			// Offline partitions may be waiting for the log positions of a node that has just registered.
-			if !m.isRegistered(m.topology()) {
+			if !m.isRecordCurrent(m.topology()) {
 				wakeup.Sleep(ctx, time.Until(retryAt))
 			}
 		case membership.RegistrationReportPositions:
@@ -81,6 +81,11 @@ func (m *member) maintainMembership(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// isRecordCurrent reports whether t lists this process as active, with all the workloads that it has declared.
+func (m *member) isRecordCurrent(t *topology.Topology) bool {
+	return m.isRegistered(t) && m.workloads.areListedIn(t.Node(m.record.ID))
 }
 
 // registration holds the state that a node keeps between registration attempts.
@@ -145,8 +150,10 @@ func (r *registration) submit(ctx context.Context) error {
 		discovery.Wait()
 	}()
 
+	record := m.record
+	record.Workloads = m.workloads.list()
 	result, err := m.propose(ctx, fsm.RegisterNode{
-		Node: m.record, ReportsPositions: m.positions.isSet(), Leaving: r.leaveRequested,
+		Node: record, ReportsPositions: m.positions.isSet(), Leaving: r.leaveRequested,
 		Bootstraps: m.joiner.MayBootstrap(), AbandonsVolatile: true, Tables: m.declarations,
 	})
 	if r.leaveRequested && errors.Is(cmp.Or(err, result.Err()), topology.ErrNotFound) {
@@ -161,7 +168,7 @@ func (r *registration) submit(ctx context.Context) error {
 		// Wait for the entry to be applied here. Another attempt before that would be redundant.
 		_ = m.ownership.WaitUntil(ctx, func() (bool, error) {
 			t := m.topology()
-			return m.isRegistered(t) || t.Version >= result.Index, nil
+			return m.isRecordCurrent(t) || t.Version >= result.Index, nil
 		})
 	}
 	if gossipErr := m.gossip.LastJoinError(); err != nil && gossipErr != nil && m.peers.nextLivePeer() == "" {

@@ -23,6 +23,8 @@ const (
 	stopTimeout = 9500 * time.Millisecond
 	// stopHandoverTimeout is the time that Stop allows for the announcement and the handover.
 	stopHandoverTimeout = 4500 * time.Millisecond
+	// workloadGracePeriod is how long jobs and requests may take to end after the time for the handover is up.
+	workloadGracePeriod = 500 * time.Millisecond
 	// announceTimeout limits one attempt to announce that this node is about to stop.
 	announceTimeout = 1500 * time.Millisecond
 	// reportDownTimeout limits the report that this node is down. Leaving gossip takes up to 500 ms more.
@@ -38,6 +40,8 @@ type stopSignals struct {
 	// handoverCtx is canceled when the time of any caller is up, or when the node terminates.
 	handoverCtx    context.Context
 	cancelHandover context.CancelFunc
+	// workloadsCtx is canceled workloadGracePeriod after handoverCtx, or when the node terminates.
+	workloadsCtx context.Context
 
 	report        atomic.Pointer[handoverReport] // nil if the node has had no handover
 	handoverEnded chan struct{}                  // closed after report is set
@@ -48,6 +52,12 @@ func (s *stopSignals) init(lifetime context.Context) {
 	s.requested = make(chan struct{})
 	s.handoverEnded = make(chan struct{})
 	s.handoverCtx, s.cancelHandover = context.WithCancel(lifetime)
+	var cancelWorkloads context.CancelFunc
+	s.workloadsCtx, cancelWorkloads = context.WithCancel(lifetime)
+	context.AfterFunc(s.handoverCtx, func() {
+		wakeup.Sleep(lifetime, workloadGracePeriod)
+		cancelWorkloads()
+	})
 }
 
 // handoverReport is the result of a handover.
@@ -94,9 +104,9 @@ func (n *Node) Stop() error {
 	}
 	needsHandover := n.hooks.HasTransitionHooks() || n.attachedTables() != nil
 	if report := n.stop.report.Load(); report != nil && report.announced && needsHandover {
-		return report.err()
+		return errors.Join(report.err(), n.workloads.stillRunningError())
 	}
-	return nil
+	return n.workloads.stillRunningError()
 }
 
 // Shutdown is like Stop, but the handover may last until ctx is done. In that case Shutdown returns
@@ -117,7 +127,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		hooksErr = fmt.Errorf("%w: the hooks of %d partitions are still running: return from a hook when its "+
 			"context is canceled", ErrShutdownIncomplete, running)
 	}
-	return errors.Join(n.stop.report.Load().err(), hooksErr)
+	return errors.Join(n.stop.report.Load().err(), hooksErr, n.workloads.stillRunningError())
 }
 
 // awaitDone waits until the node has stopped or ctx is done. It reports whether the node has stopped.
@@ -157,6 +167,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 	}
 	if m := n.member.Load(); m != nil && ctx.Err() == nil {
 		m.shutDown(ctx, &n.stop)
+		n.drainRequests(n.stop.workloadsCtx, m)
 	}
 	n.terminate(ErrStopped)
 	return nil
@@ -167,7 +178,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 //
 //  1. The node announces the stop. The leader moves its primary roles and its vote while the node still serves.
 //  2. It waits for that handover, and for load balancers to notice that it is not ready.
-//  3. It releases its lease, and stops its hooks.
+//  3. It ends its remaining jobs and routed requests, releases its lease, and stops its hooks.
 //  4. It commits that it is down, and leaves gossip. Any remaining primary roles fail over.
 //
 // Step 3 must precede step 4, because that commit promotes new primaries without waiting for the lease to expire.
@@ -190,6 +201,8 @@ func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
 			signals.report.Store(m.concludeHandover(handover, observation.Announced))
 			close(signals.handoverEnded)
 			wakeup.Wait(signals.handoverCtx, withdrawTimer.C)
+			m.ownership.ReleaseAll(signals.workloadsCtx)
+			m.workloads.router.BeginStop()
 		case membership.ShutdownReleaseLease:
 			m.leases.Release()
 		case membership.ShutdownStopHooks:

@@ -53,6 +53,16 @@ func (n *Node) DialStream(ctx context.Context, nodeID, protocol string) (*stream
 	if err := validateProtocol(protocol); err != nil {
 		return nil, err
 	}
+	return n.dialStream(ctx, peer.App, nodeID, protocol)
+}
+
+// authenticateStream returns an error unless the remote end of conn may act as the given node.
+func (m *member) authenticateStream(conn net.Conn, nodeID string) error {
+	return m.port.RemoteCaller(conn).Authorize(nodeID)
+}
+
+// dialStream opens a stream of the given kind on a node's cluster port, and performs the stream handshake.
+func (n *Node) dialStream(ctx context.Context, kind peer.Kind, nodeID, protocol string) (*streams.Stream, error) {
 	t := n.Topology()
 	m := n.member.Load()
 	if !t.Bootstrapped() || m == nil {
@@ -65,11 +75,11 @@ func (n *Node) DialStream(ctx context.Context, nodeID, protocol string) (*stream
 	addr, _ := m.peers.resolveRaftAddr(target.UUID) // A registered node always has an address.
 	ctx, cancel := context.WithTimeout(ctx, streams.HandshakeTimeout)
 	defer cancel()
-	conn, err := m.port.Dial(ctx, peer.App, addr)
+	conn, err := m.port.Dial(ctx, kind, addr)
 	if err != nil {
 		return nil, fmt.Errorf("clusterkit: stream of %q to %s: %w", protocol, nodeID, err)
 	}
-	if err := m.port.RemoteCaller(conn).Authorize(nodeID); err != nil {
+	if err := m.authenticateStream(conn, nodeID); err != nil {
 		_ = conn.Close()
 		// Do not wrap err, which is a permanent error. The address from gossip may be stale,
 		// so a retry can succeed.

@@ -74,8 +74,7 @@ func (n *Node) startMemberTasks(m *member) {
 		return peer.NewServer(m.port, m, m.logger).Run(ctx)
 	})
 	n.startTask("streams", func(ctx context.Context) error {
-		authenticate := func(conn net.Conn, nodeID string) error { return m.port.RemoteCaller(conn).Authorize(nodeID) }
-		return n.peerStreams.Run(ctx, m.port.Streams(peer.App), m.record.ID, authenticate)
+		return n.peerStreams.Run(ctx, m.port.Streams(peer.App), m.record.ID, m.authenticateStream)
 	})
 	n.startTask("tunnels", func(ctx context.Context) error { return n.acceptTunnels(ctx, m.port.Streams(peer.Tunnel)) })
 
@@ -89,7 +88,11 @@ func (n *Node) startMemberTasks(m *member) {
 		if !n.awaitOpenStores(ctx) {
 			return nil
 		}
-		return m.maintainMembership(ctx)
+		err := m.maintainMembership(ctx)
+		if errors.Is(err, ErrLeft) {
+			n.drainRequests(ctx, m)
+		}
+		return err
 	})
 
 	// Raft commits the commands and applies them. The other tasks keep one cluster with a working leader and voters.
@@ -107,6 +110,7 @@ func (n *Node) startMemberTasks(m *member) {
 	// Each new topology goes to lookups and writes, and then to the application's hooks.
 	n.startTask("publish", func(ctx context.Context) error { return n.publishTopologies(ctx, m) })
 	n.startTask("ownership", n.CancelLostWrites)
+	n.startTask("workloads", func(ctx context.Context) error { return n.runWorkloads(ctx, m) })
 	n.startTask("hooks", func(context.Context) error {
 		defer close(m.hooksDone)
 		if !n.awaitOpenStores(m.hooksCtx) {
@@ -132,6 +136,7 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		joiner:       j,
 		ownership:    &n.Manager,
 		splitter:     &n.splitter,
+		workloads:    &n.workloads,
 		positions:    &n.positions,
 		tables:       n.tableReplicas,
 		declarations: n.declarations,

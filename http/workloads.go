@@ -1,0 +1,73 @@
+package http
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// WorkloadStats holds the counters of one route or job on one node.
+type WorkloadStats struct {
+	Workload topology.Workload
+	// Requests counts the requests of a route, by outcome.
+	Requests map[string]uint64
+	// Running is the number of calls of a job that have not returned.
+	Running int
+	// Failures counts the calls of a job that have failed or panicked.
+	Failures uint64
+}
+
+func (s scrape) collectWorkloads(all []WorkloadStats) {
+	for _, stats := range all {
+		for outcome, count := range stats.Requests {
+			s.send(prometheus.CounterValue, "route_requests_total", "Routed requests, by what this node did: local, "+
+				"forwarded, invalid (status 400), unavailable (503) or unknown (502).",
+				float64(count), []string{"route", "outcome"}, []string{stats.Workload.Name, outcome})
+		}
+		if stats.Workload.Kind == topology.WorkloadRoute {
+			continue
+		}
+		names := []string{"kind", "name"}
+		values := []string{string(stats.Workload.Kind), stats.Workload.Name}
+		s.send(prometheus.GaugeValue, "jobs_running", "Calls of a job or singleton that are running on this node.",
+			float64(stats.Running), names, values)
+		s.send(prometheus.CounterValue, "job_failures_total", "Calls of a job or singleton that failed or panicked.",
+			float64(stats.Failures), names, values)
+	}
+}
+
+// describeSingletons returns the singletons that the active nodes declare, sorted by name.
+func (h *Handler) describeSingletons(t *topology.Topology) []httpjson.Singleton {
+	declared := make(map[string]topology.Workload)
+	for _, n := range t.Nodes {
+		for _, w := range n.Workloads {
+			if w.Kind == topology.WorkloadSingleton && n.State == topology.NodeActive {
+				declared[w.Name] = w
+			}
+		}
+	}
+	singletons := []httpjson.Singleton{}
+	for _, name := range slices.Sorted(maps.Keys(declared)) {
+		p, err := h.locate(t, name)
+		if err != nil {
+			continue // The node has no topology.
+		}
+		singleton := httpjson.Singleton{Name: name, Partition: p.ID, Epoch: p.Epoch}
+		switch {
+		case !h.hasLease():
+			singleton.Problem = "its node is unknown, because the queried node has no quorum"
+		case p.Primary == "":
+			singleton.Problem = "not running: " + p.ID + " has no primary"
+		case !t.Node(p.Primary).Declares(declared[name]):
+			singleton.Problem = "not running: declare it on " + p.Primary + ", the primary of " + p.ID
+		default:
+			singleton.Node = p.Primary
+		}
+		singletons = append(singletons, singleton)
+	}
+	return singletons
+}

@@ -1,0 +1,240 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/workload/jobs"
+	"github.com/skshohagmiah/clusterkit/internal/workload/route"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// routeProtocol is the only protocol on streams of the kind peer.Route.
+	routeProtocol = "http"
+	// catchUpTimeout limits how long a stopping node waits for the others to learn the new primaries.
+	catchUpTimeout = time.Second
+)
+
+// workloads holds the routes and jobs that the application has declared. It is safe for concurrent use.
+type workloads struct {
+	router *route.Router
+
+	mu       sync.Mutex
+	declared []topology.Workload // only grows
+	jobs     []*jobs.Job
+}
+
+// list returns the value of Node.Workloads for this node. The caller must not modify it.
+func (w *workloads) list() []topology.Workload {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clip(w.declared)
+}
+
+// allJobs returns the declared jobs. The caller must not modify the result.
+func (w *workloads) allJobs() []*jobs.Job {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.jobs
+}
+
+// areListedIn reports whether a record has all declared workloads. The record may be nil.
+func (w *workloads) areListedIn(record *topology.Node) bool {
+	return record != nil && slices.Equal(record.Workloads, w.list())
+}
+
+// stillRunningError returns an ErrShutdownIncomplete that names a job that has not returned, or nil.
+func (w *workloads) stillRunningError() error {
+	for _, job := range w.allJobs() {
+		if job.Running() > 0 {
+			return fmt.Errorf("%w: %v is still running: return from a job when its context is canceled",
+				ErrShutdownIncomplete, job.Workload())
+		}
+	}
+	return nil
+}
+
+// declare validates a workload, calls install with workloads.mu held, and makes the node update its record.
+func (n *Node) declare(workload topology.Workload, install func()) error {
+	w := &n.workloads
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if slices.Contains(w.declared, workload) {
+		return fmt.Errorf("%w: %v is already declared: use another name", topology.ErrConflict, workload)
+	}
+	declared := append(slices.Clone(w.declared), workload)
+	// The other fields are valid, so only the workloads can fail the check that the leader will apply.
+	record := topology.Node{ID: n.config.NodeID, UUID: n.config.NodeID, Incarnation: 1, Workloads: declared}
+	if err := record.Validate(); err != nil {
+		return fmt.Errorf("%w: %w", topology.ErrInvalid, err)
+	}
+	install()
+	w.declared = declared
+	n.NotifySubscribers()
+	return nil
+}
+
+// AddRoute declares a route. ClusterKit.Route documents the details.
+func (n *Node) AddRoute(
+	name string, keyOf func(*http.Request) string, hashTags bool, handler http.Handler,
+) (routed http.Handler, err error) {
+	err = n.declare(topology.Workload{Kind: topology.WorkloadRoute, Name: name}, func() {
+		routed = n.workloads.router.Add(name, keyOf, hashTags, handler)
+	})
+	return routed, err
+}
+
+// AddJob declares a job or a singleton. ClusterKit.RunOnPrimary documents the details.
+func (n *Node) AddJob(workload topology.Workload, f func(context.Context, Token) error) error {
+	job := jobs.New(jobs.Config{
+		Workload: workload, Func: f, NodeID: n.config.NodeID, Ownership: &n.Manager, Go: goDetached, Logger: n.logger,
+	})
+	return n.declare(workload, func() { n.workloads.jobs = append(n.workloads.jobs, job) })
+}
+
+// WorkloadStats returns the counters of this node's routes and jobs.
+func (n *Node) WorkloadStats() []ckhttp.WorkloadStats {
+	var stats []ckhttp.WorkloadStats
+	for _, r := range n.workloads.router.Routes() {
+		stats = append(stats, ckhttp.WorkloadStats{Workload: r.Workload(), Requests: r.Counts()})
+	}
+	for _, job := range n.workloads.allJobs() {
+		stats = append(stats, ckhttp.WorkloadStats{
+			Workload: job.Workload(), Running: job.Running(), Failures: job.Failures(),
+		})
+	}
+	return stats
+}
+
+// newRouter connects the routes to the ownership and the cluster port.
+func (n *Node) newRouter() *route.Router {
+	return route.NewRouter(n.ctx, route.Config{
+		NodeID: n.config.NodeID, Ownership: &n.Manager, Policy: n.ports.HTTPAccess().Policy,
+		Dial: func(ctx context.Context, nodeID string) (net.Conn, error) {
+			return n.dialStream(ctx, peer.Route, nodeID, routeProtocol)
+		},
+		Go: goDetached, Logger: n.logger,
+	})
+}
+
+// runWorkloads waits for the first declaration, and then runs the routes and jobs until the node terminates.
+func (n *Node) runWorkloads(ctx context.Context, m *member) error {
+	if err := n.WaitUntil(ctx, func() (bool, error) { return len(n.workloads.list()) > 0, nil }); err != nil {
+		return err
+	}
+	var forwarded streams.Mux
+	listener, _ := forwarded.Listen(routeProtocol) // A new Mux has no other listener.
+	n.startTask("route streams", func(ctx context.Context) error {
+		return forwarded.Run(ctx, m.port.Streams(peer.Route), m.record.ID, m.authenticateStream)
+	})
+	n.tasks.Go(func() { n.workloads.router.Serve(listener) })
+	n.tasks.Go(n.CancelLostHolds)
+	n.startTask("release", m.releaseMovingPartitions)
+
+	changed, unsubscribe := n.Subscribe()
+	defer unsubscribe()
+	returned := make(chan struct{}, 1)
+	for {
+		for _, job := range n.workloads.allJobs() {
+			job.StartRuns(ctx, returned)
+		}
+		select {
+		case <-changed:
+		case <-returned:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// move identifies a move of a partition.
+type move struct {
+	partition int
+	session   uint64
+}
+
+// releaseMovingPartitions calls releasePartition for each move that waits for this node's routes and jobs.
+// It cancels that call when the move advances or is aborted.
+func (m *member) releaseMovingPartitions(ctx context.Context) error {
+	var releases sync.WaitGroup
+	defer releases.Wait()
+	running := make(map[move]context.CancelFunc)
+	return m.ownership.WaitUntil(ctx, func() (bool, error) {
+		t := m.topology()
+		for started, cancel := range running {
+			if p := t.Partitions[started.partition]; !m.mustRelease(p) || p.Move.Session != started.session {
+				cancel()
+				delete(running, started)
+			}
+		}
+		for _, p := range t.Partitions {
+			if !m.mustRelease(p) || running[move{p.Index, p.Move.Session}] != nil {
+				continue
+			}
+			releaseCtx, cancel := context.WithCancel(ctx) //#nosec G118 -- the loop above calls cancel
+			running[move{p.Index, p.Move.Session}] = cancel
+			releases.Go(func() { m.releasePartition(releaseCtx, p) })
+		}
+		return false, nil
+	})
+}
+
+// mustRelease reports whether a move of p waits for the routes and jobs of this process.
+func (m *member) mustRelease(p *topology.Partition) bool {
+	return p.Move != nil && p.Move.Releasing && p.Primary == m.record.ID && p.PrimaryIncarnation == m.record.Incarnation
+}
+
+// releasePartition ends the jobs and requests of p, and then acknowledges that until ctx is canceled.
+func (m *member) releasePartition(ctx context.Context, p *topology.Partition) {
+	m.ownership.Release(ctx, p)
+	for ctx.Err() == nil {
+		// The committed acknowledgement cancels ctx. Every other outcome leads to another attempt.
+		_, _ = m.propose(ctx, fsm.Ack{
+			Partition: p.Index, Node: m.record.ID, Incarnation: m.record.Incarnation,
+			Session: p.Move.Session, Step: fsm.AckReleased,
+		})
+		wakeup.Sleep(ctx, membershipRetryInterval)
+	}
+}
+
+// drainRequests lets the application's requests finish on a node that has given up its partitions.
+func (n *Node) drainRequests(ctx context.Context, m *member) {
+	ctx, cancel := context.WithTimeout(ctx, route.DrainTimeout)
+	defer cancel()
+	var drains sync.WaitGroup
+	defer drains.Wait()
+	if n.mounted.Load() != nil {
+		drains.Go(func() { _ = n.httpServer.Shutdown(ctx) }) // The task "http" closes the connections that remain.
+	}
+	if router := n.workloads.router; len(router.Routes()) > 0 {
+		router.BeginStop()
+		m.awaitPeersCaughtUp(ctx)
+		router.Drain(ctx)
+	}
+}
+
+// awaitPeersCaughtUp waits until the active nodes have this node's topology, and so forward no more requests to it.
+// A request that met a closing connection would have an unknown outcome.
+func (m *member) awaitPeersCaughtUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	t := m.topology()
+	for _, node := range t.Nodes {
+		if node.State == topology.NodeActive && node.ID != m.record.ID {
+			calls.Go(func() { _ = m.client.WaitVersion(ctx, node.RaftAddr, t.Version) }) // The node stops regardless.
+		}
+	}
+}

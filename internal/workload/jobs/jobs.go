@@ -1,0 +1,132 @@
+// Package jobs runs the application's functions on the primaries of partitions, and restarts those that fail.
+// Package ownership decides when a run may begin and when it must end.
+package jobs
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// backoffMin and backoffMax bound the delay before a failed job restarts.
+// A call that lasts longer than backoffMax resets the delay.
+const (
+	backoffMin = 100 * time.Millisecond
+	backoffMax = 30 * time.Second
+)
+
+// Config describes a job. All fields are required.
+type Config struct {
+	// Workload has the kind WorkloadJob or WorkloadSingleton.
+	Workload topology.Workload
+	// Func is the application's function.
+	Func      func(context.Context, ownership.Token) error
+	NodeID    string
+	Ownership *ownership.Manager
+	// Go runs a function in a goroutine that the node does not wait for, because Func may hang.
+	Go     func(func())
+	Logger *slog.Logger
+}
+
+// Job runs one function on this node. Its methods are safe for concurrent use.
+type Job struct {
+	config   Config
+	running  atomic.Int64
+	failures atomic.Uint64
+
+	mu sync.Mutex
+	// runs has the hold of each run that has not returned, by the partition in which it began.
+	// Invariant: no two of them cover the same key, and a singleton has at most one.
+	runs map[int]*ownership.Hold
+}
+
+// New returns a job without runs.
+func New(c Config) *Job { return &Job{config: c, runs: make(map[int]*ownership.Hold)} }
+
+// Workload returns the job's kind and name.
+func (j *Job) Workload() topology.Workload { return j.config.Workload }
+
+// Running returns the number of calls of the function that have not returned.
+func (j *Job) Running() int { return int(j.running.Load()) }
+
+// Failures returns the number of calls that have failed or panicked.
+func (j *Job) Failures() uint64 { return j.failures.Load() }
+
+// StartRuns starts the job in each partition that this node owns and that has no run. It does not block.
+// Call it after each change of the topology or the lease, and after each signal on returned, which must have
+// capacity 1. The contexts of the runs derive from ctx.
+func (j *Job) StartRuns(ctx context.Context, returned chan<- struct{}) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	manager, workload := j.config.Ownership, j.config.Workload
+	if workload.Kind == topology.WorkloadSingleton {
+		if len(j.runs) == 0 {
+			j.startLocked(manager.HoldKey(ctx, workload, workload.Name), returned)
+		}
+		return
+	}
+	earlier := slices.Collect(maps.Values(j.runs))
+	for _, p := range manager.Topology().Partitions {
+		if p.Primary != j.config.NodeID || j.runs[p.Index] != nil {
+			continue
+		}
+		// After a split, the run of the parent partition may still work on the keys of this one.
+		if !slices.ContainsFunc(earlier, func(h *ownership.Hold) bool { return h.Covers(p.Index) }) {
+			j.startLocked(manager.HoldPartition(ctx, workload, p.Index), returned)
+		}
+	}
+}
+
+// startLocked starts a run, unless hold is nil. The caller holds j.mu.
+func (j *Job) startLocked(hold *ownership.Hold, returned chan<- struct{}) {
+	if hold == nil {
+		return
+	}
+	j.runs[hold.Token.Partition] = hold
+	j.config.Go(func() {
+		j.callUntilDone(hold.Context(), hold.Token)
+		<-hold.Context().Done() // A job that has succeeded does not restart during the same ownership.
+		hold.End()
+		j.mu.Lock()
+		delete(j.runs, hold.Token.Partition)
+		j.mu.Unlock()
+		wakeup.Signal(returned)
+	})
+}
+
+// callUntilDone calls the function until it succeeds or ctx is canceled.
+func (j *Job) callUntilDone(ctx context.Context, token ownership.Token) {
+	for failures := 1; ctx.Err() == nil; failures++ {
+		started := time.Now()
+		err := j.call(ctx, token)
+		wasCanceled := ctx.Err() != nil && guard.FaultOf(err) == nil
+		if err == nil || wasCanceled {
+			return
+		}
+		if time.Since(started) > backoffMax {
+			failures = 1
+		}
+		j.failures.Add(1)
+		j.config.Logger.Warn("job failed", string(j.config.Workload.Kind), j.config.Workload.Name,
+			"partition", token.PartitionID, "attempt", failures, "error", guard.WithStack(err))
+		wakeup.Sleep(ctx, wakeup.Backoff(failures, backoffMin, backoffMax))
+	}
+}
+
+// call calls the function once. It cancels the call's context afterwards, which stops the goroutines of a failed call.
+func (j *Job) call(ctx context.Context, token ownership.Token) error {
+	j.running.Add(1)
+	defer j.running.Add(-1)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	return guard.Isolate(func() error { return j.config.Func(ctx, token) })
+}

@@ -1,0 +1,19 @@
+// Package route serves HTTP requests on the primary of their key.
+//
+// The entry node is the node that receives a request from a client. It finds the key, and either calls the handler or
+// forwards the request to the primary, with httputil.ReverseProxy over the cluster port. An envelope in a header
+// carries what HTTP does not, such as the key and the client's role. Only the server on the cluster port reads
+// envelopes, so a client cannot supply one.
+//
+// # Loops
+//
+// The envelope has the version of the topology in which the sender found the primary. The receiver waits until it has
+// applied that version. If it then finds another primary, its topology is strictly newer, and it forwards the request
+// with that version. Each further hop therefore needs another committed change of the primary. The receiver does not
+// send the request back for a retry, because the sender has streamed the body and no longer has it.
+//
+// # Retries
+//
+// A node retries a request only until it has obtained a connection for it. The handler therefore runs at most once.
+// Status 503 means that it has not run, and status 502 that it may have.
+package route

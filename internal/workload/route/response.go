@@ -1,0 +1,157 @@
+package route
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// interruptDelay is how long a handler may use its connection after the ownership has ended, for example to send a
+// WebSocket close frame.
+const interruptDelay = 200 * time.Millisecond
+
+// ownedResponse is the ResponseWriter of a handler on the owner. It detects streams. When the ownership ends, it also
+// interrupts the handler's reads and writes, which a canceled context does not.
+type ownedResponse struct {
+	http.ResponseWriter
+	hold         *ownership.Hold
+	stopWatching func() bool
+	responded    bool // the handler has written a final status
+
+	mu          sync.Mutex
+	hijacked    *hijackedConn
+	timer       *time.Timer // calls interrupt
+	interrupted bool        // the connection has an expired deadline
+	detached    bool        // the ResponseWriter must not be used by the timer
+}
+
+func newOwnedResponse(w http.ResponseWriter, hold *ownership.Hold) *ownedResponse {
+	r := &ownedResponse{ResponseWriter: w, hold: hold}
+	r.stopWatching = context.AfterFunc(hold.Context(), r.scheduleInterrupt)
+	return r
+}
+
+func (r *ownedResponse) lostOwnership() bool {
+	return errors.Is(context.Cause(r.hold.Context()), topology.ErrNotPrimary)
+}
+
+func (r *ownedResponse) scheduleInterrupt() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.detached && (r.lostOwnership() || r.hijacked != nil) {
+		r.timer = time.AfterFunc(interruptDelay, r.interrupt)
+	}
+}
+
+func (r *ownedResponse) interrupt() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.detached:
+	case r.hijacked != nil:
+		_ = r.hijacked.Close()
+	default:
+		controller := http.NewResponseController(r.ResponseWriter)
+		readErr := controller.SetReadDeadline(time.Now())
+		writeErr := controller.SetWriteDeadline(time.Now())
+		r.interrupted = readErr == nil || writeErr == nil
+	}
+}
+
+// detach prevents a later interrupt, and closes a hijacked connection. It may be called more than once.
+func (r *ownedResponse) detach() {
+	r.stopWatching()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.detached = true
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+	if r.hijacked != nil {
+		_ = r.hijacked.Close()
+	}
+}
+
+// finish completes the response after the handler has returned.
+func (r *ownedResponse) finish() {
+	if r.hijacked != nil {
+		// The handler may have passed the connection to other goroutines. It belongs to the hold until it closes.
+		if !wakeup.Wait(r.hold.Context(), r.hijacked.closed) {
+			grace, cancel := context.WithTimeout(context.Background(), interruptDelay)
+			defer cancel()
+			wakeup.Wait(grace, r.hijacked.closed)
+		}
+		return
+	}
+	r.detach()
+	if r.interrupted {
+		panic(http.ErrAbortHandler) // The server must not reuse the connection.
+	}
+	if !r.responded && r.lostOwnership() {
+		writeUnknown(r.ResponseWriter) // The server would respond with status 200 for a handler that gave up.
+	}
+}
+
+// WriteHeader implements http.ResponseWriter.
+func (r *ownedResponse) WriteHeader(status int) {
+	if status >= http.StatusOK {
+		r.responded = true
+	}
+	r.ResponseWriter.WriteHeader(status)
+}
+
+// Write implements http.ResponseWriter.
+func (r *ownedResponse) Write(p []byte) (int, error) {
+	r.responded = true
+	return r.ResponseWriter.Write(p)
+}
+
+// FlushError flushes for http.ResponseController.
+func (r *ownedResponse) FlushError() error {
+	r.responded = true
+	r.hold.MarkStream()
+	return http.NewResponseController(r.ResponseWriter).Flush()
+}
+
+// Flush implements http.Flusher.
+func (r *ownedResponse) Flush() { _ = r.FlushError() }
+
+// Hijack implements http.Hijacker.
+func (r *ownedResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	if r.lostOwnership() {
+		return nil, nil, topology.ErrNotPrimary
+	}
+	conn, buffered, err := http.NewResponseController(r.ResponseWriter).Hijack()
+	if err != nil {
+		return nil, nil, err
+	}
+	r.hold.MarkStream()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hijacked = &hijackedConn{Conn: conn, closed: make(chan struct{})}
+	return r.hijacked, buffered, nil
+}
+
+// Unwrap gives http.ResponseController access to the server's writer.
+func (r *ownedResponse) Unwrap() http.ResponseWriter { return r.ResponseWriter }
+
+// hijackedConn is a connection that reports when it is closed.
+type hijackedConn struct {
+	net.Conn
+	once   sync.Once
+	closed chan struct{}
+}
+
+// Close implements net.Conn.
+func (c *hijackedConn) Close() error {
+	defer c.once.Do(func() { close(c.closed) })
+	return c.Conn.Close()
+}

@@ -1,0 +1,244 @@
+package route
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// ownerTimeout limits how long a request waits for an owner. It outlasts a failover, and the time for which a
+	// planned move blocks new requests.
+	ownerTimeout = 5 * time.Second
+	// retryInterval is the delay between attempts while the topology does not change.
+	retryInterval = 100 * time.Millisecond
+	// maxKeyBytes equals the limit of a table.
+	maxKeyBytes = 4 << 10
+	// maxPeekBytes limits how much of a body the key function may read.
+	maxPeekBytes = 1 << 20
+)
+
+// The reasons why a request has no owner. Clients see them, so they name no node or address.
+var (
+	errBehind      = errors.New("this node has not learned the current topology")
+	errNoLease     = errors.New("this node cannot reach a quorum")
+	errNoPrimary   = errors.New("the partition of the key has no primary")
+	errUndeclared  = errors.New("the program on the primary of the key does not declare this route")
+	errUnreachable = errors.New("the primary of the key is unreachable")
+	errStopping    = errors.New("this node is stopping")
+)
+
+// outcome is what a node has done with a request.
+type outcome uint8
+
+const (
+	outcomeLocal outcome = iota
+	outcomeForwarded
+	outcomeInvalid
+	outcomeUnavailable
+	outcomeUnknown
+	outcomeCount
+)
+
+var outcomeNames = [outcomeCount]string{"local", "forwarded", "invalid", "unavailable", "unknown"}
+
+// Route is an http.Handler that runs another handler on the primary of each request's key.
+type Route struct {
+	router   *Router
+	workload topology.Workload
+	keyOf    func(*http.Request) string
+	hashTags bool
+	handler  http.Handler
+	counts   [outcomeCount]atomic.Uint64
+}
+
+// target says where a request must run.
+type target struct {
+	route string
+	// key is the text whose hash selects the partition.
+	key string
+	// version is the oldest topology that may decide the next hop.
+	version uint64
+}
+
+// Workload returns the kind and the name of the route.
+func (rt *Route) Workload() topology.Workload { return rt.workload }
+
+// Counts returns the number of requests that this node has handled, by outcome.
+func (rt *Route) Counts() map[string]uint64 {
+	counts := make(map[string]uint64, outcomeCount)
+	for i, name := range outcomeNames {
+		counts[name] = rt.counts[i].Load()
+	}
+	return counts
+}
+
+// ServeHTTP implements http.Handler on the entry node.
+func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	key, r := rt.findKey(r)
+	if key == "" || len(key) > maxKeyBytes {
+		rt.counts[outcomeInvalid].Add(1)
+		http.Error(w, fmt.Sprintf("clusterkit: the request has no valid key for %v: send a key of 1 to %d bytes",
+			rt.workload, maxKeyBytes), http.StatusBadRequest)
+		return
+	}
+	if rt.hashTags {
+		key, _ = ring.HashTag(key)
+	}
+	rt.dispatch(w, r, target{route: rt.workload.Name, key: key})
+}
+
+// findKey calls the key function. The returned request has the whole body, even if the function has read from it.
+func (rt *Route) findKey(r *http.Request) (string, *http.Request) {
+	if r.Body == nil || r.Body == http.NoBody {
+		return rt.keyOf(r), r
+	}
+	var peeked bytes.Buffer
+	probe := *r
+	probe.Body = http.MaxBytesReader(nil, io.NopCloser(io.TeeReader(r.Body, &peeked)), maxPeekBytes)
+	key := rt.keyOf(&probe)
+	if r.MultipartForm == nil {
+		removeMultipartFiles(&probe)
+	}
+	if peeked.Len() == 0 {
+		return key, r
+	}
+	restored := *r
+	restored.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(&peeked, r.Body), r.Body}
+	return key, &restored
+}
+
+// dispatch serves or forwards a request. It waits for up to ownerTimeout while it can do neither.
+func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
+	if r.Header.Get("Upgrade") == "" {
+		rt.router.inFlight.Add(1)
+		defer rt.router.inFlight.Add(-1)
+	}
+	started := time.Now()
+	err := rt.attempt(w, r, to)
+	if err == nil {
+		return
+	}
+	changed, unsubscribe := rt.router.config.Ownership.Subscribe()
+	defer unsubscribe()
+	for err != errStopping && r.Context().Err() == nil && time.Since(started) < ownerTimeout {
+		if err = rt.attempt(w, r, to); err == nil {
+			return
+		}
+		select {
+		case <-changed:
+		case <-time.After(retryInterval):
+		}
+	}
+	rt.counts[outcomeUnavailable].Add(1)
+	writeUnavailable(w, err)
+}
+
+// attempt tries once to serve or forward a request. After an error, it has neither read the body nor responded.
+func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to target) error {
+	router := rt.router
+	if router.lifetime.Err() != nil {
+		return errStopping
+	}
+	manager := router.config.Ownership
+	t, p := manager.Locate(to.key)
+	primary, err := nextHop(observation{
+		self: router.config.NodeID, topology: t, partition: p,
+		hasLease: manager.HasRequiredLease(), stopping: router.stopping.Load(),
+	}, rt.workload, to.version)
+	if err != nil {
+		return err
+	}
+	if primary.ID != router.config.NodeID {
+		to.version = t.Version
+		return rt.forward(w, r, primary, to)
+	}
+	hold := manager.HoldKey(r.Context(), rt.workload, to.key)
+	if hold == nil {
+		return errNoPrimary
+	}
+	rt.serveLocally(w, r, hold)
+	return nil
+}
+
+// observation is what a node knows when it chooses the next hop.
+type observation struct {
+	self      string
+	topology  *topology.Topology  // nil until the node has one
+	partition *topology.Partition // the partition of the key in topology
+	hasLease  bool
+	stopping  bool
+}
+
+// nextHop returns the node that should get a request, or the reason why there is none. It is pure.
+func nextHop(o observation, route topology.Workload, minVersion uint64) (*topology.Node, error) {
+	switch {
+	case o.topology == nil || o.topology.Version < minVersion:
+		return nil, errBehind
+	case !o.hasLease && !o.stopping:
+		// The node may be in a network partition. A request that it sent now would have an unknown outcome.
+		return nil, errNoLease
+	case o.stopping && !hasOtherCandidate(o):
+		return nil, errStopping
+	}
+	primary := o.topology.Node(o.partition.Serving())
+	if primary == nil {
+		return nil, errNoPrimary
+	}
+	if !primary.Declares(route) {
+		return nil, errUndeclared
+	}
+	return primary, nil
+}
+
+// hasOtherCandidate reports whether another node is the primary of the partition, or could take over from this one.
+func hasOtherCandidate(o observation) bool {
+	if o.partition.Primary != o.self {
+		return o.partition.Primary != ""
+	}
+	return o.partition.InSync() > 1
+}
+
+// serveLocally calls the handler, and ends the hold.
+func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, hold *ownership.Hold) {
+	defer hold.End()
+	rt.counts[outcomeLocal].Add(1)
+	response := newOwnedResponse(w, hold)
+	defer response.detach()
+	r = r.WithContext(hold.Context())
+	if r.MultipartForm == nil {
+		defer removeMultipartFiles(r)
+	}
+	rt.handler.ServeHTTP(response, r)
+	response.finish()
+}
+
+// removeMultipartFiles removes the temporary files of a copy of a request. The server does so only for the original.
+func removeMultipartFiles(r *http.Request) {
+	if r.MultipartForm != nil {
+		_ = r.MultipartForm.RemoveAll() // The response does not depend on it.
+	}
+}
+
+// writeUnavailable responds to a request that no handler has seen.
+func writeUnavailable(w http.ResponseWriter, reason error) {
+	w.Header().Set("Retry-After", "1")
+	http.Error(w, "clusterkit: "+reason.Error()+": send the request again", http.StatusServiceUnavailable)
+}
+
+// writeUnknown responds to a request that a handler may have executed.
+func writeUnknown(w http.ResponseWriter) {
+	http.Error(w, "clusterkit: the owner of the key failed or changed during the request: "+
+		"it may have run, so repeat it only if it is idempotent", http.StatusBadGateway)
+}

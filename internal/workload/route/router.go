@@ -1,0 +1,144 @@
+package route
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// DrainTimeout is how long a stopping node should wait for the requests that it is forwarding.
+	DrainTimeout = 3 * time.Second
+	// drainPollInterval is how often Drain checks for requests in flight.
+	drainPollInterval = 10 * time.Millisecond
+	// maxHeaderBytes fits the largest headers that an entry node accepts by default, and their envelope.
+	maxHeaderBytes = 8 * http.DefaultMaxHeaderBytes
+
+	// An HTTP/2 connection carries the requests of unrelated clients. Its window is the sum of the windows of its
+	// streams, so a handler that does not read its body cannot block the others.
+	streamsPerConn    = 30
+	streamWindowBytes = 128 << 10
+)
+
+// Config holds the dependencies of a Router. All fields are required.
+type Config struct {
+	NodeID    string
+	Ownership *ownership.Manager
+	// Dial opens an authenticated connection to the listener that another node has passed to Serve.
+	Dial func(ctx context.Context, nodeID string) (net.Conn, error)
+	// Policy resolves the roles of the clients of forwarded requests.
+	Policy *access.Policy
+	// Go runs a function in a new goroutine. The function returns soon after the Router's lifetime ends.
+	Go     func(func())
+	Logger *slog.Logger
+}
+
+// Router holds the routes of one node. It is safe for concurrent use.
+type Router struct {
+	config   Config
+	lifetime context.Context
+	server   *http.Server // serves the requests that other nodes forward
+	buffers  bufferPool
+	// inFlight counts the requests that Drain waits for. It omits upgrades, which do not end by themselves.
+	inFlight atomic.Int64
+	stopping atomic.Bool
+
+	mu     sync.RWMutex
+	routes map[string]*Route
+	peers  map[peerKey]*peer
+}
+
+// NewRouter returns a Router without routes. Its connections close when lifetime is canceled.
+func NewRouter(lifetime context.Context, c Config) *Router {
+	r := &Router{config: c, lifetime: lifetime, routes: make(map[string]*Route), peers: make(map[peerKey]*peer)}
+	//#nosec G112 -- only authenticated nodes connect. They close idle connections, which avoids a race with a request.
+	r.server = &http.Server{
+		Handler:        http.HandlerFunc(r.serveForwarded),
+		MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog:       slog.NewLogLogger(c.Logger.Handler(), slog.LevelWarn),
+		Protocols:      new(http.Protocols),
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams:          streamsPerConn,
+			MaxReceiveBufferPerStream:     streamWindowBytes,
+			MaxReceiveBufferPerConnection: streamsPerConn * streamWindowBytes,
+		},
+	}
+	r.server.Protocols.SetHTTP1(true)
+	r.server.Protocols.SetUnencryptedHTTP2(true) // The cluster port provides TLS.
+	return r
+}
+
+// Add returns a new route. The name must be unique. If hashTags is set, the hash tag of a key selects its partition.
+func (r *Router) Add(name string, keyOf func(*http.Request) string, hashTags bool, handler http.Handler) *Route {
+	route := &Route{
+		router: r, workload: topology.Workload{Kind: topology.WorkloadRoute, Name: name},
+		keyOf: keyOf, hashTags: hashTags, handler: handler,
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.routes[name] = route
+	return route
+}
+
+// Routes returns all routes, in no particular order.
+func (r *Router) Routes() []*Route {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return slices.Collect(maps.Values(r.routes))
+}
+
+// Serve serves the requests that other nodes forward, until the lifetime ends or Drain is called.
+// The listener must yield only connections from authenticated nodes.
+func (r *Router) Serve(l net.Listener) {
+	context.AfterFunc(r.lifetime, func() { _ = r.server.Close() })
+	_ = r.server.Serve(l) // The cluster port reports why it has closed.
+}
+
+// serveForwarded serves a request from another node.
+func (r *Router) serveForwarded(w http.ResponseWriter, request *http.Request) {
+	target, client, err := openEnvelope(request)
+	if err != nil {
+		http.Error(w, "clusterkit: "+err.Error(), http.StatusBadRequest)
+		return
+	}
+	r.mu.RLock()
+	route := r.routes[target.route]
+	r.mu.RUnlock()
+	if route == nil { // The sender's topology describes an earlier process of this node.
+		writeUnavailable(w, errUndeclared)
+		return
+	}
+	if client != (access.Identity{}) {
+		resolved, err := r.config.Policy.Client(client)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
+		request = request.WithContext(access.NewContext(request.Context(), resolved))
+	}
+	route.dispatch(w, request, target)
+}
+
+// BeginStop tells the router that the node is about to release its lease. The router then forwards without one.
+func (r *Router) BeginStop() { r.stopping.Store(true) }
+
+// Drain stops accepting requests from other nodes, and waits until no request is in flight or ctx is done.
+func (r *Router) Drain(ctx context.Context) {
+	_ = r.server.Shutdown(ctx) // The end of the lifetime closes the connections that remain.
+	for r.inFlight.Load() > 0 {
+		if !wakeup.Sleep(ctx, drainPollInterval) {
+			return
+		}
+	}
+}

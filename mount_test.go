@@ -1,0 +1,70 @@
+package clusterkit_test
+
+import (
+	"bufio"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+)
+
+func TestMount_EndpointsKeepTheirPathsAndAuthorization(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
+			ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/panic" {
+					panic("a bug")
+				}
+				w.WriteHeader(http.StatusTeapot)
+			}))
+		}, func(_ int, o *clusterkit.Options) { o.Security.AuthToken = "operator-token-0123456789abcdef01234567" })
+		for request, status := range map[string]int{
+			"POST /kv/set": 418, "GET /keys?partition=partition-1": 418, "GET /data/file": 418, "GET /rooms/": 418,
+			"GET /rooms//a": 418, "GET /panic": 0,
+			"GET /": 200, "GET /cluster": 200, "GET /health/": 200, "DELETE /cluster": 405, "GET /nodes/unknown": 404,
+			"POST /nodes/node-0/drain": 401, "GET /tables/t/keys?key=k": 401,
+		} {
+			if got := c.send(0, request, ""); got.status != status {
+				t.Errorf("%s: got status %d and %q, want %d", request, got.status, got.body, status)
+			}
+		}
+		wantReply(t, c.send(0, "POST /kv/set", "", "Sec-Fetch-Site: cross-site"), 403, "cross-origin")
+	})
+}
+
+func TestMount_ApplicationTrafficDoesNotStarveTheAPI(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		entered := make(chan struct{})
+		c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
+			ck.Mount(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+				entered <- struct{}{}
+				<-t.Context().Done()
+			}))
+		})
+		idle, err := c.Network(0).DialContext(t.Context(), "10.0.0.1:8080")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer idle.Close()
+		// The requests exceed the API's limits on connections and on the request rate.
+		for range 2100 {
+			conn, err := c.Network(0).DialContext(t.Context(), "10.0.0.1:8080")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			fmt.Fprint(conn, "GET /wait HTTP/1.0\r\n\r\n")
+			<-entered
+		}
+		started := time.Now()
+		fmt.Fprint(idle, "GET /cluster HTTP/1.0\r\n\r\n")
+		wantReply(t, readReply(http.ReadResponse(bufio.NewReader(idle), nil)), 200, "node-0")
+		wantReply(t, c.send(0, "GET /ready", ""), 200, "")
+		if took := time.Since(started); took > 10*time.Millisecond {
+			t.Errorf("the API took %v", took)
+		}
+	})
+}

@@ -1,0 +1,130 @@
+package clusterkit
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/skshohagmiah/clusterkit/internal/node"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Mount serves the application's handler on Options.HTTPAddr, so that other nodes and clients reach it at
+// Node.IP. The handler gets every request whose path is not an endpoint of the HTTP API. GET / lists those.
+//
+// The handler has the TLS settings and the browser checks of [ClusterKit.Serve]. It is otherwise open to
+// every client that reaches the address; wrap it in [ClusterKit.Authenticate] to require credentials.
+// The address speaks HTTP/1.1. The API's rate limits and its read and write timeouts do not apply to the
+// handler. Its clients may keep 10,000 connections in addition to those of the API, or an eighth of the
+// process's file limit if that is less. A further connection evicts the one that has been idle longest.
+//
+// A stopping node serves the handler until it has handed over its partitions. It then gives the requests in
+// flight up to three seconds.
+//
+// Call Mount before Start if hooks copy data through the handler. Like http.Handle, it panics if handler is
+// nil or if a handler is already mounted.
+func (c *ClusterKit) Mount(handler http.Handler) {
+	if handler == nil {
+		panic(fmt.Errorf("%w: the handler is nil: pass one to Mount", ErrInvalid))
+	}
+	mustDeclare(c.node.Mount(handler))
+}
+
+// RouteOption configures a route; see [ClusterKit.Route].
+type RouteOption func(*routeOptions)
+
+type routeOptions struct{ hashTags bool }
+
+// WithHashTags makes a route place keys as the tables of package replica do: "cart/{alice}/3" belongs to the
+// partition of "alice". The handler then runs on the node that stores the key. By default, a route hashes the
+// whole key, as GetPartition and Write do.
+func WithHashTags() RouteOption { return func(o *routeOptions) { o.hashTags = true } }
+
+// Route returns a handler that runs handler on the primary of each request's key. It works in any server.
+// Other nodes forward the request over the cluster port, including streamed bodies, HTTP/2 and WebSockets.
+// Every node must declare the route under the same name, before or after Start.
+//
+// The node that receives a request calls keyOf once. That function may read up to 1 MiB of the body, and
+// handler still gets all of it. Both functions are called concurrently.
+//
+// A forwarded request keeps its URL, headers, Host, RemoteAddr, path values, and the role from
+// [ClusterKit.Authenticate]. It loses Request.TLS and all other context values, so put middleware that sets
+// such values inside the route.
+//
+// The request's context is canceled, with the cause ErrNotPrimary, before the node loses the key. Reads and
+// writes of the connection fail 200 ms later. A planned move first gives the requests in flight three seconds,
+// and delays new ones until the next primary serves. A handler that has flushed or hijacked its response is a
+// stream, and gets 200 ms. A paused process observes the cancellation late, so store data with a table or
+// with [ClusterKit.Write].
+//
+// The handler runs at most once for each request. The route itself responds with these statuses:
+//   - 400 if keyOf returns "" or more than 4,096 bytes.
+//   - 503 with Retry-After if it finds no reachable owner for five seconds. The handler has not run.
+//   - 502 if the owner failed or lost the key before it responded. The handler may have run.
+//
+// The name has 1 to 64 characters from A-Z, a-z, 0-9, ".", "_" and "-". A node may declare 256 routes and jobs.
+// Like http.Handle, Route panics if the name is invalid or taken, or if an argument is nil.
+func (c *ClusterKit) Route(
+	name string, keyOf func(*http.Request) string, handler http.Handler, options ...RouteOption,
+) http.Handler {
+	if keyOf == nil || handler == nil {
+		panic(fmt.Errorf("%w: route %q has a nil argument: pass a key function and a handler", ErrInvalid, name))
+	}
+	var o routeOptions
+	for _, option := range options {
+		option(&o)
+	}
+	routed, err := c.node.AddRoute(name, keyOf, o.hashTags, handler)
+	mustDeclare(err)
+	return routed
+}
+
+// RunOnPrimary runs job once for each partition, on the partition's primary. It does not block, and each
+// call of job has its own goroutine. Every node must declare the job under the same name, before or after
+// Start. A partition whose primary has not declared it does not run it.
+//
+// The job must return when its context is canceled. That happens in these cases:
+//   - A planned move or a shutdown begins. The successor starts after the job has returned, or after ten
+//     seconds. The partition keeps serving during that time, so the job can still save its progress with
+//     context.WithoutCancel. Stop waits only five seconds in total; use Shutdown for a slower job.
+//   - The node's lease is about to expire. The successor does not wait, and may start 100 ms later.
+//   - The partition gets a new epoch on the same node, as in a split. The job restarts after it has returned.
+//
+// A paused process observes the cancellation late, so protect side effects with the token. If
+// Failover.OnQuorumLoss is Serve, a job also keeps running on a node in a network partition.
+//
+// If job returns an error or panics, the node logs that and calls it again, after a backoff that grows from
+// 100 ms to 30 s. If it returns nil, it runs again only after one of the cases above.
+//
+// RunOnPrimary panics if job is nil, or if the name is invalid or taken; see [ClusterKit.Route].
+func (c *ClusterKit) RunOnPrimary(name string, job func(ctx context.Context, partition int, token FencingToken) error) {
+	if job == nil {
+		panic(fmt.Errorf("%w: job %q is nil: pass a function", ErrInvalid, name))
+	}
+	workload := topology.Workload{Kind: topology.WorkloadJob, Name: name}
+	mustDeclare(c.node.AddJob(workload, func(ctx context.Context, token node.Token) error {
+		return job(ctx, token.Partition, FencingToken(token))
+	}))
+}
+
+// Singleton runs job on one node of the cluster: the primary of the key that equals name.
+// "clusterkit status" shows that node. The rules of [ClusterKit.RunOnPrimary] apply.
+//
+// A successor's token has a higher Epoch. Compare only that field, because a split can change the partition.
+func (c *ClusterKit) Singleton(name string, job func(ctx context.Context, token FencingToken) error) {
+	if job == nil {
+		panic(fmt.Errorf("%w: singleton %q is nil: pass a function", ErrInvalid, name))
+	}
+	workload := topology.Workload{Kind: topology.WorkloadSingleton, Name: name}
+	mustDeclare(c.node.AddJob(workload, func(ctx context.Context, token node.Token) error {
+		return job(ctx, FencingToken(token))
+	}))
+}
+
+// mustDeclare panics with the error of a declaration. Such an error is a bug in the program, and a caller that
+// ignored it would silently lack a route or a job.
+func mustDeclare(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
