@@ -18,8 +18,6 @@ import (
 	"fmt"
 	"log"
 	"net/http"
-	"net/http/httputil"
-	"net/url"
 	"strconv"
 	"sync"
 
@@ -46,17 +44,13 @@ func main() {
 	join := flag.String("join", "", "-http address of any member; empty for the first node")
 	flag.Parse()
 
-	s, err := newStore(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
-		Services: map[string]string{"kv": *addr}, // advertise the store's address to other nodes
-	})
+	s, err := newStore(clusterkit.Options{NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id})
 	if err != nil {
 		log.Fatal(err)
 	}
 
 	// Run starts the node, calls WaitReady, and shuts down gracefully on SIGINT or SIGTERM.
-	// Other nodes replicate through the handler, so it must serve for as long as the node runs.
-	if err := serve.Run(s.ck, serve.Config{Addr: *addr, Handler: s.routes(), ServesPeers: true}); err != nil {
+	if err := serve.Run(s.ck, serve.Config{Addr: *addr, Handler: s.routes()}); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -84,26 +78,22 @@ func newStore(o clusterkit.Options) (*store, error) {
 		return nil
 	})
 	ck.OnSplit(s.splitPartition)
+
+	// Other nodes reach these handlers at Node.IP.
+	peers := http.NewServeMux()
+	peers.HandleFunc("POST /replicate", s.replicate)
+	peers.HandleFunc("GET /copy/{partition}/{version}", s.serveCopy)
+	ck.Mount(peers)
 	return s, nil
 }
 
+// routes returns the handler for clients. It runs each request on the primary of its key.
 func (s *store) routes() http.Handler {
+	keyOf := func(r *http.Request) string { return r.PathValue("key") }
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /set/{key}/{value}", s.set)
-	mux.HandleFunc("GET /get/{key}", s.get)
-	mux.HandleFunc("POST /replicate", s.replicate)
-	mux.HandleFunc("GET /copy/{partition}/{version}", s.serveCopy)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// A forwarded request carries the sender's topology version. Catch up first, or two
-		// nodes could forward the request back and forth.
-		if version, err := strconv.ParseUint(r.Header.Get("Version"), 10, 64); err == nil {
-			if err := s.ck.WaitVersion(r.Context(), version); err != nil {
-				http.Error(w, err.Error(), http.StatusServiceUnavailable)
-				return
-			}
-		}
-		mux.ServeHTTP(w, r)
-	})
+	mux.Handle("POST /set/{key}/{value}", s.ck.Route("set", keyOf, http.HandlerFunc(s.set)))
+	mux.Handle("GET /get/{key}", s.ck.Route("get", keyOf, http.HandlerFunc(s.get)))
+	return mux
 }
 
 // set writes a key on the primary and replicates it before responding.
@@ -116,7 +106,7 @@ func (s *store) set(w http.ResponseWriter, r *http.Request) {
 			return call(ctx, n, "POST", "/replicate", rec, nil)
 		})
 	})
-	s.respond(w, r, "", err)
+	respond(w, "", err)
 }
 
 // get reads a key on the primary.
@@ -128,7 +118,7 @@ func (s *store) get(w http.ResponseWriter, r *http.Request) {
 		rec = s.data[p.Index][r.PathValue("key")]
 		return nil
 	})
-	s.respond(w, r, rec.Value, err)
+	respond(w, rec.Value, err)
 }
 
 // replicate stores a record sent by the partition's primary. Apply rejects a former primary.
@@ -141,7 +131,7 @@ func (s *store) replicate(w http.ResponseWriter, r *http.Request) {
 			return nil
 		})
 	}
-	s.respond(w, r, "", err)
+	respond(w, "", err)
 }
 
 // put stores rec unless the store has a later record for the key.
@@ -176,7 +166,7 @@ func (s *store) serveCopy(w http.ResponseWriter, r *http.Request) {
 		return nil
 	})
 	body, _ := json.Marshal(records) // strings and integers always encode
-	s.respond(w, r, string(body), err)
+	respond(w, string(body), err)
 }
 
 // copyPartition fetches a partition from its primary.
@@ -210,15 +200,8 @@ func (s *store) splitPartition(_ context.Context, split clusterkit.Split) error 
 	return nil
 }
 
-// respond writes text or err. If another node is the primary, it forwards the request there.
-func (s *store) respond(w http.ResponseWriter, r *http.Request, text string, err error) {
-	notPrimary, ok := errors.AsType[*clusterkit.NotPrimaryError](err)
-	if ok && notPrimary.Primary != nil {
-		r.Header.Set("Version", strconv.FormatUint(notPrimary.Version, 10))
-		primary := &url.URL{Scheme: "http", Host: notPrimary.Primary.Service("kv")}
-		httputil.NewSingleHostReverseProxy(primary).ServeHTTP(w, r)
-		return
-	}
+// respond writes text or err.
+func respond(w http.ResponseWriter, text string, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable) // the client should retry
 		return
@@ -234,7 +217,7 @@ func call(ctx context.Context, n clusterkit.Node, method, path string, body, res
 	if err != nil {
 		return err
 	}
-	r, err := http.NewRequestWithContext(ctx, method, "http://"+n.Service("kv")+path, bytes.NewReader(data))
+	r, err := http.NewRequestWithContext(ctx, method, "http://"+n.IP+path, bytes.NewReader(data))
 	if err != nil {
 		return err
 	}

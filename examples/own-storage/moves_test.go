@@ -51,7 +51,7 @@ func (l *simCluster) start(t *testing.T, c clock, i int) {
 	s, err := newStore(clusterkit.Options{
 		NodeID: fmt.Sprintf("node-%d", i), HTTPAddr: ip(i) + ":8080", RaftAddr: ip(i) + ":9001",
 		GossipAddr: ip(i) + ":10001", JoinAddr: join,
-		DataDir: filepath.Join(l.dir, ip(i)), Services: map[string]string{"kv": ip(i) + ":9080"},
+		DataDir: filepath.Join(l.dir, ip(i)),
 		Network: host, Clock: c, Logger: slog.New(slog.DiscardHandler),
 		Config:   &clusterkit.Config{PartitionCount: partitions, ReplicationFactor: 2},
 		Security: clusterkit.Security{Insecure: true},

@@ -40,9 +40,6 @@ type Config struct {
 	// Handler serves the requests. Cross-origin browser requests that could change state
 	// are rejected before they reach it.
 	Handler http.Handler
-	// ServesPeers reports that other nodes replicate or copy data through Handler. The
-	// server then stays up until the node has handed its partitions over and stopped.
-	ServesPeers bool
 }
 
 // Run starts the HTTP server and ck, and serves until the process receives SIGINT or
@@ -76,8 +73,8 @@ func run(ctx context.Context, ck *clusterkit.ClusterKit, listener net.Listener, 
 	}
 	CloseUnusedOnShutdown(server)
 
-	// The server does not wait for readiness. Peers may need it before this node is ready,
-	// and a node without a quorum should respond with 503 instead of refusing connections.
+	// The server does not wait for readiness. A node without a quorum should respond
+	// with 503 instead of refusing connections.
 	var tasks sync.WaitGroup
 	exited := make(chan error, 2)
 	tasks.Go(func() { exited <- server.Serve(listener) })
@@ -91,14 +88,8 @@ func run(ctx context.Context, ck *clusterkit.ClusterKit, listener net.Listener, 
 	}
 
 	logger.Info("shutting down")
-	var stopErr error
-	if config.ServesPeers {
-		stopErr = Shutdown(ck)
-		drain(server, cancelRequests)
-	} else {
-		drain(server, cancelRequests) // requests in flight still need the node
-		stopErr = Shutdown(ck)
-	}
+	drain(server, cancelRequests) // requests in flight still need the node
+	stopErr := Shutdown(ck)
 	if err := cmp.Or(runErr, stopErr); err != nil {
 		return err
 	}

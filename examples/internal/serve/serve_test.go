@@ -40,53 +40,41 @@ func listen(t *testing.T) net.Listener {
 
 // The handler starts the shutdown and then reports which happens first: the node stops,
 // or the server cancels the request.
-func TestRun_ShutdownOrder(t *testing.T) {
+func TestRun_DrainsTheServerBeforeItStopsTheNode(t *testing.T) {
 	t.Parallel()
 	const nodeStopped, requestCanceled = http.StatusGone, http.StatusServiceUnavailable
-	for _, tc := range []struct {
-		name        string
-		servesPeers bool
-		want        int
-	}{
-		{"server drains before the node stops", false, requestCanceled},
-		{"server for peers outlives the node", true, nodeStopped},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			t.Parallel()
-			ck := newNode(t, "127.0.0.1:0")
-			listener := listen(t)
-			ctx, shutDown := context.WithTimeout(t.Context(), time.Minute)
-			defer shutDown()
-			handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				shutDown()
-				select {
-				case <-ck.Done():
-					w.WriteHeader(nodeStopped)
-				case <-r.Context().Done():
-					w.WriteHeader(requestCanceled)
-				}
-			})
-			result := make(chan error, 1)
-			go func() { result <- run(ctx, ck, listener, Config{Handler: handler, ServesPeers: tc.servesPeers}) }()
-			if err := ck.WaitReady(ctx); err != nil {
-				t.Fatal(err)
-			}
+	ck := newNode(t, "127.0.0.1:0")
+	listener := listen(t)
+	ctx, shutDown := context.WithTimeout(t.Context(), time.Minute)
+	defer shutDown()
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		shutDown()
+		select {
+		case <-ck.Done():
+			w.WriteHeader(nodeStopped)
+		case <-r.Context().Done():
+			w.WriteHeader(requestCanceled)
+		}
+	})
+	result := make(chan error, 1)
+	go func() { result <- run(ctx, ck, listener, Config{Handler: handler}) }()
+	if err := ck.WaitReady(ctx); err != nil {
+		t.Fatal(err)
+	}
 
-			resp, err := http.Get("http://" + listener.Addr().String())
-			if err != nil {
-				t.Fatalf("the request in flight got no response: %v", err)
-			}
-			_ = resp.Body.Close()
-			if resp.StatusCode != tc.want {
-				t.Errorf("status = %d, want %d", resp.StatusCode, tc.want)
-			}
-			if err := <-result; err != nil {
-				t.Errorf("run = %v, want nil", err)
-			}
-			if err := ck.WaitReady(ctx); !errors.Is(err, clusterkit.ErrStopped) {
-				t.Errorf("WaitReady after run = %v, want ErrStopped", err)
-			}
-		})
+	resp, err := http.Get("http://" + listener.Addr().String())
+	if err != nil {
+		t.Fatalf("the request in flight got no response: %v", err)
+	}
+	_ = resp.Body.Close()
+	if resp.StatusCode != requestCanceled {
+		t.Errorf("status = %d, want %d", resp.StatusCode, requestCanceled)
+	}
+	if err := <-result; err != nil {
+		t.Errorf("run = %v, want nil", err)
+	}
+	if err := ck.WaitReady(ctx); !errors.Is(err, clusterkit.ErrStopped) {
+		t.Errorf("WaitReady after run = %v, want ErrStopped", err)
 	}
 }
 
