@@ -70,6 +70,7 @@ step scan $peers scan -duration 1s -system $tables,etcd-leader
 step restart bin/bench restart -system $tables
 step memory bin/bench memory -system $tables
 step forwarding bin/bench forwarding -runs 3 -duration 1s -system $tables
+step route bin/bench route
 step upgrade env CLUSTERKIT_IO_URING=off bin/bench upgrade
 step upgrade-uring env CLUSTERKIT_IO_URING=on bin/bench upgrade
 step form bin/bench form

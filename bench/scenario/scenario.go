@@ -20,6 +20,7 @@ func All() []command.Command {
 		formCommand,
 		joinCommand,
 		movesCommand,
+		routeCommand,
 		idleCommand,
 		unauthenticatedCommand,
 		replaceCommand,

@@ -32,6 +32,7 @@ func All() []cluster.System {
 		ServerSide,
 		ServerSideHTTP,
 		Plain,
+		Routed,
 		Sync,
 		SyncBroken,
 		Async,
