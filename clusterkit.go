@@ -84,7 +84,8 @@ func (c *ClusterKit) WaitReady(ctx context.Context) error {
 // the node (see Err), or that the node did not stop in time.
 //
 // The handover gets 4.5 s. If that cuts off OnTransition hooks or the writes of tables,
-// the error is ErrShutdownIncomplete. Use Shutdown if the hooks need more time.
+// the error is ErrShutdownIncomplete. The error is the same if a job has not returned half a second later.
+// Use Shutdown if the hooks or jobs need more time.
 //
 // Stop may be called more than once, before Start, and from a hook. It cancels the contexts of the
 // running hooks and waits two seconds for them. It then logs each hook that is still running.
@@ -100,7 +101,7 @@ func (c *ClusterKit) Stop() error {
 //
 // Shutdown returns nil if it has cut nothing short. ErrShutdownIncomplete names the partitions that
 // fail over without a handover, and counts the hooks that ignored the cancellation of their context.
-// Any other error is an earlier failure of the node; see Err.
+// It also names a job that is still running. Any other error is an earlier failure of the node; see Err.
 //
 // When ctx is done, Shutdown ends the handover and returns an ErrShutdownIncomplete that also wraps
 // ctx.Err(). The node then needs up to five more seconds; call Stop or use Done to wait for it.

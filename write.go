@@ -115,7 +115,8 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 }
 
 // Acquire waits until this node owns the partition. It does not request ownership; use
-// Admin.MovePartition for that.
+// Admin.MovePartition for that. A planned move does not wait for the caller. If it must, use
+// [ClusterKit.RunOnPrimary] or [ClusterKit.Singleton].
 //
 // Acquire returns the fencing token and a context derived from ctx. That context is canceled when
 // the node loses the partition: the epoch changes, a move revokes the role, the lease expires, or

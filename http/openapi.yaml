@@ -66,6 +66,18 @@ paths:
                   version: {type: integer}
                   moves: {type: integer}
                   states: {type: object, additionalProperties: {type: integer}}
+                  singletons:
+                    type: array
+                    description: The singleton jobs. Each has either the node that runs it, or a problem.
+                    items:
+                      type: object
+                      required: [name, partition, epoch]
+                      properties:
+                        name: {type: string}
+                        partition: {type: string}
+                        epoch: {type: integer}
+                        node: {type: string}
+                        problem: {type: string}
                   nodes: {type: object, additionalProperties: {$ref: "#/components/schemas/Load"}}
                   primaries: {$ref: "#/components/schemas/Spread"}
                   replicas: {$ref: "#/components/schemas/Spread"}
