@@ -176,5 +176,8 @@ func (c *Cache[V]) checkCall(ctx context.Context, key string) error {
 		return fmt.Errorf("cache %q: %w: the key has %d bytes: use at most %d",
 			c.name, clusterkit.ErrInvalid, len(key), MaxKeyBytes)
 	}
-	return cmp.Or(c.err, ctx.Err())
+	if c.err != nil {
+		return c.err
+	}
+	return ctx.Err()
 }

@@ -135,6 +135,22 @@ func TestGet_CallerOwnsTheValue(t *testing.T) {
 	})
 }
 
+func TestGet_CachesANilPointer(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		type user struct{ Name string }
+		var loads atomic.Int64
+		c := newCluster(t, testOptions, func(context.Context, string) (*user, error) {
+			if loads.Add(1) > 1 {
+				return nil, errors.New("the loader ran again")
+			}
+			return nil, nil
+		})
+		for i := range 3 {
+			c.expect(i, "key", nil)
+		}
+	})
+}
+
 func TestGet_ReturnsValuesOfAnySize(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		var loads atomic.Int64
@@ -153,7 +169,8 @@ func TestGet_ReturnsValuesOfAnySize(t *testing.T) {
 				t.Errorf("%d bytes took %d loads, want %d", size, got, wantLoads)
 			}
 		}
-		if _, err := c.App(0).Get(t.Context(), strings.Repeat("k", MaxKeyBytes+1)); !errors.Is(err, clusterkit.ErrInvalid) {
+		_, err := c.App(0).Get(t.Context(), strings.Repeat("k", MaxKeyBytes+1))
+		if !errors.Is(err, clusterkit.ErrInvalid) {
 			t.Errorf("a long key: %v", err)
 		}
 	})
@@ -183,7 +200,9 @@ func TestNew_InvalidDeclarationFailsStartAndCalls(t *testing.T) {
 			return err
 		},
 	} {
-		node, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: "a", HTTPAddr: "127.0.0.1:0", DataDir: t.TempDir()})
+		node, err := clusterkit.NewClusterKit(clusterkit.Options{
+			NodeID: "a", HTTPAddr: "127.0.0.1:0", DataDir: t.TempDir(),
+		})
 		must(t, err)
 		_, err = New(node, "first", testOptions, load).Get(t.Context(), "before Start")
 		must(t, err)

@@ -144,7 +144,9 @@ func TestRollingDeployment_OwnerLacksTheCacheOrHasAnotherType(t *testing.T) {
 			starts++
 			switch starts {
 			case 2:
-				otherType = New(node, "test", testOptions, func(context.Context, string) (string, error) { return "", nil })
+				otherType = New(node, "test", testOptions, func(context.Context, string) (string, error) {
+					return "", nil
+				})
 				return nil
 			case 3:
 				return nil

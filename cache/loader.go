@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // loaderStopTimeout is how long a stopping node waits for loaders. Hooks get the same time.
@@ -27,18 +25,15 @@ type loader struct {
 	options  Options
 	counters *counters
 	logger   *slog.Logger
-
-	// The wait for the goroutines needs a timeout, which a WaitGroup lacks. So it uses running and returned.
-	goroutines sync.WaitGroup
-	running    atomic.Int64
-	returned   chan struct{}
+	workers  *workers
+	running  atomic.Int64
 }
 
 // start loads a key in the background. It calls done exactly once, on another goroutine: when the function returns,
-// when the load times out, or with statusNoOwner when ctx is done.
-func (l *loader) start(ctx context.Context, key string, done func(response)) {
+// when the load times out, or with statusNoOwner when parent is done. The caller must eventually cancel parent.
+func (l *loader) start(parent context.Context, key string, done func(response)) {
 	started := time.Now()
-	ctx, cancel := context.WithTimeoutCause(ctx, l.options.LoadTimeout, errLoadTimeout)
+	ctx, cancel := context.WithTimeoutCause(parent, l.options.LoadTimeout, errLoadTimeout)
 	finish := func(r response) {
 		l.counters.countLoad(r.status(), time.Since(started))
 		done(r)
@@ -51,8 +46,7 @@ func (l *loader) start(ctx context.Context, key string, done func(response)) {
 		}
 	})
 	l.running.Add(1)
-	l.goroutines.Go(func() {
-		defer wakeup.Signal(l.returned)
+	l.workers.run(parent, func() {
 		defer l.running.Add(-1)
 		defer cancel()
 		var value []byte
@@ -85,10 +79,7 @@ func (l *loader) responseFor(value []byte, err error) response {
 func (l *loader) wait() {
 	ctx, cancel := context.WithTimeout(context.Background(), loaderStopTimeout)
 	defer cancel()
-	for l.running.Load() > 0 {
-		if !wakeup.Wait(ctx, l.returned) {
-			l.logger.Warn("cache loaders are still running after the node stopped", "count", l.running.Load())
-			return
-		}
+	if !l.workers.wait(ctx) {
+		l.logger.Warn("cache loaders are still running after the node stopped", "count", l.running.Load())
 	}
 }

@@ -51,7 +51,7 @@ func newService(node *clusterkit.ClusterKit, name string, options Options, typeH
 	}
 	s.loader = &loader{
 		load: load, options: options, counters: &s.counters,
-		logger: s.host.Logger().With("cache", name), returned: make(chan struct{}, 1),
+		logger: s.host.Logger().With("cache", name), workers: newWorkers(),
 	}
 	s.peers = &peers{host: s.host, protocol: protocolPrefix + name, tasks: s.tasks, byID: make(map[string]*peer)}
 	return s
@@ -102,8 +102,7 @@ type route struct {
 // It checks the lease itself, because with clusterkit.Serve a node stays the primary without one. That check comes
 // first: a lease for the current registration proves that later lookups include every failover of this node.
 func (s *service) locate(key string) route {
-	registration := registrationOf(s.host.Topology(), s.host.ID())
-	if s.host.LeaseRemaining(registration) <= 0 || s.tasks.Err() != nil {
+	if !s.host.HasCurrentLease() || s.tasks.Err() != nil {
 		return route{}
 	}
 	p, err := s.node.GetPartition(key)
@@ -121,16 +120,22 @@ func (s *service) locate(key string) route {
 func (s *service) get(ctx context.Context, key string) ([]byte, error) {
 	r := s.getFromOwner(ctx, key)
 	if !r.hasResult() && ctx.Err() == nil {
-		// Callers must not share a direct load, because an Invalidate cannot reach it.
 		s.counters.directLoads[r.status()].Add(1)
-		done := make(chan response, 1)
-		s.loader.start(ctx, key, func(r response) { done <- r })
-		r = <-done
+		r = s.loadDirectly(ctx, key)
 	}
 	if !r.hasResult() {
 		return nil, ctx.Err()
 	}
 	return r.result(s.options.Errors)
+}
+
+// loadDirectly runs the loader for one caller. Callers must not share this load, because Invalidate cannot reach it.
+func (s *service) loadDirectly(ctx context.Context, key string) response {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := make(chan response, 1)
+	s.loader.start(ctx, key, func(r response) { done <- r })
+	return <-done
 }
 
 func (s *service) getFromOwner(ctx context.Context, key string) response {

@@ -84,6 +84,12 @@ func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tableh
 // Service implements tablehost.Node.
 func (h tableHost) Service() tablehost.Service { return h.attachedTables() }
 
+// HasCurrentLease implements tablehost.Node.
+func (h tableHost) HasCurrentLease() bool {
+	m := h.member.Load()
+	return m != nil && m.leases.Valid(h.Registration())
+}
+
 // Logger implements tablehost.Node.
 func (h tableHost) Logger() *slog.Logger { return h.logger }
 

@@ -28,6 +28,9 @@ type Liveness interface {
 	// LeaseRemaining returns the time left on the node's lease for a registration, which is a Node.StateIndex, or 0.
 	// The result does not depend on OnQuorumLoss.
 	LeaseRemaining(registration uint64) time.Duration
+	// HasCurrentLease reports whether LeaseRemaining is positive for the registration in the node's topology.
+	// It usually needs no system call.
+	HasCurrentLease() bool
 	// Subscribe returns a channel that signals changes of the topology and the lease, and a function that ends
 	// the subscription.
 	Subscribe() (<-chan struct{}, func())
