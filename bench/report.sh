@@ -39,6 +39,7 @@ step writes $peers writes -system $table,etcd-batched,dragonboat -callers 64 -ro
 step writes-512 $peers writes -system $table,etcd-batched,dragonboat -callers 512 -duration 10s -rounds 1
 step ycsb-tuned $peers ycsb -system $table,etcd-batched -workloads B,E -duration 5s
 step ycsb $peers ycsb -duration 2s
+step cache $peers cache
 failover=("$peers" failover -trials 20 -kinds kill-follower,kill-leader,lose-follower,lose-leader)
 step failover "${failover[@]}" -system $table,etcd-fastest
 step failover-uring "${failover[@]}" -system table

@@ -1,5 +1,5 @@
 // Command peers is the bench command with other key-value stores added as systems, and with the
-// subcommand ycsb. It is a separate module because of their dependencies.
+// subcommands cache and ycsb. It is a separate module because of their dependencies.
 // Every system keeps three copies of each value.
 //
 //	make bench-peers
@@ -7,6 +7,8 @@
 package main
 
 import (
+	"log"
+	"os"
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -15,6 +17,9 @@ import (
 )
 
 func main() {
+	if config := os.Getenv(cacheNodeVariable); config != "" {
+		log.Fatal(serveCacheNode(config))
+	}
 	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, natsSystems, redisSystems)
-	command.Main(append(scenario.All(), ycsbCommand), systems)
+	command.Main(append(scenario.All(), cacheCommand, ycsbCommand), systems)
 }
