@@ -305,7 +305,9 @@ func (h *history) randomRegistration(id string) Command {
 			n.UUID = nodeName(h.pick(7)) + "-0"
 		}
 	}
-	n.Workloads = testWorkloads[:h.pick(2)]
+	if h.pick(2) == 0 {
+		n.Workloads = testWorkloads
+	}
 	return RegisterNode{Node: n, ReportsPositions: h.pick(2) == 0}
 }
 
