@@ -71,10 +71,11 @@ func (o *cacheOptions) compare(ctx context.Context, env *command.Env, w cacheWor
 	for _, system := range systems {
 		env.Logf("starting %s with values of %s", system, w.Name)
 		nodes, err := o.start(ctx, env, system, w)
-		defer nodes.Close()
 		if err != nil {
+			nodes.Close()
 			return fmt.Errorf("start %s: %w", system, err)
 		}
+		defer nodes.Close()
 		deployments[system] = nodes
 	}
 	for round := 0; round <= o.rounds; round++ {
