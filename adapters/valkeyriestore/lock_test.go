@@ -60,3 +60,21 @@ func TestUnlock_CanBeRepeatedAfterFailure(t *testing.T) {
 		}
 	})
 }
+
+func TestLock_IsReleasedWhenRenewLockOrStoreCloses(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		for _, renew := range []chan struct{}{make(chan struct{}), nil} {
+			locker, err := c.App(0).NewLock(t.Context(), "leader", &store.LockOptions{RenewLock: renew})
+			require.NoError(t, err)
+			ended, err := locker.Lock(t.Context())
+			require.NoError(t, err)
+			if renew != nil {
+				close(renew)
+			} else {
+				require.NoError(t, c.App(0).Close())
+			}
+			requireFree(t, c.App(1))
+			<-ended
+		}
+	})
+}
