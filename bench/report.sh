@@ -68,6 +68,7 @@ done
 step transact $peers transact -duration 3s -system $tables,etcd-leader
 step prefix-watchers $peers prefix-watchers -duration 3s -system $tables,etcd-leader
 step scan $peers scan -duration 1s -system $tables,etcd-leader
+step locks $peers locks
 step restart bin/bench restart -system $tables
 step memory bin/bench memory -system $tables
 step forwarding bin/bench forwarding -runs 3 -duration 1s -system $tables

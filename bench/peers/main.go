@@ -1,5 +1,5 @@
 // Command peers is the bench command with other key-value stores added as systems, and with the
-// subcommands cache and ycsb. It is a separate module because of their dependencies.
+// subcommands cache, locks and ycsb. It is a separate module because of their dependencies.
 // Every system keeps three copies of each value.
 //
 //	make bench-peers
@@ -17,9 +17,10 @@ import (
 )
 
 func main() {
+	runEtcdHolderIfRequested()
 	if config := os.Getenv(cacheNodeVariable); config != "" {
 		log.Fatal(serveCacheNode(config))
 	}
 	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, natsSystems, redisSystems)
-	command.Main(append(scenario.All(), cacheCommand, ycsbCommand), systems)
+	command.Main(append(scenario.All(), cacheCommand, locksCommand, ycsbCommand), systems)
 }

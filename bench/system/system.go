@@ -29,6 +29,7 @@ func All() []cluster.System {
 		TableVolatile,
 		TableShortLease,
 		TableCounter,
+		TableLocks,
 		ServerSide,
 		ServerSideHTTP,
 		Plain,
