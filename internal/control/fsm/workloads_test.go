@@ -16,6 +16,7 @@ func TestMove_PrimaryWithWorkloadsServesUntilItHasReleased(t *testing.T) {
 	topo, _ := Apply(&topology.Topology{}, 1, Entry{Commands: []Command{
 		Bootstrap{ClusterID: "c", Config: config, Hash: "xxhash64"},
 		register("a", nil), register("b", nil), Place{Replicas: []string{"a", "b"}},
+		Ack{Node: "b", Incarnation: 1, Session: 1, Step: AckCopied},
 	}})
 	const firstIndex, session = 2, 4
 	for i, step := range []struct {
