@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
 )
 
 func TestMount_EndpointsKeepTheirPathsAndAuthorization(t *testing.T) {
@@ -66,5 +67,30 @@ func TestMount_ApplicationTrafficDoesNotStarveTheAPI(t *testing.T) {
 		if took := time.Since(started); took > 10*time.Millisecond {
 			t.Errorf("the API took %v", took)
 		}
+	})
+}
+
+func TestMount_RequestCanUseTablesWhileItsNodeStops(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		entered := make(chan struct{})
+		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+			table := replica.New[int](ck, "numbers", replica.Options{})
+			ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				close(entered)
+				for i := range 20 {
+					time.Sleep(100 * time.Millisecond)
+					if err := table.Set(r.Context(), fmt.Sprint(i), i); err != nil {
+						http.Error(w, err.Error(), http.StatusInternalServerError)
+						return
+					}
+				}
+			}))
+		})
+		pending := c.sendAsync(0, "POST /fill", "")
+		<-entered
+		if err := c.Node(0).Stop(); err != nil {
+			t.Error(err)
+		}
+		wantReply(t, <-pending, 200, "")
 	})
 }

@@ -56,8 +56,10 @@ func newRoomService(ck *clusterkit.ClusterKit) http.Handler {
 				}
 			}
 		}))
-	return ck.Route("rooms", func(r *http.Request) string { return r.Header.Get("Room") }, mux)
+	return ck.Route("rooms", roomOf, mux)
 }
+
+func roomOf(r *http.Request) string { return r.Header.Get("Room") }
 
 // ownerOf returns the index of the node that owns a key.
 func ownerOf[A any](t *testing.T, c *replicatest.Cluster[A], key string) int {

@@ -1,2 +1,2 @@
-// Package interop has only tests. They use routes with connectrpc.com/connect, and singletons with go-co-op/gocron.
+// Package interop has only tests. They use routes with Connect and gRPC, and singletons with gocron.
 package interop
