@@ -82,12 +82,11 @@ func (c ownerCluster) move(key string, i int) {
 	}
 }
 
-// clientOn returns an HTTP client that opens a connection for each request.
+// clientOn returns a new HTTP client on a simulated host.
 func clientOn(network clusterkit.Network) *http.Client {
-	return &http.Client{Timeout: 5 * time.Minute, Transport: &http.Transport{
-		DialContext:       func(ctx context.Context, _, addr string) (net.Conn, error) { return network.DialContext(ctx, addr) },
-		DisableKeepAlives: true,
-	}}
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return network.DialContext(ctx, addr) }
+	transport := &http.Transport{DialContext: dial, IdleConnTimeout: time.Second}
+	return &http.Client{Timeout: 5 * time.Minute, Transport: transport}
 }
 
 // open sends a request such as "GET /path" to node i, from the same host. Headers have the form "Name: value".
