@@ -101,7 +101,8 @@ func (c *ClusterKit) Stop() error {
 //
 // Shutdown returns nil if it has cut nothing short. ErrShutdownIncomplete names the partitions that
 // fail over without a handover, and counts the hooks that ignored the cancellation of their context.
-// It also names a job that is still running. Any other error is an earlier failure of the node; see Err.
+// It also names a job that did not return in time.
+// Any other error is an earlier failure of the node; see Err.
 //
 // When ctx is done, Shutdown ends the handover and returns an ErrShutdownIncomplete that also wraps
 // ctx.Err(). The node then needs up to five more seconds; call Stop or use Done to wait for it.

@@ -214,7 +214,9 @@ func TestSingleton_StatusNamesItsNode(t *testing.T) {
 		name := c.keyOn(1)
 		for i, want := range []string{`"problem":"not running: declare it on node-1`, `"node":"node-1"`} {
 			c.Node(i).Singleton(name, func(context.Context, clusterkit.FencingToken) error { return nil })
-			eventually(t, "the declaration", func() bool { return c.Node(2).Snapshot().Node(nodeID(i)).Workloads != nil })
+			eventually(t, "the declaration", func() bool {
+				return c.Node(2).Snapshot().Node(nodeID(i)).Workloads != nil
+			})
 			wantReply(t, c.send(2, "GET /partitions/stats", ""), 200, want)
 		}
 	})
@@ -252,5 +254,26 @@ func TestRunOnPrimary_CoversEachKeyOnceThroughSplitAndRestart(t *testing.T) {
 		c.Restart(1)
 		c.WaitHealthy()
 		eventually(t, "a job in each new partition", func() bool { return running.Load() == finalCount })
+	})
+}
+
+func TestSingleton_ReportsAnErrorAfterItsCancellation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 3, noSetup)
+		name, starts := c.declareSingleton(func(ctx context.Context, node int) error {
+			<-ctx.Done()
+			if node == 1 {
+				return errors.New("cannot save the progress")
+			}
+			return ctx.Err()
+		})
+		nextStart(t, starts)
+		for _, node := range []int{2, 0} {
+			c.move(name, node)
+			nextStart(t, starts)
+		}
+		metric := fmt.Sprintf(`job_failures_total{kind="singleton",name=%q} `, name)
+		wantReply(t, c.send(1, "GET /metrics", ""), 200, metric+"1")
+		wantReply(t, c.send(2, "GET /metrics", ""), 200, metric+"0")
 	})
 }

@@ -94,3 +94,21 @@ func TestMount_RequestCanUseTablesWhileItsNodeStops(t *testing.T) {
 		wantReply(t, <-pending, 200, "")
 	})
 }
+
+func TestMount_DoesNotUseTheConnectionsOfARole(t *testing.T) {
+	const token = "reader-token-0123456789abcdef0123456789"
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
+			ck.Mount(ck.Authenticate(http.NotFoundHandler()))
+		}, func(_ int, o *clusterkit.Options) {
+			o.Security.AuthToken = "operator-token-0123456789abcdef01234567"
+			o.Security.Roles = []clusterkit.ClientRole{{
+				Name: "reader", Tokens: []string{token}, Limits: clusterkit.ClientLimits{Connections: 4},
+			}}
+		})
+		for range 5 { // Each request leaves an idle connection.
+			wantReply(t, c.send(0, "GET /page", "", "Authorization: Bearer "+token), 404, "")
+		}
+		wantReply(t, c.send(0, "GET /cluster", "", "Authorization: Bearer "+token), 200, "")
+	})
+}

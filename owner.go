@@ -49,7 +49,7 @@ func WithHashTags() RouteOption { return func(o *routeOptions) { o.hashTags = tr
 //
 // A forwarded request keeps its URL, headers, Host, RemoteAddr, path values, and the role from
 // [ClusterKit.Authenticate]. It loses Request.TLS and all other context values, so put middleware that sets
-// such values inside the route.
+// such values inside the route. Do the same with middleware that replaces the body or parses a multipart form.
 //
 // The request's context is canceled, with the cause ErrNotPrimary, before the node loses the key. Reads and
 // writes of the connection fail 200 ms later. A planned move first gives the requests in flight three seconds,

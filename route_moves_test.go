@@ -139,10 +139,23 @@ func TestRoute_MoveEndsRequestsInFlight(t *testing.T) {
 		// pause is how long the move waits for the handler.
 		pause time.Duration
 	}{
-		{"slow request", func(http.ResponseWriter, *http.Request) { time.Sleep(2 * time.Second) }, 200, 2 * time.Second},
+		{"slow request", func(http.ResponseWriter, *http.Request) {
+			time.Sleep(2 * time.Second)
+		}, 200, 2 * time.Second},
 		{"long poll", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, 502, 3 * time.Second},
-		{"hung handler", func(http.ResponseWriter, *http.Request) { time.Sleep(8 * time.Second) }, 502, 4 * time.Second},
-		{"stream", func(w http.ResponseWriter, r *http.Request) {
+		{"hung handler", func(http.ResponseWriter, *http.Request) {
+			time.Sleep(8 * time.Second)
+		}, 502, 4 * time.Second},
+		{"incomplete download", func(w http.ResponseWriter, r *http.Request) {
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
+		}, 0, 200 * time.Millisecond},
+		{"incomplete response", func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, "the first half")
+			<-r.Context().Done()
+		}, 502, 3 * time.Second},
+		{"event stream", func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "text/event-stream")
 			w.(http.Flusher).Flush()
 			<-r.Context().Done()
 		}, 200, 200 * time.Millisecond},
@@ -239,4 +252,34 @@ func TestRoute_IsolatedNodeRespondsInTime(t *testing.T) {
 		c.WaitHealthy()
 		wantReply(t, c.send(1, remote, ""), 200, "node-")
 	})
+}
+
+func TestRoute_StopLeavesTimeForRequests(t *testing.T) {
+	for name, durations := range map[string]struct{ job, request time.Duration }{
+		"job that outlasts Stop": {6 * time.Second, 100 * time.Millisecond},
+		"slow requests":          {0, 2900 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newRouteCluster(t, func(*clusterkit.ClusterKit, http.ResponseWriter, *http.Request) {
+					time.Sleep(durations.request)
+				})
+				key, starts := c.declareSingleton(func(ctx context.Context, _ int) error {
+					<-ctx.Done()
+					time.Sleep(durations.job)
+					return nil
+				})
+				nextStart(t, starts)
+				time.AfterFunc(time.Second, func() { _ = c.Node(1).Stop() }) // Stop reports the slow job.
+				var pending []<-chan reply
+				for range 200 {
+					pending = append(pending, c.sendAsync(0, "GET /work?key="+key, ""))
+					time.Sleep(40 * time.Millisecond)
+				}
+				for _, result := range pending {
+					wantReply(t, <-result, 200, "")
+				}
+			})
+		})
+	}
 }

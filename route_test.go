@@ -33,12 +33,16 @@ func newOwnerCluster(
 	}, options...)}
 }
 
+const formHeader = "Content-Type: application/x-www-form-urlencoded"
+
 func nodeID(i int) string { return fmt.Sprintf("node-%d", i) }
 
 func queryKey(r *http.Request) string { return r.URL.Query().Get("key") }
 
 // newRouteCluster returns three nodes that route all requests to the handler, by the query parameter "key".
-func newRouteCluster(t *testing.T, handler func(*clusterkit.ClusterKit, http.ResponseWriter, *http.Request)) ownerCluster {
+func newRouteCluster(
+	t *testing.T, handler func(*clusterkit.ClusterKit, http.ResponseWriter, *http.Request),
+) ownerCluster {
 	return newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 		serve := func(w http.ResponseWriter, r *http.Request) { handler(ck, w, r) }
 		ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(serve)))
@@ -185,16 +189,15 @@ func TestRoute_FindsKeys(t *testing.T) {
 			mux.Handle("/form", ck.Route("form", func(r *http.Request) string { return r.FormValue("key") }, echo))
 			ck.Mount(mux)
 		})
-		const form = "Content-Type: application/x-www-form-urlencoded"
 		for i := range 9 {
 			key := fmt.Sprintf("cart/{%s}/%d", c.keyOn(1), i)
 			wantReply(t, c.send(i%3, "GET /tags?key="+key, ""), 200, "node-1")
 			wantReply(t, c.send(i%3, "GET /whole?key="+key, ""), 200, c.partitionOf(key).Primary)
-			wantReply(t, c.send(i%3, "POST /form", "text=hello&key="+c.keyOn(2), form), 200, "node-2 hello")
+			wantReply(t, c.send(i%3, "POST /form", "text=hello&key="+c.keyOn(2), formHeader), 200, "node-2 hello")
 		}
 		wantReply(t, c.send(0, "GET /whole", ""), 400, "no valid key")
 		wantReply(t, c.send(0, "GET /whole?key="+strings.Repeat("k", 4097), ""), 400, "no valid key")
-		wantReply(t, c.send(0, "POST /form", "key=a&text="+strings.Repeat("x", 1<<20), form), 400, "no valid key")
+		wantReply(t, c.send(0, "POST /form", "key=a&text="+strings.Repeat("x", 1<<20), formHeader), 400, "no valid key")
 	})
 }
 

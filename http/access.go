@@ -252,7 +252,7 @@ func operatorIdentity(r *http.Request) access.Identity {
 // Operators and nodes are exempt, so that other clients cannot lock them out.
 func countConnection(w http.ResponseWriter, r *http.Request, client *access.Client) error {
 	role := client.Identity().Role
-	if role == access.OperatorRole || role == access.NodeRole {
+	if role == access.OperatorRole || role == access.NodeRole || connOf(r).mounted {
 		return nil
 	}
 	conn := connOf(r).limit

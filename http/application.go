@@ -1,6 +1,7 @@
 package http
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"time"
@@ -24,7 +25,10 @@ func (h *Handler) Serves(r *http.Request) bool {
 // counts toward a separate limit, so the application's clients cannot evict those of the API. The server's read and
 // write timeouts do not apply, because the handler may stream. A panic is logged, and aborts the response.
 func (h *Handler) ServeApplication(w http.ResponseWriter, r *http.Request, application http.Handler) {
-	connOf(r).limit.MoveToSecondaryPool()
+	conn := connOf(r)
+	conn.limit.MoveToSecondaryPool()
+	conn.mounted = true
+	r = r.WithContext(context.WithValue(r.Context(), connInfoKey{}, conn))
 	controller := http.NewResponseController(w)
 	_ = controller.SetReadDeadline(time.Time{}) // These calls fail only on a closed connection.
 	_ = controller.SetWriteDeadline(time.Time{})

@@ -47,6 +47,8 @@ func Listener(l net.Listener, logger *slog.Logger) net.Listener {
 type connInfo struct {
 	limit *connlimit.Conn // counts the connection toward the Listener's limit
 	local *localauth.Conn // records whether the client authenticated as the node's owner
+	// mounted is true if the request is for the application's handler, whose connections have their own limit.
+	mounted bool
 }
 
 type connInfoKey struct{}

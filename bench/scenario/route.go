@@ -31,7 +31,9 @@ var routeCommand = command.Command{
 				r := routeTrial{
 					Trial: t,
 					http:  &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: *workers}},
-					load:  workload.Config{Workers: *workers, Keys: workload.Uniform("key-", 1000), Timeout: time.Minute},
+					load: workload.Config{
+						Workers: *workers, Keys: workload.Uniform("key-", 1000), Timeout: time.Minute,
+					},
 				}
 				defer r.http.CloseIdleConnections()
 				if err := t.Settle(ctx); err != nil {

@@ -128,6 +128,7 @@ func (h *hub) leave(m *member) {
 func (h *hub) post(ctx context.Context, room, message string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	ctx = context.WithoutCancel(ctx) // The sender may leave now. The table has its own timeout.
 	_, err := h.history.Update(ctx, room, func(messages *[]string, _ *replica.KeyState) error {
 		all := append(*messages, message)
 		*messages = all[max(0, len(all)-historyLength):]

@@ -46,7 +46,8 @@ func TestGRPC_CallsRunOnTheOwner(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			for service, want := range map[string]codes.Code{c.Node(owner).GetMyNodeID(): codes.OK, "other": codes.NotFound} {
+			services := map[string]codes.Code{c.Node(owner).GetMyNodeID(): codes.OK, "other": codes.NotFound}
+			for service, want := range services {
 				request := &grpc_health_v1.HealthCheckRequest{Service: service}
 				if _, err := grpc_health_v1.NewHealthClient(conn).Check(ctx, request); status.Code(err) != want {
 					t.Errorf("through node %d: got %v, want %v", node, err, want)

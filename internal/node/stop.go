@@ -23,8 +23,10 @@ const (
 	stopTimeout = 9500 * time.Millisecond
 	// stopHandoverTimeout is the time that Stop allows for the announcement and the handover.
 	stopHandoverTimeout = 4500 * time.Millisecond
-	// workloadGracePeriod is how long jobs and requests may take to end after the time for the handover is up.
-	workloadGracePeriod = 500 * time.Millisecond
+	// releaseGracePeriod is how long local jobs and requests may take to end after the time for the handover is up.
+	releaseGracePeriod = 500 * time.Millisecond
+	// drainGracePeriod is the same for the requests that the node serves or forwards after it has reported down.
+	drainGracePeriod = 4 * time.Second
 	// announceTimeout limits one attempt to announce that this node is about to stop.
 	announceTimeout = 1500 * time.Millisecond
 	// reportDownTimeout limits the report that this node is down. Leaving gossip takes up to 500 ms more.
@@ -40,8 +42,8 @@ type stopSignals struct {
 	// handoverCtx is canceled when the time of any caller is up, or when the node terminates.
 	handoverCtx    context.Context
 	cancelHandover context.CancelFunc
-	// workloadsCtx is canceled workloadGracePeriod after handoverCtx, or when the node terminates.
-	workloadsCtx context.Context
+	// releaseCtx and drainCtx are canceled their grace periods after handoverCtx, or when the node terminates.
+	releaseCtx, drainCtx context.Context
 
 	report        atomic.Pointer[handoverReport] // nil if the node has had no handover
 	handoverEnded chan struct{}                  // closed after report is set
@@ -52,12 +54,18 @@ func (s *stopSignals) init(lifetime context.Context) {
 	s.requested = make(chan struct{})
 	s.handoverEnded = make(chan struct{})
 	s.handoverCtx, s.cancelHandover = context.WithCancel(lifetime)
-	var cancelWorkloads context.CancelFunc
-	s.workloadsCtx, cancelWorkloads = context.WithCancel(lifetime)
+	s.releaseCtx = s.afterHandover(lifetime, releaseGracePeriod)
+	s.drainCtx = s.afterHandover(lifetime, drainGracePeriod)
+}
+
+// afterHandover returns a child of lifetime that is canceled a grace period after handoverCtx.
+func (s *stopSignals) afterHandover(lifetime context.Context, grace time.Duration) context.Context {
+	ctx, cancel := context.WithCancel(lifetime)
 	context.AfterFunc(s.handoverCtx, func() {
-		wakeup.Sleep(lifetime, workloadGracePeriod)
-		cancelWorkloads()
+		wakeup.Sleep(lifetime, grace)
+		cancel()
 	})
+	return ctx
 }
 
 // handoverReport is the result of a handover.
@@ -104,9 +112,9 @@ func (n *Node) Stop() error {
 	}
 	needsHandover := n.hooks.HasTransitionHooks() || n.attachedTables() != nil
 	if report := n.stop.report.Load(); report != nil && report.announced && needsHandover {
-		return errors.Join(report.err(), n.workloads.stillRunningError())
+		return errors.Join(report.err(), n.workloads.unfinishedJobError())
 	}
-	return n.workloads.stillRunningError()
+	return n.workloads.unfinishedJobError()
 }
 
 // Shutdown is like Stop, but the handover may last until ctx is done. In that case Shutdown returns
@@ -127,7 +135,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		hooksErr = fmt.Errorf("%w: the hooks of %d partitions are still running: return from a hook when its "+
 			"context is canceled", ErrShutdownIncomplete, running)
 	}
-	return errors.Join(n.stop.report.Load().err(), hooksErr, n.workloads.stillRunningError())
+	return errors.Join(n.stop.report.Load().err(), hooksErr, n.workloads.unfinishedJobError())
 }
 
 // awaitDone waits until the node has stopped or ctx is done. It reports whether the node has stopped.
@@ -167,7 +175,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 	}
 	if m := n.member.Load(); m != nil && ctx.Err() == nil {
 		m.shutDown(ctx, &n.stop)
-		n.drainRequests(n.stop.workloadsCtx, m)
+		n.drainRequests(n.stop.drainCtx, m)
 	}
 	n.terminate(ErrStopped)
 	return nil
@@ -201,7 +209,8 @@ func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
 			signals.report.Store(m.concludeHandover(handover, observation.Announced))
 			close(signals.handoverEnded)
 			wakeup.Wait(signals.handoverCtx, withdrawTimer.C)
-			m.ownership.ReleaseAll(signals.workloadsCtx)
+			m.ownership.ReleaseAll(signals.releaseCtx)
+			m.workloads.recordRunningJobs()
 			m.workloads.router.BeginStop()
 		case membership.ShutdownReleaseLease:
 			m.leases.Release()

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
@@ -28,7 +29,8 @@ const (
 
 // workloads holds the routes and jobs that the application has declared. It is safe for concurrent use.
 type workloads struct {
-	router *route.Router
+	router     *route.Router
+	unfinished atomic.Pointer[jobs.Job] // set by recordRunningJobs
 
 	mu       sync.Mutex
 	declared []topology.Workload // only grows
@@ -54,15 +56,24 @@ func (w *workloads) areListedIn(record *topology.Node) bool {
 	return record != nil && slices.Equal(record.Workloads, w.list())
 }
 
-// stillRunningError returns an ErrShutdownIncomplete that names a job that has not returned, or nil.
-func (w *workloads) stillRunningError() error {
+// recordRunningJobs notes a job that has not returned when the stopping node gives up its lease. That job may overlap
+// with its successor, even if it returns before the node has stopped.
+func (w *workloads) recordRunningJobs() {
 	for _, job := range w.allJobs() {
 		if job.Running() > 0 {
-			return fmt.Errorf("%w: %v is still running: return from a job when its context is canceled",
-				ErrShutdownIncomplete, job.Workload())
+			w.unfinished.Store(job)
 		}
 	}
-	return nil
+}
+
+// unfinishedJobError returns an ErrShutdownIncomplete for the job that recordRunningJobs has found, or nil.
+func (w *workloads) unfinishedJobError() error {
+	job := w.unfinished.Load()
+	if job == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %v did not return in time: return from a job when its context is canceled",
+		ErrShutdownIncomplete, job.Workload())
 }
 
 // declare validates a workload, calls install with workloads.mu held, and makes the node update its record.

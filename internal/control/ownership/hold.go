@@ -87,32 +87,24 @@ func (h *Hold) survivesIn(v *view) bool {
 	return h.isRequest() || p.Epoch == h.Token.Epoch
 }
 
-// stopStage is the progress of ReleaseAll.
-type stopStage uint8
-
-const (
-	admitAll stopStage = iota
-	admitRequests
-	admitNone
-)
-
 // holdSet contains the holds that a planned move must wait for.
 type holdSet struct {
 	mu    sync.Mutex
 	holds map[*Hold]struct{}
 	// closedBy maps a partition to the session of the latest move that has blocked its new requests.
 	closedBy map[int]uint64
-	stage    stopStage
+	stopping bool // set by ReleaseAll
 }
 
 // admits reports whether h may begin in p. The caller holds s.mu.
 func (s *holdSet) admits(h *Hold, p *topology.Partition) bool {
-	releasing := p.Move != nil && p.Move.Releasing
-	if !h.isRequest() {
-		return s.stage == admitAll && !releasing
+	switch {
+	case s.stopping:
+		return false
+	case p.Move == nil || !p.Move.Releasing:
+		return true
 	}
-	closed := releasing && s.closedBy[p.Index] == p.Move.Session
-	return s.stage != admitNone && !closed
+	return h.isRequest() && s.closedBy[p.Index] != p.Move.Session
 }
 
 func (s *holdSet) remove(h *Hold) {
@@ -132,12 +124,6 @@ func (s *holdSet) filter(match func(*Hold) bool) []*Hold {
 		}
 	}
 	return found
-}
-
-func (s *holdSet) setStage(stage stopStage) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stage = stage
 }
 
 // HoldKey begins a hold on the partition of a key, which must not be empty. The hold's context derives from ctx.
@@ -208,13 +194,16 @@ func (m *Manager) Release(ctx context.Context, p *topology.Partition) {
 	m.releaseRequests(ctx, inPartition)
 }
 
-// ReleaseAll is Release for all partitions of a stopping node. When it returns, every hold is canceled, and no
-// other can begin.
+// ReleaseAll is Release for all partitions of a stopping node. It ends jobs and requests concurrently, so that a slow
+// job cannot use up the time of the requests. When it returns, every hold is canceled, and no other can begin.
 func (m *Manager) ReleaseAll(ctx context.Context) {
-	m.holds.setStage(admitRequests)
-	m.releaseJobs(ctx, anyHold)
-	m.holds.setStage(admitNone)
+	m.holds.mu.Lock()
+	m.holds.stopping = true
+	m.holds.mu.Unlock()
+	var jobs sync.WaitGroup
+	jobs.Go(func() { m.releaseJobs(ctx, anyHold) })
 	m.releaseRequests(ctx, anyHold)
+	jobs.Wait()
 	cancelHolds(m.holds.filter(anyHold))
 }
 

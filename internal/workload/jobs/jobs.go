@@ -4,6 +4,7 @@ package jobs
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -108,7 +109,7 @@ func (j *Job) callUntilDone(ctx context.Context, token ownership.Token) {
 	for failures := 1; ctx.Err() == nil; failures++ {
 		started := time.Now()
 		err := j.call(ctx, token)
-		wasCanceled := ctx.Err() != nil && guard.FaultOf(err) == nil
+		wasCanceled := ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
 		if err == nil || wasCanceled {
 			return
 		}

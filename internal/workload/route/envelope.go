@@ -24,7 +24,9 @@ const (
 	fieldRemoteAddr = "remote"
 	fieldRequestURI = "uri"
 	fieldPattern    = "pattern"
-	fieldPathValue  = "value" // once for each wildcard of the pattern
+	fieldPathValue  = "value"  // once for each wildcard of the pattern
+	fieldForm       = "form"   // Request.PostForm, if middleware has parsed it
+	fieldPreset     = "preset" // "Name:value", once for each response header that middleware has set
 	fieldRole       = "role"
 	fieldClient     = "client"
 )
@@ -37,8 +39,8 @@ var connectionHeaders = map[string]bool{
 	"Transfer-Encoding": true, "Upgrade": true, "Expect": true,
 }
 
-// sealEnvelope prepares a request for the next node.
-func sealEnvelope(r *httputil.ProxyRequest, to target) {
+// sealEnvelope prepares a request for the next node. The handler's response starts with the preset headers.
+func sealEnvelope(r *httputil.ProxyRequest, to target, preset http.Header) {
 	in, out := r.In, r.Out
 	// A handler must see the same request on every node, so restore what ReverseProxy has removed.
 	for name, values := range in.Header {
@@ -70,6 +72,14 @@ func sealEnvelope(r *httputil.ProxyRequest, to target) {
 	for _, name := range wildcards(in.Pattern) {
 		add(fieldPathValue, in.PathValue(name))
 	}
+	if len(in.PostForm) > 0 {
+		add(fieldForm, in.PostForm.Encode())
+	}
+	for name, values := range preset {
+		for _, value := range values {
+			add(fieldPreset, name+":"+value)
+		}
+	}
 	if client := access.FromContext(in.Context()); client != nil {
 		add(fieldRole, client.Identity().Role)
 		add(fieldClient, client.Identity().Name)
@@ -79,13 +89,15 @@ func sealEnvelope(r *httputil.ProxyRequest, to target) {
 
 // openEnvelope changes a forwarded request back into the one that the entry node received. It returns the request's
 // target, and the identity of its client, which is zero if the entry node has authenticated none.
-func openEnvelope(r *http.Request) (target, access.Identity, error) {
+// It adds the preset headers to response.
+func openEnvelope(r *http.Request, response http.Header) (target, access.Identity, error) {
 	fields, parseErr := url.ParseQuery(r.Header.Get(envelopeHeader))
 	version, versionErr := strconv.ParseUint(fields.Get(fieldVersion), 10, 64)
 	to := target{route: fields.Get(fieldRoute), key: fields.Get(fieldKey), version: version}
 	names := wildcards(fields.Get(fieldPattern))
 	values := fields[fieldPathValue]
-	if parseErr != nil || versionErr != nil || to.key == "" || len(names) != len(values) {
+	form, formErr := url.ParseQuery(fields.Get(fieldForm))
+	if errors.Join(parseErr, versionErr, formErr) != nil || to.key == "" || len(names) != len(values) {
 		return target{}, access.Identity{}, errMalformedEnvelope
 	}
 
@@ -99,6 +111,13 @@ func openEnvelope(r *http.Request) (target, access.Identity, error) {
 	for i, name := range names {
 		r.SetPathValue(name, values[i])
 	}
+	if len(form) > 0 {
+		r.PostForm = form
+	}
+	for _, header := range fields[fieldPreset] {
+		name, value, _ := strings.Cut(header, ":")
+		response.Add(name, value)
+	}
 	return to, access.Identity{Role: fields.Get(fieldRole), Name: fields.Get(fieldClient)}, nil
 }
 
@@ -106,7 +125,8 @@ func openEnvelope(r *http.Request) (target, access.Identity, error) {
 func wildcards(pattern string) (names []string) {
 	for segment := range strings.SplitSeq(pattern, "/") {
 		if strings.HasPrefix(segment, "{") && segment != "{$}" {
-			names = append(names, strings.Trim(segment, "{}."))
+			name, _, _ := strings.Cut(segment, ":") // Other routers allow a regular expression after the name.
+			names = append(names, strings.Trim(name, "{}."))
 		}
 	}
 	return names

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"net/http/httputil"
@@ -20,14 +21,18 @@ var discardLog = log.New(io.Discard, "", 0)
 
 // forward sends a request to the primary and relays the response. It returns an error only if it has sent nothing.
 func (rt *Route) forward(w http.ResponseWriter, r *http.Request, primary *topology.Node, to target) error {
-	exchange := &exchange{remaining: r.ContentLength}
+	exchange := new(exchange)
 	ctx := context.WithValue(r.Context(), exchangeKey{}, exchange)
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { exchange.maybeSent.Store(true) },
 	})
 	r = r.WithContext(ctx)
+	if len(r.PostForm) > 0 {
+		r.ContentLength = -1 // Middleware has read the body, and may have restored it. The envelope has the form.
+	}
 	if r.ContentLength != 0 && r.Body != nil {
 		exchange.body = r.Body
+		exchange.remaining = r.ContentLength
 		r.Body = exchange
 	}
 
@@ -36,9 +41,11 @@ func (rt *Route) forward(w http.ResponseWriter, r *http.Request, primary *topolo
 		Transport:  rt.router.peerFor(primary).transportFor(r),
 		BufferPool: &rt.router.buffers,
 		ErrorLog:   discardLog,
-		Rewrite:    func(request *httputil.ProxyRequest) { sealEnvelope(request, to) },
+		Rewrite:    func(request *httputil.ProxyRequest) { sealEnvelope(request, to, w.Header()) },
 		ModifyResponse: func(*http.Response) error {
 			rt.counts[outcomeForwarded].Add(1)
+			// The response has the preset headers as the handler has left them.
+			maps.DeleteFunc(w.Header(), func(name string, _ []string) bool { return !connectionHeaders[name] })
 			exchange.allowEarlyResponse(w, r)
 			return nil
 		},
@@ -52,10 +59,28 @@ func (rt *Route) forward(w http.ResponseWriter, r *http.Request, primary *topolo
 	if !exchange.maybeSent.Load() {
 		return errUnreachable
 	}
-	rt.counts[outcomeUnknown].Add(1)
 	exchange.allowEarlyResponse(w, r)
+	if bodyErr := exchange.bodyErr.Load(); bodyErr != nil {
+		rt.counts[outcomeInvalid].Add(1)
+		http.Error(w, "clusterkit: cannot forward the body: "+(*bodyErr).Error(), statusOfBodyError(*bodyErr))
+		return nil
+	}
+	rt.counts[outcomeUnknown].Add(1)
 	writeUnknown(w)
 	return nil
+}
+
+var errWrongLength = errors.New("its size differs from Request.ContentLength: " +
+	"middleware that replaces the body must set that field to -1, or run inside the route")
+
+func statusOfBodyError(err error) int {
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return http.StatusRequestEntityTooLarge
+	}
+	if errors.Is(err, errWrongLength) {
+		return http.StatusInternalServerError
+	}
+	return http.StatusBadRequest
 }
 
 // exchange is the state of one attempt to forward a request. It also wraps the request's body.
@@ -66,6 +91,7 @@ type exchange struct {
 	body      io.Reader // nil if the request has none
 	remaining int64     // the unread bytes of the body; negative if its length is unknown
 	consumed  atomic.Bool
+	bodyErr   atomic.Pointer[error] // set if the body has failed
 }
 
 type exchangeKey struct{}
@@ -75,10 +101,34 @@ func (e *exchange) Read(p []byte) (int, error) {
 	if e.consumed.Load() {
 		return 0, io.EOF
 	}
+	read := e.body.Read
+	if e.remaining > 0 {
+		read = e.readWithinLength
+	}
+	n, err := read(p)
+	if err == io.EOF {
+		e.consumed.Store(true)
+	} else if err != nil {
+		e.bodyErr.Store(new(err))
+	}
+	return n, err
+}
+
+// readWithinLength reads from a body of known length. It withholds the last bytes until it has seen the end, because
+// the handler would otherwise take the beginning of a longer body for all of it.
+func (e *exchange) readWithinLength(p []byte) (int, error) {
 	n, err := e.body.Read(p)
 	e.remaining -= int64(n)
-	if err == io.EOF || e.remaining == 0 {
-		e.consumed.Store(true)
+	if e.remaining == 0 && err == nil {
+		var extra int64
+		extra, err = io.CopyN(io.Discard, e.body, 1)
+		e.remaining -= extra
+	}
+	switch {
+	case e.remaining < 0 || (e.remaining > 0 && err == io.EOF):
+		return 0, errWrongLength
+	case err != nil && err != io.EOF:
+		return 0, err
 	}
 	return n, err
 }

@@ -104,7 +104,8 @@ func (r *Router) awaitLoss(key peerKey) {
 		node := manager.Topology().Node(key.nodeID)
 		switch {
 		case node == nil || node.Reason == topology.DownStopped:
-			wakeup.Sleep(r.lifetime, DrainTimeout) // A node that stops or leaves still finishes its requests.
+			// A node that stops or leaves first leaves gossip, and then finishes its requests.
+			wakeup.Sleep(r.lifetime, 2*DrainTimeout)
 			return
 		case node.StateIndex != key.registration:
 			return

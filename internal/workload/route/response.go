@@ -2,10 +2,13 @@ package route
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,7 +27,7 @@ type ownedResponse struct {
 	http.ResponseWriter
 	hold         *ownership.Hold
 	stopWatching func() bool
-	responded    bool // the handler has written a final status
+	status       int // the final status, or 0 if the handler has written none
 
 	mu          sync.Mutex
 	hijacked    *hijackedConn
@@ -95,28 +98,42 @@ func (r *ownedResponse) finish() {
 	if r.interrupted {
 		panic(http.ErrAbortHandler) // The server must not reuse the connection.
 	}
-	if !r.responded && r.lostOwnership() {
-		writeUnknown(r.ResponseWriter) // The server would respond with status 200 for a handler that gave up.
+	// A handler that has lost its key may have given up. The server would complete its response as a success.
+	switch {
+	case !r.lostOwnership():
+	case r.status == 0:
+		writeUnknown(r.ResponseWriter)
+	case r.status == http.StatusOK && !revealsTruncation(r.Header()):
+		panic(http.ErrAbortHandler)
 	}
+}
+
+// framedTypes are the prefixes of the content types that mark their own end, or that have none.
+var framedTypes = []string{"application/grpc", "application/connect+", "text/event-stream"}
+
+// revealsTruncation reports whether a client cannot mistake a part of the response for all of it.
+func revealsTruncation(header http.Header) bool {
+	isType := func(prefix string) bool { return strings.HasPrefix(header.Get("Content-Type"), prefix) }
+	return header.Get("Content-Length") != "" || slices.ContainsFunc(framedTypes, isType)
 }
 
 // WriteHeader implements http.ResponseWriter.
 func (r *ownedResponse) WriteHeader(status int) {
 	if status >= http.StatusOK {
-		r.responded = true
+		r.status = cmp.Or(r.status, status)
 	}
 	r.ResponseWriter.WriteHeader(status)
 }
 
 // Write implements http.ResponseWriter.
 func (r *ownedResponse) Write(p []byte) (int, error) {
-	r.responded = true
+	r.status = cmp.Or(r.status, http.StatusOK)
 	return r.ResponseWriter.Write(p)
 }
 
 // FlushError flushes for http.ResponseController.
 func (r *ownedResponse) FlushError() error {
-	r.responded = true
+	r.status = cmp.Or(r.status, http.StatusOK)
 	r.hold.MarkStream()
 	return http.NewResponseController(r.ResponseWriter).Flush()
 }

@@ -83,6 +83,12 @@ func (rt *Route) Counts() map[string]uint64 {
 
 // ServeHTTP implements http.Handler on the entry node.
 func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.MultipartForm != nil { // The owner fails too, so that a test with one node finds the mistake.
+		rt.counts[outcomeInvalid].Add(1)
+		http.Error(w, "clusterkit: middleware has consumed the multipart body: parse it inside the route",
+			http.StatusInternalServerError)
+		return
+	}
 	key, r := rt.findKey(r)
 	if key == "" || len(key) > maxKeyBytes {
 		rt.counts[outcomeInvalid].Add(1)
@@ -105,9 +111,7 @@ func (rt *Route) findKey(r *http.Request) (string, *http.Request) {
 	probe := *r
 	probe.Body = http.MaxBytesReader(nil, io.NopCloser(io.TeeReader(r.Body, &peeked)), maxPeekBytes)
 	key := rt.keyOf(&probe)
-	if r.MultipartForm == nil {
-		removeMultipartFiles(&probe)
-	}
+	removeMultipartFiles(&probe)
 	if peeked.Len() == 0 {
 		return key, r
 	}
@@ -217,9 +221,7 @@ func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, hold *owne
 	response := newOwnedResponse(w, hold)
 	defer response.detach()
 	r = r.WithContext(hold.Context())
-	if r.MultipartForm == nil {
-		defer removeMultipartFiles(r)
-	}
+	defer removeMultipartFiles(r)
 	rt.handler.ServeHTTP(response, r)
 	response.finish()
 }

@@ -100,7 +100,7 @@ func TestEnvelope_RoundTrips(t *testing.T) {
 		in.SetPathValue("room", rapid.String().Draw(t, "room"))
 		sent := target{route: "rooms", key: string(rapid.SliceOfN(rapid.Byte(), 1, 50).Draw(t, "key")), version: 7}
 		out := in.Clone(in.Context())
-		sealEnvelope(&httputil.ProxyRequest{In: in, Out: out}, sent)
+		sealEnvelope(&httputil.ProxyRequest{In: in, Out: out}, sent, nil)
 
 		var wire bytes.Buffer
 		if err := out.Write(&wire); err != nil {
@@ -110,7 +110,7 @@ func TestEnvelope_RoundTrips(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		received, _, err := openEnvelope(got)
+		received, _, err := openEnvelope(got, nil)
 		if err != nil || received != sent {
 			t.Fatalf("sent %+v, received %+v: %v", sent, received, err)
 		}
@@ -125,7 +125,7 @@ func TestEnvelope_RejectsMissingFields(t *testing.T) {
 	for _, envelope := range []string{"", "key=a", "version=1", "key=a&version=1&pattern=/{room}"} {
 		r := httptest.NewRequest("GET", "/route/", nil)
 		r.Header.Set(envelopeHeader, envelope)
-		if _, _, err := openEnvelope(r); !errors.Is(err, errMalformedEnvelope) {
+		if _, _, err := openEnvelope(r, nil); !errors.Is(err, errMalformedEnvelope) {
 			t.Errorf("%q: got %v", envelope, err)
 		}
 	}

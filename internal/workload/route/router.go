@@ -26,8 +26,9 @@ const (
 	maxHeaderBytes = 8 * http.DefaultMaxHeaderBytes
 
 	// An HTTP/2 connection carries the requests of unrelated clients. Its window is the sum of the windows of its
-	// streams, so a handler that does not read its body cannot block the others.
-	streamsPerConn    = 30
+	// streams, so a handler that does not read its body cannot block the others. The client opens up to 100 streams
+	// before it learns the server's limit, so a lower limit would refuse requests.
+	streamsPerConn    = 100
 	streamWindowBytes = 128 << 10
 )
 
@@ -107,7 +108,7 @@ func (r *Router) Serve(l net.Listener) {
 
 // serveForwarded serves a request from another node.
 func (r *Router) serveForwarded(w http.ResponseWriter, request *http.Request) {
-	target, client, err := openEnvelope(request)
+	target, client, err := openEnvelope(request, w.Header())
 	if err != nil {
 		http.Error(w, "clusterkit: "+err.Error(), http.StatusBadRequest)
 		return
