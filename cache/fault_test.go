@@ -179,3 +179,17 @@ func TestRollingDeployment_OwnerLacksTheCacheOrHasAnotherType(t *testing.T) {
 		}
 	})
 }
+
+func TestGet_WaitersOfAStoppedOwnerShareOneLoad(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, testOptions, countingLoader(5*time.Second))
+		key := keyOwnedBy(t, c.Node(2))
+		var callers sync.WaitGroup
+		for i := range 10 {
+			callers.Go(func() { c.expect(i%2, key, 2) })
+		}
+		time.Sleep(100 * time.Millisecond)
+		must(t, c.Node(2).Stop())
+		callers.Wait()
+	})
+}

@@ -118,7 +118,14 @@ func (s *service) locate(key string) route {
 
 // get returns the encoded value of a key. The caller must not modify it.
 func (s *service) get(ctx context.Context, key string) ([]byte, error) {
-	r := s.getFromOwner(ctx, key)
+	to := s.locate(key)
+	r := s.getFromOwner(ctx, key, to)
+	if !r.hasResult() && ctx.Err() == nil {
+		// All waiters of a load fail together when its owner stops. A new owner can merge them again.
+		if next := s.locate(key); next.owner != "" && next != to {
+			r = s.getFromOwner(ctx, key, next)
+		}
+	}
 	if !r.hasResult() && ctx.Err() == nil {
 		s.counters.directLoads[r.status()].Add(1)
 		r = s.loadDirectly(ctx, key)
@@ -138,8 +145,7 @@ func (s *service) loadDirectly(ctx context.Context, key string) response {
 	return <-done
 }
 
-func (s *service) getFromOwner(ctx context.Context, key string) response {
-	to := s.locate(key)
+func (s *service) getFromOwner(ctx context.Context, key string, to route) response {
 	switch to.owner {
 	case "":
 		return newResponse(statusNoOwner, nil)
