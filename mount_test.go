@@ -3,6 +3,7 @@ package clusterkit_test
 import (
 	"bufio"
 	"fmt"
+	"mime/multipart"
 	"net/http"
 	"testing"
 	"time"
@@ -110,5 +111,31 @@ func TestMount_DoesNotUseTheConnectionsOfARole(t *testing.T) {
 			wantReply(t, c.send(0, "GET /page", "", "Authorization: Bearer "+token), 404, "")
 		}
 		wantReply(t, c.send(0, "GET /cluster", "", "Authorization: Bearer "+token), 200, "")
+	})
+}
+
+func TestMount_RemovesTheFilesOfMultipartForms(t *testing.T) {
+	const body = "--b\r\nContent-Disposition: form-data; name=file; filename=a\r\n\r\ntext\r\n--b--\r\n"
+	bubble.Test(t, func(t *testing.T) {
+		uploads := make(chan *multipart.FileHeader, 1)
+		upload := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if err := r.ParseMultipartForm(0); err != nil {
+				t.Error(err)
+			}
+			uploads <- r.MultipartForm.File["file"][0]
+		})
+		c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
+			mux := http.NewServeMux()
+			mux.Handle("/mounted", upload)
+			mux.Handle("/routed", ck.Route("upload", queryKey, upload))
+			ck.Mount(mux)
+		})
+		for _, target := range []string{"/mounted", "/routed?key=a"} {
+			wantReply(t, c.send(0, "POST "+target, body, "Content-Type: multipart/form-data; boundary=b"), 200, "")
+			if file, err := (<-uploads).Open(); err == nil {
+				_ = file.Close()
+				t.Errorf("%s has left its temporary file", target)
+			}
+		}
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
+	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -88,7 +89,11 @@ func (n *Node) dispatchHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // Mount serves an application's handler at HTTPAddr. ClusterKit.Mount documents the details.
-func (n *Node) Mount(handler http.Handler) error {
+func (n *Node) Mount(application http.Handler) error {
+	var handler http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer route.RemoveMultipartFiles(r)
+		application.ServeHTTP(w, r)
+	})
 	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
 	handler = guardApplication(httpauth.NewGuard(n.config.HostNames()...), handler)
 	if !n.mounted.CompareAndSwap(nil, &handler) {

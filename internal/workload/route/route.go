@@ -111,7 +111,7 @@ func (rt *Route) findKey(r *http.Request) (string, *http.Request) {
 	probe := *r
 	probe.Body = http.MaxBytesReader(nil, io.NopCloser(io.TeeReader(r.Body, &peeked)), maxPeekBytes)
 	key := rt.keyOf(&probe)
-	removeMultipartFiles(&probe)
+	RemoveMultipartFiles(&probe)
 	if peeked.Len() == 0 {
 		return key, r
 	}
@@ -221,13 +221,13 @@ func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, hold *owne
 	response := newOwnedResponse(w, hold)
 	defer response.detach()
 	r = r.WithContext(hold.Context())
-	defer removeMultipartFiles(r)
+	defer RemoveMultipartFiles(r)
 	rt.handler.ServeHTTP(response, r)
 	response.finish()
 }
 
-// removeMultipartFiles removes the temporary files of a copy of a request. The server does so only for the original.
-func removeMultipartFiles(r *http.Request) {
+// RemoveMultipartFiles removes the temporary files of a copy of a request. The server does so only for the original.
+func RemoveMultipartFiles(r *http.Request) {
 	if r.MultipartForm != nil {
 		_ = r.MultipartForm.RemoveAll() // The response does not depend on it.
 	}

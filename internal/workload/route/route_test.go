@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -129,4 +130,8 @@ func TestEnvelope_RejectsMissingFields(t *testing.T) {
 			t.Errorf("%q: got %v", envelope, err)
 		}
 	}
+}
+
+func TestEnvelope_MatchesTheGoldenFile(t *testing.T) {
+	golden.Constants(t, "testdata/v7-envelope.golden", "envelope.go", "")
 }
