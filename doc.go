@@ -36,6 +36,13 @@
 // planned move wait for writes in flight. On any node except the primary they
 // return a [NotPrimaryError] that names the primary.
 //
+// # Running code on the owner
+//
+// [ClusterKit.Route] serves HTTP requests on the primary of their key.
+// [ClusterKit.RunOnPrimary] and [ClusterKit.Singleton] run background jobs there.
+// Package [github.com/skshohagmiah/clusterkit/cache] caches values on their owner,
+// and package [github.com/skshohagmiah/clusterkit/replica/lock] provides locks.
+//
 // # Operating a cluster
 //
 // [ClusterKit.Admin] drains nodes, moves partitions and changes settings. The
