@@ -52,14 +52,15 @@ type Options struct {
 	// BootstrapExpect of them and none belongs to a cluster. The others join it.
 	InitialMembers []string
 	// BootstrapExpect is the number of nodes that must be reachable before bootstrap, including the
-	// bootstrap node. It has no effect once the cluster exists.
+	// bootstrap node. It has no effect once the cluster has a member.
 	//
 	// With JoinAddr, it forms a cluster from identical nodes whose names are not known in advance.
 	// JoinAddr must resolve to, or list, all nodes, including those that are not ready. A node joins
 	// the cluster of any of them. If none has a cluster, they choose one node to bootstrap it. Use the
 	// same value on all nodes, and more than half of the number that you start: 3 suits three to five
 	// nodes. Two groups of this size that cannot find each other form two clusters;
-	// docs/design/membership.md has the exact condition. Default: 0, so the node only joins.
+	// docs/design/membership.md has the exact condition. No node is ready or a primary until this many
+	// nodes have reached the new cluster. Default: 0, so the node only joins.
 	//
 	// With InitialMembers, it must be a majority of them. Default: the smallest majority.
 	BootstrapExpect int

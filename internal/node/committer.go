@@ -55,6 +55,9 @@ type committer struct {
 	rebalancer *rebalance.Loop
 	lifetime   context.Context // canceled when the node terminates
 
+	// expectedNodes is BootstrapExpect if the node discovers its initial members, and 0 otherwise.
+	expectedNodes int
+
 	collectSplitVotes func(context.Context) []admission.SplitVote
 	collectResponders func(context.Context) map[string]uint64
 
@@ -157,11 +160,17 @@ func (c *committer) admitPeerRegistration(ctx context.Context, caller peer.Calle
 	return err
 }
 
-// checkRegistration returns an error if the record conflicts with another node, or if gossip has
-// not reported the node as alive. Only topology.ErrInvalid and topology.ErrConflict are final.
+// checkRegistration returns an error if the record conflicts with another node, if gossip has
+// not reported the node as alive, or if a new cluster still waits for BootstrapExpect nodes.
+// Only topology.ErrInvalid and topology.ErrConflict are final.
 func (c *committer) checkRegistration(record topology.Node) error {
-	err := rebalance.Admit(c.store.Topology(), c.gossip.Members(), record)
+	t := c.store.Topology()
+	gossiped := c.gossip.Members()
+	err := rebalance.Admit(t, gossiped, record)
 	if err == nil {
+		if len(t.Nodes) == 0 && c.expectedNodes > 0 {
+			return membership.CheckFirstMember(record.ID, c.nodeID, c.expectedNodes, gossiped)
+		}
 		return nil
 	}
 	if inUse, ok := errors.AsType[rebalance.InUseError](err); ok {

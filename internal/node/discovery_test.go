@@ -232,3 +232,125 @@ func TestBootstrapExpect_CountsOnlyAuthenticatedNodes(t *testing.T) {
 		expectWaiting(t, "found 1 of the 3", nodes[0])
 	})
 }
+
+// TestBootstrapExpect_ResolvesSplitVote covers two candidates that never appear in each other's DNS answers.
+func TestBootstrapExpect_ResolvesSplitVote(t *testing.T) {
+	pairs := map[int][]int{1: {3}, 3: {1}, 2: {4}, 4: {2}}
+	for name, lasting := range map[string]map[int][]int{
+		"both candidates find both voters": {1: {3, 4}, 2: {3, 4}, 3: {1, 2, 4}, 4: {1, 2, 3}},
+		"b finds only its own voter":       {1: {3, 4}, 2: {4}, 3: {1}, 4: {2, 3}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateDeployment(t, func(t *testing.T, d *deployment) {
+				d.setAnswer(func(asker int) []int { return pairs[asker] })
+				nodes := startAll(t, d.options(t, "a", "b", "c", "d"))
+				expectWaiting(t, "found 2 of the 3", nodes...)
+				d.setAnswer(func(asker int) []int { return lasting[asker] })
+				awaitOneCluster(t, nodes...)
+			})
+		})
+	}
+}
+
+// startAndIsolateWinner starts the nodes, and isolates the first one as soon as it has stored a cluster ID.
+// It returns after the votes for that node have expired.
+func (d *deployment) startAndIsolateWinner(t *testing.T, options []config.Options) []*Node {
+	var nodes []*Node
+	var starts sync.WaitGroup
+	defer starts.Wait()
+	for _, o := range options {
+		node := create(t, o)
+		nodes = append(nodes, node)
+		starts.Go(func() {
+			if err := node.Start(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	for deadline := time.Now().Add(waitTimeout); nodes[0].ClusterID() == ""; time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the first node has not bootstrapped")
+		}
+	}
+	d.network.Isolate("10.0.0.1")
+	time.Sleep(2 * membership.FormationTimeout)
+	return nodes
+}
+
+// expectIdle checks that the node is not ready for the given reason, and that its cluster has no primary.
+func expectIdle(t *testing.T, reason string, node *Node) {
+	t.Helper()
+	if got := describeFailures(node.Ready()); !strings.Contains(got, reason) {
+		t.Errorf("%s has readiness %q, want %q", node.ID(), got, reason)
+	}
+	for _, p := range node.Topology().Partitions {
+		if p.Primary != "" {
+			t.Fatalf("%s is the primary of %s", p.Primary, p.ID)
+		}
+	}
+}
+
+func TestBootstrapExpect_LoneWinnerServesNothing(t *testing.T) {
+	simulateDeployment(t, func(t *testing.T, d *deployment) {
+		d.publish(1, 2, 3)
+		options := d.options(t, "a", "b", "c")
+		nodes := d.startAndIsolateWinner(t, options)
+		expectIdle(t, "1 of the 3", nodes[0])
+
+		_ = nodes[0].Stop()
+		nodes[0] = start(t, options[0])
+		time.Sleep(membership.FormationTimeout)
+		expectIdle(t, "1 of the 3", nodes[0])
+
+		d.network.Heal()
+		awaitOneCluster(t, nodes...)
+	})
+}
+
+func TestBootstrapExpect_ReplacedWinnerStops(t *testing.T) {
+	simulateDeployment(t, func(t *testing.T, d *deployment) {
+		d.publish(1, 2, 3, 4)
+		options := d.options(t, "a", "b", "c", "d", "e")
+		nodes := d.startAndIsolateWinner(t, options[:4])
+		awaitOneCluster(t, nodes[1:]...)
+
+		// Node e reaches only the winner.
+		d.network.Heal()
+		for _, ip := range []string{"10.0.0.2", "10.0.0.3", "10.0.0.4"} {
+			d.network.Isolate(ip)
+		}
+		follower := start(t, options[4])
+		time.Sleep(membership.FormationTimeout)
+		expectIdle(t, "2 of the 3", nodes[0])
+		expectIdle(t, "2 of the 3", follower)
+
+		d.network.Heal()
+		time.Sleep(membership.FormationTimeout)
+		for node, fix := range map[*Node]string{nodes[0]: "wipe DataDir", follower: "restart this node"} {
+			if err := node.Err(); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), fix) {
+				t.Fatalf("%s: Err = %v, want ErrRefused with %q", node.ID(), err, fix)
+			}
+		}
+		options[0].DataDir = t.TempDir()
+		awaitOneCluster(t, nodes[1], nodes[2], nodes[3], start(t, options[0]), start(t, options[4]))
+	})
+}
+
+// TestBootstrapExpect_DoesNotAffectASmallerCluster restarts the only member of a cluster, as after a scale-down.
+func TestBootstrapExpect_DoesNotAffectASmallerCluster(t *testing.T) {
+	simulateDeployment(t, func(t *testing.T, d *deployment) {
+		o := d.options(t, "a")[0]
+		o.BootstrapExpect = 1
+		node := start(t, o)
+		awaitReady(t, node)
+		_ = node.Stop()
+		o.BootstrapExpect = 3
+		node = start(t, o)
+		awaitReady(t, node)
+
+		d.publish(2, 3, 4)
+		awaitOneCluster(t, startAll(t, d.options(t, "b", "c", "d"))...)
+		time.Sleep(5 * time.Second) // The other cluster must not stop a node that may hold data.
+		awaitReady(t, node)
+	})
+}

@@ -62,6 +62,9 @@ func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 			return j.WatchForSplitBrain(ctx, m.port, m.topology)
 		})
 	}
+	if n.config.DiscoversMembers() {
+		n.startTask("rival cluster", func(ctx context.Context) error { return j.WatchForRival(ctx, m.store) })
+	}
 	return nil
 }
 
@@ -281,6 +284,9 @@ func (m *member) newCommitter(lifetime context.Context) *committer {
 		client: m.client, gossip: m.gossip, store: m.store, leases: m.leases, rebalancer: m.rebalancer,
 		collectSplitVotes: m.collectSplitVotes, restartLock: make(chan struct{}, 1),
 		collectResponders: m.collectResponders,
+	}
+	if m.config.DiscoversMembers() {
+		c.expectedNodes = m.config.BootstrapExpect
 	}
 	c.revokeAcks = newAckBatcher(c.commitAcks)
 	c.copyAcks = newAckBatcher(c.commitAcks)

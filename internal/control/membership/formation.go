@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
 // FormationTimeout is how long a new node waits for a candidate or a cluster that has stopped responding.
@@ -30,6 +32,9 @@ type Ballot struct {
 	Expect int `json:"expect"`
 	// Vote is the candidacy that the node supports. A candidate votes for itself.
 	Vote Candidacy `json:"vote"`
+	// Referral is the result of [LowestCandidateAddr] for the node's latest round. It lets candidates find each other
+	// when DNS does not. It only adds a request to a round, so the rules of a Formation do not depend on it.
+	Referral string `json:"referral,omitempty"`
 }
 
 // FreshNode is a node without a cluster, as it responded at one address.
@@ -46,6 +51,15 @@ func (n FreshNode) isCandidate() bool { return n.Vote.Process == n.Process }
 
 func compareFreshNodes(a, b FreshNode) int {
 	return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Process, b.Process))
+}
+
+// LowestCandidateAddr returns the address of the candidate with the lowest ID among nodes, or "" if there is none.
+func LowestCandidateAddr(nodes []FreshNode) string {
+	candidates := slices.DeleteFunc(slices.Clone(nodes), func(n FreshNode) bool { return !n.isCandidate() })
+	if len(candidates) == 0 {
+		return ""
+	}
+	return slices.MinFunc(candidates, compareFreshNodes).Addr
 }
 
 // FormationObservation holds the responses to one round of requests.
@@ -73,6 +87,7 @@ type FormationObservation struct {
 //
 // Rule 2 has one exception, because a dead candidate cannot withdraw: a vote expires when its candidate has not
 // responded for FormationTimeout. The guarantee assumes that such a candidate does not bootstrap a cluster.
+// If it does, [CheckFirstMember] keeps that cluster from serving.
 type Formation struct {
 	self FreshNode
 	term int // of this node's latest candidacy
@@ -130,7 +145,8 @@ func (f *Formation) Next(o FormationObservation) ([]FreshNode, error) {
 	}
 	for _, peer := range peers {
 		if peer.Vote != f.self.Vote {
-			return nil, fmt.Errorf("waiting for the vote of %v, which must find this node through its JoinAddr", peer)
+			return nil, fmt.Errorf("waiting for the vote of %v: that node and its candidate must both reach "+
+				"the candidate with the lowest ID", peer)
 		}
 	}
 	return members, nil
@@ -192,4 +208,29 @@ func (f *Formation) expectedMembers(peers []FreshNode) ([]FreshNode, error) {
 			len(members), f.self.Expect, strings.Join(found, ", "))
 	}
 	return members, nil
+}
+
+// CheckFirstMember returns an error unless the node nodeID may become the first member of the cluster that the winner
+// of a [Formation] has bootstrapped. gossiped is the winner's view of gossip, which includes the winner.
+//
+// The winner's votes may have expired, and its voters may have formed another cluster. In contrast, a process gossips
+// in only one cluster during its life. Two clusters with members therefore need 2*expect processes, with any timing.
+// A cluster without members has no primaries and no ready nodes.
+//
+// The winner registers first, because it is the only Raft voter and the choice of voters considers only members.
+func CheckFirstMember(nodeID, winnerID string, expect int, gossiped []fsm.Member) error {
+	alive := make(map[string]bool)
+	for _, member := range gossiped {
+		if member.State == fsm.MemberAlive {
+			alive[member.NodeID] = true
+		}
+	}
+	if len(alive) < expect {
+		return fmt.Errorf("the new cluster has %d of the %d nodes that BootstrapExpect requires: "+
+			"start the others, and let them reach the HTTPAddr and GossipAddr of %s", len(alive), expect, winnerID)
+	}
+	if nodeID != winnerID {
+		return fmt.Errorf("waiting for the bootstrap node %s to register", winnerID)
+	}
+	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
 const maxModelNodes = 7
@@ -263,5 +265,24 @@ func TestFormation_WaitsForVanishedCluster(t *testing.T) {
 	}
 	if _, err := f.Next(FormationObservation{Now: FormationTimeout}); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestCheckFirstMember(t *testing.T) {
+	alive := func(id string) fsm.Member { return fsm.Member{NodeID: id, State: fsm.MemberAlive} }
+	for _, tc := range []struct {
+		name, nodeID string
+		third        fsm.Member
+		wantAdmitted bool
+	}{
+		{"the winner", "a", alive("c"), true},
+		{"another node", "b", alive("c"), false},
+		{"a duplicate NodeID", "a", alive("b"), false},
+		{"a node that is not alive", "a", fsm.Member{NodeID: "c"}, false},
+	} {
+		err := CheckFirstMember(tc.nodeID, "a", 3, []fsm.Member{alive("a"), alive("b"), tc.third})
+		if (err == nil) != tc.wantAdmitted {
+			t.Errorf("%s: got %v, want admitted = %v", tc.name, err, tc.wantAdmitted)
+		}
 	}
 }

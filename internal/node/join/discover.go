@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,9 @@ type discovery struct {
 	// lastResponse holds the addresses at which peers have responded recently. The node keeps querying them,
 	// so that partial DNS answers add up, and a changed answer cannot hide a known peer.
 	lastResponse map[string]time.Time
+	// referrals holds the valid Ballot.Referral of each of those peers in the latest round. A referral does not enter
+	// lastResponse, and the node ignores the referral in its response. One peer thus adds at most one request.
+	referrals []string
 }
 
 func newDiscovery(c *config.Config) *discovery {
@@ -53,7 +57,9 @@ func (d *discovery) decide(s survey) ([]config.Member, error) {
 		ClusterExists: len(s.memberAddrs) > 0,
 		Nodes:         s.freshNodes,
 	})
-	d.ballot.Store(new(d.formation.Ballot()))
+	ballot := d.formation.Ballot()
+	ballot.Referral = membership.LowestCandidateAddr(s.freshNodes)
+	d.ballot.Store(&ballot)
 	if err != nil {
 		return nil, errors.Join(err, errors.Join(s.uncounted...))
 	}
@@ -104,17 +110,27 @@ type survey struct {
 	uncounted   []error // why each of the other addresses does not count
 }
 
-// surveyPeers queries all addresses of JoinAddr and of known peers, and classifies the responses.
+// surveyPeers queries all addresses of JoinAddr, of known peers and of their referrals, and classifies the responses.
 func (j *Joiner) surveyPeers(ctx context.Context) survey {
-	addrs := append(j.discovery.knownAddrs(), j.expandAddrs(ctx, j.config.JoinAddrs)...)
-	slices.Sort(addrs)
+	d := j.discovery
+	listed := append(d.knownAddrs(), j.expandAddrs(ctx, j.config.JoinAddrs)...)
+	addrs := slices.Concat(listed, d.referrals)
+	if awaited := d.formation.AwaitedAddr(); awaited != "" {
+		addrs = append(addrs, awaited)
+	}
+	d.referrals = nil
 	var s survey
-	for _, r := range j.queryAll(ctx, slices.Compact(addrs)) {
+	for _, r := range j.queryAll(ctx, addrs, j.isJoinable) {
 		if err := j.checkPeer(r); err != nil {
 			s.uncounted = append(s.uncounted, fmt.Errorf("%s does not count: %w", r.from, err))
 			continue
 		}
-		j.discovery.lastResponse[r.from] = time.Now()
+		if slices.Contains(listed, r.from) {
+			d.lastResponse[r.from] = time.Now()
+			if ballot := r.info.Ballot; ballot != nil && j.isValidReferral(ballot.Referral) {
+				d.referrals = append(d.referrals, ballot.Referral)
+			}
+		}
 		if r.info.ClusterID != "" {
 			s.memberAddrs = append(s.memberAddrs, r.from)
 			continue
@@ -125,9 +141,22 @@ func (j *Joiner) surveyPeers(ctx context.Context) survey {
 	return s
 }
 
-// queryAll concurrently fetches the join information from all addresses. It cancels the remaining requests once
-// it has found a cluster to join, so that stale DNS records do not delay the node.
-func (j *Joiner) queryAll(ctx context.Context, addrs []string) []joinResponse {
+// isValidReferral reports whether addr consists of a port and an IP address that a node may have.
+// It may come from an unauthenticated response, and it becomes part of a URL.
+func (j *Joiner) isValidReferral(addr string) bool {
+	parsed, err := netip.ParseAddrPort(addr)
+	return err == nil && parsed.Addr().Zone() == "" && j.config.Allowed.CheckDialable(parsed.Addr()) == nil
+}
+
+// isJoinable reports whether the responder has the topology of a cluster that this node could join.
+func (j *Joiner) isJoinable(r joinResponse) bool {
+	return r.info.ClusterID != "" && r.info.Config != nil && j.checkPeer(r) == nil
+}
+
+// queryAll concurrently fetches the join information from each distinct address. It cancels the remaining requests
+// once a response is decisive, so that stale DNS records do not delay the node.
+func (j *Joiner) queryAll(ctx context.Context, addrs []string, isDecisive func(joinResponse) bool) []joinResponse {
+	addrs = slices.Compact(slices.Sorted(slices.Values(addrs)))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	responses := make([]joinResponse, len(addrs))
@@ -136,7 +165,7 @@ func (j *Joiner) queryAll(ctx context.Context, addrs []string) []joinResponse {
 		queries.Go(func() {
 			info, err := j.fetchJoinInfo(ctx, addr)
 			responses[i] = joinResponse{info, addr, err}
-			if info.ClusterID != "" && info.Config != nil && j.checkPeer(responses[i]) == nil {
+			if isDecisive(responses[i]) {
 				cancel()
 			}
 		})

@@ -184,7 +184,7 @@ func clusterConfig(info ckhttp.JoinInfo) topology.Config {
 
 // fetchJoinInfo sends GET /join-info to addr. A node with certificates uses mutual TLS. The request
 // carries no bearer token, because the server may be untrusted. It follows no redirects, so that
-// the node dials only addresses that the operator configured.
+// the node dials only addresses that the operator configured, and validated referrals.
 func (j *Joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.JoinInfo, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
 	defer cancel()
