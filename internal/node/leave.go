@@ -58,6 +58,9 @@ func (m *member) executeDeparture(ctx context.Context, action membership.Departu
 	case membership.DepartureAwaitDemotion:
 		err = errStillVoter
 	case membership.DepartureRemoveRecord:
+		// The removal passes this node's locks on. A failed attempt may still commit, so locks remain refused.
+		m.ownership.SetLeaving(true)
+		m.ownership.AwaitLeaseHolds(ctx)
 		err = m.removeRecord(ctx)
 		if err == nil {
 			m.cancelHooks()

@@ -148,6 +148,7 @@ func (n *Node) startTask(name string, f func(context.Context) error) {
 // treat this process as dead and promote new primaries, although the application may still be running.
 func (n *Node) terminate(cause error) {
 	if m := n.member.Load(); m != nil {
+		m.ownership.CancelLeaseHolds()
 		m.leases.Release()
 	}
 	firstCause := n.lifecycle.terminate(cause)

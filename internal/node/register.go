@@ -52,6 +52,7 @@ func (m *member) maintainMembership(ctx context.Context) error {
 			wakeup.Sleep(ctx, membershipRetryInterval)
 			continue
 		}
+		m.ownership.SetLeaving(false)
 
 		action := reg.registrar.Next(membership.RegistrationObservation{
 			Now:                now,

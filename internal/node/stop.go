@@ -186,7 +186,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 //
 //  1. The node announces the stop. The leader moves its primary roles and its vote while the node still serves.
 //  2. It waits for that handover, and for load balancers to notice that it is not ready.
-//  3. It ends its remaining jobs and routed requests, releases its lease, and stops its hooks.
+//  3. It ends its remaining jobs, routed requests and locks, releases its lease, and stops its hooks.
 //  4. It commits that it is down, and leaves gossip. Any remaining primary roles fail over.
 //
 // Step 3 must precede step 4, because that commit promotes new primaries without waiting for the lease to expire.
@@ -210,6 +210,8 @@ func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
 			close(signals.handoverEnded)
 			wakeup.Wait(signals.handoverCtx, withdrawTimer.C)
 			m.ownership.ReleaseAll(signals.releaseCtx)
+			m.ownership.CancelLeaseHolds() // The jobs and requests could use locks until now.
+			m.ownership.AwaitLeaseHolds(signals.releaseCtx)
 			m.workloads.recordRunningJobs()
 			m.workloads.router.BeginStop()
 		case membership.ShutdownReleaseLease:

@@ -31,6 +31,8 @@ type Liveness interface {
 	// HasCurrentLease reports whether LeaseRemaining is positive for the registration in the node's topology.
 	// It usually needs no system call.
 	HasCurrentLease() bool
+	// HoldLease registers work that the node cancels before it stops or leaves. See ownership.Manager.HoldLease.
+	HoldLease(cancel context.CancelCauseFunc) (end func(), err error)
 	// Subscribe returns a channel that signals changes of the topology and the lease, and a function that ends
 	// the subscription.
 	Subscribe() (<-chan struct{}, func())

@@ -9,7 +9,7 @@ import (
 )
 
 func TestFormat_IsUnchanged(t *testing.T) {
-	member := queue.Member{UUID: "uuid", Registration: 1}
+	member := queue.Member{Cluster: "cluster", Node: "node", Registration: 1}
 	samples := []any{
 		&queue.Queue{
 			Tickets:    []queue.Ticket{{ID: 2, Expires: 3, Member: member}},

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -24,18 +23,26 @@ type Held struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	// removed is set once an Unlock has removed the ticket.
-	removed atomic.Bool
+	// endHold tells the node that it need not wait for this lock when it stops or leaves.
+	endHold func()
 	// backgroundRemoval starts after the first failed Unlock.
 	backgroundRemoval sync.Once
 }
 
 // newHeld starts to renew and monitor a ticket that holds its lock.
 func newHeld(ctx context.Context, ticket *ticket, token uint64) (*Held, error) {
-	h := &Held{ticket: ticket, token: token}
+	h := &Held{ticket: ticket, token: token, endHold: func() {}}
 	h.ctx, h.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	if node := ticket.table.node; node != nil {
+		var err error
+		if h.endHold, err = node.HoldLease(h.cancelAsLost); err != nil {
+			ticket.abandon()
+			return nil, err
+		}
+	}
 	tasks := ticket.table.router.Tasks()
 	if !tasks.Go(h.monitor) || !tasks.Go(h.renew) {
+		h.lose(tasks.Err())
 		return nil, tasks.Err()
 	}
 	return h, nil
@@ -47,7 +54,7 @@ func (h *Held) Token() uint64 { return h.token }
 
 // Context returns a context that ends before another caller can acquire the lock. It has the values of the context
 // that was passed to Lock. After Unlock, its cause is context.Canceled. Otherwise the cause matches [ErrLost]:
-// no renewal has succeeded for 90 % of the TTL, the node has lost its lease or stopped, or the client has closed.
+// no renewal has succeeded for 90 % of the TTL, the node has lost its lease, stops or leaves, or the client has closed.
 //
 // Its Err method reads the clock, so it reports a loss immediately when a paused process resumes.
 func (h *Held) Context() context.Context { return heldContext{Context: h.ctx, held: h} }
@@ -66,28 +73,37 @@ func (c heldContext) Err() error {
 // so that the next waiter need not wait for the TTL. It never affects another holder, and may be called repeatedly.
 //
 // The error matches [ErrLost] if the lock's context had ended before the first call. It matches
-// replica.ErrUnavailable or replica.ErrUnknown if the cluster has not confirmed the release before ctx was done, or
-// within 10 s if ctx has no deadline. The release then continues in the background for up to ten minutes.
+// replica.ErrUnavailable or replica.ErrUnknown if the cluster has not confirmed the release in time. Unlock waits
+// until ctx is done, or for 10 s if ctx has no deadline. The first call waits up to 250 ms longer, so it also works
+// with an expired context. After an error, the release continues in the background for up to ten minutes.
 func (h *Held) Unlock(ctx context.Context) error {
+	defer h.endHold()
 	h.check()
 	h.cancel(nil)
 	var lost error
 	if cause := context.Cause(h.ctx); errors.Is(cause, ErrLost) {
 		lost = cause
 	}
-	if h.removed.Load() {
+	if h.ticket.removed.Load() {
 		return lost
 	}
 	if err := h.ticket.remove(ctx); err != nil {
-		h.backgroundRemoval.Do(func() { h.ticket.startRemoval() })
-		return errors.Join(lost, err)
+		h.backgroundRemoval.Do(h.ticket.abandon)
+		if !h.ticket.removed.Load() {
+			return errors.Join(lost, err)
+		}
 	}
-	h.removed.Store(true)
 	return lost
 }
 
-// lose ends the context. It leaves the ticket in the queue, which gives the holder time to stop its work.
-func (h *Held) lose(reason error) { h.cancel(fmt.Errorf("%w: %w", ErrLost, reason)) }
+// cancelAsLost ends the context. It leaves the ticket in the queue, which gives the holder time to stop its work.
+func (h *Held) cancelAsLost(reason error) { h.cancel(fmt.Errorf("%w: %w", ErrLost, reason)) }
+
+// lose ends a lock that the node can no longer protect by waiting for its holder.
+func (h *Held) lose(reason error) {
+	h.cancelAsLost(reason)
+	h.endHold()
+}
 
 // check returns how long the lock is certainly held. If no time is left, it ends the context.
 func (h *Held) check() time.Duration {

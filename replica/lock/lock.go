@@ -6,7 +6,7 @@
 //	if err != nil {
 //		return err
 //	}
-//	defer held.Unlock(ctx)
+//	defer held.Unlock(context.WithoutCancel(ctx))
 //	return writeReport(held.Context(), held.Token())
 //
 // Each lock is one row of a replicated table, which exists only while the lock is in use. Waiters acquire a lock in

@@ -224,3 +224,15 @@ func TestStop_EndsHoldersAndWaiters(t *testing.T) {
 		c.take(c.on(1), "a")
 	})
 }
+
+func TestUnlock_ReleasesWithExpiredContext(t *testing.T) {
+	run(t, 1, func(t *testing.T, c testCluster) {
+		remote, connection := c.dial()
+		expired, cancel := context.WithTimeout(c.ctx, 0)
+		defer cancel()
+		err := c.take(remote, "a").Unlock(expired)
+		c.expect(connection.Close(), nil)
+		c.expectNoRow("a")
+		c.expect(err, nil)
+	})
+}

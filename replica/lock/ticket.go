@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// abandonWait is how long a failed Lock waits for the removal of its ticket.
+	// abandonWait is how long a failed Lock or Unlock waits for the removal of its ticket.
 	abandonWait = 250 * time.Millisecond
 	// removalTimeout limits the removal of a ticket in the background. It does not depend on the TTL, because a TTL
 	// stops during an outage.
@@ -29,6 +29,7 @@ const (
 //   - The primary starts the TTL after it has received a request. The caller starts it before it sends that request.
 //     The partition's clock may stop, but never runs faster than the primary's own.
 //   - The cluster commits the failure of a member only after its lease has ended, or its process has exited.
+//     A node that stops or leaves is the exception. It first cancels its holders through HoldLease.
 //
 // A ticket joins at most once, and no ticket overtakes it. Any state in which it was first therefore proves that it
 // holds the lock while the invariant applies, however old that state is.
@@ -42,6 +43,8 @@ type ticket struct {
 	removal queue.Op
 	// renewedAt is the time just before the last successful join or renewal was sent.
 	renewedAt atomic.Pointer[time.Time]
+	// removed is set once the cluster has confirmed the removal.
+	removed atomic.Bool
 }
 
 func newTicket(table *Table, name string, ttl time.Duration) *ticket {
@@ -109,11 +112,12 @@ func (t *ticket) awaitRegistration(ctx context.Context) error {
 		return nil
 	}
 	return node.WaitUntil(ctx, func() (bool, error) {
-		self := node.Topology().Node(node.ID())
+		current := node.Topology()
+		self := current.Node(node.ID())
 		if self == nil {
 			return false, nil
 		}
-		t.member = queue.Member{UUID: self.UUID, Registration: self.StateIndex}
+		t.member = queue.Member{Cluster: current.ClusterID, Node: self.ID, Registration: self.StateIndex}
 		return t.leaseLeft() > 0, nil
 	})
 }
@@ -169,6 +173,9 @@ func (t *ticket) awaitTurn(ctx context.Context, watcher *watcher) (uint64, error
 // remove makes one call to remove the ticket. It is idempotent.
 func (t *ticket) remove(ctx context.Context) error {
 	_, err := t.table.call(ctx, t.name, queue.Request{Op: t.removal, ID: t.id})
+	if err == nil {
+		t.removed.Store(true)
+	}
 	return err
 }
 
@@ -190,7 +197,7 @@ func (t *ticket) startRemoval() <-chan struct{} {
 	return ctx.Done()
 }
 
-// abandon undoes a failed acquire. It waits briefly, so that a program can exit right after a failed Lock.
+// abandon removes the ticket in the background. It waits briefly, so that a program can exit right afterwards.
 func (t *ticket) abandon() {
 	if t.removal == 0 {
 		return

@@ -22,7 +22,7 @@ type Caller interface {
 // Check returns an error unless the caller may propose cmd. A nil caller is the leader itself.
 // Check returns the caller's error if the command is reserved for another node, and
 // topology.ErrInvalid if only the leader's planner may issue it, or if fsm.CheckDataChange or
-// fsm.RegisterNode.CheckTables refuses it.
+// fsm.RegisterNode.CheckTables refuses it, or if an operator removes an active node.
 //
 // A RegisterNode command must also pass rebalance.Admit, an ExpectRestart command CheckRestart,
 // and a Split command CheckSplit.
@@ -38,6 +38,12 @@ func Check(t *topology.Topology, caller Caller, cmd fsm.Command) error {
 	if register, ok := cmd.(fsm.RegisterNode); ok {
 		if err := register.CheckTables(t); err != nil {
 			return fsm.OutcomeInvalid.Errorf("%w", err)
+		}
+	}
+	// A removal passes a node's locks on, so an active node must remove itself. An operator's command has no UUID.
+	if remove, ok := cmd.(fsm.RemoveNode); ok && remove.UUID == "" {
+		if n := t.Node(remove.Node); n != nil && n.State == topology.NodeActive {
+			return fsm.OutcomeInvalid.Errorf("the node is active: make it leave, or stop it first")
 		}
 	}
 	return fsm.CheckDataChange(cmd)

@@ -28,7 +28,7 @@ const (
 	requestReleaseTimeout = drainTimeout
 	// streamReleaseTimeout replaces requestReleaseTimeout for a stream, which rarely ends by itself.
 	streamReleaseTimeout = 200 * time.Millisecond
-	// cancelTimeout limits the wait for canceled requests.
+	// cancelTimeout limits the wait for canceled requests and locks.
 	cancelTimeout = time.Second
 )
 

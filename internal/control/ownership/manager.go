@@ -46,6 +46,7 @@ type Manager struct {
 	subscribers wakeup.Set
 	writes      inflight.Writes // the writes that this node is executing as a primary
 	holds       holdSet         // the jobs and routed requests that this node is running
+	leaseHolds  leaseHoldSet    // the locks that this node holds
 	unreachable unreachableReplicas
 
 	config   Config
@@ -58,6 +59,7 @@ func (m *Manager) Init(lifetime context.Context, config Config) {
 	m.lifetime = lifetime
 	m.config = config
 	m.holds.holds = make(map[*Hold]struct{})
+	m.leaseHolds.holds = make(map[*Hold]struct{})
 	m.holds.closedBy = make(map[int]uint64)
 }
 

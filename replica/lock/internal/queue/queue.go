@@ -21,17 +21,23 @@ const (
 
 // Member identifies one registration of a node. The zero value stands for a client.
 type Member struct {
-	// UUID is topology.Node.UUID. Unlike the node's ID, it does not recur in a restored cluster.
-	UUID string `json:"uuid,omitempty"`
+	// Cluster is topology.Topology.ClusterID. A backup can take a ticket to another cluster.
+	Cluster string `json:"cluster,omitempty"`
+	// Node is topology.Node.ID.
+	Node string `json:"node,omitempty"`
 	// Registration is the topology.Node.StateIndex at which the node became active.
 	Registration uint64 `json:"registration,omitempty"`
 }
 
-// HasFailed reports whether t proves that the member's lease has ended permanently. The absence of a node proves
-// nothing: t may predate the node, and an operator can remove a drained node that still has a lease.
+// HasFailed reports whether t proves that the member's locks have ended permanently. A topology proves nothing if it
+// predates the registration or belongs to another cluster. Otherwise a missing record is proof too: the cluster
+// removes only a node that is down, and a leaving node ends its locks before it removes itself.
 func (m Member) HasFailed(t *topology.Topology) bool {
-	node := t.NodeByUUID(m.UUID)
-	return node != nil && node.StateIndex > m.Registration
+	if m.Node == "" || m.Cluster != t.ClusterID || t.Version < m.Registration {
+		return false
+	}
+	node := t.Node(m.Node)
+	return node == nil || node.StateIndex > m.Registration
 }
 
 // Ticket is one attempt to acquire the lock.

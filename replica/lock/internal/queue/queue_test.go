@@ -11,18 +11,24 @@ import (
 )
 
 func TestMember_HasFailed(t *testing.T) {
-	member := Member{UUID: "a", Registration: 5}
+	member := Member{Cluster: "c", Node: "a", Registration: 5}
 	for name, test := range map[string]struct {
-		node topology.Node
-		want bool
+		cluster string
+		node    topology.Node
+		want    bool
 	}{
-		"active":                 {topology.Node{UUID: "a", State: topology.NodeActive, StateIndex: 5}, false},
-		"down":                   {topology.Node{UUID: "a", State: topology.NodeDown, StateIndex: 6}, true},
-		"registered again":       {topology.Node{UUID: "a", State: topology.NodeActive, StateIndex: 7}, true},
-		"down in older topology": {topology.Node{UUID: "a", State: topology.NodeDown, StateIndex: 4}, false},
-		"absent":                 {topology.Node{UUID: "b", State: topology.NodeDown, StateIndex: 9}, false},
+		"active":                 {"c", topology.Node{ID: "a", State: topology.NodeActive, StateIndex: 5}, false},
+		"down":                   {"c", topology.Node{ID: "a", State: topology.NodeDown, StateIndex: 6}, true},
+		"registered again":       {"c", topology.Node{ID: "a", State: topology.NodeActive, StateIndex: 7}, true},
+		"down in older topology": {"c", topology.Node{ID: "a", State: topology.NodeDown, StateIndex: 4}, false},
+		"not yet registered":     {"c", topology.Node{ID: "b", StateIndex: 4}, false},
+		"removed":                {"c", topology.Node{ID: "b", StateIndex: 9}, true},
+		"restored, same ID":      {"d", topology.Node{ID: "a", StateIndex: 9}, false},
+		"restored, absent":       {"d", topology.Node{ID: "b", StateIndex: 9}, false},
 	} {
-		view := &topology.Topology{Nodes: []*topology.Node{&test.node}}
+		view := &topology.Topology{
+			ClusterID: test.cluster, Version: test.node.StateIndex, Nodes: []*topology.Node{&test.node},
+		}
 		if got := member.HasFailed(view); got != test.want {
 			t.Errorf("%s: got %t, want %t", name, got, test.want)
 		}
@@ -51,8 +57,8 @@ func TestApply_RefusesUnknownOperation(t *testing.T) {
 // After each change, the queue has exactly the tickets whose callers may rely on them, in the order of their joins.
 func TestApply_KeepsLiveTicketsInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		node := &topology.Node{UUID: "a", StateIndex: 1}
-		env := Env{Topology: &topology.Topology{Nodes: []*topology.Node{node}}}
+		node := &topology.Node{ID: "a", StateIndex: 1}
+		env := Env{Topology: &topology.Topology{ClusterID: "c", Version: 100, Nodes: []*topology.Node{node}}}
 		var q Queue
 		var joins []Request
 		validUntil := make(map[uint64]time.Duration)
@@ -73,7 +79,7 @@ func TestApply_KeepsLiveTicketsInOrder(t *testing.T) {
 				Op:     rapid.SampledFrom([]Op{Join, TryJoin, Renew, Leave, Cancel, Sweep}).Draw(t, "op"),
 				ID:     env.Seq,
 				TTL:    time.Duration(rapid.IntRange(1, 30).Draw(t, "ttl")),
-				Member: rapid.SampledFrom([]Member{{}, {"a", node.StateIndex}}).Draw(t, "member"),
+				Member: rapid.SampledFrom([]Member{{}, {"c", "a", node.StateIndex}}).Draw(t, "member"),
 			}
 			isJoin := r.Op == Join || r.Op == TryJoin
 			if !isJoin && len(joins) > 0 {
