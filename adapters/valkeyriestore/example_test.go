@@ -24,7 +24,7 @@ func Example() {
 	})
 	exitOnError(err)
 	values := replica.New[[]byte](node, "values", replica.Options{})
-	locks := lock.New(node, "locks")
+	locks := lock.New(node, "lock-queues")
 	exitOnError(node.Start())
 	defer func() { exitOnError(node.Stop()) }()
 	kv := valkeyriestore.New(values, locks)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,12 @@ const DefaultLockTTL = 20 * time.Second
 // releaseWait is how long the store waits for a release that no Unlock has requested.
 const releaseWait = time.Second
 
+// lossGracePeriod is how long the holder of a lost lock has to stop its work before the store releases the lock.
+const lossGracePeriod = time.Second
+
+// fullQueueDelay is the shortest pause before Lock tries a full queue again. The longest is twice as long.
+const fullQueueDelay = 250 * time.Millisecond
+
 // ErrNotHeld means that Unlock was called on a lock that was not acquired or was lost.
 var ErrNotHeld = errors.New("valkeyriestore: the lock is not held")
 
@@ -31,7 +38,8 @@ var ErrNotHeld = errors.New("valkeyriestore: the lock is not held")
 // and the store rewrites it three times per TTL, which its watchers see. A failed Unlock can be repeated.
 //
 // The channel that Lock returns closes before another caller can acquire the lock. A paused process may notice that
-// late, so protect writes with AtomicPut. Locks are advisory.
+// late, so protect writes with AtomicPut. Locks are advisory. The store releases a lost lock after 1 s, so a caller
+// may call Lock again without Unlock. Waiters beyond lock.MaxWaiters poll for a place in the queue, in no order.
 func (s *Store) NewLock(_ context.Context, key string, options *store.LockOptions) (store.Locker, error) {
 	l := &locker{store: s, key: key}
 	if options != nil {
@@ -63,7 +71,7 @@ type acquisition struct {
 func (l *locker) Lock(ctx context.Context) (<-chan struct{}, error) {
 	ctx, cancel := l.store.untilClosed(ctx)
 	defer cancel()
-	held, err := l.store.locks.Lock(ctx, l.key, lock.WithTTL(l.options.TTL))
+	held, err := l.acquire(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrCannotLock, err)
 	}
@@ -73,11 +81,26 @@ func (l *locker) Lock(ctx context.Context) (<-chan struct{}, error) {
 		err = l.store.start(held.Context(), func(ctx context.Context) { l.maintain(ctx, acquired) })
 	}
 	if err != nil {
-		acquired.release()
+		l.release(acquired)
 		return nil, fmt.Errorf("%w: %w", store.ErrCannotLock, err)
 	}
 	l.current.Store(acquired)
 	return held.Context().Done(), nil
+}
+
+// acquire waits for a place in the lock's queue, and then for the lock.
+func (l *locker) acquire(ctx context.Context) (*lock.Held, error) {
+	for {
+		held, err := l.store.locks.Lock(ctx, l.key, lock.WithTTL(l.options.TTL))
+		if !errors.Is(err, lock.ErrTooManyWaiters) {
+			return held, err
+		}
+		select {
+		case <-time.After(fullQueueDelay + rand.N(fullQueueDelay)): //#nosec G404 -- jitter is no secret
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: %w", err, context.Cause(ctx))
+		}
+	}
 }
 
 // changeValue changes the key while the lock is held. Update writes only if the key is unchanged since that check,
@@ -101,7 +124,7 @@ func (l *locker) changeValue(ctx context.Context, a *acquisition, change func(*[
 	return err
 }
 
-// maintain keeps the value from expiring. It releases the lock when the store or RenewLock closes.
+// maintain keeps the value from expiring. It releases the lock when the store or RenewLock closes, and after a loss.
 func (l *locker) maintain(ctx context.Context, a *acquisition) {
 	var refresh <-chan time.Time
 	if l.options.DeleteOnUnlock {
@@ -112,11 +135,13 @@ func (l *locker) maintain(ctx context.Context, a *acquisition) {
 		case <-refresh:
 			_ = l.changeValue(ctx, a, keepValue) // The next tick tries again.
 		case <-l.options.RenewLock:
-			a.release()
+			l.release(a)
 			return
 		case <-ctx.Done():
 			if a.Context().Err() == nil {
-				a.release()
+				l.release(a)
+			} else if errors.Is(context.Cause(a.Context()), lock.ErrLost) {
+				l.releaseLost(a)
 			}
 			return
 		}
@@ -130,9 +155,22 @@ func keepValue(_ *[]byte, state *replica.KeyState) {
 	}
 }
 
-func (a *acquisition) release() {
+// releaseLost releases a lost lock after lossGracePeriod, or when the store closes.
+func (l *locker) releaseLost(a *acquisition) {
+	select {
+	case <-time.After(lossGracePeriod):
+	case <-l.store.running.Done():
+	}
+	l.release(a)
+}
+
+// release unlocks on behalf of the holder.
+func (l *locker) release(a *acquisition) {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseWait)
 	defer cancel()
+	if l.options.DeleteOnUnlock && a.revision.Load() != 0 {
+		_ = l.deleteValue(ctx, a) // After a failure, the value expires.
+	}
 	_ = a.Unlock(ctx) // After a failure, the release continues in the background.
 }
 

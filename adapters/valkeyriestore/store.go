@@ -36,13 +36,16 @@ var _ store.Store = (*Store)(nil)
 
 // New returns a store that keeps its keys in values, and its locks in locks.
 // Several stores may share the tables. Call Close to release the store.
+//
+// Earlier versions kept their locks in a table of strings, often named "locks". A cluster that has such a table
+// refuses lock.New with the same name. Choose a new name, and stop the users of the old locks first.
 func New(values *replica.Table[[]byte], locks *lock.Table) *Store {
 	s := &Store{values: values, locks: locks}
 	s.running, s.stop = context.WithCancel(context.Background())
 	return s
 }
 
-// Close ends the store's watches and releases its locks, for which it waits up to 1 s. The error is always nil.
+// Close ends the store's watches and releases its locks, for which it waits up to 1.25 s. The error is always nil.
 // The caller owns the node or client of the tables.
 func (s *Store) Close() error {
 	s.mu.Lock()

@@ -24,7 +24,7 @@ type cluster = replicatest.Cluster[store.Store]
 
 func newStore(node *clusterkit.ClusterKit) store.Store {
 	values := replica.New[[]byte](node, "values", replica.Options{})
-	locks := lock.New(node, "locks")
+	locks := lock.New(node, "lock-queues")
 	return valkeyriestore.New(values, locks)
 }
 
