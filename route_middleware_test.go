@@ -15,6 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
 
 func TestRoute_WorksBehindMiddleware(t *testing.T) {
@@ -119,4 +120,28 @@ func TestRoute_HTTP2RequestsDoNotBlockEachOther(t *testing.T) {
 		}
 	}
 	send("/now")
+}
+
+func TestRoute_ForwardsOverTLSWithoutExposingTheNodeCertificate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		files := certstest.New(t, nodeID(0), nodeID(1))
+		var routes []http.Handler
+		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
+			describe := func(w http.ResponseWriter, r *http.Request) {
+				fmt.Fprintf(w, "%s HTTP/%d TLS=%t", ck.GetMyNodeID(), r.ProtoMajor, r.TLS != nil)
+			}
+			routes = append(routes, ck.Route("describe", queryKey, http.HandlerFunc(describe)))
+		}, func(i int, o *clusterkit.Options) {
+			o.Security = clusterkit.Security{
+				TLS: files.TLS(nodeID(i), clusterkit.HTTPSMutual), GossipKeys: [][]byte{make([]byte, 32)},
+			}
+		})
+		for _, version := range []int{1, 2} {
+			r := httptest.NewRequest("GET", "/?key="+c.keyOn(1), nil)
+			r.ProtoMajor = version
+			recorder := httptest.NewRecorder()
+			routes[0].ServeHTTP(recorder, r)
+			wantReply(t, readReply(recorder.Result(), nil), 200, fmt.Sprintf("node-1 HTTP/%d TLS=false", version))
+		}
+	})
 }
