@@ -110,7 +110,7 @@ func (a Admin) PromoteReplica(ctx context.Context, nodeID string, partitionIDs .
 
 // RemoveNode deletes the record of a node that is permanently down. With force, it also discards
 // the replicas that are still assigned to the node. A partition without another in-sync replica
-// then loses the writes that only this node had.
+// then loses the writes that only this node had. The error is ErrInvalid if the node is active.
 //
 // The cluster remembers the address of its bootstrap node after the record is gone, to keep that
 // node from starting a second cluster. Removing the node again, with force, releases the address.
