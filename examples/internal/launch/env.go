@@ -38,106 +38,138 @@ type Env struct {
 
 // ReadEnv reads the configuration through lookup. The error names every invalid variable.
 func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
-	var errs []error
-	get := func(name string) string {
-		v, _ := lookup(name)
-		return v
-	}
-	secret := func(name string) string {
-		v, err := readSecret(get, name)
-		errs = append(errs, err)
-		return v
-	}
-	number := func(name string) int {
-		v := get(name)
-		if v == "" {
-			return 0
-		}
-		n, err := strconv.Atoi(v)
-		if err != nil || n < 1 {
-			errs = append(errs, fmt.Errorf("%s %q: use a whole number above 0", name, v))
-		}
-		return n
-	}
-	boolean := func(name string) bool {
-		v := get(name)
-		if v == "" {
-			return false
-		}
-		b, err := strconv.ParseBool(v)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s %q: use true or false", name, v))
-		}
-		return b
-	}
-	var err error
-	e := Env{KVAddr: get("KV_ADDR"), Get: get, Options: clusterkit.Options{
-		NodeID: get("NODE_ID"), NodeName: get("NODE_NAME"), HTTPAddr: get("HTTP_ADDR"), RaftAddr: get("RAFT_ADDR"),
-		GossipAddr: get("GOSSIP_ADDR"), JoinAddr: get("JOIN_ADDR"), DataDir: get("DATA_DIR"), Zone: get("ZONE"),
-		Weight: number("WEIGHT"),
-		Config: &clusterkit.Config{
-			PartitionCount: number("PARTITION_COUNT"), ReplicationFactor: number("REPLICATION_FACTOR"),
-			Hash: get("HASH"),
-		},
-		Security: clusterkit.Security{AuthToken: secret("AUTH_TOKEN")},
-		Bind: clusterkit.Bind{
-			HTTPAddr:   get("HTTP_BIND_ADDR"),
-			RaftAddr:   get("RAFT_BIND_ADDR"),
-			GossipAddr: get("GOSSIP_BIND_ADDR"),
-		},
-		Failover: clusterkit.Failover{OnQuorumLoss: clusterkit.QuorumLoss(get("ON_QUORUM_LOSS"))},
-	}}
-	for _, name := range []string{"NODE_ID", "HTTP_ADDR"} {
-		if get(name) == "" {
-			errs = append(errs, fmt.Errorf("%s is required", name))
-		}
-	}
-	errs = append(errs, e.resolveKVAddrs()...)
-	e.Options.DataDir = cmp.Or(e.Options.DataDir, filepath.Join("clusterkit-data", e.Options.NodeID))
-	if v := get("INITIAL_MEMBERS"); v != "" {
-		e.Options.InitialMembers = strings.Split(v, ",")
-	}
-	if e.Options.Withdraw, err = time.ParseDuration(cmp.Or(get("WITHDRAW"), "4s")); err != nil {
-		errs = append(errs, fmt.Errorf("WITHDRAW %q: use a duration such as 4s, or 0s", get("WITHDRAW")))
-	}
-	if v := get("HTTP_NAMES"); v != "" {
-		e.Options.Security.HTTPNames = strings.Split(v, ",")
-	}
-	if v := get("ALLOWED_CIDRS"); v != "" {
-		e.Options.Security.AllowedCIDRs = strings.Split(v, ",")
-	}
-	if v := get("FORWARD_SERVICES"); v != "" {
-		e.Options.Security.ForwardServices = strings.Split(v, ",")
-	}
-	e.CacheBytes = int64(number("CACHE_BYTES"))
-	e.Options.Bootstrap = boolean("BOOTSTRAP")
-	e.Options.BootstrapExpect = number("BOOTSTRAP_EXPECT")
-	e.Options.Security.Insecure = boolean("INSECURE")
-	e.Options.Security.AuthReads = boolean("AUTH_READS")
-	e.Options.Security.Profiling = boolean("PROFILING")
-	e.Options.Security.TLS = tlsFiles(get)
-	if e.Options.Security.GossipKeys, err = parseGossipKeys(secret("GOSSIP_KEYS")); err != nil {
-		errs = append(errs, err)
-	}
-	if err := parseJSON(secret("ROLES"), &e.Options.Security.Roles); err != nil {
-		errs = append(errs, fmt.Errorf("ROLES: %w: use a JSON array of roles, as in docs/security.md", err))
-	}
-	for name, limits := range map[string]*clusterkit.ClientLimits{
-		"CLIENT_LIMITS": &e.Options.Security.ClientLimits, "TOTAL_CLIENT_LIMITS": &e.Options.Security.TotalClientLimits,
-	} {
-		if err := parseJSON(get(name), limits); err != nil {
-			errs = append(errs, fmt.Errorf(`%s: %w: use JSON such as {"connections":100}`, name, err))
-		}
-	}
-	if v := get("LOG_LEVEL"); v != "" {
+	r := &envReader{lookup: lookup}
+	e := Env{Options: r.options(), KVAddr: r.get("KV_ADDR"), CacheBytes: int64(r.number("CACHE_BYTES")), Get: r.get}
+	r.report(e.resolveKVAddrs()...)
+	if v := r.get("LOG_LEVEL"); v != "" {
 		if err := e.Level.UnmarshalText([]byte(v)); err != nil {
-			errs = append(errs, fmt.Errorf("LOG_LEVEL %q: use debug, info, warn or error", v))
+			r.report(fmt.Errorf("LOG_LEVEL %q: use debug, info, warn or error", v))
 		}
 	}
 	if e.Options.Security.TLS == nil && !e.Options.Security.Insecure {
-		errs = append(errs, e.restrictToLoopback())
+		r.report(e.restrictToLoopback())
 	}
-	return e, errors.Join(errs...)
+	return e, errors.Join(r.errs...)
+}
+
+// envReader parses environment variables and collects their errors.
+type envReader struct {
+	lookup func(string) (string, bool)
+	errs   []error // may contain nil
+}
+
+func (r *envReader) options() clusterkit.Options {
+	withdraw, err := time.ParseDuration(cmp.Or(r.get("WITHDRAW"), "4s"))
+	if err != nil {
+		r.report(fmt.Errorf("WITHDRAW %q: use a duration such as 4s, or 0s", r.get("WITHDRAW")))
+	}
+	nodeID := r.required("NODE_ID")
+	return clusterkit.Options{
+		NodeID:          nodeID,
+		NodeName:        r.get("NODE_NAME"),
+		HTTPAddr:        r.required("HTTP_ADDR"),
+		RaftAddr:        r.get("RAFT_ADDR"),
+		GossipAddr:      r.get("GOSSIP_ADDR"),
+		JoinAddr:        r.get("JOIN_ADDR"),
+		InitialMembers:  r.list("INITIAL_MEMBERS"),
+		Bootstrap:       r.boolean("BOOTSTRAP"),
+		BootstrapExpect: r.number("BOOTSTRAP_EXPECT"),
+		DataDir:         cmp.Or(r.get("DATA_DIR"), filepath.Join("clusterkit-data", nodeID)),
+		Zone:            r.get("ZONE"),
+		Weight:          r.number("WEIGHT"),
+		Withdraw:        withdraw,
+		Security:        r.security(),
+		Config: &clusterkit.Config{
+			PartitionCount:    r.number("PARTITION_COUNT"),
+			ReplicationFactor: r.number("REPLICATION_FACTOR"),
+			Hash:              r.get("HASH"),
+		},
+		Bind: clusterkit.Bind{
+			HTTPAddr:   r.get("HTTP_BIND_ADDR"),
+			RaftAddr:   r.get("RAFT_BIND_ADDR"),
+			GossipAddr: r.get("GOSSIP_BIND_ADDR"),
+		},
+		Failover: clusterkit.Failover{OnQuorumLoss: clusterkit.QuorumLoss(r.get("ON_QUORUM_LOSS"))},
+	}
+}
+
+func (r *envReader) security() clusterkit.Security {
+	gossipKeys, err := parseGossipKeys(r.secret("GOSSIP_KEYS"))
+	r.report(err)
+	var roles []clusterkit.ClientRole
+	if err := parseJSON(r.secret("ROLES"), &roles); err != nil {
+		r.report(fmt.Errorf("ROLES: %w: use a JSON array of roles, as in docs/security.md", err))
+	}
+	return clusterkit.Security{
+		AuthToken:         r.secret("AUTH_TOKEN"),
+		HTTPNames:         r.list("HTTP_NAMES"),
+		AllowedCIDRs:      r.list("ALLOWED_CIDRS"),
+		ForwardServices:   r.list("FORWARD_SERVICES"),
+		Insecure:          r.boolean("INSECURE"),
+		AuthReads:         r.boolean("AUTH_READS"),
+		Profiling:         r.boolean("PROFILING"),
+		TLS:               tlsFiles(r.get),
+		GossipKeys:        gossipKeys,
+		Roles:             roles,
+		ClientLimits:      r.limits("CLIENT_LIMITS"),
+		TotalClientLimits: r.limits("TOTAL_CLIENT_LIMITS"),
+	}
+}
+
+func (r *envReader) report(errs ...error) { r.errs = append(r.errs, errs...) }
+
+func (r *envReader) get(name string) string {
+	v, _ := r.lookup(name)
+	return v
+}
+
+func (r *envReader) required(name string) string {
+	v := r.get(name)
+	if v == "" {
+		r.report(fmt.Errorf("%s is required", name))
+	}
+	return v
+}
+
+func (r *envReader) secret(name string) string {
+	v, err := readSecret(r.get, name)
+	r.report(err)
+	return v
+}
+
+func (r *envReader) list(name string) []string {
+	if v := r.get(name); v != "" {
+		return strings.Split(v, ",")
+	}
+	return nil
+}
+
+func (r *envReader) number(name string) int {
+	v := r.get(name)
+	if v == "" {
+		return 0
+	}
+	n, err := strconv.Atoi(v)
+	if err != nil || n < 1 {
+		r.report(fmt.Errorf("%s %q: use a whole number above 0", name, v))
+	}
+	return n
+}
+
+func (r *envReader) boolean(name string) bool {
+	v := cmp.Or(r.get(name), "false")
+	b, err := strconv.ParseBool(v)
+	if err != nil {
+		r.report(fmt.Errorf("%s %q: use true or false", name, v))
+	}
+	return b
+}
+
+func (r *envReader) limits(name string) (limits clusterkit.ClientLimits) {
+	if err := parseJSON(r.get(name), &limits); err != nil {
+		r.report(fmt.Errorf(`%s: %w: use JSON such as {"connections":100}`, name, err))
+	}
+	return limits
 }
 
 // restrictToLoopback protects a node without certificates. It binds addresses that have no host
