@@ -34,12 +34,15 @@ type timelineEntry struct {
 	Paths string `json:"paths,omitempty"`
 	// Severity is "good", "bad", or "" for a neutral event.
 	Severity string `json:"severity,omitempty"`
-	// Partitions is the number of affected partitions. It is 0 for a node event.
+	// Partitions is the number of distinct partitions. It is 0 for a node event.
 	Partitions int `json:"partitions"`
 
 	// timelineEntries builds What and Paths from these fields, after it has merged the entries.
 	subject, verb string
 	paths         map[string]int // number of partitions for each "source → target" pair
+	// events counts the merged events. partitions has the IDs of their partitions, if they are known.
+	events     int
+	partitions map[string]bool
 }
 
 // serveTimeline serves GET /timeline: the changes in this node's topology history, newest first.
@@ -60,7 +63,9 @@ func (h *Handler) serveTimeline(w http.ResponseWriter, r *http.Request) error {
 func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, since *time.Time) {
 	out = []timelineEntry{}
 	var newer history.Entry
+	partitionCount := 0
 	for older := range versions {
+		partitionCount = max(partitionCount, len(older.Topology.Partitions))
 		before, after := older.Topology, newer.Topology
 		if after != nil && before.Bootstrapped() && len(out) <= maxTimelineEntries {
 			entries := slices.Concat(
@@ -81,6 +86,7 @@ func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, sin
 	}
 	for i := range out {
 		entry := &out[i]
+		entry.Partitions = cmp.Or(len(entry.partitions), min(entry.events, partitionCount))
 		if entry.Partitions > 1 {
 			entry.subject = fmt.Sprintf("%d partitions", entry.Partitions)
 		}
@@ -95,8 +101,9 @@ func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, sin
 func mergeEntry(entries []timelineEntry, next timelineEntry) []timelineEntry {
 	for i := len(entries) - 1; i >= 0 && entries[i].At.Sub(next.At) < mergeWindow; i-- {
 		entry := &entries[i]
-		if next.Partitions > 0 && entry.verb == next.verb && entry.Why == next.Why {
-			entry.Partitions += next.Partitions
+		if next.events > 0 && entry.verb == next.verb && entry.Why == next.Why {
+			entry.events += next.events
+			maps.Copy(entry.partitions, next.partitions)
 			for path, n := range next.paths {
 				entry.paths[path] += n
 			}
@@ -222,8 +229,8 @@ func partitionEntries(before, after *topology.Topology) []timelineEntry {
 		add := func(verb, why, from, to, severity string) {
 			path := strings.Trim(from+" → "+to, "→ ")
 			out = append(out, timelineEntry{
-				subject: c.After.ID, verb: verb, Why: why, Severity: severity, Partitions: 1,
-				paths: map[string]int{path: 1},
+				subject: c.After.ID, verb: verb, Why: why, Severity: severity, events: 1,
+				paths: map[string]int{path: 1}, partitions: map[string]bool{c.After.ID: true},
 			})
 		}
 		oldPart, newPart := c.Before, c.After

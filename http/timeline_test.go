@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -114,5 +115,45 @@ func TestTimeline_KeepsNewestEntries(t *testing.T) {
 	lines := timelineLines(t, f)
 	if len(lines) != maxTimelineEntries || lines[maxTimelineEntries-1] != "node-212 joined |  | " {
 		t.Errorf("got %d lines ending in %q, want the newest %d", len(lines), lines[len(lines)-1], maxTimelineEntries)
+	}
+}
+
+// A partition can have the same event several times within mergeWindow, for example once for each replica.
+func TestTimeline_CountsEachPartitionOnce(t *testing.T) {
+	t.Parallel()
+	for _, partitions := range []int{1, 16} {
+		f := newPlacedCluster(3, partitions)
+		f.commit(registerNode(4), registerNode(5))
+		for _, to := range []string{"node-4", "node-5"} {
+			for i := range partitions {
+				p := f.Topology().Partitions[i]
+				from := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool { return r.Node != p.Primary })
+				f.commit(fsm.MoveStart{
+					Partition: i, Version: p.Version, From: p.Replicas[from].Node, To: to, Reason: topology.ReasonBalance,
+				})
+				session := f.Topology().Version
+				f.commit(fsm.Ack{Partition: i, Node: to, Incarnation: 1, Session: session, Step: fsm.AckCopied})
+				f.commit(fsm.MoveSettle{Partition: i, Session: session})
+			}
+		}
+		want := map[int]string{1: "partition-0 moved", 16: "16 partitions moved"}[partitions]
+		entries, _ := timelineEntries(f.History().Entries())
+		if got := entries[0]; got.What != want || got.Partitions != partitions {
+			t.Errorf("got %q with %d partitions, want %q", got.What, got.Partitions, want)
+		}
+	}
+}
+
+// The counters of damage do not name their partitions.
+func TestTimeline_CountsNoMoreDamageThanPartitions(t *testing.T) {
+	t.Parallel()
+	before := newPlacedCluster(3, 16).Topology()
+	after := *before
+	damaged := *after.Nodes[0]
+	damaged.DamageFound = 32
+	after.Nodes = append([]*topology.Node{&damaged}, before.Nodes[1:]...)
+	entries, _ := timelineEntries(slices.Values([]history.Entry{{Topology: &after}, {Topology: before}}))
+	if want := "16 partitions had damaged data on node-1"; entries[0].What != want {
+		t.Errorf("got %q, want %q", entries[0].What, want)
 	}
 }
