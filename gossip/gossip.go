@@ -19,6 +19,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Profile selects probe timings for a type of network.
@@ -55,6 +56,9 @@ type Config struct {
 	// to other nodes. It is called at most once per link, on a goroutine of Run, and may block. It may
 	// be nil.
 	OnReport func(context.Context, fsm.CrashReport)
+	// OnCrash is called when reports have confirmed the crash of a process, before Members shows it. age is the time
+	// since the first of those reports. It must not block or call the Gossip, and may be nil.
+	OnCrash func(process topology.Incarnation, age time.Duration)
 	// Changed is called after the member table changes. It must not block, and may be nil.
 	Changed func()
 	// CheckAddrs returns an error if a node's advertised addresses are not acceptable. Gossip then ignores
@@ -136,7 +140,7 @@ func newGossip(c Config, t *transport) (*Gossip, error) {
 		config: c, transport: t, seeds: c.Seeds, rejoin: make(chan struct{}, 1), closeMu: make(chan struct{}, 1),
 	}
 	g.roster = &roster{
-		self: self, start: time.Now(), changed: c.Changed, table: newTable(self),
+		self: self, start: time.Now(), changed: c.Changed, onCrash: c.OnCrash, table: newTable(self),
 		recheck: make(chan struct{}, 1), reprobe: make(chan struct{}, 1),
 	}
 	meta, err := encodeMeta(nodeMeta{NodeID: self.NodeID, Raft: self.RaftAddr, HTTP: self.HTTPAddr})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // roster wraps the member table with a lock and change notifications. memberlist, the crash links and
@@ -13,9 +14,10 @@ import (
 type roster struct {
 	self    fsm.Member
 	start   time.Time
-	changed func()        // Config.Changed
-	recheck chan struct{} // capacity 1; wakes linkManager.runRechecks
-	reprobe chan struct{} // capacity 1; wakes Gossip.runReprobes
+	changed func()                                    // Config.Changed
+	onCrash func(topology.Incarnation, time.Duration) // Config.OnCrash
+	recheck chan struct{}                             // capacity 1; wakes linkManager.runRechecks
+	reprobe chan struct{}                             // capacity 1; wakes Gossip.runReprobes
 
 	mu    sync.Mutex
 	table *table
@@ -23,7 +25,18 @@ type roster struct {
 
 // Report records a witness's report that a crash link ended with EOF.
 func (r *roster) Report(report fsm.CrashReport) {
-	if r.update(func(t *table) bool { return t.recordCrash(report, time.Since(r.start)) }) {
+	confirmed := r.update(func(t *table) bool {
+		now := time.Since(r.start)
+		if !t.recordCrash(report, now) {
+			return false
+		}
+		if r.onCrash != nil {
+			process := topology.Incarnation{UUID: report.UUID, Number: report.Incarnation}
+			r.onCrash(process, t.rows[report.UUID].oldestReportAge(report.Incarnation, now))
+		}
+		return true
+	})
+	if confirmed {
 		wakeup.Signal(r.recheck)
 	}
 }

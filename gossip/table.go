@@ -249,6 +249,17 @@ func (t *table) recordCrash(report fsm.CrashReport, now time.Duration) bool {
 	return true
 }
 
+// oldestReportAge returns the time since the first crash report about an incarnation.
+func (r *row) oldestReportAge(incarnation uint64, now time.Duration) time.Duration {
+	var age time.Duration
+	for report, at := range r.reports {
+		if report.Incarnation == incarnation {
+			age = max(age, now-at)
+		}
+	}
+	return age
+}
+
 // prune drops the rows of nodes that are dead or have left, unless wanted returns true for them.
 func (t *table) prune(wanted func(uuid string) bool) {
 	for uuid, r := range t.rows {

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
@@ -26,6 +27,8 @@ type Node interface {
 	Subscribe() (<-chan struct{}, func())
 	// History returns the recent topologies that the node retains.
 	History() *history.History
+	// Failovers returns the recent failovers that the node has witnessed.
+	Failovers() *failover.Recorder
 	// GetPartition returns the partition of a key. It fails if the node has no topology yet.
 	GetPartition(key string) (*topology.Partition, error)
 	// Encoding names the way in which a key's hash is converted to an integer. GET /cluster reports it.

@@ -53,7 +53,7 @@ func damageEntries(before, after *topology.Topology) []timelineEntry {
 		add := func(subject, verb, severity string, count uint64) {
 			replicas := int(min(count, math.MaxInt32))
 			out = append(out, timelineEntry{
-				subject: subject, verb: verb + " on " + n.ID, Severity: severity, Partitions: replicas,
+				subject: subject, verb: verb + " on " + n.ID, Severity: severity, events: replicas,
 			})
 		}
 		if n.DamageFound > old.DamageFound {

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -38,6 +40,9 @@ const (
 //
 // A slow client skips intermediate versions, but always receives the latest. A node without a topology
 // sends the first event once it has one.
+//
+// A "failover" event reports each failover that reaches a new stage while the stream is open. A client that resumes
+// also receives the failovers after its version.
 func (h *Handler) serveEvents(w http.ResponseWriter, r *http.Request) error {
 	from, err := parseResumeVersion(r)
 	if err != nil {
@@ -58,6 +63,7 @@ func (h *Handler) serveEvents(w http.ResponseWriter, r *http.Request) error {
 	header.Set("Cache-Control", "no-store")
 	header.Set("X-Accel-Buffering", "no") // nginx would otherwise buffer the events
 	s := &eventStream{handler: h, w: w, controller: http.NewResponseController(w), resumeVersion: from}
+	s.skipPastFailovers()
 	err = s.send([]byte(retryDirective))
 	if errors.Is(err, http.ErrNotSupported) {
 		return codeInternal.errorf("the enclosing HTTP server does not support streaming: " +
@@ -107,12 +113,17 @@ type eventStream struct {
 	resumeVersion uint64                // the version to resume from; 0 if there is none, or once resume has run
 	sent          *topology.Topology    // the topology that the client has, or nil
 	leader        *httpjson.LeaderEvent // the last leader event sent, or nil
+
+	failoverRevision uint64              // the recorder's revision that the client has
+	missedFailovers  []failover.Failover // the failovers after resumeVersion, until they are sent
 }
 
 // run sends updates until the client disconnects or stops reading, or the handler closes.
 func (s *eventStream) run(r *http.Request) {
 	changed, unsubscribe := s.handler.node.Subscribe()
 	defer unsubscribe()
+	failoverChanged, unsubscribeFailovers := s.handler.node.Failovers().Subscribe()
+	defer unsubscribeFailovers()
 	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
 	leaderPoll := time.NewTicker(leaderPollInterval)
@@ -123,6 +134,7 @@ func (s *eventStream) run(r *http.Request) {
 		}
 		select {
 		case <-changed:
+		case <-failoverChanged:
 		case <-leaderPoll.C:
 		case <-heartbeat.C:
 			if err := s.send([]byte(": still here\n\n")); err != nil {
@@ -136,7 +148,7 @@ func (s *eventStream) run(r *http.Request) {
 	}
 }
 
-// sendUpdates sends the events that bring the client up to date with the topology and the leader.
+// sendUpdates sends the events that bring the client up to date with the topology, the leader and the failovers.
 func (s *eventStream) sendUpdates() error {
 	t := s.handler.node.Topology()
 	if !t.Bootstrapped() {
@@ -151,6 +163,14 @@ func (s *eventStream) sendUpdates() error {
 		}
 		s.sent = t
 	}
+	if err := s.sendLeader(t); err != nil {
+		return err
+	}
+	return s.sendFailovers()
+}
+
+// sendLeader sends a "leader" event if the Raft leader or term has changed.
+func (s *eventStream) sendLeader(t *topology.Topology) error {
 	raftStatus := s.handler.node.Consensus()
 	leader := httpjson.LeaderEvent{LeaderID: leaderID(t, raftStatus), Term: raftStatus.Term}
 	if s.leader != nil && *s.leader == leader {
@@ -159,6 +179,28 @@ func (s *eventStream) sendUpdates() error {
 	s.leader = &leader
 	// A leader event has no ID, so the client's Last-Event-ID remains a topology version.
 	return s.send(encodeSSE("", "leader", leader))
+}
+
+// skipPastFailovers makes the stream start with the next change of a failover, or after resumeVersion.
+func (s *eventStream) skipPastFailovers() {
+	past, revision := s.handler.node.Failovers().ChangedSince(0)
+	s.failoverRevision = revision
+	if s.resumeVersion != 0 {
+		s.missedFailovers = slices.DeleteFunc(past, func(f failover.Failover) bool { return f.Version <= s.resumeVersion })
+	}
+}
+
+// sendFailovers sends a "failover" event for each failover that has changed. The events omit the list of partitions.
+func (s *eventStream) sendFailovers() error {
+	changed, revision := s.handler.node.Failovers().ChangedSince(s.failoverRevision)
+	for _, f := range slices.Concat(s.missedFailovers, changed) {
+		if err := s.send(encodeSSE("", "failover", summarizeFailover(f))); err != nil {
+			return err
+		}
+	}
+	s.failoverRevision = revision
+	s.missedFailovers = nil
+	return nil
 }
 
 // resume looks up the client's resume version in the history, and sends a "compacted" event if it is

@@ -140,6 +140,7 @@ func (h *Handler) readRoutes() []route {
 		{"/ready", h.serveReady, anyQuery},
 		{"/events", h.serveEvents, []string{"from"}},
 		{"/timeline", h.serveTimeline, nil},
+		{"/failovers", h.serveFailovers, pageParams},
 		{"/metrics", h.metrics.serve, anyQuery},
 		{"/openapi.yaml", assetEndpoint("application/yaml", openAPIText), nil},
 		{"/ui", dashboardEndpoint(), anyQuery},

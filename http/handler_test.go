@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
@@ -36,6 +37,7 @@ type fakeNode struct {
 	leader          string // UUID
 	encodings       int    // number of calls of Encoding
 	history         history.History
+	failovers       *failover.Recorder
 	historyLimit    int // number of topologies to retain; 0 means 1,000
 	lease           func() Lease
 	certs           map[string]time.Duration
@@ -82,6 +84,8 @@ func (f *fakeNode) ServeKeys(w http.ResponseWriter, r *http.Request, table strin
 }
 
 func (f *fakeNode) History() *history.History { return &f.history }
+
+func (f *fakeNode) Failovers() *failover.Recorder { return f.failovers }
 
 func (f *fakeNode) Topology() *topology.Topology {
 	f.mu.Lock()
@@ -147,7 +151,9 @@ func (f *fakeNode) commit(cmds ...fsm.Command) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.index++
-	f.topo, _ = fsm.Apply(f.topo, f.index, fsm.Entry{Commands: cmds})
+	before := f.topo
+	f.topo, _ = fsm.Apply(before, f.index, fsm.Entry{Commands: cmds})
+	f.failovers.Apply(before, f.topo, topology.Incarnation{UUID: "u-node-1", Number: 1})
 	f.history.Add(f.topo, cmp.Or(f.historyLimit, 1000))
 	for _, s := range f.subs {
 		select {
@@ -181,7 +187,9 @@ func replicaNode(nodes, p, replica int) string {
 
 // newPlacedCluster returns a cluster of at least three nodes, with three in-sync replicas of each partition.
 func newPlacedCluster(nodes, partitions int) *fakeNode {
-	f := &fakeNode{Operator: &recordingOperator{}, topo: &topology.Topology{}, leader: "u-node-1"}
+	f := &fakeNode{
+		Operator: &recordingOperator{}, topo: &topology.Topology{}, failovers: failover.NewRecorder(), leader: "u-node-1",
+	}
 	f.commit(fsm.Bootstrap{
 		ClusterID: "CLUSTER7", Config: topology.Config{
 			ClusterName: "shop", PartitionCount: partitions, ReplicationFactor: 3,
@@ -218,7 +226,7 @@ var (
 // copying partition 1.
 func newFakeNode() *fakeNode {
 	f := &fakeNode{
-		Operator: &recordingOperator{}, topo: &topology.Topology{}, leader: "u-node-1",
+		Operator: &recordingOperator{}, topo: &topology.Topology{}, failovers: failover.NewRecorder(), leader: "u-node-1",
 		ready: []Check{{Name: "member", OK: true}, {Name: "leader", OK: true}, {Name: "replicas_in_sync", OK: true}},
 	}
 	f.commit(fsm.Bootstrap{
@@ -234,7 +242,7 @@ func newFakeNode() *fakeNode {
 
 // newUnbootstrappedNode returns a node without a topology.
 func newUnbootstrappedNode() *fakeNode {
-	return &fakeNode{Operator: &recordingOperator{}, topo: &topology.Topology{}}
+	return &fakeNode{Operator: &recordingOperator{}, topo: &topology.Topology{}, failovers: failover.NewRecorder()}
 }
 
 func newTestHandler(f *fakeNode) *Handler {

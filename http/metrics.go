@@ -116,6 +116,7 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectConsensus(h.node.Consensus())
 	s.collectPartitions(t)
 	s.collectOperations(t)
+	s.collectFailovers(h.node.Failovers().Totals())
 	s.collectDamage(t)
 	s.collectSpace(t)
 	h.node.CollectStores(out)

@@ -696,7 +696,8 @@ paths:
         A slow client skips versions, but always receives the latest. The first event is a snapshot, unless the client
         resumes with Last-Event-ID or from, and that version is still in the node's history. If it is not, or if the
         client is ahead of the node, a "compacted" event with the fields from and version precedes the snapshot.
-        A "leader" event names the Raft leader. A heartbeat comment is sent every 5 seconds.
+        A "failover" event has a Failover without its partitions, whenever one reaches a new stage. A client that resumes
+        also receives the failovers after its version. A "leader" event names the Raft leader. A heartbeat comment is sent every 5 seconds.
       parameters:
         - {name: from, in: query, schema: {type: integer, minimum: 0}}
         - {name: Last-Event-ID, in: header, schema: {type: integer, minimum: 0}}
@@ -733,8 +734,26 @@ paths:
                         why: {type: string}
                         paths: {type: string, description: "Source and target nodes, with the number of partitions for each pair"}
                         severity: {enum: [good, bad]}
-                        partitions: {type: integer, description: The number of affected partitions; 0 for a node event}
+                        partitions: {type: integer, description: The number of distinct partitions; 0 for a node event}
         "503": {$ref: "#/components/responses/Error"}
+  /failovers:
+    get:
+      summary: The failovers that this node has witnessed, with their durations, newest first
+      description: A failover is the loss of a node that is a primary. The node keeps the last 64, and none from before its last start.
+      parameters: [{$ref: "#/components/parameters/offset"}, {$ref: "#/components/parameters/limit"}]
+      responses:
+        "200":
+          description: One page of failovers
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [node, since, failovers]
+                properties:
+                  node: {type: string, description: The responding node}
+                  since: {type: string, format: date-time, description: The node knows no earlier failover}
+                  failovers: {type: array, items: {$ref: "#/components/schemas/Failover"}}
+        "400": {$ref: "#/components/responses/Error"}
   /metrics:
     get:
       summary: Metrics in the Prometheus text format, all named clusterkit_*
@@ -982,6 +1001,36 @@ components:
               name: {type: string}
               ok: {type: boolean}
               detail: {type: string}
+    Failover:
+      type: object
+      description: All durations count from the origin. A duration is null until its stage has ended and this node knows it.
+      required: [text, node, version, at, cause, evidence, detected_seconds, committed_seconds, served_seconds, replicated_seconds, partition_count, offline_count]
+      properties:
+        text: {type: string, description: A summary for people}
+        node: {type: string, description: The failed node}
+        version: {type: integer, description: The topology version that marked it as down}
+        at: {type: string, format: date-time, description: When the responding node applied that version}
+        cause: {enum: [crash, silence, restarted, stopped]}
+        evidence: {type: string, description: What proved the failure}
+        measured_by: {type: string, description: The node whose clock measured the first three durations; normally the Raft leader}
+        origin: {enum: [last_contact, connection_closed, election, commit], description: The event from which the durations count}
+        bound: {enum: [upper, lower], description: "upper if the origin precedes the failure, and lower if it follows the failure"}
+        detected_seconds: {type: [number, "null"], description: Until the measuring node had evidence of the failure}
+        committed_seconds: {type: [number, "null"], description: Until it had applied the new assignment}
+        served_seconds: {type: [number, "null"], description: Until the new primaries had confirmed that they serve all partitions}
+        replicated_seconds: {type: [number, "null"], description: Until each partition of the failed node had as many in-sync replicas as before}
+        partition_count: {type: integer, description: The number of partitions whose primary was the failed node}
+        offline_count: {type: integer, description: The number of those that have had no primary since}
+        partitions:
+          type: array
+          description: The first 1,024 of those partitions
+          items:
+            type: object
+            required: [id, old_primary, new_primary]
+            properties:
+              id: {type: string}
+              old_primary: {type: string}
+              new_primary: {type: string, description: Empty while the partition is offline}
     TopologyEvent:
       type: object
       required: [version, snapshot, cluster, nodes, partitions]

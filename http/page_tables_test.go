@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -39,12 +39,39 @@ func TestPage_DegradedButServed(t *testing.T) {
 }
 
 // A restarted node knows nothing about the failovers before its start.
-func TestPage_NoFailoverNamesTimelineStart(t *testing.T) {
+func TestPage_NoFailoverNamesTheStart(t *testing.T) {
 	browser := newChromium(t)
 	f := newPlacedCluster(3, 16)
 	pageURL, _ := serveDashboard(t, newTestHandler(f))
 	page := browser.open(pageURL)
 	page.await(shows("#tiles", "Last failover none since "))
+}
+
+func TestPage_DrawsFailovers(t *testing.T) {
+	browser := newChromium(t)
+	f := newPlacedCluster(5, 20)
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL)
+	page.await(shows("#tiles", "Last failover none") + ` && document.getElementById("failovers-section").hidden`)
+
+	f.failNode("node-2", topology.DownSilence, failover.Timing{})
+	page.await(`document.querySelectorAll("#failovers .pending").length === 4`)
+	f.failovers.CopyTiming(failover.ID{Node: "node-2", Version: f.Topology().Version}, silenceTiming)
+	page.await(shows("#failovers", "4 ≤ 300 ms ≤ 510 ms ≤ 530 ms not yet") + " && " + shows("#tiles", "≤ 530 ms"))
+	// The stages last 300, 210 and 20 ms.
+	const shares = `(() => {
+		const widths = [...document.querySelectorAll("#failovers i:not(.replicated)")].map(i => i.offsetWidth);
+		return widths.map(width => Math.round(20 * width / (widths[0] + widths[1] + widths[2]))).join();
+	})()`
+	if got := page.eval(shares); got != "11,8,1" {
+		t.Errorf("the segments have %s twentieths of the bar, want 11,8,1", got)
+	}
+
+	f.recoverNode("node-2")
+	page.await(`!document.querySelector("#failovers .pending")`)
+	f.failNode("node-3", topology.DownCrash, crashTiming)
+	page.await(shows("#failovers tr", "0.4 ms 9.0 ms 21 ms not yet") + " && " + shows("#tiles", "Last failover 21 ms"))
+	page.checkFits()
 }
 
 // shopNode is a node of a cluster with three tables, a hot partition, a slow node and a dead node.
@@ -54,8 +81,13 @@ type shopNode struct {
 }
 
 func newShopNode() *shopNode {
+	// No rebalancer returns the primaries to node-2, so its earlier failover happens in another cluster.
+	earlier := newPlacedCluster(6, 48)
+	earlier.failNode("node-2", topology.DownSilence, silenceTiming)
+	earlier.recoverNode("node-2")
 	f := newPlacedCluster(6, 48)
-	f.commit(fsm.FailNode{Node: "node-5", UUID: "u-node-5", Incarnation: 1, Reason: topology.DownCrash})
+	f.failovers = earlier.failovers
+	f.failNode("node-5", topology.DownCrash, crashTiming)
 	f.keys = serveShopKeys
 	return &shopNode{fakeNode: f}
 }

@@ -21,6 +21,8 @@ type stateMachine struct {
 	logPath string // for error messages
 	// adoptClusterVersion is Identity.AdoptClusterVersion.
 	adoptClusterVersion func(int) error
+	// onApply is Config.OnApply. It may be nil.
+	onApply func(before, after *topology.Topology)
 
 	topology    atomic.Pointer[topology.Topology]
 	configIndex atomic.Uint64     // index of the newest configuration since the last Restore
@@ -67,6 +69,9 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 }
 
 func (m *stateMachine) publish(t *topology.Topology) {
+	if m.onApply != nil {
+		m.onApply(m.topology.Load(), t)
+	}
 	m.topology.Store(t)
 	m.changed.Wake()
 }

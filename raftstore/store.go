@@ -69,6 +69,9 @@ type Config struct {
 	// grants pre-votes for that term without waiting for Raft's heartbeat timeout. If it is nil, Raft alone
 	// decides on pre-votes.
 	LeaderSilent func(term uint64) bool
+	// OnApply is called for every entry and snapshot, before Topology returns the result. Unlike Subscribe, it skips
+	// no version. It runs on Raft's goroutine, and may be nil.
+	OnApply func(before, after *topology.Topology)
 	// Logger receives the Store's log output. If it is nil, the output is discarded.
 	Logger *slog.Logger
 
@@ -163,6 +166,7 @@ func Open(c Config) (*Store, error) {
 		return nil, errors.Join(err, c.Streams.Close())
 	}
 	s.fsm = newStateMachine(s.health, s.disk.Path(), c.Identity.AdoptClusterVersion)
+	s.fsm.onApply = c.OnApply
 	s.fsm.compaction.limit = cmp.Or(c.tune.compactionBytes, compactionBytes)
 	if err := s.start(); err != nil {
 		return nil, errors.Join(err, c.Streams.Close(), s.disk.Close())

@@ -1,15 +1,15 @@
 // The ClusterKit dashboard. It renders the /events stream, and also requests /nodes, /timeline and
-// /partitions/key. tables.js adds the load of the tables, and keys.js their data. It loads nothing from
-// other origins.
+// /partitions/key. tables.js adds the load of the tables, keys.js their data, and failovers.js the
+// failovers. It loads nothing from other origins.
 
 import {
-  $, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, isRefusal, plural, sum, tokens,
+  $, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, formatTime, isRefusal, plural, sum, tokens,
 } from "./common.js";
+import {failovers, formatStage, refreshFailovers} from "./failovers.js";
 import {pollTables, stats} from "./tables.js";
 
 const compareNatural = new Intl.Collator(undefined, {numeric: true}).compare;
 const partitionIndex = id => Number(id.slice(id.lastIndexOf("-") + 1));
-const formatTime = at => new Date(at).toLocaleTimeString([], {hour12: false});
 
 // Node colours: distinct from each other, and dark enough for white text. Each node also has a letter,
 // for colour-blind users. Red is reserved for faults.
@@ -29,8 +29,6 @@ const state = {
   details: new Map(), // by node ID, from /nodes
   me: "", // the ID of the node that serves this page
   slot: new Map(), // by node ID: the index of its colour and letter
-  failover: null, // the latest failover in the timeline
-  timelineStart: "", // "since TIME", or "" if the timeline has no start
   states: {}, // the number of partitions in each state
 };
 let selectedID = ""; // the ID of the selected partition
@@ -139,9 +137,7 @@ function drawDataProblems(problems) {
 }
 
 function drawTimeline({since, changes}) {
-  state.failover = changes.find(c => c.what.endsWith(" failed over"));
-  state.timelineStart = since ? `since ${formatTime(since)}` : "";
-  $("since").textContent = state.timelineStart;
+  $("since").textContent = since ? `since ${formatTime(since)}` : "";
   $("log").replaceChildren(...changes.map(c => {
     const time = el("time", "", formatTime(c.at));
     const what = el("div", "", el("b", "", c.what), c.why ? `: ${c.why}` : "");
@@ -245,6 +241,7 @@ document.addEventListener("visibilitychange", checkConnection);
 addEventListener("online", checkConnection);
 setInterval(checkConnection, 1000);
 setInterval(refreshDetails, 10000);
+setInterval(() => refreshFailovers(draw), 10000);
 
 // drawIndicator shows whether the displayed data is current.
 function drawIndicator() {
@@ -273,10 +270,12 @@ async function connect() {
       $("lock").hidden = false;
       $("token").focus();
     } else if (response.ok) {
+      refreshFailovers(draw);
       await readEvents(response.body, e => {
         if (e.id) lastEventID = e.id;
         if (e.name === "topology") onTopology(JSON.parse(e.data));
         if (e.name === "leader") onLeader(JSON.parse(e.data));
+        if (e.name === "failover") refreshFailovers(draw);
       });
     }
   } catch { /* the node is unreachable, or the tab was hidden */ }
@@ -421,15 +420,13 @@ function primariesTile(replicas) {
 
 function failoverTile() {
   const title = "Last failover";
-  const failover = state.failover;
-  // A node's timeline starts with its process, so the node cannot rule out an earlier failover.
-  if (!failover) return tile({title, value: state.me ? "none" : "–", note: state.timelineStart});
-  return tile({
-    title,
-    value: failover.partitions,
-    unit: failover.partitions === 1 ? "partition" : "partitions",
-    note: `${formatTime(failover.at)}, ${failover.why}`,
-  });
+  const [last] = failovers.list;
+  if (!failovers.since) return tile({title, value: "–", note: ""});
+  // A node's list starts with its process, so the node cannot rule out an earlier failover.
+  if (!last) return tile({title, value: "none", note: `since ${formatTime(failovers.since)}`});
+  const note = `${formatTime(last.at)}, ${last.node}: ${last.cause}`;
+  if (last.offline_count) return tile({title, value: last.offline_count, unit: "offline", note, severity: "bad"});
+  return tile({title, value: formatStage(last, last.served_seconds), note});
 }
 
 function drawAlert() {

@@ -12,6 +12,7 @@ export function el(tag, className, ...children) {
 
 export const sum = numbers => numbers.reduce((a, b) => a + b, 0);
 export const formatCount = n => Math.round(n).toLocaleString("en-US");
+export const formatTime = at => new Date(at).toLocaleTimeString([], {hour12: false});
 export const plural = (n, word) => `${formatCount(n)} ${word}${n === 1 ? "" : "s"}`;
 
 // formatRate formats a rate per second. Only a low rate has a decimal.

@@ -3,6 +3,8 @@
 package httpjson
 
 import (
+	"time"
+
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -39,6 +41,36 @@ type LeaderEvent struct {
 type CompactedEvent struct {
 	From    uint64 `json:"from"`    // the version that the client requested
 	Version uint64 `json:"version"` // the version of the snapshot that follows
+}
+
+// Failover is an element of GET /failovers, and the payload of a "failover" event. http/openapi.yaml describes the
+// fields. A duration is null until its stage has ended.
+type Failover struct {
+	Text     string    `json:"text"`
+	Node     string    `json:"node"`
+	Version  uint64    `json:"version"`
+	At       time.Time `json:"at"`
+	Cause    string    `json:"cause"`
+	Evidence string    `json:"evidence"`
+
+	MeasuredBy        string   `json:"measured_by,omitempty"`
+	Origin            string   `json:"origin,omitempty"`
+	Bound             string   `json:"bound,omitempty"`
+	DetectedSeconds   *float64 `json:"detected_seconds"`
+	CommittedSeconds  *float64 `json:"committed_seconds"`
+	ServedSeconds     *float64 `json:"served_seconds"`
+	ReplicatedSeconds *float64 `json:"replicated_seconds"`
+
+	PartitionCount int                 `json:"partition_count"`
+	OfflineCount   int                 `json:"offline_count"`
+	Partitions     []FailoverPartition `json:"partitions,omitempty"`
+}
+
+// FailoverPartition is a partition that has lost its primary in a Failover.
+type FailoverPartition struct {
+	ID         string `json:"id"`
+	OldPrimary string `json:"old_primary"`
+	NewPrimary string `json:"new_primary"` // "" while the partition is offline
 }
 
 // NodeRecord is the committed record of a node, including the details that only operators need.

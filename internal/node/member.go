@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/gossip"
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
@@ -34,6 +35,7 @@ type member struct {
 	ports     *listen.Ports
 	joiner    *join.Joiner
 	ownership *ownership.Manager
+	failovers *failover.Recorder
 	splitter  *splitter
 	workloads *workloads
 	positions *positionSource

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
@@ -65,6 +66,7 @@ type Node struct {
 	tunnels       *tunnel.Listener             // the connections that other nodes forward to the HTTP API
 
 	history   history.History
+	failovers *failover.Recorder
 	hooks     *hooks.Dispatcher
 	events    *hooks.Lifecycle
 	positions positionSource
@@ -98,10 +100,11 @@ type Node struct {
 // New returns a node that has not started. It uses neither the network nor the disk.
 func New(c *config.Config) *Node {
 	n := &Node{
-		config:   c,
-		httpAddr: c.HTTPAddr,
-		tunnels:  tunnel.NewListener(),
-		done:     make(chan struct{}),
+		config:    c,
+		httpAddr:  c.HTTPAddr,
+		failovers: failover.NewRecorder(),
+		tunnels:   tunnel.NewListener(),
+		done:      make(chan struct{}),
 	}
 	n.logger, n.logFilter = logfilter.New(guard.Logger(c.Logger))
 	n.ports = listen.New(c, n.logger)

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -18,6 +20,8 @@ type fakeTables struct {
 	tablehost.Service
 	// While copying or writing is set, a learner or a revoked primary is not done.
 	copying, writing atomic.Bool
+	// takeover is how long WaitServing blocks.
+	takeover time.Duration
 	// copies and drains count the calls of FinishCopy and Drain.
 	copies, drains atomic.Int64
 }
@@ -30,6 +34,13 @@ func (f *fakeTables) Position(int) topology.Position                    { return
 func (f *fakeTables) FinishCopy(int, uint64) bool {
 	f.copies.Add(1)
 	return f.copying.Load()
+}
+
+func (f *fakeTables) WaitServing(ctx context.Context, _ int, _ uint64) error {
+	if !wakeup.Sleep(ctx, f.takeover) {
+		return ctx.Err()
+	}
+	return nil
 }
 
 func (f *fakeTables) Drain(context.Context, int, uint64) error {

@@ -123,7 +123,8 @@ func (n *Node) startMemberTasks(m *member) {
 	})
 	n.startTask("lifecycle", func(context.Context) error { return n.events.Run(m.hooksCtx, m.record) })
 
-	// These tasks log what happens.
+	// These tasks log and time what happens.
+	n.startTask("failovers", m.timeFailovers)
 	n.startTask("membership log", m.lifecycleLog.logMembership)
 	n.startTask("quorum log", m.lifecycleLog.logQuorum)
 	n.startTask("readiness log", n.pollReadiness)
@@ -138,6 +139,7 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		ports:        n.ports,
 		joiner:       j,
 		ownership:    &n.Manager,
+		failovers:    n.failovers,
 		splitter:     &n.splitter,
 		workloads:    &n.workloads,
 		positions:    &n.positions,
@@ -202,6 +204,7 @@ func (m *member) openGossip(target join.Target) error {
 	if !m.config.CrashLinksOff {
 		gossipConfig.Links = m.port.Streams(peer.Link)
 		gossipConfig.OnReport = m.reportCrashToVoters
+		gossipConfig.OnCrash = m.failovers.CrashConfirmed
 		gossipConfig.AuthorizePeer = m.peers.authenticateConn
 	}
 	var err error
@@ -216,6 +219,7 @@ func (m *member) openGossip(target join.Target) error {
 
 // openRaft opens the Raft log, and resolves a mismatch between JoinAddr and DataDir.
 func (m *member) openRaft(target join.Target) error {
+	self := m.record.Process()
 	var err error
 	m.store, err = raftstore.Open(raftstore.Config{
 		Identity:       m.identity,
@@ -226,6 +230,7 @@ func (m *member) openRaft(target join.Target) error {
 		AuthorizePeer:  m.peers.authenticateConn,
 		// Only incoming requests call LeaderSilent, and m.leases is set before the port accepts any.
 		LeaderSilent: func(term uint64) bool { return m.leases.LeaderSilent(term) },
+		OnApply:      func(before, after *topology.Topology) { m.failovers.Apply(before, after, self) },
 		Logger:       m.logger,
 	})
 	if err != nil {
@@ -257,6 +262,7 @@ func (m *member) newLeases() *lease.Leases {
 		Wake:           leaseWake,
 		Changed:        m.notifyLeaseChanged,
 		OnLeaderSilent: m.clusterChanged.Wake,
+		Observer:       m.failovers,
 		BaseDuration:   m.config.MinLease,
 		Logger:         m.logger,
 	})

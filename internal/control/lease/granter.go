@@ -399,6 +399,12 @@ func (g *granter) State(n Node, now time.Duration) State {
 	}
 }
 
+// isRunning reports whether a node is active and its lease has not been reported as ended.
+func (g *granter) isRunning(id Incarnation) bool {
+	h := g.holders[id]
+	return h != nil && !h.ended
+}
+
 // extendAll ensures that no running lease is reported as ended before the given time. This is always
 // safe, because it only makes the leader wait longer.
 func (g *granter) extendAll(until time.Duration) {

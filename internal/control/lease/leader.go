@@ -128,6 +128,7 @@ func (l *Leases) step(ctx context.Context, tasks *sync.WaitGroup) {
 		l.leader.reported = make(map[Incarnation]bool)
 		l.leader.nodes = nil
 		l.leader.confirmedAt = now
+		l.config.Observer.Elected()
 	}
 	if l.leader.nodes == nil || !slices.Equal(nodes, l.leader.nodes) {
 		l.leader.nodes = nodes
@@ -309,6 +310,7 @@ func (l *Leases) reportEnded() {
 				delete(l.leader.reported, n.Incarnation)
 			case !l.leader.reported[n.Incarnation]:
 				l.leader.reported[n.Incarnation] = true
+				l.config.Observer.LeaseEnded(n.UUID)
 				newlyEnded = true
 			}
 		}
@@ -386,6 +388,9 @@ func (l *Leases) handlePong(nodeLink *link, f frame) {
 		g.HandlePong(nodeLink.node.Incarnation, f.term, f.round, f.request, f.duration, now)
 		g.DetectLoss(nodeLink.node.Incarnation, now)
 		l.leader.schedule.recordPong(f.round)
+		if f.request != 0 && g.isRunning(nodeLink.node.Incarnation) {
+			l.config.Observer.LeaseRequested(nodeLink.node.UUID)
+		}
 	}
 	batching := l.leader.schedule.shouldBatch()
 	l.leader.mu.Unlock()

@@ -71,7 +71,9 @@ type Config struct {
 	// Changed is called when this node's lease begins, ends or is about to end. On the leader it is also called when
 	// another node's lease ends. It is called without locks held and must not block.
 	Changed func()
-	Logger  *slog.Logger
+	// Observer learns of contacts and timeouts. By default there is none.
+	Observer Observer
+	Logger   *slog.Logger
 }
 
 const (
@@ -115,6 +117,9 @@ func New(c Config) *Leases {
 	c.BaseDuration = cmp.Or(c.BaseDuration, DefaultDuration)
 	if c.AuthorizePeer == nil {
 		c.AuthorizePeer = func(net.Conn, ...string) error { return nil }
+	}
+	if c.Observer == nil {
+		c.Observer = noObserver{}
 	}
 	return &Leases{
 		config: c, record: newVoterRecord(now), duration: c.BaseDuration, lastPing: now,
@@ -308,6 +313,7 @@ func (l *Leases) serveStream(ctx context.Context, conn net.Conn) {
 		case framePing:
 			pong := frame{kind: framePong, round: f.round, padded: f.padded, request: l.newRequest()}
 			pong.term, pong.duration = l.acknowledgeRound(f.term, f.duration)
+			l.observePing(f.term)
 			out = pong.append(out[:0])
 			if _, err := conn.Write(out); err != nil {
 				return

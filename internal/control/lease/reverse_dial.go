@@ -46,6 +46,7 @@ func (l *Leases) watchLeader(ctx context.Context, tasks *sync.WaitGroup) {
 		}
 		wait := l.timeUntilSilent()
 		if wait <= 0 {
+			l.config.Observer.PingsStopped()
 			l.config.OnLeaderSilent()
 			if dialing.CompareAndSwap(false, true) {
 				tasks.Go(func() {

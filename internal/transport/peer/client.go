@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -63,11 +64,19 @@ func (c *Client) Propose(ctx context.Context, addr string, e fsm.Entry) (fsm.Res
 
 // Crash sends a crash report to the node at addr.
 func (c *Client) Crash(ctx context.Context, addr string, crash fsm.CrashReport) error {
-	body, err := json.Marshal(crash)
-	if err != nil {
-		return err
-	}
-	return c.call(ctx, http.MethodPost, addr, pathCrash, body, nil)
+	return c.post(ctx, addr, pathCrash, crash, nil)
+}
+
+// WaitServing returns nil once the node at addr serves the requested partitions.
+func (c *Client) WaitServing(ctx context.Context, addr string, request ServingRequest) error {
+	return c.post(ctx, addr, pathServing, request, nil)
+}
+
+// FailoverTiming returns the durations of a failover that the node at addr knows. See Handler.FailoverTiming.
+func (c *Client) FailoverTiming(ctx context.Context, addr string, id failover.ID) (failover.Timing, error) {
+	var timing failover.Timing
+	err := c.post(ctx, addr, pathFailover, id, &timing)
+	return timing, err
 }
 
 // WaitVersion returns nil once the node at addr has applied the version.
@@ -88,6 +97,15 @@ func (c *Client) Identity(ctx context.Context, addr string) (Identity, error) {
 	_, _ = rand.Read(padding) // never fails; a tunnel cannot compress random bytes
 	err := c.call(ctx, http.MethodPost, addr, pathIdentity, padding, &id)
 	return id, err
+}
+
+// post performs an RPC whose request is encoded as JSON.
+func (c *Client) post(ctx context.Context, addr, path string, request, result any) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	return c.call(ctx, http.MethodPost, addr, path, body, result)
 }
 
 // call performs one RPC and decodes the response into result, unless result is nil. A transport error

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -119,6 +120,8 @@ func FuzzCalls(f *testing.F) {
 	f.Add("GET", pathWait, "version=7", []byte{})
 	f.Add("GET", pathWait, "version=-1", []byte{})
 	f.Add("POST", pathIdentity, "", []byte("load"))
+	f.Add("POST", pathServing, "", []byte(`{"version":7,"partitions":[0,1]}`))
+	f.Add("POST", pathFailover, "", []byte(`{"node":"n","version":7}`))
 	f.Add("GET", "/", "%zz", []byte{})
 	h := &recordingHandler{}
 	s := NewServer(p, h, slog.New(slog.DiscardHandler))
@@ -207,4 +210,10 @@ func FuzzDecodeError(f *testing.F) {
 			t.Errorf("%q: forwarded error lost the leader address: %v", b, again)
 		}
 	})
+}
+
+func (*recordingHandler) WaitServing(context.Context, ServingRequest) error { return nil }
+
+func (*recordingHandler) FailoverTiming(context.Context, failover.ID) (failover.Timing, error) {
+	return failover.Timing{}, nil
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -48,6 +49,12 @@ func (h *fakeHandler) WaitVersion(ctx context.Context, _ uint64) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+func (h *fakeHandler) WaitServing(ctx context.Context, request peer.ServingRequest) error {
+	return h.WaitVersion(ctx, request.Version)
+}
+func (h *fakeHandler) FailoverTiming(context.Context, failover.ID) (failover.Timing, error) {
+	return failover.Timing{}, topology.ErrNotFound
 }
 func (h *fakeHandler) Identity() peer.Identity {
 	return peer.Identity{NodeID: "node-1", Incarnation: 3}

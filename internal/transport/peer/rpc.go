@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
@@ -22,6 +23,14 @@ type Identity struct {
 	MinLease time.Duration `json:"min_lease,omitempty"`
 }
 
+// ServingRequest names the partitions for Handler.WaitServing.
+type ServingRequest struct {
+	// Version is a topology version in which the node is their primary.
+	Version uint64 `json:"version"`
+	// Partitions holds their indexes.
+	Partitions []int `json:"partitions"`
+}
+
 // Handler serves RPCs from other nodes. Its methods are called concurrently. Their ctx is canceled when
 // the caller disconnects.
 type Handler interface {
@@ -32,6 +41,11 @@ type Handler interface {
 	Crash(ctx context.Context, c fsm.CrashReport) error
 	// WaitVersion blocks until this node has applied the topology version or ctx is done.
 	WaitVersion(ctx context.Context, version uint64) error
+	// WaitServing blocks until this node serves the requested partitions as their primary, or ctx is done.
+	WaitServing(ctx context.Context, request ServingRequest) error
+	// FailoverTiming returns the durations of a failover that this node knows so far. It returns
+	// topology.ErrNotFound if the node has no record of the failover.
+	FailoverTiming(ctx context.Context, id failover.ID) (failover.Timing, error)
 	// Identity returns this node's identity.
 	Identity() Identity
 }

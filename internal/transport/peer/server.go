@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -21,6 +22,8 @@ const (
 	pathCrash    = "/crash"
 	pathWait     = "/wait"
 	pathIdentity = "/identity"
+	pathServing  = "/serving"
+	pathFailover = "/failover"
 
 	// maxBody limits the body of a request or response. Other nodes propose single commands, never
 	// rebalancing plans. The largest command holds one value of the replicated metadata in base64, which
@@ -43,6 +46,8 @@ func NewServer(p *Port, h Handler, logger *slog.Logger) *Server {
 	mux.HandleFunc("POST "+pathCrash, jsonHandler(s.crash))
 	mux.HandleFunc("GET "+pathWait, jsonHandler(s.wait))
 	mux.HandleFunc("POST "+pathIdentity, jsonHandler(s.identity))
+	mux.HandleFunc("POST "+pathServing, jsonHandler(s.serving))
+	mux.HandleFunc("POST "+pathFailover, jsonHandler(s.failover))
 	s.http = &http.Server{
 		Handler:           mux,
 		ConnContext:       p.withCaller,
@@ -82,10 +87,36 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) (any, error) {
 
 func (s *Server) crash(w http.ResponseWriter, r *http.Request) (any, error) {
 	var c fsm.CrashReport
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&c); err != nil {
+	if err := decodeRequest(w, r, &c); err != nil {
 		return nil, err
 	}
 	return nil, s.handler.Crash(r.Context(), c)
+}
+
+func (s *Server) serving(w http.ResponseWriter, r *http.Request) (any, error) {
+	var request ServingRequest
+	if err := decodeRequest(w, r, &request); err != nil {
+		return nil, err
+	}
+	return nil, s.handler.WaitServing(r.Context(), request)
+}
+
+func (s *Server) failover(w http.ResponseWriter, r *http.Request) (any, error) {
+	var id failover.ID
+	if err := decodeRequest(w, r, &id); err != nil {
+		return nil, err
+	}
+	return s.handler.FailoverTiming(r.Context(), id)
+}
+
+// decodeRequest decodes a JSON body into v. It reads the whole body, because the HTTP server notices only after that
+// when the caller disconnects.
+func decodeRequest(w http.ResponseWriter, r *http.Request, v any) error {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(body, v)
 }
 
 func (s *Server) wait(_ http.ResponseWriter, r *http.Request) (any, error) {

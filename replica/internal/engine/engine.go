@@ -104,7 +104,7 @@ type Effects struct {
 	CatchUpTasks []CatchUpTask
 	CopyReports  []CopyReport
 
-	// StateChanged means that TopologyVersion, Drained, DamageReports or Impairment may have a new result.
+	// StateChanged means that TopologyVersion, IsOpen, Drained, DamageReports or Impairment may have a new result.
 	StateChanged bool
 	// WakeAt is the time at which the driver must call Advance and TakeEffects even if it has no input, or 0.
 	// It replaces the previous value.

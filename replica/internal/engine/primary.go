@@ -220,6 +220,7 @@ func (e *Engine) openIfReady(p *partition) {
 		return
 	}
 	primary.open = true
+	e.effects.StateChanged = true
 	primary.clock = p.applied.clock
 	primary.loggedClock = p.applied.clock
 	primary.clockAt = e.uptime

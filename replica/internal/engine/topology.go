@@ -330,6 +330,13 @@ func mayHaveSkippedDrain(n *topology.Node, version uint64) bool {
 	return maySkipDrain(n) || n.RecoveredIndex > version
 }
 
+// IsOpen reports whether this node is the primary of a partition, and has applied all entries that it has inherited.
+// Effects.StateChanged announces when it becomes true.
+func (e *Engine) IsOpen(index int) bool {
+	p := e.partition(index)
+	return p != nil && p.primary != nil && p.primary.open
+}
+
 // Drained reports whether this node, whose primary role a move has revoked, may complete the move.
 // Call it only after the engine has applied the topology that revoked the role.
 func (e *Engine) Drained(index int) bool {

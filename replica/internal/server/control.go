@@ -107,6 +107,14 @@ func (s *Server) Drain(ctx context.Context, partition int, version uint64) error
 	return nil
 }
 
+// WaitServing implements tablehost.Replicas.
+func (s *Server) WaitServing(ctx context.Context, partition int, version uint64) error {
+	if !s.tablesEnabled() {
+		return nil
+	}
+	return s.await(ctx, func() bool { return s.engine.TopologyVersion() >= version && s.engine.IsOpen(partition) })
+}
+
 // FinishCopy lets a local learner replicate, because all hooks have succeeded for its session. It reports
 // whether the primary will mark the learner as in-sync. Only the primary knows when it has caught up.
 func (s *Server) FinishCopy(partition int, session uint64) bool {

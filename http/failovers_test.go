@@ -1,0 +1,163 @@
+package http
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/failover"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+var (
+	crashTiming = failover.Timing{
+		MeasuredBy: "node-1", Origin: failover.OriginConnectionClosed,
+		Detected: 400 * time.Microsecond, Committed: 9 * time.Millisecond, Served: 21 * time.Millisecond, IsServed: true,
+	}
+	silenceTiming = failover.Timing{
+		MeasuredBy: "node-1", Origin: failover.OriginLastContact,
+		Detected: 300 * time.Millisecond, Committed: 510 * time.Millisecond, Served: 530 * time.Millisecond, IsServed: true,
+	}
+)
+
+// failNode commits the failure of a node, and gives the failover a timing.
+func (f *fakeNode) failNode(id string, reason topology.DownReason, timing failover.Timing) {
+	n := f.Topology().Node(id)
+	f.commit(fsm.FailNode{Node: id, UUID: n.UUID, Incarnation: n.Incarnation, Reason: reason})
+	f.failovers.CopyTiming(failover.ID{Node: id, Version: f.Topology().Version}, timing)
+}
+
+// recoverNode registers a node again, and completes its copies.
+func (f *fakeNode) recoverNode(id string) {
+	record := *f.Topology().Node(id)
+	record.Incarnation++
+	f.commit(fsm.RegisterNode{Node: record})
+	var copies []fsm.Command
+	for i, p := range f.Topology().Partitions {
+		if r := p.Replica(id); r != nil {
+			copies = append(copies, fsm.Ack{
+				Partition: i, Node: id, Incarnation: record.Incarnation, Session: r.Session, Step: fsm.AckCopied,
+			})
+		}
+	}
+	f.commit(copies...)
+}
+
+func listFailovers(t *testing.T, h *Handler, query string) failoverList {
+	t.Helper()
+	var list failoverList
+	w := get(h, "/failovers"+query)
+	if err := json.Unmarshal(w.Body.Bytes(), &list); err != nil || w.Code != http.StatusOK {
+		t.Fatalf("got %d %s", w.Code, w.Body)
+	}
+	return list
+}
+
+func TestFailovers_MatchTheGoldenFile(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		f := newPlacedCluster(5, 5)
+		h := newTestHandler(f)
+		if body := get(h, "/failovers").Body.String(); !strings.Contains(body, `"failovers":[]`) {
+			t.Errorf("got %s, want an empty list", body)
+		}
+		f.failNode("node-2", topology.DownCrash, crashTiming)
+		time.Sleep(4 * time.Second)
+		f.recoverNode("node-2")
+		f.failNode("node-3", topology.DownSilence, silenceTiming)
+		f.failNode("node-4", topology.DownRestarted, failover.Timing{})
+
+		list := listFailovers(t, h, "")
+		list.Since = list.Since.UTC()
+		for i := range list.Failovers {
+			list.Failovers[i].At = list.Failovers[i].At.UTC()
+		}
+		text, err := json.MarshalIndent(list, "", "  ")
+		if err != nil {
+			t.Fatal(err)
+		}
+		golden.Check(t, "testdata/failovers.json", append(text, '\n'))
+		if page := listFailovers(t, h, "?offset=1&limit=1").Failovers; len(page) != 1 || page[0].Node != "node-3" {
+			t.Errorf("got the page %+v, want only node-3", page)
+		}
+		wantInResponse(t, f, "/metrics",
+			`clusterkit_failovers_total{cause="crash"} 1`, `clusterkit_failovers_total{cause="restarted"} 1`,
+			`clusterkit_failovers_total{cause="stopped"} 0`,
+			`clusterkit_failover_duration_seconds_count{cause="restarted"} 0`,
+			`clusterkit_failover_duration_seconds_sum{cause="crash"} 0.021`,
+			`clusterkit_failover_duration_seconds_bucket{cause="silence",le="0.5"} 0`,
+			`clusterkit_failover_duration_seconds_bucket{cause="silence",le="0.75"} 1`)
+	})
+}
+
+func TestFailovers_LimitTheListOfPartitions(t *testing.T) {
+	t.Parallel()
+	f := newPlacedCluster(3, 3*(maxFailoverPartitions+1))
+	f.commit(crashNode2)
+	got := listFailovers(t, newTestHandler(f), "").Failovers[0]
+	if len(got.Partitions) != maxFailoverPartitions || got.PartitionCount != maxFailoverPartitions+1 {
+		t.Errorf("got %d of %d partitions, want all except one", len(got.Partitions), got.PartitionCount)
+	}
+}
+
+func TestFailoverText_NamesOfflinePartitionsAndLowerBounds(t *testing.T) {
+	t.Parallel()
+	f := failover.Failover{
+		ID: failover.ID{Node: "node-3"}, Cause: topology.DownSilence,
+		Promotions: []failover.Promotion{{Primary: "node-1"}, {}},
+	}
+	if got, want := failoverText(f), "node-3 (silence): 1 of 2 partitions offline"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	f.Promotions[1].Primary = "node-2"
+	f.Timing = failover.Timing{Origin: failover.OriginElection, Served: 1040 * time.Millisecond, IsServed: true}
+	if got, want := failoverText(f), "node-3 (silence): 2 partitions served again after at least 1s"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// nextFailover returns the text of the next failover event.
+func (c *eventClient) nextFailover() string {
+	c.t.Helper()
+	for {
+		if name, _, data := c.next(); name == "failover" {
+			var f httpjson.Failover
+			if err := json.Unmarshal(data, &f); err != nil {
+				c.t.Fatal(err)
+			}
+			return f.Text
+		}
+	}
+}
+
+func TestEvents_ReportFailovers(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		f := newPlacedCluster(5, 5)
+		server := servePipes(t, newTestHandler(f))
+		f.failNode("node-2", topology.DownCrash, crashTiming)
+		const first = "node-2 (crash): 1 partition served again after 21ms"
+		if got := openEvents(t, server, "/events?from=4").nextFailover(); got != first {
+			t.Errorf("a resumed stream reports %q, want %q", got, first)
+		}
+
+		stream := openEvents(t, server, "/events")
+		stream.nextTopology()
+		f.failNode("node-4", topology.DownSilence, failover.Timing{})
+		if got := stream.nextFailover(); !strings.HasPrefix(got, "node-4") || !strings.HasSuffix(got, "reassigned") {
+			t.Errorf("a new stream reports %q, want only the later failover", got)
+		}
+		time.Sleep(time.Millisecond)
+		timedAt := time.Now()
+		f.failovers.CopyTiming(failover.ID{Node: "node-4", Version: f.Topology().Version}, silenceTiming)
+		if got := stream.nextFailover(); !strings.HasSuffix(got, "within 530ms") || time.Since(timedAt) != 0 {
+			t.Errorf("got %q after %v, want the duration immediately", got, time.Since(timedAt))
+		}
+	})
+}

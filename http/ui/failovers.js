@@ -1,0 +1,76 @@
+// The list of failovers. It shows the response of /failovers.
+
+import {$, apiFetch, el, formatTime, plural} from "./common.js";
+
+const maxRows = 5;
+const requestTimeoutMs = 7000;
+
+// failovers holds the last response: the newest failovers first, and the time before which the node knows none.
+export const failovers = {list: [], since: ""};
+
+let latestRequest = 0;
+// refreshFailovers fetches and draws the failovers, and then calls onChange. It ignores an outdated response.
+export async function refreshFailovers(onChange) {
+  const request = ++latestRequest;
+  try {
+    const response = await apiFetch(`failovers?limit=${maxRows}`, {signal: AbortSignal.timeout(requestTimeoutMs)});
+    if (!response.ok) return;
+    const body = await response.json();
+    if (request !== latestRequest) return;
+    failovers.list = body.failovers;
+    failovers.since = body.since;
+    $("failovers-section").hidden = !body.failovers.length;
+    $("failovers").replaceChildren(...body.failovers.map(failoverRow));
+    onChange();
+  } catch { /* checkConnection reports an unreachable node */ }
+}
+
+const origins = {
+  last_contact: "the last contact with the node",
+  connection_closed: "the moment when the node's connections closed",
+  election: "the election of the leader",
+  commit: "the commit",
+};
+
+// formatStage formats the duration of a stage. It marks a bound, unless the origin is close to the failure.
+export function formatStage(failover, seconds) {
+  if (seconds === null) return "–";
+  const prefix = {last_contact: "≤ ", connection_closed: ""}[failover.origin] ?? "≥ ";
+  if (seconds >= 120) return `${prefix}${Math.round(seconds / 60)} min`;
+  if (seconds >= 1) return `${prefix}${seconds.toFixed(1)} s`;
+  return `${prefix}${(seconds * 1000).toFixed(seconds < 0.01 ? 1 : 0)} ms`;
+}
+
+function failoverRow(f) {
+  const successors = [...new Set(f.partitions.map(p => p.new_primary).filter(Boolean))].sort();
+  const node = el("td", "", el("b", "", f.node), el("span", "traits dim", f.cause));
+  node.title = `${f.node}: ${f.evidence}`;
+  const partitions = f.offline_count
+    ? el("td", "num bad", `${f.offline_count} of ${f.partition_count} offline`)
+    : el("td", "num", String(f.partition_count));
+  partitions.title = `${plural(f.partition_count, "partition")}; new primaries: ${successors.join(", ") || "none"}`;
+  const stageCell = seconds => el("td", "num", formatStage(f, seconds));
+  const replicated = f.replicated_seconds === null ? el("td", "num warn", "not yet") : stageCell(f.replicated_seconds);
+  return el("tr", "", el("td", "dim", formatTime(f.at)), node, partitions, el("td", "", stageBar(f)),
+    stageCell(f.detected_seconds), stageCell(f.committed_seconds), stageCell(f.served_seconds), replicated);
+}
+
+// stageBar draws the stages until the partitions were served, in proportion to their durations. Replication takes far
+// longer, so its segment has a fixed width. An unfinished stage is hatched.
+function stageBar(f) {
+  const ends = {detected: f.detected_seconds, committed: f.committed_seconds, served: f.served_seconds};
+  const total = f.served_seconds ?? f.committed_seconds;
+  const bar = el("div", "stages");
+  let start = 0;
+  for (const [stage, end] of Object.entries(ends)) {
+    const segment = el("i", end === null ? `${stage} pending` : stage);
+    segment.style.flexGrow = end === null || !total ? 100 : 100 * (end - start) / total;
+    start = end;
+    bar.append(segment);
+  }
+  bar.append(el("i", f.replicated_seconds === null ? "replicated pending" : "replicated"));
+  bar.role = "img";
+  bar.ariaLabel = f.text;
+  bar.title = f.origin ? `${f.text}\nMeasured by ${f.measured_by}, from ${origins[f.origin]}.` : f.text;
+  return bar;
+}
