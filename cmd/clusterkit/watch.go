@@ -27,7 +27,8 @@ type watchCmd struct {
 func (*watchCmd) Help() string {
 	return "Streams changes as one node sees them, until you interrupt the command. On a busy cluster it may skip " +
 		"short-lived intermediate states, but it always shows the latest state. If the connection is lost, " +
-		"it reconnects every second and then prints what changed in the meantime."
+		"it reconnects every second and then prints what changed in the meantime. After a failover, it prints " +
+		"how long the partitions were not served, and later how long they lacked a replica."
 }
 
 // errEventFormat reports an event that cannot be decoded. Reconnecting would not help.
@@ -60,6 +61,7 @@ type changePrinter struct {
 	receivedEvent      bool   // at least one event has arrived
 	disconnectReported bool   // the current disconnection has been reported
 	lastEventID        string // where a new stream resumes
+	lastFailover       string // the version and text of the last failover that was printed
 
 	clusterID, leader string
 	term              uint64
@@ -93,6 +95,17 @@ func (p *changePrinter) handleEvent(e serverEvent) error {
 			return errEventFormat
 		}
 		p.printLine(compacted.Version, "history since v%d was compacted: showing the net changes", compacted.From)
+	case "failover":
+		var f httpjson.Failover
+		if err := json.Unmarshal(e.data, &f); err != nil || f.Version == 0 {
+			return errEventFormat
+		}
+		// The other stages last only milliseconds, and the topology event has already reported the failure.
+		isWorthALine := f.ServedSeconds != nil || f.OfflineCount > 0
+		if line := fmt.Sprint(f.Version, f.Text); isWorthALine && line != p.lastFailover {
+			p.lastFailover = line
+			p.printLine(f.Version, "failover of %s", f.Text)
+		}
 	case "leader":
 		var leader httpjson.LeaderEvent
 		if err := json.Unmarshal(e.data, &leader); err != nil {

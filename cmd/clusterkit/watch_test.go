@@ -49,6 +49,10 @@ func TestChangePrinter_PrintsOneLinePerChange(t *testing.T) {
 		{"", "leader", []byte(`{"leader_id":"b","term":3}`)},
 		{"8", "topology", []byte(failoverEvent)},             // duplicate
 		{"", "leader", []byte(`{"leader_id":"b","term":3}`)}, // duplicate
+		{"", "failover", []byte(`{"version":8,"text":"a: reassigned","served_seconds":null}`)},
+		{"", "failover", []byte(`{"version":8,"text":"a: offline","offline_count":1}`)},
+		{"", "failover", []byte(`{"version":8,"text":"a: served again after 21ms","served_seconds":0.021}`)},
+		{"", "failover", []byte(`{"version":8,"text":"a: served again after 21ms","served_seconds":0.021}`)}, // duplicate
 		{"12", "topology", []byte(laterSnapshot)},
 		{"", "unknown-type", []byte(`{}`)},
 	} {
@@ -62,6 +66,8 @@ func TestChangePrinter_PrintsOneLinePerChange(t *testing.T) {
 03:04:05.006 v8 partition-0 state healthy → degraded, primary a → b, epoch 1 → 2, replicas a b → a(learner) b, move none → (none) to a (heal, prepare)
 03:04:05.006 - no leader is known (term 2)
 03:04:05.006 - b is the leader (term 3)
+03:04:05.006 v8 failover of a: offline
+03:04:05.006 v8 failover of a: served again after 21ms
 03:04:05.006 v12 b restarted (incarnation 2), weight 1 → 3
 03:04:05.006 v12 c joined: active, c:1
 03:04:05.006 v12 a removed
