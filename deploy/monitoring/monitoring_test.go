@@ -63,6 +63,11 @@ func TestAlerts_FireAndResolve(t *testing.T) {
 		}
 		prom.await(want, func(_ string, alerts []string) bool { return slices.Contains(alerts, want) })
 	}
+	for _, expr := range prom.dashboardQueries() {
+		if strings.Contains(expr, "clusterkit_failover") {
+			prom.awaitQuery("(" + expr + ") > 0")
+		}
+	}
 	prom.awaitQuery(`ALERTS{alertname="ClusterKitTableCallsFail", table="kv"}`)
 	for _, n := range c.Nodes()[1:] {
 		if err := n.Start(); err != nil {

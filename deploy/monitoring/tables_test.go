@@ -50,7 +50,17 @@ func (prom *promServer) checkTables() {
 	prom.awaitQuery(`sum(clusterkit_table_keys{table="kv"}) == ` + strconv.Itoa(loadKeys))
 	prom.awaitQuery(`job_table:clusterkit_table_errors:ratio_rate5m{table="kv"} >= 0`)
 	prom.awaitQuery(`job_table:clusterkit_table_request_duration_seconds:p99_rate5m{table="kv"} > 0`)
+	for _, expr := range prom.dashboardQueries() {
+		if !strings.Contains(expr, "clusterkit_table_") && !strings.Contains(expr, "clusterkit_replica_") {
+			expr = "(" + expr + ") or vector(0)" // It must be valid, but may be empty in this cluster.
+		}
+		prom.awaitQuery(expr)
+	}
+}
 
+// dashboardQueries returns the queries of the Grafana dashboard, with values for its variables.
+func (prom *promServer) dashboardQueries() (queries []string) {
+	prom.t.Helper()
 	text, err := os.ReadFile("dashboard.json")
 	if err != nil {
 		prom.t.Fatal(err)
@@ -64,11 +74,8 @@ func (prom *promServer) checkTables() {
 	variables := strings.NewReplacer("$job", "clusterkit", "$table", ".*", "$__rate_interval", "1m")
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			expr := variables.Replace(target.Expr)
-			if !strings.Contains(expr, "clusterkit_table_") && !strings.Contains(expr, "clusterkit_replica_") {
-				expr = "(" + expr + ") or vector(0)" // It must be valid, but may be empty in this cluster.
-			}
-			prom.awaitQuery(expr)
+			queries = append(queries, variables.Replace(target.Expr))
 		}
 	}
+	return queries
 }
