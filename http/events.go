@@ -186,7 +186,8 @@ func (s *eventStream) skipPastFailovers() {
 	past, revision := s.handler.node.Failovers().ChangedSince(0)
 	s.failoverRevision = revision
 	if s.resumeVersion != 0 {
-		s.missedFailovers = slices.DeleteFunc(past, func(f failover.Failover) bool { return f.Version <= s.resumeVersion })
+		isKnown := func(f failover.Failover) bool { return f.Version <= s.resumeVersion }
+		s.missedFailovers = slices.DeleteFunc(past, isKnown)
 	}
 }
 

@@ -164,6 +164,9 @@ func TestEvents_SnapshotThenDeltas(t *testing.T) {
 			len(e.Partitions) != 2 || e.Version != 5 {
 			t.Errorf("after a crash: got %+v, want a delta from 4 to 5 with one node down", e)
 		}
+		if name, _, _ := c.next(); name != "failover" {
+			t.Errorf("got a %s event after the delta, want the failover", name)
+		}
 		f.commit(noOpCommand)
 		f.setLeader("")
 		if l := c.nextLeader(); l != "" { // the no-op commit must not produce an event

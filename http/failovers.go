@@ -148,7 +148,8 @@ func (s scrape) collectFailovers(byCause map[topology.DownReason]failover.Totals
 			"a crashed process, and from the last contact with a silent node.", labels, nil)
 	for cause, totals := range byCause {
 		s.send(prometheus.CounterValue, "failovers_total", "Failed primaries that this node has witnessed. "+
-			"Every surviving node counts the same failover.", float64(totals.Failovers), labels, []string{string(cause)})
+			"Every surviving node counts the same failover.",
+			float64(totals.Failovers), labels, []string{string(cause)})
 		s.out <- prometheus.MustNewConstHistogram(
 			duration, totals.Served, totals.Sum.Seconds(), totals.Buckets(), string(cause))
 	}

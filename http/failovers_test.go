@@ -18,11 +18,13 @@ import (
 var (
 	crashTiming = failover.Timing{
 		MeasuredBy: "node-1", Origin: failover.OriginConnectionClosed,
-		Detected: 400 * time.Microsecond, Committed: 9 * time.Millisecond, Served: 21 * time.Millisecond, IsServed: true,
+		Detected: 400 * time.Microsecond, Committed: 9 * time.Millisecond,
+		Served: 21 * time.Millisecond, IsServed: true,
 	}
 	silenceTiming = failover.Timing{
 		MeasuredBy: "node-1", Origin: failover.OriginLastContact,
-		Detected: 300 * time.Millisecond, Committed: 510 * time.Millisecond, Served: 530 * time.Millisecond, IsServed: true,
+		Detected: 300 * time.Millisecond, Committed: 510 * time.Millisecond,
+		Served: 530 * time.Millisecond, IsServed: true,
 	}
 )
 

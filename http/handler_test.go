@@ -188,7 +188,8 @@ func replicaNode(nodes, p, replica int) string {
 // newPlacedCluster returns a cluster of at least three nodes, with three in-sync replicas of each partition.
 func newPlacedCluster(nodes, partitions int) *fakeNode {
 	f := &fakeNode{
-		Operator: &recordingOperator{}, topo: &topology.Topology{}, failovers: failover.NewRecorder(), leader: "u-node-1",
+		Operator: &recordingOperator{}, topo: &topology.Topology{},
+		failovers: failover.NewRecorder(), leader: "u-node-1",
 	}
 	f.commit(fsm.Bootstrap{
 		ClusterID: "CLUSTER7", Config: topology.Config{
@@ -226,7 +227,8 @@ var (
 // copying partition 1.
 func newFakeNode() *fakeNode {
 	f := &fakeNode{
-		Operator: &recordingOperator{}, topo: &topology.Topology{}, failovers: failover.NewRecorder(), leader: "u-node-1",
+		Operator: &recordingOperator{}, topo: &topology.Topology{},
+		failovers: failover.NewRecorder(), leader: "u-node-1",
 		ready: []Check{{Name: "member", OK: true}, {Name: "leader", OK: true}, {Name: "replicas_in_sync", OK: true}},
 	}
 	f.commit(fsm.Bootstrap{
@@ -242,7 +244,8 @@ func newFakeNode() *fakeNode {
 
 // newUnbootstrappedNode returns a node without a topology.
 func newUnbootstrappedNode() *fakeNode {
-	return &fakeNode{Operator: &recordingOperator{}, topo: &topology.Topology{}, failovers: failover.NewRecorder()}
+	return &fakeNode{Operator: &recordingOperator{}, topo: &topology.Topology{},
+		failovers: failover.NewRecorder()}
 }
 
 func newTestHandler(f *fakeNode) *Handler {

@@ -129,7 +129,8 @@ func TestTimeline_CountsEachPartitionOnce(t *testing.T) {
 				p := f.Topology().Partitions[i]
 				from := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool { return r.Node != p.Primary })
 				f.commit(fsm.MoveStart{
-					Partition: i, Version: p.Version, From: p.Replicas[from].Node, To: to, Reason: topology.ReasonBalance,
+					Partition: i, Version: p.Version, From: p.Replicas[from].Node, To: to,
+					Reason: topology.ReasonBalance,
 				})
 				session := f.Topology().Version
 				f.commit(fsm.Ack{Partition: i, Node: to, Incarnation: 1, Session: session, Step: fsm.AckCopied})

@@ -247,7 +247,9 @@ func TestFailovers_EndWithFullReplication(t *testing.T) {
 		}
 
 		// A graceful stop is no failover, and the restarted node does not report the one in its log.
-		c.await("balance", func() bool { return healthy(restarted.Topology(), 3) && primariesBalanced(restarted.Topology()) })
+		c.await("balance", func() bool {
+			return healthy(restarted.Topology(), 3) && primariesBalanced(restarted.Topology())
+		})
 		if err := c.nodes[0].Stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -306,7 +308,9 @@ func TestFailovers_WaitForASecondSuccessor(t *testing.T) {
 // applyFailure returns the result of a crash of the node.
 func applyFailure(t *topology.Topology, n *Node) (*topology.Topology, []fsm.Outcome) {
 	record := t.Node(n.ID())
-	crash := fsm.FailNode{Node: record.ID, UUID: record.UUID, Incarnation: record.Incarnation, Reason: topology.DownCrash}
+	crash := fsm.FailNode{
+		Node: record.ID, UUID: record.UUID, Incarnation: record.Incarnation, Reason: topology.DownCrash,
+	}
 	return fsm.Apply(t, t.Version+1, fsm.Entry{Commands: []fsm.Command{crash}})
 }
 

@@ -26,7 +26,8 @@ type witness struct {
 func runWitness(t *testing.T, test func(*testing.T, *witness)) {
 	bubble.Test(t, func(t *testing.T) {
 		w := &witness{
-			Recorder: NewRecorder(), t: t, topology: &topology.Topology{}, self: topology.Incarnation{UUID: "a", Number: 1},
+			Recorder: NewRecorder(), t: t, topology: &topology.Topology{},
+			self: topology.Incarnation{UUID: "a", Number: 1},
 		}
 		w.commit(fsm.Bootstrap{
 			ClusterID: "id", Hash: "xxhash64",
@@ -107,19 +108,27 @@ func TestRecorder_ChoosesTheOrigin(t *testing.T) {
 		origin              Origin
 		detected, committed time.Duration
 	}{
-		"crash":            {events{request, crash}, topology.DownCrash, OriginConnectionClosed, 3 * ms, 13 * ms},
-		"quick restart":    {events{request, crash}, topology.DownRestarted, OriginConnectionClosed, 3 * ms, 13 * ms},
-		"reboot":           {events{request, oldCrash, expiry}, topology.DownRestarted, OriginLastContact, 20 * ms, 30 * ms},
-		"refuted crash":    {events{crash, request, expiry}, topology.DownSilence, OriginLastContact, 10 * ms, 20 * ms},
-		"silent follower":  {events{request, request, expiry}, topology.DownSilence, OriginLastContact, 10 * ms, 20 * ms},
-		"announced stop":   {events{request}, topology.DownStopped, OriginLastContact, 10 * ms, 10 * ms},
-		"another's ping":   {events{pingFromB, pingFromC}, topology.DownSilence, OriginCommit, 0, 0},
-		"never heard from": {events{pingFromC, elected, expiry}, topology.DownSilence, OriginElection, 10 * ms, 20 * ms},
+		"crash":         {events{request, crash}, topology.DownCrash, OriginConnectionClosed, 3 * ms, 13 * ms},
+		"quick restart": {events{request, crash}, topology.DownRestarted, OriginConnectionClosed, 3 * ms, 13 * ms},
+		"reboot": {
+			events{request, oldCrash, expiry}, topology.DownRestarted, OriginLastContact, 20 * ms, 30 * ms,
+		},
+		"refuted crash": {events{crash, request, expiry}, topology.DownSilence, OriginLastContact, 10 * ms, 20 * ms},
+		"silent follower": {
+			events{request, request, expiry}, topology.DownSilence, OriginLastContact, 10 * ms, 20 * ms,
+		},
+		"announced stop": {events{request}, topology.DownStopped, OriginLastContact, 10 * ms, 10 * ms},
+		"another's ping": {events{pingFromB, pingFromC}, topology.DownSilence, OriginCommit, 0, 0},
+		"never heard from": {
+			events{pingFromC, elected, expiry}, topology.DownSilence, OriginElection, 10 * ms, 20 * ms,
+		},
 		"silent leader": {
-			events{pingFromB, noPings, noPings, elected, expiry}, topology.DownSilence, OriginLastContact, 10 * ms, 50 * ms,
+			events{pingFromB, noPings, noPings, elected, expiry},
+			topology.DownSilence, OriginLastContact, 10 * ms, 50 * ms,
 		},
 		"pings resume": {
-			events{pingFromB, noPings, pingFromB, request, noPings}, topology.DownSilence, OriginLastContact, 10 * ms, 20 * ms,
+			events{pingFromB, noPings, pingFromB, request, noPings},
+			topology.DownSilence, OriginLastContact, 10 * ms, 20 * ms,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -172,7 +181,8 @@ func TestRecorder_ContinuesACopiedTiming(t *testing.T) {
 			t.Errorf("got %+v, want full replication after 4.515 s", got)
 		}
 		totals := w.Totals()[topology.DownSilence]
-		if buckets := totals.Buckets(); totals.Served != 1 || totals.Sum != 515*ms || buckets[.5] != 0 || buckets[1] != 1 {
+		buckets := totals.Buckets()
+		if totals.Served != 1 || totals.Sum != 515*ms || buckets[.5] != 0 || buckets[1] != 1 {
 			t.Errorf("got %+v, want one failover of 515 ms", totals)
 		}
 	})
