@@ -146,11 +146,11 @@ fuzz: ## run every fuzz target for 30 s (FUZZTIME=duration, FUZZ=regexp)
 
 # The harness; see bench/README.md.
 
-bench: bin/bench ## run a benchmark, as in ARGS='failover -trials 30'; without ARGS, list the benchmarks
-	@bin/bench $(or $(ARGS),-help)
+bench: bin/bench ## measure this machine in two minutes, and write bin/report.html (ARGS=-help lists other benchmarks)
+	@bin/bench $(ARGS)
 
-bench-peers: bin/peers/bench ## like bench, with etcd, dragonboat, NATS and Redis added as systems
-	@bin/peers/bench $(or $(ARGS),-help)
+bench-peers: bin/peers/bench ## like bench, with etcd, dragonboat and Redis in the same report
+	@bin/peers/bench $(ARGS)
 
 bench-report: bin/bench bin/peers/bench ## measure the results of docs/benchmarks.md into bench/results; takes an hour (ONLY=steps)
 	@bench/report.sh $(ONLY)
@@ -163,7 +163,7 @@ jepsen: bin/bench ## check 200 histories under faults for linearizability (ARGS=
 
 upgrade: bin/bench ## upgrade a cluster under writes to a test build with a newer format (TIMING=false ignores slow writes)
 	@$(GO) test -tags clusterkit_next -count=1 -run 'ClusterVersion|NextBuild' ./internal/control/fsm ./raftstore
-	@bin/bench upgrade $(if $(TIMING),-timing=$(TIMING)) $(if $(SEED),-seed $(SEED))
+	@bin/bench upgrade -check $(if $(TIMING),-timing=$(TIMING)) $(if $(SEED),-seed $(SEED))
 
 # Tests with outside tools
 

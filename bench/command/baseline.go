@@ -129,7 +129,7 @@ func (c comparison) alternate(ctx context.Context, env *Env, baseline, current s
 		}
 		slices.Reverse(sides)
 	}
-	if err := env.Report.Baseline.Err(); err != nil {
+	if err := errors.Join(env.Report.Baseline.MissedTargets(), env.Report.Baseline.FailedChecks()); err != nil {
 		env.Report.Note("The baseline missed targets or failed checks:\n%v", err)
 	}
 	if len(env.Report.Series) > 0 && len(env.Report.Baseline.Series) == 0 {

@@ -92,7 +92,7 @@ func TestComparison_AlternatesAndToleratesMissedBaselineTarget(t *testing.T) {
 		if err := c.alternate(t.Context(), env, filepath.Join(dir, baseline), filepath.Join(dir, current)); err != nil {
 			return nil, err
 		}
-		return env.Report, env.Report.Err()
+		return env.Report, env.Report.MissedTargets()
 	}
 	results, err := compare("slow", "fast")
 	if err != nil {

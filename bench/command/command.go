@@ -1,8 +1,9 @@
 // Package command implements the command line of the harness: subcommands, progress, the result
-// table, JSON output and the exit status.
+// table, JSON and HTML output, and the exit status.
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -10,10 +11,10 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 
+	"github.com/skshohagmiah/clusterkit/bench/command/render"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/report"
 )
@@ -27,21 +28,27 @@ type Command struct {
 	Setup func(flags Flags) Run
 }
 
+// Group is a section of the help text.
+type Group struct {
+	Title    string
+	Commands []Command
+}
+
 // Run performs a subcommand. It adds its measurements and checks to env.Report, and returns an
 // error only if it cannot continue.
 type Run func(ctx context.Context, env *Env) error
 
 // Exit statuses.
 const (
-	exitFailed = 1 // an error, a missed target or a failed check
+	exitFailed = 1 // an error, a failed check, or a missed target with -check
 	exitUsage  = 2
 )
 
-// Main runs the subcommand that the arguments name, and exits. If cluster.ServeVariable is set,
-// it runs a node of that system instead.
-func Main(commands []Command, systems []cluster.System) {
+// Main runs the subcommand that the arguments name, and exits. The default is the first one. If
+// cluster.ServeVariable is set, Main runs a node of that system instead.
+func Main(groups []Group, systems []cluster.System) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	p := program{commands: commands, systems: systems, stdout: os.Stdout, stderr: os.Stderr}
+	p := program{groups: groups, systems: systems, stdout: os.Stdout, stderr: os.Stderr}
 	var status int
 	if name := os.Getenv(cluster.ServeVariable); name != "" {
 		status = p.exitStatus(p.serve(ctx, name))
@@ -53,7 +60,7 @@ func Main(commands []Command, systems []cluster.System) {
 }
 
 type program struct {
-	commands       []Command
+	groups         []Group
 	systems        []cluster.System
 	stdout, stderr io.Writer
 }
@@ -69,13 +76,28 @@ func (p program) serve(ctx context.Context, name string) error {
 	return system.Serve(ctx)
 }
 
+// outputFlags are the flags that every subcommand accepts, before or after its name.
+type outputFlags struct {
+	json, html, plots string
+	check             bool
+}
+
+func (o *outputFlags) declare(flags *flag.FlagSet) {
+	flags.StringVar(&o.json, "o", o.json, "write the results as JSON to this `file`")
+	flags.StringVar(&o.html, "html", o.html, "write the results and plots as HTML to this `file`")
+	flags.StringVar(&o.plots, "plots", o.plots, "write each plot as an SVG file to this `directory`")
+	flags.BoolVar(&o.check, "check", o.check, "fail if a target is missed")
+}
+
 func (p program) run(ctx context.Context, args []string) int {
 	var baseline comparison
+	var output outputFlags
 	global := flag.NewFlagSet("bench", flag.ContinueOnError)
 	global.SetOutput(p.stderr)
 	global.Usage = p.usage
 	global.StringVar(&baseline.commit, "baseline", "", "")
-	global.IntVar(&baseline.rounds, "rounds", 3, "")
+	global.IntVar(&baseline.rounds, "rounds", 0, "")
+	output.declare(global)
 	if err := global.Parse(args); errors.Is(err, flag.ErrHelp) {
 		return 0
 	} else if err != nil {
@@ -85,60 +107,98 @@ func (p program) run(ctx context.Context, args []string) int {
 		p.usage()
 		return 0
 	}
-	if global.NArg() == 0 || baseline.rounds < 1 || (baseline.commit == "" && global.NFlag() > 0) {
+	if baseline.rounds < 0 || (baseline.commit == "" && baseline.rounds > 0) {
 		p.usage()
 		return exitUsage
 	}
-	command, err := choose("subcommand", global.Arg(0), p.commands, func(c Command) string { return c.Name })
-	if err != nil {
-		p.exitStatus(err)
-		return exitUsage
+	line := global.Args()
+	if len(line) == 0 {
+		line = []string{p.groups[0].Commands[0].Name}
 	}
-	env := &Env{Report: report.New("bench " + strings.Join(args, " ")), Logf: report.Progress(p.stderr)}
-	flags := Flags{flag.NewFlagSet("bench "+command.Name, flag.ContinueOnError), p.systems, make(map[string]int)}
-	flags.SetOutput(p.stderr)
-	output := flags.String("o", "", "write the results as JSON to this `file`")
-	flags.Uint64Var(&env.Seed, "seed", 1, "seed for workloads and faults")
-	run := command.Setup(flags)
-	if err := flags.Parse(global.Args()[1:]); errors.Is(err, flag.ErrHelp) {
+	title := strings.Join(append([]string{"bench"}, args...), " ")
+	env := &Env{Report: report.New(title), Logf: report.Progress(p.stderr), Seed: 1, program: p}
+	run, err := p.parse(line, env, &output)
+	if errors.Is(err, flag.ErrHelp) {
 		return 0
 	} else if err != nil {
 		return exitUsage
+	}
+	if baseline.commit != "" {
+		baseline.args = line
+		baseline.rounds = cmp.Or(baseline.rounds, 3)
+		run = baseline.run
+	}
+	return p.exitStatus(p.execute(ctx, run, env, output))
+}
+
+// parse returns the function for a subcommand and its flags. It also prints its error.
+func (p program) parse(line []string, env *Env, output *outputFlags) (Run, error) {
+	var commands []Command
+	for _, group := range p.groups {
+		commands = append(commands, group.Commands...)
+	}
+	command, err := choose("subcommand", line[0], commands, func(c Command) string { return c.Name })
+	if err != nil {
+		p.exitStatus(err)
+		return nil, err
+	}
+	flags := Flags{flag.NewFlagSet("bench "+command.Name, flag.ContinueOnError), p.systems, make(map[string]int)}
+	flags.SetOutput(p.stderr)
+	output.declare(flags.FlagSet)
+	flags.Uint64Var(&env.Seed, "seed", env.Seed, "seed for workloads and faults")
+	run := command.Setup(flags)
+	if err := flags.Parse(line[1:]); err != nil {
+		return nil, err
 	}
 	err = flags.checkRanges()
 	if flags.NArg() > 0 {
 		err = fmt.Errorf("unexpected argument %q: see %s -help", flags.Arg(0), flags.Name())
 	}
-	if err != nil {
-		p.exitStatus(err)
-		return exitUsage
-	}
-	if baseline.commit != "" {
-		baseline.args = global.Args()
-		run = baseline.run
-	}
-	return p.exitStatus(p.execute(ctx, run, env, *output))
+	p.exitStatus(err)
+	return run, err
 }
 
 // execute runs a subcommand and prints its results, even if it has failed halfway.
-func (p program) execute(ctx context.Context, run Run, env *Env, output string) error {
+func (p program) execute(ctx context.Context, run Run, env *Env, output outputFlags) error {
 	err := run(ctx, env)
 	if _, ok := errors.AsType[childExit](err); ok {
 		return errors.Join(err, env.close(false, false))
 	}
-	if len(env.Report.Series)+len(env.Report.Checks)+len(env.Report.Notes) > 0 {
-		_, _ = fmt.Fprint(p.stdout, env.Report)
+	results := env.Report
+	results.Finish()
+	if len(results.Series)+len(results.Checks)+len(results.Notes) > 0 {
+		_, _ = fmt.Fprint(p.stdout, results)
 	}
-	keepData := slices.ContainsFunc(env.Report.Checks, func(c report.Check) bool { return c.Error != "" })
+	keepData := results.FailedChecks() != nil
 	if err != nil {
-		env.Report.Check("bench", "completed", err)
+		results.Check("bench", "completed", err)
 	}
-	err = env.Report.Err()
-	if output != "" {
-		err = errors.Join(err, env.Report.Save(output))
+	err = errors.Join(results.FailedChecks(), p.save(results, output))
+	if missed := results.MissedTargets(); output.check {
+		err = errors.Join(err, missed)
+	} else if missed != nil {
+		_, _ = fmt.Fprintf(p.stderr, "\nThese targets were missed. That is an error only with -check.\n%v\n", missed)
 	}
 	keepLogs := err != nil && ctx.Err() == nil
 	return errors.Join(err, env.close(keepLogs, keepData))
+}
+
+// save writes the files that the flags name.
+func (p program) save(results *report.Report, output outputFlags) (err error) {
+	if output.json != "" {
+		err = results.Save(output.json)
+	}
+	if output.plots != "" {
+		err = errors.Join(err, render.SavePlots(results, output.plots))
+	}
+	if output.html == "" {
+		return err
+	}
+	if htmlErr := render.SaveHTML(results, output.html); htmlErr != nil {
+		return errors.Join(err, htmlErr)
+	}
+	_, _ = fmt.Fprintf(p.stdout, "\nThe report with all figures and plots is %s\n", output.html)
+	return err
 }
 
 // exitStatus prints the error, if any, and returns the corresponding status.
@@ -154,15 +214,17 @@ func (p program) exitStatus(err error) int {
 }
 
 func (p program) usage() {
-	text := `Usage: bench [-baseline COMMIT [-rounds N]] SUBCOMMAND [flags]
+	text := `Usage: bench [-baseline COMMIT [-rounds N]] [SUBCOMMAND] [flags]
 
-With -baseline, the subcommand runs on COMMIT and on the current sources in N alternating
-rounds (default 3, at least 1), and the results include the ratios.
-
-Subcommands (each accepts -help):
+The default is the first subcommand. Each one lists its flags with -help. A missed target fails
+a run only with -check. With -baseline, the subcommand runs on COMMIT and on the current sources
+in N alternating rounds (default 3), and the results include the ratios.
 `
-	for _, c := range p.commands {
-		text += fmt.Sprintf("  %-18s %s\n", c.Name, c.Summary)
+	for _, group := range p.groups {
+		text += "\n" + group.Title + ":\n"
+		for _, c := range group.Commands {
+			text += fmt.Sprintf("  %-18s %s\n", c.Name, c.Summary)
+		}
 	}
 	text += "\nSystems, and where they store an acknowledged write:\n"
 	for _, s := range p.systems {

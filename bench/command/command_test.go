@@ -30,18 +30,21 @@ func TestProgram_ExitStatusAndOutput(t *testing.T) {
 		status int
 		output string
 	}{
-		"":                         {exitUsage, "Usage"},
-		"-help":                    {0, "measure"},
+		"":                         {0, "| met"},
+		"-help":                    {0, "Measurements:\n  measure"},
 		"-rounds 2 measure":        {exitUsage, "Usage"},
 		"-baseline absent measure": {exitFailed, "unknown commit"},
 		"other":                    {exitUsage, "use one of measure"},
 		"measure extra":            {exitUsage, "unexpected argument"},
 		"measure -o " + path:       {0, "| met"},
-		"measure -value 3":         {exitFailed, "MISSED"},
+		"measure -value 3":         {0, "MISSED"},
+		"measure -value 3 -check":  {exitFailed, "latency is 3, want ≤ 2"},
+		"-check measure -value 3":  {exitFailed, "MISSED"},
+		"-check":                   {0, "| met"},
 		"measure -value -1":        {exitFailed, "negative value"},
 	} {
 		var output strings.Builder
-		p := program{commands: []Command{measure}, stdout: &output, stderr: &output}
+		p := program{groups: []Group{{"Measurements", []Command{measure}}}, stdout: &output, stderr: &output}
 		status := p.run(t.Context(), strings.Fields(args))
 		if status != want.status || !strings.Contains(output.String(), want.output) {
 			t.Errorf("%q: status %d, want %v; output:\n%s", args, status, want, &output)
@@ -61,17 +64,21 @@ func TestFlags_Validate(t *testing.T) {
 		flags.Float64("rate", 0, "")
 		flags.Duration("duration", time.Second, "")
 		var colors, extras []string
+		var sizes []int
+		flags.Numbers(&sizes, "sizes", "1", "")
 		List(flags, &colors, "colors", "red", "", []string{"red", "blue"}, strings.Clone)
 		List(flags, &extras, "extras", "red", "", []string{"red"}, strings.Clone)
 		flags.AtLeast("extras", 0)
 		return func(_ context.Context, env *Env) error {
-			env.Report.Note("chose %v %v", colors, extras)
+			env.Report.Note("chose %v %v %v", colors, extras, sizes)
 			return nil
 		}
 	}}
 	for args, want := range map[string]string{
 		"-optional 0 -nodes 3":      "chose [red] [red]",
 		"-colors blue,red -extras=": "chose [blue red] []",
+		"-sizes 4,16":               "chose [red] [red] [4 16]",
+		"-sizes 4,0":                `"0" is not a positive integer`,
 		"-count 0":                  "-count is 0: use 1 or more",
 		"-optional -1":              "-optional is -1: use 0 or more",
 		"-nodes 2":                  "-nodes is 2: use 3 or more",
@@ -81,7 +88,7 @@ func TestFlags_Validate(t *testing.T) {
 		"-colors=":                  "use one of red, blue",
 	} {
 		var output strings.Builder
-		p := program{commands: []Command{measure}, stdout: &output, stderr: &output}
+		p := program{groups: []Group{{"Measurements", []Command{measure}}}, stdout: &output, stderr: &output}
 		status := p.run(t.Context(), strings.Fields("measure "+args))
 		if (status == 0) != strings.HasPrefix(want, "chose") || !strings.Contains(output.String(), want) {
 			t.Errorf("%q: status %d, want %q in the output:\n%s", args, status, want, &output)
@@ -126,11 +133,32 @@ func TestProgram_KeepsDataOnlyAfterFailedCheck(t *testing.T) {
 			})
 		}
 		env := &Env{Report: report.New(name), Logf: t.Logf}
-		_ = program{stdout: t.Output()}.execute(t.Context(), run, env, "") // another test covers the error
+		// Another test covers the error.
+		_ = program{stdout: t.Output()}.execute(t.Context(), run, env, outputFlags{check: true})
 		_, logsErr := os.Stat(node.Dir)
 		_, dataErr := os.Stat(node.DataPath())
 		if (logsErr == nil) != test.wantLogs || (dataErr == nil) != test.wantData {
 			t.Errorf("%s: logs kept: %t, data kept: %t", name, logsErr == nil, dataErr == nil)
 		}
+	}
+}
+
+func TestRounds_ContinueAfterOneSystemFails(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	var started []string
+	failing := func(name string) cluster.System {
+		return cluster.System{Name: name, Start: func(context.Context, cluster.Spec) (cluster.Deployment, error) {
+			started = append(started, name)
+			return nil, errors.New("no server")
+		}}
+	}
+	rounds := Rounds{Systems: []cluster.System{failing("a"), failing("b")}, count: 2}
+	env := &Env{Report: report.New("test"), Logf: t.Logf}
+	if err := rounds.Run(t.Context(), env, nil); err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Join(started, "")
+	if got != "abab" || len(env.Report.Checks) != 4 || env.Report.FailedChecks() == nil {
+		t.Errorf("started %q, with the checks %v", got, env.Report.Checks)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,7 +23,7 @@ const startTimeout = 3 * time.Minute
 // ErrNoNetwork reports that this machine cannot emulate hosts.
 var ErrNoNetwork = errors.New("emulated hosts are unavailable")
 
-// Env is what a subcommand works with. Its methods are safe for concurrent use.
+// Env is what a subcommand works with. Its methods, except Invoke, are safe for concurrent use.
 type Env struct {
 	Report *report.Report
 	// Logf prints a line of progress.
@@ -30,9 +31,19 @@ type Env struct {
 	// Seed is the value of the -seed flag.
 	Seed uint64
 
+	program program
 	mu      sync.Mutex
 	dir     string
 	network *network.Network
+}
+
+// Invoke runs another subcommand, which adds its results to the same report. Spaces separate the arguments in line.
+func (e *Env) Invoke(ctx context.Context, line string) error {
+	run, err := e.program.parse(strings.Fields(line), e, new(outputFlags))
+	if err != nil {
+		return err
+	}
+	return run(ctx, e)
 }
 
 // TempDir creates a directory. It is removed when the subcommand ends, unless that has failed.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -58,21 +59,30 @@ func checkRange[T int | float64 | time.Duration](name string, value T, minimum i
 	return nil
 }
 
-// Systems declares the flag -system, which takes comma-separated names.
-func (f Flags) Systems(chosen *[]cluster.System, defaults string) {
-	List(f, chosen, "system", defaults, "systems", f.systems, systemName)
-}
-
 // System declares the flag -system, which takes one name.
 func (f Flags) System(chosen *cluster.System, fallback, usage string) {
 	One(f, chosen, "system", fallback, usage, f.systems, systemName)
 }
 
-// Layout declares the flags -nodes and -partitions. The defaults are as many nodes as etcd has, and the
-// library's default number of partitions. Other stores have a fixed layout.
-func (f Flags) Layout(spec *cluster.Spec) {
-	f.IntVar(&spec.Nodes, "nodes", 3, "number of ClusterKit nodes")
-	f.IntVar(&spec.Partitions, "partitions", 16, "number of ClusterKit partitions")
+// IsSet reports whether the command line has the flag. Call it after the flags are parsed.
+func (f Flags) IsSet(name string) (set bool) {
+	f.Visit(func(given *flag.Flag) { set = set || given.Name == name })
+	return set
+}
+
+// Numbers declares a flag that takes comma-separated positive integers.
+func (f Flags) Numbers(chosen *[]int, name, defaults, usage string) {
+	f.declare(name, defaults, "comma-separated "+usage, func(value string) error {
+		*chosen = nil
+		for element := range strings.SplitSeq(value, ",") {
+			number, err := strconv.Atoi(element)
+			if err != nil || number < 1 {
+				return fmt.Errorf("%q is not a positive integer", element)
+			}
+			*chosen = append(*chosen, number)
+		}
+		return nil
+	})
 }
 
 func systemName(s cluster.System) string { return s.Name }

@@ -101,6 +101,11 @@ func (t *Trial) AddDuration(name string, d time.Duration) {
 	t.Report.AddDuration(t.System.Name, report.Metric{Name: name}, d)
 }
 
+// AddCurve adds pairs of x and y to a plot. The label tells several curves of this system apart.
+func (t *Trial) AddCurve(plot report.Plot, label string, points [][2]float64) {
+	t.Report.AddCurve(report.Curve{Plot: plot, System: t.System.Name, Label: label, Points: points})
+}
+
 // Check reports the outcome of a check. A nil error means that it passed.
 func (t *Trial) Check(name string, err error) {
 	t.failed = t.failed || err != nil

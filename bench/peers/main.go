@@ -3,7 +3,7 @@
 // Every system keeps three copies of each value.
 //
 //	make bench-peers
-//	bin/peers/bench compare -system table,etcd,redis
+//	bin/peers/bench run -system table,etcd,redis
 package main
 
 import (
@@ -22,5 +22,12 @@ func main() {
 		log.Fatal(serveCacheNode(config))
 	}
 	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, natsSystems, redisSystems)
-	command.Main(append(scenario.All(), cacheCommand, locksCommand, ycsbCommand), systems)
+	peers := scenario.Peers{Loads: ",etcd,etcd-batched,dragonboat", Faults: ",etcd,etcd-fastest"}
+	if isInstalled("redis") { // The Makefile can download Redis only on Debian and Ubuntu.
+		peers.Loads += ",redis"
+	}
+	comparisons := command.Group{
+		Title: "Comparisons with peers", Commands: []command.Command{ycsbCommand, cacheCommand, locksCommand},
+	}
+	command.Main(append(scenario.All(peers), comparisons), systems)
 }

@@ -91,6 +91,9 @@ func setServer(n *cluster.Node, program string, args ...string) error {
 	return nil
 }
 
+// isInstalled reports whether "make bench-peers" has put a program in bin/peers.
+func isInstalled(program string) bool { return setServer(new(cluster.Node), program) == nil }
+
 // attemptTimeout limits one attempt of a request.
 const attemptTimeout = 5 * time.Second
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	clusterkit "github.com/skshohagmiah/clusterkit/bench/system"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/cluster/network"
 	"github.com/skshohagmiah/clusterkit/lab/fault"
 	"github.com/skshohagmiah/clusterkit/lab/report"
@@ -45,13 +44,12 @@ const (
 )
 
 type ycsbOptions struct {
-	systems                  []cluster.System
-	mixes                    []ycsbMix
-	spec                     cluster.Spec
-	records, workers, rounds int
-	uniform                  bool
-	rate, scanRate           float64
-	duration, roundTrip      time.Duration
+	command.Rounds
+	mixes               []ycsbMix
+	records, workers    int
+	uniform             bool
+	rate, scanRate      float64
+	duration, roundTrip time.Duration
 
 	// latencies pools the open-loop samples of all rounds, in milliseconds. Its metrics are the names of the mixes.
 	latencies report.Report
@@ -62,8 +60,7 @@ var ycsbCommand = command.Command{
 	Summary: "run the YCSB workloads A to F: throughput in a closed loop, and latency in an open loop",
 	Setup: func(flags command.Flags) command.Run {
 		var o ycsbOptions
-		flags.Systems(&o.systems, "table-no-uring,table,etcd-leader,etcd-batched,redis")
-		flags.Layout(&o.spec)
+		flags.Rounds(&o.Rounds, "table-no-uring,table,etcd-leader,etcd-batched,redis", 3)
 		command.List(flags, &o.mixes, "workloads", "A,B,C,F,D,E", "workloads, in the order in which they run",
 			ycsbMixes, func(m ycsbMix) string { return m.name })
 		flags.IntVar(&o.records, "records", 100_000, "number of records, each with ten fields of 100 bytes")
@@ -74,29 +71,18 @@ var ycsbCommand = command.Command{
 		flags.Float64Var(&o.scanRate, "scan-rate", 100, "operations per second in the open loop of workload E")
 		flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of each loop")
 		flags.DurationVar(&o.roundTrip, "round-trip", 0, "added round-trip time between nodes; needs root")
-		flags.IntVar(&o.rounds, "rounds", 3, "number of rounds; each round deploys and loads every system again")
 		return o.run
 	},
 }
 
 func (o *ycsbOptions) run(ctx context.Context, env *command.Env) (err error) {
 	if o.roundTrip > 0 {
-		var programs []string
-		for _, system := range o.systems {
-			programs = append(programs, system.Programs...)
-		}
-		if o.spec.Network, err = env.Network(ctx, programs...); err != nil {
+		if o.Spec.Network, err = env.Network(ctx, o.Programs()...); err != nil {
 			return err
 		}
 	}
-	for round := 1; round <= o.rounds; round++ {
-		for _, system := range o.systems {
-			err := env.WithClient(ctx, system, o.spec, o.measure)
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			env.Report.Check(system.Name, fmt.Sprintf("round %d", round), err)
-		}
+	if err := o.Rounds.Run(ctx, env, o.measure); err != nil {
+		return err
 	}
 	for _, series := range o.latencies.Series {
 		for _, percent := range []float64{50, 99, 99.9} {

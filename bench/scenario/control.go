@@ -2,13 +2,11 @@ package scenario
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/report"
 )
 
 const (
@@ -29,13 +27,6 @@ func withControlCluster(ctx context.Context, env *command.Env, measure command.M
 		}
 		return measure(ctx, t)
 	})
-}
-
-// addPercentile reports a percentile of a series of examples/server-side, with an upper limit.
-func addPercentile(env *command.Env, metric string, percent, limit float64) {
-	series := env.Report.Find(system.ServerSide.Name, metric)
-	summary := report.Metric{Name: fmt.Sprintf("%s, p%v", metric, percent), Unit: series.Unit}
-	env.Report.Add(series.System, summary.AtMost(limit), series.Percentile(percent))
 }
 
 // controlCommand returns a subcommand that calls measure through withControlCluster. The subcommand

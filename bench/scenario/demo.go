@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -18,12 +17,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/report"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // demo stores one entry per file in a cluster of the server-side example. Under a live load, it kills and
@@ -197,61 +194,25 @@ func (d *demo) killLeader(ctx context.Context) error {
 	return d.timeFailover(ctx, leader, d.keys[index])
 }
 
-// timeFailover kills a node while a client writes the key, and prints the observed timeline.
+// timeFailover kills a node while a client writes the key. It prints what a survivor reports, and what the client saw.
 func (d *demo) timeFailover(ctx context.Context, victim *cluster.Node, key string) error {
-	watcher := cluster.Watch(ctx, d.Cluster.Running())
-	defer watcher.Stop()
-	if err := watcher.Wait(ctx, "all nodes to agree", cluster.Views.Agree); err != nil {
-		return err
-	}
 	killed := time.Now()
-	if err := victim.Kill(); err != nil {
+	if err := errors.Join(victim.Kill(), d.set(ctx, key)); err != nil {
 		return err
 	}
-	var committed, served time.Time
-	writeErr := make(chan error, 1)
-	go func() {
-		err := d.set(ctx, key)
-		served = time.Now()
-		writeErr <- err
-	}()
-	isUp := func(doc *api.Document) bool { return cluster.Status(doc, victim.ID) != topology.NodeDown.String() }
-	err := watcher.Wait(ctx, "new primaries", func(v cluster.Views) bool {
-		if committed.IsZero() && !v.All(isUp) {
-			committed = time.Now()
-		}
-		return v.Replaced(victim)
-	})
-	replaced := time.Now()
-	if err := errors.Join(err, <-writeErr); err != nil {
+	acknowledged := time.Since(killed)
+	witness := d.Cluster.Running()[0]
+	failover, err := witness.WaitFailover(ctx, victim, killed)
+	if err != nil {
 		return err
 	}
-	show := func(at time.Time, event string) {
-		if !at.IsZero() {
-			d.detail("%+8.1f ms  %s", at.Sub(killed).Seconds()*1000, event)
-		}
-	}
-	show(killed, "killed")
-	show(d.detectionTime(victim, killed), "detected: the Raft leader logs that "+victim.ID+" is down")
-	show(committed, "committed: the first survivor shows the failure")
-	show(replaced, "replaced: every survivor knows the new primaries")
-	show(served, "served: the new primary acknowledges a write of the key")
+	d.detail("GET /failovers on %s says: %s", witness.ID, failover.Text)
+	d.detail("%+8.1f ms  detected: %s", 1000*failover.Detected, failover.Evidence)
+	d.detail("%+8.1f ms  committed: Raft has stored the new primaries", 1000*failover.Committed)
+	d.detail("%+8.1f ms  served: every new primary accepts requests", 1000*failover.Served)
+	d.detail("A client wrote the key %.1f ms after the signal, which includes the exit of the process.",
+		milliseconds(acknowledged))
 	return d.showLoad(ctx, killed)
-}
-
-// detectionTime returns when a leader first logged the failure, or the zero time.
-func (d *demo) detectionTime(victim *cluster.Node, killed time.Time) (first time.Time) {
-	event := regexp.MustCompile(`(?m)^time=(\S+) .*msg="node is down" node=` + victim.ID + " ")
-	killed = killed.Truncate(time.Millisecond) // the resolution of the log
-	for _, n := range d.Cluster.Running() {
-		for _, match := range event.FindAllStringSubmatch(n.Output(), -1) {
-			at, err := time.Parse(time.RFC3339, match[1])
-			if err == nil && !at.Before(killed) && (first.IsZero() || at.Before(first)) {
-				first = at
-			}
-		}
-	}
-	return first
 }
 
 func (d *demo) restart(ctx context.Context) error {

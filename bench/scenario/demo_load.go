@@ -80,9 +80,7 @@ func (d *demo) showLoad(ctx context.Context, killed time.Time) error {
 	d.detail("%8s  %9s %7s %10s %10s", "second", "requests", "failed", "p99", "slowest")
 	for second := -demoSecondsAround; second <= demoSecondsAround; second++ {
 		from := killed.Add(time.Duration(second) * time.Second)
-		completed := all.Where(func(s workload.Sample) bool {
-			return !s.End().Before(from) && s.End().Before(from.Add(time.Second))
-		})
+		completed := all.CompletedBetween(from, from.Add(time.Second))
 		served := completed.Succeeded().Count()
 		bar := strings.Repeat("▆", min((served*demoBarWidth+d.rate/2)/d.rate, 2*demoBarWidth))
 		if second == 0 {
@@ -181,6 +179,7 @@ func (d *demo) showInstructions() {
 	d.detail("  clusterkit table put %s greeting hello --ttl 1m", demoTable)
 	d.detail("  clusterkit table watch %s --prefix visit/ --changes-only", demoTable)
 	d.detail("")
-	d.detail("To watch another failover, run %q. The demo restarts the node within %.0f s.",
-		fmt.Sprint(kill, " ", last.PID()), 2*demoRound.Seconds())
+	d.detail("To time another failover, run this. The demo restarts the node within %.0f s.", 2*demoRound.Seconds())
+	d.detail("  %s %d", kill, last.PID())
+	d.detail("  curl '%s'", first.URL(cluster.HTTP, "/failovers?limit=1"))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -17,38 +18,54 @@ import (
 const formPollInterval = 50 * time.Millisecond
 
 type formOptions struct {
-	spec     cluster.Spec
-	together bool
+	spec          cluster.Spec
+	joins, rounds int
+	together      bool
 }
 
 var formCommand = command.Command{
 	Name:    "form",
-	Summary: "time and CPU until a new cluster is balanced and in sync",
+	Summary: "time until a new cluster is balanced and in sync, and until a joining node holds its share",
 	Setup: func(flags command.Flags) command.Run {
 		var o formOptions
-		flags.IntVar(&o.spec.Nodes, "nodes", 5, "number of nodes")
+		flags.IntVar(&o.spec.Nodes, "nodes", 5, "initial number of nodes")
 		flags.IntVar(&o.spec.Partitions, "partitions", 64, "number of partitions")
+		flags.IntVar(&o.joins, "joins", 2, "nodes that join afterwards, one after another")
+		flags.AtLeast("joins", 0)
+		flags.IntVar(&o.rounds, "rounds", 1, "number of clusters")
 		flags.BoolVar(&o.together, "together", false, "do not wait for the first node before starting the others")
-		return o.measure
+		return o.run
 	},
 }
 
+func (o *formOptions) run(ctx context.Context, env *command.Env) error {
+	for range o.rounds {
+		if err := o.measure(ctx, env); err != nil {
+			return err
+		}
+	}
+	if o.joins > 0 {
+		env.Report.AddPercentile(system.Table.Name, "join", 99, 3)
+	}
+	return nil
+}
+
 func (o *formOptions) measure(ctx context.Context, env *command.Env) error {
-	program, buildErr := cluster.Build(ctx, system.ServerSide.Programs[0])
+	program, programErr := os.Executable()
 	dir, dirErr := env.TempDir("form")
-	if err := errors.Join(buildErr, dirErr); err != nil {
+	if err := errors.Join(programErr, dirErr); err != nil {
 		return err
 	}
 	o.spec.Dir = dir
+	o.spec.Env = map[string]string{cluster.ServeVariable: system.Table.Name}
 	c, err := cluster.New(ctx, program, o.spec)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout+time.Duration(o.joins)*controlTimeout)
 	defer cancel()
 
-	env.Logf("starting %d nodes", o.spec.Nodes)
 	start := time.Now()
 	if err := o.startNodes(ctx, c); err != nil {
 		return err
@@ -56,14 +73,40 @@ func (o *formOptions) measure(ctx context.Context, env *command.Env) error {
 	if err := waitFormed(ctx, c); err != nil {
 		return err
 	}
-	elapsed := time.Since(start)
-	usage, err := cluster.ReadUsage(c.Nodes())
-	if err != nil {
-		return err
+	formation := report.Metric{Name: "formation", Unit: "s"}
+	if o.spec.Nodes == 1 {
+		formation = formation.AtMost(1)
 	}
-	env.Report.Add(system.ServerSide.Name, report.Metric{Name: "formation", Unit: "s"}, elapsed.Seconds())
-	env.Report.Add(system.ServerSide.Name, report.Metric{Name: "formation CPU", Unit: "s"}, usage.CPU.Seconds())
+	env.Report.Add(system.Table.Name, formation, time.Since(start).Seconds())
+	env.Logf("%d nodes formed a cluster in %.2f s", o.spec.Nodes, time.Since(start).Seconds())
+	if usage, err := cluster.ReadUsage(c.Nodes()); err == nil { // Only Linux has the figure.
+		env.Report.Add(system.Table.Name, report.Metric{Name: "formation CPU", Unit: "s"}, usage.CPU.Seconds())
+	}
+	for range o.joins {
+		start := time.Now()
+		n, err := c.StartNode(ctx)
+		if err == nil {
+			err = c.Wait(ctx, n.ID+" to hold its share", func(v cluster.Views) bool { return isFormed(c, v) })
+		}
+		if err != nil {
+			return err
+		}
+		env.Report.Add(system.Table.Name, report.Metric{Name: "join", Unit: "s"}, time.Since(start).Seconds())
+	}
 	return nil
+}
+
+// isFormed reports whether the views include all nodes, and every node holds its share of the replicas.
+func isFormed(c *cluster.Cluster, v cluster.Views) bool {
+	return len(v) == len(c.Nodes()) && isPlaced(c, v)
+}
+
+// isPlaced is like Views.Settled, but also accepts a cluster that has fewer nodes than replicas.
+func isPlaced(c *cluster.Cluster, v cluster.Views) bool {
+	if len(c.Nodes()) >= c.Spec.Replicas {
+		return v.Settled()
+	}
+	return v.Agree() && v.Replaced() && v.NoMoves() && v.All(cluster.Balanced)
 }
 
 func (o *formOptions) startNodes(ctx context.Context, c *cluster.Cluster) error {
@@ -93,9 +136,9 @@ func waitFormed(ctx context.Context, c *cluster.Cluster) error {
 		if nodes[0].Get(ctx, "/cluster", &doc) != nil {
 			continue
 		}
-		if len(doc.Cluster.Nodes) == len(nodes) && (cluster.Views{nodes[0]: &doc}).Settled() {
+		if len(doc.Cluster.Nodes) == len(nodes) && isPlaced(c, cluster.Views{nodes[0]: &doc}) {
 			break
 		}
 	}
-	return c.Wait(ctx, "the cluster to form", func(v cluster.Views) bool { return len(v) == len(nodes) && v.Settled() })
+	return c.Wait(ctx, "the cluster to form", func(v cluster.Views) bool { return isFormed(c, v) })
 }

@@ -39,7 +39,7 @@ func measureMoves(ctx context.Context, t *command.Trial, moves int) error {
 		t.AddDuration(metrics[i%2], writes.Percentile(100))
 	}
 	for _, metric := range metrics {
-		addPercentile(t.Env, metric, 99, 50)
+		t.Report.AddPercentile(t.System.Name, metric, 99, 50)
 	}
 	t.Check("no failed writes", background.Stop().Err())
 	return nil

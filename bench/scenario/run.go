@@ -3,208 +3,247 @@ package scenario
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/fault"
+	"github.com/skshohagmiah/clusterkit/lab/report"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
-// minOperations is the number of successful operations below which a run proves nothing.
-const minOperations = 50
+const (
+	// openLoopWorkers limits the operations in flight in a load with a fixed rate.
+	openLoopWorkers = 1024
+	// loadWarmup precedes a load without a fault, and is not measured.
+	loadWarmup = 500 * time.Millisecond
+)
 
-var errFewOperations = errors.New("too few operations succeeded")
-
-// namedWorkload is a value of the -workload flag.
-type namedWorkload struct {
-	name          string
-	mix           workload.Mix
-	distribution  func(prefix string, count int) workload.Keys
-	keys, workers int
-	pause         time.Duration
-}
-
-// The workloads without Filled keys start empty, and are checked for linearizability.
-var workloads = []namedWorkload{
-	{"write", workload.Mix{Writes: 1, Filled: true}, workload.Uniform, 10_000, 64, 0},
-	{"read", workload.Mix{Reads: 1, Filled: true}, workload.Uniform, 10_000, 64, 0},
-	{"mixed", workload.Mix{Reads: 1, Writes: 1, Filled: true}, workload.Uniform, 10_000, 64, 0},
-	{"zipf", workload.Mix{Reads: 95, Writes: 5, Filled: true}, workload.Zipf, 10_000, 64, 0},
-	{"zipf-mixed", workload.Mix{Reads: 1, Writes: 1, Filled: true}, workload.Zipf, 10_000, 64, 0},
-	{"register", workload.Mix{Reads: 5, Writes: 4, Deletes: 1}, workload.Uniform, 5, 5, 10 * time.Millisecond},
+// runTargets lists how many times the throughput of a peer a system must reach. keys is the size of the data for
+// which a target holds, or 0 for any size.
+var runTargets = []struct {
+	system, peer, load string
+	keys               int
+	factor             float64
+}{
+	{"table-no-uring", "etcd-batched", "write, 64 callers", 1_000_000, 1.3},
+	{"table-no-uring", "dragonboat", "write, 64 callers", 1_000_000, 1.15},
+	{"table-no-uring", "etcd-batched", "write, 512 callers", 1_000_000, 1},
+	{"table-no-uring", "etcd", "write, 64 callers", 1000, 1.75},
+	{"table-no-uring", "etcd-leader", "write, 64 callers", 1000, 1.75},
+	{"table-no-uring", "etcd-batched", "write, 64 callers", 1000, 1.75},
+	{"table-no-uring", "dragonboat", "write, 64 callers", 1000, 1.4},
+	{"table-no-uring", "dragonboat-tan", "write, 64 callers", 1000, 1.4},
+	{"table-forwarded", "table-no-uring", "write, 64 callers", 0, 0.5},
+	{"table-forwarded", "table-no-uring", "read, 64 callers", 0, 0.5},
 }
 
 type runOptions struct {
-	systems          []cluster.System
-	workload         namedWorkload
-	fault            fault.Fault
+	command.Rounds
+	deployed         system.Deployed
+	kinds            []workload.Kind
+	faults           []fault.Fault
+	callers, rates   []int
 	keys, valueSize  int
-	rounds           int
 	duration, margin time.Duration
-	spec             cluster.Spec
-	load             workload.Config
+	// prefix starts every key.
+	prefix string
 }
 
 var runCommand = command.Command{
 	Name:    "run",
-	Summary: "run any workload against any system under any fault",
+	Summary: "measure any workloads on any systems, or on a deployed cluster, with or without faults",
 	Setup: func(flags command.Flags) command.Run {
-		var o runOptions
-		flags.Systems(&o.systems, "table")
-		command.One(flags, &o.workload, "workload", "mixed", "operations; only register checks the history",
-			workloads, func(w namedWorkload) string { return w.name })
-		command.One(flags, &o.fault, "fault", "none", "fault for the middle of the run",
+		o := runOptions{prefix: "key-"}
+		flags.Rounds(&o.Rounds, "table", 1)
+		command.List(flags, &o.kinds, "workload", "mixed", "workloads",
+			workload.Kinds(), func(k workload.Kind) string { return k.Name })
+		command.List(flags, &o.faults, "fault", "none", "faults for the middle of each load",
 			fault.All(), func(f fault.Fault) string { return f.Name })
-		flags.IntVar(&o.spec.Nodes, "nodes", 0, "number of ClusterKit nodes (default 5)")
-		flags.IntVar(&o.spec.Partitions, "partitions", 64, "number of ClusterKit partitions")
-		flags.BoolVar(&o.spec.TLS, "tls", false, "secure ClusterKit nodes with TLS")
+		flags.Numbers(&o.callers, "callers", "", "numbers of callers in a closed loop (default without -rate: 64)")
+		flags.Numbers(&o.rates, "rate", "", "operations per second in an open loop")
+		flags.BoolVar(&o.Spec.TLS, "tls", false, "secure ClusterKit nodes with TLS")
 		flags.IntVar(&o.keys, "keys", 0, "number of keys (default: depends on the workload)")
 		flags.IntVar(&o.valueSize, "value-size", 100, "value size in bytes")
-		flags.IntVar(&o.load.Workers, "workers", 0, "operations in flight (default: depends on the workload)")
-		flags.Float64Var(&o.load.Rate, "rate", 0, "operations per second (default: closed loop)")
-		flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of the measurement")
-		flags.DurationVar(&o.margin, "margin", 0, "time before and after the fault (default: a third of -duration)")
-		flags.IntVar(&o.rounds, "rounds", 1, "number of rounds; each round deploys every system again")
-		return o.run
+		flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of each load")
+		flags.DurationVar(&o.margin, "margin", 0, "time before and after a fault (default: a third of -duration)")
+		addrs := flags.String("addr", "", "measure the deployed cluster with these comma-separated HTTP `addresses`")
+		flags.StringVar(&o.deployed.Table, "table", "kv", "with -addr, the `name` of a table of strings")
+		flags.BoolVar(&o.deployed.TokenInClear, "token-in-clear", false, "with -addr, send the token without TLS")
+		return func(ctx context.Context, env *command.Env) error {
+			if err := o.useDeployed(flags, *addrs); err != nil {
+				return err
+			}
+			return o.run(ctx, env)
+		}
 	},
 }
 
-func (o *runOptions) run(ctx context.Context, env *command.Env) error {
+// useDeployed replaces the systems with the cluster at addrs, unless that is empty.
+func (o *runOptions) useDeployed(flags command.Flags, addrs string) error {
+	if addrs == "" {
+		if flags.IsSet("table") || flags.IsSet("token-in-clear") {
+			return errors.New("-table and -token-in-clear apply only to a deployed cluster: add -addr")
+		}
+		return nil
+	}
+	for _, name := range []string{"system", "nodes", "partitions", "tls", "fault"} {
+		if flags.IsSet(name) {
+			return fmt.Errorf("-%s applies only to a cluster that the harness starts: remove it or -addr", name)
+		}
+	}
+	o.deployed.Addrs = strings.Split(addrs, ",")
+	o.Systems = []cluster.System{o.deployed.System()}
+	o.prefix = "bench-" + rand.Text()[:8] + "/" // No key of the user has this prefix.
+	return nil
+}
+
+func (o *runOptions) run(ctx context.Context, env *command.Env) (err error) {
 	if 2*o.margin >= o.duration {
 		return errors.New("-margin leaves no time for the fault: use less than half of -duration")
 	}
-	var programs []string
-	for _, system := range o.systems {
-		programs = append(programs, system.Programs...)
-	}
-	if o.spec.TLS {
+	o.margin = cmp.Or(o.margin, o.duration/3)
+	programs := o.Programs()
+	if o.Spec.TLS {
 		programs = append(programs, cluster.CLIProgram)
 	}
-	err := o.fault.Available()
-	if err == nil && o.fault.NeedsNetwork {
-		o.spec.Network, err = env.Network(ctx, programs...)
-	}
-	if err != nil {
-		return err
-	}
-	o.keys = cmp.Or(o.keys, o.workload.keys)
-	o.margin = cmp.Or(o.margin, o.duration/3)
-	o.load.Workers = cmp.Or(o.load.Workers, o.workload.workers)
-	o.load.Keys = o.workload.distribution("key-", o.keys)
-	o.load.Pause = o.workload.pause
-	o.load.Seed = env.Seed
-	for _, system := range slices.Repeat(o.systems, o.rounds) {
-		if err := env.WithClient(ctx, system, o.spec, o.measure); err != nil {
-			return err
+	for _, f := range o.faults {
+		if err = f.Available(); err == nil && f.NeedsNetwork {
+			o.Spec.Network, err = env.Network(ctx, programs...)
 		}
-	}
-	return nil
-}
-
-func (o *runOptions) measure(ctx context.Context, t *command.Trial) (err error) {
-	mix := o.workload.mix
-	mix.ValueSize = o.valueSize
-	if mix.Filled {
-		t.Logf("writing %d keys", o.keys)
-		err = workload.Fill(ctx, t.Client, "key-", o.keys, o.valueSize)
-	} else {
-		mix.History = check.NewHistory()
-	}
-	if err == nil && o.fault.Name != fault.None.Name {
-		err = t.Settle(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	epochsBefore, beforeErr := sumEpochs(ctx, t.Cluster)
-	result, err := o.runLoad(ctx, t, mix)
-	if err := errors.Join(beforeErr, err); err != nil {
-		return err
-	}
-	t.AddGain("throughput", "ops/s", result.PerSecond())
-	t.AddDuration("latency p50", result.Percentile(50))
-	t.AddDuration("latency p99", result.Percentile(99))
-	t.AddDuration("latency max", result.Percentile(100))
-	t.AddDuration("longest gap", result.LongestGap())
-	t.AddCost("failed", "ops", float64(result.Failed().Count()))
-	switch o.fault.Name {
-	case fault.None.Name:
-		t.Check("no errors", result.Err())
-	case fault.CPULoad.Name:
-		epochs, err := sumEpochs(ctx, t.Cluster)
 		if err != nil {
 			return err
 		}
-		if t.Cluster != nil {
-			t.AddLimited("failovers", "partitions", 0, float64(epochs-epochsBefore))
+	}
+	if err := o.Rounds.Run(ctx, env, o.measure); err != nil {
+		return err
+	}
+	for _, target := range runTargets {
+		if target.keys == 0 || target.keys == o.keys {
+			env.Report.AddAdvantage(target.system, target.peer, target.load+": throughput", target.factor)
 		}
-	}
-	recovery, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
-	defer cancel()
-	t.Check("recovery", t.WaitSettled(recovery))
-	if mix.History == nil {
-		return nil
-	}
-	verdict := checkHistory(t, mix.History, "history")
-	if verdict != nil && !t.System.Linearizable {
-		t.Report.Note("%s does not promise linearizability: %v", t.System.Name, verdict)
-	} else {
-		t.Check("linearizability", verdict)
 	}
 	return nil
 }
 
-// runLoad runs the load, with the fault on the owner of the first key between the margins.
-func (o *runOptions) runLoad(ctx context.Context, t *command.Trial, mix workload.Mix) (workload.Result, error) {
-	owner, err := t.Owners(ctx)
-	if err != nil {
-		return workload.Result{}, err
+// measure runs all loads on one deployment.
+func (o *runOptions) measure(ctx context.Context, t *command.Trial) error {
+	if o.deployed.Addrs != nil {
+		t.Logf("using the keys with the prefix %s in table %s", o.prefix, o.deployed.Table)
+		defer o.deleteKeys(ctx, t)
 	}
-	victim := owner("key-0")
-	t.Logf("running workload %s for %v", o.workload.name, o.duration)
-	load := workload.Start(ctx, o.load, mix.Func(t.Client))
-	if err := cluster.Sleep(ctx, o.margin); err != nil {
-		return load.Stop(), err
+	if i := slices.IndexFunc(o.kinds, func(k workload.Kind) bool { return k.Preloaded }); i >= 0 {
+		count := cmp.Or(o.keys, o.kinds[i].Keys)
+		t.Logf("%s: writing %d keys", t.System.Name, count)
+		key := func(i int) string { return o.prefix + strconv.Itoa(i) }
+		if err := workload.Preload(ctx, t.Client, count, o.valueSize, key); err != nil {
+			return err
+		}
 	}
-	t.Logf("injecting fault %s into %s", o.fault.Name, victim.ID)
-	heal, err := t.Inject(ctx, o.fault, victim)
-	if err == nil {
-		err = errors.Join(cluster.Sleep(ctx, o.duration-2*o.margin), heal(ctx), cluster.Sleep(ctx, o.margin))
+	if err := t.Settle(ctx); err != nil {
+		return err
 	}
-	return load.Stop(), err
+	for _, kind := range o.kinds {
+		for _, f := range o.faults {
+			if err := o.measureKind(ctx, t, kind, f); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
-// sumEpochs adds up the epochs of all partitions. Every failover raises one. A nil cluster has none.
-func sumEpochs(ctx context.Context, c *cluster.Cluster) (sum uint64, err error) {
-	if c == nil {
-		return 0, nil
+// deleteKeys removes the keys of this run from a deployed cluster, even after an interrupt.
+func (o *runOptions) deleteKeys(ctx context.Context, t *command.Trial) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), command.RecoveryTimeout)
+	defer cancel()
+	t.Logf("deleting the keys with the prefix %s", o.prefix)
+	if _, err := t.Client.(cluster.PrefixDeleter).DeletePrefix(ctx, o.prefix); err != nil {
+		t.Check("cleanup", fmt.Errorf("keys with the prefix %s remain: delete them: %w", o.prefix, err))
 	}
-	doc, err := c.Topology(ctx)
-	if err != nil {
-		return 0, err
-	}
-	for _, p := range doc.Cluster.PartitionMap.Partitions {
-		sum += p.Epoch
-	}
-	return sum, nil
 }
 
-// checkHistory returns nil if a history is linearizable and long enough to prove something.
-// If the system has broken its promise, it saves the history next to the nodes' directories.
-func checkHistory(t *command.Trial, history *check.History, name string) error {
-	verdict := history.Check(time.Minute)
-	if errors.Is(verdict, check.ErrNotLinearizable) && t.System.Linearizable {
-		file := filepath.Join(t.Nodes()[0].Dir, "..", name)
-		return errors.Join(fmt.Errorf("%w: see %s.html", verdict, file), history.Save(file))
+// loads returns the closed loops and then the open loops of a workload.
+func (o *runOptions) loads(kind workload.Kind, seed uint64) (loads []load) {
+	add := func(level string, config workload.Config) {
+		config.Seed = seed
+		plan := workload.Plan{
+			Config: config, Kind: kind.Name,
+			Prefix: o.prefix, KeyCount: cmp.Or(o.keys, kind.Keys), ValueSize: o.valueSize,
+		}
+		if kind.Recorded {
+			plan.Prefix += rand.Text()[:8] + "-" // A history starts with absent keys.
+			plan.History = check.NewHistory()
+		}
+		loads = append(loads, load{name: kind.Name + ", " + level, plan: plan, duration: o.duration})
 	}
-	if succeeded, _ := history.Counts(); verdict == nil && succeeded < minOperations {
-		return fmt.Errorf("%w: %d, want at least %d", errFewOperations, succeeded, minOperations)
+	callers := o.callers
+	if len(callers)+len(o.rates) == 0 {
+		callers = []int{kind.Workers}
 	}
-	return verdict
+	for _, count := range callers {
+		level := fmt.Sprint(count, " callers")
+		if count == 1 {
+			level = "1 caller"
+		}
+		add(level, workload.Config{Workers: count})
+	}
+	for _, rate := range o.rates {
+		config := workload.Config{Workers: openLoopWorkers, Rate: float64(rate)}
+		if kind.Recorded {
+			config.Workers = kind.Workers // The check of a history takes exponential time in the number of workers.
+		}
+		add(fmt.Sprint(rate, "/s"), config)
+	}
+	return loads
 }
+
+// measureKind runs the loads of one workload. Without a fault, it also plots latency against throughput.
+func (o *runOptions) measureKind(ctx context.Context, t *command.Trial, kind workload.Kind, f fault.Fault) error {
+	var closed, open []workload.Summary
+	for _, l := range o.loads(kind, t.Seed) {
+		if f.Name != fault.None.Name {
+			l.name += ", " + f.Name
+			if err := l.measureUnderFault(ctx, t, f, o.margin); err != nil {
+				return fmt.Errorf("%s: %w", l.name, err)
+			}
+			continue
+		}
+		summary, err := l.measure(ctx, t)
+		switch {
+		case err != nil:
+			return fmt.Errorf("%s: %w", l.name, err)
+		case l.plan.Rate > 0:
+			open = append(open, summary)
+		default:
+			closed = append(closed, summary)
+		}
+	}
+	plotLatency(t, "Latency against load: "+kind.Name+", closed loop", closed)
+	plotLatency(t, "Latency against load: "+kind.Name+", open loop", open)
+	return nil
+}
+
+func plotLatency(t *command.Trial, title string, summaries []workload.Summary) {
+	if len(summaries) < 2 {
+		return
+	}
+	plot := report.Plot{Title: title, X: "throughput, operations/s", Y: "latency, ms", LogX: true, LogY: true}
+	var p50, p99 [][2]float64
+	for _, s := range summaries {
+		p50 = append(p50, [2]float64{s.PerSecond, milliseconds(s.P50)})
+		p99 = append(p99, [2]float64{s.PerSecond, milliseconds(s.P99)})
+	}
+	t.AddCurve(plot, "p50", p50)
+	t.AddCurve(plot, "p99", p99)
+}
+
+func milliseconds(d time.Duration) float64 { return d.Seconds() * 1000 }

@@ -8,42 +8,21 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/scenario/tables"
 )
 
-// All returns the subcommands in the order of the help text.
-func All() []command.Command {
-	return []command.Command{
-		demoCommand,
-		tourCommand,
-		runCommand,
-		compareCommand,
-		writesCommand,
-		failoverCommand,
-		formCommand,
-		joinCommand,
-		movesCommand,
-		routeCommand,
-		idleCommand,
-		unauthenticatedCommand,
-		replaceCommand,
-		upgradeCommand,
-		scaleCommand,
-		tables.Memory,
-		tables.Restart,
-		tables.Backup,
-		tables.Drop,
-		tables.HotKey,
-		tables.SlowFollower,
-		tables.Overload,
-		tables.SetMany,
-		tables.Scan,
-		tables.Transact,
-		tables.Forwarding,
-		tables.Watchers,
-		tables.PrefixWatchers,
-		tables.IdlePartitions,
-		jepsenCommand,
-		lossCommand,
-		kubernetes.Command,
-		faults.Command,
-		faults.SoakCommand,
+// All returns the subcommands in the order of the help text. The first one is the default.
+func All(peers Peers) []command.Group {
+	return []command.Group{
+		{Title: "Start here", Commands: []command.Command{suiteCommand(peers), runCommand, failoverCommand}},
+		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
+		{Title: "The control plane", Commands: []command.Command{
+			lookupCommand, formCommand, movesCommand, routeCommand, idleCommand, unauthenticatedCommand,
+			replaceCommand, scaleCommand,
+		}},
+		{Title: "Tables", Commands: []command.Command{
+			tables.Memory, tables.Restart, tables.Backup, tables.Drop, tables.Scan, tables.SlowFollower,
+			tables.Overload, tables.Watchers, tables.PrefixWatchers, tables.IdlePartitions,
+		}},
+		{Title: "Tests of the guarantees", Commands: []command.Command{
+			faults.Command, faults.SoakCommand, jepsenCommand, lossCommand, upgradeCommand, kubernetes.Command,
+		}},
 	}
 }

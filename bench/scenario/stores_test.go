@@ -10,8 +10,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-// runStoreCommand builds the harness and runs one command line.
-func runStoreCommand(t *testing.T, args string) (output string, err error) {
+// runStoreCommand builds the harness and runs one command line, with additional environment variables.
+func runStoreCommand(t *testing.T, args string, env ...string) (output string, err error) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -21,7 +21,7 @@ func runStoreCommand(t *testing.T, args string) (output string, err error) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), program, strings.Fields(args)...)
-	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
+	cmd.Env = append(append(os.Environ(), "TMPDIR="+t.TempDir()), env...)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -48,15 +48,21 @@ func TestStoreCommands_Pass(t *testing.T) {
 
 func TestStoreCommands_RejectBadArguments(t *testing.T) {
 	for args, want := range map[string]string{
-		"jepsen -fault meteor":   "use one of none, kill",
-		"jepsen -clusters 17":    "1 to 16 -clusters",
-		"jepsen -system async":   "use bench loss",
-		"loss -rounds 0":         "1 or more",
-		"tour -system paper":     `unknown system "paper"`,
-		"tour -nodes 1":          "use 2 or more",
-		"demo -nodes 3":          "use 5 or more",
-		"faults -only stop,typo": `unknown name "typo"`,
-		"run -margin 5s":         "less than half",
+		"jepsen -fault meteor":                   "use one of none, kill",
+		"jepsen -clusters 17":                    "1 to 16 -clusters",
+		"jepsen -system async":                   "use bench loss",
+		"loss -rounds 0":                         "1 or more",
+		"tour -system paper":                     `unknown system "paper"`,
+		"tour -nodes 1":                          "use 2 or more",
+		"demo -nodes 3":                          "use 5 or more",
+		"faults -only stop,typo":                 `unknown name "typo"`,
+		"run -callers 0":                         "not a positive integer",
+		"run -workload update":                   "use the system table-embedded",
+		"run -system table-embedded -fault kill": "support no faults",
+		"run -table kv":                          "add -addr",
+		"run -addr 127.0.0.1:1 -fault kill":      "remove it or -addr",
+		"run -addr 127.0.0.1:1":                  "check -addr",
+		"run -margin 5s":                         "less than half",
 	} {
 		if output, err := runStoreCommand(t, args); err == nil || !strings.Contains(output, want) {
 			t.Errorf("%s: got error %v, want a failure and %q:\n%s", args, err, want, output)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
@@ -45,28 +44,56 @@ func measureUnauthenticated(ctx context.Context, t *command.Trial, trials int) e
 	t.AddLimited("added CPU", "% of a core", 5, cpu[0]-idleCPU[0])
 	t.AddLimited("added memory", "MB", 64, memory[0]-idleMemory[0])
 
-	metrics := []string{"failover without the clients", "failover with the clients"}
-	err = failoverTrials(ctx, t.Env, 2*trials, 0, func(ctx context.Context, t *command.Trial, trial int) error {
-		leader, err := t.Cluster.Leader(ctx)
-		if err == nil && trial%2 == 1 {
-			stop := startUnauthenticated(ctx, leader)
-			defer stop()
-		}
-		if err := errors.Join(err, cluster.Sleep(ctx, 1500*time.Millisecond)); err != nil {
+	// A node that keeps failing is given no primaries, so each cluster has only four trials.
+	const trialsPerCluster = 4
+	for first := 0; first < 2*trials; first += trialsPerCluster {
+		err := withControlCluster(ctx, t.Env, func(ctx context.Context, t *command.Trial) (err error) {
+			for trial := first; trial < min(first+trialsPerCluster, 2*trials) && err == nil; trial++ {
+				err = killFollower(ctx, t, trial)
+			}
+			return err
+		})
+		if err != nil {
 			return err
 		}
-		took, err := failoverKind{fault: fault.Kill}.measure(ctx, t, trial/2)
-		if err == nil {
-			t.AddDuration(metrics[trial%2], took)
-		}
-		return err
-	})
-	if err != nil {
-		return err
 	}
-	without, with := t.Report.Find(t.System.Name, metrics[0]), t.Report.Find(t.System.Name, metrics[1])
+	without, with := t.Report.Find(t.System.Name, failoverMetrics[0]), t.Report.Find(t.System.Name, failoverMetrics[1])
 	t.AddLimited("failover ratio", "", 1.2, with.Median()/without.Median())
 	return nil
+}
+
+var failoverMetrics = []string{"failover without the clients", "failover with the clients"}
+
+// killFollower reports the time until every survivor shows new primaries. Odd trials have the clients on the leader.
+func killFollower(ctx context.Context, t *command.Trial, trial int) error {
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
+	defer cancel()
+	waitErr := t.WaitSettled(ctx)
+	leader, err := t.Cluster.Leader(ctx)
+	if err := errors.Join(waitErr, err); err != nil {
+		return err
+	}
+	if trial%2 == 1 {
+		stop := startUnauthenticated(ctx, leader)
+		defer stop()
+	}
+	_ = cluster.Sleep(ctx, 1500*time.Millisecond) // The watcher reports the cancellation.
+	followers := t.Cluster.Running(leader)
+	victim := followers[trial/2%len(followers)]
+	watcher := cluster.Watch(ctx, t.Cluster.Running(victim))
+	defer watcher.Stop()
+	if err := watcher.Wait(ctx, "the first responses", func(v cluster.Views) bool { return v.Replaced() }); err != nil {
+		return err
+	}
+	start := time.Now()
+	if err := victim.Kill(); err != nil {
+		return err
+	}
+	if err := watcher.Wait(ctx, "the failover", func(v cluster.Views) bool { return v.Replaced(victim) }); err != nil {
+		return err
+	}
+	t.AddDuration(failoverMetrics[trial%2], time.Since(start))
+	return victim.Start()
 }
 
 // startUnauthenticated returns when every client has dialed the node once. A client reconnects

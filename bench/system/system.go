@@ -26,9 +26,10 @@ func All() []cluster.System {
 	return []cluster.System{
 		Table,
 		TableNoUring,
+		TableEmbedded,
+		TableForwarded,
 		TableVolatile,
 		TableShortLease,
-		TableCounter,
 		TableLocks,
 		ServerSide,
 		ServerSideHTTP,

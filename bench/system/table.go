@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	tableName = "bench"
+	tableName    = "bench"
+	embeddedName = "table-embedded"
 	// tableVariable is the environment variable that makes a node declare another table instead.
 	tableVariable = "BENCH_TABLE"
 )
@@ -23,28 +24,40 @@ const (
 // These systems store keys in a replica.Table, and use replica.Dial as their client.
 var (
 	// Table has the default options.
-	Table = tableSystem("table", "3 disks", clusterkit.Options{})
+	Table = tableSystem("table", "3 disks", clusterkit.Options{}, dialTable)
 	// TableNoUring writes its log without io_uring, as a node does under the seccomp filter of a container.
-	TableNoUring = withEnv(tableSystem("table-no-uring", "3 disks", clusterkit.Options{}), "CLUSTERKIT_IO_URING", "off")
+	TableNoUring = withoutUring(tableSystem("table-no-uring", "3 disks", clusterkit.Options{}, dialTable))
+	// TableEmbedded is like TableNoUring, but the subcommand run puts its callers inside the nodes; see RunInNode.
+	TableEmbedded = withoutUring(tableSystem(embeddedName, "3 disks", clusterkit.Options{}, dialTable))
+	// TableForwarded is like TableNoUring, but its client connects only to the first node, which forwards for it.
+	TableForwarded = withoutUring(tableSystem("table-forwarded", "3 disks", clusterkit.Options{}, dialForwarded))
 	// TableVolatile keeps the table in memory.
-	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes", clusterkit.Options{Volatile: true})
+	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes", clusterkit.Options{Volatile: true}, dialTable)
 	// TableShortLease fails over sooner.
 	TableShortLease = tableSystem("table-short-lease", "3 disks", clusterkit.Options{
 		Failover: clusterkit.Failover{MinLease: 60 * time.Millisecond},
-	})
+	}, dialTable)
 )
 
-func tableSystem(name, durability string, options clusterkit.Options) cluster.System {
+func withoutUring(system cluster.System) cluster.System {
+	return withEnv(system, "CLUSTERKIT_IO_URING", "off")
+}
+
+func tableSystem(name, durability string, options clusterkit.Options, dial dialFunc) cluster.System {
 	declare := func(ck *clusterkit.ClusterKit) http.Handler {
-		replica.New[string](ck, cmp.Or(os.Getenv(tableVariable), tableName), replica.Options{})
-		return nil
+		table := replica.New[string](ck, cmp.Or(os.Getenv(tableVariable), tableName), replica.Options{})
+		c := &nodeClient{tableClient: tableClient{node: ck, table: table}}
+		if name == embeddedName {
+			c.declareCounters()
+		}
+		return c.handler()
 	}
 	return embedded(cluster.System{
 		Name:         name,
 		Durability:   durability,
 		Linearizable: true,
 		Serve:        func(ctx context.Context) error { return serve(ctx, options, declare) },
-	}, dialTable)
+	}, dial)
 }
 
 func dialTable(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
@@ -54,8 +67,7 @@ func dialTable(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
 // DialExampleTable returns a client of the table that examples/server-side and examples/async declare.
 func DialExampleTable(c *cluster.Cluster) (cluster.Client, error) { return dialNamedTable(c, "kv") }
 
-// DialForwarded returns a client of a table system that connects only to the first node, which forwards for it.
-func DialForwarded(c *cluster.Cluster) (cluster.Client, error) {
+func dialForwarded(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
 	forwarding := client.WithForwarding(client.ForwardAlways)
 	return dialTableAt(seeds(c)[:1], tableName, append(clientOptions(c), forwarding))
 }
@@ -73,5 +85,5 @@ func dialTableAt(addrs []string, name string, options []client.Option) (cluster.
 	if err != nil {
 		return nil, errors.Join(err, connection.Close())
 	}
-	return tableClient{connection, table}, nil
+	return tableClient{connection: connection, table: table}, nil
 }

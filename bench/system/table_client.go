@@ -6,12 +6,15 @@ import (
 	"iter"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
+// tableClient has a connection outside the cluster, and a node inside it. The harness never closes the latter kind.
 type tableClient struct {
+	node       *clusterkit.ClusterKit
 	connection *client.Client
 	table      *replica.Table[string]
 }
@@ -92,7 +95,7 @@ func (c tableClient) ReadRange(ctx context.Context, after string, limit int) ([]
 }
 
 func (c tableClient) Transact(ctx context.Context, tag string, keys []string, change func(values []string)) error {
-	return markNotApplied(replica.Transact(ctx, c.connection, tag, func(txn *replica.Txn) error {
+	transaction := func(txn *replica.Txn) error {
 		table := c.table.In(txn)
 		stored, err := table.GetMany(keys...)
 		if err != nil {
@@ -109,7 +112,11 @@ func (c tableClient) Transact(ctx context.Context, tag string, keys []string, ch
 			}
 		}
 		return err
-	}))
+	}
+	if c.node != nil {
+		return markNotApplied(replica.Transact(ctx, c.node, tag, transaction))
+	}
+	return markNotApplied(replica.Transact(ctx, c.connection, tag, transaction))
 }
 
 func (c tableClient) WatchPrefix(ctx context.Context, prefix string, handle func(cluster.Event)) error {

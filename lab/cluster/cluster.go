@@ -288,6 +288,35 @@ func (n *Node) WaitReady(ctx context.Context) error {
 	return Poll(ctx, n.ID+" to become ready", func() error { return n.Get(ctx, "/ready", nil) })
 }
 
+// Failover is an element of the response of GET /failovers. Its durations are in seconds.
+type Failover struct {
+	Text, Node, Cause, Evidence string
+	At                          time.Time
+	Detected                    float64 `json:"detected_seconds"`
+	Committed                   float64 `json:"committed_seconds"`
+	Served                      float64 `json:"served_seconds"`
+	Partitions                  []any
+}
+
+// WaitFailover waits until the node reports that the partitions of a victim are served again. It ignores the failovers
+// before since. The node must run on this machine, because the comparison uses its clock.
+func (n *Node) WaitFailover(ctx context.Context, victim *Node, since time.Time) (Failover, error) {
+	var found Failover
+	err := Poll(ctx, "the failover of "+victim.ID, func() error {
+		var list struct{ Failovers []Failover }
+		if err := n.Get(ctx, "/failovers", &list); err != nil {
+			return err
+		}
+		for _, found = range list.Failovers {
+			if found.Node == victim.ID && found.At.After(since) && found.Served > 0 {
+				return nil
+			}
+		}
+		return errors.New("the node knows no duration")
+	})
+	return found, err
+}
+
 // WaitMember waits until the node is active in its own topology.
 func (n *Node) WaitMember(ctx context.Context) error {
 	return Poll(ctx, n.ID+" to become a member", func() error {

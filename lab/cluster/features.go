@@ -13,10 +13,29 @@ type BatchWriter interface {
 	SetMany(ctx context.Context, values map[string]string) error
 }
 
+// PrefixDeleter deletes all keys with a prefix, and returns their number.
+type PrefixDeleter interface {
+	DeletePrefix(ctx context.Context, prefix string) (deleted int, err error)
+}
+
 // Expirer stores keys that expire.
 type Expirer interface {
 	SetWithTTL(ctx context.Context, key, value string, ttl time.Duration) error
 }
+
+// Counter increments counters atomically.
+type Counter interface {
+	// Increment adds 1. The argument by is ByUpdate, ByMethod or BySlowMethod.
+	Increment(ctx context.Context, key, by string) error
+}
+
+// The ways in which a table increments a counter.
+const (
+	ByUpdate = "update"
+	ByMethod = "method"
+	// BySlowMethod takes a millisecond on the primary, so that few callers can overload it.
+	BySlowMethod = "slow-method"
+)
 
 // KeyWatcher watches single keys.
 type KeyWatcher interface {

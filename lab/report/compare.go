@@ -37,6 +37,13 @@ func (r *Report) AddAdvantage(system, peer, metric string, target float64) {
 	r.Add(system, Metric{Name: metric + ", advantage over " + peer, Unit: "×"}.AtLeast(target), factor)
 }
 
+// AddPercentile adds a series with one percentile of another series, which must exist. The limit is its upper target.
+func (r *Report) AddPercentile(system, metric string, percent, limit float64) {
+	series := r.Find(system, metric)
+	summary := Metric{Name: fmt.Sprintf("%s, p%v", metric, percent), Unit: series.Unit}
+	r.Add(system, summary.AtMost(limit), series.Percentile(percent))
+}
+
 // minimumNoise is the factor by which two runs may differ without any change. The largest factor
 // observed was 1.32.
 const minimumNoise = 1.5

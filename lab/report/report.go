@@ -8,9 +8,7 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 )
@@ -85,33 +83,59 @@ type Check struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Report is the result of a run. Add, AddDuration, Check, Note and SetDurability may be called
+// Plot describes a chart.
+type Plot struct {
+	Title string `json:"title"`
+	// X and Y label the axes, including their units.
+	X string `json:"x"`
+	Y string `json:"y"`
+	// LogX and LogY select logarithmic axes, which omit the points that are not positive.
+	LogX bool `json:"log_x,omitempty"`
+	LogY bool `json:"log_y,omitempty"`
+}
+
+// Curve is one line of a plot.
+type Curve struct {
+	Plot
+	System string `json:"system"`
+	// Label tells the curves of one system apart. It may be empty.
+	Label string `json:"label,omitempty"`
+	// Points holds pairs of x and y.
+	Points [][2]float64 `json:"points"`
+}
+
+// Report is the result of a run. Add, AddDuration, AddCurve, Check, Note and SetDurability may be called
 // concurrently. Use the fields and the other methods only when no such call is in progress.
 type Report struct {
 	Command string    `json:"command"`
 	Date    time.Time `json:"date"`
 	Machine string    `json:"machine"`
-	Series  []Series  `json:"series,omitempty"`
-	Checks  []Check   `json:"checks,omitempty"`
-	Notes   []string  `json:"notes,omitempty"`
+	// Load is nil before Finish, after a very short run, and on systems other than Linux.
+	Load *MachineLoad `json:"load,omitempty"`
+	// Headlines, if set, names the metrics to which String limits its table.
+	Headlines []string `json:"headlines,omitempty"`
+	Series    []Series `json:"series,omitempty"`
+	Curves    []Curve  `json:"curves,omitempty"`
+	Checks    []Check  `json:"checks,omitempty"`
+	Notes     []string `json:"notes,omitempty"`
 	// Durability maps the name of a system to the place where it stores an acknowledged write.
 	Durability map[string]string `json:"durability,omitempty"`
-	// Baseline, if set, holds the results of the same command on an earlier commit. Err ignores it.
+	// Baseline, if set, holds the results of the same command on an earlier commit.
+	// MissedTargets and FailedChecks ignore it.
 	Baseline *Report `json:"baseline,omitempty"`
 
-	mu sync.Mutex
+	mu    sync.Mutex
+	start cpuSample
 }
 
 // New returns an empty report for a run that starts now on this machine.
 func New(command string) *Report {
-	cpuInfo, _ := os.ReadFile("/proc/cpuinfo") // the description is optional
-	_, model, _ := strings.Cut(string(cpuInfo), "model name\t: ")
-	model, _, _ = strings.Cut(model, "\n")
-	release, _ := os.ReadFile("/proc/sys/kernel/osrelease")
-	kernel, _, _ := strings.Cut(strings.TrimSpace(string(release)), "-")
-	machine := fmt.Sprintf("%d cores (%s), Linux %s, %s", runtime.NumCPU(), model, kernel, runtime.Version())
-	return &Report{Command: command, Date: time.Now().UTC().Truncate(time.Second), Machine: machine}
+	date := time.Now().UTC().Truncate(time.Second)
+	return &Report{Command: command, Date: date, Machine: describeMachine(), start: sampleCPU()}
 }
+
+// Finish sets Load. Call it after all child processes have ended, because a running child counts as another program.
+func (r *Report) Finish() { r.Load = loadBetween(r.start, sampleCPU()) }
 
 // Add appends samples to a series. A sample that is not finite is recorded as a failed check.
 func (r *Report) Add(system string, metric Metric, samples ...float64) {
@@ -134,6 +158,18 @@ func (r *Report) Add(system string, metric Metric, samples ...float64) {
 func (r *Report) AddDuration(system string, metric Metric, d time.Duration) {
 	metric.Unit = "ms"
 	r.Add(system, metric, float64(d)/float64(time.Millisecond))
+}
+
+// AddCurve adds a curve, unless the plot already has one with that system and label. Plots thus show the first round.
+func (r *Report) AddCurve(c Curve) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	isSame := func(other Curve) bool {
+		return other.Plot == c.Plot && other.System == c.System && other.Label == c.Label
+	}
+	if !slices.ContainsFunc(r.Curves, isSame) {
+		r.Curves = append(r.Curves, c)
+	}
 }
 
 // Check records the outcome of a check. A nil error means that it passed.
@@ -176,7 +212,7 @@ func (r *Report) Find(system, metric string) *Series {
 	return nil
 }
 
-// Merge adds the samples, checks, notes and durabilities of another run.
+// Merge adds the samples, curves, checks, notes and durabilities of another run.
 func (r *Report) Merge(other *Report) {
 	for system, durability := range other.Durability {
 		r.SetDurability(system, durability)
@@ -184,20 +220,29 @@ func (r *Report) Merge(other *Report) {
 	for _, s := range other.Series {
 		r.Add(s.System, s.Metric, s.Samples...)
 	}
+	for _, c := range other.Curves {
+		r.AddCurve(c)
+	}
 	r.Checks = append(r.Checks, other.Checks...)
 	for _, note := range other.Notes {
 		r.Note("%s", note)
 	}
 }
 
-// Err returns the missed targets and failed checks, or nil.
-func (r *Report) Err() error {
+// MissedTargets returns an error that lists the missed targets, or nil.
+func (r *Report) MissedTargets() error {
 	var errs []error
 	for _, s := range r.Series {
 		if s.Missed() {
 			errs = append(errs, fmt.Errorf("%s: %s is %s, want %s", s.System, s.Name, Number(s.Median()), s.target()))
 		}
 	}
+	return errors.Join(errs...)
+}
+
+// FailedChecks returns an error that lists the failed checks, or nil.
+func (r *Report) FailedChecks() error {
+	var errs []error
 	for _, c := range r.Checks {
 		if c.Error != "" {
 			errs = append(errs, fmt.Errorf("%s: %s: %s", c.System, c.Name, c.Error))

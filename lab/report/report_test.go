@@ -4,22 +4,24 @@ import (
 	"errors"
 	"math"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
+	"time"
 )
 
-func TestReport_Err(t *testing.T) {
+func TestReport_Errors(t *testing.T) {
 	metric := Metric{Name: "m"}
 	for name, test := range map[string]struct {
-		fill  func(*Report)
-		fails bool
+		fill          func(*Report)
+		misses, fails bool
 	}{
-		"median meets limit": {func(r *Report) { r.Add("s", metric.AtMost(2), 1, 2, 9) }, false},
-		"above upper limit":  {func(r *Report) { r.Add("s", metric.AtMost(0), 1) }, true},
-		"below lower limit":  {func(r *Report) { r.Add("s", metric.AtLeast(2), 1) }, true},
-		"not a number":       {func(r *Report) { r.Add("s", metric, math.NaN()) }, true},
-		"passed check":       {func(r *Report) { r.Check("s", "c", nil) }, false},
-		"failed check":       {func(r *Report) { r.Check("s", "c", errors.New("no")) }, true},
+		"median meets limit": {func(r *Report) { r.Add("s", metric.AtMost(2), 1, 2, 9) }, false, false},
+		"above upper limit":  {func(r *Report) { r.Add("s", metric.AtMost(0), 1) }, true, false},
+		"below lower limit":  {func(r *Report) { r.Add("s", metric.AtLeast(2), 1) }, true, false},
+		"not a number":       {func(r *Report) { r.Add("s", metric, math.NaN()) }, false, true},
+		"passed check":       {func(r *Report) { r.Check("s", "c", nil) }, false, false},
+		"failed check":       {func(r *Report) { r.Check("s", "c", errors.New("no")) }, false, true},
 	} {
 		r := New("test")
 		test.fill(r)
@@ -33,8 +35,9 @@ func TestReport_Err(t *testing.T) {
 		}
 		merged := New("test")
 		merged.Merge(loaded)
-		if (merged.Err() != nil) != test.fails || merged.String() != r.String() {
-			t.Errorf("%s: error %v\n%s", name, merged.Err(), merged)
+		missed, failed := merged.MissedTargets(), merged.FailedChecks()
+		if (missed != nil) != test.misses || (failed != nil) != test.fails || merged.String() != r.String() {
+			t.Errorf("%s: missed %v, failed %v\n%s", name, missed, failed, merged)
 		}
 	}
 }
@@ -106,4 +109,56 @@ func TestString_PrintsDurabilityNextToFigures(t *testing.T) {
 	if !strings.Contains(row, "| 7 ") || !strings.Contains(row, "| 2 of 3 disks ") {
 		t.Errorf("the report is:\n%s", &r)
 	}
+}
+
+func TestString_ShowsOnlyHeadlines(t *testing.T) {
+	r := Report{Headlines: []string{"writes", "lookup"}}
+	r.SetDurability("ours", "3 disks")
+	r.Add("ours", Metric{Name: "lookup", Unit: "ns"}, 30)
+	r.Add("ours", Metric{Name: "detail"}, 1)
+	r.Add("ours", Metric{Name: "writes", Unit: "ops/s"}, 1000, 2000, 9000)
+	r.Add("peer", Metric{Name: "writes", Unit: "ops/s"}, 500)
+	want := Table{
+		{"median", "ours", "peer"},
+		{"writes", "2,000 ops/s", "500 ops/s"},
+		{"lookup", "30 ns", ""},
+		{"an acknowledged write is on", "3 disks", ""},
+	}
+	if !strings.HasSuffix(r.String(), want.String()) {
+		t.Errorf("got\n%s\nwant\n%s", &r, want)
+	}
+}
+
+func TestLoad_WarnsOnlyAboutOtherPrograms(t *testing.T) {
+	start := cpuSample{total: 5000, busy: 4000, own: 10, loadAverage: 1.5}
+	for name, test := range map[string]struct {
+		end  cpuSample
+		want string
+	}{
+		"busy with the benchmark":  {cpuSample{total: 6000, busy: 4950, own: 940}, "other programs used 2 %"},
+		"busy with other programs": {cpuSample{total: 6000, busy: 4950, own: 460}, "50 % of the CPU time. WARNING"},
+	} {
+		r := Report{Load: loadBetween(start, test.end)}
+		text := r.String()
+		wantWarning := strings.Contains(test.want, "WARNING")
+		if !strings.Contains(text, test.want) || strings.Contains(text, "WARNING") != wantWarning {
+			t.Errorf("%s: got %q, want %q", name, text, test.want)
+		}
+	}
+	if load := loadBetween(cpuSample{}, cpuSample{}); load != nil {
+		t.Errorf("a system without /proc has the load %v", load)
+	}
+}
+
+func TestSampleCPU_CountsThisProcess(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
+	}
+	start := sampleCPU()
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
+		if now := sampleCPU(); now.own > start.own && now.busy > start.busy && now.total > start.total {
+			return
+		}
+	}
+	t.Errorf("the counters went from %+v to %+v", start, sampleCPU())
 }

@@ -40,8 +40,62 @@ func (t Table) String() string {
 	return text.String()
 }
 
-// String renders the report as Markdown.
+// String renders the report as Markdown. The table is the Overview if there are Headlines, and otherwise the Details.
 func (r *Report) String() string {
+	text := fmt.Sprintf("`%s`, %s, %s\n", r.Command, r.Date.Format(time.DateOnly), r.Machine)
+	if r.Load != nil {
+		text += r.Load.String() + "\n"
+	}
+	table := r.Details()
+	if len(r.Headlines) > 0 {
+		table = r.Overview()
+	}
+	text += "\n" + table.String()
+	if r.Baseline != nil {
+		text += fmt.Sprintf("\nCompared with %s:\n\n%s", r.Baseline.Command, Compare(r.Baseline, r))
+	}
+	for _, note := range r.Notes {
+		text += "\n" + note + "\n"
+	}
+	return text
+}
+
+// Systems returns the names of the systems, in the order of their first series.
+func (r *Report) Systems() (names []string) {
+	for _, s := range r.Series {
+		if !slices.Contains(names, s.System) {
+			names = append(names, s.System)
+		}
+	}
+	return names
+}
+
+// Overview returns the medians of the Headlines, with one column for each system.
+func (r *Report) Overview() Table {
+	systems := r.Systems()
+	table := Table{append([]string{"median"}, systems...)}
+	for _, metric := range r.Headlines {
+		row := []string{metric}
+		for _, system := range systems {
+			cell := ""
+			if s := r.Find(system, metric); s != nil {
+				cell = Number(s.Median()) + " " + s.Unit
+			}
+			row = append(row, cell)
+		}
+		table = append(table, row)
+	}
+	row := []string{durabilityHeading}
+	for _, system := range systems {
+		row = append(row, r.Durability[system])
+	}
+	return append(table, row)
+}
+
+const durabilityHeading = "an acknowledged write is on"
+
+// Details returns one row for each series and each check.
+func (r *Report) Details() Table {
 	table := Table{{"system", "metric", "median (range)", "unit", "target", "result"}}
 	for _, s := range r.Series {
 		result := ""
@@ -60,19 +114,12 @@ func (r *Report) String() string {
 		table = append(table, []string{c.System, c.Name, "", "", "", result})
 	}
 	if slices.ContainsFunc(r.Series, func(s Series) bool { return r.Durability[s.System] != "" }) {
-		table[0] = append(table[0], "an acknowledged write is on")
+		table[0] = append(table[0], durabilityHeading)
 		for i := 1; i < len(table); i++ {
 			table[i] = append(table[i], r.Durability[table[i][0]])
 		}
 	}
-	text := fmt.Sprintf("`%s`, %s, %s\n\n%s", r.Command, r.Date.Format(time.DateOnly), r.Machine, table)
-	if r.Baseline != nil {
-		text += fmt.Sprintf("\nCompared with %s:\n\n%s", r.Baseline.Command, Compare(r.Baseline, r))
-	}
-	for _, note := range r.Notes {
-		text += "\n" + note + "\n"
-	}
-	return text
+	return table
 }
 
 // Summary returns the median, followed by the range if the samples differ.

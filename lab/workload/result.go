@@ -1,7 +1,9 @@
 package workload
 
 import (
+	"cmp"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/lab/report"
@@ -29,6 +31,14 @@ type Result struct {
 func (r Result) Where(keep func(Sample) bool) Result {
 	r.Samples = slices.DeleteFunc(slices.Clone(r.Samples), func(s Sample) bool { return !keep(s) })
 	return r
+}
+
+// CompletedBetween returns the operations that completed in the given period, even if they started before it.
+func (r Result) CompletedBetween(from, to time.Time) Result {
+	search := func(t time.Time) int {
+		return sort.Search(len(r.Samples), func(i int) bool { return !r.Samples[i].End().Before(t) })
+	}
+	return Result{From: from, To: to, Samples: r.Samples[search(from):search(to)]}
 }
 
 // Between returns the operations that started in the given period.
@@ -78,6 +88,35 @@ func (r Result) Percentile(percent float64) time.Duration {
 		return 0
 	}
 	return time.Duration(latencies.Percentile(percent))
+}
+
+// Summary holds the main figures of a Result. Its JSON form lets another process report them.
+type Summary struct {
+	// PerSecond and the latencies cover the successful operations.
+	PerSecond     float64
+	P50, P99, Max time.Duration
+	// Failed counts the failed operations, and Error describes the first one.
+	Failed int
+	Error  string
+}
+
+// Summary returns the main figures.
+func (r Result) Summary() Summary {
+	s := Summary{PerSecond: r.PerSecond(), P50: r.Percentile(50), P99: r.Percentile(99), Max: r.Percentile(100)}
+	if err := r.Err(); err != nil {
+		s.Failed = r.Failed().Count()
+		s.Error = err.Error()
+	}
+	return s
+}
+
+// Merge returns the summary of two loads that ran at the same time. Its latencies are those of the slower load.
+func (s Summary) Merge(other Summary) Summary {
+	return Summary{
+		PerSecond: s.PerSecond + other.PerSecond,
+		P50:       max(s.P50, other.P50), P99: max(s.P99, other.P99), Max: max(s.Max, other.Max),
+		Failed: s.Failed + other.Failed, Error: cmp.Or(s.Error, other.Error),
+	}
 }
 
 // LongestGap returns the longest time in which no operation succeeded. The gaps between From and the

@@ -86,3 +86,24 @@ func TestValue_ResistsCompression(t *testing.T) {
 		}
 	}
 }
+
+func TestResult_CompletedBetween(t *testing.T) {
+	start := time.Now()
+	var result Result
+	for seconds := range time.Duration(5) {
+		result.Samples = append(result.Samples, Sample{Start: start, Latency: seconds * time.Second})
+	}
+	got := result.CompletedBetween(start.Add(time.Second), start.Add(3*time.Second))
+	if got.Count() != 2 || got.Samples[0].Latency != time.Second || got.PerSecond() != 1 {
+		t.Errorf("got %v, want the operations that took 1 s and 2 s", got.Samples)
+	}
+}
+
+func TestSummary_Merge(t *testing.T) {
+	fast := Summary{PerSecond: 30, P50: 1, P99: 9, Max: 9}
+	slow := Summary{PerSecond: 10, P50: 2, P99: 3, Max: 20, Failed: 1, Error: "timeout"}
+	want := Summary{PerSecond: 40, P50: 2, P99: 9, Max: 20, Failed: 1, Error: "timeout"}
+	if got := fast.Merge(slow); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

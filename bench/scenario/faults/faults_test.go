@@ -107,7 +107,7 @@ func TestReportLeaks(t *testing.T) {
 	} {
 		var r report.Report
 		reportLeaks(&r, baseline, test.final, test.memory)
-		err := r.Err()
+		err := r.FailedChecks()
 		if (err == nil) != (test.want == "") || !strings.Contains(fmt.Sprint(err), test.want) {
 			t.Errorf("usage %v and memory %v: got %v, want %q", test.final, test.memory, err, test.want)
 		}

@@ -176,4 +176,5 @@ func reportLeaks(r *report.Report, baseline, final usage, memory []float64) {
 	r.Add("soak", report.Metric{Name: "memory in the third quarter", Unit: "MB"}, third.Samples...)
 	last := report.Metric{Name: "memory in the last quarter", Unit: "MB"}.AtMost(maxGrowth * third.Median())
 	r.Add("soak", last, memory[len(memory)/2:]...)
+	r.Check("soak", "no leaks", r.MissedTargets()) // A leak fails the run even without -check.
 }

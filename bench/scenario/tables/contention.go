@@ -11,56 +11,17 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/fault"
-	"github.com/skshohagmiah/clusterkit/lab/report"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
-
-var errNoCounters = errors.New("the nodes of this system cannot run a load: use -system " + system.TableCounter.Name)
-
-// HotKey makes all nodes increment one counter. With -keys they choose counters by a Zipf distribution.
-var HotKey = define("hot-key", "compare Update with Method on a key that all nodes change",
-	options{system: system.TableCounter.Name, keys: 1, workers: 22, duration: 5 * time.Second}, measureHotKey)
-
-func measureHotKey(ctx context.Context, t *trial) error {
-	if t.System.Name != system.TableCounter.Name {
-		return errNoCounters
-	}
-	if err := t.Settle(ctx); err != nil {
-		return err
-	}
-	var rates []float64
-	for _, operation := range []string{system.ByUpdate, system.ByMethod} {
-		t.Logf("incrementing by %s for %v", operation, t.duration)
-		load := system.CounterLoad{Operation: operation, Keys: t.keys, Workers: t.workers, Duration: t.duration}
-		nodes := t.Nodes()
-		perNode := make([]float64, len(nodes))
-		err := workload.ForEach(ctx, len(nodes), len(nodes), func(ctx context.Context, i int) (err error) {
-			perNode[i], err = load.RunOn(ctx, nodes[i])
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		total := report.Mean(perNode) * float64(len(nodes))
-		t.AddGain(operation+" throughput", "ops/s", total)
-		t.AddGain(operation+" share of the slowest node", "%", 100*slices.Min(perNode)/total)
-		for i, n := range nodes {
-			t.AddGain(operation+" share of "+n.ID, "%", 100*perNode[i]/total)
-		}
-		rates = append(rates, total)
-	}
-	t.AddGain("Update / Method", "×", rates[0]/rates[1])
-	return nil
-}
 
 // Overload offers a slow Method twice the calls that it can serve, and then 40 % of them.
 // Each call has a timeout of 250 ms.
 var Overload = define("overload", "measure goodput at twice the capacity, and the recovery afterwards",
-	options{system: system.TableCounter.Name, keys: 1, workers: 64, duration: 10 * time.Second}, measureOverload)
+	options{system: system.TableEmbedded.Name, keys: 1, workers: 64, duration: 10 * time.Second}, measureOverload)
 
 func measureOverload(ctx context.Context, t *trial) error {
-	if t.System.Name != system.TableCounter.Name {
-		return errNoCounters
+	if t.System.Name != system.TableEmbedded.Name {
+		return errors.New("the nodes of this system have no counters: use -system " + system.TableEmbedded.Name)
 	}
 	if err := t.Settle(ctx); err != nil {
 		return err
@@ -73,28 +34,28 @@ func measureOverload(ctx context.Context, t *trial) error {
 	if len(caller) == 0 {
 		return errors.New("no node is a follower: use more -nodes")
 	}
-	load := system.CounterLoad{Operation: system.BySlowMethod, Keys: t.keys, Workers: t.workers, Duration: t.duration}
-	capacity, err := load.RunOn(ctx, caller[0])
+	plan := workload.Plan{Config: t.load(), Kind: cluster.BySlowMethod, Prefix: "counter-", KeyCount: t.keys}
+	capacity, err := system.RunInNode(ctx, caller[0], plan)
 	if err != nil {
 		return err
 	}
-	load.Timeout = 250 * time.Millisecond
-	load.Rate = 2 * capacity
-	load.Workers = int(2 * load.Rate * load.Timeout.Seconds()) // no call waits for a worker
-	goodput, err := load.RunOn(ctx, caller[0])
+	plan.Timeout = 250 * time.Millisecond
+	plan.Rate = 2 * capacity.PerSecond
+	plan.Workers = int(2 * plan.Rate * plan.Timeout.Seconds()) // no call waits for a worker
+	goodput, err := system.RunInNode(ctx, caller[0], plan)
 	if err != nil {
 		return err
 	}
-	load.Rate = 0.4 * capacity
-	load.Warmup = 2 * time.Second
-	load.Duration = 2 * time.Second
-	recovered, err := load.RunOn(ctx, caller[0])
+	plan.Rate = 0.4 * capacity.PerSecond
+	plan.Warmup = 2 * time.Second
+	plan.Duration = 2 * time.Second
+	recovered, err := system.RunInNode(ctx, caller[0], plan)
 	if err != nil {
 		return err
 	}
-	t.AddGain("capacity", "ops/s", capacity)
-	t.AddGain("goodput at twice the capacity", "% of capacity", 100*goodput/capacity)
-	t.AddGain("successful calls from 2 s to 4 s after the overload", "%", 100*recovered/load.Rate)
+	t.AddGain("capacity", "ops/s", capacity.PerSecond)
+	t.AddGain("goodput at twice the capacity", "% of capacity", 100*goodput.PerSecond/capacity.PerSecond)
+	t.AddGain("successful calls from 2 s to 4 s after the overload", "%", 100*recovered.PerSecond/plan.Rate)
 	return nil
 }
 

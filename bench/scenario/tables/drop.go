@@ -19,7 +19,7 @@ var Drop = define("drop", "compare dropping a table with DeletePrefix",
 
 // droppableTable is the client of a table system.
 type droppableTable interface {
-	DeletePrefix(ctx context.Context, prefix string) (deleted int, err error)
+	cluster.PrefixDeleter
 	// Undeclare makes the nodes omit the table from their next start on, and returns its name.
 	Undeclare(nodes []*cluster.Node) string
 }

@@ -15,35 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
-// SetMany uses the same number of callers for both operations.
-var SetMany = define("set-many", "compare SetMany of 100 keys with Set",
-	options{keys: 100_000, valueSize: 100, workers: 64, duration: 5 * time.Second}, measureSetMany)
-
-func measureSetMany(ctx context.Context, t *trial) error {
-	writer, err := feature[cluster.BatchWriter](t)
-	if err != nil {
-		return err
-	}
-	if err := t.fill(ctx); err != nil {
-		return err
-	}
-	single := workload.Run(ctx, t.load(), t.writes())
-	batched := workload.Run(ctx, t.load(), func(ctx context.Context, op *workload.Op) error {
-		values := make(map[string]string, batchSize)
-		first := op.Rand.IntN(t.keys)
-		for i := range batchSize {
-			values[key((first+i)%t.keys)] = workload.Value(op.Sequence*batchSize+i, t.valueSize)
-		}
-		return writer.SetMany(ctx, values)
-	})
-	batchedKeys := batched.PerSecond() * float64(min(batchSize, t.keys))
-	t.AddGain("Set", "keys/s", single.PerSecond())
-	t.AddGain("SetMany", "keys/s", batchedKeys)
-	t.AddGain("SetMany / Set", "×", batchedKeys/single.PerSecond())
-	t.Check("no errors", errors.Join(single.Err(), batched.Err()))
-	return nil
-}
-
 // Scan times full scans, and then the first page of 1,000 keys that share a hash tag.
 var Scan = define("scan", "measure a full scan, and the first page of 100 keys within a hash tag",
 	options{keys: 1_000_000, valueSize: 100, runs: 3, duration: 3 * time.Second}, measureScan)
@@ -85,33 +56,6 @@ func measureScan(ctx context.Context, t *trial) error {
 	t.AddDuration("first page p50", pages.Percentile(50))
 	t.AddCost("first page / Get", "×", pages.Percentile(50).Seconds()/gets.Percentile(50).Seconds())
 	t.Check("no errors", errors.Join(gets.Err(), pages.Err()))
-	return nil
-}
-
-// Transact gives each caller its own hash tag and keys, so that no transactions conflict.
-var Transact = define("transact", "measure transactions that read and write two keys, without contention",
-	options{valueSize: 100, workers: 64, duration: 5 * time.Second}, measureTransact)
-
-func measureTransact(ctx context.Context, t *trial) error {
-	transactor, err := feature[cluster.Transactor](t)
-	if err != nil {
-		return err
-	}
-	if err := t.Settle(ctx); err != nil {
-		return err
-	}
-	config := workload.Config{Workers: t.workers, Duration: t.duration, Seed: t.Seed}
-	result := workload.Run(ctx, config, func(ctx context.Context, op *workload.Op) error {
-		tag := strconv.Itoa(op.Worker)
-		return transactor.Transact(ctx, tag, []string{"{" + tag + "}/a", "{" + tag + "}/b"}, func(values []string) {
-			for i := range values {
-				values[i] = workload.Value(2*op.Sequence+i, t.valueSize)
-			}
-		})
-	})
-	t.AddGain("transactions", "ops/s", result.PerSecond())
-	t.AddDuration("latency p99", result.Percentile(99))
-	t.Check("no errors", result.Err())
 	return nil
 }
 

@@ -18,8 +18,6 @@ const (
 	keySize = 16
 	// bulkWorkers is the number of operations in flight while a trial loads keys.
 	bulkWorkers = 1024
-	// batchSize is the number of keys in one SetMany.
-	batchSize = 100
 )
 
 // options holds the flags. Every subcommand offers the first three, and those others to which it
@@ -36,23 +34,20 @@ type options struct {
 func define(name, summary string, defaults options, measure func(context.Context, *trial) error) command.Command {
 	return command.Command{Name: name, Summary: summary, Setup: func(flags command.Flags) command.Run {
 		o := defaults
+		rounds := command.Rounds{Spec: cluster.Spec{Nodes: o.nodes, Partitions: o.partitions}}
+		flags.Rounds(&rounds, cmp.Or(o.system, "table"), 1)
 		o.declare(flags)
-		var systems []cluster.System
-		flags.Systems(&systems, cmp.Or(o.system, "table"))
 		return func(ctx context.Context, env *command.Env) error {
-			for _, system := range systems {
-				if err := o.withTrial(ctx, env, system, measure); err != nil {
-					return fmt.Errorf("%s: %w", system.Name, err)
-				}
-			}
-			return nil
+			o.nodes = rounds.Spec.Nodes
+			o.partitions = rounds.Spec.Partitions
+			return rounds.Run(ctx, env, func(ctx context.Context, t *command.Trial) error {
+				return measure(ctx, &trial{o, t})
+			})
 		}
 	}}
 }
 
 func (o *options) declare(flags command.Flags) {
-	flags.IntVar(&o.nodes, "nodes", cmp.Or(o.nodes, 3), "number of ClusterKit nodes")
-	flags.IntVar(&o.partitions, "partitions", cmp.Or(o.partitions, 16), "number of ClusterKit partitions")
 	if o.duration > 0 {
 		flags.DurationVar(&o.duration, "duration", o.duration, "length of each measurement")
 	}

@@ -1,0 +1,226 @@
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/bench/system"
+	"github.com/skshohagmiah/clusterkit/lab/check"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/fault"
+	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/lab/workload"
+)
+
+// minOperations is the number of successful operations below which a run proves nothing.
+const minOperations = 50
+
+var (
+	errFewOperations = errors.New("too few operations succeeded")
+	errNeedsClient   = errors.New("callers inside the nodes support no faults and no histories: choose another system")
+)
+
+// load is one measurement of the subcommand run. Its name starts the names of its metrics.
+type load struct {
+	name     string
+	plan     workload.Plan
+	duration time.Duration
+}
+
+// measure runs the load without a fault, and reports what it costs the nodes.
+func (l load) measure(ctx context.Context, t *command.Trial) (summary workload.Summary, err error) {
+	l.plan.Warmup = loadWarmup
+	l.plan.Duration = l.duration
+	nodes := t.Nodes()
+	if runtime.GOOS != "linux" {
+		nodes = nil // The costs come from /proc.
+	}
+	var (
+		costs       sync.WaitGroup
+		cpu, memory []float64
+		costsErr    error
+	)
+	measuring, stop := context.WithCancel(ctx)
+	defer stop()
+	costs.Go(func() {
+		_ = cluster.Sleep(measuring, loadWarmup) // The next Sleep reports the cancellation.
+		wait := func() error { return cluster.Sleep(measuring, l.duration) }
+		cpu, memory, costsErr = cluster.MeasureCosts(nodes, wait)
+	})
+	isEmbedded := t.System.Name == system.TableEmbedded.Name
+	if isEmbedded {
+		summary, err = l.runInNodes(ctx, t)
+	} else {
+		summary, err = l.runInClient(ctx, t)
+	}
+	if err != nil {
+		stop()
+	}
+	costs.Wait()
+	if err != nil || costsErr != nil {
+		return summary, cmp.Or(err, costsErr)
+	}
+	l.report(t, summary)
+	if summary.Failed > 0 {
+		t.Check(l.name+": no errors", fmt.Errorf("%d operations failed: %s", summary.Failed, summary.Error))
+	} else if len(nodes) > 0 && !isEmbedded { // The costs of such a node would include the load generator.
+		cores := report.Mean(cpu) * float64(len(cpu)) / 100
+		t.AddCost(l.name+": CPU per operation", "µs", 1e6*cores/summary.PerSecond)
+		t.AddCost(l.name+": memory per node", "MB", report.Mean(memory))
+	}
+	return summary, nil
+}
+
+func (l load) runInClient(ctx context.Context, t *command.Trial) (workload.Summary, error) {
+	config, operation, err := l.plan.Prepare(t.Client)
+	if err != nil {
+		return workload.Summary{}, err
+	}
+	return workload.Run(ctx, config, operation).Summary(), nil
+}
+
+// runInNodes divides the callers and the rate among the nodes. Every caller uses all keys.
+func (l load) runInNodes(ctx context.Context, t *command.Trial) (total workload.Summary, err error) {
+	if l.plan.History != nil {
+		return total, errNeedsClient
+	}
+	nodes := t.Nodes()[:min(len(t.Nodes()), l.plan.Workers)]
+	summaries := make([]workload.Summary, len(nodes))
+	err = workload.ForEach(ctx, len(nodes), len(nodes), func(ctx context.Context, i int) (err error) {
+		share := l.plan
+		share.Workers = (l.plan.Workers + i) / len(nodes)
+		share.Rate /= float64(len(nodes))
+		share.Seed += uint64(i) //#nosec G115 -- i is not negative
+		summaries[i], err = system.RunInNode(ctx, nodes[i], share)
+		return err
+	})
+	var rates []float64
+	for _, s := range summaries {
+		total = total.Merge(s)
+		rates = append(rates, s.PerSecond)
+	}
+	if err == nil && len(nodes) > 1 && total.PerSecond > 0 {
+		t.AddGain(l.name+": share of the slowest node", "%", 100*slices.Min(rates)/total.PerSecond)
+	}
+	return total, err
+}
+
+// report adds the figures of the load, and checks its history if it has one.
+func (l load) report(t *command.Trial, s workload.Summary) {
+	t.Logf("%s: %s: %s operations/s, p99 %s ms",
+		t.System.Name, l.name, report.Number(s.PerSecond), report.Number(milliseconds(s.P99)))
+	t.AddGain(l.name+": throughput", "ops/s", s.PerSecond)
+	t.AddDuration(l.name+": p50", s.P50)
+	t.AddDuration(l.name+": p99", s.P99)
+	t.AddDuration(l.name+": slowest", s.Max)
+	if l.plan.History == nil {
+		return
+	}
+	verdict := checkHistory(t, l.plan.History, "history")
+	if verdict != nil && !t.System.Linearizable {
+		t.Report.Note("%s does not promise linearizability: %v", t.System.Name, verdict)
+	} else {
+		t.Check(l.name+": linearizability", verdict)
+	}
+}
+
+// measureUnderFault runs the load, with the fault on the owner of the first key between the margins.
+func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.Fault, margin time.Duration) error {
+	if t.System.Name == system.TableEmbedded.Name {
+		return errNeedsClient
+	}
+	config, operation, prepareErr := l.plan.Prepare(t.Client)
+	owner, ownersErr := t.Owners(ctx)
+	epochsBefore, epochsErr := sumEpochs(ctx, t.Cluster)
+	if err := errors.Join(prepareErr, ownersErr, epochsErr); err != nil {
+		return err
+	}
+	victim := owner(l.plan.Prefix + "0")
+	running := workload.Start(ctx, config, operation)
+	defer running.Stop()
+	if err := cluster.Sleep(ctx, margin); err != nil {
+		return err
+	}
+	t.Logf("%s: injecting fault %s into %s", t.System.Name, f.Name, victim.ID)
+	injected := time.Now()
+	heal, err := t.Inject(ctx, f, victim)
+	if err != nil {
+		return err
+	}
+	faultDuration := l.duration - 2*margin
+	if err := errors.Join(cluster.Sleep(ctx, faultDuration), heal(ctx), cluster.Sleep(ctx, margin)); err != nil {
+		return err
+	}
+	stopped := time.Now()
+	result := running.Stop()
+	result.To = stopped // Operations that hang until their timeout do not lengthen the load.
+	l.report(t, result.Summary())
+	t.AddDuration(l.name+": longest gap", result.LongestGap())
+	t.AddCost(l.name+": failed", "ops", float64(result.Failed().Count()))
+	l.plotTimeline(t, result, injected, faultDuration)
+	if f.Name == fault.CPULoad.Name && t.Cluster != nil {
+		epochs, err := sumEpochs(ctx, t.Cluster)
+		if err != nil {
+			return err
+		}
+		t.AddLimited(l.name+": failovers", "partitions", 0, float64(epochs-epochsBefore))
+	}
+	recovery, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
+	defer cancel()
+	t.Check(l.name+": recovery", t.WaitSettled(recovery))
+	return nil
+}
+
+// plotTimeline plots the throughput and the latency in equal intervals. An operation counts when it completes.
+func (l load) plotTimeline(t *command.Trial, result workload.Result, injected time.Time, faultDuration time.Duration) {
+	const intervals = 90
+	width := result.To.Sub(result.From) / intervals
+	var throughput, latency [][2]float64
+	for i := range time.Duration(intervals) {
+		from := result.From.Add(i * width)
+		completed := result.CompletedBetween(from, from.Add(width))
+		x := from.Add(width / 2).Sub(injected).Seconds()
+		throughput = append(throughput, [2]float64{x, completed.PerSecond()})
+		latency = append(latency, [2]float64{x, milliseconds(completed.Percentile(99))})
+	}
+	x := fmt.Sprintf("seconds since the fault, which is healed after %v", faultDuration.Round(time.Millisecond))
+	t.AddCurve(report.Plot{Title: "Throughput through a fault: " + l.name, X: x, Y: "operations/s"}, "", throughput)
+	t.AddCurve(report.Plot{Title: "Latency through a fault: " + l.name, X: x, Y: "p99, ms", LogY: true}, "", latency)
+}
+
+// sumEpochs adds up the epochs of all partitions. Every failover raises one. A nil cluster has none.
+func sumEpochs(ctx context.Context, c *cluster.Cluster) (sum uint64, err error) {
+	if c == nil {
+		return 0, nil
+	}
+	doc, err := c.Topology(ctx)
+	if err != nil {
+		return 0, err
+	}
+	for _, p := range doc.Cluster.PartitionMap.Partitions {
+		sum += p.Epoch
+	}
+	return sum, nil
+}
+
+// checkHistory returns nil if a history is linearizable and long enough to prove something.
+// If the system has broken its promise, it saves the history next to the nodes' directories.
+func checkHistory(t *command.Trial, history *check.History, name string) error {
+	verdict := history.Check(time.Minute)
+	if errors.Is(verdict, check.ErrNotLinearizable) && t.System.Linearizable {
+		file := filepath.Join(t.Nodes()[0].Dir, "..", name)
+		return errors.Join(fmt.Errorf("%w: see %s.html", verdict, file), history.Save(file))
+	}
+	if succeeded, _ := history.Counts(); verdict == nil && succeeded < minOperations {
+		return fmt.Errorf("%w: %d, want at least %d", errFewOperations, succeeded, minOperations)
+	}
+	return verdict
+}

@@ -1,0 +1,110 @@
+package scenario
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/bench/system"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/report"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRun_DrivesADeployedCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	const token = "a-token-of-this-test-with-enough-characters"
+	for name, secure := range map[string]bool{"token": false, "token and TLS": true} {
+		t.Run(name, func(t *testing.T) {
+			spec := cluster.Spec{Dir: t.TempDir(), Nodes: 3, TLS: secure, Env: map[string]string{"AUTH_TOKEN": token}}
+			d, err := system.ServerSide.Start(t.Context(), spec)
+			must(t, err)
+			defer d.Close()
+			client, err := system.DialExampleTable(cluster.Of(d))
+			must(t, err)
+			defer func() { _ = client.Close() }()
+			// A cluster that the harness starts would get this key.
+			must(t, client.Set(t.Context(), "key-0", "of the user"))
+
+			results := filepath.Join(t.TempDir(), "results.json")
+			addr := d.Nodes()[1].Addr(cluster.HTTP)
+			args := "run -workload write,read,transact -keys 300 -duration 500ms -addr " + addr
+			ca := "CLUSTERKIT_CA=" + cluster.Of(d).Spec.Env["TLS_CA"]
+			if output, err := runStoreCommand(t, args+" -o "+results, ca, "CLUSTERKIT_TOKEN="+token); err != nil {
+				t.Fatalf("%v:\n%s", err, output)
+			}
+			saved, err := report.Load(results)
+			must(t, err)
+			if s := saved.Find("deployed", "write, 64 callers: throughput"); s == nil || s.Median() <= 0 {
+				t.Errorf("the results lack the throughput:\n%s", saved)
+			}
+			var entries []string
+			list := func(key, value string) { entries = append(entries, key+"="+value) }
+			must(t, client.(cluster.Scanner).Scan(t.Context(), "", 0, list))
+			if len(entries) != 1 || entries[0] != "key-0=of the user" {
+				t.Errorf("the table has %d entries, want only the one of the user: %.3q", len(entries), entries)
+			}
+
+			for want, wrong := range map[string]struct{ args, token string }{
+				"denied":   {args, "another-token"},
+				`"absent"`: {args + " -table absent", token},
+			} {
+				output, err := runStoreCommand(t, wrong.args, ca, "CLUSTERKIT_TOKEN="+wrong.token)
+				t.Log(output)
+				if err == nil || !strings.Contains(output, want) {
+					t.Errorf("got error %v, want a failure with %s", err, want)
+				}
+			}
+		})
+	}
+}
+
+// This test fails if a subcommand renames a flag or a metric that the suite uses.
+func TestSuite_ReportsEveryHeadlineAndPlot(t *testing.T) {
+	page := filepath.Join(t.TempDir(), "report.html")
+	output, err := runStoreCommand(t, "-html "+page)
+	if err != nil {
+		t.Fatalf("%v:\n%s", err, output)
+	}
+	for _, metric := range suiteHeadlines {
+		_, row, _ := strings.Cut(output, "\n| "+metric+" ")
+		if cells := strings.Split(row, "|"); len(cells) < 2 || strings.TrimSpace(cells[1]) == "" {
+			t.Errorf("the table has no figure for %q:\n%s", metric, output)
+		}
+	}
+	html, err := os.ReadFile(page)
+	must(t, err)
+	for _, title := range []string{
+		"Throughput through a fault", "Latency through a fault",
+		"Distribution of failover times", "Latency against load",
+	} {
+		if !strings.Contains(string(html), title) {
+			t.Errorf("the report has no plot %q", title)
+		}
+	}
+}
+
+func TestMeasurements_ReportTheirMetrics(t *testing.T) {
+	const embedded = "run -system table-embedded -callers 1,4 -duration 1s -workload "
+	for _, test := range []struct{ args, want string }{
+		{"run -workload register -fault kill -duration 4s", "kill: linearizability"},
+		{"run -workload set-many,transact -rate 50 -duration 1s", "transact, 50/s: p99"},
+		{embedded + "read,transact,update,method", "method, 4 callers: share of the slowest node"},
+		{"failover -kinds stop-leader,pause-leader -trials 1", "outage, stop-leader, return of the node"},
+		{"form -nodes 1 -joins 3", "join, p99"},
+		{"overload -duration 1s", "goodput at twice the capacity"},
+	} {
+		if output, err := runStoreCommand(t, test.args); err != nil || !strings.Contains(output, test.want) {
+			t.Errorf("%s: got error %v, want success and %q:\n%s", test.args, err, test.want, output)
+		}
+	}
+}

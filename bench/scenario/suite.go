@@ -1,0 +1,68 @@
+package scenario
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+)
+
+// Peers names the systems that the suite measures besides a table. Each list is empty, or starts with a comma.
+type Peers struct {
+	// Loads applies to throughput and latency.
+	Loads string
+	// Faults applies to failovers. The clients of these systems must survive the loss of a node.
+	Faults string
+}
+
+// suiteHeadlines are the rows of the short table.
+var suiteHeadlines = []string{
+	lookupMetric,
+	cachedGetMetric,
+	"formation",
+	"join",
+	"outage, kill-follower",
+	"outage, kill-leader",
+	"outage, pause-follower",
+	"write, 64 callers: throughput",
+	"write, 64 callers: p99",
+	"write, 1 caller: p50",
+	"read, 64 callers: throughput",
+	"read, 64 callers: p99",
+	"read, 1 caller: p50",
+}
+
+// suiteCommand runs other subcommands. It prints their command lines, so that the user can repeat and vary each one.
+func suiteCommand(peers Peers) command.Command {
+	lines := []string{
+		"lookup",
+		"form -rounds 3",
+		"failover -system table" + peers.Faults + " -kinds kill-follower,kill-leader,pause-follower -trials 5",
+		"run -system table" + peers.Faults + " -workload write -rate 2000 -fault kill,pause -duration 4500ms",
+		"run -system table" + peers.Loads + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
+	}
+	run := func(ctx context.Context, env *command.Env) error {
+		env.Report.Headlines = suiteHeadlines
+		for i, line := range lines {
+			env.Logf("step %d of %d: bench %s", i+1, len(lines), line)
+			if err := env.Invoke(ctx, line); err != nil {
+				return fmt.Errorf("bench %s: %w", line, err)
+			}
+		}
+		return nil
+	}
+	return command.Command{
+		Name:    "suite",
+		Summary: "measure lookups, formation, joins, failovers, throughput and latency, and write a report",
+		Setup: func(flags command.Flags) command.Run {
+			if html := flags.Lookup("html"); html.Value.String() == "" {
+				root, _ := cluster.Root() // Outside a checkout, the path is relative to the working directory.
+				html.DefValue = filepath.Join(root, "bin", "report.html")
+				_ = html.Value.Set(html.DefValue) // A string flag accepts every value.
+			}
+			return run
+		},
+	}
+}

@@ -1,0 +1,69 @@
+package system
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+)
+
+// Deployed is a table of strings in a cluster that the harness has not started. Its credentials come from the
+// environment variables of the clusterkit command: CLUSTERKIT_TOKEN, CLUSTERKIT_CA, CLUSTERKIT_CERT and CLUSTERKIT_KEY.
+type Deployed struct {
+	// Addrs holds the HTTP addresses of one or more nodes.
+	Addrs []string
+	Table string
+	// TokenInClear allows sending the token to another machine without TLS.
+	TokenInClear bool
+}
+
+// System returns a system without nodes. Starting and closing it does nothing to the cluster.
+func (d Deployed) System() cluster.System {
+	return cluster.System{
+		Name: "deployed", Durability: "the replicas of the cluster", Linearizable: true,
+		Start: func(context.Context, cluster.Spec) (cluster.Deployment, error) { return d, nil },
+	}
+}
+
+// NewClient implements cluster.Deployment. It reads one key, so that a wrong address, table or token fails at once.
+func (d Deployed) NewClient(ctx context.Context) (cluster.Client, error) {
+	options := []client.Option{client.WithAuthToken(os.Getenv("CLUSTERKIT_TOKEN"))}
+	if ca := os.Getenv("CLUSTERKIT_CA"); ca != "" {
+		cert, key := os.Getenv("CLUSTERKIT_CERT"), os.Getenv("CLUSTERKIT_KEY")
+		options = append(options, client.WithCertificates(ca, cert, key, ""))
+	}
+	if d.TokenInClear {
+		options = append(options, client.WithInsecureToken())
+	}
+	c, err := dialTableAt(d.Addrs, d.Table, options)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if _, err := c.Get(ctx, "bench-probe"); err != nil {
+		_ = c.Close() // The error of the read says more.
+		return nil, fmt.Errorf("read table %q: %w: check -addr, -table and the CLUSTERKIT_ variables", d.Table, err)
+	}
+	return c, nil
+}
+
+// Nodes implements cluster.Deployment.
+func (Deployed) Nodes() []*cluster.Node { return nil }
+
+// Owners implements cluster.Deployment. It always fails.
+func (Deployed) Owners(context.Context) (func(string) *cluster.Node, error) {
+	return nil, cluster.ErrNotRunning
+}
+
+// WaitSettled implements cluster.Deployment. The operator decides when the cluster is ready, so it does not wait.
+func (Deployed) WaitSettled(context.Context) error { return nil }
+
+// StopNode implements cluster.Deployment. It always fails.
+func (Deployed) StopNode(context.Context, *cluster.Node) error { return cluster.ErrNotRunning }
+
+// Close implements cluster.Deployment.
+func (Deployed) Close() {}
