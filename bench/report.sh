@@ -2,48 +2,56 @@
 # Measures the results of docs/benchmarks.md, and writes bench/results/STEP.json for each step.
 #
 #   make bench-report                      # all steps
-#   make bench-report ONLY='compare ycsb'  # some steps
+#   make bench-report ONLY='loads ycsb'    # some steps
 #
-# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The failover steps and those with a round-trip time
+# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The step failover and those with a round-trip time
 # need root.
-# A step that fails or misses a target does not stop the others, but makes the exit status 1.
+# A step that fails does not stop the others, but makes the exit status 1. The step plots also updates the README's plot.
 set -u
 cd "$(dirname "$0")/.." || exit
 
 peers=bin/peers/bench
 table=table-no-uring
-# io_uring affects only writes to the log. Most steps run with and without it.
-tables=$table,table
 selected=" $* "
 known=" "
 failed=()
 
-# step NAME COMMAND... runs a subcommand of the harness if NAME is selected.
+# step NAME COMMAND... runs a subcommand of the harness if NAME is selected. It succeeds if the subcommand ran and passed.
 step() {
 	local name=$1
 	shift
 	known+="$name "
 	if [[ $selected != "  " && $selected != *" $name "* ]]; then
-		return
+		return 1
 	fi
 	printf '\n## %s\n\n' "$name"
 	rm -f "bench/results/$name.json"
 	sync # The files of the previous step must not keep the disk busy.
-	"$@" -o "bench/results/$name.json" || failed+=("$name")
+	"$@" -o "bench/results/$name.json" || { failed+=("$name"); return 1; }
 }
 
-# The targets.
-step compare $peers compare -faults= -duration 1500ms \
-	-system $tables,etcd,etcd-leader,etcd-batched,dragonboat,dragonboat-tan,redis-fast-sync,redis
-step writes $peers writes -system $table,etcd-batched,dragonboat -callers 64 -rounds 2
-step writes-512 $peers writes -system $table,etcd-batched,dragonboat -callers 512 -duration 10s -rounds 1
-step ycsb-tuned $peers ycsb -system $table,etcd-batched -workloads B,E -duration 5s
-step ycsb $peers ycsb -duration 2s
+# The headline figures.
+large=("$peers" run -keys 1000000 -duration 30s)
+step loads "${large[@]}" -workload write,read -rounds 2 -system $table,table-embedded,table,etcd,etcd-batched,dragonboat,redis
+step loads-512 "${large[@]}" -workload write -callers 512 -system $table,table-embedded,etcd-batched,dragonboat
+step failover $peers failover -keys 1000000 -kinds kill-follower,kill-leader,lose-follower,lose-leader \
+	-system $table,etcd-fastest,etcd
+step plots $peers run -system $table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
+	cp bin/plots/throughput-through-a-fault-write-2000-s-kill.svg docs/failover.svg
+step lookup bin/bench lookup
+
+# Further systems and workloads, in short runs.
+step systems $peers run -workload write,read -callers 1,64 -duration 2s -system \
+	$table,table-embedded,table-forwarded,table-volatile,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync,redis-wait,nats,nats-sync
+ycsb=("$peers" ycsb -system "$table,etcd-batched,redis")
+step ycsb "${ycsb[@]}" -duration 2s -rounds 2
+# 700,000 records of 1 kB are ten times the cache of a table.
+step ycsb-large "${ycsb[@]}" -workloads C,A -uniform -records 700000 -duration 4s -rounds 1
+for time in 2ms 20ms; do
+	step "ycsb-$time" "${ycsb[@]}" -workloads C,A -round-trip $time -records 10000 -rate 1000 -duration 2s -rounds 1
+done
 step cache $peers cache
-failover=("$peers" failover -trials 20 -kinds kill-follower,kill-leader,lose-follower,lose-leader)
-step failover "${failover[@]}" -system $table,etcd-fastest
-step failover-uring "${failover[@]}" -system table
-step failover-etcd "${failover[@]}" -system etcd-fast,etcd
+step locks $peers locks
 
 # The three examples, with the numbers of nodes that their run.sh starts. In memory, their data is on tmpfs.
 for place in disk uring memory; do
@@ -54,36 +62,26 @@ for place in disk uring memory; do
 	esac
 	examples+=(bin/bench run -workload write -partitions 16 -duration 3s)
 	step "clients-$place" "${examples[@]}" -nodes 10 -system sync,async
-	step "batches-$place" "${examples[@]}" -nodes 10 -system async-batched -workers 1024 -keys 100000
+	step "batches-$place" "${examples[@]}" -nodes 10 -system async-batched -callers 1024 -keys 100000
 	step "server-side-$place" "${examples[@]}" -nodes 6 -system server-side-http,server-side
 done
 
-# 700,000 records of 1 kB are ten times the cache of a table.
-step ycsb-large $peers ycsb -workloads C,A -uniform -records 700000 -duration 4s -rounds 1
-for time in 2ms 20ms; do
-	step "ycsb-$time" $peers ycsb -workloads C,A -round-trip $time -records 10000 -rate 1000 -duration 2s -rounds 1
-done
-
 # Tables and the control plane.
-step transact $peers transact -duration 3s -system $tables,etcd-leader
-step prefix-watchers $peers prefix-watchers -duration 3s -system $tables,etcd-leader
-step scan $peers scan -duration 1s -system $tables,etcd-leader
-step locks $peers locks
-step restart bin/bench restart -system $tables
-step memory bin/bench memory -system $tables
-step forwarding bin/bench forwarding -runs 3 -duration 1s -system $tables
+step transact $peers run -workload transact -duration 3s -system $table,etcd-leader
+step prefix-watchers $peers prefix-watchers -duration 3s -system $table,etcd-leader
+step scan $peers scan -duration 1s -system $table,etcd-leader
+step restart bin/bench restart -system $table
+step memory bin/bench memory -system $table
 step route bin/bench route
 step upgrade env CLUSTERKIT_IO_URING=off bin/bench upgrade
-step upgrade-uring env CLUSTERKIT_IO_URING=on bin/bench upgrade
-step form bin/bench form
-step form-30 bin/bench form -nodes 30 -partitions 256 -together
+step form bin/bench form -rounds 3
+step form-30 bin/bench form -nodes 30 -partitions 256 -together -joins 0
 step scale bin/bench scale -nodes 10,30 -kills 4 -idle 5s
 step scale-100 bin/bench scale -nodes 100 -kills 4 -idle 5s
 
-# Further systems, and the outages with which the nightly build compares.
-step compare-others $peers compare -faults= -duration 1500ms -rounds 1 \
-	-system $table,table-volatile,redis-wait,nats,nats-sync
-step outages $peers compare -duration 0 -system table,etcd-fast
+# The nightly build compares its results with these.
+step nightly-loads $peers run -system table,etcd -workload write,read -rounds 3 -duration 2s
+step nightly-outages $peers failover -system table,etcd-fast -kinds kill-leader,pause-leader -trials 5
 
 for name in "$@"; do
 	if [[ $known != *" $name "* ]]; then
@@ -92,6 +90,6 @@ for name in "$@"; do
 	fi
 done
 if ((${#failed[@]} > 0)); then
-	echo "these steps failed or missed a target: ${failed[*]}" >&2
+	echo "these steps failed: ${failed[*]}" >&2
 	exit 1
 fi

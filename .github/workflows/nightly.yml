@@ -71,5 +71,5 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: make bench-peers ARGS='compare -system table,etcd -faults= -check bench/results/compare.json'
-      - run: make bench-peers ARGS='compare -system table,etcd-fast -duration 0 -check bench/results/outages.json'
+      - run: make bench-peers ARGS='run -system table,etcd -workload write,read -rounds 3 -duration 2s -against bench/results/nightly-loads.json'
+      - run: make bench-peers ARGS='failover -system table,etcd-fast -kinds kill-leader,pause-leader -trials 5 -against bench/results/nightly-outages.json'
