@@ -42,7 +42,7 @@ const (
 // sends the first event once it has one.
 //
 // A "failover" event reports each failover that reaches a new stage while the stream is open. A client that resumes
-// also receives the failovers after its version.
+// also receives the failovers from its version on.
 func (h *Handler) serveEvents(w http.ResponseWriter, r *http.Request) error {
 	from, err := parseResumeVersion(r)
 	if err != nil {
@@ -115,7 +115,7 @@ type eventStream struct {
 	leader        *httpjson.LeaderEvent // the last leader event sent, or nil
 
 	failoverRevision uint64              // the recorder's revision that the client has
-	missedFailovers  []failover.Failover // the failovers after resumeVersion, until they are sent
+	missedFailovers  []failover.Failover // the failovers from resumeVersion on, until they are sent
 }
 
 // run sends updates until the client disconnects or stops reading, or the handler closes.
@@ -181,12 +181,13 @@ func (s *eventStream) sendLeader(t *topology.Topology) error {
 	return s.send(encodeSSE("", "leader", leader))
 }
 
-// skipPastFailovers makes the stream start with the next change of a failover, or after resumeVersion.
+// skipPastFailovers makes the stream start with the next change of a failover, or at resumeVersion. The failover
+// of that version may have reached another stage since the client disconnected.
 func (s *eventStream) skipPastFailovers() {
 	past, revision := s.handler.node.Failovers().ChangedSince(0)
 	s.failoverRevision = revision
 	if s.resumeVersion != 0 {
-		isKnown := func(f failover.Failover) bool { return f.Version <= s.resumeVersion }
+		isKnown := func(f failover.Failover) bool { return f.Version < s.resumeVersion }
 		s.missedFailovers = slices.DeleteFunc(past, isKnown)
 	}
 }

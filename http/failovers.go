@@ -86,9 +86,12 @@ func summarizeFailover(f failover.Failover) httpjson.Failover {
 		ReplicatedSeconds: optionalSeconds(f.Replicated, f.IsReplicated),
 		PartitionCount:    len(f.Promotions), OfflineCount: f.Offline(),
 	}
-	if f.Origin.PrecedesFailure() {
+	switch {
+	case f.Origin.PrecedesFailure():
 		out.Bound = "upper"
-	} else if isTimed {
+	case f.IsLate:
+		out.Bound = "none"
+	case isTimed:
 		out.Bound = "lower"
 	}
 	return out
@@ -116,10 +119,12 @@ func failoverText(f failover.Failover) string {
 		return text + partitions + " reassigned"
 	}
 	relation := "after at least"
-	switch f.Origin {
-	case failover.OriginLastContact:
+	switch {
+	case f.Origin.PrecedesFailure():
 		relation = "within"
-	case failover.OriginConnectionClosed:
+	case f.IsLate:
+		relation = "probably within"
+	case f.Origin == failover.OriginConnectionClosed:
 		relation = "after"
 	}
 	text += fmt.Sprintf("%s served again %s %v", partitions, relation, roundForDisplay(f.Served))

@@ -145,8 +145,11 @@ func TestEvents_ReportFailovers(t *testing.T) {
 		server := servePipes(t, newTestHandler(f))
 		f.failNode("node-2", topology.DownCrash, crashTiming)
 		const first = "node-2 (crash): 1 partition served again after 21ms"
-		if got := openEvents(t, server, "/events?from=4").nextFailover(); got != first {
-			t.Errorf("a resumed stream reports %q, want %q", got, first)
+		// A client that has version 5 may have disconnected before the failover of that version had a duration.
+		for _, from := range []string{"4", "5"} {
+			if got := openEvents(t, server, "/events?from="+from).nextFailover(); got != first {
+				t.Errorf("a stream from version %s reports %q, want %q", from, got, first)
+			}
 		}
 
 		stream := openEvents(t, server, "/events")

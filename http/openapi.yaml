@@ -697,7 +697,7 @@ paths:
         resumes with Last-Event-ID or from, and that version is still in the node's history. If it is not, or if the
         client is ahead of the node, a "compacted" event with the fields from and version precedes the snapshot.
         A "failover" event has a Failover without its partitions, whenever one reaches a new stage. A client that resumes
-        also receives the failovers after its version. A "leader" event names the Raft leader. A heartbeat comment is sent every 5 seconds.
+        also receives the failovers from its version on. A "leader" event names the Raft leader. A heartbeat comment is sent every 5 seconds.
       parameters:
         - {name: from, in: query, schema: {type: integer, minimum: 0}}
         - {name: Last-Event-ID, in: header, schema: {type: integer, minimum: 0}}
@@ -1014,7 +1014,7 @@ components:
         evidence: {type: string, description: What proved the failure}
         measured_by: {type: string, description: The node whose clock measured the first three durations; normally the Raft leader}
         origin: {enum: [last_contact, connection_closed, election, commit], description: The event from which the durations count}
-        bound: {enum: [upper, lower], description: "upper if the origin precedes the failure, and lower if it follows the failure"}
+        bound: {enum: [upper, lower, none], description: "upper if the origin precedes the failure, and lower if it follows the failure. none replaces lower if the node measured late, because served_seconds is then too long."}
         detected_seconds: {type: [number, "null"], description: Until the measuring node had evidence of the failure}
         committed_seconds: {type: [number, "null"], description: Until it had applied the new assignment}
         served_seconds: {type: [number, "null"], description: Until the new primaries had confirmed that they serve all partitions}

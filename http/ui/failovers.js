@@ -35,7 +35,8 @@ const origins = {
 // formatStage formats the duration of a stage. It marks a bound, unless the origin is close to the failure.
 export function formatStage(failover, seconds) {
   if (seconds === null) return "–";
-  const prefix = {last_contact: "≤ ", connection_closed: ""}[failover.origin] ?? "≥ ";
+  const byOrigin = {last_contact: "≤ ", connection_closed: ""}[failover.origin] ?? "≥ ";
+  const prefix = failover.bound === "none" ? "≈ " : byOrigin;
   if (seconds >= 120) return `${prefix}${Math.round(seconds / 60)} min`;
   if (seconds >= 1) return `${prefix}${seconds.toFixed(1)} s`;
   return `${prefix}${(seconds * 1000).toFixed(seconds < 0.01 ? 1 : 0)} ms`;

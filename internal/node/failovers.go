@@ -68,10 +68,11 @@ func (m *member) timeFailover(ctx context.Context, f failover.Failover) {
 	if m.ownership.WaitVersion(ctx, f.Version) != nil {
 		return
 	}
-	if !m.isLeader() && !errors.Is(m.copyLeaderTiming(ctx, f.ID, partitions), errNoLeaderTiming) {
+	isLate := !m.isLeader() // A follower measures only after it has waited for the leader in vain.
+	if isLate && !errors.Is(m.copyLeaderTiming(ctx, f.ID, partitions), errNoLeaderTiming) {
 		return
 	}
-	m.failovers.UseOwnTiming(f.ID, m.record.ID)
+	m.failovers.UseOwnTiming(f.ID, m.record.ID, isLate)
 	if m.awaitServed(ctx, partitions) != nil {
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -324,8 +325,12 @@ func TestFailovers_SurviveTheMeasuringLeader(t *testing.T) {
 		c.awaitFailover(leader, victim, isServed)
 		c.kill(leader)
 		for _, witness := range c.nodes {
-			if f := c.awaitFailover(witness, victim, isServed); f.MeasuredBy == leader.ID() {
+			f := c.awaitFailover(witness, victim, isServed)
+			if f.MeasuredBy == leader.ID() {
 				t.Errorf("%s has copied the durations too early for this test", witness.ID())
+			}
+			if f.Bound == "lower" || strings.Contains(f.Text, "at least") {
+				t.Errorf("%s calls a late measurement a lower bound: %+v", witness.ID(), f)
 			}
 			c.awaitFailover(witness, leader, isServed)
 		}

@@ -60,6 +60,8 @@ type Timing struct {
 	// Served lasts until every partition had a primary that confirmed that it serves. It is valid only if IsServed.
 	Served   time.Duration `json:"served"`
 	IsServed bool          `json:"is_served"`
+	// IsLate is true if the node did not start to ask the primaries at the commit. Served is then too long.
+	IsLate bool `json:"is_late,omitempty"`
 }
 
 // Promotion names the successor of a failed primary.

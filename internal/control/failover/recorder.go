@@ -204,15 +204,16 @@ func (r *Recorder) CopyTiming(id ID, timing Timing) {
 }
 
 // UseOwnTiming gives a failover the Timing that this node has observed, unless it already has one. self is the ID of
-// this node.
-func (r *Recorder) UseOwnTiming(id ID, self string) {
+// this node. isLate sets Timing.IsLate.
+func (r *Recorder) UseOwnTiming(id ID, self string, isLate bool) {
 	r.updateTiming(id, func(rec *record) Timing {
-		if rec.MeasuredBy != "" {
-			return rec.Timing
+		timing := rec.Timing
+		if timing.MeasuredBy == "" {
+			timing = rec.own
+			timing.MeasuredBy = self
 		}
-		own := rec.own
-		own.MeasuredBy = self
-		return own
+		timing.IsLate = isLate
+		return timing
 	})
 }
 
@@ -239,7 +240,7 @@ func (r *Recorder) updateTiming(id ID, next func(*record) Timing) {
 		return
 	}
 	rec.Timing = timing
-	if timing.IsServed {
+	if timing.IsServed && !timing.IsLate {
 		r.totals[rec.Cause] = r.totals[rec.Cause].withDuration(timing.Served)
 	}
 	r.markChanged(rec)

@@ -138,7 +138,7 @@ func TestRecorder_ChoosesTheOrigin(t *testing.T) {
 					time.Sleep(10 * ms)
 				}
 				id := w.fail("b", test.reason)
-				w.UseOwnTiming(id, "a")
+				w.UseOwnTiming(id, "a", false)
 				want := Timing{MeasuredBy: "a", Origin: test.origin, Detected: test.detected, Committed: test.committed}
 				if got := w.get(id); got.Timing != want || got.Cause != test.reason {
 					t.Errorf("got %+v, want %+v", got, want)
@@ -160,7 +160,7 @@ func TestRecorder_ContinuesACopiedTiming(t *testing.T) {
 		timing := Timing{MeasuredBy: "c", Origin: OriginLastContact, Detected: 500 * ms, Committed: 510 * ms}
 		w.CopyTiming(id, timing)
 		time.Sleep(5 * ms)
-		w.UseOwnTiming(id, "a")
+		w.UseOwnTiming(id, "a", false)
 		w.MarkServed(id)
 		time.Sleep(time.Second)
 		w.MarkServed(id)
@@ -260,6 +260,20 @@ func TestRecorder_IsBounded(t *testing.T) {
 		}
 		if crashes := w.evidence.crashes; len(crashes) != 0 {
 			t.Errorf("the recorder keeps %d old crashes", len(crashes))
+		}
+	})
+}
+
+func TestRecorder_KeepsLateDurationsOutOfTheTotals(t *testing.T) {
+	t.Parallel()
+	runWitness(t, func(t *testing.T, w *witness) {
+		id := w.fail("b", topology.DownCrash)
+		time.Sleep(time.Second)
+		w.UseOwnTiming(id, "a", true)
+		w.MarkServed(id)
+		got, totals := w.get(id), w.Totals()[topology.DownCrash]
+		if !got.IsServed || !got.IsLate || totals.Failovers != 1 || totals.Served != 0 {
+			t.Errorf("got %+v and %+v, want a late duration that only the counter includes", got, totals)
 		}
 	})
 }
