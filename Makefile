@@ -163,7 +163,7 @@ jepsen: bin/bench ## check 200 histories under faults for linearizability (ARGS=
 
 upgrade: bin/bench ## upgrade a cluster under writes to a test build with a newer format (TIMING=false ignores slow writes)
 	@$(GO) test -tags clusterkit_next -count=1 -run 'ClusterVersion|NextBuild' ./internal/control/fsm ./raftstore
-	@bin/bench upgrade -check $(if $(TIMING),-timing=$(TIMING)) $(if $(SEED),-seed $(SEED))
+	@bin/bench upgrade $(if $(TIMING),-check=$(TIMING),-check) $(if $(SEED),-seed $(SEED))
 
 # Tests with outside tools
 

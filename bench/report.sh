@@ -43,12 +43,13 @@ step lookup bin/bench lookup
 # Further systems and workloads, in short runs.
 step systems $peers run -workload write,read -callers 1,64 -duration 2s -system \
 	$table,table-embedded,table-forwarded,table-volatile,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync,redis-wait,nats,nats-sync
-ycsb=("$peers" ycsb -system "$table,etcd-batched,redis")
-step ycsb "${ycsb[@]}" -duration 2s -rounds 2
+ycsb=("$peers" run -system "$table,etcd-batched,redis")
+step ycsb "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c,ycsb-f,ycsb-d,ycsb-e -duration 3s -rounds 2
+step ycsb-latency "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c -rate 2000 -duration 5s
 # 700,000 records of 1 kB are ten times the cache of a table.
-step ycsb-large "${ycsb[@]}" -workloads C,A -uniform -records 700000 -duration 4s -rounds 1
+step ycsb-large "${ycsb[@]}" -workload ycsb-c-uniform,ycsb-a-uniform -keys 700000 -duration 5s
 for time in 2ms 20ms; do
-	step "ycsb-$time" "${ycsb[@]}" -workloads C,A -round-trip $time -records 10000 -rate 1000 -duration 2s -rounds 1
+	step "ycsb-$time" "${ycsb[@]}" -workload ycsb-c,ycsb-a -round-trip $time -keys 10000 -duration 3s
 done
 step cache $peers cache
 step locks $peers locks
@@ -68,14 +69,14 @@ done
 
 # Tables and the control plane.
 step transact $peers run -workload transact -duration 3s -system $table,etcd-leader
-step prefix-watchers $peers prefix-watchers -duration 3s -system $table,etcd-leader
+step watchers $peers watchers -duration 2s -system $table,etcd-leader
 step scan $peers scan -duration 1s -system $table,etcd-leader
-step restart bin/bench restart -system $table
-step memory bin/bench memory -system $table
+step restart bin/bench failover -system $table -keys 1000000 -kinds kill-all -trials 3
 step route bin/bench route
 step upgrade env CLUSTERKIT_IO_URING=off bin/bench upgrade
 step form bin/bench form -rounds 3
-step form-30 bin/bench form -nodes 30 -partitions 256 -together -joins 0
+step form-1 bin/bench form -nodes 1 -joins 4
+step form-30 bin/bench form -nodes 30 -partitions 256 -joins 0
 step scale bin/bench scale -nodes 10,30 -kills 4 -idle 5s
 step scale-100 bin/bench scale -nodes 100 -kills 4 -idle 5s
 

@@ -17,10 +17,6 @@ import (
 
 const rootModule = "github.com/skshohagmiah/clusterkit"
 
-// tableMeasurements are the parts of the harness that define the table subcommands. They use the library only through
-// the rest of the harness, so they can compile on a commit with another API.
-var tableMeasurements = []string{"bench/scenario/tables", "bench/scenario/scenario.go", "lab/cluster/cli.go"}
-
 // comparison runs a subcommand on an earlier commit and on the current sources.
 type comparison struct {
 	commit string
@@ -48,7 +44,7 @@ func (c comparison) run(ctx context.Context, env *Env) error {
 
 // buildBaseline builds the main package in mainDir on a commit, and returns the path of the binary. It prefers the
 // current harness, so that only the library differs. If that does not compile against the commit's API, it builds the
-// commit's own harness, if possible with the current tableMeasurements, and notes that in the report.
+// commit's own harness, and notes that in the report.
 func buildBaseline(ctx context.Context, env *Env, root, commit, mainDir string) (string, error) {
 	hash, err := runTool(ctx, root, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
 	if err != nil {
@@ -60,10 +56,6 @@ func buildBaseline(ctx context.Context, env *Env, root, commit, mainDir string) 
 	}
 	env.Logf("%v\nbuilding the commit's own harness instead", err)
 	env.Report.Note("The baseline ran its own harness, because the current one does not compile on commit %s.", commit)
-	if binary, err := buildCommit(ctx, root, hash, mainDir, tableMeasurements...); err == nil {
-		env.Report.Note("Both sides ran the current table measurements.")
-		return binary, nil
-	}
 	return buildCommit(ctx, root, hash, mainDir)
 }
 

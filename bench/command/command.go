@@ -47,7 +47,13 @@ const (
 // Main runs the subcommand that the arguments name, and exits. The default is the first one. If
 // cluster.ServeVariable is set, Main runs a node of that system instead.
 func Main(groups []Group, systems []cluster.System) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it.
+		signals = append(signals, syscall.SIGHUP)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), signals...)
+	// Ctrl-C also ends the reader of a pipe. A later line of progress must not end the program before its cleanup.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	p := program{groups: groups, systems: systems, stdout: os.Stdout, stderr: os.Stderr}
 	var status int
 	if name := os.Getenv(cluster.ServeVariable); name != "" {

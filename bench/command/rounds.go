@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -19,11 +18,11 @@ type Rounds struct {
 }
 
 // Rounds declares the flags -system, -nodes, -partitions, -rounds and -against. systems and count are defaults.
-// Unless r.Spec has a layout, the default is as many nodes as etcd has, and the library's number of partitions.
+// The default layout has as many nodes as etcd, and the library's default number of partitions.
 func (f Flags) Rounds(r *Rounds, systems string, count int) {
 	List(f, &r.Systems, "system", systems, "systems", f.systems, systemName)
-	f.IntVar(&r.Spec.Nodes, "nodes", cmp.Or(r.Spec.Nodes, 3), "number of ClusterKit nodes")
-	f.IntVar(&r.Spec.Partitions, "partitions", cmp.Or(r.Spec.Partitions, 16), "number of ClusterKit partitions")
+	f.IntVar(&r.Spec.Nodes, "nodes", 3, "number of ClusterKit nodes")
+	f.IntVar(&r.Spec.Partitions, "partitions", 16, "number of ClusterKit partitions")
 	f.IntVar(&r.count, "rounds", count, "number of rounds; each round deploys every system again")
 	f.StringVar(&r.against, "against", "", "fail if a ratio to the last system is worse than in this JSON `file`")
 }

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
 const (
@@ -147,16 +147,13 @@ func readCacheUsage(ctx context.Context, nodes nodeSet) (total cacheUsage, err e
 func (o *cacheOptions) measureRound(
 	ctx context.Context, results *report.Report, system string, w cacheWorkload, nodes nodeSet,
 ) error {
-	failures := make([]error, len(nodes))
-	var replays sync.WaitGroup
 	started := time.Now()
-	for i, n := range nodes {
-		replays.Go(func() { failures[i] = n.Do(ctx, http.MethodPost, cluster.KV, "/replay", nil, nil) })
-	}
-	replays.Wait()
+	replayErr := workload.ForEach(ctx, len(nodes), len(nodes), func(ctx context.Context, i int) error {
+		return nodes[i].Do(ctx, http.MethodPost, cluster.KV, "/replay", nil, nil)
+	})
 	elapsed := time.Since(started)
 	usage, err := readCacheUsage(ctx, nodes)
-	if err := errors.Join(append(failures, err)...); err != nil {
+	if err := errors.Join(replayErr, err); err != nil {
 		return err
 	}
 	requests := float64(o.requests * len(nodes))

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log"
 	"math/rand"
@@ -12,7 +11,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cache"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
 const (
@@ -62,8 +61,8 @@ type cacheNode struct {
 	cacheNodeConfig
 	get func(ctx context.Context, key string) (string, error)
 	// trace has the keys of all rounds. It depends only on Index, so both systems get the same requests.
-	trace           []int32
-	replayed, loads atomic.Int64
+	trace         []int32
+	rounds, loads atomic.Int64
 }
 
 // serveCacheNode runs until the process is killed.
@@ -117,24 +116,16 @@ func (n *cacheNode) load(key string) string {
 
 // replayRound requests the next part of the trace, and checks the values.
 func (n *cacheNode) replayRound() error {
-	end := n.replayed.Load() + int64(n.Requests)
-	defer n.replayed.Store(end)
-	failures := make([]error, n.Callers)
-	var callers sync.WaitGroup
-	for caller := range n.Callers {
-		callers.Go(func() {
-			for i := n.replayed.Add(1); i <= end; i = n.replayed.Add(1) {
-				key := strconv.Itoa(int(n.trace[i-1]))
-				value, err := n.get(context.Background(), key)
-				if err != nil || len(value) != n.Workload.ValueBytes || !strings.HasSuffix(value, key) {
-					failures[caller] = fmt.Errorf("key %s returned %.20q and error %v", key, value, err)
-					return
-				}
-			}
-		})
-	}
-	callers.Wait()
-	return errors.Join(failures...)
+	round := int(n.rounds.Add(1)) - 1
+	trace := n.trace[round*n.Requests:]
+	return workload.ForEach(context.Background(), n.Callers, n.Requests, func(_ context.Context, i int) error {
+		key := strconv.Itoa(int(trace[i]))
+		value, err := n.get(context.Background(), key)
+		if err != nil || len(value) != n.Workload.ValueBytes || !strings.HasSuffix(value, key) {
+			return fmt.Errorf("key %s returned %.20q and error %v", key, value, err)
+		}
+		return nil
+	})
 }
 
 func (n *cacheNode) startClusterKit() error {

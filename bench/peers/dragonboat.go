@@ -4,7 +4,13 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/gob"
+	"encoding/json"
+	"errors"
 	"io"
+	"net"
+	"net/rpc"
+	"os"
+	"slices"
 	"time"
 
 	"github.com/lni/dragonboat/v4"
@@ -26,42 +32,72 @@ var dragonboatSystems = []cluster.System{
 // several, because its batches are larger.
 const dragonboatGroup = 1
 
-// dragonboatSystem has three nodes, and the values in memory. An election takes at least ten ticks.
-// With a nil log, the Raft log is stored in pebble.
+// dragonboatConfig is the only argument of a node, in JSON. Index is its position in Raft.
+type dragonboatConfig struct {
+	Index    int
+	Dir, RPC string
+	Raft     []string
+}
+
+// dragonboatSystem has three nodes that run this binary, and the values in memory. An election takes at least ten
+// ticks. With a nil log, the Raft log is stored in pebble.
 func dragonboatSystem(name string, tickMilliseconds uint64, log config.LogDBFactory) cluster.System {
-	system := cluster.System{Name: name, Durability: "2 of 3 disks", Linearizable: true}
-	return librarySystem(system, 3, 1, func(ctx context.Context, node nodeConfig) error {
-		for _, name := range []string{"dragonboat", "raft", "rsm", "transport", "logdb", "tan", "grpc", "config"} {
-			logger.GetLogger(name).SetLevel(logger.WARNING)
-		}
-		host, err := dragonboat.NewNodeHost(config.NodeHostConfig{
-			NodeHostDir: node.Dir, RTTMillisecond: tickMilliseconds, RaftAddress: node.Raft[node.Index],
-			Expert: config.ExpertConfig{LogDBFactory: log},
+	configure := func(n *cluster.Node, all nodeSet) error {
+		program, programErr := os.Executable()
+		argument, err := json.Marshal(dragonboatConfig{
+			Index: slices.Index(all, n), Dir: n.DataPath(),
+			RPC: n.Addr(cluster.KV), Raft: cluster.Addrs(all, cluster.Raft),
 		})
-		if err != nil {
-			return err
-		}
-		defer host.Close()
-		members := make(map[uint64]dragonboat.Target)
-		for i, addr := range node.Raft {
-			members[dragonboatID(i)] = addr
-		}
-		err = host.StartReplica(members, false, newShardState, config.Config{
-			ReplicaID: dragonboatID(node.Index), ShardID: dragonboatGroup,
-			ElectionRTT: 10, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true,
-		})
-		if err != nil {
-			return err
-		}
-		n := dragonboatNode{host}
-		defer n.transferLeadership(dragonboatID(node.Index), dragonboatID((node.Index+1)%len(members)))
-		return serveRPC(ctx, node, n)
+		n.Args = []string{program, string(argument)}
+		n.Setenv(cluster.ServeVariable, name)
+		return errors.Join(programErr, err)
+	}
+	return cluster.System{
+		Name: name, Durability: "2 of 3 disks", Linearizable: true, Start: launcher{3, configure, connectRPC}.start,
+		Serve: func(ctx context.Context) error { return serveDragonboat(ctx, tickMilliseconds, log) },
+	}
+}
+
+// serveDragonboat serves until ctx ends. Connections stay open until the process exits.
+func serveDragonboat(ctx context.Context, tickMilliseconds uint64, log config.LogDBFactory) error {
+	var node dragonboatConfig
+	if err := json.Unmarshal([]byte(os.Args[len(os.Args)-1]), &node); err != nil {
+		return err
+	}
+	for _, name := range []string{"dragonboat", "raft", "rsm", "transport", "logdb", "tan", "grpc", "config"} {
+		logger.GetLogger(name).SetLevel(logger.WARNING)
+	}
+	host, err := dragonboat.NewNodeHost(config.NodeHostConfig{
+		NodeHostDir: node.Dir, RTTMillisecond: tickMilliseconds, RaftAddress: node.Raft[node.Index],
+		Expert: config.ExpertConfig{LogDBFactory: log},
 	})
+	if err != nil {
+		return err
+	}
+	defer host.Close()
+	members := make(map[uint64]dragonboat.Target)
+	for i, addr := range node.Raft {
+		members[dragonboatID(i)] = addr
+	}
+	startErr := host.StartReplica(members, false, newShardState, config.Config{
+		ReplicaID: dragonboatID(node.Index), ShardID: dragonboatGroup,
+		ElectionRTT: 10, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true,
+	})
+	n := dragonboatNode{host}
+	listener, listenErr := net.Listen("tcp", node.RPC)
+	if err := errors.Join(startErr, listenErr, rpc.RegisterName("Node", n)); err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { _ = listener.Close() })
+	rpc.Accept(listener)
+	n.transferLeadership(dragonboatID(node.Index), dragonboatID((node.Index+1)%len(members)))
+	return nil
 }
 
 // dragonboatID converts the index of a node to an ID, which starts at 1.
 func dragonboatID(index int) uint64 { return uint64(index + 1) } //#nosec G115 -- a small number
 
+// dragonboatNode has the methods that net/rpc serves.
 type dragonboatNode struct{ host *dragonboat.NodeHost }
 
 // transferLeadership waits up to a second until this node is not the leader.
@@ -93,17 +129,15 @@ func (n dragonboatNode) Get(keys []string, values *[]string) error {
 	return err
 }
 
-func (n dragonboatNode) Leaders(_ struct{}, leaders *[]int) error {
+// Leader returns the index of the leader.
+func (n dragonboatNode) Leader(_ struct{}, leader *int) error {
 	id, _, valid, err := n.host.GetLeaderID(dragonboatGroup)
 	if err != nil || !valid {
 		return errNoLeader
 	}
-	*leaders = []int{int(id) - 1} //#nosec G115 -- a small number
+	*leader = int(id) - 1 //#nosec G115 -- a small number
 	return nil
 }
-
-// Settled reads, because a read waits until the node has applied all committed entries.
-func (n dragonboatNode) Settled(int, *struct{}) error { return n.Get(nil, new([]string)) }
 
 // shardState is the state machine. Dragonboat guards it with a read-write lock.
 type shardState map[string]string

@@ -17,6 +17,7 @@ import (
 	clusterkit "github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
 const (
@@ -114,13 +115,11 @@ func (o *lockOptions) measureHandovers(ctx context.Context, t *command.Trial) er
 	start := time.Now().Add(lockWarmup)
 	c := contest{start: start, end: start.Add(o.duration)}
 	wins := make([]float64, lockContenders)
-	errs := make([]error, lockContenders)
-	var contenders sync.WaitGroup
-	for i, l := range lockers {
-		contenders.Go(func() { wins[i], errs[i] = c.contend(ctx, l) })
-	}
-	contenders.Wait()
-	t.Check("every call succeeds, and the lock has one holder", errors.Join(errs...))
+	err := workload.ForEach(ctx, lockContenders, lockContenders, func(ctx context.Context, i int) (err error) {
+		wins[i], err = c.contend(ctx, lockers[i])
+		return err
+	})
+	t.Check("every call succeeds, and the lock has one holder", err)
 
 	total := report.Mean(wins) * lockContenders
 	t.AddGain(handoversMetric, "1/s", total/o.duration.Seconds())

@@ -1,6 +1,6 @@
 // Command peers is the bench command with other key-value stores added as systems, and with the
-// subcommands cache, locks and ycsb. It is a separate module because of their dependencies.
-// Every system keeps three copies of each value.
+// YCSB workloads and the subcommands cache and locks. It is a separate module because of
+// their dependencies. Every system keeps three copies of each value.
 //
 //	make bench-peers
 //	bin/peers/bench run -system table,etcd,redis
@@ -22,12 +22,16 @@ func main() {
 		log.Fatal(serveCacheNode(config))
 	}
 	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, natsSystems, redisSystems)
-	peers := scenario.Peers{Loads: ",etcd,etcd-batched,dragonboat", Faults: ",etcd,etcd-fastest"}
+	peers := scenario.Peers{
+		Kinds:  ycsbKinds(),
+		Loads:  []string{"etcd", "etcd-batched", "dragonboat"},
+		Faults: []string{"etcd", "etcd-fastest"},
+	}
 	if isInstalled("redis") { // The Makefile can download Redis only on Debian and Ubuntu.
-		peers.Loads += ",redis"
+		peers.Loads = append(peers.Loads, "redis")
 	}
 	comparisons := command.Group{
-		Title: "Comparisons with peers", Commands: []command.Command{ycsbCommand, cacheCommand, locksCommand},
+		Title: "Comparisons with peers", Commands: []command.Command{cacheCommand, locksCommand},
 	}
 	command.Main(append(scenario.All(peers), comparisons), systems)
 }

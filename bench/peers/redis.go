@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -186,20 +185,16 @@ func (c redisCluster) Close() {
 	c.closeDirect()
 }
 
-func (c redisCluster) NewClient(ctx context.Context) (cluster.Client, error) {
+func (c redisCluster) NewClient(context.Context) (cluster.Client, error) {
 	routed, err := dialRedis(c.nodeSet...)
 	if err != nil || !c.wait {
 		return redisClient{routed}, err
 	}
-	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
-	client := &waitClient{redisClient: redisClient{routed}, redis: c, stop: stop}
-	client.queues = make(map[*cluster.Node]chan queuedWrite)
+	batchers := make(map[*cluster.Node]*batcher[Pair, struct{}])
 	for _, n := range c.nodeSet {
-		queue := make(chan queuedWrite, 4096)
-		client.queues[n] = queue
-		client.senders.Go(func() { client.sendBatches(ctx, c.direct[n], queue) })
+		batchers[n] = new(batcher[Pair, struct{}])
 	}
-	return client, nil
+	return &waitClient{redisClient: redisClient{routed}, redis: c, batchers: batchers}, nil
 }
 
 type redisClient struct{ routed rueidis.Client }
@@ -261,16 +256,9 @@ func (c redisClient) Close() error {
 // replicas. Writes to a master therefore fail while any of its three nodes is down.
 type waitClient struct {
 	redisClient
-	redis   redisCluster
-	owner   atomic.Pointer[func(string) *cluster.Node] // nil at first and after a failed batch
-	queues  map[*cluster.Node]chan queuedWrite
-	stop    context.CancelFunc
-	senders sync.WaitGroup
-}
-
-type queuedWrite struct {
-	Pair
-	result chan error
+	redis    redisCluster
+	owner    atomic.Pointer[func(string) *cluster.Node] // nil at first and after a failed batch
+	batchers map[*cluster.Node]*batcher[Pair, struct{}]
 }
 
 func (c *waitClient) Set(ctx context.Context, key, value string) error {
@@ -283,45 +271,20 @@ func (c *waitClient) Set(ctx context.Context, key, value string) error {
 		owner = &current
 		c.owner.Store(owner)
 	}
-	write := queuedWrite{Pair{key, value}, make(chan error, 1)}
-	select {
-	case c.queues[(*owner)(key)] <- write:
-	case <-ctx.Done():
+	master := (*owner)(key)
+	send := func(pairs []Pair) (struct{}, error) { return struct{}{}, writeAndWait(c.redis.direct[master], pairs) }
+	sent, _ := c.batchers[master].add(Pair{key, value}, send)
+	_, err := sent.wait(ctx)
+	if err != nil {
+		c.owner.Store(nil)
 	}
-	select {
-	case err := <-write.result:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return err
 }
 
 func (c *waitClient) Delete(ctx context.Context, key string) error { return c.Set(ctx, key, "") }
 
-func (c *waitClient) sendBatches(ctx context.Context, master rueidis.Client, queue chan queuedWrite) {
-	for {
-		var batch []queuedWrite
-		select {
-		case first := <-queue:
-			batch = append(batch, first)
-		case <-ctx.Done():
-			return
-		}
-		for range len(queue) {
-			batch = append(batch, <-queue)
-		}
-		err := sendBatch(ctx, master, batch)
-		if err != nil {
-			c.owner.Store(nil)
-		}
-		for _, write := range batch {
-			write.result <- err
-		}
-	}
-}
-
-func sendBatch(ctx context.Context, master rueidis.Client, batch []queuedWrite) error {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+func writeAndWait(master rueidis.Client, batch []Pair) error {
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
 	defer cancel()
 	var commands rueidis.Commands
 	for _, write := range batch {
@@ -334,10 +297,4 @@ func sendBatch(ctx context.Context, master rueidis.Client, batch []queuedWrite) 
 		}
 	}
 	return nil
-}
-
-func (c *waitClient) Close() error {
-	c.stop()
-	c.senders.Wait()
-	return c.redisClient.Close()
 }

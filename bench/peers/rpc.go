@@ -2,13 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"hash/crc32"
 	"net"
 	"net/rpc"
-	"os"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,83 +13,14 @@ import (
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-// Some peers are libraries, whose users write their own server and client. This file provides both
-// with net/rpc, which multiplexes concurrent calls on one connection. Like the client of a table,
-// the client sends concurrent requests together.
-
-func shardOf(key string, shards int) int { return int(crc32.ChecksumIEEE([]byte(key))>>1) % shards }
-
-// nodeConfig is the only argument of a node, in JSON. Index is its position in the address lists.
-type nodeConfig struct {
-	Index     int
-	Dir       string
-	RPC, Raft []string
-}
-
-// librarySystem completes a system whose nodes run this binary, which calls serve.
-func librarySystem(
-	system cluster.System, count, shards int, serve func(context.Context, nodeConfig) error,
-) cluster.System {
-	system.Serve = func(ctx context.Context) error {
-		var config nodeConfig
-		if err := json.Unmarshal([]byte(os.Args[len(os.Args)-1]), &config); err != nil {
-			return err
-		}
-		return serve(ctx, config)
-	}
-	configure := func(n *cluster.Node, all nodeSet) error {
-		program, programErr := os.Executable()
-		config, err := json.Marshal(nodeConfig{
-			Index: slices.Index(all, n), Dir: n.DataPath(), RPC: cluster.Addrs(all, cluster.KV),
-			Raft: cluster.Addrs(all, cluster.Raft),
-		})
-		n.Args = []string{program, string(config)}
-		n.Setenv(cluster.ServeVariable, system.Name)
-		return errors.Join(programErr, err)
-	}
-	connect := func(_ context.Context, nodes nodeSet) (cluster.Deployment, error) {
-		return rpcCluster{nodes, newRPCPool(cluster.Addrs(nodes, cluster.KV)), shards}, nil
-	}
-	system.Start = launcher{count, configure, connect}.start
-	return system
-}
-
-// Pair is a key and its value. An empty value deletes the key.
-type Pair struct{ Key, Value string }
-
-// rpcService is the interface of a node, in the form that net/rpc requires.
-type rpcService interface {
-	// Set and Get take a batch that is not empty, and whose keys all belong to one shard.
-	Set(pairs []Pair, _ *struct{}) error
-	Get(keys []string, values *[]string) error
-	// Leaders returns the index of the leader of each shard, or fails if one is unknown.
-	Leaders(_ struct{}, leaders *[]int) error
-	// Settled fails unless the node has caught up with the given number of running nodes.
-	Settled(running int, _ *struct{}) error
-}
-
-// serveRPC serves until ctx ends. Connections stay open until the process exits.
-func serveRPC(ctx context.Context, config nodeConfig, service rpcService) error {
-	if err := rpc.RegisterName("Node", service); err != nil {
-		return err
-	}
-	listener, err := net.Listen("tcp", config.RPC[config.Index])
-	if err != nil {
-		return err
-	}
-	context.AfterFunc(ctx, func() { _ = listener.Close() })
-	rpc.Accept(listener)
-	return nil
-}
+// dragonboat is a library, whose users write their own server and client. This file provides the client with net/rpc,
+// which multiplexes concurrent calls on one connection. Like the client of a table, it sends concurrent requests
+// together. It calls the methods of dragonboatNode.
 
 // rpcPool holds one connection per node, and replaces it when it breaks.
 type rpcPool struct {
 	addrs []string
 	conns []atomic.Pointer[rpc.Client]
-}
-
-func newRPCPool(addrs []string) rpcPool {
-	return rpcPool{addrs, make([]atomic.Pointer[rpc.Client], len(addrs))}
 }
 
 // call calls a method of a node and returns its response.
@@ -121,24 +48,28 @@ func call[Response any](ctx context.Context, pool rpcPool, node int, method stri
 	}
 }
 
-// rpcCluster is a deployment of a librarySystem. Its connections end when the nodes are killed.
+// rpcCluster is a deployment of dragonboat. Its connections end when the nodes are killed.
 type rpcCluster struct {
 	nodeSet
-	pool   rpcPool
-	shards int
+	pool rpcPool
+}
+
+func connectRPC(_ context.Context, nodes nodeSet) (cluster.Deployment, error) {
+	pool := rpcPool{cluster.Addrs(nodes, cluster.KV), make([]atomic.Pointer[rpc.Client], len(nodes))}
+	return rpcCluster{nodes, pool}, nil
 }
 
 func (c rpcCluster) Owners(ctx context.Context) (func(string) *cluster.Node, error) {
 	node := max(slices.IndexFunc(c.nodeSet, (*cluster.Node).Running), 0)
-	leaders, err := call[[]int](ctx, c.pool, node, "Leaders", struct{}{})
-	return func(key string) *cluster.Node { return c.nodeSet[leaders[shardOf(key, c.shards)]] }, err
+	leader, err := call[int](ctx, c.pool, node, "Leader", struct{}{})
+	return func(string) *cluster.Node { return c.nodeSet[leader] }, err
 }
 
+// WaitSettled reads on every node, because a read waits until that node has applied all committed entries.
 func (c rpcCluster) WaitSettled(ctx context.Context) error {
 	return retry(ctx, "the nodes to settle", func(ctx context.Context) error {
-		running := cluster.Running(c.nodeSet)
-		for _, n := range running {
-			if _, err := call[struct{}](ctx, c.pool, slices.Index(c.nodeSet, n), "Settled", len(running)); err != nil {
+		for _, n := range cluster.Running(c.nodeSet) {
+			if _, err := call[[]string](ctx, c.pool, slices.Index(c.nodeSet, n), "Get", []string{""}); err != nil {
 				return err
 			}
 		}
@@ -148,109 +79,42 @@ func (c rpcCluster) WaitSettled(ctx context.Context) error {
 
 func (c rpcCluster) NewClient(context.Context) (cluster.Client, error) {
 	ctx, stop := context.WithCancel(context.Background())
-	client := &rpcClient{pool: c.pool, shards: make([]shardClient, c.shards), stop: stop}
-	client.poller.Go(func() { client.pollLeaders(ctx) })
+	client := &rpcClient{pool: c.pool, stop: stop}
+	client.poller.Go(func() { client.pollLeader(ctx) })
 	return client, nil
 }
 
-// rpcClient sends each request to the leader of its shard, and retries until the context ends.
+// rpcClient sends each request to the leader, and retries until the context ends.
 type rpcClient struct {
 	pool   rpcPool
-	shards []shardClient
+	leader atomic.Int64 // an index of pool.addrs
+	reads  batcher[string, []string]
+	writes batcher[Pair, struct{}]
 	stop   context.CancelFunc
 	poller sync.WaitGroup
 }
 
-// shardClient holds the index of a shard's leader, and the requests that wait to be sent to it.
-type shardClient struct {
-	leader atomic.Int64
-	reads  batcher[string, []string]
-	writes batcher[Pair, struct{}]
-}
-
-// pollLeaders asks the nodes in turn for the leaders.
-func (c *rpcClient) pollLeaders(ctx context.Context) {
+// pollLeader asks the nodes in turn for the leader.
+func (c *rpcClient) pollLeader(ctx context.Context) {
 	for i := 0; cluster.Sleep(ctx, 10*time.Millisecond) == nil; i++ {
 		attempt, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-		leaders, err := call[[]int](attempt, c.pool, i%len(c.pool.addrs), "Leaders", struct{}{})
+		leader, err := call[int](attempt, c.pool, i%len(c.pool.addrs), "Leader", struct{}{})
 		cancel()
 		if err == nil {
-			for shard, leader := range leaders {
-				c.shards[shard].leader.Store(int64(leader))
-			}
+			c.leader.Store(int64(leader))
 		}
 	}
 }
 
-// batcher collects the concurrent requests for one method of one shard. The zero value is ready for use.
-type batcher[Request, Response any] struct {
-	mu   sync.Mutex
-	open *batch[Request, Response] // nil if no request is waiting
-	last *batch[Request, Response] // the latest batch that was sent, or nil
-}
-
-type batch[Request, Response any] struct {
-	requests []Request
-	done     chan struct{} // closed when response and err are set
-	response Response
-	err      error
-}
-
-// wait returns the response to the batch.
-func (b *batch[Request, Response]) wait(ctx context.Context) (response Response, err error) {
-	select {
-	case <-b.done:
-		return b.response, b.err
-	case <-ctx.Done():
-		return response, ctx.Err()
-	}
-}
-
-// add appends a request to the open batch, and returns the batch and the position in it. The first request of a
-// batch provides the function that sends it.
-func (b *batcher[Request, Response]) add(
-	request Request, send func([]Request) (Response, error),
-) (*batch[Request, Response], int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.open == nil {
-		b.open = &batch[Request, Response]{done: make(chan struct{})}
-		go b.flush(b.last, send)
-	}
-	b.open.requests = append(b.open.requests, request)
-	return b.open, len(b.open.requests) - 1
-}
-
-// flush sends the open batch after the response to the previous one, which makes batches larger. The wait has
-// a limit, so that a node that hangs does not block the requests for its successor. Two batches in flight
-// made neither etcd nor dragonboat faster.
-func (b *batcher[Request, Response]) flush(previous *batch[Request, Response], send func([]Request) (Response, error)) {
-	if previous != nil {
-		select {
-		case <-previous.done:
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-	runtime.Gosched() // lets the other runnable callers join the batch
-	b.mu.Lock()
-	full := b.open
-	b.open = nil
-	b.last = full
-	b.mu.Unlock()
-	full.response, full.err = send(full.requests)
-	close(full.done)
-}
-
-// callLeader sends a request to the leader of a shard. It returns the response to the whole batch, and the
-// position of the request in the batch.
+// callLeader adds a request to a batch for the leader. It returns the response to the whole batch, and the position of
+// the request in the batch.
 func callLeader[Request, Response any](
-	ctx context.Context, pool rpcPool, shard *shardClient, queue *batcher[Request, Response],
-	method string, request Request,
+	ctx context.Context, c *rpcClient, queue *batcher[Request, Response], method string, request Request,
 ) (response Response, position int, err error) {
 	send := func(requests []Request) (Response, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
 		defer cancel()
-		return call[Response](ctx, pool, int(shard.leader.Load()), method, requests)
+		return call[Response](ctx, c.pool, int(c.leader.Load()), method, requests)
 	}
 	for {
 		sent, position := queue.add(request, send)
@@ -262,8 +126,7 @@ func callLeader[Request, Response any](
 }
 
 func (c *rpcClient) Get(ctx context.Context, key string) (string, error) {
-	shard := &c.shards[shardOf(key, len(c.shards))]
-	values, position, err := callLeader(ctx, c.pool, shard, &shard.reads, "Get", key)
+	values, position, err := callLeader(ctx, c, &c.reads, "Get", key)
 	if err != nil {
 		return "", err
 	}
@@ -271,8 +134,7 @@ func (c *rpcClient) Get(ctx context.Context, key string) (string, error) {
 }
 
 func (c *rpcClient) Set(ctx context.Context, key, value string) error {
-	shard := &c.shards[shardOf(key, len(c.shards))]
-	_, _, err := callLeader(ctx, c.pool, shard, &shard.writes, "Set", Pair{key, value})
+	_, _, err := callLeader(ctx, c, &c.writes, "Set", Pair{key, value})
 	return err
 }
 

@@ -55,8 +55,8 @@ func newCoreWorkload(settings map[string]any) (ycsb.Workload, error) {
 	return ycsb.GetWorkloadCreator("core").Create(properties.LoadMap(values))
 }
 
-// load inserts the first records in batches. With indexed, it also prepares them for scans.
-func (s *ycsbStore) load(ctx context.Context, records int, indexed bool) error {
+// load inserts the first records in batches, and prepares them for scans.
+func (s *ycsbStore) load(ctx context.Context, records int) error {
 	const batchSize, batchesInFlight = 100, 10
 	core, err := newCoreWorkload(map[string]any{prop.RecordCount: records})
 	if err != nil {
@@ -72,7 +72,7 @@ func (s *ycsbStore) load(ctx context.Context, records int, indexed bool) error {
 				return err
 			}
 		}
-		if index, ok := s.client.(indexer); ok && indexed {
+		if index, ok := s.client.(indexer); ok {
 			if err := index.Index(ctx, slices.Collect(maps.Keys(collector.rows))...); err != nil {
 				return err
 			}

@@ -47,7 +47,7 @@ func loadMemory(t *testing.T, records int) (*memoryClient, *ycsbStore) {
 	t.Helper()
 	client := &memoryClient{values: make(map[string]string)}
 	store := newYCSBStore(client)
-	if err := store.load(t.Context(), records, true); err != nil || len(client.values) != records {
+	if err := store.load(t.Context(), records); err != nil || len(client.values) != records {
 		t.Fatalf("loaded %d of %d records: %v", len(client.values), records, err)
 	}
 	return client, store

@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -20,13 +21,29 @@ const (
 // examples/server-side, with enough voters to survive a failure.
 func withControlCluster(ctx context.Context, env *command.Env, measure command.Measure) error {
 	return env.With(ctx, system.ServerSide, cluster.Spec{}, func(ctx context.Context, t *command.Trial) error {
-		voting, cancel := context.WithTimeout(ctx, controlTimeout)
-		defer cancel()
-		if err := t.Cluster.WaitVoters(voting, 3); err != nil {
+		if err := t.Settle(ctx); err != nil {
 			return err
 		}
 		return measure(ctx, t)
 	})
+}
+
+// timeKill kills a node, and starts it again after its failover. It returns the milliseconds until each survivor had
+// applied the failover. All nodes run on this machine, so they share its clock.
+func timeKill(ctx context.Context, t *command.Trial, victim *cluster.Node) (delays []float64, err error) {
+	start := time.Now()
+	// The survivors record the time themselves. Requests during the failover would take CPU time from it.
+	if err := errors.Join(victim.Kill(), cluster.Sleep(ctx, time.Second)); err != nil {
+		return nil, err
+	}
+	for _, survivor := range t.Cluster.Running() {
+		failover, err := survivor.WaitFailover(ctx, victim, start)
+		if err != nil {
+			return nil, err
+		}
+		delays = append(delays, milliseconds(failover.At.Sub(start)))
+	}
+	return delays, victim.Start()
 }
 
 // controlCommand returns a subcommand that calls measure through withControlCluster. The subcommand

@@ -38,7 +38,17 @@ var failoverKinds = []failoverKind{
 	{name: "lose-leader", fault: fault.LoseHost, ofLeader: true},
 	{name: "stop-follower", fault: fault.Restart},
 	{name: "stop-leader", fault: fault.Restart, ofLeader: true},
+	{name: "kill-all", fault: killAll},
 }
+
+// killAll kills all nodes, and starts them again immediately. Their files stay in the page cache.
+var killAll = fault.Fault{Name: "kill-all", Apply: func(ctx context.Context, t fault.Target) (fault.Heal, error) {
+	start, err := fault.Kill.Inject(ctx, t.Deployment, t.Deployment.Nodes()...)
+	if err != nil {
+		return nil, err
+	}
+	return nil, start(ctx)
+}}
 
 func (k failoverKind) metric() string { return "outage, " + k.name }
 
@@ -182,7 +192,7 @@ func (o *failoverOptions) measureOutage(ctx context.Context, t *command.Trial, k
 	}
 	err = probe.waitForWrites(ctx, failoverMargin)
 	healed := time.Now()
-	if !victim.Running() {
+	if !victim.Running() || k.fault.Name == killAll.Name {
 		o.lastStart = healed // heal starts it
 	}
 	if err := errors.Join(err, heal(ctx), t.Settle(ctx), probe.waitForWrites(ctx, failoverMargin)); err != nil {

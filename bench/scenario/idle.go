@@ -21,10 +21,9 @@ func measureIdle(ctx context.Context, t *command.Trial, duration time.Duration) 
 	const scrapeInterval = 15 * time.Second // a typical Prometheus configuration
 	ctx, cancel := context.WithTimeout(ctx, duration+controlTimeout)
 	defer cancel()
-	votersErr := c.WaitVoters(ctx, c.Spec.Nodes)
 	leader, leaderErr := c.Leader(ctx)
 	c.CloseIdleConnections()
-	if err := errors.Join(votersErr, leaderErr, cluster.Sleep(ctx, quietPeriod)); err != nil {
+	if err := errors.Join(leaderErr, cluster.Sleep(ctx, quietPeriod)); err != nil {
 		return err
 	}
 	t.Logf("measuring for %v", duration)

@@ -30,30 +30,36 @@ var (
 
 // load is one measurement of the subcommand run. Its name starts the names of its metrics.
 type load struct {
-	name     string
-	plan     workload.Plan
-	duration time.Duration
+	*runOptions
+	name string
+	kind workload.Kind
+	plan workload.Plan
 }
 
 // measure runs the load without a fault, and reports what it costs the nodes.
 func (l load) measure(ctx context.Context, t *command.Trial) (summary workload.Summary, err error) {
-	l.plan.Warmup = loadWarmup
+	if l.plan.Rate == 0 { // An open loop above the capacity would spend its time on the backlog of a warm-up.
+		l.plan.Warmup = loadWarmup
+	}
 	l.plan.Duration = l.duration
 	nodes := t.Nodes()
 	if runtime.GOOS != "linux" {
 		nodes = nil // The costs come from /proc.
 	}
 	var (
-		costs       sync.WaitGroup
-		cpu, memory []float64
-		costsErr    error
+		costs         sync.WaitGroup
+		before, after cluster.Usage
+		costsErr      error
 	)
 	measuring, stop := context.WithCancel(ctx)
 	defer stop()
 	costs.Go(func() {
-		_ = cluster.Sleep(measuring, loadWarmup) // The next Sleep reports the cancellation.
-		wait := func() error { return cluster.Sleep(measuring, l.duration) }
-		cpu, memory, costsErr = cluster.MeasureCosts(nodes, wait)
+		var beforeErr, afterErr error
+		_ = cluster.Sleep(measuring, l.plan.Warmup) // The next Sleep reports the cancellation.
+		before, beforeErr = cluster.ReadUsage(nodes)
+		sleepErr := cluster.Sleep(measuring, l.duration)
+		after, afterErr = cluster.ReadUsage(nodes)
+		costsErr = errors.Join(beforeErr, sleepErr, afterErr)
 	})
 	isEmbedded := t.System.Name == system.TableEmbedded.Name
 	if isEmbedded {
@@ -69,18 +75,28 @@ func (l load) measure(ctx context.Context, t *command.Trial) (summary workload.S
 		return summary, cmp.Or(err, costsErr)
 	}
 	l.report(t, summary)
-	if summary.Failed > 0 {
-		t.Check(l.name+": no errors", fmt.Errorf("%d operations failed: %s", summary.Failed, summary.Error))
+	if summary.PerSecond < 0.95*l.plan.Rate {
+		t.Report.Note("%s cannot sustain the load %q, so its latency depends on -duration.", t.System.Name, l.name)
+	}
+	if l.timeout > 0 {
+		t.AddCost(l.name+": failed", "ops", float64(summary.Failed))
+	} else if summary.Failed > 0 || summary.PerSecond == 0 {
+		t.Check(l.name+": no errors", fmt.Errorf("%.0f operations/s succeeded, and %d failed: %s",
+			summary.PerSecond, summary.Failed, summary.Error))
 	} else if len(nodes) > 0 && !isEmbedded { // The costs of such a node would include the load generator.
-		cores := report.Mean(cpu) * float64(len(cpu)) / 100
-		t.AddCost(l.name+": CPU per operation", "µs", 1e6*cores/summary.PerSecond)
-		t.AddCost(l.name+": memory per node", "MB", report.Mean(memory))
+		operations := summary.PerSecond * l.duration.Seconds()
+		count := float64(len(nodes))
+		t.AddCost(l.name+": CPU per operation", "µs", 1e6*(after.CPU-before.CPU).Seconds()/operations)
+		written := report.Metric{Name: l.name + ": written to all disks per operation", Unit: "bytes", IsTail: true}
+		t.Report.Add(t.System.Name, written, (after.Written-before.Written)/operations)
+		t.AddCost(l.name+": peak memory per node", "MB", after.PeakResident/count/1e6)
+		t.AddCost(l.name+": files per node", "MB", after.Stored/count/1e6)
 	}
 	return summary, nil
 }
 
 func (l load) runInClient(ctx context.Context, t *command.Trial) (workload.Summary, error) {
-	config, operation, err := l.plan.Prepare(t.Client)
+	config, operation, err := l.kind.Prepare(l.plan, t.Client)
 	if err != nil {
 		return workload.Summary{}, err
 	}
@@ -119,8 +135,8 @@ func (l load) report(t *command.Trial, s workload.Summary) {
 		t.System.Name, l.name, report.Number(s.PerSecond), report.Number(milliseconds(s.P99)))
 	t.AddGain(l.name+": throughput", "ops/s", s.PerSecond)
 	t.AddDuration(l.name+": p50", s.P50)
-	t.AddDuration(l.name+": p99", s.P99)
-	t.AddDuration(l.name+": slowest", s.Max)
+	t.Report.AddDuration(t.System.Name, report.Metric{Name: l.name + ": p99", IsTail: true}, s.P99)
+	t.Report.AddDuration(t.System.Name, report.Metric{Name: l.name + ": slowest", IsTail: true}, s.Max)
 	if l.plan.History == nil {
 		return
 	}
@@ -133,20 +149,31 @@ func (l load) report(t *command.Trial, s workload.Summary) {
 }
 
 // measureUnderFault runs the load, with the fault on the owner of the first key between the margins.
-func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.Fault, margin time.Duration) error {
+func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.Fault) error {
 	if t.System.Name == system.TableEmbedded.Name {
 		return errNeedsClient
 	}
-	config, operation, prepareErr := l.plan.Prepare(t.Client)
+	config, operation, prepareErr := l.kind.Prepare(l.plan, t.Client)
 	owner, ownersErr := t.Owners(ctx)
 	epochsBefore, epochsErr := sumEpochs(ctx, t.Cluster)
 	if err := errors.Join(prepareErr, ownersErr, epochsErr); err != nil {
 		return err
 	}
 	victim := owner(l.plan.Prefix + "0")
+	if followers := cluster.Running(t.Nodes(), victim); l.follower && len(followers) > 0 {
+		victim = followers[len(followers)-1] // The first node usually leads the control plane.
+		anyKey := config.Keys
+		config.Keys = func(op *workload.Op) string {
+			for { // The loop ends, because another node owns the first key.
+				if key := anyKey(op); owner(key) != victim {
+					return key
+				}
+			}
+		}
+	}
 	running := workload.Start(ctx, config, operation)
 	defer running.Stop()
-	if err := cluster.Sleep(ctx, margin); err != nil {
+	if err := cluster.Sleep(ctx, l.margin); err != nil {
 		return err
 	}
 	t.Logf("%s: injecting fault %s into %s", t.System.Name, f.Name, victim.ID)
@@ -155,8 +182,8 @@ func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.F
 	if err != nil {
 		return err
 	}
-	faultDuration := l.duration - 2*margin
-	if err := errors.Join(cluster.Sleep(ctx, faultDuration), heal(ctx), cluster.Sleep(ctx, margin)); err != nil {
+	faultDuration := l.duration - 2*l.margin
+	if err := errors.Join(cluster.Sleep(ctx, faultDuration), heal(ctx), cluster.Sleep(ctx, l.margin)); err != nil {
 		return err
 	}
 	stopped := time.Now()
@@ -212,11 +239,15 @@ func sumEpochs(ctx context.Context, c *cluster.Cluster) (sum uint64, err error) 
 }
 
 // checkHistory returns nil if a history is linearizable and long enough to prove something.
-// If the system has broken its promise, it saves the history next to the nodes' directories.
+// If the system has broken its promise, it saves the history.
 func checkHistory(t *command.Trial, history *check.History, name string) error {
 	verdict := history.Check(time.Minute)
 	if errors.Is(verdict, check.ErrNotLinearizable) && t.System.Linearizable {
-		file := filepath.Join(t.Nodes()[0].Dir, "..", name)
+		dir, err := t.TempDir("history")
+		if err != nil {
+			return errors.Join(verdict, err)
+		}
+		file := filepath.Join(dir, name)
 		return errors.Join(fmt.Errorf("%w: see %s.html", verdict, file), history.Save(file))
 	}
 	if succeeded, _ := history.Counts(); verdict == nil && succeeded < minOperations {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/cluster/network"
 	"github.com/skshohagmiah/clusterkit/lab/fault"
 	"github.com/skshohagmiah/clusterkit/lab/report"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
@@ -37,54 +37,64 @@ var runTargets = []struct {
 	{"table-no-uring", "etcd-batched", "write, 64 callers", 1_000_000, 1.3},
 	{"table-no-uring", "dragonboat", "write, 64 callers", 1_000_000, 1.15},
 	{"table-no-uring", "etcd-batched", "write, 512 callers", 1_000_000, 1},
-	{"table-no-uring", "etcd", "write, 64 callers", 1000, 1.75},
-	{"table-no-uring", "etcd-leader", "write, 64 callers", 1000, 1.75},
-	{"table-no-uring", "etcd-batched", "write, 64 callers", 1000, 1.75},
-	{"table-no-uring", "dragonboat", "write, 64 callers", 1000, 1.4},
-	{"table-no-uring", "dragonboat-tan", "write, 64 callers", 1000, 1.4},
+	{"table-no-uring", "etcd-batched", "ycsb-a, 64 callers", 0, 2},
+	{"table-no-uring", "etcd-batched", "ycsb-b, 64 callers", 0, 2},
+	{"table-no-uring", "etcd-batched", "ycsb-e, 64 callers", 0, 2},
+	{"table-no-uring", "etcd-batched", "ycsb-f, 64 callers", 0, 2},
 	{"table-forwarded", "table-no-uring", "write, 64 callers", 0, 0.5},
 	{"table-forwarded", "table-no-uring", "read, 64 callers", 0, 0.5},
 }
 
 type runOptions struct {
 	command.Rounds
-	deployed         system.Deployed
-	kinds            []workload.Kind
-	faults           []fault.Fault
-	callers, rates   []int
-	keys, valueSize  int
-	duration, margin time.Duration
+	deployed           system.Deployed
+	kinds              []workload.Kind
+	faults             []fault.Fault
+	callers, rates     []int
+	keys, valueSize    int
+	duration, margin   time.Duration
+	timeout, roundTrip time.Duration
+	follower           bool
 	// prefix starts every key.
 	prefix string
 }
 
-var runCommand = command.Command{
-	Name:    "run",
-	Summary: "measure any workloads on any systems, or on a deployed cluster, with or without faults",
-	Setup: func(flags command.Flags) command.Run {
-		o := runOptions{prefix: "key-"}
-		flags.Rounds(&o.Rounds, "table", 1)
-		command.List(flags, &o.kinds, "workload", "mixed", "workloads",
-			workload.Kinds(), func(k workload.Kind) string { return k.Name })
-		command.List(flags, &o.faults, "fault", "none", "faults for the middle of each load",
-			fault.All(), func(f fault.Fault) string { return f.Name })
-		flags.Numbers(&o.callers, "callers", "", "numbers of callers in a closed loop (default without -rate: 64)")
-		flags.Numbers(&o.rates, "rate", "", "operations per second in an open loop")
-		flags.BoolVar(&o.Spec.TLS, "tls", false, "secure ClusterKit nodes with TLS")
-		flags.IntVar(&o.keys, "keys", 0, "number of keys (default: depends on the workload)")
-		flags.IntVar(&o.valueSize, "value-size", 100, "value size in bytes")
-		flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of each load")
-		flags.DurationVar(&o.margin, "margin", 0, "time before and after a fault (default: a third of -duration)")
-		addrs := flags.String("addr", "", "measure the deployed cluster with these comma-separated HTTP `addresses`")
-		flags.StringVar(&o.deployed.Table, "table", "kv", "with -addr, the `name` of a table of strings")
-		flags.BoolVar(&o.deployed.TokenInClear, "token-in-clear", false, "with -addr, send the token without TLS")
-		return func(ctx context.Context, env *command.Env) error {
-			if err := o.useDeployed(flags, *addrs); err != nil {
-				return err
-			}
-			return o.run(ctx, env)
+func runCommand(peers Peers) command.Command {
+	return command.Command{
+		Name:    "run",
+		Summary: "measure any workloads on any systems, or on a deployed cluster, with or without faults",
+		Setup: func(flags command.Flags) command.Run {
+			return setUpRun(flags, append(workload.Kinds(), peers.Kinds...))
+		},
+	}
+}
+
+func setUpRun(flags command.Flags, kinds []workload.Kind) command.Run {
+	o := runOptions{prefix: "key-"}
+	flags.Rounds(&o.Rounds, "table", 1)
+	command.List(flags, &o.kinds, "workload", "mixed", "workloads",
+		kinds, func(k workload.Kind) string { return k.Name })
+	command.List(flags, &o.faults, "fault", "none", "faults for the middle of each load",
+		fault.All(), func(f fault.Fault) string { return f.Name })
+	flags.BoolVar(&o.follower, "follower", false, "inject the fault into a node that owns none of the keys in use")
+	flags.Numbers(&o.callers, "callers", "", "numbers of callers in a closed loop (default without -rate: 64)")
+	flags.Numbers(&o.rates, "rate", "", "operations per second in an open loop")
+	flags.BoolVar(&o.Spec.TLS, "tls", false, "secure ClusterKit nodes with TLS")
+	flags.IntVar(&o.keys, "keys", 0, "number of keys (default: depends on the workload)")
+	flags.IntVar(&o.valueSize, "value-size", 100, "value size in bytes")
+	flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of each load")
+	flags.DurationVar(&o.margin, "margin", 0, "time before and after a fault (default: a third of -duration)")
+	flags.DurationVar(&o.timeout, "timeout", 0, "limit each operation, and count failures instead of failing the run")
+	flags.DurationVar(&o.roundTrip, "round-trip", 0, "added round-trip time between nodes; needs root")
+	addrs := flags.String("addr", "", "measure the deployed cluster with these comma-separated HTTP `addresses`")
+	flags.StringVar(&o.deployed.Table, "table", "kv", "with -addr, the `name` of a table of strings")
+	flags.BoolVar(&o.deployed.TokenInClear, "token-in-clear", false, "with -addr, send the token without TLS")
+	return func(ctx context.Context, env *command.Env) error {
+		if err := o.useDeployed(flags, *addrs); err != nil {
+			return err
 		}
-	},
+		return o.run(ctx, env)
+	}
 }
 
 // useDeployed replaces the systems with the cluster at addrs, unless that is empty.
@@ -95,10 +105,13 @@ func (o *runOptions) useDeployed(flags command.Flags, addrs string) error {
 		}
 		return nil
 	}
-	for _, name := range []string{"system", "nodes", "partitions", "tls", "fault"} {
+	for _, name := range []string{"system", "nodes", "partitions", "tls", "fault", "round-trip"} {
 		if flags.IsSet(name) {
 			return fmt.Errorf("-%s applies only to a cluster that the harness starts: remove it or -addr", name)
 		}
+	}
+	if slices.ContainsFunc(o.kinds, func(k workload.Kind) bool { return strings.HasPrefix(k.Name, "ycsb") }) {
+		return errors.New("the keys of YCSB have no prefix, so they could replace yours: choose another workload")
 	}
 	o.deployed.Addrs = strings.Split(addrs, ",")
 	o.Systems = []cluster.System{o.deployed.System()}
@@ -116,7 +129,7 @@ func (o *runOptions) run(ctx context.Context, env *command.Env) (err error) {
 		programs = append(programs, cluster.CLIProgram)
 	}
 	for _, f := range o.faults {
-		if err = f.Available(); err == nil && f.NeedsNetwork {
+		if err = f.Available(); err == nil && (f.NeedsNetwork || o.roundTrip > 0) {
 			o.Spec.Network, err = env.Network(ctx, programs...)
 		}
 		if err != nil {
@@ -127,7 +140,7 @@ func (o *runOptions) run(ctx context.Context, env *command.Env) (err error) {
 		return err
 	}
 	for _, target := range runTargets {
-		if target.keys == 0 || target.keys == o.keys {
+		if o.roundTrip == 0 && (target.keys == 0 || target.keys == o.keys) {
 			env.Report.AddAdvantage(target.system, target.peer, target.load+": throughput", target.factor)
 		}
 	}
@@ -140,16 +153,24 @@ func (o *runOptions) measure(ctx context.Context, t *command.Trial) error {
 		t.Logf("using the keys with the prefix %s in table %s", o.prefix, o.deployed.Table)
 		defer o.deleteKeys(ctx, t)
 	}
-	if i := slices.IndexFunc(o.kinds, func(k workload.Kind) bool { return k.Preloaded }); i >= 0 {
-		count := cmp.Or(o.keys, o.kinds[i].Keys)
-		t.Logf("%s: writing %d keys", t.System.Name, count)
-		key := func(i int) string { return o.prefix + strconv.Itoa(i) }
-		if err := workload.Preload(ctx, t.Client, count, o.valueSize, key); err != nil {
+	loaded := make(map[*workload.Data]bool)
+	for _, kind := range o.kinds {
+		if kind.Data == nil || loaded[kind.Data] {
+			continue
+		}
+		loaded[kind.Data] = true
+		plan := o.loads(kind, t.Seed)[0].plan
+		t.Logf("%s: writing %d keys", t.System.Name, plan.KeyCount)
+		if err := kind.Data.Load(ctx, plan, t.Client); err != nil {
 			return err
 		}
 	}
 	if err := t.Settle(ctx); err != nil {
 		return err
+	}
+	if o.roundTrip > 0 {
+		// The links of the client have no delay. The others disappear with the nodes, so they need no healing.
+		fault.SetLinks(t.Nodes(), t.Nodes(), network.Link{Delay: o.roundTrip / 2})
 	}
 	for _, kind := range o.kinds {
 		for _, f := range o.faults {
@@ -166,15 +187,17 @@ func (o *runOptions) deleteKeys(ctx context.Context, t *command.Trial) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), command.RecoveryTimeout)
 	defer cancel()
 	t.Logf("deleting the keys with the prefix %s", o.prefix)
-	if _, err := t.Client.(cluster.PrefixDeleter).DeletePrefix(ctx, o.prefix); err != nil {
-		t.Check("cleanup", fmt.Errorf("keys with the prefix %s remain: delete them: %w", o.prefix, err))
-	}
+	t.Check("cleanup", cluster.Poll(ctx, "the deletion of the keys with the prefix "+o.prefix, func() error {
+		_, err := t.Client.(cluster.PrefixDeleter).DeletePrefix(ctx, o.prefix)
+		return err
+	}))
 }
 
 // loads returns the closed loops and then the open loops of a workload.
 func (o *runOptions) loads(kind workload.Kind, seed uint64) (loads []load) {
 	add := func(level string, config workload.Config) {
 		config.Seed = seed
+		config.Timeout = o.timeout
 		plan := workload.Plan{
 			Config: config, Kind: kind.Name,
 			Prefix: o.prefix, KeyCount: cmp.Or(o.keys, kind.Keys), ValueSize: o.valueSize,
@@ -183,7 +206,7 @@ func (o *runOptions) loads(kind workload.Kind, seed uint64) (loads []load) {
 			plan.Prefix += rand.Text()[:8] + "-" // A history starts with absent keys.
 			plan.History = check.NewHistory()
 		}
-		loads = append(loads, load{name: kind.Name + ", " + level, plan: plan, duration: o.duration})
+		loads = append(loads, load{runOptions: o, name: kind.Name + ", " + level, kind: kind, plan: plan})
 	}
 	callers := o.callers
 	if len(callers)+len(o.rates) == 0 {
@@ -212,7 +235,7 @@ func (o *runOptions) measureKind(ctx context.Context, t *command.Trial, kind wor
 	for _, l := range o.loads(kind, t.Seed) {
 		if f.Name != fault.None.Name {
 			l.name += ", " + f.Name
-			if err := l.measureUnderFault(ctx, t, f, o.margin); err != nil {
+			if err := l.measureUnderFault(ctx, t, f); err != nil {
 				return fmt.Errorf("%s: %w", l.name, err)
 			}
 			continue

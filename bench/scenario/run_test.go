@@ -1,8 +1,11 @@
 package scenario
 
 import (
+	"bufio"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -47,6 +50,7 @@ func TestRun_DrivesADeployedCluster(t *testing.T) {
 			if s := saved.Find("deployed", "write, 64 callers: throughput"); s == nil || s.Median() <= 0 {
 				t.Errorf("the results lack the throughput:\n%s", saved)
 			}
+			interruptRun(t, addr, ca, "CLUSTERKIT_TOKEN="+token)
 			var entries []string
 			list := func(key, value string) { entries = append(entries, key+"="+value) }
 			must(t, client.(cluster.Scanner).Scan(t.Context(), "", 0, list))
@@ -59,12 +63,37 @@ func TestRun_DrivesADeployedCluster(t *testing.T) {
 				`"absent"`: {args + " -table absent", token},
 			} {
 				output, err := runStoreCommand(t, wrong.args, ca, "CLUSTERKIT_TOKEN="+wrong.token)
-				t.Log(output)
 				if err == nil || !strings.Contains(output, want) {
-					t.Errorf("got error %v, want a failure with %s", err, want)
+					t.Errorf("got error %v, want a failure with %s:\n%s", err, want, output)
 				}
 			}
 		})
+	}
+}
+
+// interruptRun does what Ctrl-C does to "bench run | tee": it closes the output, and interrupts the program.
+func interruptRun(t *testing.T, addr string, env ...string) {
+	if runtime.GOOS == "windows" {
+		return // Windows cannot send the signal.
+	}
+	program, err := cluster.Build(t.Context(), "bench")
+	must(t, err)
+	cmd := exec.CommandContext(t.Context(), program, strings.Fields("run -keys 50 -callers 1,2,3 -duration 1s")...)
+	cmd.Args = append(cmd.Args, "-addr", addr)
+	cmd.Env = append(os.Environ(), env...)
+	progress, err := cmd.StderrPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	lines := bufio.NewScanner(progress)
+	for lines.Scan() {
+		if strings.Contains(lines.Text(), "1 caller:") {
+			break
+		}
+	}
+	must(t, progress.Close())
+	must(t, cmd.Process.Signal(os.Interrupt))
+	if cmd.Wait() == nil {
+		t.Error("the interrupted run has succeeded")
 	}
 }
 
@@ -101,7 +130,11 @@ func TestMeasurements_ReportTheirMetrics(t *testing.T) {
 		{embedded + "read,transact,update,method", "method, 4 callers: share of the slowest node"},
 		{"failover -kinds stop-leader,pause-leader -trials 1", "outage, stop-leader, return of the node"},
 		{"form -nodes 1 -joins 3", "join, p99"},
-		{"overload -duration 1s", "goodput at twice the capacity"},
+		{"run -system table-embedded -workload slow-method -rate 3000 -timeout 50ms -duration 1s", "cannot sustain"},
+		{"run -workload write -rate 200 -fault stall -follower -duration 3s", "stall: p99"},
+		{"failover -kinds kill-all -trials 1", "outage, kill-all"},
+		{"watchers -watchers 20 -duration 300ms", "keys: event latency p99"},
+		{"scale -nodes 4 -kills 2 -idle 1s", "failover of a follower"},
 	} {
 		if output, err := runStoreCommand(t, test.args); err != nil || !strings.Contains(output, test.want) {
 			t.Errorf("%s: got error %v, want success and %q:\n%s", test.args, err, test.want, output)

@@ -16,12 +16,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
 type scaleOptions struct {
-	sizes           string
+	sizes           []int
 	together, kills int
 	idle            time.Duration
 }
@@ -31,16 +30,15 @@ var scaleCommand = command.Command{
 	Summary: "formation, idle cost, join and failover in clusters of 10, 30 and 100 plain nodes",
 	Setup: func(flags command.Flags) command.Run {
 		var o scaleOptions
-		flags.StringVar(&o.sizes, "nodes", "10,30,100", "comma-separated cluster sizes")
+		flags.Numbers(&o.sizes, "nodes", "10,30,100", "cluster sizes")
 		flags.IntVar(&o.together, "together", 2*runtime.NumCPU(), "nodes that start at the same time")
 		flags.IntVar(&o.kills, "kills", 10, "nodes to kill in each cluster, starting with the leader")
 		flags.DurationVar(&o.idle, "idle", 15*time.Second, "length of the idle measurement")
 		return func(ctx context.Context, env *command.Env) error {
-			for size := range strings.SplitSeq(o.sizes, ",") {
-				nodes, err := strconv.Atoi(size)
-				if err != nil || nodes < 3 {
-					return fmt.Errorf("-nodes contains %q: use numbers of 3 or more", size)
-				}
+			if slices.Min(o.sizes) < 3 {
+				return errors.New("-nodes contains a size below 3: use larger clusters")
+			}
+			for _, nodes := range o.sizes {
 				if err := o.measureSize(ctx, env, nodes); err != nil {
 					return fmt.Errorf("%d nodes: %w", nodes, err)
 				}
@@ -172,20 +170,11 @@ func (r *scaleRun) measureFailovers(ctx context.Context) error {
 			victim = c.Running(victim)[i*r.nodes/kills]
 		}
 		r.Logf("killing %s", victim.ID)
-		start := time.Now()
-		heal, err := r.Inject(ctx, fault.Kill, victim)
+		delays, err := timeKill(ctx, r.Trial, victim)
 		if err != nil {
 			return err
 		}
-		statuses, err := waitPlain(ctx, c.Running(), func(s system.PlainStatus) bool {
-			return s.Replaced[victim.ID].After(start)
-		})
-		if err := errors.Join(err, heal(ctx)); err != nil {
-			return err
-		}
-		for _, s := range statuses {
-			r.AddDuration(metric, s.Replaced[victim.ID].Sub(start))
-		}
+		r.AddCost(metric, "ms", delays...)
 		if _, err := r.waitSettled(ctx); err != nil {
 			return err
 		}

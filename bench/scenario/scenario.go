@@ -11,16 +11,13 @@ import (
 // All returns the subcommands in the order of the help text. The first one is the default.
 func All(peers Peers) []command.Group {
 	return []command.Group{
-		{Title: "Start here", Commands: []command.Command{suiteCommand(peers), runCommand, failoverCommand}},
+		{Title: "Start here", Commands: []command.Command{suiteCommand(peers), runCommand(peers), failoverCommand}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{
 			lookupCommand, formCommand, movesCommand, routeCommand, idleCommand, unauthenticatedCommand,
 			replaceCommand, scaleCommand,
 		}},
-		{Title: "Tables", Commands: []command.Command{
-			tables.Memory, tables.Restart, tables.Backup, tables.Drop, tables.Scan, tables.SlowFollower,
-			tables.Overload, tables.Watchers, tables.PrefixWatchers, tables.IdlePartitions,
-		}},
+		{Title: "Tables", Commands: []command.Command{tables.Scan, tables.Watchers, tables.Backup}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
 			faults.Command, faults.SoakCommand, jepsenCommand, lossCommand, upgradeCommand, kubernetes.Command,
 		}},

@@ -4,17 +4,21 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
-// Peers names the systems that the suite measures besides a table. Each list is empty, or starts with a comma.
+// Peers holds what package peers adds to the subcommands.
 type Peers struct {
-	// Loads applies to throughput and latency.
-	Loads string
-	// Faults applies to failovers. The clients of these systems must survive the loss of a node.
-	Faults string
+	// Kinds are further workloads of run.
+	Kinds []workload.Kind
+	// Loads names the systems whose throughput and latency the suite also measures.
+	Loads []string
+	// Faults is the same for failovers. The clients of these systems must survive the loss of a node.
+	Faults []string
 }
 
 // suiteHeadlines are the rows of the short table.
@@ -36,12 +40,13 @@ var suiteHeadlines = []string{
 
 // suiteCommand runs other subcommands. It prints their command lines, so that the user can repeat and vary each one.
 func suiteCommand(peers Peers) command.Command {
+	systems := func(others []string) string { return strings.Join(append([]string{"-system table"}, others...), ",") }
 	lines := []string{
 		"lookup",
 		"form -rounds 3",
-		"failover -system table" + peers.Faults + " -kinds kill-follower,kill-leader,pause-follower -trials 5",
-		"run -system table" + peers.Faults + " -workload write -rate 2000 -fault kill,pause -duration 4500ms",
-		"run -system table" + peers.Loads + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
+		"failover " + systems(peers.Faults) + " -kinds kill-follower,kill-leader,pause-follower -trials 5",
+		"run " + systems(peers.Faults) + " -workload write -rate 2000 -fault kill,pause -duration 4500ms",
+		"run " + systems(peers.Loads) + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
 	}
 	run := func(ctx context.Context, env *command.Env) error {
 		env.Report.Headlines = suiteHeadlines

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -64,7 +65,7 @@ func measureUnauthenticated(ctx context.Context, t *command.Trial, trials int) e
 
 var failoverMetrics = []string{"failover without the clients", "failover with the clients"}
 
-// killFollower reports the time until every survivor shows new primaries. Odd trials have the clients on the leader.
+// killFollower reports the time until the last survivor has applied the failover. Odd trials have the clients.
 func killFollower(ctx context.Context, t *command.Trial, trial int) error {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
@@ -77,23 +78,13 @@ func killFollower(ctx context.Context, t *command.Trial, trial int) error {
 		stop := startUnauthenticated(ctx, leader)
 		defer stop()
 	}
-	_ = cluster.Sleep(ctx, 1500*time.Millisecond) // The watcher reports the cancellation.
+	_ = cluster.Sleep(ctx, 1500*time.Millisecond) // timeKill reports the cancellation.
 	followers := t.Cluster.Running(leader)
-	victim := followers[trial/2%len(followers)]
-	watcher := cluster.Watch(ctx, t.Cluster.Running(victim))
-	defer watcher.Stop()
-	if err := watcher.Wait(ctx, "the first responses", func(v cluster.Views) bool { return v.Replaced() }); err != nil {
-		return err
+	delays, err := timeKill(ctx, t, followers[trial/2%len(followers)])
+	if err == nil {
+		t.AddCost(failoverMetrics[trial%2], "ms", slices.Max(delays))
 	}
-	start := time.Now()
-	if err := victim.Kill(); err != nil {
-		return err
-	}
-	if err := watcher.Wait(ctx, "the failover", func(v cluster.Views) bool { return v.Replaced(victim) }); err != nil {
-		return err
-	}
-	t.AddDuration(failoverMetrics[trial%2], time.Since(start))
-	return victim.Start()
+	return err
 }
 
 // startUnauthenticated returns when every client has dialed the node once. A client reconnects

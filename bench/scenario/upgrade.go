@@ -37,17 +37,13 @@ const (
 var upgradeCommand = command.Command{
 	Name:    "upgrade",
 	Summary: "upgrade, roll back and crash a cluster under writes, with a test build that has a newer format",
-	Setup: func(flags command.Flags) command.Run {
-		timing := flags.Bool("timing", true, "fail if a write waits more than 250 ms")
-		return func(ctx context.Context, env *command.Env) error { return runUpgrades(ctx, env, *timing) }
-	},
+	Setup:   func(command.Flags) command.Run { return runUpgrades },
 }
 
 // upgrade is one cluster of three nodes that moves from this program's build to the test build.
 type upgrade struct {
 	*command.Trial
 	oldBuild, newBuild string
-	enforceTiming      bool
 }
 
 // upgradeStep is one action of an operator or one fault. It returns an error if the cluster responds incorrectly.
@@ -74,7 +70,7 @@ var upgradePlans = [][]upgradeStep{
 	},
 }
 
-func runUpgrades(ctx context.Context, env *command.Env, enforceTiming bool) error {
+func runUpgrades(ctx context.Context, env *command.Env) error {
 	env.Logf("building the test build")
 	newBuild, buildErr := cluster.BuildWithTag(ctx, "bench", nextBuildTag)
 	oldBuild, executableErr := os.Executable()
@@ -83,7 +79,7 @@ func runUpgrades(ctx context.Context, env *command.Env, enforceTiming bool) erro
 	}
 	for _, steps := range upgradePlans {
 		measure := func(ctx context.Context, t *command.Trial) error {
-			u := &upgrade{Trial: t, oldBuild: oldBuild, newBuild: newBuild, enforceTiming: enforceTiming}
+			u := &upgrade{Trial: t, oldBuild: oldBuild, newBuild: newBuild}
 			return u.runSteps(ctx, steps)
 		}
 		if err := env.WithClient(ctx, system.Table, cluster.Spec{Nodes: 3}, measure); err != nil {
@@ -127,7 +123,8 @@ func (u *upgrade) runSteps(ctx context.Context, steps []upgradeStep) error {
 		u.Logf("a write that started at %s waited %v", slow.Start.Format("15:04:05.000"), slow.Latency)
 	}
 	for i, step := range steps {
-		u.addLongestWrite(step.name, writes.Between(boundaries[i], boundaries[i+1]).Percentile(100))
+		longest := writes.Between(boundaries[i], boundaries[i+1]).Percentile(100)
+		u.AddLimited("longest write: "+step.name, "ms", milliseconds(maxUpgradeWait), milliseconds(longest))
 	}
 	u.AddGain("acknowledged", "writes", float64(acknowledged.Len()))
 	u.Check("every write succeeded, with retries", writes.Err())
@@ -144,15 +141,6 @@ func awaitWrites(ctx context.Context, acknowledged *check.Acknowledged) error {
 		}
 		return nil
 	})
-}
-
-func (u *upgrade) addLongestWrite(step string, longest time.Duration) {
-	name := "longest write: " + step
-	if u.enforceTiming {
-		u.AddLimited(name, "ms", float64(maxUpgradeWait.Milliseconds()), longest.Seconds()*1000)
-	} else {
-		u.AddDuration(name, longest)
-	}
 }
 
 func (u *upgrade) upgradeTwoNodes(ctx context.Context) error {

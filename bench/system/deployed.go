@@ -13,6 +13,8 @@ import (
 // Deployed is a table of strings in a cluster that the harness has not started. Its credentials come from the
 // environment variables of the clusterkit command: CLUSTERKIT_TOKEN, CLUSTERKIT_CA, CLUSTERKIT_CERT and CLUSTERKIT_KEY.
 type Deployed struct {
+	// Deployment is nil. Only faults need its other methods, and the harness injects none into such a cluster.
+	cluster.Deployment
 	// Addrs holds the HTTP addresses of one or more nodes.
 	Addrs []string
 	Table string
@@ -54,16 +56,8 @@ func (d Deployed) NewClient(ctx context.Context) (cluster.Client, error) {
 // Nodes implements cluster.Deployment.
 func (Deployed) Nodes() []*cluster.Node { return nil }
 
-// Owners implements cluster.Deployment. It always fails.
-func (Deployed) Owners(context.Context) (func(string) *cluster.Node, error) {
-	return nil, cluster.ErrNotRunning
-}
-
 // WaitSettled implements cluster.Deployment. The operator decides when the cluster is ready, so it does not wait.
 func (Deployed) WaitSettled(context.Context) error { return nil }
-
-// StopNode implements cluster.Deployment. It always fails.
-func (Deployed) StopNode(context.Context, *cluster.Node) error { return cluster.ErrNotRunning }
 
 // Close implements cluster.Deployment.
 func (Deployed) Close() {}

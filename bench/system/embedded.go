@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -100,15 +101,16 @@ func serveJSON[Request, Response any](call func(context.Context, Request) (Respo
 }
 
 func (c *nodeClient) runLoad(ctx context.Context, plan workload.Plan) (workload.Summary, error) {
-	config, operation, err := plan.Prepare(c)
+	kinds := workload.Kinds()
+	i := slices.IndexFunc(kinds, func(k workload.Kind) bool { return k.Name == plan.Kind })
+	if i < 0 {
+		return workload.Summary{}, errors.New("the workload cannot run inside a node: choose another system")
+	}
+	config, operation, err := kinds[i].Prepare(plan, c)
 	if err != nil {
 		return workload.Summary{}, err
 	}
-	result := workload.Run(ctx, config, operation)
-	// A starved node completes its backlog after the others have stopped. That does not count as throughput.
-	summary := result.Summary()
-	summary.PerSecond = result.CompletedBetween(result.From, result.To).PerSecond()
-	return summary, nil
+	return workload.Run(ctx, config, operation).Summary(), nil
 }
 
 func (c *nodeClient) timeLookups(ctx context.Context, _ struct{}) (costs LookupCosts, err error) {

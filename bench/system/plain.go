@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -31,8 +30,6 @@ type PlainStatus struct {
 	Settled bool
 	// Since is the time at which Active or Settled last changed.
 	Since time.Time
-	// Replaced maps a node ID to the time at which that node last lost its final primary.
-	Replaced map[string]time.Time
 }
 
 func servePlain(ctx context.Context) error {
@@ -52,32 +49,16 @@ func servePlain(ctx context.Context) error {
 
 // trackStatus publishes a new status after each change of the topology.
 func trackStatus(ctx context.Context, ck *clusterkit.ClusterKit, published *atomic.Pointer[PlainStatus]) {
-	previous := &topology.Topology{}
-	status := PlainStatus{Replaced: make(map[string]time.Time)}
-	for ck.WaitVersion(ctx, previous.Version+1) == nil {
+	var status PlainStatus
+	for version := uint64(0); ck.WaitVersion(ctx, version+1) == nil; {
 		current := ck.Snapshot()
-		now := time.Now()
-		next := PlainStatus{len(current.Loads()), isSettled(current), status.Since, maps.Clone(status.Replaced)}
-		if next.Active != status.Active || next.Settled != status.Settled {
-			next.Since = now
+		version = current.Version
+		active, settled := len(current.Loads()), isSettled(current)
+		if active != status.Active || settled != status.Settled {
+			status = PlainStatus{Active: active, Settled: settled, Since: time.Now()}
+			published.Store(new(status))
 		}
-		remaining := primaryIDs(current)
-		for id := range primaryIDs(previous) {
-			if !remaining[id] {
-				next.Replaced[id] = now
-			}
-		}
-		published.Store(&next)
-		previous, status = current, next
 	}
-}
-
-func primaryIDs(t *topology.Topology) map[string]bool {
-	ids := make(map[string]bool)
-	for _, p := range t.Partitions {
-		ids[p.Primary] = true
-	}
-	return ids
 }
 
 func isSettled(t *topology.Topology) bool {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -96,7 +97,9 @@ func TestExamples_ReplicateWithCertificatesAndProtectInternalPaths(t *testing.T)
 			ctx, c, files := newSecuredCluster(t, s, 3)
 			must(t, c.Form(ctx))
 			store := dialWithCertificate(t, s, c, files)
-			must(t, workload.Fill(ctx, store, "key-", securedKeys, 0))
+			must(t, workload.ForEach(ctx, 64, securedKeys, func(ctx context.Context, i int) error {
+				return store.Set(ctx, "key-"+strconv.Itoa(i), workload.Value(i, 0))
+			}))
 			for _, n := range c.Nodes() {
 				for path, want := range map[string]int{
 					"/kv/get?key=key-0":                       http.StatusOK,

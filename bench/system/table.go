@@ -1,11 +1,9 @@
 package system
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
-	"os"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -17,8 +15,6 @@ import (
 const (
 	tableName    = "bench"
 	embeddedName = "table-embedded"
-	// tableVariable is the environment variable that makes a node declare another table instead.
-	tableVariable = "BENCH_TABLE"
 )
 
 // These systems store keys in a replica.Table, and use replica.Dial as their client.
@@ -45,7 +41,7 @@ func withoutUring(system cluster.System) cluster.System {
 
 func tableSystem(name, durability string, options clusterkit.Options, dial dialFunc) cluster.System {
 	declare := func(ck *clusterkit.ClusterKit) http.Handler {
-		table := replica.New[string](ck, cmp.Or(os.Getenv(tableVariable), tableName), replica.Options{})
+		table := replica.New[string](ck, tableName, replica.Options{})
 		c := &nodeClient{tableClient: tableClient{node: ck, table: table}}
 		if name == embeddedName {
 			c.declareCounters()

@@ -3,7 +3,6 @@ package system
 import (
 	"context"
 	"errors"
-	"iter"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -43,14 +42,6 @@ func (c tableClient) DeletePrefix(ctx context.Context, prefix string) (int, erro
 	return c.table.DeletePrefix(ctx, prefix)
 }
 
-// Undeclare makes the nodes of a table system omit the table from their next start on, and returns its name.
-func (tableClient) Undeclare(nodes []*cluster.Node) string {
-	for _, n := range nodes {
-		n.Setenv(tableVariable, "unused")
-	}
-	return tableName
-}
-
 func (c tableClient) SetMany(ctx context.Context, values map[string]string) error {
 	return c.table.SetMany(ctx, values)
 }
@@ -59,14 +50,16 @@ func (c tableClient) SetWithTTL(ctx context.Context, key, value string, ttl time
 	return markNotApplied(c.table.Set(ctx, key, value, replica.WithTTL(ttl)))
 }
 
-func (c tableClient) Watch(ctx context.Context, key string) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		for event, err := range c.table.Watch(ctx, key) {
-			if !yield(event.Value, err) {
-				return
-			}
+func (c tableClient) WatchKey(ctx context.Context, key string, handle func(cluster.Event)) error {
+	kind := cluster.EventSynced
+	for event, err := range c.table.Watch(ctx, key) {
+		if err != nil {
+			return err
 		}
+		handle(cluster.Event{Kind: kind, Key: key, Value: event.Value})
+		kind = cluster.EventPut
 	}
+	return ctx.Err()
 }
 
 func (c tableClient) Scan(ctx context.Context, prefix string, limit int, visit func(key, value string)) error {

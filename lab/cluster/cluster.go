@@ -147,7 +147,24 @@ func (c *Cluster) Form(ctx context.Context) error {
 			return err
 		}
 	}
-	return c.Wait(ctx, "the cluster to form", func(v Views) bool { return len(v) == len(c.Nodes()) && v.Settled() })
+	return c.WaitFormed(ctx)
+}
+
+// WaitFormed waits until all nodes agree on a settled topology. Every poll of a changing topology takes CPU time from
+// the nodes, so it first polls only one node, and only every 50 ms.
+func (c *Cluster) WaitFormed(ctx context.Context) error {
+	nodes := c.Nodes()
+	for Sleep(ctx, 50*time.Millisecond) == nil {
+		if running := len(c.Running()); running < len(nodes) {
+			return fmt.Errorf("%d nodes have exited: see their logs", len(nodes)-running)
+		}
+		var doc api.Document
+		err := nodes[0].Get(ctx, "/cluster", &doc)
+		if err == nil && len(doc.Cluster.Nodes) == len(nodes) && (Views{nodes[0]: &doc}).Settled() {
+			break
+		}
+	}
+	return c.Wait(ctx, "the cluster to form", func(v Views) bool { return len(v) == len(nodes) && v.Settled() })
 }
 
 // Nodes returns all nodes in the order of their creation.

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"iter"
 	"time"
 )
 
@@ -39,8 +38,8 @@ const (
 
 // KeyWatcher watches single keys.
 type KeyWatcher interface {
-	// Watch yields the value of a key, and again after changes, until ctx ends.
-	Watch(ctx context.Context, key string) iter.Seq2[string, error]
+	// WatchKey is like WatchPrefix, but it may skip writes. It reports the current value only as EventSynced.
+	WatchKey(ctx context.Context, key string, handle func(Event)) error
 }
 
 // Scanner lists keys.

@@ -112,7 +112,8 @@ func Repeat(
 // All returns the faults that can be selected by name. It omits LoseHost, which needs its own kind of network.
 func All() []Fault {
 	return []Fault{
-		None, Kill, Restart, Pause, Wipe, Drain, Join, ClockJump(24 * time.Hour), CPULoad,
+		None, Kill, Restart, Pause, Stall(100*time.Millisecond, 300*time.Millisecond),
+		Wipe, Drain, Join, ClockJump(24 * time.Hour), CPULoad,
 		Partition, DropOutbound, DropInbound, PacketLoss, Latency,
 		SlowDisk(30 * time.Millisecond), HungDisk(), DiskError("EIO"),
 	}

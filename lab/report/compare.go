@@ -57,7 +57,7 @@ func Regressions(baseline, current *Report, reference string) error {
 	compared := false
 	for _, s := range current.Series {
 		before, now := baseline.ratios(s, reference), current.ratios(s, reference)
-		if s.System == reference || len(before) == 0 || len(now) == 0 {
+		if s.System == reference || s.IsTail || len(before) == 0 || len(now) == 0 {
 			continue
 		}
 		compared = true

@@ -18,6 +18,8 @@ type Metric struct {
 	Name           string `json:"metric"`
 	Unit           string `json:"unit,omitempty"`
 	HigherIsBetter bool   `json:"higher_is_better,omitempty"`
+	// IsTail marks a metric that one stall or one compaction can decide. Regressions ignores it.
+	IsTail bool `json:"tail,omitempty"`
 	// Target, if set, is the worst acceptable median.
 	Target *float64 `json:"target,omitempty"`
 }

@@ -42,7 +42,7 @@ type Mix struct {
 	Reads, Writes, Deletes int
 	// ValueSize is the minimum size of a value in bytes. The values of one load are distinct.
 	ValueSize int
-	// Filled makes a read of an absent key an error; see Fill.
+	// Filled makes a read of an absent key an error; see Preload.
 	Filled bool
 	// History, if set, records every operation.
 	History *check.History
@@ -109,13 +109,6 @@ func Value(number, size int) string {
 		value.WriteString(letters[:min(len(letters), size-value.Len())])
 	}
 	return value.String()
-}
-
-// Fill writes every key of Uniform(prefix, count).
-func Fill(ctx context.Context, client cluster.Client, prefix string, count, valueSize int) error {
-	return ForEach(ctx, 64, count, func(ctx context.Context, i int) error {
-		return client.Set(ctx, prefix+strconv.Itoa(i), Value(i, valueSize))
-	})
 }
 
 // The limits of Preload. etcd accepts 128 operations and 1.5 MiB in one request.

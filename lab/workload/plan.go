@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -17,48 +16,53 @@ type Kind struct {
 	Name string
 	// Keys and Workers are the defaults of a load.
 	Keys, Workers int
-	// Preloaded is true if the keys must exist before the load starts; see Preload.
-	Preloaded bool
+	// Data is nil if the workload starts without keys. Several kinds may share it.
+	Data *Data
 	// Recorded is true if the keys must be new, and the load is slow enough for a check of its history.
 	Recorded bool
-
-	distribution func(prefix string, count int) Keys
-	operation    newOperation
+	// Distribution chooses Op.Key. Default: Uniform.
+	Distribution func(prefix string, count int) Keys
+	// Operation fails if the client lacks a feature that the workload needs.
+	Operation func(Plan, cluster.Client) (Func, error)
 }
 
-// newOperation fails if the client lacks a feature that the operation needs.
-type newOperation func(Plan, cluster.Client) (Func, error)
+// Data is a set of keys that must exist before a load starts.
+type Data struct {
+	// Load writes the keys of a plan.
+	Load func(context.Context, Plan, cluster.Client) error
+}
 
-// Kinds returns all kinds.
+var numberedKeys = &Data{Load: func(ctx context.Context, p Plan, client cluster.Client) error {
+	return Preload(ctx, client, p.KeyCount, p.ValueSize, func(i int) string { return p.Prefix + strconv.Itoa(i) })
+}}
+
+// Kinds returns the kinds that need no other library.
 func Kinds() []Kind {
-	preloaded := func(name string, keys func(string, int) Keys, operation newOperation) Kind {
-		return Kind{Name: name, Keys: 10_000, Workers: 64, Preloaded: true, distribution: keys, operation: operation}
-	}
-	counter := func(name string) Kind {
-		return Kind{Name: name, Keys: 1, Workers: 64, distribution: Zipf, operation: increment}
+	register := Mix{Reads: 5, Writes: 4, Deletes: 1}
+	numbered := func(name string, keys func(string, int) Keys, mix Mix) Kind {
+		return Kind{
+			Name: name, Keys: 10_000, Workers: 64, Data: numberedKeys, Distribution: keys, Operation: mix.operation,
+		}
 	}
 	return []Kind{
-		preloaded("write", Uniform, Mix{Writes: 1}.operation),
-		preloaded("read", Uniform, Mix{Reads: 1}.operation),
-		preloaded("mixed", Uniform, Mix{Reads: 1, Writes: 1}.operation),
-		preloaded("zipf", Zipf, Mix{Reads: 95, Writes: 5}.operation),
-		preloaded("zipf-mixed", Zipf, Mix{Reads: 1, Writes: 1}.operation),
-		preloaded("set-many", Uniform, setMany),
-		{Name: "transact", Keys: 1, Workers: 64, distribution: Uniform, operation: transact},
-		{
-			Name: "register", Keys: 5, Workers: 5, Recorded: true,
-			distribution: Uniform, operation: Mix{Reads: 5, Writes: 4, Deletes: 1}.operation,
-		},
-		counter(cluster.ByUpdate),
-		counter(cluster.ByMethod),
-		counter(cluster.BySlowMethod),
+		numbered("write", Uniform, Mix{Writes: 1}),
+		numbered("read", Uniform, Mix{Reads: 1}),
+		numbered("mixed", Uniform, Mix{Reads: 1, Writes: 1}),
+		numbered("zipf", Zipf, Mix{Reads: 95, Writes: 5}),
+		numbered("zipf-mixed", Zipf, Mix{Reads: 1, Writes: 1}),
+		{Name: "set-many", Keys: 10_000, Workers: 64, Data: numberedKeys, Operation: setMany},
+		{Name: "transact", Keys: 1, Workers: 64, Operation: transact},
+		{Name: "register", Keys: 5, Workers: 5, Recorded: true, Operation: register.operation},
+		{Name: cluster.ByUpdate, Keys: 1, Workers: 64, Distribution: Zipf, Operation: increment},
+		{Name: cluster.ByMethod, Keys: 1, Workers: 64, Distribution: Zipf, Operation: increment},
+		{Name: cluster.BySlowMethod, Keys: 1, Workers: 64, Distribution: Zipf, Operation: increment},
 	}
 }
 
 // Plan describes a load of one kind. Its JSON form lets another process run the load.
 type Plan struct {
 	Config
-	// Kind is the name of one of Kinds.
+	// Kind is the name of the workload.
 	Kind string
 	// Prefix starts every key. KeyCount must be positive.
 	Prefix              string
@@ -68,18 +72,15 @@ type Plan struct {
 }
 
 // Prepare returns the arguments for Run or Start. It fails if the client lacks a feature that the kind needs.
-func (p Plan) Prepare(client cluster.Client) (Config, Func, error) {
-	const recordedPause = 10 * time.Millisecond
-	kinds := Kinds()
-	i := slices.IndexFunc(kinds, func(k Kind) bool { return k.Name == p.Kind })
-	if i < 0 || p.KeyCount < 1 {
-		return Config{}, nil, fmt.Errorf("invalid workload %q on %d keys", p.Kind, p.KeyCount)
+func (k Kind) Prepare(p Plan, client cluster.Client) (Config, Func, error) {
+	if k.Recorded && p.Rate == 0 {
+		p.Pause = 10 * time.Millisecond
 	}
-	if kinds[i].Recorded && p.Rate == 0 {
-		p.Pause = recordedPause
+	p.Keys = Uniform(p.Prefix, p.KeyCount)
+	if k.Distribution != nil {
+		p.Keys = k.Distribution(p.Prefix, p.KeyCount)
 	}
-	p.Keys = kinds[i].distribution(p.Prefix, p.KeyCount)
-	operation, err := kinds[i].operation(p, client)
+	operation, err := k.Operation(p, client)
 	return p.Config, operation, err
 }
 

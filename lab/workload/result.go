@@ -93,6 +93,7 @@ func (r Result) Percentile(percent float64) time.Duration {
 // Summary holds the main figures of a Result. Its JSON form lets another process report them.
 type Summary struct {
 	// PerSecond and the latencies cover the successful operations.
+	// PerSecond omits those that completed after the period.
 	PerSecond     float64
 	P50, P99, Max time.Duration
 	// Failed counts the failed operations, and Error describes the first one.
@@ -102,7 +103,8 @@ type Summary struct {
 
 // Summary returns the main figures.
 func (r Result) Summary() Summary {
-	s := Summary{PerSecond: r.PerSecond(), P50: r.Percentile(50), P99: r.Percentile(99), Max: r.Percentile(100)}
+	s := Summary{P50: r.Percentile(50), P99: r.Percentile(99), Max: r.Percentile(100)}
+	s.PerSecond = r.CompletedBetween(r.From, r.To).PerSecond()
 	if err := r.Err(); err != nil {
 		s.Failed = r.Failed().Count()
 		s.Error = err.Error()

@@ -107,3 +107,15 @@ func TestSummary_Merge(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+// The operations of an overloaded open loop all start in the period, but complete after it.
+func TestSummary_CountsThroughputByCompletion(t *testing.T) {
+	start := time.Now()
+	result := Result{From: start, To: start.Add(time.Second)}
+	for _, latency := range []time.Duration{500 * time.Millisecond, 2 * time.Second, 3 * time.Second} {
+		result.Samples = append(result.Samples, Sample{Start: start, Latency: latency})
+	}
+	if got := result.Summary(); got.PerSecond != 1 || got.Max != 3*time.Second {
+		t.Errorf("got %+v, want 1 operation per second and all latencies", got)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/report"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
@@ -43,8 +44,9 @@ func measureBackup(ctx context.Context, t *trial) error {
 		}
 	}
 	t.Close()
-	return t.withTrial(ctx, t.Env, t.System, func(ctx context.Context, empty *trial) error {
-		return measureRestore(ctx, empty, path)
+	spec := cluster.Spec{Nodes: t.Cluster.Spec.Nodes, Partitions: t.Cluster.Spec.Partitions}
+	return t.WithClient(ctx, t.System, spec, func(ctx context.Context, empty *command.Trial) error {
+		return measureRestore(ctx, &trial{t.options, empty}, path)
 	})
 }
 
