@@ -154,17 +154,21 @@ func (c *Cluster) Form(ctx context.Context) error {
 // the nodes, so it first polls only one node, and only every 50 ms.
 func (c *Cluster) WaitFormed(ctx context.Context) error {
 	nodes := c.Nodes()
+	settled := Views.Settled
+	if len(nodes) < c.Spec.Replicas { // The partitions of such a cluster are never healthy.
+		settled = func(v Views) bool { return v.Agree() && v.Replaced() && v.NoMoves() && v.All(Balanced) }
+	}
 	for Sleep(ctx, 50*time.Millisecond) == nil {
 		if running := len(c.Running()); running < len(nodes) {
 			return fmt.Errorf("%d nodes have exited: see their logs", len(nodes)-running)
 		}
 		var doc api.Document
 		err := nodes[0].Get(ctx, "/cluster", &doc)
-		if err == nil && len(doc.Cluster.Nodes) == len(nodes) && (Views{nodes[0]: &doc}).Settled() {
+		if err == nil && len(doc.Cluster.Nodes) == len(nodes) && settled(Views{nodes[0]: &doc}) {
 			break
 		}
 	}
-	return c.Wait(ctx, "the cluster to form", func(v Views) bool { return len(v) == len(nodes) && v.Settled() })
+	return c.Wait(ctx, "the cluster to form", func(v Views) bool { return len(v) == len(nodes) && settled(v) })
 }
 
 // Nodes returns all nodes in the order of their creation.

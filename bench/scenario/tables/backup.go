@@ -61,9 +61,9 @@ func (t *trial) prepareCLI(ctx context.Context) error {
 
 // measureWritesDuringBackup compares the write rate during a backup with the mean of the rates before and after it.
 func measureWritesDuringBackup(ctx context.Context, t *trial, path string) error {
-	config := t.load()
-	config.Duration = 0
-	load := workload.Start(ctx, config, t.writes())
+	keys := func(op *workload.Op) string { return key(op.Rand.IntN(t.keys)) }
+	config := workload.Config{Workers: t.workers, Keys: keys, Seed: t.Seed}
+	load := workload.Start(ctx, config, workload.Mix{Writes: 1, ValueSize: t.valueSize}.Func(t.Client))
 	_ = cluster.Sleep(ctx, t.duration) // The backup reports cancellation.
 	start := time.Now()
 	err := t.Nodes()[0].Backup(ctx, path)

@@ -80,13 +80,3 @@ func (t *trial) fill(ctx context.Context) error {
 	}
 	return t.Settle(ctx)
 }
-
-// load returns a configuration that spreads operations evenly over the keys.
-func (t *trial) load() workload.Config {
-	keys := func(op *workload.Op) string { return key(op.Rand.IntN(t.keys)) }
-	return workload.Config{Workers: t.workers, Duration: t.duration, Keys: keys, Seed: t.Seed}
-}
-
-func (t *trial) writes() workload.Func {
-	return workload.Mix{Writes: 1, ValueSize: t.valueSize}.Func(t.Client)
-}
