@@ -153,6 +153,9 @@ func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.F
 	if t.System.Name == system.TableEmbedded.Name {
 		return errNeedsClient
 	}
+	if !l.kind.Recorded { // Requests that hang on a failed node must leave enough workers to keep up the rate.
+		l.plan.Workers = max(l.plan.Workers, min(int(l.plan.Rate*l.duration.Seconds()), 20*openLoopWorkers))
+	}
 	config, operation, prepareErr := l.kind.Prepare(l.plan, t.Client)
 	owner, ownersErr := t.Owners(ctx)
 	epochsBefore, epochsErr := sumEpochs(ctx, t.Cluster)
@@ -171,9 +174,10 @@ func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.F
 			}
 		}
 	}
+	config.Warmup = loadWarmup // It hides the start of the workers.
 	running := workload.Start(ctx, config, operation)
 	defer running.Stop()
-	if err := cluster.Sleep(ctx, l.margin); err != nil {
+	if err := cluster.Sleep(ctx, loadWarmup+l.margin); err != nil {
 		return err
 	}
 	t.Logf("%s: injecting fault %s into %s", t.System.Name, f.Name, victim.ID)
