@@ -48,7 +48,8 @@ func (d Deployed) NewClient(ctx context.Context) (cluster.Client, error) {
 	defer cancel()
 	if _, err := c.Get(ctx, "bench-probe"); err != nil {
 		_ = c.Close() // The error of the read says more.
-		return nil, fmt.Errorf("read table %q: %w: check -addr, -table and the CLUSTERKIT_ variables", d.Table, err)
+		const advice = "check -addr, -table, -token-in-clear and the CLUSTERKIT_ variables"
+		return nil, fmt.Errorf("read table %q: %w: %s", d.Table, err, advice)
 	}
 	return c, nil
 }
