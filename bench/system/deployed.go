@@ -30,7 +30,7 @@ func (d Deployed) System() cluster.System {
 	}
 }
 
-// NewClient implements cluster.Deployment. It reads one key, so that a wrong address, table or token fails at once.
+// NewClient implements cluster.Deployment. It reads one key, so that a wrong address, table or token fails immediately.
 func (d Deployed) NewClient(ctx context.Context) (cluster.Client, error) {
 	options := []client.Option{client.WithAuthToken(os.Getenv("CLUSTERKIT_TOKEN"))}
 	if ca := os.Getenv("CLUSTERKIT_CA"); ca != "" {
