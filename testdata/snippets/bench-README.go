@@ -3,6 +3,7 @@ package snippets
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
