@@ -42,7 +42,7 @@ const (
 // sends the first event once it has one.
 //
 // A "failover" event reports each failover that reaches a new stage while the stream is open. A client that resumes
-// also receives the failovers from its version on.
+// also receives the failovers from its version on. The event never precedes the topology that contains the failure.
 func (h *Handler) serveEvents(w http.ResponseWriter, r *http.Request) error {
 	from, err := parseResumeVersion(r)
 	if err != nil {
@@ -114,8 +114,8 @@ type eventStream struct {
 	sent          *topology.Topology    // the topology that the client has, or nil
 	leader        *httpjson.LeaderEvent // the last leader event sent, or nil
 
-	failoverRevision uint64              // the recorder's revision that the client has
-	missedFailovers  []failover.Failover // the failovers from resumeVersion on, until they are sent
+	failoverRevision uint64              // the last revision that the stream has read from the recorder
+	unsentFailovers  []failover.Failover // the failovers that the stream has read but not sent, each at most once
 }
 
 // run sends updates until the client disconnects or stops reading, or the handler closes.
@@ -166,7 +166,7 @@ func (s *eventStream) sendUpdates() error {
 	if err := s.sendLeader(t); err != nil {
 		return err
 	}
-	return s.sendFailovers()
+	return s.sendFailovers(t)
 }
 
 // sendLeader sends a "leader" event if the Raft leader or term has changed.
@@ -188,21 +188,42 @@ func (s *eventStream) skipPastFailovers() {
 	s.failoverRevision = revision
 	if s.resumeVersion != 0 {
 		isKnown := func(f failover.Failover) bool { return f.Version < s.resumeVersion }
-		s.missedFailovers = slices.DeleteFunc(past, isKnown)
+		s.unsentFailovers = slices.DeleteFunc(past, isKnown)
 	}
 }
 
 // sendFailovers sends a "failover" event for each failover that has changed. The events omit the list of partitions.
-func (s *eventStream) sendFailovers() error {
-	changed, revision := s.handler.node.Failovers().ChangedSince(s.failoverRevision)
-	for _, f := range slices.Concat(s.missedFailovers, changed) {
+//
+// t is the topology that the client has. The recorder can be ahead of t, because it sees each commit first, and because
+// a write can block. A failover that is newer than t therefore waits for its topology, which wakes the stream again.
+func (s *eventStream) sendFailovers(t *topology.Topology) error {
+	s.readFailovers()
+	var waiting []failover.Failover
+	for _, f := range s.unsentFailovers {
+		if f.Version > t.Version {
+			waiting = append(waiting, f)
+			continue
+		}
 		if err := s.send(encodeSSE("", "failover", summarizeFailover(f))); err != nil {
 			return err
 		}
 	}
-	s.failoverRevision = revision
-	s.missedFailovers = nil
+	s.unsentFailovers = waiting
 	return nil
+}
+
+// readFailovers adds the recorder's changes to unsentFailovers. A new stage of a failover replaces its unsent stage.
+func (s *eventStream) readFailovers() {
+	changed, revision := s.handler.node.Failovers().ChangedSince(s.failoverRevision)
+	s.failoverRevision = revision
+	for _, f := range changed {
+		hasSameID := func(unsent failover.Failover) bool { return unsent.ID == f.ID }
+		if i := slices.IndexFunc(s.unsentFailovers, hasSameID); i >= 0 {
+			s.unsentFailovers[i] = f
+		} else {
+			s.unsentFailovers = append(s.unsentFailovers, f)
+		}
+	}
 }
 
 // resume looks up the client's resume version in the history, and sends a "compacted" event if it is

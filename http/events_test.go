@@ -95,10 +95,18 @@ func openEvents(t *testing.T, p pipeListener, target string, headers ...string) 
 	return &eventClient{t: t, conn: clientConn, body: bufio.NewReader(resp.Body)}
 }
 
+// nextEventTimeout limits the virtual time that a test waits for an event. Heartbeats keep a stream busy, so synctest
+// does not report a missing event as a deadlock.
+const nextEventTimeout = time.Minute
+
 // next reads the next event. It skips comments and retry directives.
 func (c *eventClient) next() (name string, id string, data []byte) {
 	c.t.Helper()
+	began := time.Now()
 	for {
+		if time.Since(began) > nextEventTimeout {
+			c.t.Fatalf("no event arrived within %v", nextEventTimeout)
+		}
 		line, err := c.body.ReadString('\n')
 		if err != nil {
 			c.t.Fatalf("the stream ended: %v", err)

@@ -3,8 +3,10 @@ package http
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
@@ -163,6 +165,40 @@ func TestEvents_ReportFailovers(t *testing.T) {
 		f.failovers.CopyTiming(failover.ID{Node: "node-4", Version: f.Topology().Version}, silenceTiming)
 		if got := stream.nextFailover(); !strings.HasSuffix(got, "within 530ms") || time.Since(timedAt) != 0 {
 			t.Errorf("got %q after %v, want the duration immediately", got, time.Since(timedAt))
+		}
+	})
+}
+
+// TestEvents_FailoverFollowsItsTopology commits a failure while the stream is blocked in the write of an older event.
+func TestEvents_FailoverFollowsItsTopology(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		f := newPlacedCluster(5, 5)
+		stream := openEvents(t, servePipes(t, newTestHandler(f)), "/events")
+		synctest.Wait()
+		f.failNode("node-2", topology.DownCrash, crashTiming)
+		var got []string
+		for range 4 {
+			name, _, _ := stream.next()
+			got = append(got, name)
+		}
+		if want := []string{"topology", "leader", "topology", "failover"}; !slices.Equal(got, want) {
+			t.Errorf("got the events %v, want %v", got, want)
+		}
+	})
+}
+
+// TestEvents_SlowClientSkipsToLatestStage lets a missed failover reach a new stage before the stream has sent it.
+func TestEvents_SlowClientSkipsToLatestStage(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		f := newPlacedCluster(5, 5)
+		f.failNode("node-2", topology.DownCrash, failover.Timing{})
+		stream := openEvents(t, servePipes(t, newTestHandler(f)), "/events?from=4")
+		synctest.Wait()
+		f.failovers.CopyTiming(failover.ID{Node: "node-2", Version: f.Topology().Version}, crashTiming)
+		if got, want := stream.nextFailover(), "node-2 (crash): 1 partition served again after 21ms"; got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	})
 }

@@ -696,8 +696,9 @@ paths:
         A slow client skips versions, but always receives the latest. The first event is a snapshot, unless the client
         resumes with Last-Event-ID or from, and that version is still in the node's history. If it is not, or if the
         client is ahead of the node, a "compacted" event with the fields from and version precedes the snapshot.
-        A "failover" event has a Failover without its partitions, whenever one reaches a new stage. A client that resumes
-        also receives the failovers from its version on. A "leader" event names the Raft leader. A heartbeat comment is sent every 5 seconds.
+        A "failover" event has a Failover without its partitions, whenever one reaches a new stage. It never precedes
+        the topology that contains the failure. A client that resumes also receives the failovers from its version on.
+        A "leader" event names the Raft leader. A heartbeat comment is sent every 5 seconds.
       parameters:
         - {name: from, in: query, schema: {type: integer, minimum: 0}}
         - {name: Last-Event-ID, in: header, schema: {type: integer, minimum: 0}}
