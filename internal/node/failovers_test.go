@@ -69,6 +69,19 @@ func (c *failoverCluster) await(what string, condition func() bool) {
 	}
 }
 
+// pauseBalancing prevents handovers after a failover. Balancing can revoke a new primary that has served for only a
+// millisecond. awaitServed sees that millisecond, but a request that crosses the network waits for the handover.
+func (c *failoverCluster) pauseBalancing() {
+	c.t.Helper()
+	pause := fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}}
+	if err := c.pick(true).Operate(c.t.Context(), pause); err != nil {
+		c.t.Fatal(err)
+	}
+	c.await("the pause", func() bool {
+		return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return n.Topology().Pause == nil })
+	})
+}
+
 // pick returns the Raft leader or a follower.
 func (c *failoverCluster) pick(leader bool) *Node {
 	return c.nodes[slices.IndexFunc(c.nodes, func(n *Node) bool { return n.member.Load().isLeader() == leader })]
@@ -181,6 +194,7 @@ func TestFailovers_MatchWhatAClientSees(t *testing.T) {
 			t.Parallel()
 			simulate(t, func(t *testing.T, sim *simulation) {
 				c := newFailoverCluster(t, sim, 5, 3, nil)
+				c.pauseBalancing()
 				victim := c.pick(test.leader)
 				before := victim.Topology()
 				failedAt := time.Now()
@@ -216,13 +230,46 @@ func TestFailovers_IncludeTheTakeoverOfTables(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, sim *simulation) {
 		const takeover = 70 * time.Millisecond
-		c := newFailoverCluster(t, sim, 3, 3, func(n *Node) { attachTables(t, n, &fakeTables{takeover: takeover}) })
+		delay := func(int) time.Duration { return takeover }
+		c := newFailoverCluster(t, sim, 3, 3, func(n *Node) { attachTables(t, n, &fakeTables{takeover: delay}) })
 		victim := c.pick(false)
 		c.kill(victim)
 		f := c.awaitFailover(c.pick(false), victim, isServed)
 		if stage := toDuration(f.ServedSeconds) - toDuration(f.CommittedSeconds); stage < takeover {
 			t.Errorf("the partitions were served %v after the commit, but the tables needed %v", stage, takeover)
 		}
+	})
+}
+
+// A new primary hands a partition over before it has confirmed that it serves.
+func TestFailovers_IncludeAnEarlyHandover(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T, sim *simulation) {
+		const takeover = 200 * time.Millisecond
+		var index int // the only partition whose tables need time
+		delay := func(partition int) time.Duration {
+			if partition == index {
+				return takeover
+			}
+			return 0
+		}
+		c := newFailoverCluster(t, sim, 3, 3, func(n *Node) { attachTables(t, n, &fakeTables{takeover: delay}) })
+		c.pauseBalancing()
+		victim, leader := c.pick(false), c.pick(true)
+		isOnVictim := func(p *topology.Partition) bool { return p.Primary == victim.ID() }
+		index = slices.IndexFunc(leader.Topology().Partitions, isOnVictim)
+		failedAt := time.Now()
+		c.kill(victim)
+		time.Sleep(takeover / 2)
+
+		p := leader.Topology().Partitions[index]
+		target := c.nodes[slices.IndexFunc(c.nodes, func(n *Node) bool { return n.ID() != p.Primary })]
+		if err := leader.MovePartition(t.Context(), p.ID, "", target.ID()); err != nil {
+			t.Fatal(err)
+		}
+		c.await("the handover", func() bool { return target.IsPrimary(target.Topology().Partitions[index]) })
+		seen := time.Since(failedAt) + takeover
+		checkServed(t, c.awaitFailover(leader, victim, isServed), seen)
 	})
 }
 
@@ -288,6 +335,7 @@ func TestFailovers_WaitForASecondSuccessor(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, sim *simulation) {
 		c := newFailoverCluster(t, sim, 5, 5, nil)
+		c.pauseBalancing()
 		victim, leader := c.pick(false), c.pick(true)
 		after, _ := applyFailure(leader.Topology(), victim)
 		for i, p := range leader.Topology().Partitions {

@@ -20,8 +20,8 @@ type fakeTables struct {
 	tablehost.Service
 	// While copying or writing is set, a learner or a revoked primary is not done.
 	copying, writing atomic.Bool
-	// takeover is how long WaitServing blocks.
-	takeover time.Duration
+	// takeover returns how long WaitServing blocks for a partition. It may be nil.
+	takeover func(partition int) time.Duration
 	// copies and drains count the calls of FinishCopy and Drain.
 	copies, drains atomic.Int64
 }
@@ -36,8 +36,8 @@ func (f *fakeTables) FinishCopy(int, uint64) bool {
 	return f.copying.Load()
 }
 
-func (f *fakeTables) WaitServing(ctx context.Context, _ int, _ uint64) error {
-	if !wakeup.Sleep(ctx, f.takeover) {
+func (f *fakeTables) WaitServing(ctx context.Context, partition int, _ uint64) error {
+	if f.takeover != nil && !wakeup.Sleep(ctx, f.takeover(partition)) {
 		return ctx.Err()
 	}
 	return nil
