@@ -23,7 +23,7 @@ func must(t *testing.T, err error) {
 
 func TestRun_DrivesADeployedCluster(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("builds and starts real clusters; make test-long runs it")
 	}
 	const token = "a-token-of-this-test-with-enough-characters"
 	for name, secure := range map[string]bool{"token": false, "token and TLS": true} {
