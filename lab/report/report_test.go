@@ -71,6 +71,23 @@ func TestRegressions_AreRelativeToReference(t *testing.T) {
 	}
 }
 
+func TestRegressions_IgnoreTailMetrics(t *testing.T) {
+	run := func(slowest float64, isTail bool) *Report {
+		r := New("test")
+		r.Add("ours", Metric{Name: "median"}, 1)
+		r.Add("reference", Metric{Name: "median"}, 1)
+		r.Add("ours", Metric{Name: "slowest", IsTail: isTail}, slowest)
+		r.Add("reference", Metric{Name: "slowest", IsTail: isTail}, 1)
+		return r
+	}
+	if err := Regressions(run(1, true), run(10, true), "reference"); err != nil {
+		t.Errorf("a tail metric counts as a regression: %v", err)
+	}
+	if Regressions(run(1, false), run(10, false), "reference") == nil {
+		t.Error("the same change of an ordinary metric was accepted")
+	}
+}
+
 func TestSeries_Percentile(t *testing.T) {
 	series := Series{Samples: []float64{40, 10, 30, 20}}
 	for percent, want := range map[float64]float64{0: 10, 50: 20, 51: 30, 99: 40, 100: 40} {
