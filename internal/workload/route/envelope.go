@@ -49,6 +49,7 @@ func sealEnvelope(r *httputil.ProxyRequest, to target, preset http.Header) {
 		}
 	}
 	out.Header.Del("Expect")
+	frameBody(out)
 	out.Trailer = in.Trailer // The server fills this map at the end of the body.
 	// Each peer has its own transport, which ignores the host.
 	out.URL = &url.URL{Scheme: "http", Host: "primary", Path: pathPrefix + in.URL.Path, RawQuery: in.URL.RawQuery}

@@ -37,12 +37,14 @@ func (rt *Route) forward(w http.ResponseWriter, r *http.Request, primary *topolo
 	}
 
 	var failure error
+	var responseBody io.Closer
 	proxy := httputil.ReverseProxy{
 		Transport:  rt.router.peerFor(primary).transportFor(r),
 		BufferPool: &rt.router.buffers,
 		ErrorLog:   discardLog,
 		Rewrite:    func(request *httputil.ProxyRequest) { sealEnvelope(request, to, w.Header()) },
-		ModifyResponse: func(*http.Response) error {
+		ModifyResponse: func(response *http.Response) error {
+			responseBody = response.Body
 			rt.counts[outcomeForwarded].Add(1)
 			// The response has the preset headers as the handler has left them.
 			maps.DeleteFunc(w.Header(), func(name string, _ []string) bool { return !connectionHeaders[name] })
@@ -54,6 +56,9 @@ func (rt *Route) forward(w http.ResponseWriter, r *http.Request, primary *topolo
 	proxy.ServeHTTP(w, r)
 	if failure == nil {
 		return nil
+	}
+	if responseBody != nil {
+		_ = responseBody.Close() // ReverseProxy leaves the connection open if it cannot relay an upgrade.
 	}
 	rt.router.config.Logger.Debug("forwarding failed", "route", to.route, "primary", primary.ID, "error", failure)
 	if !exchange.maybeSent.Load() {

@@ -95,7 +95,8 @@ func (r *ownedResponse) finish() {
 		return
 	}
 	r.detach()
-	if r.interrupted {
+	// After status 101 without a hijack, nobody speaks the protocol that the client now expects.
+	if r.interrupted || r.status == http.StatusSwitchingProtocols {
 		panic(http.ErrAbortHandler) // The server must not reuse the connection.
 	}
 	// A handler that has lost its key may have given up. The server would complete its response as a success.
@@ -119,7 +120,7 @@ func revealsTruncation(header http.Header) bool {
 
 // WriteHeader implements http.ResponseWriter.
 func (r *ownedResponse) WriteHeader(status int) {
-	if status >= http.StatusOK {
+	if status >= http.StatusOK || status == http.StatusSwitchingProtocols {
 		r.status = cmp.Or(r.status, status)
 	}
 	r.ResponseWriter.WriteHeader(status)

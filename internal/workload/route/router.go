@@ -65,7 +65,7 @@ func NewRouter(lifetime context.Context, c Config) *Router {
 	r := &Router{config: c, lifetime: lifetime, routes: make(map[string]*Route), peers: make(map[peerKey]*peer)}
 	//#nosec G112 -- only authenticated nodes connect. They close idle connections, which avoids a race with a request.
 	r.server = &http.Server{
-		Handler:        http.HandlerFunc(r.serveForwarded),
+		Handler:        guardConnection(http.HandlerFunc(r.serveForwarded)),
 		MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:       slog.NewLogLogger(c.Logger.Handler(), slog.LevelWarn),
 		Protocols:      new(http.Protocols),

@@ -1,0 +1,117 @@
+package route
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"strings"
+	"testing"
+	"time"
+)
+
+// carriesAnotherRequest sends a request to a server, and reports whether it then responds to a second one.
+func carriesAnotherRequest(t *testing.T, handler http.Handler, method, headers, body string) bool {
+	t.Helper()
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	conn, err := net.Dial("tcp", server.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	responses := bufio.NewReader(conn)
+	exchange := func(request string) error {
+		if _, err := io.WriteString(conn, request); err != nil {
+			return err
+		}
+		response, err := http.ReadResponse(responses, nil)
+		if err == nil {
+			_, err = io.Copy(io.Discard, response.Body)
+		}
+		return err
+	}
+	if err := exchange(method + " / HTTP/1.1\r\nHost: a\r\n" + headers + "\r\n" + body); err != nil {
+		t.Fatalf("the first request failed: %v", err)
+	}
+	return exchange("GET / HTTP/1.1\r\nHost: a\r\n\r\n") == nil
+}
+
+const upgradeHeaders = "Connection: Upgrade\r\nUpgrade: test\r\n"
+
+func TestGuardConnection_ReusesOnlyAfterAnOrdinaryExchange(t *testing.T) {
+	const withBody = "Content-Length: 4\r\n"
+	nothing := func(http.ResponseWriter) {}
+	tests := map[string]struct {
+		method, headers, body string
+		respond               func(http.ResponseWriter)
+		wantReuse             bool
+	}{
+		"no body":         {"GET", "", "", nothing, true},
+		"unread body":     {"POST", withBody, "text", nothing, true},
+		"refused upgrade": {"GET", upgradeHeaders, "", nothing, false},
+		"CONNECT":         {"CONNECT", "", "", nothing, false},
+		"upgrade without a hijack": {"GET", upgradeHeaders, "", func(w http.ResponseWriter) {
+			w.Header().Set("Connection", "Upgrade")
+			w.Header().Set("Upgrade", "test")
+			w.WriteHeader(http.StatusSwitchingProtocols)
+		}, false},
+		"full duplex": {"POST", withBody, "text", func(w http.ResponseWriter) {
+			_ = http.NewResponseController(w).EnableFullDuplex()
+			w.Header().Set("Connection", "keep-alive")
+		}, false},
+		"full duplex after the status": {"POST", withBody, "text", func(w http.ResponseWriter) {
+			w.WriteHeader(http.StatusOK)
+			_ = http.NewResponseController(w).EnableFullDuplex()
+		}, false},
+	}
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			guarded := guardConnection(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { test.respond(w) }))
+			if got := carriesAnotherRequest(t, guarded, test.method, test.headers, test.body); got != test.wantReuse {
+				t.Errorf("the connection carries another request: got %t, want %t", got, test.wantReuse)
+			}
+		})
+	}
+}
+
+func TestRouter_GuardsItsConnections(t *testing.T) {
+	t.Parallel()
+	handler := NewRouter(t.Context(), Config{Logger: slog.New(slog.DiscardHandler)}).server.Handler
+	if !carriesAnotherRequest(t, handler, "GET", "", "") {
+		t.Error("the connection has closed after an ordinary request")
+	}
+	if carriesAnotherRequest(t, handler, "GET", upgradeHeaders, "") {
+		t.Error("the connection carries another request after an upgrade")
+	}
+}
+
+func TestSealEnvelope_FramesEveryBody(t *testing.T) {
+	for _, method := range []string{"GET", "HEAD", "POST", "CONNECT"} {
+		for _, length := range []int64{4, -1} {
+			in := httptest.NewRequest(method, "/", strings.NewReader("text"))
+			in.ContentLength = length
+			out := in.Clone(in.Context())
+			sealEnvelope(&httputil.ProxyRequest{In: in, Out: out}, target{}, nil)
+			var wire bytes.Buffer
+			if err := out.Write(&wire); err != nil {
+				t.Fatal(err)
+			}
+			stream := bufio.NewReader(&wire)
+			received, err := http.ReadRequest(stream)
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, _ := io.ReadAll(received.Body)
+			if rest, _ := io.ReadAll(stream); string(body) != "text" || len(rest) > 0 {
+				t.Errorf("%s with length %d: the body is %q, and %q follows it", method, length, body, rest)
+			}
+		}
+	}
+}
