@@ -138,7 +138,8 @@ func planPauses(in *Input, out *Output) []fsm.Command {
 	return nil
 }
 
-// planNodeRemovals removes the records of nodes that are down and hold no replicas, after recordRetention.
+// planNodeRemovals removes the records of nodes that are down and hold no replicas, after recordRetention. A record
+// stays while the minimum of in-sync replicas depends on it.
 //
 // An active node that is leaving removes its own record just before it stops. If the leader removed the
 // record, the node would register again.
@@ -149,8 +150,8 @@ func planNodeRemovals(in *Input, out *Output) []fsm.Command {
 		if n.State != topology.NodeDown || (!retired[n.ID] && in.Topology.HasReplicas(n.ID)) {
 			continue
 		}
-		if in.hasHeldFor(downFact(n), recordRetention(in, n, retired[n.ID]), out) {
-			cmds = append(cmds, fsm.RemoveNode{Node: n.ID, UUID: n.UUID})
+		if in.hasHeldFor(downFact(n), recordRetention(in, n, retired[n.ID]), out) && fsm.MayExpire(in.Topology, n) {
+			cmds = append(cmds, fsm.RemoveNode{Node: n.ID, UUID: n.UUID, Expired: true})
 		}
 	}
 	return cmds
@@ -166,7 +167,7 @@ func recordRetention(in *Input, n *topology.Node, retired bool) time.Duration {
 	case n.Intent != topology.IntentNone || n.WeightSet:
 		return markedNodeRetention // The operator's decision still applies if the node returns.
 	case !retired || n.Flapping || t.Pause != nil || t.InServiceCount() < t.Config.ReplicationFactor:
-		// The record counts toward the quorum, flap damping, a mass failure or the default MinInSyncReplicas.
+		// The record counts toward the quorum, flap damping or a mass failure.
 		return downNodeRetention
 	case in.Settings.HealAfter < 0:
 		return max(topology.Settings{}.WithDefaults().HealAfter, n.RestartTTL)

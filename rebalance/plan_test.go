@@ -62,6 +62,11 @@ func (sim *simCluster) apply(cmds ...fsm.Command) {
 	if err := topologytest.CheckStep(sim.topo, next); err != nil {
 		sim.t.Fatalf("after %+v: %v", cmds, err)
 	}
+	for i := range sim.topo.Partitions {
+		if err := topologytest.CheckUnassignments(sim.topo, next, i); err != nil {
+			sim.t.Fatalf("after %+v: %v", cmds, err)
+		}
+	}
 	sim.topo = next
 }
 

@@ -21,7 +21,6 @@ type scheduler struct {
 	// allCopies counts the copies in flight. recentCopies excludes slow ones, so that stuck copies cannot
 	// block healing.
 	allCopies, recentCopies *copyCounts
-	inServiceNodes          int // the number of active nodes that are not draining
 	successors              successorPicker
 }
 
@@ -35,13 +34,12 @@ type replicaDiff struct {
 
 func newScheduler(in *Input, model *placementModel, target [][]int32) *scheduler {
 	s := &scheduler{
-		in:             in,
-		topo:           in.Topology,
-		model:          model,
-		allCopies:      newCopyCounts(),
-		recentCopies:   newCopyCounts(),
-		inServiceNodes: in.Topology.InServiceCount(),
-		successors:     successorPicker{topo: in.Topology},
+		in:           in,
+		topo:         in.Topology,
+		model:        model,
+		allCopies:    newCopyCounts(),
+		recentCopies: newCopyCounts(),
+		successors:   successorPicker{topo: in.Topology},
 	}
 	for f, node := range replicasWithFact(s.topo, factCopy) {
 		p := s.topo.Partitions[f.Partition]
@@ -206,27 +204,19 @@ func (d replicaDiff) pickReplicaToDrop(drop []string) string {
 	return drop[max(i, 0)]
 }
 
-// dropSurplus removes one replica without replacing it. This happens when a replaced node returns, or
-// when fewer nodes remain than the replication factor. A primary hands over its role first.
+// dropSurplus removes one of the given replicas without replacing it, if the partition can spare any. This happens
+// when a replaced node returns, or when a drain leaves fewer nodes than the replication factor. A primary hands over
+// its role first.
 func (s *scheduler) dropSurplus(d replicaDiff, drop []string, reason topology.MoveReason) {
-	if d.live < s.topo.Config.ReplicationFactor {
-		// Keep replicas on down nodes that may return, in case the live replicas lose their data.
-		drop = slices.DeleteFunc(slices.Clone(drop), func(id string) bool {
-			_, mayReturn := s.model.index[id]
-			return mayReturn && !s.topo.Active(id)
-		})
-	}
-	if len(drop) == 0 || !fsm.MayUnassign(d.Partition, "") {
+	spare := slices.DeleteFunc(slices.Clone(drop), func(id string) bool {
+		return !s.topo.CanSpare(d.Partition, id, topology.AbsenceUnassign)
+	})
+	if len(spare) == 0 {
 		return
 	}
-	id := d.pickReplicaToDrop(drop)
-	switch {
-	case d.Replica(id).State == topology.ReplicaInSync &&
-		d.live <= min(s.topo.Config.ReplicationFactor, s.inServiceNodes):
-		// The partition still needs this replica.
-	case id != d.Primary:
+	if id := d.pickReplicaToDrop(spare); id != d.Primary {
 		s.cmds = append(s.cmds, replicaMove(d.Partition, id, "", reason))
-	default:
+	} else {
 		s.cmds = append(s.cmds, s.successors.handOver(d.Partition, reason)...)
 	}
 }

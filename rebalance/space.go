@@ -196,11 +196,7 @@ func (s *scheduler) relieveNode(n *topology.Node, staying []*topology.Partition,
 // evict starts to remove the replica of p from a node. It also returns true if the removal only has to wait for the
 // copy limits, or for the last stages of a move. Smaller replicas then do not leave in its place.
 func (s *scheduler) evict(p *topology.Partition, from *topology.Node) (canLeave bool) {
-	diff := replicaDiff{Partition: p, live: s.topo.ActiveInSync(p)}
-	othersInSync := diff.live
-	if p.Replica(from.ID).State == topology.ReplicaInSync {
-		othersInSync--
-	}
+	diff := replicaDiff{Partition: p}
 	switch {
 	case p.Primary == "":
 		return false
@@ -209,7 +205,7 @@ func (s *scheduler) evict(p *topology.Partition, from *topology.Node) (canLeave 
 		return true
 	case p.Move != nil:
 		return p.Move.Stage != topology.StagePrepare
-	case othersInSync >= s.topo.Config.ReplicationFactor:
+	case s.topo.CanSpare(p, from.ID, topology.AbsenceUnassign):
 		before := len(s.cmds)
 		s.dropSurplus(diff, []string{from.ID}, topology.ReasonDisk)
 		return len(s.cmds) > before

@@ -15,10 +15,3 @@ func (p *Partition) HasDamage() bool {
 func (p *Partition) NoIntactReplica() bool {
 	return p.HasDamage() && !slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.Intact() })
 }
-
-// isLastIntact reports whether p has damage, and r is its only intact replica on a node that keeps running.
-func (t *Topology) isLastIntact(p *Partition, r *Replica) bool {
-	return r.Intact() && p.HasDamage() && !slices.ContainsFunc(p.Replicas, func(other Replica) bool {
-		return other.Node != r.Node && other.Intact() && t.Active(other.Node) && t.Node(other.Node).RestartTTL == 0
-	})
-}

@@ -134,8 +134,8 @@ const (
 //	RoleOnly                To, which is in-sync, takes the primary role from From. Both replicas stay.
 //	RoleOnly, From == To    The partition is being split.
 //
-// An in-sync source is kept if removing it would leave fewer in-sync replicas than the replication factor. This
-// happens when another replica fails during the move.
+// The source is kept if the partition cannot spare it, for example because another replica has failed during the move.
+// See [Topology.Needs].
 type Move struct {
 	// Session is the Raft index at which the move started.
 	Session uint64

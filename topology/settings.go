@@ -87,13 +87,25 @@ func (s Settings) Validate() error {
 
 // MinInSyncReplicas returns the number of in-sync replicas, including the primary, that a partition needs to accept
 // writes to tables. It is Settings.MinInSyncReplicas, capped at the replication factor. The default is 2 if the
-// replication factor and the number of members are both at least 3, and otherwise 1. Members that are down count.
+// replication factor and the number of members are both at least 3, and otherwise 1.
+//
+// Only an operator lowers the minimum: with a setting, by removing a node, or by asking one to leave. Members that are
+// down therefore count, and the cluster keeps their records for as long as the minimum depends on them.
 func (t *Topology) MinInSyncReplicas() int {
-	switch {
-	case t.Settings.MinInSyncReplicas > 0:
+	if t.Settings.MinInSyncReplicas > 0 {
 		return min(t.Settings.MinInSyncReplicas, t.Config.ReplicationFactor)
-	case t.Config.ReplicationFactor >= 3 && len(t.Nodes) >= 3:
-		return 2
+	}
+	if t.Config.ReplicationFactor < minResilientNodes {
+		return 1
+	}
+	members := 0
+	for _, n := range t.Nodes {
+		if n.Intent != IntentLeave {
+			members++
+		}
+		if members == minResilientNodes { // Every write asks for the minimum, so do not visit all nodes.
+			return 2
+		}
 	}
 	return 1
 }

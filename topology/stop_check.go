@@ -15,36 +15,34 @@ type StopCheck struct {
 // maxStopReasons limits the partitions named in a report, to keep it readable.
 const maxStopReasons = 20
 
-// SafeToStop checks whether the node can stop now. Every partition must keep an in-sync replica on an active node,
-// and the node must not be part of a move that relocates data. Other nodes that have announced a restart count as
-// already stopped. A partition with damage must also keep an intact replica, if it has one.
+// SafeToStop checks whether the node can stop now. Every partition must be able to spare it, and so keep enough intact
+// in-sync replicas to accept writes; see [Topology.Needs]. Other nodes that have announced a restart count as already
+// stopped. The node must also not be part of a move that relocates data.
 func (t *Topology) SafeToStop(nodeID string) StopCheck {
-	return t.checkStop(nodeID, func(p *Partition, lastInSync bool) string {
-		switch {
-		case lastInSync:
-			return "has no other in-sync replica"
-		case p.Move != nil && !p.Move.RoleOnly && (p.Move.From == nodeID || p.Move.To == nodeID):
+	return t.checkStop(nodeID, func(p *Partition) string {
+		need := t.Needs(p, nodeID, AbsenceStop)
+		if need == NeedNone && p.Move != nil && !p.Move.RoleOnly && (p.Move.From == nodeID || p.Move.To == nodeID) {
 			return "is being moved"
 		}
-		return ""
+		return string(need)
 	})
 }
 
 // SafeToRestart is like SafeToStop for a node that will return soon. It ignores moves. It also accepts downtime that
-// cannot be avoided, because the replication factor is 1 or the cluster has only one node in service.
+// waiting cannot avoid. For example, with a replication factor of 1 no partition can ever spare its replica.
 func (t *Topology) SafeToRestart(nodeID string) StopCheck {
-	unreplicated := min(t.Config.ReplicationFactor, t.InServiceCount()) < 2
-	return t.checkStop(nodeID, func(_ *Partition, lastInSync bool) string {
-		if lastInSync && !unreplicated {
-			return "has no other in-sync replica"
+	mostRemaining := min(t.Config.ReplicationFactor, t.InServiceCount()) - 1
+	return t.checkStop(nodeID, func(p *Partition) string {
+		need := t.Needs(p, nodeID, AbsenceStop)
+		if (need == NeedLastCopy && mostRemaining < 1) || (need == NeedWrites && mostRemaining < t.MinInSyncReplicas()) {
+			return ""
 		}
-		return ""
+		return string(need)
 	})
 }
 
 // checkStop calls unsafeReason for each partition with a replica on the node, and collects the non-empty results.
-// lastInSync reports whether the node has the partition's only available in-sync replica.
-func (t *Topology) checkStop(nodeID string, unsafeReason func(p *Partition, lastInSync bool) string) StopCheck {
+func (t *Topology) checkStop(nodeID string, unsafeReason func(p *Partition) string) StopCheck {
 	if t.Node(nodeID) == nil {
 		return StopCheck{Node: nodeID, Reasons: []string{"no such node"}}
 	}
@@ -54,18 +52,10 @@ func (t *Topology) checkStop(nodeID string, unsafeReason func(p *Partition, last
 	var reasons []string
 	omitted := 0
 	for _, p := range t.Partitions {
-		replica := p.Replica(nodeID)
-		if replica == nil {
+		if p.Replica(nodeID) == nil {
 			continue
 		}
-		otherInSync := countFunc(p.Replicas, func(r Replica) bool {
-			n := t.Node(r.Node)
-			return r.Node != nodeID && r.State == ReplicaInSync && n.State == NodeActive && n.RestartTTL == 0
-		})
-		reason := unsafeReason(p, otherInSync == 0 && replica.State == ReplicaInSync)
-		if reason == "" && t.isLastIntact(p, replica) {
-			reason = "has no other intact replica: wait for its repair"
-		}
+		reason := unsafeReason(p)
 		if reason == "" {
 			continue
 		}

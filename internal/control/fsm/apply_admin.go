@@ -122,6 +122,8 @@ func (c RemoveNode) apply(d *draft) Outcome {
 		return invalid("the node holds replicas: drain it first, or use Force on a node that will not come back")
 	case hasReplicas && n.State != topology.NodeDown:
 		return invalid("the node is active and holds replicas: Force is for nodes that are down")
+	case c.Expired && !MayExpire(&d.next, n):
+		return conflict("the minimum of in-sync replicas depends on the node's record")
 	}
 	if hasReplicas {
 		d.removeAllReplicas(n.ID, true)
@@ -129,6 +131,14 @@ func (c RemoveNode) apply(d *draft) Outcome {
 	d.cloneNodes()
 	d.next.Nodes = slices.DeleteFunc(d.next.Nodes, func(other *topology.Node) bool { return other.ID == c.Node })
 	return changed()
+}
+
+// MayExpire reports whether the record of n can be removed without lowering the minimum of in-sync replicas. A cluster
+// of three that has lost a node must not start to acknowledge writes on a single disk just because time has passed.
+func MayExpire(t *topology.Topology, n *topology.Node) bool {
+	without := *t
+	without.Nodes = slices.DeleteFunc(slices.Clone(t.Nodes), func(other *topology.Node) bool { return other == n })
+	return without.MinInSyncReplicas() == t.MinInSyncReplicas()
 }
 
 func (c PauseMoves) apply(d *draft) Outcome {

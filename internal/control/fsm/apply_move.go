@@ -65,10 +65,8 @@ func (c MoveStart) checkSourceAndTarget(d *draft, p *topology.Partition) Outcome
 		return invalid("the source holds no replica")
 	case c.To == "" && p.Primary == c.From:
 		return invalid("the primary cannot be removed: move its role first")
-	case c.To == "" && source.State == topology.ReplicaInSync && p.InSync() <= d.minInSync():
-		return invalid("too few in-sync replicas would remain: add one first")
-	case c.To == "" && !MayUnassign(p, ""):
-		return conflict("the replica may have the last intact copy of a key: wait for the repair of the partition")
+	case c.To == "" && !d.next.CanSpare(p, c.From, topology.AbsenceUnassign):
+		return conflict(p.ID + " " + string(d.next.Needs(p, c.From, topology.AbsenceUnassign)))
 	case c.To == "":
 		return changed()
 	case !c.RoleOnly && c.Reason == topology.ReasonManual && c.From == "":
@@ -95,7 +93,7 @@ func (c MoveSettle) apply(d *draft) Outcome {
 		return conflict("the partition is offline")
 	}
 	p = d.mutablePartition(c.Partition)
-	d.unassignIfSafe(p, p.Move.From, p.Move.To)
+	d.unassignIfSpare(p, p.Move.From)
 	p.Move = nil
 	return changed()
 }
@@ -112,18 +110,14 @@ func (c MoveAbort) apply(d *draft) Outcome {
 	}
 	p = d.mutablePartition(c.Partition)
 	move := p.Move
+	if !move.RoleOnly {
+		d.unassignIfSpare(p, move.To)
+	}
 	p.Move = nil
 	d.recordMoveAborted()
 	if move.Stage == topology.StageRevoke && !move.IsSplit() {
 		// The source may have stopped accepting writes already. A new epoch makes it resume.
 		d.setPrimary(p, move.From)
-	}
-	// An in-sync target is kept if the partition lost another replica during the move.
-	targetIsSpare := p.InSync() > d.next.Config.ReplicationFactor
-	if move.Stage == topology.StagePrepare {
-		abandonCopy(p, move.To)
-	} else if targetIsSpare && !move.RoleOnly {
-		d.unassignIfSafe(p, move.To, "")
 	}
 	return changed()
 }
@@ -242,18 +236,16 @@ func (c Ack) applyRevoked(d *draft, p *topology.Partition) Outcome {
 // releaseSource retires the source of p's move. Normally the source starts leaving, and the move enters StageSettle.
 func (d *draft) releaseSource(p *topology.Partition) {
 	move := p.Move
-	source := p.Replica(move.From)
 	switch {
-	case !MayUnassign(p, move.To):
+	case !d.next.CanSpare(p, move.From, topology.AbsenceUnassign):
+		// For example, another replica was lost during the move. The planner removes the source once it is surplus.
 		p.Move = nil
-	case source == nil || !d.next.Active(move.From):
+	case p.Replica(move.From) == nil || !d.next.Active(move.From):
 		// A source that is down serves no requests, so there is no reason to wait.
-		removeReplica(p, move.From)
-		p.Move = nil
-	case source.State == topology.ReplicaInSync && p.InSync() <= d.minInSync():
-		// Another replica was lost during the move, so the partition still needs the source.
+		d.unassignIfSpare(p, move.From)
 		p.Move = nil
 	default:
+		source := p.Replica(move.From)
 		source.Problem = ""
 		source.State = topology.ReplicaLeaving
 		source.Session = d.index
@@ -261,10 +253,18 @@ func (d *draft) releaseSource(p *topology.Partition) {
 	}
 }
 
-// minInSync returns the number of in-sync replicas that a planned move must preserve. It is the replication factor,
-// limited to the number of nodes in service, and at least 1.
-func (d *draft) minInSync() int {
-	return max(1, min(d.next.Config.ReplicationFactor, d.next.InServiceCount()))
+// unassignIfSpare removes the node's replica, if it has one and p can spare it. Otherwise the replica stays, and one
+// that was leaving becomes a learner. Call it before clearing p.Move, which shows what has replaced the replica.
+//
+// Only this function unassigns a replica whose data may still exist, unless an operator forces a removal.
+func (d *draft) unassignIfSpare(p *topology.Partition, nodeID string) {
+	switch r := p.Replica(nodeID); {
+	case r == nil:
+	case d.next.CanSpare(p, nodeID, topology.AbsenceUnassign):
+		removeReplica(p, nodeID)
+	case r.State == topology.ReplicaLeaving:
+		resetToLearner(r, d.index)
+	}
 }
 
 // cancelMoveIfInvalid removes p's move if the requirements of its stage no longer hold. Callers use it after a
@@ -274,20 +274,11 @@ func (d *draft) cancelMoveIfInvalid(p *topology.Partition) {
 	if move == nil || moveViolation(&d.next, p) == "" {
 		return
 	}
-	p.Move = nil
-	if move.Stage == topology.StageSettle {
-		// The move has effectively finished, so it does not count as aborted.
-		source := p.Replica(move.From)
-		if source != nil && source.State == topology.ReplicaLeaving {
-			d.unassignIfSafe(p, move.From, move.To)
-		}
-		return
-	}
-	d.recordMoveAborted()
-
-	// Find the node whose replica the partition no longer needs, if any.
+	// Find the node whose replica the move no longer needs, if any.
 	var unneededNode string
 	switch {
+	case move.Stage == topology.StageSettle:
+		unneededNode = move.From
 	case move.Stage == topology.StagePrepare:
 		if !d.next.Active(move.To) {
 			unneededNode = move.To
@@ -300,13 +291,12 @@ func (d *draft) cancelMoveIfInvalid(p *topology.Partition) {
 		// The source failed in StageRevoke, and failover has already replaced it.
 		unneededNode = move.From
 	}
-	r := p.Replica(unneededNode)
-	switch {
-	case move.RoleOnly || r == nil || r.State != topology.ReplicaLearner:
-	case move.Stage == topology.StagePrepare:
-		abandonCopy(p, unneededNode)
-	default:
-		d.unassignIfSafe(p, unneededNode, move.To)
+	if r := p.Replica(unneededNode); r != nil && r.State != topology.ReplicaInSync && !move.RoleOnly {
+		d.unassignIfSpare(p, unneededNode)
+	}
+	p.Move = nil
+	if move.Stage != topology.StageSettle { // A move that was settling has effectively finished.
+		d.recordMoveAborted()
 	}
 }
 

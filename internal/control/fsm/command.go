@@ -127,7 +127,7 @@ type Place struct {
 }
 
 // MoveStart starts a move; topology.Move describes the forms. It fails if the partition is offline, or if it would
-// leave too few in-sync replicas.
+// remove a replica that the partition cannot spare.
 type MoveStart struct {
 	Partition int
 	Version   uint64 // the Partition.Version on which the plan is based
@@ -144,7 +144,7 @@ type MoveSettle struct {
 }
 
 // MoveAbort cancels a move, and the source keeps its replica. A revoked source resumes as the primary in a new epoch.
-// An in-sync target is kept only if the partition needs it to meet the replication factor.
+// The target is kept only if the partition cannot spare it.
 type MoveAbort struct {
 	Partition int
 	Session   uint64

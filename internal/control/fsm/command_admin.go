@@ -46,6 +46,8 @@ type RemoveNode struct {
 	// if the node had its only in-sync replica. If the node has no record, Force clears it from
 	// Topology.BootstrapNode.
 	Force bool
+	// Expired means that no operator has asked for the removal. The command then fails unless MayExpire allows it.
+	Expired bool `json:",omitempty"`
 }
 
 // SetFlapping sets or clears Node.Flapping.

@@ -22,7 +22,7 @@ import (
 // Invariants:
 //
 //   - After each entry, no replica is due for step 3; see nextDamagedToDemote.
-//   - No move unassigns a replica that may have the last intact copy of a key; see MayUnassign.
+//   - No move unassigns a replica that may have the last intact copy of a key; see topology.Topology.Needs.
 
 // ReportDamage sets or clears Replica.Damaged for the replicas of an active incarnation. It ignores the partitions of
 // which the node has no replica.
@@ -117,37 +117,6 @@ const reasonAwaitsRepair = "the replica is damaged: wait for its repair"
 // AwaitsRepair reports whether the learner r must be repaired before it may become in-sync.
 func AwaitsRepair(t *topology.Topology, p *topology.Partition, r *topology.Replica) bool {
 	return r.Damaged && hasIntactPrimary(t, p) && p.InSync() >= t.MinInSyncReplicas()
-}
-
-// MayUnassign reports whether a replica of p can be deleted without risking the last intact copy of a key.
-// replacement is the node that has just copied the partition in its place, or "".
-//
-// Replicas that count as intact may have undetected damage. Only a complete copy proves that every key
-// is readable elsewhere. While p has damage, each of its replicas therefore needs an intact replacement.
-// During a mismatch a copy proves nothing, because it comes from a primary that may be wrong.
-func MayUnassign(p *topology.Partition, replacement string) bool {
-	if p.Mismatch {
-		return false
-	}
-	r := p.Replica(replacement)
-	return !p.HasDamage() || (r != nil && r.Intact())
-}
-
-// abandonCopy removes the target of an aborted copy, unless a repair may need what it has received.
-func abandonCopy(p *topology.Partition, target string) {
-	if r := p.Replica(target); r != nil && !r.Damaged && !p.NoIntactReplica() {
-		removeReplica(p, target)
-	}
-}
-
-// unassignIfSafe removes the node's replica if MayUnassign allows it. Otherwise the replica stays, and one that was
-// leaving becomes a learner. The planner removes the surplus after the repair.
-func (d *draft) unassignIfSafe(p *topology.Partition, nodeID, replacement string) {
-	if MayUnassign(p, replacement) {
-		removeReplica(p, nodeID)
-	} else if r := p.Replica(nodeID); r.State == topology.ReplicaLeaving {
-		resetToLearner(r, d.index)
-	}
 }
 
 // checkDamage verifies the invariants of Replica.Damaged.

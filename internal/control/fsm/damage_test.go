@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -210,6 +211,9 @@ func checkDamageStep(before, after *topology.Topology, command Command) error {
 		}
 		if isReport && next.InSync() < min(prev.InSync(), after.MinInSyncReplicas()) {
 			return fmt.Errorf("%s: damage has stopped the writes", prev.ID)
+		}
+		if err := topologytest.CheckUnassignments(before, after, i); err != nil {
+			return err
 		}
 		for _, r := range prev.Replicas {
 			oldNode, newNode := before.Node(r.Node), after.Node(r.Node)

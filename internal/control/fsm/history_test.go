@@ -496,6 +496,9 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 		if r, ok := c.(PromoteReplica); ok && r.Node != "" {
 			continue // A forced promotion may lose data.
 		}
+		if err := topologytest.CheckUnassignments(before, after, i); err != nil {
+			return err
+		}
 		if err := checkInSyncReplicaSurvives(before, after, prev, next); err != nil {
 			return err
 		}
@@ -522,7 +525,7 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 		default:
 			// A planned move must add a replica before it removes one.
 			activeBefore, activeAfter := activeInSync(before, prev), activeInSync(after, next)
-			if activeAfter < min(activeBefore, wantMinInSync(before)) {
+			if activeAfter < min(activeBefore, wantMinInSync(before, prev)) {
 				return fmt.Errorf("%s: a planned step lowers the in-sync replicas from %d to %d",
 					prev.ID, activeBefore, activeAfter)
 			}
@@ -567,8 +570,16 @@ func checkOfflineKeepsInSyncSet(after *topology.Topology, prev, next *topology.P
 	return nil
 }
 
-// wantMinInSync returns the number of in-sync replicas that a planned move must preserve.
-func wantMinInSync(t *topology.Topology) int {
+// wantMinInSync returns the number of in-sync replicas of p that a planned step must preserve. A move that replaces a
+// replica does not wait for others that are behind.
+func wantMinInSync(t *topology.Topology, p *topology.Partition) int {
+	wanted := t.Config.ReplicationFactor
+	for _, r := range p.Replicas {
+		isBehind := r.State != topology.ReplicaInSync && !r.CopyFailed() && t.Active(r.Node)
+		if m := p.Move; m != nil && m.To != "" && r.Node != m.To && r.Node != m.From && isBehind {
+			wanted--
+		}
+	}
 	inService := 0
 	for _, node := range t.Nodes {
 		if node.State == topology.NodeActive &&
@@ -576,7 +587,7 @@ func wantMinInSync(t *topology.Topology) int {
 			inService++
 		}
 	}
-	return max(1, min(inService, t.Config.ReplicationFactor))
+	return max(1, min(inService, wanted))
 }
 
 func activeInSync(t *topology.Topology, p *topology.Partition) int {

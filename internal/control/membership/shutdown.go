@@ -118,12 +118,15 @@ func NeedsHandover(t *topology.Topology, self *topology.Node, voters []string, i
 	})
 }
 
-// CountSoleReplicas counts the partitions whose primary is the node and that have no other in-sync
-// replica on an active node. beingCopied counts those of them that have a learner on a node that can
+// CountSoleReplicas counts the partitions whose primary is the node and that have no other replica to
+// serve them if it stops. beingCopied counts those of them that have a learner on a node that can
 // become the primary.
 func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied int) {
 	for _, p := range t.Partitions {
-		if p.Primary != nodeID || len(t.Sources(p, nodeID)) > 0 {
+		if p.Primary != nodeID {
+			continue
+		}
+		if need := t.Needs(p, nodeID, topology.AbsenceStop); need != topology.NeedLastCopy && need != topology.NeedRepair {
 			continue
 		}
 		total++

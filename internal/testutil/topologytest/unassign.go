@@ -1,0 +1,42 @@
+package topologytest
+
+import (
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// CheckUnassignments verifies that partition i has lost no durable replica without a reason, between a topology and
+// the next one. It states the rule without calling Topology.Needs, so that it can find a mistake there.
+//
+// A node deletes a replica that is unassigned. The partition must therefore keep a primary with an undamaged in-sync
+// replica. Unless an operator drains the node, the replica must also have a replacement: either the target of its move
+// is in-sync, or as many replicas as the replication factor are.
+func CheckUnassignments(before, after *topology.Topology, i int) error {
+	prev, next := before.Partitions[i], after.Partitions[i]
+	intact := 0
+	for _, r := range next.Replicas {
+		if r.State == topology.ReplicaInSync && !r.Damaged && after.Active(r.Node) {
+			intact++
+		}
+	}
+	for _, r := range prev.Replicas {
+		was, n := before.Node(r.Node), after.Node(r.Node)
+		if next.Replica(r.Node) != nil || n == nil || n.UUID != was.UUID || was.Volatile {
+			continue // The replica stays, an operator has removed the node, or the data is gone.
+		}
+		var isReplaced, isUnfinishedCopy bool
+		if m := prev.Move; m != nil {
+			target := next.Replica(m.To)
+			isReplaced = m.From == r.Node && target != nil && target.State == topology.ReplicaInSync
+			isUnfinishedCopy = m.To == r.Node && m.Stage == topology.StagePrepare
+		}
+		switch {
+		case next.Primary == "" || intact == 0:
+			return fmt.Errorf("%s: the replica on %s was unassigned, although it may be the last copy", prev.ID, r.Node)
+		case !isReplaced && !isUnfinishedCopy && !n.Draining() && intact < after.Config.ReplicationFactor:
+			return fmt.Errorf("%s: the replica on %s was unassigned without a replacement", prev.ID, r.Node)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,132 @@
+package topology
+
+import "slices"
+
+// Absence is the way in which a partition would lose a replica. See [Topology.Needs].
+type Absence uint8
+
+const (
+	// AbsenceStop means that the replica's node stops. The replica stays assigned, and its data stays on disk.
+	AbsenceStop Absence = iota + 1
+	// AbsenceUnassign means that the replica is removed from the topology, so that its node deletes the data.
+	AbsenceUnassign
+)
+
+// Need is the reason why a partition cannot spare a replica. The value completes a sentence that starts with the ID
+// of the partition.
+type Need string
+
+const (
+	// NeedNone means that the partition can spare the replica.
+	NeedNone Need = ""
+	// NeedLastCopy means that no other replica could serve the partition.
+	NeedLastCopy Need = "has no other in-sync replica"
+	// NeedRepair means that the replica may have the last intact copy of a key, because the partition has damage or
+	// a mismatch.
+	NeedRepair Need = "has no other intact replica: wait for its repair"
+	// NeedWrites means that the partition would refuse writes to tables. See [Topology.MinInSyncReplicas].
+	NeedWrites Need = "would have too few in-sync replicas to accept writes"
+	// NeedReplacement means that the partition would stay below the replication factor.
+	NeedReplacement Need = "has no in-sync replacement for the replica"
+)
+
+// CanSpare reports whether [Topology.Needs] returns NeedNone.
+func (t *Topology) CanSpare(p *Partition, nodeID string, absence Absence) bool {
+	return t.Needs(p, nodeID, absence) == NeedNone
+}
+
+// Needs returns the most serious reason why p cannot do without its replica on the node, or NeedNone. It is the one
+// rule behind every stop check, move and removal.
+//
+// The rule counts the replicas that would remain: those that are in-sync and undamaged, on other nodes that are active,
+// have not announced a stop, and have a disk that responds. Suppose that a partition with tables has a replication
+// factor of 3, and in-sync replicas on the nodes a, b and c:
+//
+//   - Node c can stop, because a and b can accept writes. While c is away, b cannot stop.
+//   - The replica on c cannot be unassigned, even after c has been down for a week. It may become the last copy.
+//   - Once a move has copied the partition from c to d, the replica on c can go. That holds even if b has fallen behind
+//     in the meantime, as long as enough replicas remain to accept writes.
+//
+// An operator who drains a node accepts fewer replicas if too few nodes remain, but never too few for writes.
+//
+// If the node has no replica of p, AbsenceUnassign asks whether it may delete what is left of an earlier one.
+// Needs takes O(replicas) time for a healthy partition, and otherwise O(nodes).
+func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
+	r := p.Replica(nodeID)
+	if absence == AbsenceStop && (r == nil || r.State != ReplicaInSync) {
+		return NeedNone
+	}
+	unassigns := absence == AbsenceUnassign
+	replaced := unassigns && r != nil && p.hasReplaced(r)
+	remaining := countFunc(p.Replicas, func(other Replica) bool {
+		n := t.Node(other.Node)
+		// A finished move leaves a stopping node no more needed than before, provided that its data stays on disk.
+		stays := n.RestartTTL == 0 || (replaced && !n.Volatile)
+		return n.ID != nodeID && other.Intact() && n.State == NodeActive && n.Impairment != ImpairmentDiskStuck && stays
+	})
+	othersHaveDamage := slices.ContainsFunc(p.Replicas, func(other Replica) bool {
+		return other.Node != nodeID && other.Damaged
+	})
+	switch {
+	case remaining == 0 && othersHaveDamage:
+		return NeedRepair
+	case remaining == 0, unassigns && p.Primary == "":
+		// The replicas of an offline partition may have lost writes. Only its election shows which one is the newest.
+		return NeedLastCopy
+	case r == nil, p.isUnfinishedCopy(r):
+		return NeedNone // The partition has never counted on this data.
+	case unassigns && !p.survivesDeletionOf(r):
+		return NeedRepair
+	case remaining < t.MinInSyncReplicas() && t.HasTables():
+		return NeedWrites
+	case unassigns && remaining < t.Config.ReplicationFactor && remaining < t.replicasToKeep(p, r):
+		return NeedReplacement
+	}
+	return NeedNone
+}
+
+// replicasToKeep returns the number of replicas that must remain if r is unassigned. It returns 0 if only
+// the minimum for writes applies.
+func (t *Topology) replicasToKeep(p *Partition, r *Replica) int {
+	n := t.Node(r.Node)
+	if r.State != ReplicaInSync && (p.hasReplaced(r) || n.Draining() || n.Volatile) {
+		// A better replica has taken its place, an operator wants it gone, or its data ends with its process anyway.
+		return 0
+	}
+	keep := t.Config.ReplicationFactor
+	if p.hasReplaced(r) {
+		// The move does not wait for replicas that are behind, because they may never catch up. But the source stays in
+		// place of a replica that is missing, or whose node is down.
+		keep -= countFunc(p.Replicas, func(other Replica) bool {
+			return other.Node != r.Node && other.State != ReplicaInSync && !other.CopyFailed() && t.Active(other.Node)
+		})
+	}
+	if n.Draining() {
+		keep = min(keep, t.InServiceCount())
+	}
+	return keep
+}
+
+// hasReplaced reports whether r is the source of p's move, and the target is now intact.
+func (p *Partition) hasReplaced(r *Replica) bool {
+	if p.Move == nil || p.Move.RoleOnly || p.Move.From != r.Node {
+		return false
+	}
+	target := p.Replica(p.Move.To)
+	return target != nil && target.Intact()
+}
+
+// isUnfinishedCopy reports whether r is the target of p's move, and has never been in-sync. A damaged target is being
+// repaired, so it is treated like any other replica.
+func (p *Partition) isUnfinishedCopy(r *Replica) bool {
+	return p.Move != nil && p.Move.Stage == StagePrepare && p.Move.To == r.Node && r.State != ReplicaInSync && !r.Damaged
+}
+
+// survivesDeletionOf reports whether every key of p is known to be readable without r.
+//
+// Replicas that count as intact may have undetected damage. Only a complete copy proves that every key is readable
+// elsewhere. While p has damage, each of its replicas therefore needs an intact replacement. During a mismatch a copy
+// proves nothing, because it comes from a primary that may be wrong.
+func (p *Partition) survivesDeletionOf(r *Replica) bool {
+	return !p.Mismatch && (!p.HasDamage() || p.hasReplaced(r))
+}

@@ -1,0 +1,138 @@
+package topology
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// sparePartition builds a topology with one partition, whose primary is the first node. Each word of nodes is an ID
+// with optional attributes, such as "c:learner,down". A node without attributes has an intact replica. move has the
+// form "from>to".
+func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (*Topology, *Partition) {
+	p := &Partition{ID: "partition-0", Epoch: 1}
+	topo := &Topology{Config: Config{ReplicationFactor: factor}, Partitions: []*Partition{p}}
+	for _, word := range strings.Fields(nodes) {
+		id, list, _ := strings.Cut(word, ":")
+		attributes := strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
+		n, r := &Node{ID: id, State: NodeActive}, Replica{Node: id, State: ReplicaInSync}
+		for _, attribute := range attributes {
+			switch attribute {
+			case "learner":
+				r.State = ReplicaLearner
+			case "damaged":
+				r.Damaged = true
+			case "down":
+				n.State = NodeDown
+			case "stopping":
+				n.RestartTTL = time.Minute
+			case "stuck":
+				n.Impairment = ImpairmentDiskStuck
+			case "volatile":
+				n.Volatile = true
+			case "drain", "leave":
+				n.Intent = NodeIntent(attribute)
+			case "empty":
+			default:
+				t.Fatalf("unknown attribute %q", attribute)
+			}
+		}
+		if tables {
+			n.Stores = []string{TableStore}
+		}
+		topo.Nodes = append(topo.Nodes, n)
+		if !slices.Contains(attributes, "empty") {
+			p.Replicas = append(p.Replicas, r)
+		}
+	}
+	if first := topo.Nodes[0]; first.State == NodeActive {
+		p.Primary = first.ID
+	}
+	if from, to, ok := strings.Cut(move, ">"); ok {
+		p.Move = &Move{From: from, To: to, Stage: StagePrepare}
+	}
+	return topo, p
+}
+
+func TestNeeds(t *testing.T) {
+	t.Parallel()
+	// Every row asks about node b.
+	for _, test := range []struct {
+		factor         int
+		tables         bool
+		nodes, move    string
+		stop, unassign Need
+	}{
+		{3, true, "a b c", "", NeedNone, NeedReplacement},
+		{3, true, "a b c d", "", NeedNone, NeedNone},
+		{3, true, "a b c:learner", "", NeedWrites, NeedWrites},
+		{3, false, "a b c:learner", "", NeedNone, NeedReplacement},
+		{3, true, "a b c:stopping", "", NeedWrites, NeedWrites},
+		{3, true, "a b c:stuck", "", NeedWrites, NeedWrites},
+		{2, true, "a:stopping b", "", NeedLastCopy, NeedLastCopy},
+
+		// A node that is down keeps its replica until another one has replaced it.
+		{2, true, "a b:learner,down c:empty", "", NeedNone, NeedReplacement},
+		{2, true, "a b:learner,down c:learner", "b>c", NeedNone, NeedReplacement},
+		{2, true, "a b:learner,down c", "b>c", NeedNone, NeedNone},
+		{2, true, "a b:learner,down,volatile", "", NeedNone, NeedNone},
+		{2, true, "a b:learner,down,drain", "", NeedNone, NeedNone},
+		{2, true, "a:down b:learner,drain", "", NeedNone, NeedLastCopy},
+
+		// A move proceeds beside a replica that is behind, but its source replaces one that has failed.
+		{3, true, "a b:drain c:learner d", "b>d", NeedNone, NeedNone},
+		{3, true, "a b c:learner,down d", "b>d", NeedNone, NeedReplacement},
+		{3, true, "a b c:stopping d", "b>d", NeedNone, NeedNone},
+		{1, false, "a:stopping,volatile b", "b>a", NeedLastCopy, NeedLastCopy},
+
+		// A drain may leave fewer replicas than the factor. Only a leave lowers the minimum.
+		{3, true, "a b:drain c", "", NeedNone, NeedNone},
+		{3, true, "a b:drain c:learner", "", NeedWrites, NeedWrites},
+		{3, true, "a b:leave c:learner", "", NeedNone, NeedReplacement},
+		{3, true, "a b:drain c:drain,empty", "", NeedWrites, NeedWrites},
+		{3, true, "a b:leave c:leave,empty", "", NeedNone, NeedNone},
+
+		{2, true, "a:damaged b", "", NeedRepair, NeedRepair},
+		{2, true, "a b:learner,damaged c", "", NeedNone, NeedRepair},
+		{2, true, "a b:learner,damaged c", "b>c", NeedNone, NeedNone},
+
+		// An unfinished copy, and what is left of an earlier replica, go unless they may be all that remains.
+		{3, true, "a b:learner", ">b", NeedNone, NeedNone},
+		{3, true, "a:down b:learner", ">b", NeedNone, NeedLastCopy},
+		{3, true, "a b:empty", "", NeedNone, NeedNone},
+		{3, true, "a:down b:empty", "", NeedNone, NeedLastCopy},
+	} {
+		name := fmt.Sprintf("factor %d, tables %v, nodes %q, move %q", test.factor, test.tables, test.nodes, test.move)
+		topo, p := sparePartition(t, test.factor, test.tables, test.nodes, test.move)
+		if got := topo.Needs(p, "b", AbsenceStop); got != test.stop {
+			t.Errorf("%s: a stop: got %q, want %q", name, got, test.stop)
+		}
+		if got := topo.Needs(p, "b", AbsenceUnassign); got != test.unassign {
+			t.Errorf("%s: an unassignment: got %q, want %q", name, got, test.unassign)
+		}
+	}
+}
+
+func TestSafeToRestart_AcceptsOnlyUnavoidableDowntime(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		factor, minimum int
+		nodes           string
+		want            bool
+	}{
+		{3, 0, "a b c", true},
+		{3, 0, "a b c:learner", false},
+		{3, 0, "a b c:learner,down d:empty e:empty", false},
+		{3, 3, "a b c", true},
+		{3, 3, "a:stopping b c:learner", false},
+		{1, 0, "b c:empty", true},
+	} {
+		topo, _ := sparePartition(t, test.factor, true, test.nodes, "")
+		topo.Settings.MinInSyncReplicas = test.minimum
+		if got := topo.SafeToRestart("b"); got.Safe != test.want {
+			t.Errorf("%+v: got %+v", test, got)
+		}
+	}
+}
