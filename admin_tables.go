@@ -38,7 +38,7 @@ type TableChange struct {
 	// WallClockTTL selects whether the TTLs of later writes are wall-clock deadlines.
 	WallClockTTL *bool
 	// ResetFormat forgets the recorded type, so that the next node that starts records its own.
-	// The codec stays if a node declares the table. Nothing checks that the new type can read the stored values.
+	// The codec stays. Nothing checks that the new type can read the stored values.
 	ResetFormat bool
 }
 

@@ -13,7 +13,6 @@ import (
 //
 // A key has 1 to 256 printable bytes, and a value has at most 1 MiB. Every node holds all custom
 // data in memory, so the total is limited to 4,096 keys and 32 MiB. SetCustomData copies the value.
-// The key "replica/offsets" is reserved: setting or deleting it fails with ErrInvalid.
 // See Admin for the other errors.
 func (c *ClusterKit) SetCustomData(ctx context.Context, key string, value []byte) error {
 	return c.node.Operate(ctx, fsm.PutData{Key: key, Value: value})

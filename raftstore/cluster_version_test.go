@@ -30,7 +30,7 @@ func wantIncompatible(t *testing.T, err error) {
 func TestReadIdentity_RefusesNewerClusterVersionUnchanged(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), identityFile)
-	content := fmt.Sprintf(`{"format":2,"cluster_version":%d,"field_of_that_version":true}`, futureVersion)
+	content := fmt.Sprintf(`{"format":3,"cluster_version":%d,"field_of_that_version":true}`, futureVersion)
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -124,8 +124,8 @@ func TestApply_UnsupportedClusterVersionStopsNode(t *testing.T) {
 		}
 		wantIncompatible(t, m.store.Err())
 		published, stored := m.store.Topology().ClusterVersion, m.id.ClusterVersion()
-		if published != 1 || stored != 1 {
-			t.Errorf("the node published version %d and stored %d, want 1", published, stored)
+		if want := version.FirstCluster; published != want || stored != want {
+			t.Errorf("the node published version %d and stored %d, want %d", published, stored, want)
 		}
 		m.crash()
 

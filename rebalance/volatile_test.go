@@ -35,7 +35,7 @@ func TestVolatile_LostPartitionStartsEmpty(t *testing.T) {
 			sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
 			if test.replaced {
 				n.UUID = "new"
-				sim.apply(fsm.RegisterNode{Node: n, AbandonsVolatile: true})
+				sim.apply(fsm.RegisterNode{Node: n})
 			}
 			for _, sim.now = range []time.Duration{0, promotionDelay, healAfter, time.Hour} {
 				sim.converge()

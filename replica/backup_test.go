@@ -130,7 +130,7 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 		}
 		longKey := strings.Repeat("k", MaxKeyBytes+1)
 		for want, chunk := range map[string]string{
-			"format version 3":  changed(func(c *tablebackup.Chunk) { c.Format = 3 }),
+			"format version 4":  changed(func(c *tablebackup.Chunk) { c.Format = 4 }),
 			"replaces keys":     changed(func(c *tablebackup.Chunk) { c.Parts[1].Repeats = true }),
 			"another type":      changed(func(c *tablebackup.Chunk) { c.Catalog.Tables[0].Format = otherFormat }),
 			"out of range":      changed(func(c *tablebackup.Chunk) { c.Revision = 1<<64 - 1 }),
@@ -145,7 +145,7 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 			}
 		}
 		dryRun := changed(func(c *tablebackup.Chunk) { c.Restore.DryRun = true })
-		for _, chunk := range []string{dryRun, `{"format":1}`} {
+		for _, chunk := range []string{dryRun, `{"format":3}`} {
 			if offsets := node.Kit.Snapshot().Offsets; offsets.Revision != 0 {
 				t.Errorf("a refused or checked chunk has set the offsets %+v", offsets)
 			}

@@ -1,9 +1,6 @@
 package replica
 
 import (
-	"fmt"
-	"maps"
-	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -13,10 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
 // deployLab is a cluster whose nodes may run different programs.
@@ -169,68 +163,5 @@ func TestDeploy_AClientNoticesAnotherCodecUnderTheSameName(t *testing.T) {
 		recreate(Options{Codec: JSON})
 		wantError(l.T, stock.Set(l.ctx, "tea", 3), ErrTableDropped)
 		wantError(l.T, stock.Set(l.ctx, "tea", 3), ErrTypeMismatch)
-	})
-}
-
-func TestDeploy_AdoptsTheTablesOfOlderDataDirs(t *testing.T) {
-	t.Parallel()
-	archive, err := os.ReadFile(filepath.Join(releasesDir, "0.1.0.tar.gz"))
-	must(t, err)
-	var ordersCodec Codec
-	declare := func(node *clusterkit.ClusterKit) releaseTables {
-		tables := releaseTables{notes: declareSmallNotes(node)}
-		if ordersCodec != nil {
-			tables.orders = New[releaseOrder](node, "orders", Options{Codec: ordersCodec})
-		}
-		return tables
-	}
-	lab.Run(t, 0, false, declare, func(l *releaseLab) {
-		extractDataDirs(l.T, archive, filepath.Dir(l.Dir(1)))
-		for i := 1; i <= releaseNodes; i++ {
-			l.Start(i)
-		}
-		l.Healthy()
-		adopted := l.Running()[3].Kit.Snapshot()
-		if adopted.Table("orders") == nil || adopted.DeclaringNodes("orders") != nil {
-			l.T.Fatal("the catalog does not have orders as an undeclared table")
-		}
-
-		l.Stop(3)
-		ordersCodec = JSON
-		wantErrorText(l.T, l.Try(3), "sampled values")
-		ordersCodec = CBOR
-		l.Start(3)
-		checkGroup(l.T, l.Running()[3].App, inPebble)
-		_, err := os.Stat(filepath.Join(server.Dir(l.Dir(3)), "adopted"))
-		must(l.T, err)
-		if format, err := os.ReadFile(filepath.Join(server.Dir(l.Dir(3)), "format")); string(format) != "3\n" {
-			l.T.Errorf("got the format %q, %v; an older build would open the store", format, err)
-		}
-	})
-}
-
-func TestSample_FindsTablesInStorageAndInTheLog(t *testing.T) {
-	runAPI(t, apiConfig{}, func(l *apiLab) {
-		a, key := l.on(1), l.keyOn(1)
-		numbers := make(map[string]int)
-		for i := range 100 {
-			numbers[fmt.Sprintf("{%s}%d", key, i)] = i
-		}
-		must(l.T, a.numbers.SetMany(l.ctx, numbers), a.texts.Set(l.ctx, key, "after the numbers"))
-		l.disks[2].stuck.Store(true)
-		var uncommitted sync.WaitGroup
-		uncommitted.Go(func() { must(l.T, a.blobs.Set(l.ctx, key, nil)) })
-		synctest.Wait()
-
-		local := a.numbers.service.Server()
-		var sample *engine.Sample
-		local.Inspect(func(e *engine.Engine) { sample = e.NewSample() })
-		got := make(map[string]int)
-		err := sample.Run(local.Storage(), func(table string, _ []byte) { got[table]++ })
-		if want := map[string]int{"numbers": 64, "texts": 1, "blobs": 1}; err != nil || !maps.Equal(got, want) {
-			l.T.Errorf("got %v, %v; want %v", got, err, want)
-		}
-		l.disks[2].stuck.Store(false)
-		uncommitted.Wait()
 	})
 }

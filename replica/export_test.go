@@ -177,19 +177,3 @@ func TestImport_CountsWallClockTTLsFromTheBackup(t *testing.T) {
 		wantTimeLeft(t, a.tokens, "long", time.Hour)
 	})
 }
-
-func TestImport_AcceptsTheKindsOfVersion1(t *testing.T) {
-	type user struct {
-		ID int `cbor:"1,keyasint"`
-	}
-	declare := func(node *clusterkit.ClusterKit) *Table[user] { return New[user](node, "users", Options{}) }
-	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[user]]) {
-		schema := []byte(`{"codec":"cbor","kinds":{"value":"struct","value.1":"int64"}}`)
-		node := l.Running()[1]
-		for _, name := range []string{"users", "undeclared"} {
-			chunk, err := json.Marshal(map[string]any{"format": 1, "table": name, "schema": schema})
-			must(l.T, err, node.App.service.Import(l.T.Context(), chunk))
-			must(l.T, node.Kit.Snapshot().Table(name).Format.CheckReader(node.App.values.Codec.Format()))
-		}
-	})
-}

@@ -16,20 +16,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-func TestFormats_MatchTheGoldenFiles(t *testing.T) {
-	t.Parallel()
-	golden.JSON(t, "testdata/v1-offsets.json", map[string]topology.Offsets{
-		fsm.LegacyOffsetsKey: {Revision: 1 << 40, Clock: time.Hour},
-	})
-}
 
 // replaceInFile replaces the first occurrence of old, which must exist.
 func replaceInFile(t *testing.T, path, old, replacement string) {
@@ -52,9 +42,9 @@ func TestStart_RefusesANewerDataDirAndChangesNothing(t *testing.T) {
 		}
 		l.Stop(1)
 		for _, change := range []struct{ file, old, newer string }{
-			{"identity.json", `"format": 2`, `"format": 9`},
-			{"identity.json", `"cluster_version": 1`, `"cluster_version": 9`},
-			{"replica/format", "3", "9"},
+			{"identity.json", `"format": 3`, `"format": 9`},
+			{"identity.json", `"cluster_version": 2`, `"cluster_version": 9`},
+			{"replica/format", "4", "9"},
 			{"replica/wal/segment-1.wal", "CKITWAL\n\x01", "CKITWAL\n\x09"},
 		} {
 			path := filepath.Join(dir, change.file)

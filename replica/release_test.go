@@ -89,6 +89,33 @@ func TestReleases_OpenTheirDataDirs(t *testing.T) {
 	}
 }
 
+// The archive has the DataDirs of the last build with cluster version 1, which was never released.
+func TestStart_RefusesAnUnreleasedDataDirAndChangesNothing(t *testing.T) {
+	t.Parallel()
+	archive, err := os.ReadFile("testdata/unreleased.tar.gz")
+	must(t, err)
+	runReleaseLab(t, 0, func(l *releaseLab) {
+		wantRefusal := func(node int, subject string) {
+			before := readTree(l.T, l.Dir(node))
+			err := l.Try(node)
+			wantError(l.T, err, clusterkit.ErrIncompatibleVersion)
+			wantErrorText(l.T, err, subject)
+			wantErrorText(l.T, err, "unreleased build")
+			if !maps.Equal(before, readTree(l.T, l.Dir(node))) {
+				l.T.Errorf("%s: Start has changed the DataDir", subject)
+			}
+		}
+		l.Start(1)
+		l.Healthy()
+		l.Stop(1)
+		replaceInFile(l.T, filepath.Join(l.Dir(1), "replica", "format"), "4", "3")
+		wantRefusal(1, "have format version 3")
+
+		extractDataDirs(l.T, archive, filepath.Dir(l.Dir(1)))
+		wantRefusal(2, "identity.json has format 2")
+	})
+}
+
 // The test runs the generator on every commit, so that it works on the day of a release.
 func TestReleases_WriteDataDirs(t *testing.T) {
 	t.Parallel()

@@ -89,7 +89,7 @@ func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
 		l.Await(time.Second, "the hook for the old epoch", func() bool { return hookEpoch.Load() == before.Epoch })
 
 		err = node.Kit.Write(ctx, "k", func(context.Context, clusterkit.Ownership) error {
-			return node.App.service.Import(ctx, []byte(`{"format":1}`))
+			return node.App.service.Import(ctx, []byte(`{"format":3}`))
 		})
 		if !errors.Is(err, clusterkit.ErrUnknown) {
 			t.Errorf("got %v for a Write during the restore, want ErrUnknown", err)
@@ -111,7 +111,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
 		t, ctx, notes := l.T, l.T.Context(), l.Running()[1].App
 		s := notes.service
-		if err := s.Import(ctx, []byte(`{"format":1}`)); err != nil {
+		if err := s.Import(ctx, []byte(`{"format":3}`)); err != nil {
 			t.Fatal(err)
 		}
 		routes, err := s.DB().Router().Routes(ctx)

@@ -110,7 +110,6 @@ func declareTable[V any](node *clusterkit.ClusterKit, name string, options Optio
 	}
 	return t, s.DeclareTable(service.Declaration{
 		Table:          topology.Table{Name: name, Format: typed.Format(), Options: shared},
-		CheckValue:     typed.CheckValue,
 		HTTP:           t.handler,
 		OnPossibleLoss: options.OnPossibleLoss,
 	})

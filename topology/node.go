@@ -87,7 +87,7 @@ type Node struct {
 	Stores []string `json:",omitempty"`
 	// EnabledStores lists the Stores that the node's data directory records as enabled. It is set only in a
 	// registration request, and is always empty in a Topology.
-	EnabledStores []string `json:"Begun,omitempty"`
+	EnabledStores []string `json:",omitempty"`
 	// Tables has the sorted names of the tables that the node's program declares. The node also serves all other
 	// tables in Topology.Tables.
 	Tables []string `json:",omitempty"`
@@ -118,13 +118,13 @@ type Node struct {
 	WeightSet bool `json:",omitempty"`
 	// RestartTTL is the maximum expected downtime of an announced restart, or 0 if no restart is announced. The node's
 	// next start clears it.
-	RestartTTL time.Duration `json:"Restart,omitempty"`
+	RestartTTL time.Duration `json:",omitempty"`
 	// Flapping reports whether the node has recently failed and returned too often. A flapping node keeps its
 	// replicas, but is a primary only where no other node can be.
 	Flapping bool `json:",omitempty"`
 	// Unreachable reports whether the node is alive but most primaries cannot replicate to it. Such a node is a
 	// primary only where no other node can be. See [Topology.UnreachableNodes].
-	Unreachable bool `json:"Unreached,omitempty"`
+	Unreachable bool `json:",omitempty"`
 	// Impairment is the fault that this incarnation has reported about itself. An impaired node is a primary only where
 	// no other node can be. While its disk is full, it gets no new replicas and loses those that stay out of sync.
 	Impairment Impairment `json:",omitempty"`

@@ -142,7 +142,7 @@ type Move struct {
 	// From is the ID of the source node, and To is the ID of the target node.
 	From, To string
 	// RoleOnly reports whether only the primary role moves, without any data.
-	RoleOnly bool `json:"Role"`
+	RoleOnly bool
 	// Stage is the current stage.
 	Stage MoveStage
 	// Reason is the reason why the move was started.
@@ -273,7 +273,7 @@ type Splitting struct {
 	// Session is the Raft index at which the split started.
 	Session uint64
 	// Remaining is the number of partitions whose primary may still be writing.
-	Remaining int `json:"Left"`
+	Remaining int
 }
 
 // IsSplit reports whether the move is part of a split.

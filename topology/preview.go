@@ -16,7 +16,7 @@ type Scenario struct {
 type PlannedMove struct {
 	Partition string // partition ID
 	From, To  string
-	RoleOnly  bool `json:"Role"`
+	RoleOnly  bool
 	Reason    MoveReason
 }
 

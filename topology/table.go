@@ -23,8 +23,7 @@ const (
 type Table struct {
 	// Name has 1 to 128 printable bytes of UTF-8.
 	Name string `json:"name"`
-	// Format has every field that any declaration has had, because stored values may still contain it. It is zero
-	// for a table that a node has found in an older DataDir, until a node declares that table.
+	// Format has every field that any declaration has had, because stored values may still contain it.
 	Format TableFormat `json:"format,omitzero"`
 	// FormatID is a hash of the Format with which the table was created. It never changes. A client uses it
 	// to detect that the table was dropped and created again with another type.
@@ -92,12 +91,8 @@ func (t *Topology) DeclaringNodes(table string) []string {
 }
 
 // CheckReader returns an error if a program with the given format would misread values that are stored in format f.
-// The error has both settings. Added fields, removed fields and wider integers are harmless. Any program may read
-// a format without a codec.
+// The error has both settings. Added fields, removed fields and wider integers are harmless.
 func (f TableFormat) CheckReader(program TableFormat) error {
-	if f.Codec == "" {
-		return nil
-	}
 	if f.Codec != program.Codec {
 		return fmt.Errorf("the table uses the codec %q, but this program uses %q", f.Codec, program.Codec)
 	}

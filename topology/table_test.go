@@ -22,7 +22,6 @@ func TestTableFormat_CheckReader(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ name, recorded, program, want string }{
 		{"equal", "cbor value=int64", "cbor value=int64", ""},
-		{"adopted", "", "json value=int64", ""},
 		{"codec", "cbor value=int64", "json value=int64", `"cbor", but this program uses "json"`},
 		{"kind", "cbor value.A=int64", "cbor value.A=string", "value.A is int64 in the table, but string"},
 		{"added and removed", "cbor value.A=bool value.B=bool", "cbor value.B=bool value.C=bool", ""},

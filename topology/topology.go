@@ -52,8 +52,7 @@ type Topology struct {
 	Config Config `json:"config"`
 	// Hash names the algorithm that maps keys to partitions.
 	Hash string `json:"hash"`
-	// InitialPartitions is the partition count at bootstrap. It never changes. In a cluster that was bootstrapped
-	// before this field existed, it is the largest odd divisor of the partition count.
+	// InitialPartitions is the partition count at bootstrap. It never changes.
 	InitialPartitions int `json:"initial_partitions,omitempty"`
 	// Buckets is the number of groups in which tables store their keys. It is InitialPartitions times a power of two,
 	// and at least the partition count. It never changes while a node declares [TableStore], so it limits the splits
@@ -80,7 +79,7 @@ type Topology struct {
 	Pause *Pause `json:"pause,omitempty"`
 	// ResumedAt is the Raft index at which the last pause ended. Node failures before this index cannot trigger
 	// another mass-failure pause.
-	ResumedAt uint64 `json:"resumed,omitempty"`
+	ResumedAt uint64 `json:"resumed_at,omitempty"`
 	// Splitting is non-nil while a split is in progress.
 	Splitting *Splitting `json:"splitting,omitempty"`
 	// SplitAt is the Raft index at which the last split completed. A Partition from an earlier version covers a
@@ -239,7 +238,7 @@ func (t *Topology) HighestClusterVersion() int {
 	}
 	highest := maxClusterVersion
 	for _, n := range t.Nodes {
-		highest = min(highest, max(n.MaxClusterVersion, 1))
+		highest = min(highest, max(n.MaxClusterVersion, t.ClusterVersion))
 	}
 	return highest
 }

@@ -50,7 +50,7 @@ func startBackupNode(t *testing.T) *backupNode {
 			defer n.mu.Unlock()
 			n.writes = append(n.writes, r.URL.Path+" "+key+string(chunk.Store)+string(chunk.Data))
 		case r.URL.Path == "/data" && key == "":
-			response = `{"keys":[{"key":"flag"},{"key":"replica/offsets"}]}`
+			response = `{"keys":[{"key":"flag"}]}`
 		}
 		respondWith(http.StatusOK, "application/json", response)(w, r)
 	}
@@ -89,7 +89,7 @@ func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
 	}
 	for content, writes := range map[string][]string{
 		strings.Replace(backup, `"two"`, `"too"`, 1):           nil,
-		strings.Replace(backup, `"format":1`, `"format":2`, 1): nil,
+		strings.Replace(backup, `"format":2`, `"format":3`, 1): nil,
 
 		backup: {"/backup/begin ", "/data flag", `/backup "fake""one"`, `/backup "fake""two"`},
 	} {

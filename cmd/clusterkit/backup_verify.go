@@ -21,12 +21,10 @@ type verifyBackupCmd struct {
 
 // backupDocument is the output of "clusterkit verify-backup --json".
 type backupDocument struct {
-	ClusterID string    `json:"cluster_id"`
-	Created   time.Time `json:"created,omitzero"`
-	SHA256    string    `json:"sha256"`
-	// WholeTransactions is false for the tables of an earlier build.
-	WholeTransactions bool `json:"whole_transactions"`
-	CustomDataKeys    int  `json:"custom_data_keys"`
+	ClusterID      string    `json:"cluster_id"`
+	Created        time.Time `json:"created"`
+	SHA256         string    `json:"sha256"`
+	CustomDataKeys int       `json:"custom_data_keys"`
 	// Stores has the number of chunks of each of the application's own stores.
 	Stores map[string]int             `json:"stores"`
 	Tables []tablebackup.TableSummary `json:"tables"`
@@ -49,8 +47,8 @@ func (c *verifyBackupCmd) Run(e *env) error {
 	}
 	document := backupDocument{
 		ClusterID: backup.header.ClusterID, Created: backup.header.Created, SHA256: backup.checksum,
-		WholeTransactions: backup.tables.Format != 1, CustomDataKeys: len(backup.header.Data),
-		Stores: backup.storeChunks, Tables: backup.tables.Tables(),
+		CustomDataKeys: len(backup.header.Data),
+		Stores:         backup.storeChunks, Tables: backup.tables.Tables(),
 	}
 	if c.wantsJSON() {
 		return printJSON(e.stdout, document)
@@ -59,17 +57,11 @@ func (c *verifyBackupCmd) Run(e *env) error {
 }
 
 func (d *backupDocument) print(out io.Writer) error {
-	created := "unknown"
-	if !d.Created.IsZero() {
-		created = d.Created.Format(time.RFC3339)
-	}
+	created := d.Created.Format(time.RFC3339)
 	safePrintf(out, "The backup is intact.\n")
 	safePrintf(out, "cluster      %s\ncreated      %s\ncustom data  %d keys\n", d.ClusterID, created, d.CustomDataKeys)
 	for _, store := range sortedKeys(d.Stores) {
 		safePrintf(out, "store        %s, %d chunks\n", store, d.Stores[store])
-	}
-	if !d.WholeTransactions {
-		safePrintf(out, "An earlier build has written the backup, so it may hold parts of transactions.\n")
 	}
 	return printBackupTables(out, d.Tables)
 }
@@ -81,7 +73,7 @@ func printBackupTables(out io.Writer, tables []tablebackup.TableSummary) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	safePrintf(w, "\nTABLE\tCODEC\tKEYS\tSIZE\tTTL\tWALL CLOCK\tPRIMARY ONLY\n")
 	for _, t := range tables {
-		safePrintf(w, "%s\t%s\t%d\t%s\t%v\t%t\t%t\n", t.Name, cmp.Or(t.Format.Codec, "unknown"), t.Keys,
+		safePrintf(w, "%s\t%s\t%d\t%s\t%v\t%t\t%t\n", t.Name, t.Format.Codec, t.Keys,
 			formatBytes(t.Bytes), t.Options.TTL, t.Options.WallClockTTL, t.Options.PrimaryOnly)
 	}
 	return w.Flush()

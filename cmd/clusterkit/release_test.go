@@ -39,6 +39,24 @@ func TestReleases_RestoreTheirBackups(t *testing.T) {
 	}
 }
 
+func TestRestore_RefusesAnUnreleasedBackupAndChangesNothing(t *testing.T) {
+	t.Parallel()
+	const path = "testdata/unreleased.backup"
+	n := startTableNode(t)
+	before := n.kit.Snapshot()
+	for _, args := range [][]string{{"restore", path, "--addr", n.addr}, {"verify-backup", path}} {
+		code, _, stderr := runCLI(n.ctx, args...)
+		if code == exitOK {
+			t.Errorf("%s accepts the backup", args[0])
+		}
+		wantContains(t, "the error of "+args[0], stderr, "format version 1, but ClusterKit")
+		wantContains(t, "the error of "+args[0], stderr, "unreleased build")
+	}
+	if after := n.kit.Snapshot(); after.Offsets != before.Offsets || len(after.Data) > 0 {
+		t.Errorf("the refused restore has left the offsets %+v and %d keys", after.Offsets, len(after.Data))
+	}
+}
+
 // The test runs the generator on every commit, so that it works on the day of a release.
 func TestReleases_WriteABackup(t *testing.T) {
 	t.Parallel()

@@ -12,7 +12,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -166,11 +165,6 @@ func (r *restoration) checkTables(e *env, file io.ReadSeeker) error {
 // compareOptions adds a note for each existing table that has other options than in the backup.
 func (r *restoration) compareOptions(ctx context.Context) error {
 	if len(r.plan.Tables) == 0 {
-		return nil
-	}
-	if r.backup.tables.Format == 1 {
-		r.notes = append(r.notes, "This older backup has no table options, so a table that it creates has no TTL. "+
-			`Use "clusterkit table alter" to set one.`)
 		return nil
 	}
 	var report api.TableReport
@@ -329,12 +323,11 @@ func describeKeptSettings(cluster, backup topology.Settings) []string {
 // planMetadata returns the metadata keys to restore, or an error if they do not fit with the existing ones. Values
 // that shrink come first, so that no intermediate state exceeds the limit.
 func planMetadata(header backupfile.Header, existing keyListing) ([]string, error) {
-	keys := slices.DeleteFunc(sortedKeys(header.Data), func(key string) bool { return key == fsm.LegacyOffsetsKey })
+	keys := sortedKeys(header.Data)
 	sizes := make(map[string]int)
 	for _, entry := range existing.Keys {
 		sizes[entry.Key] = len(entry.Key) + entry.Bytes
 	}
-	delete(sizes, fsm.LegacyOffsetsKey) // The start of the restore removes it.
 	growth := func(key string) int { return len(key) + len(header.Data[key]) - sizes[key] }
 	slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(growth(a), growth(b)) })
 

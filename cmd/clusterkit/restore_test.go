@@ -39,7 +39,6 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 	t.Parallel()
 	ck := startNode(t, clusterkit.Options{NodeID: "node-1"})
 	addr := ck.Snapshot().Node("node-1").IP
-	const reservedKey = "replica/offsets"
 
 	t.Run("settings and epochs", func(t *testing.T) {
 		before := ck.Snapshot()
@@ -55,28 +54,6 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 		}
 		if epoch := after.Partitions[0].Epoch; epoch < 1<<48 {
 			t.Errorf("the epoch is %d, which the source may have issued", epoch)
-		}
-	})
-	t.Run("reserved key", func(t *testing.T) {
-		data := map[string][]byte{reservedKey: []byte("{}"), "replica/own": {1}}
-		if code, output := restoreHeader(t, addr, backupfile.Header{Data: data}); code != exitOK {
-			t.Fatal(output)
-		}
-		if keys := ck.ListCustomDataKeys(); len(keys) != 1 || keys[0] != "replica/own" {
-			t.Errorf("got the keys %q, want only the application's", keys)
-		}
-		for i, err := range []error{
-			ck.CompareAndSetCustomData(t.Context(), reservedKey, 0, nil),
-			ck.SetCustomData(t.Context(), reservedKey, nil),
-			ck.DeleteCustomData(t.Context(), reservedKey),
-		} {
-			if !errors.Is(err, clusterkit.ErrInvalid) {
-				t.Errorf("call %d returns %v, want ErrInvalid", i, err)
-			}
-		}
-		for _, path := range []string{"data", "data/delete"} {
-			_, _, stderr := runCLI(t.Context(), "post", path+"?key="+reservedKey, "--addr", addr)
-			wantContains(t, "the error", stderr, "reserved")
 		}
 	})
 	t.Run("custom data that does not fit", func(t *testing.T) {

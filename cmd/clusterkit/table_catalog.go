@@ -97,7 +97,7 @@ type tableAlterCmd struct {
 	TTL          *time.Duration `name:"ttl" placeholder:"DURATION" help:"Default TTL of later writes, or 0 for none."`
 	PrimaryOnly  *bool          `help:"Acknowledge writes without waiting for the other replicas. Turn it off with =false."`
 	WallClockTTL *bool          `name:"wall-clock-ttl" help:"Make the TTLs of later writes wall-clock deadlines. Turn it off with =false."`
-	ResetFormat  bool           `help:"Forget the recorded type, so that the next node that starts records its own. The codec stays if a node declares the table."`
+	ResetFormat  bool           `help:"Forget the recorded type, so that the next node that starts records its own. The codec stays."`
 }
 
 // Help implements kong.HelpProvider.

@@ -26,8 +26,7 @@ type TableStats struct {
 	Created uint64 `json:"created"`
 	// DeclaredBy has the sorted IDs of the nodes that declare the table, including those that are down.
 	DeclaredBy []string `json:"declared_by"`
-	// Codec is the name of the encoding of the values. It is "" for a table from an older DataDir that no node
-	// has declared since.
+	// Codec is the name of the encoding of the values.
 	Codec string `json:"codec"`
 	// TTLSeconds is the default TTL of the keys, or 0 if they do not expire.
 	TTLSeconds float64 `json:"ttl_seconds"`

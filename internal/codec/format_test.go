@@ -75,9 +75,3 @@ func TestCompatible_ComparesTagsThatChangeTheEncoding(t *testing.T) {
 		wantError(t, mustFor[tagged](t, c).Compatible(mustFor[plain](t, c).Schema()), ErrTypeMismatch)
 	}
 }
-
-func TestCheckValue_RefusesAnUnrelatedStruct(t *testing.T) {
-	stored := encode(t, CBOR, struct{ A, B int }{})
-	wantError(t, mustFor[struct{ B, C int }](t, CBOR).CheckValue(stored), nil)
-	wantError(t, mustFor[struct{ C int }](t, CBOR).CheckValue(stored), ErrTypeMismatch)
-}

@@ -310,18 +310,3 @@ func (t *Typed[V]) Compatible(other []byte) (err error) {
 func (t *Typed[V]) Format() topology.TableFormat {
 	return topology.TableFormat{Codec: t.schema.Codec, Kinds: t.schema.Kinds}
 }
-
-// CheckValue returns the error that Decode would return. It also refuses a stored struct if V has none of its fields.
-func (t *Typed[V]) CheckValue(data []byte) error {
-	if _, err := t.Decode(data); err != nil || t.shape == nil || t.shape.kind != kindStruct {
-		return err
-	}
-	var err error
-	for key := range t.format.splitMap(data) {
-		if _, known := t.shape.fields[key]; known {
-			return nil
-		}
-		err = fmt.Errorf("%w: the type has none of the stored fields", ErrTypeMismatch)
-	}
-	return err
-}

@@ -155,7 +155,7 @@ func (r *registration) submit(ctx context.Context) error {
 	record.Workloads = m.workloads.list()
 	result, err := m.propose(ctx, fsm.RegisterNode{
 		Node: record, ReportsPositions: m.positions.isSet(), Leaving: r.leaveRequested,
-		Bootstraps: m.joiner.MayBootstrap(), AbandonsVolatile: true, Tables: m.declarations,
+		Bootstraps: m.joiner.MayBootstrap(), Tables: m.declarations,
 	})
 	if r.leaveRequested && errors.Is(cmp.Or(err, result.Err()), topology.ErrNotFound) {
 		return ErrLeft // The cluster has removed the record, so the node must not join as a new one.

@@ -16,8 +16,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Version is the value of Chunk.Format that an export writes. Parse also reads version 1, which has no snapshots.
-const Version = 2
+// Version is the value of Chunk.Format. Only unreleased builds wrote versions 1 and 2.
+const Version = 3
 
 // Chunk is one response of an export, or one request of a restore.
 type Chunk struct {
@@ -41,7 +41,7 @@ type Catalog struct {
 
 // Snapshot identifies the state of all tables in one partition.
 type Snapshot struct {
-	// ID is random. It is 0 in version 1.
+	// ID is random.
 	ID uint64 `json:"id"`
 	// Partition is an index below Count, the number of partitions at that time.
 	Partition int `json:"partition"`
@@ -79,52 +79,19 @@ type Restore struct {
 	BackupTime time.Time `json:"backup_time,omitzero"`
 }
 
-// version1Fields are the fields that only a chunk of version 1 has. It holds some entries of one table.
-type version1Fields struct {
-	Table   string `json:"table"`
-	Schema  []byte `json:"schema"`
-	Entries []struct {
-		Key       []byte        `json:"key"`
-		Value     []byte        `json:"value"`
-		TTL       time.Duration `json:"ttl"`
-		Remaining time.Duration `json:"remaining"`
-	} `json:"entries"`
-}
-
-// Parse decodes a chunk. It converts the content of version 1, and leaves its Format. The error is
-// version.ErrIncompatible for an unknown version.
+// Parse decodes a chunk. The error is version.ErrIncompatible if it has another version.
 func Parse(data []byte) (*Chunk, error) {
-	var decoded struct {
-		Chunk
-		version1Fields
-	}
-	err := json.Unmarshal(data, &decoded)
+	var chunk Chunk
+	err := json.Unmarshal(data, &chunk)
 	// Another version may have other types. Unmarshal still decodes the fields that fit.
-	if err == nil || decoded.Format != 0 {
-		supported := version.Range{Min: 1, Max: Version}
-		if err := supported.Check("the backup's tables have format version", decoded.Format); err != nil {
+	if err == nil || chunk.Format != 0 {
+		const subject = "the backup's tables have format version"
+		if err := version.Only(Version).CheckStored(subject, chunk.Format); err != nil {
 			return nil, err
 		}
-	}
-	if err == nil && decoded.Format == 1 && decoded.Table != "" {
-		err = decoded.convertTo(&decoded.Chunk)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the chunk is not from a backup of tables: %w", err)
 	}
-	return &decoded.Chunk, nil
-}
-
-func (old *version1Fields) convertTo(chunk *Chunk) error {
-	table := topology.Table{Name: old.Table}
-	if err := json.Unmarshal(old.Schema, &table.Format); err != nil {
-		return err
-	}
-	var packer Packer
-	for _, e := range old.Entries {
-		packer.Add(Entry{Table: old.Table, Key: e.Key, Value: e.Value, TTL: e.TTL, Remaining: e.Remaining})
-	}
-	chunk.Catalog = &Catalog{Tables: []topology.Table{table}}
-	chunk.Parts = []Part{{Last: true, Entries: packer.Bytes()}}
-	return nil
+	return &chunk, nil
 }

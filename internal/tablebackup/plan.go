@@ -66,7 +66,7 @@ func (p *Plan) Begin(dryRun bool) *Chunk {
 		catalog.Tables = append(catalog.Tables, table.Table)
 	}
 	return &Chunk{
-		Format: p.summary.Format, Revision: p.summary.revision, Clock: p.summary.clock, Catalog: catalog,
+		Format: Version, Revision: p.summary.revision, Clock: p.summary.clock, Catalog: catalog,
 		Restore: Restore{Targets: p.targets, Overwrite: p.options.Overwrite, DryRun: dryRun, KeepTokens: p.renames()},
 	}
 }

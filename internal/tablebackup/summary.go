@@ -27,9 +27,6 @@ type TableSummary struct {
 // Summary describes an export. Its memory does not depend on the number of keys. Call Add for all chunks in order,
 // and only then the other methods. It is not safe for concurrent use.
 type Summary struct {
-	// Format is the version of the chunks, or 0 if there are none.
-	Format int
-
 	revision uint64
 	clock    time.Duration
 	tables   map[string]topology.Table
@@ -54,7 +51,6 @@ func NewSummary() *Summary {
 
 // Add reads the next chunk. It returns an error if an entry is malformed.
 func (s *Summary) Add(chunk *Chunk) error {
-	s.Format = chunk.Format
 	s.revision = max(s.revision, chunk.Revision)
 	s.clock = max(s.clock, chunk.Clock)
 	if catalog := chunk.Catalog; catalog != nil {

@@ -1,13 +1,16 @@
 package tablebackup
 
 import (
+	"errors"
 	"os"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -38,7 +41,7 @@ func TestChunk_MatchesTheGoldenFile(t *testing.T) {
 		Name: "notes", Format: topology.TableFormat{Codec: "raw", Kinds: map[string]string{"value": "string"}},
 		Options: topology.TableOptions{TTL: time.Minute, PrimaryOnly: true, WallClockTTL: true}, Created: 2,
 	}
-	golden.JSON(t, "testdata/v2-chunk.json", Chunk{
+	golden.JSON(t, "testdata/v3-chunk.json", Chunk{
 		Format: Version, Revision: 9, Clock: time.Hour,
 		Catalog: &Catalog{Tables: []topology.Table{table}, Dropped: []topology.DroppedTable{{Name: "old", Index: 3}}},
 		Parts: []Part{{
@@ -48,17 +51,16 @@ func TestChunk_MatchesTheGoldenFile(t *testing.T) {
 	})
 }
 
-func TestParse_ConvertsVersion1(t *testing.T) {
-	data, err := os.ReadFile("testdata/v1-chunk.json")
+func TestParse_RefusesUnreleasedVersions(t *testing.T) {
+	data, err := os.ReadFile("testdata/v2-chunk.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := &Chunk{
-		Format: 1, Revision: 9, Clock: time.Hour, Catalog: &Catalog{Tables: []topology.Table{{Name: "notes"}}},
-		Parts: []Part{{Last: true, Entries: pack(sampleEntries[0])}},
-	}
-	if got, err := Parse(data); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, %v", got, err)
+	for _, chunk := range [][]byte{data, []byte(`{"format":1,"table":"notes"}`)} {
+		_, err := Parse(chunk)
+		if !errors.Is(err, version.ErrIncompatible) || !strings.Contains(err.Error(), "unreleased build") {
+			t.Errorf("%.20q: got %v, want a refusal", chunk, err)
+		}
 	}
 }
 

@@ -20,6 +20,14 @@ func (r Range) Check(subject string, found int) error {
 	return fmt.Errorf("%w: %s", ErrIncompatible, r.Refusal(subject, found))
 }
 
+// CheckStored is like Check, for a stored format whose versions below the range were never released.
+func (r Range) CheckStored(subject string, found int) error {
+	if 0 < found && found < r.Min {
+		return fmt.Errorf("%w: %s", ErrIncompatible, r.RefusalOfUnreleased(subject, found))
+	}
+	return r.Check(subject, found)
+}
+
 // Negotiate returns the highest version that both this release and a peer support. If there is none, the error is
 // ErrIncompatible with the text of Mismatch.
 func (r Range) Negotiate(protocol string, peer Range) (int, error) {

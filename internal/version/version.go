@@ -9,8 +9,11 @@ import "fmt"
 // Release is the semantic version of this source tree, without the leading "v".
 const Release = "0.1.0"
 
+// FirstCluster is the cluster version of release 0.1.0. Only unreleased builds had version 1.
+const FirstCluster = 2
+
 // Cluster returns the cluster versions that this release supports. docs/upgrades.md says when they change.
-func Cluster() Range { return Range{Min: 1, Max: maxCluster} }
+func Cluster() Range { return Range{Min: FirstCluster, Max: maxCluster} }
 
 // A Range is a closed interval of versions. Versions start at 1, so the zero Range contains no valid version.
 type Range struct {
@@ -42,4 +45,12 @@ func (r Range) RefusalBy(release, subject string, found int) string {
 		advice = "use an older release of ClusterKit that supports it, and upgrade from there"
 	}
 	return fmt.Sprintf("%s %d, but ClusterKit %s supports %v; %s", subject, found, release, r, advice)
+}
+
+// RefusalOfUnreleased is like Refusal, for a version that only builds from before the first release have written.
+// No release reads such data, so there is no upgrade to recommend.
+func (r Range) RefusalOfUnreleased(subject string, found int) string {
+	return fmt.Sprintf("%s %d, but ClusterKit %s supports %v; no release reads the data of an unreleased build: "+
+		"run the build that wrote it, and copy the data into a new cluster with your program",
+		subject, found, Release, r)
 }

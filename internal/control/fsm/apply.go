@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -172,14 +173,11 @@ func (c Bootstrap) apply(d *draft) Outcome {
 		return invalid(err.Error())
 	}
 	d.next.ClusterID = c.ClusterID
-	d.next.ClusterVersion = max(c.ClusterVersion, 1)
+	d.next.ClusterVersion = orFirstVersion(c.ClusterVersion)
 	d.next.Config = c.Config
 	d.next.Config.Buckets = 0
 	d.next.InitialPartitions = c.Config.PartitionCount
-	d.next.Buckets = c.Config.Buckets
-	if c.Config.Buckets == 0 {
-		deriveBuckets(&d.next)
-	}
+	d.next.Buckets = cmp.Or(c.Config.Buckets, DefaultBuckets(c.Config.PartitionCount))
 	d.next.Hash = c.Hash
 	d.next.Partitions = make([]*topology.Partition, c.Config.PartitionCount)
 	for i := range d.next.Partitions {

@@ -56,9 +56,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 		if old.State != topology.NodeDown {
 			return invalid("node id " + n.ID + " is in use at " + old.RaftAddr)
 		}
-		if c.AbandonsVolatile {
-			d.abandonSoleReplicas(old.ID)
-		}
+		d.abandonSoleReplicas(old.ID)
 		d.removeAllReplicas(old.ID, false)
 	case n.Incarnation < old.Incarnation:
 		return conflict("a higher incarnation is registered")

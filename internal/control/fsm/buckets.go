@@ -6,34 +6,17 @@ const (
 	// A scan that misses the cache seeks in every bucket, so the default has no more than the splits need.
 	minDefaultBuckets = 256
 	defaultSplits     = 4 // the number of splits for which the default leaves room
-	// minDerivedBuckets was the minimum when clusters did not record their buckets. Stored keys depend on it.
-	minDerivedBuckets = 1024
 )
 
 // DefaultBuckets returns the default of Config.Buckets for a partition count from 1 to MaxPartitions. It doubles the
 // count until the result is at least 256 and allows four splits, or until another doubling would exceed MaxBuckets.
-func DefaultBuckets(partitions int) int { return bucketsFor(partitions, minDefaultBuckets) }
-
-func bucketsFor(partitions, minimum int) int {
-	target := max(minimum, partitions<<defaultSplits)
+func DefaultBuckets(partitions int) int {
+	target := max(minDefaultBuckets, partitions<<defaultSplits)
 	buckets := max(partitions, 1)
 	for buckets < target && 2*buckets <= topology.MaxBuckets {
 		buckets *= 2
 	}
 	return buckets
-}
-
-// deriveBuckets sets InitialPartitions and Buckets in a topology from a log or snapshot that does not record them.
-//
-// One node may replay the log from the bootstrap, while another restores a snapshot from after a split. Both must
-// reach the same values. The values therefore depend on the odd factor of the partition count, which splits preserve.
-func deriveBuckets(t *topology.Topology) {
-	odd := t.Config.PartitionCount
-	for odd > 0 && odd%2 == 0 {
-		odd /= 2
-	}
-	t.InitialPartitions = odd
-	t.Buckets = max(bucketsFor(odd, minDerivedBuckets), t.Config.PartitionCount)
 }
 
 // checkBuckets verifies that splits lead from InitialPartitions to the partition count, and from there to Buckets.

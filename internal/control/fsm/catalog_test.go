@@ -88,7 +88,7 @@ func TestCatalog_RemembersFieldsUntilTheFormatIsReset(t *testing.T) {
 	c.want(OutcomeChanged, c.start("a"))
 	c.want(OutcomeChanged, c.start("b"))
 	c.want(OutcomeChanged, AlterTable{Name: "users", ResetFormat: true})
-	c.want(OutcomeChanged, c.start("a", usersTable("json", "")))
+	c.want(OutcomeInvalid, c.start("a", usersTable("json", "")))
 }
 
 func TestCatalog_DropsOnlyUndeclaredTables(t *testing.T) {
@@ -102,7 +102,6 @@ func TestCatalog_DropsOnlyUndeclaredTables(t *testing.T) {
 	c.want(OutcomeChanged, c.start("a"))
 	c.want(OutcomeChanged, DropTable{Name: "users", Created: created})
 
-	c.want(OutcomeChanged, c.start("b", TableDeclaration{Name: "users"})) // The node still has old keys.
 	c.want(OutcomeNotFound, DropTable{Name: "users"})
 	c.want(OutcomeChanged, CreateTable{Name: "users", Format: usersTable("json", "").Format})
 	c.want(OutcomeConflict, DropTable{Name: "users", Created: created})
@@ -132,19 +131,22 @@ func TestCatalog_NeverRegistersProgramsThatConflict(t *testing.T) {
 		programs := make(map[string]TableDeclaration)
 		for range 20 {
 			id := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "node")
-			users := usersTable(rapid.SampledFrom([]string{"", "cbor", "json"}).Draw(t, "codec"),
+			users := usersTable(rapid.SampledFrom([]string{"cbor", "json"}).Draw(t, "codec"),
 				rapid.SampledFrom([]string{"", "int64", "string"}).Draw(t, "kind"))
-			switch rapid.IntRange(0, 3).Draw(t, "command") {
+			switch rapid.IntRange(0, 4).Draw(t, "command") {
 			case 0:
 				c.apply(DropTable{Name: "users"})
 			case 1:
 				c.apply(CreateTable{Name: "users", Format: users.Format})
+			case 2:
+				c.apply(c.start(id))
+				delete(programs, id)
 			default:
 				if c.apply(c.start(id, users)).Changed() {
 					programs[id] = users
 				}
 			}
-			if a, b := programs["a"].Format, programs["b"].Format; b.Codec != "" && a.CheckReader(b) != nil {
+			if a, b := programs["a"].Format, programs["b"].Format; len(programs) == 2 && a.CheckReader(b) != nil {
 				t.Fatalf("the nodes run with %v and %v", a, b)
 			}
 		}

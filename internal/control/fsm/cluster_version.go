@@ -80,5 +80,13 @@ func checkClusterVersion(t *topology.Topology, report reportFunc) {
 
 // clusterVersions returns the range of cluster versions that the node supports.
 func clusterVersions(n *topology.Node) version.Range {
-	return version.Range{Min: max(n.MinClusterVersion, 1), Max: max(n.MaxClusterVersion, 1)}
+	return version.Range{Min: orFirstVersion(n.MinClusterVersion), Max: orFirstVersion(n.MaxClusterVersion)}
+}
+
+// orFirstVersion returns v, or the version of the first release if v is not set.
+func orFirstVersion(v int) int {
+	if v < 1 {
+		return version.FirstCluster
+	}
+	return v
 }

@@ -17,9 +17,6 @@ import (
 // format of that version. Every released format must stay decodable, because a log keeps its older entries;
 // testdata/log has samples.
 
-// firstClusterVersion is the cluster version of release 0.1.0. Its bodies are plain JSON.
-const firstClusterVersion = 1
-
 // An encoding converts between JSON and the body of an entry or snapshot.
 type encoding struct {
 	pack, unpack func([]byte) ([]byte, error)
@@ -54,7 +51,7 @@ type wireCommand struct {
 
 // EncodeEntry encodes e in the format of the first cluster version, which every release can decode. A node sends its
 // proposals to the leader in this format, because it may not know the cluster's version.
-func EncodeEntry(e Entry) ([]byte, error) { return EncodeEntryAt(firstClusterVersion, e) }
+func EncodeEntry(e Entry) ([]byte, error) { return EncodeEntryAt(version.FirstCluster, e) }
 
 // EncodeEntryAt encodes e for the Raft log of a cluster with the given version, which is 0 before the bootstrap.
 // It fails if the ID is invalid, a command is nil, or the JSON would exceed MaxEntryBytes.
@@ -114,31 +111,31 @@ func DecodeEntry(b []byte) (Entry, error) {
 
 // commandsByKind maps the name of each command in the Raft log to its zero value. The names must never change.
 var commandsByKind = map[string]Command{
-	"found":           Bootstrap{},
-	"register_node":   RegisterNode{},
-	"tell_positions":  ReportPositions{},
-	"fail_node":       FailNode{},
-	"fail_nodes":      FailNodes{},
-	"place":           Place{},
-	"move_start":      MoveStart{},
-	"move_settle":     MoveSettle{},
-	"move_abort":      MoveAbort{},
-	"ack":             Ack{},
-	"set_intent":      SetIntent{},
-	"set_weight":      SetWeight{},
-	"expect_restart":  ExpectRestart{},
-	"remove_node":     RemoveNode{},
-	"set_flapping":    SetFlapping{},
-	"pause_moves":     PauseMoves{},
-	"resume_moves":    ResumeMoves{},
-	"reset_replica":   ResetReplica{},
-	"mark_replica":    MarkReplica{},
-	"end_rebalance":   EndRebalance{},
-	"configure":       Configure{},
-	"split":           Split{},
-	"put_data":        PutData{},
-	"delete_data":     DeleteData{},
-	"promote_replica": PromoteReplica{},
+	"bootstrap":        Bootstrap{},
+	"register_node":    RegisterNode{},
+	"report_positions": ReportPositions{},
+	"fail_node":        FailNode{},
+	"fail_nodes":       FailNodes{},
+	"place":            Place{},
+	"move_start":       MoveStart{},
+	"move_settle":      MoveSettle{},
+	"move_abort":       MoveAbort{},
+	"ack":              Ack{},
+	"set_intent":       SetIntent{},
+	"set_weight":       SetWeight{},
+	"expect_restart":   ExpectRestart{},
+	"remove_node":      RemoveNode{},
+	"set_flapping":     SetFlapping{},
+	"pause_moves":      PauseMoves{},
+	"resume_moves":     ResumeMoves{},
+	"reset_replica":    ResetReplica{},
+	"mark_replica":     MarkReplica{},
+	"end_rebalance":    EndRebalance{},
+	"configure":        Configure{},
+	"split":            Split{},
+	"put_data":         PutData{},
+	"delete_data":      DeleteData{},
+	"promote_replica":  PromoteReplica{},
 
 	"report_impairment":     ReportImpairment{},
 	"raise_cluster_version": RaiseClusterVersion{},
@@ -188,13 +185,10 @@ func DecodeSnapshot(b []byte) (*topology.Topology, error) {
 	}
 	t := &wire.Topology
 	setReceipts(t, wire.Receipts)
-	if t.Bootstrapped() && t.InitialPartitions == 0 && t.Buckets == 0 {
-		deriveBuckets(t)
-	}
 	if err := Check(t); err != nil {
 		return nil, fmt.Errorf("fsm: decode snapshot: %w", err)
 	}
-	if ClusterVersionOf(b) != max(t.ClusterVersion, firstClusterVersion) {
+	if ClusterVersionOf(b) != max(t.ClusterVersion, version.FirstCluster) {
 		return nil, fmt.Errorf("fsm: decode snapshot: it has format version %d, but cluster version %d",
 			ClusterVersionOf(b), t.ClusterVersion)
 	}
@@ -203,7 +197,7 @@ func DecodeSnapshot(b []byte) (*topology.Topology, error) {
 
 // encodeVersioned returns the version byte and the body for the given JSON. what names the value in errors.
 func encodeVersioned(clusterVersion int, what string, body []byte) ([]byte, error) {
-	clusterVersion = max(clusterVersion, firstClusterVersion)
+	clusterVersion = max(clusterVersion, version.FirstCluster)
 	if !decodableVersions().Contains(clusterVersion) {
 		return nil, OutcomeIncompatibleVersion.Errorf("fsm: encode %s: %s",
 			what, decodableVersions().Refusal("the cluster has version", clusterVersion))
@@ -219,7 +213,7 @@ func encodeVersioned(clusterVersion int, what string, body []byte) ([]byte, erro
 
 // decodableVersions returns the cluster versions whose entries and snapshots this release can decode.
 func decodableVersions() version.Range {
-	return version.Range{Min: firstClusterVersion, Max: version.Cluster().Max}
+	return version.Range{Min: version.FirstCluster, Max: version.Cluster().Max}
 }
 
 // decodeVersioned checks the version byte and decodes the body after it into v. what names the value in errors.

@@ -38,12 +38,12 @@ type Command interface {
 
 // Bootstrap creates the cluster, with unplaced partitions and no nodes. It has no effect on an existing cluster.
 //
-// The proposer resolves the default of Config.Buckets. A value of 0 marks an entry that is older than that field.
+// If Config.Buckets is 0, the cluster gets DefaultBuckets.
 type Bootstrap struct {
 	ClusterID string
 	Config    topology.Config
 	Hash      string // name of the algorithm that maps keys to partitions
-	// ClusterVersion is the highest version that the bootstrap node supports. A value below 1 is stored as 1.
+	// ClusterVersion is the highest version that the bootstrap node supports. Default: version.FirstCluster.
 	ClusterVersion int `json:",omitempty"`
 }
 
@@ -76,10 +76,7 @@ type RegisterNode struct {
 	// Bootstraps is true if the node would bootstrap a cluster with an empty DataDir. The node then becomes
 	// Topology.BootstrapNode.
 	Bootstraps bool `json:",omitempty"`
-	// AbandonsVolatile lets a partition start empty if its only replica was on a volatile node with this ID and another
-	// data directory. Nodes always set it. It is false in old log entries.
-	AbandonsVolatile bool `json:",omitempty"`
-	// Tables is sorted by name, and must pass CheckTables. Those with a codec are the ones in Node.Tables.
+	// Tables is sorted by name, and must pass CheckTables. Node.Tables has the same names.
 	Tables []TableDeclaration `json:",omitempty"`
 }
 
@@ -132,7 +129,7 @@ type MoveStart struct {
 	Partition int
 	Version   uint64 // the Partition.Version on which the plan is based
 	From, To  string
-	RoleOnly  bool `json:"Role"`
+	RoleOnly  bool
 	Reason    topology.MoveReason
 }
 

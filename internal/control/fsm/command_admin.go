@@ -35,7 +35,7 @@ type ExpectRestart struct {
 	TTL  time.Duration
 	// Force makes the leader skip its safety check, because the node will stop regardless of the result. The
 	// leader clears the field before it commits the command.
-	Force bool `json:"Anyway,omitempty"`
+	Force bool `json:",omitempty"`
 }
 
 // RemoveNode removes a node that is down or draining from the cluster.
@@ -110,7 +110,7 @@ type PutData struct {
 	Value []byte
 	// IfVersion makes the write a compare-and-swap when it is not nil. It must match the key's current version.
 	// A version of 0 requires that the key does not exist.
-	IfVersion *uint64 `json:"If,omitempty"`
+	IfVersion *uint64 `json:",omitempty"`
 }
 
 // DeleteData deletes one key of the custom data.

@@ -15,18 +15,10 @@ const maxDataKeyBytes = 256
 
 // CheckDataChange returns topology.ErrInvalid if cmd is a change of the custom data that no node may propose.
 func CheckDataChange(cmd Command) error {
-	var key string
-	switch cmd := cmd.(type) {
-	case PutData:
-		if err := validateDatum(cmd.Key, cmd.Value); err != nil {
+	if put, ok := cmd.(PutData); ok {
+		if err := validateDatum(put.Key, put.Value); err != nil {
 			return fmt.Errorf("%w: %w", topology.ErrInvalid, err)
 		}
-		key = cmd.Key
-	case DeleteData:
-		key = cmd.Key
-	}
-	if key == LegacyOffsetsKey {
-		return fmt.Errorf("%w: custom data key %q is reserved: use another key", topology.ErrInvalid, key)
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ type Member struct {
 	Evidence    Evidence
 	// LastExited is the latest incarnation that is known to have exited, through a leave message or closed crash links.
 	// It is at most Incarnation, and 0 if there is none.
-	LastExited uint64 `json:"Gone"`
+	LastExited uint64
 	GossipAddr string // host:port
 	RaftAddr   string // host:port
 	HTTPAddr   string // host:port

@@ -63,25 +63,6 @@ func TestRaiseTokens_RaisesEveryTokenWithAnyClock(t *testing.T) {
 	}
 }
 
-func TestRaiseTokens_AdoptsLegacyOffsetsFromFullCustomData(t *testing.T) {
-	t.Parallel()
-	before := &topology.Topology{ClusterID: "c"}
-	for i := range topology.MaxDataKeys - 1 {
-		before.Data = append(before.Data, &topology.Datum{Key: fmt.Sprintf("%04d", i)})
-	}
-	legacy := topology.Offsets{Revision: 1 << 62, Clock: 5}
-	put := PutData{Key: LegacyOffsetsKey, Value: fmt.Appendf(nil, `{"revision":%d,"clock":5}`, legacy.Revision)}
-	before, _ = Apply(before, 1, Entry{Commands: []Command{put}})
-	if got := OffsetsOf(before); got != legacy {
-		t.Errorf("the offsets after an old log entry are %+v, want %+v", got, legacy)
-	}
-
-	after, _ := Apply(before, 2, Entry{Commands: []Command{RaiseTokens{}}})
-	if got := OffsetsOf(after); got.Revision <= legacy.Revision || got.Clock != legacy.Clock {
-		t.Errorf("the offsets after a restore are %+v, want them above %+v", got, legacy)
-	}
-}
-
 func TestRestoreSettings_NeitherWeakensNorBlocksTheCluster(t *testing.T) {
 	t.Parallel()
 	type settings = topology.Settings

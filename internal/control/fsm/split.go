@@ -20,7 +20,7 @@ type Split struct {
 	Count int
 	// CapableNodes maps the ID of each node whose application can split its data to the node's incarnation. The leader
 	// fills it in. It must include every active node.
-	CapableNodes map[string]uint64 `json:"Able,omitempty"`
+	CapableNodes map[string]uint64 `json:",omitempty"`
 }
 
 func (c Split) apply(d *draft) Outcome {

@@ -20,7 +20,7 @@ import (
 // the record. Invariants:
 //
 //   - Every table in the record of a node is in the catalog. A drop therefore never surprises a node's program.
-//   - The codec of a table does not change while a node declares it.
+//   - The codec of a table never changes.
 //   - A declaration only adds positions to a recorded format. It changes no recorded option.
 
 const (
@@ -28,15 +28,11 @@ const (
 	maxRestoringBytes = 256
 )
 
-// TableDeclaration is a table of a registering node. If it has no codec, the node does not declare the table, but has
-// found its keys in a DataDir from before the catalog.
+// TableDeclaration is a table of a registering node.
 type TableDeclaration struct {
 	Name    string
 	Format  topology.TableFormat  `json:",omitzero"`
 	Options topology.TableOptions `json:",omitzero"`
-	// Unreadable, unless it is empty, says why the program cannot read the values in such a DataDir. The declaration
-	// then cannot be the first one.
-	Unreadable string `json:",omitempty"`
 }
 
 // CreateTable records a table for a restore. If the table exists, it must be able to read values in Format. It then
@@ -61,8 +57,7 @@ type AlterTable struct {
 	TTL          *time.Duration `json:",omitempty"`
 	PrimaryOnly  *bool          `json:",omitempty"`
 	WallClockTTL *bool          `json:",omitempty"`
-	// ResetFormat forgets the recorded type, so that the next node that starts records its own. If no node declares
-	// the table, it also forgets the codec, which an adoption may have recorded wrongly.
+	// ResetFormat forgets the recorded type, so that the next node that starts records its own. The codec stays.
 	ResetFormat bool `json:",omitempty"`
 }
 
@@ -102,9 +97,7 @@ func (c RegisterNode) CheckTables(t *topology.Topology) error {
 func DeclaredNames(tables []TableDeclaration) []string {
 	var names []string
 	for _, table := range tables {
-		if table.Format.Codec != "" {
-			names = append(names, table.Name)
-		}
+		names = append(names, table.Name)
 	}
 	return names
 }
@@ -117,16 +110,13 @@ func (c RegisterNode) isRepeated(t *topology.Topology) bool {
 }
 
 func (c TableDeclaration) check(t *topology.Topology) error {
-	if err := validateTable(c.Name, c.Options); err != nil || c.Format.Codec == "" {
+	if err := validateTable(c.Name, c.Options); err != nil {
 		return err
 	}
 	const advice = "declare the table as before, and copy its values into a table with a new name; " +
 		"docs/catalog.md describes the steps"
 	recorded := t.Table(c.Name)
-	if recorded == nil || recorded.Format.Codec == "" {
-		if c.Unreadable != "" && !t.WasDropped(c.Name) {
-			return fmt.Errorf("table %q: %s: %s", c.Name, c.Unreadable, advice)
-		}
+	if recorded == nil {
 		return nil
 	}
 	if err := recorded.Format.CheckReader(c.Format); err != nil {
@@ -156,32 +146,21 @@ func CheckTableCount(count int) error {
 // recordDeclarations adds the tables of an accepted registration to the catalog.
 func (d *draft) recordDeclarations(declarations []TableDeclaration) {
 	for _, table := range declarations {
-		isLeftOverFromDrop := table.Format.Codec == "" && d.next.WasDropped(table.Name)
-		if !isLeftOverFromDrop {
-			d.recordTable(table.Name, table.Format, table.Options)
-		}
+		d.recordTable(table.Name, table.Format, table.Options)
 	}
 }
 
-// recordTable creates a record, completes one that has no codec, or adds the new positions of a compatible format.
+// recordTable creates a record, or adds the new positions of a compatible format.
 func (d *draft) recordTable(name string, format topology.TableFormat, options topology.TableOptions) Outcome {
-	table := topology.Table{Name: name, FormatID: formatID(format), Options: options, Created: d.index}
+	table := topology.Table{Name: name, Format: format, FormatID: formatID(format), Options: options, Created: d.index}
 	old := d.next.Table(name)
 	if old != nil {
 		table = *old
 	}
-	if format.Codec != "" {
-		if table.Format.Codec == "" {
-			table.Format.Codec = format.Codec
-			if table.Options == (topology.TableOptions{}) { // Otherwise an operator has set them.
-				table.Options = options
-			}
-		}
-		kinds := make(map[string]string)
-		maps.Copy(kinds, format.Kinds)
-		maps.Copy(kinds, table.Format.Kinds)
-		table.Format.Kinds = kinds
-	}
+	kinds := make(map[string]string)
+	maps.Copy(kinds, format.Kinds)
+	maps.Copy(kinds, table.Format.Kinds)
+	table.Format.Kinds = kinds
 	if old != nil && isSameFormat(old.Format, table.Format) {
 		return unchanged("the table is already recorded")
 	}
@@ -223,9 +202,6 @@ func (c CreateTable) Check(t *topology.Topology) error {
 	recorded := t.Table(c.Name)
 	if recorded == nil {
 		return CheckTableCount(len(t.Tables) + 1)
-	}
-	if recorded.Format.Codec == "" {
-		return nil
 	}
 	if err := c.Format.CheckReader(recorded.Format); err != nil {
 		return fmt.Errorf("the backup has another type or codec for table %q: %w: restore it under another name",
@@ -292,9 +268,6 @@ func (c AlterTable) apply(d *draft) Outcome {
 	}
 	if c.ResetFormat {
 		table.Format.Kinds = nil
-		if len(d.next.DeclaringNodes(c.Name)) == 0 {
-			table.Format.Codec = ""
-		}
 	}
 	if err := validateTable(table.Name, table.Options); err != nil {
 		return invalid(err.Error())

@@ -75,27 +75,6 @@ func TestSplit_StopsAtBucketsOnlyWithTables(t *testing.T) {
 	}
 }
 
-func TestBuckets_OldLogAndOldSnapshotAgree(t *testing.T) {
-	c := newCheckedCluster(t, topology.Config{PartitionCount: 96, ReplicationFactor: 1}, 1)
-	c.split()
-	old := *c.topo
-	old.InitialPartitions, old.Buckets = 0, 0
-	encoded, err := EncodeSnapshot(&old)
-	if err != nil {
-		t.Fatal(err)
-	}
-	restored, err := DecodeSnapshot(encoded)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for source, got := range map[string]*topology.Topology{"log": c.topo, "snapshot": restored} {
-		if got.InitialPartitions != 3 || got.Buckets != 1536 {
-			t.Errorf("%s: got %d initial partitions and %d buckets, want 3 and 1536",
-				source, got.InitialPartitions, got.Buckets)
-		}
-	}
-}
-
 func TestCheck_RejectsInvalidTableFields(t *testing.T) {
 	for name, corrupt := range map[string]func(*topology.Topology){
 		"no buckets":         func(t *topology.Topology) { t.Buckets = 0 },

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"encoding/json"
 	"math"
 	"time"
 
@@ -36,25 +35,6 @@ const (
 	reasonRevisionRange = "the revisions would overflow: restore a backup into a new cluster"
 )
 
-// LegacyOffsetsKey is the key of the custom data in which earlier builds kept the offsets, as JSON. Their logs and
-// snapshots may contain it, so Apply accepts it. CheckDataChange refuses new changes.
-const LegacyOffsetsKey = "replica/offsets"
-
-// OffsetsOf returns the offsets that are in effect. It ignores a malformed LegacyOffsetsKey.
-func OffsetsOf(t *topology.Topology) topology.Offsets {
-	datum := t.Datum(LegacyOffsetsKey)
-	var legacy topology.Offsets
-	if datum == nil || json.Unmarshal(datum.Value, &legacy) != nil {
-		return t.Offsets
-	}
-	return topology.Offsets{Revision: legacy.Revision, Clock: legacy.Clock}
-}
-
-func (d *draft) setOffsets(offsets topology.Offsets) {
-	d.next.Offsets = offsets
-	DeleteData{Key: LegacyOffsetsKey}.apply(d)
-}
-
 // RevisionRange returns the first revision of an epoch, and the number of revisions up to that of the next epoch.
 func RevisionRange(offsets topology.Offsets, epoch uint64) (first, size uint64) {
 	size = initialRevisionsPerEpoch
@@ -77,7 +57,7 @@ func (c RaiseTokens) apply(d *draft) Outcome {
 	if !d.next.Bootstrapped() {
 		return conflict(reasonNotBootstrapped)
 	}
-	offsets := OffsetsOf(&d.next)
+	offsets := d.next.Offsets
 	if max(c.Revision, offsets.Revision) > maxRevisionOffset {
 		return invalid(reasonRevisionRange)
 	}
@@ -97,7 +77,7 @@ func (c RaiseTokens) apply(d *draft) Outcome {
 	firstUnused, _ := RevisionRange(offsets, nextEpoch)
 	offsets.Revision = max(revision, firstUnused)
 	offsets.Epoch = max(offsets.Revision/uint64(time.Microsecond), nextEpoch)
-	d.setOffsets(offsets)
+	d.next.Offsets = offsets
 
 	d.abortSplit() // A split needs drained logs, and a new epoch appends to them.
 	for i, p := range d.next.Partitions {
@@ -115,7 +95,7 @@ type RaiseOffsets struct {
 }
 
 func (c RaiseOffsets) apply(d *draft) Outcome {
-	offsets := OffsetsOf(&d.next)
+	offsets := d.next.Offsets
 	switch {
 	case !d.next.Bootstrapped():
 		return conflict(reasonNotBootstrapped)
@@ -126,6 +106,6 @@ func (c RaiseOffsets) apply(d *draft) Outcome {
 	}
 	offsets.Revision = max(offsets.Revision, c.Revision)
 	offsets.Clock = max(offsets.Clock, c.Clock)
-	d.setOffsets(offsets)
+	d.next.Offsets = offsets
 	return changed()
 }

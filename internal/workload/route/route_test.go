@@ -133,5 +133,5 @@ func TestEnvelope_RejectsMissingFields(t *testing.T) {
 }
 
 func TestEnvelope_MatchesTheGoldenFile(t *testing.T) {
-	golden.Constants(t, "testdata/v8-envelope.golden", "envelope.go", "")
+	golden.Constants(t, "testdata/v9-envelope.golden", "envelope.go", "")
 }

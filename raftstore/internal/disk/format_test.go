@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 )
 
-// TestReadIdentity_ReadsFormat2 covers reading.
+// TestReadIdentity_ReadsFormat3 covers reading.
 func TestIdentity_MatchesTheGoldenFile(t *testing.T) {
 	t.Parallel()
 	identity, err := ReadIdentity(t.TempDir(), "node-7")
@@ -21,14 +21,14 @@ func TestIdentity_MatchesTheGoldenFile(t *testing.T) {
 	err = identity.update(func(record *identityRecord) {
 		*record = identityRecord{
 			Format: identityFormat, UUID: "6f1c2a8e-0d3b-4f57-9c1e-2b7a5d9e4c10", NodeID: "node-7", ClusterID: "c-1",
-			Incarnation: 41, Partitions: 16, ClusterVersion: 1,
+			Incarnation: 41, Partitions: 16, ClusterVersion: 2,
 		}
 	})
 	content, readErr := os.ReadFile(identity.path("identity.json"))
 	if err := errors.Join(err, readErr, identity.Close()); err != nil {
 		t.Fatal(err)
 	}
-	golden.Format(t, "testdata/identity-2.json", content)
+	golden.Format(t, "testdata/identity-3.json", content)
 }
 
 func sampleConfiguration() raft.Configuration {
@@ -38,7 +38,7 @@ func sampleConfiguration() raft.Configuration {
 	}}
 }
 
-// TestLogFormat_ReadsVersion1 and the DataDirs in replica/testdata/releases cover reading.
+// The DataDirs in replica/testdata/releases cover reading.
 func TestStorage_MatchesTheGoldenFiles(t *testing.T) {
 	t.Parallel()
 	tail := tailRecord(5)

@@ -25,7 +25,7 @@ import (
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 2 // Only development versions before release 0.1.0 wrote format 1.
+	identityFormat = 3 // Only unreleased builds wrote formats 1 and 2.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"
@@ -156,9 +156,8 @@ func (i *Identity) load(nodeID, advice string) error {
 	case err != nil:
 		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, advice)
 	case record.Format < identityFormat:
-		return incompatibleError("%s has format %d, but ClusterKit %s supports %d; a development version before 0.1.0 "+
-			"wrote it: run that version, take a backup, and restore the backup into a new cluster",
-			path, record.Format, version.Release, identityFormat)
+		return incompatibleError("%s",
+			version.Only(identityFormat).RefusalOfUnreleased(path+" has format", record.Format))
 	case record.Format > identityFormat:
 		return incompatibleError("%s; if no newer release wrote the file, %s",
 			version.Only(identityFormat).Refusal(path+" has format", record.Format), advice)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -71,9 +70,6 @@ func (m *Manager) planTables(ctx context.Context, chunk *tablebackup.Chunk) ([]f
 	total := len(t.Tables)
 	for _, table := range chunk.Catalog.Tables {
 		recorded := t.Table(table.Name)
-		if chunk.Format == 1 {
-			upgradeKinds(table.Format, recorded)
-		}
 		source := chunk.Restore.Targets[table.Name]
 		create := fsm.CreateTable{Name: table.Name, Format: table.Format, Options: table.Options, Restoring: source}
 		if err := create.Check(t); err != nil {
@@ -130,24 +126,6 @@ func (m *Manager) checkAbsent(ctx context.Context, mutations []protocol.Mutation
 		}
 	}
 	return nil
-}
-
-// upgradeKinds adapts a format from a backup of version 1, whose kinds lack the suffixes in parentheses. It takes them
-// from the table's record, which may be nil. Without a recorded type it removes a composite one, because the cluster
-// could otherwise refuse the program that has written the values.
-func upgradeKinds(old topology.TableFormat, recorded *topology.Table) {
-	var known map[string]string
-	if recorded != nil {
-		known = recorded.Format.Kinds
-	}
-	for path, kind := range old.Kinds {
-		if strings.HasPrefix(known[path], kind+" (") {
-			old.Kinds[path] = known[path]
-		}
-	}
-	if len(known) == 0 && len(old.Kinds) > 1 {
-		clear(old.Kinds)
-	}
 }
 
 // hasKeys reports whether any partition has a key of the table.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -169,7 +168,7 @@ func (e *Engine) suspend(p *partition) {
 func (e *Engine) applyTopology(t *topology.Topology) {
 	previous := e.topology
 	e.topology = t
-	e.offsets = fsm.OffsetsOf(t)
+	e.offsets = t.Offsets
 	e.effects.StateChanged = true
 	e.updatePeers()
 

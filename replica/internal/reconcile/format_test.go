@@ -12,7 +12,7 @@ import (
 )
 
 func TestCrashRecord_MatchesTheGoldenFile(t *testing.T) {
-	golden.JSON(t, "testdata/v1-suspicion.json", map[string]crashRecord{
+	golden.JSON(t, "testdata/v4-suspicion.json", map[string]crashRecord{
 		protocol.SuspectTable("notes"): {Attempts: 3, Revision: 9, Parked: true},
 	})
 }

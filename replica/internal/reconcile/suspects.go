@@ -39,7 +39,7 @@ var errParked = errors.New("the key is parked")
 // crashRecord counts the crashes of a suspect. It has the same key, so it is in the same partition.
 type crashRecord struct {
 	// Attempts counts the isolated calls that have started and not finished.
-	Attempts int `json:"trials"`
+	Attempts int `json:"attempts"`
 	// Revision is that of the value in the last isolated call, or of the parked value.
 	Revision uint64 `json:"revision"`
 	Parked   bool   `json:"parked"`

@@ -66,9 +66,6 @@ func (s *Server) enable() error {
 	if s.config.Options.Volatile {
 		return nil
 	}
-	if err := raiseFormat(Dir(s.config.Options.DataDir)); err != nil {
-		return fmt.Errorf("record the format of the tables: %w", err)
-	}
 	if err := writeMarker(s.config.Options.DataDir); err != nil {
 		return fmt.Errorf("record that the cluster uses tables: %w", err)
 	}

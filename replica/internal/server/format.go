@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,12 +20,12 @@ const (
 	formatFile = "format"
 	// dirFormat is the version of everything in Dir: the log and its batches, pebble's files, the keys and the values.
 	// A release must raise the number in formatFile before it writes a newer format of any of them.
-	// Version 2 added the file data/DAMAGE. Version 3 added dropped tables and wall-clock deadlines.
-	dirFormat = 3
+	// Only unreleased builds wrote versions 1 to 3.
+	dirFormat = 4
 )
 
 // checkFormat returns version.ErrIncompatible if the tables in dir have a format that this release cannot read.
-// A directory without formatFile is new, or has format 1.
+// A directory without formatFile is new, or has lost the file. The node has checked the format of its identity before.
 func checkFormat(dir string) error {
 	path := filepath.Join(dir, formatFile)
 	content, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir
@@ -40,8 +39,7 @@ func checkFormat(dir string) error {
 	if err != nil || found < 1 {
 		return &kv.DamageError{File: path, Err: fmt.Errorf("it holds %.20q and not a version", content)}
 	}
-	supported := version.Range{Min: 1, Max: dirFormat}
-	return supported.Check("the tables in "+dir+" have format version", found)
+	return version.Only(dirFormat).CheckStored("the tables in "+dir+" have format version", found)
 }
 
 // checkLayout refuses a directory that has files, but no part of a store. That is an unknown format, and not damage.
@@ -64,17 +62,5 @@ func writeFormat(dir string) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return raiseFormat(dir)
-}
-
-// raiseFormat sets formatFile to dirFormat atomically and durably. It writes nothing if the file has that version, so
-// it then works on a full disk.
-func raiseFormat(dir string) error {
-	path := filepath.Join(dir, formatFile)
-	want := fmt.Appendln(nil, dirFormat)
-	content, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir
-	if err == nil && bytes.Equal(content, want) {
-		return nil
-	}
-	return fsutil.WriteDurably(path, want)
+	return fsutil.WriteDurably(path, fmt.Appendln(nil, dirFormat))
 }

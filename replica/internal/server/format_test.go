@@ -22,25 +22,7 @@ func TestFormatFile_MatchesTheGoldenFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	golden.Format(t, "testdata/v3-format.golden", content)
-}
-
-func TestFormatFile_RisesBeforeAQuarantine(t *testing.T) {
-	var config Config
-	config.Options.DataDir = t.TempDir()
-	dir := Dir(config.Options.DataDir)
-	path := filepath.Join(dir, "format")
-	for _, older := range []string{"testdata/v1-format.golden", "testdata/v2-format.golden"} {
-		content, err := os.ReadFile(older)
-		err = errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(path, content, 0o600), checkFormat(dir))
-		if err := errors.Join(err, config.storageConfig().BeforeQuarantine()); err != nil {
-			t.Fatal(err)
-		}
-		if content, err = os.ReadFile(path); err != nil {
-			t.Fatal(err)
-		}
-		golden.Format(t, "testdata/v3-format.golden", content)
-	}
+	golden.Format(t, "testdata/v4-format.golden", content)
 }
 
 // oneKey is an iterator over a single key.

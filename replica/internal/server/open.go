@@ -56,7 +56,6 @@ func (config *Config) storageConfig() storage.Config {
 	complete := config.Storage
 	complete.Dir = filepath.Join(dir, "data")
 	complete.SealPath = filepath.Join(dir, "seal")
-	complete.BeforeQuarantine = func() error { return raiseFormat(dir) }
 	complete.Volatile = config.Options.Volatile
 	complete.Logger = config.Options.Logger
 	return complete

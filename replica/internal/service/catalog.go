@@ -113,22 +113,17 @@ func (s *Service) isAccepted() bool {
 	return true
 }
 
-// reviewDeclarations waits for the registration, logs how the declarations differ from the catalog, and completes
-// the adoption.
+// reviewDeclarations waits for the registration, and logs how the declarations differ from the catalog.
 func (s *Service) reviewDeclarations() {
 	for version := s.node.Topology().Version; !s.isAccepted(); version = s.node.Topology().Version {
 		if s.node.WaitVersion(s.tasks.Context(), version+1) != nil {
 			return
 		}
 	}
-	t := s.node.Topology()
-	for _, recorded := range t.Tables {
+	for _, recorded := range s.node.Topology().Tables {
 		declared := s.declared[recorded.Name]
 		if declared == nil {
 			continue
-		}
-		if problem := s.stored[recorded.Name].problem(declared.Format.Codec); problem != "" {
-			s.logger.Error("a table's record does not fit its stored values", "table", recorded.Name, "error", problem)
 		}
 		if differences := recorded.Differences(declared.Table); len(differences) > 0 {
 			s.logger.Warn("a table's declaration differs from its record; "+
@@ -136,5 +131,4 @@ func (s *Service) reviewDeclarations() {
 				"table", recorded.Name, "differences", strings.Join(differences, "; "))
 		}
 	}
-	s.completeAdoption(t)
 }

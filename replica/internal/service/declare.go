@@ -19,8 +19,6 @@ import (
 type Declaration struct {
 	// Table has the declared Name, Format and Options. Requests use those of the catalog instead.
 	topology.Table
-	// CheckValue returns an error unless the program can read a stored value.
-	CheckValue func(stored []byte) error
 	// HTTP serves the table on the node's HTTP API.
 	HTTP *tablehttp.Table
 	// OnPossibleLoss is as in replica.Options.
@@ -102,17 +100,11 @@ func (s *Service) DeclareReconciler(table string, call reconcile.Func) error {
 
 // Declarations implements tablehost.Service.
 func (s *Service) Declarations() []fsm.TableDeclaration {
-	names := slices.AppendSeq(slices.Collect(maps.Keys(s.declared)), maps.Keys(s.stored))
-	slices.Sort(names)
 	var declarations []fsm.TableDeclaration
-	for _, name := range slices.Compact(names) {
-		declaration := fsm.TableDeclaration{Name: name}
-		if table := s.declared[name]; table != nil {
-			declaration.Format = limitFormat(table.Format, min(maxFormatBytes, maxTotalFormatBytes/len(s.declared)))
-			declaration.Options = table.Options
-			declaration.Unreadable = s.stored[name].problem(table.Format.Codec)
-		}
-		declarations = append(declarations, declaration)
+	for _, name := range slices.Sorted(maps.Keys(s.declared)) {
+		table := s.declared[name]
+		format := limitFormat(table.Format, min(maxFormatBytes, maxTotalFormatBytes/len(s.declared)))
+		declarations = append(declarations, fsm.TableDeclaration{Name: name, Format: format, Options: table.Options})
 	}
 	return declarations
 }

@@ -89,9 +89,6 @@ type Service struct {
 	counters       *stats.Counters
 	reporter       *stats.Reporter
 	backups        *backup.Manager
-	// stored has the tables that sampleStore has found. sampled is true if it has covered the whole store.
-	stored  map[string]storedTable
-	sampled bool
 }
 
 func newService(node tablehost.Host) tablehost.Service {
@@ -215,11 +212,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		return s.scrubber.VerifyPrimary(ctx, partition) // openServer sets s.scrubber later.
 	}
 	s.serverConfig = config
-	if err := s.openServer(server.Open); err != nil {
-		return err
-	}
-	s.sampleStore()
-	return nil
+	return s.openServer(server.Open)
 }
 
 // openServer creates the server, and everything that depends on it.

@@ -52,10 +52,7 @@ type Config struct {
 	Dir string
 	// SealPath is an optional file, in an existing directory, that lets CheckFiles verify the manifest.
 	SealPath string
-	// BeforeQuarantine is optional. The store calls it before it records unreadable spans in Dir, and continues only
-	// if it succeeds. It must lock out the builds that would ignore the record and report those keys as absent.
-	BeforeQuarantine func() error
-	// Volatile keeps all data in memory. Dir, BeforeQuarantine, ReserveBytes and FS are then ignored.
+	// Volatile keeps all data in memory. Dir, ReserveBytes and FS are then ignored.
 	Volatile bool
 	// CacheBytes is the size of the block cache, in addition to the memtables. The default is 64 MiB,
 	// and at most 1/32 of MemoryBytes for a Volatile store.

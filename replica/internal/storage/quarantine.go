@@ -126,11 +126,6 @@ func (db *DB) addHoles(defects []defect, tables []table) error {
 	if len(defects) == 0 {
 		return nil
 	}
-	if db.config.BeforeQuarantine != nil && !db.config.Volatile {
-		if err := db.writeTable(db.config.BeforeQuarantine); err != nil {
-			return db.writeError(err)
-		}
-	}
 	fs := db.options.FS
 	var kept []string
 	for _, t := range tables {

@@ -150,23 +150,3 @@ func TestQuarantine_KeepsConcurrentWritesAndDeletes(t *testing.T) {
 		}
 	})
 }
-
-func TestQuarantine_RecordsNothingUntilItsHookSucceeds(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var hookErr error = syscall.ENOSPC
-		config := realFiles(t)
-		config.BeforeQuarantine = func() error { return hookErr }
-		s := newRotStore(t, config, 0)
-		s.flip(s.layout.TopIndex)
-		s.reopen()
-		wantError(t, s.Drop(t.Context(), buckets(1, 2)), ErrFull)
-		_, err := os.Stat(s.path(holesName))
-		wantError(t, err, os.ErrNotExist)
-		s.checkReads()
-
-		hookErr = nil
-		eventually(t, "there is space", func() bool { return !s.Full() })
-		s.forceQuarantine()
-		s.repairAll()
-	})
-}

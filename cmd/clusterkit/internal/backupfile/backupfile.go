@@ -23,7 +23,8 @@ import (
 )
 
 // formatVersion is the version that this package writes, and the only one that it reads.
-const formatVersion = 1
+// Only unreleased builds wrote version 1.
+const formatVersion = 2
 
 var (
 	// ErrDamaged means that a file is truncated, corrupt or not a backup.
@@ -37,8 +38,8 @@ var (
 type Header struct {
 	Format    int                  `json:"format"` // set by NewWriter
 	ClusterID string               `json:"cluster_id"`
-	Version   uint64               `json:"version"`          // topology version
-	Created   time.Time            `json:"created,omitzero"` // when the backup began; zero in the files of earlier builds
+	Version   uint64               `json:"version"` // topology version
+	Created   time.Time            `json:"created"` // when the backup began
 	Settings  api.SettingsDocument `json:"settings"`
 	Data      map[string][]byte    `json:"data"` // the replicated metadata
 }
@@ -119,8 +120,8 @@ func parseHeader(data []byte) (Header, error) {
 		return Header{}, notBackup(err)
 	}
 	if versioned.Format != 0 && versioned.Format != formatVersion {
-		return Header{}, fmt.Errorf("%w: %s",
-			ErrUnsupported, version.Only(formatVersion).Refusal("it has format version", versioned.Format))
+		refusal := version.Only(formatVersion).CheckStored("it has format version", versioned.Format)
+		return Header{}, fmt.Errorf("%w: %w", ErrUnsupported, refusal)
 	}
 	var header Header
 	if err := json.Unmarshal(data, &header); err != nil {

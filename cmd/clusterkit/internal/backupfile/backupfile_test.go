@@ -52,7 +52,7 @@ func TestRead_ReturnsWhatWasWritten(t *testing.T) {
 }
 
 func TestFile_MatchesTheGoldenFile(t *testing.T) {
-	file := golden.Format(t, "testdata/v1.golden", []byte(write(t, sampleChunks)))
+	file := golden.Format(t, "testdata/v2.golden", []byte(write(t, sampleChunks)))
 	if _, chunks, err := read(t, string(file)); err != nil || !reflect.DeepEqual(chunks, sampleChunks) {
 		t.Errorf("got %s, %v", chunks, err)
 	}
@@ -73,15 +73,19 @@ func TestRead_RefusesEveryDamage(t *testing.T) {
 			strings.Join(slices.Concat(lines[:i+1], lines[i:]), ""))
 	}
 	for _, file := range files {
-		if _, _, err := read(t, file); !errors.Is(err, ErrDamaged) {
-			t.Errorf("got %v, want ErrDamaged for:\n%s", err, file)
+		want := ErrDamaged
+		if strings.HasPrefix(file, `{"format":3`) { // A flipped bit has made it look like a file of a later release.
+			want = ErrUnsupported
+		}
+		if _, _, err := read(t, file); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v for:\n%s", err, want, file)
 		}
 	}
 }
 
 func TestRead_RefusesUnknownVersion(t *testing.T) {
-	want := version.Only(1).Refusal("format version", 2)
-	_, _, err := read(t, `{"format":2,"data":[]}`)
+	want := version.Only(2).Refusal("format version", 3)
+	_, _, err := read(t, `{"format":3,"data":[]}`)
 	if !errors.Is(err, ErrUnsupported) || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want ErrUnsupported with %q", err, want)
 	}
