@@ -111,20 +111,22 @@ type Partition = topology.Partition
 //
 // Fields:
 //   - Node string: the node's ID.
-//   - State ReplicaState: whether the replica is copying, in-sync, leaving or failed.
+//   - State ReplicaState: whether the replica is copying, in-sync, lagging, leaving or failed.
 //   - Session uint64: identifies the current attempt to copy the partition or to leave it.
+//   - EvictedAt uint64: the Raft index at which the tables last stopped waiting for the replica, or 0.
 //   - Problem string: the error that last put the replica into ReplicaError, until it is in-sync.
 //   - Missed bool: the replica left the in-sync set because it missed a write, and has not caught up.
 //   - Damaged bool: the node has found unreadable or wrong data in the replica, and has not repaired it yet.
 //   - Discarding bool: an operator has allowed the replica to delete the keys that it cannot repair.
 //   - Rebuilding bool: the node could not open its table store, and has not copied the partition again yet.
-//   - FallingBehind bool: the replica is a learner whose copy is slower than the writes.
+//   - FallingBehind bool: the replica catches up more slowly than the writes arrive.
 //   - Position topology.Position: the result of OnPosition. It is set only while the partition
 //     has no primary and waits for its newest replica.
 //   - TablePosition topology.Position: the same for tables, if the program also has OnPosition.
 type Replica = topology.Replica
 
-// ReplicaState is the state of a replica: ReplicaLearner, ReplicaInSync, ReplicaLeaving or ReplicaError.
+// ReplicaState is the state of a replica: ReplicaLearner, ReplicaInSync, ReplicaLagging,
+// ReplicaLeaving or ReplicaError.
 type ReplicaState = topology.ReplicaState
 
 // The states of a replica.
@@ -133,6 +135,9 @@ const (
 	ReplicaLearner = topology.ReplicaLearner
 	// ReplicaInSync has every acknowledged write and may become the primary.
 	ReplicaInSync = topology.ReplicaInSync
+	// ReplicaLagging has a complete copy, but its tables are behind, so it cannot become the primary.
+	// It still receives every write to the application's own storage, and runs no hook.
+	ReplicaLagging = topology.ReplicaLagging
 	// ReplicaLeaving was replaced. It keeps its data until all nodes have applied the change.
 	ReplicaLeaving = topology.ReplicaLeaving
 	// ReplicaError failed to copy too many times. The leader restarts the copy after five seconds.

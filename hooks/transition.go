@@ -47,9 +47,9 @@ type Transition struct {
 	// Primary is the partition's primary, or nil if there is none. It may be this node, or a node
 	// whose role is being revoked.
 	Primary *topology.Node
-	// Targets is set when After is primary. It lists the active in-sync replicas and learners, which
-	// must receive the primary's writes. The list is a snapshot: adding a replica later does not call
-	// the primary's hook again. Call GetReplicas for each write to get the current list.
+	// Targets is set when After is primary. It lists the active in-sync replicas, lagging replicas and
+	// learners, which must receive the primary's writes. The list is a snapshot: adding a replica later
+	// does not call the primary's hook again. Call GetReplicas for each write to get the current list.
 	Targets []topology.Node
 	// Reason is why the partition is moving: "heal", "balance", "drain" or "manual". It is empty if no
 	// move is in flight.
@@ -204,13 +204,18 @@ type copyID struct {
 // is down is left out, because it gets a new session when it returns.
 func remoteCopies(t *topology.Topology, p *topology.Partition, self string) []copyID {
 	return filterCopies(p, self, func(r topology.Replica) bool {
-		return r.State == topology.ReplicaInSync || (r.State == topology.ReplicaLearner && t.Active(r.Node))
+		return isCopyComplete(r) || (r.State == topology.ReplicaLearner && t.Active(r.Node))
 	})
 }
 
-// completedCopies returns the copies of p to nodes other than self that are already in sync.
+// completedCopies returns the copies of p to nodes other than self that are already complete.
 func completedCopies(p *topology.Partition, self string) []copyID {
-	return filterCopies(p, self, func(r topology.Replica) bool { return r.State == topology.ReplicaInSync })
+	return filterCopies(p, self, isCopyComplete)
+}
+
+// isCopyComplete reports whether the replica's hooks have copied the application's data. Only tables can lag.
+func isCopyComplete(r topology.Replica) bool {
+	return r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging
 }
 
 // filterCopies returns the copies of the replicas that satisfy include. It leaves out self, and the

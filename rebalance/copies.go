@@ -102,10 +102,10 @@ func countFastCopies(before, after Memory, t *topology.Topology, now time.Durati
 	return counts
 }
 
-// isCopyComplete reports whether the replica with the given session is in sync.
+// isCopyComplete reports whether the replica with the given session is in sync or lagging.
 func isCopyComplete(p *topology.Partition, session uint64) bool {
 	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		return r.Session == session && r.State == topology.ReplicaInSync
+		return r.Session == session && (r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging)
 	})
 }
 

@@ -2,6 +2,7 @@ package rebalance
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -183,6 +184,12 @@ func detectFailure(in *Input, n *topology.Node, member fsm.Member, out *Output) 
 // advanceMoves completes the moves that every node has applied, and aborts moves that are obsolete or
 // have timed out.
 func advanceMoves(in *Input, out *Output) []fsm.Command {
+	timeoutOfSplit := sync.OnceValue(func() time.Duration {
+		if in.Topology.HasLaggingReplica() {
+			return laggingSplitTimeout
+		}
+		return splitTimeout
+	})
 	var cmds []fsm.Command
 	for i, p := range in.Topology.Partitions {
 		m := p.Move
@@ -197,7 +204,7 @@ func advanceMoves(in *Input, out *Output) []fsm.Command {
 		case topology.StageRevoke:
 			timeout := revokeTimeout
 			if m.IsSplit() {
-				timeout = splitTimeout
+				timeout = timeoutOfSplit()
 			} else if m.Releasing {
 				timeout = releaseTimeout
 			}

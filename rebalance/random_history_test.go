@@ -107,14 +107,16 @@ func (h *randomHistory) randomDiskEvent() {
 	}
 }
 
-// randomReplicaEvent changes a replica's in-sync status, resets a replica, or starts a manual move.
+// randomReplicaEvent changes a replica's in-sync status, makes its node lag, resets it, or starts a manual move.
 func (h *randomHistory) randomReplicaEvent() {
 	p := h.topo.Partitions[h.rng.IntN(len(h.topo.Partitions))]
 	r := topology.Replica{}
 	if len(p.Replicas) > 0 {
 		r = p.Replicas[h.rng.IntN(len(p.Replicas))]
 	}
-	switch h.rng.IntN(3) {
+	switch h.rng.IntN(4) {
+	case 3:
+		h.makeLag(r.Node)
 	case 0:
 		h.apply(fsm.MarkReplica{
 			Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session, InSync: h.rng.IntN(2) == 0,
@@ -187,6 +189,7 @@ func (h *randomHistory) recoverAndCheck() {
 	h.apply(fsm.ResumeMoves{})
 	for range 6 { // let join delays and flapping marks expire
 		h.convergeWithFaults()
+		h.readmitLagging()
 		h.advance(2 * time.Minute)
 	}
 	h.convergeWithFaults()

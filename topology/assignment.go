@@ -8,7 +8,7 @@ const (
 	RoleNone Role = "none"
 	// RoleLearner means that the node is copying the partition.
 	RoleLearner Role = "learner"
-	// RoleReplica means that the node has an in-sync replica and is not the primary.
+	// RoleReplica means that the node has an in-sync or lagging replica, and is not the primary.
 	RoleReplica Role = "replica"
 	// RolePrimary means that the node accepts writes.
 	RolePrimary Role = "primary"

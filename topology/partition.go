@@ -20,11 +20,19 @@ const (
 	// planner assigns the partition to another node. The state lasts until the replica is replaced or reset, or its
 	// node restarts.
 	ReplicaError
+	// ReplicaLagging has a complete copy, but its tables may lack the latest acknowledged writes. The primary has
+	// stopped waiting for it, for example because its node is far away or has paused. It follows the log of the tables,
+	// and is in-sync again when it keeps up. Until then it does not count toward the replication factor, and a failover
+	// does not promote it.
+	//
+	// Only tables lag. The replica must still receive every write to the application's own storage, and its role stays
+	// RoleReplica, so no hook runs.
+	ReplicaLagging
 )
 
-// String returns "learner", "in_sync", "leaving" or "error", as in the JSON documents.
+// String returns "learner", "in_sync", "leaving", "error" or "lagging", as in the JSON documents.
 func (s ReplicaState) String() string {
-	return enumName("ReplicaState", s, "learner", "in_sync", "leaving", "error")
+	return enumName("ReplicaState", s, "learner", "in_sync", "leaving", "error", "lagging")
 }
 
 // Replica describes one node's replica of a partition.
@@ -34,8 +42,11 @@ type Replica struct {
 	// State is the replication state.
 	State ReplicaState
 	// Session is the Raft index at which the replica last started to copy or to leave. It does not change when the
-	// replica becomes in-sync. The cluster rejects an acknowledgement that carries an earlier session.
+	// replica becomes in-sync or lagging. The cluster rejects an acknowledgement that carries an earlier session.
 	Session uint64
+	// EvictedAt is the Raft index at which the primary's tables last stopped waiting for the replica, or 0.
+	// See [Replica.LogSession].
+	EvictedAt uint64 `json:",omitempty"`
 	// Problem is the error that last put the replica into ReplicaError. It stays set while the copy is retried,
 	// until the replica is in-sync.
 	Problem string `json:",omitempty"`
@@ -52,8 +63,8 @@ type Replica struct {
 	// Rebuilding reports whether the replica's node has replaced a table store that it could not open, and has not
 	// copied the partition again yet. Such a replica is not in-sync, and only an operator can promote it.
 	Rebuilding bool `json:",omitempty"`
-	// FallingBehind reports whether the replica is a learner whose copy is slower than the partition's writes. The
-	// primary sets and clears it. It is also cleared when the copy ends or the epoch changes.
+	// FallingBehind reports whether the replica is catching up, but more slowly than the partition's writes arrive.
+	// The primary sets and clears it. It is also cleared when the replica is in-sync or the epoch changes.
 	FallingBehind bool `json:",omitempty"`
 	// Position is the replica's last write. It is set only while the partition is offline and waits to find its most
 	// up-to-date replica.
@@ -63,9 +74,18 @@ type Replica struct {
 	TablePosition Position `json:",omitzero"`
 }
 
-// TakesWrites reports whether the replica is in-sync or a learner. Such a replica must receive every write while its
-// node is active.
-func (r *Replica) TakesWrites() bool { return r.State == ReplicaInSync || r.State == ReplicaLearner }
+// TakesWrites reports whether the replica is in-sync, lagging or a learner. Such a replica must receive every write
+// while its node is active.
+func (r *Replica) TakesWrites() bool { return r.State == ReplicaInSync || r.CatchingUp() }
+
+// CatchingUp reports whether the replica is a learner or lagging. Such a replica receives writes, and may become
+// in-sync.
+func (r *Replica) CatchingUp() bool { return r.State == ReplicaLearner || r.State == ReplicaLagging }
+
+// LogSession is the session in which the replica follows the log of the tables. It changes with Session, and also with
+// each eviction. A primary that asks to add the replica to the in-sync set names this session. The cluster can then
+// reject a request that arrives after a later eviction, when the replica may lack writes again.
+func (r *Replica) LogSession() uint64 { return max(r.Session, r.EvictedAt) }
 
 // CopyFailed reports whether the replica's copy has failed, and no retry has succeeded yet.
 func (r *Replica) CopyFailed() bool {
@@ -210,6 +230,11 @@ func (p *Partition) Replica(nodeID string) *Replica {
 // InSync returns the number of in-sync replicas, including those on nodes that are down.
 func (p *Partition) InSync() int {
 	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync })
+}
+
+// Lagging returns the number of replicas in state ReplicaLagging.
+func (p *Partition) Lagging() int {
+	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaLagging })
 }
 
 // Serving returns the ID of the node that may act as the primary now. It returns "" if the partition has no primary,

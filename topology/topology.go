@@ -137,6 +137,11 @@ func (t *Topology) HasReplicas(nodeID string) bool {
 	return slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.Replica(nodeID) != nil })
 }
 
+// HasLaggingReplica reports whether any partition has a replica in state ReplicaLagging. It takes O(replicas) time.
+func (t *Topology) HasLaggingReplica() bool {
+	return slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.Lagging() > 0 })
+}
+
 // ReplicaCounts returns the number of primaries and the number of replicas on the node. The second number includes the
 // primaries, and counts replicas in every state.
 func (t *Topology) ReplicaCounts(nodeID string) (primaries, replicas int) {
@@ -179,14 +184,14 @@ func (t *Topology) Sources(p *Partition, target string) []*Node {
 }
 
 // ReceivesWrites reports whether writes to p must be replicated to the node. That is the case if the node is active and
-// has an in-sync replica or a learner.
+// its replica takes writes; see [Replica.TakesWrites].
 func (t *Topology) ReceivesWrites(p *Partition, nodeID string) bool {
 	r := p.Replica(nodeID)
 	return r != nil && r.TakesWrites() && t.Active(nodeID)
 }
 
-// WriteTargets returns the nodes to which the primary of p must replicate its writes: the other active nodes with an
-// in-sync replica or a learner.
+// WriteTargets returns the nodes to which the primary of p must replicate its writes: the other active nodes whose
+// replica is in-sync, lagging or a learner.
 func (t *Topology) WriteTargets(p *Partition) []Node {
 	var targets []Node
 	for _, r := range p.Replicas {

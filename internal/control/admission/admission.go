@@ -73,6 +73,8 @@ func requiredSender(t *topology.Topology, cmd fsm.Command) (nodeID string, restr
 		return cmd.Node, true
 	case fsm.MarkReplica: // Only the primary may change the in-sync set.
 		return primaryOfEpoch(t, cmd.Partition, cmd.Epoch)
+	case fsm.MarkLagging:
+		return primaryOfEpoch(t, cmd.Partition, cmd.Epoch)
 	case fsm.MarkMismatch:
 		return primaryOfEpoch(t, cmd.Partition, cmd.Epoch)
 	case fsm.MarkFallingBehind:
@@ -96,7 +98,7 @@ func isProposable(cmd fsm.Command) bool {
 		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves, fsm.RaiseTokens, fsm.RaiseOffsets,
 		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion,
 		fsm.RebuildTables, fsm.ReportDamage, fsm.ReportSpace, fsm.MarkMismatch, fsm.MarkFallingBehind,
-		fsm.CreateTable, fsm.AlterTable, fsm.DropTable, fsm.FinishRestore:
+		fsm.MarkLagging, fsm.CreateTable, fsm.AlterTable, fsm.DropTable, fsm.FinishRestore:
 		return true
 	case fsm.PromoteReplica:
 		return cmd.Node != ""

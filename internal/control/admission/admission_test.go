@@ -51,6 +51,8 @@ func TestCheck_RestrictsSendersAndPlannerCommands(t *testing.T) {
 		{"another node's damage", b, fsm.ReportDamage{Node: "a"}, errWrongNode},
 		{"primary marks a slow copy", a, fsm.MarkFallingBehind{Epoch: 2, Node: "b"}, nil},
 		{"learner marks its own copy", b, fsm.MarkFallingBehind{Epoch: 2, Node: "b"}, errWrongNode},
+		{"primary evicts a follower", a, fsm.MarkLagging{Epoch: 2, Node: "b"}, nil},
+		{"follower evicts a follower", b, fsm.MarkLagging{Epoch: 2, Node: "b"}, errWrongNode},
 		{"primary marks a mismatch", a, fsm.MarkMismatch{Epoch: 2}, nil},
 		{"follower marks a mismatch", b, fsm.MarkMismatch{Epoch: 2}, errWrongNode},
 		{"manual move", b, fsm.MoveStart{Reason: topology.ReasonManual}, nil},

@@ -200,11 +200,11 @@ func (c MarkReplica) apply(d *draft) Outcome {
 	switch {
 	case p.Primary == "" || p.Epoch != c.Epoch:
 		return notPrimary("the epoch is not current")
-	case r == nil || r.Session != c.Session:
+	case r == nil || !c.isForSessionOf(r):
 		return conflict("the node has no replica with this session")
 	case c.Node == p.Primary:
 		return invalid("the primary is in-sync by definition")
-	case c.InSync && r.State == topology.ReplicaLearner:
+	case c.InSync && r.CatchingUp():
 		if !d.next.Active(c.Node) {
 			return conflict("the replica's node is down")
 		}
@@ -227,6 +227,15 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		return changed()
 	}
 	return conflict("the replica is " + r.State.String())
+}
+
+// isForSessionOf reports whether the command is current. An eviction makes an addition obsolete, because the replica
+// may lack writes again. It does not make a removal obsolete, because the replica must still copy the missed write.
+func (c MarkReplica) isForSessionOf(r *topology.Replica) bool {
+	if c.InSync {
+		return c.Session == r.LogSession()
+	}
+	return c.Session == r.Session
 }
 
 func (c PromoteReplica) apply(d *draft) Outcome {

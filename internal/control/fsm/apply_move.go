@@ -152,14 +152,13 @@ func (c Ack) apply(d *draft) Outcome {
 	return changed()
 }
 
-// markInSync makes the node's learner in-sync. If the learner is the target of a move, the move advances.
+// markInSync makes the node's replica in-sync. If it is the target of a move, the move advances.
 func (d *draft) markInSync(partition int, nodeID string) {
 	p := d.mutablePartition(partition)
 	r := p.Replica(nodeID)
 	r.State = topology.ReplicaInSync
-	d.endRebuild(r)
+	d.completeCopy(r)
 	r.Missed = false
-	r.Problem = ""
 	if !isCopyTarget(p, nodeID) {
 		return
 	}

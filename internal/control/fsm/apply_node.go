@@ -272,6 +272,10 @@ func (d *draft) failNodes(failures []FailNode) {
 		if failed[p.Primary] {
 			d.clearPrimary(p)
 		}
+		// A lagging replica misses the application's writes while its node is down.
+		d.restartCopies(p, func(r topology.Replica) bool {
+			return failed[r.Node] && r.State == topology.ReplicaLagging
+		})
 		for k, r := range p.Replicas {
 			// A new session invalidates acknowledgements in flight. demoteDownReplicas handles in-sync replicas.
 			if failed[r.Node] && r.State != topology.ReplicaInSync {

@@ -118,8 +118,11 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 		if t.Node(r.Node) == nil {
 			report("replica on unknown node %s", r.Node)
 		}
-		if r.Session > t.Version || r.State < topology.ReplicaLearner || r.State > topology.ReplicaError {
-			report("replica on %s has %s, session %d", r.Node, r.State, r.Session)
+		if r.LogSession() > t.Version || r.State < topology.ReplicaLearner || r.State > topology.ReplicaLagging {
+			report("replica on %s has %s, session %d", r.Node, r.State, r.LogSession())
+		}
+		if r.State == topology.ReplicaLagging && !t.Active(r.Node) {
+			report("%s is lagging, but down", r.Node)
 		}
 		if r.Position != (topology.Position{}) && (p.Primary != "" || r.State != topology.ReplicaInSync) {
 			report("%s has a position, but is not an in-sync replica of an offline partition", r.Node)

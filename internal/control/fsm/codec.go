@@ -147,6 +147,7 @@ var commandsByKind = map[string]Command{
 	"abandon_replicas":      AbandonReplicas{},
 	"report_damage":         ReportDamage{},
 	"mark_falling_behind":   MarkFallingBehind{},
+	"mark_lagging":          MarkLagging{},
 	"create_table":          CreateTable{},
 	"alter_table":           AlterTable{},
 	"drop_table":            DropTable{},

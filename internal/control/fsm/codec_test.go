@@ -69,6 +69,7 @@ func sampleCommands() []Command {
 		AbandonReplicas{Partition: 1, Version: 4},
 		ReportDamage{Node: "node-1", Incarnation: 2, Damaged: map[int]bool{0: true, 1: false}},
 		MarkFallingBehind{Partition: 1, Epoch: 2, Node: "node-1", Session: 4, FallingBehind: true},
+		MarkLagging{Partition: 1, Epoch: 2, Node: "node-1", LogSession: 4, Transient: true},
 		CreateTable{Name: "users", Format: usersTable("cbor", "").Format, Options: topology.TableOptions{TTL: 1}},
 		AlterTable{Name: "users", TTL: new(time.Hour), PrimaryOnly: new(false), ResetFormat: true},
 		FinishRestore{Tables: map[string]string{"users": "backup/users"}},

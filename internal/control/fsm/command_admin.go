@@ -75,12 +75,13 @@ type ResetReplica struct {
 }
 
 // MarkReplica changes the in-sync set at the request of the primary, like Kafka's AlterPartition. The primary removes
-// a replica that missed a write, which then copies the partition from scratch. It adds a learner that has caught up.
+// a replica that missed a write, which then copies the partition from scratch. It adds a learner or a lagging
+// replica that has caught up.
 type MarkReplica struct {
 	Partition int
 	Epoch     uint64 // must be the partition's current epoch, which fences a former primary
 	Node      string
-	Session   uint64 // must be the replica's current session
+	Session   uint64 // must be the replica's current Session for a removal, and its LogSession for an addition
 	InSync    bool
 	// Transient keeps a removal from counting toward the node's unreachable mark.
 	Transient bool `json:",omitempty"`

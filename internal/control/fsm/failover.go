@@ -44,8 +44,10 @@ func (d *draft) clearPrimary(p *topology.Partition) {
 // electPrimary promotes the best in-sync replica on an active node. If there is none, p stays offline, unless
 // allowUnclean permits the promotion of a replica that may be missing writes.
 func (d *draft) electPrimary(p *topology.Partition, allowUnclean bool) {
-	// A leaving replica was in-sync until recently, so it is a better choice than a learner.
-	preference := []topology.ReplicaState{topology.ReplicaInSync, topology.ReplicaLeaving, topology.ReplicaLearner}
+	// Lagging and leaving replicas have complete copies, so they are better choices than a learner.
+	preference := []topology.ReplicaState{
+		topology.ReplicaInSync, topology.ReplicaLagging, topology.ReplicaLeaving, topology.ReplicaLearner,
+	}
 	if !allowUnclean {
 		preference = preference[:1] // only ReplicaInSync
 	}
@@ -107,10 +109,8 @@ func (d *draft) tryBringOnline(p *topology.Partition, opts onlineOptions) {
 	if activeInSync == 0 || p.Primary == "" {
 		return
 	}
-	// The other in-sync replicas may be behind the new primary, so they copy from it.
-	d.restartCopies(p, func(r topology.Replica) bool {
-		return r.State == topology.ReplicaInSync && r.Node != p.Primary
-	})
+	// The other replicas may be behind the new primary, so they copy from it.
+	d.restartCopies(p, func(r topology.Replica) bool { return r.TakesWrites() && r.Node != p.Primary })
 }
 
 // demoteDownReplicas removes the replicas on nodes that are down from the in-sync set, because p's primary will
@@ -129,7 +129,9 @@ func (d *draft) makeOnlyInSync(p *topology.Partition, nodeID string) {
 		p.Losses++
 		p.TransfersTables = false // The loss counts only once.
 	}
-	d.restartCopies(p, func(r topology.Replica) bool { return r.State == topology.ReplicaInSync })
+	d.restartCopies(p, func(r topology.Replica) bool {
+		return r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging
+	})
 	r := p.Replica(nodeID)
 	r.State = topology.ReplicaInSync
 	r.Rebuilding = false

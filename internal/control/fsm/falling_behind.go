@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/skshohagmiah/clusterkit/topology"
 
-// MarkFallingBehind sets or clears Replica.FallingBehind of a learner at the request of the primary.
+// MarkFallingBehind sets or clears Replica.FallingBehind of a learner or a lagging replica for the primary.
 type MarkFallingBehind struct {
 	Partition     int
 	Epoch         uint64 // must be the partition's current epoch, which fences a former primary
@@ -31,9 +31,9 @@ func (c MarkFallingBehind) apply(d *draft) Outcome {
 	return changed()
 }
 
-// isCopying reports whether r is a learner on an active node, and has a primary to copy from.
+// isCopying reports whether r is catching up on an active node, and has a primary to copy from.
 func isCopying(t *topology.Topology, p *topology.Partition, r *topology.Replica) bool {
-	return r.State == topology.ReplicaLearner && p.Primary != "" && t.Active(r.Node)
+	return r.CatchingUp() && p.Primary != "" && t.Active(r.Node)
 }
 
 // clearFallingBehindIfCopyEnded clears the flag of each replica of partition i that no longer copies.

@@ -25,7 +25,7 @@ type chooser func(n int) int
 // This test runs thousands of random histories. A failure prints the seed and the history.
 func TestApply_SeededRandomHistories(t *testing.T) {
 	t.Parallel()
-	histories, withSplit := 10_000, 0
+	histories, withSplit, withLagging := 10_000, 0, 0
 	if bubble.RaceEnabled || testing.Short() { // `make sim` runs the full number
 		histories = 1_000
 	}
@@ -39,6 +39,12 @@ func TestApply_SeededRandomHistories(t *testing.T) {
 		if h.topo.SplitAt > 0 {
 			withSplit++
 		}
+		if h.topo.HasLaggingReplica() {
+			withLagging++
+		}
+	}
+	if withLagging < histories/100 {
+		t.Errorf("%d of %d histories end with a lagging replica, want at least 1%%", withLagging, histories)
 	}
 	if withSplit < histories/100 {
 		t.Errorf("got a split in %d of %d histories, want at least 1%%", withSplit, histories)
@@ -128,6 +134,9 @@ func (h *history) randomCommand() Command {
 	if h.pick(4) == 0 {
 		return h.randomAdminCommand(p, node)
 	}
+	if h.pick(8) == 0 && len(p.Replicas) > 0 {
+		return h.randomEviction(p)
+	}
 	switch h.pick(16) {
 	case 0, 1:
 		if h.pick(3) == 0 {
@@ -188,6 +197,20 @@ func (h *history) randomCommand() Command {
 		return h.randomAck(p, node, session, AckFailed)
 	}
 	return h.randomAck(p, node, session, AckCopied)
+}
+
+// randomEviction returns the eviction of a replica, or the return of one that is lagging. Its session is sometimes
+// that from before the last eviction.
+func (h *history) randomEviction(p *topology.Partition) Command {
+	r := p.Replicas[h.pick(len(p.Replicas))]
+	session := r.LogSession()
+	if h.pick(6) == 0 {
+		session = r.Session
+	}
+	if r.State == topology.ReplicaLagging && h.pick(2) == 0 {
+		return MarkReplica{Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: session, InSync: true}
+	}
+	return MarkLagging{Partition: p.Index, Epoch: p.Epoch, Node: r.Node, LogSession: session, Transient: h.pick(2) == 0}
 }
 
 // randomFailNodes returns a simultaneous failure of first and a random subset of the nodes.
@@ -511,6 +534,10 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 			if err := checkOfflineKeepsInSyncSet(after, prev, next); err != nil {
 				return err
 			}
+		case MarkLagging:
+			if err := checkEviction(prev, next, c); err != nil {
+				return err
+			}
 		case MarkReplica:
 			// Marking a replica out of sync removes at most one replica from one partition, and never the last.
 			activeBefore, activeAfter := activeInSync(before, prev), activeInSync(after, next)
@@ -533,6 +560,21 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 	}
 	if failure, ok := c.(FailNode); ok && !before.Config.AllowUncleanPromotion {
 		return checkFailoverAgainstModel(before, after, failure.Node)
+	}
+	return nil
+}
+
+// checkEviction verifies that an eviction starts no copy, and takes no other replica out of the in-sync set.
+func checkEviction(prev, next *topology.Partition, c MarkLagging) error {
+	for _, old := range prev.Replicas {
+		r := next.Replica(old.Node)
+		isEvicted := c.Partition == prev.Index && c.Node == old.Node
+		if r != nil && r.Session != old.Session {
+			return fmt.Errorf("%s: %+v starts a new session on %s", prev.ID, c, old.Node)
+		}
+		if !isEvicted && (r == nil || r.State != old.State) {
+			return fmt.Errorf("%s: %+v changes the replica on %s", prev.ID, c, old.Node)
+		}
 	}
 	return nil
 }

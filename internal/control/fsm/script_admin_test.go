@@ -97,15 +97,23 @@ func (s *script) parseAdminCommand(line string, number func(string, uint64) uint
 //	reset 0 b
 //	promote 0 [b]
 //	mark 0 b in|out [epoch=2] [session=5]
+//	lag 0 b [epoch=2] [session=5]
 func parseReplicaCommand(p *topology.Partition, words []string, number func(string, uint64) uint64) (Command, bool) {
 	switch words[0] {
 	case "reset":
 		return ResetReplica{Partition: p.Index, Node: words[2]}, true
 	case "promote":
 		return PromoteReplica{Partition: p.Index, Node: strings.Join(words[2:], "")}, true
+	case "lag":
+		return MarkLagging{
+			Partition: p.Index, Epoch: number("epoch", p.Epoch), Node: words[2],
+			LogSession: number("session", p.Replica(words[2]).LogSession()), Transient: true,
+		}, true
 	case "mark":
 		session := uint64(0)
-		if r := p.Replica(words[2]); r != nil {
+		if r := p.Replica(words[2]); r != nil && slices.Contains(words, "in") {
+			session = r.LogSession()
+		} else if r != nil {
 			session = r.Session
 		}
 		return MarkReplica{

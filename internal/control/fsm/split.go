@@ -13,8 +13,9 @@ import (
 // Writes must stop while nodes split their data. Split therefore starts a move of each primary role to its own node,
 // which revokes the primary. The last AckRevoked completes the split.
 //
-// A split requires that every replica is in-sync and that no move is in progress. It is aborted as soon as a replica
-// falls out of sync, or one of its moves is aborted.
+// A split requires that every replica is in-sync or lagging, and that no move is in progress. A primary acknowledges
+// only after its lagging replicas have its whole log. The split is aborted as soon as a replica must copy again, or one
+// of its moves is aborted.
 type Split struct {
 	// Count is the new number of partitions. It must be twice the current number.
 	Count int
@@ -63,7 +64,7 @@ func (c Split) apply(d *draft) Outcome {
 	return changed()
 }
 
-// splitBlocker returns the reason why p cannot be split, or "" if it has a primary and all its replicas are intact.
+// splitBlocker returns the reason why p cannot be split, or "" if it has a primary and only complete, undamaged replicas.
 func (d *draft) splitBlocker(p *topology.Partition) string {
 	if p.Primary == "" {
 		return "has no primary"
@@ -72,7 +73,11 @@ func (d *draft) splitBlocker(p *topology.Partition) string {
 		if r.Damaged {
 			return "has a damaged replica on " + r.Node + ": wait for its repair"
 		}
-		if r.State != topology.ReplicaInSync || !d.next.Active(r.Node) {
+		isLagging := r.State == topology.ReplicaLagging
+		if isLagging && d.next.Node(r.Node).Impairment == topology.ImpairmentDiskFull {
+			return "has a lagging replica on " + r.Node + ", whose disk is full: free some space first"
+		}
+		if (r.State != topology.ReplicaInSync && !isLagging) || !d.next.Active(r.Node) {
 			return "has a replica on " + r.Node + " that is not in-sync: wait until it catches up or is replaced"
 		}
 	}

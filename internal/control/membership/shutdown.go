@@ -119,8 +119,8 @@ func NeedsHandover(t *topology.Topology, self *topology.Node, voters []string, i
 }
 
 // CountSoleReplicas counts the partitions whose primary is the node and that have no other replica to
-// serve them if it stops. beingCopied counts those of them that have a learner on a node that can
-// become the primary.
+// serve them if it stops. beingCopied counts those of them that have a learner or a lagging replica on
+// a node that can become the primary.
 func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied int) {
 	for _, p := range t.Partitions {
 		if p.Primary != nodeID {
@@ -131,7 +131,7 @@ func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied 
 		}
 		total++
 		if slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-			return r.State == topology.ReplicaLearner && !r.CopyFailed() && fsm.CanBecomePrimary(t.Node(r.Node))
+			return r.CatchingUp() && !r.CopyFailed() && fsm.CanBecomePrimary(t.Node(r.Node))
 		}) {
 			beingCopied++
 		}

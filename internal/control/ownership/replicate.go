@@ -27,7 +27,7 @@ type SendFunc func(context.Context, topology.Node) error
 type Owned struct {
 	// Stamp orders the write. Send it to the replicas, and store it with the value.
 	Stamp topology.Stamp
-	// Replicas are the other nodes that must receive the write: in-sync replicas and learners.
+	// Replicas are the other nodes that must receive the write: in-sync and lagging replicas, and learners.
 	// The slice is shared and must not be modified.
 	Replicas []topology.Node
 
@@ -116,7 +116,7 @@ func (o Owned) isNeededBy(nodeID string) bool {
 		return false
 	}
 	replica := p.Replica(nodeID)
-	if replica.State == topology.ReplicaInSync {
+	if replica.State != topology.ReplicaLearner {
 		return true
 	}
 	sameSession := replica.Session == o.partition.Replica(nodeID).Session
@@ -178,8 +178,7 @@ func (m *Manager) markReplica(ctx context.Context, token Token, command fsm.Mark
 	case command.Session != 0 && replica.Session != command.Session:
 		return fmt.Errorf("%w: %s has restarted its transfer of %s", topology.ErrConflict, command.Node, p.ID)
 	}
-	demotes := !command.InSync && replica.State == topology.ReplicaInSync
-	if replica.State != topology.ReplicaLearner && !demotes {
+	if !replica.TakesWrites() || (command.InSync && replica.State == topology.ReplicaInSync) {
 		return nil
 	}
 	command.Partition = p.Index

@@ -73,7 +73,7 @@ func (n *Node) reconfigureAll() bool {
 func (n *Node) targetMembers(t *clusterkit.Topology, p *clusterkit.Partition) []Member {
 	var want []Member
 	for _, r := range p.Replicas {
-		if r.State != clusterkit.ReplicaInSync && r.State != clusterkit.ReplicaLearner {
+		if !r.TakesWrites() {
 			continue
 		}
 		if m := p.Move; m != nil && !m.RoleOnly && m.From == r.Node && m.To != "" {
