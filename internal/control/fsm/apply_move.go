@@ -246,6 +246,7 @@ func (d *draft) releaseSource(p *topology.Partition) {
 	default:
 		source := p.Replica(move.From)
 		source.Problem = ""
+		source.Discarding = false
 		source.State = topology.ReplicaLeaving
 		source.Session = d.index
 		move.Stage = topology.StageSettle
