@@ -55,6 +55,7 @@ type Loop struct {
 	skipJoinDelay atomic.Bool   // sets Input.SkipJoinDelay for the next reconciliation
 	applied       atomic.Uint64 // a version that every active node has confirmed
 	confirming    atomic.Bool   // a confirmation is in flight
+	advanced      atomic.Int64  // the sum of the arguments of Advance
 }
 
 // LoopConfig holds the dependencies of a Loop. All fields except Settings are required.
@@ -123,7 +124,7 @@ func (l *Loop) reconcile(ctx context.Context) time.Duration {
 		skipJoinDelay = l.skipJoinDelay.Swap(false) || skipJoinDelay
 		t := l.config.Store.Topology()
 		members := l.config.Members()
-		now := time.Since(l.start)
+		now := time.Since(l.start) + time.Duration(l.advanced.Load())
 		l.memory = Observe(l.memory, t, now)
 		in := Input{
 			Topology:      t,
@@ -259,6 +260,13 @@ func (l *Loop) activeLeases(t *topology.Topology) map[Incarnation]Lease {
 // for concurrent use.
 func (l *Loop) PlanNow() {
 	l.skipJoinDelay.Store(true)
+	wakeup.Signal(l.replan)
+}
+
+// Advance adds d to the planner's clock, so that a test need not wait for timers of hours. It may be called
+// concurrently, and does not block.
+func (l *Loop) Advance(d time.Duration) {
+	l.advanced.Add(int64(d))
 	wakeup.Signal(l.replan)
 }
 

@@ -93,6 +93,16 @@ func (h tableHost) HasCurrentLease() bool {
 // Logger implements tablehost.Node.
 func (h tableHost) Logger() *slog.Logger { return h.logger }
 
+// Abort implements tablehost.Node.
+func (h tableHost) Abort(cause error) { h.terminate(cause) }
+
+// AdvancePlanner implements tablehost.Node.
+func (h tableHost) AdvancePlanner(d time.Duration) {
+	if m := h.member.Load(); m != nil {
+		m.rebalancer.Advance(d)
+	}
+}
+
 // collectFunc sends current metrics.
 type collectFunc = func(chan<- prometheus.Metric)
 

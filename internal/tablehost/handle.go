@@ -21,6 +21,11 @@ type Node interface {
 	Logger() *slog.Logger
 	// AddMetrics makes each scrape of the node's metrics call collect. Scrapes may be concurrent.
 	AddMetrics(collect func(chan<- prometheus.Metric))
+	// Abort stops a started node as a fatal error does: without a handover. It does not wait.
+	// Package replicatest uses it to simulate a crash.
+	Abort(cause error)
+	// AdvancePlanner makes the planner of a running node act as if d had passed. Tests use it to skip hours.
+	AdvancePlanner(d time.Duration)
 }
 
 // Liveness tells how long the cluster cannot declare a node failed.

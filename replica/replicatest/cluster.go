@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,42 +27,41 @@ const (
 	maxNodes       = 250
 	partitionCount = 6
 	// clientIP is the address of all clients. No network partition affects it.
-	clientIP = "10.0.1.1"
+	clientIP = "10.0.2.1"
 )
 
 // Cluster is a cluster in the test process. A is the result of the setup function.
 //
-// Node, App, Network and Len may be called concurrently with all methods. The other methods may call t.Fatal,
-// so call them from the test's goroutine.
+// Node, App, Network, DataDir, Len and Running may be called concurrently with all methods. Kill, Start and Stop
+// may be called concurrently for different nodes. The other methods may call t.Fatal, so call them from the
+// test's goroutine.
 type Cluster[A any] struct {
+	networkHandle
 	t       testing.TB
 	setup   func(*clusterkit.ClusterKit) A
 	options []Option
 	network *simnet.Network
 	dir     string
 	started time.Time
-	// isolated marks the nodes that are on the smaller side of the network partition.
-	isolated []bool
 	// advanced is the sum of the arguments of AdvanceTime, in nanoseconds.
 	advanced atomic.Int64
 
 	mu sync.Mutex
-	// processes holds the latest process of each node.
-	processes []*process[A]
+	// processes holds the latest process of each node that was ever started.
+	processes map[int]*process[A]
+	// separated holds the arguments of Partition, until Heal.
+	separated []int
 }
 
-// process is one run of a node.
-type process[A any] struct {
-	node    *clusterkit.ClusterKit
-	app     A
-	network *processNetwork
-}
+// networkHandle lets the tests of this module reach the network. The new name keeps the embedded field unexported.
+type networkHandle simnet.Handle
 
 // Option changes the options of node i before each start. Use it to set Logger, Volatile, Zone or Config,
-// for example. It must not change the ID, the addresses, DataDir or Network.
+// for example. It must not change the addresses, DataDir or Network.
 type Option func(i int, options *clusterkit.Options)
 
-// NewCluster starts a cluster of 1 to 250 nodes, and waits until it is healthy; see [Cluster.WaitHealthy].
+// NewCluster starts the nodes 0 to nodes-1, and waits until the cluster is healthy; see [Cluster.WaitHealthy].
+// The limit is 250 nodes. With 0 nodes, the first call of [Cluster.Start] creates the cluster.
 // By default the cluster has 6 partitions with 3 replicas each, and discards its log.
 //
 // The setup function runs on the calling goroutine before each start or restart of a node. It must not start
@@ -69,26 +70,31 @@ func NewCluster[A any](
 	t testing.TB, nodes int, setup func(node *clusterkit.ClusterKit) A, options ...Option,
 ) *Cluster[A] {
 	t.Helper()
-	if nodes < 1 || nodes > maxNodes {
-		t.Fatalf("replicatest: the cluster has %d nodes: use 1 to %d", nodes, maxNodes)
+	if nodes < 0 || nodes > maxNodes {
+		t.Fatalf("replicatest: the cluster has %d nodes: use 0 to %d", nodes, maxNodes)
 	}
+	network := simnet.New(1)
 	c := &Cluster[A]{
-		t:         t,
-		setup:     setup,
-		options:   options,
-		network:   simnet.New(1),
-		dir:       tempDir(t),
-		started:   time.Now(),
-		isolated:  make([]bool, nodes),
-		processes: make([]*process[A], nodes),
+		networkHandle: network,
+		t:             t,
+		setup:         setup,
+		options:       options,
+		network:       network,
+		dir:           tempDir(t),
+		started:       time.Now(),
+		processes:     make(map[int]*process[A]),
 	}
 	c.removeDelay()
-	t.Cleanup(c.stop)
-	all := make([]int, nodes)
-	for i := range all {
-		all[i] = i
+	t.Cleanup(c.close)
+	if nodes == 0 {
+		return c
 	}
-	c.Restart(all...)
+	c.Restart(0) // It starts alone, because a node that finds no cluster to join backs off.
+	var others []int
+	for i := 1; i < nodes; i++ {
+		others = append(others, i)
+	}
+	c.Restart(others...)
 	c.WaitHealthy()
 	return c
 }
@@ -100,11 +106,28 @@ func (c *Cluster[A]) removeDelay() {
 	}
 }
 
+func nodeID(i int) string   { return fmt.Sprintf("node-%d", i) }
 func nodeIP(i int) string   { return fmt.Sprintf("10.0.0.%d", i+1) }
 func httpAddr(i int) string { return net.JoinHostPort(nodeIP(i), "8080") }
 
-// Len returns the number of nodes, including killed ones.
-func (c *Cluster[A]) Len() int { return len(c.processes) }
+// Len returns the number of nodes that were ever started, including stopped ones.
+func (c *Cluster[A]) Len() int { return len(c.nodes()) }
+
+// Running returns the numbers of the nodes that have not stopped, in ascending order.
+func (c *Cluster[A]) Running() []int {
+	return slices.DeleteFunc(c.nodes(), func(i int) bool { return !c.process(i).isRunning() })
+}
+
+// nodes returns the numbers of the nodes that were ever started, in ascending order.
+func (c *Cluster[A]) nodes() []int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Sorted(maps.Keys(c.processes))
+}
+
+// DataDir returns the Options.DataDir of node i. While the node is stopped, delete that directory to simulate
+// the loss of its disk, or replace it with an earlier copy to simulate a restore from a snapshot.
+func (c *Cluster[A]) DataDir(i int) string { return filepath.Join(c.dir, nodeIP(i)) }
 
 // Node returns node i. After Kill it returns the stopped node, and after Restart the new one.
 func (c *Cluster[A]) Node(i int) *clusterkit.ClusterKit { return c.process(i).node }
@@ -125,9 +148,9 @@ func (c *Cluster[A]) process(i int) *process[A] {
 // a network partition. The cluster closes it when the test ends.
 func (c *Cluster[A]) Client(options ...client.Option) *client.Client {
 	c.t.Helper()
-	seeds := make([]string, c.Len())
-	for i := range seeds {
-		seeds[i] = httpAddr(i)
+	var seeds []string
+	for _, i := range c.nodes() {
+		seeds = append(seeds, httpAddr(i))
 	}
 	host := c.network.Host(clientIP)
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.DialContext(ctx, addr) }
@@ -151,31 +174,63 @@ func (c *Cluster[A]) Client(options ...client.Option) *client.Client {
 
 // Kill stops nodes like kill -9: their connections close, and they transfer no roles. They keep their DataDirs.
 // Kill returns when their goroutines have exited, and does not wait for the failover. It ignores a node that
-// has stopped already.
+// does not run.
 func (c *Cluster[A]) Kill(nodes ...int) {
+	var killed []*process[A]
 	for _, i := range nodes {
-		c.process(i).network.crash()
+		if p := c.process(i); p != nil {
+			p.network.crash() // All connections close first, so that no node sees the end of another.
+			killed = append(killed, p)
+		}
 	}
-	for _, i := range nodes {
-		<-c.Node(i).Done()
+	for _, p := range killed {
+		p.crash()
+	}
+	for _, p := range killed {
+		<-p.node.Done()
 	}
 }
 
-// Restart starts nodes again from their DataDirs, after it has killed those that run. To restart a node
-// gracefully, call its Stop method first.
+// Stop stops nodes gracefully and at the same time, as a deployment does. It calls their Stop methods, and
+// returns the errors of those. Use [Cluster.Start] to start the nodes again.
+func (c *Cluster[A]) Stop(nodes ...int) error {
+	errs := make([]error, len(nodes))
+	var stops sync.WaitGroup
+	for n, i := range nodes {
+		stops.Go(func() {
+			if p := c.process(i); p == nil {
+				errs[n] = fmt.Errorf("replicatest: stop %s: it was never started", nodeID(i))
+			} else if err := p.node.Stop(); err != nil {
+				errs[n] = fmt.Errorf("replicatest: stop %s: %w", nodeID(i), err)
+			}
+		})
+	}
+	stops.Wait()
+	return errors.Join(errs...)
+}
+
+// Start starts nodes at the same time, and returns the errors of their Start methods. A node that has run before
+// starts from its DataDir, and Start kills it first if it still runs. Any other number from 0 to 249 adds a node:
 //
-// Restart returns when their Start methods have returned. That takes five seconds if the cluster has no quorum
-// even then, so restart enough nodes in one call. Use WaitHealthy to wait until they have caught up.
-func (c *Cluster[A]) Restart(nodes ...int) {
-	c.t.Helper()
+//	cluster.Start(3, 4, 5) // three new nodes join the nodes 0 to 2
+//	cluster.WaitHealthy()
+//	cluster.Stop(0, 1, 2)
+//
+// Start takes five seconds if the cluster has no quorum even with these nodes, so start enough of them in one
+// call. Use WaitHealthy to wait until they have caught up.
+func (c *Cluster[A]) Start(nodes ...int) error {
 	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
-	isNew := c.process(0) == nil
-	if !isNew {
-		c.Kill(nodes...)
+	c.Kill(nodes...)
+	seeds := c.nodes()
+	if len(seeds) == 0 && len(nodes) > 0 {
+		seeds = nodes[:1]
 	}
 	created := make([]*process[A], len(nodes))
 	for n, i := range nodes {
-		created[n] = c.newProcess(i)
+		var err error
+		if created[n], err = c.newProcess(i, seeds); err != nil {
+			return fmt.Errorf("replicatest: create %s: %w", nodeID(i), err)
+		}
 	}
 
 	c.mu.Lock()
@@ -183,109 +238,84 @@ func (c *Cluster[A]) Restart(nodes ...int) {
 		c.processes[i] = created[n]
 	}
 	c.mu.Unlock()
+	c.cutSeparated()
 	errs := make([]error, len(nodes))
 	var starts sync.WaitGroup
 	for n, p := range created {
-		starts.Go(func() { errs[n] = p.node.Start() })
-		if isNew && n == 0 {
-			starts.Wait() // A node that finds no cluster to join backs off.
-		}
-		if isNew && n == 0 && errs[0] != nil {
-			break
-		}
+		starts.Go(func() {
+			if err := p.node.Start(); err != nil {
+				errs[n] = fmt.Errorf("replicatest: start %s: %w", nodeID(nodes[n]), err)
+				p.network.crash()
+				_ = p.node.Stop() // It repeats the error of Start.
+			}
+		})
 	}
 	starts.Wait()
-	if err := errors.Join(errs...); err != nil {
-		for _, p := range created {
-			p.network.crash()
-			_ = p.node.Stop() // The test fails with the error of Start.
-		}
-		c.t.Fatalf("replicatest: start nodes %v: %v", nodes, err)
+	return errors.Join(errs...)
+}
+
+// Restart is like [Cluster.Start], but calls t.Fatal if a node cannot start. It kills the nodes that still run.
+// To restart a node gracefully, call [Cluster.Stop] first.
+func (c *Cluster[A]) Restart(nodes ...int) {
+	c.t.Helper()
+	if err := c.Start(nodes...); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
-func (c *Cluster[A]) newProcess(i int) *process[A] {
-	c.t.Helper()
-	id := fmt.Sprintf("node-%d", i)
+// newProcess prepares a start of node i. The node joins the other seeds, or bootstraps if there are none.
+func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
+	if i < 0 || i >= maxNodes {
+		return nil, fmt.Errorf("the number is out of range: use 0 to %d", maxNodes-1)
+	}
+	var joinAddrs []string
+	for _, seed := range seeds {
+		if seed != i {
+			joinAddrs = append(joinAddrs, httpAddr(seed))
+		}
+	}
 	network := newProcessNetwork(c.network.Host(nodeIP(i)))
 	options := clusterkit.Options{
-		NodeID:   id,
+		NodeID:   nodeID(i),
 		HTTPAddr: httpAddr(i),
 		// With a fixed cluster port, the first node would listen for an existing cluster before it bootstraps.
 		RaftAddr:   net.JoinHostPort(nodeIP(i), "0"),
 		GossipAddr: net.JoinHostPort(nodeIP(i), "10001"),
-		Bootstrap:  i == 0,
-		DataDir:    filepath.Join(c.dir, id),
+		Bootstrap:  len(joinAddrs) == 0,
+		JoinAddr:   strings.Join(joinAddrs, ","),
+		DataDir:    c.DataDir(i),
 		Config:     &clusterkit.Config{PartitionCount: partitionCount},
 		Logger:     slog.New(slog.DiscardHandler),
 		Network:    network,
 		Clock:      clock{started: c.started},
 		Security:   clusterkit.Security{Insecure: true},
 	}
-	if i > 0 {
-		options.JoinAddr = httpAddr(0)
-	}
 	for _, option := range c.options {
 		option(i, &options)
 	}
 	node, err := clusterkit.NewClusterKit(options)
 	if err != nil {
-		c.t.Fatalf("replicatest: create %s: %v", id, err)
-	}
-	if err := node.RegisterStore("replicatest", killSwitch{crashed: network.crashed}); err != nil {
-		c.t.Fatalf("replicatest: create %s: %v", id, err)
+		return nil, err
 	}
 	app := c.setup(node)
 	if tables := service.Of(tablehost.Of(node)); tables != nil {
 		tables.AdjustServer(server.AdjustForTests)
 		tables.AdjustServer(func(config *server.Config) { config.WallClockOffset = c.advancedTime })
 	}
-	return &process[A]{node: node, app: app, network: network}
+	return &process[A]{node: node, app: app, network: network}, nil
 }
 
-// Partition separates the given nodes from all others, in both directions, until Heal. They still reach each
-// other. It replaces an earlier network partition, and does not wait for the failover.
-func (c *Cluster[A]) Partition(nodes ...int) {
+// close kills all nodes, which is faster than transferring their roles. It reports nodes that have failed.
+func (c *Cluster[A]) close() {
 	c.Heal()
-	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
-	for _, inside := range nodes {
-		for outside := range c.Len() {
-			if !slices.Contains(nodes, outside) {
-				c.network.Cut(nodeIP(inside), nodeIP(outside))
-				c.network.Cut(nodeIP(outside), nodeIP(inside))
-			}
-		}
-	}
-	namedAreMajority := 2*len(nodes) > c.Len()
-	for i := range c.isolated {
-		c.isolated[i] = slices.Contains(nodes, i) != namedAreMajority
-	}
-}
-
-// Heal ends the network partition. Use WaitHealthy to wait until the nodes have caught up.
-func (c *Cluster[A]) Heal() {
-	c.network.Heal()
-	c.removeDelay()
-	clear(c.isolated)
-}
-
-// stop kills all nodes, which is faster than transferring their roles. It reports nodes that have failed.
-func (c *Cluster[A]) stop() {
-	if c.process(0) == nil {
-		return // The first setup has failed.
-	}
-	c.Heal()
-	for i := range c.Len() {
+	for _, i := range c.nodes() {
 		p := c.process(i)
 		err := p.node.Err()
 		if err != nil && !p.network.hasCrashed() && !errors.Is(err, clusterkit.ErrLeft) {
-			c.t.Errorf("replicatest: node-%d has failed: %v", i, err)
+			c.t.Errorf("replicatest: %s has failed: %v", nodeID(i), err)
 		}
-		p.network.crash()
 	}
-	for i := range c.Len() {
-		<-c.Node(i).Done()
-	}
+	c.Kill(c.nodes()...)
 	if inBubble(c.started) {
 		time.Sleep(time.Minute) // The goroutines of memberlist and Raft exit when their timers fire.
 	}

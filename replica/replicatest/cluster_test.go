@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -190,7 +192,8 @@ func (r *recorder) run(test func()) {
 
 func TestCluster_ExplainsMisuse(t *testing.T) {
 	for want, misuse := range map[string]func(testing.TB){
-		"use 1 to 250": func(t testing.TB) { replicatest.NewCluster(t, 0, declareSessions) },
+		"use 0 to 250": func(t testing.TB) { replicatest.NewCluster(t, 251, declareSessions) },
+		"use 0 to 249": func(t testing.TB) { replicatest.NewCluster(t, 0, declareSessions).Restart(-1) },
 		"the table name": func(t testing.TB) {
 			replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) any {
 				return replica.New[int](node, "", replica.Options{})
@@ -226,6 +229,53 @@ func TestPartition_CountsEachNodeOnce(t *testing.T) {
 		cluster := replicatest.NewCluster(t, 3, declareSessions)
 		cluster.Partition(1, 1)
 		cluster.WaitHealthy()
+	})
+}
+
+func TestStart_AddsNodesAndReplacesDisks(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		cluster := replicatest.NewCluster(t, 3, declareSessions)
+		must(t, cluster.App(0).Set(t.Context(), "key", "value"))
+		must(t, cluster.Start(7))
+		cluster.WaitHealthy()
+		time.Sleep(15 * time.Second) // The nodes become voters.
+		must(t, cluster.Stop(0))
+		if running := cluster.Running(); !slices.Equal(running, []int{1, 2, 7}) {
+			t.Errorf("the nodes %v run, want 1, 2 and 7", running)
+		}
+
+		// The first node must join with an empty disk, and not create a second cluster.
+		must(t, os.RemoveAll(cluster.DataDir(0)))
+		must(t, cluster.Start(0))
+		cluster.WaitHealthy()
+		if got, err := cluster.App(0).Get(t.Context(), "key"); got != "value" || err != nil {
+			t.Errorf("Get returned %q, %v", got, err)
+		}
+	})
+}
+
+func TestCutAndDelay_LastUntilHeal(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		cluster := replicatest.NewCluster(t, 2, func(*clusterkit.ClusterKit) any { return nil })
+		addr := cluster.Node(0).Snapshot().Node("node-1").IP
+		const timeout = 100 * time.Millisecond
+		timeDial := func() time.Duration {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			started := time.Now()
+			if conn, err := cluster.Network(0).DialContext(ctx, addr); err == nil {
+				must(t, conn.Close())
+			}
+			return time.Since(started).Truncate(10 * time.Millisecond)
+		}
+		cluster.Delay(1, 30*time.Millisecond)
+		delayed := timeDial()
+		cluster.Cut(0, 1)
+		cut := timeDial()
+		cluster.Heal()
+		if healed := timeDial(); delayed != 30*time.Millisecond || cut != timeout || healed != 0 {
+			t.Errorf("a dial took %v with a delay, %v with a cut and %v after Heal", delayed, cut, healed)
+		}
 	})
 }
 

@@ -16,7 +16,8 @@
 //
 // The package declares no tables itself, so it also serves programs that use only the hooks of package
 // clusterkit. Nodes are numbered from 0, and node i has the ID "node-i". [Cluster.Client] returns a client for
-// replica.Dial. Clusters share nothing, so tests may run in parallel. A cluster stops when its test ends.
+// replica.Dial. [Cluster.Start] adds nodes, and [Cluster.Stop] stops them gracefully.
+// Clusters share nothing, so tests may run in parallel. A cluster stops when its test ends.
 //
 // On Linux the nodes keep their data in /dev/shm if it has 2 GiB free, unless GOTMPDIR names another place.
 // Otherwise they use t.TempDir.
@@ -30,6 +31,6 @@
 // # Network
 //
 // The nodes have addresses that exist only in memory. An application that has its own server or dials other
-// nodes must use [Cluster.Network] or the streams of package clusterkit. Its traffic is then subject to Kill
-// and Partition too.
+// nodes must use [Cluster.Network] or the streams of package clusterkit. Its traffic is then subject to Kill,
+// Partition, Cut and Delay too.
 package replicatest

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
@@ -15,6 +16,30 @@ import (
 const clusterPort = "9001"
 
 var errKilled = errors.New("replicatest: the node was killed")
+
+// process is one run of a node.
+type process[A any] struct {
+	node    *clusterkit.ClusterKit
+	app     A
+	network *processNetwork
+}
+
+// crash closes the sockets of a started process, and makes its goroutines exit. It does not wait for them.
+func (p *process[A]) crash() {
+	p.network.crash()
+	if p.isRunning() {
+		tablehost.Of(p.node).Abort(errKilled)
+	}
+}
+
+func (p *process[A]) isRunning() bool {
+	select {
+	case <-p.node.Done():
+		return false
+	default:
+		return !errors.Is(p.node.Err(), errKilled)
+	}
+}
 
 // processNetwork is the network of one run of a node. It opens no sockets after a crash.
 type processNetwork struct {
@@ -56,9 +81,9 @@ func (n *processNetwork) Listen(addr string) (net.Listener, error) {
 		return nil, errKilled
 	}
 	if host, anyPort := strings.CutSuffix(addr, ":0"); anyPort && !n.hasClusterPort {
-		n.hasClusterPort = true
 		addr = net.JoinHostPort(host, clusterPort)
 	}
+	n.hasClusterPort = n.hasClusterPort || strings.HasSuffix(addr, ":"+clusterPort)
 	return n.host.Listen(addr)
 }
 
@@ -87,18 +112,4 @@ func (n *processNetwork) DialContext(ctx context.Context, addr string) (net.Conn
 		return nil, errors.Join(errKilled, conn.Close())
 	}
 	return conn, nil
-}
-
-// killSwitch is a clusterkit.Store that fails when its process crashes. The node then stops without a handover.
-type killSwitch struct{ crashed <-chan struct{} }
-
-func (killSwitch) Open(clusterkit.StoreConfig) error { return nil }
-
-func (k killSwitch) Run(ctx context.Context) error {
-	select {
-	case <-k.crashed:
-		return errKilled
-	case <-ctx.Done():
-		return nil
-	}
 }

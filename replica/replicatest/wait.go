@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -45,14 +46,9 @@ func (c *Cluster[A]) await(what string, check func(context.Context) error) {
 // reachable returns the running nodes on the larger side of the network partition, by ID.
 func (c *Cluster[A]) reachable() map[string]*clusterkit.ClusterKit {
 	nodes := make(map[string]*clusterkit.ClusterKit)
-	for i := range c.Len() {
-		node := c.Node(i)
-		select {
-		case <-node.Done():
-		default:
-			if !c.isolated[i] {
-				nodes[node.GetMyNodeID()] = node
-			}
+	for _, i := range c.Running() {
+		if !c.isIsolated(i) {
+			nodes[c.Node(i).GetMyNodeID()] = c.Node(i)
 		}
 	}
 	return nodes
@@ -149,11 +145,12 @@ func (c *Cluster[A]) AdvanceTime(d time.Duration) {
 		c.t.Fatalf("replicatest: AdvanceTime got %v after %v: use at most 150 years in total", d, advanced)
 	}
 	c.advanced.Add(int64(d))
-	if tablehost.Of(c.Node(0)).Service() == nil {
+	nodes := c.nodes()
+	if !slices.ContainsFunc(nodes, func(i int) bool { return tablehost.Of(c.Node(i)).Service() != nil }) {
 		c.t.Fatal("replicatest: AdvanceTime affects only tables, and the nodes declare none: use testing/synctest")
 	}
 	partitions := 0
-	for i := range c.Len() {
+	for _, i := range nodes {
 		partitions = max(partitions, len(c.Node(i).Snapshot().Partitions))
 	}
 	for partition := range partitions {

@@ -49,6 +49,8 @@ type Network struct {
 	bytesSentTo map[string]int       // stream bytes sent, by destination host
 	busyUntil   map[string]time.Time // end of the last queued transmission, by host and direction
 	mtu         map[string]int       // size of the largest write that gets through, by host
+	// sendDelays is added to the delay of all that a host sends.
+	sendDelays map[string]time.Duration
 }
 
 // New returns a network whose jitter and packet loss are derived from the seed. The one-way delay is
@@ -58,7 +60,7 @@ func New(seed uint64) *Network {
 		rng:   rand.New(rand.NewPCG(seed, 0)), //#nosec G404 -- the seed must reproduce the network's behavior
 		hosts: make(map[string]*Host), cut: make(map[[2]string]bool),
 		rates: make(map[string]int), bytesSentTo: make(map[string]int), busyUntil: make(map[string]time.Time),
-		mtu:   make(map[string]int),
+		mtu: make(map[string]int), sendDelays: make(map[string]time.Duration),
 		delay: defaultDelay, jitter: defaultJitter,
 	}
 }
@@ -185,6 +187,7 @@ func (n *Network) Heal() {
 	clear(n.reject)
 	clear(n.rates)
 	clear(n.mtu)
+	clear(n.sendDelays)
 	n.loss = 0
 	n.delay = defaultDelay
 	n.jitter = defaultJitter
@@ -205,6 +208,13 @@ func (n *Network) SetDelay(minDelay, jitter time.Duration) {
 	n.delay, n.jitter = minDelay, jitter
 }
 
+// SetSendDelay adds a delay to all that a host sends, until Heal.
+func (n *Network) SetSendDelay(ip string, delay time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.sendDelays[ip] = delay
+}
+
 // latency returns a random one-way delay. The caller holds mu.
 func (n *Network) latency() time.Duration {
 	return n.delay + time.Duration(n.rng.Int64N(int64(n.jitter)+1))
@@ -214,7 +224,7 @@ func (n *Network) latency() time.Duration {
 func (n *Network) samplePath(from, to string) (time.Duration, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.latency(), !n.cut[[2]string{from, to}]
+	return n.latency() + n.sendDelays[from], !n.cut[[2]string{from, to}]
 }
 
 // retransmissionDelay returns the delay that packet loss adds to an exchange of the given number of

@@ -1,6 +1,4 @@
-// Package lab runs real nodes for the tests of package replica, in virtual time and on an in-memory network.
-// Unlike package replicatest, it starts nodes as in production, adds nodes at any time and exposes all
-// network faults.
+// Package lab has the helpers with which the tests of package replica use a replicatest.Cluster in virtual time.
 package lab
 
 import (
@@ -8,36 +6,28 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
-	"github.com/skshohagmiah/clusterkit/replica/internal/server"
-	"github.com/skshohagmiah/clusterkit/replica/internal/service"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // Lab is a cluster. A is the application state of one node. Nodes are numbered from 1.
 type Lab[A any] struct {
 	T   *testing.T
 	Net *simnet.Network
-	// Volatile is the value of Options.Volatile for later starts.
-	Volatile bool
 
-	adjust  func(*clusterkit.Options)
-	setup   func(*clusterkit.ClusterKit) A
+	// cluster numbers the nodes from 0.
+	cluster *replicatest.Cluster[A]
 	started time.Time
-	dir     string
 	// crashed waits for the goroutines of crashed nodes.
 	crashed sync.WaitGroup
 	log     logBuffer
-	clients []*client.Client
 
 	mu    sync.Mutex
 	nodes map[int]*Node[A]
@@ -49,16 +39,15 @@ type Lab[A any] struct {
 type Node[A any] struct {
 	Kit *clusterkit.ClusterKit
 	App A
-	net *simnet.Host
 }
 
 // IP returns the address of a node's host.
 func IP(i int) string { return fmt.Sprintf("10.0.0.%d", i) }
 
 // Dir returns the DataDir of a node.
-func (l *Lab[A]) Dir(i int) string { return filepath.Join(l.dir, IP(i)) }
+func (l *Lab[A]) Dir(i int) string { return l.cluster.DataDir(i - 1) }
 
-// Now returns the virtual time since the start of the test. It implements clusterkit.Clock.
+// Now returns the virtual time since the start of the test.
 func (l *Lab[A]) Now() time.Duration { return time.Since(l.started) }
 
 // Run runs a test on a healthy cluster of nodes 1 to n, which has 6 partitions with 3 replicas each.
@@ -72,12 +61,31 @@ func RunWith[A any](
 	t *testing.T, n int, volatile bool, adjust func(*clusterkit.Options), setup func(*clusterkit.ClusterKit) A,
 	test func(l *Lab[A]),
 ) {
-	dir := t.TempDir()
 	bubble.Test(t, func(t *testing.T) {
-		l := &Lab[A]{
-			T: t, Net: simnet.New(1), Volatile: volatile, setup: setup, started: time.Now(), dir: dir,
-			adjust: adjust, nodes: make(map[int]*Node[A]),
-		}
+		l := &Lab[A]{T: t, started: time.Now(), nodes: make(map[int]*Node[A])}
+		l.cluster = replicatest.NewCluster(t, 0, setup, func(index int, o *clusterkit.Options) {
+			i := index + 1
+			o.NodeID = fmt.Sprintf("node-%d", i)
+			// The nodes start as in production: on a fixed cluster port, and node-1 bootstraps by default.
+			o.RaftAddr = IP(i) + ":9001"
+			o.Bootstrap = false
+			o.JoinAddr = ""
+			if i > 1 {
+				o.JoinAddr = IP(1) + ":8080"
+			}
+			o.Config.ClusterName = "lab"
+			o.Config.ReplicationFactor = 3
+			o.Volatile = volatile
+			o.Logger = slog.New(slog.NewTextHandler(&l.log, nil)).With("on", o.NodeID)
+			o.Failover.Profile = clusterkit.ProfileLocal
+			if adjust != nil {
+				adjust(o)
+			}
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.replicas = o.Config.ReplicationFactor
+		})
+		l.Net = simnet.Of(l.cluster)
 		defer l.close()
 		for i := range n {
 			l.Start(i + 1)
@@ -87,18 +95,12 @@ func RunWith[A any](
 	})
 }
 
-// close stops all clients and nodes.
+// close stops the nodes gracefully, so that every test also checks that.
 func (l *Lab[A]) close() {
-	for _, c := range l.clients {
-		if err := c.Close(); err != nil {
-			l.T.Errorf("close a client: %v", err)
-		}
-	}
 	for i := range l.Running() {
 		l.Stop(i)
 	}
 	l.crashed.Wait()
-	time.Sleep(time.Minute) // The goroutines of memberlist and Raft exit when their timers fire.
 }
 
 // Start starts a node, for the first time or again.
@@ -111,61 +113,36 @@ func (l *Lab[A]) Start(i int) {
 
 // Try is like Start, but returns the error.
 func (l *Lab[A]) Try(i int) error {
-	l.crashed.Wait() // A crashed node still holds the lock on its DataDir.
-	ip := IP(i)
-	o := clusterkit.Options{
-		NodeID: fmt.Sprintf("node-%d", i), HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", GossipAddr: ip + ":10001",
-		DataDir: l.Dir(i),
-		Config:  &clusterkit.Config{ClusterName: "lab", PartitionCount: 6, ReplicationFactor: 3},
-		Network: l.Net.Host(ip), Clock: l, Volatile: l.Volatile,
-		Logger:   slog.New(slog.NewTextHandler(&l.log, nil)).With("on", fmt.Sprintf("node-%d", i)),
-		Security: clusterkit.Security{Insecure: true},
-		Failover: clusterkit.Failover{Profile: clusterkit.ProfileLocal},
-	}
-	if i > 1 {
-		o.JoinAddr = "10.0.0.1:8080"
-	}
-	if l.adjust != nil {
-		l.adjust(&o)
-	}
-	kit, err := clusterkit.NewClusterKit(o)
-	if err != nil {
-		return err
-	}
-	app := l.setup(kit)
-	if tables := service.Of(tablehost.Of(kit)); tables != nil {
-		tables.AdjustServer(server.AdjustForTests)
-	}
-	if err := kit.Start(); err != nil {
+	l.crashed.Wait()
+	if err := l.cluster.Start(i - 1); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.replicas = o.Config.ReplicationFactor
-	l.nodes[i] = &Node[A]{kit, app, l.Net.Host(ip)}
+	l.nodes[i] = &Node[A]{Kit: l.cluster.Node(i - 1), App: l.cluster.App(i - 1)}
 	return nil
 }
 
 // Stop stops a node gracefully.
 func (l *Lab[A]) Stop(i int) {
 	l.T.Helper()
-	n := l.Running()[i]
-	if err := n.Kit.Stop(); err != nil && !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
-		l.T.Errorf("stop node-%d: %v", i, err)
+	if err := l.cluster.Stop(i - 1); err != nil && !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
+		l.T.Error(err)
 	}
-	l.mu.Lock()
-	delete(l.nodes, i)
-	l.mu.Unlock()
+	l.forget(i)
 }
 
-// Crash stops a node like kill -9.
+// Crash stops a node like kill -9. It does not wait for the node's goroutines, which a stuck disk may block.
 func (l *Lab[A]) Crash(i int) {
+	l.forget(i)
+	l.Net.Host(IP(i)).Crash()
+	l.crashed.Go(func() { l.cluster.Kill(i - 1) })
+}
+
+func (l *Lab[A]) forget(i int) {
 	l.mu.Lock()
-	n := l.nodes[i]
+	defer l.mu.Unlock()
 	delete(l.nodes, i)
-	l.mu.Unlock()
-	n.net.Crash()
-	l.crashed.Go(func() { _ = n.Kit.Stop() }) // Stop reports the closed sockets.
 }
 
 // Running returns the running nodes by number. The caller owns the map.

@@ -1,9 +1,6 @@
 package lab
 
 import (
-	"context"
-	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -15,19 +12,10 @@ import (
 // ClientIP is the address of the clients of NewClient.
 const ClientIP = "10.0.2.1"
 
-// NewClient returns a client whose seeds are nodes 1 to 3. The lab closes it at the end of the test.
+// NewClient returns a client that has the cluster's routes. It is closed at the end of the test.
 func (l *Lab[A]) NewClient(options ...client.Option) *client.Client {
 	l.T.Helper()
-	host := l.Net.Host(ClientIP)
-	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.DialContext(ctx, addr) }
-	seeds := []string{IP(1) + ":8080", IP(2) + ":8080", IP(3) + ":8080"}
-	defaults := []client.Option{client.WithDialer(dial), client.WithLogger(slog.New(slog.DiscardHandler))}
-	c, err := client.New(seeds, append(defaults, options...)...)
-	if err != nil {
-		l.T.Fatal(err)
-	}
-	l.clients = append(l.clients, c)
-	return c
+	return l.cluster.Client(options...)
 }
 
 // Await polls a condition, and fails the test if it does not hold within the limit.
