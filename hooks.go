@@ -54,16 +54,17 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // replica. Other pairs of numbers also work, if they increase in lexicographic order and are equal
 // on all replicas once a write is acknowledged.
 //
-// When all replicas of a partition have stopped, as in a power failure, the one with the highest
-// position becomes the primary. A node that was restored from an old backup therefore cannot roll
-// the data back. Without this function, the first node that returns becomes the primary.
-// If the program also has tables, the new primary first receives the newest replica of those.
-// The election ignores a replica that has not reported 2 s after the first one has returned.
-// A returned node with durable tables has 30 s.
+// When all in-sync replicas of a partition have stopped, as in a power failure, the running replica
+// with the highest position becomes the primary. A node that was restored from an old backup therefore
+// cannot roll the data back. Without this function, the first in-sync replica that returns wins.
+// A replica whose hook has begun a copy and has not finished it wins only if no complete one runs.
+// The election waits 2 s for replicas that are still down, and 30 s for the function.
 //
-// A returning node calls the function for each partition that has no primary and for which the
-// node was in-sync. The function may block on disk reads. Register it before Start. A later
+// A node calls the function for each of its replicas whose partition has no primary, or has elected
+// one while the node was down. The function may block on disk reads. Register it before Start. A later
 // registration replaces an earlier one. If the function panics, the node logs that and calls it again.
+//
+// Start returns ErrInvalid if the program also has tables or locks, which report their own positions.
 func (c *ClusterKit) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	c.node.OnPosition(f)
 }

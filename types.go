@@ -52,6 +52,7 @@ type Topology = topology.Topology
 //   - Tables []string: the tables that the node's program declares.
 //   - Workloads []Workload: the routes and jobs that the node's program declares.
 //   - Volatile bool: the node loses its application data when it restarts.
+//   - ReportsPositions bool: the program has durable tables or OnPosition.
 //   - Release string: the ClusterKit release with which the node last registered.
 //   - MinClusterVersion int: the lowest cluster version that this release supports.
 //   - MaxClusterVersion int: the highest cluster version that this release supports.
@@ -59,6 +60,7 @@ type Topology = topology.Topology
 //   - Reason topology.DownReason: why the node is down.
 //   - StateIndex uint64: the Raft index of the last change of State or Incarnation.
 //   - Since int64: the time of that change on the leader's wall clock, in Unix milliseconds.
+//   - Abandoned bool: a disaster recovery has continued without the node.
 //   - Intent NodeIntent: the operator's request for the node, such as a drain.
 //   - WeightSet bool: an operator has overridden Weight.
 //   - RestartTTL time.Duration: the downtime announced by PrepareRestart, or 0.
@@ -70,6 +72,7 @@ type Topology = topology.Topology
 //   - RecoveredIndex uint64: the Raft index at which Unreachable or Impairment was last cleared, or 0.
 //   - DamageFound uint64: how often the node has reported a damaged replica.
 //   - DamageRepaired uint64: how often the node has reported the repair of a replica.
+//   - Rollbacks uint64: how often a replica has returned without writes that it had acknowledged.
 type Node = topology.Node
 
 // Impairment is a fault that a running node reports about itself. See [ClusterKit.ReportImpairment].
@@ -99,10 +102,10 @@ const (
 //   - PrimaryIncarnation uint64: the Node.Incarnation of the primary.
 //   - Replicas []Replica: all replicas including the primary, sorted by node ID.
 //   - Move *Move: the move in progress, or nil.
-//   - Lost bool: all replicas are gone, and an operator has allowed an empty restart.
+//   - Lost bool: all in-sync replicas are gone, and an operator has allowed a restart without them.
 //   - Losses uint64: how often the partition has resumed with possible data loss.
 //   - DiscardEpoch uint64: the epoch in which an operator last accepted the loss of damaged keys, or 0.
-//   - TransfersTables bool: the partition is offline until its future primary has received the newest tables.
+//   - Absentees []topology.Absentee: the replicas that have missed an election, and must report their positions.
 //   - Mismatch bool: a scrub has found that the replicas' tables differ, and that no majority agrees.
 //   - Version uint64: the Raft index of the partition's last change.
 type Partition = topology.Partition
@@ -120,9 +123,10 @@ type Partition = topology.Partition
 //   - Discarding bool: an operator has allowed the replica to delete the keys that it cannot repair.
 //   - Rebuilding bool: the node could not open its table store, and has not copied the partition again yet.
 //   - FallingBehind bool: the replica catches up more slowly than the writes arrive.
-//   - Position topology.Position: the result of OnPosition. It is set only while the partition
-//     has no primary and waits for its newest replica.
-//   - TablePosition topology.Position: the same for tables, if the program also has OnPosition.
+//   - Partial bool: a hook may have begun to copy over the replica's data, so its position proves nothing.
+//   - Position topology.Position: the replica's last write. It is set only while the partition
+//     has no primary and looks for its newest replica.
+//   - Committed topology.Position: at the same times, the last write that its tables know to be committed.
 type Replica = topology.Replica
 
 // ReplicaState is the state of a replica: ReplicaLearner, ReplicaInSync, ReplicaLagging,

@@ -51,9 +51,9 @@ func TestAbandon_DeliversErrorRole(t *testing.T) {
 	})
 }
 
-// TestAbandon_IgnoresFailuresWithoutSource checks that failures do not count while the partition has
-// no replica to copy from.
-func TestAbandon_IgnoresFailuresWithoutSource(t *testing.T) {
+// TestAbandon_PausesCopyWhileOffline checks that no hook overwrites a learner, which may be the last copy,
+// while the partition has no primary.
+func TestAbandon_PausesCopyWhileOffline(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		cluster := newFakeCluster(t, 1, "a", "b")
@@ -68,9 +68,10 @@ func TestAbandon_IgnoresFailuresWithoutSource(t *testing.T) {
 		state := func() topology.ReplicaState { return cluster.Topology().Partitions[0].Replica("b").State }
 		advance(50 * time.Second)
 		cluster.commit(fsm.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash})
+		before := calls.Load()
 		advance(time.Hour)
-		if n := calls.Load(); state() != topology.ReplicaLearner || n < 100 {
-			t.Fatalf("state = %s after %d calls without a source, want learner after at least 100", state(), n)
+		if n := calls.Load() - before; state() != topology.ReplicaLearner || n > 0 {
+			t.Fatalf("state = %s after %d calls without a primary, want learner after none", state(), n)
 		}
 		cluster.register("a", secondIncarnation)
 		advance(50 * time.Second)

@@ -102,12 +102,9 @@ func (d *Dispatcher) beginAttempt(j *job, progress *delivery) {
 
 // shouldAbandonCopy reports whether the failed job is a copy that has exhausted its retries. Other
 // assignments are retried indefinitely, because no other node can do their work.
-//
-// A copy without a source is not abandoned, because the partition is offline and the hook is not at
-// fault. When the partition comes back online, the copy gets a new session and its failures are
-// forgotten. The caller must hold d.mu.
+// The caller must hold d.mu.
 func (d *Dispatcher) shouldAbandonCopy(progress *delivery, j job) bool {
-	if j.assignment.Role != topology.RoleLearner || len(j.transition.Sources) == 0 {
+	if j.assignment.Role != topology.RoleLearner {
 		return false
 	}
 	return progress.attempts >= d.config.AbandonAfterAttempts &&

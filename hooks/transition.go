@@ -15,7 +15,7 @@ import (
 // The role in After determines what the application must do:
 //
 //	learner   Copy the data from Sources, and accept replicated writes during the copy.
-//	          Returning nil marks the replica in sync.
+//	          Returning nil marks the replica in sync. The call waits until the partition has a primary.
 //	replica   Accept replicated writes from the primary.
 //	primary   Accept writes under Epoch, and replicate each one to the current replicas.
 //	revoked   Reject new writes and finish those in flight. Returning nil transfers the primary role.
@@ -168,6 +168,18 @@ func needsDelivery(delivered, attempted, assignment topology.Assignment, pending
 	return assignment != delivered ||
 		attempted != (topology.Assignment{}) ||
 		(pendingHooks > 0 && assignment.Role != topology.RoleNone)
+}
+
+// mustKeepData reports whether an assignment has to wait, because its hooks would overwrite or delete data that may be
+// the newest. An offline partition has yet to find its newest replica, and an absentee has yet to report its position.
+func mustKeepData(p *topology.Partition, self string, assignment topology.Assignment) bool {
+	switch assignment.Role {
+	case topology.RoleLearner:
+		return p.Primary == "" || p.Absentee(self) != nil
+	case topology.RoleNone:
+		return p.Absentee(self) != nil
+	}
+	return false
 }
 
 // applicableHooks returns those of the given hooks that handle the assignment. TransitionFuncs handle

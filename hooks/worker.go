@@ -114,7 +114,10 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 	if j.deliver || progress.awaitingAck {
 		j.ack = ackStepFor(j.assignment)
 	}
-	if progress.abandonReason != "" {
+	if mustKeepData(p, self, j.assignment) {
+		j.deliver = false
+		j.ack = ""
+	} else if progress.abandonReason != "" {
 		j.deliver = false
 		j.ack = fsm.AckFailed
 		j.ackDetail = progress.abandonReason

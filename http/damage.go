@@ -59,6 +59,9 @@ func damageEntries(before, after *topology.Topology) []timelineEntry {
 		if n.DamageFound > old.DamageFound {
 			add(damagedOnlyIn(after, before, n.ID), "had damaged data", "bad", n.DamageFound-old.DamageFound)
 		}
+		if n.Rollbacks > old.Rollbacks {
+			add("a replica", "returned without acknowledged writes", "bad", n.Rollbacks-old.Rollbacks)
+		}
 		if n.DamageRepaired > old.DamageRepaired {
 			add(damagedOnlyIn(before, after, n.ID), "finished a repair", "good", n.DamageRepaired-old.DamageRepaired)
 		}

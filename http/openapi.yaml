@@ -978,6 +978,11 @@ components:
                   state: {enum: [learner, in_sync, leaving, error]}
                   damaged: {type: boolean, description: The replica has data that is unreadable or wrong.}
                   falling_behind: {type: boolean, description: The copy is slower than the writes.}
+                  position:
+                    type: object
+                    description: The replica's last write. Its node reports it while the partition is offline.
+                    properties: {epoch: {type: integer}, sequence: {type: integer}}
+                  incomplete: {type: boolean, description: The replica is empty or half copied, whatever its position.}
             version: {type: integer}
             move:
               type: object

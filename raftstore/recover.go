@@ -146,7 +146,11 @@ func (s *StoppedStore) writeRecoverySnapshot(voters []Server, index uint64, now 
 		})
 	}
 	meta := raft.SnapshotMeta{Index: index, Term: s.state.LastTerm, Configuration: conf, ConfigurationIndex: 1}
-	recovered := snapshot{fsm.Recover(s.state.Topology, index, now.UnixMilli()), new(compactionTrigger)}
+	survivors := make([]string, len(voters))
+	for i, voter := range voters {
+		survivors[i] = voter.UUID
+	}
+	recovered := snapshot{fsm.Recover(s.state.Topology, index, now.UnixMilli(), survivors), new(compactionTrigger)}
 	return disk.ReplaceLog(s.id, meta, recovered)
 }
 

@@ -18,10 +18,10 @@ const (
 	// group of nodes takes longer to start.
 	formationPeriod    = 10 * time.Second
 	formingQuietPeriod = 50 * time.Millisecond
-	// promotionDelay is how long an offline partition waits for an in-sync replica with newer data to
-	// return, before the planner promotes the best replica available.
+	// promotionDelay is how long an offline partition waits for a replica with newer data to return, before the
+	// planner promotes the newest one that runs.
 	promotionDelay = 2 * time.Second
-	// positionTimeout is how long an offline partition waits for the positions of a returned node that has tables.
+	// positionTimeout is how long an offline partition waits for a running replica to report its position.
 	positionTimeout = 30 * time.Second
 	// revokeTimeout is how long a primary may take to release its role before the move is aborted.
 	revokeTimeout = 10 * time.Second
@@ -143,6 +143,8 @@ const (
 	factProbation
 	// factDiskFull: the incarnation reports a full disk, or has had learners ever since it did.
 	factDiskFull
+	// factOffline: the partition has no primary. Session is its epoch.
+	factOffline
 )
 
 // fact is a condition whose age the planner needs to know. Facts are map keys, so a change to any field
@@ -161,6 +163,10 @@ func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: 
 
 func activeFact(n *topology.Node) fact {
 	return fact{Kind: factActive, Incarnation: n.Process(), Session: n.StateIndex}
+}
+
+func offlineFact(p *topology.Partition) fact {
+	return fact{Kind: factOffline, Partition: p.Index, Session: p.Epoch}
 }
 
 func stageFact(p *topology.Partition) fact {
@@ -191,6 +197,9 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		}
 		if p.Move != nil {
 			record(stageFact(p))
+		}
+		if p.Primary == "" {
+			record(offlineFact(p))
 		}
 	}
 	if t.Pause != nil {

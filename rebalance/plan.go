@@ -77,16 +77,12 @@ func planFailover(in *Input, out *Output) []fsm.Command {
 	return []fsm.Command{fsm.FailNodes{Nodes: failed}}
 }
 
-// planPromotions promotes a replica of each offline partition whose nodes have begun to return. It waits
-// promotionDelay for other in-sync replicas, which may have newer data.
+// planPromotions ends the wait of each offline partition that has enough running replicas for its election.
 func planPromotions(in *Input, out *Output) []fsm.Command {
 	members := indexMembers(in.Members)
 	var cmds []fsm.Command
 	for i, p := range in.Topology.Partitions {
-		if p.Primary != "" || fsm.AwaitsTableTransfer(in.Topology, p) {
-			continue
-		}
-		if awaitsTablePosition(in, p, out) {
+		if p.Primary != "" || awaitsPosition(in, p, out) {
 			continue
 		}
 		if shouldStartEmpty(in, p, members, out) {
@@ -97,28 +93,28 @@ func planPromotions(in *Input, out *Output) []fsm.Command {
 			cmds = append(cmds, fsm.PromoteReplica{Partition: i, Version: p.Version, Node: node})
 			continue
 		}
-		for _, r := range p.Replicas {
-			n := in.Topology.Node(r.Node)
-			if r.State != topology.ReplicaInSync || n.State != topology.NodeActive {
-				continue
-			}
-			if in.hasHeldFor(activeFact(n), promotionDelay, out) {
-				cmds = append(cmds, fsm.PromoteReplica{Partition: i, Version: p.Version})
-				break
-			}
+		if fsm.CanElect(in.Topology, p) && !awaitsLateReplica(in, p, out) {
+			cmds = append(cmds, fsm.PromoteReplica{Partition: i, Version: p.Version})
 		}
 	}
 	return cmds
 }
 
-// awaitsTablePosition reports whether p should wait for a node with durable tables that has returned but has not
-// reported yet. The node reports them together with OnPosition, and a slow OnPosition must not let stale tables win.
-func awaitsTablePosition(in *Input, p *topology.Partition, out *Output) bool {
+// awaitsPosition reports whether the offline partition p should wait for a running replica to report its position.
+func awaitsPosition(in *Input, p *topology.Partition, out *Output) bool {
+	election, _ := in.Topology.Election(p)
+	return slices.ContainsFunc(election.Silent, func(id string) bool {
+		return !in.hasHeldFor(offlineFact(p), positionTimeout, out) ||
+			!in.hasHeldFor(activeFact(in.Topology.Node(id)), positionTimeout, out)
+	})
+}
+
+// awaitsLateReplica reports whether a replica of p has returned within promotionDelay. After a power failure, the
+// others are then likely to follow, and one of them may be newer.
+func awaitsLateReplica(in *Input, p *topology.Partition, out *Output) bool {
 	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
 		n := in.Topology.Node(r.Node)
-		hasTables := !n.Volatile && slices.Contains(n.Stores, topology.TableStore)
-		return hasTables && n.State == topology.NodeActive && p.NeedsPosition(n.ID) &&
-			!in.hasHeldFor(activeFact(n), positionTimeout, out)
+		return n.State == topology.NodeActive && !in.hasHeldFor(activeFact(n), promotionDelay, out)
 	})
 }
 

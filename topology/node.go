@@ -95,6 +95,8 @@ type Node struct {
 	Workloads []Workload `json:",omitempty"`
 	// Volatile reports whether the application keeps its data only in memory, and so loses it on restart.
 	Volatile bool `json:",omitempty"`
+	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].
+	ReportsPositions bool `json:",omitempty"`
 	// Release is the ClusterKit release with which the node last registered, such as "0.1.0".
 	Release string `json:",omitempty"`
 	// MinClusterVersion and MaxClusterVersion are the lowest and highest values of Topology.ClusterVersion that this
@@ -111,6 +113,10 @@ type Node struct {
 	// Since is the time of that change in Unix milliseconds, by the leader's wall clock. Use it only for display and
 	// for approximate durations.
 	Since int64 `json:",omitempty"`
+
+	// Abandoned reports whether a disaster recovery has continued without the node, which has not returned since.
+	// An [Election] does not insist on its replicas.
+	Abandoned bool `json:",omitempty"`
 
 	// Intent is the maintenance state that an operator has requested. It persists across restarts.
 	Intent NodeIntent `json:",omitempty"`
@@ -138,6 +144,9 @@ type Node struct {
 	// restart, and reveal a repair that began and ended between two observed topologies.
 	// Each replica of a rebuilt store counts too.
 	DamageFound, DamageRepaired uint64 `json:",omitempty"`
+	// Rollbacks counts the node's replicas that an election has found without writes that they had acknowledged. Such a
+	// disk has ignored an fsync, or was restored from a backup. The count survives a restart.
+	Rollbacks uint64 `json:",omitempty"`
 }
 
 // Incarnation identifies one process of one node, from its start to its exit.

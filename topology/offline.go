@@ -9,9 +9,9 @@ import (
 
 // OfflineGroup describes partitions that are offline for the same reason, and the nodes that can bring them back.
 type OfflineGroup struct {
-	// AwaitedNodes lists the nodes that the partitions wait for. Each has an in-sync replica, and is down or has
-	// not yet reported its Position. While the in-sync replicas exchange table data, the list has all of them.
-	// It is empty if every in-sync replica is lost.
+	// AwaitedNodes lists the nodes that the partitions wait for: those that are down and have a replica that the
+	// [Election] needs, or else those that have not reported their positions yet. It is empty if every in-sync replica
+	// is lost, and the partitions wait for an operator.
 	AwaitedNodes []string `json:"for"`
 	// Since is the time at which the last of those nodes went down, in Unix milliseconds by the leader's wall clock.
 	// It is 0 if unknown.
@@ -29,25 +29,32 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 		return OfflineGroup{}, false
 	}
 	status = OfflineGroup{AwaitedNodes: []string{}, Candidates: []string{}, Partitions: []string{p.ID}}
-	inSync := []string{}
+	var down, inSyncDown []string
 	for _, r := range p.Replicas {
-		n := t.Node(r.Node)
-		if n.State == NodeActive {
+		if t.Active(r.Node) {
 			status.Candidates = append(status.Candidates, r.Node)
-		}
-		if r.State != ReplicaInSync {
 			continue
 		}
-		inSync = append(inSync, r.Node)
-		if n.State != NodeActive {
-			status.AwaitedNodes = append(status.AwaitedNodes, r.Node)
-			status.Since = max(status.Since, n.Since)
-		} else if !r.Position.Known {
-			status.AwaitedNodes = append(status.AwaitedNodes, r.Node)
+		down = append(down, r.Node)
+		if r.State == ReplicaInSync {
+			inSyncDown = append(inSyncDown, r.Node)
 		}
 	}
-	if len(status.AwaitedNodes) == 0 {
-		status.AwaitedNodes = inSync
+	e, comparesPositions := t.Election(p)
+	switch {
+	case !e.HasInSync && !p.Lost:
+		status.AwaitedNodes = append(status.AwaitedNodes, inSyncDown...)
+	case !comparesPositions:
+		status.AwaitedNodes = append(status.AwaitedNodes, down...)
+	case e.Running < e.Needed || len(e.Silent) == 0:
+		status.AwaitedNodes = append(status.AwaitedNodes, e.Down...)
+	default:
+		status.AwaitedNodes = e.Silent
+	}
+	for _, id := range status.AwaitedNodes {
+		if n := t.Node(id); n.State != NodeActive {
+			status.Since = max(status.Since, n.Since)
+		}
 	}
 	return status, true
 }

@@ -1,9 +1,6 @@
 package topology
 
-import (
-	"cmp"
-	"strconv"
-)
+import "strconv"
 
 // ReplicaState is the replication state of one replica.
 type ReplicaState uint8
@@ -66,12 +63,13 @@ type Replica struct {
 	// FallingBehind reports whether the replica is catching up, but more slowly than the partition's writes arrive.
 	// The primary sets and clears it. It is also cleared when the replica is in-sync or the epoch changes.
 	FallingBehind bool `json:",omitempty"`
-	// Position is the replica's last write. It is set only while the partition is offline and waits to find its most
-	// up-to-date replica.
-	Position Position `json:",omitzero"`
-	// TablePosition is the last write to the replica's tables, if the program has both tables and OnPosition.
-	// Position is then the result of OnPosition. A program with only one of the two sets only Position.
-	TablePosition Position `json:",omitzero"`
+	// Partial reports whether the application's hook may have begun to copy the partition over the replica's data. Its
+	// position then proves nothing, because it stores new writes while it lacks older ones. The flag is set only for
+	// programs with OnPosition, and is cleared when the replica is in-sync.
+	Partial bool `json:",omitempty"`
+	// Position is the replica's last write, and Committed is the last write that its tables know to be committed.
+	// The node reports them while the partition is offline; see [Election]. Otherwise they are unknown.
+	Position, Committed Position `json:",omitzero"`
 }
 
 // TakesWrites reports whether the replica is in-sync, lagging or a learner. Such a replica must receive every write
@@ -90,27 +88,6 @@ func (r *Replica) LogSession() uint64 { return max(r.Session, r.EvictedAt) }
 // CopyFailed reports whether the replica's copy has failed, and no retry has succeeded yet.
 func (r *Replica) CopyFailed() bool {
 	return r.State == ReplicaError || (r.State == ReplicaLearner && r.Problem != "")
-}
-
-// Position identifies the last write in an application's replica of a partition.
-type Position struct {
-	// Known reports whether the application has reported a position.
-	Known bool `json:"Told"`
-	// Epoch and Sequence are usually those of the last write. Any pair of numbers works if it increases in
-	// lexicographic order, and is equal on all in-sync replicas when no write is in flight.
-	Epoch, Sequence uint64
-}
-
-// Compare returns -1 if p is behind q, 0 if they are equal, and +1 if p is ahead of q. An unknown position is behind
-// every known one.
-func (p Position) Compare(q Position) int {
-	if p.Known != q.Known {
-		if q.Known {
-			return -1
-		}
-		return 1
-	}
-	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Sequence, q.Sequence))
 }
 
 // MoveStage is the current stage of a move.
@@ -193,18 +170,18 @@ type Partition struct {
 	Replicas []Replica
 	// Move is the move in progress, or nil. A partition has at most one move at a time.
 	Move *Move
-	// Lost reports whether the partition has lost every replica, and either they were volatile or an operator has
-	// accepted the loss. The planner may then place it again, empty.
+	// Lost reports whether the partition has lost every in-sync replica, and either they were volatile or an operator
+	// has accepted the loss. It then resumes from the newest remaining replica, or empty if there is none.
 	Lost bool `json:",omitempty"`
-	// Losses counts possible data losses: the times that an empty or out-of-sync replica became the primary of a
-	// partition that already had data, or that an operator accepted the loss of damaged keys.
+	// Losses counts possible data losses: the times that a partition with data resumed without an in-sync replica,
+	// that a replica returned with committed writes that the partition lacks, or that an operator accepted the loss of
+	// damaged keys.
 	Losses uint64 `json:",omitempty"`
+	// Absentees lists the replicas that have missed an election, oldest first. It has at most 16 elements.
+	Absentees []Absentee `json:",omitempty"`
 	// DiscardEpoch is the epoch that began when an operator last accepted the loss of damaged keys, or 0. A replica
 	// with tables from an earlier epoch must copy them again, because the log does not describe the loss.
 	DiscardEpoch uint64 `json:",omitempty"`
-	// TransfersTables reports whether the partition is offline until one in-sync replica has sent its tables to the
-	// other, which has the newest application data. See Replica.TablePosition.
-	TransfersTables bool `json:",omitempty"`
 	// Mismatch reports whether a scrub has found that the replicas' tables differ, and that no majority agrees. All
 	// replicas keep their data and keep serving. The next complete comparison that finds them equal clears the flag.
 	Mismatch bool `json:",omitempty"`
@@ -244,16 +221,6 @@ func (p *Partition) Serving() string {
 		return ""
 	}
 	return p.Primary
-}
-
-// NeedsPosition reports whether the partition is offline and needs the node to report the Position of its
-// in-sync replica. It assumes that the node is active.
-func (p *Partition) NeedsPosition(nodeID string) bool {
-	if p.Primary != "" {
-		return false
-	}
-	r := p.Replica(nodeID)
-	return r != nil && r.State == ReplicaInSync && !r.Position.Known
 }
 
 // PartitionState summarizes the health of a partition for display and monitoring.

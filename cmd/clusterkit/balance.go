@@ -40,10 +40,21 @@ type removeCmd struct {
 	operationFlags
 	Node  string `arg:"" help:"ID of the node, which must be down."`
 	Force bool   `help:"Remove the node even if it still holds replicas. A partition loses data if the node had its only in-sync replica."`
+	dryRunFlag
 }
 
 // Run requests the removal.
 func (c *removeCmd) Run(e *env) error {
+	if c.Force || c.DryRun {
+		out := e.stdout
+		if c.wantsJSON() {
+			out = e.stderr
+		}
+		isAffected := func(p httpjson.Partition) bool { return isOfflineOn(p, c.Node) }
+		if err := showPositions(e.ctx, &c.apiClient, out, isAffected); err != nil || c.DryRun {
+			return err
+		}
+	}
 	return c.runOperation(e, escapePath("nodes", c.Node, "remove"), map[string]bool{"force": c.Force})
 }
 

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -246,6 +248,7 @@ func (c *restartCmd) Run(e *env) error {
 // promoteCmd forces an unclean promotion for partitions whose in-sync replicas are permanently lost.
 type promoteCmd struct {
 	apiClient
+	dryRunFlag
 	Node       string   `arg:"" help:"ID of the node to promote."`
 	Partitions []string `arg:"" optional:"" placeholder:"PARTITION" help:"Partitions to promote, such as partition-3. Default: all offline partitions that have a replica on the node."`
 }
@@ -255,12 +258,20 @@ func (*promoteCmd) Help() string {
 	return `"clusterkit status" shows which nodes the offline partitions are waiting for. If possible, restart ` +
 		"those nodes with their data instead, which loses nothing. This command permanently discards the writes " +
 		"that only those nodes have. If they return later, they copy their data from the promoted node.\n\n" +
+		"The command first shows the position of each replica. Where another running replica is newer than the " +
+		"node's, that one becomes the primary.\n\n" +
 		"If every replica of a partition is damaged, name its primary and the partition. The primary then " +
 		"permanently discards the keys that no running replica can repair."
 }
 
 // Run promotes the node's replicas.
 func (c *promoteCmd) Run(e *env) error {
+	isAffected := func(p httpjson.Partition) bool {
+		return slices.Contains(c.Partitions, p.ID) || (len(c.Partitions) == 0 && isOfflineOn(p, c.Node))
+	}
+	if err := showPositions(e.ctx, &c.apiClient, e.stdout, isAffected); err != nil || c.DryRun {
+		return err
+	}
 	var result operationResult
 	request := map[string]any{"node": c.Node, "partitions": c.Partitions}
 	if err := c.post(e.ctx, "partitions/promote", request, &result); err != nil {

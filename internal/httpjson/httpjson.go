@@ -115,6 +115,15 @@ type Replica struct {
 	State         string `json:"state"`
 	Damaged       bool   `json:"damaged,omitempty"`
 	FallingBehind bool   `json:"falling_behind,omitempty"`
+	// Position and Incomplete are set only while the partition is offline, once the replica has reported.
+	Position   *Position `json:"position,omitempty"`
+	Incomplete bool      `json:"incomplete,omitempty"`
+}
+
+// Position is the last write of a Replica.
+type Position struct {
+	Epoch    uint64 `json:"epoch"`
+	Sequence uint64 `json:"sequence"`
 }
 
 // Move is the move in flight of a Partition.

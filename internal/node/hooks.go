@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+	"fmt"
 	"slices"
 	"sync/atomic"
 
@@ -30,9 +32,13 @@ func (n *Node) Events() *hooks.Lifecycle { return n.events }
 // The cluster compares positions to choose the most recent replica as the primary.
 func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	n.positions.callback.Store(&f)
+	if n.member.Load() != nil && n.attachedTables() != nil {
+		n.logger.Error("OnPosition has no effect", "error", errPositionWithTables)
+	}
 }
 
-// positionSource provides the positions of the application's data and of the tables. It is safe for concurrent use.
+// positionSource provides the positions of the tables or of the application's data. A program cannot have both, because
+// each could be newest on another replica. It is safe for concurrent use.
 type positionSource struct {
 	callback atomic.Pointer[func(partition int) (epoch, sequence uint64)]
 	// These fields are set before the node joins, if the program declares tables.
@@ -41,48 +47,44 @@ type positionSource struct {
 }
 
 // isSet reports whether the node reports positions.
-func (s *positionSource) isSet() bool { return s.callback.Load() != nil || s.durableTables }
+func (s *positionSource) isSet() bool {
+	return s.durableTables || (s.tables == nil && s.callback.Load() != nil)
+}
 
 // isRequested reports whether the node reports positions, and t waits for one.
 func (s *positionSource) isRequested(t *topology.Topology, nodeID string) bool {
 	return s.isSet() && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
-		return fsm.AwaitsPositions(t, p, nodeID)
+		return p.NeedsPosition(nodeID)
 	})
 }
 
-// collect returns the positions that t requests from the node. It requires isSet. It omits the partitions that are
-// still receiving their tables. It also omits those for which the callback fails, and returns the last such fault.
-func (s *positionSource) collect(t *topology.Topology, nodeID string) (_ fsm.ReportPositions, fault error) {
-	callback := s.callback.Load()
-	application := make(map[int]topology.Position)
-	tables := make(map[int]topology.Position)
+// collect returns the positions that t requests from the node, by partition index. It requires isSet. It omits the
+// partitions whose position it cannot read, and returns the last such fault.
+func (s *positionSource) collect(
+	ctx context.Context, t *topology.Topology, nodeID string,
+) (_ map[int]fsm.PositionReport, fault error) {
+	reports := make(map[int]fsm.PositionReport)
 	for i, p := range t.Partitions {
-		if !fsm.AwaitsPositions(t, p, nodeID) {
+		if !p.NeedsPosition(nodeID) {
 			continue
 		}
+		report := fsm.PositionReport{Epoch: p.Epoch}
+		var err error
 		if s.tables != nil {
-			position := s.tables.Position(i)
-			if position.Compare(fsm.PendingTableTransfer(t, p).Position) < 0 {
-				continue
-			}
-			tables[i] = position
+			report.Last, report.Committed, err = s.tables.Position(ctx, i, t.Version)
+		} else {
+			report.Last.Known = true
+			err = guard.Run(func() { report.Last.Epoch, report.Last.Sequence = (*s.callback.Load())(i) })
 		}
-		if callback == nil {
-			continue
-		}
-		err := guard.Run(func() {
-			epoch, sequence := (*callback)(i)
-			application[i] = topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
-		})
 		if err != nil {
 			fault = err
+			continue
 		}
+		reports[i] = report
 	}
-	switch {
-	case callback == nil:
-		return fsm.ReportPositions{Node: nodeID, Positions: tables}, nil
-	case s.tables == nil:
-		return fsm.ReportPositions{Node: nodeID, Positions: application}, fault
-	}
-	return fsm.ReportPositions{Node: nodeID, Positions: application, TablePositions: tables}, fault
+	return reports, fault
 }
+
+// errPositionWithTables refuses a program that has two sources of positions.
+var errPositionWithTables = fmt.Errorf("%w: the program has both OnPosition and tables or locks, and their newest "+
+	"data could be on different replicas: remove OnPosition, or run the tables in another cluster", topology.ErrInvalid)

@@ -201,13 +201,20 @@ func (l *lifecycleLog) logImpairments(before, after *topology.Topology) {
 	}
 }
 
-// logDataLoss logs each partition that this node now serves from a replica that may be missing
-// acknowledged writes.
+// logDataLoss logs each disk that has lost acknowledged writes, and each partition that this node now serves from a
+// replica that may be missing some.
 func (l *lifecycleLog) logDataLoss(before, after *topology.Topology) {
+	for _, n := range after.Nodes {
+		if old := before.Node(n.ID); old != nil && n.Rollbacks > old.Rollbacks {
+			l.logger.Warn("a replica returned without writes that it had acknowledged; "+
+				"check that its disk honors fsync and was not restored from a backup",
+				"node", n.ID, "partitions", n.Rollbacks-old.Rollbacks)
+		}
+	}
 	for _, p := range topology.Losses(before, after) {
 		if p.Primary == l.self.ID {
-			l.logger.Error("data is lost: all in-sync replicas of a partition are gone or damaged, "+
-				"and it is served from this node's incomplete copy", "partition", p.ID, "epoch", p.Epoch)
+			l.logger.Error("data is lost: a partition is served from this node's copy, "+
+				"which may lack acknowledged writes", "partition", p.ID, "epoch", p.Epoch)
 		}
 	}
 }

@@ -138,8 +138,9 @@ func (n *Node) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are missing
 // writes (an unclean election). Without partitionIDs, it selects every offline partition that has a
 // replica on the node or no replica at all. For a listed partition that is online and has no intact
-// replica, it accepts the loss of the damaged keys.
+// replica, it accepts the loss of the damaged keys. A running replica that is newer wins instead of the node.
 func (n *Node) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
+	n.awaitPositions(ctx)
 	var cmds []fsm.Command
 	t := n.Topology()
 	for _, p := range t.Partitions {
@@ -162,6 +163,20 @@ func (n *Node) PromoteReplica(ctx context.Context, nodeID string, partitionIDs .
 		return fmt.Errorf("%w: no offline partition has a replica on %s", topology.ErrConflict, nodeID)
 	}
 	return n.Operate(ctx, cmds...)
+}
+
+// awaitPositions gives the running replicas of offline partitions a moment to report their positions.
+func (n *Node) awaitPositions(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, operateTimeout/2)
+	defer cancel()
+	// After a timeout, the state machine refuses the promotion and names the silent node.
+	_ = n.WaitUntil(ctx, func() (bool, error) {
+		t := n.Topology()
+		return !slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+			election, _ := t.Election(p)
+			return p.Primary == "" && len(election.Silent) > 0
+		}), nil
+	})
 }
 
 // Preview simulates a change, and returns everything that the planner would do in response.

@@ -17,8 +17,9 @@ func TestPositionSource_OmitsAPartitionWhoseCallbackPanics(t *testing.T) {
 	offline := &topology.Partition{Replicas: []topology.Replica{
 		{Node: "a", State: topology.ReplicaInSync}, {Node: "b", State: topology.ReplicaInSync},
 	}}
-	report, err := n.positions.collect(&topology.Topology{Partitions: []*topology.Partition{offline, offline}}, "a")
-	if positions := report.Positions; err == nil || len(positions) != 1 || positions[1].Sequence != 2 {
+	view := &topology.Topology{Partitions: []*topology.Partition{offline, offline}}
+	positions, err := n.positions.collect(t.Context(), view, "a")
+	if err == nil || len(positions) != 1 || positions[1].Last.Sequence != 2 {
 		t.Errorf("got %v, %v; want the position of partition 1 and the panic", positions, err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -165,7 +166,7 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewNode bool) str
 	for _, p := range t.Partitions {
 		local := p.Replica(nodeID)
 		switch {
-		case p.Primary == "" && local != nil && local.State == topology.ReplicaInSync:
+		case p.Primary == "" && local != nil && local.State == topology.ReplicaInSync && fsm.CanElect(t, p):
 			return p.ID + " is about to be served by its newest copy"
 		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
 		case local != nil && local.Damaged: // The node's other replicas keep serving during the repair.

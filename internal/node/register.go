@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -153,9 +155,9 @@ func (r *registration) submit(ctx context.Context) error {
 
 	record := m.record
 	record.Workloads = m.workloads.list()
+	record.ReportsPositions = m.positions.isSet()
 	result, err := m.propose(ctx, fsm.RegisterNode{
-		Node: record, ReportsPositions: m.positions.isSet(), Leaving: r.leaveRequested,
-		Bootstraps: m.joiner.MayBootstrap(), Tables: m.declarations,
+		Node: record, Leaving: r.leaveRequested, Bootstraps: m.joiner.MayBootstrap(), Tables: m.declarations,
 	})
 	if r.leaveRequested && errors.Is(cmp.Or(err, result.Err()), topology.ErrNotFound) {
 		return ErrLeft // The cluster has removed the record, so the node must not join as a new one.
@@ -194,24 +196,41 @@ func (r *registration) refreshLeaveRequest() {
 
 // reportPositions proposes the log positions that t requests from this node.
 func (m *member) reportPositions(ctx context.Context, t *topology.Topology) {
-	report, err := m.positions.collect(t, m.record.ID)
-	if err != nil {
-		m.logger.Error("OnPosition failed; retrying", "error", err)
+	collectCtx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
+	reports, err := m.positions.collect(collectCtx, t, m.record.ID)
+	cancel()
+	if err != nil && ctx.Err() == nil {
+		m.logger.Error("reading the position of a replica failed; retrying", "error", err)
 	}
-	if len(report.Positions) == 0 {
+	if len(reports) == 0 {
 		wakeup.Sleep(ctx, membershipRetryInterval)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
+	m.logUnmatchedWrites(t, reports)
+	ctx, cancel = context.WithTimeout(ctx, membership.RegistrationTimeout)
 	defer cancel()
-	report.Incarnation = m.record.Incarnation
-	result, err := m.propose(ctx, report)
+	result, err := m.propose(ctx, fsm.ReportPositions{
+		Node: m.record.ID, Incarnation: m.record.Incarnation, Reports: reports,
+	})
 	if err == nil && result.Changed() {
 		err = m.WaitVersion(ctx, result.Index)
 	}
 	if err != nil || !result.Changed() {
 		// Either t is stale or there is no leader. Pause so that the caller does not spin.
 		wakeup.Sleep(ctx, proposeRetryInterval)
+	}
+}
+
+// logUnmatchedWrites warns if this node has missed elections, and is ahead of their winners. The cluster records a loss
+// only for writes that are known to be committed. The others were usually in flight, but nothing proves that.
+func (m *member) logUnmatchedWrites(t *topology.Topology, reports map[int]fsm.PositionReport) {
+	for _, i := range slices.Sorted(maps.Keys(reports)) {
+		p := t.Partitions[i]
+		if absentee := p.Absentee(m.record.ID); absentee != nil && reports[i].Last.Compare(absentee.Resumed) > 0 {
+			m.logger.Warn("a partition has resumed without this node's last writes; they were in flight, "+
+				"unless the other node's disk has lost them", "partition", p.ID, "position", reports[i].Last.String(),
+				"resumed_at", absentee.Resumed.String(), "other_node", absentee.Trusted)
+		}
 	}
 }
 

@@ -106,6 +106,9 @@ func (n *Node) readStoreMarkers() error {
 
 // openStores opens and starts the registered stores. The caller must have locked DataDir.
 func (n *Node) openStores() error {
+	if n.attachedTables() != nil && n.positions.callback.Load() != nil {
+		return errPositionWithTables
+	}
 	if err := n.readStoreMarkers(); err != nil {
 		return err
 	}

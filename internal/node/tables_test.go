@@ -29,7 +29,10 @@ type fakeTables struct {
 func (f *fakeTables) Open(tablehost.Config) (tablehost.Replicas, error) { return f, nil }
 func (f *fakeTables) Declarations() []fsm.TableDeclaration              { return nil }
 func (f *fakeTables) Run(context.Context) error                         { return nil }
-func (f *fakeTables) Position(int) topology.Position                    { return topology.Position{Known: true} }
+
+func (f *fakeTables) Position(context.Context, int, uint64) (last, committed topology.Position, err error) {
+	return topology.Position{Known: true}, topology.Position{}, nil
+}
 
 func (f *fakeTables) FinishCopy(int, uint64) bool {
 	f.copies.Add(1)

@@ -86,8 +86,9 @@ type Replicas interface {
 	// FinishCopy is called repeatedly once all hooks have succeeded for the session of a local learner. If it
 	// returns true, the tables mark the learner as in-sync later, and the node does not. It must not block.
 	FinishCopy(partition int, session uint64) bool
-	// Position returns the last write in the local replica of a partition.
-	Position(partition int) topology.Position
+	// Position waits until the tables have applied the topology version. It then returns the last write in the local
+	// replica of a partition, and the last write that the replica knows to be committed.
+	Position(ctx context.Context, partition int, version uint64) (last, committed topology.Position, err error)
 }
 
 // Host is what tables need from their node. Its methods may be called concurrently, and before the node starts.

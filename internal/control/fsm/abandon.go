@@ -25,7 +25,6 @@ func (c AbandonReplicas) apply(d *draft) Outcome {
 	}
 	p = d.mutablePartition(c.Partition)
 	p.Replicas = nil
-	p.TransfersTables = false
 	p.Lost = true
 	d.cancelMoveIfInvalid(p)
 	return changed()

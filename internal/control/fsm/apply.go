@@ -98,6 +98,7 @@ func (d *draft) completePartitions() {
 		if affectsAll || p != d.base.Partitions[i] {
 			d.clearFallingBehindIfCopyEnded(i)
 			d.demoteDamagedReplicas(i)
+			d.markPartialCopies(i)
 		}
 	}
 }
@@ -212,7 +213,7 @@ func (c Place) apply(d *draft) Outcome {
 	p = d.mutablePartition(c.Partition)
 	p.Lost = false
 	if p.Epoch > 0 { // The partition was placed before, and now restarts empty.
-		p.Losses++
+		recordLoss(p)
 		d.clearSize(c.Partition)
 	}
 	for i, id := range c.Replicas {
@@ -243,6 +244,6 @@ func removeReplica(p *topology.Partition, nodeID string) {
 func resetToLearner(r *topology.Replica, session uint64) {
 	*r = topology.Replica{
 		Node: r.Node, State: topology.ReplicaLearner, Session: session, Problem: r.Problem, Damaged: r.Damaged,
-		Rebuilding: r.Rebuilding,
+		Rebuilding: r.Rebuilding, Partial: r.Partial,
 	}
 }

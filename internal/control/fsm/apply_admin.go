@@ -128,6 +128,9 @@ func (c RemoveNode) apply(d *draft) Outcome {
 	if hasReplicas {
 		d.removeAllReplicas(n.ID, true)
 	}
+	if c.Force {
+		d.forgetAbsentee(n.ID, "")
+	}
 	d.cloneNodes()
 	d.next.Nodes = slices.DeleteFunc(d.next.Nodes, func(other *topology.Node) bool { return other.ID == c.Node })
 	return changed()
@@ -255,19 +258,22 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return invalid("node " + c.Node + " is down: start it, or choose another node")
 	case c.Node != "" && p.Replica(c.Node) == nil && len(p.Replicas) > 0:
 		return invalid("node " + c.Node + " holds no replica of the partition")
-	case c.Node == "" && d.next.ActiveInSync(p) == 0:
-		return conflict("no in-sync replica is on an active node")
+	case c.Node == "" && !CanElect(&d.next, p):
+		return conflict("too few replicas are running to elect one")
+	}
+	if e, _ := d.next.Election(p); c.Node != "" && len(e.Silent) > 0 {
+		return conflict("node " + e.Silent[0] + " has not reported its position: try again, or stop that node")
 	}
 	p = d.mutablePartition(c.Partition)
-	if c.Node != "" {
+	if c.Node == "" {
+		d.tryBringOnline(p, onlineOptions{skipWait: true})
+	} else {
 		if len(p.Replicas) == 0 {
 			// Every replica is lost, so the partition restarts empty.
-			p.Lost = false
 			addReplica(p, topology.Replica{Node: c.Node, State: topology.ReplicaLearner})
 		}
-		d.makeOnlyInSync(p, c.Node)
+		d.resume(p, d.newerOrSame(p, p.Replica(c.Node)))
 	}
-	d.tryBringOnline(p, onlineOptions{skipWait: true})
 	d.cancelMoveIfInvalid(p)
 	return changed()
 }

@@ -158,6 +158,7 @@ func (d *draft) markInSync(partition int, nodeID string) {
 	r := p.Replica(nodeID)
 	r.State = topology.ReplicaInSync
 	d.completeCopy(r)
+	removeAbsentee(p, nodeID)
 	r.Missed = false
 	if !isCopyTarget(p, nodeID) {
 		return

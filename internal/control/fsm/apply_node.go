@@ -43,6 +43,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 		inheritOverrides(n, old)
 		n.DamageFound = old.DamageFound
 		n.DamageRepaired = old.DamageRepaired
+		n.Rollbacks = old.Rollbacks
 		n.CapacityBytes = old.CapacityBytes
 	}
 	switch {
@@ -73,7 +74,12 @@ func (c RegisterNode) register(d *draft) Outcome {
 		d.next.BootstrapNode = topology.NodeAddress{ID: n.ID, RaftAddr: n.RaftAddr}
 	}
 	d.addStoresToAllNodes(c.Node.EnabledStores)
-	d.reactivateReplicas(n.ID, c.ReportsPositions, lostData)
+	if n.ReportsPositions && !n.Volatile && !lostData {
+		d.forgetAbsentee(n.ID, n.UUID)
+	} else {
+		d.forgetAbsentee(n.ID, "")
+	}
+	d.reactivateReplicas(n.ID, lostData)
 	return changed()
 }
 
@@ -89,6 +95,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Reason = ""
 	n.StateIndex = d.index
 	n.Since = d.timestamp
+	n.Abandoned = false
 	n.Intent = topology.IntentNone
 	n.WeightSet = false
 	n.RestartTTL = 0
@@ -98,6 +105,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.RecoveredIndex = 0
 	n.DamageFound = 0
 	n.DamageRepaired = 0
+	n.Rollbacks = 0
 	n.CapacityBytes = 0
 	return &n
 }
@@ -127,6 +135,7 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	n.RestartTTL = old.RestartTTL
 	n.Unreachable = old.Unreachable
 	n.RecoveredIndex = old.RecoveredIndex
+	n.ReportsPositions = old.ReportsPositions // An election in progress depends on it.
 	d.putNode(n)
 	return changed()
 }
@@ -134,7 +143,7 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 // reactivateReplicas updates the replicas of a node that has just registered, and tries to bring their offline
 // partitions online. An in-sync replica stays in-sync unless the node has lost its data. Every other replica starts
 // a new session.
-func (d *draft) reactivateReplicas(nodeID string, reportsPositions, lostData bool) {
+func (d *draft) reactivateReplicas(nodeID string, lostData bool) {
 	for i, p := range d.next.Partitions {
 		if p.Replica(nodeID) == nil {
 			continue
@@ -146,9 +155,9 @@ func (d *draft) reactivateReplicas(nodeID string, reportsPositions, lostData boo
 			r.Discarding = false
 		}
 		hadLastCopy := r.State == topology.ReplicaInSync && p.InSync() == 1
+		clearPositions(r)
 		switch {
 		case r.State == topology.ReplicaInSync && !lostData:
-			clearPositions(r)
 		case r.State == topology.ReplicaInSync, r.State == topology.ReplicaError:
 			resetToLearner(r, d.index)
 		default:
@@ -158,10 +167,7 @@ func (d *draft) reactivateReplicas(nodeID string, reportsPositions, lostData boo
 		if p.Primary == "" {
 			// After a loss of data, the planner promotes only volatile nodes.
 			becameDurable := lostData && !d.next.Node(nodeID).Volatile
-			d.tryBringOnline(p, onlineOptions{
-				skipWait:     !reportsPositions,
-				allowUnclean: d.next.Config.AllowUncleanPromotion || (becameDurable && hadLastCopy),
-			})
+			d.tryBringOnline(p, onlineOptions{lossAccepted: becameDurable && hadLastCopy})
 			d.cancelMoveIfInvalid(p)
 		}
 	}
@@ -171,31 +177,6 @@ func (d *draft) reactivateReplicas(nodeID string, reportsPositions, lostData boo
 func (d *draft) isActiveIncarnation(nodeID string, incarnation uint64) bool {
 	n := d.next.Node(nodeID)
 	return n != nil && n.State == topology.NodeActive && n.Incarnation == incarnation
-}
-
-func (c ReportPositions) apply(d *draft) Outcome {
-	if !d.isActiveIncarnation(c.Node, c.Incarnation) {
-		return conflict(reasonInactiveIncarnation)
-	}
-	outcome := conflict("no partition waits for the node's positions")
-	for _, i := range slices.Sorted(maps.Keys(c.Positions)) {
-		p, ok := d.lookupPartition(i)
-		if !ok || !AwaitsPositions(&d.next, p, c.Node) {
-			continue
-		}
-		position := c.Positions[i]
-		position.Known = true
-		p = d.mutablePartition(i)
-		p.Replica(c.Node).Position = position
-		if tablePosition, ok := c.TablePositions[i]; ok {
-			tablePosition.Known = true
-			p.Replica(c.Node).TablePosition = tablePosition
-		}
-		d.tryBringOnline(p, onlineOptions{})
-		d.cancelMoveIfInvalid(p)
-		outcome = changed()
-	}
-	return outcome
 }
 
 func (c ReportImpairment) apply(d *draft) Outcome {
@@ -283,13 +264,13 @@ func (d *draft) failNodes(failures []FailNode) {
 			}
 		}
 		switch {
-		case wasOffline:
-			// Another failure cannot bring the partition online.
-		case p.Primary == "":
-			allowUnclean := d.next.Config.AllowUncleanPromotion && !d.hasRestartingInSyncReplica(p)
-			d.electPrimary(p, allowUnclean)
-		default:
+		case p.Primary != "":
 			d.demoteDownReplicas(p)
+		case !wasOffline:
+			d.failOver(p)
+		}
+		if p.Primary == "" && !d.hasRestartingInSyncReplica(p) {
+			d.tryBringOnline(p, onlineOptions{})
 		}
 		d.cancelMoveIfInvalid(p)
 	}
@@ -313,8 +294,7 @@ func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
 		p = d.mutablePartition(i)
 		removeReplica(p, nodeID)
 		if p.Primary == "" {
-			allowUnclean := (lossAccepted && p.InSync() == 0) || d.next.Config.AllowUncleanPromotion
-			d.tryBringOnline(p, onlineOptions{allowUnclean: allowUnclean})
+			d.tryBringOnline(p, onlineOptions{lossAccepted: lossAccepted && p.InSync() == 0})
 		}
 		d.cancelMoveIfInvalid(p)
 		if lossAccepted && len(p.Replicas) == 0 {

@@ -22,7 +22,7 @@ func PrimaryCounts(t *topology.Topology) map[string]int {
 //
 // The criteria, in order, are:
 //
-//  1. The most advanced position of the application's data, and then of the tables.
+//  1. The newest position. Positions are known only in an election.
 //  2. In a partition with damage, a disk that responds, and then a replica that is not damaged.
 //  3. A node that is not impaired.
 //  4. A node for which [CanBecomePrimary] is true.
@@ -33,20 +33,20 @@ func BestPrimary(
 	eligible func(*topology.Replica, *topology.Node) bool,
 ) *topology.Node {
 	var best *topology.Node
-	var bestPositions positions
+	var bestPosition topology.Position
 	for k := range p.Replicas {
 		r := &p.Replicas[(k+p.Index)%len(p.Replicas)]
 		n := t.Node(r.Node)
 		if n == nil || !eligible(r, n) {
 			continue
 		}
-		order := compareBoth(positionsOf(t, r), bestPositions)
+		order := r.Position.Compare(bestPosition)
 		if order == 0 && best != nil && p.HasDamage() {
 			order = cmp.Compare(readabilityOf(r, n), readabilityOf(p.Replica(best.ID), best))
 		}
 		if best == nil || order > 0 || (order == 0 && isBetterPrimary(n, best, primaryCounts)) {
 			best = n
-			bestPositions = positionsOf(t, r)
+			bestPosition = r.Position
 		}
 	}
 	return best

@@ -124,12 +124,6 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 		if r.State == topology.ReplicaLagging && !t.Active(r.Node) {
 			report("%s is lagging, but down", r.Node)
 		}
-		if r.Position != (topology.Position{}) && (p.Primary != "" || r.State != topology.ReplicaInSync) {
-			report("%s has a position, but is not an in-sync replica of an offline partition", r.Node)
-		}
-		if r.TablePosition.Known && !r.Position.Known {
-			report("%s has only a table position", r.Node)
-		}
 		if r.Missed && r.State == topology.ReplicaInSync {
 			report("%s is in-sync, but has missed a write", r.Node)
 		}
@@ -144,12 +138,6 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 			report("%s is leaving without a move in the settle stage", r.Node)
 		}
 	}
-	if p.TransfersTables && (p.Primary != "" || p.InSync() > 2) {
-		report("transfers tables, but has a primary or more than two in-sync replicas")
-	}
-	if p.Lost && len(p.Replicas) != 0 {
-		report("marked as lost, but has replicas")
-	}
 	if p.Epoch == 0 && len(p.Replicas) != 0 {
 		report("replicas without an epoch")
 	}
@@ -157,6 +145,7 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 		report("version %d is above the topology's %d", p.Version, t.Version)
 	}
 	checkPrimary(t, p, report)
+	checkElection(t, p, report)
 	checkMove(t, p, report)
 	checkDamage(t, p, report)
 }
@@ -165,9 +154,7 @@ func checkPrimary(t *topology.Topology, p *topology.Partition, report reportFunc
 	if p.Primary == "" {
 		if p.PrimaryIncarnation != 0 {
 			report("an incarnation without a primary")
-			return
 		}
-		checkOffline(t, p, report)
 		return
 	}
 	for _, r := range p.Replicas {
@@ -184,24 +171,6 @@ func checkPrimary(t *topology.Topology, p *topology.Partition, report reportFunc
 	}
 	if p.Epoch == 0 {
 		report("a primary without an epoch")
-	}
-}
-
-// checkOffline verifies that a partition without a primary has a reason to stay offline.
-func checkOffline(t *topology.Topology, p *topology.Partition, report reportFunc) {
-	promotable := ""
-	for _, r := range p.Replicas {
-		if r.State != topology.ReplicaInSync {
-			continue
-		}
-		awaitsPosition := !r.Position.Known && p.InSync() > 1
-		if !t.Active(r.Node) || awaitsPosition {
-			return // The partition waits for this replica.
-		}
-		promotable = r.Node
-	}
-	if promotable != "" && PendingTableTransfer(t, p) == (TableTransfer{}) {
-		report("offline, although %s is in-sync and active and no replica is awaited", promotable)
 	}
 }
 

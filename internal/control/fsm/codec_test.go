@@ -50,8 +50,11 @@ func sampleCommands() []Command {
 		ResumeMoves{Session: 9},
 		ResetReplica{Partition: 1, Node: "node-1"},
 		MarkReplica{Partition: 1, Epoch: 2, Node: "node-1", Session: 4, InSync: true},
-		ReportPositions{Node: "node-1", Incarnation: 2, Positions: map[int]topology.Position{
-			1: {Known: true, Epoch: 3, Sequence: 4},
+		ReportPositions{Node: "node-1", Incarnation: 2, Reports: map[int]PositionReport{
+			1: {
+				Epoch: 3, Last: topology.Position{Known: true, Epoch: 3, Sequence: 4},
+				Committed: topology.Position{Known: true, Epoch: 3, Sequence: 2},
+			},
 		}},
 		PromoteReplica{Partition: 1, Version: 7, Node: "node-1"},
 		EndRebalance{Session: 4},

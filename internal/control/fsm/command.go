@@ -66,10 +66,6 @@ func (c Bootstrap) Validate() error {
 type RegisterNode struct {
 	// Node must pass Node.Validate and CheckClusterVersion. A Weight of 0 is stored as 1.
 	Node topology.Node
-	// ReportsPositions is true if the application can report the Position of its replicas. If so, an offline
-	// partition waits for the positions of all its in-sync replicas, or for PromoteReplica, and promotes the most
-	// advanced one. Otherwise it promotes the first in-sync replica that returns.
-	ReportsPositions bool `json:"Tells,omitempty"`
 	// Leaving reports whether the node was leaving the cluster when it last ran. If its record has been removed
 	// since then, the command fails, so the node does not join again by accident.
 	Leaving bool `json:",omitempty"`
@@ -78,16 +74,6 @@ type RegisterNode struct {
 	Bootstraps bool `json:",omitempty"`
 	// Tables is sorted by name, and must pass CheckTables. Node.Tables has the same names.
 	Tables []TableDeclaration `json:",omitempty"`
-}
-
-// ReportPositions reports the positions of a returning node's in-sync replicas. It affects only the offline partitions
-// that wait for this node's position.
-type ReportPositions struct {
-	Node        string
-	Incarnation uint64
-	Positions   map[int]topology.Position // by partition index
-	// TablePositions is set only by a program that has both tables and OnPosition. See Replica.TablePosition.
-	TablePositions map[int]topology.Position `json:",omitzero"`
 }
 
 // ReportImpairment sets Node.Impairment of the registered incarnation. The planner then moves the node's primary roles.

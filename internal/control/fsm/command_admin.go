@@ -92,10 +92,12 @@ type PromoteReplica struct {
 	Partition int
 	// Version, if not 0, must match the partition's version.
 	Version uint64 `json:",omitempty"`
-	// Node selects the new primary, even if its replica is missing writes. Operators set it when the in-sync replicas
-	// will not return. If the partition has no replicas, the node starts with an empty one.
+	// Node selects the new primary, even if its replica is missing writes. Operators set it when the awaited replicas
+	// will not return. A running replica that is known to be newer wins instead, so all running replicas must have
+	// reported their positions. If the partition has no replicas, the node starts with an empty one.
 	//
-	// If Node is empty, the partition stops waiting and promotes the most advanced in-sync replica on an active node.
+	// If Node is empty, the partition stops waiting and promotes its newest running replica, provided that CanElect
+	// is true.
 	Node string `json:",omitempty"`
 	// DiscardDamaged applies the command to an online partition without an intact replica instead. Node must be its
 	// primary, which then deletes the keys that it cannot repair.

@@ -91,7 +91,10 @@ func (h *history) run(steps int) error {
 	}}}
 	for i := range 1 + h.pick(7) {
 		first = append(first, RegisterNode{
-			Node: topology.Node{ID: nodeName(i), UUID: nodeName(i) + "-0", Incarnation: 1, Weight: 1 + h.pick(3)},
+			Node: topology.Node{
+				ID: nodeName(i), UUID: nodeName(i) + "-0", Incarnation: 1, Weight: 1 + h.pick(3),
+				ReportsPositions: h.pick(3) != 0,
+			},
 		})
 	}
 	if err := h.applyAndCheck(Entry{ID: "first", Commands: first}); err != nil {
@@ -331,23 +334,25 @@ func (h *history) randomRegistration(id string) Command {
 	if h.pick(2) == 0 {
 		n.Workloads = testWorkloads
 	}
-	return RegisterNode{Node: n, ReportsPositions: h.pick(2) == 0}
+	n.ReportsPositions = h.pick(3) != 0
+	return RegisterNode{Node: n}
 }
 
 func (h *history) randomPositionReport(id string) Command {
-	c := ReportPositions{
-		Node: id, Positions: map[int]topology.Position{}, TablePositions: map[int]topology.Position{},
-	}
+	c := ReportPositions{Node: id, Reports: map[int]PositionReport{}}
 	if n := h.topo.Node(id); n != nil {
 		c.Incarnation = n.Incarnation
 	}
-	for i := range h.topo.Partitions {
-		if h.pick(3) != 0 {
-			c.Positions[i] = topology.Position{Epoch: uint64(h.pick(2)), Sequence: uint64(h.pick(3))}
+	for i, p := range h.topo.Partitions {
+		if h.pick(3) == 0 {
+			continue
 		}
+		last := topology.Position{Known: true, Epoch: uint64(h.pick(2)), Sequence: uint64(h.pick(3))}
+		report := PositionReport{Epoch: p.Epoch, Last: last}
 		if h.pick(2) == 0 {
-			c.TablePositions[i] = topology.Position{Sequence: uint64(h.pick(3))}
+			report.Committed = last
 		}
+		c.Reports[i] = report
 	}
 	return c
 }
@@ -584,6 +589,9 @@ func checkEviction(prev, next *topology.Partition, c MarkLagging) error {
 func checkInSyncReplicaSurvives(before, after *topology.Topology, prev, next *topology.Partition) error {
 	if before.Config.AllowUncleanPromotion || prev.InSync() == 0 {
 		return nil
+	}
+	if prev.Primary == "" && next.Primary != "" && prev.Replica(next.Primary).MayBeComplete() {
+		return nil // An election may find a newer replica. TestElection_NeverLosesAWriteSilently checks its choice.
 	}
 	for _, r := range prev.Replicas {
 		if r.State != topology.ReplicaInSync {

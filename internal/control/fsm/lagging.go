@@ -70,6 +70,7 @@ func (c MarkLagging) apply(d *draft) Outcome {
 
 // completeCopy clears what a replica records only until it has a complete copy.
 func (d *draft) completeCopy(r *topology.Replica) {
+	r.Partial = false
 	d.endRebuild(r)
 	r.Problem = ""
 }

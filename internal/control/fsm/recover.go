@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/skshohagmiah/clusterkit/topology"
+import (
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
 
 // RecoveryGap is the amount that disaster recovery adds to the version and to every epoch. The lost majority may have
 // committed entries that the surviving node never received. The gap is larger than any plausible number of them.
@@ -8,13 +12,13 @@ const RecoveryGap = 1 << 32
 
 // Recover returns the topology with which a cluster restarts after it has permanently lost its quorum. It does not
 // modify t. index is the Raft index of the result, and must be greater than t.Version. timestamp is the current Unix
-// time in milliseconds.
+// time in milliseconds. survivors has the UUIDs of the kept nodes. The others are marked as abandoned.
 //
 // Recover marks all nodes as down in one step, as FailNodes does. No partition then has a primary that could accept
 // writes, so in-sync replicas stay in-sync. Each surviving node registers when it starts. The epoch of every placed
 // partition increases by RecoveryGap, so the recovered cluster never reuses a fencing token that the lost majority
 // issued.
-func Recover(t *topology.Topology, index uint64, timestamp int64) *topology.Topology {
+func Recover(t *topology.Topology, index uint64, timestamp int64, survivors []string) *topology.Topology {
 	d := newDraft(t, index, timestamp)
 	var failures []FailNode
 	for _, n := range t.Nodes {
@@ -23,6 +27,9 @@ func Recover(t *topology.Topology, index uint64, timestamp int64) *topology.Topo
 		}
 	}
 	d.failNodes(failures)
+	for _, n := range d.next.Nodes {
+		d.mutableNode(n).Abandoned = !slices.Contains(survivors, n.UUID)
+	}
 	if d.next.Splitting != nil {
 		d.abortSplitIfBlocked()
 	}

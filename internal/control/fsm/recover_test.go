@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Recovery from any state must satisfy all invariants, raise every epoch, and preserve the in-sync sets.
@@ -16,7 +17,7 @@ func TestRecover_PreservesInvariantsAndRaisesEpochs(t *testing.T) {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		before := h.topo
-		after := Recover(before, before.Version+RecoveryGap, 1)
+		after := Recover(before, before.Version+RecoveryGap, 1, nil)
 		if err := Check(after); err != nil {
 			t.Fatalf("seed %d: %v\n%s", seed, err, formatTopology(after))
 		}
@@ -29,6 +30,29 @@ func TestRecover_PreservesInvariantsAndRaisesEpochs(t *testing.T) {
 			if wrongEpoch || recovered.Primary != "" || recovered.InSync() != p.InSync() {
 				t.Fatalf("seed %d: %s:\n%s\nbecame\n%s", seed, p.ID, formatTopology(before), formatTopology(after))
 			}
+		}
+	}
+}
+
+// A write needs two replicas, but the operator has said that only one is left.
+func TestRecover_ElectsTheOnlySurvivor(t *testing.T) {
+	t.Parallel()
+	for _, survivors := range [][]string{{"u-a"}, {"u-a", "u-b"}} {
+		s := &script{t: t, topo: &topology.Topology{}}
+		for _, line := range []string{
+			"bootstrap", "register a b c positions stores=replica", "place 0 a b c", "ack 0 b copied", "ack 0 c copied",
+		} {
+			s.run(line)
+		}
+		s.index += RecoveryGap
+		s.topo = Recover(s.topo, s.index, 1, survivors)
+
+		s.run("register a inc=2 positions stores=replica")
+		s.run("position a 5")
+		s.run("promote 0")
+
+		if elected := s.topo.Partitions[0].Primary == "a"; elected != (len(survivors) == 1) {
+			t.Errorf("with the survivors %v:\n%s", survivors, formatTopology(s.topo))
 		}
 	}
 }

@@ -26,8 +26,8 @@ import (
 //	register a b [inc=2] [uuid=x] [weight=3]     one RegisterNode for each node
 //	         [volatile] [leaving]                set Node.Volatile, RegisterNode.Leaving
 //	         [stores=x,y] [enabled=x,y]          set Node.Stores, Node.EnabledStores
-//	         [positions]                         set RegisterNode.ReportsPositions
-//	position a 5 [tables=7]                      a reports sequence 5 for partition 0
+//	         [positions]                         set Node.ReportsPositions
+//	position a 5 [committed=4] [epoch=1]         a reports sequence 5 for partition 0
 //	fail a [reason] [inc=1]
 //	fail-together a b                            FailNodes
 //	place 0 a b c
@@ -160,11 +160,9 @@ func (s *script) parse(line string) []Command {
 			n.Stores = strings.Fields(strings.ReplaceAll(opts["stores"], ",", " "))
 			n.EnabledStores = strings.Fields(strings.ReplaceAll(opts["enabled"], ",", " "))
 			n.Volatile = slices.Contains(words, "volatile")
+			n.ReportsPositions = slices.Contains(words, "positions")
 			if id != "positions" && id != "volatile" && id != "leaving" {
-				commands = append(commands, RegisterNode{
-					Node: n, ReportsPositions: slices.Contains(words, "positions"),
-					Leaving: slices.Contains(words, "leaving"),
-				})
+				commands = append(commands, RegisterNode{Node: n, Leaving: slices.Contains(words, "leaving")})
 			}
 		}
 		return commands
@@ -178,14 +176,15 @@ func (s *script) parse(line string) []Command {
 	}
 	if words[0] == "position" {
 		sequence, _ := strconv.ParseUint(words[2], 10, 64)
-		report := ReportPositions{
-			Node: words[1], Incarnation: s.node(words[1]).Incarnation,
-			Positions: map[int]topology.Position{0: {Sequence: sequence}},
+		report := PositionReport{
+			Epoch: number("epoch", s.topo.Partitions[0].Epoch), Last: topology.Position{Sequence: sequence},
 		}
-		if tables := number("tables", 0); tables > 0 {
-			report.TablePositions = map[int]topology.Position{0: {Sequence: tables}}
+		if committed := number("committed", 0); committed > 0 {
+			report.Committed = topology.Position{Known: true, Sequence: committed}
 		}
-		return []Command{report}
+		return []Command{ReportPositions{
+			Node: words[1], Incarnation: s.node(words[1]).Incarnation, Reports: map[int]PositionReport{0: report},
+		}}
 	}
 	if words[0] == "fail-together" {
 		var c FailNodes
@@ -267,6 +266,9 @@ func formatTopology(t *topology.Topology) string {
 		if n.State == topology.NodeDown {
 			fmt.Fprintf(&b, "(down: %s)", n.Reason)
 		}
+		if n.Rollbacks > 0 {
+			fmt.Fprintf(&b, "(%d rollbacks)", n.Rollbacks)
+		}
 		b.WriteString(formatOverrides(n))
 	}
 	b.WriteString("\n")
@@ -281,8 +283,12 @@ func formatTopology(t *topology.Topology) string {
 				fmt.Fprintf(&b, "(%s %d: %s)", r.State, r.Session, r.Problem)
 			case r.State != topology.ReplicaInSync:
 				fmt.Fprintf(&b, "(%s %d)", r.State, r.Session)
-			case r.Position != (topology.Position{}):
+			}
+			if r.Position.Known {
 				fmt.Fprintf(&b, "(at %d)", r.Position.Sequence)
+			}
+			if r.Partial && p.Primary == "" {
+				b.WriteString("(partial)")
 			}
 		}
 		if m := p.Move; m != nil {
@@ -291,6 +297,9 @@ func formatTopology(t *topology.Topology) string {
 				what = "role"
 			}
 			fmt.Fprintf(&b, "; %s %s>%s, %s %d", what, m.From, m.To, m.Stage, m.Session)
+		}
+		for _, absentee := range p.Absentees {
+			fmt.Fprintf(&b, "; %s missed the election at %d", absentee.Node, absentee.Resumed.Sequence)
 		}
 		if p.Lost {
 			b.WriteString("; lost")

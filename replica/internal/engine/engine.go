@@ -205,7 +205,6 @@ type partition struct {
 	// primary is nil unless this node is the primary. follower is used otherwise.
 	primary  *primary
 	follower followerRole
-	transfer transferState
 	compare  compareState
 	repair   repairState
 
@@ -294,7 +293,6 @@ func (e *Engine) Tick() {
 		}
 		e.scheduleApply(p)
 		if p.primary == nil {
-			e.continueTransfer(p)
 			continue
 		}
 		hasLease := e.hasLease(p)

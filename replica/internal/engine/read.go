@@ -139,8 +139,7 @@ func (e *Engine) hasReached(p *partition, position replog.Position) bool {
 	assignment := e.topology.Partitions[p.index]
 	own := assignment.Replica(e.config.NodeID)
 	inSync := p.state == partitionActive && own != nil && own.State == topology.ReplicaInSync
-	// A transfer applies entries that the election could still discard.
-	return inSync && !assignment.TransfersTables && p.applied.Compare(position) >= 0
+	return inSync && p.applied.Compare(position) >= 0
 }
 
 func (e *Engine) startStaleRead(op *Operation) {

@@ -216,7 +216,6 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 			b = e.appendPrimaryMessage(b, p, peer)
 		default:
 			b = e.appendFollowerMessages(b, p, node)
-			b = e.appendTailMessage(b, p, peer)
 		}
 	}
 	if len(b)-start <= e.config.quantumBytes() {

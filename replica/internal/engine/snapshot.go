@@ -69,7 +69,7 @@ type OutgoingSnapshot struct {
 	SnapshotHeader
 	Node string
 
-	member *member // nil in a transfer before an election
+	member *member
 }
 
 func (e *Engine) startSnapshot(p *partition, m *member) {
@@ -94,22 +94,15 @@ func (e *Engine) startSnapshot(p *partition, m *member) {
 // SnapshotWanted reports whether the transfer is still useful. The driver should abort it otherwise.
 func (e *Engine) SnapshotWanted(s *OutgoingSnapshot) bool {
 	p := e.partition(s.Partition)
-	if p != nil && s.member == nil {
-		transfer := e.pendingTransfer(p)
-		return p.transfer.snapshot == s && transfer.From == e.config.NodeID && transfer.To == s.Node
-	}
 	return p != nil && p.primary != nil && p.primary.member(s.Node) == s.member
 }
 
 // SnapshotSent reports that the transfer has ended, successfully or not.
 func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
-	p := e.partition(s.Partition)
-	if p != nil && p.transfer.snapshot == s {
-		p.transfer = transferState{retryAt: e.uptime + snapshotRetryInterval}
-	}
-	if s.member == nil || !e.SnapshotWanted(s) {
+	if !e.SnapshotWanted(s) {
 		return
 	}
+	p := e.partition(s.Partition)
 	s.member.snapshot = nil
 	s.member.copy.queued = false
 	s.member.nextSnapshot = e.uptime + snapshotRetryInterval
@@ -158,7 +151,7 @@ func (e *Engine) OfferSnapshot(s *IncomingSnapshot) bool {
 	if p == nil || p.state != partitionActive || s.Session == 0 {
 		return false
 	}
-	if !p.replica.AcceptsSnapshot(s.Session, s.state.Position) && !e.acceptsTransfer(p, s) {
+	if !p.replica.AcceptsSnapshot(s.Session, s.state.Position) {
 		return false
 	}
 	if span := e.layout.span(p.index); !bytes.Equal(span.Start, s.Span.Start) || !bytes.Equal(span.End, s.Span.End) {

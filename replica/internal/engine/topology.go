@@ -66,6 +66,15 @@ func (e *Engine) Position(index int) replog.Position {
 	return p.log().At(p.replica.Stored())
 }
 
+// Committed returns the last entry of the local log of a partition that is known to be committed.
+func (e *Engine) Committed(index int) replog.Position {
+	p := e.partition(index)
+	if p == nil || p.state == partitionDropping {
+		return replog.Position{}
+	}
+	return p.log().At(p.replica.Commit())
+}
+
 // Span returns the storage keys of a partition, or false if the node has no replica of it.
 func (e *Engine) Span(index int) (kv.Span, bool) {
 	if e.partition(index) == nil {
@@ -202,6 +211,13 @@ func (e *Engine) applyAssignment(index int) {
 		return
 	}
 	assignment := e.topology.Partitions[index]
+	if assignment.Absentee(e.config.NodeID) != nil {
+		// The cluster must see the replica's position before anything replaces or deletes it.
+		if p != nil {
+			e.suspend(p)
+		}
+		return
+	}
 	own := assignment.Replica(e.config.NodeID)
 	if own == nil {
 		if p != nil {
@@ -219,6 +235,9 @@ func (e *Engine) applyAssignment(index int) {
 		Primary:   assignment.Primary == e.config.NodeID,
 		Session:   e.session(own),
 		MinInSync: e.topology.MinInSyncReplicas(),
+	}
+	if assignment.Primary == "" {
+		view.Epoch++ // The failed primary may still run. It must not change a position that an election compares.
 	}
 	if own.State == topology.ReplicaLearner && e.config.MayCopy != nil && !e.config.MayCopy(index, own.Session) {
 		view.Session = 0 // The replica accepts no entries.

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -29,11 +30,22 @@ func (s *Server) hasLease(partition int, epoch uint64) bool {
 }
 
 // Position implements tablehost.Replicas.
-func (s *Server) Position(partition int) topology.Position {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	position := s.engine.Position(partition)
-	return topology.Position{Known: true, Epoch: position.Epoch, Sequence: position.Index}
+func (s *Server) Position(
+	ctx context.Context, partition int, version uint64,
+) (last, committed topology.Position, err error) {
+	if !s.tablesEnabled() {
+		return reportedPosition(replog.Position{}), topology.Position{}, nil
+	}
+	err = s.await(ctx, func() bool {
+		last = reportedPosition(s.engine.Position(partition))
+		committed = reportedPosition(s.engine.Committed(partition))
+		return s.engine.TopologyVersion() >= version
+	})
+	return last, committed, err
+}
+
+func reportedPosition(p replog.Position) topology.Position {
+	return topology.Position{Known: true, Epoch: p.Epoch, Sequence: p.Index}
 }
 
 // followTopology passes each new topology to the engine. It starts when the cluster has registered this

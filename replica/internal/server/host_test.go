@@ -126,7 +126,7 @@ func (f *fixture) start(id string) *fakeHost {
 		return <-result
 	})
 	f.t.Cleanup(func() { _ = h.stop() })
-	f.commit(fsm.RegisterNode{ReportsPositions: true, Node: topology.Node{
+	f.commit(fsm.RegisterNode{Node: topology.Node{
 		ID: id, UUID: id, Incarnation: h.incarnation, Stores: []string{topology.TableStore},
 	}})
 	return h

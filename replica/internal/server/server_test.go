@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -58,9 +59,9 @@ func (f *fixture) startWriteInFlight() (a, b *fakeHost, await func() protocol.Re
 	a, b = f.startPrimary(), f.startLearner()
 	b.finishCopy()
 	f.network.Cut(nodeA, nodeB)
-	before := a.server.Position(0)
+	before := a.position()
 	await = a.submit(f.setRequest("second"))
-	if !becomes(func() bool { return a.server.Position(0) != before }) {
+	if !becomes(func() bool { return a.position() != before }) {
 		f.t.Fatal("the primary has not stored the write")
 	}
 	return a, b, await
@@ -69,12 +70,12 @@ func (f *fixture) startWriteInFlight() (a, b *fakeHost, await func() protocol.Re
 func TestOpen_RecoversDataAndPosition(t *testing.T) {
 	runFixture(t, func(t *testing.T, f *fixture) {
 		a := f.startPrimary()
-		before := a.server.Position(0)
+		before := a.position()
 		f.fail(a)
 
 		a = f.start(nodeA)
 
-		if got := a.server.Position(0); before.Sequence == 0 || got.Compare(before) < 0 {
+		if got := a.position(); before.Sequence == 0 || got.Compare(before) < 0 {
 			t.Errorf("the position went from %+v to %+v", before, got)
 		}
 		response := a.call(getRequest())
@@ -175,42 +176,8 @@ func TestDrain_WaitsForWritesInFlight(t *testing.T) {
 	})
 }
 
-func (h *fakeHost) reportPositions(application uint64) {
-	h.commit(fsm.ReportPositions{
-		Node: h.id, Incarnation: h.incarnation,
-		Positions:      map[int]topology.Position{0: {Sequence: application}},
-		TablePositions: map[int]topology.Position{0: h.server.Position(0)},
-	})
-}
-
-func TestTableTransfer_SendsTheUncommittedEntriesOfAnEarlierEpoch(t *testing.T) {
-	runFixture(t, func(t *testing.T, f *fixture) {
-		a, b, _ := f.startWriteInFlight()
-		if err := a.stop(); err != nil {
-			t.Fatal(err)
-		}
-		// An aborted move starts an epoch that no log has.
-		f.commit(fsm.MoveStart{Version: f.partition().Version, From: nodeA, To: nodeB, RoleOnly: true})
-		f.commit(fsm.MoveAbort{Session: f.partition().Move.Session})
-		f.fail(a, b)
-		a, b = f.start(nodeA), f.start(nodeB)
-		hasArrived := func() bool { return b.server.Position(0) == a.server.Position(0) }
-
-		a.reportPositions(1)
-		b.reportPositions(2)
-		if becomes(hasArrived) || f.partition().Primary != "" {
-			t.Fatal("the election has advanced while the link is cut")
-		}
-		response := a.call(protocol.Request{Op: protocol.OpGetStale, Keys: []protocol.Key{testKey}})
-		wantStatus(t, response, protocol.StatusRedirect)
-
-		f.network.Heal()
-		if !becomes(hasArrived) {
-			t.Fatal("the tables have not arrived")
-		}
-		b.reportPositions(2)
-		response = b.call(getRequest())
-		wantValue(t, response, "second")
-		a.finishCopy()
-	})
+// position returns the last write in the host's replica.
+func (h *fakeHost) position() topology.Position {
+	last, _, _ := h.server.Position(context.Background(), 0, 0) // Version 0 needs no wait.
+	return last
 }

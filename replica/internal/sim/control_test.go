@@ -28,10 +28,6 @@ type control struct {
 	noQuorumUntil time.Duration
 	// keepRoles stops the planner from moving the roles of impaired nodes.
 	keepRoles bool
-	// newestStorage has the highest OnPosition. It is nil if the program has only tables.
-	newestStorage *machine
-	// awaitsElection keeps the operator from promoting an in-sync replica before all of them have returned.
-	awaitsElection bool
 }
 
 func describeTopology(t *topology.Topology) string {
@@ -155,8 +151,9 @@ func (p *process) renewLease() {
 func (p *process) contactControl() {
 	s := p.sim
 	if p.reachesControl() && !p.isRegistered() {
-		s.commit(fsm.RegisterNode{ReportsPositions: true, Node: topology.Node{
+		s.commit(fsm.RegisterNode{Node: topology.Node{
 			ID: p.id, UUID: p.id, Incarnation: p.incarnation, Volatile: s.volatile,
+			ReportsPositions: !s.volatile, Stores: []string{topology.TableStore},
 			IP: p.id + ":1", RaftAddr: p.id + ":2", GossipAddr: p.id + ":3",
 		}})
 	}
@@ -185,13 +182,8 @@ func (p *process) report() {
 	}
 	p.reportDamage()
 	for i, assignment := range p.view.Partitions {
-		if assignment.NeedsPosition(p.id) {
-			p.reportPositions(i)
-		} else if transfer := fsm.PendingTableTransfer(p.view, assignment); transfer.To == p.id {
-			p.reportDue = true // A node polls until the tables have arrived.
-			if p.tablePosition(i).Compare(transfer.Position) >= 0 {
-				p.reportPositions(i)
-			}
+		if !p.sim.volatile && assignment.NeedsPosition(p.id) {
+			p.reportPosition(assignment)
 		}
 		move := assignment.Move
 		revoked := move != nil && move.Stage == topology.StageRevoke && move.From == p.id
@@ -203,23 +195,15 @@ func (p *process) report() {
 	}
 }
 
-func (p *process) tablePosition(partition int) topology.Position {
-	last := p.engine.Position(partition)
-	return topology.Position{Known: true, Epoch: last.Epoch, Sequence: last.Index}
-}
-
-func (p *process) reportPositions(partition int) {
-	positions := map[int]topology.Position{partition: p.tablePosition(partition)}
-	report := fsm.ReportPositions{Node: p.id, Incarnation: p.incarnation, Positions: positions}
-	if p.sim.newestStorage != nil {
-		var own topology.Position
-		if p.machine == p.sim.newestStorage {
-			own.Sequence = 1
-		}
-		report.Positions = map[int]topology.Position{partition: own}
-		report.TablePositions = positions
-	}
-	p.propose(report)
+func (p *process) reportPosition(assignment *topology.Partition) {
+	last, committed := p.engine.Position(assignment.Index), p.engine.Committed(assignment.Index)
+	p.propose(fsm.ReportPositions{
+		Node: p.id, Incarnation: p.incarnation, Reports: map[int]fsm.PositionReport{assignment.Index: {
+			Epoch:     assignment.Epoch,
+			Last:      topology.Position{Known: true, Epoch: last.Epoch, Sequence: last.Index},
+			Committed: topology.Position{Known: true, Epoch: committed.Epoch, Sequence: committed.Index},
+		}},
+	})
 }
 
 func (p *process) requestMembership(change engine.MembershipChange) {
@@ -280,7 +264,7 @@ func (s *simulation) planPartition(p *topology.Partition) {
 	case len(p.Replicas) == 0:
 		s.commit(fsm.Place{Partition: p.Index, Replicas: []string{pick(s, s.machines...).id}})
 	case p.Primary == "":
-		if t.ActiveInSync(p) > 0 && !s.awaitsElection && s.chance(0.1) {
+		if fsm.CanElect(t, p) && s.chance(0.1) {
 			s.commit(fsm.PromoteReplica{Partition: p.Index})
 		} else if p.InSync() == 0 || (s.acceptLoss && t.ActiveInSync(p) == 0 && s.chance(0.3)) {
 			s.commit(fsm.PromoteReplica{Partition: p.Index, Node: pick(s, p.Replicas...).Node})
@@ -339,4 +323,18 @@ func (s *simulation) isHealthy() bool {
 		p := m.process
 		return p == nil || p.paused || p.view != t || s.now >= p.leaseUntil || t.Node(m.id).Impaired()
 	})
+}
+
+// crashAndFail crashes machines, and marks them as down in one commit.
+func (s *simulation) crashAndFail(machines ...*machine) {
+	var command fsm.FailNodes
+	for _, m := range machines {
+		m.crash()
+		if n := s.topology.Node(m.id); n != nil {
+			command.Nodes = append(command.Nodes, fsm.FailNode{
+				Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownSilence,
+			})
+		}
+	}
+	s.commit(command)
 }

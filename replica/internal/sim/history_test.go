@@ -135,10 +135,24 @@ func (s *simulation) observeTopology(previous *topology.Topology) {
 			s.histories = append(s.histories, &child)
 		}
 		if i < len(previous.Partitions) && p.Losses != previous.Partitions[i].Losses {
+			s.checkLossHasACause(previous.Partitions[i], p)
 			s.lossy = true
 			s.histories[i].lossEpoch = p.Epoch
 		}
 		s.checkInSyncDisks(i)
+	}
+	for _, n := range s.topology.Nodes {
+		if n.Rollbacks > 0 && !s.lossy && !s.machine(n.ID).wiped {
+			s.failf("an election blames the disk of %s, which has lost nothing", n.ID)
+		}
+	}
+}
+
+// checkLossHasACause verifies that a report from a returning replica records no loss while all disks are honest.
+func (s *simulation) checkLossHasACause(before, after *topology.Partition) {
+	isWiped := func(m *machine) bool { return m.wiped }
+	if before.Epoch == after.Epoch && !s.lossy && !slices.ContainsFunc(s.machines, isWiped) {
+		s.failf("p%d records a loss, but no disk has lost anything", after.Index)
 	}
 }
 
@@ -147,9 +161,6 @@ func (s *simulation) checkInSyncDisks(partition int) {
 	h := s.histories[partition]
 	if s.volatile || h.head.Index == 0 || h.head.Epoch < h.lossEpoch {
 		return
-	}
-	if s.topology.Partitions[partition].TransfersTables {
-		return // The receiver is behind. The check applies again to the topology that elects it.
 	}
 	for _, r := range s.topology.Partitions[partition].Replicas {
 		if r.State == topology.ReplicaInSync && h.disks[h.head.Position]&(1<<s.machine(r.Node).index) == 0 {
@@ -447,7 +458,7 @@ func (s *simulation) checkRecovery(p *process) {
 	}
 	for i, assignment := range s.topology.Partitions {
 		r := assignment.Replica(p.id)
-		if r == nil || r.State != topology.ReplicaInSync || assignment.TransfersTables {
+		if r == nil || r.State != topology.ReplicaInSync {
 			continue
 		}
 		if last, head := p.engine.Position(i), s.histories[i].head; last.Compare(head.Position) < 0 {

@@ -188,7 +188,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 		receiver.startReplacing(stateKeyOf(incoming.Span))
 		assignment := receiver.view.Partitions[incoming.Partition]
 		session := max(assignment.Replica(receiver.id).Session, receiver.view.SplitAt)
-		isEarlier := t.items.appliedPosition().Epoch < assignment.Epoch && !assignment.TransfersTables
+		isEarlier := t.items.appliedPosition().Epoch < assignment.Epoch
 		if isEarlier || incoming.Session != session {
 			s.failf("%s accepts a snapshot of p%d from an earlier epoch or session", receiver.id, incoming.Partition)
 		}

@@ -1,0 +1,340 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Elections
+//
+// An ordinary failover promotes an in-sync replica that has kept running, so it needs no evidence. A partition without
+// such a replica is offline. Its in-sync replicas have all restarted, and a restarted disk may be older than the
+// in-sync set says: it may have ignored an fsync, or come from a backup. The election therefore asks the data.
+//
+// Suppose that a, b and c lose power at position 110, and the disk of a falls back to 10.
+//
+//  1. a returns and reports 10. A write needs two replicas, so the partition waits.
+//  2. b returns and reports 110, of which it knows 109 to be committed. The planner gives c a moment to return.
+//  3. b wins. a was in-sync but lacks a committed write, so Node.Rollbacks names it.
+//  4. c is an absentee. When it returns, it reports its position before it touches its data. If it had committed a
+//     write after 110, the partition would first record the loss.
+//
+// The newest replica wins even if it is not in-sync. As in Raft, a log that ends later than one with all acknowledged
+// writes has them too. Without a running in-sync replica, nothing proves that, so only an operator or
+// AllowUncleanPromotion can end the wait, and Partition.Losses increases.
+
+// maxAbsentees limits Partition.Absentees. A node that never returns would otherwise stay there for ever.
+const maxAbsentees = topology.MaxReplicationFactor
+
+// ReportPositions reports the positions that partitions need from a node; see topology.Partition.NeedsPosition.
+type ReportPositions struct {
+	Node        string
+	Incarnation uint64
+	Reports     map[int]PositionReport // by partition index
+}
+
+// PositionReport describes one replica.
+type PositionReport struct {
+	// Epoch is the partition's epoch in the topology that requested the report. A report of another epoch is ignored.
+	Epoch uint64
+	// Last is the replica's last stored write.
+	Last topology.Position
+	// Committed is the last write that the replica knows to be on all in-sync replicas. Only tables know that.
+	Committed topology.Position `json:",omitzero"`
+}
+
+func (c ReportPositions) apply(d *draft) Outcome {
+	if !d.isActiveIncarnation(c.Node, c.Incarnation) {
+		return conflict(reasonInactiveIncarnation)
+	}
+	outcome := conflict("no partition waits for the node's positions")
+	for _, i := range slices.Sorted(maps.Keys(c.Reports)) {
+		report := c.Reports[i]
+		p, ok := d.lookupPartition(i)
+		if !ok || p.Epoch != report.Epoch || !p.NeedsPosition(c.Node) {
+			continue
+		}
+		report.Last.Known = true
+		p = d.mutablePartition(i)
+		if absentee := p.Absentee(c.Node); absentee != nil {
+			d.examineAbsentee(p, *absentee, report)
+		}
+		if r := p.Replica(c.Node); r != nil && p.Primary == "" {
+			r.Position = report.Last
+			r.Committed = report.Committed
+			d.tryBringOnline(p, onlineOptions{})
+			d.cancelMoveIfInvalid(p)
+		}
+		outcome = changed()
+	}
+	return outcome
+}
+
+// onlineOptions relax the conditions under which tryBringOnline elects a primary.
+type onlineOptions struct {
+	skipWait     bool // do not wait for further replicas if CanElect is true
+	lossAccepted bool // every in-sync replica is gone for good, so another replica may win
+}
+
+// tryBringOnline elects a primary for an offline partition, if it can.
+func (d *draft) tryBringOnline(p *topology.Partition, opts onlineOptions) {
+	reportsPositions := func(r topology.Replica) bool { return d.next.Node(r.Node).ReportsPositions }
+	if opts.lossAccepted && slices.ContainsFunc(p.Replicas, reportsPositions) {
+		p.Lost = true // The election may need replicas that are down now.
+	}
+	e, comparesPositions := d.next.Election(p)
+	switch {
+	case !comparesPositions:
+		d.resume(p, d.bestByState(p, opts.lossAccepted || p.Lost || d.next.Config.AllowUncleanPromotion))
+	case (opts.skipWait || len(e.Silent)+len(e.Down) == 0) && CanElect(&d.next, p):
+		d.resume(p, d.newestReplica(p))
+	}
+}
+
+// CanElect reports whether enough replicas of the offline partition p are running to elect one of them. It ignores
+// whether they have reported their positions.
+func CanElect(t *topology.Topology, p *topology.Partition) bool {
+	e, comparesPositions := t.Election(p)
+	switch {
+	case !comparesPositions:
+		return t.ActiveInSync(p) > 0
+	case !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool { return mayWin(&r, t.Node(r.Node)) }):
+		return false
+	case t.Config.AllowUncleanPromotion:
+		return true
+	}
+	// A replica can report, and fail again before the election ends.
+	hasOnlyCopy := func(nodeID string) bool {
+		committed := p.Replica(nodeID).Committed
+		return !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+			return t.Active(r.Node) && r.Position.Compare(committed) >= 0
+		})
+	}
+	return e.Running >= e.Needed && (e.HasInSync || p.Lost) && !slices.ContainsFunc(e.Down, hasOnlyCopy)
+}
+
+// mayWin reports whether a replica can be promoted without an operator who names it.
+func mayWin(r *topology.Replica, n *topology.Node) bool {
+	return n.State == topology.NodeActive && !r.Rebuilding
+}
+
+// bestReplica returns the best primary among the running replicas that match, or nil.
+func (d *draft) bestReplica(p *topology.Partition, match func(*topology.Replica) bool) *topology.Replica {
+	best := BestPrimary(&d.next, p, d.primaryCounts(), func(r *topology.Replica, n *topology.Node) bool {
+		return mayWin(r, n) && match(r)
+	})
+	if best == nil {
+		return nil
+	}
+	return p.Replica(best.ID)
+}
+
+// bestByState returns the best running in-sync replica. If there is none, it returns nil, unless allowUnclean permits
+// a replica that may be missing writes.
+func (d *draft) bestByState(p *topology.Partition, allowUnclean bool) *topology.Replica {
+	// Lagging and leaving replicas have complete copies, so they are better choices than a learner.
+	preference := []topology.ReplicaState{
+		topology.ReplicaInSync, topology.ReplicaLagging, topology.ReplicaLeaving, topology.ReplicaLearner,
+	}
+	for _, state := range preference {
+		best := d.bestReplica(p, func(r *topology.Replica) bool { return r.State == state })
+		if best != nil || !allowUnclean {
+			return best
+		}
+	}
+	return nil
+}
+
+// newestReplica returns the running replica with the newest data, or nil. An in-sync replica wins a tie.
+func (d *draft) newestReplica(p *topology.Partition) *topology.Replica {
+	if inSync := d.bestByState(p, false); inSync != nil {
+		return d.newerOrSame(p, inSync)
+	}
+	if complete := d.bestReplica(p, (*topology.Replica).MayBeComplete); complete != nil {
+		return complete
+	}
+	return d.bestReplica(p, func(*topology.Replica) bool { return true })
+}
+
+// newerOrSame returns the newest running replica that is complete and known to be newer than r, or else r. A damaged
+// replica counts only if it has committed writes that r lacks, and not for a write in flight.
+func (d *draft) newerOrSame(p *topology.Partition, r *topology.Replica) *topology.Replica {
+	newer := d.bestReplica(p, func(other *topology.Replica) bool {
+		position := other.Position
+		if other.Damaged && other.State != topology.ReplicaInSync {
+			position = other.Committed
+		}
+		return other.MayBeComplete() && r.Position.Known && position.Compare(r.Position) > 0
+	})
+	if newer == nil {
+		return r
+	}
+	return newer
+}
+
+// resume ends the election of p with the given winner, and makes the other replicas copy from it. It does nothing if
+// winner is nil.
+func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
+	if winner == nil {
+		return
+	}
+	committed := lastCommitted(p)
+	for _, r := range p.Replicas {
+		if r.State == topology.ReplicaInSync && r.Position.Known && r.Position.Compare(committed) < 0 {
+			d.countRollback(r.Node)
+		}
+	}
+	trusted := d.bestByState(p, false)
+	switch {
+	case trusted == nil || !hasAllWritesOf(winner, trusted):
+		recordLoss(p)
+	case !winner.Position.Known: // There is nothing that a later report could be compared with.
+	case winner.Position.Compare(committed) < 0:
+		recordLoss(p)
+	default:
+		d.recordAbsentees(p, topology.Absentee{Resumed: winner.Position, Trusted: trusted.Node}, committed)
+	}
+
+	d.restartCopies(p, func(r topology.Replica) bool { return r.Node != winner.Node && r.TakesWrites() })
+	if winner.State != topology.ReplicaInSync {
+		*winner = topology.Replica{
+			Node: winner.Node, State: topology.ReplicaInSync, Session: d.index, Damaged: winner.Damaged,
+		}
+	}
+	removeAbsentee(p, winner.Node)
+	p.Lost = false
+	d.setPrimary(p, winner.Node)
+}
+
+// hasAllWritesOf reports whether r is known to have every acknowledged write that an in-sync replica has.
+func hasAllWritesOf(r, inSync *topology.Replica) bool {
+	isAsNew := inSync.Position.Known && r.Position.Compare(inSync.Position) >= 0
+	return r.State == topology.ReplicaInSync || (r.MayBeComplete() && isAsNew)
+}
+
+// lastCommitted returns the last position that a replica of the offline partition p has reported as committed.
+func lastCommitted(p *topology.Partition) (last topology.Position) {
+	for _, r := range p.Replicas {
+		if r.Committed.Compare(last) > 0 {
+			last = r.Committed
+		}
+	}
+	return last
+}
+
+// recordAbsentees records the durable replicas of p that have not reported to the election. result has the fields that
+// describe the election. The in-sync replicas have acknowledged the write at the position committed.
+func (d *draft) recordAbsentees(p *topology.Partition, result topology.Absentee, committed topology.Position) {
+	absentees := slices.Clone(p.Absentees)
+	for i, earlier := range absentees {
+		if result.Resumed.Compare(earlier.Resumed) < 0 {
+			absentees[i].Resumed = result.Resumed
+			absentees[i].Trusted = result.Trusted
+		}
+	}
+	for _, r := range p.Replicas {
+		n := d.next.Node(r.Node)
+		if r.Position.Known || !r.MayBeComplete() || !n.ReportsPositions || n.Volatile || p.Absentee(n.ID) != nil {
+			continue
+		}
+		absentee := result
+		absentee.Node = n.ID
+		absentee.UUID = n.UUID
+		if r.State == topology.ReplicaInSync {
+			absentee.Acknowledged = committed
+		}
+		absentees = append(absentees, absentee)
+	}
+	p.Absentees = absentees[max(0, len(absentees)-maxAbsentees):]
+}
+
+// examineAbsentee compares the late report of an absentee with the election that it has missed.
+func (d *draft) examineAbsentee(p *topology.Partition, absentee topology.Absentee, report PositionReport) {
+	removeAbsentee(p, absentee.Node)
+	r := p.Replica(absentee.Node)
+	switch {
+	case report.Committed.Compare(absentee.Resumed) > 0:
+		recordLoss(p)
+		d.countRollback(absentee.Trusted)
+	case report.Last.Compare(absentee.Acknowledged) < 0 && r != nil && !r.Rebuilding:
+		d.countRollback(absentee.Node)
+	}
+}
+
+// recordLoss records that p may have lost acknowledged writes. That also covers whatever its absentees have.
+func recordLoss(p *topology.Partition) {
+	p.Losses++
+	p.Absentees = nil
+}
+
+func (d *draft) countRollback(nodeID string) {
+	if n := d.next.Node(nodeID); n != nil {
+		d.mutableNode(n).Rollbacks++
+	}
+}
+
+// removeAbsentee removes the node from p.Absentees. Topologies share that slice, so it makes a new one.
+func removeAbsentee(p *topology.Partition, nodeID string) {
+	var remaining []topology.Absentee
+	for _, absentee := range p.Absentees {
+		if absentee.Node != nodeID {
+			remaining = append(remaining, absentee)
+		}
+	}
+	p.Absentees = remaining
+}
+
+// forgetAbsentee stops waiting for a report about any data directory of the node, except the one with keptUUID.
+func (d *draft) forgetAbsentee(nodeID, keptUUID string) {
+	for i, p := range d.next.Partitions {
+		if absentee := p.Absentee(nodeID); absentee != nil && absentee.UUID != keptUUID {
+			removeAbsentee(d.mutablePartition(i), nodeID)
+		}
+	}
+}
+
+// markPartialCopies sets Replica.Partial for the learners of partition i whose hooks may start to copy now.
+// Tables need no such flag, because they apply a log in order and install a snapshot atomically.
+func (d *draft) markPartialCopies(i int) {
+	p := d.next.Partitions[i]
+	for k, r := range p.Replicas {
+		if r.State != topology.ReplicaLearner || r.Partial || p.Primary == "" {
+			continue
+		}
+		n := d.next.Node(r.Node)
+		if n.State == topology.NodeActive && n.ReportsPositions && !slices.Contains(n.Stores, topology.TableStore) {
+			d.mutablePartition(i).Replicas[k].Partial = true
+		}
+	}
+}
+
+func clearPositions(r *topology.Replica) {
+	r.Position = topology.Position{}
+	r.Committed = topology.Position{}
+}
+
+// checkElection verifies the invariants of positions, and that a partition without a primary has a reason to wait.
+func checkElection(t *topology.Topology, p *topology.Partition, report reportFunc) {
+	for _, r := range p.Replicas {
+		if t.Node(r.Node) == nil {
+			return // checkPartition has reported it.
+		}
+		if (r.Position != topology.Position{} || r.Committed != topology.Position{}) && p.Primary != "" {
+			report("%s has a position, but the partition is not offline", r.Node)
+		}
+		if r.State == topology.ReplicaInSync && (r.Partial || p.Lost) {
+			report("%s is in-sync, but is partly copied or the partition is marked as lost", r.Node)
+		}
+	}
+	if len(p.Absentees) > maxAbsentees {
+		report("%d absentees, at most %d", len(p.Absentees), maxAbsentees)
+	}
+	if p.Primary != "" || t.ActiveInSync(p) == 0 {
+		return
+	}
+	if e, _ := t.Election(p); len(e.Silent)+len(e.Down) == 0 {
+		report("offline, although an in-sync replica is active and no replica is awaited")
+	}
+}

@@ -1,0 +1,150 @@
+package replica_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+)
+
+// electionCluster has three nodes with one partition, whose table files a test can replace by older ones.
+type electionCluster struct {
+	*replicatest.Cluster[*replica.Table[int]]
+	t         *testing.T
+	tableDirs [3]string
+	losses    atomic.Int64
+}
+
+func runElection(t *testing.T, test func(c *electionCluster)) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := &electionCluster{t: t}
+		setUp := func(node *clusterkit.ClusterKit) *replica.Table[int] {
+			node.OnDataLoss(func(clusterkit.DataLoss) { c.losses.Add(1) })
+			c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))
+			return replica.New[int](node, "numbers", replica.Options{})
+		}
+		c.Cluster = replicatest.NewCluster(t, 3, setUp, func(i int, options *clusterkit.Options) {
+			options.Config = &clusterkit.Config{PartitionCount: 1}
+			c.tableDirs[i] = filepath.Join(options.DataDir, "replica")
+		})
+		test(c)
+	})
+}
+
+func (c *electionCluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// writeUpTo sets the key to each number up to last, with one write each.
+func (c *electionCluster) writeUpTo(node, last int) {
+	for value := range last {
+		c.must(c.App(node).Set(c.t.Context(), "key", value+1))
+	}
+}
+
+func (c *electionCluster) wantValue(node, want int) {
+	c.t.Helper()
+	if got, err := c.App(node).Get(c.t.Context(), "key"); err != nil || got != want {
+		c.t.Errorf("the key is %d, %v; want %d", got, err, want)
+	}
+}
+
+// backUp copies the table files of nodes. The result puts them back while the nodes are down.
+func (c *electionCluster) backUp(nodes ...int) (restore func()) {
+	synctest.Wait() // No goroutine writes a file until virtual time advances.
+	for _, node := range nodes {
+		c.must(os.CopyFS(c.tableDirs[node]+".old", os.DirFS(c.tableDirs[node])))
+	}
+	return func() {
+		for _, node := range nodes {
+			c.must(os.RemoveAll(c.tableDirs[node]))
+			c.must(os.Rename(c.tableDirs[node]+".old", c.tableDirs[node]))
+		}
+	}
+}
+
+// rollbacks returns the nodes whose disks the cluster has named.
+func (c *electionCluster) rollbacks(observer int) (nodes []string) {
+	for _, n := range c.Node(observer).Snapshot().Nodes {
+		if n.Rollbacks > 0 {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	return nodes
+}
+
+func TestElection_NamesADiskThatLostAcknowledgedWrites(t *testing.T) {
+	runElection(t, func(c *electionCluster) {
+		c.writeUpTo(0, 1)
+		restore := c.backUp(1)
+		c.writeUpTo(0, 10)
+		c.Kill(0, 1, 2)
+		restore()
+
+		c.Restart(0, 1)
+		c.WaitHealthy()
+
+		c.wantValue(1, 10)
+		if named := fmt.Sprint(c.rollbacks(1)); named != "[node-1]" || c.losses.Load() > 0 {
+			c.t.Errorf("the cluster names %s after %d losses, want node-1 and none", named, c.losses.Load())
+		}
+	})
+}
+
+func TestElection_RecordsALossBeforeALateReplicaIsOverwritten(t *testing.T) {
+	runElection(t, func(c *electionCluster) {
+		c.writeUpTo(0, 1)
+		restore := c.backUp(0, 1)
+		c.writeUpTo(0, 10)
+		c.Kill(0, 1, 2)
+		restore()
+		c.Restart(0, 1)
+		c.WaitHealthy()
+		if c.losses.Load() > 0 {
+			c.t.Fatal("the cluster reports a loss before it has any evidence")
+		}
+
+		c.Restart(2)
+		c.WaitHealthy()
+
+		if c.losses.Load() == 0 || len(c.rollbacks(0)) == 0 {
+			c.t.Errorf("the cluster names %v after %d losses, want some of both", c.rollbacks(0), c.losses.Load())
+		}
+	})
+}
+
+func TestElection_PrefersTheNewestRunningReplicaToTheOperatorsChoice(t *testing.T) {
+	for name, operate := range map[string]func(c *electionCluster) error{
+		"remove":  func(c *electionCluster) error { return c.Node(0).Admin().RemoveNode(c.t.Context(), "node-2", true) },
+		"promote": func(c *electionCluster) error { return c.Node(0).Admin().PromoteReplica(c.t.Context(), "node-0") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runElection(t, func(c *electionCluster) {
+				c.writeUpTo(0, 1)
+				c.Kill(0)
+				c.writeUpTo(1, 10)
+				c.must(c.Node(1).Stop())
+				c.Kill(1, 2)
+				c.Restart(0, 1)
+				time.Sleep(10 * time.Second) // virtual time, in which the partition must stay offline
+
+				c.must(operate(c))
+				c.WaitHealthy()
+
+				c.wantValue(0, 10)
+			})
+		})
+	}
+}

@@ -1,0 +1,134 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+)
+
+// Position identifies a write to a partition. A replica at a higher position has newer data.
+type Position struct {
+	// Known reports whether the position was reported.
+	Known bool
+	// Epoch and Sequence are usually those of the write. Any pair of numbers works if it increases in lexicographic
+	// order, and is equal on all in-sync replicas when no write is in flight. Both are 0 for an empty replica.
+	Epoch, Sequence uint64
+}
+
+// Compare returns -1 if p is behind q, 0 if they are equal, and +1 if p is ahead of q. An unknown position is behind
+// every known one.
+func (p Position) Compare(q Position) int {
+	if p.Known != q.Known {
+		if q.Known {
+			return -1
+		}
+		return 1
+	}
+	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Sequence, q.Sequence))
+}
+
+// String returns the epoch and the sequence, such as "3:1204", or "unknown".
+func (p Position) String() string {
+	if !p.Known {
+		return "unknown"
+	}
+	return strconv.FormatUint(p.Epoch, 10) + ":" + strconv.FormatUint(p.Sequence, 10)
+}
+
+// MayBeComplete reports whether the replica may hold all writes up to its position. That is true of an in-sync replica
+// and of one that has only fallen behind. It is false of one that is known to be empty or half copied.
+func (r *Replica) MayBeComplete() bool {
+	isEmpty := r.Position == Position{Known: true}
+	return r.State == ReplicaInSync || (!r.Partial && !r.Rebuilding && !isEmpty)
+}
+
+// Election is the evidence that an offline partition has collected to choose its next primary.
+//
+// Suppose that node-1, node-2 and node-3 stopped in this order, so only node-3 is in-sync. It returns first, but its
+// disk may be older than the cluster believes. A write to a table needs two replicas, so the election waits for a
+// second one, and then promotes the newer of the two. Kafka's KIP-966 calls this unclean recovery.
+type Election struct {
+	// Silent lists the running nodes that have a replica and have not reported its position yet.
+	Silent []string
+	// Down lists the nodes that are down, and whose disks may have a complete replica.
+	Down []string
+	// Running is the number of running replicas that may be complete.
+	Running int
+	// Needed is the number of those that the election waits for. It is the number of replicas that a write needs,
+	// unless fewer are left.
+	Needed int
+	// HasInSync reports whether one of the running replicas is in-sync.
+	HasInSync bool
+}
+
+// Election returns the state of the election of the offline partition p. It returns false if p has no positions to
+// compare: it has a single replica, or its nodes report none. Its first in-sync replica to return then wins.
+func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
+	for _, r := range p.Replicas {
+		n := t.Node(r.Node)
+		comparesPositions = comparesPositions || n.ReportsPositions
+		if n.State != NodeActive {
+			if r.MayBeComplete() && !n.Volatile {
+				e.Down = append(e.Down, r.Node)
+			}
+			continue
+		}
+		if r.State == ReplicaInSync && !n.ReportsPositions {
+			return Election{}, false
+		}
+		if n.ReportsPositions && !r.Position.Known {
+			e.Silent = append(e.Silent, r.Node)
+		}
+		if r.MayBeComplete() {
+			e.Running++
+		}
+		e.HasInSync = e.HasInSync || r.State == ReplicaInSync
+	}
+	if !comparesPositions || len(p.Replicas) < 2 {
+		return Election{}, false
+	}
+	e.Needed = 1
+	if t.HasTables() {
+		e.Needed = t.MinInSyncReplicas()
+	}
+	mayReturn := countFunc(e.Down, func(id string) bool { return !t.Node(id).Abandoned })
+	e.Needed = min(e.Needed, e.Running+mayReturn)
+	return e, true
+}
+
+// NeedsPosition reports whether p waits for the node to report a position: because p is offline and has a replica on
+// the node, or because the node has missed an election. It assumes that the node is active and reports positions.
+func (p *Partition) NeedsPosition(nodeID string) bool {
+	if p.Absentee(nodeID) != nil {
+		return true
+	}
+	if p.Primary != "" {
+		return false
+	}
+	r := p.Replica(nodeID)
+	return r != nil && !r.Position.Known
+}
+
+// Absentee is a replica that did not take part in an election, so nobody knows whether it was newer than the winner.
+// Its node neither overwrites nor deletes its data until it has reported its position. The record outlives the
+// assignment of the replica and the record of its node.
+type Absentee struct {
+	// Node and UUID identify the node's data directory.
+	Node, UUID string
+	// Resumed is the position at which the partition resumed. If the absentee has committed a later write, that write
+	// is lost.
+	Resumed Position
+	// Trusted is the ID of a node whose in-sync replica took part in the election, and should have had that write.
+	Trusted string
+	// Acknowledged is a position that the absentee must have reached because it was in-sync, or unknown.
+	Acknowledged Position `json:",omitzero"`
+}
+
+// Absentee returns the node's element of p.Absentees, or nil if there is none.
+func (p *Partition) Absentee(nodeID string) *Absentee {
+	i := slices.IndexFunc(p.Absentees, func(a Absentee) bool { return a.Node == nodeID })
+	if i < 0 {
+		return nil
+	}
+	return &p.Absentees[i]
+}
