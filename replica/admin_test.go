@@ -151,12 +151,19 @@ func TestServeKeys_ServesUndeclaredTables(t *testing.T) {
 		values := map[string]string{"carts": `{"items":["tea"],"weight":0.5}`, "orders": `"paid"`, "files": `"AP8="`}
 		for table, value := range values {
 			path := " /tables/" + table + "/keys"
-			older.expect(t, 204, "", "PUT"+path+"?key=a", value)
+			if table == "carts" {
+				older.expect(t, 409, "declares the table: node-3", "PUT"+path+"?key=a", value)
+				newer.expect(t, 204, "", "PUT"+path+"?key=a", value)
+			} else {
+				older.expect(t, 400, "invalid_value", "PUT"+path+"?key=a", `{"items":[1]}`)
+				older.expect(t, 204, "", "PUT"+path+"?key=a", value)
+			}
 			want := newer.expect(t, 200, value, "GET"+path+"?key=a", "").Get("Value-Type")
-			if got := older.expect(t, 200, value, "GET"+path, "").Get("Value-Type"); got != want {
+			// A node without the type also shows the stored fields that the program hides from JSON.
+			stored := strings.Replace(value, `"weight"`, `"secret":"","weight"`, 1)
+			if got := older.expect(t, 200, stored, "GET"+path, "").Get("Value-Type"); got != want {
 				t.Errorf("%s: got Value-Type %q, want %q", table, got, want)
 			}
-			older.expect(t, 400, "invalid_value", "PUT"+path+"?key=a", `{"items":[1]}`)
 			older.expect(t, 200, `"deleted":1`, "DELETE"+path+"?all=true", "")
 		}
 		newer.expect(t, 204, "", "PUT /tables/delays/keys?key=a", `"1s"`)

@@ -1,8 +1,6 @@
 package codec
 
 import (
-	"encoding/json"
-	"errors"
 	"math"
 	"math/big"
 	"net/netip"
@@ -34,25 +32,6 @@ type recordedOrder struct {
 	Gift   *recordedLine
 }
 
-// lenientNumber has only a decoder, so its kind is that of a plain integer.
-type lenientNumber int
-
-func (*lenientNumber) UnmarshalJSON([]byte) error { return nil }
-func (*lenientNumber) UnmarshalCBOR([]byte) error { return nil }
-
-type recordedOddities struct {
-	Order    recordedOrder
-	At       time.Time
-	Big      *big.Int
-	Any      any
-	Addr     netip.Addr
-	Quoted   int `json:",string"`
-	Numbered int `cbor:"1,keyasint"`
-	Lenient  lenientNumber
-	Pointers []*uint8
-	Next     *recordedOddities
-}
-
 func recordedFor[V any](t *testing.T, c Codec) (*Typed[V], Recorded) {
 	t.Helper()
 	typed := mustFor[V](t, c)
@@ -73,94 +52,36 @@ func TestRecorded_AgreesWithTheProgram(t *testing.T) {
 			if want := must(typed.ToJSON(value)); !reflect.DeepEqual(parseTree(shown), parseTree(want)) {
 				t.Fatalf("%s: ToJSON = %s, want %s", c.Name(), shown, want)
 			}
-			if err := recorded.CheckReplaceable(stored); err != nil {
-				t.Fatalf("%s: %s: %v", c.Name(), shown, err)
-			}
-			read, err := typed.Decode(must(recorded.FromJSON(shown)))
-			if path, differs := typed.difference(&value, &read); err != nil || differs {
-				t.Fatalf("%s: %s comes back with another %q: %v", c.Name(), shown, path, err)
-			}
 		})
 	}
 }
 
-// The test tries every sample in every position. The program must read whatever Recorded accepts.
-func TestRecorded_StoresOnlyWhatTheProgramReads(t *testing.T) {
-	samples := []string{
-		`null`, `true`, `0`, `-0.0`, `7`, `300`, `0.1`, `16777217`, `18446744073709551616`, `""`, `"7"`, `"AQI="`,
-		`"<é>"`, `"10.0.0.1"`, `"2020-01-02T03:04:05.60+01:00"`, `"0001-01-01T00:00:00Z"`, `[]`, `[1]`, `[1, 2]`,
-		`[null,null]`, `[{}]`, `{}`, `{"7":["a"]}`, `{"07":[]}`, `{"70000":[]}`, `{"a":null}`, `{"Price":-0.0}`,
-		`{"Price":0.1,"Note":null}`, `{"Quoted":7}`,
+func TestRecorded_ShowsTypesWithTheirOwnForm(t *testing.T) {
+	type oddities struct {
+		Any  any
+		At   time.Time
+		Big  *big.Int
+		None *big.Int
 	}
-	var bodies []string
-	for _, sample := range samples {
-		bodies = append(bodies, sample, `{"1":`+sample+`}`, `{"Order.Count":`+sample+`}`)
-		for f := range reflect.TypeFor[recordedOddities]().Fields() {
-			bodies = append(bodies, `{"`+f.Name+`": `+sample+` }`)
-		}
-		for f := range reflect.TypeFor[recordedOrder]().Fields() {
-			bodies = append(bodies, `{"Order":{"`+f.Name+`":`+sample+`}}`)
-		}
+	value := oddities{
+		Any: []any{"a", true}, At: time.Date(2020, 1, 2, 3, 4, 5, 6, time.FixedZone("", 3600)),
+		Big: new(big.Int).Lsh(big.NewInt(1), 70),
 	}
 	for _, c := range []Codec{CBOR, JSON} {
-		typed, recorded := recordedFor[recordedOddities](t, c)
-		accepted := 0
-		for _, body := range bodies {
-			stored, err := recorded.FromJSON([]byte(body))
-			if err != nil {
-				continue
-			}
-			accepted++
-			var want struct {
-				recordedOddities
-				Quoted int // CBOR ignores the option.
-			}
-			parseErr := unmarshalKnown([]byte(body), &want)
-			want.recordedOddities.Quoted = want.Quoted
-			got, err := typed.Decode(stored)
-			if err != nil || parseErr != nil ||
-				checkShown(typed.jsonShape, must(json.Marshal(want.recordedOddities)), must(json.Marshal(got))) != nil {
-				t.Errorf("%s: %s is read as %+v: %v, %v", c.Name(), body, got, err, parseErr)
-			}
-		}
-		if accepted < 70 {
-			t.Errorf("%s: accepted only %d bodies", c.Name(), accepted)
+		typed, recorded := recordedFor[oddities](t, c)
+		got, err := recorded.ToJSON(must(typed.Encode(value)))
+		if want := must(typed.ToJSON(value)); string(got) != string(want) {
+			t.Errorf("%s: ToJSON = %s, %v; want %s", c.Name(), got, err, want)
 		}
 	}
 }
 
-func TestRecorded_SaysWhetherTheTypeWouldHelp(t *testing.T) {
-	_, recorded := recordedFor[recordedOddities](t, CBOR)
-	for body, needsType := range map[string]bool{
-		``: false, `{"Any":1,"Any":2}`: false, `{"any":1}`: false, `{"Order":{"Count":128}}`: false,
-		`{"Order":{"ByName":{"\ud800":{}}}}`: false, `{"Order":{"Gift":{"Price":16777217}}}`: false,
-		`null`: true, `{"Addr":"10.0.0.1"}`: true, `{"1":1}`: true, `{"Next":{"Any":1}}`: true,
-	} {
-		_, err := recorded.FromJSON([]byte(body))
-		if !errors.Is(err, ErrInvalidJSON) || errors.Is(err, ErrNeedsType) != needsType {
-			t.Errorf("%s: got %v, want an error with ErrNeedsType = %t", body, err, needsType)
-		}
-	}
-}
-
-func TestRecorded_DoesNotReplaceWhatItCannotWriteBack(t *testing.T) {
-	_, recorded := recordedFor[recordedLine](t, CBOR)
-	for _, value := range []map[string]any{{"Price": math.NaN()}, {"Note": "\xff"}, {"Newer": 1}} {
-		if err := recorded.CheckReplaceable(must(CBOR.Marshal(value))); !errors.Is(err, ErrNeedsType) {
-			t.Errorf("%v: got %v, want ErrNeedsType", value, err)
-		}
-	}
-}
-
-func TestRecorded_OnlyReadsAfterAReset(t *testing.T) {
+func TestRecorded_ReadsAfterAReset(t *testing.T) {
 	recorded, _ := ForRecord(topology.TableFormat{Codec: "cbor"})
 	const want = `{"a":[18446744073709551615]}`
 	got, err := recorded.ToJSON(must(CBOR.Marshal(map[string][]uint64{"a": {math.MaxUint64}})))
 	if string(got) != want {
 		t.Errorf("ToJSON = %s, %v; want %s", got, err, want)
-	}
-	if _, err := recorded.FromJSON(got); !errors.Is(err, ErrNeedsType) {
-		t.Errorf("FromJSON: got %v, want ErrNeedsType", err)
 	}
 }
 

@@ -247,7 +247,7 @@ type schema struct {
 
 const (
 	rootPath = "value"
-	// customSuffix follows a position whose encoding its kind does not determine, so that Recorded does not write it.
+	// customSuffix follows a position whose encoding its kind does not determine, so that Recorded does not assume one.
 	// The mark is an entry of its own, which keeps the schema compatible with one that lacks it.
 	customSuffix = "[encoding]"
 	customMark   = "custom"

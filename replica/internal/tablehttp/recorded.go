@@ -2,7 +2,6 @@ package tablehttp
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -13,8 +12,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// NewRecordedTable returns the handler for a table that the node does not declare. It converts values by the record,
-// and refers a write that needs the Go type to declaringNodes. db must be a result of rawtable.NewRemoteDB.
+// NewRecordedTable returns the handler for a table that the node does not declare. It shows values by the record.
+// Unless the values are strings or byte slices, it refers a PUT to declaringNodes.
+// db must be a result of rawtable.NewRemoteDB.
 func NewRecordedTable(db *rawtable.DB, record *topology.Table, declaringNodes []string) *Table {
 	raw := db.RemoteTable(record.Name, 0, func(schema []byte) error { return checkRecord(record.Format, schema) })
 	if typed, ok := codec.PlainForRecord[string](record.Format); ok {
@@ -24,10 +24,10 @@ func NewRecordedTable(db *rawtable.DB, record *topology.Table, declaringNodes []
 		return NewTable(raw, rawtable.Values[[]byte]{Table: record.Name, Codec: typed})
 	}
 	recorded, isConvertible := codec.ForRecord(record.Format)
-	decode := func(key string, exists bool, stored []byte) (jsonValue, error) {
+	decode := func(key string, _ bool, stored []byte) (jsonValue, error) {
 		value := opaqueValue{table: record.Name, key: key, stored: stored, declaringNodes: declaringNodes}
 		if isConvertible {
-			return recordedValue{opaqueValue: value, codec: recorded, exists: exists}, nil
+			return recordedValue{opaqueValue: value, codec: recorded}, nil
 		}
 		return value, nil
 	}
@@ -62,39 +62,22 @@ func (v opaqueValue) toText() string { return strconv.Quote(string(v.stored)) }
 
 func (opaqueValue) asString() string { return "" }
 
-func (v opaqueValue) replace([]byte) ([]byte, error) { return nil, v.writeError(codec.ErrNeedsType) }
-
-// writeError adds the key to the error of a conversion, and the way forward to codec.ErrNeedsType.
-func (v opaqueValue) writeError(err error) error {
-	err = fmt.Errorf("replica: write key %q of table %q: %w", v.key, v.table, err)
-	switch {
-	case !errors.Is(err, codec.ErrNeedsType):
-		return err
-	case len(v.declaringNodes) == 0:
-		return fmt.Errorf("%w: no node declares the table, so write from a program with replica.Dial", err)
+// replace always fails, and says where the write can succeed.
+func (v opaqueValue) replace([]byte) ([]byte, error) {
+	err := fmt.Errorf("replica: write key %q of table %q: %w", v.key, v.table, codec.ErrNeedsType)
+	if len(v.declaringNodes) == 0 {
+		return nil, fmt.Errorf("%w: no node declares the table, so write from a program with replica.Dial", err)
 	}
-	return fmt.Errorf("%w: send the request to a node that declares the table: %s",
+	return nil, fmt.Errorf("%w: send the request to a node that declares the table: %s",
 		err, strings.Join(v.declaringNodes, ", "))
 }
 
-// recordedValue is a value in CBOR or JSON.
+// recordedValue is a value in CBOR or JSON, which the record can show.
 type recordedValue struct {
 	opaqueValue
-	codec  codec.Recorded
-	exists bool
+	codec codec.Recorded
 }
 
 func (v recordedValue) toJSON() ([]byte, error) { return v.codec.ToJSON(v.stored) }
 
 func (v recordedValue) toText() string { return v.codec.ToText(v.stored) }
-
-func (v recordedValue) replace(document []byte) ([]byte, error) {
-	encoded, err := v.codec.FromJSON(document)
-	if err == nil && v.exists {
-		err = v.codec.CheckReplaceable(v.stored)
-	}
-	if err != nil {
-		return nil, v.writeError(err)
-	}
-	return encoded, nil
-}
