@@ -112,7 +112,9 @@ func (m *method[V, A, R]) call(ctx context.Context, key string, argument A, opti
 		return err
 	}
 	named := protocol.Method{Name: m.name, Codecs: m.codecs}
-	if err := m.table.raw.Call(ctx, key, named, collectWriteOptions(options), encode, decode); err != nil {
+	collected := collectWriteOptions(options)
+	collected.Codec = m.arguments
+	if err := m.table.raw.Call(ctx, key, named, collected, encode, decode); err != nil {
 		return zero, err
 	}
 	return result, nil

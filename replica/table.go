@@ -202,7 +202,9 @@ func (t *Table[V]) read(
 // The error is [ErrConditionFailed], [ErrTooLarge], [ErrType] or [ErrKeyReused] if the write is refused.
 func (t *Table[V]) Set(ctx context.Context, key string, value V, options ...WriteOption) error {
 	encode := func() ([]byte, error) { return t.values.Encode(key, value, false, nil) }
-	return t.raw.Set(ctx, key, collectWriteOptions(options), encode)
+	collected := collectWriteOptions(options)
+	collected.Codec = t.values.Codec
+	return t.raw.Set(ctx, key, collected, encode)
 }
 
 // Delete removes a key. Deleting a key that does not exist is not an error. Delete works on a full disk.

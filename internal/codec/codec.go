@@ -57,6 +57,8 @@ type Typed[V any] struct {
 	schema    schema
 	readBack  bool // some values of V do not survive the codec
 	unbounded bool // values of V can have any depth
+	// encodingVaries means that equal values may have different encodings.
+	encodingVaries bool
 }
 
 // For returns the encoding of V by c. A nil c stores []byte and string as they are, protobuf
@@ -103,6 +105,7 @@ func For[V any](c Codec) (*Typed[V], error) {
 	t.schema.addShape(rootPath, root)
 	t.readBack = in.readBack || t.format != cborFormat
 	t.unbounded = in.unbounded
+	t.encodingVaries = in.encodingVaries || t.format == customFormat
 	return t, nil
 }
 

@@ -57,6 +57,8 @@ type inspector struct {
 	problems  []error
 	readBack  bool
 	unbounded bool
+	// encodingVaries means that a part of the type encodes itself, and may do so in the order of a map.
+	encodingVaries bool
 }
 
 // shapeOf returns the shape of t, even if the format cannot store all of t.
@@ -129,6 +131,7 @@ func (in *inspector) inspectOpaque(s *shape, t reflect.Type, path string) {
 		s.kind = t.String()
 		return
 	}
+	in.encodingVaries = in.encodingVaries || containsMap(t, map[reflect.Type]bool{})
 	m, _ := in.format.marshalerFor(t)
 	if !reflect.PointerTo(t).Implements(m.decode) {
 		in.refuse("%s has %s but no %s: add that method", path, m.encode.Method(0).Name, m.decode.Method(0).Name)

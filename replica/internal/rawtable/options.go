@@ -20,6 +20,8 @@ type WriteOptions struct {
 	RevisionOut *uint64
 	// RequestHash identifies the HTTP request that the call serves, or is 0.
 	RequestHash uint64
+	// Codec hashes the value of a Set, or the argument of a method. Such a call needs it for an idempotency key.
+	Codec interface{ Digest(encoded []byte) uint64 }
 	// Err is the error of an invalid setting.
 	Err error
 
@@ -90,7 +92,12 @@ func (o *WriteOptions) fingerprint(kind string, argument []byte) uint64 {
 	b := binary.AppendVarint(append([]byte(kind), 0, byte(o.condition)), int64(o.ttl))
 	b = binary.AppendUvarint(b, o.revision)
 	b = binary.AppendUvarint(b, o.RequestHash)
-	return xxhash.Sum64(binary.AppendUvarint(b, xxhash.Sum64(argument)))
+	// A repetition has an equal argument, but a codec may encode it differently each time.
+	digest := xxhash.Sum64
+	if o.Codec != nil {
+		digest = o.Codec.Digest
+	}
+	return xxhash.Sum64(binary.AppendUvarint(b, digest(argument)))
 }
 
 // roundFingerprint is fingerprint for a call in a round. Its own revision is remembered only if it asks for it.
