@@ -151,3 +151,31 @@ func TestWatchPrefix_SubscriberReportsOutageAndClose(t *testing.T) {
 		}
 	})
 }
+
+func TestWatchPrefix_FeedsStayWithinTheGrantsOfARole(t *testing.T) {
+	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
+		numbers := l.dialAs("tenant").numbers
+		defer occupyWatches(l.T, numbers, watch.MinWatchesForFeeds)()
+		prefixes := []string{"{a}/own/1", "{a}/own/2", "{a}/own/3", "{a}/shared/1", "{a}/shared/2"}
+		var watches sync.WaitGroup
+		for _, prefix := range prefixes {
+			watches.Go(func() {
+				for event, err := range numbers.WatchPrefix(l.timeout(time.Minute), prefix) {
+					if event.Type != EventSynced {
+						if err != nil || event.Key != prefix {
+							l.T.Errorf("the watch of %q got %+v, %v", prefix, event, err)
+						}
+						return
+					}
+				}
+			})
+		}
+		time.Sleep(10 * time.Second)
+		l.wantMetric(2, "table_watchers", `table="numbers"`) // Each grant has one feed.
+		for _, prefix := range prefixes {
+			must(l.T, l.on(1).numbers.Set(l.ctx, prefix, 1))
+		}
+		watches.Wait()
+		l.wantMetric(0, "table_errors_total", `reason="denied"`)
+	})
+}

@@ -67,6 +67,7 @@ const (
 	OpWrite
 	// OpScan reads one page of Range in key order. The response has Records, More, ReadIndex and
 	// Clock. The page reflects exactly the entries up to Position, whose last revision is Revision.
+	// Result is the shortest prefix of Range.Prefix that the role of the connection may read.
 	OpScan
 	// OpWatchKey waits until the committed revision of Keys[0] differs from Revision, where 0 means
 	// absent. The response has Records[0]. Shortly before the timeout, it has no records instead.
@@ -78,6 +79,7 @@ const (
 	// records shortly before the timeout, or after skipping many unrelated entries. More means that
 	// Position is not the end of the log. Otherwise Revision is the last revision up to Position.
 	// A position is also valid in both children of a later split. After may also be RecentPosition.
+	// Result is as for OpScan.
 	OpChanges
 	// OpMethod runs Method on Keys[0] at the primary, as the call Write.Calls[0].
 	// The response has Result and Revision. The engine does not handle it; package service does.

@@ -66,6 +66,7 @@ func (in *incoming) Complete() {
 	}
 	in.budget.Add(in.size)
 	in.client.Release(in.resource, in.units)
+	in.reportGrantedPrefix()
 	size := 64 + len(in.Response.Message) + len(in.Response.Result)
 	for i := range in.Response.Records {
 		size += 32 + len(in.Response.Records[i].Name) + len(in.Response.Records[i].Value)
@@ -78,6 +79,15 @@ func (in *incoming) Complete() {
 		return
 	}
 	in.remote.Respond(in.Response.AppendTo(make([]byte, 0, size)))
+}
+
+// reportGrantedPrefix tells a client how far it may widen the range that it has read. It merges the polls of its
+// watches only within that prefix.
+func (in *incoming) reportGrantedPrefix() {
+	isRange := in.Request.Op == protocol.OpScan || in.Request.Op == protocol.OpChanges
+	if keys := &in.Request.Range; isRange && in.Response.Status == protocol.StatusOK {
+		in.Response.Result = []byte(in.client.GrantedPrefix(keys.Table, keys.Prefix))
+	}
 }
 
 // backpressureResponse replaces a response that the connection has no room for. The sender retries.

@@ -33,6 +33,10 @@ type feedKey struct {
 	table    string
 	shard    router.Shard
 	keysOnly bool
+	// grantedPrefix is the widest prefix around the watch that the client's role may read. A feed asks for the common
+	// prefix of its subscribers. If watches under "eu/" and "us/" shared a feed, it would ask for the whole table, and
+	// the node would deny that to a role that has only those two grants.
+	grantedPrefix string
 }
 
 // feedSet holds the feeds of a Set. The zero value is empty.

@@ -25,6 +25,8 @@ type partitionFollower struct {
 	// caughtUp means that progress was at the end of the log in the last response, whose Revision is revision.
 	caughtUp bool
 	revision uint64
+	// grantedPrefix is as in feedKey. The last response has reported it.
+	grantedPrefix string
 	// subscribeAt is the earliest time at which the follower hands its partition over to a feed.
 	subscribeAt time.Time
 
@@ -90,6 +92,7 @@ func (f *partitionFollower) poll(
 	err := f.set.poll(ctx, f.target, request, response, timeout)
 	if err == nil {
 		f.catalog.Observe(response.TopologyVersion)
+		f.grantedPrefix = string(response.Result)
 	}
 	return err
 }
@@ -129,6 +132,7 @@ func (f *partitionFollower) sendBatch(ctx context.Context) error {
 	batch.progress = f.progress
 	batch.handover = batch.err == nil && f.shouldHandOver()
 	batch.revision = f.revision
+	batch.grantedPrefix = f.grantedPrefix
 	select {
 	case f.batches <- batch:
 		if batch.handover {

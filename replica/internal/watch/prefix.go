@@ -113,7 +113,9 @@ type partitionBatch struct {
 	// handover means that the follower has caught up and ended. revision is then the last one up to its position.
 	handover bool
 	revision uint64
-	err      error
+	// grantedPrefix is as in feedKey.
+	grantedPrefix string
+	err           error
 }
 
 func (w *prefixWatch) resume(from Cursor) error {
@@ -214,7 +216,7 @@ func (w *prefixWatch) subscribe(target router.Shard, last *partitionBatch, ready
 		prefix: w.keys.Prefix, index: last.index, ready: ready, held: w.held,
 		ownPosition: last.progress.Position, revision: last.revision,
 	}
-	key := feedKey{table: w.keys.Table, shard: target, keysOnly: w.keys.KeysOnly}
+	key := feedKey{table: w.keys.Table, shard: target, keysOnly: w.keys.KeysOnly, grantedPrefix: last.grantedPrefix}
 	if err := w.set.subscribe(key, s); err != nil {
 		return err
 	}
