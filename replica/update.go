@@ -36,8 +36,8 @@ func (s *KeyState) Exists() bool { return s.exists }
 // Delete makes the change remove the key, instead of storing the value.
 func (s *KeyState) Delete() { s.deleted = true }
 
-// SetTTL changes the key's TTL setting. With 0 the key does not expire. Without SetTTL an existing key keeps
-// its setting, and a new key gets Options.TTL. Every change restarts the TTL.
+// SetTTL gives the key its own TTL setting. With 0 the key does not expire. Without SetTTL a key keeps its own
+// setting, and a key that has none gets the table's current default; see Options.TTL. Every change restarts the TTL.
 func (s *KeyState) SetTTL(ttl time.Duration) { s.ttl, s.err = rawtable.TTLSetting(ttl) }
 
 // modify calls f with the value in stored, and puts the result there. After an error stored is unchanged.

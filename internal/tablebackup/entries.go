@@ -13,13 +13,15 @@ type Entry struct {
 	// Table is not empty.
 	Table      string
 	Key, Value []byte
-	// TTL is the key's TTL setting, and Remaining is the time that it had left. Both are 0 without a TTL.
+	// TTL is that of the key's last write, and Remaining is the time that it had left. Both are 0 without a TTL.
 	TTL, Remaining time.Duration
 	// Deadline is the wall-clock deadline in Unix nanoseconds, or 0.
 	Deadline int64
+	// InheritsTTL means that the key has no TTL setting of its own, so its next write takes the table's default.
+	InheritsTTL bool
 }
 
-// Packer encodes entries. Each is three length-prefixed strings and three unsigned varints, in the order of the fields
+// Packer encodes entries. Each is three length-prefixed strings and four unsigned varints, in the order of the fields
 // of Entry. The table is empty if it equals the previous one. The zero value has no entries.
 type Packer struct {
 	packed []byte
@@ -39,6 +41,7 @@ func (p *Packer) Add(e Entry) {
 	for _, number := range []int64{int64(e.TTL), int64(e.Remaining), e.Deadline} {
 		p.packed = protowire.AppendVarint(p.packed, uint64(number)) //#nosec G115 -- Unpack refuses a negative one
 	}
+	p.packed = protowire.AppendVarint(p.packed, protowire.EncodeBool(e.InheritsTTL))
 }
 
 // Bytes returns the encoded entries.
@@ -51,7 +54,7 @@ func Unpack(packed []byte, visit func(Entry)) error {
 	table := ""
 	for len(packed) > 0 {
 		var texts [3][]byte
-		var numbers [3]int64
+		var numbers [4]int64
 		for i := range texts {
 			text, size := protowire.ConsumeBytes(packed)
 			if size < 0 {
@@ -74,6 +77,7 @@ func Unpack(packed []byte, visit func(Entry)) error {
 		visit(Entry{
 			Table: table, Key: texts[1], Value: texts[2],
 			TTL: time.Duration(numbers[0]), Remaining: time.Duration(numbers[1]), Deadline: numbers[2],
+			InheritsTTL: numbers[3] != 0,
 		})
 	}
 	return nil

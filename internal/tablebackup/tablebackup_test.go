@@ -32,7 +32,7 @@ func unpack(t *testing.T, packed []byte) (entries []Entry) {
 
 var sampleEntries = []Entry{
 	{Table: "notes", Key: []byte("k"), Value: []byte{0, 255}, TTL: time.Minute, Remaining: time.Second},
-	{Table: "notes", Key: []byte{}, Value: []byte{}},
+	{Table: "notes", Key: []byte{}, Value: []byte{}, InheritsTTL: true},
 	{Table: "tokens", Key: []byte{255}, Value: []byte("v"), TTL: 2, Remaining: 1, Deadline: 1 << 62},
 }
 

@@ -202,7 +202,8 @@ func mutationsOf(chunk *tablebackup.Chunk) ([]protocol.Mutation, error) {
 		err := tablebackup.Unpack(part.Entries, func(e tablebackup.Entry) {
 			mutations = append(mutations, protocol.Mutation{
 				Key: protocol.Key{Table: e.Table, Name: string(e.Key)}, Value: e.Value,
-				TTL: cmp.Or(e.TTL, protocol.NoTTL), Remaining: e.Remaining, Deadline: e.Deadline,
+				TTL: cmp.Or(e.TTL, protocol.NoTTL), InheritsTTL: e.InheritsTTL,
+				Remaining: e.Remaining, Deadline: e.Deadline,
 			})
 		})
 		if err != nil {

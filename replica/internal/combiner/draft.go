@@ -1,7 +1,6 @@
 package combiner
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -38,11 +37,8 @@ func newDraft(key protocol.Key, members []*Modification, read *protocol.Response
 	record := read.Records[0]
 	d := &draft{pending: members}
 	d.state = State{
-		Exists: record.Exists, Value: record.Value, Revision: record.Revision,
+		Exists: record.Exists, Value: record.Value, Revision: record.Revision, TTL: record.TTLSetting(),
 		Seq: read.Revision + 1, Clock: read.Clock,
-	}
-	if record.Exists {
-		d.state.TTL = cmp.Or(record.TTL, protocol.NoTTL)
 	}
 	d.write = protocol.Write{
 		Scope: key, LockID: read.LockID, ReadEpoch: read.Epoch,

@@ -82,7 +82,10 @@ func (b *entryBuilder) put(key []byte, old record, m *protocol.Mutation) {
 
 // newRecord returns the record that a put writes.
 func (b *entryBuilder) newRecord(revision uint64, m *protocol.Mutation) record {
-	return record{revision: revision, deadline: b.now.deadlineOf(m), ttl: max(m.TTL, 0), value: m.Value}
+	return record{
+		revision: revision, value: m.Value,
+		deadline: b.now.deadlineOf(m), ttl: max(m.TTL, 0), inheritsTTL: m.InheritsTTL,
+	}
 }
 
 // addSuperseded adds the changes that precede the entry's last change of a key. They are for watchers. Storage

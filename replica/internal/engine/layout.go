@@ -182,10 +182,12 @@ func parseExpiryKey(key []byte) (recordKey []byte, d deadline, ok bool) {
 // record is the stored state of a key. The zero record means that the key does not exist.
 type record struct {
 	revision uint64
-	// ttl is the record's TTL setting. It and deadline are 0 if the record does not expire.
+	// ttl is that of the last write. It and deadline are 0 if the record does not expire.
 	deadline deadline
 	ttl      time.Duration
-	value    []byte
+	// inheritsTTL is as in protocol.Record. The encoding then has the bitwise complement of ttl, which is negative.
+	inheritsTTL bool
+	value       []byte
 }
 
 func (r record) exists() bool { return r.revision != 0 }
@@ -198,6 +200,9 @@ func (r record) isOverdue(now clocks) bool {
 func (r record) appendHeader(b []byte) []byte {
 	b = wire.AppendUint(b, r.revision)
 	b = wire.AppendDuration(b, time.Duration(r.deadline)) //#nosec G115 -- a wall-clock deadline becomes negative
+	if r.inheritsTTL {
+		return wire.AppendDuration(b, ^r.ttl)
+	}
 	return wire.AppendDuration(b, r.ttl)
 }
 
@@ -206,12 +211,18 @@ func decodeRecord(b []byte) (record, error) {
 	d := wire.NewDecoder(b)
 	//#nosec G115 -- see appendHeader
 	r := record{revision: d.Uint(), deadline: deadline(d.Duration()), ttl: d.Duration(), value: d.Rest()}
+	if r.ttl < 0 {
+		r.ttl = ^r.ttl
+		r.inheritsTTL = true
+	}
 	return r, d.Finish()
 }
 
 // export returns the record as a response shows it at the given time.
 func (r record) export(now clocks) protocol.Record {
-	exported := protocol.Record{Exists: r.exists(), Value: r.value, Revision: r.revision, TTL: r.ttl}
+	exported := protocol.Record{
+		Exists: r.exists(), Value: r.value, Revision: r.revision, TTL: r.ttl, InheritsTTL: r.inheritsTTL,
+	}
 	if r.deadline != 0 {
 		// A wall clock that was set back can leave more time than a Mutation accepts.
 		exported.Remaining = min(max(r.deadline.time()-now[r.deadline.clock()], 1), protocol.MaxTTL)

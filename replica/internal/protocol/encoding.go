@@ -9,7 +9,7 @@ import (
 )
 
 // Version is the first byte of every request and response.
-const Version = 3
+const Version = 4
 
 // forClientFlag encodes Request.ForClient in the byte of the operation.
 const forClientFlag = 0x80
@@ -225,6 +225,7 @@ func (m *Mutation) appendTo(b []byte) []byte {
 	b = wire.AppendBool(b, m.Delete)
 	b = wire.AppendBytes(b, m.Value)
 	b = wire.AppendDuration(b, m.TTL)
+	b = wire.AppendBool(b, m.InheritsTTL)
 	b = wire.AppendDuration(b, m.Remaining)
 	b = wire.AppendDuration(b, time.Duration(m.Deadline))
 	b = append(b, byte(m.Condition))
@@ -236,6 +237,7 @@ func (m *Mutation) decode(d *wire.Decoder) {
 	m.Delete = d.Bool()
 	m.Value = d.Bytes()
 	m.TTL = d.Duration()
+	m.InheritsTTL = d.Bool()
 	m.Remaining = d.Duration()
 	m.Deadline = int64(d.Duration())
 	m.Condition = Condition(d.Byte())
@@ -277,7 +279,7 @@ func (r *Refusal) decode(d *wire.Decoder) {
 }
 
 // minRecordBytes is the size of an encoded Record whose fields are all zero.
-const minRecordBytes = 8
+const minRecordBytes = 9
 
 // Decode replaces r by the response in b. The response's byte slices point into b.
 // The error is version.ErrIncompatible or wire.ErrMalformed.
@@ -300,7 +302,7 @@ func (r *Response) Decode(b []byte) error {
 	for i := range r.Records {
 		r.Records[i] = Record{
 			Name: d.Text(), Exists: d.Bool(), Expired: d.Bool(), Value: d.Bytes(), Revision: d.Uint(),
-			TTL: d.Duration(), Remaining: d.Duration(), Deadline: int64(d.Duration()),
+			TTL: d.Duration(), InheritsTTL: d.Bool(), Remaining: d.Duration(), Deadline: int64(d.Duration()),
 		}
 	}
 	r.Refusals = makeItems[Refusal](&d)
@@ -317,6 +319,7 @@ func (r *Record) appendTo(b []byte) []byte {
 	b = wire.AppendBytes(b, r.Value)
 	b = wire.AppendUint(b, r.Revision)
 	b = wire.AppendDuration(b, r.TTL)
+	b = wire.AppendBool(b, r.InheritsTTL)
 	b = wire.AppendDuration(b, r.Remaining)
 	return wire.AppendDuration(b, time.Duration(r.Deadline))
 }

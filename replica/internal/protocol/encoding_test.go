@@ -144,8 +144,8 @@ func TestEncoding_MatchesTheGoldenFile(t *testing.T) {
 		got = fmt.Appendf(got, "%+v\n%x\n\n", m, m.AppendTo(nil))
 		checkRoundTrip(t, m, reflect.New(reflect.TypeOf(m).Elem()).Interface().(message))
 	}
-	golden.Format(t, "testdata/v3.golden", got)
-	golden.Constants(t, "testdata/v3-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
+	golden.Format(t, "testdata/v4.golden", got)
+	golden.Constants(t, "testdata/v4-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
 }
 
 func TestDecode_RejectsDamagedMessages(t *testing.T) {

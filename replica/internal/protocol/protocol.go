@@ -272,6 +272,9 @@ type Mutation struct {
 	Value  []byte
 	// TTL is the key's TTL setting, NoTTL, or 0 for the table's default.
 	TTL time.Duration
+	// InheritsTTL is as in Record. The receiver sets it when it puts the table's default in the place of a zero TTL.
+	// A restore sets it together with the TTL that the key had in the backup.
+	InheritsTTL bool
 	// WallClock means that the table has the option WallClockTTL. The receiver sets it, so it is not encoded.
 	WallClock bool
 	// Remaining, if positive, is the time until a key with a TTL expires. It is for restores.
@@ -331,14 +334,28 @@ type Record struct {
 	Exists bool
 	// Expired distinguishes an expiry from a delete in the response to OpChanges.
 	Expired bool
-	Value   []byte
+	// InheritsTTL means that the key has no TTL setting of its own. TTL is then the table's default at the time of the
+	// last write, and the next write must take the default anew, because an operator may have changed it.
+	InheritsTTL bool
+	Value       []byte
 	// Revision is that of the last change. It is 0 if a read finds no record.
 	Revision uint64
-	// TTL is the key's TTL setting and Remaining is the time until it expires. Both are 0 without a TTL.
+	// TTL is that of the last write, and Remaining is the time until the key expires. Both are 0 without a TTL.
 	TTL, Remaining time.Duration
 	// Deadline is the wall-clock time at which the key expires, in Unix nanoseconds. It is 0 if the key has no TTL,
 	// or if its TTL runs on the partition's clock.
 	Deadline int64
+}
+
+// TTLSetting returns the Mutation.TTL of a write that keeps the key's TTL setting.
+func (r *Record) TTLSetting() time.Duration {
+	switch {
+	case !r.Exists || r.InheritsTTL:
+		return 0
+	case r.TTL == 0:
+		return NoTTL
+	}
+	return r.TTL
 }
 
 // Status is the outcome of a request. Only StatusOK and StatusUnknown mean that this attempt may have

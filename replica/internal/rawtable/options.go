@@ -49,6 +49,9 @@ func (o *WriteOptions) SetTTL(ttl time.Duration) {
 	o.Err = errors.Join(o.Err, err)
 }
 
+// KeepTTL makes the write keep the TTL setting of the record that it replaces.
+func (o *WriteOptions) KeepTTL(record *protocol.Record) { o.ttl = record.TTLSetting() }
+
 // TTLSetting converts a TTL of the API, where 0 means none, to one of the protocol.
 func TTLSetting(ttl time.Duration) (time.Duration, error) {
 	if ttl < 0 || ttl > protocol.MaxTTL {

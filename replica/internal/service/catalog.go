@@ -66,7 +66,10 @@ func (c *catalog) apply(op *engine.Operation) (protocol.Status, string) {
 	for i := range request.Write.Mutations {
 		m := &request.Write.Mutations[i]
 		options := c.tables[m.Key.Table].Options
-		m.TTL = cmp.Or(m.TTL, options.TTL)
+		if m.TTL == 0 {
+			m.TTL = options.TTL
+			m.InheritsTTL = true
+		}
 		m.WallClock = options.WallClockTTL
 	}
 	request.CatalogVersion = min(cmp.Or(request.CatalogVersion, c.topology.Version), c.topology.Version)

@@ -134,7 +134,8 @@ func (s *Service) exportPage(ctx context.Context, request *protocol.Request) pro
 		}
 		if !isInternalTable(table) {
 			packer.Add(tablebackup.Entry{
-				Table: table, Key: key, Value: r.Value, TTL: r.TTL, Remaining: r.Remaining, Deadline: r.Deadline,
+				Table: table, Key: key, Value: r.Value,
+				TTL: r.TTL, InheritsTTL: r.InheritsTTL, Remaining: r.Remaining, Deadline: r.Deadline,
 			})
 		}
 	})

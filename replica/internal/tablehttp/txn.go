@@ -228,8 +228,8 @@ func (t *Table) writeInTxn(txn *rawtable.Txn, write *mutationJSON) error {
 		if err := setTTL(&options, write.TTL); err != nil {
 			return err
 		}
-	} else if record.Exists {
-		options.SetTTL(record.TTL)
+	} else {
+		options.KeepTTL(&record)
 	}
 	return txn.Set(t.raw, write.Key, options, func(protocol.Record) ([]byte, error) { return encoded, nil })
 }
