@@ -63,7 +63,8 @@ func checkDefaultTTLs(l *lab.Lab[ttlApp]) {
 		must(l.T, node.Kit.Admin().AlterTable(ctx, "numbers", clusterkit.TableChange{TTL: &ttl}))
 		for name, update := range node.App.updates {
 			wantTTL("{a}default-"+name, previous)
-			for prefix, want := range map[string]time.Duration{"{a}default-": ttl, "{a}own-": time.Hour, "{a}none-": 0} {
+			wants := map[string]time.Duration{"{a}default-": ttl, "{a}own-": time.Hour, "{a}none-": 0}
+			for prefix, want := range wants {
 				must(l.T, update(ctx, prefix+name))
 				wantTTL(prefix+name, want)
 			}

@@ -73,7 +73,8 @@ func TestGuardConnection_ReusesOnlyAfterAnOrdinaryExchange(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			guarded := guardConnection(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { test.respond(w) }))
+			respond := func(w http.ResponseWriter, _ *http.Request) { test.respond(w) }
+			guarded := guardConnection(http.HandlerFunc(respond))
 			if got := carriesAnotherRequest(t, guarded, test.method, test.headers, test.body); got != test.wantReuse {
 				t.Errorf("the connection carries another request: got %t, want %t", got, test.wantReuse)
 			}
