@@ -101,6 +101,10 @@ func (g OfflineGroup) String() string {
 		}
 		text += ": start it with its data"
 	}
+	if len(g.Candidates) == 0 && len(g.AwaitedNodes) > 0 {
+		// Only a node with a replica can be promoted, as long as there is a replica.
+		return text + "; to accept data loss, remove it: clusterkit remove NODE --force"
+	}
 	candidates := "any node"
 	if len(g.Candidates) > 0 {
 		candidates = strings.Join(g.Candidates, " or ")

@@ -25,7 +25,7 @@ func TestOfflinePartitions_ReportAwaitedNodes(t *testing.T) {
 	}
 	for i, want := range []string{
 		"partition-1 waits for a: start it with its data; to accept data loss, promote b",
-		"partition-2 waits for c: start it with its data; to accept data loss, promote any node",
+		"partition-2 waits for c: start it with its data; to accept data loss, remove it",
 	} {
 		if got := offline[i].String(); !strings.HasPrefix(got, want) {
 			t.Errorf("got %s, want prefix %s", got, want)
