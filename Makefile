@@ -4,6 +4,7 @@ SHELL := /bin/bash
 
 GO       ?= go
 SEEDS    ?= 1000
+SEQUENCES ?= 20
 ENGINE_SEEDS ?= 10000
 FUZZ     ?= .
 FUZZTIME ?= 30s
@@ -13,6 +14,7 @@ MODULES := . adapters examples bench
 # The pure packages have no I/O and no goroutines. .golangci.yml enforces this.
 PURE := topology internal/control/fsm internal/version ring ring/hashring rebalance/placement \
 	$(addprefix replica/internal/,engine protocol replog wire) replica/lock/internal/queue
+MATRIX := internal/testutil/matrix
 PLATFORMS := darwin/arm64 windows/amd64 linux/arm64 linux/386
 
 BIN := $(CURDIR)/bin
@@ -23,17 +25,17 @@ export CGO_ENABLED := 0
 # Most tests write files but never lose power, so they use shared memory if it has 4 GB free.
 RAM_DIR = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
 	df -Pk /dev/shm | awk 'NR == 2 && $$4 > 4000000 { print $$6 }')
-unit race race-short sim: export TMPDIR := $(or $(RAM_DIR),$(TMPDIR),/tmp)
+unit race race-short sim matrix: export TMPDIR := $(or $(RAM_DIR),$(TMPDIR),/tmp)
 
 # Fewer garbage collections make the simulator about a quarter faster.
-vet unit sim: export GOGC ?= 400
+vet unit sim matrix: export GOGC ?= 400
 
 # The tests of replica take longest. In reverse order they start early instead of running alone at the end.
 PACKAGES = $(GO) list ./... | sort -r
 # except removes directories of the root module from a list of packages.
 except = grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(1))"
 
-.PHONY: help demo test test-long lint sim fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
+.PHONY: help demo test test-long lint sim matrix fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
 	compose-up compose-down clean vet unit race test-portable test-peers cross test-wine image bin/bench bin/server-side \
 	bin/peers/bench api api-record check race-short
 
@@ -63,7 +65,7 @@ unit:
 # Several of these suites measure time, CPU or memory, so they run one at a time. A failure does not stop the others.
 test-long: ## run the long suites, and those that need an idle machine; faults and attack need root
 	@$(MAKE) --no-print-directory -j1 --keep-going SCREENSHOT=bin/dashboard.png \
-		race test-portable test-peers cross release-check sim faults upgrade monitoring attack page
+		race test-portable test-peers cross release-check sim matrix faults upgrade monitoring attack page
 
 # With cgo, pebble includes zstd. No test uses it, and optimizing it takes almost a minute.
 race race-short: export CGO_ENABLED := 1
@@ -74,7 +76,8 @@ race:
 	@$(GO) vet -race ./internal/testutil/bubble ./internal/transport/rawconn # Only these packages have files for race builds.
 	@for module in $(MODULES); do echo "tests with the race detector: $$module"; \
 		(cd $$module && $(GO) test -race -vet=off -timeout 30m \
-			$$($(PACKAGES) | $(call except,$(PURE)))) || exit 1; done
+			$$($(PACKAGES) | $(call except,$(PURE) $(MATRIX)))) || exit 1; done
+	@$(GO) test -race -short -vet=off -timeout 30m ./$(MATRIX)
 
 # The simulators and these tests take longest. make test runs them without the detector, and make race with it.
 SLOW_WITH_RACE := Docs_ Readme_ Garbage_ExpiresWithoutReads Watch_ManyWatches Backup_SurvivesFailoverAndSplits \
@@ -84,7 +87,7 @@ SLOW_WITH_RACE := Docs_ Readme_ Garbage_ExpiresWithoutReads Watch_ManyWatches Ba
 race-short:
 	@echo "short tests of the library with the race detector"
 	@$(GO) test -race -short -vet=off -p 3 -timeout 15m -skip "^Test($$(echo $(SLOW_WITH_RACE) | tr ' ' '|'))" \
-		$$($(PACKAGES) | $(call except,$(PURE) replica/internal/sim internal/testutil/sim))
+		$$($(PACKAGES) | $(call except,$(PURE) replica/internal/sim internal/testutil/sim $(MATRIX)))
 
 # These tests use real sockets and a real disk. Race builds never contain raw TCP calls, so the detector is off.
 test-portable: export CLUSTERKIT_IO_URING := off
@@ -133,6 +136,13 @@ else
 	@$(GO) test -count=1 -timeout 30m -run 'TestSimulation|TestLossyNetworks|TestScripts' ./internal/testutil/sim -args -seeds $(SEEDS)
 	@$(GO) test -count=1 -timeout 15m -run TestRandomFaults ./replica/internal/combiner -args -seeds $(ENGINE_SEEDS)
 	@$(GO) test -count=1 -timeout 60m ./replica/internal/sim -args -seeds $(ENGINE_SEEDS)
+endif
+
+matrix: ## run the lifecycle matrix on all cluster sizes, and random sequences of events (SEQUENCES=n); SEED=n replays one
+ifneq ($(SEED),)
+	@$(GO) test -count=1 -v -run TestSequences ./$(MATRIX) -args -seed $(SEED)
+else
+	@$(GO) test -count=1 -timeout 30m ./$(MATRIX) -args -sequences $(SEQUENCES)
 endif
 
 fuzz: ## run every fuzz target for 30 s (FUZZTIME=duration, FUZZ=regexp)

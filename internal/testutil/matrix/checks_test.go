@@ -1,0 +1,241 @@
+package matrix
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// recoveryLimit is how long a cluster with a quorum may refuse calls. It is far below HealAfter, so a partition
+	// that waits for that timer fails the test.
+	recoveryLimit = 15 * time.Second
+	// settleLimit is how long the cluster may take to replace and balance replicas. It covers HealAfter, and the
+	// 90 s for which a node that has failed repeatedly gets no roles.
+	settleLimit = 5 * time.Minute
+	// operationLimit is how long an operator waits for a command.
+	operationLimit = 40 * time.Second
+	// reportTolerance is by how much a reported outage may be shorter than the one that a caller saw. The caller's
+	// includes the pauses between its attempts.
+	reportTolerance = 3 * time.Second
+	pollInterval    = 250 * time.Millisecond
+)
+
+// await polls check until it returns nil.
+func (w *world) await(what string, limit time.Duration, check func() error) {
+	w.t.Helper()
+	deadline := time.Now().Add(limit)
+	for err := check(); err != nil; err = check() {
+		if time.Now().After(deadline) {
+			w.fatalf("timed out after %v waiting until %s: %v", limit, what, err)
+		}
+		time.Sleep(pollInterval)
+	}
+}
+
+// settle waits until every partition has all its replicas on running nodes, and the planner has no more moves.
+// Unlike Cluster.WaitHealthy, it gives the cluster no command.
+func (w *world) settle() {
+	w.t.Helper()
+	w.await("the cluster has settled", settleLimit, w.checkSettled)
+	w.logf("the cluster has settled")
+}
+
+func (w *world) checkSettled() error {
+	t := w.topology()
+	var serving []string
+	for _, i := range w.cluster.Running() {
+		if err := w.checkReady(i); err != nil {
+			return err
+		}
+		if w.cluster.Node(i).Snapshot().Version != t.Version || !t.Active(nodeID(i)) {
+			return fmt.Errorf("%s is not active in the newest topology", nodeID(i))
+		}
+		if t.Node(nodeID(i)).Intent == topology.IntentNone {
+			serving = append(serving, nodeID(i))
+		}
+	}
+	want := min(t.Config.ReplicationFactor, len(serving))
+	for _, p := range t.Partitions {
+		isPending := func(r clusterkit.Replica) bool {
+			return r.State != clusterkit.ReplicaInSync || !slices.Contains(serving, r.Node)
+		}
+		if p.Primary == "" || p.Move != nil || len(p.Replicas) != want || slices.ContainsFunc(p.Replicas, isPending) {
+			return fmt.Errorf("%s does not rest on %d in-sync replicas", p.ID, want)
+		}
+	}
+	plan, err := w.admin().Plan(clusterkit.Scenario{})
+	if err == nil && len(plan.Moves) > 0 {
+		return fmt.Errorf("%d moves remain", len(plan.Moves))
+	}
+	return err
+}
+
+// checkReady returns nil if GET /ready of a node would succeed.
+func (w *world) checkReady(node int) error {
+	expired, cancel := context.WithCancel(context.Background())
+	cancel()
+	if err := w.cluster.Node(node).WaitReady(expired); err != nil {
+		return fmt.Errorf("%s is not ready: %w", nodeID(node), err)
+	}
+	return nil
+}
+
+func (w *world) awaitReady(nodes ...int) {
+	w.t.Helper()
+	for _, i := range nodes {
+		w.await("the new processes are ready", settleLimit, func() error { return w.checkReady(i) })
+	}
+}
+
+// expectService checks that every partition accepts a call within recoveryLimit, through one of the nodes.
+func (w *world) expectService() {
+	w.t.Helper()
+	w.await("all partitions accept calls", recoveryLimit, func() error {
+		e := w.load.entryOf(w.anyNode())
+		keys := make(map[int]string)
+		for len(keys) < max(1, len(e.node.Snapshot().Partitions)) {
+			key := w.load.newKey()
+			p, err := e.node.GetPartition(key)
+			if err != nil {
+				return err
+			}
+			keys[p.Index] = key
+		}
+		errs := make([]error, len(keys))
+		var calls sync.WaitGroup
+		for partition, key := range keys {
+			calls.Go(func() { errs[partition] = w.load.call(e, key) })
+		}
+		calls.Wait()
+		return errors.Join(errs...)
+	})
+	w.logf("all partitions accept calls")
+}
+
+// expectServiceIfQuorum calls expectService if most voters are reachable. Otherwise it lets some calls fail, and
+// checks that the nodes report the lost quorum.
+func (w *world) expectServiceIfQuorum() {
+	w.t.Helper()
+	nodes := w.reachable()
+	if len(nodes) == 0 {
+		return
+	}
+	var consensus struct{ Voters []string }
+	w.must("list the voters", w.request(nodes[0], http.MethodGet, "/consensus/stats", nil, &consensus))
+	present := slices.DeleteFunc(slices.Clone(nodes), func(i int) bool {
+		return !slices.Contains(consensus.Voters, nodeID(i))
+	})
+	if 2*len(present) > len(consensus.Voters) {
+		w.expectService()
+		return
+	}
+	time.Sleep(callLimit + usualInterval)
+	for _, i := range nodes {
+		if health := w.cluster.Node(i).Health(); !health.NoQuorum || health.Status != clusterkit.Critical {
+			w.fatalf("only the voters %v of %v are reachable, but %s reports %+v",
+				present, consensus.Voters, nodeID(i), health)
+		}
+	}
+}
+
+// expectNoFailedCall checks that no call has failed since the event began.
+func (w *world) expectNoFailedCall() {
+	w.t.Helper()
+	if failures := w.load.failedCalls(); len(failures) > 0 {
+		w.fatalf("a planned change has failed %d calls; %s", len(failures), failures[0])
+	}
+}
+
+// expectReportedOutage checks that GET /failovers has an entry that lasts as long as the outage from began to now.
+func (w *world) expectReportedOutage(began time.Time) {
+	w.t.Helper()
+	outage := time.Since(began)
+	if outage <= reportTolerance {
+		return
+	}
+	w.await("GET /failovers reports the outage", callLimit, func() error {
+		var longest time.Duration
+		for _, i := range w.reachable() {
+			var list struct {
+				Failovers []struct {
+					At     time.Time
+					Served float64 `json:"served_seconds"`
+				}
+			}
+			w.must("list the failovers", w.request(i, http.MethodGet, "/failovers", nil, &list))
+			for _, f := range list.Failovers {
+				if !f.At.Before(began.Add(-reportTolerance)) {
+					longest = max(longest, time.Duration(f.Served*float64(time.Second)))
+				}
+			}
+		}
+		if longest < outage-reportTolerance {
+			return fmt.Errorf("calls failed for %v, but the longest entry has %v", outage, longest)
+		}
+		return nil
+	})
+}
+
+// audit reads every acknowledged write, and judges those that are missing.
+func (w *world) audit() {
+	w.t.Helper()
+	e := w.load.entryOf(w.anyNode())
+	keys := w.ledger.keys()
+	for _, key := range keys {
+		w.must("read "+key, w.load.read(e, key))
+	}
+	v := w.ledger.audit(func(key string) uint64 { return losses(e.node, key) })
+	if len(v.destroyed) > 0 {
+		w.fatalf("%d of %d acknowledged writes are lost although a node had them, such as %s",
+			len(v.destroyed), len(keys), v.destroyed[0])
+	}
+	if len(v.silent) > 0 {
+		w.fatalf("%d of %d acknowledged writes are lost without a report, such as %s",
+			len(v.silent), len(keys), v.silent[0])
+	}
+	w.logf("of %d acknowledged writes, %d were destroyed by the event and reported", len(keys), len(v.accepted))
+}
+
+// observe tells the ledger which nodes hold which writes. Each action calls it before it changes anything.
+func (w *world) observe() { w.ledger.observe(w.locator()) }
+
+// locator returns a function that tells where the replicas of a key are now.
+func (w *world) locator() func(key string) placement {
+	var newest *clusterkit.ClusterKit
+	var ready []int
+	for _, i := range w.cluster.Running() {
+		node := w.cluster.Node(i)
+		if newest == nil || node.Snapshot().Version > newest.Snapshot().Version {
+			newest = node
+		}
+		// A new process may still count as in sync because of its predecessor, but it is not ready then.
+		if w.checkReady(i) == nil {
+			ready = append(ready, i)
+		}
+	}
+	return func(key string) (where placement) {
+		for i := range w.cluster.Len() {
+			if p, err := w.cluster.Node(i).GetPartition(key); err == nil && p.Replica(nodeID(i)) == nil {
+				where.released = append(where.released, i)
+			}
+		}
+		for _, i := range ready {
+			p, err := newest.GetPartition(key)
+			if err != nil || p.Primary == "" {
+				break
+			}
+			if r := p.Replica(nodeID(i)); r != nil && r.State == clusterkit.ReplicaInSync {
+				where.inSync = append(where.inSync, i)
+			}
+		}
+		return where
+	}
+}

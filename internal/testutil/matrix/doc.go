@@ -1,0 +1,28 @@
+// Package matrix runs every feature under every lifecycle event. It has only tests.
+//
+// A feature's own tests rarely try a blue/green deployment, or a node that returns with last week's disk. Most
+// defects lie in such combinations. Each cell of the matrix therefore starts real nodes in virtual time, lets the
+// cluster become more than a minute old, and plays one event while calls of one feature are in flight:
+//
+//	go test ./internal/testutil/matrix -run 'TestMatrix/tables/blue-green' -v
+//
+// A row is an element of features, and a column is an element of events. An event knows nothing about a feature
+// except through the fields of its row, so a new event runs for all rows. A cell that does not apply is skipped
+// with the reason.
+//
+// # Checks
+//
+//   - No acknowledged write is lost while a disk in the cluster has it, and the cluster reports every loss.
+//     The type ledger explains how the test knows which disks have a write.
+//   - A planned change never removes the last copy.
+//   - The replicas end equal.
+//   - With a quorum, all partitions accept calls again within recoveryLimit, and without an operator.
+//   - A node does not report "healthy" while its calls fail, and GET /failovers does not understate an outage.
+//
+// # Short and long runs
+//
+// With -short, each cell runs once, on the cluster size that suits its event. Otherwise it runs on two, three and
+// five nodes, and TestSequences plays random sequences of events. A failure prints its seed, and
+// "make matrix SEED=n" plays the same events again. The seed does not determine the order of goroutines or the
+// random timeouts of Raft, so a failure may take several runs to recur. The flag -logs prints the logs of the nodes.
+package matrix

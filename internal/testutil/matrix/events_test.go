@@ -1,0 +1,63 @@
+package matrix
+
+import (
+	"fmt"
+	"slices"
+)
+
+// events are the columns of the matrix.
+var events = slices.Concat(failures, absences, deployments, operations)
+
+// event is something that happens to a cluster.
+type event struct {
+	name string
+	// shortSize is the number of nodes in the short run. Choose the size on which the event is most dangerous.
+	shortSize int
+	// needs limits the cells to which the event applies.
+	needs []requirement
+	// play begins on a settled cluster. It must end with the same number of running nodes, the usual release and the
+	// default settings, so that any other event can follow. The world then waits for the cluster and checks it.
+	play func(*world)
+}
+
+// requirement returns why an event does not apply to a cell, or "" if it does.
+type requirement func(f feature, size int) string
+
+func (e event) whyNot(f feature, size int) string {
+	for _, need := range e.needs {
+		if reason := need(f, size); reason != "" {
+			return reason
+		}
+	}
+	return ""
+}
+
+// nodes requires a cluster size from low to high.
+func nodes(low, high int, reason string) requirement {
+	return func(_ feature, size int) string {
+		if size < low || size > high {
+			return fmt.Sprintf("on %d nodes, %s", size, reason)
+		}
+		return ""
+	}
+}
+
+func tables(f feature, _ int) string {
+	if !f.hasTables {
+		return "the command works on tables, and the feature has none"
+	}
+	return ""
+}
+
+func dataOnDisk(f feature, _ int) string {
+	if f.dataDir == "" {
+		return "the feature keeps no data on disk"
+	}
+	return ""
+}
+
+var (
+	fiveNodes = nodes(5, 5, "losing that many nodes is the event lost-quorum")
+	// spareVote is for events in which the cluster must act while a node is gone.
+	spareVote = nodes(3, 5, "the other node has no quorum; see the event two-machines")
+)

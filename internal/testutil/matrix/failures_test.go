@@ -1,0 +1,191 @@
+package matrix
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// failures are events that nobody has planned.
+var failures = []event{
+	{name: "kill-follower", shortSize: 3, play: killed(aFollower)},
+	{name: "kill-leader", shortSize: 3, play: killed(theLeader)},
+	{name: "kill-zone", shortSize: 5, needs: []requirement{threeZones}, play: inZones(killed(aZone))},
+	{name: "hang-follower", shortSize: 2, play: hung(aFollower)},
+	{name: "hang-leader", shortSize: 3, play: hung(theLeader)},
+	{name: "hang-zone", shortSize: 3, needs: []requirement{threeZones}, play: inZones(hung(aZone))},
+	{name: "cut-between-followers", shortSize: 3, needs: []requirement{twoFollowers}, play: cutBetweenFollowers},
+	{name: "lost-quorum", shortSize: 3, play: lostQuorum},
+	{name: "power-failure", shortSize: 3, play: powerFailure},
+	{name: "forgetful-disk", shortSize: 3, needs: []requirement{dataOnDisk}, play: forgetfulDisk},
+	{name: "slow-node", shortSize: 3, play: slowNode},
+}
+
+var (
+	threeZones   = nodes(3, 5, "a zone is half of the cluster, which is the event lost-quorum")
+	twoFollowers = nodes(3, 5, "there is only one follower")
+)
+
+// victims chooses the nodes that fail.
+type victims func(*world) []int
+
+func aFollower(w *world) []int { return w.followers()[:1] }
+
+func theLeader(w *world) []int { return []int{w.leader()} }
+
+// twoReplicas returns two nodes that share a partition, which then has a single replica left.
+func twoReplicas(w *world) []int { return w.replicasOfAPartition()[:2] }
+
+// aZone returns the nodes of the first zone, which is one of the largest.
+func aZone(w *world) []int {
+	return slices.DeleteFunc(w.cluster.Running(), func(i int) bool { return w.zones[i] != "zone-0" })
+}
+
+// replicasOfAPartition returns the nodes of a random partition, with the primary first.
+func (w *world) replicasOfAPartition() []int {
+	partitions := w.topology().Partitions
+	p := partitions[w.random.IntN(len(partitions))]
+	nodes := []int{nodeNumber(p.Primary)}
+	for _, r := range p.Replicas {
+		if r.Node != p.Primary {
+			nodes = append(nodes, nodeNumber(r.Node))
+		}
+	}
+	return nodes
+}
+
+func killed(choose victims) func(*world) {
+	return func(w *world) {
+		nodes := choose(w)
+		w.kill(nodes...)
+		w.expectServiceIfQuorum()
+		w.start(nodes...)
+	}
+}
+
+func hung(choose victims) func(*world) {
+	return func(w *world) {
+		w.hang(choose(w)...)
+		w.expectServiceIfQuorum()
+		w.resume()
+	}
+}
+
+// inZones deploys the nodes with zones before an event, and without them afterwards.
+func inZones(play func(*world)) func(*world) {
+	return func(w *world) {
+		for n, i := range w.cluster.Running() {
+			w.zones[i] = fmt.Sprint("zone-", n%zoneCount)
+		}
+		w.restartInTurn(w.cluster.Running()...)
+		w.settle()
+		play(w)
+		clear(w.zones)
+		w.awaitReady(w.cluster.Running()...)
+		w.restartInTurn(w.cluster.Running()...)
+	}
+}
+
+// cutBetweenFollowers separates two nodes that both still reach the leader, so that neither is marked as down.
+func cutBetweenFollowers(w *world) {
+	followers := w.followers()
+	w.begin("cut the link between %v", followers[:2])
+	w.cut(followers[0], followers[1])
+	w.hung[followers[0]], w.hung[followers[1]] = true, true // A call through one of them may need the other.
+	w.pass(10 * time.Second)
+	w.expectService()
+	w.resume()
+}
+
+// lostQuorum kills the leader and enough followers, and starts them again after some calls have failed.
+func lostQuorum(w *world) {
+	nodes := append(theLeader(w), w.followers()[:(w.size-1)/2]...)
+	w.kill(nodes...)
+	began := time.Now()
+	w.expectServiceIfQuorum()
+	w.pass(5 * time.Second)
+	w.start(nodes...)
+	w.expectService()
+	w.expectReportedOutage(began)
+}
+
+func powerFailure(w *world) {
+	all := w.cluster.Running()
+	w.kill(all...)
+	w.pass(10 * time.Second)
+	w.start(all...)
+	w.expectService()
+}
+
+// forgetfulDisk is a power failure after which one disk lacks writes that it had confirmed. That replica still
+// counts as in sync. If the quorum allows, the former primary returns last, so the election has to choose.
+func forgetfulDisk(w *world) {
+	replicas := w.replicasOfAPartition()
+	primary, forgetful := replicas[0], replicas[1]
+	forget := w.snapshot(forgetful, w.feature.dataDir)
+	for range 3 {
+		w.expectService()
+	}
+	w.pass(time.Second)
+	all := w.cluster.Running()
+	w.kill(all...)
+	forget()
+	w.log.take()
+	if w.size > 2 {
+		w.start(except(all, primary)...)
+		w.expectService()
+		w.start(primary)
+	} else {
+		w.start(all...)
+	}
+	w.settle()
+
+	namesTheDisk := func(line string) bool {
+		return strings.Contains(line, "acknowledged") && strings.Contains(line, "node="+nodeID(forgetful))
+	}
+	if w.feature.hasTables && !slices.ContainsFunc(w.log.take(), namesTheDisk) {
+		w.fatalf("no warning says that %s has lost acknowledged entries", nodeID(forgetful))
+	}
+}
+
+// busyInterval is the time between calls that keeps a slow follower behind in all partitions.
+const busyInterval = 25 * time.Millisecond
+
+// slowNode delays one follower for 6 % of the time, as long pauses of a garbage collector would.
+func slowNode(w *world) {
+	const pause, period = 120 * time.Millisecond, 2 * time.Second
+	slow := aFollower(w)[0]
+	w.load.interval.Store(int64(2 * busyInterval))
+	w.begin("%s pauses for %v every %v", nodeID(slow), pause, period)
+	for range 4 {
+		w.cluster.Delay(slow, pause)
+		time.Sleep(pause)
+		w.cluster.Heal()
+		time.Sleep(period - pause)
+	}
+	w.load.interval.Store(int64(usualInterval))
+	w.expectNoFailedCall()
+}
+
+// distantNode puts one follower 80 ms away. The operator's work must still finish: a verification, and the
+// replacement of a near node.
+func distantNode(w *world) {
+	distant := aFollower(w)[0]
+	near := except(w.cluster.Running(), distant)[0]
+	w.load.interval.Store(int64(busyInterval))
+	w.begin("%s is 80 ms away", nodeID(distant))
+	w.cluster.Delay(distant, 80*time.Millisecond)
+	w.pass(4 * time.Second)
+	if w.feature.hasTables {
+		verifyTables(w)
+	}
+	added := w.newNodes(1)
+	w.start(added...)
+	w.awaitReady(added...)
+	w.drain(near)
+	w.load.interval.Store(int64(usualInterval))
+	w.resume()
+	w.leave(near)
+	w.expectNoFailedCall()
+}

@@ -1,0 +1,103 @@
+package matrix
+
+import (
+	"context"
+	"errors"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/lock"
+)
+
+// features are the rows of the matrix.
+var features = []feature{
+	{name: "tables", dataDir: "replica", hasTables: true, declare: declareTables, check: verifyTables},
+	{name: "durable-hooks", dataDir: recordsDir, declare: declareDurableStore, check: compareStores},
+	{name: "volatile-hooks", volatile: true, declare: declareVolatileStore, check: compareStores},
+}
+
+// feature is a program that uses one feature of the library.
+type feature struct {
+	name string
+	// volatile is the value of Options.Volatile.
+	volatile bool
+	// dataDir is the subdirectory of DataDir that has the feature's data, or "" if it keeps none on disk.
+	dataDir string
+	// hasTables means that declare returns a *tablesApp, which the events for tables need.
+	hasTables bool
+	// declare sets up a node before each of its starts.
+	declare func(process) app
+	// check tests the feature's own rules after each event, when the cluster has settled and no call is in flight.
+	check func(*world)
+}
+
+// process is one run of a node.
+type process struct {
+	node    *clusterkit.ClusterKit
+	dataDir string
+	release release
+}
+
+// release is a version of the program.
+type release int
+
+const (
+	// usualRelease runs on all nodes except for canaries.
+	usualRelease release = iota
+	// largerRelease declares something in addition.
+	largerRelease
+	// smallerRelease omits a declaration that its calls do not need.
+	smallerRelease
+)
+
+// app is the feature on one process. Its methods are called concurrently, and retry until ctx is done.
+type app interface {
+	// call uses the feature once, with a key that no earlier call had. It returns nil if that was acknowledged.
+	call(ctx context.Context, key string) error
+}
+
+// store is an app whose calls are writes. The ledger checks that they are not lost.
+type store interface {
+	app
+	// has reads a key from its primary.
+	has(ctx context.Context, key string) (bool, error)
+}
+
+// tablesApp is the feature "tables". Its calls write to entries. The other tables serve the operators' events.
+type tablesApp struct {
+	entries *replica.Table[string]
+	locks   *lock.Table
+	// archive is nil in the smaller release, and extra is nil except in the larger one.
+	archive, extra *replica.Table[string]
+}
+
+func declareTables(p process) app {
+	a := &tablesApp{entries: replica.New[string](p.node, "entries", replica.Options{}), locks: lock.New(p.node, "locks")}
+	if p.release != smallerRelease {
+		a.archive = replica.New[string](p.node, "archive", replica.Options{})
+	}
+	if p.release == largerRelease {
+		a.extra = replica.New[string](p.node, "extra", replica.Options{})
+	}
+	return a
+}
+
+func (a *tablesApp) call(ctx context.Context, key string) error { return a.entries.Set(ctx, key, key) }
+
+func (a *tablesApp) has(ctx context.Context, key string) (bool, error) {
+	value, err := a.entries.Get(ctx, key)
+	if errors.Is(err, replica.ErrNotFound) {
+		return false, nil
+	}
+	return value == key, err
+}
+
+func (w *world) tables(node int) *tablesApp { return w.cluster.App(node).(*tablesApp) }
+
+// verifyTables compares the checksums of all replicas, like "clusterkit verify".
+func verifyTables(w *world) {
+	report, err := replica.Verify(w.within(operationLimit), w.cluster.Node(w.anyNode()), nil)
+	if err != nil || len(report.Findings) > 0 {
+		w.fatalf("the verification of the replicas returned %+v, %v", report.Findings, err)
+	}
+}

@@ -1,0 +1,198 @@
+package matrix
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+const (
+	// callLimit is how long a call may retry. It is longer than a failover, so a call that fails has seen an outage.
+	callLimit = 5 * time.Second
+	// usualInterval is the time between two background calls. A burst before each action adds the calls that
+	// matter most, so this can be long, which keeps the minutes of an absence cheap.
+	usualInterval = time.Second
+	// burstSize is the number of calls that are in flight when an action begins.
+	burstSize = 8
+	// burstLead is a little more than one network delay, so that the action finds those calls half done.
+	burstLead = 500 * time.Microsecond
+)
+
+// load makes calls through all nodes in turn. Each call has its own goroutine, so a stuck one delays no other.
+type load struct {
+	world *world
+	calls sync.WaitGroup
+	// interval is the time between two background calls.
+	interval atomic.Int64
+	// lastKey numbers the keys, and lastTurn the choices of a node.
+	lastKey, lastTurn atomic.Int64
+
+	mu sync.Mutex
+	// entries are the nodes that a load balancer would use: they have started, and were not told to stop.
+	entries []entry
+	// failures describes the calls that have failed since the event began.
+	failures []string
+}
+
+// entry is a process that takes calls.
+type entry struct {
+	number int
+	node   *clusterkit.ClusterKit
+	app    app
+	// ctx ends when the process stops taking calls. That cancels its calls, which then do not count as failures.
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// start begins the background calls. The result ends them, and waits for all calls.
+func (l *load) start() (stop func()) {
+	l.interval.Store(int64(usualInterval))
+	l.mu.Lock()
+	l.failures = nil
+	l.mu.Unlock()
+	ctx, cancel := context.WithCancel(context.Background())
+	l.calls.Go(func() {
+		for wakeup.Sleep(ctx, time.Duration(l.interval.Load())) {
+			l.launch()
+		}
+	})
+	return func() {
+		cancel()
+		l.calls.Wait()
+	}
+}
+
+// burst returns while several new calls are in flight.
+func (l *load) burst() {
+	for range burstSize {
+		l.launch()
+	}
+	time.Sleep(burstLead)
+}
+
+// launch starts a call through the next node. A store then also reads an earlier key.
+func (l *load) launch() {
+	e, ok := l.nextEntry()
+	if !ok {
+		return
+	}
+	l.calls.Go(func() {
+		if l.call(e, l.newKey()) != nil {
+			return
+		}
+		if keys := l.world.ledger.keys(); len(keys) > 0 {
+			_ = l.read(e, keys[int(l.lastTurn.Load())*readStride%len(keys)]) // The audit reads all keys again.
+		}
+	})
+}
+
+// readStride is a prime that spreads the background reads over old and new keys.
+const readStride = 7919
+
+func (l *load) newKey() string { return fmt.Sprintf("key-%05d", l.lastKey.Add(1)) }
+
+func (l *load) nextEntry() (entry, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.entries) == 0 {
+		return entry{}, false
+	}
+	return l.entries[int(l.lastTurn.Add(1))%len(l.entries)], true
+}
+
+// call makes one call and records its outcome. It fails the test if the node reports "healthy" during the last
+// second of a call that fails.
+func (l *load) call(e entry, key string) error {
+	ctx, cancel := context.WithTimeout(e.ctx, callLimit)
+	defer cancel()
+	isHealthy := func() bool { return e.node.Health().Status == clusterkit.Healthy }
+	var wasHealthy atomic.Bool
+	defer time.AfterFunc(callLimit-time.Second, func() { wasHealthy.Store(isHealthy()) }).Stop()
+
+	_, isStore := e.app.(store)
+	if isStore {
+		l.world.ledger.begin(key, losses(e.node, key))
+	}
+	err := e.app.call(ctx, key)
+	if isStore {
+		l.world.ledger.end(key, err == nil)
+	}
+	if err == nil || e.ctx.Err() != nil {
+		return err
+	}
+	failure := fmt.Sprintf("at %v, the call of %s through %s failed: %v", l.world.now(), key, nodeID(e.number), err)
+	if wasHealthy.Load() && isHealthy() {
+		l.world.t.Errorf("the node reports a healthy cluster, but %s", failure)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failures = append(l.failures, failure)
+	return err
+}
+
+// read tells the ledger if an acknowledged key is missing.
+func (l *load) read(e entry, key string) error {
+	ctx, cancel := context.WithTimeout(e.ctx, callLimit)
+	defer cancel()
+	found, err := e.app.(store).has(ctx, key)
+	if err == nil && !found {
+		l.world.ledger.miss(key)
+	}
+	return err
+}
+
+// losses returns the Partition.Losses of a key, or 0 if the node has no topology yet.
+func losses(node *clusterkit.ClusterKit, key string) uint64 {
+	p, err := node.GetPartition(key)
+	if err != nil {
+		return 0
+	}
+	return p.Losses
+}
+
+// admit sends calls to the current process of a node.
+func (l *load) admit(number int) {
+	ctx, cancel := context.WithCancel(context.Background())
+	cluster := l.world.cluster
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.entries = append(l.entries, entry{number, cluster.Node(number), cluster.App(number), ctx, cancel})
+}
+
+// withdraw cancels the calls that were made through a node, and makes no more. Other nodes still send it theirs.
+func (l *load) withdraw(number int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var remaining []entry
+	for _, e := range l.entries {
+		if e.number == number {
+			e.cancel()
+		} else {
+			remaining = append(remaining, e)
+		}
+	}
+	l.entries = remaining
+}
+
+// entryOf returns the entry of a node that was admitted.
+func (l *load) entryOf(number int) entry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.entries {
+		if e.number == number {
+			return e
+		}
+	}
+	panic(nodeID(number) + " takes no calls")
+}
+
+func (l *load) failedCalls() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.failures
+}

@@ -1,0 +1,90 @@
+package matrix
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+)
+
+var (
+	seedFlag      = flag.Uint64("seed", 0, "play only the random sequences of this seed")
+	sequencesFlag = flag.Int("sequences", 20, "the number of random sequences for each feature")
+	logsFlag      = flag.Bool("logs", false, "print the logs of the nodes")
+)
+
+// clusterSizes are the numbers of nodes in the long run.
+var clusterSizes = []int{2, 3, 5}
+
+const eventsPerSequence = 5
+
+func TestMatrix(t *testing.T) {
+	for _, f := range features {
+		for _, e := range events {
+			sizes := clusterSizes
+			if testing.Short() {
+				sizes = []int{e.shortSize}
+			}
+			for _, size := range sizes {
+				t.Run(fmt.Sprintf("%s/%s/%d-nodes", f.name, e.name, size), func(t *testing.T) {
+					if reason := e.whyNot(f, size); reason != "" {
+						t.Skip("does not apply: " + reason)
+					}
+					t.Parallel()
+					bubble.Test(t, func(t *testing.T) { newWorld(t, f, size, 1).play(e) })
+				})
+			}
+		}
+	}
+}
+
+// TestMatrix_ShortRunPlaysEveryEvent catches a shortSize for which all cells of an event are skipped.
+func TestMatrix_ShortRunPlaysEveryEvent(t *testing.T) {
+	for _, e := range events {
+		if !slices.ContainsFunc(features, func(f feature) bool { return e.whyNot(f, e.shortSize) == "" }) {
+			t.Errorf("%s applies to no feature on %d nodes", e.name, e.shortSize)
+		}
+	}
+}
+
+// TestSequences plays several events on one cluster, so that each meets what the earlier ones have left behind.
+func TestSequences(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long plays random sequences")
+	}
+	first, count := uint64(time.Now().UnixMilli()), uint64(*sequencesFlag)
+	if *seedFlag != 0 {
+		first, count = *seedFlag, 1
+	}
+	t.Logf("the seeds are %d to %d", first, first+count-1)
+	for seed := first; seed < first+count; seed++ {
+		for _, f := range features {
+			t.Run(fmt.Sprintf("%s/seed-%d", f.name, seed), func(t *testing.T) {
+				t.Parallel()
+				t.Logf("to replay: make matrix SEED=%d", seed)
+				size, sequence := randomSequence(f, seed)
+				bubble.Test(t, func(t *testing.T) {
+					w := newWorld(t, f, size, seed)
+					for _, e := range sequence {
+						w.play(e)
+					}
+				})
+			})
+		}
+	}
+}
+
+// randomSequence returns a cluster size, and events that apply to the feature on that size.
+func randomSequence(f feature, seed uint64) (size int, sequence []event) {
+	random := rand.New(rand.NewPCG(seed, 0))
+	size = clusterSizes[random.IntN(len(clusterSizes))]
+	applicable := slices.DeleteFunc(slices.Clone(events), func(e event) bool { return e.whyNot(f, size) != "" })
+	for range eventsPerSequence {
+		sequence = append(sequence, applicable[random.IntN(len(applicable))])
+	}
+	return size, sequence
+}

@@ -1,0 +1,301 @@
+package matrix
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const defaultReplicationFactor = 3
+
+// operations are the commands of operators, and the steps that errors and the manual recommend.
+var operations = []event{
+	{name: "drain", shortSize: 5, play: drain},
+	{name: "remove", shortSize: 3, needs: []requirement{spareVote}, play: remove},
+	{name: "remove-last-in-sync", shortSize: 3, needs: []requirement{threeReplicas, dataOnDisk}, play: removeLastInSync},
+	{name: "accept-loss", shortSize: 3, needs: []requirement{spareVote}, play: loseOnlyReplica},
+	{name: "promote", shortSize: 3, needs: []requirement{spareVote, dataOnDisk}, play: promoteStaleReplica},
+	{name: "split", shortSize: 3, play: split},
+	{name: "replication-factor", shortSize: 3, play: changeReplicationFactor},
+	{name: "alter", shortSize: 2, needs: []requirement{tables}, play: alter},
+	{name: "drop", shortSize: 3, needs: []requirement{tables}, play: drop},
+}
+
+var threeReplicas = nodes(3, 5, "there are no two other replicas to choose from")
+
+func (w *world) drain(node int) {
+	w.t.Helper()
+	w.operate("drain "+nodeID(node), func() error { return w.admin().Drain(w.within(operationLimit), nodeID(node), nil) })
+}
+
+func (w *world) awaitDown(node int) {
+	w.t.Helper()
+	w.await(nodeID(node)+" is marked as down", recoveryLimit, func() error {
+		if w.topology().Active(nodeID(node)) {
+			return errors.New("it is active")
+		}
+		return nil
+	})
+}
+
+// removeByForce removes a node whose disk is lost. Its record may have expired already.
+func (w *world) removeByForce(node int) {
+	w.t.Helper()
+	w.awaitDown(node)
+	w.operate("remove --force "+nodeID(node), func() error {
+		err := w.admin().RemoveNode(w.within(operationLimit), nodeID(node), true)
+		if errors.Is(err, clusterkit.ErrNotFound) {
+			return nil
+		}
+		return err
+	})
+}
+
+func (w *world) promote(node int) {
+	w.t.Helper()
+	w.operate("promote "+nodeID(node), func() error {
+		return w.admin().PromoteReplica(w.within(operationLimit), nodeID(node))
+	})
+}
+
+// acceptLoss runs the command that the health of the cluster recommends for offline partitions.
+func (w *world) acceptLoss(offline topology.OfflineGroup) {
+	w.t.Helper()
+	advice := offline.String()
+	w.logf("health: %s", advice)
+	switch {
+	case strings.Contains(advice, "clusterkit remove"):
+		w.removeByForce(nodeNumber(offline.AwaitedNodes[0]))
+	case len(offline.Candidates) > 0:
+		w.promote(nodeNumber(offline.Candidates[0]))
+	default:
+		w.promote(w.anyNode())
+	}
+}
+
+func (w *world) setReplicationFactor(factor int) {
+	w.t.Helper()
+	w.operate(fmt.Sprint("settings --replication-factor ", factor), func() error {
+		return w.admin().Configure(w.within(operationLimit), clusterkit.Settings{ReplicationFactor: factor})
+	})
+	w.settle()
+}
+
+// drain replaces a machine: a new node starts, the old one is drained, and then it leaves.
+func drain(w *world) {
+	old, added := w.anyNode(), w.newNodes(1)
+	w.start(added...)
+	w.drain(old)
+	w.leave(old)
+	w.expectNoFailedCall()
+}
+
+// remove replaces a machine that is permanently lost.
+func remove(w *world) {
+	lost := w.anyNode()
+	w.kill(lost)
+	w.wipe(lost)
+	w.removeByForce(lost)
+	w.expectService()
+	w.start(w.newNodes(1)...)
+}
+
+// removeLastInSync stops the replicas of a partition in turn, and the last one loses its disk. The operator starts
+// the others and removes it, as docs/repair.md says. One of them has many more writes than the other.
+func removeLastInSync(w *world) {
+	replicas := w.replicasOfAPartition()
+	// A tie between replicas goes to the lowest ID, so that node gets the oldest data.
+	slices.Sort(replicas)
+	stale, newer, last := replicas[0], replicas[1], replicas[2]
+	w.stop(stale)
+	for range 3 {
+		w.expectService()
+	}
+	w.stop(newer)
+	w.stop(last)
+	w.wipe(last)
+	w.start(stale, newer)
+	w.awaitDown(last)
+	w.pass(3 * time.Second)
+	w.removeByForce(last)
+	w.expectService()
+	w.start(last)
+}
+
+// loseOnlyReplica destroys the only replica of some partitions. They must stay offline until the operator accepts
+// the loss, unless the feature is volatile. The other partitions must lose nothing.
+func loseOnlyReplica(w *world) {
+	w.setReplicationFactor(1)
+	lost := w.replicasOfAPartition()[0]
+	w.kill(lost)
+	w.wipe(lost)
+	w.awaitDown(lost)
+	w.pass(callLimit)
+	if !w.feature.volatile {
+		waiting := w.cluster.Node(w.anyNode()).Health().Waiting
+		if len(waiting) == 0 {
+			w.fatalf("no partition waits for the disk of %s", nodeID(lost))
+		}
+		w.acceptLoss(waiting[0])
+	}
+	w.expectService()
+	w.start(lost)
+	w.setReplicationFactor(defaultReplicationFactor)
+}
+
+// promoteStaleReplica destroys the only in-sync replica of a partition, while the other replica is out of date.
+// The operator promotes that one, which must lose only the writes that it never had.
+func promoteStaleReplica(w *world) {
+	w.setReplicationFactor(2)
+	replicas := w.replicasOfAPartition()
+	lost, stale := replicas[0], replicas[1]
+	w.operate("pause", func() error { return w.admin().PauseRebalancing(w.within(operationLimit), 0, "") })
+	w.kill(stale)
+	w.expectService()
+	w.kill(lost)
+	w.wipe(lost)
+	w.start(stale)
+	w.awaitDown(lost)
+	w.pass(3 * time.Second)
+	w.promote(stale)
+	w.removeByForce(lost)
+	w.operate("resume", func() error { return w.admin().ResumeRebalancing(w.within(operationLimit)) })
+	w.expectService()
+	w.start(lost)
+	w.setReplicationFactor(defaultReplicationFactor)
+}
+
+func split(w *world) {
+	count := 2 * len(w.topology().Partitions)
+	w.operate(fmt.Sprint("split ", count), func() error {
+		return w.admin().SplitPartitions(w.within(operationLimit), count)
+	})
+	w.expectService()
+	w.expectNoFailedCall()
+}
+
+func changeReplicationFactor(w *world) {
+	for _, factor := range []int{5, 1, defaultReplicationFactor} {
+		w.setReplicationFactor(factor)
+	}
+	w.expectNoFailedCall()
+}
+
+// alter gives the table under load a TTL, and removes it again. The TTL is too long to end during a test.
+func alter(w *world) {
+	for _, ttl := range []time.Duration{24 * time.Hour, 0} {
+		w.operate(fmt.Sprint("table alter entries --ttl ", ttl), func() error {
+			return w.admin().AlterTable(w.within(operationLimit), "entries", clusterkit.TableChange{TTL: &ttl})
+		})
+		for _, i := range w.cluster.Running() {
+			key := w.load.newKey()
+			w.must("write", w.load.call(w.load.entryOf(i), key))
+			entry, err := w.tables(i).entries.GetEntry(w.within(callLimit), key)
+			if err != nil || entry.TTL.Round(time.Hour) != ttl {
+				w.fatalf("a write through %s has the TTL %v, %v; want %v", nodeID(i), entry.TTL, err, ttl)
+			}
+		}
+	}
+	w.expectNoFailedCall()
+}
+
+// drop removes the table of a canary after its rollback. A table of the same name must then start empty.
+func drop(w *world) {
+	node := w.anyNode()
+	w.deploy(node, largerRelease)
+	w.must("write", w.tables(node).extra.Set(w.within(callLimit), "key", "value"))
+	w.deploy(node, usualRelease)
+	w.operate("table drop extra", func() error { return w.admin().DropTable(w.within(operationLimit), "extra") })
+	w.deploy(node, largerRelease)
+	if value, err := w.tables(node).extra.Get(w.within(callLimit), "key"); !errors.Is(err, replica.ErrNotFound) {
+		w.fatalf("the new table has the key of the dropped one: %q, %v", value, err)
+	}
+	w.deploy(node, usualRelease)
+	w.expectNoFailedCall()
+}
+
+// restore brings back a table that was emptied by mistake. The table under load and the locks must not notice.
+func restore(w *world) {
+	const count = 12
+	nodes := w.cluster.Running()
+	holder, rival := w.tables(nodes[0]), w.tables(nodes[1])
+	ctx := w.within(operationLimit)
+	for i := range count {
+		w.must("write", holder.archive.Set(ctx, fmt.Sprint("row-", i), "value"))
+	}
+	backup := w.backUp()
+	_, err := holder.archive.DeletePrefix(ctx, "row-")
+	w.must("empty the table", err)
+	var held []*lock.Held
+	for i := range count {
+		h, err := holder.locks.TryLock(ctx, fmt.Sprint("lock-", i))
+		w.must("take a lock", err)
+		held = append(held, h)
+	}
+
+	w.operate("restore --table archive", func() error { return w.restoreTable(backup, "archive") })
+
+	for i, h := range held {
+		if _, err := rival.locks.TryLock(ctx, fmt.Sprint("lock-", i)); !errors.Is(err, lock.ErrLocked) {
+			w.fatalf("after the restore of another table, a second caller of a held lock got the error %v", err)
+		}
+		w.must("unlock", h.Unlock(ctx))
+		_, err := rival.archive.Get(ctx, fmt.Sprint("row-", i))
+		w.must("read a restored key", err)
+	}
+	w.expectNoFailedCall()
+}
+
+// backUp exports the tables over HTTP, like "clusterkit backup".
+func (w *world) backUp() (chunks []*tablebackup.Chunk) {
+	node := w.anyNode()
+	for cursor := ""; ; {
+		var response struct {
+			Data json.RawMessage
+			Next string
+		}
+		w.must("export", w.request(node, http.MethodPost, "/backup/export", map[string]any{"from": cursor}, &response))
+		chunk, err := tablebackup.Parse(response.Data)
+		w.must("parse a chunk", err)
+		chunks = append(chunks, chunk)
+		if cursor = response.Next; cursor == "" {
+			return chunks
+		}
+	}
+}
+
+// restoreTable sends the requests of "clusterkit restore --table".
+func (w *world) restoreTable(backup []*tablebackup.Chunk, name string) error {
+	summary := tablebackup.NewSummary()
+	for _, chunk := range backup {
+		w.must("read the backup", summary.Add(chunk))
+	}
+	plan, err := summary.Plan(tablebackup.Options{BackupID: w.now().String(), Tables: []string{name}})
+	w.must("plan the restore", err)
+	requests := []*tablebackup.Chunk{plan.Begin(false)}
+	for _, chunk := range backup {
+		request, keys, err := plan.Convert(chunk)
+		w.must("convert a chunk", err)
+		if keys > 0 {
+			requests = append(requests, request)
+		}
+	}
+	node := w.anyNode()
+	for _, request := range append(requests, plan.Finish()) {
+		body := map[string]any{"store": "replica", "data": request}
+		if err := w.request(node, http.MethodPost, "/backup", body, new(any)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
