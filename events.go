@@ -129,11 +129,12 @@ type HealthStatus string
 const (
 	// Healthy means that every partition has all its replicas and every node is active.
 	Healthy HealthStatus = "healthy"
-	// Degraded means that every partition has a primary, but a replica is missing or damaged, or a
-	// node is down, impaired, slow or unreachable.
+	// Degraded means that every partition accepts writes, but a replica is missing or damaged, or a
+	// node is down, impaired, slow or unreachable. After a loss of quorum, ClusterKit.Health also
+	// reports it until every primary has confirmed that it serves.
 	Degraded HealthStatus = "degraded"
-	// Critical means that a partition has no primary or no intact replica, or that this node cannot
-	// reach a quorum.
+	// Critical means that a partition refuses writes or has no intact replica, or that this node cannot
+	// reach a quorum. A partition refuses writes if it is offline, or counts in Health.BelowMinInSync.
 	Critical HealthStatus = "critical"
 )
 

@@ -74,9 +74,9 @@ type HealthStatus string
 const (
 	// Healthy means that every partition has all its replicas and every node is active or retired.
 	Healthy HealthStatus = "healthy"
-	// Degraded means that every partition has a primary, but a replica is missing or damaged, or a node is down.
+	// Degraded means that every partition accepts writes, but a replica is missing or damaged, or a node is down.
 	Degraded HealthStatus = "degraded"
-	// Critical means that at least one partition has no primary or no intact replica.
+	// Critical means that at least one partition refuses writes or has no intact replica.
 	Critical HealthStatus = "critical"
 )
 
@@ -150,7 +150,7 @@ func HealthOf(t *topology.Topology) Health {
 	}
 	h.addPartitions(runState, runLength)
 	switch {
-	case h.Partitions[topology.StateOffline] > 0:
+	case t.WriteRefusal(t.Partitions...).Count() > 0:
 		h.Status = Critical
 		h.Waiting = t.OfflinePartitions()
 	case len(h.DataProblems) > 0:

@@ -318,6 +318,7 @@ func newTopologyEvent(before, after *topology.Topology) httpjson.TopologyEvent {
 			PartitionCount: config.PartitionCount, ReplicationFactor: config.ReplicationFactor,
 		},
 		Nodes: []httpjson.NodeRecord{}, Partitions: []httpjson.Partition{},
+		RefusingWrites: describeRefusingWrites(after),
 	}
 	if before == nil {
 		before = &topology.Topology{}

@@ -29,7 +29,7 @@ func (h *Handler) serveFailovers(w http.ResponseWriter, r *http.Request) error {
 	failovers, _ := h.node.Failovers().ChangedSince(0)
 	list := failoverList{Node: h.node.ID(), Since: h.config.Started, Failovers: []httpjson.Failover{}}
 	if len(failovers) == failover.MaxFailovers {
-		list.Since = failovers[0].AppliedAt
+		list.Since = failovers[0].At
 	}
 	from, to, err := parsePage(r, len(failovers))
 	if err != nil {
@@ -39,7 +39,7 @@ func (h *Handler) serveFailovers(w http.ResponseWriter, r *http.Request) error {
 	failovers = failovers[from:to]
 	elements := 0
 	for _, f := range failovers {
-		elements += len(listedPromotions(f))
+		elements += len(listedPartitions(f))
 	}
 	if err := h.throttleElements(r, elements); err != nil {
 		return err
@@ -51,50 +51,44 @@ func (h *Handler) serveFailovers(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func listedPromotions(f failover.Failover) []failover.Promotion {
-	return f.Promotions[:min(len(f.Promotions), maxFailoverPartitions)]
+func listedPartitions(f failover.Failover) []failover.Partition {
+	return f.Partitions[:min(len(f.Partitions), maxFailoverPartitions)]
 }
 
 // describeFailover adds the partitions to the result of summarizeFailover.
 func describeFailover(f failover.Failover) httpjson.Failover {
 	out := summarizeFailover(f)
-	for _, p := range listedPromotions(f) {
+	for _, p := range listedPartitions(f) {
 		out.Partitions = append(out.Partitions, httpjson.FailoverPartition{
-			ID: topology.PartitionID(p.Partition), OldPrimary: f.Node, NewPrimary: p.Primary,
+			ID: topology.PartitionID(p.Index), OldPrimary: p.OldPrimary, NewPrimary: p.NewPrimary,
 		})
 	}
 	return out
 }
 
 // failoverEvidence says what proves each cause. See detectFailure in package rebalance.
-var failoverEvidence = map[topology.DownReason]string{
-	topology.DownCrash:     "its kernel closed its connections",
-	topology.DownSilence:   "its lease expired",
-	topology.DownRestarted: "a new process replaced it",
-	topology.DownStopped:   "it announced its stop",
+var failoverEvidence = map[failover.Cause]string{
+	failover.Cause(topology.DownCrash):     "its kernel closed its connections",
+	failover.Cause(topology.DownSilence):   "its lease expired",
+	failover.Cause(topology.DownRestarted): "a new process replaced it",
+	failover.Cause(topology.DownStopped):   "it announced its stop",
+	failover.CauseQuorumLost:               "no quorum renewed the lease of this node",
+	failover.CauseCutOff:                   "the other nodes marked this node as down while it had no lease",
 }
 
 func summarizeFailover(f failover.Failover) httpjson.Failover {
 	isTimed := f.MeasuredBy != ""
-	out := httpjson.Failover{
-		Text: failoverText(f), Node: f.Node, Version: f.Version, At: f.AppliedAt,
+	return httpjson.Failover{
+		Text: failoverText(f), Node: f.Node, Version: f.Version, At: f.At,
 		Cause: string(f.Cause), Evidence: failoverEvidence[f.Cause],
-		MeasuredBy: f.MeasuredBy, Origin: string(f.Origin),
+		MeasuredBy: f.MeasuredBy, Origin: string(f.Origin), Bound: string(f.Bound()),
 		DetectedSeconds:   optionalSeconds(f.Detected, isTimed),
-		CommittedSeconds:  optionalSeconds(f.Committed, isTimed),
+		CommittedSeconds:  optionalSeconds(f.Committed, isTimed && !f.AwaitsQuorum),
 		ServedSeconds:     optionalSeconds(f.Served, f.IsServed),
 		ReplicatedSeconds: optionalSeconds(f.Replicated, f.IsReplicated),
-		PartitionCount:    len(f.Promotions), OfflineCount: f.Offline(),
+		OngoingSeconds:    optionalSeconds(f.Elapsed, !f.IsServed),
+		PartitionCount:    f.PartitionCount, RefusingCount: f.Refusal.Count(), OfflineCount: f.Refusal.Offline,
 	}
-	switch {
-	case f.Origin.PrecedesFailure():
-		out.Bound = "upper"
-	case f.IsLate:
-		out.Bound = "none"
-	case isTimed:
-		out.Bound = "lower"
-	}
-	return out
 }
 
 // optionalSeconds returns d in seconds with six decimals, or nil if d is not known.
@@ -107,27 +101,43 @@ func optionalSeconds(d time.Duration, known bool) *float64 {
 
 // failoverText returns one line such as "node-3 (crash): 5 partitions served again after 21ms".
 func failoverText(f failover.Failover) string {
-	partitions := fmt.Sprintf("%d partitions", len(f.Promotions))
-	if len(f.Promotions) == 1 {
-		partitions = "1 partition"
-	}
-	text := fmt.Sprintf("%s (%s): ", f.Node, f.Cause)
-	if offline := f.Offline(); offline > 0 {
-		return text + fmt.Sprintf("%d of %s offline", offline, partitions)
-	}
-	if !f.IsServed {
-		return text + partitions + " reassigned"
-	}
-	relation := "after at least"
 	switch {
-	case f.Origin.PrecedesFailure():
+	case f.AwaitsQuorum:
+		return fmt.Sprintf("no quorum: %s has reached none for %v so far", f.MeasuredBy, roundForDisplay(f.Elapsed))
+	case f.Cause == failover.CauseCutOff:
+		return fmt.Sprintf("cut off: %s reached no quorum for %v, and the other nodes marked it as down",
+			f.MeasuredBy, roundForDisplay(f.Served))
+	case f.Cause == failover.CauseQuorumLost:
+		return fmt.Sprintf("no quorum for %v: %s", roundForDisplay(f.Committed), stageText(f))
+	}
+	return fmt.Sprintf("%s (%s): %s", f.Node, f.Cause, stageText(f))
+}
+
+// stageText says how far the partitions of a failover have come.
+func stageText(f failover.Failover) string {
+	partitions := partitionsText(f.PartitionCount)
+	switch {
+	case f.Refusal.Count() > 0:
+		return fmt.Sprintf("%s, for %v so far", refusalText(f.Refusal, f.PartitionCount), roundForDisplay(f.Elapsed))
+	case !f.IsServed:
+		return partitions + " not confirmed yet"
+	}
+	var relation string
+	switch {
+	case f.Bound() == failover.BoundUpper:
 		relation = "within"
-	case f.IsLate:
+	case f.Origin == failover.OriginQuorumLost:
+		relation = "after about"
+	case f.Origin == failover.OriginConnectionClosed && f.IsLate:
 		relation = "probably within"
 	case f.Origin == failover.OriginConnectionClosed:
 		relation = "after"
+	case f.IsLate: // The node has observed neither the start nor the end.
+		return partitions + " served again after an unknown time"
+	default:
+		relation = "after at least"
 	}
-	text += fmt.Sprintf("%s served again %s %v", partitions, relation, roundForDisplay(f.Served))
+	text := fmt.Sprintf("%s served again %s %v", partitions, relation, roundForDisplay(f.Served))
 	if f.IsReplicated {
 		text += fmt.Sprintf(", fully replicated %s %v", relation, roundForDisplay(f.Replicated))
 	}
@@ -146,14 +156,14 @@ func roundForDisplay(d time.Duration) time.Duration {
 }
 
 // collectFailovers emits the number and the duration of the failovers.
-func (s scrape) collectFailovers(byCause map[topology.DownReason]failover.Totals) {
+func (s scrape) collectFailovers(byCause map[failover.Cause]failover.Totals) {
 	labels := []string{"cause"}
 	duration := prometheus.NewDesc("clusterkit_failover_duration_seconds",
-		"Time until all partitions of a failed primary were served again. It counts from the closed connections of "+
-			"a crashed process, and from the last contact with a silent node.", labels, nil)
+		"Time until all partitions accepted writes again. It counts from the closed connections of a crashed "+
+			"process, and from the last contact with a silent node or with a lost quorum.", labels, nil)
 	for cause, totals := range byCause {
-		s.send(prometheus.CounterValue, "failovers_total", "Failed primaries that this node has witnessed. "+
-			"Every surviving node counts the same failover.",
+		s.send(prometheus.CounterValue, "failovers_total", "Node failures that interrupted partitions, and losses "+
+			"of quorum that have ended. Every surviving node counts the same failover.",
 			float64(totals.Failovers), labels, []string{string(cause)})
 		s.out <- prometheus.MustNewConstHistogram(
 			duration, totals.Served, totals.Sum.Seconds(), totals.Buckets(), string(cause))

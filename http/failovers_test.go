@@ -110,19 +110,49 @@ func TestFailovers_LimitTheListOfPartitions(t *testing.T) {
 	}
 }
 
-func TestFailoverText_NamesOfflinePartitionsAndLowerBounds(t *testing.T) {
+func TestFailoverText(t *testing.T) {
 	t.Parallel()
-	f := failover.Failover{
-		ID: failover.ID{Node: "node-3"}, Cause: topology.DownSilence,
-		Promotions: []failover.Promotion{{Primary: "node-1"}, {}},
+	node := func(timing failover.Timing, refusal topology.WriteRefusal) failover.Failover {
+		return failover.Failover{
+			ID: failover.ID{Node: "node-3"}, Cause: "silence", PartitionCount: 4, Timing: timing, Refusal: refusal,
+			Elapsed: 25 * time.Second,
+		}
 	}
-	if got, want := failoverText(f), "node-3 (silence): 1 of 2 partitions offline"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	served := func(origin failover.Origin, isLate bool) failover.Failover {
+		timing := failover.Timing{Origin: origin, Served: 1040 * time.Millisecond, IsServed: true, IsLate: isLate}
+		return node(timing, topology.WriteRefusal{})
 	}
-	f.Promotions[1].Primary = "node-2"
-	f.Timing = failover.Timing{Origin: failover.OriginElection, Served: 1040 * time.Millisecond, IsServed: true}
-	if got, want := failoverText(f), "node-3 (silence): 2 partitions served again after at least 1s"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	quorum := func(cause failover.Cause, isOver bool) failover.Failover {
+		return failover.Failover{
+			Cause: cause, PartitionCount: 4, AwaitsQuorum: !isOver, Elapsed: 5 * time.Second,
+			Timing: failover.Timing{
+				MeasuredBy: "node-1", Origin: failover.OriginLastContact,
+				Committed: 8 * time.Second, Served: 9 * time.Second, IsServed: isOver,
+			},
+		}
+	}
+	for _, test := range []struct {
+		failover failover.Failover
+		want     string
+	}{
+		{
+			node(failover.Timing{}, topology.WriteRefusal{Offline: 1, TooFewInSync: 2}),
+			"node-3 (silence): 3 of 4 partitions refuse writes (1 offline, 2 with too few in-sync replicas), " +
+				"for 25s so far",
+		},
+		{served(failover.OriginElection, false), "node-3 (silence): 4 partitions served again after at least 1s"},
+		{served(failover.OriginCommit, true), "node-3 (silence): 4 partitions served again after an unknown time"},
+		{served(failover.OriginQuorumLost, false), "node-3 (silence): 4 partitions served again after about 1s"},
+		{quorum(failover.CauseQuorumLost, false), "no quorum: node-1 has reached none for 5s so far"},
+		{quorum(failover.CauseQuorumLost, true), "no quorum for 8s: 4 partitions served again within 9s"},
+		{
+			quorum(failover.CauseCutOff, true),
+			"cut off: node-1 reached no quorum for 9s, and the other nodes marked it as down",
+		},
+	} {
+		if got := failoverText(test.failover); got != test.want {
+			t.Errorf("got %q, want %q", got, test.want)
+		}
 	}
 }
 
@@ -157,7 +187,7 @@ func TestEvents_ReportFailovers(t *testing.T) {
 		stream := openEvents(t, server, "/events")
 		stream.nextTopology()
 		f.failNode("node-4", topology.DownSilence, failover.Timing{})
-		if got := stream.nextFailover(); !strings.HasPrefix(got, "node-4") || !strings.HasSuffix(got, "reassigned") {
+		if got := stream.nextFailover(); !strings.HasPrefix(got, "node-4") || !strings.HasSuffix(got, "yet") {
 			t.Errorf("a new stream reports %q, want only the later failover", got)
 		}
 		time.Sleep(time.Millisecond)

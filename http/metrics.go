@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -195,6 +196,8 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 		float64(states[topology.StateOffline]+states[topology.StateUnplaced]))
 	s.gauge("partitions_below_min_in_sync", "Partitions with too few in-sync replicas to accept writes to tables.",
 		float64(t.BelowMinInSync()))
+	s.gauge("node_partitions_served", "Partitions for which this node accepts writes: it is their primary, it holds "+
+		"a lease, and they have enough in-sync replicas.", float64(s.handler.countServed(t)))
 	for _, n := range t.ImpairedNodes() {
 		s.send(prometheus.GaugeValue, "node_impaired", "1 for each active node that has reported an impairment.", 1,
 			[]string{"node", "reason"}, []string{n.Node, string(n.Reason)})
@@ -217,6 +220,16 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 	s.gauge("rebalance_in_progress", "1 while any partition move is in flight.", boolToFloat(inFlight > 0))
 	gauges(s, "imbalance_ratio", "Highest ratio of an active node's load to its weighted share; 1 is balanced.", "of",
 		map[string]float64{"primaries": loads.primaries.Imbalance, "replicas": loads.replicas.Imbalance})
+}
+
+// countServed returns the number of partitions for which this node accepts writes.
+func (h *Handler) countServed(t *topology.Topology) int {
+	if !h.hasLease() {
+		return 0
+	}
+	self := h.node.ID()
+	own := slices.DeleteFunc(slices.Clone(t.Partitions), func(p *topology.Partition) bool { return p.Primary != self })
+	return len(own) - t.WriteRefusal(own...).Count()
 }
 
 // collectOperations emits the state that operators and the rebalance planner control.

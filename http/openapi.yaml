@@ -61,6 +61,7 @@ paths:
                 type: object
                 required: [count, replication_factor, version, states, moves, nodes, primaries, replicas]
                 properties:
+                  refusing_writes: {$ref: "#/components/schemas/RefusingWrites"}
                   count: {type: integer}
                   replication_factor: {type: integer}
                   version: {type: integer}
@@ -680,6 +681,7 @@ paths:
   /health/detailed:
     get:
       summary: Uptime, members, partitions, data problems, consensus, hooks, checks and build
+      description: The field status is ok, refusing_writes, no_quorum or recovering. The field refusing_writes is a RefusingWrites.
       responses:
         "200": {description: Details, content: {application/json: {}}}
   /ready:
@@ -740,7 +742,7 @@ paths:
   /failovers:
     get:
       summary: The failovers that this node has witnessed, with their durations, newest first
-      description: A failover is the loss of a node that is a primary. The node keeps the last 64, and none from before its last start.
+      description: A failover is a loss of quorum, or the loss of a node that is a primary or that writes need. The node keeps the last 64, and none from before its last start.
       parameters: [{$ref: "#/components/parameters/offset"}, {$ref: "#/components/parameters/limit"}]
       responses:
         "200":
@@ -1010,26 +1012,28 @@ components:
     Failover:
       type: object
       description: All durations count from the origin. A duration is null until its stage has ended and this node knows it.
-      required: [text, node, version, at, cause, evidence, detected_seconds, committed_seconds, served_seconds, replicated_seconds, partition_count, offline_count]
+      required: [text, node, version, at, cause, evidence, detected_seconds, committed_seconds, served_seconds, replicated_seconds, ongoing_seconds, partition_count, refusing_count, offline_count]
       properties:
         text: {type: string, description: A summary for people}
-        node: {type: string, description: The failed node}
-        version: {type: integer, description: The topology version that marked it as down}
-        at: {type: string, format: date-time, description: When the responding node applied that version}
-        cause: {enum: [crash, silence, restarted, stopped]}
+        node: {type: string, description: The failed node; empty for the causes quorum_lost and cut_off}
+        version: {type: integer, description: "The topology version that marked it as down, or the last one before the loss of quorum"}
+        at: {type: string, format: date-time, description: "When the responding node applied that version, or lost its lease"}
+        cause: {enum: [crash, silence, restarted, stopped, quorum_lost, cut_off]}
         evidence: {type: string, description: What proved the failure}
         measured_by: {type: string, description: The node whose clock measured the first three durations; normally the Raft leader}
-        origin: {enum: [last_contact, connection_closed, election, commit], description: The event from which the durations count}
-        bound: {enum: [upper, lower, none], description: "upper if the origin precedes the failure, and lower if it follows the failure. none replaces lower if the node measured late, because served_seconds is then too long."}
+        origin: {enum: [last_contact, connection_closed, quorum_lost, election, commit], description: The event from which the durations count}
+        bound: {enum: [upper, lower, none], description: "upper if the origin precedes the failure, and lower if it follows the failure. none replaces lower if the node measured late, because served_seconds is then too long. The origin quorum_lost also has none."}
         detected_seconds: {type: [number, "null"], description: Until the measuring node had evidence of the failure}
-        committed_seconds: {type: [number, "null"], description: Until it had applied the new assignment}
-        served_seconds: {type: [number, "null"], description: Until the new primaries had confirmed that they serve all partitions}
+        committed_seconds: {type: [number, "null"], description: "Until it had applied the new assignment, or had a quorum again"}
+        served_seconds: {type: [number, "null"], description: Until all partitions accepted writes}
         replicated_seconds: {type: [number, "null"], description: Until each partition of the failed node had as many in-sync replicas as before}
-        partition_count: {type: integer, description: The number of partitions whose primary was the failed node}
-        offline_count: {type: integer, description: The number of those that have had no primary since}
+        ongoing_seconds: {type: [number, "null"], description: Until now; null once the partitions are served}
+        partition_count: {type: integer, description: The number of partitions that the failure has interrupted}
+        refusing_count: {type: integer, description: The number of those that refuse writes now; 0 once they are served}
+        offline_count: {type: integer, description: The number of refusing partitions that have no primary}
         partitions:
           type: array
-          description: The first 1,024 of those partitions
+          description: The first 1,024 partitions that a failed node has interrupted
           items:
             type: object
             required: [id, old_primary, new_primary]
@@ -1037,6 +1041,15 @@ components:
               id: {type: string}
               old_primary: {type: string}
               new_primary: {type: string, description: Empty while the partition is offline}
+    RefusingWrites:
+      type: object
+      description: The partitions of the cluster that refuse writes. It is absent if there is none.
+      required: [count, offline, too_few_in_sync, text]
+      properties:
+        count: {type: integer, description: The sum of offline and too_few_in_sync}
+        offline: {type: integer, description: Partitions without a primary}
+        too_few_in_sync: {type: integer, description: Partitions that have a primary but too few in-sync replicas for writes to tables}
+        text: {type: string, description: A summary with the next step}
     TopologyEvent:
       type: object
       required: [version, snapshot, cluster, nodes, partitions]
@@ -1053,6 +1066,7 @@ components:
             replication_factor: {type: integer}
         nodes: {type: array, items: {$ref: "#/components/schemas/NodeRecord"}}
         removed_nodes: {type: array, items: {type: string}}
+        refusing_writes: {$ref: "#/components/schemas/RefusingWrites"}
         partitions: {type: array, items: {$ref: "#/components/schemas/PartitionDetail"}}
     Document:
       type: object

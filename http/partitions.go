@@ -164,12 +164,16 @@ func nodeLoads(t *topology.Topology) map[string]nodeLoad {
 
 func (h *Handler) partitionStats(t *topology.Topology) any {
 	b := balanceOf(t)
-	return map[string]any{
+	stats := map[string]any{
 		"count": len(t.Partitions), "replication_factor": t.Config.ReplicationFactor, "version": t.Version,
 		"states": h.countPartitionsByState(t), "moves": countMoves(t), "nodes": b.nodes,
 		"primaries": b.primaries, "replicas": b.replicas, "waiting": describeWaiting(t),
 		"data_problems": describeDataProblems(t), "singletons": h.describeSingletons(t),
 	}
+	if refusing := describeRefusingWrites(t); refusing != nil {
+		stats["refusing_writes"] = refusing
+	}
+	return stats
 }
 
 // hasLease reports whether this node holds a lease, which means that a quorum has recently confirmed

@@ -164,10 +164,53 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, _ *http.Request) er
 		"lease": h.node.Lease(), "impaired": orEmpty(t.ImpairedNodes()), "below_min_in_sync": t.BelowMinInSync(),
 		"data_problems": describeDataProblems(t),
 	}
+	if h.node.Failovers().IsRecovering() {
+		detail["status"] = "recovering"
+	}
+	if refusing := describeRefusingWrites(t); refusing != nil {
+		detail["status"] = "refusing_writes"
+		detail["refusing_writes"] = refusing
+	}
 	if !h.hasLease() {
 		detail["status"] = "no_quorum"
 	}
 	return writeOK(w, detail)
+}
+
+// describeRefusingWrites counts the partitions that refuse writes. It returns nil if there is none.
+func describeRefusingWrites(t *topology.Topology) *httpjson.RefusingWrites {
+	refusal := t.WriteRefusal(t.Partitions...)
+	if refusal.Count() == 0 {
+		return nil
+	}
+	text := refusalText(refusal, len(t.Partitions))
+	switch {
+	case refusal.TooFewInSync == 0: // describeWaiting has the next step.
+	case t.Pause != nil && t.Pause.Reason == topology.PauseOperator:
+		text += fmt.Sprintf(": a write needs %d replicas; start the nodes that are down, or run clusterkit resume",
+			t.MinInSyncReplicas())
+	default:
+		text += fmt.Sprintf(": a write needs %d replicas; start the nodes that are down, or wait for the copies",
+			t.MinInSyncReplicas())
+	}
+	return &httpjson.RefusingWrites{Count: refusal.Count(), WriteRefusal: refusal, Text: text}
+}
+
+// refusalText returns a phrase such as "2 of 13 partitions refuse writes (2 offline)".
+func refusalText(refusal topology.WriteRefusal, total int) string {
+	verb := "refuse"
+	if refusal.Count() == 1 {
+		verb = "refuses"
+	}
+	return fmt.Sprintf("%d of %s %s writes (%v)", refusal.Count(), partitionsText(total), verb, refusal)
+}
+
+// partitionsText returns "1 partition", "2 partitions", and so on.
+func partitionsText(count int) string {
+	if count == 1 {
+		return "1 partition"
+	}
+	return fmt.Sprintf("%d partitions", count)
 }
 
 // describeWaiting lists what the offline partitions are waiting for. It never returns nil.

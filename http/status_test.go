@@ -23,11 +23,16 @@ func TestStatus_NamesImpairedNodesAndPartitionsBelowMinimum(t *testing.T) {
 	if got := hooks.HealthOf(f.Topology()).BelowMinInSync; got != 1 {
 		t.Errorf("BelowMinInSync = %d, want 1", got)
 	}
+	if got := hooks.HealthOf(f.Topology()).Status; got != hooks.Critical {
+		t.Errorf("the cluster is %s while a partition refuses writes, want critical", got)
+	}
 	h := newTestHandler(f)
 	for _, tc := range []struct{ path, want string }{
 		{"/health", `"impaired":[{"node":"node-2","reason":"disk full"}]`},
 		{"/health/detailed", `"impaired":[{"node":"node-2","reason":"disk full"}]`},
 		{"/health/detailed", `"below_min_in_sync":1`},
+		{"/health/detailed", `"status":"refusing_writes"`},
+		{"/partitions/stats", `"refusing_writes":{"count":1,"offline":0,"too_few_in_sync":1,`},
 		{"/nodes", `"marks":["disk full"]`},
 		{"/settings", `"min_in_sync_replicas":2`},
 		{"/metrics", `clusterkit_node_impaired{node="node-2",reason="disk full"} 1`},

@@ -209,7 +209,7 @@ func (d *demo) timeFailover(ctx context.Context, victim *cluster.Node, key strin
 	d.detail("GET /failovers on %s says: %s", witness.ID, failover.Text)
 	d.detail("%+8.1f ms  detected: %s", 1000*failover.Detected, failover.Evidence)
 	d.detail("%+8.1f ms  committed: Raft has stored the new primaries", 1000*failover.Committed)
-	d.detail("%+8.1f ms  served: every new primary accepts requests", 1000*failover.Served)
+	d.detail("%+8.1f ms  served: every new primary accepts writes", 1000*failover.Served)
 	d.detail("A client wrote the key %.1f ms after the signal, which includes the exit of the process.",
 		milliseconds(acknowledged))
 	return d.showLoad(ctx, killed)

@@ -36,6 +36,8 @@ type statusJSON struct {
 	Moves             int                             `json:"moves"`
 	PartitionCount    int                             `json:"partition_count"`
 	ReplicationFactor int                             `json:"replication_factor"`
+	// RefusingWrites counts the partitions that refuse writes. It is nil if there is none.
+	RefusingWrites *httpjson.RefusingWrites `json:"refusing_writes,omitempty"`
 	// Waiting lists the nodes that offline partitions are waiting for.
 	Waiting []httpjson.Waiting `json:"waiting,omitempty"`
 	// DataProblems lists damaged replicas and other problems of the stored data.
@@ -97,6 +99,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Primaries  httpjson.Spread                 `json:"primaries"`
 		Replicas   httpjson.Spread                 `json:"replicas"`
 		Waiting    []httpjson.Waiting              `json:"waiting"`
+		Refusing   *httpjson.RefusingWrites        `json:"refusing_writes"`
 		Problems   []httpjson.DataProblem          `json:"data_problems"`
 		Singletons []httpjson.Singleton            `json:"singletons"`
 	}
@@ -141,8 +144,9 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 			n.Reason = ""
 			n.Leader = false
 		}
-		// Waiting, Problems and Conflicts advise the operator. Omit them, because they may be outdated
+		// Refusing, Waiting, Problems and Conflicts advise the operator. Omit them, because they may be outdated
 		// and following the advice requires a quorum.
+		stats.Refusing = nil
 		stats.Waiting = nil
 		stats.Problems = nil
 		rebalance.Conflicts = nil
@@ -158,6 +162,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
 		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, Upgrade: upgrade,
 		DataProblems: stats.Problems, Singletons: stats.Singletons, copyStatus: c.fetchCopies(ctx, nodes.Nodes),
+		RefusingWrites: stats.Refusing,
 	}, nil
 }
 
@@ -217,6 +222,9 @@ func printStatus(out io.Writer, s statusJSON) {
 	printVersions(out, s.Upgrade, s.Nodes)
 	if s.NotReady != "" {
 		safePrintf(out, "not ready   %s\n", s.NotReady)
+	}
+	if s.RefusingWrites != nil {
+		safePrintf(out, "outage      %s\n", s.RefusingWrites.Text)
 	}
 	for _, w := range s.Waiting {
 		safePrintf(out, "waiting     %s\n", w.Text)

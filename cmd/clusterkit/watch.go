@@ -28,7 +28,7 @@ func (*watchCmd) Help() string {
 	return "Streams changes as one node sees them, until you interrupt the command. On a busy cluster it may skip " +
 		"short-lived intermediate states, but it always shows the latest state. If the connection is lost, " +
 		"it reconnects every second and then prints what changed in the meantime. After a failover, it prints " +
-		"how long the partitions were not served, and later how long they lacked a replica."
+		"how long the partitions refused writes, and later how long they lacked a replica."
 }
 
 // errEventFormat reports an event that cannot be decoded. Reconnecting would not help.
@@ -62,6 +62,8 @@ type changePrinter struct {
 	disconnectReported bool   // the current disconnection has been reported
 	lastEventID        string // where a new stream resumes
 	lastFailover       string // the version and text of the last failover that was printed
+	// ongoing holds the failovers that were printed while their partitions were not served.
+	ongoing map[failoverKey]bool
 
 	clusterID, leader string
 	term              uint64
@@ -100,12 +102,7 @@ func (p *changePrinter) handleEvent(e serverEvent) error {
 		if err := json.Unmarshal(e.data, &f); err != nil || f.Version == 0 {
 			return errEventFormat
 		}
-		// The other stages last only milliseconds, and the topology event has already reported the failure.
-		isWorthALine := f.ServedSeconds != nil || f.OfflineCount > 0
-		if line := fmt.Sprint(f.Version, f.Text); isWorthALine && line != p.lastFailover {
-			p.lastFailover = line
-			p.printLine(f.Version, "failover of %s", f.Text)
-		}
+		p.printFailover(f)
 	case "leader":
 		var leader httpjson.LeaderEvent
 		if err := json.Unmarshal(e.data, &leader); err != nil {
@@ -123,6 +120,39 @@ func (p *changePrinter) handleEvent(e serverEvent) error {
 	}
 	p.receivedEvent = true
 	return nil
+}
+
+// failoverKey identifies a failover. A loss of quorum has no node.
+type failoverKey struct {
+	node    string
+	version uint64
+}
+
+// printFailover prints a failover when it is served, and when it is replicated. An outage that goes on also gets one
+// line at its start. The other stages last only milliseconds, and the topology event has already reported the failure.
+func (p *changePrinter) printFailover(f httpjson.Failover) {
+	key := failoverKey{f.Node, f.Version}
+	awaitsQuorum := f.Node == "" && f.DetectedSeconds != nil && f.CommittedSeconds == nil
+	switch {
+	case f.ServedSeconds != nil:
+		delete(p.ongoing, key)
+	case p.ongoing[key] || (f.RefusingCount == 0 && !awaitsQuorum):
+		return
+	case p.ongoing == nil:
+		p.ongoing = map[failoverKey]bool{key: true}
+	default:
+		p.ongoing[key] = true
+	}
+	line := fmt.Sprint(f.Version, f.Text)
+	if line == p.lastFailover {
+		return
+	}
+	p.lastFailover = line
+	if f.Node == "" {
+		p.printLine(f.Version, "%s", f.Text)
+	} else {
+		p.printLine(f.Version, "failover of %s", f.Text)
+	}
 }
 
 // printTopology prints a summary for the first snapshot of a cluster.

@@ -49,10 +49,13 @@ func TestChangePrinter_PrintsOneLinePerChange(t *testing.T) {
 		{"", "leader", []byte(`{"leader_id":"b","term":3}`)},
 		{"8", "topology", []byte(failoverEvent)},             // duplicate
 		{"", "leader", []byte(`{"leader_id":"b","term":3}`)}, // duplicate
-		{"", "failover", []byte(`{"version":8,"text":"a: reassigned","served_seconds":null}`)},
-		{"", "failover", []byte(`{"version":8,"text":"a: offline","offline_count":1}`)},
-		{"", "failover", []byte(`{"version":8,"text":"a: served again after 21ms","served_seconds":0.021}`)},
-		{"", "failover", []byte(`{"version":8,"text":"a: served again after 21ms","served_seconds":0.021}`)}, // duplicate
+		{"", "failover", []byte(`{"node":"a","version":8,"text":"a: reassigned","served_seconds":null}`)},
+		{"", "failover", []byte(`{"node":"a","version":8,"text":"a: offline","refusing_count":2}`)},
+		{"", "failover", []byte(`{"node":"a","version":8,"text":"a: fewer are offline","refusing_count":1}`)},
+		{"", "failover", []byte(`{"node":"a","version":8,"text":"a: served again after 21ms","served_seconds":0.021}`)},
+		{"", "failover", []byte(`{"node":"a","version":8,"text":"a: served again after 21ms","served_seconds":0.021}`)}, // duplicate
+		{"", "failover", []byte(`{"version":8,"text":"no quorum so far","detected_seconds":0.4}`)},
+		{"", "failover", []byte(`{"version":8,"text":"no quorum for 8s","served_seconds":9}`)},
 		{"12", "topology", []byte(laterSnapshot)},
 		{"", "unknown-type", []byte(`{}`)},
 	} {
@@ -68,6 +71,8 @@ func TestChangePrinter_PrintsOneLinePerChange(t *testing.T) {
 03:04:05.006 - b is the leader (term 3)
 03:04:05.006 v8 failover of a: offline
 03:04:05.006 v8 failover of a: served again after 21ms
+03:04:05.006 v8 no quorum so far
+03:04:05.006 v8 no quorum for 8s
 03:04:05.006 v12 b restarted (incarnation 2), weight 1 → 3
 03:04:05.006 v12 c joined: active, c:1
 03:04:05.006 v12 a removed

@@ -3,11 +3,11 @@
 groups:
   - name: clusterkit
     rules:
-      # Write availability: the fraction of partitions whose primary holds a lease. 1 means all partitions,
-      # and 0 means that the quorum is lost.
+      # Write availability: the fraction of partitions whose primary holds a lease, and that have enough in-sync
+      # replicas. 1 means all partitions, and 0 means that the quorum is lost.
       - record: job:clusterkit_partitions_served:ratio
         expr: |
-          sum by (job) (clusterkit_node_partitions{role="primary"} * on (job, instance) clusterkit_lease_valid)
+          sum by (job) (clusterkit_node_partitions_served)
             / max by (job) (sum by (job, instance) (clusterkit_partitions))
 
       - alert: ClusterKitPartitionsNotServed
@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of partitions accept writes"
-          description: "The other partitions are waiting for a quorum or for an in-sync replica. GET /ready and clusterkit status list the missing nodes."
+          description: "The other partitions are waiting for a quorum or for in-sync replicas. GET /ready and clusterkit status list the missing nodes."
       - alert: ClusterKitNotScraped
         expr: absent(clusterkit_build_info)
         for: 2m

@@ -5,12 +5,9 @@ tests:
   - name: one of three nodes dies, and its partitions fail over
     interval: 15s
     input_series:
-      - {series: 'clusterkit_node_partitions{job="kv", instance="a", role="primary"}', values: '6x3 8x40'}
-      - {series: 'clusterkit_node_partitions{job="kv", instance="b", role="primary"}', values: '5x3 8x40'}
-      - {series: 'clusterkit_node_partitions{job="kv", instance="c", role="primary"}', values: '5x3 stale'}
-      - {series: 'clusterkit_lease_valid{job="kv", instance="a"}', values: '1x43'}
-      - {series: 'clusterkit_lease_valid{job="kv", instance="b"}', values: '1x43'}
-      - {series: 'clusterkit_lease_valid{job="kv", instance="c"}', values: '1x3 stale'}
+      - {series: 'clusterkit_node_partitions_served{job="kv", instance="a"}', values: '6x3 8x40'}
+      - {series: 'clusterkit_node_partitions_served{job="kv", instance="b"}', values: '5x3 8x40'}
+      - {series: 'clusterkit_node_partitions_served{job="kv", instance="c"}', values: '5x3 stale'}
       - {series: 'clusterkit_partitions{job="kv", instance="a", state="healthy"}', values: '16x3 0x40'}
       - {series: 'clusterkit_partitions{job="kv", instance="a", state="degraded"}', values: '0x3 16x40'}
       - {series: 'clusterkit_members{job="kv", instance="a", state="down"}', values: '0x3 1x40'}
@@ -31,8 +28,7 @@ tests:
   - name: the quorum is lost, and the remaining node has no lease
     interval: 15s
     input_series:
-      - {series: 'clusterkit_node_partitions{job="kv", instance="a", role="primary"}', values: '6x40'}
-      - {series: 'clusterkit_lease_valid{job="kv", instance="a"}', values: '1x3 0x36'}
+      - {series: 'clusterkit_node_partitions_served{job="kv", instance="a"}', values: '6x3 0x36'}
       - {series: 'clusterkit_partitions{job="kv", instance="a", state="healthy"}', values: '6x40'}
     alert_rule_test:
       - {eval_time: 45s, alertname: ClusterKitPartitionsNotServed}
@@ -42,7 +38,7 @@ tests:
           - exp_labels: {severity: critical, job: kv}
             exp_annotations:
               summary: "kv: 0% of partitions accept writes"
-              description: "The other partitions are waiting for a quorum or for an in-sync replica. GET /ready and clusterkit status list the missing nodes."
+              description: "The other partitions are waiting for a quorum or for in-sync replicas. GET /ready and clusterkit status list the missing nodes."
   - name: a client connects to the cluster port without a certificate
     interval: 15s
     input_series:

@@ -5,7 +5,7 @@
 import {
   $, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, formatTime, isRefusal, plural, sum, tokens,
 } from "./common.js";
-import {failovers, formatStage, refreshFailovers} from "./failovers.js";
+import {awaitedQuorum, failovers, formatStage, refreshFailovers} from "./failovers.js";
 import {pollTables, stats} from "./tables.js";
 
 const compareNatural = new Intl.Collator(undefined, {numeric: true}).compare;
@@ -30,6 +30,7 @@ const state = {
   me: "", // the ID of the node that serves this page
   slot: new Map(), // by node ID: the index of its colour and letter
   states: {}, // the number of partitions in each state
+  refusing: null, // the partitions that refuse writes, from /events; null if there is none
 };
 let selectedID = ""; // the ID of the selected partition
 const dirty = new Set(); // the IDs of the partitions that changed since the last frame
@@ -89,6 +90,7 @@ function onTopology(e) {
     dirty.add(p.id);
   }
   state.cluster = e.cluster;
+  state.refusing = e.refusing_writes ?? null;
   state.version = e.version;
   refreshDetails();
   draw();
@@ -374,18 +376,25 @@ function nodesTile() {
   });
 }
 
-// partitionsTile counts the partitions that have a primary. Missing replicas are only a note, because such a
-// partition still serves.
+// partitionsTile counts the partitions that accept writes. Missing replicas are only a note while a partition has
+// enough of them.
 function partitionsTile(states) {
+  const title = "Partitions served";
   const total = state.partitions.size;
-  const served = total - (states.offline || 0) - (states.unplaced || 0);
-  const labels = {offline: "offline", unplaced: "not placed yet", degraded: "with fewer replicas", moving: "moving"};
-  const notes = Object.entries(labels).filter(([s]) => states[s]).map(([s, label]) => `${states[s]} ${label}`);
+  if (awaitedQuorum()) return tile({title, value: "?", unit: `of ${total}`, note: "no quorum", severity: "bad"});
+  const tooFew = state.refusing?.too_few_in_sync || 0;
+  const served = total - (state.refusing?.count || 0) - (states.unplaced || 0);
+  const counts = {...states, tooFew, degraded: tooFew ? 0 : states.degraded};
+  const labels = {
+    offline: "offline", tooFew: "refusing writes", unplaced: "not placed yet", degraded: "with fewer replicas",
+    moving: "moving",
+  };
+  const notes = Object.entries(labels).filter(([s]) => counts[s]).map(([s, label]) => `${counts[s]} ${label}`);
   let severity = "good";
-  if (states.offline) severity = "bad";
+  if (state.refusing) severity = "bad";
   else if (served < total) severity = "warn";
   return tile({
-    title: "Partitions served",
+    title,
     value: served,
     unit: `of ${total}`,
     note: notes.join(", ") || `${plural(state.cluster.replication_factor, "replica")} each`,
@@ -424,8 +433,10 @@ function failoverTile() {
   if (!failovers.since) return tile({title, value: "–", note: ""});
   // A node's list starts with its process, so the node cannot rule out an earlier failover.
   if (!last) return tile({title, value: "none", note: `since ${formatTime(failovers.since)}`});
-  const note = `${formatTime(last.at)}, ${last.node}: ${last.cause}`;
-  if (last.offline_count) return tile({title, value: last.offline_count, unit: "offline", note, severity: "bad"});
+  const note = `${formatTime(last.at)}, ${last.node ? `${last.node}: ` : ""}${last.cause.replace("_", " ")}`;
+  if (last.refusing_count || last === awaitedQuorum()) {
+    return tile({title, value: formatStage(last, last.ongoing_seconds), unit: "so far", note, severity: "bad"});
+  }
   return tile({title, value: formatStage(last, last.served_seconds), note});
 }
 
@@ -439,6 +450,8 @@ function drawAlert() {
     messages.push(prefix + staleReason);
   }
   if (offline) messages.push(`${plural(offline, "partition")} offline: no in-sync replica is alive`);
+  if (state.refusing?.too_few_in_sync) messages.push(state.refusing.text);
+  if (awaitedQuorum()) messages.push(awaitedQuorum().text);
   const severe = messages.length > 0;
   if (down.length) {
     const more = down.length > 6 ? ` and ${down.length - 6} more` : "";
@@ -447,7 +460,7 @@ function drawAlert() {
   const troubled = activeNodes().filter(problemOf);
   for (const node of troubled.slice(0, 3)) messages.push(`${node.id} is ${problemOf(node).condition}`);
   if (troubled.length > 3) messages.push(`${troubled.length - 3} more nodes are slow or full`);
-  if (degraded) {
+  if (degraded && !state.refusing?.too_few_in_sync) {
     const wanted = state.cluster.replication_factor;
     const cause = state.nodes.size < wanted ? `, because the cluster has only ${plural(state.nodes.size, "node")}` : "";
     messages.push(`${plural(degraded, "partition")} served with fewer than ${wanted} in-sync replicas${cause}`);

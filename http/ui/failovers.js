@@ -8,6 +8,9 @@ const requestTimeoutMs = 7000;
 // failovers holds the last response: the newest failovers first, and the time before which the node knows none.
 export const failovers = {list: [], since: ""};
 
+// awaitedQuorum returns the loss of quorum that has not ended yet, if there is one. Such an entry has no node.
+export const awaitedQuorum = () => failovers.list.find(f => !f.node && f.committed_seconds === null);
+
 let latestRequest = 0;
 // refreshFailovers fetches and draws the failovers, and then calls onChange. It ignores an outdated response.
 export async function refreshFailovers(onChange) {
@@ -26,7 +29,8 @@ export async function refreshFailovers(onChange) {
 }
 
 const origins = {
-  last_contact: "the last contact with the node",
+  last_contact: "the last contact",
+  quorum_lost: "the loss of quorum",
   connection_closed: "the moment when the node's connections closed",
   election: "the election of the leader",
   commit: "the commit",
@@ -43,15 +47,20 @@ export function formatStage(failover, seconds) {
 }
 
 function failoverRow(f) {
-  const successors = [...new Set(f.partitions.map(p => p.new_primary).filter(Boolean))].sort();
-  const node = el("td", "", el("b", "", f.node), el("span", "traits dim", f.cause));
-  node.title = `${f.node}: ${f.evidence}`;
-  const partitions = f.offline_count
-    ? el("td", "num bad", `${f.offline_count} of ${f.partition_count} offline`)
-    : el("td", "num", String(f.partition_count));
-  partitions.title = `${plural(f.partition_count, "partition")}; new primaries: ${successors.join(", ") || "none"}`;
+  const successors = [...new Set((f.partitions ?? []).map(p => p.new_primary).filter(Boolean))].sort();
+  const name = f.node || (f.cause === "cut_off" ? f.measured_by : "cluster");
+  const node = el("td", "", el("b", "", name), el("span", "traits dim", f.cause.replace("_", " ")));
+  node.title = `${name}: ${f.evidence}`;
+  const refusal = f.refusing_count === f.offline_count ? "offline" : "refuse writes";
+  const partitions = f.refusing_count
+    ? el("td", "num bad", `${f.refusing_count} of ${f.partition_count} ${refusal}`)
+    : el("td", "num", String(f.partition_count || "–"));
+  if (f.node) {
+    partitions.title = `${plural(f.partition_count, "partition")}; new primaries: ${successors.join(", ") || "none"}`;
+  }
   const stageCell = seconds => el("td", "num", formatStage(f, seconds));
-  const replicated = f.replicated_seconds === null ? el("td", "num warn", "not yet") : stageCell(f.replicated_seconds);
+  const lacksReplicas = f.node && f.replicated_seconds === null;
+  const replicated = lacksReplicas ? el("td", "num warn", "not yet") : stageCell(f.replicated_seconds);
   return el("tr", "", el("td", "dim", formatTime(f.at)), node, partitions, el("td", "", stageBar(f)),
     stageCell(f.detected_seconds), stageCell(f.committed_seconds), stageCell(f.served_seconds), replicated);
 }
@@ -69,7 +78,7 @@ function stageBar(f) {
     start = end;
     bar.append(segment);
   }
-  bar.append(el("i", f.replicated_seconds === null ? "replicated pending" : "replicated"));
+  if (f.node) bar.append(el("i", f.replicated_seconds === null ? "replicated pending" : "replicated"));
   bar.role = "img";
   bar.ariaLabel = f.text;
   bar.title = f.origin ? `${f.text}\nMeasured by ${f.measured_by}, from ${origins[f.origin]}.` : f.text;

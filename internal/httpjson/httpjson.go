@@ -21,6 +21,8 @@ type TopologyEvent struct {
 	Nodes        []NodeRecord `json:"nodes"`
 	RemovedNodes []string     `json:"removed_nodes,omitempty"`
 	Partitions   []Partition  `json:"partitions"`
+	// RefusingWrites describes the whole cluster, also in a delta. It is absent if every partition accepts writes.
+	RefusingWrites *RefusingWrites `json:"refusing_writes,omitempty"`
 }
 
 // EventCluster identifies the cluster in a TopologyEvent.
@@ -60,13 +62,15 @@ type Failover struct {
 	CommittedSeconds  *float64 `json:"committed_seconds"`
 	ServedSeconds     *float64 `json:"served_seconds"`
 	ReplicatedSeconds *float64 `json:"replicated_seconds"`
+	OngoingSeconds    *float64 `json:"ongoing_seconds"` // null once the partitions are served
 
 	PartitionCount int                 `json:"partition_count"`
+	RefusingCount  int                 `json:"refusing_count"`
 	OfflineCount   int                 `json:"offline_count"`
 	Partitions     []FailoverPartition `json:"partitions,omitempty"`
 }
 
-// FailoverPartition is a partition that has lost its primary in a Failover.
+// FailoverPartition is a partition that a failed node has interrupted.
 type FailoverPartition struct {
 	ID         string `json:"id"`
 	OldPrimary string `json:"old_primary"`
@@ -91,6 +95,13 @@ type NodeRecord struct {
 // operator.
 type Waiting struct {
 	topology.OfflineGroup
+	Text string `json:"text"`
+}
+
+// RefusingWrites counts the partitions that refuse writes. Text adds the next step for the operator.
+type RefusingWrites struct {
+	Count int `json:"count"`
+	topology.WriteRefusal
 	Text string `json:"text"`
 }
 

@@ -17,7 +17,8 @@ import (
 
 // This file completes the failovers that the failover.Recorder has seen in the Raft log. The leader asks each new
 // primary to respond as soon as it serves. The other nodes then copy the leader's durations. Both requests follow the
-// commit, and the failover waits for neither.
+// commit, and the failover waits for neither. After a loss of quorum, each node asks the primaries itself, because the
+// new leader may have just started.
 
 const (
 	// minTimingDelay and maxTimingDelay bound the backoff before each request for the leader's durations. The first
@@ -30,6 +31,14 @@ const (
 
 // Failovers returns the failovers that this process has witnessed.
 func (n *Node) Failovers() *failover.Recorder { return n.failovers }
+
+// watchQuorum lets the recorder notice that this node's lease is no longer renewed.
+func watchQuorum(ctx context.Context, recorder *failover.Recorder) error {
+	for ctx.Err() == nil {
+		wakeup.Sleep(ctx, recorder.CheckQuorum())
+	}
+	return nil
+}
 
 // timeFailovers runs timeFailover for each new failover, until the recorder drops that failover or ctx is canceled.
 func (m *member) timeFailovers(ctx context.Context) error {
@@ -47,7 +56,7 @@ func (m *member) timeFailovers(ctx context.Context) error {
 		}
 		failovers, _ := m.failovers.ChangedSince(0)
 		for _, f := range failovers {
-			if started[f.ID] == nil {
+			if started[f.ID] == nil && !f.AwaitsQuorum && !f.IsServed {
 				timerCtx, cancel := context.WithCancel(ctx)
 				started[f.ID] = cancel
 				timers.Go(func() { m.timeFailover(timerCtx, f) })
@@ -61,24 +70,36 @@ func (m *member) timeFailovers(ctx context.Context) error {
 
 // timeFailover returns when the recorder knows how long the partitions of f were not served, or when ctx is done.
 func (m *member) timeFailover(ctx context.Context, f failover.Failover) {
-	partitions := make([]int, len(f.Promotions))
-	for i, promotion := range f.Promotions {
-		partitions[i] = promotion.Partition
-	}
+	partitions := m.failovers.Interrupted(f.ID)
 	if m.ownership.WaitVersion(ctx, f.Version) != nil {
 		return
 	}
-	isLate := !m.isLeader() // A follower measures only after it has waited for the leader in vain.
-	if isLate && !errors.Is(m.copyLeaderTiming(ctx, f.ID, partitions), errNoLeaderTiming) {
+	if f.Cause == failover.CauseQuorumLost || m.isLeader() {
+		m.failovers.UseOwnTiming(f.ID, false)
+		registration := m.Registration()
+		if m.awaitServed(ctx, partitions) != nil {
+			return
+		}
+		// A leader that was cut off in the meantime has learned of the end late. Its successor knows better.
+		if f.Cause == failover.CauseQuorumLost || m.Registration() == registration {
+			m.finishFailover(f.ID)
+			return
+		}
+	}
+	if !errors.Is(m.copyLeaderTiming(ctx, f.ID, partitions), errNoLeaderTiming) {
 		return
 	}
-	m.failovers.UseOwnTiming(f.ID, m.record.ID, isLate)
-	if m.awaitServed(ctx, partitions) != nil {
-		return
+	m.failovers.UseOwnTiming(f.ID, true)
+	if m.awaitServed(ctx, partitions) == nil {
+		m.finishFailover(f.ID)
 	}
-	m.failovers.MarkServed(f.ID)
-	if f, kept := m.failovers.Find(f.ID); kept {
-		m.logger.Info("failover finished", "node", f.Node, "reason", string(f.Cause), "partitions", len(partitions),
+}
+
+// finishFailover records and logs that the partitions of a failover are served now.
+func (m *member) finishFailover(id failover.ID) {
+	m.failovers.MarkServed(id)
+	if f, kept := m.failovers.Find(id); kept {
+		m.logger.Info("failover finished", "node", f.Node, "reason", string(f.Cause), "partitions", f.PartitionCount,
 			"duration", f.Served.Round(100*time.Microsecond), "since", string(f.Origin), "version", f.Version)
 	}
 }
@@ -111,8 +132,8 @@ func (m *member) copyLeaderTiming(ctx context.Context, id failover.ID, partition
 		if timing.IsServed {
 			return nil
 		}
-		if !havePrimaries(m.topology(), partitions) { // A partition can stay offline for days.
-			if _, err := m.awaitPrimaries(ctx, partitions); err != nil {
+		if !acceptWrites(m.topology(), partitions) { // A partition can refuse writes for days.
+			if _, err := m.awaitAccepting(ctx, partitions); err != nil {
 				return err
 			}
 			attempt = 0
@@ -121,28 +142,32 @@ func (m *member) copyLeaderTiming(ctx context.Context, id failover.ID, partition
 	return ctx.Err()
 }
 
-// havePrimaries reports whether each of the partitions has a primary in t.
-func havePrimaries(t *topology.Topology, partitions []int) bool {
-	return !slices.ContainsFunc(partitions, func(i int) bool { return t.Partitions[i].Primary == "" })
+// acceptWrites reports whether t lets each of the partitions accept writes.
+func acceptWrites(t *topology.Topology, partitions []int) bool {
+	return failover.RefusalAmong(t, partitions).Count() == 0
 }
 
-// awaitPrimaries returns the first topology in which each of the partitions has a primary.
-func (m *member) awaitPrimaries(ctx context.Context, partitions []int) (t *topology.Topology, err error) {
+// awaitAccepting returns the first topology that lets each of the partitions accept writes.
+func (m *member) awaitAccepting(ctx context.Context, partitions []int) (t *topology.Topology, err error) {
 	err = m.ownership.WaitUntil(ctx, func() (bool, error) {
 		t = m.topology()
-		return havePrimaries(t, partitions), nil
+		return acceptWrites(t, partitions), nil
 	})
 	return t, err
 }
 
-// awaitServed returns nil once a primary has confirmed each of the partitions. An error means that ctx is done.
-func (m *member) awaitServed(ctx context.Context, pending []int) error {
-	for {
-		t, err := m.awaitPrimaries(ctx, pending)
+// awaitServed returns nil once all the partitions accept writes, and a primary has confirmed each of them. An error
+// means that ctx is done.
+func (m *member) awaitServed(ctx context.Context, partitions []int) error {
+	for pending := partitions; ; {
+		t, err := m.awaitAccepting(ctx, partitions)
 		if err != nil {
 			return err
 		}
 		pending = m.askPrimaries(ctx, t, pending)
+		if !acceptWrites(m.topology(), partitions) { // Another node has failed, so the confirmations are outdated.
+			pending = partitions
+		}
 		if len(pending) == 0 {
 			return nil
 		}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -22,6 +23,9 @@ const (
 	// quorumWarningDelay is how long a quorum must be unreachable before the node warns.
 	// Nodes that start together find each other sooner.
 	quorumWarningDelay = 2 * time.Second
+	// refusalWarningDelay is how long partitions must refuse writes before the node warns. The first copies of a
+	// new cluster finish sooner.
+	refusalWarningDelay = 2 * time.Second
 )
 
 // logStarted logs the node's addresses. The HTTP listener must be open, so that its port is known.
@@ -182,6 +186,43 @@ func (l *lifecycleLog) logQuorum(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// logRefusedWrites warns when partitions refuse writes, and logs when they all accept writes again.
+func (l *lifecycleLog) logRefusedWrites(ctx context.Context) error {
+	var (
+		t       *topology.Topology
+		refusal topology.WriteRefusal
+	)
+	isRefusing := func() (bool, error) {
+		t = l.ownership.Topology()
+		refusal = t.WriteRefusal(t.Partitions...)
+		return refusal.Count() > 0 && membership.IsRegistered(t, l.self), nil // Otherwise t may be outdated.
+	}
+	isAccepting := func() (bool, error) {
+		t = l.ownership.Topology()
+		refusal = t.WriteRefusal(t.Partitions...)
+		return refusal.Count() == 0, nil
+	}
+	for l.ownership.WaitUntil(ctx, isRefusing) == nil {
+		delay, cancel := context.WithTimeout(ctx, refusalWarningDelay)
+		err := l.ownership.WaitUntil(delay, isAccepting)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			if err != nil {
+				break
+			}
+			continue
+		}
+		l.logger.Warn("partitions refuse writes: start the nodes that are down, or see clusterkit status",
+			"partitions", refusal.Count(), "offline", refusal.Offline, "too_few_in_sync", refusal.TooFewInSync,
+			"version", t.Version)
+		if l.ownership.WaitUntil(ctx, isAccepting) != nil {
+			break
+		}
+		l.logger.Info("all partitions accept writes again", "version", t.Version)
+	}
+	return nil
 }
 
 // logImpairments logs each node whose impairment differs between two topologies.

@@ -90,9 +90,13 @@ func (n *Node) Lease() ckhttp.Lease {
 func (n *Node) hasLease() bool { return n.Lease().Valid }
 
 // Health returns the cluster's health according to this node's topology. Without a lease that
-// topology may be stale, so the status is critical and the state of all partitions is unknown.
+// topology may be stale, so the status is critical and the state of all partitions is unknown. After a loss of
+// quorum, the status is at best degraded until every primary has confirmed that it serves.
 func (n *Node) Health() hooks.Health {
 	health := hooks.HealthOf(n.Topology())
+	if health.Status == hooks.Healthy && n.failovers.IsRecovering() {
+		health.Status = hooks.Degraded
+	}
 	if !n.hasLease() {
 		health.Status = hooks.Critical
 		health.NoQuorum = true

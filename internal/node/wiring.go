@@ -125,6 +125,8 @@ func (n *Node) startMemberTasks(m *member) {
 
 	// These tasks log and time what happens.
 	n.startTask("failovers", m.timeFailovers)
+	n.startTask("quorum watch", func(ctx context.Context) error { return watchQuorum(ctx, m.failovers) })
+	n.startTask("refusal log", m.lifecycleLog.logRefusedWrites)
 	n.startTask("membership log", m.lifecycleLog.logMembership)
 	n.startTask("quorum log", m.lifecycleLog.logQuorum)
 	n.startTask("readiness log", n.pollReadiness)

@@ -18,24 +18,13 @@ const MaxFailovers = 64
 type Recorder struct {
 	mu       sync.Mutex
 	evidence evidence
-	records  []*record // oldest first
-	revision uint64    // increases with each change of a record
-	totals   map[topology.DownReason]Totals
+	quorum   quorumWatch
+	topology *topology.Topology // the last one applied, or nil
+	self     string             // this node's ID, once it has registered
+	records  []*record          // oldest first
+	revision uint64             // increases with each change of a record
+	totals   map[Cause]Totals
 	changed  wakeup.Set
-}
-
-// record is a failover and the state that its remaining stages need.
-type record struct {
-	Failover
-	own          Timing      // what this node has observed until the commit
-	shortfalls   []shortfall // the partitions that still lack a replica
-	replicatedAt time.Time   // when the last shortfall ended
-}
-
-// shortfall is a partition that has lost an in-sync replica.
-type shortfall struct {
-	partition int
-	inSync    int // the number of in-sync replicas before the failover
 }
 
 // NewRecorder returns an empty Recorder.
@@ -94,6 +83,8 @@ func (r *Recorder) Apply(before, after *topology.Topology, self topology.Incarna
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
+	r.checkQuorum(now)
+	r.topology = after
 	for _, rec := range r.records {
 		if rec.advance(before.Version, after, now) {
 			r.markChanged(rec)
@@ -102,10 +93,15 @@ func (r *Recorder) Apply(before, after *topology.Topology, self topology.Incarna
 	if slices.Equal(before.Nodes, after.Nodes) {
 		return
 	}
+	if n := after.NodeByUUID(self.UUID); n != nil {
+		r.self = n.ID
+	}
 	if isWitness(before, after, self) {
 		for _, n := range after.Nodes {
 			r.applyNode(before, after, n, now)
 		}
+	} else {
+		r.applyOwnAbsence()
 	}
 	r.evidence.retainActive(after)
 }
@@ -124,73 +120,31 @@ func (r *Recorder) applyNode(before, after *topology.Topology, n *topology.Node,
 		r.evidence.recordContact(n.UUID, now) // The node may fail before its first lease request.
 	default:
 		rec := newRecord(before, after, n, now)
-		if len(rec.Promotions) == 0 {
+		if rec.PartitionCount == 0 {
 			return
 		}
 		rec.own = r.evidence.timing(n, now)
-		if len(r.records) == MaxFailovers {
-			r.records = slices.Delete(r.records, 0, 1)
+		if !r.evidence.hasHeardFrom(n) && r.quorum.wasStartingAt(now.Add(-rec.own.Committed)) {
+			rec.own = Timing{Origin: OriginCommit} // The node may have failed long before this process started.
 		}
-		r.records = append(r.records, rec)
 		r.totals[rec.Cause] = r.totals[rec.Cause].withFailover()
-		r.markChanged(rec)
+		r.add(rec)
 	}
 }
 
-// newRecord describes what the failure of n has done to the partitions.
-func newRecord(before, after *topology.Topology, n *topology.Node, now time.Time) *record {
-	rec := &record{Failover: Failover{ID: ID{Node: n.ID, Version: n.StateIndex}, Cause: n.Reason, AppliedAt: now}}
-	for i, p := range before.Partitions {
-		if p.Primary == n.ID {
-			rec.Promotions = append(rec.Promotions, Promotion{Partition: i})
-		}
-		if replica := p.Replica(n.ID); replica != nil && replica.State == topology.ReplicaInSync {
-			rec.shortfalls = append(rec.shortfalls, shortfall{partition: i, inSync: before.ActiveInSync(p)})
-		}
+// add appends a record, and drops the oldest one if there are too many.
+func (r *Recorder) add(rec *record) {
+	if len(r.records) == MaxFailovers {
+		r.records = slices.Delete(r.records, 0, 1)
 	}
-	rec.advance(0, after, now)
-	return rec
-}
-
-// advance records the new primaries and replicas in t, and reports whether the Failover has changed. It skips the
-// partitions that have not changed after the version checked. A split keeps all indexes valid.
-func (rec *record) advance(checked uint64, t *topology.Topology, now time.Time) (changed bool) {
-	if len(rec.shortfalls) == 0 {
-		return false // An offline partition always has a shortfall.
-	}
-	for i, promotion := range rec.Promotions {
-		primary := t.Partitions[promotion.Partition].Primary
-		if promotion.Primary != "" || primary == "" {
-			continue
-		}
-		if !changed {
-			rec.Promotions = slices.Clone(rec.Promotions) // Earlier snapshots share the slice.
-			changed = true
-		}
-		rec.Promotions[i].Primary = primary
-	}
-	rec.shortfalls = slices.DeleteFunc(rec.shortfalls, func(s shortfall) bool {
-		p := t.Partitions[s.partition]
-		return p.Version > checked && p.Primary != "" && t.ActiveInSync(p) >= min(s.inSync, t.Config.ReplicationFactor)
-	})
-	if len(rec.shortfalls) > 0 {
-		return changed
-	}
-	rec.shortfalls = nil
-	rec.replicatedAt = now
-	return true
-}
-
-// sinceOrigin converts a time on this node's clock to a duration of the failover. The commit links the two clocks:
-// the conversion assumes that this node and the measuring node have applied it at the same moment.
-func (rec *record) sinceOrigin(at time.Time) time.Duration {
-	return rec.Committed + at.Sub(rec.AppliedAt)
+	r.records = append(r.records, rec)
+	r.markChanged(rec)
 }
 
 // markChanged derives the last stage of rec, gives it a new revision, and wakes the subscribers.
 func (r *Recorder) markChanged(rec *record) {
 	if rec.IsServed && !rec.replicatedAt.IsZero() {
-		rec.Replicated = max(rec.Served, rec.sinceOrigin(rec.replicatedAt))
+		rec.Replicated = max(rec.Served, rec.sinceOrigin(rec.Timing, rec.replicatedAt))
 		rec.IsReplicated = true
 	}
 	r.revision++
@@ -198,30 +152,37 @@ func (r *Recorder) markChanged(rec *record) {
 	r.changed.Wake()
 }
 
-// CopyTiming gives a failover the Timing of another node.
+// CopyTiming gives a failover the Timing of another node. If a loss of quorum has delayed the failover, and that node
+// does not know it, the durations become longer by the delay.
 func (r *Recorder) CopyTiming(id ID, timing Timing) {
-	r.updateTiming(id, func(*record) Timing { return timing })
+	r.updateTiming(id, func(rec *record) Timing { return r.quorum.extend(timing, rec.committedAt) })
 }
 
-// UseOwnTiming gives a failover the Timing that this node has observed, unless it already has one. self is the ID of
-// this node. isLate sets Timing.IsLate.
-func (r *Recorder) UseOwnTiming(id ID, self string, isLate bool) {
+// UseOwnTiming gives a failover the Timing that this node has observed, unless it already has one. The caller asks the
+// primaries next. hasWaited reports whether it has waited for another node's Timing first.
+func (r *Recorder) UseOwnTiming(id ID, hasWaited bool) {
 	r.updateTiming(id, func(rec *record) Timing {
-		timing := rec.Timing
-		if timing.MeasuredBy == "" {
-			timing = rec.own
-			timing.MeasuredBy = self
-		}
-		timing.IsLate = isLate
+		timing := r.bestTiming(rec)
+		timing.IsLate = hasWaited && rec.isLateAt(time.Now(), timing)
 		return timing
 	})
+}
+
+// bestTiming returns the Timing of rec. If it has none yet, it returns what this node has observed.
+func (r *Recorder) bestTiming(rec *record) Timing {
+	if rec.MeasuredBy != "" {
+		return rec.Timing
+	}
+	timing := r.quorum.extend(rec.own, rec.committedAt)
+	timing.MeasuredBy = r.self
+	return timing
 }
 
 // MarkServed records that all partitions of a failover are served now. The failover must have a Timing.
 func (r *Recorder) MarkServed(id ID) {
 	r.updateTiming(id, func(rec *record) Timing {
 		timing := rec.Timing
-		timing.Served = rec.sinceOrigin(time.Now())
+		timing.Served = rec.sinceOrigin(timing, time.Now())
 		timing.IsServed = true
 		return timing
 	})
@@ -239,8 +200,8 @@ func (r *Recorder) updateTiming(id ID, next func(*record) Timing) {
 	if timing == rec.Timing {
 		return
 	}
-	rec.Timing = timing
-	if timing.IsServed && !timing.IsLate {
+	rec.setTiming(timing)
+	if timing.IsServed && timing.isAccurate() {
 		r.totals[rec.Cause] = r.totals[rec.Cause].withDuration(timing.Served)
 	}
 	r.markChanged(rec)
@@ -254,14 +215,34 @@ func (r *Recorder) find(id ID) *record {
 	return r.records[i]
 }
 
+// snapshot returns the Failover of rec as of now.
+func (r *Recorder) snapshot(rec *record) Failover {
+	f := rec.Failover
+	if !f.IsServed {
+		f.Elapsed = rec.sinceOrigin(r.bestTiming(rec), time.Now())
+	}
+	return f
+}
+
 // Find returns a failover, and whether the Recorder has it.
 func (r *Recorder) Find(id ID) (Failover, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if rec := r.find(id); rec != nil {
-		return rec.Failover, true
+		return r.snapshot(rec), true
 	}
 	return Failover{}, false
+}
+
+// Interrupted returns the indexes of the partitions that a failover waits for, or nil if it is served or unknown. The
+// caller must not modify the result.
+func (r *Recorder) Interrupted(id ID) []int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if rec := r.find(id); rec != nil {
+		return rec.interrupted
+	}
+	return nil
 }
 
 // ChangedSince returns the failovers that have changed after a revision, oldest first, and the current revision.
@@ -271,7 +252,7 @@ func (r *Recorder) ChangedSince(revision uint64) (failovers []Failover, current 
 	defer r.mu.Unlock()
 	for _, rec := range r.records {
 		if rec.Revision > revision {
-			failovers = append(failovers, rec.Failover)
+			failovers = append(failovers, r.snapshot(rec))
 		}
 	}
 	return failovers, r.revision
@@ -283,7 +264,7 @@ func (r *Recorder) Subscribe() (<-chan struct{}, func()) { return r.changed.Subs
 
 // Totals returns the totals of every cause, including the failovers that the Recorder has dropped. The caller owns
 // the result.
-func (r *Recorder) Totals() map[topology.DownReason]Totals {
+func (r *Recorder) Totals() map[Cause]Totals {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.totals)

@@ -40,6 +40,7 @@ func runWitness(t *testing.T, test func(*testing.T, *witness)) {
 				w.finishCopy(i, node)
 			}
 		}
+		w.LeaseRenewed(0, 24*time.Hour) // The tests of other events need not renew it.
 		time.Sleep(time.Hour)
 		test(t, w)
 	})
@@ -138,9 +139,9 @@ func TestRecorder_ChoosesTheOrigin(t *testing.T) {
 					time.Sleep(10 * ms)
 				}
 				id := w.fail("b", test.reason)
-				w.UseOwnTiming(id, "a", false)
+				w.UseOwnTiming(id, false)
 				want := Timing{MeasuredBy: "a", Origin: test.origin, Detected: test.detected, Committed: test.committed}
-				if got := w.get(id); got.Timing != want || got.Cause != test.reason {
+				if got := w.get(id); got.Timing != want || got.Cause != Cause(test.reason) {
 					t.Errorf("got %+v, want %+v", got, want)
 				}
 			})
@@ -153,14 +154,14 @@ func TestRecorder_ContinuesACopiedTiming(t *testing.T) {
 	t.Parallel()
 	runWitness(t, func(t *testing.T, w *witness) {
 		id := w.fail("b", topology.DownSilence)
-		want := []Promotion{{1, w.topology.Partitions[1].Primary}, {2, w.topology.Partitions[2].Primary}}
-		if got := w.get(id); !slices.Equal(got.Promotions, want) || got.Timing != (Timing{}) {
+		want := []Partition{{1, "b", w.topology.Partitions[1].Primary}, {2, "b", w.topology.Partitions[2].Primary}}
+		if got := w.get(id); !slices.Equal(got.Partitions, want) || got.Timing != (Timing{}) {
 			t.Errorf("got %+v, want %v and no timing", got, want)
 		}
 		timing := Timing{MeasuredBy: "c", Origin: OriginLastContact, Detected: 500 * ms, Committed: 510 * ms}
 		w.CopyTiming(id, timing)
 		time.Sleep(5 * ms)
-		w.UseOwnTiming(id, "a", false)
+		w.UseOwnTiming(id, false)
 		w.MarkServed(id)
 		time.Sleep(time.Second)
 		w.MarkServed(id)
@@ -180,7 +181,7 @@ func TestRecorder_ContinuesACopiedTiming(t *testing.T) {
 		if got := w.get(id); !got.IsReplicated || got.Replicated != 4515*ms {
 			t.Errorf("got %+v, want full replication after 4.515 s", got)
 		}
-		totals := w.Totals()[topology.DownSilence]
+		totals := w.Totals()["silence"]
 		buckets := totals.Buckets()
 		if totals.Served != 1 || totals.Sum != 515*ms || buckets[.5] != 0 || buckets[1] != 1 {
 			t.Errorf("got %+v, want one failover of 515 ms", totals)
@@ -199,11 +200,11 @@ func TestRecorder_FollowsAnOfflinePartition(t *testing.T) {
 			w.commit(fsm.PromoteReplica{Partition: 3, Version: w.topology.Partitions[3].Version})
 		}
 		changed, _ := w.ChangedSince(revision)
-		if len(changed) != 1 || !slices.Equal(changed[0].Promotions, []Promotion{{3, "c"}}) {
+		if len(changed) != 1 || !slices.Equal(changed[0].Partitions, []Partition{{3, "c", "c"}}) {
 			t.Errorf("got the changes %+v, want the return of partition 3", changed)
 		}
-		if offline.Offline() != 1 {
-			t.Errorf("got %+v in the first snapshot, want an offline partition", offline.Promotions)
+		if offline.Refusal.Offline != 1 || offline.Partitions[0].NewPrimary != "" {
+			t.Errorf("got %+v in the first snapshot, want an offline partition", offline.Partitions)
 		}
 	})
 }
@@ -255,7 +256,7 @@ func TestRecorder_IsBounded(t *testing.T) {
 		if got, _ := w.ChangedSince(0); len(got) != MaxFailovers || got[0].ID != ids[10] {
 			t.Errorf("got %d failovers from %+v, want the last %d", len(got), got[0].ID, MaxFailovers)
 		}
-		if got := w.Totals()[topology.DownCrash].Failovers; got != MaxFailovers+10 {
+		if got := w.Totals()["crash"].Failovers; got != MaxFailovers+10 {
 			t.Errorf("the counter is %d, want %d", got, MaxFailovers+10)
 		}
 		if crashes := w.evidence.crashes; len(crashes) != 0 {
@@ -269,9 +270,9 @@ func TestRecorder_KeepsLateDurationsOutOfTheTotals(t *testing.T) {
 	runWitness(t, func(t *testing.T, w *witness) {
 		id := w.fail("b", topology.DownCrash)
 		time.Sleep(time.Second)
-		w.UseOwnTiming(id, "a", true)
+		w.UseOwnTiming(id, true)
 		w.MarkServed(id)
-		got, totals := w.get(id), w.Totals()[topology.DownCrash]
+		got, totals := w.get(id), w.Totals()["crash"]
 		if !got.IsServed || !got.IsLate || totals.Failovers != 1 || totals.Served != 0 {
 			t.Errorf("got %+v and %+v, want a late duration that only the counter includes", got, totals)
 		}

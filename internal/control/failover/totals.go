@@ -15,6 +15,7 @@ type Totals struct {
 	// Failovers is their number.
 	Failovers uint64
 	// Served is the number of those whose partitions are served again, and Sum is the sum of their Timing.Served.
+	// They omit the failovers that this node could not measure.
 	Served uint64
 	Sum    time.Duration
 
@@ -22,9 +23,11 @@ type Totals struct {
 }
 
 // newTotals has an entry for every cause, so that a rate over the metrics includes the first failover.
-func newTotals() map[topology.DownReason]Totals {
-	return map[topology.DownReason]Totals{
-		topology.DownCrash: {}, topology.DownSilence: {}, topology.DownRestarted: {}, topology.DownStopped: {},
+// CauseCutOff has none, because the other nodes count that failover.
+func newTotals() map[Cause]Totals {
+	return map[Cause]Totals{
+		Cause(topology.DownCrash): {}, Cause(topology.DownSilence): {}, Cause(topology.DownRestarted): {},
+		Cause(topology.DownStopped): {}, CauseQuorumLost: {},
 	}
 }
 

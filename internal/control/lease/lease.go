@@ -150,6 +150,7 @@ func (l *Leases) Release() {
 	l.mu.Lock()
 	l.holder.Release()
 	l.validity.Store(nil)
+	l.config.Observer.LeaseReleased()
 	l.mu.Unlock()
 	l.notifyIfChanged()
 }
@@ -240,6 +241,9 @@ func (l *Leases) applyGrant(g grant) {
 	lease := l.holder.HandleGrant(g.Request, g.Registration, applied, g.Duration)
 	if old := l.validity.Load(); lease != (Lease{}) && (old == nil || old.lease != lease) {
 		l.validity.Store(newWindow(lease, l.config.Clock))
+		if now := l.config.Clock.Now(); now < lease.Until {
+			l.config.Observer.LeaseRenewed(now-lease.From, lease.Until-now)
+		}
 	}
 	l.mu.Unlock()
 	l.notifyIfChanged()

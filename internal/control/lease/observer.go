@@ -1,5 +1,7 @@
 package lease
 
+import "time"
+
 // Observer learns when this node hears from other nodes, and when it stops hearing from them. It cannot influence the
 // protocol. The methods identify nodes by UUID. They are called concurrently and with locks held, so they must not
 // block or call Leases.
@@ -14,6 +16,10 @@ type Observer interface {
 	LeaseRequested(uuid string)
 	// LeaseEnded reports, on the leader, that the lease of a node has ended.
 	LeaseEnded(uuid string)
+	// LeaseRenewed reports a new lease of this node, which began age ago and lasts for remaining.
+	LeaseRenewed(age, remaining time.Duration)
+	// LeaseReleased reports that this node has dropped its lease, and requests no other.
+	LeaseReleased()
 }
 
 // noObserver is the default of Config.Observer.
@@ -24,6 +30,9 @@ func (noObserver) PingsStopped()         {}
 func (noObserver) Elected()              {}
 func (noObserver) LeaseRequested(string) {}
 func (noObserver) LeaseEnded(string)     {}
+func (noObserver) LeaseReleased()        {}
+
+func (noObserver) LeaseRenewed(_, _ time.Duration) {}
 
 // observePing reports a ping of the given term. A ping does not name its sender, so Raft must confirm that the term
 // is current before and after it names the leader.
