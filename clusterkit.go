@@ -79,11 +79,14 @@ func (c *ClusterKit) WaitReady(ctx context.Context) error {
 // node can become a voter. Its replicas stay assigned to it for Config.HealAfter.
 // To remove a node permanently, use Leave.
 //
+// If the other replicas of a partition are stopping too, or this node has its last copy and is Volatile,
+// the node first copies the partition to a node that remains. If none remains, it copies nothing.
+//
 // Stop returns within ten seconds, even without a quorum. By then the node's goroutines have exited,
 // except that those of memberlist may need a moment longer. The error reports an earlier failure of
 // the node (see Err), or that the node did not stop in time.
 //
-// The handover gets 4.5 s. If that cuts off OnTransition hooks or the writes of tables,
+// The handover gets 4.5 s. If that cuts off such a copy, OnTransition hooks or the writes of tables,
 // the error is ErrShutdownIncomplete. The error is the same if a job has not returned half a second later.
 // Use Shutdown if the hooks or jobs need more time.
 //
@@ -101,7 +104,7 @@ func (c *ClusterKit) Stop() error {
 //
 // Shutdown returns nil if it has cut nothing short. ErrShutdownIncomplete names the partitions that
 // fail over without a handover, and counts the hooks that ignored the cancellation of their context.
-// It also names a job that did not return in time.
+// It also names the partitions that no remaining node has copied in time, and a job that did not return.
 // Any other error is an earlier failure of the node; see Err.
 //
 // When ctx is done, Shutdown ends the handover and returns an ErrShutdownIncomplete that also wraps

@@ -45,7 +45,7 @@ type Transition struct {
 	// A replica that is added later causes no transition on the primary, so call GetReplicas
 	// for each write.
 	Targets []Node
-	// Reason is the cause of the partition's move: "heal", "balance", "drain" or "manual".
+	// Reason is the cause of the partition's move: "heal", "balance", "drain", "stop" or "manual".
 	// It is empty if no move is in progress.
 	Reason string
 	// Stage is the progress of that move, or 0.
@@ -98,7 +98,7 @@ type NodeLeave struct {
 type RebalanceStart struct {
 	// Session identifies the rebalance.
 	Session uint64
-	// Trigger is the cause of the first move: "heal", "balance", "drain" or "manual".
+	// Trigger is the cause of the first move: "heal", "balance", "drain", "stop" or "manual".
 	Trigger string
 }
 

@@ -84,6 +84,8 @@ type Options struct {
 	// in-memory cache does. A restarted node then copies its partitions again. If all replicas
 	// of a partition exit, the partition starts empty. OnDataLoss, the log and the metric
 	// clusterkit_data_losses_total report that. Default: false, which means that the data is durable.
+	//
+	// A program that declares only routes, jobs or caches has no data, and does not need this option.
 	Volatile bool
 	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps
 	// serving while load balancers detect this and stop sending it requests. Set it to their probe

@@ -51,6 +51,7 @@ type Topology = topology.Topology
 //   - EnabledStores []string: used only while a node registers; empty in a Topology.
 //   - Tables []string: the tables that the node's program declares.
 //   - Workloads []Workload: the routes and jobs that the node's program declares.
+//   - Program topology.Program: whether the node's program has declared data, or only routes, jobs and caches.
 //   - Volatile bool: the node loses its application data when it restarts.
 //   - ReportsPositions bool: the program has durable tables or OnPosition.
 //   - Release string: the ClusterKit release with which the node last registered.

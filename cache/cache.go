@@ -113,7 +113,7 @@ func declare[V any](
 		return typed.Encode(value)
 	}
 	s := newService(node, name, options, xxhash.Sum64(typed.Schema()), loadEncoded)
-	err := node.RegisterStore("cache "+name, s)
+	err := s.host.AttachCache(name, s.open, s.run)
 	if errors.Is(err, clusterkit.ErrStarted) {
 		return nil, fmt.Errorf("%w: call cache.New before Start", clusterkit.ErrStarted)
 	}

@@ -27,7 +27,7 @@ const (
 var errNoOwner = errors.New("the key has no owner with a lease")
 
 // service is a cache of encoded values on one node. It routes requests to their owners, and serves those of other
-// nodes. It implements clusterkit.Store, so that it starts and stops with the node.
+// nodes. It starts and stops with the node.
 type service struct {
 	node     *clusterkit.ClusterKit
 	host     tablehost.Node
@@ -39,7 +39,7 @@ type service struct {
 	loader   *loader
 	peers    *peers
 
-	// Open sets these fields before the node can own a key.
+	// open sets these fields before the node can own a key.
 	listener net.Listener
 	shard    *shard
 }
@@ -57,8 +57,8 @@ func newService(node *clusterkit.ClusterKit, name string, options Options, typeH
 	return s
 }
 
-// Open implements clusterkit.Store.
-func (s *service) Open(clusterkit.StoreConfig) error {
+// open prepares the cache before the node joins its cluster.
+func (s *service) open() error {
 	listener, err := s.host.ListenStream(protocolPrefix + s.name)
 	if err != nil {
 		return err
@@ -71,8 +71,8 @@ func (s *service) Open(clusterkit.StoreConfig) error {
 	return nil
 }
 
-// Run implements clusterkit.Store.
-func (s *service) Run(ctx context.Context) error {
+// run serves the cache until the node stops.
+func (s *service) run(ctx context.Context) error {
 	s.tasks.Go(s.accept)
 	s.tasks.Go(s.peers.followTopology)
 	for wakeup.Sleep(ctx, releaseInterval) {

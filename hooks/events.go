@@ -51,7 +51,7 @@ type NodeLeave struct {
 type RebalanceStart struct {
 	// Session identifies the rebalance. The matching RebalanceComplete has the same value.
 	Session uint64
-	// Trigger is the reason for the first move: "heal", "balance", "drain" or "manual".
+	// Trigger is the reason for the first move: "heal", "balance", "drain", "stop" or "manual".
 	Trigger string
 }
 

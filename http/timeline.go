@@ -208,6 +208,8 @@ func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 		return "load balancing"
 	case topology.ReasonDisk:
 		return m.From + " is short of disk space"
+	case topology.ReasonStop:
+		return m.From + " is stopping"
 	case topology.ReasonManual:
 		return "operator request"
 	case topology.ReasonDrain:

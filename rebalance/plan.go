@@ -18,7 +18,8 @@ func Plan(in Input) Output {
 	if !in.Topology.Bootstrapped() {
 		return out
 	}
-	out.Commands = append(planFailover(&in, &out), planPromotions(&in, &out)...)
+	// A command for a partition that an earlier one has changed is rejected, and planned again if it is still needed.
+	out.Commands = slices.Concat(planFailover(&in, &out), planStatelessRestarts(in.Topology), planPromotions(&in, &out))
 	if len(out.Commands) > 0 {
 		return out
 	}
@@ -118,28 +119,6 @@ func awaitsLateReplica(in *Input, p *topology.Partition, out *Output) bool {
 	})
 }
 
-// primaryAfterDataLoss handles an offline partition whose in-sync replicas were all on volatile nodes
-// that are down. A volatile node loses its data when it restarts. The function returns the new primary,
-// which is the active volatile node with the oldest replica session, or "" if the data may still exist.
-// It waits promotionDelay, because the down nodes may only be behind a network partition.
-func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string {
-	oldest := topology.Replica{}
-	for _, r := range p.Replicas {
-		n := in.Topology.Node(r.Node)
-		switch {
-		case r.State == topology.ReplicaInSync && (n.State == topology.NodeActive || !n.Volatile):
-			return ""
-		case r.State == topology.ReplicaInSync:
-			if !in.hasHeldFor(downFact(n), promotionDelay, out) {
-				return ""
-			}
-		case n.State == topology.NodeActive && n.Volatile && (oldest.Node == "" || r.Session < oldest.Session):
-			oldest = r
-		}
-	}
-	return oldest.Node
-}
-
 // detectFailure reports whether an active node's incarnation has failed, and why.
 //
 // A leave message or crash evidence from the node's kernel is conclusive. In every other case the
@@ -230,14 +209,14 @@ func advanceMoves(in *Input, out *Output) []fsm.Command {
 }
 
 // isMoveObsolete reports whether a move that is still copying is no longer needed, because:
-//   - its target is now draining or down, or has a full disk,
+//   - its target is now draining, stopping or down, or has a full disk,
 //   - it adds a replica, but the partition already has enough,
 //   - it replaces a failed node that has returned, or
-//   - it belongs to a drain that was canceled.
+//   - it belongs to a drain or a stop that was canceled.
 func isMoveObsolete(t *topology.Topology, p *topology.Partition) bool {
 	m := p.Move
 	from, to := t.Node(m.From), t.Node(m.To)
-	if to != nil && (!to.InService() || to.Impairment == topology.ImpairmentDiskFull) {
+	if to != nil && (!to.InService() || to.RestartTTL != 0 || to.Impairment == topology.ImpairmentDiskFull) {
 		return true
 	}
 	if from == nil {
@@ -248,6 +227,8 @@ func isMoveObsolete(t *topology.Topology, p *topology.Partition) bool {
 		return from.State == topology.NodeActive
 	case topology.ReasonDrain:
 		return from.InService()
+	case topology.ReasonStop:
+		return from.State == topology.NodeActive && from.RestartTTL == 0
 	}
 	return false
 }

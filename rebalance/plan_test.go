@@ -181,7 +181,8 @@ func (sim *simCluster) ackHooks() bool {
 }
 
 // checkCopyLimits fails if the copies that plan started exceed a limit, together with those already in
-// flight. Slow copies do not count against healing. Retries of failed copies have their own limit.
+// flight. Slow copies do not count against healing or a stop, and the cluster's limit does not apply to a stop.
+// Retries of failed copies have their own limit.
 func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 	sim.t.Helper()
 	sim.checkRoom(plan)
@@ -189,7 +190,7 @@ func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 	limits := in.computeCopyLimits()
 	isHealing := slices.ContainsFunc(plan, func(c fsm.Command) bool {
 		m, ok := c.(fsm.MoveStart)
-		return ok && m.Reason == topology.ReasonHeal
+		return ok && (m.Reason == topology.ReasonHeal || m.Reason == topology.ReasonStop)
 	})
 	total, byTarget, bySource := 0, make(map[string]int), make(map[string]int)
 	for _, p := range sim.topo.Partitions {
@@ -208,7 +209,7 @@ func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 			continue
 		}
 		source := sim.topo.Partitions[m.Partition].Primary
-		if total > limits.cluster {
+		if total > limits.cluster && m.Reason != topology.ReasonStop {
 			sim.t.Fatalf("got %d concurrent copies, want at most %d", total, limits.cluster)
 		}
 		if limit := limits.forNode(sim.topo.Node(m.To)); byTarget[m.To] > limit {

@@ -168,7 +168,7 @@ func (s *scheduler) balancePrimaries() {
 // whether any drain work remains.
 func (s *scheduler) drain() bool {
 	needsCopies := false
-	for _, d := range s.diffs {
+	for _, d := range byFewestStayingReplicas(s.topo, s.diffs) {
 		k := slices.IndexFunc(d.drop, func(id string) bool { return s.topo.Node(id).Draining() })
 		switch {
 		case k < 0: // No replica of this partition has to leave a draining node.

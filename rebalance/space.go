@@ -67,7 +67,7 @@ func (m *placementModel) nodesWithRoom(
 				return
 			}
 			n := m.nodes[room.node]
-			if n.Eligible() && p.Replica(n.ID) == nil && size <= m.usage.Room(n, w) && !yield(n) {
+			if fsm.AcceptsReplicas(n) && p.Replica(n.ID) == nil && size <= m.usage.Room(n, w) && !yield(n) {
 				return
 			}
 		}

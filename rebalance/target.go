@@ -44,7 +44,7 @@ func newPlacementModel(in *Input) *placementModel {
 		m.index[n.ID] = int32(len(m.nodes)) //#nosec G115 -- at most topology.MaxNodes
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
-			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: down || slow[n.ID] || !n.Eligible(),
+			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: down || slow[n.ID] || !fsm.AcceptsReplicas(n),
 			NoPrimary: down || !fsm.CanBecomePrimary(&debounced),
 		})
 	}
@@ -166,7 +166,7 @@ func planInitialPlacement(in *Input) []fsm.Command {
 // planNewMoves starts moves toward the target placement, in this order: handovers, healing, freeing disks,
 // draining, replica balancing and primary balancing. When nothing is left to do, it marks the rebalance complete.
 func planNewMoves(in *Input, out *Output) []fsm.Command {
-	cmds := planHandovers(in, out)
+	cmds := append(planHandovers(in, out), planHandoverCopies(in)...)
 	pause := in.Topology.Pause
 	if pause != nil && pause.Reason != topology.PauseMassFailure {
 		return cmds

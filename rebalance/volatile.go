@@ -22,7 +22,7 @@ func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]fsm.M
 		n := t.Node(r.Node)
 		delay := healDelay(in, n)
 		switch {
-		case hasExited(n, members[n.UUID]):
+		case n.Storage() == topology.StorageNone, hasExited(n, members[n.UUID]):
 			delay = promotionDelay
 		case delay < 0, r.State == topology.ReplicaInSync && !t.Config.AllowUncleanPromotion:
 			return false
@@ -32,6 +32,49 @@ func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]fsm.M
 		}
 	}
 	return true
+}
+
+// primaryAfterDataLoss handles an offline partition whose in-sync replicas are all on nodes that are down and keep
+// nothing on disk. It returns the active replica that becomes the primary although it may lack writes, or "" if better
+// data may still exist. It waits promotionDelay, because the down nodes may only be behind a network partition.
+//
+// It prefers the volatile replica with the oldest session, which has had the most time to copy. Next is a durable
+// replica, if it is the only one and the in-sync replicas had no data. That is a canary with a store among stateless
+// nodes. A replica without data is promoted only if no disk would have to copy from it.
+func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string {
+	t := in.Topology
+	if t.IsStateless(p) {
+		return "" // planStatelessRestarts starts it without recording a loss.
+	}
+	oldestActive := make(map[topology.Storage]topology.Replica)
+	disks, inSyncIsStateless := 0, p.InSync() > 0
+	for _, r := range p.Replicas {
+		n := t.Node(r.Node)
+		storage := n.Storage()
+		if r.State == topology.ReplicaInSync {
+			if n.State == topology.NodeActive || storage == topology.StorageDurable ||
+				!in.hasHeldFor(downFact(n), promotionDelay, out) {
+				return ""
+			}
+			inSyncIsStateless = inSyncIsStateless && storage == topology.StorageNone
+			continue
+		}
+		if storage == topology.StorageDurable {
+			disks++
+		}
+		if oldest, ok := oldestActive[storage]; n.State == topology.NodeActive && (!ok || r.Session < oldest.Session) {
+			oldestActive[storage] = r
+		}
+	}
+	switch {
+	case oldestActive[topology.StorageVolatile].Node != "":
+		return oldestActive[topology.StorageVolatile].Node
+	case disks == 1 && inSyncIsStateless:
+		return oldestActive[topology.StorageDurable].Node
+	case disks == 0:
+		return oldestActive[topology.StorageNone].Node
+	}
+	return ""
 }
 
 // hasExited reports whether the process of a down node has ended. Gossip may know more than the committed reason. For

@@ -115,6 +115,8 @@ const (
 	ReasonBalance MoveReason = "balance"
 	// ReasonDrain moves load off a node that is draining, about to restart, or flapping.
 	ReasonDrain MoveReason = "drain"
+	// ReasonStop moves a replica off a stopping node, because no other replica would keep the partition online.
+	ReasonStop MoveReason = "stop"
 	// ReasonDisk moves a replica off a node that is full or above [WatermarkHigh].
 	ReasonDisk MoveReason = "disk"
 	// ReasonManual is a move that an operator requested.

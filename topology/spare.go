@@ -61,7 +61,7 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	remaining := countFunc(p.Replicas, func(other Replica) bool {
 		n := t.Node(other.Node)
 		// A finished move leaves a stopping node no more needed than before, provided that its data stays on disk.
-		stays := n.RestartTTL == 0 || (replaced && !n.Volatile)
+		stays := n.RestartTTL == 0 || (replaced && n.Storage() == StorageDurable)
 		return n.ID != nodeID && other.Intact() && n.State == NodeActive && n.Impairment != ImpairmentDiskStuck && stays
 	})
 	othersHaveDamage := slices.ContainsFunc(p.Replicas, func(other Replica) bool {
@@ -89,7 +89,7 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 // the minimum for writes applies.
 func (t *Topology) replicasToKeep(p *Partition, r *Replica) int {
 	n := t.Node(r.Node)
-	if r.State != ReplicaInSync && (p.hasReplaced(r) || n.Draining() || n.Volatile) {
+	if r.State != ReplicaInSync && (p.hasReplaced(r) || n.Draining() || n.Storage() != StorageDurable) {
 		// A better replica has taken its place, an operator wants it gone, or its data ends with its process anyway.
 		return 0
 	}

@@ -15,12 +15,16 @@ import (
 
 // OnPartitionChange adds a hook that is called when a partition is assigned to a node.
 func (n *Node) OnPartitionChange(f hooks.ChangeFunc) {
+	n.program.declare(topology.ProgramStateful)
+	n.NotifySubscribers()
 	n.splitter.countDataHook()
 	n.hooks.OnPartitionChange(f)
 }
 
 // OnTransition adds a hook that is called when this node's role in a partition changes.
 func (n *Node) OnTransition(f hooks.TransitionFunc) {
+	n.program.declare(topology.ProgramStateful)
+	n.NotifySubscribers()
 	n.splitter.countDataHook()
 	n.hooks.OnTransition(f)
 }
@@ -32,6 +36,8 @@ func (n *Node) Events() *hooks.Lifecycle { return n.events }
 // The cluster compares positions to choose the most recent replica as the primary.
 func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	n.positions.callback.Store(&f)
+	n.program.declare(topology.ProgramStateful)
+	n.NotifySubscribers()
 	if n.member.Load() != nil && n.attachedTables() != nil {
 		n.logger.Error("OnPosition has no effect", "error", errPositionWithTables)
 	}

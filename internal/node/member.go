@@ -38,6 +38,7 @@ type member struct {
 	failovers *failover.Recorder
 	splitter  *splitter
 	workloads *workloads
+	program   *program
 	positions *positionSource
 	tables    tablehost.Replicas // nil if the program declares no tables
 	// declarations are the tables that this node registers.

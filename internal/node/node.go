@@ -72,6 +72,7 @@ type Node struct {
 	positions positionSource
 	splitter  splitter
 	workloads workloads
+	program   program
 
 	lifecycle lifecycle
 	stop      stopSignals

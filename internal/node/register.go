@@ -86,9 +86,10 @@ func (m *member) maintainMembership(ctx context.Context) error {
 	return nil
 }
 
-// isRecordCurrent reports whether t lists this process as active, with all the workloads that it has declared.
+// isRecordCurrent reports whether t lists this process as active, with everything that it has declared.
 func (m *member) isRecordCurrent(t *topology.Topology) bool {
-	return m.isRegistered(t) && m.workloads.areListedIn(t.Node(m.record.ID))
+	record := t.Node(m.record.ID)
+	return m.isRegistered(t) && m.workloads.areListedIn(record) && record.Program >= m.program.current()
 }
 
 // registration holds the state that a node keeps between registration attempts.
@@ -156,6 +157,7 @@ func (r *registration) submit(ctx context.Context) error {
 	record := m.record
 	record.Workloads = m.workloads.list()
 	record.ReportsPositions = m.positions.isSet()
+	record.Program = m.program.current()
 	result, err := m.propose(ctx, fsm.RegisterNode{
 		Node: record, Leaving: r.leaveRequested, Bootstraps: m.joiner.MayBootstrap(), Tables: m.declarations,
 	})

@@ -74,24 +74,47 @@ type handoverReport struct {
 	announced bool
 	// unreleased lists the partitions that fail over although their hooks and writes have not finished.
 	unreleased []string
+	// uncopied lists the partitions that stop with this node, although another node could have taken them.
+	uncopied []string
+	// volatile is true if the data of the uncopied partitions ends with the process.
+	volatile bool
 }
 
-// err returns an ErrShutdownIncomplete that names the unreleased partitions, or nil if there are none.
+// err returns an ErrShutdownIncomplete that names the partitions that were not handed over, or nil if there are none.
 func (r *handoverReport) err() error {
-	if r == nil || len(r.unreleased) == 0 {
+	if r == nil {
+		return nil
+	}
+	return errors.Join(r.uncopiedErr(), r.unreleasedErr())
+}
+
+func (r *handoverReport) unreleasedErr() error {
+	return r.partitionsErr(r.unreleased, "fail over before their handover hooks and writes have finished")
+}
+
+func (r *handoverReport) uncopiedErr() error {
+	if r.volatile {
+		return r.partitionsErr(r.uncopied, "lose their data, because no remaining node has copied them")
+	}
+	return r.partitionsErr(r.uncopied, "are offline until a stopped node returns with its disk, "+
+		"because no remaining node has copied them")
+}
+
+// partitionsErr returns an ErrShutdownIncomplete that says what happens to the partitions, or nil if there are none.
+func (r *handoverReport) partitionsErr(ids []string, consequence string) error {
+	if len(ids) == 0 {
 		return nil
 	}
 	const maxListed = 8
-	list := strings.Join(r.unreleased[:min(len(r.unreleased), maxListed)], ", ")
-	if len(r.unreleased) > maxListed {
+	list := strings.Join(ids[:min(len(ids), maxListed)], ", ")
+	if len(ids) > maxListed {
 		list += ", ..."
 	}
 	advice := "call Shutdown with a later deadline, or check the hooks and the quorum"
 	if !r.announced {
 		advice = "the cluster did not confirm the stop in time"
 	}
-	return fmt.Errorf("%w: %d partitions fail over before their handover hooks and writes have finished (%s): %s",
-		ErrShutdownIncomplete, len(r.unreleased), list, advice)
+	return fmt.Errorf("%w: %d partitions %s (%s): %s", ErrShutdownIncomplete, len(ids), consequence, list, advice)
 }
 
 // Stop shuts the node down gracefully. The node remains in the topology and can rejoin later.
@@ -110,11 +133,14 @@ func (n *Node) Stop() error {
 	if err := n.failure(); err != nil {
 		return err
 	}
-	needsHandover := n.hooks.HasTransitionHooks() || n.attachedTables() != nil
-	if report := n.stop.report.Load(); report != nil && report.announced && needsHandover {
-		return errors.Join(report.err(), n.workloads.unfinishedJobError())
+	var handoverErr error
+	if report := n.stop.report.Load(); report != nil {
+		handoverErr = report.uncopiedErr()
+		if report.announced && (n.hooks.HasTransitionHooks() || n.attachedTables() != nil) {
+			handoverErr = report.err()
+		}
 	}
-	return n.workloads.unfinishedJobError()
+	return errors.Join(handoverErr, n.workloads.unfinishedJobError())
 }
 
 // Shutdown is like Stop, but the handover may last until ctx is done. In that case Shutdown returns
@@ -185,6 +211,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 // waiting for a failure detector.
 //
 //  1. The node announces the stop. The leader moves its primary roles and its vote while the node still serves.
+//     It also moves the partitions that would otherwise stop with the node; see fsm.MustCopyBeforeStop.
 //  2. It waits for that handover, and for load balancers to notice that it is not ready.
 //  3. It ends its remaining jobs, routed requests and locks, releases its lease, and stops its hooks.
 //  4. It commits that it is down, and leaves gossip. Any remaining primary roles fail over.
@@ -280,7 +307,8 @@ func (m *member) awaitHandover(ctx context.Context, handover *membership.Handove
 			break
 		}
 	}
-	if count, _ := membership.CountSoleReplicas(m.topology(), m.record.ID); count != 0 {
+	count, _ := membership.CountSoleReplicas(m.topology(), m.record.ID)
+	if count != 0 && m.program.current() != topology.ProgramStateless {
 		m.logger.Warn("this node has the only copy of some partitions: they are offline until it is back",
 			"partitions", count)
 	}
@@ -289,7 +317,13 @@ func (m *member) awaitHandover(ctx context.Context, handover *membership.Handove
 // concludeHandover returns the report of a handover that has ended, and logs an incomplete one.
 func (m *member) concludeHandover(handover *membership.Handover, announced bool) *handoverReport {
 	t := m.topology() // Read it first. A partition is released before the topology shows its new primary.
-	report := &handoverReport{announced: announced, unreleased: handover.Unreleased(t, m.releases.snapshot())}
+	report := &handoverReport{
+		announced: announced, unreleased: handover.Unreleased(t, m.releases.snapshot()), volatile: m.config.Volatile,
+	}
+	// The last nodes of a cluster that stops have no quorum to announce it. They lose nothing if they have disks.
+	if announced || report.volatile {
+		report.uncopied = handover.Uncopied(t)
+	}
 	if err := report.err(); err != nil && announced {
 		m.logger.Warn("the handover was cut short", "error", err)
 	}

@@ -39,7 +39,10 @@ type Store struct {
 
 // RegisterStore adds a store that Start opens. It fails if the name is invalid or taken, or if
 // the node has started or stopped.
-func (n *Node) RegisterStore(store Store) error {
+func (n *Node) RegisterStore(store Store) error { return n.addStore(store, topology.ProgramStateful) }
+
+// addStore implements RegisterStore. kind says whether the store has data that the cluster must keep.
+func (n *Node) addStore(store Store, kind topology.Program) error {
 	// A backup cursor has the form "name/cursor", so a name cannot contain a slash.
 	if store.Name == "" || len(store.Name) > maxStoreNameBytes || strings.Contains(store.Name, "/") {
 		return fmt.Errorf("%w: store name %q: use 1 to %d bytes and no slash",
@@ -54,6 +57,7 @@ func (n *Node) RegisterStore(store Store) error {
 		return fmt.Errorf("%w: the store name %q is taken: use another name", topology.ErrConflict, store.Name)
 	}
 	n.stores = append(n.stores, store)
+	n.program.declare(kind)
 	return nil
 }
 

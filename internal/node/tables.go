@@ -74,11 +74,18 @@ func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tableh
 		return nil, err
 	}
 	h.tables = create(h)
+	h.program.declare(topology.ProgramStateful)
 	h.stores = append(h.stores, Store{
 		Name: topology.TableStore, Open: h.openTables, Run: h.runTables,
 		Export: h.tables.Export, Import: h.tables.Import,
 	})
 	return h.tables, nil
+}
+
+// AttachCache implements tablehost.Node. A cache opens and closes like a store, but has nothing to lose.
+func (h tableHost) AttachCache(name string, open func() error, run func(context.Context) error) error {
+	store := Store{Name: "cache " + name, Open: func(config.Options) error { return open() }, Run: run}
+	return h.addStore(store, topology.ProgramStateless)
 }
 
 // Service implements tablehost.Node.

@@ -144,6 +144,7 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		failovers:    n.failovers,
 		splitter:     &n.splitter,
 		workloads:    &n.workloads,
+		program:      &n.program,
 		positions:    &n.positions,
 		tables:       n.tableReplicas,
 		declarations: n.declarations,

@@ -92,6 +92,7 @@ func (n *Node) declare(workload topology.Workload, install func()) error {
 	}
 	install()
 	w.declared = declared
+	n.program.declare(topology.ProgramStateless)
 	n.NotifySubscribers()
 	return nil
 }

@@ -15,6 +15,9 @@ type Node interface {
 	// Attach returns the node's Service. If there is none, it attaches the result of create, which must not
 	// block or call Attach or Service. It returns ErrStarted or ErrStopped if it is too late for that.
 	Attach(create func(Host) Service) (Service, error)
+	// AttachCache makes the node call open and run like the methods of a clusterkit.Store, and has the errors of
+	// RegisterStore. Unlike a store, a cache does not make partitions wait for the node's disk.
+	AttachCache(name string, open func() error, run func(context.Context) error) error
 	// Service returns the attached Service, or nil.
 	Service() Service
 	// Logger returns the node's logger.

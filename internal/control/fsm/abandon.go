@@ -30,10 +30,11 @@ func (c AbandonReplicas) apply(d *draft) Outcome {
 	return changed()
 }
 
-// HasOnlyDownVolatileReplicas reports whether p has replicas, and all of them are on volatile nodes that are down.
+// HasOnlyDownVolatileReplicas reports whether p has data only in the memory of nodes that are down: all its replicas
+// are on such nodes, none of them is durable, and p is not stateless.
 func HasOnlyDownVolatileReplicas(t *topology.Topology, p *topology.Partition) bool {
-	return len(p.Replicas) > 0 && !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		return t.Active(r.Node) || !t.Node(r.Node).Volatile
+	return len(p.Replicas) > 0 && !t.IsStateless(p) && !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+		return t.Active(r.Node) || t.Node(r.Node).Storage() == topology.StorageDurable
 	})
 }
 

@@ -41,11 +41,13 @@ func (c RegisterNode) register(d *draft) Outcome {
 	sameDataDir := old != nil && old.UUID == n.UUID
 	if sameDataDir {
 		inheritOverrides(n, old)
+		d.inheritProgram(n, old)
 		n.DamageFound = old.DamageFound
 		n.DamageRepaired = old.DamageRepaired
 		n.Rollbacks = old.Rollbacks
 		n.CapacityBytes = old.CapacityBytes
 	}
+	var takenOver []int // the stateless partitions that were waiting for the node's previous data directory
 	switch {
 	case c.Leaving && !sameDataDir:
 		return notFound("node")
@@ -57,6 +59,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 		if old.State != topology.NodeDown {
 			return invalid("node id " + n.ID + " is in use at " + old.RaftAddr)
 		}
+		takenOver = d.statelessOfflinePartitions(old.ID)
 		d.abandonSoleReplicas(old.ID)
 		d.removeAllReplicas(old.ID, false)
 	case n.Incarnation < old.Incarnation:
@@ -68,7 +71,8 @@ func (c RegisterNode) register(d *draft) Outcome {
 		d.failNodes([]FailNode{{Node: old.ID, Reason: topology.DownRestarted}})
 	}
 	// A volatile process leaves no data behind, and ignores the data of an earlier process.
-	lostData := sameDataDir && (old.Volatile || n.Volatile) && n.Incarnation > old.Incarnation
+	lostData := sameDataDir && n.Incarnation > old.Incarnation &&
+		(old.Storage() == topology.StorageVolatile || n.Storage() == topology.StorageVolatile)
 	d.putNode(n)
 	if c.Bootstraps {
 		d.next.BootstrapNode = topology.NodeAddress{ID: n.ID, RaftAddr: n.RaftAddr}
@@ -80,6 +84,9 @@ func (c RegisterNode) register(d *draft) Outcome {
 		d.forgetAbsentee(n.ID, "")
 	}
 	d.reactivateReplicas(n.ID, lostData)
+	for _, partition := range takenOver {
+		d.reassignStateless(partition, n.ID)
+	}
 	return changed()
 }
 
@@ -127,7 +134,7 @@ func inheritOverrides(n, old *topology.Node) {
 // updateNodeRecord handles a repeated registration of an active incarnation. The node's replicas are not affected.
 func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	// A process only adds workloads, so a shorter list belongs to a delayed registration.
-	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) {
+	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.Program == old.Program {
 		return unchanged("already registered")
 	}
 	n.StateIndex = old.StateIndex
@@ -166,7 +173,7 @@ func (d *draft) reactivateReplicas(nodeID string, lostData bool) {
 		}
 		if p.Primary == "" {
 			// After a loss of data, the planner promotes only volatile nodes.
-			becameDurable := lostData && !d.next.Node(nodeID).Volatile
+			becameDurable := lostData && d.next.Node(nodeID).Storage() == topology.StorageDurable
 			d.tryBringOnline(p, onlineOptions{lossAccepted: becameDurable && hadLastCopy})
 			d.cancelMoveIfInvalid(p)
 		}
@@ -304,7 +311,7 @@ func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
 }
 
 // SameRecord reports whether registering other would leave n unchanged. It ignores Weight if an operator has
-// overridden the weight of n. It also ignores Workloads, which a registered process may extend.
+// overridden the weight of n. It also ignores Workloads and Program, which a registered process may extend.
 func SameRecord(n, other *topology.Node) bool {
 	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
 		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&

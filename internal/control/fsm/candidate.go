@@ -44,7 +44,7 @@ func BestPrimary(
 		if order == 0 && best != nil && p.HasDamage() {
 			order = cmp.Compare(readabilityOf(r, n), readabilityOf(p.Replica(best.ID), best))
 		}
-		if best == nil || order > 0 || (order == 0 && isBetterPrimary(n, best, primaryCounts)) {
+		if best == nil || order > 0 || (order == 0 && IsBetterPrimary(n, best, primaryCounts)) {
 			best = n
 			bestPosition = r.Position
 		}
@@ -71,8 +71,8 @@ func readabilityOf(r *topology.Replica, n *topology.Node) readability {
 	return readsAllKeys
 }
 
-// isBetterPrimary reports whether a is a strictly better primary than b, given equally up-to-date replicas.
-func isBetterPrimary(a, b *topology.Node, primaryCounts map[string]int) bool {
+// IsBetterPrimary reports whether a is a strictly better primary than b, given equally up-to-date replicas.
+func IsBetterPrimary(a, b *topology.Node, primaryCounts map[string]int) bool {
 	if a.Impaired() != b.Impaired() {
 		return b.Impaired()
 	}

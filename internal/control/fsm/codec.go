@@ -145,6 +145,7 @@ var commandsByKind = map[string]Command{
 	"mark_mismatch":         MarkMismatch{},
 	"report_space":          ReportSpace{},
 	"abandon_replicas":      AbandonReplicas{},
+	"reassign_stateless":    ReassignStateless{},
 	"report_damage":         ReportDamage{},
 	"mark_falling_behind":   MarkFallingBehind{},
 	"mark_lagging":          MarkLagging{},

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -46,12 +47,15 @@ type Release struct {
 	Epoch, Session uint64
 }
 
-// Handover decides how long a stopping node waits, and finds the primary roles that it lost without
-// releasing them. It sets no limit on the time that the application needs. Create it with NewHandover.
+// Handover decides how long a stopping node waits. Afterwards it finds the primary roles that the node lost without
+// releasing them, and the partitions that stop with it. It sets no limit on the time that the application needs for
+// its hooks and copies. Create it with NewHandover.
 type Handover struct {
 	self *topology.Node
 	// epochs has the epoch of each partition whose primary role the node has had to hand over.
 	epochs map[int]uint64
+	// complete is true if Next has found nothing left to wait for.
+	complete bool
 
 	lastPartitionWork, lastLease, lastAnnouncement time.Duration
 }
@@ -65,7 +69,7 @@ func NewHandover(t *topology.Topology, self *topology.Node) *Handover {
 
 // Next returns the action to take now.
 func (h *Handover) Next(o HandoverObservation) HandoverAction {
-	pending := h.recordPending(o.Topology)
+	pending := h.recordPending(o.Topology) + h.countPendingCopies(o.Topology)
 	if _, beingCopied := CountSoleReplicas(o.Topology, h.self.ID); pending+beingCopied > 0 {
 		h.lastPartitionWork = o.Now
 	}
@@ -74,6 +78,7 @@ func (h *Handover) Next(o HandoverObservation) HandoverAction {
 	}
 	switch {
 	case pending == 0 && !o.NeedsHandover:
+		h.complete = true
 		return HandoverEnd
 	case o.Now-min(h.lastPartitionWork, h.lastLease) >= HandoverStallTimeout:
 		return HandoverEnd
@@ -98,6 +103,38 @@ func (h *Handover) recordPending(t *topology.Topology) (pending int) {
 	return pending
 }
 
+// countPendingCopies counts the partitions whose copies the node has to wait for.
+//
+// That includes the copies of other stopping nodes, which may need this node's vote or its replica to finish. It also
+// includes a move to this node, until the leader has aborted it or the node has the replica and can pass it on.
+func (h *Handover) countPendingCopies(t *topology.Topology) (pending int) {
+	for _, p := range t.Partitions {
+		m := p.Move
+		isArriving := m != nil && m.To == h.self.ID && !m.RoleOnly && m.Stage != topology.StageSettle
+		if isArriving || fsm.AwaitsHandoverCopy(t, p) {
+			pending++
+		}
+	}
+	return pending
+}
+
+// Uncopied returns the IDs of the partitions with data that the node had to copy to a remaining node, but has not.
+// They go offline with the node, and a volatile node loses their data.
+//
+// It returns nil after a complete handover. A node that begins to stop later has to hand over its own replicas.
+func (h *Handover) Uncopied(t *topology.Topology) []string {
+	if h.complete || !WasRegistered(t, h.self) || t.Node(h.self.ID).Storage() == topology.StorageNone {
+		return nil
+	}
+	var ids []string
+	for _, p := range t.Partitions {
+		if fsm.MustCopyBeforeStop(t, p, h.self.ID) {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}
+
 // isPending reports whether the node is the primary of p, and the role is moving or could move.
 func (h *Handover) isPending(t *topology.Topology, p *topology.Partition) bool {
 	if p.Primary != h.self.ID {
@@ -113,7 +150,8 @@ func (h *Handover) Unreleased(t *topology.Topology, releases map[int]Release) []
 	var ids []string
 	for _, index := range slices.Sorted(maps.Keys(h.epochs)) {
 		p, release := t.Partitions[index], releases[index]
-		failedOver := p.Primary != h.self.ID && release.Epoch != h.epochs[index]
+		// The node may have released the role in a later epoch than the last one that Next has seen.
+		failedOver := p.Primary != h.self.ID && release.Epoch < h.epochs[index]
 		willFailOver := h.isPending(t, p) && (p.Move == nil || p.Move.Session != release.Session)
 		if failedOver || willFailOver {
 			ids = append(ids, p.ID)

@@ -22,8 +22,8 @@ func CheckUnassignments(before, after *topology.Topology, i int) error {
 	}
 	for _, r := range prev.Replicas {
 		was, n := before.Node(r.Node), after.Node(r.Node)
-		if next.Replica(r.Node) != nil || n == nil || n.UUID != was.UUID || was.Volatile {
-			continue // The replica stays, an operator has removed the node, or the data is gone.
+		if next.Replica(r.Node) != nil || n == nil || n.UUID != was.UUID || was.Storage() != topology.StorageDurable {
+			continue // The replica stays, an operator has removed the node, or no data is on its disk.
 		}
 		var isReplaced, isUnfinishedCopy bool
 		if m := prev.Move; m != nil {

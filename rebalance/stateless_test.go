@@ -1,0 +1,124 @@
+package rebalance
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// newStatelessCluster returns four stateless nodes. Its only partition is in-sync on nodes 1 to replicas.
+func newStatelessCluster(t *testing.T, replicas int) *simCluster {
+	sim := newSimCluster(t, 1, replicas, 4)
+	sim.setStorage(topology.StorageNone, 0, 1, 2, 3)
+	sim.apply(fsm.Place{Partition: 0, Replicas: []string{nodeID(1), nodeID(2), nodeID(3)}[:replicas]})
+	sim.ackHooks()
+	return sim
+}
+
+// restartAs registers the next incarnation of node i, with a changed record.
+func (sim *simCluster) restartAs(i int, change func(*topology.Node)) {
+	n := *sim.topo.Node(nodeID(i))
+	n.Incarnation++
+	change(&n)
+	sim.members["u-"+n.ID] = fsm.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: fsm.MemberAlive}
+	sim.leases[n.Process()] = Lease{Renewing: true}
+	sim.apply(fsm.RegisterNode{Node: n})
+}
+
+func TestStateless_PartitionStartsOnAnyNodeWithoutLoss(t *testing.T) {
+	t.Parallel()
+	for replicas := 1; replicas <= 3; replicas++ {
+		for _, reason := range []topology.DownReason{topology.DownStopped, topology.DownCrash, topology.DownSilence} {
+			t.Run(fmt.Sprint(replicas, "/", reason), func(t *testing.T) {
+				sim := newStatelessCluster(t, replicas)
+				sim.failTogether(reason, 1, 2, 3)
+				sim.converge()
+				if p := sim.topo.Partitions[0]; p.Primary != nodeID(0) || p.Epoch != 2 || p.Losses != 0 {
+					t.Errorf("got %+v, want it on node 0 in epoch 2, without a loss", p)
+				}
+			})
+		}
+	}
+}
+
+func TestStateless_PartitionWaitsForTheOldLease(t *testing.T) {
+	t.Parallel()
+	sim := newStatelessCluster(t, 1)
+	sim.apply(fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
+	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
+	for _, lease := range []Lease{{Remaining: time.Second}, {Expired: true}} {
+		sim.leases[sim.topo.Node(nodeID(1)).Process()] = lease
+		sim.converge()
+		if p := sim.topo.Partitions[0]; p.Primary == "" || (p.Primary != nodeID(1)) != lease.Expired {
+			t.Errorf("with the lease %+v, the primary is %q", lease, p.Primary)
+		}
+	}
+}
+
+func TestStateless_NewDataDirTakesOverWithoutLoss(t *testing.T) {
+	t.Parallel()
+	sim := newStatelessCluster(t, 1)
+	sim.failTogether(topology.DownCrash, 1)
+	sim.restartAs(1, func(n *topology.Node) { n.UUID = "new" })
+	if p := sim.topo.Partitions[0]; p.Primary != nodeID(1) || p.Epoch != 2 || p.Losses != 0 {
+		t.Errorf("got %+v, want it on node 1 in epoch 2, without a loss", p)
+	}
+}
+
+func TestStateless_OtherProgramsWaitForTheirDisks(t *testing.T) {
+	t.Parallel()
+	declare := func(program topology.Program) func(*topology.Node) {
+		return func(n *topology.Node) { n.Program = program }
+	}
+	for name, prepare := range map[string]func(*simCluster){
+		"nothing is declared":    func(sim *simCluster) { sim.restartAs(1, declare(topology.ProgramUnknown)) },
+		"a canary declares more": func(sim *simCluster) { sim.restartAs(1, declare(topology.ProgramStateful)) },
+		"a canary declares less": func(sim *simCluster) {
+			sim.restartAs(1, declare(topology.ProgramStateful))
+			sim.restartAs(1, declare(topology.ProgramStateless))
+		},
+		"a delayed registration follows a late hook": func(sim *simCluster) {
+			for _, program := range []topology.Program{topology.ProgramStateful, topology.ProgramStateless} {
+				n := *sim.topo.Node(nodeID(1))
+				n.Program = program
+				sim.apply(fsm.RegisterNode{Node: n})
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim := newStatelessCluster(t, 1)
+			prepare(sim)
+			sim.failTogether(topology.DownCrash, 1)
+			for range 2 {
+				sim.converge()
+				sim.advance(time.Hour)
+			}
+			if p := sim.topo.Partitions[0]; p.Primary != "" || p.Replica(nodeID(1)) == nil {
+				t.Errorf("got %+v, want it to wait for node 1", p)
+			}
+		})
+	}
+}
+
+// The canary fails first, so the last in-sync replica has no data, and the only disk is out of sync.
+func TestStateless_PartitionResumesFromTheDiskOfACanary(t *testing.T) {
+	t.Parallel()
+	sim := newStatelessCluster(t, 2)
+	sim.setStorage(topology.StorageDurable, 1)
+	sim.failTogether(topology.DownCrash, 1)
+	sim.failTogether(topology.DownCrash, 2)
+	sim.converge()
+	sim.advance(time.Hour)
+	sim.converge()
+	if p := sim.topo.Partitions[0]; p.Primary != "" {
+		t.Fatalf("got %+v, want it to wait for the canary", p)
+	}
+	sim.restartAs(1, func(*topology.Node) {})
+	sim.apply(sim.plan().Commands...)
+	if p := sim.topo.Partitions[0]; p.Primary != nodeID(1) {
+		t.Errorf("got %+v, want it on the canary", p)
+	}
+}

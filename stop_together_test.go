@@ -1,0 +1,236 @@
+package clusterkit_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/cache"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func withStorage(volatile bool, replicas int) replicatest.Option {
+	return func(_ int, o *clusterkit.Options) {
+		o.Volatile = volatile
+		o.Config = &clusterkit.Config{PartitionCount: 8, ReplicationFactor: replicas}
+	}
+}
+
+// emptyNodes moves all replicas off the nodes, and pauses the balancing that would return them. The nodes are then
+// like the new half of a blue/green deployment.
+func emptyNodes(t *testing.T, admin clusterkit.Admin, nodes ...int) {
+	t.Helper()
+	var errs []error
+	for _, i := range nodes {
+		errs = append(errs, admin.Drain(t.Context(), nodeID(i), nil))
+	}
+	errs = append(errs, admin.PauseRebalancing(t.Context(), time.Hour, ""))
+	for _, i := range nodes {
+		errs = append(errs, admin.Uncordon(t.Context(), nodeID(i)))
+	}
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(5 * time.Second) // The votes return to the nodes.
+}
+
+// shutDownNodes calls Shutdown on the first count nodes, with a pause between the calls, and joins the errors.
+func shutDownNodes[A any](t *testing.T, c *replicatest.Cluster[A], count int, stagger time.Duration) error {
+	errs := make([]error, count)
+	var stops sync.WaitGroup
+	for i := range count {
+		stops.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+			defer cancel()
+			errs[i] = c.Node(i).Shutdown(ctx)
+		})
+		time.Sleep(stagger)
+	}
+	stops.Wait()
+	return errors.Join(errs...)
+}
+
+// slowCopies declares a copy hook that takes as long as duration says.
+func slowCopies(duration *atomic.Int64) func(*clusterkit.ClusterKit) {
+	return func(ck *clusterkit.ClusterKit) {
+		ck.OnTransition(func(ctx context.Context, transition clusterkit.Transition) error {
+			if transition.After != clusterkit.RoleLearner {
+				return nil
+			}
+			select {
+			case <-time.After(time.Duration(duration.Load())):
+				return nil
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		})
+	}
+}
+
+// checkServedWithoutLoss fails the test unless every partition has a primary and has recorded no loss.
+func checkServedWithoutLoss(t *testing.T, ck *clusterkit.ClusterKit) {
+	t.Helper()
+	for _, p := range ck.Snapshot().Partitions {
+		if p.Primary == "" || p.Losses > 0 {
+			t.Errorf("got %+v, want a primary and no loss", p)
+		}
+	}
+}
+
+func TestShutdown_BlueGreenKeepsTables(t *testing.T) {
+	for _, test := range []struct {
+		volatile bool
+		stagger  time.Duration
+	}{{true, 0}, {true, 3 * time.Millisecond}, {false, 0}, {false, 500 * time.Millisecond}} {
+		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := replicatest.NewCluster(t, 6, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
+					return replica.New[int](ck, "sessions", replica.Options{})
+				}, withStorage(test.volatile, 3))
+				emptyNodes(t, c.Node(5).Admin(), 3, 4, 5)
+				const keys = 40
+				for k := range keys {
+					if err := c.App(0).Set(t.Context(), fmt.Sprint(k), k); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if err := shutDownNodes(t, c, 3, test.stagger); err != nil {
+					t.Error(err)
+				}
+				checkServedWithoutLoss(t, c.Node(5))
+				if err := c.Node(5).Admin().ResumeRebalancing(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				for k := range keys {
+					if got, err := c.App(5).Get(t.Context(), fmt.Sprint(k)); got != k || err != nil {
+						t.Fatalf("key %d: got %v, %v", k, got, err)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestShutdown_WaitsForCopiesAndReportsMissingOnes(t *testing.T) {
+	for name, test := range map[string]struct {
+		volatile bool
+		copyTime time.Duration
+		stopping int    // of five nodes; the last two are empty
+		want     string // part of the error
+	}{
+		"slow copies":            {true, 5 * time.Second, 3, ""},
+		"volatile and too slow":  {true, time.Hour, 3, "lose their data"},
+		"durable and too slow":   {false, time.Hour, 3, "are offline until"},
+		"whole volatile cluster": {true, time.Hour, 5, ""},
+		"whole durable cluster":  {false, time.Hour, 5, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var copyTime atomic.Int64
+				c := newOwnerCluster(t, 5, slowCopies(&copyTime), withStorage(test.volatile, 3))
+				emptyNodes(t, c.Node(4).Admin(), 3, 4)
+				copyTime.Store(int64(test.copyTime))
+				began := time.Now()
+				err := shutDownNodes(t, c.Cluster, test.stopping, 3*time.Millisecond)
+				took := time.Since(began)
+				switch {
+				case test.want != "":
+					if !errors.Is(err, clusterkit.ErrShutdownIncomplete) || !strings.Contains(err.Error(), test.want) {
+						t.Errorf("got %v, want ErrShutdownIncomplete with %q", err, test.want)
+					}
+				case err != nil:
+					t.Error(err)
+				case test.stopping < c.Len():
+					for _, p := range c.Node(4).Snapshot().Partitions {
+						if p.Primary != nodeID(3) && p.Primary != nodeID(4) {
+							t.Errorf("got %+v, want it on a remaining node", p)
+						}
+					}
+				case took > 3*time.Second:
+					t.Errorf("stopping all nodes took %v", took)
+				}
+			})
+		})
+	}
+}
+
+func declareRoute(ck *clusterkit.ClusterKit) { ck.Route("work", queryKey, http.NotFoundHandler()) }
+
+func TestStorage_FollowsTheDeclarations(t *testing.T) {
+	declarations := []struct {
+		name    string
+		declare func(*clusterkit.ClusterKit)
+		late    bool // declare after Start, in addition to a route
+		want    topology.Storage
+	}{
+		{name: "nothing", declare: func(*clusterkit.ClusterKit) {}, want: topology.StorageDurable},
+		{name: "route", declare: declareRoute, want: topology.StorageNone},
+		{name: "cache", want: topology.StorageNone, declare: func(ck *clusterkit.ClusterKit) {
+			load := func(context.Context, string) (int, error) { return 0, nil }
+			cache.New(ck, "c", cache.Options{MaxBytes: 1 << 20}, load)
+		}},
+		{name: "route and table", want: topology.StorageDurable, declare: func(ck *clusterkit.ClusterKit) {
+			replica.New[int](ck, "t", replica.Options{})
+			declareRoute(ck)
+		}},
+		{name: "late OnTransition", late: true, declare: slowCopies(new(atomic.Int64)), want: topology.StorageDurable},
+		{name: "late copy hook", late: true, want: topology.StorageDurable, declare: func(ck *clusterkit.ClusterKit) {
+			ck.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) {})
+		}},
+		{name: "late OnPosition", late: true, want: topology.StorageDurable, declare: func(ck *clusterkit.ClusterKit) {
+			ck.OnPosition(func(int) (epoch, sequence uint64) { return 0, 0 })
+		}},
+	}
+	for _, test := range declarations {
+		t.Run(test.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				beforeStart, afterStart := test.declare, func(*clusterkit.ClusterKit) {}
+				if test.late {
+					beforeStart, afterStart = declareRoute, test.declare
+				}
+				ck := newOwnerCluster(t, 1, beforeStart).Node(0)
+				afterStart(ck)
+				time.Sleep(time.Second)
+				if got := ck.Snapshot().Nodes[0].Storage(); got != test.want {
+					t.Errorf("got storage %v, want %v", got, test.want)
+				}
+			})
+		})
+	}
+}
+
+func TestStateless_PartitionsOutliveTheirOnlyNode(t *testing.T) {
+	for name, remove := range map[string]func(ownerCluster) error{
+		"stop":              func(c ownerCluster) error { return c.Node(2).Stop() },
+		"kill":              func(c ownerCluster) error { c.Kill(2); return nil },
+		"network partition": func(c ownerCluster) error { c.Partition(2); return nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newOwnerCluster(t, 3, declareRoute, withStorage(false, 1))
+				key := c.keyOn(2)
+				before := c.partitionOf(key)
+				if err := remove(c); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(10 * time.Second)
+				checkServedWithoutLoss(t, c.Node(0))
+				after := c.partitionOf(key)
+				if !slices.Contains([]string{nodeID(0), nodeID(1)}, after.Primary) || after.Epoch <= before.Epoch {
+					t.Errorf("got %+v, want another primary and an epoch above %d", after, before.Epoch)
+				}
+			})
+		})
+	}
+}

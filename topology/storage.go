@@ -1,0 +1,50 @@
+package topology
+
+import "slices"
+
+// Program is what a node's program has told ClusterKit about its data. The values are ordered: a running process can
+// declare more, but never less. Decisions use [Node.Storage], which combines the value with Node.Volatile.
+type Program uint8
+
+const (
+	// ProgramUnknown has declared nothing. It may use lookups to place data of its own, so it counts as having data.
+	ProgramUnknown Program = iota
+	// ProgramStateless has declared routes, jobs or caches, and nothing that ProgramStateful lists.
+	ProgramStateless
+	// ProgramStateful has declared a table, a store, OnTransition, OnPartitionChange or OnPosition.
+	ProgramStateful
+)
+
+// Storage says what becomes of a node's replicas when its process exits.
+type Storage uint8
+
+const (
+	// StorageNone means that the replicas have no data, so any other node can serve their partitions.
+	StorageNone Storage = iota + 1
+	// StorageVolatile means that the data is in memory, and ends with the process.
+	StorageVolatile
+	// StorageDurable means that the data is on a disk, and returns with the node.
+	StorageDurable
+)
+
+// String returns "none", "volatile" or "durable".
+func (s Storage) String() string { return enumName("Storage", s, "none", "volatile", "durable") }
+
+// Storage returns what the node's replicas have to lose. For example, a program with only routes has StorageNone.
+// If it adds a table, it has StorageDurable, or StorageVolatile with the option Volatile.
+func (n *Node) Storage() Storage {
+	switch {
+	case n.Program == ProgramStateless:
+		return StorageNone
+	case n.Volatile:
+		return StorageVolatile
+	}
+	return StorageDurable
+}
+
+// IsStateless reports whether p has nothing to lose: it has an in-sync replica, and all its replicas are on nodes with
+// StorageNone. One replica on another kind of node, such as a canary that declares a store, makes the result false.
+func (t *Topology) IsStateless(p *Partition) bool {
+	return p.InSync() > 0 &&
+		!slices.ContainsFunc(p.Replicas, func(r Replica) bool { return t.Node(r.Node).Storage() != StorageNone })
+}
