@@ -30,6 +30,8 @@ import "github.com/skshohagmiah/clusterkit/topology"
 //   - Data []*topology.Datum: the custom data, sorted by key.
 //   - Tables []*topology.Table: the catalog of package replica, sorted by name.
 //   - DroppedTables []topology.DroppedTable: the last drop of each name.
+//   - Restore *topology.Restore: the unfinished restore of tables, or nil.
+//   - PublishedRestore string: the ID of the last restore that has finished.
 //   - Offsets topology.Offsets: where the fencing tokens continue after a restore.
 type Topology = topology.Topology
 

@@ -25,9 +25,9 @@ func (s scrape) collectDamage(t *topology.Topology) {
 		counts[kind] = 0
 	}
 	for _, problem := range t.DataProblems() {
-		counts[problem.Kind] += len(problem.Partitions)
+		counts[problem.Kind] += len(problem.Partitions) + len(problem.Tables)
 	}
-	gauges(s, "data_problems", "Replicas or partitions of the cluster that have this kind of problem.", "kind", counts)
+	gauges(s, "data_problems", "Replicas, partitions or tables that have this kind of problem.", "kind", counts)
 
 	// The counters survive a restart. A zero before the node knows its record would look like a reset.
 	self := t.Node(s.handler.node.ID())

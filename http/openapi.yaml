@@ -412,11 +412,14 @@ paths:
     post:
       security: [{token: []}]
       summary: Set a key; the body is the value, at most 1 MiB
-      parameters: [{name: key, in: query, required: true, schema: {type: string, maxLength: 256}}]
+      parameters:
+        - {name: key, in: query, required: true, schema: {type: string, maxLength: 256}}
+        - {name: if_version, in: query, description: "The version that the key must have, or 0 if it must not exist", schema: {type: integer}}
       requestBody: {content: {application/octet-stream: {}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
         "413": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
@@ -652,6 +655,14 @@ paths:
         "404": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /backup/discard:
+    post:
+      security: [{token: []}]
+      summary: Drop the hidden tables of the unfinished restore, if there is one
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "503": {$ref: "#/components/responses/Error"}
+        "504": {$ref: "#/components/responses/Error"}
   /join-info:
     get:
       summary: The information that a node needs to join through this node

@@ -8,6 +8,7 @@ import (
 	"mime"
 	"net/http"
 	"reflect"
+	"strconv"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
@@ -45,12 +46,13 @@ func (h *Handler) operationRoutes() []route {
 		{tablePath + "/alter", operationEndpoint(h, h.alterTable), nil},
 		{tablePath + "/drop", operationEndpoint(h, h.dropTable), nil},
 		{"/verify", h.serveVerify, nil},
-		{"/data", h.putData, []string{"key"}},
+		{"/data", h.putData, []string{"key", "if_version"}},
 		{"/data/delete", operationEndpoint(h, h.deleteData), []string{"key"}},
 		{streams.Path, h.serveStreamUpgrade, nil},
 		{tunnel.Path, h.serveForward, []string{"node", "service"}},
 		{"/backup", h.importBackup, nil},
 		{"/backup/begin", h.beginRestore, nil},
+		{"/backup/discard", h.commandEndpoint(fsm.DiscardRestore{}), nil},
 		{"/backup/export", h.exportBackup, nil},
 	}
 }
@@ -243,7 +245,15 @@ func (h *Handler) putData(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return h.writeOperationResult(w, h.node.Operate(r.Context(), fsm.PutData{Key: key, Value: value}))
+	put := fsm.PutData{Key: key, Value: value}
+	if query := r.URL.Query(); query.Has("if_version") {
+		version, err := strconv.ParseUint(query.Get("if_version"), 10, 64)
+		if err != nil {
+			return codeInvalidParam.errorf("if_version is invalid: give the key's version, or 0 if it must not exist")
+		}
+		put.IfVersion = &version
+	}
+	return h.writeOperationResult(w, h.node.Operate(r.Context(), put))
 }
 
 func (h *Handler) deleteData(r *http.Request, _ noBody) error {

@@ -79,7 +79,9 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 		t, ctx := l.T, l.T.Context()
 		notes := l.Running()[1].App
 		requests := export.requests(t, tablebackup.Options{Overwrite: true})
-		must(t, importChunks(t, notes.service, append(requests, requests...)...))
+		for _, request := range requests { // Each request may be repeated.
+			must(t, importChunks(t, notes.service, request, request))
+		}
 		for key, value := range want {
 			if got, err := notes.Get(ctx, key); got != value || err != nil {
 				t.Errorf("Get(%q) = %.20q, %v", key, got, err)
@@ -119,23 +121,29 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 			return tablebackup.Part{Entries: packer.Bytes()}
 		}
 		changed := func(change func(*tablebackup.Chunk)) string {
-			notes := topology.Table{Name: "notes", Format: node.App.values.Codec.Format()}
+			notes := tablebackup.TableSummary{Size: tablebackup.Size{Keys: 2}}
+			notes.Table = topology.Table{Name: "notes", Format: node.App.values.Codec.Format()}
 			chunk := tablebackup.Chunk{
-				Format: tablebackup.Version, Revision: 1 << 50, Parts: []tablebackup.Part{part("k"), part("other")},
-				Catalog: &tablebackup.Catalog{Tables: []topology.Table{notes}},
+				Format: tablebackup.Version, Revision: 1 << 50, Restore: tablebackup.Restore{
+					Step: tablebackup.StepBegin, ID: "r", Source: "s", Tables: []tablebackup.TableSummary{notes},
+				},
 			}
 			change(&chunk)
 			data, _ := json.Marshal(chunk)
 			return string(data)
 		}
+		write := func(parts ...tablebackup.Part) string {
+			return changed(func(c *tablebackup.Chunk) { c.Restore.Step, c.Parts = tablebackup.StepWrite, parts })
+		}
 		longKey := strings.Repeat("k", MaxKeyBytes+1)
 		for want, chunk := range map[string]string{
 			"format version 4":  changed(func(c *tablebackup.Chunk) { c.Format = 4 }),
-			"replaces keys":     changed(func(c *tablebackup.Chunk) { c.Parts[1].Repeats = true }),
-			"another type":      changed(func(c *tablebackup.Chunk) { c.Catalog.Tables[0].Format = otherFormat }),
-			"out of range":      changed(func(c *tablebackup.Chunk) { c.Revision = 1<<64 - 1 }),
-			"length of the key": changed(func(c *tablebackup.Chunk) { c.Parts[1] = part(longKey) }),
-			"malformed":         changed(func(c *tablebackup.Chunk) { c.Parts[1] = part("k") }),
+			"not a request":     changed(func(c *tablebackup.Chunk) { c.Restore = tablebackup.Restore{} }),
+			"another type":      changed(func(c *tablebackup.Chunk) { c.Restore.Tables[0].Format = otherFormat }),
+			"would overflow":    changed(func(c *tablebackup.Chunk) { c.Revision = 1<<64 - 1 }),
+			"out of range":      changed(func(c *tablebackup.Chunk) { c.Clock = -1 }),
+			"length of the key": write(part("k"), part(longKey)),
+			"malformed":         write(part("k"), part("k")),
 			"format version 0":  `{}`,
 			"not from a backup": `[]`,
 		} {
@@ -144,10 +152,10 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 				t.Errorf("got %v, want ErrInvalid with %q", err, want)
 			}
 		}
-		dryRun := changed(func(c *tablebackup.Chunk) { c.Restore.DryRun = true })
-		for _, chunk := range []string{dryRun, `{"format":3}`} {
-			if offsets := node.Kit.Snapshot().Offsets; offsets.Revision != 0 {
-				t.Errorf("a refused or checked chunk has set the offsets %+v", offsets)
+		check := changed(func(c *tablebackup.Chunk) { c.Restore.Step = tablebackup.StepCheck })
+		for _, chunk := range []string{check, changed(func(*tablebackup.Chunk) {}), write(part("k"))} {
+			if restore := node.Kit.Snapshot().Restore; restore != nil && !strings.Contains(chunk, `"write"`) {
+				t.Errorf("a refused or checked chunk has begun the restore %+v", restore)
 			}
 			if err := node.App.service.Import(t.Context(), []byte(chunk)); err != nil {
 				t.Errorf("%s: %v", chunk, err)

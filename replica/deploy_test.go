@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // deployLab is a cluster whose nodes may run different programs.
@@ -56,6 +58,15 @@ func (l *deployLab) dialStock() *Table[int] {
 func (l *deployLab) operate(command fsm.Command) {
 	l.T.Helper()
 	must(l.T, tablehost.Of(l.kit(1)).Operate(l.ctx, command))
+}
+
+// prepareStock returns a command that creates the table "stock" without a declaration.
+func (l *deployLab) prepareStock() fsm.Command {
+	id := fmt.Sprint(l.kit(1).Snapshot().Version)
+	stock := topology.Table{Name: "stock", Format: l.on(1).numbers.values.Codec.Format()}
+	l.operate(fsm.BeginRestore{ID: id, Source: id, Tables: []topology.Table{stock}})
+	l.operate(fsm.SealRestore{ID: id, Node: "node-1"})
+	return fsm.PublishRestore{ID: id, SealedAt: l.kit(1).Snapshot().Restore.SealedAt}
 }
 
 func (l *deployLab) wantTTL(table *Table[int], key string, want time.Duration) {
@@ -128,6 +139,8 @@ func TestDeploy_ARequestWaitsForTheCatalogOfItsSender(t *testing.T) {
 		key := protocol.Key{Table: "stock", Name: l.keyOn(2)}
 		partition, err := numbers.Partition(key.Name)
 		must(l.T, err)
+		create := l.prepareStock()
+		time.Sleep(time.Second) // All nodes apply the preparation.
 		current := l.kit(2).Snapshot()
 		request := protocol.Request{
 			Op: protocol.OpGet, Keys: []protocol.Key{key},
@@ -140,7 +153,7 @@ func TestDeploy_ARequestWaitsForTheCatalogOfItsSender(t *testing.T) {
 		calls.Go(func() { numbers.service.HandleLocal(l.ctx, &request, &response) })
 		calls.Go(func() { numbers.service.HandleLocal(l.ctx, &missing, &refusal) })
 		synctest.Wait()
-		l.operate(fsm.CreateTable{Name: "stock"})
+		l.operate(create)
 		calls.Wait()
 		if response.Status != protocol.StatusOK || refusal.Status != protocol.StatusRedirect {
 			l.T.Errorf("got %+v for the new table, and %+v for a missing one", response, refusal)

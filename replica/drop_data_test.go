@@ -118,14 +118,14 @@ func TestDrop_EndsAScanAlthoughTheNameIsUsedAgain(t *testing.T) {
 		for i := range 1000 {
 			values[fmt.Sprint("{tag}", i)] = i
 		}
-		l.operate(fsm.CreateTable{Name: "stock"})
+		l.operate(l.prepareStock())
 		stock := l.dialStock()
 		fill := func() bool { return stock.SetMany(l.ctx, values) == nil }
 		l.Await(time.Second, "the table works", fill)
 		recreate := sync.OnceFunc(func() {
 			time.Sleep(time.Second) // The scan fetches one page ahead.
 			must(l.T, l.kit(1).Admin().DropTable(l.ctx, "stock"))
-			l.operate(fsm.CreateTable{Name: "stock"})
+			l.operate(l.prepareStock())
 			l.Await(time.Second, "the new table works", fill)
 		})
 		var last error

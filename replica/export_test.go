@@ -53,13 +53,13 @@ func (x *exportedTables) requests(t *testing.T, options tablebackup.Options) []*
 	}
 	plan, err := summary.Plan(options)
 	must(t, err)
-	requests := []*tablebackup.Chunk{plan.Begin(false)}
+	requests := []*tablebackup.Chunk{plan.Begin()}
 	for _, chunk := range x.chunks {
 		request, _, err := plan.Convert(chunk)
 		must(t, err)
 		requests = append(requests, request)
 	}
-	return append(requests, plan.Finish())
+	return append(requests, plan.Publish())
 }
 
 // keys returns the sorted keys that a restore would write, each after its table and a slash.

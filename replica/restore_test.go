@@ -3,7 +3,6 @@ package replica
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"sync/atomic"
 	"testing"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
@@ -23,7 +23,7 @@ func TestImport_NeverReissuesAFencingToken(t *testing.T) {
 		return New[int](node, "locks", Options{PrimaryOnly: true, OnPossibleLoss: func(int) { possibleLosses.Add(1) }})
 	}
 	var (
-		backups                 []json.RawMessage
+		backups                 []*exportedTables
 		lastRevision, lastEpoch uint64
 		end                     time.Time
 	)
@@ -49,26 +49,27 @@ func TestImport_NeverReissuesAFencingToken(t *testing.T) {
 			s := l.Running()[1].App.service
 			possibleLosses.Store(0)
 			if source != none {
-				if err := s.Import(l.T.Context(), backups[source]); err != nil {
-					l.T.Fatal(err)
-				}
+				must(l.T, importChunks(l.T, s, backups[source].requests(l.T, tablebackup.Options{})...))
 			}
 			takeLock(l)
 			if possibleLosses.Load() > 0 {
 				l.T.Error("the restore has called OnPossibleLoss")
 			}
-			backup, _, err := s.Export(l.T.Context(), "")
-			if err != nil {
-				l.T.Fatal(err)
-			}
+			backup := &exportedTables{t: l.T}
+			backup.finish(s)
 			backups = append(backups, backup)
 			for _, count := range []int{12, 24} { // A split starts new epochs.
 				l.Split(count)
 				takeLock(l)
 			}
-			end = time.Now().Add(time.Second)
+			end = time.Now().Add(6 * time.Second) // The manual asks for 5 s between two restores.
 		})
 	}
+}
+
+// restoreEmptyCluster restores all of a backup that has no tables.
+func restoreEmptyCluster(t *testing.T, notes *Table[string]) error {
+	return importChunks(t, notes.service, new(exportedTables).requests(t, tablebackup.Options{})...)
 }
 
 func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
@@ -89,7 +90,7 @@ func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
 		l.Await(time.Second, "the hook for the old epoch", func() bool { return hookEpoch.Load() == before.Epoch })
 
 		err = node.Kit.Write(ctx, "k", func(context.Context, clusterkit.Ownership) error {
-			return node.App.service.Import(ctx, []byte(`{"format":3}`))
+			return restoreEmptyCluster(t, node.App)
 		})
 		if !errors.Is(err, clusterkit.ErrUnknown) {
 			t.Errorf("got %v for a Write during the restore, want ErrUnknown", err)
@@ -111,7 +112,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
 		t, ctx, notes := l.T, l.T.Context(), l.Running()[1].App
 		s := notes.service
-		if err := s.Import(ctx, []byte(`{"format":3}`)); err != nil {
+		if err := restoreEmptyCluster(t, notes); err != nil {
 			t.Fatal(err)
 		}
 		routes, err := s.DB().Router().Routes(ctx)

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"iter"
 	"sync/atomic"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
@@ -64,18 +64,14 @@ func TestWallClockTTL_PassesDuringAnOutage(t *testing.T) {
 }
 
 func TestWallClockTTL_PassesInABackup(t *testing.T) {
-	var chunks []json.RawMessage
+	var backup exportedTables
 	lab.Run(t, 1, true, declareExpiring, func(l *lab.Lab[*expiringTables]) {
 		t, ctx, a := l.T, l.T.Context(), l.Running()[1].App
 		must(t, a.locks.Set(ctx, "lock", 1))
 		must(t, a.tokens.Set(ctx, "short", 1))
 		must(t, a.tokens.Set(ctx, "long", 1, WithTTL(3*time.Hour)))
-		for cursor := ""; cursor != "" || len(chunks) == 0; {
-			chunk, next, err := a.tokens.service.Export(ctx, cursor)
-			must(t, err)
-			chunks = append(chunks, chunk)
-			cursor = next
-		}
+		backup.t = t
+		backup.finish(a.tokens.service)
 	})
 	lab.Run(t, 1, false, declareExpiring, func(l *lab.Lab[*expiringTables]) {
 		l.Stop(1)
@@ -83,9 +79,7 @@ func TestWallClockTTL_PassesInABackup(t *testing.T) {
 		l.Start(1)
 		l.Healthy()
 		t, a := l.T, l.Running()[1].App
-		for _, chunk := range chunks {
-			must(t, a.tokens.service.Import(t.Context(), chunk))
-		}
+		must(t, importChunks(t, a.tokens.service, backup.requests(t, tablebackup.Options{})...))
 		wantTimeLeft(t, a.tokens, "short", 0)
 		wantTimeLeft(t, a.tokens, "long", time.Hour)
 		wantTimeLeft(t, a.locks, "lock", time.Hour)

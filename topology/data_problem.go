@@ -25,6 +25,8 @@ const (
 	ProblemNoRoom DataProblemKind = "no_room"
 	// ProblemLowSpace means that a node is above [WatermarkHigh].
 	ProblemLowSpace DataProblemKind = "low_space"
+	// ProblemUnfinishedRestore means that a restore is running, or was interrupted. See Topology.Restore.
+	ProblemUnfinishedRestore DataProblemKind = "unfinished_restore"
 )
 
 // DataProblemKinds returns all kinds, the most severe first.
@@ -37,6 +39,7 @@ func DataProblemKinds() []DataProblemKind {
 		ProblemFallingBehind,
 		ProblemNoRoom,
 		ProblemLowSpace,
+		ProblemUnfinishedRestore,
 	}
 }
 
@@ -48,6 +51,8 @@ type DataProblem struct {
 	Node string `json:"node,omitempty"`
 	// Partitions lists the IDs of the partitions, in index order.
 	Partitions []string `json:"partitions"`
+	// Tables lists the tables of a ProblemUnfinishedRestore, which has no Partitions.
+	Tables []string `json:"tables,omitempty"`
 }
 
 // DataProblems returns the current problems, sorted by severity and then by node ID. It takes O(replicas) time.
@@ -86,6 +91,10 @@ func (t *Topology) DataProblems() []DataProblem {
 	for key, ids := range partitions {
 		problems = append(problems, DataProblem{Kind: key.kind, Node: key.node, Partitions: ids})
 	}
+	if t.Restore != nil {
+		problems = append(problems,
+			DataProblem{Kind: ProblemUnfinishedRestore, Partitions: []string{}, Tables: t.Restore.TableNames()})
+	}
 	kinds := DataProblemKinds()
 	slices.SortFunc(problems, func(a, b DataProblem) int {
 		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), cmp.Compare(a.Node, b.Node))
@@ -104,6 +113,10 @@ func (d DataProblem) String() string {
 		partitions += fmt.Sprintf(" and %d more", more)
 	}
 	switch d.Kind {
+	case ProblemUnfinishedRestore:
+		return fmt.Sprintf("a restore is unfinished, so its tables (%.200s) do not have the keys of the backup yet: "+
+			"if it was interrupted, run its command again, or run clusterkit restore --discard",
+			strings.Join(d.Tables, ", "))
 	case ProblemNoIntactReplica:
 		return "no in-sync replica of " + partitions + " is intact, so reads of damaged keys fail: " +
 			"start any node that is down, and delete no data; if this lasts, " +

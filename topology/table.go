@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -32,10 +33,17 @@ type Table struct {
 	Options TableOptions `json:"options,omitzero"`
 	// Created is the Raft index at which the table was recorded. It distinguishes tables that have had the same name.
 	Created uint64 `json:"created"`
-	// Restoring identifies the source of a restore that has begun to write the table and has not finished, or is "".
-	// The same restore may run again although the table has keys.
-	Restoring string `json:"restoring,omitempty"`
+	// Storage is the name under which the nodes store the keys of a restored table, and RestoredAt is the Raft index
+	// at which the last restore has published it. Both are zero if the table was never restored.
+	Storage    string `json:"storage,omitempty"`
+	RestoredAt uint64 `json:"restored_at,omitempty"`
+	// ClockOffset is added to the partition clocks that this table reports, so that they continue from the values in
+	// a backup. It never decreases.
+	ClockOffset time.Duration `json:"clock_offset,omitempty"`
 }
+
+// StorageName returns the name under which the nodes store the keys of the table.
+func (t *Table) StorageName() string { return cmp.Or(t.Storage, t.Name) }
 
 // TableOptions are the options of a table that the whole cluster shares. replica.Options documents the fields.
 type TableOptions struct {
@@ -57,9 +65,13 @@ type TableFormat struct {
 // DroppedTable records that a table was dropped. A partition that was offline at that time still has to delete
 // the keys, so the record remains when the name is used again.
 type DroppedTable struct {
+	// Name is a name in storage. The drop of a restored table has one record for that, and one for Table.Name.
 	Name string `json:"name"`
 	// Index is the Raft index of the drop.
 	Index uint64 `json:"index"`
+	// Successor, unless it is empty, means that the table still exists, and that a restore has replaced its keys by
+	// those with this name in storage.
+	Successor string `json:"successor,omitempty"`
 }
 
 // Table returns the table with the given name, or nil if there is none. It takes O(log n) time.
@@ -73,9 +85,11 @@ func (t *Topology) Table(name string) *Table {
 	return t.Tables[i]
 }
 
-// WasDropped reports whether DroppedTables has the name. A newer table may have that name too.
+// WasDropped reports whether a table with the name was dropped. A newer table may have that name too.
 func (t *Topology) WasDropped(table string) bool {
-	return slices.ContainsFunc(t.DroppedTables, func(dropped DroppedTable) bool { return dropped.Name == table })
+	return slices.ContainsFunc(t.DroppedTables, func(dropped DroppedTable) bool {
+		return dropped.Name == table && dropped.Successor == ""
+	})
 }
 
 // DeclaringNodes returns the sorted IDs of the nodes whose programs declare a table. A node that is down counts with

@@ -3,7 +3,6 @@ package topology
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm/opaque"
 )
@@ -93,6 +92,9 @@ type Topology struct {
 	Tables []*Table `json:"tables,omitempty"`
 	// DroppedTables has the last drop of each name, ordered by index. It keeps the newest MaxDroppedTables.
 	DroppedTables []DroppedTable `json:"dropped_tables,omitempty"`
+	// Restore is the unfinished restore of tables, or nil. PublishedRestore is the ID of the last finished one.
+	Restore          *Restore `json:"restore,omitempty"`
+	PublishedRestore string   `json:"published_restore,omitempty"`
 	// Offsets records where the fencing tokens continue after a restore.
 	Offsets Offsets `json:"offsets,omitzero"`
 
@@ -255,6 +257,4 @@ type Offsets struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Revision is the table revision at which Epoch starts. Later epochs start above it.
 	Revision uint64 `json:"revision"`
-	// Clock is added to the partition clocks that tables report.
-	Clock time.Duration `json:"clock"`
 }

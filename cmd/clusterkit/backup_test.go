@@ -15,12 +15,14 @@ import (
 	"testing"
 )
 
-// backupNode is a fake node with two metadata keys and two chunks. It records all writes.
+// backupNode is a fake node with one metadata key and two chunks. It records all writes.
 type backupNode struct {
 	addr       string
 	lacksStore atomic.Bool
-	mu         sync.Mutex
-	writes     []string
+	// isNew makes the node stand for a new cluster, which has no metadata.
+	isNew  atomic.Bool
+	mu     sync.Mutex
+	writes []string
 }
 
 func startBackupNode(t *testing.T) *backupNode {
@@ -49,7 +51,7 @@ func startBackupNode(t *testing.T) *backupNode {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.writes = append(n.writes, r.URL.Path+" "+key+string(chunk.Store)+string(chunk.Data))
-		case r.URL.Path == "/data" && key == "":
+		case r.URL.Path == "/data" && key == "" && !n.isNew.Load():
 			response = `{"keys":[{"key":"flag"}]}`
 		}
 		respondWith(http.StatusOK, "application/json", response)(w, r)
@@ -72,6 +74,7 @@ func (n *backupNode) wantWrites(t *testing.T, want ...string) {
 
 func (n *backupNode) restore(t *testing.T, content string) (code int, stderr string) {
 	t.Helper()
+	n.isNew.Store(true)
 	file := filepath.Join(t.TempDir(), "backup")
 	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 		t.Fatal(err)

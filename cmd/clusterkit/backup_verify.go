@@ -28,6 +28,8 @@ type backupDocument struct {
 	// Stores has the number of chunks of each of the application's own stores.
 	Stores map[string]int             `json:"stores"`
 	Tables []tablebackup.TableSummary `json:"tables"`
+	// Restoring has the tables whose restore was unfinished when the backup ended.
+	Restoring []string `json:"restoring,omitempty"`
 }
 
 // Run reads the whole file, and prints its description if it is intact.
@@ -49,6 +51,7 @@ func (c *verifyBackupCmd) Run(e *env) error {
 		ClusterID: backup.header.ClusterID, Created: backup.header.Created, SHA256: backup.checksum,
 		CustomDataKeys: len(backup.header.Data),
 		Stores:         backup.storeChunks, Tables: backup.tables.Tables(),
+		Restoring: backup.tables.Restoring,
 	}
 	if c.wantsJSON() {
 		return printJSON(e.stdout, document)
@@ -63,7 +66,16 @@ func (d *backupDocument) print(out io.Writer) error {
 	for _, store := range sortedKeys(d.Stores) {
 		safePrintf(out, "store        %s, %d chunks\n", store, d.Stores[store])
 	}
+	if len(d.Restoring) > 0 {
+		safePrintf(out, "%s\n", describeRestoring(d.Restoring))
+	}
 	return printBackupTables(out, d.Tables)
+}
+
+// describeRestoring warns of a backup that was made during an unfinished restore of the given tables.
+func describeRestoring(tables []string) string {
+	return fmt.Sprintf("The cluster had an unfinished restore of the tables %q. The backup has them as they were "+
+		"before that restore.", tables)
 }
 
 func printBackupTables(out io.Writer, tables []tablebackup.TableSummary) error {

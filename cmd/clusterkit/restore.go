@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -19,24 +20,32 @@ import (
 // restoreCmd loads a backup into a cluster.
 type restoreCmd struct {
 	batchClient
-	File string `arg:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
+	File string `arg:"" optional:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
 
 	Table     []string `sep:"none" placeholder:"NAME" help:"Restore only this table, and no settings or other data. May be repeated."`
 	As        string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
 	DryRun    bool     `help:"Make all checks and show what would be restored, but change nothing."`
-	Overwrite bool     `help:"Overwrite existing keys and custom data. Keys that are not in the backup stay."`
+	Overwrite bool     `help:"Replace tables that have keys, and overwrite custom data. The tables lose the keys that are not in the backup."`
+	Discard   bool     `help:"Give up an interrupted restore, and free its space. Takes no file."`
 }
 
 // Help implements kong.HelpProvider.
 func (*restoreCmd) Help() string {
 	return "The command verifies the whole backup, including its stores, tables and types, " +
-		"before it writes anything. It creates missing tables, and refuses to overwrite a key. " +
-		"It raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
-		"If it is interrupted, run the same command again."
+		"before it writes anything. It loads the tables in hiding, and then publishes them together. " +
+		"It creates missing tables, and refuses to replace one that has keys. Without --table, " +
+		"it raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
+		"If it is interrupted, run the same command again, or pass --discard."
 }
 
 // Run verifies the backup. It then restores the settings, the metadata and the application data.
 func (c *restoreCmd) Run(e *env) error {
+	if c.Discard {
+		return c.discard(e)
+	}
+	if c.File == "" {
+		return errors.New("the backup is missing: give its file, or - for standard input")
+	}
 	if c.File == "-" {
 		return c.restoreStream(e, e.stdin)
 	}
@@ -53,6 +62,19 @@ func (c *restoreCmd) Run(e *env) error {
 		return c.restoreStream(e, file)
 	}
 	return c.restore(e, file, file)
+}
+
+// discard gives up the unfinished restore.
+func (c *restoreCmd) discard(e *env) error {
+	if c.File != "" || len(c.Table) > 0 || c.As != "" || c.DryRun || c.Overwrite {
+		return errors.New("--discard gives up the one unfinished restore: give no file, and none of its flags")
+	}
+	var result operationResult
+	if err := c.apiClient.post(e.ctx, "backup/discard", struct{}{}, &result); err != nil {
+		return err
+	}
+	safePrintf(e.stdout, "Done (topology version %d). The cluster has no hidden tables any more.\n", result.Version)
+	return nil
 }
 
 // restoreStream copies r to a temporary file, because restore reads the backup several times.
@@ -85,14 +107,19 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 		return err
 	}
 	c.headerTimeout = importTimeout
-	r := restoration{restoreCmd: c, backup: backup, plan: plan}
-	if err := r.check(e, file); err != nil {
+	r := restoration{restoreCmd: c, backup: backup, plan: plan, equalKeys: make(map[string]bool)}
+	if restoring := backup.tables.Restoring; len(restoring) > 0 {
+		r.notes = append(r.notes, describeRestoring(restoring))
+	}
+	if err := r.check(e.ctx); err != nil {
 		return err
 	}
 	if c.DryRun {
 		safePrintf(e.stdout, "Dry run: nothing was changed. The command would restore %s.\n", r.describe())
 	} else {
-		if err := r.write(e, file); err != nil {
+		if err := r.write(e, file); hasErrorCode(err, "conflict") {
+			return err // It says what has got in the way. The same command would fail again.
+		} else if err != nil {
 			return fmt.Errorf("%w; the restore is incomplete: run the same command again", err)
 		}
 		safePrintf(e.stdout, "Done (topology version %d). Restored %s.\n", r.result.Version, r.describe())
@@ -110,6 +137,8 @@ type restoration struct {
 	plan   *tablebackup.Plan
 	// metadataKeys are the keys of the custom data, in the order of their writes.
 	metadataKeys []string
+	// equalKeys has those that already have the value of the backup. It is empty with --overwrite.
+	equalKeys map[string]bool
 	// result is that of the latest write.
 	result operationResult
 	// notes tell the operator what the cluster does not take from the backup.
@@ -129,9 +158,11 @@ func (r *restoration) describe() string {
 }
 
 // check asks the cluster whether it can take the backup. It writes nothing.
-func (r *restoration) check(e *env, file io.ReadSeeker) error {
-	ctx := e.ctx
-	if err := r.checkTables(e, file); err != nil {
+func (r *restoration) check(ctx context.Context) error {
+	if err := r.postTables(ctx, r.plan.Check()); err != nil {
+		return err
+	}
+	if err := r.noteUnfinished(ctx); err != nil {
 		return err
 	}
 	if err := r.compareOptions(ctx); err != nil || !r.isFull() {
@@ -145,20 +176,22 @@ func (r *restoration) check(e *env, file io.ReadSeeker) error {
 	return r.checkMetadata(ctx)
 }
 
-// checkTables checks the formats, and that the restore overwrites no key. That takes one request if all tables are
-// empty, and otherwise another pass over the file.
-func (r *restoration) checkTables(e *env, file io.ReadSeeker) error {
-	if err := r.postTables(e.ctx, r.plan.Begin(true)); !hasErrorCode(err, "conflict") {
+// noteUnfinished adds a note if the cluster has an unfinished restore. The node has checked that it is the same one.
+func (r *restoration) noteUnfinished(ctx context.Context) error {
+	if len(r.plan.Tables) == 0 {
+		return nil
+	}
+	var stats struct {
+		Problems []topology.DataProblem `json:"data_problems"`
+	}
+	if err := r.get(ctx, "partitions/stats", nil, &stats); err != nil {
 		return err
 	}
-	err := r.forEachChunk(e, file, "checked", func(ctx context.Context, chunk backupfile.Chunk) error {
-		return r.postConverted(ctx, chunk, r.plan.CheckKeys)
-	})
-	if err != nil {
-		return err
+	for _, problem := range stats.Problems {
+		if problem.Kind == topology.ProblemUnfinishedRestore {
+			r.notes = append(r.notes, "An earlier run of this restore was unfinished. A new run takes its place.")
+		}
 	}
-	r.plan.AllowOtherKeys()
-	r.notes = append(r.notes, "Some tables have keys that are not in the backup. Those keys stay.")
 	return nil
 }
 
@@ -205,6 +238,7 @@ func (r *restoration) checkMetadata(ctx context.Context) (err error) {
 			return fmt.Errorf("the custom data %q has another value in this cluster: pass --overwrite to replace it, "+
 				"or restore only tables with --table", entry.Key)
 		}
+		r.equalKeys[entry.Key] = true
 	}
 	return nil
 }
@@ -219,23 +253,27 @@ func (r *restoration) postTables(ctx context.Context, request *tablebackup.Chunk
 
 func (r *restoration) write(e *env, file io.ReadSeeker) error {
 	if r.isFull() {
-		if err := r.writeHeader(e.ctx); err != nil {
+		if err := r.writeSettings(e.ctx); err != nil {
 			return err
 		}
 	}
-	if err := r.postTables(e.ctx, r.plan.Begin(false)); err != nil {
+	// From here on, the cluster shows that the restore is unfinished.
+	if err := r.postTables(e.ctx, r.plan.Begin()); err != nil {
 		return err
 	}
-	if err := r.forEachChunk(e, file, "restored", r.writeChunk); err != nil {
+	for _, key := range r.metadataKeys {
+		if err := r.writeMetadata(e.ctx, key); err != nil {
+			return fmt.Errorf("key %q: %w", key, err)
+		}
+	}
+	if err := r.writeChunks(e, file); err != nil {
 		return err
 	}
-	return r.postTables(e.ctx, r.plan.Finish())
+	return r.postTables(e.ctx, r.plan.Publish())
 }
 
-// forEachChunk reads the verified file again. The verb describes the progress.
-func (r *restoration) forEachChunk(
-	e *env, file io.ReadSeeker, verb string, handle func(context.Context, backupfile.Chunk) error,
-) error {
+// writeChunks reads the verified file again, and sends its chunks.
+func (r *restoration) writeChunks(e *env, file io.ReadSeeker) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -244,9 +282,9 @@ func (r *restoration) forEachChunk(
 	var done int64
 	_, checksum, err := backupfile.Read(file, func(chunk backupfile.Chunk) error {
 		total := max(r.backup.bytes, 1)
-		progress.update("%s %s of %s (%d%%)", verb, formatBytes(done), formatBytes(total), 100*done/total)
+		progress.update("restored %s of %s (%d%%)", formatBytes(done), formatBytes(total), 100*done/total)
 		done += int64(len(chunk.Data))
-		return cmp.Or(handle(e.ctx, chunk), e.ctx.Err())
+		return cmp.Or(r.writeChunk(e.ctx, chunk), e.ctx.Err())
 	})
 	if err != nil {
 		return err
@@ -257,8 +295,8 @@ func (r *restoration) forEachChunk(
 	return nil
 }
 
-// writeHeader raises the fencing tokens, and restores the settings and the custom data.
-func (r *restoration) writeHeader(ctx context.Context) error {
+// writeSettings raises the fencing tokens, and restores the settings.
+func (r *restoration) writeSettings(ctx context.Context) error {
 	header := r.backup.header
 	var begun struct {
 		operationResult
@@ -271,25 +309,38 @@ func (r *restoration) writeHeader(ctx context.Context) error {
 	for _, note := range describeKeptSettings(begun.Settings.Settings(), header.Settings.Settings()) {
 		r.notes = append(r.notes, note+` Use "clusterkit settings" to change it.`)
 	}
-	for _, key := range r.metadataKeys {
-		if err := r.retry(ctx, func() error { return r.setValue(ctx, key, header.Data[key], &r.result) }); err != nil {
-			return fmt.Errorf("key %q: %w", key, err)
-		}
-	}
 	return nil
+}
+
+// writeMetadata restores one key of the custom data. Without --overwrite, it only creates the key, so that it keeps
+// a value that an application has set since the check.
+func (r *restoration) writeMetadata(ctx context.Context, key string) error {
+	if r.equalKeys[key] {
+		return nil
+	}
+	query := url.Values{"key": {key}}
+	if !r.Overwrite {
+		query.Set("if_version", "0")
+	}
+	err := r.retry(ctx, func() error {
+		u := r.Addr.base.JoinPath("data")
+		u.RawQuery = query.Encode()
+		return r.postBytes(ctx, u, "application/octet-stream", r.backup.header.Data[key], &r.result)
+	})
+	if !hasErrorCode(err, "conflict") {
+		return err
+	}
+	// An attempt whose response was lost may have created the key.
+	if checkErr := r.checkMetadata(ctx); checkErr != nil || r.equalKeys[key] {
+		return checkErr
+	}
+	return err
 }
 
 func (r *restoration) writeChunk(ctx context.Context, chunk backupfile.Chunk) error {
 	if chunk.Store != topology.TableStore && r.isFull() {
 		return r.post(ctx, "backup", chunk, &r.result)
 	}
-	return r.postConverted(ctx, chunk, r.plan.Convert)
-}
-
-// postConverted sends the request that convert derives from a chunk of tables. It ignores other chunks.
-func (r *restoration) postConverted(
-	ctx context.Context, chunk backupfile.Chunk, convert func(*tablebackup.Chunk) (*tablebackup.Chunk, int64, error),
-) error {
 	if chunk.Store != topology.TableStore {
 		return nil
 	}
@@ -297,7 +348,7 @@ func (r *restoration) postConverted(
 	if err != nil {
 		return err
 	}
-	request, keys, err := convert(exported)
+	request, keys, err := r.plan.Convert(exported)
 	if err != nil || keys == 0 {
 		return err
 	}
@@ -344,11 +395,4 @@ func planMetadata(header backupfile.Header, existing keyListing) ([]string, erro
 			len(sizes), total, topology.MaxDataKeys, topology.MaxDataBytes)
 	}
 	return keys, nil
-}
-
-// setValue writes one metadata key.
-func (c *restoreCmd) setValue(ctx context.Context, key string, value []byte, result *operationResult) error {
-	u := c.Addr.base.JoinPath("data")
-	u.RawQuery = url.Values{"key": {key}}.Encode()
-	return c.postBytes(ctx, u, "application/octet-stream", value, result)
 }

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -109,7 +113,7 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	run(exitOK, `"created": "2`, "verify-backup", file, "--json")
 	store("new")
 
-	restore(exitFailed, `keys of the backup, such as "k"`, "")
+	restore(exitFailed, `"files" already has keys`, "")
 	restore(exitFailed, "--overwrite", "--dry-run")
 	restore(exitFailed, `no table "missing"`, "--table missing")
 	restore(exitFailed, "exactly one", "--as copy")
@@ -126,7 +130,14 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 		t.Error("a restore under another name has raised the epochs")
 	}
 	n.must(errors.Join(n.files.Delete(n.ctx, "k"), n.files.Set(n.ctx, "newer than the backup", nil)))
-	restore(exitOK, "Those keys stay", "--table files")
+	restore(exitFailed, `"files" already has keys`, "--table files")
+	restore(exitOK, "Done", "--table files --overwrite")
+	if _, err := n.files.Get(n.ctx, "newer than the backup"); !errors.Is(err, replica.ErrNotFound) {
+		t.Errorf("got %v for a key of the replaced table, want ErrNotFound", err)
+	}
+	if n.kit.Snapshot().Offsets.Epoch != 0 {
+		t.Error("the restore of one table has raised the epochs")
+	}
 	wantStored("new old new")
 	store("new")
 	run(exitOK, "", "table", "alter", "files", "--ttl=1h", "--addr", n.addr)
@@ -137,6 +148,67 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	restore(exitFailed, `the custom data "k" has another value`, "")
 	restore(exitOK, "Done", "--overwrite")
 	wantStored("old old old")
+}
+
+// startRestoreProxy returns the address of a proxy for a node. It calls before with the body of each request, and
+// refuses the request if the result is false.
+func startRestoreProxy(t *testing.T, addr string, before func(body string) bool) string {
+	return startBalancer(t, addr, func(w http.ResponseWriter, r *http.Request) bool {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if before(string(body)) {
+			return false
+		}
+		respondWith(http.StatusInternalServerError, "application/json",
+			`{"error":{"code":"internal","message":"interrupted"}}`)(w, r)
+		return true
+	})
+}
+
+func TestRestore_ShowsAnInterruptionAndKeepsConcurrentChanges(t *testing.T) {
+	t.Parallel()
+	n := startTableNode(t)
+	tokenFile := filepath.Join(n.dataDir, localauth.TokenFile)
+	run := func(addr string, wantCode int, want string, args ...string) string {
+		t.Helper()
+		code, stdout, stderr := runCLI(n.ctx, append(args, "--addr", addr, "--token-file", tokenFile)...)
+		if code != wantCode || !strings.Contains(stdout+stderr, want) {
+			t.Fatalf("%q: got exit %d and %q, want exit %d and %q", args, code, stdout+stderr, wantCode, want)
+		}
+		return stdout
+	}
+	backUp := func() string {
+		file := filepath.Join(t.TempDir(), "backup")
+		n.must(os.WriteFile(file, []byte(run(n.addr, exitOK, "", "backup")), 0o600))
+		return file
+	}
+	n.must(errors.Join(n.files.Set(n.ctx, "k", nil), n.kit.SetCustomData(n.ctx, "k", []byte("old"))))
+	file := backUp()
+	n.must(errors.Join(n.files.Delete(n.ctx, "k"), n.kit.DeleteCustomData(n.ctx, "k")))
+
+	interrupting := startRestoreProxy(t, n.addr, func(body string) bool { return !strings.Contains(body, `"publish"`) })
+	run(interrupting, exitFailed, "incomplete", "restore", file, "--table", "files")
+	run(n.addr, exitOK, "a restore is unfinished", "status")
+	run(n.addr, exitOK, "unfinished", "table", "describe", "files")
+	run(n.addr, exitOK, "unfinished", "restore", file, "--table", "files", "--dry-run")
+	run(n.addr, exitFailed, "--discard", "restore", file)
+	_, verified, _ := runCLI(n.ctx, "verify-backup", backUp())
+	wantContains(t, "the output of verify-backup", verified, "unfinished restore")
+	run(n.addr, exitOK, "Done", "restore", "--discard")
+	if _, err := n.files.Get(n.ctx, "k"); !errors.Is(err, replica.ErrNotFound) || n.kit.Snapshot().Restore != nil {
+		t.Errorf("Get returns %v after the discard, and the restore is %+v", err, n.kit.Snapshot().Restore)
+	}
+
+	racing := startRestoreProxy(t, n.addr, func(body string) bool {
+		return !strings.Contains(body, `"begin"`) || n.kit.SetCustomData(n.ctx, "k", []byte("new")) == nil
+	})
+	run(racing, exitFailed, "has another value", "restore", file)
+	if got, _ := n.kit.GetCustomData("k"); string(got) != "new" {
+		t.Errorf("the custom data is %q, want the value that was set during the restore", got)
+	}
+	run(n.addr, exitOK, "Done", "restore", file, "--overwrite")
+	_, err := n.files.Get(n.ctx, "k")
+	n.must(err)
 }
 
 // interruptingWriter calls interrupt before its first write.

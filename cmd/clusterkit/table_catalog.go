@@ -65,6 +65,9 @@ func printTableDescription(out io.Writer, table api.TableDescription) error {
 	safePrintf(w, "primary-only\t%t\n", table.PrimaryOnly)
 	safePrintf(w, "keys\t%s\n", formatCount(table.Keys))
 	safePrintf(w, "size\t%s\n", formatBytes(table.Bytes))
+	if table.Restoring {
+		safePrintf(w, "restore\tunfinished; the table does not have the keys of the backup yet\n")
+	}
 	safePrintf(w, "declared by\t%s\n", cmp.Or(strings.Join(table.DeclaredBy, ", "), "no node"))
 	if len(table.Type) == 0 {
 		safePrintf(w, "type\tunknown until a node that declares the table starts\n")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"strings"
 
@@ -37,8 +38,11 @@ func (s slowTypist) Read(p []byte) (int, error) {
 func checkDrop(n *tableNode) {
 	const name = "../old"
 	create := func() {
-		format := n.kit.Snapshot().Table("users").Format
-		n.must(tablehost.Of(n.kit).Operate(n.ctx, fsm.CreateTable{Name: name, Format: format}))
+		format := n.kit.Snapshot().Table("team/notes.v1").Format // No node has to convert such values.
+		host, id := tablehost.Of(n.kit), fmt.Sprint(n.kit.Snapshot().Version)
+		begin := fsm.BeginRestore{ID: id, Source: id, Tables: []topology.Table{{Name: name, Format: format}}}
+		n.must(host.Operate(n.ctx, begin, fsm.SealRestore{ID: id, Node: host.ID()}))
+		n.must(host.Operate(n.ctx, fsm.PublishRestore{ID: id, SealedAt: n.kit.Snapshot().Restore.SealedAt}))
 	}
 	drop := func(terminal io.Reader) error {
 		parser, err := newParser(io.Discard, io.Discard)
@@ -54,8 +58,8 @@ func checkDrop(n *tableNode) {
 
 	create()
 	n.run(exitOK, "no node", "list")
-	n.run(exitOK, "Stored", "put "+name+` ann {"name":"Ann"}`)
-	n.run(exitOK, `"name": "Ann"`, "get "+name+" ann")
+	n.run(exitOK, "Stored", "put "+name+" ann Ann")
+	n.run(exitOK, "Ann", "get "+name+" ann")
 	replace := func() {
 		n.run(exitOK, "Done", "drop --yes "+name)
 		create()

@@ -29,20 +29,22 @@ type testUser struct {
 
 // tableNode is a real node with a table of each kind of value.
 type tableNode struct {
-	t     *testing.T
-	ctx   context.Context
-	addr  string
-	kit   *clusterkit.ClusterKit
-	users *replica.Table[testUser]
-	notes *replica.Table[string]
-	files *replica.Table[[]byte]
+	dataDir string
+	t       *testing.T
+	ctx     context.Context
+	addr    string
+	kit     *clusterkit.ClusterKit
+	users   *replica.Table[testUser]
+	notes   *replica.Table[string]
+	files   *replica.Table[[]byte]
 }
 
 func startTableNode(t *testing.T) *tableNode {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	n := &tableNode{t: t, ctx: ctx}
+	n := &tableNode{t: t, ctx: ctx, dataDir: t.TempDir()}
 	options := clusterkit.Options{NodeID: "node-1", Config: &clusterkit.Config{PartitionCount: 4, ReplicationFactor: 1}}
+	options.DataDir = n.dataDir
 	ck := startNode(t, options, func(ck *clusterkit.ClusterKit) {
 		tableOptions := replica.Options{Timeout: 30 * time.Second}
 		n.users = replica.New[testUser](ck, "users", tableOptions)

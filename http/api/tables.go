@@ -34,6 +34,8 @@ type TableStats struct {
 	PrimaryOnly bool `json:"primary_only"`
 	// WallClockTTL reports whether TTLs are wall-clock deadlines.
 	WallClockTTL bool `json:"wall_clock_ttl"`
+	// Restoring means that an unfinished restore is to replace the table. The figures are those of the current table.
+	Restoring bool `json:"restoring,omitempty"`
 	// Keys and Bytes are estimates that count each key once, not once per replica. Bytes is the size of the
 	// keys and the encoded values before compression.
 	Keys  int64 `json:"keys"`

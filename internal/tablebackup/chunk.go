@@ -23,9 +23,10 @@ const Version = 3
 type Chunk struct {
 	Format int `json:"format"`
 	// Revision and Clock are the highest that the chunk's partitions had issued, for any key of any table.
+	// Clock does not include topology.Table.ClockOffset.
 	Revision uint64        `json:"revision,omitempty"`
 	Clock    time.Duration `json:"clock,omitempty"`
-	// Catalog may be nil. In a restore, the node records its tables before it writes the parts.
+	// Catalog is nil, except in the first and the last chunk of an export.
 	Catalog *Catalog `json:"catalog,omitempty"`
 	Parts   []Part   `json:"parts,omitempty"`
 	// Restore is zero in an export.
@@ -37,6 +38,8 @@ type Catalog struct {
 	Tables []topology.Table `json:"tables"`
 	// Dropped has the tables that were dropped during the export.
 	Dropped []topology.DroppedTable `json:"dropped,omitempty"`
+	// Restoring has the tables of an unfinished restore. The backup lacks the keys that this restore would publish.
+	Restoring []string `json:"restoring,omitempty"`
 }
 
 // Snapshot identifies the state of all tables in one partition.
@@ -63,18 +66,32 @@ type Part struct {
 	Entries []byte `json:"entries,omitempty"`
 }
 
+// Step is the purpose of a request of a restore. Each request may be repeated.
+type Step string
+
+// The steps, in their order.
+const (
+	// StepCheck returns the error that StepBegin would return, and changes nothing.
+	StepCheck Step = "check"
+	// StepBegin creates the hidden tables.
+	StepBegin Step = "begin"
+	// StepWrite writes Chunk.Parts to the hidden tables.
+	StepWrite Step = "write"
+	// StepPublish makes the hidden tables visible. All requests of StepWrite must have succeeded.
+	StepPublish Step = "publish"
+)
+
 // Restore has the instructions of "clusterkit restore" for one chunk.
 type Restore struct {
-	// Targets maps each restored table to an ID of its source, for topology.Table.Restoring.
-	// Each must be empty or already have that ID, unless Overwrite is set.
-	Targets   map[string]string `json:"targets,omitempty"`
-	Overwrite bool              `json:"overwrite,omitempty"`
-	// KeepTokens leaves the epochs, revisions and clocks of the cluster alone. A renamed table has new keys.
-	KeepTokens bool `json:"keep_tokens,omitempty"`
-	// DryRun makes the node only check the chunk. None of its keys may exist, unless their table has that ID.
-	DryRun bool `json:"dry_run,omitempty"`
-	// Finish means that all keys of the Targets are written.
-	Finish bool `json:"finish,omitempty"`
+	Step Step `json:"step,omitempty"`
+	// ID, Source and Overwrite are as in topology.Restore.
+	ID        string `json:"id,omitempty"`
+	Source    string `json:"source,omitempty"`
+	Overwrite bool   `json:"overwrite,omitempty"`
+	// Tables has the restored tables under their new names, for StepCheck and StepBegin.
+	Tables []TableSummary `json:"tables,omitempty"`
+	// RaisesTokens means that the restore is that of a whole cluster, which starts new epochs.
+	RaisesTokens bool `json:"raises_tokens,omitempty"`
 	// BackupTime is when the export began, or zero. In a table with WallClockTTL, Entry.Remaining counts from it.
 	BackupTime time.Time `json:"backup_time,omitzero"`
 }

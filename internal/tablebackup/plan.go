@@ -2,6 +2,9 @@ package tablebackup
 
 import (
 	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,7 +13,7 @@ import (
 
 // Options select what a restore writes.
 type Options struct {
-	// BackupID identifies the backup in at most 64 printable bytes.
+	// BackupID identifies the backup.
 	BackupID string
 	// BackupTime and Overwrite are as in Restore.
 	BackupTime time.Time
@@ -21,15 +24,18 @@ type Options struct {
 	As string
 }
 
-// Plan produces the requests of a restore: Begin, then Convert for each chunk of the export, and then Finish.
+// Plan produces the requests of one run of a restore: Begin, then Convert for each chunk of the export, and then
+// Publish.
 type Plan struct {
 	// Tables are the restored tables, with their new names.
 	Tables []TableSummary
 
 	summary *Summary
 	options Options
-	// newNames is indexed by the names in the backup. targets is Restore.Targets.
-	newNames, targets map[string]string
+	// newNames is indexed by the names in the backup.
+	newNames map[string]string
+	// id is Restore.ID.
+	id string
 }
 
 // Plan returns the plan of a restore. It returns an error if the options name a table that the backup lacks.
@@ -42,7 +48,7 @@ func (s *Summary) Plan(options Options) (*Plan, error) {
 			return nil, fmt.Errorf(`the backup has no table %q: "clusterkit verify-backup" lists its tables`, name)
 		}
 	}
-	p := &Plan{summary: s, options: options, newNames: make(map[string]string), targets: make(map[string]string)}
+	p := &Plan{summary: s, options: options, newNames: make(map[string]string), id: rand.Text()}
 	for _, table := range s.Tables() {
 		source := table.Name
 		if len(options.Tables) > 0 && !slices.Contains(options.Tables, source) {
@@ -51,23 +57,26 @@ func (s *Summary) Plan(options Options) (*Plan, error) {
 		table.Name = cmp.Or(options.As, source)
 		p.Tables = append(p.Tables, table)
 		p.newNames[source] = table.Name
-		p.targets[table.Name] = options.BackupID + "/" + source
 	}
 	return p, nil
 }
 
-func (p *Plan) renames() bool { return p.options.As != "" && p.options.As != p.options.Tables[0] }
+// Check returns the request that checks whether the cluster can take the tables.
+func (p *Plan) Check() *Chunk {
+	request := p.Begin()
+	request.Restore.Step = StepCheck
+	return request
+}
 
-// Begin returns the request that checks the tables. Unless dryRun is set, it also records them, and raises the
-// revisions above those of the backup.
-func (p *Plan) Begin(dryRun bool) *Chunk {
-	catalog := &Catalog{}
-	for _, table := range p.Tables {
-		catalog.Tables = append(catalog.Tables, table.Table)
-	}
+// Begin returns the request that makes the same checks, and creates the hidden tables.
+func (p *Plan) Begin() *Chunk {
+	source := sha256.Sum256(fmt.Appendf(nil, "%q %q", p.options.BackupID, p.newNames)) // fmt sorts the map.
 	return &Chunk{
-		Format: Version, Revision: p.summary.revision, Clock: p.summary.clock, Catalog: catalog,
-		Restore: Restore{Targets: p.targets, Overwrite: p.options.Overwrite, DryRun: dryRun, KeepTokens: p.renames()},
+		Format: Version, Revision: p.summary.revision, Clock: p.summary.clock,
+		Restore: Restore{
+			Step: StepBegin, ID: p.id, Source: hex.EncodeToString(source[:]), Overwrite: p.options.Overwrite,
+			Tables: p.Tables, RaisesTokens: len(p.options.Tables) == 0,
+		},
 	}
 }
 
@@ -90,23 +99,12 @@ func (p *Plan) Convert(exported *Chunk) (request *Chunk, keys int64, err error) 
 		}
 	}
 	return &Chunk{
-		Format: Version, Revision: p.summary.revision, Clock: p.summary.clock, Parts: []Part{{Entries: packer.Bytes()}},
-		Restore: Restore{BackupTime: p.options.BackupTime, KeepTokens: p.renames()},
+		Format: Version, Parts: []Part{{Entries: packer.Bytes()}},
+		Restore: Restore{Step: StepWrite, ID: p.id, BackupTime: p.options.BackupTime},
 	}, keys, nil
 }
 
-// CheckKeys is like Convert, but the request only checks that none of the keys exists.
-func (p *Plan) CheckKeys(exported *Chunk) (request *Chunk, keys int64, err error) {
-	if request, keys, err = p.Convert(exported); err == nil {
-		request.Restore = Restore{Targets: p.targets, DryRun: true}
-	}
-	return request, keys, err
-}
-
-// AllowOtherKeys makes Begin accept tables that are not empty. Call it when all requests of CheckKeys have succeeded.
-func (p *Plan) AllowOtherKeys() { p.options.Overwrite = true }
-
-// Finish returns the request that completes the restore. After it, the same restore needs Options.Overwrite.
-func (p *Plan) Finish() *Chunk {
-	return &Chunk{Format: Version, Restore: Restore{Targets: p.targets, Finish: true}}
+// Publish returns the request that completes the restore.
+func (p *Plan) Publish() *Chunk {
+	return &Chunk{Format: Version, Restore: Restore{Step: StepPublish, ID: p.id}}
 }

@@ -27,6 +27,9 @@ type TableSummary struct {
 // Summary describes an export. Its memory does not depend on the number of keys. Call Add for all chunks in order,
 // and only then the other methods. It is not safe for concurrent use.
 type Summary struct {
+	// Restoring is the Catalog.Restoring at the end of the export.
+	Restoring []string
+
 	revision uint64
 	clock    time.Duration
 	tables   map[string]topology.Table
@@ -54,6 +57,7 @@ func (s *Summary) Add(chunk *Chunk) error {
 	s.revision = max(s.revision, chunk.Revision)
 	s.clock = max(s.clock, chunk.Clock)
 	if catalog := chunk.Catalog; catalog != nil {
+		s.Restoring = catalog.Restoring
 		for _, dropped := range catalog.Dropped {
 			s.droppedAt[dropped.Name] = dropped.Index
 			delete(s.tables, dropped.Name)

@@ -18,7 +18,7 @@ func ListTables(t *topology.Topology) []api.TableStats {
 	}
 	tables := make([]api.TableStats, len(t.Tables))
 	for i, table := range t.Tables {
-		tables[i] = summarize(table, declaredBy[table.Name])
+		tables[i] = summarize(t, table, declaredBy[table.Name])
 	}
 	return tables
 }
@@ -31,7 +31,7 @@ func DescribeTable(t *topology.Topology, name string) (api.TableDescription, err
 		return api.TableDescription{}, MissingTable(t, name)
 	}
 	description := api.TableDescription{
-		TableStats:  summarize(table, t.DeclaringNodes(name)),
+		TableStats:  summarize(t, table, t.DeclaringNodes(name)),
 		Type:        make(map[string]string),
 		Differences: make(map[string][]string),
 		Unreachable: []api.MissingNode{},
@@ -40,7 +40,7 @@ func DescribeTable(t *topology.Topology, name string) (api.TableDescription, err
 	return description, nil
 }
 
-func summarize(table *topology.Table, declaredBy []string) api.TableStats {
+func summarize(t *topology.Topology, table *topology.Table, declaredBy []string) api.TableStats {
 	return api.TableStats{
 		Name:         table.Name,
 		Created:      table.Created,
@@ -48,12 +48,16 @@ func summarize(table *topology.Table, declaredBy []string) api.TableStats {
 		TTLSeconds:   table.Options.TTL.Seconds(),
 		PrimaryOnly:  table.Options.PrimaryOnly,
 		WallClockTTL: table.Options.WallClockTTL,
+		Restoring:    t.Restore.Table(table.Name) != nil,
 		DeclaredBy:   append([]string{}, declaredBy...),
 	}
 }
 
 // MissingTable returns topology.ErrNotFound for a name that is not in the catalog of t.
 func MissingTable(t *topology.Topology, name string) error {
+	if t.Restore.Table(name) != nil {
+		return fmt.Errorf("%w: the restore of the table %q is unfinished", topology.ErrNotFound, name)
+	}
 	if t.WasDropped(name) {
 		return fmt.Errorf("%w: the table %q was dropped", topology.ErrNotFound, name)
 	}

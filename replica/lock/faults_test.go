@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
@@ -162,13 +164,15 @@ func TestToken_IncreasesThroughFailoverSplitAndRestore(t *testing.T) {
 	var (
 		name   string
 		held   *Held
-		backup []json.RawMessage
+		backup []*tablebackup.Chunk
 	)
 	run(t, 3, func(t *testing.T, c testCluster) {
 		name = c.nameOn(3)
 		held = c.take(c.on(2), name)
 		for cursor := ""; cursor != "" || backup == nil; {
-			chunk, next, err := c.on(1).node.Service().Export(c.ctx, cursor)
+			data, next, err := c.on(1).node.Service().Export(c.ctx, cursor)
+			c.expect(err, nil)
+			chunk, err := tablebackup.Parse(data)
 			c.expect(err, nil)
 			backup = append(backup, chunk)
 			cursor = next
@@ -185,9 +189,7 @@ func TestToken_IncreasesThroughFailoverSplitAndRestore(t *testing.T) {
 		held = c.succeed(held, c.enqueue(c.on(1), name), time.Second)
 	})
 	run(t, 1, func(t *testing.T, c testCluster) {
-		for _, chunk := range backup {
-			c.expect(c.on(1).node.Service().Import(c.ctx, chunk), nil)
-		}
+		c.restore(backup)
 		_, err := c.on(1).queues.Get(c.ctx, name)
 		c.expect(err, nil)
 		time.Sleep(DefaultTTL)
@@ -195,6 +197,26 @@ func TestToken_IncreasesThroughFailoverSplitAndRestore(t *testing.T) {
 			t.Errorf("token %d follows token %d", token, held.Token())
 		}
 	})
+}
+
+// restore sends the requests of "clusterkit restore".
+func (c testCluster) restore(backup []*tablebackup.Chunk) {
+	summary := tablebackup.NewSummary()
+	for _, chunk := range backup {
+		c.expect(summary.Add(chunk), nil)
+	}
+	plan, err := summary.Plan(tablebackup.Options{})
+	c.expect(err, nil)
+	requests := []*tablebackup.Chunk{plan.Begin()}
+	for _, chunk := range backup {
+		request, _, err := plan.Convert(chunk)
+		c.expect(err, nil)
+		requests = append(requests, request)
+	}
+	for _, request := range append(requests, plan.Publish()) {
+		data, err := json.Marshal(request)
+		c.expect(errors.Join(err, c.on(1).node.Service().Import(c.ctx, data)), nil)
+	}
 }
 
 func TestLock_HasOneHolderUnderNetworkFaults(t *testing.T) {

@@ -103,7 +103,8 @@ func TestCatalog_DropsOnlyUndeclaredTables(t *testing.T) {
 	c.want(OutcomeChanged, DropTable{Name: "users", Created: created})
 
 	c.want(OutcomeNotFound, DropTable{Name: "users"})
-	c.want(OutcomeChanged, CreateTable{Name: "users", Format: usersTable("json", "").Format})
+	c.want(OutcomeChanged, c.start("a", usersTable("json", "")))
+	c.want(OutcomeChanged, c.start("a"))
 	c.want(OutcomeConflict, DropTable{Name: "users", Created: created})
 }
 
@@ -112,11 +113,11 @@ func TestCatalog_RefusesInvalidCommands(t *testing.T) {
 	c := newCatalogCluster(t)
 	users := usersTable("cbor", "")
 	c.want(OutcomeInvalid, c.start("a", users, users))
-	c.want(OutcomeInvalid, CreateTable{Name: "\x01internal"})
+	c.want(OutcomeInvalid, BeginRestore{ID: "r", Source: "s", Tables: []topology.Table{{Name: "\x01internal"}}})
 	c.want(OutcomeNotFound, AlterTable{Name: "users"})
 	c.want(OutcomeChanged, c.start("a", users))
 	c.want(OutcomeInvalid, AlterTable{Name: "users", TTL: new(-time.Second)})
-	c.want(OutcomeInvalid, CreateTable{Name: "users", Format: usersTable("json", "").Format})
+	c.want(OutcomeInvalid, beginRestore("r", "json"))
 	var many []TableDeclaration
 	for i := range topology.MaxTables {
 		many = append(many, TableDeclaration{Name: fmt.Sprintf("%05d", i)})
@@ -137,7 +138,10 @@ func TestCatalog_NeverRegistersProgramsThatConflict(t *testing.T) {
 			case 0:
 				c.apply(DropTable{Name: "users"})
 			case 1:
-				c.apply(CreateTable{Name: "users", Format: users.Format})
+				restore := beginRestore(fmt.Sprint(c.topo.Version), users.Format.Codec)
+				c.apply(restore)
+				c.apply(SealRestore{ID: restore.ID, Node: id})
+				c.apply(PublishRestore{ID: restore.ID, SealedAt: c.topo.Version})
 			case 2:
 				c.apply(c.start(id))
 				delete(programs, id)

@@ -149,10 +149,13 @@ var commandsByKind = map[string]Command{
 	"report_damage":         ReportDamage{},
 	"mark_falling_behind":   MarkFallingBehind{},
 	"mark_lagging":          MarkLagging{},
-	"create_table":          CreateTable{},
 	"alter_table":           AlterTable{},
 	"drop_table":            DropTable{},
-	"finish_restore":        FinishRestore{},
+	"begin_restore":         BeginRestore{},
+	"seal_restore":          SealRestore{},
+	"unseal_restore":        UnsealRestore{},
+	"publish_restore":       PublishRestore{},
+	"discard_restore":       DiscardRestore{},
 }
 
 // kindsByType is the inverse of commandsByKind.

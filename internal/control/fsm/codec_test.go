@@ -65,7 +65,7 @@ func sampleCommands() []Command {
 		ReportImpairment{Node: "node-1", Incarnation: 2, Impairment: topology.ImpairmentDiskFull},
 		RaiseClusterVersion{To: 3},
 		RaiseTokens{Revision: 9},
-		RaiseOffsets{Revision: 9, Clock: time.Hour},
+		RaiseOffsets{Revision: 9},
 		RebuildTables{Node: "node-1", UUID: "u", Incarnation: 2, Responders: map[string]uint64{"node-2": 1}},
 		MarkMismatch{Partition: 1, Epoch: 2, Mismatch: true},
 		ReportSpace{Node: "node-1", Incarnation: 2, CapacityBytes: 1000, PartitionBytes: map[int]int64{1: 10}},
@@ -74,9 +74,14 @@ func sampleCommands() []Command {
 		ReportDamage{Node: "node-1", Incarnation: 2, Damaged: map[int]bool{0: true, 1: false}},
 		MarkFallingBehind{Partition: 1, Epoch: 2, Node: "node-1", Session: 4, FallingBehind: true},
 		MarkLagging{Partition: 1, Epoch: 2, Node: "node-1", LogSession: 4, Transient: true},
-		CreateTable{Name: "users", Format: usersTable("cbor", "").Format, Options: topology.TableOptions{TTL: 1}},
 		AlterTable{Name: "users", TTL: new(time.Hour), PrimaryOnly: new(false), ResetFormat: true},
-		FinishRestore{Tables: map[string]string{"users": "backup/users"}},
+		BeginRestore{ID: "r", Source: "s", Overwrite: true, Revision: 9, RaisesTokens: true, Tables: []topology.Table{
+			{Name: "users", Format: usersTable("cbor", "").Format, ClockOffset: time.Hour},
+		}},
+		SealRestore{ID: "r", Node: "node-1"},
+		UnsealRestore{ID: "r"},
+		PublishRestore{ID: "r", SealedAt: 7},
+		DiscardRestore{ID: "r"},
 		DropTable{Name: "users", Created: 3},
 	}
 }

@@ -23,32 +23,13 @@ import (
 //   - The codec of a table never changes.
 //   - A declaration only adds positions to a recorded format. It changes no recorded option.
 
-const (
-	maxTableNameBytes = 128
-	maxRestoringBytes = 256
-)
+const maxTableNameBytes = 128
 
 // TableDeclaration is a table of a registering node.
 type TableDeclaration struct {
 	Name    string
 	Format  topology.TableFormat  `json:",omitzero"`
 	Options topology.TableOptions `json:",omitzero"`
-}
-
-// CreateTable records a table for a restore. If the table exists, it must be able to read values in Format. It then
-// gains the fields of Format, and keeps its options.
-type CreateTable struct {
-	Name    string
-	Format  topology.TableFormat  `json:",omitzero"`
-	Options topology.TableOptions `json:",omitzero"`
-	// Restoring, unless it is empty, sets Table.Restoring. It has at most 256 printable bytes.
-	Restoring string `json:",omitempty"`
-}
-
-// FinishRestore clears Table.Restoring. It fails if a table is missing, or has the ID of another restore.
-type FinishRestore struct {
-	// Tables maps the name of each table to its CreateTable.Restoring.
-	Tables map[string]string
 }
 
 // AlterTable changes the options of a table that are not nil.
@@ -90,7 +71,7 @@ func (c RegisterNode) CheckTables(t *topology.Topology) error {
 		}
 		errs = append(errs, table.check(t))
 	}
-	return errors.Join(append(errs, CheckTableCount(total))...)
+	return errors.Join(append(errs, checkTableCount(total))...)
 }
 
 // DeclaredNames returns the value of Node.Tables for a registration with the given tables.
@@ -135,8 +116,8 @@ func validateTable(name string, options topology.TableOptions) error {
 	return nil
 }
 
-// CheckTableCount returns an error if a catalog cannot have that many tables.
-func CheckTableCount(count int) error {
+// checkTableCount returns an error if a catalog cannot have that many tables.
+func checkTableCount(count int) error {
 	if count > topology.MaxTables {
 		return fmt.Errorf("the cluster would have %d tables, and the limit is %d: drop some", count, topology.MaxTables)
 	}
@@ -151,7 +132,7 @@ func (d *draft) recordDeclarations(declarations []TableDeclaration) {
 }
 
 // recordTable creates a record, or adds the new positions of a compatible format.
-func (d *draft) recordTable(name string, format topology.TableFormat, options topology.TableOptions) Outcome {
+func (d *draft) recordTable(name string, format topology.TableFormat, options topology.TableOptions) {
 	table := topology.Table{Name: name, Format: format, FormatID: formatID(format), Options: options, Created: d.index}
 	old := d.next.Table(name)
 	if old != nil {
@@ -161,11 +142,9 @@ func (d *draft) recordTable(name string, format topology.TableFormat, options to
 	maps.Copy(kinds, format.Kinds)
 	maps.Copy(kinds, table.Format.Kinds)
 	table.Format.Kinds = kinds
-	if old != nil && isSameFormat(old.Format, table.Format) {
-		return unchanged("the table is already recorded")
+	if old == nil || !isSameFormat(old.Format, table.Format) {
+		d.putTable(&table)
 	}
-	d.putTable(&table)
-	return changed()
 }
 
 func isSameFormat(a, b topology.TableFormat) bool {
@@ -189,66 +168,6 @@ func (d *draft) putTable(table *topology.Table) {
 	} else {
 		d.next.Tables = slices.Insert(d.next.Tables, i, table)
 	}
-}
-
-// Check returns an error unless the command would succeed in a bootstrapped cluster.
-func (c CreateTable) Check(t *topology.Topology) error {
-	if err := validateTable(c.Name, c.Options); err != nil {
-		return err
-	}
-	if !textcheck.IsPrintable(c.Restoring, maxRestoringBytes) {
-		return fmt.Errorf("the ID of the restore is invalid: use at most %d printable bytes", maxRestoringBytes)
-	}
-	recorded := t.Table(c.Name)
-	if recorded == nil {
-		return CheckTableCount(len(t.Tables) + 1)
-	}
-	if err := c.Format.CheckReader(recorded.Format); err != nil {
-		return fmt.Errorf("the backup has another type or codec for table %q: %w: restore it under another name",
-			c.Name, err)
-	}
-	return nil
-}
-
-func (c CreateTable) apply(d *draft) Outcome {
-	if !d.next.Bootstrapped() {
-		return conflict(reasonNotBootstrapped)
-	}
-	if err := c.Check(&d.next); err != nil {
-		return invalid(err.Error())
-	}
-	outcome := d.recordTable(c.Name, c.Format, c.Options)
-	if c.Restoring != "" && d.setRestoring(c.Name, c.Restoring) {
-		return changed()
-	}
-	return outcome
-}
-
-func (c FinishRestore) apply(d *draft) Outcome {
-	names := slices.Sorted(maps.Keys(c.Tables))
-	for _, name := range names {
-		if table := d.next.Table(name); table == nil || (table.Restoring != "" && table.Restoring != c.Tables[name]) {
-			return conflict(fmt.Sprintf("a drop or another restore has changed table %.130q: restore it again", name))
-		}
-	}
-	outcome := unchanged("the restore is already finished")
-	for _, name := range names {
-		if d.setRestoring(name, "") {
-			outcome = changed()
-		}
-	}
-	return outcome
-}
-
-// setRestoring sets Table.Restoring of an existing table, and reports whether that has changed it.
-func (d *draft) setRestoring(name, source string) bool {
-	table := *d.next.Table(name)
-	if table.Restoring == source {
-		return false
-	}
-	table.Restoring = source
-	d.putTable(&table)
-	return true
 }
 
 func (c AlterTable) apply(d *draft) Outcome {
@@ -295,11 +214,18 @@ func (c DropTable) apply(d *draft) Outcome {
 	if len(d.next.Tables) == 0 {
 		d.next.Tables = nil // Match a decoded snapshot.
 	}
-	hasName := func(earlier topology.DroppedTable) bool { return earlier.Name == c.Name }
-	dropped := slices.DeleteFunc(slices.Clone(d.next.DroppedTables), hasName)
-	dropped = append(dropped, topology.DroppedTable{Name: c.Name, Index: d.index})
-	d.next.DroppedTables = dropped[max(len(dropped)-topology.MaxDroppedTables, 0):]
+	d.recordDrop(topology.DroppedTable{Name: c.Name, Index: d.index})
+	if table.Storage != "" {
+		d.recordDrop(topology.DroppedTable{Name: table.Storage, Index: d.index})
+	}
 	return changed()
+}
+
+// recordDrop makes the primaries delete the keys that have a name in storage.
+func (d *draft) recordDrop(drop topology.DroppedTable) {
+	hasName := func(earlier topology.DroppedTable) bool { return earlier.Name == drop.Name }
+	dropped := append(slices.DeleteFunc(slices.Clone(d.next.DroppedTables), hasName), drop)
+	d.next.DroppedTables = dropped[max(len(dropped)-topology.MaxDroppedTables, 0):]
 }
 
 // checkCatalog verifies that the catalog is sorted and valid, and that it has every declared table.
@@ -321,6 +247,7 @@ func checkCatalog(t *topology.Topology, report reportFunc) {
 			report("the drop of table %.130q is out of order, or newer than the topology", dropped.Name)
 		}
 	}
+	checkRestore(t, report)
 	isMissing := func(name string) bool { return t.Table(name) == nil }
 	for _, n := range t.Nodes {
 		if n != nil && slices.ContainsFunc(n.Tables, isMissing) {

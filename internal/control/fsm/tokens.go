@@ -46,8 +46,8 @@ func RevisionRange(offsets topology.Offsets, epoch uint64) (first, size uint64) 
 	return offsets.Revision + (recoveries*epochsPerRecovery+ordinary)*size, size
 }
 
-// RaiseTokens starts a restore. It raises the epochs and revisions of all partitions to the time in Entry.At, and in
-// any case above their current values. The primaries keep their roles. A split in progress is aborted.
+// RaiseTokens starts the restore of a whole cluster. It raises the epochs and revisions of all partitions to the time
+// in Entry.At, and in any case above their current values. The primaries keep their roles. It aborts a split.
 type RaiseTokens struct {
 	// Revision is the highest revision in the backup, or 0 if it is unknown. It matters only if the clock is behind it.
 	Revision uint64
@@ -70,10 +70,7 @@ func (c RaiseTokens) apply(d *draft) Outcome {
 		// The clock does not bound what the source has issued since the backup. Skip as much as a recovery does.
 		revision = c.Revision + epochsPerRecovery*restoredRevisionsPerEpoch
 	}
-	nextEpoch := offsets.Epoch + 1
-	for _, p := range d.next.Partitions {
-		nextEpoch = max(nextEpoch, p.Epoch+1)
-	}
+	nextEpoch := firstUnusedEpoch(&d.next)
 	firstUnused, _ := RevisionRange(offsets, nextEpoch)
 	offsets.Revision = max(revision, firstUnused)
 	offsets.Epoch = max(offsets.Revision/uint64(time.Microsecond), nextEpoch)
@@ -88,24 +85,29 @@ func (c RaiseTokens) apply(d *draft) Outcome {
 	return changed()
 }
 
-// RaiseOffsets raises Topology.Offsets to at least the given values. It starts no epoch.
+// firstUnusedEpoch returns an epoch above those of all partitions.
+func firstUnusedEpoch(t *topology.Topology) uint64 {
+	epoch := t.Offsets.Epoch
+	for _, p := range t.Partitions {
+		epoch = max(epoch, p.Epoch)
+	}
+	return epoch + 1
+}
+
+// RaiseOffsets raises Topology.Offsets.Revision to at least the given value. It starts no epoch.
 type RaiseOffsets struct {
 	Revision uint64
-	Clock    time.Duration
 }
 
 func (c RaiseOffsets) apply(d *draft) Outcome {
-	offsets := d.next.Offsets
 	switch {
 	case !d.next.Bootstrapped():
 		return conflict(reasonNotBootstrapped)
 	case c.Revision > maxRevisionOffset:
 		return invalid(reasonRevisionRange)
-	case c.Revision <= offsets.Revision && c.Clock <= offsets.Clock:
-		return unchanged("the offsets are already that high")
+	case c.Revision <= d.next.Offsets.Revision:
+		return unchanged("the offset is already that high")
 	}
-	offsets.Revision = max(offsets.Revision, c.Revision)
-	offsets.Clock = max(offsets.Clock, c.Clock)
-	d.next.Offsets = offsets
+	d.next.Offsets.Revision = c.Revision
 	return changed()
 }

@@ -282,7 +282,7 @@ func (w *world) restoreTable(backup []*tablebackup.Chunk, name string) error {
 	}
 	plan, err := summary.Plan(tablebackup.Options{BackupID: w.now().String(), Tables: []string{name}})
 	w.must("plan the restore", err)
-	requests := []*tablebackup.Chunk{plan.Begin(false)}
+	requests := []*tablebackup.Chunk{plan.Begin()}
 	for _, chunk := range backup {
 		request, keys, err := plan.Convert(chunk)
 		w.must("convert a chunk", err)
@@ -291,7 +291,7 @@ func (w *world) restoreTable(backup []*tablebackup.Chunk, name string) error {
 		}
 	}
 	node := w.anyNode()
-	for _, request := range append(requests, plan.Finish()) {
+	for _, request := range append(requests, plan.Publish()) {
 		body := map[string]any{"store": "replica", "data": request}
 		if err := w.request(node, http.MethodPost, "/backup", body, new(any)); err != nil {
 			return err

@@ -3,20 +3,21 @@
 // An export reads a snapshot of one partition after another. Each primary holds its snapshot, and the cursor holds
 // all other state, so any node can continue an export.
 //
-// A restore writes the entries as ordinary writes, so the target may have any number of partitions. The entries
-// get new revisions. Applications use revisions as fencing tokens, so the restore first raises the revisions and
-// the clocks of all partitions above those of the chunk.
+// A restore writes the entries to hidden tables as ordinary writes, so the target may have any number of partitions.
+// It then publishes all of them in one commit. Package fsm describes the states of a restore.
 package backup
 
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -30,8 +31,6 @@ const (
 	// chunkFillTime is the time after which a chunk gets no further page. Thousands of almost empty partitions
 	// would otherwise take longer than the client waits.
 	chunkFillTime = 2 * time.Second
-	// maxRestoredRevision leaves room for the revisions that follow a restore.
-	maxRestoredRevision = 1 << 63
 )
 
 // Host is what a Manager needs from its node.
@@ -82,8 +81,13 @@ func (m *Manager) catalog(ctx context.Context, w *walk) (*tablebackup.Catalog, e
 	}
 	t := m.host.Topology()
 	w.Version = t.Version
-	catalog := &tablebackup.Catalog{}
+	catalog := &tablebackup.Catalog{Restoring: t.Restore.TableNames()}
 	for _, table := range t.Tables {
+		if table.RestoredAt > w.FirstVersion {
+			// The partitions so far have the old keys, and the others the restored ones.
+			return nil, fmt.Errorf("%w: a restore has replaced table %q during the backup: make the backup again",
+				topology.ErrConflict, table.Name)
+		}
 		catalog.Tables = append(catalog.Tables, *table)
 	}
 	for _, dropped := range t.DroppedTables {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
@@ -19,126 +18,123 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Import restores a chunk, and may be repeated. It checks the whole chunk before it writes anything.
+// overwriteAdvice ends the error of a restore that would replace keys without permission.
+const overwriteAdvice = "pass --overwrite to replace all its keys, or restore under another name with --table and --as"
+
+// Import performs one step of a restore, and may be repeated. It checks the whole chunk before it writes anything.
 // The error is ErrInvalid if the chunk is malformed or has another format than a table, and topology.ErrConflict if it
-// would overwrite data without permission.
+// would overwrite data without permission, or does not belong to the unfinished restore.
 func (m *Manager) Import(ctx context.Context, data json.RawMessage) error {
 	if c := access.FromContext(ctx); c != nil && !c.CanWrite(access.Any, "") {
 		return tableerr.FromStatus(protocol.StatusDenied, c.Denial("restore a backup, which changes all tables"))
 	}
+	// No role covers the hidden tables, so the node writes them on its own behalf.
+	ctx = access.NewContext(ctx, nil)
 	chunk, err := tablebackup.Parse(data)
 	if err != nil {
 		return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 	}
-	if chunk.Restore.Finish {
-		return m.host.Operate(ctx, fsm.FinishRestore{Tables: chunk.Restore.Targets})
+	switch chunk.Restore.Step {
+	case tablebackup.StepCheck, tablebackup.StepBegin:
+		return m.begin(ctx, chunk)
+	case tablebackup.StepWrite:
+		return m.write(ctx, chunk)
+	case tablebackup.StepPublish:
+		return m.publish(ctx, chunk.Restore.ID)
 	}
+	return fmt.Errorf(`%w: the chunk is not a request of a restore: restore tables with "clusterkit restore"`,
+		tableerr.ErrInvalid)
+}
+
+// begin checks the tables of a restore against those of the cluster. For StepBegin, it then creates the hidden tables.
+func (m *Manager) begin(ctx context.Context, chunk *tablebackup.Chunk) error {
+	if err := m.syncWithPrimaries(ctx); err != nil {
+		return err
+	}
+	t, restore := m.host.Topology(), chunk.Restore
+	command := fsm.BeginRestore{
+		ID: restore.ID, Source: restore.Source, Overwrite: restore.Overwrite, RaisesTokens: restore.RaisesTokens,
+		Revision: chunk.Revision,
+	}
+	for _, table := range restore.Tables {
+		// Nothing needs to replace a table that is empty in the backup. It may be in use, as a table of locks is.
+		if table.Keys == 0 && !restore.Overwrite && t.Table(table.Name) != nil {
+			continue
+		}
+		// A key may have been in any partition of the source, so all partitions continue from the highest clock.
+		table.ClockOffset += chunk.Clock
+		command.Tables = append(command.Tables, table.Table)
+	}
+	if err := command.Check(t); errors.Is(err, topology.ErrInvalid) {
+		return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
+	} else if err != nil {
+		return err
+	}
+	// This check only saves the operator from loading in vain. The one that counts is in sealAndPublish.
+	for _, table := range command.Tables {
+		if restore.Overwrite || t.Table(table.Name) == nil {
+			continue
+		}
+		hasKeys, err := m.hasKeys(ctx, table.Name, chunkTimeout)
+		if err != nil {
+			return fmt.Errorf("check whether table %q is empty: %w", table.Name, err)
+		}
+		if hasKeys {
+			return fsm.OutcomeConflict.Errorf("table %q already has keys: %s", table.Name, overwriteAdvice)
+		}
+	}
+	if restore.Step == tablebackup.StepCheck {
+		return nil
+	}
+	return m.host.Operate(ctx, command)
+}
+
+// topologyWithRestore returns a topology whose unfinished restore has the ID, or topology.ErrConflict.
+func (m *Manager) topologyWithRestore(ctx context.Context, id string) (*topology.Topology, error) {
+	if t := m.host.Topology(); t.Restore != nil && t.Restore.ID == id {
+		return t, nil
+	}
+	// Another node may have begun the restore.
+	if err := m.syncWithPrimaries(ctx); err != nil {
+		return nil, err
+	}
+	if t := m.host.Topology(); t.Restore != nil && t.Restore.ID == id {
+		return t, nil
+	}
+	return nil, fsm.OutcomeConflict.Errorf("the restore was discarded, or another run of it has begun")
+}
+
+// write stores the entries of a chunk in the hidden tables.
+func (m *Manager) write(ctx context.Context, chunk *tablebackup.Chunk) error {
 	mutations, err := mutationsOf(chunk)
 	if err != nil {
 		return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 	}
-	creations, err := m.planTables(ctx, chunk)
+	t, err := m.topologyWithRestore(ctx, chunk.Restore.ID)
 	if err != nil {
 		return err
 	}
-	if chunk.Restore.DryRun {
-		return m.checkAbsent(ctx, mutations, chunk.Restore.Targets)
-	}
-
-	for _, create := range creations {
-		if err := m.host.Operate(ctx, create); err != nil {
-			return fmt.Errorf("record table %q: %w", create.Name, err)
-		}
-	}
-	if err := m.raiseOffsets(ctx, chunk); err != nil {
-		return fmt.Errorf("raise the revisions above those of the backup: %w", err)
-	}
-	return m.writeInSteps(ctx, m.applyDeadlines(mutations, chunk.Restore.BackupTime))
-}
-
-// planTables checks the tables of a chunk against those of the cluster, and returns the commands that record them.
-func (m *Manager) planTables(ctx context.Context, chunk *tablebackup.Chunk) ([]fsm.CreateTable, error) {
-	if chunk.Catalog == nil {
-		return nil, nil
-	}
-	if err := m.syncWithPrimaries(ctx); err != nil {
-		return nil, err
-	}
-	t := m.host.Topology()
-	var creations []fsm.CreateTable
-	var occupied []string
-	total := len(t.Tables)
-	for _, table := range chunk.Catalog.Tables {
-		recorded := t.Table(table.Name)
-		source := chunk.Restore.Targets[table.Name]
-		create := fsm.CreateTable{Name: table.Name, Format: table.Format, Options: table.Options, Restoring: source}
-		if err := create.Check(t); err != nil {
-			return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
-		}
-		creations = append(creations, create)
-		if recorded == nil {
-			total++
-			continue
-		}
-		if source == "" || recorded.Restoring == source || chunk.Restore.Overwrite {
-			continue
-		}
-		hasKeys, err := m.hasKeys(ctx, table.Name)
-		if err != nil {
-			return nil, fmt.Errorf("check whether table %q is empty: %w", table.Name, err)
-		}
-		if hasKeys {
-			occupied = append(occupied, table.Name)
-		}
-	}
-	if err := fsm.CheckTableCount(total); err != nil {
-		return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
-	}
-	if len(occupied) > 0 {
-		return nil, fmt.Errorf("%w: the tables %q are not empty: stop their writers", topology.ErrConflict, occupied)
-	}
-	return creations, nil
-}
-
-// checkAbsent returns topology.ErrConflict if one of the keys exists. It skips the tables that the same restore has
-// begun to write.
-func (m *Manager) checkAbsent(ctx context.Context, mutations []protocol.Mutation, targets map[string]string) error {
-	t := m.host.Topology()
-	keysByTable := make(map[string][]protocol.Key)
 	for i := range mutations {
-		key := mutations[i].Key
-		if table := t.Table(key.Table); table != nil && table.Restoring != targets[key.Table] {
-			keysByTable[key.Table] = append(keysByTable[key.Table], key)
+		mutation := &mutations[i]
+		hidden := t.Restore.Table(mutation.Key.Table)
+		if hidden == nil {
+			return fmt.Errorf("%w: the restore has no table %.130q", tableerr.ErrInvalid, mutation.Key.Table)
 		}
+		// An existing table keeps its options.
+		if cmp.Or(t.Table(hidden.Name), &hidden.Table).Options.WallClockTTL {
+			setDeadline(mutation, chunk.Restore.BackupTime)
+		}
+		mutation.Key.Table = hidden.Storage
 	}
-	for table, keys := range keysByTable {
-		var existing atomic.Pointer[string]
-		readCtx, cancel := context.WithTimeout(ctx, chunkTimeout)
-		batch := router.NewBatch(m.router)
-		batch.ReadKeys(readCtx, keys, func(name string, _ *protocol.Record) { existing.Store(&name) })
-		cancel()
-		if name := existing.Load(); name != nil {
-			return fsm.OutcomeConflict.Errorf("table %q already has keys of the backup, such as %.100q: "+
-				"pass --overwrite, or restore under another name with --table and --as", table, *name)
-		}
-		if err := batch.Err(); err != nil {
-			return err
-		}
-	}
-	return nil
+	now := time.Now().UnixNano()
+	hasExpired := func(m protocol.Mutation) bool { return m.Deadline != 0 && m.Deadline <= now }
+	return m.writeInSteps(ctx, slices.DeleteFunc(mutations, hasExpired))
 }
 
-// hasKeys reports whether any partition has a key of the table.
-func (m *Manager) hasKeys(ctx context.Context, table string) (bool, error) {
-	for _, shard := range router.ShardsOf(router.RoutesOf(m.host.Topology()), "") {
-		request := protocol.Request{Op: protocol.OpScan, Range: protocol.Range{Table: table, Limit: 1, KeysOnly: true}}
-		page, err := m.send(ctx, shard, &request)
-		if errors.Is(err, tableerr.ErrSplit) {
-			return m.hasKeys(ctx, table)
-		}
-		if err != nil || len(page.Records) > 0 {
-			return err == nil, err
-		}
+// hasKeys reports whether any partition has a key of the table. The timeout applies to each partition.
+func (m *Manager) hasKeys(ctx context.Context, table string, timeout time.Duration) (bool, error) {
+	for _, err := range m.router.Scan(ctx, protocol.Range{Table: table, Limit: 1, KeysOnly: true}, timeout) {
+		return err == nil, err
 	}
 	return false, nil
 }
@@ -152,21 +148,11 @@ func (m *Manager) send(ctx context.Context, shard router.Shard, request *protoco
 	return response, cmp.Or(err, tableerr.FromResponse(&response))
 }
 
-// applyDeadlines gives a wall-clock deadline to each expiring key of a table with WallClockTTL. It removes the keys
-// whose deadlines have passed, so that no watch reports them.
-func (m *Manager) applyDeadlines(mutations []protocol.Mutation, backupTime time.Time) []protocol.Mutation {
-	t := m.host.Topology()
-	for i := range mutations {
-		mutation := &mutations[i]
-		if mutation.Remaining == 0 || mutation.Deadline != 0 || backupTime.IsZero() {
-			continue
-		}
-		if table := t.Table(mutation.Key.Table); table != nil && table.Options.WallClockTTL {
-			mutation.Deadline = max(backupTime.Add(mutation.Remaining).UnixNano(), 1)
-		}
+// setDeadline gives a wall-clock deadline to a key whose TTL has run on the partition's clock.
+func setDeadline(mutation *protocol.Mutation, backupTime time.Time) {
+	if mutation.Remaining != 0 && mutation.Deadline == 0 && !backupTime.IsZero() {
+		mutation.Deadline = max(backupTime.Add(mutation.Remaining).UnixNano(), 1)
 	}
-	now := time.Now().UnixNano()
-	return slices.DeleteFunc(mutations, func(m protocol.Mutation) bool { return m.Deadline != 0 && m.Deadline <= now })
 }
 
 // writeInSteps writes the mutations of a chunk. With many partitions, almost every key is a write of its own.
@@ -190,13 +176,6 @@ func (m *Manager) writeInSteps(ctx context.Context, mutations []protocol.Mutatio
 
 // mutationsOf returns the writes of a chunk, or an error if a primary would refuse one.
 func mutationsOf(chunk *tablebackup.Chunk) ([]protocol.Mutation, error) {
-	if chunk.Revision > maxRestoredRevision || chunk.Clock > protocol.MaxTTL {
-		return nil, errors.New("the chunk's revision or clock is out of range: restore another copy")
-	}
-	repeats := slices.ContainsFunc(chunk.Parts, func(part tablebackup.Part) bool { return part.Repeats })
-	if repeats || (chunk.Catalog != nil && len(chunk.Catalog.Dropped) > 0) {
-		return nil, errors.New(`the chunk replaces keys of earlier chunks: restore this backup with "clusterkit restore"`)
-	}
 	var mutations []protocol.Mutation
 	for _, part := range chunk.Parts {
 		err := tablebackup.Unpack(part.Entries, func(e tablebackup.Entry) {
@@ -228,37 +207,6 @@ func validateMutations(mutations []protocol.Mutation) error {
 		seen[key] = true
 	}
 	return nil
-}
-
-// raiseOffsets makes all partitions issue revisions and clocks above those of a chunk. The offsets apply to all
-// partitions, because a key may have been in any partition of the source.
-func (m *Manager) raiseOffsets(ctx context.Context, chunk *tablebackup.Chunk) error {
-	if chunk.Restore.KeepTokens {
-		return m.syncWithPrimaries(ctx)
-	}
-	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
-	defer cancel()
-	current := m.host.Topology().Offsets
-	var commands []fsm.Command
-	beginsRestore := len(chunk.Restore.Targets) > 0
-	if beginsRestore || current.Epoch == 0 || current.Revision < chunk.Revision {
-		commands = append(commands, fsm.RaiseTokens{Revision: chunk.Revision})
-	}
-	if current.Clock < chunk.Clock {
-		commands = append(commands, fsm.RaiseOffsets{Clock: chunk.Clock.Truncate(time.Second) + time.Second})
-	}
-	if len(commands) > 0 {
-		if err := m.host.Operate(ctx, commands...); err != nil {
-			return err
-		}
-	}
-	// If another node has raised the clock first, this node may not have applied that yet.
-	for t := m.host.Topology(); t.Offsets.Clock < chunk.Clock; t = m.host.Topology() {
-		if err := m.host.WaitVersion(ctx, t.Version+1); err != nil {
-			return err
-		}
-	}
-	return m.syncWithPrimaries(ctx)
 }
 
 // syncWithPrimaries returns when every primary has applied the topology that this node has, and this node has applied

@@ -89,6 +89,9 @@ type dropSet struct {
 	// byName has the Raft index of the last drop of each name, and of its protocol.SuspectTable.
 	byName map[string]uint64
 	newest uint64
+	// successors maps the name of each table that a restore has replaced to that of the new one, and predecessors is
+	// the inverse. Both also have the suspects tables.
+	successors, predecessors map[string]string
 }
 
 // dropsAfter returns the drops with a higher Raft index, oldest first.
@@ -98,11 +101,22 @@ func dropsAfter(t *topology.Topology, index uint64) []topology.DroppedTable {
 }
 
 func newDropSet(t *topology.Topology) dropSet {
-	index := dropSet{byName: make(map[string]uint64, 2*len(t.DroppedTables))}
+	index := dropSet{
+		byName:     make(map[string]uint64, 2*len(t.DroppedTables)),
+		successors: make(map[string]string), predecessors: make(map[string]string),
+	}
+	link := func(predecessor, successor string) {
+		index.successors[predecessor] = successor
+		index.predecessors[successor] = predecessor
+	}
 	for _, drop := range t.DroppedTables {
 		index.byName[drop.Name] = drop.Index
 		index.byName[protocol.SuspectTable(drop.Name)] = drop.Index
 		index.newest = drop.Index
+		if drop.Successor != "" {
+			link(drop.Name, drop.Successor)
+			link(protocol.SuspectTable(drop.Name), protocol.SuspectTable(drop.Successor))
+		}
 	}
 	return index
 }
@@ -118,6 +132,20 @@ func (d dropSet) findAfter(request *protocol.Request, index uint64) string {
 		}
 	}
 	return ""
+}
+
+// needsClear reports whether a replica that has cleared the drops up to a Raft index lacks a clear that must precede
+// the request: that of one of its tables, or that of a table which one of them has replaced.
+func (d dropSet) needsClear(request *protocol.Request, cleared uint64) bool {
+	if cleared >= d.newest {
+		return false
+	}
+	for table := range request.Tables {
+		if max(d.byName[table], d.byName[d.predecessors[table]]) > cleared {
+			return true
+		}
+	}
+	return false
 }
 
 // HasDroppedKeys reports whether t has a drop of the table that the local replica of a partition has not applied.
@@ -156,13 +184,21 @@ func (e *Engine) applyDrops() {
 // requireTables fails an operation if one of its tables was dropped after Request.CatalogVersion.
 func (e *Engine) requireTables(op *Operation) bool {
 	table := e.drops.findAfter(&op.Request, op.Request.CatalogVersion)
-	if table != "" {
+	switch {
+	case table == "":
+		return true
+	case e.drops.successors[table] != "":
+		e.fail(op, protocol.StatusRedirect, "a restore has replaced the table")
+	default:
 		e.fail(op, protocol.StatusTableDropped, describeDrop(table))
 	}
-	return table == ""
+	return false
 }
 
 func describeDrop(table string) string {
+	if table < " " { // The name of a restored table in storage means nothing to the caller.
+		return "the call or the watch began before the drop of its table"
+	}
 	return fmt.Sprintf("the call or the watch began before the drop of table %q", table)
 }
 
@@ -198,7 +234,7 @@ func (o *overlay) removeTable(table string) {
 func (e *Engine) awaitClear(op *Operation) bool {
 	p := op.partition
 	exportsDropped := op.Request.Op == protocol.OpExport && p.applied.clearedDrop < e.drops.newest
-	if !exportsDropped && e.drops.findAfter(&op.Request, p.applied.clearedDrop) == "" {
+	if !exportsDropped && !e.drops.needsClear(&op.Request, p.applied.clearedDrop) {
 		return false
 	}
 	switch {

@@ -131,6 +131,8 @@ type Engine struct {
 	hash                   ring.Hash
 	offsets                topology.Offsets
 	drops                  dropSet
+	// sealed is the result of sealedTables for the topology.
+	sealed map[string]bool
 	// neededOffset is the highest Offsets.Revision that a primary has asked for.
 	neededOffset uint64
 	layout       layout

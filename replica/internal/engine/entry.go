@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"time"
 
@@ -72,7 +73,7 @@ func (b *entryBuilder) add(kind changeKind, key []byte) {
 // The caller may pass a zero old without having read it. The sweep then removes the old index entry.
 func (b *entryBuilder) put(key []byte, old record, m *protocol.Mutation) {
 	b.removeFromIndex(key, old)
-	next := b.newRecord(b.revision, m)
+	next := b.newRecord(cmp.Or(m.RestoredRevision, b.revision), m)
 	if next.deadline != 0 {
 		b.add(changePut, expiryKey(key, next.deadline))
 		b.data = wire.AppendInt(b.data, 0)

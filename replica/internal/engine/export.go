@@ -36,7 +36,7 @@ func (e *Engine) startExport(op *Operation) {
 	}
 	op.Export = &Export{layout: e.layout, partition: p.index, now: e.clocks(p.primary.clock)}
 	op.Response.Revision = e.lastRevision(p.primary)
-	op.Response.Clock = p.primary.clock + e.offsets.Clock
+	op.Response.Clock = p.primary.clock
 	e.complete(op)
 }
 

@@ -41,7 +41,7 @@ func (e *Engine) setRecords(op *Operation, records []record, readIndex uint64, c
 // setReadPosition puts the index and the partition's clock at the time of a read into the response.
 func (e *Engine) setReadPosition(op *Operation, readIndex uint64, clock time.Duration) {
 	op.Response.ReadIndex = readIndex
-	op.Response.Clock = clock + e.offsets.Clock
+	op.Response.Clock = clock
 }
 
 // finishRead responds with committed records.
@@ -144,7 +144,7 @@ func (e *Engine) hasReached(p *partition, position replog.Position) bool {
 
 func (e *Engine) startStaleRead(op *Operation) {
 	p := op.partition
-	hasDroppedKeys := e.drops.findAfter(&op.Request, p.applied.clearedDrop) != ""
+	hasDroppedKeys := e.drops.needsClear(&op.Request, p.applied.clearedDrop)
 	if hasDroppedKeys || !e.hasReached(p, op.Request.After) {
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" is behind")
 		return

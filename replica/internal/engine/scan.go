@@ -47,8 +47,10 @@ func (r *namedRecord) size() int { return len(r.name) + len(r.value) }
 
 func (e *Engine) startScan(op *Operation) {
 	p := op.partition
-	if op.PrimaryOnly && !op.awaitedWrites && p.applied.Index < p.lastIndex() {
+	needsAllWrites := op.PrimaryOnly || e.sealed[op.Request.Range.Table]
+	if needsAllWrites && !op.awaitedWrites && p.applied.Index < p.lastIndex() {
 		// The scan reads only applied entries, and must include the writes that the primary has acknowledged early.
+		// A restore must also see those that are not acknowledged yet.
 		op.awaitedWrites = true
 		e.await(op, operationRetrying, p.lastIndex())
 		return

@@ -178,6 +178,7 @@ func (e *Engine) applyTopology(t *topology.Topology) {
 	previous := e.topology
 	e.topology = t
 	e.offsets = t.Offsets
+	e.sealed = sealedTables(t)
 	e.effects.StateChanged = true
 	e.updatePeers()
 

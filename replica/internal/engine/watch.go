@@ -242,9 +242,15 @@ func (e *Engine) startChanges(op *Operation) {
 		op.watch.after = op.Request.After
 	}
 	clearedAt := p.history.clearedAt[op.Request.Range.Table]
+	publishedAt := e.drops.publishedAt(p, op.Request.Range.Table)
 	if op.watch.after == protocol.RecentPosition() {
 		op.watch.after = p.recentPosition()
 		op.watch.advance(clearedAt)
+		op.watch.advance(publishedAt)
+	}
+	if op.watch.after.Index < publishedAt.Index {
+		e.fail(op, protocol.StatusCompacted, "a restore has replaced the table since the position of the watch")
+		return
 	}
 	// After a loss of data, a watch of the new table may precede a repeated clear. Its position is not in the log then.
 	hasChanges := p.hasChangesAfter(op.Request.Range.Table, op.watch.after)

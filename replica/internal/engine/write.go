@@ -21,6 +21,10 @@ func (e *Engine) requireWritable(op *Operation) bool {
 		e.fail(op, protocol.StatusOverloaded, "the partition waits for the Raft leader to reserve more revisions")
 		return false
 	}
+	if writesToSealed(w, e.sealed) {
+		e.fail(op, protocol.StatusOverloaded, protocol.SealedMessage)
+		return false
+	}
 	// A repetition confirms an earlier write, which must be on enough disks too.
 	mayRepeat := slices.ContainsFunc(w.Calls, func(c protocol.Call) bool {
 		return c.Attempt > 0 || c.IdempotencyKey != ""
@@ -253,6 +257,9 @@ func (v *evaluation) checkReads() bool {
 	for i := range reads {
 		if table := reads[i].Key.Table; reads[i].Index < p.history.clearedAt[table].Index {
 			return v.refuse(protocol.StatusTableDropped, describeDrop(table))
+		}
+		if reads[i].Index < v.engine.drops.publishedAt(p, reads[i].Key.Table).Index {
+			return v.refuse(protocol.StatusConflict, "a restore has replaced the table since the read")
 		}
 	}
 	if oldest < p.log().Base().Index || last-oldest > maxSearchEntries {

@@ -254,6 +254,7 @@ func (r *Response) AppendTo(b []byte) []byte {
 	b = wire.AppendBool(b, r.More)
 	b = wire.AppendUint(b, r.ReadIndex)
 	b = wire.AppendDuration(b, r.Clock)
+	b = wire.AppendUint(b, r.RestoredAt)
 	b = wire.AppendUint(b, r.Revision)
 	b = wire.AppendUint(b, r.LockID)
 	b = wire.AppendInt(b, r.Call)
@@ -291,7 +292,8 @@ func (r *Response) Decode(b []byte) error {
 	*r = Response{
 		Status: Status(d.Byte()), Message: d.Text(), TopologyVersion: d.Uint(), Epoch: d.Uint(),
 		Position: replog.DecodePosition(&d), More: d.Bool(), ReadIndex: d.Uint(), Clock: d.Duration(),
-		Revision: d.Uint(), LockID: d.Uint(), Call: d.Int(), Result: d.Bytes(), Retried: d.Bool(),
+		RestoredAt: d.Uint(), Revision: d.Uint(), LockID: d.Uint(), Call: d.Int(), Result: d.Bytes(),
+		Retried: d.Bool(),
 	}
 	if r.Status >= statusCount {
 		d.Fail()

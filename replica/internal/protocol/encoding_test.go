@@ -84,7 +84,8 @@ func newRequest(op Op, next source) *Request {
 	fill(v, next)
 	r.Op = op
 	for i := range r.Write.Mutations {
-		r.Write.Mutations[i].WallClock = false // The receiver sets it.
+		r.Write.Mutations[i].WallClock = false // The receiver sets these two.
+		r.Write.Mutations[i].RestoredRevision = 0
 	}
 	for name, ops := range optionalFields {
 		if !slices.Contains(ops, op) {

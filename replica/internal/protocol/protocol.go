@@ -282,6 +282,9 @@ type Mutation struct {
 	// Deadline, if positive, is the wall-clock time at which a key with a TTL expires, in Unix nanoseconds. It is
 	// for restores. It takes precedence over Remaining, and applies even without WallClock.
 	Deadline int64
+	// RestoredRevision, unless it is 0, is the revision that the key gets. The receiver sets it for the hidden table of
+	// a restore, so it is not encoded.
+	RestoredRevision uint64
 
 	Condition Condition
 	Revision  uint64
@@ -303,6 +306,8 @@ type Response struct {
 	ReadIndex uint64
 	// Clock is the partition's clock. It advances only while the partition accepts writes.
 	Clock time.Duration
+	// RestoredAt is the topology.Table.RestoredAt of the table that a read has seen.
+	RestoredAt uint64
 	// Revision is described at each Op. For OpGetForUpdate it is the last revision that the partition
 	// has issued. A Write with n calls then gets a revision of at least Revision+n.
 	Revision uint64

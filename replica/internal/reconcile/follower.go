@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"sync"
 
@@ -25,6 +26,8 @@ type follower struct {
 	// The changes up to position, and those up to revision, are queued or left to the listing or a rescan.
 	position replog.Position
 	revision uint64
+	// restoredAt is the topology.Table.RestoredAt of the keys that the follower has queued.
+	restoredAt uint64
 	// skipped has the revisions that wait for a rescan. Its capacity is 1, and only requestRescan sends to it.
 	skipped chan revisionRange
 }
@@ -40,7 +43,7 @@ func (r revisionRange) excludes(record protocol.Record) bool {
 func (r *reconciler) follow(term *primaryTerm, table string) {
 	f := &follower{
 		reconciler: r, term: term, keys: protocol.Range{Table: table, KeysOnly: true},
-		skipped: make(chan revisionRange, 1),
+		skipped: make(chan revisionRange, 1), restoredAt: r.restoredAt(),
 	}
 	lastOldRevision, err := f.start()
 	if err != nil {
@@ -70,7 +73,20 @@ func (f *follower) skipAhead() {
 		return
 	}
 	f.reconciler.requeueParked(f.term) // A scan does not show that a parked key was deleted.
+	if restoredAt := f.reconciler.restoredAt(); restoredAt != f.restoredAt {
+		// A restore has replaced all keys without a change in the log, and revisions do not tell which are new.
+		f.restoredAt = restoredAt
+		after, through = 0, math.MaxUint64
+	}
 	f.requestRescan(revisionRange{after: after, through: through})
+}
+
+// restoredAt returns the current topology.Table.RestoredAt of the reconciled table.
+func (r *reconciler) restoredAt() uint64 {
+	if table := r.runner.host.Topology().Table(r.table); table != nil {
+		return table.RestoredAt
+	}
+	return 0
 }
 
 // requestRescan never blocks, because it merges the revisions with those that still wait. The keys that changed

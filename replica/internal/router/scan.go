@@ -43,7 +43,7 @@ func (r *Router) Scan(
 		s := scanner{router: r, keys: keys, timeout: timeout, remaining: cmp.Or(keys.Limit, math.MaxInt)}
 		s.held = policy.NewReservation(ctx)
 		err := s.merge(ctx, yield)
-		for err == tableerr.ErrSplit {
+		for err == tableerr.ErrSplit || (err == errTableRestored && s.last == nil) {
 			err = s.merge(ctx, yield)
 		}
 		if err != nil {
@@ -51,6 +51,10 @@ func (r *Router) Scan(
 		}
 	}
 }
+
+// errTableRestored ends a scan that has returned keys of a table which a restore has replaced since.
+var errTableRestored = fmt.Errorf("%w: a restore has replaced the table during the scan: scan it again",
+	tableerr.ErrUnavailable)
 
 // scanner merges the pages of partitions.
 type scanner struct {
@@ -61,6 +65,8 @@ type scanner struct {
 	// remaining is the number of records that the caller still wants, and last is the latest that it got.
 	remaining int
 	last      *protocol.Record
+	// restoredAt is the scanPage.restoredAt of all pages that the scan has used. It is nil before the first.
+	restoredAt *uint64
 
 	// share is the memory for one page of one partition.
 	share int
@@ -80,7 +86,9 @@ type scanPage struct {
 	limit int
 	// size is the page's part of scanner.held.
 	size int
-	err  error
+	// restoredAt is protocol.Response.RestoredAt.
+	restoredAt uint64
+	err        error
 }
 
 // scanStream is the progress of a scan in one partition.
@@ -154,12 +162,26 @@ func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error)
 			if stream.err != nil {
 				return stream.err
 			}
+			if err := s.requireSameTable(stream.restoredAt); err != nil {
+				return err
+			}
 		default:
 			heap.Pop(&streams)
 			continue
 		}
 		heap.Fix(&streams, 0)
 	}
+	return nil
+}
+
+// requireSameTable returns errTableRestored if a restore lies between a page and the earlier ones. The scan could
+// otherwise return a part of the old table and a part of the restored one.
+func (s *scanner) requireSameTable(restoredAt uint64) error {
+	if s.restoredAt != nil && *s.restoredAt != restoredAt {
+		s.restoredAt = nil
+		return errTableRestored
+	}
+	s.restoredAt = &restoredAt
 	return nil
 }
 
@@ -241,6 +263,13 @@ func (s *scanner) fetch(ctx context.Context, target Shard, keys protocol.Range, 
 		return scanPage{err: err}
 	}
 	s.catalog.Observe(response.TopologyVersion)
+	page := s.cutPage(&response, keys.Start, awaited)
+	page.restoredAt = response.RestoredAt
+	return page
+}
+
+// cutPage returns the part of a response that fetch keeps. start is the start of the requested range.
+func (s *scanner) cutPage(response *protocol.Response, start string, awaited bool) scanPage {
 	records := response.Records
 	if len(records) == 0 {
 		return scanPage{}
@@ -248,7 +277,7 @@ func (s *scanner) fetch(ctx context.Context, target Shard, keys protocol.Range, 
 	size := 0
 	for i := range records {
 		size += records[i].Size()
-		if size <= s.share || (awaited && records[i].Name == keys.Start) {
+		if size <= s.share || (awaited && records[i].Name == start) {
 			continue
 		}
 		// The values share the buffer of the response, so only a copy releases the memory.

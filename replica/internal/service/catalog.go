@@ -15,8 +15,58 @@ import (
 // catalog indexes the tables of one topology. It is immutable.
 type catalog struct {
 	topology *topology.Topology
-	// tables also has the suspects table of each recorded table, with a record that has only Created.
-	tables map[string]*topology.Table
+	// tables has every name that a request may use. Besides the tables of the topology, those are their suspects
+	// tables, the hidden tables of a restore, and the names by which a sealed restore reads what it replaces.
+	tables map[string]*catalogTable
+}
+
+// catalogTable says how the requests for one name are served.
+type catalogTable struct {
+	topology.Table
+	// restoredRevision is the revision that a key of a hidden table gets. It is 0 for any other table.
+	restoredRevision uint64
+	// isReplaced means that the unfinished restore has a table with this name.
+	isReplaced bool
+}
+
+func indexTables(t *topology.Topology) map[string]*catalogTable {
+	tables := make(map[string]*catalogTable, 2*len(t.Tables))
+	for _, table := range t.Tables {
+		tables[table.Name] = &catalogTable{Table: *table}
+		suspects := topology.Table{Created: table.Created, RestoredAt: table.RestoredAt}
+		if table.Storage != "" {
+			suspects.Storage = protocol.SuspectTable(table.Storage)
+		}
+		tables[protocol.SuspectTable(table.Name)] = &catalogTable{Table: suspects}
+	}
+	if t.Restore == nil {
+		return tables
+	}
+	for _, hidden := range t.Restore.Tables {
+		tables[hidden.Storage] = &catalogTable{
+			Table: topology.Table{Created: hidden.Created}, restoredRevision: t.Restore.Revision,
+		}
+		if replaced := tables[hidden.Name]; replaced != nil {
+			replaced.isReplaced = true
+			tables[protocol.ReplacedTable(hidden.Storage)] = &catalogTable{
+				Table: topology.Table{Created: t.Restore.SealedAt, Storage: replaced.StorageName()},
+			}
+		}
+	}
+	return tables
+}
+
+// isSealed reports whether the calls of a table must wait for a restore.
+func (c *catalog) isSealed(table *catalogTable) bool {
+	return table.isReplaced && c.topology.IsSealed()
+}
+
+// storageName returns the name under which the engine knows a table.
+func (c *catalog) storageName(name string) string {
+	if table := c.tables[name]; table != nil && table.Storage != "" {
+		return table.Storage
+	}
+	return name
 }
 
 // latestCatalog returns the catalog of the node's current topology. It takes no lock.
@@ -27,32 +77,40 @@ func (s *Service) latestCatalog() *catalog {
 		return cached
 	}
 	c := &catalog{topology: t}
-	if cached != nil && slices.Equal(cached.topology.Tables, t.Tables) {
+	if cached != nil && slices.Equal(cached.topology.Tables, t.Tables) && cached.topology.Restore == t.Restore {
 		c.tables = cached.tables
 	} else {
-		c.tables = make(map[string]*topology.Table, 2*len(t.Tables))
-		for _, table := range t.Tables {
-			c.tables[table.Name] = table
-			c.tables[protocol.SuspectTable(table.Name)] = &topology.Table{Created: table.Created}
-		}
+		c.tables = indexTables(t)
 	}
 	s.catalog.Store(c)
 	return c
 }
 
-// apply checks the tables of a valid request, and applies their recorded options. It returns StatusOK, or the
-// status and the message of a refusal.
-func (c *catalog) apply(op *engine.Operation) (protocol.Status, string) {
+// apply checks the tables of a valid request, and applies their recorded options. In a request for the engine, it
+// replaces their names by those in storage. It returns StatusOK, or the status and the message of a refusal.
+func (c *catalog) apply(in *incoming) (protocol.Status, string) {
+	op := &in.Operation
 	request := &op.Request
 	tables, primaryOnly := 0, 0
 	var formats protocol.FormatSum
+	var first *catalogTable
+	hasStorageNames := false
 	for name := range request.Tables {
 		table := c.tables[name]
 		if table == nil {
 			return c.explainMissing(name)
 		}
+		if table.RestoredAt != 0 && request.CatalogVersion != 0 && request.CatalogVersion < table.Created {
+			// The engine does not connect the drop of this name with the table's name in storage.
+			return protocol.StatusTableDropped, fmt.Sprintf("the call or the watch began before the drop of %q", name)
+		}
+		if c.isSealed(table) && request.Op != protocol.OpDescribe {
+			return protocol.StatusOverloaded, protocol.SealedMessage
+		}
+		first = cmp.Or(first, table)
+		hasStorageNames = hasStorageNames || table.Storage != ""
 		// The engine may be behind this catalog. It must know of the drops that have preceded the table.
-		request.TopologyVersion = max(request.TopologyVersion, table.Created)
+		request.TopologyVersion = max(request.TopologyVersion, table.Created, table.RestoredAt)
 		tables++
 		formats = formats.Plus(table.FormatID)
 		if table.Options.PrimaryOnly {
@@ -65,16 +123,27 @@ func (c *catalog) apply(op *engine.Operation) (protocol.Status, string) {
 	}
 	for i := range request.Write.Mutations {
 		m := &request.Write.Mutations[i]
-		options := c.tables[m.Key.Table].Options
+		table := c.tables[m.Key.Table]
+		options := table.Options
 		if m.TTL == 0 {
 			m.TTL = options.TTL
 			m.InheritsTTL = true
 		}
 		m.WallClock = options.WallClockTTL
+		m.RestoredRevision = table.restoredRevision
 	}
 	request.CatalogVersion = min(cmp.Or(request.CatalogVersion, c.topology.Version), c.topology.Version)
 	op.PrimaryOnly = tables > 0 && primaryOnly == tables
 	op.Mixed = primaryOnly > 0 && primaryOnly < tables
+	if request.Op == protocol.OpDescribe || request.Op == protocol.OpMethod {
+		return protocol.StatusOK, ""
+	}
+	in.table = first
+	// The scope and the claims of a request may name tables that it neither reads nor writes.
+	scope := request.Write.Scope.Table
+	if hasStorageNames || len(request.Priority.Claims) > 0 || c.storageName(scope) != scope {
+		request.RenameTables(c.storageName)
+	}
 	return protocol.StatusOK, ""
 }
 
@@ -98,7 +167,7 @@ func (c *catalog) describe(in *incoming) {
 // applyAwaitedCatalog is server.Config.Admit. It applies the catalog to a request that has arrived before its topology.
 func (s *Service) applyAwaitedCatalog(op *engine.Operation) (refusal string) {
 	if in, ok := op.Context.(*incoming); ok && in.awaitsCatalog {
-		_, refusal = s.latestCatalog().apply(op)
+		_, refusal = s.latestCatalog().apply(in)
 	}
 	return refusal
 }

@@ -93,18 +93,22 @@ func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, err
 		return nil, err
 	}
 	t := s.node.Topology()
+	stored := table
+	if record := t.Table(table); record != nil {
+		stored = record.StorageName()
+	}
 	counts := make(map[int]int)
 	spans := make(map[int]kv.Span)
 	s.server.Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
 			counts[partition.Index] = 0
-			if !e.HasDroppedKeys(t, partition.Index, table) {
+			if !e.HasDroppedKeys(t, partition.Index, stored) {
 				spans[partition.Index], _ = e.Span(partition.Index)
 			}
 		}
 	})
 	for partition, span := range spans {
-		count, err := engine.CountKeys(s.server.Storage(), span, table, ctx.Err)
+		count, err := engine.CountKeys(s.server.Storage(), span, stored, ctx.Err)
 		if errors.Is(err, kv.ErrDamaged) {
 			err = fmt.Errorf("%w: %w", tableerr.ErrDamaged, err)
 		}

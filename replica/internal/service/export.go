@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -38,6 +39,8 @@ type exportSnapshot struct {
 	// header has the fields that all responses share.
 	header    protocol.Response
 	idleSince time.Time
+	// restored maps the storage name of each restored table to its name.
+	restored map[string]string
 }
 
 // idleSnapshots holds the snapshots between two requests. A request takes its snapshot out, so nothing else uses or
@@ -127,10 +130,11 @@ func (s *Service) exportPage(ctx context.Context, request *protocol.Request) pro
 
 	defer s.yieldToWrites(ctx, time.Now())
 	var packer tablebackup.Packer
-	var table string
+	var stored, table string
 	next, err := snapshot.Read(request.Export.From, exportPageBytes, func(tableName, key []byte, r protocol.Record) {
-		if table != string(tableName) {
-			table = string(tableName)
+		if stored != string(tableName) {
+			stored = string(tableName)
+			table = cmp.Or(snapshot.restored[stored], stored)
 		}
 		if !isInternalTable(table) {
 			packer.Add(tablebackup.Entry{
@@ -177,8 +181,9 @@ func (s *Service) openSnapshot(ctx context.Context, request *protocol.Request) (
 		return nil, s.handleExportError(err)
 	}
 	header := s.submitExport(ctx, request).Response
+	t := s.node.Topology()
 	isLater := func(dropped topology.DroppedTable) bool { return dropped.Index > before.Response.TopologyVersion }
-	changed := header.Epoch != before.Response.Epoch || slices.ContainsFunc(s.node.Topology().DroppedTables, isLater)
+	changed := header.Epoch != before.Response.Epoch || slices.ContainsFunc(t.DroppedTables, isLater)
 	if header.Status == protocol.StatusOK && changed {
 		header = protocol.Response{Status: protocol.StatusRedirect, Message: "the topology has changed"}
 	}
@@ -188,7 +193,14 @@ func (s *Service) openSnapshot(ctx context.Context, request *protocol.Request) (
 	}
 	header.ReadIndex = index
 	header.LockID = max(rand.Uint64(), 1) //#nosec G404 -- every sender may read all snapshots
-	return &exportSnapshot{Export: before.Export, id: header.LockID, header: header}, protocol.Response{}
+	snapshot := &exportSnapshot{Export: before.Export, id: header.LockID, header: header}
+	snapshot.restored = make(map[string]string)
+	for _, table := range t.Tables {
+		if table.Storage != "" {
+			snapshot.restored[table.Storage] = table.Name
+		}
+	}
+	return snapshot, protocol.Response{}
 }
 
 // submitExport passes an OpExport to the engine, and returns the complete operation.

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,8 @@ type incoming struct {
 	cancelExport context.CancelFunc
 	// awaitsCatalog means that the sender has a later topology, whose catalog applies when it arrives.
 	awaitsCatalog bool
+	// table is the first table of a request for the engine, once the catalog has accepted the request.
+	table *catalogTable
 	// span is nil unless the request is traced.
 	span        trace.Span
 	measurement stats.Measurement
@@ -58,6 +61,10 @@ type incoming struct {
 
 // Complete implements server.Completer.
 func (in *incoming) Complete() {
+	if in.table != nil {
+		in.Response.Clock += in.table.ClockOffset
+		in.Response.RestoredAt = in.table.RestoredAt
+	}
 	in.finishMeasurement()
 	in.endSpan()
 	if in.remote == nil {
@@ -86,7 +93,9 @@ func (in *incoming) Complete() {
 func (in *incoming) reportGrantedPrefix() {
 	isRange := in.Request.Op == protocol.OpScan || in.Request.Op == protocol.OpChanges
 	if keys := &in.Request.Range; isRange && in.Response.Status == protocol.StatusOK {
-		in.Response.Result = []byte(in.client.GrantedPrefix(keys.Table, keys.Prefix))
+		// The request now has the name of the table in storage. The library's own tables have no other name.
+		table := cmp.Or(in.table.Name, keys.Table)
+		in.Response.Result = []byte(in.client.GrantedPrefix(table, keys.Prefix))
 	}
 }
 
@@ -149,7 +158,7 @@ func (s *Service) prepare(in *incoming) disposition {
 		in.awaitsCatalog = true
 		return forEngine
 	}
-	if status, message := c.apply(&in.Operation); status != protocol.StatusOK {
+	if status, message := c.apply(in); status != protocol.StatusOK {
 		if isBehind || !s.isAccepted() {
 			status, message = protocol.StatusRedirect, "node "+s.nodeID+" does not have the current catalog yet"
 		}
@@ -205,14 +214,17 @@ func (s *Service) readCached(read protocol.CachedRead) (protocol.Record, bool) {
 		return protocol.Record{}, false
 	}
 	arrived := s.server.Now()
-	table := s.latestCatalog().tables[read.Key.Table]
-	if table == nil {
+	c, name := s.latestCatalog(), read.Key.Table
+	table := c.tables[name]
+	if table == nil || c.isSealed(table) {
 		return protocol.Record{}, false
 	}
-	read.TopologyVersion = max(read.TopologyVersion, table.Created)
+	read.TopologyVersion = max(read.TopologyVersion, table.Created, table.RestoredAt)
+	read.Key.Table = cmp.Or(table.Storage, name)
 	read.PrimaryOnly = table.Options.PrimaryOnly
 	record, readAt, ok := s.server.ReadCached(&read)
 	if ok {
+		read.Key.Table = name
 		s.counters.CountCachedRead(&read, readAt-arrived)
 	}
 	return record, ok

@@ -58,16 +58,16 @@ func (s *simulation) bootstrap() {
 	s.after(planInterval, s.plan)
 }
 
-// commit applies a command and publishes the result. It reports whether the topology has changed.
-func (s *simulation) commit(command fsm.Command) bool {
+// commit applies one entry and publishes the result. It reports whether the topology has changed.
+func (s *simulation) commit(commands ...fsm.Command) bool {
 	s.raftIndex++
 	previous := s.topology
-	next, _ := fsm.Apply(previous, s.raftIndex, fsm.Entry{Commands: []fsm.Command{command}})
+	next, _ := fsm.Apply(previous, s.raftIndex, fsm.Entry{Commands: commands})
 	if next == previous {
 		return false
 	}
 	if s.trace != nil {
-		s.logf("commit %T%+v: %s", command, command, describeTopology(next))
+		s.logf("commit %T%+v: %s", commands[0], commands, describeTopology(next))
 	}
 	s.topology = next
 	s.topologies = append(s.topologies, next)

@@ -15,7 +15,11 @@ import (
 
 // dropTable drops a table. The engine does not check the catalog, so later requests use a new table of that name.
 func (s *simulation) dropTable(name string) {
-	s.commit(fsm.CreateTable{Name: name})
+	// A node that comes and goes within the entry creates the table.
+	creator := topology.Node{ID: "creator", UUID: "creator", Incarnation: 1, Tables: []string{name}}
+	creator.Stores = s.topology.Nodes[0].Stores
+	s.commit(fsm.RegisterNode{Node: creator, Tables: []fsm.TableDeclaration{{Name: name}}},
+		fsm.FailNode{Node: creator.ID, UUID: creator.UUID, Incarnation: 1}, fsm.RemoveNode{Node: creator.ID})
 	if !s.commit(fsm.DropTable{Name: name}) {
 		s.failf("the drop of table %q is refused", name)
 	}

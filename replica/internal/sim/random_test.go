@@ -245,8 +245,7 @@ func (s *simulation) blockDisk(m *machine, d time.Duration) {
 func (s *simulation) raiseOffsets() {
 	offsets := s.topology.Offsets
 	offsets.Revision += s.random.Uint64N(1 << 43)
-	offsets.Clock += s.between(0, time.Hour)
-	s.commit(fsm.RaiseOffsets{Revision: offsets.Revision, Clock: offsets.Clock})
+	s.commit(fsm.RaiseOffsets{Revision: offsets.Revision})
 	if offsets.Revision%2 == 0 {
 		s.commit(fsm.RaiseTokens{})
 	}

@@ -139,7 +139,7 @@ func (s *simulation) checkRead(p *process, x *exchange) {
 	s.linearize(x, func(e *entry) bool { return s.recordsMatch(x, e) })
 
 	h := s.histories[x.Request.Partition]
-	clock := response.Clock - p.view.Offsets.Clock
+	clock := response.Clock
 	if clock < h.entries[response.Position].clock {
 		s.failf("%v shows the clock %v, which is behind its position", x, clock)
 	}

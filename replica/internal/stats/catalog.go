@@ -27,6 +27,8 @@ type counterSet struct {
 	topology *topology.Topology
 	// byName also has the entry "" for all other requests, so that a client cannot add entries.
 	byName map[string]*tableCounters
+	// byStorage has the same counters, by the names of the tables in storage.
+	byStorage map[string]*tableCounters
 }
 
 // latestTables returns the counters for the node's current topology. It locks and allocates only after the topology
@@ -45,17 +47,19 @@ func (c *Counters) latestTables() *counterSet {
 // advance returns the set for a later topology. The tables that remain keep their counters.
 func (s *counterSet) advance(t *topology.Topology) *counterSet {
 	if slices.Equal(s.topology.Tables, t.Tables) {
-		return &counterSet{topology: t, byName: s.byName}
+		return &counterSet{topology: t, byName: s.byName, byStorage: s.byStorage}
 	}
 	byName := map[string]*tableCounters{"": s.byName[""]}
+	byStorage := make(map[string]*tableCounters, len(t.Tables))
 	for _, table := range t.Tables {
 		counters := s.byName[table.Name]
 		if counters == nil || counters.id != idOf(table) {
 			counters = &tableCounters{id: idOf(table)}
 		}
 		byName[table.Name] = counters
+		byStorage[table.StorageName()] = counters
 	}
-	return &counterSet{topology: t, byName: byName}
+	return &counterSet{topology: t, byName: byName, byStorage: byStorage}
 }
 
 // DescribeTable returns the response of GET /tables/{table}. The caller owns the result.

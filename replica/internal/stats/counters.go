@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -267,7 +268,9 @@ func (c *Counters) countOtherTables(m *Measurement, op *engine.Operation, failur
 	counted := append(make([]*tableCounters, 0, 8), m.table)
 	mutations := op.Request.Write.Mutations
 	for i := range mutations {
-		if table := c.table(mutations[i].Key.Table); !slices.Contains(counted, table) {
+		// The request has names in storage, unless the catalog has refused it.
+		name := mutations[i].Key.Table
+		if table := cmp.Or(c.latestTables().byStorage[name], c.table(name)); !slices.Contains(counted, table) {
 			counted = append(counted, table)
 			table.count(operationTransact, op.Response.Status, failure, latency)
 		}

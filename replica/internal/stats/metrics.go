@@ -43,7 +43,8 @@ func replicationLag(status *engine.Status) (lag time.Duration) {
 
 func (r *Reporter) collectTables(out metricWriter, status *engine.Status) {
 	sizes := sumByTable(r.partitionSizes())
-	for name, table := range r.counters.latestTables().byName {
+	tables := r.counters.latestTables()
+	for name, table := range tables.byName {
 		label := []string{"table", name}
 		for op := range operationCount {
 			collectOperation(out, name, op, &table.operations[op])
@@ -57,7 +58,7 @@ func (r *Reporter) collectTables(out metricWriter, status *engine.Status) {
 			"primary of.", float64(sizes[table.id].Bytes), label...)
 		out.gauge("table_watchers", "Watch requests that wait on this node.", float64(table.watchers.Load()), label...)
 		out.counter("table_expirations_total", "Keys that this node has expired as their primary.",
-			status.Expirations[name], label...)
+			status.Expirations[tables.topology.Table(name).StorageName()], label...)
 		out.counter("table_conflicts_total", "Updates and transactions that had to run again, because their reads "+
 			"had changed.", table.conflicts.Load(), label...)
 		out.counter("table_failed_conditions_total", "Writes that were refused because of IfAbsent or IfRevision.",

@@ -134,7 +134,7 @@ func measurableTables(e *engine.Engine, t *topology.Topology, partition int) []*
 		if !e.HasDroppedKeys(t, partition, dropped.Name) {
 			break // A partition applies the drops in order.
 		}
-		if successor := t.Table(dropped.Name); successor != nil {
+		if successor := t.Table(dropped.Name); successor != nil && successor.Storage == "" {
 			tables = slices.DeleteFunc(slices.Clone(tables), func(t *topology.Table) bool { return t == successor })
 		}
 	}
@@ -175,7 +175,7 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 		}
 		current.tables = make(map[tableID]engine.Size)
 		for _, table := range current.catalog {
-			size, err := engine.EstimateSize(r.server.Storage(), current.span, table.Name)
+			size, err := engine.EstimateSize(r.server.Storage(), current.span, table.StorageName())
 			if errors.Is(err, kv.ErrDamaged) {
 				continue // The other tables and partitions still get their estimates.
 			}

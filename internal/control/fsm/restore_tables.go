@@ -1,0 +1,294 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Restoring tables
+//
+//	        BeginRestore              SealRestore             PublishRestore
+//	none ----------------> loading -----------------> sealed ----------------> none
+//	  ^                     |   ^                        |
+//	  +--- DiscardRestore --+   +------------------------+
+//	                      UnsealRestore, or a failure of the sealing node
+//
+// While a restore is loading, it writes only to hidden tables. Raft cannot see whether an application has written to
+// a table that the restore would replace. A node therefore seals those tables, which stops their calls, checks on every
+// primary that they are empty, and then publishes the hidden ones. Invariants:
+//
+//   - Only PublishRestore changes the catalog, and it changes all tables or none.
+//   - It succeeds only if the seal under which the node has checked the tables has lasted without a gap.
+//   - It never undoes a change of the catalog. A table keeps its options, and a drop or a creation fails the restore.
+
+const (
+	maxRestoreIDBytes = 128
+	// epochsPerRestore is the number of failovers that a partition may have while a restore is loading. The restored
+	// keys get a revision beyond the ranges of those epochs.
+	epochsPerRestore = 64
+
+	reasonRestoreGone = "the restore was discarded, or another run of it has begun"
+)
+
+// BeginRestore creates the hidden tables of a restore. It discards an unfinished restore with the same Source, and
+// fails if there is one with another Source.
+type BeginRestore struct {
+	// ID, Source and Overwrite are as in topology.Restore. ID and Source have 1 to 128 printable bytes.
+	ID, Source string
+	Overwrite  bool `json:",omitempty"`
+	// Tables is sorted by name. Only Name, Format, Options and ClockOffset count.
+	Tables []topology.Table `json:",omitempty"`
+	// Revision is the highest revision in the backup.
+	Revision uint64
+	// RaisesTokens makes the command apply RaiseTokens first. It is for the restore of a whole cluster.
+	RaisesTokens bool `json:",omitempty"`
+}
+
+// SealRestore stops the calls of the tables that a restore replaces, while Node is active.
+type SealRestore struct {
+	ID, Node string
+}
+
+// UnsealRestore ends the seal of a restore, if it has one.
+type UnsealRestore struct {
+	ID string
+}
+
+// PublishRestore puts the hidden tables of a restore into the catalog, and drops the keys of the tables that they
+// replace. It fails unless the seal from the Raft index SealedAt is still in effect, and CheckPublication succeeds.
+type PublishRestore struct {
+	ID       string
+	SealedAt uint64
+}
+
+// DiscardRestore drops the hidden tables of the unfinished restore, if there is one.
+type DiscardRestore struct {
+	// ID, unless it is empty, limits the command to that restore.
+	ID string `json:",omitempty"`
+}
+
+// Check returns the error with which the command would fail in a bootstrapped cluster, or nil. The error matches
+// topology.ErrInvalid or topology.ErrConflict.
+func (c BeginRestore) Check(t *topology.Topology) error {
+	if err := c.validate(t); err != nil {
+		return OutcomeInvalid.Errorf("%w", err)
+	}
+	if t.Restore != nil && t.Restore.Source != c.Source {
+		return OutcomeConflict.Errorf("another restore, of the tables %.300q, is unfinished: "+
+			`wait for it, run its command again, or run "clusterkit restore --discard"`,
+			strings.Join(t.Restore.TableNames(), ", "))
+	}
+	return nil
+}
+
+func (c BeginRestore) validate(t *topology.Topology) error {
+	for _, id := range []string{c.ID, c.Source} {
+		if id == "" || !textcheck.IsPrintable(id, maxRestoreIDBytes) {
+			return fmt.Errorf("the ID or the source of the restore is invalid: use 1 to %d printable bytes",
+				maxRestoreIDBytes)
+		}
+	}
+	if max(c.Revision, t.Offsets.Revision) > maxRevisionOffset {
+		return errors.New(reasonRevisionRange)
+	}
+	for i, table := range c.Tables {
+		if err := validateTable(table.Name, table.Options); err != nil {
+			return err
+		}
+		if i > 0 && c.Tables[i-1].Name >= table.Name {
+			return errors.New("the tables of the restore are not sorted by name")
+		}
+		if table.ClockOffset < 0 || table.ClockOffset > topology.MaxTableTTL {
+			return fmt.Errorf("the clock of table %q is out of range: restore another copy", table.Name)
+		}
+	}
+	return checkFit(t, c.Tables)
+}
+
+// checkFit returns an error unless the catalog has room for the tables of a backup, and the programs can read them.
+func checkFit(t *topology.Topology, tables []topology.Table) error {
+	total := len(t.Tables)
+	for _, table := range tables {
+		recorded := t.Table(table.Name)
+		if recorded == nil {
+			total++
+		} else if err := table.Format.CheckReader(recorded.Format); err != nil {
+			return fmt.Errorf("the backup has another type or codec for table %q: %w: restore it under another name",
+				table.Name, err)
+		}
+	}
+	return checkTableCount(total)
+}
+
+func (c BeginRestore) apply(d *draft) Outcome {
+	switch {
+	case !d.next.Bootstrapped():
+		return conflict(reasonNotBootstrapped)
+	case d.restoreWithID(c.ID) != nil || (c.ID != "" && d.next.PublishedRestore == c.ID):
+		return unchanged("the restore has already begun")
+	}
+	if err := c.Check(&d.next); errors.Is(err, topology.ErrConflict) {
+		return conflict(err.Error())
+	} else if err != nil {
+		return invalid(err.Error())
+	}
+	if c.RaisesTokens {
+		if outcome := (RaiseTokens{Revision: c.Revision}).apply(d); !outcome.Changed() {
+			return outcome
+		}
+	}
+	DiscardRestore{}.apply(d)
+
+	firstUnused, perEpoch := firstUnusedRevision(&d.next)
+	restore := &topology.Restore{
+		ID: c.ID, Source: c.Source, Overwrite: c.Overwrite,
+		Revision: max(firstUnused, c.Revision) + epochsPerRestore*perEpoch,
+	}
+	for _, p := range d.next.Partitions {
+		restore.Losses = append(restore.Losses, p.Losses)
+	}
+	for i, table := range c.Tables {
+		hidden := topology.HiddenTable{Table: topology.Table{
+			Name: table.Name, Format: table.Format, Options: table.Options, ClockOffset: table.ClockOffset,
+			Created: d.index,
+			// No application can declare a name with a control character.
+			Storage: fmt.Sprintf("\x02%d.%d", d.index, i),
+		}}
+		if recorded := d.next.Table(table.Name); recorded != nil {
+			hidden.Replaces = recorded.Created
+		}
+		restore.Tables = append(restore.Tables, hidden)
+	}
+	d.next.Restore = restore
+	return changed()
+}
+
+// firstUnusedRevision returns a revision that no current or earlier primary can issue, and the revisions of one epoch.
+func firstUnusedRevision(t *topology.Topology) (revision, perEpoch uint64) {
+	return RevisionRange(t.Offsets, firstUnusedEpoch(t))
+}
+
+// restoreWithID returns a copy of the unfinished restore, or nil unless it has the ID.
+func (d *draft) restoreWithID(id string) *topology.Restore {
+	if d.next.Restore == nil || d.next.Restore.ID != id {
+		return nil
+	}
+	return new(*d.next.Restore)
+}
+
+func (c SealRestore) apply(d *draft) Outcome {
+	restore := d.restoreWithID(c.ID)
+	if restore == nil {
+		return conflict(reasonRestoreGone)
+	}
+	if !d.next.Active(c.Node) {
+		return conflict("only an active node can publish a restore")
+	}
+	restore.SealedAt = d.index
+	restore.SealedBy = c.Node
+	d.next.Restore = restore
+	return changed()
+}
+
+func (c UnsealRestore) apply(d *draft) Outcome {
+	restore := d.restoreWithID(c.ID)
+	if restore == nil || restore.SealedAt == 0 {
+		return unchanged("the restore is not sealed")
+	}
+	restore.SealedAt = 0
+	restore.SealedBy = ""
+	d.next.Restore = restore
+	return changed()
+}
+
+// CheckPublication returns an error if the cluster has changed so that t.Restore, which must not be nil, cannot be
+// published. It cannot check whether the replaced tables are empty.
+func CheckPublication(t *topology.Topology) error {
+	var tables []topology.Table
+	for _, hidden := range t.Restore.Tables {
+		var created uint64
+		if recorded := t.Table(hidden.Name); recorded != nil {
+			created = recorded.Created
+		}
+		if created != hidden.Replaces {
+			return fmt.Errorf("table %q was dropped or created during the restore: check it, and restore again",
+				hidden.Name)
+		}
+		tables = append(tables, hidden.Table)
+	}
+	for i, p := range t.Partitions {
+		// After a split, the element is that of the partition's ancestor.
+		if p.Losses > t.Restore.Losses[i%len(t.Restore.Losses)] {
+			return fmt.Errorf("%s may have lost keys during the restore: restore again", p.ID)
+		}
+	}
+	if firstUnused, _ := firstUnusedRevision(t); firstUnused > t.Restore.Revision {
+		return errors.New("failovers have used up the revisions that the restore has left room for: restore again")
+	}
+	return checkFit(t, tables)
+}
+
+func (c PublishRestore) apply(d *draft) Outcome {
+	restore := d.restoreWithID(c.ID)
+	switch {
+	case c.ID != "" && d.next.PublishedRestore == c.ID:
+		return unchanged("the restore is already published")
+	case restore == nil:
+		return conflict(reasonRestoreGone)
+	case !d.next.IsSealed() || restore.SealedAt != c.SealedAt:
+		return conflict("the seal of the restore has ended")
+	}
+	if err := CheckPublication(&d.next); err != nil {
+		return conflict(err.Error())
+	}
+	for _, hidden := range restore.Tables {
+		d.recordTable(hidden.Name, hidden.Format, hidden.Options)
+		table := *d.next.Table(hidden.Name)
+		d.recordDrop(topology.DroppedTable{Name: table.StorageName(), Index: d.index, Successor: hidden.Storage})
+		table.Storage = hidden.Storage
+		table.RestoredAt = d.index
+		table.ClockOffset = max(table.ClockOffset, hidden.ClockOffset)
+		d.putTable(&table)
+	}
+	d.next.Offsets.Revision = restore.Revision
+	d.next.Restore = nil
+	d.next.PublishedRestore = c.ID
+	return changed()
+}
+
+func (c DiscardRestore) apply(d *draft) Outcome {
+	restore := d.next.Restore
+	if restore == nil || (c.ID != "" && c.ID != restore.ID) {
+		return unchanged("no restore is unfinished")
+	}
+	for _, hidden := range restore.Tables {
+		d.recordDrop(topology.DroppedTable{Name: hidden.Storage, Index: d.index})
+	}
+	d.next.Restore = nil
+	return changed()
+}
+
+// checkRestore verifies the unfinished restore, and that no two tables share their keys, hidden or not.
+func checkRestore(t *topology.Topology, report reportFunc) {
+	var names []string
+	for _, table := range t.Tables {
+		names = append(names, table.StorageName())
+	}
+	if t.Restore != nil {
+		if len(t.Restore.Losses) == 0 {
+			report("the restore does not have the losses of the partitions")
+		}
+		for i := range t.Restore.Tables {
+			names = append(names, t.Restore.Tables[i].StorageName())
+		}
+	}
+	slices.Sort(names)
+	if count := len(names); len(slices.Compact(names)) != count {
+		report("two tables have the same name in storage")
+	}
+}

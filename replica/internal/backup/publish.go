@@ -1,0 +1,104 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// sealTimeout limits each step under a seal, so that a partition which does not respond ends the seal before the
+	// waiting calls reach their default timeout.
+	sealTimeout = 3 * time.Second
+	// unsealRetryInterval is the pause between two attempts to end a seal.
+	unsealRetryInterval = 200 * time.Millisecond
+)
+
+// refusal is a reason why a restore can never be published.
+type refusal struct{ error }
+
+// publish makes the hidden tables of a restore visible. If that would overwrite a write or a change of the catalog, it
+// discards the restore and returns topology.ErrConflict. After any other error the restore is still unfinished.
+func (m *Manager) publish(ctx context.Context, id string) error {
+	// This also keeps a seal from waiting for a node that is already down or behind.
+	if err := m.syncWithPrimaries(ctx); err != nil {
+		return err
+	}
+	if m.host.Topology().PublishedRestore == id {
+		return nil
+	}
+	if _, err := m.topologyWithRestore(ctx, id); err != nil {
+		return err
+	}
+	// The work continues if the operator's connection drops, because a seal must end.
+	result := make(chan error, 1)
+	tasks := m.router.Tasks()
+	if !tasks.Go(func() { result <- m.publishOrUnseal(tasks.Context(), id) }) {
+		return fmt.Errorf("%w: the node has stopped", topology.ErrUnavailable)
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: the node continues to publish the restore: %s", topology.ErrUnknown, ctx.Err().Error())
+	}
+}
+
+// publishOrUnseal returns when the restore has no seal any more, or ctx is done.
+func (m *Manager) publishOrUnseal(ctx context.Context, id string) error {
+	err := m.sealAndPublish(ctx, id)
+	if err == nil {
+		return nil
+	}
+	_, isRefused := errors.AsType[refusal](err)
+	var cleanup fsm.Command = fsm.UnsealRestore{ID: id}
+	if isRefused {
+		cleanup = fsm.DiscardRestore{ID: id}
+	}
+	for m.host.Operate(ctx, cleanup) != nil && wakeup.Sleep(ctx, unsealRetryInterval) {
+	}
+	if isRefused {
+		return fsm.OutcomeConflict.Errorf("%s; the restore was discarded, and has changed no table", err.Error())
+	}
+	return fmt.Errorf("%w: publish the restore: %s", topology.ErrUnknown, err.Error())
+}
+
+// sealAndPublish makes one attempt. After an error the restore may still be sealed.
+func (m *Manager) sealAndPublish(ctx context.Context, id string) error {
+	sealCtx, cancel := context.WithTimeout(ctx, sealTimeout)
+	defer cancel()
+	if err := m.host.Operate(sealCtx, fsm.SealRestore{ID: id, Node: m.host.ID()}); err != nil {
+		return err
+	}
+	t := m.host.Topology()
+	restore := t.Restore
+	if !t.IsSealed() || restore.ID != id {
+		return errors.New("the seal has ended")
+	}
+	if err := fsm.CheckPublication(t); err != nil {
+		return refusal{err}
+	}
+	// Once every primary has the seal, none serves an old table while another already serves the new one.
+	if err := m.syncWithPrimaries(sealCtx); err != nil {
+		return err
+	}
+	for _, hidden := range restore.Tables {
+		if restore.Overwrite || hidden.Replaces == 0 {
+			continue
+		}
+		hasKeys, err := m.hasKeys(ctx, protocol.ReplacedTable(hidden.Storage), sealTimeout)
+		if err != nil {
+			return err
+		}
+		if hasKeys {
+			return refusal{fmt.Errorf("table %q was written to during the restore: %s", hidden.Name, overwriteAdvice)}
+		}
+	}
+	return m.host.Operate(ctx, fsm.PublishRestore{ID: id, SealedAt: restore.SealedAt})
+}

@@ -1,0 +1,76 @@
+package topology
+
+import (
+	"slices"
+	"strings"
+)
+
+// Restore is a restore of tables that has begun and is not published yet. A cluster has at most one.
+// Like the rest of a Topology, it must not be modified.
+//
+// Suppose an operator restores the table "users". The keys of the backup go into a hidden table, while the
+// applications still use the old "users". When all keys have arrived, one commit makes the hidden table the new one.
+// An interruption before that commit leaves the old table as it was.
+type Restore struct {
+	// ID identifies one run of "clusterkit restore".
+	ID string `json:"id"`
+	// Source identifies the backup and the selection of its tables. Another run with the same Source replaces this one.
+	Source string `json:"source"`
+	// Overwrite allows the hidden tables to replace tables that have keys.
+	Overwrite bool `json:"overwrite,omitempty"`
+	// Tables are the hidden tables, sorted by name.
+	Tables []HiddenTable `json:"tables,omitempty"`
+	// Revision is the revision of all restored keys. It exceeds those of the backup, and those that the cluster issues
+	// before it publishes the tables.
+	Revision uint64 `json:"revision"`
+	// Losses has the Partition.Losses of each partition when the restore began. A later loss may include hidden keys.
+	Losses []uint64 `json:"losses"`
+	// SealedAt is the Raft index at which the node SealedBy began to publish the tables, or 0. See Topology.IsSealed.
+	SealedAt uint64 `json:"sealed_at,omitempty"`
+	SealedBy string `json:"sealed_by,omitempty"`
+}
+
+// HiddenTable is a table of an unfinished restore. No application can read or write it.
+type HiddenTable struct {
+	// Table has the name under which the table will be published, and the format and the options of the backup.
+	Table
+	// Replaces is the Created of the table that had this name when the restore began, or 0 if there was none.
+	Replaces uint64 `json:"replaces,omitempty"`
+}
+
+// TableNames returns the sorted names of the restored tables, or nil if r is nil. The caller owns the result.
+func (r *Restore) TableNames() []string {
+	if r == nil {
+		return nil
+	}
+	var names []string
+	for i := range r.Tables {
+		names = append(names, r.Tables[i].Name)
+	}
+	return names
+}
+
+// Table returns the hidden table that will get the given name. It returns nil if there is none, or if r is nil.
+func (r *Restore) Table(name string) *HiddenTable {
+	if r == nil {
+		return nil
+	}
+	i, found := slices.BinarySearchFunc(r.Tables, name, func(hidden HiddenTable, name string) int {
+		return strings.Compare(hidden.Name, name)
+	})
+	if !found {
+		return nil
+	}
+	return &r.Tables[i]
+}
+
+// IsSealed reports whether calls of the tables that Restore replaces must wait, because a node is about to publish
+// the hidden ones. A seal usually lasts for milliseconds. It ends when that node fails, so that it cannot block the
+// tables until an operator notices.
+func (t *Topology) IsSealed() bool {
+	if t.Restore == nil || t.Restore.SealedAt == 0 {
+		return false
+	}
+	node := t.Node(t.Restore.SealedBy)
+	return node != nil && node.State == NodeActive && node.StateIndex < t.Restore.SealedAt
+}
