@@ -46,35 +46,36 @@ const upgradeHeaders = "Connection: Upgrade\r\nUpgrade: test\r\n"
 
 func TestGuardConnection_ReusesOnlyAfterAnOrdinaryExchange(t *testing.T) {
 	const withBody = "Content-Length: 4\r\n"
-	nothing := func(http.ResponseWriter) {}
+	nothing := func(http.ResponseWriter, *http.Request) {}
 	tests := map[string]struct {
 		method, headers, body string
-		respond               func(http.ResponseWriter)
+		respond               http.HandlerFunc
 		wantReuse             bool
 	}{
 		"no body":         {"GET", "", "", nothing, true},
 		"unread body":     {"POST", withBody, "text", nothing, true},
 		"refused upgrade": {"GET", upgradeHeaders, "", nothing, false},
 		"CONNECT":         {"CONNECT", "", "", nothing, false},
-		"upgrade without a hijack": {"GET", upgradeHeaders, "", func(w http.ResponseWriter) {
+		"upgrade without a hijack": {"GET", upgradeHeaders, "", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Connection", "Upgrade")
 			w.Header().Set("Upgrade", "test")
 			w.WriteHeader(http.StatusSwitchingProtocols)
 		}, false},
-		"full duplex": {"POST", withBody, "text", func(w http.ResponseWriter) {
+		"full duplex": {"POST", withBody, "text", func(w http.ResponseWriter, r *http.Request) {
 			_ = http.NewResponseController(w).EnableFullDuplex()
 			w.Header().Set("Connection", "keep-alive")
+			_, _ = io.Copy(w, r.Body)
 		}, false},
-		"full duplex after the status": {"POST", withBody, "text", func(w http.ResponseWriter) {
+		"full duplex after the status": {"POST", withBody, "text", func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusOK)
 			_ = http.NewResponseController(w).EnableFullDuplex()
+			_, _ = io.Copy(w, r.Body)
 		}, false},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			respond := func(w http.ResponseWriter, _ *http.Request) { test.respond(w) }
-			guarded := guardConnection(http.HandlerFunc(respond))
+			guarded := guardConnection(test.respond)
 			if got := carriesAnotherRequest(t, guarded, test.method, test.headers, test.body); got != test.wantReuse {
 				t.Errorf("the connection carries another request: got %t, want %t", got, test.wantReuse)
 			}
