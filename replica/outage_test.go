@@ -298,22 +298,32 @@ func TestOutage_OverlapsWithOtherFailures(t *testing.T) {
 }
 
 func TestOutage_IncludesALossOfQuorum(t *testing.T) {
-	for _, leaderSurvives := range []bool{false, true} {
-		t.Run(fmt.Sprint("leader survives=", leaderSurvives), func(t *testing.T) {
+	for _, nextLeader := range []string{"the survivor", "either node", "the restarted node"} {
+		t.Run(nextLeader+" leads", func(t *testing.T) {
 			runOutage(t, 3, func(t *testing.T, c *outageCluster) {
 				survivor := c.leader(0)
 				returning, lost := c.except(survivor)[0], c.except(survivor)[1]
-				if !leaderSurvives {
+				if nextLeader != "the survivor" {
 					survivor, lost = lost, survivor
 				}
 				client := c.probe(survivor)
+				if nextLeader == "the restarted node" { // The survivor misses a commit, so it cannot win the election.
+					c.Partition(survivor)
+					if err := c.Node(lost).Admin().PauseRebalancing(t.Context(), 0, "again"); err != nil {
+						t.Fatal(err)
+					}
+				}
 				c.Kill(returning, lost)
+				c.Heal()
 				time.Sleep(6 * time.Second)
 				f := entry(t, c.failovers(survivor), "quorum_lost")
 				client.check(f, f.OngoingSeconds)
 
 				c.Restart(returning)
 				time.Sleep(5 * time.Second)
+				if nextLeader == "the restarted node" && c.leader(survivor) != returning {
+					t.Fatalf("node-%d leads, want node-%d", c.leader(survivor), returning)
+				}
 				failovers := c.failovers(survivor)
 				for _, subject := range []string{"quorum_lost", fmt.Sprint("node-", lost)} {
 					f := entry(t, failovers, subject)
