@@ -109,8 +109,9 @@ type NodeOptions struct {
 	// none. Default: no further limit.
 	CatchUpBytes int64
 	// SlowReplicaThreshold is how long one follower may block a write that all other replicas have stored.
-	// It then leaves the in-sync set until it keeps up again. Raise the threshold if one replica is much
-	// farther away than the others and must stay in sync. Default: 40 ms.
+	// It is then lagging: out of the in-sync set until it keeps up again. Raise the threshold if one replica is
+	// much farther away than the others and must stay in sync. It has no upper limit, so with 5 s, a follower whose
+	// link is cut blocks writes for 5 s. A node that fails or reports a faulty disk leaves sooner. Default: 40 ms.
 	SlowReplicaThreshold time.Duration
 	// ScrubInterval is how often the node reads each of its replicas from disk, and compares the checksums of the
 	// partitions that it is the primary of. The first pass begins within a minute of Start. The minimum is one

@@ -141,11 +141,6 @@ type Stream interface {
 
 // Control changes the topology. Each method returns when its change is committed.
 type Control interface {
-	// Mark adds a replica to the in-sync set of the token's partition, or removes it. A nonzero session must be
-	// the replica's current one.
-	Mark(ctx context.Context, token ownership.Token, nodeID string, session uint64, inSync bool) error
-	// MarkDisconnected removes a replica like Mark, but does not count toward the node's unreachable mark.
-	MarkDisconnected(ctx context.Context, token ownership.Token, nodeID string) error
 	// ReportImpairment publishes the state of the node's disk.
 	ReportImpairment(ctx context.Context, impairment topology.Impairment) error
 	// ReportDamage sets or clears Replica.Damaged for this node's replicas, by partition index. It waits until this

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // maxDeliveries limits the pieces in flight to one node. Config.maxBatchBytes limits their size.
@@ -59,11 +58,14 @@ func (d *delivery) isComplete() bool {
 	return d.state == deliverySent && (f.Match >= d.piece.last.Index || f.Round() != d.round || !f.IsStreaming())
 }
 
+// slowDeliveryTime is the duration above which a delivery shows that its link is congested.
+const slowDeliveryTime = 500 * time.Millisecond
+
 // removeCompleteDeliveries frees the window. A slow delivery marks the link as congested for as long as it took.
 // Only acknowledged ones count, so a learner that is stuck cannot delay the promotion of the others.
 func (peer *peer) removeCompleteDeliveries(now timestamp) {
 	for _, d := range peer.deliveries {
-		if elapsed := now - d.started; elapsed > catchUpLatency && d.member.follower.Match >= d.piece.last.Index {
+		if elapsed := now - d.started; elapsed > slowDeliveryTime && d.member.follower.Match >= d.piece.last.Index {
 			peer.congestedUntil = max(peer.congestedUntil, now+elapsed)
 		}
 	}
@@ -187,6 +189,5 @@ func (e *Engine) delaysAck(p *partition) bool {
 	if e.usage.unapplied < e.config.maxProposedBytes() || p.follower.ackDue || p.applied.Index >= p.applicableIndex() {
 		return false
 	}
-	own := e.topology.Partitions[p.index].Replica(e.config.NodeID)
-	return own != nil && own.State == topology.ReplicaLearner
+	return e.isCatchingUp(e.topology.Partitions[p.index])
 }

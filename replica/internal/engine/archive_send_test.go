@@ -14,7 +14,7 @@ func TestPeer_IsCongestedAfterSlowDelivery(t *testing.T) {
 		want           bool
 	}{
 		"slow":             {1, time.Second, time.Second, true},
-		"fast":             {1, catchUpLatency, catchUpLatency, false},
+		"fast":             {1, slowDeliveryTime, slowDeliveryTime, false},
 		"not acknowledged": {0, time.Second, time.Second, false},
 		"long ago":         {1, time.Second, 2 * time.Second, false},
 	}

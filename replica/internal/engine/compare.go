@@ -17,7 +17,8 @@ import (
 // so a comparison stores nothing. It covers one short range, so its iterators pin memtables and files only briefly.
 //
 //  1. Compare picks the end of the primary's log, and sends that position to the followers. The request precedes all
-//     later entries on each link, so no follower has applied more.
+//     later entries on each link, so no follower has applied more. A lagging follower keeps the request until it
+//     reaches the position.
 //  2. Each replica ends a storage batch at the position (applyLimit). The driver opens an iterator before it writes
 //     the next batch, and hashes the range while writes continue.
 //  3. The primary collects the digests, and judge decides.
@@ -31,7 +32,8 @@ import (
 //   - No replica is outvoted while topology.Partition.Mismatch is set. A new replica copies the primary, so a majority
 //     that forms after a tie may consist of copies of the wrong data.
 
-// compareTimeout is how long a primary waits for the digests.
+// compareTimeout is how long a primary waits for the digests. The time starts again whenever a lagging follower
+// gets closer to the position.
 const compareTimeout = 10 * time.Second
 
 // Verdict is the outcome of a Comparison.
@@ -134,8 +136,8 @@ func decodeCompareMessage(packet *wire.Decoder) compareMessage {
 	return m
 }
 
-// Compare starts a comparison. It has a verdict only if this node is the primary, all replicas are in-sync and
-// undamaged, and no other comparison of the partition is running.
+// Compare starts a comparison. It has a verdict only if this node is the primary, all replicas are undamaged and
+// in-sync or lagging, and no other comparison of the partition is running.
 func (e *Engine) Compare(c *Comparison) {
 	p := e.partition(c.Partition)
 	c.Reason = e.obstacleToComparing(p)
@@ -174,8 +176,13 @@ func (e *Engine) obstacleToComparing(p *partition) string {
 		switch {
 		case r.Damaged:
 			return "the replica on " + r.Node + " is damaged"
-		case r.State != topology.ReplicaInSync:
+		case r.State != topology.ReplicaInSync && r.State != topology.ReplicaLagging:
 			return "the replica on " + r.Node + " is not in sync"
+		}
+	}
+	for _, m := range p.primary.followers() {
+		if m.lagging && !e.isTimed(p, m) {
+			return "the lagging replica on " + m.peer.id + " needs a snapshot, or its disk is full"
 		}
 	}
 	return ""
@@ -278,6 +285,7 @@ func (e *Engine) replaceRange(p *partition, from, next string) {
 // continueComparison does the steps that a change of the partition has made possible or necessary.
 func (e *Engine) continueComparison(p *partition) {
 	if c := p.compare.running; c != nil {
+		c.extendDeadline()
 		switch reason := e.obstacleToComparing(p); {
 		case reason != "":
 			e.finishComparison(p, reason)
@@ -289,6 +297,15 @@ func (e *Engine) continueComparison(p *partition) {
 	}
 	if p.compare.waiting {
 		e.startChecksumIfReady(p)
+	}
+}
+
+// extendDeadline makes the comparison wait for as long as its lagging followers approach its position.
+func (c *Comparison) extendDeadline() {
+	for _, m := range c.members {
+		if m.lagging && m.match < c.request.position.Index {
+			c.deadline = max(c.deadline, m.progressAt+compareTimeout)
+		}
 	}
 }
 

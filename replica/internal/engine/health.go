@@ -12,13 +12,17 @@ import (
 // A commit waits for every in-sync replica. A fixed timeout cannot tell a faulty node from a busy cluster, so the
 // primary compares each replica with the others. A replica is behind while it is the only one that lacks an entry.
 // It is late once it has been behind for Config.SlowThreshold, and for twice as long as the others took. A late
-// follower leaves the in-sync set immediately (insync.go), and the primary continues to time it as a learner.
+// follower leaves the in-sync set immediately (insync.go), and the primary continues to time it while it is
+// lagging.
 // compareWithOthers allows more time where a delay is expected, or where the return would be expensive.
 //
-// The waits for late replicas add up to the lag of their node, which decays. The lag decides everything else:
+// A late node is quarantined: it enters no in-sync set. The length of the quarantine comes from a leaky bucket, which
+// the waits for the node fill, and which drains at an eighth of real time. For example, a node that pauses for 90 ms
+// every 1.5 s starts each pause with an empty bucket, and returns about 160 ms after it. One that pauses for 90 ms every
+// 300 ms fills the bucket, and stays out until it has been timely for maxQuarantine.
 //
-//   - The node is quarantined until it has not been late for quarantineFactor times its lag, or for maxQuarantine. It
-//     thus returns soon after one pause.
+// The same waits add up to the lag of the node, which decays over several seconds:
+//
 //   - The node keeps its own primary roles unless its lag reaches faultyLag; see isFaulty.
 //   - The lag of the primary's own replicas shows a slow disk; see impairment.go.
 //
@@ -29,17 +33,24 @@ import (
 const (
 	// LagCheckInterval is the time from Effects.CheckLag to the call of CheckLag.
 	LagCheckInterval = 10 * time.Millisecond
-	// replicaLagTimeout is the longest time that a replica may be behind, or make no progress.
+	// replicaLagTimeout is the longest time that a replica may be behind, or make no progress, unless
+	// Config.SlowThreshold is even longer.
 	replicaLagTimeout = time.Second
+	// copyingGrace is how long a node still counts as the receiver of a copy after the last sign of one.
+	copyingGrace = 500 * time.Millisecond
 	// copyLatency is the latency that a paced copy may add to the other traffic to its node.
 	copyLatency = 100 * time.Millisecond
 	// catchUpTimePerByte assumes that a learner copies 33 MB per second from each primary.
 	catchUpTimePerByte = 30 * time.Nanosecond
 
 	// lagDecayTime is the time constant of the decay. It is also the lag of a node that is always late.
-	lagDecayTime     = 5 * time.Second
-	quarantineFactor = 4
+	lagDecayTime = 5 * time.Second
+	// Each wait for a node adds quarantineFactor times its duration to the node's quarantine, up to maxQuarantine.
+	// The quarantine that it has earned shrinks by quarantineLeak per tick. It therefore grows only while the node is
+	// late for more than an eighth of the time.
+	quarantineFactor = 2
 	maxQuarantine    = 2 * time.Second
+	quarantineLeak   = quarantineFactor * TickInterval / 8
 	// From maxLateStreak on, a follower returns only after a timely write, or after lagDecayTime without a write.
 	maxLateStreak = 3
 	// faultyLag is the lag of a node that is late half of the time, or for 3.5 s in a row.
@@ -47,6 +58,12 @@ const (
 	// outlierRatio is how many times the lag of a faulty node exceeds that of other followers.
 	outlierRatio = 16
 )
+
+// lagTimeout returns the longest time that a replica may be behind, or make no progress.
+func (c *Config) lagTimeout() time.Duration { return max(replicaLagTimeout, c.SlowThreshold) }
+
+// catchUpLatency returns the highest replication latency at which a replica counts as caught up.
+func (c *Config) catchUpLatency() time.Duration { return c.lagTimeout() / 2 }
 
 // lagMonitor schedules the calls of CheckLag.
 type lagMonitor struct {
@@ -56,8 +73,8 @@ type lagMonitor struct {
 	// because an acknowledgement may be waiting in a socket then.
 	clock time.Duration
 	// catchUpTime estimates how long a follower needs to copy what this node has proposed in the last second.
-	// A follower may be behind for that long. A learner exerts no backpressure, so one that left during a bulk load
-	// would not catch up before the load ends.
+	// A follower may be behind for that long. A lagging one exerts no backpressure, so one that left during a bulk
+	// load would not catch up before the load ends.
 	catchUpTime time.Duration
 }
 
@@ -65,7 +82,9 @@ type lagMonitor struct {
 type lagRecord struct {
 	lag time.Duration
 	// countedUntil is a value of lagMonitor.clock. It keeps a wait in several partitions from counting twice.
-	countedUntil     time.Duration
+	countedUntil time.Duration
+	// quarantine is the level of the leaky bucket: how long the node stays out after it was last late.
+	quarantine       time.Duration
 	quarantinedUntil timestamp
 	// lateStreak counts the quarantines that have started since the node last stored an entry on time.
 	lateStreak int
@@ -85,8 +104,11 @@ func (e *Engine) lagRecordOf(m *member) *lagRecord {
 	return &m.peer.lagRecord
 }
 
-// decay ages the lag by one tick.
-func (r *lagRecord) decay() { r.lag -= r.lag / (lagDecayTime / TickInterval) }
+// decay ages the record by one tick.
+func (r *lagRecord) decay() {
+	r.lag -= r.lag / (lagDecayTime / TickInterval)
+	r.quarantine = max(r.quarantine-quarantineLeak, 0)
+}
 
 // lagSample measures how long one replica takes to store one entry.
 type lagSample struct {
@@ -112,7 +134,7 @@ func (e *Engine) measureLag(p *partition) {
 			m.progressAt = e.uptime
 		}
 		if match > m.match && e.hasBacklog(p, m) {
-			m.sample.since = e.lagMonitor.clock // A learner that catches up is late only if it stops.
+			m.sample.since = e.lagMonitor.clock // A replica that catches up is late only if it stops.
 		}
 		m.match = match
 		if !wasIdle && match >= m.sample.index {
@@ -129,7 +151,8 @@ func (e *Engine) measureLag(p *partition) {
 	}
 }
 
-// hasBacklog reports whether a learner lacks more entries than the primary may send without an acknowledgement.
+// hasBacklog reports whether a follower that commits do not wait for lacks more entries than the primary may
+// send without an acknowledgement.
 func (e *Engine) hasBacklog(p *partition, m *member) bool {
 	if m.isRequired() {
 		return false
@@ -143,7 +166,7 @@ func (e *Engine) finishSample(m *member) {
 		record.lateStreak = 0
 	}
 	latency := max(e.uptime-m.sample.started, 1)
-	m.caughtUp = latency <= catchUpLatency
+	m.caughtUp = latency <= e.config.catchUpLatency()
 	m.latency += (latency - m.latency) / 4
 	if m.peer != nil && m.sample.isRoundTrip {
 		m.peer.lowestLatency = min(cmp.Or(m.peer.lowestLatency, latency), latency)
@@ -175,7 +198,7 @@ func (e *Engine) compareWithOthers(p *partition, m *member) {
 	switch {
 	case others == 0:
 		return
-	case !p.primary.open || p.primary.revoked || m.isJoining():
+	case !p.primary.open || p.primary.revoked || m.isJoining() || m.isAwaited:
 		// The replica may have to finish a split or a backlog first, and an eviction would abort a move or a split.
 		baseline = replicaLagTimeout
 	case others == 1 && m.peer != nil:
@@ -189,7 +212,7 @@ func (e *Engine) compareWithOthers(p *partition, m *member) {
 	if m.isRequired() {
 		limit = max(limit, e.lagMonitor.catchUpTime)
 	}
-	e.markBehind(p, m, min(limit, replicaLagTimeout))
+	e.markBehind(p, m, min(limit, e.config.lagTimeout()))
 }
 
 // markBehind makes a replica late unless it finishes its sample within limit.
@@ -206,12 +229,12 @@ func (e *Engine) markBehind(p *partition, m *member, limit time.Duration) {
 	e.lagMonitor.partitions.push(p.index)
 }
 
-// isTimed reports whether a replica can be late. A learner can only after its eviction, and while it follows the log.
+// isTimed reports whether a replica can be late. A learner cannot, and a lagging replica only while it follows the log.
 func (e *Engine) isTimed(p *partition, m *member) bool {
 	if m.isRequired() {
 		return true
 	}
-	return m.evicted && !e.awaitsHooks(m) && m.follower.State == replog.Replicating && !e.isReplicationPaused(p, m)
+	return m.lagging && m.follower.State == replog.Replicating && !e.isReplicationPaused(p, m)
 }
 
 // CheckLag finds the late replicas, and evicts them. Call it once for each Effects.CheckLag.
@@ -247,9 +270,11 @@ func (e *Engine) addLag(p *partition, m *member) {
 	if !record.isQuarantined(e.uptime) {
 		record.lateStreak++
 	}
-	record.lag += e.lagMonitor.clock - max(m.sample.since, record.countedUntil)
+	waited := e.lagMonitor.clock - max(m.sample.since, record.countedUntil)
 	record.countedUntil = e.lagMonitor.clock
-	quarantine := min(quarantineFactor*record.lag, maxQuarantine).Round(time.Millisecond)
+	record.lag += waited
+	record.quarantine = min(record.quarantine+quarantineFactor*waited, maxQuarantine)
+	quarantine := record.quarantine.Round(time.Millisecond)
 	if m.peer == nil {
 		e.checkDiskLag(m.sample.limit)
 	} else if !record.isQuarantined(e.uptime) {

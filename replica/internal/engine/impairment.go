@@ -101,7 +101,7 @@ func (e *Engine) isBehindOtherNodes() bool {
 		return true
 	}
 	isOut := func(p *topology.Partition) bool {
-		return e.isLearnerOf(p) && (p.Move == nil || p.Move.To != e.config.NodeID)
+		return e.isCatchingUp(p) && (p.Move == nil || p.Move.To != e.config.NodeID)
 	}
 	return e.topology != nil && slices.ContainsFunc(e.topology.Partitions, isOut)
 }

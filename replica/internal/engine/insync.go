@@ -1,8 +1,10 @@
 package engine
 
 import (
+	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -13,8 +15,9 @@ const (
 	openTimeout = 3 * time.Second
 	// probeInterval is how long a primary waits for an acknowledgement before it probes the follower.
 	probeInterval = 250 * time.Millisecond
-	// catchUpLatency is the highest replication latency at which a learner counts as caught up.
-	catchUpLatency = replicaLagTimeout / 2
+	// stallTimeout is how long a lagging replica may store nothing. It then becomes a learner, so that the planner's
+	// CopyTimeout applies, and another node eventually replaces it.
+	stallTimeout = time.Minute
 	// membershipRetryInterval is how long the primary waits before it repeats a MembershipChange.
 	membershipRetryInterval = 500 * time.Millisecond
 )
@@ -23,6 +26,10 @@ const (
 type member struct {
 	follower *replog.Follower
 	peer     *peer
+	// lagging means that the replica is in state topology.ReplicaLagging.
+	lagging bool
+	// isAwaited is the result of awaitsFollower.
+	isAwaited bool
 
 	// match is the last index that the replica has stored. progressAt is when it last advanced or had
 	// nothing to store.
@@ -32,15 +39,13 @@ type member struct {
 	sample     lagSample
 	// latency is a moving average of the samples.
 	latency time.Duration
-	// caughtUp reports whether the last sample took at most catchUpLatency.
+	// caughtUp reports whether the last sample took at most Config.catchUpLatency.
 	caughtUp bool
 
 	// nextRequest is the earliest time for another MembershipChange. evicted means that the last one
-	// was a removal. It stays set in the session that the removal starts, until commits wait for the replica again.
+	// was a removal, which the topology does not show yet. A committed removal replaces this record.
 	nextRequest timestamp
 	evicted     bool
-	// awaitsHooksUntil is when the learner's last Ack without a session expires, or 0.
-	awaitsHooksUntil timestamp
 
 	snapshot     *OutgoingSnapshot
 	nextSnapshot timestamp
@@ -49,23 +54,34 @@ type member struct {
 
 func (m *member) isRequired() bool { return m.follower == nil || m.follower.Required }
 
-// awaitsHooks reports whether a learner responds, but may not replicate yet; see Config.MayCopy.
-func (e *Engine) awaitsHooks(m *member) bool { return e.uptime < m.awaitsHooksUntil }
-
-// isJoining reports whether commits wait for a learner that is not in the in-sync set yet.
+// isJoining reports whether commits wait for a replica that is not in the in-sync set yet.
 func (m *member) isJoining() bool {
 	return m.follower != nil && m.follower.Required && !m.follower.InSync
 }
 
-// MembershipChange asks the driver to add a replica to the in-sync set or to remove it. The change must be
-// conditional on Epoch, and an addition also on Session. The driver may drop it; the engine repeats it.
+// MembershipChange asks the driver to commit its Command, which changes the state of a follower. The driver may drop
+// it; the engine repeats it.
 type MembershipChange struct {
 	Partition      int
 	Epoch, Session uint64
 	Node           string
-	InSync         bool
+	// State is ReplicaInSync, ReplicaLagging, or ReplicaLearner for a replica that must copy everything again.
+	State topology.ReplicaState
 	// Transient marks a removal that must not count against the node; see isFaulty.
 	Transient bool
+}
+
+// Command returns the command that makes the change, if its epoch and session are still current.
+func (c MembershipChange) Command() fsm.Command {
+	if c.State == topology.ReplicaLagging {
+		return fsm.MarkLagging{
+			Partition: c.Partition, Epoch: c.Epoch, Node: c.Node, LogSession: c.Session, Transient: c.Transient,
+		}
+	}
+	return fsm.MarkReplica{
+		Partition: c.Partition, Epoch: c.Epoch, Node: c.Node, Session: c.Session,
+		InSync: c.State == topology.ReplicaInSync, Transient: c.Transient,
+	}
 }
 
 // checkMembers probes silent followers, and evicts the replicas that delay commits.
@@ -77,18 +93,24 @@ func (e *Engine) checkMembers(p *partition, hasLease bool) {
 			m.probedAt = e.uptime
 			p.probe(m.peer.id)
 		}
-		if waiting && e.uptime-m.sample.started > catchUpLatency {
+		if waiting && e.uptime-m.sample.started > e.config.catchUpLatency() {
 			m.caughtUp = false
 		}
-		if waiting && !m.caughtUp && !e.awaitsHooks(m) && !e.isTimed(p, m) {
-			m.peer.copyingUntil = e.uptime + catchUpLatency
+		if waiting && !m.caughtUp && !e.isTimed(p, m) {
+			m.peer.copyingUntil = e.uptime + copyingGrace
+		}
+		if m.lagging && !m.isRequired() && !e.isTimed(p, m) {
+			m.progressAt = e.uptime // The primary sends it no entries, so it cannot stall.
 		}
 		if !hasLease && !p.primary.revoked {
 			m.restartSample(e.uptime) // See canJudge.
 		}
 		// If two followers stop, neither is the only one that lacks an entry.
-		if !m.sample.behind && m.match < own.match && e.uptime-m.progressAt >= replicaLagTimeout {
+		if !m.sample.behind && m.match < own.match && e.uptime-m.progressAt >= e.config.lagTimeout() {
 			e.markBehind(p, m, 0)
+		}
+		if m.lagging && waiting && e.uptime-m.progressAt >= stallTimeout {
+			e.requestMembership(p, m, topology.ReplicaLearner)
 		}
 	}
 	e.evictFollowers(p)
@@ -99,15 +121,24 @@ func (e *Engine) evictFollowers(p *partition) {
 	for _, blocking := range []bool{true, false} {
 		for _, m := range p.primary.followers() {
 			if e.isBlocking(m) == blocking && e.shouldEvict(p, m) {
-				e.requestMembership(p, m, false)
+				e.requestMembership(p, m, m.stateAfterEviction())
 			}
 		}
 	}
 }
 
+// stateAfterEviction returns ReplicaLagging, unless the follower has lost entries that commits have waited for.
+// The application's own storage on the same disk may then have lost writes too.
+func (m *member) stateAfterEviction() topology.ReplicaState {
+	if m.follower.InSync && m.follower.State == replog.NeedsSnapshot {
+		return topology.ReplicaLearner
+	}
+	return topology.ReplicaLagging
+}
+
 // isBlocking reports whether commits have been waiting for a replica that makes no progress.
 func (e *Engine) isBlocking(m *member) bool {
-	return m.isRequired() && m.sample.index != 0 && e.uptime-m.progressAt >= replicaLagTimeout
+	return m.isRequired() && m.sample.index != 0 && e.uptime-m.progressAt >= e.config.lagTimeout()
 }
 
 // isImpaired reports whether a node's disk keeps it out of the in-sync sets. A full disk counts only if this node's
@@ -130,7 +161,7 @@ func (e *Engine) shouldEvict(p *partition, m *member) bool {
 		return true
 	}
 	// A removal with an unknown outcome may still commit. The primary repeats it, and does not count on that follower.
-	if !m.sample.late && !m.evicted && !e.isImpaired(m.peer) && !e.isFaulty(m) {
+	if !m.sample.late && !m.evicted && !e.isUnfit(m) {
 		return false
 	}
 	if !m.follower.InSync {
@@ -168,63 +199,98 @@ func (e *Engine) needsReplica(p *partition) bool {
 	return working < e.topology.MinInSyncReplicas()
 }
 
-// isReplicationPaused reports whether the primary withholds entries from a learner whose disk is full. It does not
+// isReplicationPaused reports whether the primary withholds entries from a follower whose disk is full. It does not
 // if the partition needs that replica or refuses to grow anyway, because deletes must reach the replica.
 func (e *Engine) isReplicationPaused(p *partition, m *member) bool {
 	return m.peer.diskFull && !m.follower.Required && !e.diskFull && !e.needsReplica(p)
 }
 
-// keepsUp reports whether a learner's node is fast enough for an in-sync set. It must be false for every node that
-// shouldEvict would remove again immediately.
-func (e *Engine) keepsUp(m *member) bool {
-	isSlow := m.peer.isQuarantined(e.uptime) || m.peer.isAlwaysLate(e.uptime) || m.peer.isCongested(e.uptime)
-	return !isSlow && !e.isImpaired(m.peer) && !e.isFaulty(m)
+// awaitsFollower reports whether a planned change of p may need the follower on a node to be in-sync. The primary then
+// accepts a slow follower, and writes wait for it until the change has ended.
+//
+// For example, a move releases its source only when the target is in-sync, so a move to a distant node would otherwise
+// never end. Likewise, a node that stops or drains without a replacement needs the other replicas to take over.
+func awaitsFollower(t *topology.Topology, p *topology.Partition, node string) bool {
+	if p.Move != nil && p.Move.To == node {
+		return true
+	}
+	goesWithoutReplacement := func(id string) bool {
+		n := t.Node(id)
+		return n.RestartTTL != 0 || (n.Draining() && t.InServiceCount() < t.Config.ReplicationFactor)
+	}
+	return !goesWithoutReplacement(node) && slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+		isComplete := r.State == topology.ReplicaInSync || r.State == topology.ReplicaLeaving
+		return isComplete && goesWithoutReplacement(r.Node)
+	})
 }
 
-// promoteIfReady adds a learner to the in-sync set. It is the last step of a catch-up; see snapshot.go.
+// isUnfit reports whether a follower should be out of the in-sync set even while it is not late.
+func (e *Engine) isUnfit(m *member) bool {
+	return e.isImpaired(m.peer) || (e.isFaulty(m) && !m.isAwaited)
+}
+
+// keepsUp reports whether a follower's node is fast enough to enter an in-sync set.
+func (e *Engine) keepsUp(m *member) bool {
+	wasLate := m.peer.isQuarantined(e.uptime) || m.peer.isAlwaysLate(e.uptime)
+	return !e.isUnfit(m) && (!wasLate || m.isAwaited)
+}
+
+// promoteIfReady adds a learner or a lagging replica to the in-sync set. It is the last step of a catch-up; see
+// snapshot.go. A learner that has caught up on a slow node becomes lagging instead, because its copy is complete.
 func (e *Engine) promoteIfReady(p *partition, m *member) {
 	f := m.follower
 	if f.InSync || e.isEvicting(m) || f.State != replog.Replicating || e.awaitsRepair(p, m) {
 		return
 	}
 	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {
-		if e.keepsUp(m) || e.needsReplica(p) {
+		keepsUp := e.keepsUp(m)
+		switch {
+		case (keepsUp && !m.peer.isCongested(e.uptime)) || e.needsReplica(p):
 			p.replica.Require(f)
 			m.evicted = false
 			m.restartSample(e.uptime)
+		case !keepsUp && !m.lagging && !m.isAwaited:
+			e.requestMembership(p, m, topology.ReplicaLagging)
 		}
 	}
 	if p.replica.CanPromote(f) {
-		e.requestMembership(p, m, true)
+		e.requestMembership(p, m, topology.ReplicaInSync)
 	}
 }
 
-// isBlockedLearner reports whether the local replica is a learner on a node whose log does not finish a write.
-// Such a learner responds to probes, but reports no progress. It has the whole log of an idle partition without
+// isBlockedCatchUp reports whether the local replica is catching up on a node whose log does not finish a write.
+// Such a replica responds to probes, but reports no progress. It has the whole log of an idle partition without
 // writing anything, so a primary that needs a replica would promote it, and the next write would block.
 // The primary cannot use the node's impairment instead, because that outlasts the fault by minImpairment.
-func (e *Engine) isBlockedLearner(p *partition) bool {
+func (e *Engine) isBlockedCatchUp(p *partition) bool {
 	batch := e.wal.inFlight
-	return batch != nil && e.uptime-batch.started > catchUpLatency && e.isLearnerOf(e.topology.Partitions[p.index])
+	isBlocked := batch != nil && e.uptime-batch.started > e.config.catchUpLatency()
+	return isBlocked && e.isCatchingUp(e.topology.Partitions[p.index])
 }
 
-func (e *Engine) isLearnerOf(assignment *topology.Partition) bool {
+// isCatchingUp reports whether the local replica is a learner or lagging.
+func (e *Engine) isCatchingUp(assignment *topology.Partition) bool {
 	own := assignment.Replica(e.config.NodeID)
-	return own != nil && own.State == topology.ReplicaLearner
+	return own != nil && own.CatchingUp()
 }
 
 // isEvicting reports whether the removal of a replica may be in flight.
 func (e *Engine) isEvicting(m *member) bool { return m.evicted && e.uptime < m.nextRequest }
 
-func (e *Engine) requestMembership(p *partition, m *member, inSync bool) {
+func (e *Engine) requestMembership(p *partition, m *member, state topology.ReplicaState) {
+	inSync := state == topology.ReplicaInSync
 	repeats := m.evicted != inSync
 	if repeats && e.uptime < m.nextRequest {
 		return
 	}
 	m.evicted = !inSync
 	m.nextRequest = e.uptime + membershipRetryInterval
-	change := MembershipChange{Partition: p.index, Epoch: p.primary.epoch, Node: m.peer.id, InSync: inSync}
-	change.Session = e.topology.Partitions[p.index].Replica(m.peer.id).Session
+	change := MembershipChange{Partition: p.index, Epoch: p.primary.epoch, Node: m.peer.id, State: state}
+	r := e.topology.Partitions[p.index].Replica(m.peer.id)
+	change.Session = r.LogSession()
+	if state == topology.ReplicaLearner {
+		change.Session = r.Session
+	}
 	change.Transient = !inSync && !e.isImpaired(m.peer) && !e.isFaulty(m)
 	e.effects.Memberships = append(e.effects.Memberships, change)
 }

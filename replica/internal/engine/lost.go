@@ -58,14 +58,14 @@ func (e *Engine) isPatching(p *partition) bool {
 	return e.storage.patch != nil && e.storage.patch.partition == p
 }
 
-// isUnreportedLearner reports whether the local replica is a learner with damage that the topology does not show yet.
+// hasUnreportedDamage reports whether the local replica catches up with damage that the topology does not show yet.
 // It must report no progress. The cluster would take it for an intact copy, and delete the replica that it replaces.
-func (e *Engine) isUnreportedLearner(p *partition) bool {
+func (e *Engine) hasUnreportedDamage(p *partition) bool {
 	if !e.needsRepair(p) {
 		return false
 	}
 	own := e.ownReplica(p.index)
-	return own != nil && own.State == topology.ReplicaLearner && !own.Damaged
+	return own != nil && own.CatchingUp() && !own.Damaged
 }
 
 func (e *Engine) isDiscarding(p *partition) bool {

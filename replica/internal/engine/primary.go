@@ -134,8 +134,10 @@ func (e *Engine) updatePrimary(p *partition, assignment *topology.Partition) {
 	for _, f := range p.replica.Followers() {
 		m := primary.member(f.Node)
 		if m == nil || m.follower != f {
-			m = &member{follower: f, peer: e.peer(f.Node), evicted: m != nil && m.evicted && !f.InSync}
+			m = &member{follower: f, peer: e.peer(f.Node)}
 		}
+		m.lagging = assignment.Replica(f.Node).State == topology.ReplicaLagging
+		m.isAwaited = awaitsFollower(e.topology, assignment, f.Node)
 		members = append(members, m)
 	}
 	primary.members = members

@@ -46,7 +46,7 @@ type peer struct {
 	congestedUntil  timestamp
 	// sentCopyLast means that the last packet had entries for a learner.
 	sentCopyLast bool
-	// learners counts the node's learners in the partitions that this node is the primary of.
+	// learners counts the node's learners and lagging replicas in the partitions that this node is the primary of.
 	learners int
 	copies   copyTotals
 	trend    copyTrend
@@ -94,7 +94,7 @@ func (e *Engine) updatePeers() {
 		}
 		for _, r := range p.Replicas {
 			e.peer(r.Node).isFollower = r.Node != p.Primary && e.topology.Active(r.Node)
-			if r.State == topology.ReplicaLearner {
+			if r.CatchingUp() {
 				e.peer(r.Node).learners++
 			}
 		}
@@ -265,7 +265,7 @@ func (e *Engine) appendFollowerMessages(b []byte, p *partition, node string) []b
 		f.acknowledged = ack.Match
 		f.ackDue = false
 		f.rejection = nil
-		if e.isBlockedLearner(p) || e.isUnreportedLearner(p) {
+		if e.isBlockedCatchUp(p) || e.hasUnreportedDamage(p) {
 			ack.Match = 0 // The primary keeps probing until it learns the real index.
 		}
 		b = ack.AppendTo(appendMessageHeader(b, p, messageAck))
@@ -331,10 +331,6 @@ func (e *Engine) Receive(node string, packet []byte) error {
 
 func (e *Engine) handleAppend(p *partition, node string, message *replog.Append) {
 	if !p.replica.IsCurrent(message) {
-		if message.Probe && p.replica.Session() == 0 && e.topology != nil {
-			// An Ack without a session acknowledges nothing. It tells the primary that the node is not cut off.
-			p.follower = followerRole{primary: node, ackDue: true}
-		}
 		return
 	}
 	f := &p.follower
@@ -391,10 +387,6 @@ func (e *Engine) handleAck(p *partition, node string, ack *replog.Ack) {
 	m := p.primary.member(node)
 	if m == nil {
 		return
-	}
-	m.awaitsHooksUntil = 0
-	if ack.Session == 0 {
-		m.awaitsHooksUntil = e.uptime + replicaLagTimeout
 	}
 	if !p.replica.HandleAck(m.follower, ack) {
 		return

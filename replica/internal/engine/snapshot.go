@@ -22,6 +22,8 @@ import (
 //  4. When the learner keeps up, promoteIfReady makes commits wait for it. Once it has all committed entries, the
 //     primary asks the cluster to add it to the in-sync set.
 //
+// A lagging replica takes the same steps, and usually needs only the last one.
+//
 // Invariants:
 //
 //   - Commits wait for a learner before the topology calls it in-sync. In the other order, a failover could

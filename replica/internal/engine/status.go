@@ -43,6 +43,8 @@ type PartitionStatus struct {
 type FollowerStatus struct {
 	Node   string
 	InSync bool
+	// Copying is true for a learner, and for a lagging replica that needs a snapshot or has a backlog.
+	Copying bool
 	// LagEntries is the number of entries that the follower has not acknowledged.
 	LagEntries uint64
 	// Lag is how long the primary has been waiting for the entry that it is timing, or 0.
@@ -89,7 +91,9 @@ func (e *Engine) partitionStatus(p *partition) PartitionStatus {
 		if m.sample.index != 0 {
 			follower.Lag = e.uptime - m.sample.started
 		}
-		if !follower.InSync {
+		followsLog := m.lagging && m.follower.State == replog.Replicating && !e.hasBacklog(p, m)
+		follower.Copying = !follower.InSync && !followsLog
+		if follower.Copying {
 			follower.Copy = p.copyStatus(m)
 		}
 		status.Followers = append(status.Followers, follower)

@@ -88,8 +88,9 @@ func (e *Engine) Span(index int) (kv.Span, bool) {
 // A split moves no data (see layout), but it turns one log into two. All replicas must do so at the same entry,
 // although they learn of the split at different times:
 //
-//  1. The cluster revokes all primaries. It commits the split only when every replica is in-sync and every primary
-//     has drained; see fsm.Split. The replicas of a partition then have the same log, and all of it is committed.
+//  1. The cluster revokes all primaries. It commits the split only when every replica is in-sync or lagging, and every
+//     primary has drained; see fsm.Split and Drained. The replicas of a partition then have the same log, and all of it
+//     is committed.
 //  2. The engine suspends its replicas and applies their whole logs. Submit redirects all new requests.
 //  3. One durable batch stores the new layout, and the parent's appliedState for each child.
 //  4. finishLayoutChange creates the children and applies the topology, which starts a new epoch in each.
@@ -200,9 +201,12 @@ func (e *Engine) applyTopology(t *topology.Topology) {
 	e.applyDrops()
 }
 
-// session returns the session of a replica. A split changes it, so that a follower ignores the entries
-// of the children until it has split its own replica.
-func (e *Engine) session(r *topology.Replica) uint64 { return max(r.Session, e.topology.SplitAt, 1) }
+// session returns the session in which a replica follows the log. An eviction changes it, so that commits stop waiting
+// for the replica. A split changes it too, so that a follower ignores the entries of the children until it has split
+// its own replica.
+func (e *Engine) session(r *topology.Replica) uint64 {
+	return max(r.LogSession(), e.topology.SplitAt, 1)
+}
 
 // applyAssignment creates, updates or drops the local replica of a partition, as the topology says.
 // If the replica is busy, the end of that work calls applyAssignment again.
@@ -246,8 +250,7 @@ func (e *Engine) applyAssignment(index int) {
 	for i := range assignment.Replicas {
 		r := &assignment.Replicas[i]
 		inSync := r.State == topology.ReplicaInSync
-		isLearner := r.State == topology.ReplicaLearner && e.topology.Active(r.Node)
-		if r != own && (inSync || isLearner) {
+		if r != own && (inSync || (r.CatchingUp() && e.topology.Active(r.Node))) {
 			view.Members = append(view.Members, replog.Member{Node: r.Node, Session: e.session(r), InSync: inSync})
 		}
 	}
@@ -295,7 +298,7 @@ func (e *Engine) rememberConfirmed(previous *topology.Topology, index int) {
 		}
 		// A follower does not know which other followers a commit has waited for.
 		hasCommitted := committed.Epoch == before.Epoch && (p.primary != nil || r.Node == before.Primary)
-		if hasCommitted && r.State == topology.ReplicaInSync && now.State == topology.ReplicaLearner {
+		if hasCommitted && r.State == topology.ReplicaInSync && now.CatchingUp() {
 			if p.confirmed == nil {
 				p.confirmed = make(map[string]replog.Position)
 			}
@@ -364,7 +367,9 @@ func (e *Engine) Drained(index int) bool {
 		return false
 	}
 	if p.applied.Index == p.lastIndex() {
-		return true
+		// Commits do not wait for a lagging replica, but it must split its log at the same entry as the others.
+		lacksEntries := func(m *member) bool { return m.follower.Match < p.lastIndex() }
+		return e.topology.Splitting == nil || !slices.ContainsFunc(p.primary.followers(), lacksEntries)
 	}
 	// A transfer with writes in flight is as safe as a failover. A split is not.
 	timedOut := e.uptime-p.primary.revokedAt >= drainTimeout

@@ -19,7 +19,7 @@ type View struct {
 // Member is a replica on another node.
 type Member struct {
 	Node string
-	// Session increases whenever the replica restarts as a learner.
+	// Session increases whenever the replica leaves the in-sync set or restarts its copy.
 	Session uint64
 	InSync  bool
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -171,20 +170,11 @@ func (s *Server) changeMembership(change engine.MembershipChange) {
 
 	ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
 	defer cancel()
-	token := ownership.Token{Partition: change.Partition, Epoch: change.Epoch}
-	var err error
-	switch {
-	case change.InSync:
-		err = s.config.Host.Mark(ctx, token, change.Node, change.Session, true)
-	case change.Transient:
-		err = s.config.Host.MarkDisconnected(ctx, token, change.Node)
-	default:
-		err = s.config.Host.Mark(ctx, token, change.Node, 0, false)
-	}
+	err := s.config.Host.Operate(ctx, change.Command())
 	obsolete := errors.Is(err, topology.ErrNotPrimary) || errors.Is(err, topology.ErrConflict)
 	if err != nil && !obsolete && s.ctx.Err() == nil {
 		s.logger.Warn("changing the in-sync set failed",
-			"partition", change.Partition, "node", change.Node, "in_sync", change.InSync, "error", err)
+			"partition", change.Partition, "node", change.Node, "state", change.State.String(), "error", err)
 	}
 }
 

@@ -164,13 +164,6 @@ func (h *fakeHost) WaitVersion(ctx context.Context, version uint64) error {
 	return nil
 }
 
-func (h *fakeHost) Mark(_ context.Context, token ownership.Token, node string, session uint64, inSync bool) error {
-	if !inSync {
-		return topology.ErrUnavailable // Writes stay in flight while the network is cut.
-	}
-	return h.apply(fsm.MarkReplica{Epoch: token.Epoch, Node: node, Session: session, InSync: true})
-}
-
 // ReportDamage implements tablehost.Host.
 func (h *fakeHost) ReportDamage(_ context.Context, damaged map[int]bool) error {
 	return h.apply(fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
@@ -183,10 +176,6 @@ func (h *fakeHost) MarkFallingBehind(
 	return h.apply(fsm.MarkFallingBehind{
 		Partition: token.Partition, Epoch: token.Epoch, Node: nodeID, Session: session, FallingBehind: behind,
 	})
-}
-
-func (h *fakeHost) MarkDisconnected(ctx context.Context, token ownership.Token, node string) error {
-	return h.Mark(ctx, token, node, 0, false)
 }
 
 func (h *fakeHost) DialStream(ctx context.Context, node, name string) (net.Conn, error) {
@@ -264,6 +253,9 @@ func (f *fixture) setRequest(value string) protocol.Request {
 // Operate implements tablehost.Host.
 func (h *fakeHost) Operate(_ context.Context, commands ...fsm.Command) error {
 	for _, command := range commands {
+		if _, evicts := command.(fsm.MarkLagging); evicts {
+			return topology.ErrUnavailable // Writes stay in flight while the network is cut.
+		}
 		if err := h.apply(command); err != nil {
 			return err
 		}

@@ -39,7 +39,7 @@ func describeTopology(t *topology.Topology) string {
 	for _, p := range t.Partitions {
 		fmt.Fprintf(&b, "\n\tp%d epoch %d primary %q:", p.Index, p.Epoch, p.Primary)
 		for _, r := range p.Replicas {
-			fmt.Fprintf(&b, " %s/%v/%d", r.Node, r.State, r.Session)
+			fmt.Fprintf(&b, " %s/%v/%d", r.Node, r.State, r.LogSession())
 		}
 		if p.Move != nil {
 			fmt.Fprintf(&b, " move %s>%s %v", p.Move.From, p.Move.To, p.Move.Stage)
@@ -212,17 +212,7 @@ func (p *process) requestMembership(change engine.MembershipChange) {
 	if !p.reachesControl() || s.chance(s.jitter) {
 		return
 	}
-	apply := func() {
-		command := fsm.MarkReplica{
-			Partition: change.Partition, Epoch: change.Epoch, Node: change.Node,
-			Session: change.Session, InSync: change.InSync, Transient: change.Transient,
-		}
-		// A removal does not depend on the session.
-		if r := s.topology.Partitions[change.Partition].Replica(change.Node); r != nil && !change.InSync {
-			command.Session = r.Session
-		}
-		s.commit(command)
-	}
+	apply := func() { s.commit(change.Command()) }
 	if !s.hold(nil, apply) {
 		s.after(s.delay(ms, time.Second), apply)
 	}

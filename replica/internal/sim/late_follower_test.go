@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -56,13 +57,8 @@ func (s *simulation) requireSamePrimaries(before *topology.Topology) {
 // sweepDelays runs a script for each delay of n2's disk and network, with one writer and with many.
 func sweepDelays(t *testing.T, script func(s *simulation, writers int, delay time.Duration)) {
 	faults := map[string]func(*machine, time.Duration){
-		"disk": func(m *machine, d time.Duration) { m.logDelay = constant(d) },
-		"network": func(m *machine, d time.Duration) {
-			for _, other := range m.sim.machines {
-				m.links[other.index].distance = d / 2
-				other.links[m.index].distance = d / 2
-			}
-		},
+		"disk":    func(m *machine, d time.Duration) { m.logDelay = constant(d) },
+		"network": (*machine).setDistance,
 	}
 	delays := []time.Duration{10 * ms, 100 * ms, 700 * ms, 5000 * ms}
 	if !testing.Short() {
@@ -208,13 +204,13 @@ func TestLateFollowers_LeaveOnlyDownToTheMinimum(t *testing.T) {
 }
 
 // The hooks of an application may take long to copy its own data. That is no fault of the node.
-func TestEvictedFollower_IsNotMarkedWhileItsHooksRun(t *testing.T) {
+func TestLearner_IsNotMarkedWhileItsHooksRun(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		s.startLoad(s.plainKey(0))
 		m := s.machines[2]
 		m.runsHooks = true
-		m.pause(100 * ms)
-		s.await("the eviction", 60*ms, func() bool { return !s.isInSync("n2") })
+		p := s.topology.Partitions[0]
+		s.commit(fsm.MarkReplica{Epoch: p.Epoch, Node: m.id, Session: p.Replica(m.id).Session, Transient: true})
 		s.requireUnchanged(10 * time.Second)
 		m.runsHooks = false
 		m.process.after(0, func() { m.process.engine.CopyAllowed(0) })

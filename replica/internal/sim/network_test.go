@@ -122,7 +122,7 @@ func (p *process) obsoleteAcks(from string, packet []byte) (partitions []int) {
 		}
 		assignment := p.view.Partitions[partition]
 		r := assignment.Replica(from)
-		if r == nil || ack.Epoch != assignment.Epoch || ack.Session != max(r.Session, p.view.SplitAt) {
+		if r == nil || ack.Epoch != assignment.Epoch || ack.Session != max(r.LogSession(), p.view.SplitAt) {
 			partitions = append(partitions, partition)
 		}
 	}
@@ -187,7 +187,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 		}
 		receiver.startReplacing(stateKeyOf(incoming.Span))
 		assignment := receiver.view.Partitions[incoming.Partition]
-		session := max(assignment.Replica(receiver.id).Session, receiver.view.SplitAt)
+		session := max(assignment.Replica(receiver.id).LogSession(), receiver.view.SplitAt)
 		isEarlier := t.items.appliedPosition().Epoch < assignment.Epoch
 		if isEarlier || incoming.Session != session {
 			s.failf("%s accepts a snapshot of p%d from an earlier epoch or session", receiver.id, incoming.Partition)

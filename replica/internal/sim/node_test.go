@@ -126,7 +126,7 @@ func (m *machine) boot() {
 	}
 	p.loadCheckpoint(&recovery)
 	config := engine.Config{
-		NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile, SlowThreshold: 20 * ms,
+		NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile, SlowThreshold: cmp.Or(s.slowThreshold, 20*ms),
 		BusyCallers:  cmp.Or(s.busyCallers, engine.DefaultBusyCallers),
 		SegmentBytes: s.segmentBytes, RetainBytes: s.retainBytes, QueueBytes: s.queueBytes, CacheBytes: s.cacheBytes,
 		MayCopy: func(int, uint64) bool { return !m.runsHooks },

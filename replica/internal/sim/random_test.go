@@ -186,6 +186,12 @@ func (s *simulation) faults() []func(*machine, time.Duration) {
 			s.after(s.between(0, d), func() { s.restart(pick(s, s.machines...), s.between(0, 100*ms)) })
 		},
 		s.breakStores,
+		// A node is far away, so it lags while the partitions split, or while it receives another replica.
+		func(m *machine, d time.Duration) {
+			m.setDistance(s.between(30*ms, 150*ms))
+			s.after(s.between(0, d), func() { pick(s, split, move)(m, d) })
+			s.after(d, func() { m.setDistance(0) })
+		},
 		// A split starts while a node is impaired.
 		func(m *machine, d time.Duration) {
 			s.blockDisk(pick(s, s.machines...), d)

@@ -40,6 +40,8 @@ type options struct {
 	lease time.Duration
 	// acceptLoss lets the operator promote replicas that are not in-sync.
 	acceptLoss bool
+	// slowThreshold replaces the engines' SlowThreshold of 20 ms, unless it is 0.
+	slowThreshold time.Duration
 	// busyCallers replaces engine.DefaultBusyCallers, unless it is 0.
 	busyCallers int
 	// idleCPU is the unused share of the CPU that the nodes report. The simulator itself charges no CPU time.

@@ -10,7 +10,7 @@ import (
 func copiesOf(status *engine.Status) (copies []api.CopyStats) {
 	for _, partition := range status.Partitions {
 		for _, follower := range partition.Followers {
-			if follower.InSync {
+			if !follower.Copying {
 				continue
 			}
 			copies = append(copies, api.CopyStats{
