@@ -213,7 +213,7 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 	gauges(s, "node_partitions", "Partitions of this node by role.", "role",
 		map[string]int{
 			"primary": localLoad.Primaries, "replica": localLoad.Replicas - localLoad.Primaries,
-			"learner": localLoad.Learners,
+			"learner": localLoad.Learners, "lagging": localLoad.Lagging,
 		})
 	inFlight := countMoves(t)
 	s.gauge("partition_moves", "Partition moves in flight.", float64(inFlight))

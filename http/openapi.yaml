@@ -956,6 +956,7 @@ components:
         primaries: {type: integer}
         replicas: {type: integer, description: In-sync replicas including primaries}
         learners: {type: integer}
+        lagging: {type: integer, description: Complete replicas whose tables are behind; absent if there are none}
     Spread:
       type: object
       description: The distribution over the active nodes that are neither cordoned nor drained
@@ -973,6 +974,7 @@ components:
         primary_node: {type: string, description: Empty if the partition has no primary}
         replica_nodes: {type: array, items: {type: string}, description: The in-sync replicas other than the primary}
         learner_nodes: {type: array, items: {type: string}}
+        lagging_nodes: {type: array, items: {type: string}}
         epoch: {type: integer}
         state: {enum: [healthy, degraded, moving, offline, unplaced, unknown]}
     PartitionDetail:
@@ -988,7 +990,7 @@ components:
                 required: [node, state]
                 properties:
                   node: {type: string}
-                  state: {enum: [learner, in_sync, leaving, error]}
+                  state: {enum: [learner, in_sync, lagging, leaving, error]}
                   damaged: {type: boolean, description: The replica has data that is unreadable or wrong.}
                   falling_behind: {type: boolean, description: The copy is slower than the writes.}
                   position:

@@ -136,6 +136,7 @@ type nodeLoad struct {
 	Primaries int `json:"primaries"`
 	Replicas  int `json:"replicas"` // in-sync replicas, including primaries
 	Learners  int `json:"learners"`
+	Lagging   int `json:"lagging,omitempty"`
 }
 
 // nodeLoads returns the load of every node, by node ID.
@@ -152,6 +153,8 @@ func nodeLoads(t *topology.Topology) map[string]nodeLoad {
 				load.Replicas++
 			case topology.ReplicaLearner:
 				load.Learners++
+			case topology.ReplicaLagging:
+				load.Lagging++
 			}
 			if r.Node == p.Primary {
 				load.Primaries++

@@ -248,7 +248,7 @@ func partitionEntries(before, after *topology.Topology) []timelineEntry {
 			switch {
 			case m.To == "":
 				add("dropped a replica", describeMoveReason(before, m), m.From, "", "")
-			case target != nil && target.State == topology.ReplicaInSync:
+			case target != nil && (target.State == topology.ReplicaInSync || target.State == topology.ReplicaLagging):
 				add("moved", describeMoveReason(before, m), m.From, m.To, "")
 			default:
 				add("aborted a move", "the planner will retry", m.From, m.To, "")

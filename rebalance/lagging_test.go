@@ -1,6 +1,9 @@
 package rebalance
 
 import (
+	"testing"
+	"time"
+
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -26,5 +29,61 @@ func (sim *simCluster) readmitLagging() {
 				})
 			}
 		}
+	}
+}
+
+func TestLaggingReplicas_DoNotHoldUpMoves(t *testing.T) {
+	t.Parallel()
+	for name, remove := range map[string]func(*simCluster){
+		"drain": func(sim *simCluster) { sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain}) },
+		"heal":  func(sim *simCluster) { sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sim := newBalancedCluster(t, 32, 3, 4)
+			sim.makeLag(nodeID(2))
+			remove(sim)
+			for range 3 {
+				sim.converge()
+				sim.advance(time.Minute)
+			}
+			if sim.topo.HasReplicas(nodeID(1)) || !sim.topo.HasLaggingReplica() {
+				t.Errorf("%s still has replicas, or no replica is lagging", nodeID(1))
+			}
+		})
+	}
+}
+
+func TestLaggingReplicas_DoNotTimeOutOrHoldUpBalancing(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 32, 3, 3)
+	sim.makeLag(nodeID(2))
+	sim.plan()
+	sim.advance(2 * topology.Settings{}.WithDefaults().CopyTimeout)
+	if out := sim.plan(); len(out.Commands) != 0 {
+		t.Fatalf("got %+v, want no commands", out.Commands)
+	}
+	sim.join(3)
+	sim.plan()
+	sim.advance(time.Minute)
+	sim.converge()
+	if _, replicas := sim.topo.ReplicaCounts(nodeID(3)); replicas != 24 {
+		t.Errorf("the new node has %d replicas, want 24", replicas)
+	}
+}
+
+func TestSplit_WaitsLongerForALaggingReplica(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 4, 3, 3)
+	sim.makeLag(nodeID(2))
+	sim.apply(fsm.Split{Count: 8, CapableNodes: map[string]uint64{nodeID(0): 1, nodeID(1): 1, nodeID(2): 1}})
+	sim.plan()
+	sim.advance(laggingSplitTimeout - time.Millisecond)
+	if sim.apply(sim.plan().Commands...); sim.topo.Splitting == nil {
+		t.Fatal("the split was refused, or aborted before its timeout")
+	}
+	sim.advance(time.Millisecond)
+	if sim.apply(sim.plan().Commands...); sim.topo.Splitting != nil {
+		t.Error("the split still blocks writes after its timeout")
 	}
 }

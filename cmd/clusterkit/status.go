@@ -77,6 +77,7 @@ type statusNode struct {
 	Primaries int    `json:"primaries"`
 	Replicas  int    `json:"replicas"`
 	Learners  int    `json:"learners"`
+	Lagging   int    `json:"lagging,omitempty"`
 	Suffrage  string `json:"suffrage,omitempty"` // whether the node is a Raft voter
 	Leader    bool   `json:"leader"`
 
@@ -231,6 +232,12 @@ func printStatus(out io.Writer, s statusJSON) {
 	}
 	for _, problem := range s.DataProblems {
 		safePrintf(out, "problem     %s\n", problem.Text)
+	}
+	for _, n := range s.Nodes {
+		if n.Lagging > 0 {
+			safePrintf(out, "lagging     %s is behind in %d of its replicas, and writes do not wait for it: "+
+				"check its load and its link, or raise SlowReplicaThreshold\n", n.ID, n.Lagging)
+		}
 	}
 	printSingletons(out, s.Singletons)
 	s.copyStatus.print(out)

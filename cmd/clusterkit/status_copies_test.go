@@ -35,3 +35,13 @@ func TestStatus_SucceedsWithoutCopyProgress(t *testing.T) {
 	_, out, _ := runCLI(t.Context(), "status", "--addr", addr)
 	wantContains(t, "status", out, "the progress is unknown", "NODE")
 }
+
+func TestStatus_ShowsLaggingReplicas(t *testing.T) {
+	t.Parallel()
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/nodes": respondWith(http.StatusOK, "application/json",
+			`{"nodes":[{"id":"node-3","status":"active","lagging":16}]}`),
+	})
+	_, out, _ := runCLI(t.Context(), "status", "--addr", addr)
+	wantContains(t, "status", out, "lagging     node-3 is behind in 16 of its replicas")
+}

@@ -75,6 +75,8 @@ type PartitionDocument struct {
 	State        string   `json:"state"`
 	// Learners lists the nodes that are still copying the partition.
 	Learners []string `json:"learner_nodes,omitempty"`
+	// Lagging lists the nodes that have a complete copy, but whose tables are behind. See topology.ReplicaLagging.
+	Lagging []string `json:"lagging_nodes,omitempty"`
 }
 
 // ConfigDocument is the cluster's configuration in a Document.
@@ -146,6 +148,8 @@ func NewPartitionDocument(p *topology.Partition, replicationFactor int) Partitio
 			d.ReplicaNodes = append(d.ReplicaNodes, r.Node)
 		case r.State == topology.ReplicaLearner:
 			d.Learners = append(d.Learners, r.Node)
+		case r.State == topology.ReplicaLagging:
+			d.Lagging = append(d.Lagging, r.Node)
 		}
 	}
 	return d

@@ -300,7 +300,7 @@ function draw() {
 
 function drawNow() {
   if (!state.cluster) return;
-  const noReplicas = () => ({primaries: 0, inSync: 0, copying: 0, offline: 0});
+  const noReplicas = () => ({primaries: 0, inSync: 0, lagging: 0, copying: 0, offline: 0});
   const replicas = new Map([...state.nodes.keys()].map(id => [id, noReplicas()]));
   const states = {};
   for (const p of state.partitions.values()) {
@@ -313,6 +313,7 @@ function drawNow() {
         continue;
       }
       if (r.state === "in_sync") counts.inSync++;
+      if (r.state === "lagging") counts.lagging++;
       if (r.state === "learner") counts.copying++;
       if (r.node === p.primary_node) counts.primaries++;
     }
@@ -521,7 +522,7 @@ function requestBars() {
 
 // replicaBars returns a function that draws the replica counts of a node. All its bars use one scale.
 function replicaBars(replicas) {
-  const replicaCounts = [...replicas.values()].map(counts => counts.inSync + counts.copying);
+  const replicaCounts = [...replicas.values()].map(counts => counts.inSync + counts.lagging + counts.copying);
   const totalReplicas = sum(replicaCounts);
   const totalWeight = activeWeight();
   const fairShare = node => totalReplicas * node.weight / (totalWeight || 1);
@@ -532,13 +533,14 @@ function replicaBars(replicas) {
 
 // replicaBar returns a bar of a node's replica counts, with a marker at share unless share is null. scale is the
 // number of replicas that fills the bar.
-function replicaBar(node, {primaries, inSync, copying}, share, scale) {
+function replicaBar(node, {primaries, inSync, lagging, copying}, share, scale) {
   const percent = count => `${100 * count / scale}%`;
   const bar = setNodeColour(el("div", "bar"), node.id);
   bar.role = "img";
-  bar.ariaLabel = `${primaries} primaries, ${inSync - primaries} other in-sync replicas, ${copying} copying`;
+  bar.ariaLabel = `${primaries} primaries, ${inSync - primaries} other in-sync replicas, ` +
+    `${lagging} lagging, ${copying} copying`;
   bar.title = bar.ariaLabel;
-  const segments = {pri: primaries, rep: inSync - primaries, cop: copying};
+  const segments = {pri: primaries, rep: inSync - primaries, lag: lagging, cop: copying};
   for (const [className, count] of Object.entries(segments)) {
     const segment = el("span", className);
     segment.style.width = percent(count);
@@ -597,10 +599,11 @@ function releaseCell(details) {
   return cell;
 }
 
-function replicasCell({inSync, copying, offline}) {
+function replicasCell({inSync, lagging, copying, offline}) {
   if (offline) return el("td", "num", `${offline} offline`);
-  const cell = el("td", "num", String(inSync) + (copying ? ` +${copying}` : ""));
-  cell.title = `${inSync} in sync, ${copying} copying`;
+  const cell = el("td", "num", String(inSync) + (copying ? ` +${copying}` : "") +
+    (lagging ? `, ${lagging} lagging` : ""));
+  cell.title = `${inSync} in sync, ${lagging} lagging, ${copying} copying`;
   return cell;
 }
 

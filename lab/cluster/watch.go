@@ -75,7 +75,7 @@ func (v Views) Replaced(nodes ...*Node) bool {
 // NoMoves reports whether no partition is moving or has learners.
 func (v Views) NoMoves() bool {
 	return v.AllPartitions(func(p api.PartitionDocument) bool {
-		return p.State != string(topology.StateMoving) && len(p.Learners) == 0
+		return p.State != string(topology.StateMoving) && len(p.Learners)+len(p.Lagging) == 0
 	})
 }
 
@@ -122,7 +122,7 @@ func Balanced(doc *api.Document) bool {
 func Holders(doc *api.Document) map[string][]string {
 	holders := make(map[string][]string)
 	for id, p := range doc.Cluster.PartitionMap.Partitions {
-		holders[id] = slices.Concat(p.ReplicaNodes, p.Learners)
+		holders[id] = slices.Concat(p.ReplicaNodes, p.Learners, p.Lagging)
 		if p.PrimaryNode != "" {
 			holders[id] = append(holders[id], p.PrimaryNode)
 		}

@@ -18,8 +18,8 @@ import (
 //
 // A late node is quarantined: it enters no in-sync set. The length of the quarantine comes from a leaky bucket, which
 // the waits for the node fill, and which drains at an eighth of real time. For example, a node that pauses for 90 ms
-// every 1.5 s starts each pause with an empty bucket, and returns about 160 ms after it. One that pauses for 90 ms every
-// 300 ms fills the bucket, and stays out until it has been timely for maxQuarantine.
+// every 1.5 s starts each pause with an empty bucket, and returns about 160 ms after it. One that pauses for 90 ms
+// every 300 ms fills the bucket, and stays out until it has been timely for maxQuarantine.
 //
 // The same waits add up to the lag of the node, which decays over several seconds:
 //

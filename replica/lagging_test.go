@@ -1,0 +1,125 @@
+package replica_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+)
+
+const farNode, farNodeID = 2, "node-2"
+
+// farCluster has three near nodes and a far one, whose replicas are lagging because writes keep arriving.
+type farCluster struct {
+	*replicatest.Cluster[*replica.Table[int]]
+	t *testing.T
+	// copies counts the calls of all copy hooks.
+	copies atomic.Int64
+}
+
+func runWithFarNode(t *testing.T, test func(c *farCluster)) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := &farCluster{t: t}
+		c.Cluster = replicatest.NewCluster(t, 4, func(node *clusterkit.ClusterKit) *replica.Table[int] {
+			node.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) { c.copies.Add(1) })
+			node.OnSplit(func(context.Context, clusterkit.Split) error { return nil })
+			c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))
+			return replica.New[int](node, "numbers", replica.Options{})
+		})
+		time.Sleep(time.Second) // The hooks of the first copies are notified in virtual time.
+		c.copies.Store(0)
+		c.Delay(farNode, 80*time.Millisecond)
+		var stopped atomic.Bool
+		var writer sync.WaitGroup
+		defer writer.Wait()
+		defer stopped.Store(true)
+		writer.Go(func() {
+			for i := 0; !stopped.Load(); i++ {
+				if err := c.App(0).Set(t.Context(), fmt.Sprint("key-", i%50), i); err != nil {
+					t.Errorf("a write has failed: %v", err)
+				}
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+		time.Sleep(5 * time.Second)
+		if !c.Node(0).Snapshot().HasLaggingReplica() {
+			t.Fatal("no replica is lagging")
+		}
+		test(c)
+	})
+}
+
+func (c *farCluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *farCluster) verify() {
+	c.t.Helper()
+	report, err := replica.Verify(c.t.Context(), c.Node(0), nil)
+	if err != nil || len(report.Findings) > 0 {
+		c.t.Fatalf("Verify has found %+v, %v", report.Findings, err)
+	}
+}
+
+func TestFarNode_AllowsVerifyAndSplitAndRunsNoHook(t *testing.T) {
+	runWithFarNode(t, func(c *farCluster) {
+		c.verify()
+		if copies := c.copies.Load(); copies > 0 {
+			c.t.Errorf("the evictions have caused %d calls of copy hooks", copies)
+		}
+		c.must(c.Node(0).Admin().PauseRebalancing(c.t.Context(), 0, "a split waits for moves"))
+		time.Sleep(time.Second)
+		c.must(c.Node(0).Admin().SplitPartitions(c.t.Context(), 12))
+		c.verify()
+	})
+}
+
+// Three nodes remain for three replicas, so the far node is the target of some moves.
+func TestFarNode_AllowsADrain(t *testing.T) {
+	runWithFarNode(t, func(c *farCluster) {
+		ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
+		defer cancel()
+		c.must(c.Node(0).Admin().Drain(ctx, "node-1", nil))
+		c.verify()
+	})
+}
+
+// The application's own storage does not lag, so a write that misses the replica makes it copy again.
+func TestLaggingReplica_StillNeedsTheWritesOfTheApplication(t *testing.T) {
+	runWithFarNode(t, func(c *farCluster) {
+		for i := range 50 {
+			key := fmt.Sprint("key-", i)
+			p, err := c.Node(0).GetPartition(key)
+			c.must(err)
+			before := p.Replica(farNodeID)
+			if before == nil || before.State != clusterkit.ReplicaLagging {
+				continue
+			}
+			primary := c.Node(int(p.Primary[len(p.Primary)-1] - '0'))
+			c.must(primary.Write(c.t.Context(), key, func(ctx context.Context, o clusterkit.Ownership) error {
+				return o.Replicate(ctx, func(_ context.Context, to clusterkit.Node) error {
+					if to.ID == farNodeID {
+						return context.DeadlineExceeded
+					}
+					return nil
+				})
+			}))
+			if after := primary.Snapshot().Partitions[p.Index].Replica(farNodeID); after.Session == before.Session {
+				c.t.Errorf("the replica is %+v after it has missed a write, want a new session", after)
+			}
+			return
+		}
+		c.t.Fatal("no key is in a partition with a lagging replica")
+	})
+}
