@@ -79,8 +79,13 @@ func TestLearners_DoNotOccupyTheHookWorkers(t *testing.T) {
 		learners.Store(0)
 		l.disks[3].full.Store(true)
 		l.Await(20*time.Second, "the full node has given up all its roles", func() bool {
-			return l.replicasOn("node-3", topology.ReplicaLearner) == partitions
+			return l.replicasOn("node-3", topology.ReplicaLagging) == partitions
 		})
+		for _, p := range l.kit(1).Snapshot().Partitions {
+			primary := l.kit(nodeNumber(p.Primary))
+			token, _ := primary.Token(p)
+			must(l.T, primary.MarkOutOfSync(l.ctx, token, "node-3"))
+		}
 		l.Await(time.Second, "the hook has seen every learner", func() bool { return learners.Load() >= partitions })
 	})
 }
