@@ -215,7 +215,11 @@ func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 		if limit := limits.forNode(sim.topo.Node(m.To)); byTarget[m.To] > limit {
 			sim.t.Fatalf("%s receives %d concurrent copies, want at most %d", m.To, byTarget[m.To], limit)
 		}
-		if limit := limits.forNode(sim.topo.Node(source)); bySource[source] > limit {
+		limit := limits.forNode(sim.topo.Node(source))
+		if m.Reason == topology.ReasonStop {
+			limit *= sim.topo.Config.ReplicationFactor
+		}
+		if bySource[source] > limit {
 			sim.t.Fatalf("%s sends %d concurrent copies, want at most %d", source, bySource[source], limit)
 		}
 	}

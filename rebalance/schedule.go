@@ -123,13 +123,18 @@ func (s *scheduler) firstDown(ids []string) string {
 func (s *scheduler) startCopy(counts *copyCounts, d replicaDiff, from string, reason topology.MoveReason) {
 	for _, to := range d.add {
 		if s.withinLimits(counts, d.Partition, to) && s.hasRoom(s.topo.Node(to), d.Partition) {
-			s.model.usage[to] += s.topo.SizeOf(d.Partition)
-			s.cmds = append(s.cmds, replicaMove(d.Partition, from, to, reason))
-			s.allCopies.add(d.Partition, to)
-			s.recentCopies.add(d.Partition, to)
+			s.addCopy(d.Partition, from, to, reason)
 			return
 		}
 	}
+}
+
+// addCopy plans a move that copies p, and counts it against the limits and the space of its target.
+func (s *scheduler) addCopy(p *topology.Partition, from, to string, reason topology.MoveReason) {
+	s.model.usage[to] += s.topo.SizeOf(p)
+	s.cmds = append(s.cmds, replicaMove(p, from, to, reason))
+	s.allCopies.add(p, to)
+	s.recentCopies.add(p, to)
 }
 
 // balancePrimaries evens out primaries among in-sync replicas. The caller ensures that no copy or move

@@ -12,7 +12,7 @@ import (
 // replicas later.
 //
 // The nodes will exit at a deadline that the cluster cannot extend. These copies therefore precede all others, and
-// wait neither for more nodes to join nor for the end of a pause. Only the limit of each node applies to them.
+// wait neither for more nodes to join nor for the end of a pause. Only the limits of the nodes apply to them.
 func planHandoverCopies(in *Input) []fsm.Command {
 	t := in.Topology
 	var waiting []*topology.Partition
@@ -24,20 +24,31 @@ func planHandoverCopies(in *Input) []fsm.Command {
 	if len(waiting) == 0 {
 		return nil
 	}
-	unlimited := *in
-	unlimited.limits.cluster = len(t.Partitions) * topology.MaxReplicationFactor
-	model := newPlacementModel(&unlimited)
-	s := newScheduler(&unlimited, model, model.problem.Replicas)
+	model := newPlacementModel(in)
+	s := newScheduler(in, model, model.problem.Replicas)
 	primaries := fsm.PrimaryCounts(t)
 	for _, p := range waiting {
-		diff := replicaDiff{Partition: p, add: successorsByPreference(t, p, primaries)}
-		started := len(s.cmds)
-		s.startCopy(s.recentCopies, diff, p.Primary, topology.ReasonStop)
-		if len(s.cmds) > started {
-			primaries[s.cmds[started].(fsm.MoveStart).To]++
+		if s.recentCopies.bySource[p.Primary] >= handoverSendLimit(in.limits, t, p) {
+			continue
+		}
+		for _, to := range successorsByPreference(t, p, primaries) {
+			if s.recentCopies.byTarget[to.ID] < in.limits.forNode(to) && s.hasRoom(to, p) {
+				s.addCopy(p, p.Primary, to.ID, topology.ReasonStop)
+				primaries[to.ID]++
+				break
+			}
 		}
 	}
 	return s.cmds
+}
+
+// handoverSendLimit returns how many copies the stopping primary of p may send at a time.
+//
+// Suppose that three nodes announce their stops a few milliseconds apart. The first two pass their primary roles to the
+// third, which then has to send every partition. It gets the limits of all three, or the handover would take three
+// times as long.
+func handoverSendLimit(limits copyLimits, t *topology.Topology, p *topology.Partition) int {
+	return limits.forNode(t.Node(p.Primary)) * t.Config.ReplicationFactor
 }
 
 // isReachingSuccessor reports whether a node that can take over from the primary of p is already copying p.
@@ -48,24 +59,24 @@ func isReachingSuccessor(t *topology.Topology, p *topology.Partition) bool {
 	})
 }
 
-// successorsByPreference returns the IDs of the nodes that lack p and can take over from its primary, best first.
-func successorsByPreference(t *topology.Topology, p *topology.Partition, primaries map[string]int) []string {
-	var ids []string
+// successorsByPreference returns the nodes that lack p and can take over from its primary, best first.
+func successorsByPreference(t *topology.Topology, p *topology.Partition, primaries map[string]int) []*topology.Node {
+	var nodes []*topology.Node
 	for _, n := range t.Nodes {
 		if p.Replica(n.ID) == nil && fsm.CanTakeOverFrom(n, t.Node(p.Primary)) {
-			ids = append(ids, n.ID)
+			nodes = append(nodes, n)
 		}
 	}
-	slices.SortStableFunc(ids, func(a, b string) int {
+	slices.SortStableFunc(nodes, func(a, b *topology.Node) int {
 		switch {
-		case fsm.IsBetterPrimary(t.Node(a), t.Node(b), primaries):
+		case fsm.IsBetterPrimary(a, b, primaries):
 			return -1
-		case fsm.IsBetterPrimary(t.Node(b), t.Node(a), primaries):
+		case fsm.IsBetterPrimary(b, a, primaries):
 			return 1
 		}
 		return 0
 	})
-	return ids
+	return nodes
 }
 
 // byFewestStayingReplicas returns the diffs in the order in which a drain copies them. Partitions with the fewest

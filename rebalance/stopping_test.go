@@ -98,6 +98,21 @@ func TestStop_CopiesOnlyPartitionsThatWouldStopToo(t *testing.T) {
 	}
 }
 
+func TestStop_LastNodeToAnnounceKeepsAllSuccessorsBusy(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 12, 3, 3)
+	sim.settings.NodeCopies = 2
+	sim.announceStop(0, 1)
+	sim.converge() // Node 2 gets all primary roles.
+	for i := 3; i < 6; i++ {
+		sim.join(i)
+	}
+	sim.announceStop(2)
+	if got := len(sim.plan().Commands); got != 6 {
+		t.Errorf("got %d copies, want 2 for each of 3 successors", got)
+	}
+}
+
 func TestStop_AbortsCopiesToNodesThatStopToo(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 12, 3, 3)
