@@ -38,7 +38,7 @@ func (s slowTypist) Read(p []byte) (int, error) {
 func checkDrop(n *tableNode) {
 	const name = "../old"
 	create := func() {
-		format := n.kit.Snapshot().Table("team/notes.v1").Format // No node has to convert such values.
+		format := n.kit.Snapshot().Table("files").Format // No node has to convert such values.
 		host, id := tablehost.Of(n.kit), fmt.Sprint(n.kit.Snapshot().Version)
 		begin := fsm.BeginRestore{ID: id, Source: id, Tables: []topology.Table{{Name: name, Format: format}}}
 		n.must(host.Operate(n.ctx, begin, fsm.SealRestore{ID: id, Node: host.ID()}))
