@@ -156,7 +156,8 @@ func (a Admin) Plan(change Scenario) (Preview, error) {
 }
 
 // SafeToStop reports whether every partition and the Raft quorum would stay available if the node
-// stopped now. It treats nodes that have announced a restart as down.
+// stopped now. A partition with tables must also keep accepting writes. SafeToStop treats nodes that
+// have announced a restart as down.
 //
 // The result reserves nothing, so two nodes can both be reported safe although only one may stop.
 // Use ClusterKit.PrepareRestart to check and reserve atomically.

@@ -11,13 +11,14 @@ import (
 // shares no memory with the node. The new role determines what the hook must do:
 //
 //	RoleLearner  Copy the data from Sources and also accept new writes.
-//	             Returning nil makes the replica in-sync.
+//	             Returning nil makes the replica in-sync. Keep any older data until the copy has
+//	             arrived: if the sources are lost first, that data is the last copy.
 //	RoleReplica  Accept writes from the primary.
 //	RolePrimary  Accept writes under Epoch and replicate them.
 //	RoleRevoked  Reject new writes and finish those in flight.
 //	             Returning nil transfers the primary role.
 //	RoleLeaving  Keep the data. Another node has replaced this one, but not all nodes know yet.
-//	RoleError    Copying failed too many times and is not retried. The data may be deleted.
+//	RoleError    Copying failed too many times and is not retried. Keep any older data.
 //	RoleNone     Delete the data.
 type Transition struct {
 	// PartitionID is "partition-" followed by Partition.

@@ -281,6 +281,7 @@ func TestDispatcher_RedeliversAllPartitionsAfterRestart(t *testing.T) {
 		stop()
 		// While a is down, it loses its replica of partition 1.
 		cluster.commit(fsm.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash})
+		cluster.commit(fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}})
 		cluster.commit(fsm.MoveStart{
 			Partition: 1, Version: cluster.Topology().Partitions[1].Version, From: "a", Reason: topology.ReasonHeal,
 		})
@@ -290,9 +291,14 @@ func TestDispatcher_RedeliversAllPartitionsAfterRestart(t *testing.T) {
 		expectEqual(t, "before this incarnation is registered", calls.summaries(), nil)
 		cluster.register("a", secondIncarnation)
 		time.Sleep(time.Minute)
+		// The node keeps the data of partition 1 until the other nodes have responded.
+		cluster.commit(fsm.MoveSettle{Partition: 1, Session: cluster.Topology().Partitions[1].Move.Session})
+		time.Sleep(time.Second)
 		got := calls.summaries()
 		slices.Sort(got)
-		expectEqual(t, "calls", got, []string{"0 learner→replica #1", "0 →learner #1 resumed", "1 →none #1 resumed"})
+		expectEqual(t, "calls", got, []string{
+			"0 learner→replica #1", "0 →learner #1 resumed", "1 leaving→none #1", "1 →leaving #1 resumed",
+		})
 	})
 }
 

@@ -130,6 +130,7 @@ func TestEvents_ListNodePartitions(t *testing.T) {
 		fsm.Place{Partition: 2, Replicas: []string{"b", "c"}})
 	history.commit("placed", history.ack(0, "b", fsm.AckCopied), history.ack(1, "a", fsm.AckCopied))
 	history.commit("a down", failNode("a", "u-a", 1, topology.DownCrash))
+	history.commit("", fsm.SetIntent{Node: "a", Intent: topology.IntentDrain})
 	history.commit("healed", fsm.MoveStart{
 		Partition: 1, Version: history.latest.Partitions[1].Version, From: "a", Reason: topology.ReasonHeal,
 	})
@@ -143,8 +144,8 @@ func TestEvents_ListNodePartitions(t *testing.T) {
 		t.Errorf("NodeLeave = %+v, want two partitions, and primary of partition-0", leave)
 	}
 	rejoin := firstEvent("healed", "a back").(hooks.NodeRejoin)
-	if !slices.Equal(rejoin.PartitionsBefore, []string{"partition-0"}) || rejoin.Offline.Seconds() != 2 {
-		t.Errorf("NodeRejoin after healing = %+v, want partition-0 and 2s offline", rejoin)
+	if !slices.Equal(rejoin.PartitionsBefore, []string{"partition-0"}) || rejoin.Offline.Seconds() != 3 {
+		t.Errorf("NodeRejoin after healing = %+v, want partition-0 and 3s offline", rejoin)
 	}
 	merged := firstEvent("placed", "a back").(hooks.NodeRejoin)
 	if !slices.Equal(merged.PartitionsBefore, both) || merged.Offline != 0 || merged.Node.Incarnation != 2 {

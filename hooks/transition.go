@@ -16,11 +16,12 @@ import (
 //
 //	learner   Copy the data from Sources, and accept replicated writes during the copy.
 //	          Returning nil marks the replica in sync. The call waits until the partition has a primary.
+//	          Keep any older data until the copy has arrived.
 //	replica   Accept replicated writes from the primary.
 //	primary   Accept writes under Epoch, and replicate each one to the current replicas.
 //	revoked   Reject new writes and finish those in flight. Returning nil transfers the primary role.
 //	leaving   Keep the data. The replica has been replaced, but some nodes may not know that yet.
-//	error     Stop copying. The copy was abandoned after repeated failures; its data may be deleted.
+//	error     Stop copying. The copy was abandoned after repeated failures. Keep any older data.
 //	none      Delete the partition's data.
 type Transition struct {
 	// PartitionID is the partition's name, such as "partition-3".

@@ -41,7 +41,9 @@ func TestDispatcher_DeliversRoleNoneForCopyAbortedWhileDown(t *testing.T) {
 		if cluster.Topology().Partitions[0].Replica("b") != nil {
 			t.Fatal("the move was not aborted when its target failed")
 		}
+		cluster.commit(fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}})
 		cluster.register("b", secondIncarnation)
+		cluster.commit(fsm.MoveSettle{Partition: 0, Session: cluster.Topology().Partitions[0].Move.Session})
 
 		calls := recordTransitions(t, cluster, "b", secondIncarnation)
 		advance(time.Second)

@@ -17,13 +17,14 @@
 //	housekeeping  update flapping marks, announced restarts, pauses and node records
 //	moves         complete or abort the moves in flight
 //	handover      move primaries off nodes that drain, restart or flap; copies no data
+//	outages       copy partitions that have too few in-sync replicas to accept writes; throttled separately
 //	healing       restore the replica count, least replicated partition first; throttled
 //	drain         move replicas off draining nodes; throttled
 //	balance       even out replicas; throttled, and delayed to batch joins
 //	primaries     even out primaries; copies no data
 //
-// A pause stops everything below handover. As an exception, a pause after a mass failure still heals
-// partitions that have a single live replica.
+// A pause stops everything below handover. As an exception, a pause after a mass failure still ends
+// outages immediately, and heals partitions that have a single live replica after HealAfter.
 //
 // # Failures
 //

@@ -19,7 +19,8 @@ const (
 	// node of three is an ordinary failure.
 	massFailureMinLost  = 2
 	massFailureMinNodes = 4
-	// massFailurePause is how long healing pauses. Partitions with a single live replica are exempt.
+	// massFailurePause is how long healing pauses. Partitions that refuse writes, or have a single live replica, are
+	// exempt.
 	massFailurePause = 10 * time.Minute
 )
 

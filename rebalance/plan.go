@@ -31,6 +31,7 @@ func Plan(in Input) Output {
 	if len(out.Commands) > 0 {
 		return out
 	}
+	in.outages = findOutages(&in)
 	out.Commands = append(advanceMoves(&in, &out), planNewMoves(&in, &out)...)
 	return out
 }

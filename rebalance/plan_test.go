@@ -25,12 +25,13 @@ type simCluster struct {
 	settings   topology.Settings
 	copies     int // the number of replica copies that moves have started
 	leases     map[Incarnation]Lease
+	stores     []string // the stores that joining nodes declare
 }
 
-func newSimCluster(t testing.TB, partitions, replicas, nodes int) *simCluster {
+func newSimCluster(t testing.TB, partitions, replicas, nodes int, stores ...string) *simCluster {
 	sim := &simCluster{
 		t: t, topo: &topology.Topology{}, members: make(map[string]fsm.Member),
-		leases: make(map[Incarnation]Lease),
+		leases: make(map[Incarnation]Lease), stores: stores,
 	}
 	sim.apply(fsm.Bootstrap{
 		ClusterID: "c", Config: topology.Config{
@@ -74,7 +75,7 @@ func (sim *simCluster) apply(cmds ...fsm.Command) {
 func (sim *simCluster) join(i int) {
 	n := topology.Node{
 		ID: nodeID(i), UUID: "u-" + nodeID(i), Incarnation: 1, IP: nodeID(i) + ":1", RaftAddr: nodeID(i) + ":2",
-		GossipAddr: nodeID(i) + ":3", Weight: 1,
+		GossipAddr: nodeID(i) + ":3", Weight: 1, Stores: sim.stores,
 	}
 	if old := sim.topo.Node(n.ID); old != nil {
 		n.Incarnation = old.Incarnation + 1
@@ -182,7 +183,7 @@ func (sim *simCluster) ackHooks() bool {
 
 // checkCopyLimits fails if the copies that plan started exceed a limit, together with those already in
 // flight. Slow copies do not count against healing or a stop, and the cluster's limit does not apply to a stop.
-// Retries of failed copies have their own limit.
+// Retries of failed copies have their own limit, and so have the copies that end an outage.
 func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 	sim.t.Helper()
 	sim.checkRoom(plan)
@@ -192,10 +193,20 @@ func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 		m, ok := c.(fsm.MoveStart)
 		return ok && (m.Reason == topology.ReasonHeal || m.Reason == topology.ReasonStop)
 	})
+	outages := findOutages(&in)
+	endsOutages := slices.ContainsFunc(plan, func(c fsm.Command) bool {
+		m, ok := c.(fsm.MoveStart)
+		return ok && m.Reason == topology.ReasonHeal && outages.has(sim.topo.Partitions[m.Partition])
+	})
 	total, byTarget, bySource := 0, make(map[string]int), make(map[string]int)
 	for _, p := range sim.topo.Partitions {
 		for _, r := range p.Replicas {
 			f, ok := copyFact(sim.topo, p, r)
+			// A move that settles in the same entry may keep its source as a learner. The plan has not started that copy.
+			isKeptSource := r.Session == sim.topo.Version && p.Move == nil
+			if isKeptSource || (endsOutages && !outages.has(p)) {
+				continue
+			}
 			if ok && f.Kind == factCopy && !r.CopyFailed() && (!isHealing || in.age(f) < slowCopyThreshold) {
 				total++
 				byTarget[r.Node]++

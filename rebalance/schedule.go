@@ -119,14 +119,16 @@ func (s *scheduler) firstDown(ids []string) string {
 	return ""
 }
 
-// startCopy starts a copy to the first target that has room and that the limits allow, if any.
-func (s *scheduler) startCopy(counts *copyCounts, d replicaDiff, from string, reason topology.MoveReason) {
+// startCopy starts a copy to the first target that has room and that the limits allow. It returns that target, or
+// "" if there is none.
+func (s *scheduler) startCopy(counts *copyCounts, d replicaDiff, from string, reason topology.MoveReason) string {
 	for _, to := range d.add {
 		if s.withinLimits(counts, d.Partition, to) && s.hasRoom(s.topo.Node(to), d.Partition) {
 			s.addCopy(d.Partition, from, to, reason)
-			return
+			return to
 		}
 	}
+	return ""
 }
 
 // addCopy plans a move that copies p, and counts it against the limits and the space of its target.

@@ -52,8 +52,7 @@ func newPlacementModel(in *Input) *placementModel {
 	m.problem.Replicas = make([][]int32, len(t.Partitions))
 	m.problem.Primary = make([]int32, len(t.Partitions))
 	for i, p := range t.Partitions {
-		healNow := in.Settings.HealAfter >= 0 && needsUrgentHealing(t, p)
-		m.problem.Replicas[i] = m.replicas(t, p, healNow)
+		m.problem.Replicas[i] = m.replicas(t, p, in.outages.has(p) || in.isAtRisk(p))
 		m.problem.Primary[i] = -1
 		m.barFailedNodes(p)
 		if k, ok := m.index[p.Primary]; ok {
@@ -64,12 +63,12 @@ func newPlacementModel(in *Input) *placementModel {
 	return m
 }
 
-// replicas returns the nodes that will hold p after its current move. It includes down nodes unless
-// urgent is set.
+// replicas returns the nodes that will hold p after its current move. If urgent is set, it does not wait
+// for the replicas that cannot catch up now.
 func (m *placementModel) replicas(t *topology.Topology, p *topology.Partition, urgent bool) []int32 {
 	out := make([]int32, 0, len(p.Replicas))
 	for _, r := range p.Replicas {
-		if urgent && !t.Active(r.Node) {
+		if urgent && isStalled(t, r) {
 			continue
 		}
 		if !r.TakesWrites() || r.CopyFailed() || (p.Move != nil && !p.Move.RoleOnly && r.Node == p.Move.From) {
@@ -82,12 +81,12 @@ func (m *placementModel) replicas(t *topology.Topology, p *topology.Partition, u
 	return out
 }
 
-// needsUrgentHealing reports whether p has one live replica and is missing at least two. Such a
-// partition is healed without waiting for HealAfter. Otherwise a rolling replacement of machines could
-// remove all its replicas.
-func needsUrgentHealing(t *topology.Topology, p *topology.Partition) bool {
-	live := t.ActiveInSync(p)
-	return t.Pause == nil && p.Primary != "" && live == 1 && live <= t.Config.ReplicationFactor-2
+// isAtRisk reports whether p has one live replica and is missing at least two. Such a partition is healed without
+// waiting for HealAfter. Otherwise a rolling replacement of machines could remove all its replicas.
+func (in *Input) isAtRisk(p *topology.Partition) bool {
+	t := in.Topology
+	return in.Settings.HealAfter >= 0 && t.Pause == nil && p.Primary != "" &&
+		t.Config.ReplicationFactor >= 3 && t.ActiveInSync(p) == 1
 }
 
 // barFailedNodes prevents the solver from placing p on a node where a copy of p has failed.
@@ -163,8 +162,9 @@ func planInitialPlacement(in *Input) []fsm.Command {
 	return cmds
 }
 
-// planNewMoves starts moves toward the target placement, in this order: handovers, healing, freeing disks,
-// draining, replica balancing and primary balancing. When nothing is left to do, it marks the rebalance complete.
+// planNewMoves starts moves toward the target placement, in this order: handovers, ending outages, healing,
+// freeing disks, draining, replica balancing and primary balancing. When nothing is left to do, it marks the rebalance
+// complete.
 func planNewMoves(in *Input, out *Output) []fsm.Command {
 	cmds := append(planHandovers(in, out), planHandoverCopies(in)...)
 	pause := in.Topology.Pause
@@ -176,8 +176,9 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	if len(cmds) > 0 {
 		return cmds
 	}
-	// While nodes are joining, only a drain may proceed.
-	if joinWait > 0 && (pause != nil || !slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)) {
+	// While nodes are joining, only a drain may proceed, and the healing that ends an outage.
+	mayDrain := pause == nil && slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)
+	if joinWait > 0 && !mayDrain && !slices.ContainsFunc(in.Topology.Partitions, in.outages.has) {
 		return cmds
 	}
 	for _, n := range in.Topology.Nodes {
@@ -193,11 +194,14 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	target := placement.Replicas(model.problem)
 	out.Conflicts = target.Conflicts
 	s := newScheduler(in, model, target.Replicas)
+	s.endOutages()
 	switch {
+	case len(s.cmds) > 0:
+	case joinWait > 0 && mayDrain: // A drain needs its copies regardless of which nodes join.
+		s.drain()
+	case joinWait > 0:
 	case pause != nil: // After a mass failure, heal only partitions with a single live replica.
 		s.heal(1)
-	case joinWait > 0: // A drain needs its copies regardless of which nodes join.
-		s.drain()
 	default:
 		return s.planByPriority(out)
 	}

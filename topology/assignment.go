@@ -37,6 +37,10 @@ type Assignment struct {
 func (t *Topology) Assignment(node *Node, p *Partition) Assignment {
 	r := p.Replica(node.ID)
 	if r == nil {
+		// A node that is down may still be running. It keeps its former replicas until it has registered again.
+		if t.HasFormerReplica(node.UUID, p.Index) {
+			return Assignment{Role: RoleLeaving, Incarnation: node.Incarnation}
+		}
 		return Assignment{Role: RoleNone}
 	}
 	a := Assignment{Session: r.Session, Incarnation: node.Incarnation}

@@ -69,3 +69,21 @@ func ExampleNode_Service() {
 	fmt.Printf("%q %q\n", node.Service("kv"), node.Service("search"))
 	// Output: "10.0.0.1:7000" ""
 }
+
+func ExampleTopology_Needs() {
+	// node-2 has been down for a long time, and no node has replaced it.
+	p := &topology.Partition{ID: "partition-0", Primary: "node-1", Replicas: []topology.Replica{
+		{Node: "node-1", State: topology.ReplicaInSync},
+		{Node: "node-2", State: topology.ReplicaLearner},
+	}}
+	t := &topology.Topology{
+		Config:     topology.Config{ReplicationFactor: 2},
+		Nodes:      []*topology.Node{{ID: "node-1", State: topology.NodeActive}, {ID: "node-2", State: topology.NodeDown}},
+		Partitions: []*topology.Partition{p},
+	}
+	fmt.Println("stop node-1:", p.ID, t.Needs(p, "node-1", topology.AbsenceStop))
+	fmt.Println("unassign node-2:", p.ID, t.Needs(p, "node-2", topology.AbsenceUnassign))
+	// Output:
+	// stop node-1: partition-0 has no other in-sync replica
+	// unassign node-2: partition-0 has no in-sync replacement for the replica
+}

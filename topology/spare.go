@@ -49,15 +49,14 @@ func (t *Topology) CanSpare(p *Partition, nodeID string, absence Absence) bool {
 //
 // An operator who drains a node accepts fewer replicas if too few nodes remain, but never too few for writes.
 //
-// If the node has no replica of p, AbsenceUnassign asks whether it may delete what is left of an earlier one.
 // Needs takes O(replicas) time for a healthy partition, and otherwise O(nodes).
 func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	r := p.Replica(nodeID)
-	if absence == AbsenceStop && (r == nil || r.State != ReplicaInSync) {
+	if r == nil || (absence == AbsenceStop && r.State != ReplicaInSync) {
 		return NeedNone
 	}
 	unassigns := absence == AbsenceUnassign
-	replaced := unassigns && r != nil && p.hasReplaced(r)
+	replaced := unassigns && p.hasReplaced(r)
 	remaining := countFunc(p.Replicas, func(other Replica) bool {
 		n := t.Node(other.Node)
 		// A finished move leaves a stopping node no more needed than before, provided that its data stays on disk.
@@ -73,7 +72,7 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	case remaining == 0, unassigns && p.Primary == "":
 		// The replicas of an offline partition may have lost writes. Only its election shows which one is the newest.
 		return NeedLastCopy
-	case r == nil, p.isUnfinishedCopy(r):
+	case p.isUnfinishedCopy(r):
 		return NeedNone // The partition has never counted on this data.
 	case unassigns && !p.survivesDeletionOf(r):
 		return NeedRepair
@@ -94,11 +93,17 @@ func (t *Topology) replicasToKeep(p *Partition, r *Replica) int {
 		return 0
 	}
 	keep := t.Config.ReplicationFactor
-	if p.hasReplaced(r) {
+	switch {
+	case p.hasReplaced(r):
 		// The move does not wait for replicas that are behind, because they may never catch up. But the source stays in
 		// place of a replica that is missing, or whose node is down.
 		keep -= countFunc(p.Replicas, func(other Replica) bool {
 			return other.Node != r.Node && other.State != ReplicaInSync && !other.CopyFailed() && t.Active(other.Node)
+		})
+	case n.Draining():
+		// The replacement may have come from an earlier move. The drain then ends as if that move had been its own.
+		keep -= countFunc(p.Replicas, func(other Replica) bool {
+			return other.State == ReplicaLagging && t.Node(other.Node).InService()
 		})
 	}
 	if n.Draining() {

@@ -22,6 +22,8 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 			switch attribute {
 			case "learner":
 				r.State = ReplicaLearner
+			case "lagging":
+				r.State = ReplicaLagging
 			case "damaged":
 				r.Damaged = true
 			case "down":
@@ -83,6 +85,12 @@ func TestNeeds(t *testing.T) {
 
 		// A move proceeds beside a replica that is behind, but its source replaces one that has failed.
 		{3, true, "a b:drain c:learner d", "b>d", NeedNone, NeedNone},
+		{3, true, "a b:drain c:lagging d", "b>d", NeedNone, NeedNone},
+		{3, true, "a b:drain c:lagging d", "", NeedNone, NeedNone},
+		{3, true, "a b:drain c:learner d", "", NeedNone, NeedReplacement},
+		{3, true, "a b c:lagging d", "", NeedNone, NeedReplacement},
+		{3, true, "a b:drain c:lagging", "", NeedWrites, NeedWrites},
+		{3, true, "a b:leave c:lagging", "", NeedNone, NeedReplacement},
 		{3, true, "a b c:learner,down d", "b>d", NeedNone, NeedReplacement},
 		{3, true, "a b c:stopping d", "b>d", NeedNone, NeedNone},
 		{1, false, "a:stopping,volatile b", "b>a", NeedLastCopy, NeedLastCopy},
@@ -98,11 +106,9 @@ func TestNeeds(t *testing.T) {
 		{2, true, "a b:learner,damaged c", "", NeedNone, NeedRepair},
 		{2, true, "a b:learner,damaged c", "b>c", NeedNone, NeedNone},
 
-		// An unfinished copy, and what is left of an earlier replica, go unless they may be all that remains.
+		// An unfinished copy goes, unless it may be all that remains.
 		{3, true, "a b:learner", ">b", NeedNone, NeedNone},
 		{3, true, "a:down b:learner", ">b", NeedNone, NeedLastCopy},
-		{3, true, "a b:empty", "", NeedNone, NeedNone},
-		{3, true, "a:down b:empty", "", NeedNone, NeedLastCopy},
 	} {
 		name := fmt.Sprintf("factor %d, tables %v, nodes %q, move %q", test.factor, test.tables, test.nodes, test.move)
 		topo, p := sparePartition(t, test.factor, test.tables, test.nodes, test.move)

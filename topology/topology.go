@@ -74,6 +74,8 @@ type Topology struct {
 	// PartitionBytes is the approximate size of one replica of each partition, by index. It is empty until a primary
 	// has reported the size of its tables. The sizes are more accurate when a node is near a [Watermark].
 	PartitionBytes []int64 `json:"partition_bytes,omitempty"`
+	// AbsentDisks lists the unassigned replicas that are still on the disks of absent nodes, oldest disk first.
+	AbsentDisks []AbsentDisk `json:"absent_disks,omitempty"`
 	// Pause is non-nil while healing and balancing are paused.
 	Pause *Pause `json:"pause,omitempty"`
 	// ResumedAt is the Raft index at which the last pause ended. Node failures before this index cannot trigger

@@ -235,8 +235,8 @@ func addReplica(p *topology.Partition, r topology.Replica) {
 	p.Replicas = slices.Insert(p.Replicas, i, r)
 }
 
-// removeReplica removes the node's replica from p, if there is one.
-func removeReplica(p *topology.Partition, nodeID string) {
+// deleteReplica removes the node's replica from p, if there is one. Use removeReplica if its data may still exist.
+func deleteReplica(p *topology.Partition, nodeID string) {
 	p.Replicas = slices.DeleteFunc(p.Replicas, func(r topology.Replica) bool { return r.Node == nodeID })
 }
 

@@ -262,7 +262,7 @@ func (d *draft) unassignIfSpare(p *topology.Partition, nodeID string) {
 	switch r := p.Replica(nodeID); {
 	case r == nil:
 	case d.next.CanSpare(p, nodeID, topology.AbsenceUnassign):
-		removeReplica(p, nodeID)
+		d.removeReplica(p, nodeID)
 	case r.State == topology.ReplicaLeaving:
 		resetToLearner(r, d.index)
 	}

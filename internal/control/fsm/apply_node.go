@@ -83,6 +83,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 	} else {
 		d.forgetAbsentee(n.ID, "")
 	}
+	d.reassignFormerReplicas(n)
 	d.reactivateReplicas(n.ID, lostData)
 	for _, partition := range takenOver {
 		d.reassignStateless(partition, n.ID)
@@ -299,7 +300,11 @@ func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
 			continue
 		}
 		p = d.mutablePartition(i)
-		removeReplica(p, nodeID)
+		if lossAccepted {
+			d.removeReplica(p, nodeID) // The node may still return with its disk.
+		} else {
+			deleteReplica(p, nodeID)
+		}
 		if p.Primary == "" {
 			d.tryBringOnline(p, onlineOptions{lossAccepted: lossAccepted && p.InSync() == 0})
 		}

@@ -29,6 +29,7 @@ func Check(t *topology.Topology) error {
 	checkData(t, report)
 	checkCatalog(t, report)
 	checkSpace(t, report)
+	checkFormerReplicas(t, report)
 	checkSplit(t, report)
 	checkBuckets(t, report)
 	if p := t.Pause; p != nil && (p.Session == 0 || p.Session > t.Version || p.TTL < 0) {

@@ -621,12 +621,14 @@ func checkOfflineKeepsInSyncSet(after *topology.Topology, prev, next *topology.P
 }
 
 // wantMinInSync returns the number of in-sync replicas of p that a planned step must preserve. A move that replaces a
-// replica does not wait for others that are behind.
+// replica does not wait for others that are behind, and a drain does not wait for a lagging one.
 func wantMinInSync(t *topology.Topology, p *topology.Partition) int {
 	wanted := t.Config.ReplicationFactor
 	for _, r := range p.Replicas {
 		isBehind := r.State != topology.ReplicaInSync && !r.CopyFailed() && t.Active(r.Node)
 		if m := p.Move; m != nil && m.To != "" && r.Node != m.To && r.Node != m.From && isBehind {
+			wanted--
+		} else if r.State == topology.ReplicaLagging && slices.ContainsFunc(t.Nodes, (*topology.Node).Draining) {
 			wanted--
 		}
 	}

@@ -309,5 +309,12 @@ func formatTopology(t *topology.Topology) string {
 		}
 		b.WriteString("\n")
 	}
+	for _, disk := range t.AbsentDisks {
+		fmt.Fprintf(&b, "former replicas of %s:", disk.UUID)
+		for _, r := range disk.Replicas {
+			fmt.Fprint(&b, " ", r.Partition)
+		}
+		b.WriteString("\n")
+	}
 	return b.String() + formatClusterState(t)
 }

@@ -11,7 +11,8 @@ import (
 //
 // A node deletes a replica that is unassigned. The partition must therefore keep a primary with an undamaged in-sync
 // replica. Unless an operator drains the node, the replica must also have a replacement: either the target of its move
-// is in-sync, or as many replicas as the replication factor are.
+// is in-sync, or as many replicas as the replication factor are. A node that was down must get the replica
+// back when it returns.
 func CheckUnassignments(before, after *topology.Topology, i int) error {
 	prev, next := before.Partitions[i], after.Partitions[i]
 	intact := 0
@@ -32,10 +33,18 @@ func CheckUnassignments(before, after *topology.Topology, i int) error {
 			isUnfinishedCopy = m.To == r.Node && m.Stage == topology.StagePrepare
 		}
 		switch {
+		case n.State == topology.NodeDown && !after.HasFormerReplica(n.UUID, i):
+			return fmt.Errorf("%s: %s is down, and would delete its replica when it returns", prev.ID, r.Node)
 		case next.Primary == "" || intact == 0:
 			return fmt.Errorf("%s: the replica on %s was unassigned, although it may be the last copy", prev.ID, r.Node)
 		case !isReplaced && !isUnfinishedCopy && !n.Draining() && intact < after.Config.ReplicationFactor:
 			return fmt.Errorf("%s: the replica on %s was unassigned without a replacement", prev.ID, r.Node)
+		}
+	}
+	for _, n := range after.Nodes {
+		hasReturned := n.State == topology.NodeActive && before.HasFormerReplica(n.UUID, i)
+		if hasReturned && !n.Volatile && next.Replica(n.ID) == nil {
+			return fmt.Errorf("%s: %s has returned, and deletes its former replica without a move", prev.ID, n.ID)
 		}
 	}
 	return nil

@@ -225,8 +225,13 @@ func (e *Engine) applyAssignment(index int) {
 	}
 	own := assignment.Replica(e.config.NodeID)
 	if own == nil {
-		if p != nil {
+		switch {
+		case p == nil:
+		case e.topology.Active(e.config.NodeID):
 			e.startDrop(p)
+		default:
+			// The replica may be the last copy by now. This node learns that when it registers again.
+			e.suspend(p)
 		}
 		return
 	}
