@@ -33,7 +33,8 @@ func TestOutage_HealsImmediately(t *testing.T) {
 			sim.killTogether(3, 4)
 		},
 		"announced restarts": func(sim *simCluster) {
-			sim.apply(fsm.ExpectRestart{Node: nodeID(3), TTL: time.Hour}, fsm.ExpectRestart{Node: nodeID(4), TTL: time.Hour})
+			sim.apply(fsm.ExpectRestart{Node: nodeID(3), TTL: time.Hour})
+			sim.apply(fsm.ExpectRestart{Node: nodeID(4), TTL: time.Hour})
 			sim.killTogether(3, 4)
 		},
 		"minimum of three": func(sim *simCluster) {
@@ -96,8 +97,8 @@ func TestOutage_WaitsForAnOperator(t *testing.T) {
 		sim.killTogether(3, 4)
 		sim.copies = 0
 		sim.converge()
-		if sim.copies != 0 || sim.topo.BelowMinInSync() == 0 {
-			t.Errorf("%s: got %d copies, and %d partitions that refuse writes", name, sim.copies, sim.topo.BelowMinInSync())
+		if below := sim.topo.BelowMinInSync(); sim.copies != 0 || below == 0 {
+			t.Errorf("%s: got %d copies, and %d partitions that refuse writes", name, sim.copies, below)
 		}
 	}
 }

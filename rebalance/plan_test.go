@@ -202,7 +202,7 @@ func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 	for _, p := range sim.topo.Partitions {
 		for _, r := range p.Replicas {
 			f, ok := copyFact(sim.topo, p, r)
-			// A move that settles in the same entry may keep its source as a learner. The plan has not started that copy.
+			// A move that settles in the same entry may keep its source as a learner. That is no new copy.
 			isKeptSource := r.Session == sim.topo.Version && p.Move == nil
 			if isKeptSource || (endsOutages && !outages.has(p)) {
 				continue

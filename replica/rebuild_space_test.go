@@ -58,15 +58,15 @@ func runOnSmallDisks(t *testing.T, test func(l rebuildLab)) {
 	})
 }
 
-// runAfterOutages calls runOnSmallDisks twice. In the long outage, the planner unassigns the replicas of node 3.
+// runAfterOutages calls runOnSmallDisks twice. In the long outage, an operator has drained node 3.
 func runAfterOutages(t *testing.T, test func(l rebuildLab)) {
 	t.Parallel()
 	t.Run("short outage", func(t *testing.T) { runOnSmallDisks(t, test) })
 	t.Run("long outage", func(t *testing.T) {
 		runOnSmallDisks(t, func(l rebuildLab) {
-			l.Await(3*time.Minute, "node 3 has no replicas", func() bool {
-				return !l.Running()[1].Kit.Snapshot().HasReplicas("node-3")
-			})
+			admin := l.Running()[1].Kit.Admin()
+			must(l.T, admin.Drain(l.T.Context(), "node-3", nil))
+			must(l.T, admin.Uncordon(l.T.Context(), "node-3"))
 			test(l)
 		})
 	})

@@ -77,8 +77,10 @@ func ExampleTopology_Needs() {
 		{Node: "node-2", State: topology.ReplicaLearner},
 	}}
 	t := &topology.Topology{
-		Config:     topology.Config{ReplicationFactor: 2},
-		Nodes:      []*topology.Node{{ID: "node-1", State: topology.NodeActive}, {ID: "node-2", State: topology.NodeDown}},
+		Config: topology.Config{ReplicationFactor: 2},
+		Nodes: []*topology.Node{
+			{ID: "node-1", State: topology.NodeActive}, {ID: "node-2", State: topology.NodeDown},
+		},
 		Partitions: []*topology.Partition{p},
 	}
 	fmt.Println("stop node-1:", p.ID, t.Needs(p, "node-1", topology.AbsenceStop))

@@ -124,7 +124,8 @@ func (p *Partition) hasReplaced(r *Replica) bool {
 // isUnfinishedCopy reports whether r is the target of p's move, and has never been in-sync. A damaged target is being
 // repaired, so it is treated like any other replica.
 func (p *Partition) isUnfinishedCopy(r *Replica) bool {
-	return p.Move != nil && p.Move.Stage == StagePrepare && p.Move.To == r.Node && r.State != ReplicaInSync && !r.Damaged
+	isTarget := p.Move != nil && p.Move.Stage == StagePrepare && p.Move.To == r.Node
+	return isTarget && r.State != ReplicaInSync && !r.Damaged
 }
 
 // survivesDeletionOf reports whether every key of p is known to be readable without r.

@@ -34,7 +34,9 @@ func (t *Topology) SafeToRestart(nodeID string) StopCheck {
 	mostRemaining := min(t.Config.ReplicationFactor, t.InServiceCount()) - 1
 	return t.checkStop(nodeID, func(p *Partition) string {
 		need := t.Needs(p, nodeID, AbsenceStop)
-		if (need == NeedLastCopy && mostRemaining < 1) || (need == NeedWrites && mostRemaining < t.MinInSyncReplicas()) {
+		isUnavoidable := (need == NeedLastCopy && mostRemaining < 1) ||
+			(need == NeedWrites && mostRemaining < t.MinInSyncReplicas())
+		if isUnavoidable {
 			return ""
 		}
 		return string(need)

@@ -70,6 +70,22 @@ func (d *draft) reassignFormerReplicas(n *topology.Node) {
 	}
 }
 
+// markFormerReplicasAsRebuilding records that a data directory no longer has the tables of its former replicas.
+// It reports whether that has changed anything.
+func (d *draft) markFormerReplicasAsRebuilding(uuid string) bool {
+	before := d.next.FormerReplicas(uuid)
+	after := slices.Clone(before)
+	for i := range after {
+		after[i].Rebuilding = true
+		after[i].Damaged = false
+	}
+	if slices.Equal(before, after) {
+		return false
+	}
+	d.setFormerReplicas(uuid, after)
+	return true
+}
+
 // splitFormerReplicas adds the children of a split from count partitions, because their keys are on the same disks.
 func (d *draft) splitFormerReplicas(count int) {
 	d.next.AbsentDisks = slices.Clone(d.next.AbsentDisks)

@@ -43,6 +43,9 @@ func (c RebuildTables) apply(d *draft) Outcome {
 		return rejection
 	}
 	outcome := unchanged("no replica is left to mark")
+	if d.markFormerReplicasAsRebuilding(c.UUID) {
+		outcome = changed()
+	}
 	for i, p := range d.next.Partitions {
 		if r := p.Replica(c.Node); !isMember || r == nil || (r.Rebuilding && !r.Damaged) {
 			continue
@@ -61,8 +64,8 @@ func (c RebuildTables) apply(d *draft) Outcome {
 }
 
 // checkSources rejects the command unless other nodes have everything that the store may hold. That includes the
-// partitions of learners, which may have the last intact copy of a key. The store of a node that is not a member may
-// hold any partition.
+// partitions of learners and former replicas, which may have the last intact copy of a key. The store of a node that is
+// not a member may hold any partition.
 func (c RebuildTables) checkSources(t *topology.Topology, isMember bool) Outcome {
 	isSource := func(r topology.Replica) bool {
 		return CanServeAllKeys(t, &r) && c.Responders[r.Node] == t.Node(r.Node).Incarnation
@@ -71,8 +74,8 @@ func (c RebuildTables) checkSources(t *topology.Topology, isMember bool) Outcome
 	for _, p := range t.Partitions {
 		own := p.Replica(c.Node)
 		switch {
-		case isMember && own == nil:
-		case isMember && own.State == topology.ReplicaInSync && p.InSync() == 1:
+		case isMember && own == nil && !t.HasFormerReplica(c.UUID, p.Index):
+		case isMember && own != nil && own.State == topology.ReplicaInSync && p.InSync() == 1:
 			return invalid("no other node has an in-sync replica of " + p.ID)
 		case !slices.ContainsFunc(p.Replicas, isSource):
 			outcome = conflict("no running node has an undamaged in-sync replica of " + p.ID)

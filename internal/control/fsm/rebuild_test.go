@@ -46,7 +46,7 @@ func TestRebuildTables_NeedsAnOpenIntactReplica(t *testing.T) {
 		"after the election":   {"fail-together a b c;register a inc=2", responders{"a": 2}, OutcomeChanged},
 		"last in-sync replica": {"fail a;fail b;fail c;register a inc=2", responders{"a": 2}, OutcomeInvalid},
 		"late duplicate":       {"register c inc=2;fail c", responders{"a": 1}, OutcomeInvalid},
-		"removed":              {"fail c;remove c force", responders{"a": 1}, OutcomeUnchanged},
+		"removed":              {"fail c;remove c force", responders{"a": 1}, OutcomeChanged},
 		"removed, no source":   {"fail c;remove c force", nil, OutcomeConflict},
 	} {
 		t.Run(name, func(t *testing.T) {
