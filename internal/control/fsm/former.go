@@ -57,6 +57,9 @@ func (d *draft) reassignFormerReplicas(n *topology.Node) {
 	if n.Volatile {
 		return // The process ignores the data of an earlier one.
 	}
+	if n.Program == topology.ProgramStateless {
+		d.mutableNode(n).Program = topology.ProgramStateful // The data is still on the disk; see inheritProgram.
+	}
 	for _, former := range replicas {
 		p := d.mutablePartition(former.Partition)
 		addReplica(p, topology.Replica{
