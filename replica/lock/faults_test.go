@@ -12,16 +12,16 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
 )
 
 func TestMemberFailure_ReleasesLocksAfterTheirContextsEnd(t *testing.T) {
-	isolate := func(c testCluster, node int) { c.Net.Isolate(lab.IP(node)) }
+	isolate := func(c testCluster, node int) { c.Partition(node) }
 	dropOutput := func(c testCluster, node int) {
-		for other := range c.Running() {
-			c.Net.Cut(lab.IP(node), lab.IP(other))
+		for _, other := range c.Running() {
+			c.Cut(node, other)
 		}
 	}
 	for name, test := range map[string]struct {
@@ -31,7 +31,7 @@ func TestMemberFailure_ReleasesLocksAfterTheirContextsEnd(t *testing.T) {
 		"network partition":      {fail: isolate},
 		"one-way partition":      {fail: dropOutput},
 		"serving without quorum": {fail: isolate, onQuorumLoss: clusterkit.Serve},
-		"stop":                   {fail: testCluster.Stop},
+		"stop":                   {fail: testCluster.stop},
 	} {
 		// Node 1 is the Raft leader, and node 2 is the lock's primary.
 		for node := 1; node <= 3; node++ {
@@ -59,7 +59,7 @@ func TestCrash_PassesLockToWaitingClient(t *testing.T) {
 		remote, _ := c.dial()
 		held := c.take(c.on(3), name, longTTL)
 		waiter := c.enqueue(remote, name, longTTL)
-		c.Crash(3)
+		c.Kill(3)
 		held.cancel(nil) // A simulated crash does not end the node's goroutines.
 		c.succeed(held, waiter, 300*time.Millisecond)
 	})
@@ -70,11 +70,11 @@ func TestRejoin_ReleasesOldLocksAndRequeuesWaiters(t *testing.T) {
 		lost := c.take(c.on(3), "lost", longTTL)
 		held := c.take(c.on(1), "a", longTTL)
 		waiter := c.enqueue(c.on(3), "a", longTTL)
-		c.Net.Isolate(lab.IP(3))
+		c.Partition(3)
 		_, err := c.on(3).TryLock(context.Background(), "b", longTTL)
 		c.expect(err, replica.ErrUnavailable)
-		c.Net.Heal()
-		c.Healthy()
+		c.Heal()
+		c.WaitHealthy()
 
 		c.take(c.on(3), "b")
 		c.take(c.on(3), "lost")
@@ -149,10 +149,10 @@ func TestOutage_KeepsOrderOfWaiters(t *testing.T) {
 		for range 5 {
 			waiters = append(waiters, c.enqueue(remote, "a"))
 		}
-		c.Crash(1)
+		c.Kill(1)
 		time.Sleep(3 * DefaultTTL)
 		c.expect(context.Cause(held.Context()), ErrLost)
-		c.Start(1)
+		c.Restart(1)
 		for _, waiter := range waiters {
 			held = c.succeed(held, waiter, 2*DefaultTTL)
 			c.expect(held.Unlock(c.ctx), nil)
@@ -177,7 +177,7 @@ func TestToken_IncreasesThroughFailoverSplitAndRestore(t *testing.T) {
 			backup = append(backup, chunk)
 			cursor = next
 		}
-		for _, event := range []func(){func() { c.Split(12) }, func() { c.Crash(3) }} {
+		for _, event := range []func(){func() { c.split(12) }, func() { c.Kill(3) }} {
 			waiter := c.enqueue(c.on(2), name)
 			event()
 			time.Sleep(2 * DefaultTTL)
@@ -253,13 +253,13 @@ func TestLock_HasOneHolderUnderNetworkFaults(t *testing.T) {
 			})
 		}
 		for round := range 9 {
-			c.Net.Isolate(lab.IP(1 + round%3))
+			c.Partition(1 + round%3)
 			time.Sleep(time.Duration(1+round) * 500 * time.Millisecond)
-			c.Net.Heal()
-			c.Net.SetLoss(0.02)
+			c.Heal()
+			simnet.Of(c).SetLoss(0.02)
 			time.Sleep(8 * time.Second)
 		}
-		c.Net.Heal()
+		c.Heal()
 		stop()
 		contenders.Wait()
 		if handovers < 20 {

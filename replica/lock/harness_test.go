@@ -9,17 +9,19 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // longTTL keeps renewals and expiry out of a test.
 var longTTL = WithTTL(time.Hour)
 
-// testCluster runs in virtual time.
+// testCluster runs in virtual time. Its nodes are numbered from 1, and node 1 is the first Raft leader.
 type testCluster struct {
-	*lab.Lab[*Table]
+	*replicatest.Cluster[*Table]
+	T   *testing.T
 	ctx context.Context
 }
 
@@ -27,18 +29,36 @@ func run(t *testing.T, nodes int, test func(*testing.T, testCluster)) { runWith(
 
 func runWith(t *testing.T, nodes int, adjust func(*clusterkit.Options), test func(*testing.T, testCluster)) {
 	declare := func(node *clusterkit.ClusterKit) *Table { return New(node, "locks") }
-	lab.RunWith(t, nodes, false, adjust, declare, func(l *lab.Lab[*Table]) {
-		time.Sleep(15 * time.Second) // The nodes become voters, and share the primary roles.
-		ctx, cancel := context.WithTimeout(l.T.Context(), 5*time.Minute)
+	bubble.Test(t, func(t *testing.T) {
+		cluster := replicatest.NewCluster(t, 0, declare, func(_ int, options *clusterkit.Options) {
+			if adjust != nil {
+				adjust(options)
+			}
+		})
+		for i := range nodes {
+			cluster.Restart(i + 1)
+		}
+		cluster.WaitHealthy()
+		time.Sleep(15 * time.Second) // The nodes become voters.
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
-		test(l.T, testCluster{Lab: l, ctx: ctx})
+		test(t, testCluster{Cluster: cluster, T: t, ctx: ctx})
 	})
 }
 
-func (c testCluster) on(node int) *Table { return c.Running()[node].App }
+func (c testCluster) on(node int) *Table { return c.App(node) }
+
+// stop stops a node gracefully, even if that cuts its handover short.
+func (c testCluster) stop(node int) {
+	if err := c.Stop(node); err != nil && !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
+		c.T.Error(err)
+	}
+}
+
+func (c testCluster) split(count int) { c.expect(c.Node(1).Admin().SplitPartitions(c.ctx, count), nil) }
 
 func (c testCluster) dial(options ...client.Option) (*Table, *client.Client) {
-	connection := c.NewClient(options...)
+	connection := c.Client(options...)
 	table, err := Dial(connection, "locks")
 	c.expect(err, nil)
 	return table, connection
@@ -57,7 +77,7 @@ func (c testCluster) nameOn(node int) string {
 		name := fmt.Sprint("lock-", i)
 		partition, err := c.on(node).queues.Partition(name)
 		c.expect(err, nil)
-		if c.Primary(partition) == c.Running()[node] {
+		if c.Node(node).Snapshot().Partitions[partition].Primary == c.Node(node).GetMyNodeID() {
 			return name
 		}
 	}

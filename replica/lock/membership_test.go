@@ -23,7 +23,7 @@ func forEachExit(t *testing.T, test func(t *testing.T, c testCluster, begin func
 				defer exiting.Wait()
 				test(t, c, func() {
 					exiting.Go(func() {
-						if err := exit(c.Running()[3].Kit, c.ctx); err != nil {
+						if err := exit(c.Node(3), c.ctx); err != nil {
 							t.Error(err)
 						}
 					})
@@ -74,11 +74,11 @@ func TestCanceledLeave_AllowsLocksAgain(t *testing.T) {
 		held := c.take(c.on(3), "a", longTTL)
 		left := make(chan error, 1)
 		ctx, cancel := context.WithCancel(c.ctx)
-		go func() { left <- c.Running()[3].Kit.Leave(ctx) }()
+		go func() { left <- c.Node(3).Leave(ctx) }()
 		<-held.Context().Done()
 		cancel()
 		<-left
-		c.expect(c.Running()[1].Kit.Admin().Uncordon(c.ctx, "node-3"), nil)
+		c.expect(c.Node(1).Admin().Uncordon(c.ctx, "node-3"), nil)
 		time.Sleep(2 * time.Second)
 		c.take(c.on(3), "b")
 	})
@@ -87,23 +87,23 @@ func TestCanceledLeave_AllowsLocksAgain(t *testing.T) {
 func TestWipe_ReleasesLocks(t *testing.T) {
 	run(t, 3, func(_ *testing.T, c testCluster) {
 		c.take(c.on(3), "a", longTTL)
-		c.Stop(3)
-		c.expect(os.RemoveAll(c.Dir(3)), nil)
-		c.Start(3)
-		c.Healthy()
+		c.stop(3)
+		c.expect(os.RemoveAll(c.DataDir(3)), nil)
+		c.Restart(3)
+		c.WaitHealthy()
 		c.take(c.on(1), "a")
 	})
 }
 
 func TestRemoveNode_ReleasesLocksOnlyOfNodeThatIsDown(t *testing.T) {
 	run(t, 4, func(_ *testing.T, c testCluster) {
-		admin := c.Running()[1].Kit.Admin()
+		admin := c.Node(1).Admin()
 		held := c.take(c.on(3), "a", longTTL)
 		c.expect(admin.Drain(c.ctx, "node-3", nil), nil)
 		c.expect(admin.RemoveNode(c.ctx, "node-3", true), topology.ErrInvalid)
 		c.expect(held.Context().Err(), nil)
 
-		c.Stop(3)
+		c.stop(3)
 		c.expect(admin.RemoveNode(c.ctx, "node-3", true), nil)
 		c.take(c.on(1), "a")
 	})
