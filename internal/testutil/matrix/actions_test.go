@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 )
 
@@ -49,10 +50,11 @@ func (w *world) kill(nodes ...int) {
 	}
 }
 
-// stop calls Shutdown on the nodes at the same time, which must succeed. Even a volatile feature must then lose
-// nothing, unless no node remains.
+// stop calls Shutdown on the nodes at the same time, which must succeed if they have a quorum. Even a volatile
+// feature must then lose nothing, unless no node remains.
 func (w *world) stop(nodes ...int) {
 	w.t.Helper()
+	hadQuorum := w.hasQuorum()
 	w.begin("stop %v", nodes)
 	ctx := w.within(gracePeriod)
 	errs := make([]error, len(nodes))
@@ -62,9 +64,12 @@ func (w *world) stop(nodes ...int) {
 		stops.Go(func() { errs[n] = w.cluster.Node(i).Shutdown(ctx) })
 	}
 	stops.Wait()
-	w.must("Shutdown", errors.Join(errs...))
+	err := errors.Join(errs...)
+	if hadQuorum || !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
+		w.must("Shutdown", err)
+	}
 	switch {
-	case w.feature.volatile && len(w.cluster.Running()) == 0:
+	case w.feature.volatile && (err != nil || len(w.cluster.Running()) == 0):
 		w.giveUp(nodes...)
 	case w.feature.volatile:
 		for _, i := range nodes {

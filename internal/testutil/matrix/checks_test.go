@@ -120,28 +120,31 @@ func (w *world) expectService() {
 	w.logf("all partitions accept calls")
 }
 
-// expectServiceIfQuorum calls expectService if most voters are reachable. Otherwise it lets some calls fail, and
-// checks that the nodes report the lost quorum.
-func (w *world) expectServiceIfQuorum() {
+// hasQuorum reports whether most voters are reachable.
+func (w *world) hasQuorum() bool {
 	w.t.Helper()
 	nodes := w.reachable()
 	if len(nodes) == 0 {
-		return
+		return false
 	}
 	var consensus struct{ Voters []string }
 	w.must("list the voters", w.request(nodes[0], http.MethodGet, "/consensus/stats", nil, &consensus))
-	present := slices.DeleteFunc(slices.Clone(nodes), func(i int) bool {
-		return !slices.Contains(consensus.Voters, nodeID(i))
-	})
-	if 2*len(present) > len(consensus.Voters) {
+	present := slices.DeleteFunc(nodes, func(i int) bool { return !slices.Contains(consensus.Voters, nodeID(i)) })
+	return 2*len(present) > len(consensus.Voters)
+}
+
+// expectServiceIfQuorum calls expectService if the cluster has a quorum. Otherwise it lets some calls fail, and
+// checks that the nodes report the lost quorum.
+func (w *world) expectServiceIfQuorum() {
+	w.t.Helper()
+	if w.hasQuorum() {
 		w.expectService()
 		return
 	}
 	time.Sleep(callLimit + usualInterval)
-	for _, i := range nodes {
+	for _, i := range w.reachable() {
 		if health := w.cluster.Node(i).Health(); !health.NoQuorum || health.Status != clusterkit.Critical {
-			w.fatalf("only the voters %v of %v are reachable, but %s reports %+v",
-				present, consensus.Voters, nodeID(i), health)
+			w.fatalf("most voters are gone, but %s reports %+v", nodeID(i), health)
 		}
 	}
 }

@@ -11,7 +11,11 @@ import (
 // deployments are planned changes that an orchestrator makes. It knows only GET /ready and Shutdown.
 var deployments = []event{
 	{name: "rolling-restart", shortSize: 3, play: rollingRestart},
+	{name: "surge", shortSize: 3, play: surge},
+	{name: "blue-green", shortSize: 3, play: blueGreen},
 	{name: "scale-out", shortSize: 2, play: scaleOut},
+	{name: "most-stop-together", shortSize: 5, needs: []requirement{aMinority}, play: mostStopTogether},
+	{name: "all-stop-together", shortSize: 3, play: allStopTogether},
 	{name: "all-stop-in-turn", shortSize: 3, play: allStopInTurn},
 	{name: "canary-declares-more", shortSize: 3, play: canary(largerRelease)},
 	{name: "canary-declares-less", shortSize: 2, play: canary(smallerRelease)},
@@ -36,7 +40,8 @@ func rollingRestart(w *world) {
 
 // surge replaces one node at a time with a node of a new name, like a Kubernetes Deployment.
 func surge(w *world) {
-	for _, old := range w.cluster.Running() {
+	replaced := w.cluster.Running()
+	for _, old := range replaced {
 		added := w.newNodes(1)
 		w.start(added...)
 		w.awaitReady(added...)
@@ -45,7 +50,7 @@ func surge(w *world) {
 	}
 	w.expectService()
 	w.expectNoFailedCall()
-	w.awaitHealing()
+	w.retire(replaced)
 }
 
 // blueGreen starts a second set of nodes, and stops all old ones as soon as the new ones are ready.
@@ -58,11 +63,19 @@ func blueGreen(w *world) {
 		w.ledger.release(i)
 	}
 	w.expectService()
-	w.awaitHealing()
+	w.retire(blue)
 }
 
-// awaitHealing skips the time for which stopped nodes keep their replicas.
-func (w *world) awaitHealing() { w.pass(time.Hour) }
+// retire waits until the cluster has replaced nodes that will never return. A cluster with fewer nodes than
+// replicas keeps waiting for them, so its operator removes them.
+func (w *world) retire(nodes []int) {
+	w.pass(time.Hour)
+	if w.size < defaultReplicationFactor {
+		for _, i := range nodes {
+			w.removeByForce(i)
+		}
+	}
+}
 
 // scaleOut adds two nodes. They leave again, so that the next event has the same cluster size.
 func scaleOut(w *world) {

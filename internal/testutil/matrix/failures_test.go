@@ -11,15 +11,18 @@ import (
 var failures = []event{
 	{name: "kill-follower", shortSize: 3, play: killed(aFollower)},
 	{name: "kill-leader", shortSize: 3, play: killed(theLeader)},
+	{name: "kill-two-of-five", shortSize: 5, needs: []requirement{fiveNodes}, play: killed(twoReplicas)},
 	{name: "kill-zone", shortSize: 5, needs: []requirement{threeZones}, play: inZones(killed(aZone))},
 	{name: "hang-follower", shortSize: 2, play: hung(aFollower)},
 	{name: "hang-leader", shortSize: 3, play: hung(theLeader)},
+	{name: "hang-two-of-five", shortSize: 5, needs: []requirement{fiveNodes}, play: hung(twoReplicas)},
 	{name: "hang-zone", shortSize: 3, needs: []requirement{threeZones}, play: inZones(hung(aZone))},
 	{name: "cut-between-followers", shortSize: 3, needs: []requirement{twoFollowers}, play: cutBetweenFollowers},
 	{name: "lost-quorum", shortSize: 3, play: lostQuorum},
 	{name: "power-failure", shortSize: 3, play: powerFailure},
 	{name: "forgetful-disk", shortSize: 3, needs: []requirement{dataOnDisk}, play: forgetfulDisk},
 	{name: "slow-node", shortSize: 3, play: slowNode},
+	{name: "distant-node", shortSize: 3, play: distantNode},
 }
 
 var (
@@ -88,7 +91,11 @@ func inZones(play func(*world)) func(*world) {
 }
 
 // cutBetweenFollowers separates two nodes that both still reach the leader, so that neither is marked as down.
+//
+// Here the cluster breaks one rule, as the limits in README.md say: health shows the cut only if a replica misses a
+// write because of it. That is certain only while every node has every partition.
 func cutBetweenFollowers(w *world) {
+	w.load.healthIsBlind.Store(w.size > defaultReplicationFactor)
 	followers := w.followers()
 	w.begin("cut the link between %v", followers[:2])
 	w.cut(followers[0], followers[1])
@@ -168,8 +175,8 @@ func slowNode(w *world) {
 	w.expectNoFailedCall()
 }
 
-// distantNode puts one follower 80 ms away. The operator's work must still finish: a verification, and the
-// replacement of a near node.
+// distantNode puts one follower 80 ms away. The operator's work must still finish: a verification, a split,
+// and the replacement of a near node.
 func distantNode(w *world) {
 	distant := aFollower(w)[0]
 	near := except(w.cluster.Running(), distant)[0]
@@ -179,6 +186,8 @@ func distantNode(w *world) {
 	w.pass(4 * time.Second)
 	if w.feature.hasTables {
 		verifyTables(w)
+		// A hookStore would abort the split, as the manual says: its writes wait more than 150 ms for that node.
+		w.split()
 	}
 	added := w.newNodes(1)
 	w.start(added...)

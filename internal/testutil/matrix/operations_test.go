@@ -29,6 +29,7 @@ var operations = []event{
 	{name: "replication-factor", shortSize: 3, play: changeReplicationFactor},
 	{name: "alter", shortSize: 2, needs: []requirement{tables}, play: alter},
 	{name: "drop", shortSize: 3, needs: []requirement{tables}, play: drop},
+	{name: "restore", shortSize: 3, needs: []requirement{tables}, play: restore},
 }
 
 var threeReplicas = nodes(3, 5, "there are no two other replicas to choose from")
@@ -175,11 +176,16 @@ func promoteStaleReplica(w *world) {
 	w.setReplicationFactor(defaultReplicationFactor)
 }
 
-func split(w *world) {
+func (w *world) split() {
+	w.t.Helper()
 	count := 2 * len(w.topology().Partitions)
 	w.operate(fmt.Sprint("split ", count), func() error {
 		return w.admin().SplitPartitions(w.within(operationLimit), count)
 	})
+}
+
+func split(w *world) {
+	w.split()
 	w.expectService()
 	w.expectNoFailedCall()
 }
