@@ -102,7 +102,7 @@ linters:
 
         # The layers of tables, from the top. Each rule lists the packages of tables that its layer may import.
         tables-api:
-          files: ["${base-path}/replica/internal/**", "!$test", "!${base-path}/replica/internal/lab/**"]
+          files: ["${base-path}/replica/internal/**", "!$test"]
           deny:
             - {pkg: github.com/skshohagmiah/clusterkit$, desc: &host tables reach their node only through internal/tablehost}
             - {pkg: github.com/skshohagmiah/clusterkit/hooks, desc: *host}
@@ -254,11 +254,10 @@ linters:
             - "!$test"
             - "!${base-path}/{bench,examples,lab}/**"
             - "!${base-path}/internal/testutil/**"
-            - "!${base-path}/replica/{internal/lab,replicatest}/**"
+            - "!${base-path}/replica/replicatest/**"
           deny:
             - {pkg: github.com/skshohagmiah/clusterkit/internal/testutil, desc: &support the library does not import test support}
             - {pkg: github.com/skshohagmiah/clusterkit/lab, desc: *support}
-            - {pkg: github.com/skshohagmiah/clusterkit/replica/internal/lab, desc: *support}
             - {pkg: github.com/skshohagmiah/clusterkit/replica/replicatest, desc: *support}
             - {pkg: testing, desc: *support}
 

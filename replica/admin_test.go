@@ -14,12 +14,11 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // shopRollout is a cluster of three nodes. Only node 3 declares tables other than "base".
 type shopRollout struct {
-	*lab.Lab[webShop]
+	*lab[webShop]
 	declare func(*clusterkit.ClusterKit)
 }
 
@@ -37,8 +36,8 @@ func runShopRollout(t *testing.T, declare func(*clusterkit.ClusterKit), test fun
 		})
 		return shop
 	}
-	lab.Run(t, 3, true, setup, func(l *lab.Lab[webShop]) {
-		rollout.Lab = l
+	runLab(t, 3, true, setup, func(l *lab[webShop]) {
+		rollout.lab = l
 		test(l.T, rollout)
 	})
 }
@@ -131,7 +130,7 @@ func TestAlterTable_WaitsForAllActiveNodes(t *testing.T) {
 				t.Errorf("node %d has the TTL %v after AlterTable", i, ttl)
 			}
 		}
-		l.Net.Isolate(lab.IP(3))
+		l.Net.Isolate(nodeIP(3))
 		defer l.Net.Heal()
 		err := alter(time.Minute, 100*time.Millisecond)
 		if !errors.Is(err, clusterkit.ErrUnknown) || !strings.Contains(err.Error(), "node-3") {

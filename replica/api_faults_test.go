@@ -14,7 +14,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -177,7 +176,7 @@ func TestDeadConnection_IsReplacedWithinFiveSeconds(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		var dead atomic.Bool
 		a := l.dial(client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-			conn, err := l.Net.Host(lab.ClientIP).DialContext(ctx, addr)
+			conn, err := l.Net.Host(clientIP).DialContext(ctx, addr)
 			if err != nil || dead.Load() {
 				return conn, err
 			}

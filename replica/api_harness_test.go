@@ -16,7 +16,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -123,7 +122,7 @@ func (l faultyLog) Rotate(batch []byte) error {
 
 // apiLab is a cluster of three nodes with apiTables.
 type apiLab struct {
-	*lab.Lab[*apiTables]
+	*lab[*apiTables]
 	ctx context.Context
 	// disks is indexed by the number of the node.
 	disks [6]faultyDisk
@@ -170,8 +169,8 @@ func runAPI(t *testing.T, config apiConfig, test func(l *apiLab)) {
 	for i := range l.disks {
 		l.disks[i].FS = vfs.Default
 	}
-	lab.RunWith(t, 3, config.volatile, config.adjust, setup, func(running *lab.Lab[*apiTables]) {
-		l.Lab = running
+	runLabWith(t, 3, config.volatile, config.adjust, setup, func(running *lab[*apiTables]) {
+		l.lab = running
 		l.ctx = running.T.Context()
 		l.awaitBalance()
 		test(l)

@@ -19,7 +19,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -42,16 +41,16 @@ func (l *apiLab) restartAll(downtime time.Duration) {
 func (l *apiLab) isolate(node int) {
 	for other := range l.Running() {
 		if other != node {
-			l.Net.Cut(lab.IP(node), lab.IP(other))
-			l.Net.Cut(lab.IP(other), lab.IP(node))
+			l.Net.Cut(nodeIP(node), nodeIP(other))
+			l.Net.Cut(nodeIP(other), nodeIP(node))
 		}
 	}
 }
 
 // cutClient separates the clients from a node.
 func (l *apiLab) cutClient(node int) {
-	l.Net.Cut(lab.ClientIP, lab.IP(node))
-	l.Net.Cut(lab.IP(node), lab.ClientIP)
+	l.Net.Cut(clientIP, nodeIP(node))
+	l.Net.Cut(nodeIP(node), clientIP)
 }
 
 // callAll makes one call of each kind, and returns their errors.
@@ -121,7 +120,7 @@ func TestStart_RefusesInvalidDeclarations(t *testing.T) {
 func TestTable_TimesOutBeforeStart(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		l := &apiLab{Lab: &lab.Lab[*apiTables]{T: t}}
+		l := &apiLab{lab: &lab[*apiTables]{T: t}}
 		node := newUnstartedNode(t)
 		a := &apiTables{
 			numbers: New[int](node, "numbers", Options{Timeout: time.Second}),
@@ -206,7 +205,7 @@ func TestTable_TellsUnknownFromUnavailable(t *testing.T) {
 		direct := client.WithForwarding(client.ForwardNever)
 		connected, unconnected, key := l.dial(direct), l.dial(direct), l.keyOn(3)
 		must(l.T, connected.numbers.Set(l.ctx, key, 1))
-		l.Net.Cut(lab.IP(3), lab.ClientIP) // The requests arrive, and the responses do not.
+		l.Net.Cut(nodeIP(3), clientIP) // The requests arrive, and the responses do not.
 		once := WithIdempotencyKey("once")
 		_, err := connected.add(l.timeout(time.Second), key, 1, once)
 		wantError(l.T, err, ErrUnknown, context.DeadlineExceeded)
@@ -214,7 +213,7 @@ func TestTable_TellsUnknownFromUnavailable(t *testing.T) {
 		wantError(l.T, err, ErrUnavailable)
 		for _, err := range unconnected.callAll(l.ctx, key) {
 			wantError(l.T, err, ErrUnavailable)
-			wantErrorText(l.T, err, lab.IP(3)+":8080")
+			wantErrorText(l.T, err, nodeIP(3)+":8080")
 		}
 		l.Net.Heal()
 		_, err = connected.add(l.ctx, key, 1, once)
@@ -281,8 +280,8 @@ func TestNew_AddsTheFirstTableByRollingRestart(t *testing.T) {
 		}
 		return &apiTables{numbers: New[int](node, "numbers", Options{})}
 	}
-	lab.Run(t, 3, false, setup, func(running *lab.Lab[*apiTables]) {
-		l := &apiLab{Lab: running, ctx: running.T.Context()}
+	runLab(t, 3, false, setup, func(running *lab[*apiTables]) {
+		l := &apiLab{lab: running, ctx: running.T.Context()}
 		updated = true
 		for i := 1; i <= 3; i++ {
 			l.Stop(i)
@@ -539,8 +538,8 @@ func TestTable_IsLinearizableUnderMixedFaults(t *testing.T) {
 			func(node int) { l.Stop(node); l.Start(node) },
 			l.isolate,
 			l.cutClient,
-			func(node int) { l.Net.Cut(lab.IP(node), lab.IP(node%3+1)) },
-			func(node int) { l.Net.Reject(lab.IP(node)) },
+			func(node int) { l.Net.Cut(nodeIP(node), nodeIP(node%3+1)) },
+			func(node int) { l.Net.Reject(nodeIP(node)) },
 			func(node int) { l.disks[node].stuck.Store(true) },
 			// The cluster may refuse the split.
 			func(node int) { _ = l.kit(node).Admin().SplitPartitions(l.timeout(time.Second), 12) },

@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -109,7 +108,7 @@ func TestPlannedMove_RedirectsAWriteThatCannotReachTheFormerPrimary(t *testing.T
 		must(l.T, err)
 		admin := l.kit(1).Admin()
 		must(l.T, admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the partition"))
-		l.Net.Cut(lab.ClientIP, lab.IP(3))
+		l.Net.Cut(clientIP, nodeIP(3))
 		written := make(chan error, 1)
 		go func() { written <- numbers.Set(l.timeout(5*time.Second), key, 2) }()
 		synctest.Wait()

@@ -14,7 +14,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
@@ -295,7 +294,7 @@ func TestRoles_CoverHTTP(t *testing.T) {
 		})
 		return shop
 	}
-	lab.RunWith(t, 1, true, configureRoles, declare, func(l *lab.Lab[webShop]) {
+	runLabWith(t, 1, true, configureRoles, declare, func(l *lab[webShop]) {
 		t, shop := l.T, l.Running()[1].App
 		as := func(role string) string { return "Authorization: Bearer " + tokenOf(role) }
 		shop.expect(t, 401, "token", "GET /orders/{a}/own/1", "")

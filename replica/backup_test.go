@@ -14,7 +14,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -41,7 +40,7 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 	var export exportedTables
 	var deletedRevision uint64
 	var sourceClock time.Duration
-	lab.Run(t, 4, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+	runLab(t, 4, true, declareNotes, func(l *lab[*Table[string]]) {
 		t, ctx := l.T, l.T.Context()
 		notes := l.Running()[1].App
 		if err := notes.SetMany(ctx, want); err != nil {
@@ -75,7 +74,7 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 		t.Fatalf("%d chunks have %d entries, want %d", len(export.chunks), len(keys), len(want)+1)
 	}
 
-	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+	runLab(t, 1, true, declareNotes, func(l *lab[*Table[string]]) {
 		t, ctx := l.T, l.T.Context()
 		notes := l.Running()[1].App
 		requests := export.requests(t, tablebackup.Options{Overwrite: true})
@@ -112,7 +111,7 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 }
 
 func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
-	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+	runLab(t, 1, true, declareNotes, func(l *lab[*Table[string]]) {
 		t, node := l.T, l.Running()[1]
 		otherFormat := retyped[int](t, node.App).values.Codec.Format()
 		part := func(key string) tablebackup.Part {
@@ -173,7 +172,7 @@ func TestStart_RefusesUnknownStoreLayout(t *testing.T) {
 	log := []string{"stores/log-events", "log-events/log/segment"}
 	for name, files := range map[string][]string{"tables": tables, "log": log, "both": append(log, tables...)} {
 		t.Run(name, func(t *testing.T) {
-			lab.Run(t, 1, false, declareNotes, func(l *lab.Lab[*Table[string]]) {
+			runLab(t, 1, false, declareNotes, func(l *lab[*Table[string]]) {
 				t, dir := l.T, l.Dir(1)
 				l.Stop(1)
 				err := errors.Join(os.RemoveAll(filepath.Join(dir, "replica")),

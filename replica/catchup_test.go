@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -31,7 +30,7 @@ func (l *apiLab) catchUpFiles() (paths []string) {
 // requireSentAtMost checks the bytes that node 3 has received since SentTo returned before.
 func (l *apiLab) requireSentAtMost(before, needed int, factor float64) {
 	l.T.Helper()
-	ratio := float64(l.Net.SentTo(lab.IP(3))-before) / float64(needed)
+	ratio := float64(l.Net.SentTo(nodeIP(3))-before) / float64(needed)
 	l.T.Logf("node 3 has received %.2f times the %d bytes that it needed", ratio, needed)
 	if ratio > factor {
 		l.T.Errorf("want at most %v times", factor)
@@ -43,7 +42,7 @@ func TestCatchUp_CostsWhatWasMissed(t *testing.T) {
 	tests := map[string]struct{ leave, comeBack func(*apiLab) }{
 		"stop":              {func(l *apiLab) { l.Stop(3) }, start},
 		"crash":             {func(l *apiLab) { l.Crash(3) }, start},
-		"network partition": {func(l *apiLab) { l.Net.Isolate(lab.IP(3)) }, func(l *apiLab) { l.Net.Heal() }},
+		"network partition": {func(l *apiLab) { l.Net.Isolate(nodeIP(3)) }, func(l *apiLab) { l.Net.Heal() }},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -54,7 +53,7 @@ func TestCatchUp_CostsWhatWasMissed(t *testing.T) {
 				}
 				test.leave(l)
 				check := l.writeBlobs(l.on(1), 20, 24)
-				before := l.Net.SentTo(lab.IP(3))
+				before := l.Net.SentTo(nodeIP(3))
 				test.comeBack(l)
 				l.Healthy()
 				l.requireSentAtMost(before, 24*catchUpBlobBytes, 1.5)
@@ -106,8 +105,8 @@ func TestCopy_FinishesIfTheLinkIsFasterThanTheWrites(t *testing.T) {
 		l.writeBlobs(l.on(1), 80, 80)
 		key := l.keyOn(1)
 		l.Stop(3)
-		l.Net.SetRate(lab.IP(3), 4<<20)
-		before := l.Net.SentTo(lab.IP(3))
+		l.Net.SetRate(nodeIP(3), 4<<20)
+		before := l.Net.SentTo(nodeIP(3))
 		stop := l.keepWriting(key, 64<<10, 30*time.Millisecond)
 		defer stop()
 		l.Start(3)
@@ -131,7 +130,7 @@ func hasCopyEstimate(c api.CopyStats) bool {
 func TestCopy_ReportsThatItFallsBehind(t *testing.T) {
 	runAPI(t, apiConfig{options: NodeOptions{RetainBytes: 1 << 20}}, func(l *apiLab) {
 		key := l.keyOn(1)
-		l.Net.SetRate(lab.IP(3), 2<<20)
+		l.Net.SetRate(nodeIP(3), 2<<20)
 		l.Stop(3)
 		stop := l.keepWriting(key, 64<<10, 20*time.Millisecond)
 		defer stop()

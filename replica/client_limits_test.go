@@ -14,7 +14,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
@@ -152,7 +151,7 @@ func TestLimits_ClientsLeaveTheNodeItsMethodSlots(t *testing.T) {
 		})
 		return numbers
 	}
-	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+	runLab(t, 1, true, declare, func(l *lab[*Table[int]]) {
 		ctx := l.T.Context()
 		role := access.Role{Name: "writer", Grants: []access.Grant{{Table: "numbers", Write: true}}}
 		policy := access.NewPolicy([]access.Role{role}, access.Limits{}, access.Limits{})

@@ -10,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
 
@@ -165,7 +164,7 @@ func TestImport_ResumesOnlyTheSameRestore(t *testing.T) {
 }
 
 func TestImport_CountsWallClockTTLsFromTheBackup(t *testing.T) {
-	lab.Run(t, 1, true, declareExpiring, func(l *lab.Lab[*expiringTables]) {
+	runLab(t, 1, true, declareExpiring, func(l *lab[*expiringTables]) {
 		t, ctx, a := l.T, l.T.Context(), l.Running()[1].App
 		must(t, a.locks.Set(ctx, "short", 1), a.locks.Set(ctx, "long", 1, WithTTL(3*time.Hour)))
 		export := exportedTables{t: t}

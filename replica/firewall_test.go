@@ -3,8 +3,6 @@ package replica
 import (
 	"testing"
 	"time"
-
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // Each host in turn rejects inbound connections for about a second, while all partitions take writes.
@@ -14,7 +12,7 @@ func TestFirewallReload_MovesNoPrimary(t *testing.T) {
 		stopAndCheck := l.startCounting(l.on(1), 100*time.Millisecond)
 		for range 2 {
 			for node := 1; node <= 3; node++ {
-				l.Net.Reject(lab.IP(node))
+				l.Net.Reject(nodeIP(node))
 				time.Sleep(1200 * time.Millisecond)
 				l.Net.Reject()
 				time.Sleep(2 * time.Second)

@@ -17,7 +17,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -35,7 +34,7 @@ func replaceInFile(t *testing.T, path, old, replacement string) {
 
 func TestStart_RefusesANewerDataDirAndChangesNothing(t *testing.T) {
 	t.Parallel()
-	lab.Run(t, 1, false, declareSmallNotes, func(l *lab.Lab[*Table[string]]) {
+	runLab(t, 1, false, declareSmallNotes, func(l *lab[*Table[string]]) {
 		t, dir := l.T, l.Dir(1)
 		if err := l.Running()[1].App.Set(t.Context(), "k", "v"); err != nil {
 			t.Fatal(err)
@@ -93,7 +92,7 @@ func firstError[T any](sequence iter.Seq2[T, error]) error {
 
 func TestDial_ReportsAnIncompatibleClusterWithoutRetrying(t *testing.T) {
 	t.Parallel()
-	lab.Run(t, 1, false, declareSmallNotes, func(l *lab.Lab[*Table[string]]) {
+	runLab(t, 1, false, declareSmallNotes, func(l *lab[*Table[string]]) {
 		t, ctx := l.T, l.T.Context()
 		for _, change := range []struct{ old, newer, want string }{
 			{`{"format":1,`, `{"format":2,`, "topology has format version 2"},
@@ -101,13 +100,13 @@ func TestDial_ReportsAnIncompatibleClusterWithoutRetrying(t *testing.T) {
 			{"CKRPC\n\x01\x01", "CKRPC\n\x02\x03", "version 2 to 3 of the table protocol"},
 		} {
 			dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-				conn, err := l.Net.Host(lab.ClientIP).DialContext(ctx, addr)
+				conn, err := l.Net.Host(clientIP).DialContext(ctx, addr)
 				if err != nil {
 					return nil, err
 				}
 				return replacingConn{conn, []byte(change.old), []byte(change.newer)}, nil
 			}
-			c, err := client.New([]string{lab.IP(1) + ":8080"}, client.WithDialer(dial),
+			c, err := client.New([]string{nodeIP(1) + ":8080"}, client.WithDialer(dial),
 				client.WithLogger(slog.New(slog.DiscardHandler)))
 			if err != nil {
 				t.Fatal(err)

@@ -8,14 +8,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // The balancer has no health checks, so it keeps sending connections to a failed node.
 func TestDial_WorksThroughBalancerWhileNodesFail(t *testing.T) {
 	const balancerIP, droppedIP, keys = "10.0.3.1", "10.0.9.9", 30
 	runNotes(t, 3, func(l notesLab) {
-		balancer, err := l.Net.Host(balancerIP).NewProxy(80, lab.IP(1)+":8080", lab.IP(2)+":8080", lab.IP(3)+":8080")
+		balancer, err := l.Net.Host(balancerIP).NewProxy(80, nodeIP(1)+":8080", nodeIP(2)+":8080", nodeIP(3)+":8080")
 		must(l.T, err)
 		defer balancer.Close()
 		dial := func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -66,7 +65,7 @@ func TestDial_WorksThroughBalancerWhileNodesFail(t *testing.T) {
 		for i := 1; i <= 3; i++ {
 			time.Sleep(30 * time.Second) // All nodes vote.
 			if i == 2 {
-				l.Net.Isolate(lab.IP(i))
+				l.Net.Isolate(nodeIP(i))
 				check("a node is silent")
 				l.Net.Heal()
 			} else {

@@ -15,7 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 func TestReturnRevision_IsZeroWithoutAChange(t *testing.T) {
@@ -109,7 +108,7 @@ func TestWriteOptions_RefuseContradictoryConditions(t *testing.T) {
 
 func TestNew_FailsEveryCallOfAFirstTableDeclaredAfterStart(t *testing.T) {
 	t.Parallel()
-	lab.Run(t, 1, true, func(*clusterkit.ClusterKit) bool { return true }, func(l *lab.Lab[bool]) {
+	runLab(t, 1, true, func(*clusterkit.ClusterKit) bool { return true }, func(l *lab[bool]) {
 		table := New[int](l.Running()[1].Kit, "late", Options{})
 		wantEveryCallToFail(l.T, table, clusterkit.ErrStarted)
 	})
@@ -272,8 +271,8 @@ func checkServeMode(l *apiLab, views *Table[string], replicated bool) {
 	isolated, own, foreign := l.on(3), l.keyOn(3), l.keyOn(1)
 	must(l.T, isolated.numbers.Set(l.ctx, own, 1))
 	for _, other := range []int{1, 2} {
-		l.Net.Cut(lab.IP(3), lab.IP(other))
-		l.Net.Cut(lab.IP(other), lab.IP(3))
+		l.Net.Cut(nodeIP(3), nodeIP(other))
+		l.Net.Cut(nodeIP(other), nodeIP(3))
 	}
 	l.Await(time.Minute, "both sides notice the network partition", func() bool {
 		return l.kit(3).Health().NoQuorum && !l.kit(1).Snapshot().Active("node-3")

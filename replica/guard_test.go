@@ -15,7 +15,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -117,7 +116,7 @@ func TestReconcile_FencesOnlyItsOwnCluster(t *testing.T) {
 		})
 		return table
 	}
-	lab.RunWith(t, 1, false, separate, setup, func(l *lab.Lab[*Table[int]]) {
+	runLabWith(t, 1, false, separate, setup, func(l *lab[*Table[int]]) {
 		contexts = make(chan context.Context, 1)
 		set := func(ctx context.Context, node int, key string) error { return l.Running()[node].App.Set(ctx, key, 1) }
 		l.Start(2)

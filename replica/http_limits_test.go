@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // foreignCodec hides which codec it is.
@@ -46,7 +45,7 @@ func declareLargeWebShop(node *clusterkit.ClusterKit) webShop {
 
 // The checks share one node. They state each limit as docs/tables-http.md does, and not through its constant.
 func TestServeHTTP_KeepsTheDocumentedLimits(t *testing.T) {
-	lab.Run(t, 1, true, declareLargeWebShop, func(l *lab.Lab[webShop]) {
+	runLab(t, 1, true, declareLargeWebShop, func(l *lab[webShop]) {
 		for _, check := range []func(*testing.T, webShop){
 			checkHTTPUnknownInput, checkHTTPSizes, checkHTTPPages, checkHTTPTransactionSize, checkHTTPTTLs,
 			checkHTTPEntries, checkHTTPStreamTimes, checkHTTPIdempotencyKeys,

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 func TestServeKeys_ServesTablesOnTheNodeAPI(t *testing.T) {
@@ -20,7 +19,7 @@ func TestServeKeys_ServesTablesOnTheNodeAPI(t *testing.T) {
 		})
 		return shop
 	}
-	lab.Run(t, 1, true, declare, func(l *lab.Lab[webShop]) {
+	runLab(t, 1, true, declare, func(l *lab[webShop]) {
 		t, shop := l.T, l.Running()[1].App
 		shop.expect(t, 204, "", "PUT /tables/orders/keys?key=a/../%FF", `"placed"`)
 		header := shop.expect(t, 200, `"placed"`, "GET /tables/orders/keys?key=a/../%FF", "")

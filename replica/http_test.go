@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
 )
@@ -76,7 +75,7 @@ func (s webShop) expect(t *testing.T, status int, part, line, body string, heade
 }
 
 func runWebShop(t *testing.T, test func(t *testing.T, shop webShop)) {
-	lab.Run(t, 1, true, declareWebShop, func(l *lab.Lab[webShop]) { test(l.T, l.Running()[1].App) })
+	runLab(t, 1, true, declareWebShop, func(l *lab[webShop]) { test(l.T, l.Running()[1].App) })
 }
 
 // curl runs a command of the documentation, and returns its output with only the documented headers.
@@ -265,7 +264,7 @@ func TestServeHTTP_OnlyOneOfConcurrentConditionalPutsSucceeds(t *testing.T) {
 }
 
 func TestServeHTTP_WatchOutlivesServerTimeoutsAndResumes(t *testing.T) {
-	lab.Run(t, 1, true, declareWebShop, func(l *lab.Lab[webShop]) {
+	runLab(t, 1, true, declareWebShop, func(l *lab[webShop]) {
 		t, ctx, shop := l.T, l.T.Context(), l.Running()[1].App
 		host := l.Net.Host("10.0.1.1")
 		listener, err := host.Listen("10.0.1.1:80")

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // unorderedCodec writes the entries of a map in random order.
@@ -52,7 +51,7 @@ func TestIdempotencyKey_ComparesValuesAndNotEncodings(t *testing.T) {
 		count = Method(New[int](node, "totals", Options{}), "count", add)
 		return New[map[string]int](node, "orders", Options{Codec: unorderedCodec{}})
 	}
-	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[map[string]int]]) {
+	runLab(t, 1, true, declare, func(l *lab[*Table[map[string]int]]) {
 		ctx, orders, once := l.T.Context(), l.Running()[1].App, WithIdempotencyKey("once")
 		for range 20 {
 			must(l.T, orders.Set(ctx, "a", map[string]int{"tea": 1, "milk": 2, "rice": 3}, IfAbsent(), once))

@@ -8,12 +8,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // lastCopyLab has one table, and a hook that records which nodes were told to delete a partition.
 type lastCopyLab struct {
-	*lab.Lab[*Table[int]]
+	*lab[*Table[int]]
 	deleted sync.Map // by node ID
 }
 
@@ -36,8 +35,8 @@ func runLastCopy(t *testing.T, test func(l *lastCopyLab)) {
 		})
 		return New[int](node, "numbers", Options{})
 	}
-	lab.RunWith(t, 3, false, adjust, setup, func(running *lab.Lab[*Table[int]]) {
-		l.Lab = running
+	runLabWith(t, 3, false, adjust, setup, func(running *lab[*Table[int]]) {
+		l.lab = running
 		must(l.T, l.admin().Drain(l.T.Context(), "node-1", nil))
 		must(l.T, l.admin().Cordon(l.T.Context(), "node-1"))
 		time.Sleep(15 * time.Second) // Node 1 votes again.
@@ -122,7 +121,7 @@ func TestLastCopy_SurvivesItsReplacements(t *testing.T) {
 func TestLastCopy_SurvivesOnANodeThatWasCutOff(t *testing.T) {
 	runLastCopy(t, func(l *lastCopyLab) {
 		must(l.T, l.admin().SetWeight(l.T.Context(), "node-2", 1)) // This keeps its record.
-		l.Net.Isolate(lab.IP(2))
+		l.Net.Isolate(nodeIP(2))
 		l.replaceNode2()
 		l.destroy(3, 4)
 		l.Net.Heal()

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 type countedTables struct {
@@ -19,7 +18,7 @@ func TestCountLocal_CountsOneTableOnEveryReplica(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) countedTables {
 		return countedTables{node, New[int](node, "a", Options{TTL: time.Hour}), New[int](node, "ab", Options{})}
 	}
-	lab.Run(t, 3, false, declare, func(l *lab.Lab[countedTables]) {
+	runLab(t, 3, false, declare, func(l *lab[countedTables]) {
 		t, ctx := l.T, l.T.Context()
 		first := l.Running()[1].App
 		want := make(map[int]int)

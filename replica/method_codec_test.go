@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 func TestMethod_RefusesACallerWithAnotherCodec(t *testing.T) {
@@ -16,7 +15,7 @@ func TestMethod_RefusesACallerWithAnotherCodec(t *testing.T) {
 		})
 		return table
 	}
-	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+	runLab(t, 1, true, declare, func(l *lab[*Table[int]]) {
 		t := l.T
 		table, err := Dial[int](l.NewClient(), "numbers", Options{})
 		expectTxnError(t, "Dial", err, nil)

@@ -21,7 +21,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -223,7 +222,7 @@ func TestRegisterer_HasTheMetricsWhileTheNodeRuns(t *testing.T) {
 		o.Registerer = prometheus.WrapRegistererWith(prometheus.Labels{"clusterkit_node": label}, registry)
 	}
 	declare := func(node *clusterkit.ClusterKit) *Table[int] { return New[int](node, "numbers", Options{}) }
-	lab.RunWith(t, 3, false, adjust, declare, func(l *lab.Lab[*Table[int]]) {
+	runLabWith(t, 3, false, adjust, declare, func(l *lab[*Table[int]]) {
 		wantSeries := func(want int) {
 			l.T.Helper()
 			families, err := registry.Gather()

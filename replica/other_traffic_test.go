@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
@@ -22,7 +21,7 @@ type jobTables struct {
 }
 
 // jobsLab is a cluster with the least memory for its log.
-type jobsLab struct{ *lab.Lab[jobTables] }
+type jobsLab struct{ *lab[jobTables] }
 
 // runJobs runs a test in which f, unless it is nil, reconciles the jobs.
 func runJobs(t *testing.T, nodes int, f reconcileFunc, test func(l jobsLab)) {
@@ -34,7 +33,7 @@ func runJobs(t *testing.T, nodes int, f reconcileFunc, test func(l jobsLab)) {
 		}
 		return tables
 	}
-	lab.Run(t, nodes, false, declare, func(l *lab.Lab[jobTables]) { test(jobsLab{l}) })
+	runLab(t, nodes, false, declare, func(l *lab[jobTables]) { test(jobsLab{l}) })
 }
 
 func (l jobsLab) jobs() *Table[int] { return l.Running()[1].App.jobs }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -153,7 +152,7 @@ func TestMethod_WaitsForTheTopologyOfItsCaller(t *testing.T) {
 
 func TestMethod_IsNotSentToAThirdNode(t *testing.T) {
 	t.Parallel()
-	var cluster *lab.Lab[*Table[int]]
+	var cluster *lab[*Table[int]]
 	var victims sync.Map
 	setup := func(node *clusterkit.ClusterKit) *Table[int] {
 		table := New[int](node, "numbers", Options{})
@@ -166,7 +165,7 @@ func TestMethod_IsNotSentToAThirdNode(t *testing.T) {
 		})
 		return table
 	}
-	lab.Run(t, 5, false, setup, func(l *lab.Lab[*Table[int]]) {
+	runLab(t, 5, false, setup, func(l *lab[*Table[int]]) {
 		cluster = l
 		table, err := Dial[int](l.NewClient(), "numbers", Options{Timeout: time.Minute})
 		if err != nil {
@@ -208,10 +207,10 @@ func TestWatchPrefix_ListsTheReachablePartitions(t *testing.T) {
 		must(l.T, l.kit(1).Admin().SplitPartitions(l.ctx, 24))
 		l.awaitBalance()
 		a := l.dial(client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-			if !strings.HasPrefix(addr, lab.IP(1)+":") {
+			if !strings.HasPrefix(addr, nodeIP(1)+":") {
 				return nil, errors.New("the test refuses the connection")
 			}
-			return l.Net.Host(lab.ClientIP).DialContext(ctx, addr)
+			return l.Net.Host(clientIP).DialContext(ctx, addr)
 		}))
 		_, err := a.numbers.Update(l.ctx, l.keyOn(1), incrementNumber) // It verifies the table.
 		must(l.T, err)

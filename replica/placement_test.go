@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 func TestWatermarks_LargePartitionLeavesASmallNodeBeforeItIsFull(t *testing.T) {
@@ -23,7 +22,7 @@ func TestWatermarks_LargePartitionLeavesASmallNodeBeforeItIsFull(t *testing.T) {
 		_ = Configure(node, options) // Start returns the error too.
 		return table
 	}
-	lab.Run(t, 4, true, setup, func(l *lab.Lab[*Table[[]byte]]) {
+	runLab(t, 4, true, setup, func(l *lab[*Table[[]byte]]) {
 		node := l.Running()[1]
 		isSettled := func() bool {
 			topo := node.Kit.Snapshot()

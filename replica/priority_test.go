@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -79,7 +78,7 @@ func TestPriority_NoWriterStarvesASlowTransaction(t *testing.T) {
 }
 
 func TestPriority_FollowsChangingReadsAndCoversUpdates(t *testing.T) {
-	lab.Run(t, 3, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 3, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx, app := l.T, l.T.Context(), l.Running()[1].App
 		for _, table := range []*Table[int]{app.accounts, app.cache} {
 			var rivals sync.WaitGroup

@@ -13,7 +13,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -41,7 +40,7 @@ func runOnSmallDisks(t *testing.T, test func(l rebuildLab)) {
 		})
 		return notes
 	}
-	lab.Run(t, 3, false, setup, func(running *lab.Lab[*Table[string]]) {
+	runLab(t, 3, false, setup, func(running *lab[*Table[string]]) {
 		l := rebuildLab{running}
 		// Each value fills a block, so that the block cache has no intact copy of most of them.
 		value := "intact" + strings.Repeat(".", 8<<10)
@@ -117,7 +116,7 @@ func TestRebuild_CountsTheOldStoreAsCapacityWhileItExists(t *testing.T) {
 		notes.service.AdjustServer(func(config *server.Config) { config.Storage.FS = constantDisk{vfs.Default} })
 		return notes
 	}
-	lab.Run(t, 3, false, setup, func(running *lab.Lab[*Table[string]]) {
+	runLab(t, 3, false, setup, func(running *lab[*Table[string]]) {
 		l := rebuildLab{running}
 		capacity := func() int64 { return l.Running()[1].Kit.Snapshot().Node("node-3").CapacityBytes }
 		l.Stop(3)

@@ -13,19 +13,18 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
 const rebuildKeys = 30
 
 // rebuildLab is a cluster whose nodes have keys both in their logs and in their storage.
-type rebuildLab struct{ *lab.Lab[*Table[string]] }
+type rebuildLab struct{ *lab[*Table[string]] }
 
 func runRebuild(t *testing.T, nodes, replicas int, test func(l rebuildLab)) {
 	t.Parallel()
 	adjust := func(o *clusterkit.Options) { o.Config.ReplicationFactor = replicas }
-	lab.RunWith(t, nodes, false, adjust, declareSmallNotes, func(running *lab.Lab[*Table[string]]) {
+	runLabWith(t, nodes, false, adjust, declareSmallNotes, func(running *lab[*Table[string]]) {
 		l := rebuildLab{running}
 		l.Await(3*time.Minute, "every node is a primary", func() bool {
 			primaries := make(map[string]bool)

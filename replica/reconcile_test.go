@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 )
 
@@ -62,7 +61,7 @@ func TestReconcile_HandlesEveryValueThroughCrashes(t *testing.T) {
 		})
 		return jobs
 	}
-	lab.Run(t, 4, false, declare, func(l *lab.Lab[*Table[job]]) {
+	runLab(t, 4, false, declare, func(l *lab[*Table[job]]) {
 		const keys = 40
 		jobs := l.Running()[4].App
 		for round := 1; round <= 3; round++ {
@@ -100,13 +99,13 @@ func TestReconcile_FencesOldPrimary(t *testing.T) {
 		})
 		return jobs
 	}
-	lab.Run(t, 3, true, declare, func(l *lab.Lab[*Table[int]]) {
+	runLab(t, 3, true, declare, func(l *lab[*Table[int]]) {
 		setOrFail(l.T, l.Running()[1].App, "k", 1)
 		pollUntil(l.T, "the function runs", func() bool {
 			return latest.Load() != nil && latest.Load().ctx.Err() == nil
 		})
 		old := latest.Load()
-		l.Net.Isolate(lab.IP(int(old.node[len(old.node)-1] - '0')))
+		l.Net.Isolate(nodeIP(int(old.node[len(old.node)-1] - '0')))
 		pollUntil(l.T, "another node takes over", func() bool { return latest.Load().node != old.node })
 		if cause := context.Cause(old.ctx); !errors.Is(cause, ErrFenced) {
 			l.T.Errorf("the old context has the cause %v, want ErrFenced", cause)
@@ -141,7 +140,7 @@ func TestReconcile_CallsDoNotOverlapAcrossSplit(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		return 0, nil
 	})
-	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+	runLab(t, 1, true, declare, func(l *lab[*Table[int]]) {
 		node := l.Running()[1]
 		setOrFail(l.T, node.App, "k", 1)
 		pollUntil(l.T, "the function runs", func() bool { return calls.Load() == 1 })
@@ -171,7 +170,7 @@ func TestReconcile_SchedulesRepeatsAndRetries(t *testing.T) {
 		}
 		return 0, nil
 	})
-	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+	runLab(t, 1, true, declare, func(l *lab[*Table[int]]) {
 		jobs := l.Running()[1].App
 		time.Sleep(2 * reconcile.PollTimeout) // The changes must also arrive after an idle poll.
 		for key := range calls {
@@ -211,7 +210,7 @@ func TestReconcile_BlockedCallsDoNotStopOtherTables(t *testing.T) {
 			return 0, nil
 		})(node)}
 	}
-	lab.Run(t, 1, true, declare, func(l *lab.Lab[[2]*Table[int]]) {
+	runLab(t, 1, true, declare, func(l *lab[[2]*Table[int]]) {
 		tables := l.Running()[1].App
 		for i := range 3 * reconcile.MaxCalls {
 			setOrFail(l.T, tables[1], fmt.Sprint(i), 1)
@@ -242,7 +241,7 @@ func TestReconcile_ScansMoreKeysThanTheQueueHolds(t *testing.T) {
 		calls.Add(1)
 		return 0, nil
 	})
-	lab.Run(t, 1, false, declare, func(l *lab.Lab[*Table[int]]) {
+	runLab(t, 1, false, declare, func(l *lab[*Table[int]]) {
 		values := make(map[string]int)
 		for i := range keys {
 			values[fmt.Sprint(i)] = i

@@ -9,21 +9,20 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // These tests log what two recoveries cost. To see the figures, run: go test -v -run TestRecoveryCost ./replica
 
 const recoveryKeys = 10_000
 
-type recoveryLab = lab.Lab[*Table[[]byte]]
+type recoveryLab = lab[*Table[[]byte]]
 
 // runRecovery runs a test on a balanced cluster whose table has recoveryKeys incompressible values.
 func runRecovery(t *testing.T, nodes, partitions, valueBytes int, test func(l *recoveryLab)) {
 	t.Parallel()
 	adjust := func(o *clusterkit.Options) { o.Config.PartitionCount = partitions }
 	setup := func(node *clusterkit.ClusterKit) *Table[[]byte] { return New[[]byte](node, "data", Options{}) }
-	lab.RunWith(t, nodes, false, adjust, setup, func(l *recoveryLab) {
+	runLabWith(t, nodes, false, adjust, setup, func(l *recoveryLab) {
 		time.Sleep(15 * time.Second) // A cluster that is still forming takes shortcuts.
 		l.Healthy()
 		const writers = 100
@@ -52,11 +51,11 @@ func TestRecoveryCost_OneOfThreeReturnsAfterTenMinutes(t *testing.T) {
 	runRecovery(t, 3, 16, valueBytes, func(l *recoveryLab) {
 		l.Crash(3)
 		time.Sleep(10 * time.Minute)
-		before := l.Net.SentTo(lab.IP(3))
+		before := l.Net.SentTo(nodeIP(3))
 		l.Start(3)
 		l.Await(time.Minute, "node 3 is back", func() bool { return l.Running()[1].Kit.Snapshot().Active("node-3") })
 		l.Healthy()
-		sent := l.Net.SentTo(lab.IP(3)) - before
+		sent := l.Net.SentTo(nodeIP(3)) - before
 		share := float64(sent) / (recoveryKeys * valueBytes)
 		l.T.Logf("node 3 has received %d bytes, %.4f times the data", sent, share)
 		if share > 0.05 {

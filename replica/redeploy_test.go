@@ -8,11 +8,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // redeploy replaces a cluster of one node with a new one at the same address.
-func redeploy[A any](l *lab.Lab[A]) {
+func redeploy[A any](l *lab[A]) {
 	l.T.Helper()
 	l.Stop(1)
 	if err := os.RemoveAll(l.Dir(1)); err != nil {
@@ -74,7 +73,7 @@ func TestRedeploy_CallsReportIt(t *testing.T) {
 			}
 		}
 		wantSuccess(stayingClient, staying)
-		redeploy(l.Lab)
+		redeploy(l.lab)
 
 		for name, err := range everyCall(ctx, stayingClient, staying) {
 			wantClusterChanged(l.T, name, err)
@@ -95,11 +94,11 @@ func TestRedeploy_UncertainWriteIsNotRepeated(t *testing.T) {
 		table, c := l.dial()
 		defer c.Close()
 		must(l.T, table.Set(ctx, "k", "first"))
-		l.Net.Cut(lab.IP(1), notesClientIP)
+		l.Net.Cut(nodeIP(1), notesClientIP)
 		result := make(chan error)
 		go func() { result <- table.Set(ctx, "k", "second") }()
 		time.Sleep(10 * time.Second) // The client closes the silent connection, which loses the response.
-		redeploy(l.Lab)
+		redeploy(l.lab)
 		l.Net.Heal()
 		if err := <-result; !errors.Is(err, ErrUnknown) || !errors.Is(err, client.ErrClusterChanged) {
 			l.T.Errorf("got %v, want ErrUnknown and ErrClusterChanged", err)

@@ -23,7 +23,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // Each archive in releasesDir holds the DataDirs of a running cluster of three nodes, as a power failure would leave
@@ -51,7 +50,7 @@ type releaseTables struct {
 	orders *Table[releaseOrder]
 }
 
-type releaseLab = lab.Lab[releaseTables]
+type releaseLab = lab[releaseTables]
 
 // runReleaseLab runs a test with the given number of started nodes. They use the default timers, as in production.
 func runReleaseLab(t *testing.T, nodes int, test func(*releaseLab)) {
@@ -59,7 +58,7 @@ func runReleaseLab(t *testing.T, nodes int, test func(*releaseLab)) {
 	declare := func(node *clusterkit.ClusterKit) releaseTables {
 		return releaseTables{notes: declareSmallNotes(node), orders: New[releaseOrder](node, "orders", Options{})}
 	}
-	lab.RunWith(t, nodes, false, adjust, declare, test)
+	runLabWith(t, nodes, false, adjust, declare, test)
 }
 
 // The groups of keys are named after the only place that holds them in an archive.

@@ -11,7 +11,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -27,7 +26,7 @@ func TestImport_NeverReissuesAFencingToken(t *testing.T) {
 		lastRevision, lastEpoch uint64
 		end                     time.Time
 	)
-	takeLock := func(l *lab.Lab[*Table[int]]) {
+	takeLock := func(l *lab[*Table[int]]) {
 		var seq, revision uint64
 		node := l.Running()[1]
 		_, err := node.App.Update(l.T.Context(), "lock", func(_ *int, state *KeyState) error {
@@ -44,7 +43,7 @@ func TestImport_NeverReissuesAFencingToken(t *testing.T) {
 	// Each cluster restores the backup of an earlier one, makes its own backup, and then issues more tokens.
 	const none = -1
 	for _, source := range []int{none, 0, 0, 2, 1} {
-		lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+		runLab(t, 1, true, declare, func(l *lab[*Table[int]]) {
 			time.Sleep(time.Until(end)) // Each bubble starts at the same virtual time.
 			s := l.Running()[1].App.service
 			possibleLosses.Store(0)
@@ -73,7 +72,7 @@ func restoreEmptyCluster(t *testing.T, notes *Table[string]) error {
 }
 
 func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
-	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+	runLab(t, 1, true, declareNotes, func(l *lab[*Table[string]]) {
 		t, ctx, node := l.T, l.T.Context(), l.Running()[1]
 		var hookEpoch atomic.Uint64
 		node.Kit.OnTransition(func(_ context.Context, transition clusterkit.Transition) error {
@@ -109,7 +108,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the test uses up 34 million revisions")
 	}
-	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+	runLab(t, 1, true, declareNotes, func(l *lab[*Table[string]]) {
 		t, ctx, notes := l.T, l.T.Context(), l.Running()[1].App
 		s := notes.service
 		if err := restoreEmptyCluster(t, notes); err != nil {

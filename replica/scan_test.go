@@ -16,11 +16,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // notesLab is a cluster with a table of strings, and with the least memory for its log.
-type notesLab struct{ *lab.Lab[*Table[string]] }
+type notesLab struct{ *lab[*Table[string]] }
 
 const notesClientIP = "10.0.1.1"
 
@@ -31,7 +30,7 @@ func runNotes(t *testing.T, nodes int, test func(l notesLab)) {
 		}
 		return New[string](node, "notes", Options{})
 	}
-	lab.Run(t, nodes, true, declare, func(l *lab.Lab[*Table[string]]) { test(notesLab{l}) })
+	runLab(t, nodes, true, declare, func(l *lab[*Table[string]]) { test(notesLab{l}) })
 }
 
 func (l notesLab) table() *Table[string] { return l.Running()[1].App }
@@ -39,7 +38,7 @@ func (l notesLab) table() *Table[string] { return l.Running()[1].App }
 // dial returns the table in a new client, which the caller must close.
 func (l notesLab) dial() (*Table[string], *client.Client) {
 	host := l.Net.Host(notesClientIP)
-	c, err := client.New([]string{lab.IP(1) + ":8080"}, client.WithLogger(slog.New(slog.DiscardHandler)),
+	c, err := client.New([]string{nodeIP(1) + ":8080"}, client.WithLogger(slog.New(slog.DiscardHandler)),
 		client.WithDialer(func(ctx context.Context, _, address string) (net.Conn, error) {
 			return host.DialContext(ctx, address)
 		}))
@@ -186,7 +185,7 @@ func TestScan_FetchesLittleForSmallLimit(t *testing.T) {
 
 func TestScan_ContinuesAfterUndecodableValue(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) *Table[int] { return New[int](node, "numbers", Options{}) }
-	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+	runLab(t, 1, true, declare, func(l *lab[*Table[int]]) {
 		ctx, table := l.T.Context(), l.Running()[1].App
 		must(l.T, retyped[string](l.T, table).Set(ctx, "{t}a", "not a number"), table.Set(ctx, "{t}b", 2))
 		var got []string

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -62,7 +61,7 @@ func TestCopy_AdaptsToTheLink(t *testing.T) {
 				runAPI(t, config, func(l *apiLab) {
 					l.Stop(3)
 					check := l.writeBlobs(l.on(1), blobs, blobs)
-					l.Net.SetRate(lab.IP(3), link.bytesPerSecond)
+					l.Net.SetRate(nodeIP(3), link.bytesPerSecond)
 					l.Net.SetDelay(link.delay, 0)
 					l.T.Logf("the copy took %v", l.awaitCopy(link.limit, isCopyComplete))
 					l.Net.Heal()
@@ -87,7 +86,7 @@ func TestCopy_FinishesOrReportsOnSlowLink(t *testing.T) {
 				l.writeBlobs(l.on(1), 24, 24)
 				key := l.keyOn(1)
 				l.Stop(3)
-				l.Net.SetRate(lab.IP(3), 200e3)
+				l.Net.SetRate(nodeIP(3), 200e3)
 				defer l.keepWriting(key, 8<<10, test.writeInterval)()
 				l.T.Logf("the result took %v", l.awaitCopy(2*time.Minute, test.want))
 				l.Net.Heal()

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 type counters struct {
@@ -28,12 +27,12 @@ func declareCounters(node *clusterkit.ClusterKit) counters {
 func TestTable_CountsEveryIncrementOnceThroughFailover(t *testing.T) {
 	for _, volatile := range []bool{false, true} {
 		t.Run(fmt.Sprint("volatile=", volatile), func(t *testing.T) {
-			lab.Run(t, 3, volatile, declareCounters, testCountsEveryIncrementOnce)
+			runLab(t, 3, volatile, declareCounters, testCountsEveryIncrementOnce)
 		})
 	}
 }
 
-func testCountsEveryIncrementOnce(l *lab.Lab[counters]) {
+func testCountsEveryIncrementOnce(l *lab[counters]) {
 	t, ctx := l.T, l.T.Context()
 	const keys, rounds = 6, 30
 	nodes := l.Running()
@@ -76,7 +75,7 @@ func testCountsEveryIncrementOnce(l *lab.Lab[counters]) {
 
 func TestGet_RefusesValueAboveLimit(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) *Table[[]byte] { return New[[]byte](node, "blobs", Options{}) }
-	lab.Run(t, 3, true, declare, func(l *lab.Lab[*Table[[]byte]]) {
+	runLab(t, 3, true, declare, func(l *lab[*Table[[]byte]]) {
 		t, ctx := l.T, l.T.Context()
 		if err := l.Running()[1].App.Set(ctx, "key", make([]byte, 1000)); err != nil {
 			t.Fatal(err)
@@ -98,7 +97,7 @@ func TestWithValueLimit_AppliesToPrimaryOnlyTables(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) *Table[string] {
 		return New[string](node, "texts", Options{PrimaryOnly: true})
 	}
-	lab.Run(t, 3, false, declare, func(l *lab.Lab[*Table[string]]) {
+	runLab(t, 3, false, declare, func(l *lab[*Table[string]]) {
 		t, ctx := l.T, l.T.Context()
 		table := l.Running()[1].App
 		const large = "more than eight bytes"

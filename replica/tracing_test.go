@@ -20,7 +20,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 type tracedTables struct {
@@ -37,7 +36,7 @@ func newTracedTables(numbers *Table[int]) tracedTables {
 
 // tracingLab is a cluster whose nodes and clients send their spans to one exporter through the real SDK.
 type tracingLab struct {
-	*lab.Lab[tracedTables]
+	*lab[tracedTables]
 	exporter *tracetest.InMemoryExporter
 	provider *sdktrace.TracerProvider
 }
@@ -50,8 +49,8 @@ func runTracing(t *testing.T, test func(l *tracingLab)) {
 	declare := func(node *clusterkit.ClusterKit) tracedTables {
 		return newTracedTables(New[int](node, "numbers", Options{}))
 	}
-	lab.RunWith(t, 3, false, adjust, declare, func(running *lab.Lab[tracedTables]) {
-		l.Lab = running
+	runLabWith(t, 3, false, adjust, declare, func(running *lab[tracedTables]) {
+		l.lab = running
 		test(l)
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
 // ttlApp has a table with a default TTL of one hour.
@@ -50,7 +49,7 @@ func declareTTLApp(t *testing.T) func(*clusterkit.ClusterKit) ttlApp {
 }
 
 // checkDefaultTTLs changes the default TTL several times, and updates the keys after each change.
-func checkDefaultTTLs(l *lab.Lab[ttlApp]) {
+func checkDefaultTTLs(l *lab[ttlApp]) {
 	ctx, node := l.T.Context(), l.Running()[1]
 	wantTTL := func(key string, want time.Duration) {
 		l.T.Helper()
@@ -75,7 +74,7 @@ func checkDefaultTTLs(l *lab.Lab[ttlApp]) {
 
 func TestAlterTable_NewTTLAppliesToEveryKeyWithoutItsOwn(t *testing.T) {
 	var backup []byte
-	lab.Run(t, 2, true, declareTTLApp(t), func(l *lab.Lab[ttlApp]) {
+	runLab(t, 2, true, declareTTLApp(t), func(l *lab[ttlApp]) {
 		ctx, app := l.T.Context(), l.Running()[2].App
 		for name := range app.updates {
 			must(l.T, app.table.Set(ctx, "{a}default-"+name, 1),
@@ -87,7 +86,7 @@ func TestAlterTable_NewTTLAppliesToEveryKeyWithoutItsOwn(t *testing.T) {
 		backup, _, err = app.table.service.Export(ctx, "")
 		must(l.T, err)
 	})
-	lab.Run(t, 2, true, declareTTLApp(t), func(l *lab.Lab[ttlApp]) {
+	runLab(t, 2, true, declareTTLApp(t), func(l *lab[ttlApp]) {
 		must(l.T, l.Running()[1].App.table.service.Import(l.T.Context(), backup))
 		checkDefaultTTLs(l)
 	})

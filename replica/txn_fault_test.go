@@ -13,12 +13,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
-func dialLedger(l *lab.Lab[ledger]) (ledger, *client.Client) {
+func dialLedger(l *lab[ledger]) (ledger, *client.Client) {
 	host := l.Net.Host("10.0.1.1")
-	c, err := client.New([]string{lab.IP(1) + ":8080", lab.IP(2) + ":8080", lab.IP(3) + ":8080"},
+	c, err := client.New([]string{nodeIP(1) + ":8080", nodeIP(2) + ":8080", nodeIP(3) + ":8080"},
 		client.WithDialer(func(ctx context.Context, _, address string) (net.Conn, error) {
 			return host.DialContext(ctx, address)
 		}))
@@ -38,7 +37,7 @@ func dialLedger(l *lab.Lab[ledger]) (ledger, *client.Client) {
 	return app, c
 }
 
-func primaryOfTag(l *lab.Lab[ledger], tag string) int {
+func primaryOfTag(l *lab[ledger], tag string) int {
 	partition, _ := l.Running()[1].App.accounts.Partition("{" + tag + "}")
 	primary := l.Primary(partition)
 	for i, node := range l.Running() {
@@ -54,7 +53,7 @@ var txnTags = []string{"a", "b", "c", "d"}
 
 // runTxnsUnderFaults calls step concurrently on nodes and on a client, while nodes crash, are cut off and split
 // their partitions. Each fault starts while a step is in flight.
-func runTxnsUnderFaults(l *lab.Lab[ledger], step func(ctx context.Context, app ledger, tag string) error) {
+func runTxnsUnderFaults(l *lab[ledger], step func(ctx context.Context, app ledger, tag string) error) {
 	t := l.T
 	outside, c := dialLedger(l)
 	defer c.Close()
@@ -97,7 +96,7 @@ func runTxnsUnderFaults(l *lab.Lab[ledger], step func(ctx context.Context, app l
 		l.Healthy()
 
 		victim = primaryOfTag(l, tag)
-		during(func() { l.Net.Isolate(lab.IP(victim)) })
+		during(func() { l.Net.Isolate(nodeIP(victim)) })
 		l.Net.Heal()
 		l.Net.SetDelay(time.Millisecond, time.Millisecond)
 		l.Healthy()
@@ -107,7 +106,7 @@ func runTxnsUnderFaults(l *lab.Lab[ledger], step func(ctx context.Context, app l
 }
 
 func TestTransact_KeepsTheBankBalancedUnderFaults(t *testing.T) {
-	lab.Run(t, 3, false, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 3, false, declareLedger, func(l *lab[ledger]) {
 		t := l.T
 		// Half of the accounts are in a PrimaryOnly table.
 		audit := func(ctx context.Context, app ledger, tag string) error {
@@ -155,7 +154,7 @@ type appendTxn struct {
 }
 
 func TestTransact_ListAppendHistoryIsStrictlySerializable(t *testing.T) {
-	lab.Run(t, 3, false, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 3, false, declareLedger, func(l *lab[ledger]) {
 		var mu sync.Mutex
 		var history []*appendTxn
 		runTxnsUnderFaults(l, func(ctx context.Context, app ledger, tag string) error {
@@ -238,7 +237,7 @@ func checkAppendHistory(history []*appendTxn, final map[string][]int) error {
 }
 
 func TestTransact_DiscardsAPrimaryOnlyReadThatAFailoverLoses(t *testing.T) {
-	lab.Run(t, 3, false, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 3, false, declareLedger, func(l *lab[ledger]) {
 		t, ctx := l.T, l.T.Context()
 		app, c := dialLedger(l)
 		defer c.Close()
@@ -246,7 +245,7 @@ func TestTransact_DiscardsAPrimaryOnlyReadThatAFailoverLoses(t *testing.T) {
 		primary := primaryOfTag(l, "a")
 		for i := range l.Running() {
 			if i != primary {
-				l.Net.Cut(lab.IP(primary), lab.IP(i))
+				l.Net.Cut(nodeIP(primary), nodeIP(i))
 			}
 		}
 		err := app.transact(ctx, "a", func(txn *Txn) error { return app.cache.In(txn).Set("{a}", 1) })
@@ -279,7 +278,7 @@ func TestTransact_DiscardsAPrimaryOnlyReadThatAFailoverLoses(t *testing.T) {
 }
 
 func TestTransact_NeedsOneRoundTripMoreThanSet(t *testing.T) {
-	lab.Run(t, 3, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 3, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx := l.T, l.T.Context()
 		app, c := dialLedger(l)
 		defer c.Close()

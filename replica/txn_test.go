@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -61,7 +60,7 @@ func expectNumber(t *testing.T, table *Table[int], key string, want int) {
 }
 
 func TestTransact_ReadsItsWritesAndCommitsTogether(t *testing.T) {
-	lab.Run(t, 1, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 1, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx, app := l.T, l.T.Context(), l.Running()[1].App
 		var old, revision uint64
 		expectTxnError(t, "Set", app.accounts.Set(ctx, "{a}old", 1, ReturnRevision(&old)), nil)
@@ -92,7 +91,7 @@ func TestTransact_ReadsItsWritesAndCommitsTogether(t *testing.T) {
 }
 
 func TestTransact_FailsEvenIfTheFunctionIgnoresAnError(t *testing.T) {
-	lab.Run(t, 2, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 2, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx, app := l.T, l.T.Context(), l.Running()[1].App
 		for name, test := range map[string]struct {
 			want error
@@ -143,7 +142,7 @@ func TestTransact_FailsEvenIfTheFunctionIgnoresAnError(t *testing.T) {
 }
 
 func TestTransact_HidesTheOutcomeOfAnInconsistentView(t *testing.T) {
-	lab.Run(t, 1, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 1, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx, app := l.T, l.T.Context(), l.Running()[1].App
 		for name, react := range map[string]func() error{
 			"error":     func() error { return errors.New("inconsistent") },
@@ -171,7 +170,7 @@ func TestTransact_HidesTheOutcomeOfAnInconsistentView(t *testing.T) {
 }
 
 func TestTransact_PreventsWriteSkew(t *testing.T) {
-	lab.Run(t, 1, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 1, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx, app := l.T, l.T.Context(), l.Running()[1].App
 		errTaken := errors.New("taken")
 		claim := func(own, other string, interleave func()) error {
@@ -189,7 +188,7 @@ func TestTransact_PreventsWriteSkew(t *testing.T) {
 }
 
 func TestTransact_IdempotencyKeyIsScopedToTheTag(t *testing.T) {
-	lab.Run(t, 2, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 2, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx := l.T, l.T.Context()
 		for _, tag := range []string{"a", "b"} {
 			var revisions [3]uint64
@@ -211,7 +210,7 @@ func TestTransact_IdempotencyKeyIsScopedToTheTag(t *testing.T) {
 }
 
 func TestTransact_FastTransactionsDoNotStarveASlowOne(t *testing.T) {
-	lab.Run(t, 3, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 3, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx := l.T, l.T.Context()
 		var stop atomic.Bool
 		var total atomic.Int64
@@ -255,7 +254,7 @@ func scanInTxn(view TxnTable[int], prefix string, options ...ScanOption) (entrie
 }
 
 func TestTxnScan_MergesTheWritesOfTheTransaction(t *testing.T) {
-	lab.Run(t, 1, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 1, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx, app := l.T, l.T.Context(), l.Running()[1].App
 		name := func(i int) string { return fmt.Sprintf("{a}/%04d", i) }
 		model := make(map[string]int)
@@ -301,7 +300,7 @@ func TestTxnScan_MergesTheWritesOfTheTransaction(t *testing.T) {
 }
 
 func TestTxnScan_ConflictsWithPhantomsInTheFetchedRange(t *testing.T) {
-	lab.Run(t, 1, true, declareLedger, func(l *lab.Lab[ledger]) {
+	runLab(t, 1, true, declareLedger, func(l *lab[ledger]) {
 		t, ctx, app := l.T, l.T.Context(), l.Running()[1].App
 		for i, test := range []struct {
 			inserted        string

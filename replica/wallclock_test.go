@@ -10,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -42,7 +41,7 @@ func wantTimeLeft(t *testing.T, table *Table[int], key string, want time.Duratio
 }
 
 func TestWallClockTTL_PassesDuringAnOutage(t *testing.T) {
-	lab.Run(t, 1, false, declareExpiring, func(l *lab.Lab[*expiringTables]) {
+	runLab(t, 1, false, declareExpiring, func(l *lab[*expiringTables]) {
 		t, ctx, a := l.T, l.T.Context(), l.Running()[1].App
 		must(t, a.locks.Set(ctx, "lock", 1))
 		must(t, a.tokens.Set(ctx, "long", 1, WithTTL(3*time.Hour)))
@@ -65,7 +64,7 @@ func TestWallClockTTL_PassesDuringAnOutage(t *testing.T) {
 
 func TestWallClockTTL_PassesInABackup(t *testing.T) {
 	var backup exportedTables
-	lab.Run(t, 1, true, declareExpiring, func(l *lab.Lab[*expiringTables]) {
+	runLab(t, 1, true, declareExpiring, func(l *lab[*expiringTables]) {
 		t, ctx, a := l.T, l.T.Context(), l.Running()[1].App
 		must(t, a.locks.Set(ctx, "lock", 1))
 		must(t, a.tokens.Set(ctx, "short", 1))
@@ -73,7 +72,7 @@ func TestWallClockTTL_PassesInABackup(t *testing.T) {
 		backup.t = t
 		backup.finish(a.tokens.service)
 	})
-	lab.Run(t, 1, false, declareExpiring, func(l *lab.Lab[*expiringTables]) {
+	runLab(t, 1, false, declareExpiring, func(l *lab[*expiringTables]) {
 		l.Stop(1)
 		time.Sleep(2 * time.Hour) // Each bubble starts at the same virtual time.
 		l.Start(1)
@@ -87,7 +86,7 @@ func TestWallClockTTL_PassesInABackup(t *testing.T) {
 }
 
 func TestWallClockTTL_OnlyThePrimarysClockCounts(t *testing.T) {
-	lab.Run(t, 3, true, declareExpiring, func(l *lab.Lab[*expiringTables]) {
+	runLab(t, 3, true, declareExpiring, func(l *lab[*expiringTables]) {
 		t, ctx := l.T, l.T.Context()
 		partition, err := l.Running()[1].App.tokens.Partition("{a}")
 		must(t, err)
@@ -114,7 +113,7 @@ func TestWallClockTTL_OnlyThePrimarysClockCounts(t *testing.T) {
 }
 
 func TestWallClockTTL_ShowsNoExpiredKeyBelowMinInSyncReplicas(t *testing.T) {
-	lab.Run(t, 3, true, declareExpiring, func(l *lab.Lab[*expiringTables]) {
+	runLab(t, 3, true, declareExpiring, func(l *lab[*expiringTables]) {
 		t, node := l.T, l.Running()[1]
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -12,7 +12,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
@@ -139,7 +138,7 @@ func TestWatch_ReportsOutageAndResumes(t *testing.T) {
 				defer c.Close()
 				watches := l.bothWatches(ctx, remote)
 				for node := range l.Running() {
-					cut(l, lab.IP(node))
+					cut(l, nodeIP(node))
 				}
 				for _, watch := range watches {
 					defer watch.stop()
@@ -160,7 +159,7 @@ func TestWatch_ReportsOutageAndResumes(t *testing.T) {
 func TestWatch_ReportsLostQuorum(t *testing.T) {
 	runNotes(t, 3, func(l notesLab) {
 		watches := l.bothWatches(l.T.Context(), l.table())
-		l.Net.Isolate(lab.IP(1))
+		l.Net.Isolate(nodeIP(1))
 		for _, watch := range watches {
 			defer watch.stop()
 			_ = watch.wantUnavailable(15 * time.Second)
