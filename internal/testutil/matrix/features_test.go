@@ -72,7 +72,10 @@ type tablesApp struct {
 }
 
 func declareTables(p process) app {
-	a := &tablesApp{entries: replica.New[string](p.node, "entries", replica.Options{}), locks: lock.New(p.node, "locks")}
+	a := &tablesApp{
+		entries: replica.New[string](p.node, "entries", replica.Options{}),
+		locks:   lock.New(p.node, "locks"),
+	}
 	if p.release != smallerRelease {
 		a.archive = replica.New[string](p.node, "archive", replica.Options{})
 	}

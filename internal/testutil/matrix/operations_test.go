@@ -22,7 +22,10 @@ const defaultReplicationFactor = 3
 var operations = []event{
 	{name: "drain", shortSize: 5, play: drain},
 	{name: "remove", shortSize: 3, needs: []requirement{spareVote}, play: remove},
-	{name: "remove-last-in-sync", shortSize: 3, needs: []requirement{threeReplicas, dataOnDisk}, play: removeLastInSync},
+	{
+		name: "remove-last-in-sync", shortSize: 3, needs: []requirement{threeReplicas, dataOnDisk},
+		play: removeLastInSync,
+	},
 	{name: "accept-loss", shortSize: 3, needs: []requirement{spareVote}, play: loseOnlyReplica},
 	{name: "promote", shortSize: 3, needs: []requirement{spareVote, dataOnDisk}, play: promoteStaleReplica},
 	{name: "split", shortSize: 3, play: split},
@@ -36,7 +39,9 @@ var threeReplicas = nodes(3, 5, "there are no two other replicas to choose from"
 
 func (w *world) drain(node int) {
 	w.t.Helper()
-	w.operate("drain "+nodeID(node), func() error { return w.admin().Drain(w.within(operationLimit), nodeID(node), nil) })
+	w.operate("drain "+nodeID(node), func() error {
+		return w.admin().Drain(w.within(operationLimit), nodeID(node), nil)
+	})
 }
 
 func (w *world) awaitDown(node int) {
