@@ -51,6 +51,10 @@ const (
 	quarantineFactor = 2
 	maxQuarantine    = 2 * time.Second
 	quarantineLeak   = quarantineFactor * TickInterval / 8
+	// A delay that starts within relapseWindow of the previous one adds relapsePenalty to the quarantine. A node whose
+	// latency is close to the threshold is late only briefly, but often, and would otherwise flap.
+	relapseWindow  = 500 * time.Millisecond
+	relapsePenalty = 400 * time.Millisecond
 	// From maxLateStreak on, a follower returns only after a timely write, or after lagDecayTime without a write.
 	maxLateStreak = 3
 	// faultyLag is the lag of a node that is late half of the time, or for 3.5 s in a row.
@@ -86,6 +90,8 @@ type lagRecord struct {
 	// quarantine is the level of the leaky bucket: how long the node stays out after it was last late.
 	quarantine       time.Duration
 	quarantinedUntil timestamp
+	// lateAt is when the node was last found late, or 0. storedAt is when it last finished a sample.
+	lateAt, storedAt timestamp
 	// lateStreak counts the quarantines that have started since the node last stored an entry on time.
 	lateStreak int
 }
@@ -102,6 +108,19 @@ func (e *Engine) lagRecordOf(m *member) *lagRecord {
 		return &e.disk.lagRecord
 	}
 	return &m.peer.lagRecord
+}
+
+// extendQuarantine fills the leaky bucket for a node that is late now, and has just caused a wait.
+func (r *lagRecord) extendQuarantine(waited time.Duration, now timestamp) {
+	earned := quarantineFactor * waited
+	// CheckLag finds a node late many times during one delay. A new delay follows progress, and a gap in the lateness.
+	gap := now - r.lateAt
+	isNewDelay := r.storedAt > r.lateAt && gap > 2*LagCheckInterval
+	if isNewDelay && r.lateAt != 0 && gap < relapseWindow {
+		earned += relapsePenalty
+	}
+	r.quarantine = min(r.quarantine+earned, maxQuarantine)
+	r.lateAt = now
 }
 
 // decay ages the record by one tick.
@@ -161,8 +180,10 @@ func (e *Engine) hasBacklog(p *partition, m *member) bool {
 }
 
 func (e *Engine) finishSample(m *member) {
+	record := e.lagRecordOf(m)
+	record.storedAt = e.uptime
 	// During a quarantine, a sample may cover only the end of a slow write.
-	if record := e.lagRecordOf(m); !record.isQuarantined(m.sample.started) {
+	if !record.isQuarantined(m.sample.started) {
 		record.lateStreak = 0
 	}
 	latency := max(e.uptime-m.sample.started, 1)
@@ -273,7 +294,7 @@ func (e *Engine) addLag(p *partition, m *member) {
 	waited := e.lagMonitor.clock - max(m.sample.since, record.countedUntil)
 	record.countedUntil = e.lagMonitor.clock
 	record.lag += waited
-	record.quarantine = min(record.quarantine+quarantineFactor*waited, maxQuarantine)
+	record.extendQuarantine(waited, e.uptime)
 	quarantine := record.quarantine.Round(time.Millisecond)
 	if m.peer == nil {
 		e.checkDiskLag(m.sample.limit)
