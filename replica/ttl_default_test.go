@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 )
 
 // ttlApp has a table with a default TTL of one hour.
@@ -73,7 +74,7 @@ func checkDefaultTTLs(l *lab[ttlApp]) {
 }
 
 func TestAlterTable_NewTTLAppliesToEveryKeyWithoutItsOwn(t *testing.T) {
-	var backup []byte
+	var backup exportedTables
 	runLab(t, 2, true, declareTTLApp(t), func(l *lab[ttlApp]) {
 		ctx, app := l.T.Context(), l.Running()[2].App
 		for name := range app.updates {
@@ -82,12 +83,12 @@ func TestAlterTable_NewTTLAppliesToEveryKeyWithoutItsOwn(t *testing.T) {
 				app.table.Set(ctx, "{a}none-"+name, 1, WithTTL(0)))
 		}
 		checkDefaultTTLs(l)
-		var err error
-		backup, _, err = app.table.service.Export(ctx, "")
-		must(l.T, err)
+		backup.t = l.T
+		backup.finish(app.table.service)
 	})
 	runLab(t, 2, true, declareTTLApp(t), func(l *lab[ttlApp]) {
-		must(l.T, l.Running()[1].App.table.service.Import(l.T.Context(), backup))
+		requests := backup.requests(l.T, tablebackup.Options{})
+		must(l.T, importChunks(l.T, l.Running()[1].App.table.service, requests...))
 		checkDefaultTTLs(l)
 	})
 }
