@@ -157,34 +157,34 @@ func (w *world) expectNoFailedCall() {
 	}
 }
 
-// expectReportedOutage checks that GET /failovers has an entry that lasts as long as the outage from began to now.
-func (w *world) expectReportedOutage(began time.Time) {
+// expectReportedOutage checks GET /failovers on nodes that have witnessed an outage from began until now. Each must
+// have an entry for it, and no entry may say that the partitions were served much sooner.
+func (w *world) expectReportedOutage(witnesses []int, began time.Time) {
 	w.t.Helper()
 	outage := time.Since(began)
-	if outage <= reportTolerance {
-		return
-	}
-	w.await("GET /failovers reports the outage", callLimit, func() error {
-		var longest time.Duration
-		for _, i := range w.reachable() {
+	for _, i := range witnesses {
+		w.await(nodeID(i)+" reports the outage", callLimit, func() error {
 			var list struct {
 				Failovers []struct {
+					Text   string
 					At     time.Time
 					Served float64 `json:"served_seconds"`
 				}
 			}
 			w.must("list the failovers", w.request(i, http.MethodGet, "/failovers", nil, &list))
+			missing := fmt.Errorf("calls failed for %v, but there is no entry", outage)
 			for _, f := range list.Failovers {
-				if !f.At.Before(began.Add(-reportTolerance)) {
-					longest = max(longest, time.Duration(f.Served*float64(time.Second)))
+				if f.At.Before(began.Truncate(time.Second)) {
+					continue // It belongs to an earlier event.
 				}
+				if f.Served < (outage - reportTolerance).Seconds() {
+					return fmt.Errorf("calls failed for %v, but an entry says %q", outage, f.Text)
+				}
+				missing = nil
 			}
-		}
-		if longest < outage-reportTolerance {
-			return fmt.Errorf("calls failed for %v, but the longest entry has %v", outage, longest)
-		}
-		return nil
-	})
+			return missing
+		})
+	}
 }
 
 // audit reads every acknowledged write, and judges those that are missing.

@@ -105,16 +105,21 @@ func cutBetweenFollowers(w *world) {
 	w.resume()
 }
 
-// lostQuorum kills the leader and enough followers, and starts them again after some calls have failed.
+// lostQuorum kills the leader and enough followers. After some calls have failed, the followers return. They are
+// enough for a quorum, and for the election of a partition whose replicas were all killed. On two nodes, only the
+// leader is killed, so it returns.
 func lostQuorum(w *world) {
-	nodes := append(theLeader(w), w.followers()[:(w.size-1)/2]...)
+	nodes := append(w.followers()[:(w.size-1)/2], w.leader())
 	w.kill(nodes...)
 	began := time.Now()
+	survivors := w.cluster.Running()
 	w.expectServiceIfQuorum()
 	w.pass(5 * time.Second)
-	w.start(nodes...)
+	returning := nodes[:max(1, len(nodes)-1)]
+	w.start(returning...)
 	w.expectService()
-	w.expectReportedOutage(began)
+	w.expectReportedOutage(survivors, began)
+	w.start(except(nodes, returning...)...)
 }
 
 func powerFailure(w *world) {
