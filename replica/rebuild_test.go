@@ -242,6 +242,13 @@ func TestStart_RebuildsWhenItsVoteIsNeeded(t *testing.T) {
 		l.cutPower()
 		l.breakStore(1, "no sstable")
 		must(l.T, errors.Join(l.startTogether(2)...))
+		// One disk cannot prove that it is the newest, so the election waits for node-3 or for an operator.
+		node := l.Running()[2].Kit
+		l.Await(time.Minute, "the partitions wait only for node-3", func() bool {
+			waiting := node.Health().Waiting
+			return len(waiting) == 1 && fmt.Sprint(waiting[0].AwaitedNodes) == "[node-3]"
+		})
+		must(l.T, node.Admin().PromoteReplica(l.T.Context(), "node-2"))
 		l.awaitKeys(1)
 	})
 }

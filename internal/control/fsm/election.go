@@ -105,14 +105,16 @@ func CanElect(t *topology.Topology, p *topology.Partition) bool {
 	case t.Config.AllowUncleanPromotion:
 		return true
 	}
-	// A replica can report, and fail again before the election ends.
-	hasOnlyCopy := func(nodeID string) bool {
-		committed := p.Replica(nodeID).Committed
-		return !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-			return t.Active(r.Node) && r.Position.Compare(committed) >= 0
-		})
-	}
-	return e.Running >= e.Needed && (e.HasInSync || p.Lost) && !slices.ContainsFunc(e.Down, hasOnlyCopy)
+	isNeeded := func(nodeID string) bool { return hasOnlyCopy(t, p, p.Replica(nodeID)) }
+	return e.Running >= e.Needed && (e.HasInSync || p.Lost) && !slices.ContainsFunc(e.Down, isNeeded)
+}
+
+// hasOnlyCopy reports whether a replica has reported committed writes that no running replica has reported, and has
+// failed again before the election could end.
+func hasOnlyCopy(t *topology.Topology, p *topology.Partition, down *topology.Replica) bool {
+	return !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+		return t.Active(r.Node) && r.Position.Compare(down.Committed) >= 0
+	})
 }
 
 // mayWin reports whether a replica can be promoted without an operator who names it.

@@ -9,13 +9,13 @@ import (
 // RebuildTables asks for permission to replace a table store that cannot be opened by an empty one. A node proposes
 // it before it registers. On success, the node's replicas are learners with Replica.Rebuilding set.
 //
-// Each partition of the node needs a primary, and an intact replica whose store is known to be open. The topology
+// Each partition of the node needs an intact in-sync replica whose store is known to be open. The topology
 // alone cannot show that: after a power failure it lists every node as active, although all their stores may be
 // broken. A process registers only after it has opened its store, so the proof is a registered incarnation that still
 // responds. Nodes with broken stores therefore never vouch for each other.
 //
-// The node must be down, and a partition with a primary has no in-sync replica on such a node. The command therefore
-// never shrinks an in-sync set. A node that crashes after the commit can open the old store or ask again.
+// The node must be down. If it is in-sync, its partition is offline, and the election stops waiting for a replica that
+// could never report. A node that crashes after the commit can open the old store or ask again.
 //
 // The outcome is OutcomeConflict if waiting for other nodes may help, and OutcomeInvalid if it cannot.
 type RebuildTables struct {
@@ -57,6 +57,9 @@ func (c RebuildTables) apply(d *draft) Outcome {
 		*p.Replica(c.Node) = topology.Replica{
 			Node: c.Node, State: topology.ReplicaLearner, Session: d.index, Rebuilding: true,
 		}
+		if p.Primary == "" {
+			d.tryBringOnline(p, onlineOptions{})
+		}
 		d.cancelMoveIfInvalid(p)
 		outcome = changed()
 	}
@@ -79,8 +82,8 @@ func (c RebuildTables) checkSources(t *topology.Topology, isMember bool) Outcome
 			return invalid("no other node has an in-sync replica of " + p.ID)
 		case !slices.ContainsFunc(p.Replicas, isSource):
 			outcome = conflict("no running node has an undamaged in-sync replica of " + p.ID)
-		case p.Primary == "":
-			outcome = conflict(p.ID + " has no primary")
+		case own != nil && hasOnlyCopy(t, p, own):
+			outcome = conflict("the running replicas of " + p.ID + " lack writes that this node has reported")
 		}
 	}
 	return outcome

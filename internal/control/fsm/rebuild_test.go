@@ -40,8 +40,13 @@ func TestRebuildTables_NeedsAnOpenIntactReplica(t *testing.T) {
 		"active nodes do not respond": {"fail c", nil, OutcomeConflict},
 		"responders not registered":   {"fail c", responders{"a": 2, "b": 2}, OutcomeConflict},
 		"only a learner responds":     {"fail c;register b inc=2", responders{"b": 2}, OutcomeConflict},
-		"before the election": {
-			"fail-together a b c;register a inc=2 positions", responders{"a": 2}, OutcomeConflict,
+		"the election would wait for ever": {
+			"fail-together a b c;register a inc=2 positions", responders{"a": 2}, OutcomeChanged,
+		},
+		"it has reported newer writes": {
+			"fail-together a b c;register a inc=2 positions;register c positions;position a 5;" +
+				"position c 9 committed=9;fail c",
+			responders{"a": 2}, OutcomeConflict,
 		},
 		"after the election":   {"fail-together a b c;register a inc=2", responders{"a": 2}, OutcomeChanged},
 		"last in-sync replica": {"fail a;fail b;fail c;register a inc=2", responders{"a": 2}, OutcomeInvalid},
@@ -103,12 +108,12 @@ func (h *history) randomRebuild(id string) Command {
 func checkRebuilds(before *topology.Topology, prev, next *topology.Partition, c Command) error {
 	request, _ := c.(RebuildTables)
 	isSource := func(r topology.Replica) bool {
-		return r.Intact() && request.Responders[r.Node] == before.Node(r.Node).Incarnation
+		return r.Node != request.Node && r.Intact() && request.Responders[r.Node] == before.Node(r.Node).Incarnation
 	}
 	for _, old := range prev.Replicas {
 		r := next.Replica(old.Node)
 		started := r != nil && r.Rebuilding && !old.Rebuilding
-		if started && (old.State == topology.ReplicaInSync || !slices.ContainsFunc(prev.Replicas, isSource)) {
+		if started && !slices.ContainsFunc(prev.Replicas, isSource) {
 			return fmt.Errorf("%s: %s discards what may be the last copy", prev.ID, old.Node)
 		}
 		if old.Rebuilding && next.Primary == old.Node {
