@@ -288,7 +288,8 @@ func (e *Engine) canJudge(p *partition) bool { return p.primary.revoked || e.has
 // addLag adds the wait for a late replica to the lag of its node, and starts or extends the node's quarantine.
 func (e *Engine) addLag(p *partition, m *member) {
 	record := e.lagRecordOf(m)
-	if !record.isQuarantined(e.uptime) {
+	// A starved process checks so rarely that a quarantine can end during one write. That write counts only once.
+	if !record.isQuarantined(e.uptime) && record.lateAt <= m.sample.started {
 		record.lateStreak++
 	}
 	waited := e.lagMonitor.clock - max(m.sample.since, record.countedUntil)
