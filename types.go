@@ -19,6 +19,7 @@ import "github.com/skshohagmiah/clusterkit/topology"
 //   - Version uint64: the Raft index of the last change.
 //   - ClusterVersion int: selects the formats in use; see Admin.RaiseClusterVersion.
 //   - Nodes []*Node: the members, sorted by ID.
+//   - AbsentDisks []topology.AbsentDisk: the unassigned replicas that are still on the disks of absent nodes.
 //   - BootstrapNode topology.NodeAddress: the node that must not bootstrap a second cluster.
 //   - PartitionBytes []int64: the approximate size of each partition's tables; empty if unknown.
 //   - Partitions []*Partition: the partitions, in index order.

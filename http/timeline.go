@@ -241,7 +241,7 @@ func partitionEntries(before, after *topology.Topology) []timelineEntry {
 			addPrimaryChange(before, after, oldPart, newPart, add)
 		}
 		if newPart.Losses > oldPart.Losses {
-			add("may have lost writes", "no replica with all writes took part in its election", "", newPart.Primary, "bad")
+			add("may have lost writes", "its election lacked a replica with all writes", "", newPart.Primary, "bad")
 		}
 		if m := oldPart.Move; m != nil && !m.RoleOnly && (newPart.Move == nil || newPart.Move.Session != m.Session) {
 			target := newPart.Replica(m.To)

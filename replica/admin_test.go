@@ -72,7 +72,7 @@ func TestAdmin_FollowsATableUntilItIsCreatedAgain(t *testing.T) {
 			}
 		}
 		for i := range 12 {
-			node.App.expect(t, 204, "", fmt.Sprint("PUT /tables/carts/keys?key=", i), `{}`)
+			l.Running()[3].App.expect(t, 204, "", fmt.Sprint("PUT /tables/carts/keys?key=", i), `{"weight":1}`)
 		}
 		wantTables("carts [node-3] ttl=0 keys=12 written=true")
 		must(t, admin.AlterTable(ctx, "carts", clusterkit.TableChange{TTL: new(time.Hour)}))
@@ -85,8 +85,9 @@ func TestAdmin_FollowsATableUntilItIsCreatedAgain(t *testing.T) {
 		node.App.expect(t, 409, "declared by node-3", "POST /tables/carts/drop", "")
 
 		l.deploy(func(*clusterkit.ClusterKit) {})
+		node.App.expect(t, 409, "needs_type", "PUT /tables/carts/keys?key=0", `{}`)
 		for i := range 12 {
-			node.App.expect(t, 204, "", fmt.Sprint("PUT /tables/carts/keys?key=", i), `{"weight":1}`)
+			node.App.expect(t, 204, "", fmt.Sprint("DELETE /tables/carts/keys?key=absent-", i), "")
 		}
 		time.Sleep(time.Second) // A node reuses its figures for that long.
 		wantTables("carts [] ttl=3600 keys=12 written=true")
@@ -100,7 +101,7 @@ func TestAdmin_FollowsATableUntilItIsCreatedAgain(t *testing.T) {
 		node.App.expect(t, 409, "created again", "POST /tables/carts/drop", `{"created":1}`)
 		node.App.expect(t, 200, "", "POST /tables/carts/drop", fmt.Sprintf(`{"created":%d}`, table.Created))
 		wantTables()
-		if got := <-events; !strings.Contains(got, `{"weight":1}`) || !strings.Contains(got, "table_dropped") {
+		if got := <-events; !strings.Contains(got, `"weight":1}`) || !strings.Contains(got, "table_dropped") {
 			t.Errorf("the watch lacks the values or the drop: %s", got)
 		}
 		node.App.expect(t, 404, "was dropped", "GET /tables/carts", "")
@@ -111,8 +112,8 @@ func TestAdmin_FollowsATableUntilItIsCreatedAgain(t *testing.T) {
 
 		l.deploy(func(node *clusterkit.ClusterKit) { New[int](node, "carts", Options{Codec: JSON}) })
 		wantTables("carts [node-3] ttl=0 keys=0 written=false")
-		node.App.expect(t, 204, "", "PUT /tables/carts/keys?key=1", `7`)
-		l.Running()[3].App.expect(t, 200, "7", "GET /tables/carts/keys?key=1", "")
+		l.Running()[3].App.expect(t, 204, "", "PUT /tables/carts/keys?key=1", `7`)
+		node.App.expect(t, 200, "7", "GET /tables/carts/keys?key=1", "")
 	})
 }
 

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -126,9 +127,9 @@ func TestElection_RecordsALossBeforeALateReplicaIsOverwritten(t *testing.T) {
 }
 
 func TestElection_PrefersTheNewestRunningReplicaToTheOperatorsChoice(t *testing.T) {
-	for name, operate := range map[string]func(c *electionCluster) error{
-		"remove":  func(c *electionCluster) error { return c.Node(0).Admin().RemoveNode(c.t.Context(), "node-2", true) },
-		"promote": func(c *electionCluster) error { return c.Node(0).Admin().PromoteReplica(c.t.Context(), "node-0") },
+	for name, operate := range map[string]func(clusterkit.Admin) error{
+		"remove":  func(admin clusterkit.Admin) error { return admin.RemoveNode(context.Background(), "node-2", true) },
+		"promote": func(admin clusterkit.Admin) error { return admin.PromoteReplica(context.Background(), "node-0") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			runElection(t, func(c *electionCluster) {
@@ -140,7 +141,7 @@ func TestElection_PrefersTheNewestRunningReplicaToTheOperatorsChoice(t *testing.
 				c.Restart(0, 1)
 				time.Sleep(10 * time.Second) // virtual time, in which the partition must stay offline
 
-				c.must(operate(c))
+				c.must(operate(c.Node(0).Admin()))
 				c.WaitHealthy()
 
 				c.wantValue(0, 10)

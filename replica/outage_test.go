@@ -308,13 +308,12 @@ func TestOutage_IncludesALossOfQuorum(t *testing.T) {
 				}
 				client := c.probe(survivor)
 				if nextLeader == "the restarted node" { // The survivor misses a commit, so it cannot win the election.
-					c.Partition(survivor)
+					c.Cut(lost, survivor) // After a Heal, the commit could still arrive from the dead node's kernel.
 					if err := c.Node(lost).Admin().PauseRebalancing(t.Context(), 0, "again"); err != nil {
 						t.Fatal(err)
 					}
 				}
 				c.Kill(returning, lost)
-				c.Heal()
 				time.Sleep(6 * time.Second)
 				f := entry(t, c.failovers(survivor), "quorum_lost")
 				client.check(f, f.OngoingSeconds)

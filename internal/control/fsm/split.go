@@ -64,7 +64,8 @@ func (c Split) apply(d *draft) Outcome {
 	return changed()
 }
 
-// splitBlocker returns the reason why p cannot be split, or "" if it has a primary and only complete, undamaged replicas.
+// splitBlocker returns the reason why p cannot be split, or "" if it has a primary and only complete,
+// undamaged replicas.
 func (d *draft) splitBlocker(p *topology.Partition) string {
 	if p.Primary == "" {
 		return "has no primary"

@@ -126,7 +126,8 @@ func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied 
 		if p.Primary != nodeID {
 			continue
 		}
-		if need := t.Needs(p, nodeID, topology.AbsenceStop); need != topology.NeedLastCopy && need != topology.NeedRepair {
+		need := t.Needs(p, nodeID, topology.AbsenceStop)
+		if need != topology.NeedLastCopy && need != topology.NeedRepair {
 			continue
 		}
 		total++
