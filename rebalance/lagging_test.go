@@ -32,7 +32,7 @@ func (sim *simCluster) readmitLagging() {
 	}
 }
 
-func TestLaggingReplicas_DoNotHoldUpMoves(t *testing.T) {
+func TestLaggingReplicas_DoNotBlockMoves(t *testing.T) {
 	t.Parallel()
 	for name, remove := range map[string]func(*simCluster){
 		"drain": func(sim *simCluster) { sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain}) },
@@ -54,7 +54,7 @@ func TestLaggingReplicas_DoNotHoldUpMoves(t *testing.T) {
 	}
 }
 
-func TestLaggingReplicas_DoNotTimeOutOrHoldUpBalancing(t *testing.T) {
+func TestLaggingReplicas_DoNotTimeOutOrBlockBalancing(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 32, 3, 3)
 	sim.makeLag(nodeID(2))

@@ -109,7 +109,7 @@ func (p *Partition) NeedsPosition(nodeID string) bool {
 	return r != nil && !r.Position.Known
 }
 
-// Absentee is a replica that did not take part in an election, so nobody knows whether it was newer than the winner.
+// Absentee is a replica that did not take part in an election, so it may be newer than the winner.
 // Its node neither overwrites nor deletes its data until it has reported its position. The record outlives the
 // assignment of the replica and the record of its node.
 type Absentee struct {

@@ -83,7 +83,7 @@ func TestNeeds(t *testing.T) {
 		{2, true, "a b:learner,down,drain", "", NeedNone, NeedNone},
 		{2, true, "a:down b:learner,drain", "", NeedNone, NeedLastCopy},
 
-		// A move proceeds beside a replica that is behind, but its source replaces one that has failed.
+		// A move proceeds despite a replica that is behind, but its source replaces one that has failed.
 		{3, true, "a b:drain c:learner d", "b>d", NeedNone, NeedNone},
 		{3, true, "a b:drain c:lagging d", "b>d", NeedNone, NeedNone},
 		{3, true, "a b:drain c:lagging d", "", NeedNone, NeedNone},

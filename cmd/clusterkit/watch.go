@@ -128,7 +128,7 @@ type failoverKey struct {
 	version uint64
 }
 
-// printFailover prints a failover when it is served, and when it is replicated. An outage that goes on also gets one
+// printFailover prints a failover when it is served, and when it is replicated. An outage that continues also gets one
 // line at its start. The other stages last only milliseconds, and the topology event has already reported the failure.
 func (p *changePrinter) printFailover(f httpjson.Failover) {
 	key := failoverKey{f.Node, f.Version}

@@ -25,7 +25,7 @@ import (
 // writes has them too. Without a running in-sync replica, nothing proves that, so only an operator or
 // AllowUncleanPromotion can end the wait, and Partition.Losses increases.
 
-// maxAbsentees limits Partition.Absentees. A node that never returns would otherwise stay there for ever.
+// maxAbsentees limits Partition.Absentees. A node that never returns would otherwise stay there forever.
 const maxAbsentees = topology.MaxReplicationFactor
 
 // ReportPositions reports the positions that partitions need from a node; see topology.Partition.NeedsPosition.
@@ -75,7 +75,7 @@ func (c ReportPositions) apply(d *draft) Outcome {
 // onlineOptions relax the conditions under which tryBringOnline elects a primary.
 type onlineOptions struct {
 	skipWait     bool // do not wait for further replicas if CanElect is true
-	lossAccepted bool // every in-sync replica is gone for good, so another replica may win
+	lossAccepted bool // every in-sync replica is permanently gone, so another replica may win
 }
 
 // tryBringOnline elects a primary for an offline partition, if it can.

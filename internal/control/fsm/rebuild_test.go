@@ -40,7 +40,7 @@ func TestRebuildTables_NeedsAnOpenIntactReplica(t *testing.T) {
 		"active nodes do not respond": {"fail c", nil, OutcomeConflict},
 		"responders not registered":   {"fail c", responders{"a": 2, "b": 2}, OutcomeConflict},
 		"only a learner responds":     {"fail c;register b inc=2", responders{"b": 2}, OutcomeConflict},
-		"the election would wait for ever": {
+		"the election would wait forever": {
 			"fail-together a b c;register a inc=2 positions", responders{"a": 2}, OutcomeChanged,
 		},
 		"it has reported newer writes": {

@@ -56,7 +56,7 @@ func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error)
 // addStoresToAllNodes enables stores by adding them to every node record.
 //
 // A registering node serves the stores that its data directory records as enabled, even if the other nodes' records
-// predate Node.Stores. After this call, new nodes also treat those stores as enabled, and no node can register without
+// lack them. After this call, new nodes also treat those stores as enabled, and no node can register without
 // them.
 func (d *draft) addStoresToAllNodes(stores []string) {
 	for _, store := range stores {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// failures are events that nobody has planned.
+// failures are events that no operator has planned.
 var failures = []event{
 	{name: "kill-follower", shortSize: 3, play: killed(aFollower)},
 	{name: "kill-leader", shortSize: 3, play: killed(theLeader)},

@@ -95,7 +95,7 @@ func (r *ownedResponse) finish() {
 		return
 	}
 	r.detach()
-	// After status 101 without a hijack, nobody speaks the protocol that the client now expects.
+	// After status 101 without a hijack, no handler speaks the protocol that the client now expects.
 	if r.interrupted || r.status == http.StatusSwitchingProtocols {
 		panic(http.ErrAbortHandler) // The server must not reuse the connection.
 	}

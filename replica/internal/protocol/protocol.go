@@ -340,7 +340,7 @@ type Record struct {
 	// Expired distinguishes an expiry from a delete in the response to OpChanges.
 	Expired bool
 	// InheritsTTL means that the key has no TTL setting of its own. TTL is then the table's default at the time of the
-	// last write, and the next write must take the default anew, because an operator may have changed it.
+	// last write, and the next write must take the default again, because an operator may have changed it.
 	InheritsTTL bool
 	Value       []byte
 	// Revision is that of the last change. It is 0 if a read finds no record.
