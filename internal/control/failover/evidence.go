@@ -63,8 +63,11 @@ func (e *evidence) retainActive(t *topology.Topology) {
 	maps.DeleteFunc(e.crashes, func(p topology.Incarnation, _ crash) bool { return active[p.UUID] != p.Number })
 }
 
-// hasHeardFrom reports whether this node knows a time at which n was alive.
-func (e *evidence) hasHeardFrom(n *topology.Node) bool { return !e.contacts[n.UUID].heardAt.IsZero() }
+// hasHeardFrom reports whether this node knows a time at which the failed process of n was alive. A lease message names
+// only the UUID. If n has restarted, the message may be from its new process, which can lead before it registers.
+func (e *evidence) hasHeardFrom(n *topology.Node) bool {
+	return n.Reason != topology.DownRestarted && !e.contacts[n.UUID].heardAt.IsZero()
+}
 
 // timing returns the stages until the commit that has marked n as down.
 func (e *evidence) timing(n *topology.Node, committedAt time.Time) Timing {

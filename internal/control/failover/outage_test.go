@@ -168,3 +168,19 @@ func TestRecorder_DoesNotMeasureAFailureBeforeItsStart(t *testing.T) {
 		}
 	})
 }
+
+// All nodes restart after a long stop. Node b leads before it registers, so its ping says nothing about that stop.
+func TestRecorder_DoesNotMeasureFromThePingOfANewProcess(t *testing.T) {
+	t.Parallel()
+	runWitness(t, func(t *testing.T, w *witness) {
+		w.Recorder = NewRecorder()
+		w.PingReceived("b")
+		time.Sleep(200 * ms)
+		id := w.fail("b", topology.DownRestarted)
+		w.UseOwnTiming(id, false)
+		w.MarkServed(id)
+		if got, totals := w.get(id), w.Totals()["restarted"]; got.Bound() != BoundLower || totals.Served != 0 {
+			t.Errorf("got %+v and %+v, want a lower bound that the histogram omits", got.Timing, totals)
+		}
+	})
+}
