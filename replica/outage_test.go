@@ -384,3 +384,20 @@ func TestOutage_ContinuesAfterTheQuorumReturns(t *testing.T) {
 		}
 	})
 }
+
+// All links fail for long enough that the tables close their connections. The leases return before those do.
+func TestOutage_LastsUntilTheReplicasHaveReconnected(t *testing.T) {
+	runOutage(t, 3, func(t *testing.T, c *outageCluster) {
+		client := c.probe(0)
+		for from := range c.Len() {
+			for _, to := range c.except(from) {
+				c.Cut(from, to)
+			}
+		}
+		time.Sleep(4 * time.Second)
+		c.Heal()
+		time.Sleep(7 * time.Second)
+		f := entry(t, c.failovers(0), "quorum_lost")
+		client.check(f, f.ServedSeconds)
+	})
+}

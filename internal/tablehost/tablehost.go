@@ -81,7 +81,7 @@ type Replicas interface {
 	// partition's writes in flight. The node calls it until it succeeds, and only then gives up a primary role.
 	Drain(ctx context.Context, partition int, version uint64) error
 	// WaitServing waits until the tables have applied the topology version, and accept requests as the primary of
-	// the partition. A new primary first commits the writes that it has inherited.
+	// the partition. The primary first commits the writes that it has inherited, and those in flight.
 	WaitServing(ctx context.Context, partition int, version uint64) error
 	// FinishCopy is called repeatedly once all hooks have succeeded for the session of a local learner. If it
 	// returns true, the tables mark the learner as in-sync later, and the node does not. It must not block.

@@ -18,6 +18,9 @@ const (
 	proposalTimeout = 2 * time.Second
 	// drainAttemptTimeout is how long a draining partition holds one of the node's hook workers at a time.
 	drainAttemptTimeout = time.Second
+	// minCommitPoll and maxCommitPoll bound the backoff with which WaitServing checks the writes in flight.
+	minCommitPoll = 200 * time.Microsecond
+	maxCommitPoll = 20 * time.Millisecond
 	// proposalInterval is the pause after a report of an impairment or a reservation of revisions.
 	proposalInterval = 100 * time.Millisecond
 )
@@ -120,7 +123,29 @@ func (s *Server) WaitServing(ctx context.Context, partition int, version uint64)
 	if !s.tablesEnabled() {
 		return nil
 	}
-	return s.await(ctx, func() bool { return s.engine.TopologyVersion() >= version && s.engine.IsOpen(partition) })
+	var last replog.Position
+	err := s.await(ctx, func() bool {
+		last = s.engine.Position(partition)
+		return s.engine.TopologyVersion() >= version && s.engine.IsOpen(partition)
+	})
+	if err != nil {
+		return err
+	}
+	// A primary stays open through a loss of quorum, but may reach its followers seconds after it has a lease again.
+	// This loop polls, because a signal for each commit would slow all writes.
+	for attempt := 1; ; attempt++ {
+		var committed replog.Position
+		err := s.await(ctx, func() bool {
+			committed = s.engine.Committed(partition)
+			return s.engine.IsOpen(partition)
+		})
+		if err != nil || committed.Index >= last.Index {
+			return err
+		}
+		if !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minCommitPoll, maxCommitPoll)) {
+			return ctx.Err()
+		}
+	}
 }
 
 // FinishCopy lets a local learner replicate, because all hooks have succeeded for its session. It reports
