@@ -128,6 +128,7 @@ type Partition = topology.Partition
 //   - Rebuilding bool: the node could not open its table store, and has not copied the partition again yet.
 //   - FallingBehind bool: the replica catches up more slowly than the writes arrive.
 //   - Partial bool: a hook may have begun to copy over the replica's data, so its position proves nothing.
+//   - UpToDate bool: the replica is not in-sync, but the tables have accepted no write since it was.
 //   - Position topology.Position: the replica's last write. It is set only while the partition
 //     has no primary and looks for its newest replica.
 //   - Committed topology.Position: at the same times, the last write that its tables know to be committed.

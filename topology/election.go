@@ -55,10 +55,13 @@ type Election struct {
 	// Running is the number of running replicas that may be complete.
 	Running int
 	// Needed is the number of those that the election waits for. It is the number of replicas that a write needs,
-	// unless fewer are left.
+	// unless fewer are left. Unless a running replica is trusted, it is all that may still return.
 	Needed int
 	// HasInSync reports whether one of the running replicas is in-sync.
 	HasInSync bool
+	// HasTrusted reports whether one of the running replicas should have every acknowledged write, because it is
+	// in-sync or [Replica.UpToDate], and no report shows that its disk is older.
+	HasTrusted bool
 }
 
 // Election returns the state of the election of the offline partition p. It returns false if p has no positions to
@@ -83,17 +86,32 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 			e.Running++
 		}
 		e.HasInSync = e.HasInSync || r.State == ReplicaInSync
+		shouldHaveAllWrites := r.State == ReplicaInSync || (r.UpToDate && r.MayBeComplete())
+		e.HasTrusted = e.HasTrusted || (shouldHaveAllWrites && !p.isOutdated(&r))
 	}
 	if !comparesPositions || len(p.Replicas) < 2 {
 		return Election{}, false
 	}
-	e.Needed = 1
-	if t.HasTables() {
-		e.Needed = t.MinInSyncReplicas()
+	e.Needed = e.Running + countFunc(e.Down, func(id string) bool { return !t.Node(id).Abandoned })
+	switch {
+	case !e.HasTrusted: // Any replica that is down may be the newest.
+	case t.HasTables():
+		e.Needed = min(e.Needed, t.MinInSyncReplicas())
+	default:
+		e.Needed = min(e.Needed, 1)
 	}
-	mayReturn := countFunc(e.Down, func(id string) bool { return !t.Node(id).Abandoned })
-	e.Needed = min(e.Needed, e.Running+mayReturn)
 	return e, true
+}
+
+// isOutdated reports whether r lacks a write that another replica has reported, and that may have been acknowledged.
+// Tables know which of their writes are committed. For other stores, any write of a complete replica counts.
+func (p *Partition) isOutdated(r *Replica) bool {
+	return r.Position.Known && slices.ContainsFunc(p.Replicas, func(other Replica) bool {
+		if other.Committed.Known {
+			return other.Committed.Compare(r.Position) > 0
+		}
+		return other.MayBeComplete() && other.Position.Compare(r.Position) > 0
+	})
 }
 
 // NeedsPosition reports whether p waits for the node to report a position: because p is offline and has a replica on

@@ -67,6 +67,9 @@ type Replica struct {
 	// position then proves nothing, because it stores new writes while it lacks older ones. The flag is set only for
 	// programs with OnPosition, and is cleared when the replica is in-sync.
 	Partial bool `json:",omitempty"`
+	// UpToDate reports whether the replica should have every acknowledged write to tables although it is not in-sync:
+	// since it left, the partition has had too few in-sync replicas to accept one. KIP-966 calls it an eligible leader.
+	UpToDate bool `json:",omitempty"`
 	// Position is the replica's last write, and Committed is the last write that its tables know to be committed.
 	// The node reports them while the partition is offline; see [Election]. Otherwise they are unknown.
 	Position, Committed Position `json:",omitzero"`

@@ -99,6 +99,7 @@ func (d *draft) completePartitions() {
 			d.clearFallingBehindIfCopyEnded(i)
 			d.demoteDamagedReplicas(i)
 			d.markPartialCopies(i)
+			d.markUpToDateReplicas(i)
 		}
 	}
 }
@@ -244,6 +245,6 @@ func deleteReplica(p *topology.Partition, nodeID string) {
 func resetToLearner(r *topology.Replica, session uint64) {
 	*r = topology.Replica{
 		Node: r.Node, State: topology.ReplicaLearner, Session: session, Problem: r.Problem, Damaged: r.Damaged,
-		Rebuilding: r.Rebuilding, Partial: r.Partial,
+		Rebuilding: r.Rebuilding, Partial: r.Partial, UpToDate: r.UpToDate,
 	}
 }

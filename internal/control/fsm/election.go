@@ -21,6 +21,9 @@ import (
 //  4. c is an absentee. When it returns, it reports its position before it touches its data. If it had committed a
 //     write after 110, the partition would first record the loss.
 //
+// If b had fallen behind at position 50, a would be the only running replica that should have every write, and known
+// to have an older disk. Nothing would then vouch for the last writes, so the election would wait for c as well.
+//
 // The newest replica wins even if it is not in-sync. As in Raft, a log that ends later than one with all acknowledged
 // writes has them too. Without a running in-sync replica, nothing proves that, so only an operator or
 // AllowUncleanPromotion can end the wait, and Partition.Losses increases.
@@ -188,6 +191,7 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 			d.countRollback(r.Node)
 		}
 	}
+	election, _ := d.next.Election(p)
 	trusted := d.bestByState(p, false)
 	switch {
 	case trusted == nil || !hasAllWritesOf(winner, trusted):
@@ -195,6 +199,8 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 	case !winner.Position.Known: // There is nothing that a later report could be compared with.
 	case winner.Position.Compare(committed) < 0:
 		recordLoss(p)
+	case !election.HasTrusted && trusted.Position.Known && trusted.Position.Compare(committed) < 0:
+		recordLoss(p) // Every disk that should have the last writes is older, and the winner may never have had them.
 	default:
 		d.recordAbsentees(p, topology.Absentee{Resumed: winner.Position, Trusted: trusted.Node}, committed)
 	}
@@ -308,6 +314,25 @@ func (d *draft) markPartialCopies(i int) {
 		n := d.next.Node(r.Node)
 		if n.State == topology.NodeActive && n.ReportsPositions && !slices.Contains(n.Stores, topology.TableStore) {
 			d.mutablePartition(i).Replicas[k].Partial = true
+		}
+	}
+}
+
+// markUpToDateReplicas maintains Replica.UpToDate for partition i.
+func (d *draft) markUpToDateReplicas(i int) {
+	p := d.next.Partitions[i]
+	refusesWrites := d.next.HasTables() && p.InSync() < d.next.MinInSyncReplicas()
+	wasInSync := func(nodeID string) bool {
+		if i >= len(d.base.Partitions) {
+			return false
+		}
+		before := d.base.Partitions[i].Replica(nodeID)
+		return before != nil && before.State == topology.ReplicaInSync
+	}
+	for k, r := range p.Replicas {
+		upToDate := refusesWrites && r.State != topology.ReplicaInSync && (r.UpToDate || wasInSync(r.Node))
+		if r.UpToDate != upToDate {
+			d.mutablePartition(i).Replicas[k].UpToDate = upToDate
 		}
 	}
 }

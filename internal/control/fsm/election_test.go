@@ -88,7 +88,7 @@ func (m *diskModel) step(forgets bool) {
 func TestElection_NeverLosesAWriteSilently(t *testing.T) {
 	t.Parallel()
 	withLoss := 0
-	for seed := range uint64(1000) {
+	for seed := range uint64(1500) {
 		forgets := seed%4 != 0
 		m := &diskModel{
 			script: &script{t: t, topo: &topology.Topology{}}, random: rand.New(rand.NewPCG(seed, 1)),
