@@ -161,7 +161,8 @@ func (c *committer) admitPeerRegistration(ctx context.Context, caller peer.Calle
 }
 
 // checkRegistration returns an error if the record conflicts with another node, if gossip has
-// not reported the node as alive, or if a new cluster still waits for BootstrapExpect nodes.
+// not reported the node as alive, if a new cluster still waits for BootstrapExpect nodes, or if the node
+// would copy from a primary that may have failed.
 // Only topology.ErrInvalid and topology.ErrConflict are final.
 func (c *committer) checkRegistration(record topology.Node) error {
 	t := c.store.Topology()
@@ -171,7 +172,7 @@ func (c *committer) checkRegistration(record topology.Node) error {
 		if len(t.Nodes) == 0 && c.expectedNodes > 0 {
 			return membership.CheckFirstMember(record.ID, c.nodeID, c.expectedNodes, gossiped)
 		}
-		return nil
+		return rebalance.AwaitPrimaries(t, &record, func(n *topology.Node) bool { return c.leases.StateOf(n).Renewing })
 	}
 	if inUse, ok := errors.AsType[rebalance.InUseError](err); ok {
 		isAboutToExit := inUse.Holder.RestartTTL != 0 || inUse.Holder.Intent == topology.IntentLeave

@@ -163,15 +163,17 @@ func (d *draft) newestReplica(p *topology.Partition) *topology.Replica {
 	return d.bestReplica(p, func(*topology.Replica) bool { return true })
 }
 
-// newerOrSame returns the newest running replica that is complete and known to be newer than r, or else r. A damaged
-// replica counts only if it has committed writes that r lacks, and not for a write in flight.
+// newerOrSame returns the newest running replica that is known to be newer than r, or else r. An incomplete replica
+// counts only if r is incomplete too. A damaged one counts only if it has committed writes that r lacks, and not for
+// a write in flight.
 func (d *draft) newerOrSame(p *topology.Partition, r *topology.Replica) *topology.Replica {
 	newer := d.bestReplica(p, func(other *topology.Replica) bool {
 		position := other.Position
 		if other.Damaged && other.State != topology.ReplicaInSync {
 			position = other.Committed
 		}
-		return other.MayBeComplete() && r.Position.Known && position.Compare(r.Position) > 0
+		isAsComplete := other.MayBeComplete() || !r.MayBeComplete()
+		return isAsComplete && r.Position.Known && position.Compare(r.Position) > 0
 	})
 	if newer == nil {
 		return r
@@ -312,10 +314,15 @@ func (d *draft) markPartialCopies(i int) {
 			continue
 		}
 		n := d.next.Node(r.Node)
-		if n.State == topology.NodeActive && n.ReportsPositions && !slices.Contains(n.Stores, topology.TableStore) {
+		if n.State == topology.NodeActive && MayHavePartialCopies(n) {
 			d.mutablePartition(i).Replicas[k].Partial = true
 		}
 	}
+}
+
+// MayHavePartialCopies reports whether the node's positions come from OnPosition, so that a copy invalidates them.
+func MayHavePartialCopies(n *topology.Node) bool {
+	return n.ReportsPositions && !slices.Contains(n.Stores, topology.TableStore)
 }
 
 // markUpToDateReplicas maintains Replica.UpToDate for partition i.

@@ -21,6 +21,7 @@ var failures = []event{
 	{name: "lost-quorum", shortSize: 3, play: lostQuorum},
 	{name: "power-failure", shortSize: 3, play: powerFailure},
 	{name: "forgetful-disk", shortSize: 3, needs: []requirement{dataOnDisk}, play: forgetfulDisk},
+	{name: "older-than-learner", shortSize: 3, needs: []requirement{dataOnDisk, threeNodes}, play: olderThanLearner},
 	{name: "slow-node", shortSize: 3, play: slowNode},
 	{name: "distant-node", shortSize: 3, play: distantNode},
 }
@@ -159,6 +160,26 @@ func forgetfulDisk(w *world) {
 	if w.feature.hasTables && !slices.ContainsFunc(w.log.take(), namesTheDisk) {
 		w.fatalf("no warning says that %s has lost acknowledged entries", nodeID(forgetful))
 	}
+}
+
+var threeNodes = nodes(3, 3, "the stale replica is replaced, or no third one exists")
+
+// olderThanLearner is a power failure after which a stale replica and an in-sync one with an even older disk return
+// first. They have a quorum, but must wait for the third, which alone has the last writes.
+func olderThanLearner(w *world) {
+	replicas := w.replicasOfAPartition()
+	complete, forgetful, stale := replicas[0], replicas[1], replicas[2]
+	forget := w.snapshot(forgetful, w.feature.dataDir)
+	for range 3 {
+		w.expectService()
+	}
+	w.kill(stale)
+	w.expectService()
+	w.kill(complete, forgetful)
+	forget()
+	w.start(stale, forgetful)
+	w.pass(10 * time.Second)
+	w.start(complete)
 }
 
 // busyInterval is the time between calls that keeps a slow follower behind in all partitions.
