@@ -105,7 +105,8 @@ func (c *ClusterKit) OnRebalanceComplete(f func(RebalanceComplete)) {
 
 // OnDataLoss registers a lifecycle hook that is called when partitions resume from replicas that
 // may be missing acknowledged writes. This happens when all in-sync replicas lose their disks, when
-// they all restart with Options.Volatile, or when an operator discards them. See OnNodeJoin.
+// they all restart with Options.Volatile, or when an operator discards them. It also happens when a
+// replica that has missed an election returns with writes that the winner lacks. See OnNodeJoin.
 func (c *ClusterKit) OnDataLoss(f func(DataLoss)) {
 	hooks.On(c.node.Events(), func(e hooks.DataLoss) { f(DataLoss(e)) })
 }

@@ -223,8 +223,8 @@ func (m *member) reportPositions(ctx context.Context, t *topology.Topology) {
 	}
 }
 
-// logUnmatchedWrites warns if this node has missed elections, and is ahead of their winners. The cluster records a loss
-// only for writes that are known to be committed. The others were usually in flight, but nothing proves that.
+// logUnmatchedWrites warns if this node has missed elections, and is ahead of their winners. For tables, the cluster
+// records a loss only if the writes are known to be committed. The others were usually in flight.
 func (m *member) logUnmatchedWrites(t *topology.Topology, reports map[int]fsm.PositionReport) {
 	for _, i := range slices.Sorted(maps.Keys(reports)) {
 		p := t.Partitions[i]

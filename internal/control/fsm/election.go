@@ -268,6 +268,8 @@ func (d *draft) examineAbsentee(p *topology.Partition, absentee topology.Absente
 	case report.Committed.Compare(absentee.Resumed) > 0:
 		recordLoss(p)
 		d.countRollback(absentee.Trusted)
+	case !report.Committed.Known && report.Last.Compare(absentee.Resumed) > 0:
+		recordLoss(p) // OnPosition cannot tell acknowledged writes from those in flight, so no disk is blamed.
 	case report.Last.Compare(absentee.Acknowledged) < 0 && r != nil && !r.Rebuilding:
 		d.countRollback(absentee.Node)
 	}
