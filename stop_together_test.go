@@ -234,3 +234,25 @@ func TestStateless_PartitionsOutliveTheirOnlyNode(t *testing.T) {
 		})
 	}
 }
+
+// The second to last of five nodes stops without a quorum, so the last one still has it in its topology.
+func TestShutdown_LastNodeReturnsNilPromptlyWithoutAQuorum(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := replicatest.NewCluster(t, 5, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
+			return replica.New[int](ck, "sessions", replica.Options{})
+		})
+		time.Sleep(15 * time.Second) // All nodes get their votes.
+		for i := range 4 {
+			if err := c.Node(i).Shutdown(t.Context()); err != nil && !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
+				t.Fatal(err)
+			}
+		}
+
+		began := time.Now()
+		err := c.Node(4).Shutdown(t.Context())
+
+		if elapsed := time.Since(began); err != nil || elapsed > time.Second {
+			t.Errorf("the last Shutdown returned %v after %v, want nil within a second", err, elapsed)
+		}
+	})
+}

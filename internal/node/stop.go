@@ -226,14 +226,14 @@ func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
 	var shutdown membership.Shutdown
 	var observation membership.ShutdownObservation
 	for {
-		observation.HasPeers = membership.HasActivePeers(m.topology(), m.record.ID)
+		observation.HasPeers = membership.HasActivePeers(m.topology(), m.gossip.Members(), m.record.ID)
 		switch shutdown.Next(observation) {
 		case membership.ShutdownAnnounce:
 			observation.Announced = m.announceStop(signals.handoverCtx)
 		case membership.ShutdownHandOver:
 			m.awaitHandover(signals.handoverCtx, handover)
 		case membership.ShutdownAwaitWithdrawal:
-			signals.report.Store(m.concludeHandover(handover, observation.Announced))
+			signals.report.Store(m.concludeHandover(handover, observation))
 			close(signals.handoverEnded)
 			wakeup.Wait(signals.handoverCtx, withdrawTimer.C)
 			m.ownership.ReleaseAll(signals.releaseCtx)
@@ -315,7 +315,11 @@ func (m *member) awaitHandover(ctx context.Context, handover *membership.Handove
 }
 
 // concludeHandover returns the report of a handover that has ended, and logs an incomplete one.
-func (m *member) concludeHandover(handover *membership.Handover, announced bool) *handoverReport {
+func (m *member) concludeHandover(handover *membership.Handover, o membership.ShutdownObservation) *handoverReport {
+	announced := o.Announced
+	if !announced && !o.HasPeers {
+		return &handoverReport{} // No node remains that could have taken anything over.
+	}
 	t := m.topology() // Read it first. A partition is released before the topology shows its new primary.
 	report := &handoverReport{
 		announced: announced, unreleased: handover.Unreleased(t, m.releases.snapshot()), volatile: m.config.Volatile,

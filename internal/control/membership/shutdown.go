@@ -84,10 +84,14 @@ func (s *Shutdown) Next(o ShutdownObservation) ShutdownAction {
 	return next
 }
 
-// HasActivePeers reports whether any node other than nodeID is active.
-func HasActivePeers(t *topology.Topology, nodeID string) bool {
+// HasActivePeers reports whether any node other than nodeID is active and has not left gossip. A node that stops
+// without a quorum cannot commit that, so only gossip shows that it is gone.
+func HasActivePeers(t *topology.Topology, gossiped []fsm.Member, nodeID string) bool {
 	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
-		return n.ID != nodeID && n.State == topology.NodeActive
+		hasLeft := func(m fsm.Member) bool {
+			return m.UUID == n.UUID && m.Incarnation >= n.Incarnation && m.State == fsm.MemberLeft
+		}
+		return n.ID != nodeID && n.State == topology.NodeActive && !slices.ContainsFunc(gossiped, hasLeft)
 	})
 }
 
