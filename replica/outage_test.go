@@ -144,13 +144,17 @@ func (c *outageCluster) except(nodes ...int) (others []int) {
 // twoReplicas returns two nodes other than the leader that share a partition.
 func (c *outageCluster) twoReplicas() (first, second int) {
 	leader := c.leader(0)
-	var nodes []int
-	for _, r := range c.Node(leader).Snapshot().Partitions[0].Replicas {
-		if nodeNumber(r.Node) != leader {
-			nodes = append(nodes, nodeNumber(r.Node))
+	for _, p := range c.Node(leader).Snapshot().Partitions {
+		for _, r := range p.Replicas {
+			// The first one is the primary, because a node that leads no partition can fail without an entry.
+			first, second = nodeNumber(p.Primary), nodeNumber(r.Node)
+			if first != leader && second != leader && first != second {
+				return first, second
+			}
 		}
 	}
-	return nodes[0], nodes[1]
+	c.t.Fatal("the leader is the primary of all partitions")
+	return 0, 0
 }
 
 // prober is a client that keeps writing to every partition through one node.
@@ -293,7 +297,14 @@ func TestOutage_OverlapsWithOtherFailures(t *testing.T) {
 		f := entry(t, failovers, fmt.Sprint("node-", second))
 		client.check(f, f.ServedSeconds)
 		f = entry(t, c.failovers(leader), fmt.Sprint("node-", second))
-		client.check(f, f.ServedSeconds)
+		if next := c.leader(witness); next != first && next != second {
+			client.check(f, f.ServedSeconds)
+			return
+		}
+		// The new leader was absent too, so the old one has only its own late measurement, and must say so.
+		if seen := client.outage(f.Partitions); f.Bound != "upper" || *f.ServedSeconds < seen.Seconds() {
+			t.Errorf("got %q with the bound %q, want an upper bound of %v", f.Text, f.Bound, seen)
+		}
 	})
 }
 
