@@ -242,6 +242,24 @@ func (l *lifecycleLog) logImpairments(before, after *topology.Topology) {
 	}
 }
 
+// logRestore logs the beginning and the end of a restore of tables.
+func (l *lifecycleLog) logRestore(before, after *topology.Topology) {
+	old, current := before.Restore, after.Restore
+	if old != nil && current != nil && old.ID == current.ID {
+		return
+	}
+	switch {
+	case after.PublishedRestore != before.PublishedRestore:
+		l.logger.Info("restore published", "restore", after.PublishedRestore, "version", after.Version)
+	case old != nil:
+		l.logger.Info("restore discarded", "restore", old.ID, "version", after.Version)
+	}
+	if current != nil {
+		l.logger.Info("restore started", "restore", current.ID, "tables", strings.Join(current.TableNames(), ","),
+			"overwrite", current.Overwrite, "version", after.Version)
+	}
+}
+
 // logDataLoss logs each disk that has lost acknowledged writes, and each partition that this node now serves from a
 // replica that may be missing some.
 func (l *lifecycleLog) logDataLoss(before, after *topology.Topology) {

@@ -63,6 +63,7 @@ func (n *Node) publishTopology(ctx context.Context, m *member, t *topology.Topol
 	n.lifecycle.apply(topologyEvent(t, &m.record))
 	if previous.Bootstrapped() {
 		m.lifecycleLog.logDataLoss(previous, t)
+		m.lifecycleLog.logRestore(previous, t)
 	}
 	n.NotifySubscribers()
 	return nil
