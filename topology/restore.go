@@ -25,6 +25,8 @@ type Restore struct {
 	Revision uint64 `json:"revision"`
 	// Losses has the Partition.Losses of each partition when the restore began. A later loss may include hidden keys.
 	Losses []uint64 `json:"losses"`
+	// Attempt counts the attempts to publish the tables that have failed.
+	Attempt uint64 `json:"attempt,omitempty"`
 	// SealedAt is the Raft index at which the node SealedBy began to publish the tables, or 0. See Topology.IsSealed.
 	SealedAt uint64 `json:"sealed_at,omitempty"`
 	SealedBy string `json:"sealed_by,omitempty"`

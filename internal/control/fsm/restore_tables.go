@@ -52,11 +52,14 @@ type BeginRestore struct {
 // SealRestore stops the calls of the tables that a restore replaces, while Node is active.
 type SealRestore struct {
 	ID, Node string
+	Attempt  uint64 // must be Restore.Attempt
 }
 
-// UnsealRestore ends the seal of a restore, if it has one.
+// UnsealRestore ends an attempt to publish a restore, and its seal if it has one. A SealRestore of that attempt may
+// still be in flight. It then fails, because no node would end its seal.
 type UnsealRestore struct {
-	ID string
+	ID      string
+	Attempt uint64 // must be Restore.Attempt
 }
 
 // PublishRestore puts the hidden tables of a restore into the catalog, and drops the keys of the tables that they
@@ -189,6 +192,9 @@ func (c SealRestore) apply(d *draft) Outcome {
 	if !d.next.Active(c.Node) {
 		return conflict("only an active node can publish a restore")
 	}
+	if c.Attempt != restore.Attempt {
+		return conflict("this attempt to publish the restore has ended")
+	}
 	restore.SealedAt = d.index
 	restore.SealedBy = c.Node
 	d.next.Restore = restore
@@ -197,9 +203,10 @@ func (c SealRestore) apply(d *draft) Outcome {
 
 func (c UnsealRestore) apply(d *draft) Outcome {
 	restore := d.restoreWithID(c.ID)
-	if restore == nil || restore.SealedAt == 0 {
-		return unchanged("the restore is not sealed")
+	if restore == nil || c.Attempt != restore.Attempt {
+		return unchanged("this attempt to publish the restore has already ended")
 	}
+	restore.Attempt++
 	restore.SealedAt = 0
 	restore.SealedBy = ""
 	d.next.Restore = restore

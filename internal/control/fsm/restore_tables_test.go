@@ -62,7 +62,7 @@ func TestRestore_IsNotPublishedAfterAConflictingChange(t *testing.T) {
 		},
 		"the end of the seal": func(*catalogCluster) []Command { return []Command{UnsealRestore{ID: "r"}} },
 		"a gap in the seal": func(*catalogCluster) []Command {
-			return []Command{UnsealRestore{ID: "r"}, SealRestore{ID: "r", Node: "a"}}
+			return []Command{UnsealRestore{ID: "r"}, SealRestore{ID: "r", Node: "a", Attempt: 1}}
 		},
 		"a restart of the sealing node": func(c *catalogCluster) []Command { return []Command{c.start("a")} },
 		"higher revisions":              func(*catalogCluster) []Command { return []Command{RaiseTokens{}} },
@@ -125,4 +125,16 @@ func TestRestore_RunsOneAtATimeAndLeavesNoKeys(t *testing.T) {
 			t.Errorf("the keys under the name %q stay", name)
 		}
 	}
+}
+
+func TestRestore_RefusesASealThatArrivesAfterItsUnseal(t *testing.T) {
+	t.Parallel()
+	c := newCatalogCluster(t)
+	c.want(OutcomeChanged, c.start("a"))
+	c.want(OutcomeChanged, beginRestore("r", "cbor"))
+
+	c.want(OutcomeChanged, UnsealRestore{ID: "r"})
+
+	c.want(OutcomeConflict, SealRestore{ID: "r", Node: "a"})
+	c.want(OutcomeChanged, SealRestore{ID: "r", Node: "a", Attempt: 1})
 }

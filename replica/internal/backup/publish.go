@@ -52,12 +52,16 @@ func (m *Manager) publish(ctx context.Context, id string) error {
 
 // publishOrUnseal returns when the restore has no seal any more, or ctx is done.
 func (m *Manager) publishOrUnseal(ctx context.Context, id string) error {
-	err := m.sealAndPublish(ctx, id)
+	var attempt uint64
+	if restore := m.host.Topology().Restore; restore != nil {
+		attempt = restore.Attempt
+	}
+	err := m.sealAndPublish(ctx, id, attempt)
 	if err == nil {
 		return nil
 	}
 	_, isRefused := errors.AsType[refusal](err)
-	var cleanup fsm.Command = fsm.UnsealRestore{ID: id}
+	var cleanup fsm.Command = fsm.UnsealRestore{ID: id, Attempt: attempt}
 	if isRefused {
 		cleanup = fsm.DiscardRestore{ID: id}
 	}
@@ -70,10 +74,10 @@ func (m *Manager) publishOrUnseal(ctx context.Context, id string) error {
 }
 
 // sealAndPublish makes one attempt. After an error the restore may still be sealed.
-func (m *Manager) sealAndPublish(ctx context.Context, id string) error {
+func (m *Manager) sealAndPublish(ctx context.Context, id string, attempt uint64) error {
 	sealCtx, cancel := context.WithTimeout(ctx, sealTimeout)
 	defer cancel()
-	if err := m.host.Operate(sealCtx, fsm.SealRestore{ID: id, Node: m.host.ID()}); err != nil {
+	if err := m.host.Operate(sealCtx, fsm.SealRestore{ID: id, Node: m.host.ID(), Attempt: attempt}); err != nil {
 		return err
 	}
 	t := m.host.Topology()
