@@ -406,6 +406,17 @@ func (l *Leases) StateOf(n *topology.Node) State {
 	return s
 }
 
+// IsInDoubt reports whether a node has not renewed its lease recently, and will either do so or lose it within about
+// one lease. It is false for the leases that cannot end: the leader's own, and all while no quorum confirms the leader.
+// A caller that waited for those could wait forever, because the quorum may need the registration of another voter.
+func (l *Leases) IsInDoubt(n *topology.Node) bool {
+	l.leader.mu.Lock()
+	current := l.leader.phase(l.config.Clock.Now())
+	l.leader.mu.Unlock()
+	canEnd := (current == starting || current == granting) && n.Process() != l.config.Self
+	return canEnd && !l.StateOf(n).Renewing
+}
+
 // ActiveNodes returns the active nodes of a topology.
 func ActiveNodes(t *topology.Topology) []Node {
 	var out []Node

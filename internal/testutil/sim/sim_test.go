@@ -306,7 +306,9 @@ func (s *script) runStep(line string) error {
 		}
 		return s.world.Await(d, "waiting", func(t *topology.Topology) bool {
 			offline, _ := t.OfflineStatus(t.Partitions[0])
-			return slices.Equal(offline.AwaitedNodes, []string{NodeID(s.replicaNodes[len(s.replicaNodes)-1])})
+			hasReturned := slices.Contains(offline.Candidates, NodeID(s.replicaNodes[0]))
+			last := NodeID(s.replicaNodes[len(s.replicaNodes)-1])
+			return hasReturned && slices.Equal(offline.AwaitedNodes, []string{last})
 		})
 	case line == "promote the first crashed replica":
 		_, kit := s.world.runningNode(s.world.Running()[0])
