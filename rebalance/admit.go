@@ -77,18 +77,18 @@ func Admit(t *topology.Topology, members []fsm.Member, n topology.Node) error {
 }
 
 // AwaitPrimaries returns an error while the returning node n should wait before it registers, because a primary from
-// which its hooks would copy may have failed. isInDoubt reports whether a node has yet to renew or lose its lease.
+// which its hooks would copy may have failed. isUndecided reports whether a node has yet to renew or lose its lease.
 //
 // The registration would mark those replicas as topology.Replica.Partial, so that an election ignores them. After a
 // power failure, dead primaries are listed as active until their leases expire, and an older disk would then win
 // against a replica that no hook has touched. The wait lasts at most one lease.
-func AwaitPrimaries(t *topology.Topology, n *topology.Node, isInDoubt func(*topology.Node) bool) error {
+func AwaitPrimaries(t *topology.Topology, n *topology.Node, isUndecided func(*topology.Node) bool) error {
 	if !fsm.MayHavePartialCopies(n) || t.Active(n.ID) {
 		return nil
 	}
 	for _, p := range t.Partitions {
 		hasData := p.Replica(n.ID) != nil || t.HasFormerReplica(n.UUID, p.Index)
-		if hasData && p.Primary != "" && isInDoubt(t.Node(p.Primary)) {
+		if hasData && p.Primary != "" && isUndecided(t.Node(p.Primary)) {
 			return fmt.Errorf("rebalance: %s, the primary of %s, has yet to renew its lease or fail", p.Primary, p.ID)
 		}
 	}

@@ -172,7 +172,7 @@ func (c *committer) checkRegistration(record topology.Node) error {
 		if len(t.Nodes) == 0 && c.expectedNodes > 0 {
 			return membership.CheckFirstMember(record.ID, c.nodeID, c.expectedNodes, gossiped)
 		}
-		return rebalance.AwaitPrimaries(t, &record, c.leases.IsInDoubt)
+		return rebalance.AwaitPrimaries(t, &record, c.leases.IsUndecided)
 	}
 	if inUse, ok := errors.AsType[rebalance.InUseError](err); ok {
 		isAboutToExit := inUse.Holder.RestartTTL != 0 || inUse.Holder.Intent == topology.IntentLeave

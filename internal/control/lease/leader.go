@@ -406,10 +406,10 @@ func (l *Leases) StateOf(n *topology.Node) State {
 	return s
 }
 
-// IsInDoubt reports whether a node has not renewed its lease recently, and will either do so or lose it within about
+// IsUndecided reports whether a node has not renewed its lease recently, and will either do so or lose it within about
 // one lease. It is false for the leases that cannot end: the leader's own, and all while no quorum confirms the leader.
 // A caller that waited for those could wait forever, because the quorum may need the registration of another voter.
-func (l *Leases) IsInDoubt(n *topology.Node) bool {
+func (l *Leases) IsUndecided(n *topology.Node) bool {
 	l.leader.mu.Lock()
 	current := l.leader.phase(l.config.Clock.Now())
 	l.leader.mu.Unlock()
