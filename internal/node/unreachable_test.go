@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -117,4 +118,46 @@ func testReplicateDemotesUnreachableNode(t *testing.T, sim *simulation) {
 	awaitTopology(t, nodes[0], "the cluster to recover", func(topo *topology.Topology) bool {
 		return healthy(topo, 3) && primariesBalanced(topo) && len(topo.UnreachableNodes()) == 0
 	})
+}
+
+// TestReplicate_StopsWaitingForRefusedLearner checks that a write stops waiting for an unreachable learner as soon as
+// the primary refuses that learner its snapshot. The refusal does not change the topology, so nothing else ends the
+// wait before ReplicaTimeout.
+func TestReplicate_StopsWaitingForRefusedLearner(t *testing.T) {
+	simulate(t, testReplicateStopsWaitingForRefusedLearner)
+}
+
+func testReplicateStopsWaitingForRefusedLearner(t *testing.T, sim *simulation) {
+	s := &firewalledStore{nodes: make(map[string]*Node)}
+	nodes := sim.cluster(t, 3)
+	for _, node := range nodes {
+		s.nodes[node.ID()] = node
+	}
+	owner, victim, _ := ownerOf(t, nodes, "k")
+	mayCopy := make(chan struct{})
+	victim.OnTransition(func(ctx context.Context, tr hooks.Transition) error {
+		if tr.After == topology.RoleLearner && !wakeup.Wait(ctx, mayCopy) {
+			return ctx.Err()
+		}
+		return s.copy(ctx, tr)
+	})
+	write := func() {
+		err := owner.Write(t.Context(), "k", func(ctx context.Context, o Owned) error {
+			return o.Replicate(ctx, s.send(o.Stamp))
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.blocked.Store(new(victim.ID()))
+	write() // The victim misses this write, and becomes a learner.
+
+	const requestDelay = ownership.ReplicaTimeout / 10
+	time.AfterFunc(requestDelay, func() { close(mayCopy) })
+	began := time.Now()
+	write()
+	if took := time.Since(began); took != requestDelay {
+		t.Errorf("the write took %v, want %v: it must wait until the learner is refused, and no longer",
+			took, requestDelay)
+	}
 }

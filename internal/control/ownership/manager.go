@@ -44,6 +44,7 @@ type Config struct {
 type Manager struct {
 	view        atomic.Pointer[view] // nil until the first Publish
 	subscribers wakeup.Set
+	deliveries  wakeup.Set      // the writes that wait for a replica; see deliver
 	writes      inflight.Writes // the writes that this node is executing as a primary
 	holds       holdSet         // the jobs and routed requests that this node is running
 	leaseHolds  leaseHoldSet    // the locks that this node holds
@@ -86,7 +87,10 @@ func (m *Manager) Publish(t *topology.Topology, process Process) error {
 }
 
 // NotifySubscribers wakes all subscribers. Call it after the topology or the lease has changed.
-func (m *Manager) NotifySubscribers() { m.subscribers.Wake() }
+func (m *Manager) NotifySubscribers() {
+	m.subscribers.Wake()
+	m.deliveries.Wake()
+}
 
 // Subscribe returns a channel that receives a signal after the topology or this node's lease has
 // changed. Signals are coalesced. The returned function cancels the subscription.

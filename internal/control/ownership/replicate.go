@@ -67,12 +67,15 @@ func (o Owned) replicateTo(ctx context.Context, replica topology.Node, send Send
 
 // deliver calls send until it succeeds or needed returns false. After ReplicaTimeout it returns
 // the last error.
+//
+// A send to an unreachable replica can hang, so deliver also evaluates needed whenever m.deliveries
+// is woken. Every change that can make needed false must wake that set.
 func (m *Manager) deliver(ctx context.Context, replica topology.Node, send SendFunc, needed func() bool) error {
+	changed, unsubscribe := m.deliveries.Subscribe() // before the first check, so that no change is missed
+	defer unsubscribe()
 	if !needed() {
 		return nil
 	}
-	changed, unsubscribe := m.subscribers.Subscribe()
-	defer unsubscribe()
 	sendCtx, cancel := context.WithTimeout(ctx, ReplicaTimeout)
 	defer cancel()
 

@@ -125,6 +125,7 @@ func (m *Manager) ServeCopy(ctx context.Context, partition int, version uint64, 
 		return v.notPrimaryError(partition)
 	}
 	if err := m.unreachable.admitSnapshot(v.topology, v.topology.Partitions[partition]); err != nil {
+		m.deliveries.Wake() // The refused learners no longer need the writes in flight.
 		return err
 	}
 	// The snapshot must include the writes in flight. Those that began before this version are not
