@@ -22,6 +22,14 @@ type firewalledStore struct {
 	blocked atomic.Pointer[string]
 }
 
+func newFirewalledStore(nodes []*Node) *firewalledStore {
+	s := &firewalledStore{nodes: make(map[string]*Node)}
+	for _, node := range nodes {
+		s.nodes[node.ID()] = node
+	}
+	return s
+}
+
 func (s *firewalledStore) copy(ctx context.Context, tr hooks.Transition) error {
 	if tr.After != topology.RoleLearner {
 		return nil
@@ -75,11 +83,8 @@ func TestReplicate_DemotesUnreachableNode(t *testing.T) {
 }
 
 func testReplicateDemotesUnreachableNode(t *testing.T, sim *simulation) {
-	s := &firewalledStore{nodes: make(map[string]*Node)}
 	nodes := sim.cluster(t, 3)
-	for _, node := range nodes {
-		s.nodes[node.ID()] = node
-	}
+	s := newFirewalledStore(nodes)
 	for _, node := range nodes {
 		node.OnTransition(s.copy)
 	}
@@ -128,11 +133,8 @@ func TestReplicate_StopsWaitingForRefusedLearner(t *testing.T) {
 }
 
 func testReplicateStopsWaitingForRefusedLearner(t *testing.T, sim *simulation) {
-	s := &firewalledStore{nodes: make(map[string]*Node)}
 	nodes := sim.cluster(t, 3)
-	for _, node := range nodes {
-		s.nodes[node.ID()] = node
-	}
+	s := newFirewalledStore(nodes)
 	owner, victim, _ := ownerOf(t, nodes, "k")
 	mayCopy := make(chan struct{})
 	victim.OnTransition(func(ctx context.Context, tr hooks.Transition) error {
