@@ -46,7 +46,8 @@ func (r *Replica) MayBeComplete() bool {
 //
 // Suppose that node-1, node-2 and node-3 stopped in this order, so only node-3 is in-sync. It returns first, but its
 // disk may be older than the cluster believes. A write to a table needs two replicas, so the election waits for a
-// second one, and then promotes the newer of the two. Kafka's KIP-966 calls this unclean recovery.
+// second one, and then promotes the newer of the two. Kafka's KIP-966 calls this unclean recovery. A store with
+// OnPosition waits for the same number, because one disk cannot show that it is older.
 type Election struct {
 	// Silent lists the running nodes that have a replica and have not reported its position yet.
 	Silent []string
@@ -54,7 +55,7 @@ type Election struct {
 	Down []string
 	// Running is the number of running replicas that may be complete.
 	Running int
-	// Needed is the number of those that the election waits for. It is the number of replicas that a write needs,
+	// Needed is the number of those that the election waits for. It is [Topology.MinInSyncReplicas],
 	// unless fewer are left. Unless a running replica is trusted, it is all that may still return.
 	Needed int
 	// HasInSync reports whether one of the running replicas is in-sync.
@@ -93,12 +94,8 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 		return Election{}, false
 	}
 	e.Needed = e.Running + countFunc(e.Down, func(id string) bool { return !t.Node(id).Abandoned })
-	switch {
-	case !e.HasTrusted: // Any replica that is down may be the newest.
-	case t.HasTables():
+	if e.HasTrusted { // Otherwise any replica that is down may be the newest.
 		e.Needed = min(e.Needed, t.MinInSyncReplicas())
-	default:
-		e.Needed = min(e.Needed, 1)
 	}
 	return e, true
 }

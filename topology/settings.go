@@ -87,7 +87,8 @@ func (s Settings) Validate() error {
 
 // MinInSyncReplicas returns the number of in-sync replicas, including the primary, that a partition needs to accept
 // writes to tables. It is Settings.MinInSyncReplicas, capped at the replication factor. The default is 2 if the
-// replication factor and the number of members are both at least 3, and otherwise 1.
+// replication factor and the number of members are both at least 3, and otherwise 1. An [Election] waits for the same
+// number of replicas.
 //
 // Only an operator lowers the minimum: with a setting, by removing a node, or by asking one to leave. Members that are
 // down therefore count, and the cluster keeps their records for as long as the minimum depends on them.
