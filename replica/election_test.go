@@ -126,6 +126,37 @@ func TestElection_RecordsALossBeforeALateReplicaIsOverwritten(t *testing.T) {
 	})
 }
 
+// No later entry carries the commit index of the last write to the disks.
+func TestElection_RecordsTheLossOfASingleWrite(t *testing.T) {
+	const commitIndexDelay = 200 * time.Millisecond // as in docs/operations.md
+	for name, late := range map[string]int{"the primary is late": 1, "a follower is late": 2} {
+		t.Run(name, func(t *testing.T) {
+			runElection(t, func(c *electionCluster) {
+				c.writeUpTo(0, 1)
+				if p := c.Node(0).Snapshot().Partitions[0]; p.Primary != "node-1" {
+					c.must(c.Node(0).Admin().PauseRebalancing(c.t.Context(), time.Hour, ""))
+					c.must(c.Node(0).Admin().MovePartition(c.t.Context(), p.ID, p.Primary, "node-1"))
+					c.WaitHealthy()
+				}
+				restore := c.backUp(0, 3-late)
+				c.must(c.App(0).Set(c.t.Context(), "key", 2))
+				time.Sleep(commitIndexDelay)
+				c.Kill(0, 1, 2)
+				restore()
+				c.Restart(0, 3-late)
+				c.WaitHealthy()
+
+				c.Restart(late)
+				c.WaitHealthy()
+
+				if c.losses.Load() == 0 {
+					c.t.Error("the cluster has overwritten an acknowledged write, and reports no loss")
+				}
+			})
+		})
+	}
+}
+
 func TestElection_PrefersTheNewestRunningReplicaToTheOperatorsChoice(t *testing.T) {
 	for name, operate := range map[string]func(clusterkit.Admin) error{
 		"remove":  func(admin clusterkit.Admin) error { return admin.RemoveNode(context.Background(), "node-2", true) },

@@ -174,6 +174,7 @@ func TestWallDeadline_PassesOnAFullDisk(t *testing.T) {
 
 func TestWallDeadline_IdlePartitionLogsNothing(t *testing.T) {
 	n := newTokenNode(t)
+	n.tickFor(commitDelayTicks*TickInterval, func() { n.must(n.settle()) }) // It stores the last commit index.
 	before := len(n.batches)
 	n.tickFor(2*time.Minute, func() { n.must(n.settle()) })
 	if written := len(n.batches) - before; written > 0 {

@@ -312,6 +312,8 @@ func (e *Engine) Tick() {
 		}
 		e.scheduleWork(p)
 	}
+	e.wal.tick()
+	e.effects.LogReady = e.effects.LogReady || e.wal.areCommitsDue()
 	e.admitBlocked()
 	e.continueRepairs()
 	e.expireDeliveries()

@@ -15,6 +15,10 @@ import (
 // logRecordOverhead exceeds the encoded size of a log record without entries.
 const logRecordOverhead = 48
 
+// commitDelayTicks is for how many ticks the log must be idle before it writes commit indexes without entries.
+// Two ticks are 50 to 100 ms, so a log with frequent writes needs no further sync.
+const commitDelayTicks = 2
+
 // segmentState is the state of the older log segment.
 type segmentState uint8
 
@@ -46,12 +50,24 @@ const (
 // log appends a logRecord with an earlier prev, and Replay repeats the truncation.
 type walState struct {
 	// unwritten are the partitions with entries to write. committed are those with a new commit index,
-	// which is written only together with entries.
+	// which is written together with entries, or when the log is idle.
 	unwritten, committed partitionQueue
 	inFlight             *LogBatch
+	// idleTicks counts the ticks since the last batch started, up to commitDelayTicks.
+	idleTicks int
 	// remaining is the free space in the current segment.
 	remaining    int
 	olderSegment segmentState
+}
+
+func (w *walState) tick() { w.idleTicks = min(w.idleTicks+1, commitDelayTicks) }
+
+// areCommitsDue reports whether commit indexes have waited long enough for entries to share a batch with.
+//
+// A replica that misses an election proves with its stored commit index that the winner has lost acknowledged writes.
+// Without it, the last write before a quiet period would look like one in flight, and its loss would go unreported.
+func (w *walState) areCommitsDue() bool {
+	return w.idleTicks == commitDelayTicks && w.committed.len() > 0
 }
 
 // LogBatch is one atomic write to the shared log.
@@ -122,15 +138,17 @@ func (e *Engine) NextLogBatch() *LogBatch {
 	}
 	batch := &LogBatch{started: e.uptime}
 	fits := e.addUnwritten(batch)
-	switch {
-	case len(batch.records) > 0:
-		e.addCommitIndexes(batch)
-	case !fits && e.wal.olderSegment == segmentFree:
+	if len(batch.records) > 0 || (fits && e.wal.areCommitsDue()) {
+		fits = e.addCommitIndexes(batch)
+	}
+	if len(batch.records) == 0 {
+		if fits || e.wal.olderSegment != segmentFree {
+			return nil
+		}
 		e.rotate(batch)
-	default:
-		return nil
 	}
 	e.wal.inFlight = batch
+	e.wal.idleTicks = 0
 	e.expectSources()
 	return batch
 }
@@ -160,7 +178,8 @@ func (e *Engine) addUnwritten(batch *LogBatch) (fits bool) {
 }
 
 // addCommitIndexes records new commit indexes, so that a restart can apply those entries immediately.
-func (e *Engine) addCommitIndexes(batch *LogBatch) {
+// It reports false if it stopped because the segment is full.
+func (e *Engine) addCommitIndexes(batch *LogBatch) (fits bool) {
 	queue := &e.wal.committed
 	for queue.len() > 0 && batch.size+logRecordOverhead <= e.wal.remaining {
 		p := e.partition(queue.pop())
@@ -168,6 +187,7 @@ func (e *Engine) addCommitIndexes(batch *LogBatch) {
 			batch.add(p, p.replica.Written(), p.replica.Written())
 		}
 	}
+	return queue.len() == 0
 }
 
 // rotate makes batch the start of a new segment. The older segment must be free.
