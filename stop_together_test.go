@@ -235,24 +235,70 @@ func TestStateless_PartitionsOutliveTheirOnlyNode(t *testing.T) {
 	}
 }
 
-// The second to last of five nodes stops without a quorum, so the last one still has it in its topology.
-func TestShutdown_LastNodeReturnsNilPromptlyWithoutAQuorum(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 5, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
-			return replica.New[int](ck, "sessions", replica.Options{})
+// Each node stops when the previous one has exited. The last ones have no quorum, so no node can take over from them.
+func TestShutdown_WholeClusterStopsInTurn(t *testing.T) {
+	for _, size := range []int{3, 4, 5, 7} {
+		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := replicatest.NewCluster(t, size, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
+					return replica.New[int](ck, "sessions", replica.Options{})
+				})
+				time.Sleep(15 * time.Second) // All nodes get their votes.
+				for i := range size {
+					began := time.Now()
+					err := c.Node(i).Shutdown(t.Context())
+					if elapsed := time.Since(began); err != nil || elapsed > time.Second {
+						t.Errorf("%s returned %v after %v, want nil within a second", nodeID(i), err, elapsed)
+					}
+				}
+			})
 		})
-		time.Sleep(15 * time.Second) // All nodes get their votes.
-		for i := range 4 {
-			if err := c.Node(i).Shutdown(t.Context()); err != nil && !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
-				t.Fatal(err)
-			}
-		}
+	}
+}
 
-		began := time.Now()
-		err := c.Node(4).Shutdown(t.Context())
+// The first nodes begin copies that would take an hour. The signals for the other nodes make those copies pointless.
+func TestShutdown_WholeClusterStopsWithStaggeredSignals(t *testing.T) {
+	const size = 5
+	for _, stagger := range []time.Duration{30, 150, 200, 300, 400, 700, 2000} {
+		stagger *= time.Millisecond
+		t.Run(stagger.String(), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var copyTime atomic.Int64
+				c := newOwnerCluster(t, size, slowCopies(&copyTime), withStorage(false, 3))
+				time.Sleep(15 * time.Second) // All nodes get their votes.
+				copyTime.Store(int64(time.Hour))
+				began := time.Now()
+				err := shutDownNodes(t, c.Cluster, size, stagger)
+				if took := time.Since(began) - (size-1)*stagger; err != nil || took > 3*time.Second {
+					t.Errorf("got %v, %v after the last signal; want nil within 3 s", err, took)
+				}
+			})
+		})
+	}
+}
 
-		if elapsed := time.Since(began); err != nil || elapsed > time.Second {
-			t.Errorf("the last Shutdown returned %v after %v, want nil within a second", err, elapsed)
-		}
-	})
+// The last two nodes cannot commit that they are stopping, so each first takes the other for a node that remains.
+func TestShutdown_LastVolatileNodesReportALossOnlyIfOneRemains(t *testing.T) {
+	for name, stopping := range map[string][]int{"both stop": {3, 4}, "one remains": {3}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newOwnerCluster(t, 5, slowCopies(new(atomic.Int64)), withStorage(true, 1))
+				time.Sleep(15 * time.Second) // All nodes get their votes.
+				if err := shutDownNodes(t, c.Cluster, 3, time.Second); err != nil {
+					t.Fatal(err)
+				}
+				var stops sync.WaitGroup
+				for _, i := range stopping {
+					stops.Go(func() {
+						err := c.Node(i).Shutdown(t.Context())
+						oneRemains := len(stopping) == 1
+						if errors.Is(err, clusterkit.ErrShutdownIncomplete) != oneRemains {
+							t.Errorf("%s returned %v", nodeID(i), err)
+						}
+					})
+				}
+				stops.Wait()
+			})
+		})
+	}
 }

@@ -63,7 +63,9 @@ type member struct {
 	cancelHooks context.CancelFunc
 	hooksDone   chan struct{} // closed when the hook dispatcher has returned
 
-	releases releaseLog
+	// isStopping is true once shutDown has begun.
+	isStopping atomic.Bool
+	releases   releaseLog
 
 	// registrationError is the error of the latest registration attempt, if it was logged as a warning.
 	registrationError atomic.Pointer[string]
@@ -159,5 +161,6 @@ func (m *member) Identity() peer.Identity {
 		GossipAddr:  m.record.GossipAddr,
 		Splits:      m.prepareForSplit(),
 		MinLease:    cmp.Or(m.config.MinLease, lease.DefaultDuration),
+		Stopping:    m.isStopping.Load(),
 	}
 }

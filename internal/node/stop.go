@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,9 @@ const (
 	drainGracePeriod = 4 * time.Second
 	// announceTimeout limits one attempt to announce that this node is about to stop.
 	announceTimeout = 1500 * time.Millisecond
+	// successorStopTimeout is how much later than this node the others may get their signals, and still count as
+	// stopping together with it. It applies only after the quorum is gone.
+	successorStopTimeout = time.Second
 	// reportDownTimeout limits the report that this node is down. Leaving gossip takes up to 500 ms more.
 	reportDownTimeout = 1500 * time.Millisecond
 )
@@ -220,20 +224,21 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 // The announcement is in the topology, so a new leader continues the handover. If the node crashes or has no quorum,
 // the cluster handles the stop as an ordinary failure.
 func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
+	m.isStopping.Store(true)
 	withdrawTimer := time.NewTimer(m.config.Withdraw) // The Withdraw period overlaps with the handover.
 	defer withdrawTimer.Stop()
 	handover := membership.NewHandover(m.topology(), &m.record)
 	var shutdown membership.Shutdown
 	var observation membership.ShutdownObservation
 	for {
-		observation.HasPeers = membership.HasActivePeers(m.topology(), m.gossip.Members(), m.record.ID)
+		observation.HasPeers = len(m.observePeers(m.topology()).Running) > 0
 		switch shutdown.Next(observation) {
 		case membership.ShutdownAnnounce:
 			observation.Announced = m.announceStop(signals.handoverCtx)
 		case membership.ShutdownHandOver:
 			m.awaitHandover(signals.handoverCtx, handover)
 		case membership.ShutdownAwaitWithdrawal:
-			signals.report.Store(m.concludeHandover(handover, observation))
+			signals.report.Store(m.concludeHandover(signals.handoverCtx, handover, observation.Announced))
 			close(signals.handoverEnded)
 			wakeup.Wait(signals.handoverCtx, withdrawTimer.C)
 			m.ownership.ReleaseAll(signals.releaseCtx)
@@ -255,6 +260,30 @@ func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
 	}
 }
 
+// observePeers returns what t and gossip say about the other nodes.
+func (m *member) observePeers(t *topology.Topology) membership.Peers {
+	return membership.ObservePeers(t, m.gossip.Members(), m.store.Voters(), m.record.ID)
+}
+
+// untilQuorumIsGone returns a child of ctx for the proposals of a stopping node. The last nodes of a cluster that stops
+// then do not wait for a leader. See membership.Peers.QuorumIsGone.
+func (m *member) untilQuorumIsGone(ctx context.Context) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		defer cancel()
+		for wakeup.Sleep(ctx, handoverPollInterval) {
+			if m.observePeers(m.topology()).QuorumIsGone {
+				return
+			}
+		}
+	})
+	return ctx, func() {
+		cancel()
+		watcher.Wait()
+	}
+}
+
 // announceStop commits an announcement that this node is about to stop, unless one exists already.
 // It retries while the node has a lease, and reports whether the cluster has the announcement.
 func (m *member) announceStop(ctx context.Context) bool {
@@ -265,15 +294,24 @@ func (m *member) announceStop(ctx context.Context) bool {
 	if record.RestartTTL != 0 {
 		return true
 	}
+	ctx, release := m.untilQuorumIsGone(ctx)
+	defer release()
 	for {
 		err := m.proposeAnnouncement(ctx)
 		if err == nil {
 			return true
 		}
 		if m.leases.Remaining() <= 0 || !wakeup.Sleep(ctx, membershipRetryInterval) {
-			m.logger.Warn("stopping without a handover: the cluster does not respond", "error", err)
+			m.logUncommitted("stopping without a handover: the cluster does not respond", err)
 			return false
 		}
+	}
+}
+
+// logUncommitted warns that a proposal of the stopping node has failed, unless it had no quorum to expect.
+func (m *member) logUncommitted(message string, err error) {
+	if !m.observePeers(m.topology()).QuorumIsGone {
+		m.logger.Warn(message, "error", err)
 	}
 }
 
@@ -295,11 +333,9 @@ func (m *member) proposeAnnouncement(ctx context.Context) error {
 func (m *member) awaitHandover(ctx context.Context, handover *membership.Handover) {
 	started := time.Now()
 	for {
-		t := m.topology()
-		action := handover.Next(membership.HandoverObservation{
-			Now: time.Since(started), Topology: t, HasLease: m.leases.Remaining() > 0,
-			NeedsHandover: membership.NeedsHandover(t, &m.record, m.store.Voters(), m.isLeader()),
-		})
+		observation := m.observeHandover()
+		observation.Now = time.Since(started)
+		action := handover.Next(observation)
 		if action == membership.HandoverRenew {
 			_ = m.proposeAnnouncement(ctx) // The announcement outlasts two failed renewals.
 		}
@@ -314,24 +350,57 @@ func (m *member) awaitHandover(ctx context.Context, handover *membership.Handove
 	}
 }
 
+// observeHandover returns the current state of the handover, without the time.
+func (m *member) observeHandover() membership.HandoverObservation {
+	t := m.topology()
+	return membership.HandoverObservation{
+		Topology:      t,
+		Peers:         m.observePeers(t),
+		Releases:      m.releases.snapshot(),
+		HasLease:      m.leases.Remaining() > 0,
+		NeedsHandover: membership.NeedsHandover(t, &m.record, m.store.Voters(), m.isLeader()),
+	}
+}
+
 // concludeHandover returns the report of a handover that has ended, and logs an incomplete one.
-func (m *member) concludeHandover(handover *membership.Handover, o membership.ShutdownObservation) *handoverReport {
-	announced := o.Announced
-	if !announced && !o.HasPeers {
+func (m *member) concludeHandover(ctx context.Context, handover *membership.Handover, announced bool) *handoverReport {
+	observation := m.observeHandover()
+	if !announced && len(observation.Peers.Running) == 0 {
 		return &handoverReport{} // No node remains that could have taken anything over.
 	}
-	t := m.topology() // Read it first. A partition is released before the topology shows its new primary.
 	report := &handoverReport{
-		announced: announced, unreleased: handover.Unreleased(t, m.releases.snapshot()), volatile: m.config.Volatile,
+		announced: announced, unreleased: handover.Unreleased(observation), volatile: m.config.Volatile,
 	}
 	// The last nodes of a cluster that stops have no quorum to announce it. They lose nothing if they have disks.
 	if announced || report.volatile {
-		report.uncopied = handover.Uncopied(t)
+		report.uncopied = handover.Uncopied(observation)
+	}
+	if len(report.uncopied) > 0 && observation.Peers.QuorumIsGone &&
+		m.awaitStoppingSuccessors(ctx, observation.Topology.Node(m.record.ID)) {
+		report.uncopied = nil // No node remains.
 	}
 	if err := report.err(); err != nil && announced {
 		m.logger.Warn("the handover was cut short", "error", err)
 	}
 	return report
+}
+
+// awaitStoppingSuccessors reports whether all nodes that could have taken over from this one begin to stop within
+// successorStopTimeout. Without a quorum they cannot announce that, so it asks them.
+func (m *member) awaitStoppingSuccessors(ctx context.Context, self *topology.Node) bool {
+	ctx, cancel := context.WithTimeout(ctx, successorStopTimeout)
+	defer cancel()
+	mayRemain := func(n *topology.Node) bool {
+		addr, _ := m.peers.resolveRaftAddr(n.UUID) // A registered node always has an address.
+		identity, err := m.client.Identity(ctx, addr)
+		return err != nil || !identity.Stopping
+	}
+	for slices.ContainsFunc(m.observePeers(m.topology()).Successors(self), mayRemain) {
+		if !wakeup.Sleep(ctx, proposeRetryInterval) {
+			return false
+		}
+	}
+	return true
 }
 
 // releaseLog holds the latest release of each primary role. It is safe for concurrent use.
@@ -365,6 +434,8 @@ func (l *releaseLog) snapshot() map[int]membership.Release {
 func (m *member) reportDown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reportDownTimeout)
 	defer cancel()
+	ctx, release := m.untilQuorumIsGone(ctx)
+	defer release()
 	if m.isLeader() {
 		m.transferLeadership(ctx)
 	}
@@ -372,6 +443,6 @@ func (m *member) reportDown(ctx context.Context) {
 		Node: m.record.ID, UUID: m.record.UUID, Incarnation: m.record.Incarnation, Reason: topology.DownStopped,
 	})
 	if err != nil {
-		m.logger.Warn("cannot report the shutdown to the leader: the cluster will treat it as a failure", "error", err)
+		m.logUncommitted("cannot report the shutdown to the leader: the cluster will treat it as a failure", err)
 	}
 }

@@ -30,11 +30,15 @@ const (
 	HandoverEnd
 )
 
-// HandoverObservation is the input of Handover.Next.
+// HandoverObservation is the input of the methods of Handover.
 type HandoverObservation struct {
 	// Now is the time since the node announced its stop.
 	Now      time.Duration
 	Topology *topology.Topology
+	Peers    Peers
+	// Releases has the latest Release of each partition, by index. Read it after Topology, because a node releases a
+	// partition before the topology shows the new primary.
+	Releases map[int]Release
 	// HasLease is true if a quorum has recently confirmed the node.
 	HasLease bool
 	// NeedsHandover is the result of the function NeedsHandover.
@@ -80,6 +84,8 @@ func (h *Handover) Next(o HandoverObservation) HandoverAction {
 	case pending == 0 && !o.NeedsHandover:
 		h.complete = true
 		return HandoverEnd
+	case o.Peers.QuorumIsGone && len(h.Unreleased(o)) == 0:
+		return HandoverEnd // No move can finish without a commit.
 	case o.Now-min(h.lastPartitionWork, h.lastLease) >= HandoverStallTimeout:
 		return HandoverEnd
 	case o.Now-h.lastAnnouncement >= announcementRenewalInterval:
@@ -122,8 +128,12 @@ func (h *Handover) countPendingCopies(t *topology.Topology) (pending int) {
 // They go offline with the node, and a volatile node loses their data.
 //
 // It returns nil after a complete handover. A node that begins to stop later has to hand over its own replicas.
-func (h *Handover) Uncopied(t *topology.Topology) []string {
-	if h.complete || !WasRegistered(t, h.self) || t.Node(h.self.ID).Storage() == topology.StorageNone {
+func (h *Handover) Uncopied(o HandoverObservation) []string {
+	t := o.Topology
+	if h.complete || !WasRegistered(t, h.self) {
+		return nil
+	}
+	if self := t.Node(h.self.ID); self.Storage() == topology.StorageNone || len(o.Peers.Successors(self)) == 0 {
 		return nil
 	}
 	var ids []string
@@ -137,22 +147,26 @@ func (h *Handover) Uncopied(t *topology.Topology) []string {
 
 // isPending reports whether the node is the primary of p, and the role is moving or could move.
 func (h *Handover) isPending(t *topology.Topology, p *topology.Partition) bool {
-	if p.Primary != h.self.ID {
-		return false
-	}
-	isRevoked := p.Move != nil && p.Move.Stage == topology.StageRevoke
-	return isRevoked || isTransferable(t, p)
+	return p.Primary == h.self.ID && (isRevoked(p) || isTransferable(t, p))
+}
+
+// isRevoked reports whether the primary of p has been told to release its role.
+func isRevoked(p *topology.Partition) bool {
+	return p.Move != nil && p.Move.Stage == topology.StageRevoke
 }
 
 // Unreleased returns the IDs of the partitions that have failed over, or are about to, although the node
-// has not released them. releases has the latest Release of each partition.
-func (h *Handover) Unreleased(t *topology.Topology, releases map[int]Release) []string {
+// has not released them. If the quorum is gone, no node can take a role over, as if none remained. A role then counts
+// only if the node has begun to release it.
+func (h *Handover) Unreleased(o HandoverObservation) []string {
+	t := o.Topology
 	var ids []string
 	for _, index := range slices.Sorted(maps.Keys(h.epochs)) {
-		p, release := t.Partitions[index], releases[index]
+		p, release := t.Partitions[index], o.Releases[index]
 		// The node may have released the role in a later epoch than the last one that Next has seen.
 		failedOver := p.Primary != h.self.ID && release.Epoch < h.epochs[index]
-		willFailOver := h.isPending(t, p) && (p.Move == nil || p.Move.Session != release.Session)
+		mustRelease := h.isPending(t, p) && (isRevoked(p) || !o.Peers.QuorumIsGone)
+		willFailOver := mustRelease && (p.Move == nil || p.Move.Session != release.Session)
 		if failedOver || willFailOver {
 			ids = append(ids, p.ID)
 		}

@@ -32,7 +32,7 @@ const (
 
 // ShutdownObservation is the input of Shutdown.Next.
 type ShutdownObservation struct {
-	// HasPeers is the result of HasActivePeers.
+	// HasPeers is true unless Peers.Running is empty.
 	HasPeers bool
 	// Announced is true if the ShutdownAnnounce action succeeded.
 	Announced bool
@@ -82,17 +82,6 @@ func (s *Shutdown) Next(o ShutdownObservation) ShutdownAction {
 	}
 	s.previous = next
 	return next
-}
-
-// HasActivePeers reports whether any node other than nodeID is active and has not left gossip. A node that stops
-// without a quorum cannot commit that, so only gossip shows that it is gone.
-func HasActivePeers(t *topology.Topology, gossiped []fsm.Member, nodeID string) bool {
-	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
-		hasLeft := func(m fsm.Member) bool {
-			return m.UUID == n.UUID && m.Incarnation >= n.Incarnation && m.State == fsm.MemberLeft
-		}
-		return n.ID != nodeID && n.State == topology.NodeActive && !slices.ContainsFunc(gossiped, hasLeft)
-	})
 }
 
 // NeedsHandover reports whether a stopping node still has something that another node could take

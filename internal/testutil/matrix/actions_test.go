@@ -50,8 +50,8 @@ func (w *world) kill(nodes ...int) {
 	}
 }
 
-// stop calls Shutdown on the nodes at the same time, which must succeed if they have a quorum. Even a volatile
-// feature must then lose nothing, unless no node remains.
+// stop calls Shutdown on the nodes at the same time, which must succeed. Even a volatile feature must lose nothing,
+// unless no node remains, or it has no quorum and Shutdown reports the loss.
 func (w *world) stop(nodes ...int) {
 	w.t.Helper()
 	hadQuorum := w.hasQuorum()
@@ -65,11 +65,13 @@ func (w *world) stop(nodes ...int) {
 	}
 	stops.Wait()
 	err := errors.Join(errs...)
-	if hadQuorum || !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
+	if hadQuorum || !w.feature.volatile || !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
 		w.must("Shutdown", err)
 	}
 	switch {
-	case w.feature.volatile && (err != nil || len(w.cluster.Running()) == 0):
+	case w.feature.volatile && len(w.cluster.Running()) == 0:
+		w.ledger.destroyAll()
+	case w.feature.volatile && err != nil:
 		w.giveUp(nodes...)
 	case w.feature.volatile:
 		for _, i := range nodes {

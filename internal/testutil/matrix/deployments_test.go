@@ -16,7 +16,7 @@ var deployments = []event{
 	{name: "scale-out", shortSize: 2, play: scaleOut},
 	{name: "most-stop-together", shortSize: 5, needs: []requirement{aMinority}, play: mostStopTogether},
 	{name: "all-stop-together", shortSize: 3, play: allStopTogether},
-	{name: "all-stop-in-turn", shortSize: 3, play: allStopInTurn},
+	{name: "all-stop-in-turn", shortSize: 5, play: allStopInTurn},
 	{name: "canary-declares-more", shortSize: 3, play: canary(largerRelease)},
 	{name: "canary-declares-less", shortSize: 2, play: canary(smallerRelease)},
 }

@@ -132,6 +132,16 @@ func (l *ledger) destroy(node int, kept map[string]bool, locate func(key string)
 	}
 }
 
+// destroyAll records that no node has any key. That does not excuse a write that a read has missed before.
+func (l *ledger) destroyAll() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, w := range l.writes {
+		clear(w.holders)
+		w.excused = w.excused || !w.missed
+	}
+}
+
 // verdict lists the sorted keys that reads have missed.
 type verdict struct {
 	// destroyed were lost although a node had them.

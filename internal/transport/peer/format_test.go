@@ -42,7 +42,7 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	golden.Constants(t, "testdata/v9-outcomes.golden", "../../control/fsm/outcome.go", "Outcome")
 	golden.JSON(t, "testdata/v9-identity.json", Identity{
 		NodeID: "node-1", UUID: "u-1", Incarnation: 7, GossipAddr: "10.0.0.1:10001",
-		Splits: true, MinLease: time.Second,
+		Splits: true, MinLease: time.Second, Stopping: true,
 	})
 	golden.JSON(t, "testdata/v9-crash.json", fsm.CrashReport{UUID: "u-1", Incarnation: 7, Witness: "u-2", Link: 3})
 	golden.JSON(t, "testdata/v9-result.json", fsm.Result{

@@ -21,6 +21,8 @@ type Identity struct {
 	Splits bool `json:"splits,omitempty"`
 	// MinLease is the base duration of the leases that the node grants while it is the leader.
 	MinLease time.Duration `json:"min_lease,omitempty"`
+	// Stopping reports whether the node has begun to stop. Without a quorum, the topology cannot show that.
+	Stopping bool `json:"stopping,omitempty"`
 }
 
 // ServingRequest names the partitions for Handler.WaitServing.
