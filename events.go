@@ -160,6 +160,10 @@ type Health struct {
 	// Unreached lists the active nodes that are slow or unreachable, so that primaries cannot
 	// replicate to them.
 	Unreached []topology.UnreachableNode
+	// Disconnected lists the sorted IDs of the active nodes to which this node has failed to connect for a
+	// second or more, for example because of a firewall between the two. Calls that it forwards to them fail,
+	// although other nodes may see no fault. Only ClusterKit.Health sets it; events do not.
+	Disconnected []string
 	// Impaired lists the active nodes that have reported an impairment, with the reasons.
 	Impaired []topology.ImpairedNode
 	// BelowMinInSync is the number of partitions that reject writes to tables, because they have fewer
@@ -181,6 +185,7 @@ func publicHealth(h hooks.Health) Health {
 		NoQuorum:        h.NoQuorum,
 		Waiting:         h.Waiting,
 		Unreached:       h.Unreached,
+		Disconnected:    h.Disconnected,
 		Impaired:        h.Impaired,
 		BelowMinInSync:  h.BelowMinInSync,
 		DataProblems:    h.DataProblems,

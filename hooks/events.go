@@ -100,6 +100,8 @@ type Health struct {
 	Waiting []topology.OfflineGroup
 	// Unreached lists the active nodes that are slow or unreachable, so that primaries cannot replicate to them.
 	Unreached []topology.UnreachableNode
+	// Disconnected lists the IDs of the active nodes to which this node cannot connect. Only ClusterKit.Health sets it.
+	Disconnected []string
 	// Impaired lists the active nodes that have reported an impairment.
 	Impaired []topology.ImpairedNode
 	// BelowMinInSync counts the partitions that have too few in-sync replicas to accept writes to tables.

@@ -52,6 +52,8 @@ type Node interface {
 	Ballot() *membership.Ballot
 	// Lease returns the state of the node's lease.
 	Lease() Lease
+	// Disconnected returns the sorted IDs of the active nodes to which the node cannot connect.
+	Disconnected() []string
 	// Certificates returns the time until each of the node's certificates expires, by file name.
 	Certificates() map[string]time.Duration
 	// CollectStores sends the metrics of the node's caches and tables.

@@ -67,6 +67,7 @@ func (f *fakeNode) Lease() Lease {
 }
 func (f *fakeNode) Certificates() map[string]time.Duration { return f.certs }
 func (f *fakeNode) Conflicts() []string                    { return nil }
+func (f *fakeNode) Disconnected() []string                 { return nil }
 func (f *fakeNode) CollectStores(chan<- prometheus.Metric) {}
 func (f *fakeNode) IsNodeRequest(*http.Request) bool       { return !f.callerIsNotNode }
 func (f *fakeNode) AcceptStream(c net.Conn)                { _ = c.Close() }

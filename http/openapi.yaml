@@ -692,7 +692,9 @@ paths:
   /health/detailed:
     get:
       summary: Uptime, members, partitions, data problems, consensus, hooks, checks and build
-      description: The field status is ok, refusing_writes, no_quorum or recovering. The field refusing_writes is a RefusingWrites.
+      description: >
+        The field status is ok, refusing_writes, no_quorum or recovering. The field refusing_writes is a RefusingWrites.
+        The field disconnected lists the IDs of the active nodes to which this node cannot connect.
       responses:
         "200": {description: Details, content: {application/json: {}}}
   /ready:

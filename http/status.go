@@ -162,7 +162,7 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, _ *http.Request) er
 		"streams":   h.feed.streams.open.Load(),
 		"rebalance": h.describeRebalance(t), "waiting": describeWaiting(t), "unreached": describeUnreachable(t),
 		"lease": h.node.Lease(), "impaired": orEmpty(t.ImpairedNodes()), "below_min_in_sync": t.BelowMinInSync(),
-		"data_problems": describeDataProblems(t),
+		"data_problems": describeDataProblems(t), "disconnected": orEmpty(h.node.Disconnected()),
 	}
 	if h.node.Failovers().IsRecovering() {
 		detail["status"] = "recovering"

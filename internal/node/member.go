@@ -53,6 +53,7 @@ type member struct {
 	rebalancer *rebalance.Loop
 
 	peers        *directory
+	reachability *reachability
 	committer    *committer
 	lifecycleLog *lifecycleLog
 

@@ -89,12 +89,23 @@ func (n *Node) Lease() ckhttp.Lease {
 // hasLease reports whether the node holds a lease, which means that a quorum has recently confirmed it.
 func (n *Node) hasLease() bool { return n.Lease().Valid }
 
+// Disconnected returns the sorted IDs of the active nodes to which this node cannot connect. It returns nil
+// without a lease, because the node then does not know which nodes are active.
+func (n *Node) Disconnected() []string {
+	if m := n.member.Load(); m != nil && n.hasLease() {
+		return m.reachability.disconnected(n.Topology())
+	}
+	return nil
+}
+
 // Health returns the cluster's health according to this node's topology. Without a lease that
 // topology may be stale, so the status is critical and the state of all partitions is unknown. After a loss of
-// quorum, the status is at best degraded until every primary has confirmed that it serves.
+// quorum, the status is at best degraded until every primary has confirmed that it serves, and likewise while this
+// node cannot connect to an active one.
 func (n *Node) Health() hooks.Health {
 	health := hooks.HealthOf(n.Topology())
-	if health.Status == hooks.Healthy && n.failovers.IsRecovering() {
+	health.Disconnected = n.Disconnected()
+	if health.Status == hooks.Healthy && (n.failovers.IsRecovering() || len(health.Disconnected) > 0) {
 		health.Status = hooks.Degraded
 	}
 	if !n.hasLease() {

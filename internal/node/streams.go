@@ -61,6 +61,21 @@ func (m *member) authenticateStream(conn net.Conn, nodeID string) error {
 	return m.port.RemoteCaller(conn).Authorize(nodeID)
 }
 
+// connect dials the cluster port of a node, and checks that the remote end may act as that node.
+func (m *member) connect(ctx context.Context, kind peer.Kind, target *topology.Node) (net.Conn, error) {
+	addr, _ := m.peers.resolveRaftAddr(target.UUID) // A registered node always has an address.
+	conn, err := m.port.Dial(ctx, kind, addr)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.authenticateStream(conn, target.ID); err != nil {
+		_ = conn.Close()
+		// Do not wrap err, which is a permanent error. The address from gossip may be stale, so a retry can succeed.
+		return nil, fmt.Errorf("at %s %v", addr, err)
+	}
+	return conn, nil
+}
+
 // dialStream opens a stream of the given kind on a node's cluster port, and performs the stream handshake.
 func (n *Node) dialStream(ctx context.Context, kind peer.Kind, nodeID, protocol string) (*streams.Stream, error) {
 	t := n.Topology()
@@ -72,18 +87,11 @@ func (n *Node) dialStream(ctx context.Context, kind peer.Kind, nodeID, protocol 
 	if target == nil {
 		return nil, fmt.Errorf("%w: there is no node %q: Snapshot lists the nodes", topology.ErrNotFound, nodeID)
 	}
-	addr, _ := m.peers.resolveRaftAddr(target.UUID) // A registered node always has an address.
 	ctx, cancel := context.WithTimeout(ctx, streams.HandshakeTimeout)
 	defer cancel()
-	conn, err := m.port.Dial(ctx, kind, addr)
+	conn, err := m.reachability.dial(ctx, kind, target)
 	if err != nil {
 		return nil, fmt.Errorf("clusterkit: stream of %q to %s: %w", protocol, nodeID, err)
-	}
-	if err := m.authenticateStream(conn, nodeID); err != nil {
-		_ = conn.Close()
-		// Do not wrap err, which is a permanent error. The address from gossip may be stale,
-		// so a retry can succeed.
-		return nil, fmt.Errorf("clusterkit: stream of %q to %s: at %s %v", protocol, nodeID, addr, err)
 	}
 	stream, err := streams.Open(ctx, conn, protocol, m.record.ID, nodeID)
 	if err != nil {
@@ -110,19 +118,14 @@ func (n *Node) DialTunnel(ctx context.Context, header tunnel.Header) (net.Conn, 
 	if m == nil || target == nil {
 		return nil, fmt.Errorf("%s does not know that node", n.config.NodeID)
 	}
-	addr, _ := m.peers.resolveRaftAddr(target.UUID) // A registered node always has an address.
 	ctx, cancel := context.WithTimeout(ctx, tunnel.HandshakeTimeout)
 	defer cancel()
-	conn, err := m.port.Dial(ctx, peer.Tunnel, addr)
+	conn, err := m.reachability.dial(ctx, peer.Tunnel, target)
 	if err != nil {
 		return nil, err
 	}
-	if err := m.port.RemoteCaller(conn).Authorize(target.ID); err != nil {
-		_ = conn.Close()
-		return nil, fmt.Errorf("at %s %w", addr, err)
-	}
 	if err := tunnel.Open(ctx, conn, header); err != nil {
-		return nil, fmt.Errorf("tunnel to %s: %w", addr, err)
+		return nil, fmt.Errorf("tunnel to %s: %w", conn.RemoteAddr(), err)
 	}
 	return conn, nil
 }

@@ -17,7 +17,7 @@ var failures = []event{
 	{name: "hang-leader", shortSize: 3, play: hung(theLeader)},
 	{name: "hang-two-of-five", shortSize: 5, needs: []requirement{fiveNodes}, play: hung(twoReplicas)},
 	{name: "hang-zone", shortSize: 3, needs: []requirement{threeZones}, play: inZones(hung(aZone))},
-	{name: "cut-between-followers", shortSize: 3, needs: []requirement{twoFollowers}, play: cutBetweenFollowers},
+	{name: "cut-between-followers", shortSize: 5, needs: []requirement{twoFollowers}, play: cutBetweenFollowers},
 	{name: "lost-quorum", shortSize: 3, play: lostQuorum},
 	{name: "power-failure", shortSize: 3, play: powerFailure},
 	{name: "forgetful-disk", shortSize: 3, needs: []requirement{dataOnDisk}, play: forgetfulDisk},
@@ -92,11 +92,8 @@ func inZones(play func(*world)) func(*world) {
 }
 
 // cutBetweenFollowers separates two nodes that both still reach the leader, so that neither is marked as down.
-//
-// Here the cluster breaks one rule, as the limits in README.md say: health shows the cut only if a replica misses a
-// write because of it. That is certain only while every node has every partition.
+// On five nodes they may share no partition, so that no replica misses a write, and only the caller sees the cut.
 func cutBetweenFollowers(w *world) {
-	w.load.healthIsBlind.Store(w.size > defaultReplicationFactor)
 	followers := w.followers()
 	w.begin("cut the link between %v", followers[:2])
 	w.cut(followers[0], followers[1])

@@ -29,8 +29,6 @@ type load struct {
 	calls sync.WaitGroup
 	// interval is the time between two background calls.
 	interval atomic.Int64
-	// healthIsBlind turns off the check of the nodes' health. See cutBetweenFollowers.
-	healthIsBlind atomic.Bool
 	// lastKey numbers the keys, and lastTurn the choices of a node.
 	lastKey, lastTurn atomic.Int64
 
@@ -54,7 +52,6 @@ type entry struct {
 // start begins the background calls. The result ends them, and waits for all calls.
 func (l *load) start() (stop func()) {
 	l.interval.Store(int64(usualInterval))
-	l.healthIsBlind.Store(false)
 	l.mu.Lock()
 	l.failures = nil
 	l.mu.Unlock()
@@ -129,7 +126,7 @@ func (l *load) call(e entry, key string) error {
 		return err
 	}
 	failure := fmt.Sprintf("at %v, the call of %s through %s failed: %v", l.world.now(), key, nodeID(e.number), err)
-	if wasHealthy.Load() && isHealthy() && !l.healthIsBlind.Load() {
+	if wasHealthy.Load() && isHealthy() {
 		l.world.t.Errorf("the node reports a healthy cluster, but %s", failure)
 	}
 	l.mu.Lock()
