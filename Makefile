@@ -25,17 +25,17 @@ export CGO_ENABLED := 0
 # Most tests write files but never lose power, so they use shared memory if it has 4 GB free.
 RAM_DIR = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
 	df -Pk /dev/shm | awk 'NR == 2 && $$4 > 4000000 { print $$6 }')
-unit race race-short sim matrix: export TMPDIR := $(or $(RAM_DIR),$(TMPDIR),/tmp)
+unit race race-short sim matrix mutations: export TMPDIR := $(or $(RAM_DIR),$(TMPDIR),/tmp)
 
 # Fewer garbage collections make the simulator about a quarter faster.
-vet unit sim matrix: export GOGC ?= 400
+vet unit sim matrix mutations: export GOGC ?= 400
 
 # The tests of replica take longest. In reverse order they start early instead of running alone at the end.
 PACKAGES = $(GO) list ./... | sort -r
 # except removes directories of the root module from a list of packages.
 except = grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(1))"
 
-.PHONY: help demo test test-long lint sim matrix fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
+.PHONY: help demo test test-long lint sim matrix mutations fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
 	compose-up compose-down clean vet unit race test-portable test-peers cross test-wine image bin/bench bin/server-side \
 	bin/peers/bench api api-record check race-short
 
@@ -65,7 +65,7 @@ unit:
 # Several of these suites measure time, CPU or memory, so they run one at a time. A failure does not stop the others.
 test-long: ## run the long suites, and those that need an idle machine; faults and attack need root
 	@$(MAKE) --no-print-directory -j1 --keep-going SCREENSHOT=bin/dashboard.png \
-		race test-portable test-peers cross release-check sim matrix faults upgrade monitoring attack page
+		race test-portable test-peers cross release-check sim matrix mutations faults upgrade monitoring attack page
 
 # With cgo, pebble includes zstd. No test uses it, and optimizing it takes almost a minute.
 race race-short: export CGO_ENABLED := 1
@@ -144,6 +144,9 @@ ifneq ($(SEED),)
 else
 	@$(GO) test -count=1 -timeout 30m ./$(MATRIX) -args -sequences $(SEQUENCES)
 endif
+
+mutations: ## revert known fixes one at a time, and check that the lifecycle matrix finds each defect
+	@$(GO) test -count=1 -timeout 30m -v -run TestMutations ./$(MATRIX) -args -mutate
 
 fuzz: ## run every fuzz target for 30 s (FUZZTIME=duration, FUZZ=regexp)
 	@failed=; for module in . examples; do \

@@ -133,7 +133,7 @@ func canary(r release) func(*world) {
 		w.deploy(node, r)
 		w.settle()
 		w.expectService()
-		if r == smallerRelease && !w.feature.hasTables {
+		if r == smallerRelease && w.feature.hasHooks {
 			w.expectRefusedSplit()
 		}
 		w.deploy(node, usualRelease)

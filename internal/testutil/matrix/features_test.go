@@ -12,8 +12,9 @@ import (
 // features are the rows of the matrix.
 var features = []feature{
 	{name: "tables", dataDir: "replica", hasTables: true, declare: declareTables, check: verifyTables},
-	{name: "durable-hooks", dataDir: recordsDir, declare: declareDurableStore, check: compareStores},
-	{name: "volatile-hooks", volatile: true, declare: declareVolatileStore, check: compareStores},
+	{name: "durable-hooks", dataDir: recordsDir, hasHooks: true, declare: declareDurableStore, check: compareStores},
+	{name: "volatile-hooks", volatile: true, hasHooks: true, declare: declareVolatileStore, check: compareStores},
+	{name: "stateless", declare: declareStateless, check: expectNoLoss},
 }
 
 // feature is a program that uses one feature of the library.
@@ -25,6 +26,8 @@ type feature struct {
 	dataDir string
 	// hasTables means that declare returns a *tablesApp, which the events for tables need.
 	hasTables bool
+	// hasHooks means that hooks keep the feature's data, and that the smaller release omits OnSplit.
+	hasHooks bool
 	// declare sets up a node before each of its starts.
 	declare func(process) app
 	// check tests the feature's own rules after each event, when the cluster has settled and no call is in flight.

@@ -139,7 +139,7 @@ func removeLastInSync(w *world) {
 }
 
 // loseOnlyReplica destroys the only replica of some partitions. They must stay offline until the operator accepts
-// the loss, unless the feature is volatile. The other partitions must lose nothing.
+// the loss, unless the feature keeps no data on disk. The other partitions must lose nothing.
 func loseOnlyReplica(w *world) {
 	w.setReplicationFactor(1)
 	lost := w.replicasOfAPartition()[0]
@@ -147,7 +147,7 @@ func loseOnlyReplica(w *world) {
 	w.wipe(lost)
 	w.awaitDown(lost)
 	w.pass(callLimit)
-	if !w.feature.volatile {
+	if w.feature.dataDir != "" {
 		waiting := w.cluster.Node(w.anyNode()).Health().Waiting
 		if len(waiting) == 0 {
 			w.fatalf("no partition waits for the disk of %s", nodeID(lost))

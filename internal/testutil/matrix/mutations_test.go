@@ -1,0 +1,150 @@
+package matrix
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+var mutateFlag = flag.Bool("mutate", false, "check that the matrix finds each defect in mutations")
+
+// mutation puts a defect back into the library.
+type mutation struct {
+	defect string
+	edits  []edit
+	// cell must then fail, with an output that matches the regular expression symptom.
+	cell, symptom string
+}
+
+// edit replaces the only occurrence of correct in a file of the module.
+type edit struct{ file, correct, defective string }
+
+const lostWrites = `acknowledged writes are lost although a node had them`
+
+var mutations = []mutation{
+	{
+		defect: "a node that is down loses its replicas without a replacement",
+		edits: []edit{
+			{"topology/spare.go", "if r == nil || (absence", "if r == nil || !t.Active(nodeID) || (absence"},
+			{"internal/control/fsm/former.go", "if n.State == topology.NodeDown &&", "if false &&"},
+		},
+		cell: "tables/two-machines/2-nodes", symptom: lostWrites,
+	},
+	{
+		defect: "an election ignores the positions",
+		edits: []edit{{
+			"internal/control/fsm/election.go",
+			"d.resume(p, d.newestReplica(p))",
+			"for i := range p.Replicas { clearPositions(&p.Replicas[i]) }; d.resume(p, d.newestReplica(p))",
+		}},
+		cell: "tables/remove-last-in-sync/3-nodes", symptom: lostWrites,
+	},
+	{
+		defect: "an election trusts an in-sync replica with an older disk",
+		edits:  []edit{{"topology/election.go", "(shouldHaveAllWrites && !p.isOutdated(&r))", "shouldHaveAllWrites"}},
+		cell:   "durable-hooks/older-than-learner/3-nodes", symptom: lostWrites,
+	},
+	{
+		defect: "nothing names a disk that has lost acknowledged entries",
+		edits:  []edit{{"internal/control/fsm/election.go", "d.mutableNode(n).Rollbacks++", ""}},
+		cell:   "tables/forgetful-disk/3-nodes", symptom: "no warning says",
+	},
+	{
+		defect: "nodes that stop together take the last copy with them",
+		edits: []edit{{
+			"internal/control/fsm/stopping.go", "return n != stopping && AcceptsReplicas(n) &&", "return false &&",
+		}},
+		cell: "volatile-hooks/blue-green/3-nodes", symptom: lostWrites,
+	},
+	{
+		defect: "the last nodes of a cluster fail to hand over to one that has no quorum",
+		edits:  []edit{{"internal/control/membership/peers.go", "= goneVoters > 0 &&", "= false &&"}},
+		cell:   "tables/all-stop-in-turn/5-nodes", symptom: "the shutdown was cut short",
+	},
+	{
+		defect: "a program without data waits for its disks",
+		edits:  []edit{{"topology/storage.go", "case n.Program == ProgramStateless:", "case false:"}},
+		cell:   "stateless/accept-loss/3-nodes", symptom: "until all partitions accept calls",
+	},
+	{
+		defect: "a partition that refuses writes waits for HealAfter",
+		edits:  []edit{{"rebalance/outage.go", "if in.Settings.HealAfter < 0 ||", "if true ||"}},
+		cell:   "tables/kill-two-of-five/5-nodes", symptom: "until all partitions accept calls",
+	},
+	{
+		defect: "an evicted follower becomes a learner",
+		edits: []edit{{
+			"replica/internal/engine/insync.go",
+			"if m.follower.InSync && m.follower.State == replog.NeedsSnapshot {", "if true {",
+		}},
+		cell: "tables/distant-node/3-nodes", symptom: "FAILED: (split|drain|the verification)",
+	},
+	{
+		defect: "the restore of one table ends the locks in another",
+		// The original cause was a shift of the partitions' clocks, and no code for that is left.
+		edits: []edit{{
+			"internal/control/fsm/restore_tables.go", "d.next.PublishedRestore = c.ID",
+			`d.next.PublishedRestore = c.ID; d.recordDrop(topology.DroppedTable{Name: "locks", Index: d.index})`,
+		}},
+		cell: "tables/restore/3-nodes", symptom: "a second caller of a held lock",
+	},
+	{
+		defect: "a loss of quorum is not reported as an outage",
+		edits:  []edit{{"internal/control/failover/quorum.go", "if q.expiresAt.IsZero() || q.isLapsed() {", "if true {"}},
+		cell:   "tables/lost-quorum/3-nodes", symptom: "reports the outage",
+	},
+	{
+		defect: "health ignores a node that cannot be dialed",
+		edits:  []edit{{"internal/node/status.go", "len(health.Disconnected) > 0", "false"}},
+		cell:   "tables/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",
+	},
+}
+
+// TestMutations shows that the checks of the matrix can fail. For each defect, it compiles the library with a fix
+// reverted, and expects a cell to find that. Without -mutate it checks only that the edits still apply.
+func TestMutations(t *testing.T) {
+	// A cell chooses its victims from the placement and the Raft leader, which differ between runs.
+	const runs = "-count=5"
+	for _, m := range mutations {
+		t.Run(m.defect, func(t *testing.T) {
+			overlay := writeOverlay(t, m.edits)
+			if !*mutateFlag {
+				return
+			}
+			output, err := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast",
+				runs, "-run", "^TestMatrix$/^"+m.cell+"$", ".").CombinedOutput()
+			line := regexp.MustCompile(`.*` + m.symptom + `.*`).Find(output)
+			if err == nil || line == nil {
+				t.Fatalf("%s has not failed with %q:\n%s", m.cell, m.symptom, output)
+			}
+			t.Logf("%s: %s", m.cell, strings.TrimSpace(string(line)))
+		})
+	}
+}
+
+// writeOverlay writes edited copies of the files, and returns the path for the flag -overlay of the go command.
+func writeOverlay(t *testing.T, edits []edit) string {
+	t.Helper()
+	replacements := make(map[string]string)
+	for _, e := range edits {
+		path, err := filepath.Abs(filepath.Join("..", "..", "..", e.file))
+		panicOn(err)
+		source, err := os.ReadFile(path)
+		if count := strings.Count(string(source), e.correct); count != 1 {
+			t.Fatalf("%s has %q %d times (%v): adapt the mutation to the code", e.file, e.correct, count, err)
+		}
+		replacements[path] = filepath.Join(t.TempDir(), filepath.Base(path))
+		edited := strings.Replace(string(source), e.correct, e.defective, 1)
+		panicOn(os.WriteFile(replacements[path], []byte(edited), 0o600))
+	}
+	overlay := filepath.Join(t.TempDir(), "overlay.json")
+	encoded, err := json.Marshal(map[string]any{"Replace": replacements})
+	panicOn(err)
+	panicOn(os.WriteFile(overlay, encoded, 0o600))
+	return overlay
+}
