@@ -31,8 +31,15 @@ func TestHealth_NamesAnActiveNodeThatCannotBeDialed(t *testing.T) {
 			}
 		}
 		dialBriefly()
-		time.Sleep(time.Second)
-		wantHealth("after a rejected protocol", clusterkit.Healthy)
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := c.Node(1).DialStream(canceled, nodeID(2), "unknown"); err == nil {
+			t.Fatal("a canceled dial has succeeded")
+		}
+		for range 30 {
+			time.Sleep(100 * time.Millisecond)
+			wantHealth("after a rejected and a canceled dial", clusterkit.Healthy)
+		}
 
 		c.Cut(1, 2)
 		dialBriefly()

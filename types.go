@@ -107,6 +107,7 @@ const (
 //   - Replicas []Replica: all replicas including the primary, sorted by node ID.
 //   - Move *Move: the move in progress, or nil.
 //   - Lost bool: all in-sync replicas are gone, and an operator has allowed a restart without them.
+//   - Recovered bool: the partition has not resumed since a disaster recovery.
 //   - Losses uint64: how often the partition has resumed with possible data loss.
 //   - DiscardEpoch uint64: the epoch in which an operator last accepted the loss of damaged keys, or 0.
 //   - Absentees []topology.Absentee: the replicas that have missed an election, and must report their positions.

@@ -36,10 +36,11 @@ func (p Position) String() string {
 }
 
 // MayBeComplete reports whether the replica may hold all writes up to its position. That is true of an in-sync replica
-// and of one that has only fallen behind. It is false of one that is known to be empty or half copied.
+// and of one that has only fallen behind. It is false of one that is known to be empty or half copied. A rebuilt table
+// store counts as empty until it reports a position, which it has only after it has installed a whole copy.
 func (r *Replica) MayBeComplete() bool {
-	isEmpty := r.Position == Position{Known: true}
-	return r.State == ReplicaInSync || (!r.Partial && !r.Rebuilding && !isEmpty)
+	isEmpty := r.Position == Position{Known: true} || (r.Rebuilding && !r.Position.Known)
+	return r.State == ReplicaInSync || (!r.Partial && !isEmpty)
 }
 
 // Election is the evidence that an offline partition has collected to choose its next primary.

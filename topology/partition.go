@@ -178,9 +178,12 @@ type Partition struct {
 	// Lost reports whether the partition has lost every in-sync replica, and either they were volatile or an operator
 	// has accepted the loss. It then resumes from the newest remaining replica, or empty if there is none.
 	Lost bool `json:",omitempty"`
-	// Losses counts possible data losses: the times that a partition with data resumed without an in-sync replica,
-	// that a replica returned with committed writes that the partition lacks, or that an operator accepted the loss of
-	// damaged keys.
+	// Recovered reports whether a disaster recovery has taken the partition offline, and it has not resumed since.
+	// The lost nodes may have moved its replicas or written without them, so Losses increases when it resumes.
+	Recovered bool `json:",omitempty"`
+	// Losses counts possible data losses: the times that a partition with data resumed without an in-sync replica or
+	// after a disaster recovery, that a replica returned with committed writes that the partition lacks, or that an
+	// operator accepted the loss of damaged keys.
 	Losses uint64 `json:",omitempty"`
 	// Absentees lists the replicas that have missed an election, oldest first. It has at most 16 elements.
 	Absentees []Absentee `json:",omitempty"`

@@ -47,7 +47,7 @@ Procedure:
 
  5. Start the other survivors one at a time. Wait until "clusterkit status" shows each one as active. They rejoin and become voters automatically. A node that lost its data directory joins as a new node, with JoinAddr.
 
-Recover only one node this way. Two separately recovered nodes form two clusters (split brain). To keep two voters from the start, stop all survivors and run the command on both with the same list, for example:
+Recover only one node this way. Two separately recovered nodes form two clusters (split brain). If two nodes survive, keep both, so that each partition resumes from the newer replica. Stop all survivors and run the command on both with the same list, for example:
 
     clusterkit recover --data-dir DIR --keep node-3=10.0.0.3:9001 --keep node-5=10.0.0.5:9001 --yes
 
@@ -102,9 +102,12 @@ func printRecoveryPlan(out io.Writer, state raftstore.StoredState, plan raftstor
 	safePrintf(out, "\nConsequences:\n")
 	safePrintf(out, "- Changes committed after term %d, index %d are lost, because this node never received them.\n",
 		state.LastTerm, state.LastIndex)
-	safePrintf(out, "  If replicas moved or fell behind in those changes, their partitions can lose any of their data,\n")
-	safePrintf(out, "  and OnDataLoss does not report it. Copy the data directory of every node before it rejoins.\n")
+	safePrintf(out, "  If replicas moved or fell behind in those changes, their partitions can lose any of their data.\n")
+	safePrintf(out, "  Each partition therefore reports a possible loss when it resumes.\n")
+	safePrintf(out, "  Copy the data directory of every node before it rejoins.\n")
 	safePrintf(out, "  If a survivor has a higher term, or the same term and a higher index, recover it instead.\n")
+	safePrintf(out, "- Only the kept nodes compare their replicas. A node that rejoins later copies theirs, even if its\n")
+	safePrintf(out, "  own are newer. If two nodes survive, name both with --keep.\n")
 	safePrintf(out, "- The cluster version is %d. If the lost nodes had raised it, run \"clusterkit upgrade\" again\n",
 		state.Topology.ClusterVersion)
 	safePrintf(out, "  before they rejoin, and do not roll back.\n")

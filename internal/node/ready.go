@@ -25,7 +25,7 @@ type readiness struct {
 // Ready returns the checks behind GET /ready. The node can serve requests if all of them pass.
 func (n *Node) Ready() []ckhttp.Check {
 	if n.readiness.isolated.Load() {
-		detail := "no other node in InitialMembers can be reached: they may be waiting until this node is ready"
+		detail := "too few nodes in InitialMembers can be reached: they may be waiting until this node is ready"
 		if m := n.member.Load(); m != nil {
 			if wait := m.peers.quorumWait(); wait.needed > 0 {
 				detail += "; " + wait.String()
@@ -214,7 +214,7 @@ func (n *Node) pollReadiness(ctx context.Context) error {
 }
 
 const (
-	// isolationTimeout is how long a starting node must see no peer to count as isolated.
+	// isolationTimeout is how long a starting node must see too few peers for a quorum to count as isolated.
 	// It finds reachable peers sooner than that.
 	isolationTimeout = 2 * time.Second
 	// isolationPollInterval is how often a starting node checks for peers.
@@ -223,24 +223,25 @@ const (
 
 // watchIsolation tracks whether a node in InitialMembers is isolated, until it first becomes a member.
 //
-// An isolated node reports itself as ready. An orchestrator may start the next node, or publish a
-// node's DNS name, only after that node is ready. Without this exception, the nodes would deadlock.
+// A node is isolated if it sees too few peers for a quorum. It then reports itself as ready. An orchestrator may
+// start the next node, or publish a node's DNS name, only after that node is ready. Without this exception, the nodes
+// would deadlock.
 func (n *Node) watchIsolation(ctx context.Context) error {
 	isolated := &n.readiness.isolated
 	defer isolated.Store(false)
-	lastSawPeer := time.Now()
+	lastSawQuorum := time.Now()
 	for wakeup.Sleep(ctx, isolationPollInterval) {
 		if m := n.member.Load(); m != nil {
 			if leader, _ := m.store.Leader(); leader != "" && m.isRegistered(n.Topology()) {
 				return nil
 			}
-			// An isolated node keeps that status when it sees a peer. Its DNS name must stay
+			// An isolated node keeps that status when it sees a quorum. Its DNS name must stay
 			// published until the cluster has formed.
-			if m.peers.nextLivePeer() != "" && !isolated.Load() {
-				lastSawPeer = time.Now()
+			if m.peers.nextLivePeer() != "" && m.peers.quorumWait().needed == 0 && !isolated.Load() {
+				lastSawQuorum = time.Now()
 			}
 		}
-		isolated.Store(time.Since(lastSawPeer) >= isolationTimeout)
+		isolated.Store(time.Since(lastSawQuorum) >= isolationTimeout)
 	}
 	return nil
 }

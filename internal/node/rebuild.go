@@ -83,6 +83,7 @@ func (n *Node) awaitRebuildApproval(ctx context.Context) error {
 	return fmt.Errorf("%w; it may hold the last copy of some keys, so the node keeps it (%v): "+
 		"restore the files or start the nodes with the other replicas, and start this node again; "+
 		`to accept the loss instead, run "clusterkit remove %s --force" and start this node again; `+
+		`if that command finds no leader without this node, first run "clusterkit recover" on an intact one; `+
 		"if no node can start, move each DataDir away, start with an empty DataDir and restore a backup",
 		n.rebuild.damage, obstacle, n.config.NodeID)
 }

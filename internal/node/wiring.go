@@ -158,7 +158,7 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 	m.peers = &directory{self: m.record.UUID, port: port, topology: m.topology, lifetime: n.ctx}
 	m.reachability = &reachability{
 		logger: m.logger, topology: m.topology, hasLease: n.hasLease, connect: m.connect,
-		dialingSince: make(map[topology.Incarnation]time.Time),
+		failed: make(chan struct{}, 1), dialingSince: make(map[topology.Incarnation]time.Time),
 	}
 	return m
 }

@@ -122,7 +122,7 @@ func hasOnlyCopy(t *topology.Topology, p *topology.Partition, down *topology.Rep
 
 // mayWin reports whether a replica can be promoted without an operator who names it.
 func mayWin(r *topology.Replica, n *topology.Node) bool {
-	return n.State == topology.NodeActive && !r.Rebuilding
+	return n.State == topology.NodeActive && (!r.Rebuilding || r.MayBeComplete())
 }
 
 // bestReplica returns the best primary among the running replicas that match, or nil.
@@ -209,6 +209,7 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 
 	d.restartCopies(p, func(r topology.Replica) bool { return r.Node != winner.Node && r.TakesWrites() })
 	if winner.State != topology.ReplicaInSync {
+		d.endRebuild(winner)
 		*winner = topology.Replica{
 			Node: winner.Node, State: topology.ReplicaInSync, Session: d.index, Damaged: winner.Damaged,
 		}

@@ -14,6 +14,7 @@ func (d *draft) primaryCounts() map[string]int {
 // setPrimary makes the node the primary of p in a new epoch.
 func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	d.clearPrimary(p)
+	d.endRecovery(p)
 	p.Epoch = max(p.Epoch+1, d.next.Offsets.Epoch)
 	p.Primary = nodeID
 	p.PrimaryIncarnation = d.next.Node(nodeID).Incarnation

@@ -122,3 +122,26 @@ func checkRebuilds(before *topology.Topology, prev, next *topology.Partition, c 
 	}
 	return nil
 }
+
+// Node c has copied the partition again, but its primary fails before it can record that.
+func TestRebuildTables_CopiedReplicaWinsIfItIsTheNewest(t *testing.T) {
+	for position, want := range map[string]string{"60": "c", "0": "b"} {
+		const program = " positions stores=replica"
+		s := &script{t: t, topo: &topology.Topology{}}
+		for _, line := range []string{
+			"bootstrap", "register a b c" + program, "place 0 a b c", "ack 0 b copied", "ack 0 c copied", "fail b", "fail c",
+		} {
+			s.run(line)
+		}
+		s.requestRebuild(map[string]uint64{"a": 1})
+		for _, line := range []string{
+			"register c inc=2" + program, "fail a", "register b inc=2" + program, "position b 10", "position c " + position,
+			"remove a force",
+		} {
+			s.run(line)
+		}
+		if got := s.topo.Partitions[0].Primary; got != want {
+			t.Errorf("with c at %s, want %s as the primary:\n%s", position, want, formatTopology(s.topo))
+		}
+	}
+}

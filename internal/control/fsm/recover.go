@@ -18,6 +18,9 @@ const RecoveryGap = 1 << 32
 // writes, so in-sync replicas stay in-sync. Each surviving node registers when it starts. The epoch of every placed
 // partition increases by RecoveryGap, so the recovered cluster never reuses a fencing token that the lost majority
 // issued.
+//
+// No survivor can prove that it has every write, so each partition with data reports a possible loss. It does so when
+// it resumes, because no node runs now that could call OnDataLoss.
 func Recover(t *topology.Topology, index uint64, timestamp int64, survivors []string) *topology.Topology {
 	d := newDraft(t, index, timestamp)
 	var failures []FailNode
@@ -35,9 +38,20 @@ func Recover(t *topology.Topology, index uint64, timestamp int64, survivors []st
 	}
 	for i, p := range d.next.Partitions {
 		if p.Epoch > 0 {
-			d.mutablePartition(i).Epoch += RecoveryGap
+			p = d.mutablePartition(i)
+			p.Epoch += RecoveryGap
+			p.Recovered = !d.next.IsStateless(p)
 		}
 	}
 	d.next.Version = index
 	return d.finish()
+}
+
+// endRecovery records the possible loss of a partition that gets its first primary after a disaster recovery, unless
+// this entry has recorded one already. Its absentees still report, which may name a disk.
+func (d *draft) endRecovery(p *topology.Partition) {
+	if p.Recovered {
+		p.Recovered = false
+		p.Losses = max(p.Losses, d.base.Partitions[p.Index].Losses+1)
+	}
 }

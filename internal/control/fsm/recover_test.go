@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"testing"
 
@@ -53,6 +54,32 @@ func TestRecover_ElectsTheOnlySurvivor(t *testing.T) {
 
 		if elected := s.topo.Partitions[0].Primary == "a"; elected != (len(survivors) == 1) {
 			t.Errorf("with the survivors %v:\n%s", survivors, formatTopology(s.topo))
+		}
+	}
+}
+
+// The lost majority may have committed anything, so no survivor can prove that it has every write.
+func TestRecover_RecordsAPossibleLossWhenAPartitionResumes(t *testing.T) {
+	t.Parallel()
+	for _, program := range []string{"positions stores=replica", ""} {
+		s := &script{t: t, topo: &topology.Topology{}}
+		for _, line := range []string{"bootstrap", "register a b " + program, "place 0 a b", "ack 0 b copied"} {
+			s.run(line)
+		}
+		s.index += RecoveryGap
+		s.topo = Recover(s.topo, s.index, 1, []string{"u-a"})
+		if losses := s.topo.Partitions[0].Losses; losses != 0 {
+			t.Fatalf("%d losses are recorded before a node runs that could call OnDataLoss", losses)
+		}
+
+		for incarnation := 2; incarnation <= 3; incarnation++ { // The second election records nothing.
+			s.run(fmt.Sprintf("register a inc=%d %s", incarnation, program))
+			s.run("position a 5")
+			s.run("promote 0")
+			if p := s.topo.Partitions[0]; p.Primary != "a" || p.Losses != 1 {
+				t.Errorf("with the program %q, want a as the primary and 1 loss:\n%s", program, formatTopology(s.topo))
+			}
+			s.run("fail a")
 		}
 	}
 }
