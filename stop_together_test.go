@@ -341,3 +341,53 @@ func TestStateless_GetsNoReplicaOfAStore(t *testing.T) {
 		})
 	}
 }
+
+// No commit records the crashes that cost the quorum, so the topology still lists those nodes and their replicas.
+func TestShutdown_KnowsWhichNodesHaveCrashed(t *testing.T) {
+	for name, test := range map[string]struct {
+		volatile bool
+		stopping []int  // after the nodes 0, 1 and 2 have crashed
+		want     string // part of the error
+	}{
+		"durable, all stop":     {false, []int{3, 4}, ""},
+		"volatile, all stop":    {true, []int{3, 4}, ""},
+		"volatile, one remains": {true, []int{3}, "lose their data"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newOwnerCluster(t, 5, slowCopies(new(atomic.Int64)), withStorage(test.volatile, 3))
+				time.Sleep(15 * time.Second) // All nodes get their votes.
+				c.Kill(0, 1, 2)
+				time.Sleep(time.Minute)
+
+				began := time.Now()
+				errs := make([]error, len(test.stopping))
+				var stops sync.WaitGroup
+				for n, i := range test.stopping {
+					stops.Go(func() { errs[n] = c.Node(i).Shutdown(t.Context()) })
+				}
+				stops.Wait()
+
+				err, took := errors.Join(errs...), time.Since(began)
+				isRight := (err == nil) == (test.want == "") && strings.Contains(fmt.Sprint(err), test.want)
+				if !isRight || took > 2*time.Second {
+					t.Errorf("got %v after %v, want the error %q within 2 s", err, took, test.want)
+				}
+			})
+		})
+	}
+}
+
+func TestStateless_NewNodeIsReadyWithoutASecondReplica(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 4, declareRoute, withStorage(false, 2))
+		time.Sleep(61 * time.Second)
+		c.Kill(3)
+		c.Restart(4)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // Healing begins only after a minute.
+		defer cancel()
+		if err := c.Node(4).WaitReady(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -16,6 +16,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -182,6 +184,55 @@ func TestRestore_NeverLosesAConcurrentWrite(t *testing.T) {
 		}
 		if refused == 0 {
 			l.T.Error("no write has come before the seal")
+		}
+	})
+}
+
+// A restored table can be read only after each partition has committed an entry.
+func TestRestore_IsNotPublishedWhilePartitionsRefuseWrites(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		backup, numbers := l.backUpAndEmpty()
+		publish := l.load(backup, true, "numbers")
+		admin := l.kit(2).Admin()
+		must(l.T, admin.Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 3}))
+		must(l.T, l.kit(3).Stop())
+
+		wantError(l.T, publish(), clusterkit.ErrUnavailable)
+		l.wantNumbers(l.on(1), map[string]int{})
+
+		must(l.T, admin.Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 2}), publish())
+		l.wantNumbers(l.on(1), numbers)
+	})
+}
+
+func TestRestore_SealsManyTablesBriefly(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) (tables []*Table[int]) {
+			for i := range 60 {
+				tables = append(tables, New[int](node, fmt.Sprint("table-", i), Options{}))
+			}
+			return tables
+		})
+		service, backup := c.App(0)[0].service, &exportedTables{t: t}
+		for _, table := range c.App(0) {
+			must(t, table.Set(t.Context(), "key", 1))
+		}
+		backup.finish(service)
+		for _, table := range c.App(0) {
+			must(t, table.Delete(t.Context(), "key"))
+		}
+		requests := backup.requests(t, tablebackup.Options{})
+		last := len(requests) - 1
+		must(t, importChunks(t, service, requests[:last]...))
+		for i := range c.Len() {
+			c.Delay(i, 20*time.Millisecond)
+		}
+
+		began := time.Now()
+		must(t, importChunks(t, service, requests[last]))
+
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the publication took %v with a round trip of 40 ms, want at most a second", took)
 		}
 	})
 }

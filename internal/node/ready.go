@@ -150,9 +150,9 @@ func servedCheck(t *topology.Topology, serving bool) ckhttp.Check {
 
 // pendingReplicaWork describes what a starting node waits for before it is ready, or returns "".
 //
-// Every node waits for its own replicas. A node with a new DataDir also waits until no partition
-// depends on a single live replica, so that a rolling replacement of machines cannot destroy the last
-// one. A restarted node skips that wait. Otherwise all nodes would wait for each other after a
+// Every node waits for its own replicas. A node with a new DataDir also waits until no partition with
+// data depends on a single live replica, so that a rolling replacement of machines cannot destroy the
+// last one. A restarted node skips that wait. Otherwise all nodes would wait for each other after a
 // power failure.
 func pendingReplicaWork(t *topology.Topology, nodeID string, isNewNode bool) string {
 	eligibleNodes := 0
@@ -172,7 +172,7 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewNode bool) str
 		case local != nil && local.Damaged: // The node's other replicas keep serving during the repair.
 		case local != nil && local.State == topology.ReplicaLearner && !local.CopyFailed():
 			return p.ID + " is still copying"
-		case waitForRepair && t.ActiveInSync(p) < minLiveReplicas:
+		case waitForRepair && t.ActiveInSync(p) < minLiveReplicas && !t.IsStateless(p):
 			return p.ID + " has a single live copy"
 		}
 	}

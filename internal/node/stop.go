@@ -30,9 +30,9 @@ const (
 	drainGracePeriod = 4 * time.Second
 	// announceTimeout limits one attempt to announce that this node is about to stop.
 	announceTimeout = 1500 * time.Millisecond
-	// successorStopTimeout is how much later than this node the others may get their signals, and still count as
+	// peerStopTimeout is how much later than this node the others may get their signals, and still count as
 	// stopping together with it. It applies only after the quorum is gone.
-	successorStopTimeout = time.Second
+	peerStopTimeout = time.Second
 	// reportDownTimeout limits the report that this node is down. Leaving gossip takes up to 500 ms more.
 	reportDownTimeout = 1500 * time.Millisecond
 )
@@ -373,11 +373,7 @@ func (m *member) concludeHandover(ctx context.Context, handover *membership.Hand
 	}
 	// The last nodes of a cluster that stops have no quorum to announce it. They lose nothing if they have disks.
 	if announced || report.volatile {
-		report.uncopied = handover.Uncopied(observation)
-	}
-	if len(report.uncopied) > 0 && observation.Peers.QuorumIsGone &&
-		m.awaitStoppingSuccessors(ctx, observation.Topology.Node(m.record.ID)) {
-		report.uncopied = nil // No node remains.
+		report.uncopied = m.findUncopied(ctx, handover)
 	}
 	if err := report.err(); err != nil && announced {
 		m.logger.Warn("the handover was cut short", "error", err)
@@ -385,22 +381,37 @@ func (m *member) concludeHandover(ctx context.Context, handover *membership.Hand
 	return report
 }
 
-// awaitStoppingSuccessors reports whether all nodes that could have taken over from this one begin to stop within
-// successorStopTimeout. Without a quorum they cannot announce that, so it asks them.
-func (m *member) awaitStoppingSuccessors(ctx context.Context, self *topology.Node) bool {
-	ctx, cancel := context.WithTimeout(ctx, successorStopTimeout)
+// findUncopied returns the result of Handover.Uncopied. If the quorum is gone, other nodes cannot announce their
+// stops, so it asks them. It gives them peerStopTimeout to begin before it reports a partition.
+func (m *member) findUncopied(ctx context.Context, handover *membership.Handover) []string {
+	ctx, cancel := context.WithTimeout(ctx, peerStopTimeout)
 	defer cancel()
-	mayRemain := func(n *topology.Node) bool {
-		addr, _ := m.peers.resolveRaftAddr(n.UUID) // A registered node always has an address.
-		identity, err := m.client.Identity(ctx, addr)
-		return err != nil || !identity.Stopping
+	var stopping sync.Map // has the IDs of the nodes that have said so
+	isStopping := func(n *topology.Node) bool {
+		_, found := stopping.Load(n.ID)
+		return found
 	}
-	for slices.ContainsFunc(m.observePeers(m.topology()).Successors(self), mayRemain) {
-		if !wakeup.Sleep(ctx, proposeRetryInterval) {
-			return false
+	for {
+		observation := m.observeHandover()
+		if !observation.Peers.QuorumIsGone {
+			return handover.Uncopied(observation)
+		}
+		var requests sync.WaitGroup
+		for _, n := range observation.Peers.Running {
+			requests.Go(func() {
+				addr, _ := m.peers.resolveRaftAddr(n.UUID) // A registered node always has an address.
+				if identity, err := m.client.Identity(ctx, addr); err == nil && identity.Stopping {
+					stopping.Store(n.ID, true)
+				}
+			})
+		}
+		requests.Wait()
+		observation.Peers.Running = slices.DeleteFunc(observation.Peers.Running, isStopping)
+		uncopied := handover.Uncopied(observation)
+		if len(uncopied) == 0 || !wakeup.Sleep(ctx, proposeRetryInterval) {
+			return uncopied
 		}
 	}
-	return true
 }
 
 // releaseLog holds the latest release of each primary role. It is safe for concurrent use.

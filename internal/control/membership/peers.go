@@ -13,10 +13,10 @@ import (
 // fourth has stopped, and may not show it for the third. Only their leave messages in gossip do. Those tell the fourth
 // node that no commit can hand its roles over, and the fifth that it is the last.
 type Peers struct {
-	// Running lists the other nodes that are active in the topology, and have not left gossip.
+	// Running lists the other nodes that are active in the topology, and are not known to have exited.
 	Running []*topology.Node
-	// QuorumIsGone is true if so many voters have left or are recorded as down that the others cannot commit. It is
-	// false after a crash or a network fault has cost the quorum, because the cluster could not record that.
+	// QuorumIsGone is true if so many voters have exited or are recorded as down that the others cannot commit.
+	// It is false if voters are only silent, because they may form a quorum on the other side of a network partition.
 	QuorumIsGone bool
 }
 
@@ -30,10 +30,11 @@ func ObservePeers(t *topology.Topology, gossiped []fsm.Member, voters []string, 
 	goneVoters := 0
 	for _, n := range t.Nodes {
 		member := members[n.UUID]
-		hasLeft := member.State == fsm.MemberLeft && member.Incarnation >= n.Incarnation
+		hasExited := (member.State == fsm.MemberLeft || member.Evidence == fsm.EvidenceCrash) &&
+			member.Incarnation >= n.Incarnation
 		switch {
 		case n.ID == selfID:
-		case n.State == topology.NodeActive && !hasLeft:
+		case n.State == topology.NodeActive && !hasExited:
 			peers.Running = append(peers.Running, n)
 		case member.State != fsm.MemberAlive && slices.Contains(voters, n.UUID):
 			goneVoters++ // A voter that has restarted can vote before it is active again.
@@ -43,12 +44,17 @@ func ObservePeers(t *topology.Topology, gossiped []fsm.Member, voters []string, 
 	return peers
 }
 
-// Successors returns the running nodes that have not announced a stop, and could be given the data of stopping.
-func (p Peers) Successors(stopping *topology.Node) (nodes []*topology.Node) {
-	for _, n := range p.Running {
-		if fsm.CanTakeOverFrom(n, stopping) {
-			nodes = append(nodes, n)
+// applyTo returns a copy of t in which every other node that is not in p.Running has announced a stop.
+func (p Peers) applyTo(t *topology.Topology, selfID string) *topology.Topology {
+	view := *t
+	view.Nodes = slices.Clone(t.Nodes)
+	for i, n := range t.Nodes {
+		isRunning := slices.ContainsFunc(p.Running, func(running *topology.Node) bool { return running.ID == n.ID })
+		if n.ID != selfID && n.State == topology.NodeActive && !isRunning {
+			stopping := *n
+			stopping.RestartTTL = HandoverStallTimeout // Only its presence matters.
+			view.Nodes[i] = &stopping
 		}
 	}
-	return nodes
+	return &view
 }

@@ -1,9 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -16,6 +19,9 @@ const (
 	// sealTimeout limits each step under a seal, so that a partition which does not respond ends the seal before the
 	// waiting calls reach their default timeout.
 	sealTimeout = 3 * time.Second
+	// concurrentTableChecks is how many sealed tables a node checks at a time. Each check takes a few round trips, and
+	// the calls of all tables wait until the last one has ended.
+	concurrentTableChecks = 32
 	// unsealRetryInterval is the pause between two attempts to end a seal.
 	unsealRetryInterval = 200 * time.Millisecond
 )
@@ -33,8 +39,14 @@ func (m *Manager) publish(ctx context.Context, id string) error {
 	if m.host.Topology().PublishedRestore == id {
 		return nil
 	}
-	if _, err := m.topologyWithRestore(ctx, id); err != nil {
+	t, err := m.topologyWithRestore(ctx, id)
+	if err != nil {
 		return err
+	}
+	// Such a partition still serves reads of the old tables, but needs a commit before it can serve the restored ones.
+	if count := t.BelowMinInSync(); count > 0 {
+		return fmt.Errorf("%w: %d partitions have too few in-sync replicas to publish the restore: "+
+			"start the nodes that are down, and run the restore again", topology.ErrUnavailable, count)
 	}
 	// The work continues if the operator's connection drops, because a seal must end.
 	result := make(chan error, 1)
@@ -92,17 +104,36 @@ func (m *Manager) sealAndPublish(ctx context.Context, id string, attempt uint64)
 	if err := m.syncWithPrimaries(sealCtx); err != nil {
 		return err
 	}
-	for _, hidden := range restore.Tables {
-		if restore.Overwrite || hidden.Replaces == 0 {
-			continue
-		}
-		hasKeys, err := m.hasKeys(ctx, protocol.ReplacedTable(hidden.Storage), sealTimeout)
-		if err != nil {
+	if !restore.Overwrite {
+		if err := m.checkReplacedTables(ctx, restore.Tables); err != nil {
 			return err
-		}
-		if hasKeys {
-			return refusal{fmt.Errorf("table %q was written to during the restore: %s", hidden.Name, overwriteAdvice)}
 		}
 	}
 	return m.host.Operate(ctx, fsm.PublishRestore{ID: id, SealedAt: restore.SealedAt})
+}
+
+// checkReplacedTables returns a refusal if one of the sealed tables that the hidden ones replace has a key.
+func (m *Manager) checkReplacedTables(ctx context.Context, tables []topology.HiddenTable) error {
+	for group := range slices.Chunk(tables, concurrentTableChecks) {
+		errs := make([]error, len(group))
+		var checks sync.WaitGroup
+		for i, hidden := range group {
+			if hidden.Replaces != 0 {
+				checks.Go(func() { errs[i] = m.checkReplacedTable(ctx, hidden) })
+			}
+		}
+		checks.Wait()
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *Manager) checkReplacedTable(ctx context.Context, hidden topology.HiddenTable) error {
+	hasKeys, err := m.hasKeys(ctx, protocol.ReplacedTable(hidden.Storage), sealTimeout)
+	if hasKeys {
+		return refusal{fmt.Errorf("table %q was written to during the restore: %s", hidden.Name, overwriteAdvice)}
+	}
+	return err
 }
