@@ -109,6 +109,7 @@ const (
 //   - Lost bool: all in-sync replicas are gone, and an operator has allowed a restart without them.
 //   - Recovered bool: the partition has not resumed since a disaster recovery.
 //   - Losses uint64: how often the partition has resumed with possible data loss.
+//   - LossIndex uint64: the topology version in which Losses last increased.
 //   - DiscardEpoch uint64: the epoch in which an operator last accepted the loss of damaged keys, or 0.
 //   - Absentees []topology.Absentee: the replicas that have missed an election, and must report their positions.
 //   - Mismatch bool: a scrub has found that the replicas' tables differ, and that no majority agrees.

@@ -62,6 +62,7 @@ func On[E eventType](l *Lifecycle, listener func(E)) {
 // The ID, UUID and Incarnation of self identify this run of the node. The first topology in which that
 // incarnation is registered is the baseline, and produces no events. A restarted node first applies
 // the log entries that it missed, including its own failure, and must not report those as new.
+// Only a data loss since the registration is reported, because no other node may be running to see it.
 func (l *Lifecycle) Run(ctx context.Context, self topology.Node) error {
 	changed, unsubscribe := l.source.Subscribe()
 	defer unsubscribe()
@@ -69,7 +70,7 @@ func (l *Lifecycle) Run(ctx context.Context, self topology.Node) error {
 	for ctx.Err() == nil {
 		latest := l.source.Topology()
 		if reported != nil || isRegistered(latest, self) {
-			l.notifyListeners(ctx, reported, latest)
+			l.notifyListeners(ctx, self.ID, reported, latest)
 			reported = latest
 		}
 		wakeup.Wait(ctx, changed)
@@ -83,15 +84,35 @@ func isRegistered(t *topology.Topology, self topology.Node) bool {
 	return n != nil && n.UUID == self.UUID && n.Incarnation == self.Incarnation
 }
 
-// notifyListeners passes each event between two topologies to every listener.
-func (l *Lifecycle) notifyListeners(ctx context.Context, before, after *topology.Topology) {
+// lossesSinceRegistration returns a DataLoss for the losses that t has recorded with or after the registration of the
+// node, or nil if there are none.
+func lossesSinceRegistration(t *topology.Topology, nodeID string) []Event {
+	var loss DataLoss
+	registeredAt := t.Node(nodeID).StateIndex
+	for _, p := range t.Partitions {
+		if p.Losses > 0 && p.LossIndex >= registeredAt {
+			loss.Partitions = append(loss.Partitions, p.ID)
+		}
+	}
+	if loss.Partitions == nil {
+		return nil
+	}
+	return []Event{loss}
+}
+
+// notifyListeners passes each event between two topologies to every listener. before is nil for the baseline.
+func (l *Lifecycle) notifyListeners(ctx context.Context, selfID string, before, after *topology.Topology) {
 	l.mu.Lock()
 	listeners := l.listeners
 	l.mu.Unlock()
 	if len(listeners) == 0 {
 		return
 	}
-	for _, event := range Events(before, after) {
+	events := Events(before, after)
+	if before == nil {
+		events = lossesSinceRegistration(after, selfID)
+	}
+	for _, event := range events {
 		for _, listener := range listeners {
 			if ctx.Err() == nil {
 				l.callListener(ctx, listener, event)

@@ -103,7 +103,7 @@ func (m *placementModel) barFailedNodes(p *topology.Partition) {
 //
 // Suppose that four nodes have a copy hook, and a canary declares only a route. A copy to the canary would succeed
 // without copying anything, and the source would then delete its data. The canary therefore gets no replica. The rule
-// ends when too few nodes with a store are left for the replication factor, so that an operator can drain the last ones.
+// ends when too few nodes with a store are left for the replication factor, so that an operator can drain the rest.
 func (m *placementModel) barStatelessNodes(t *topology.Topology) {
 	var stateless []int32
 	stateful := 0

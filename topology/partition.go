@@ -185,6 +185,8 @@ type Partition struct {
 	// after a disaster recovery, that a replica returned with committed writes that the partition lacks, or that an
 	// operator accepted the loss of damaged keys.
 	Losses uint64 `json:",omitempty"`
+	// LossIndex is the Raft index at which Losses last increased, or 0.
+	LossIndex uint64 `json:",omitempty"`
 	// Absentees lists the replicas that have missed an election, oldest first. It has at most 16 elements.
 	Absentees []Absentee `json:",omitempty"`
 	// DiscardEpoch is the epoch that began when an operator last accepted the loss of damaged keys, or 0. A replica

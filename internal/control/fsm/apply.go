@@ -214,7 +214,7 @@ func (c Place) apply(d *draft) Outcome {
 	p = d.mutablePartition(c.Partition)
 	p.Lost = false
 	if p.Epoch > 0 { // The partition was placed before, and now restarts empty.
-		recordLoss(p)
+		d.recordLoss(p)
 		d.clearSize(c.Partition)
 	}
 	for i, id := range c.Replicas {

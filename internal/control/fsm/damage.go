@@ -76,7 +76,7 @@ func (d *draft) discardDamaged(p *topology.Partition, nodeID string) Outcome {
 	d.setPrimary(p, nodeID)
 	p.Replica(nodeID).Discarding = true
 	p.DiscardEpoch = p.Epoch
-	recordLoss(p)
+	d.recordLoss(p)
 	d.cancelMoveIfInvalid(p)
 	return changed()
 }

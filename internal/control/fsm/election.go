@@ -197,12 +197,12 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 	trusted := d.bestByState(p, false)
 	switch {
 	case trusted == nil || !hasAllWritesOf(winner, trusted):
-		recordLoss(p)
+		d.recordLoss(p)
 	case !winner.Position.Known: // There is nothing that a later report could be compared with.
 	case winner.Position.Compare(committed) < 0:
-		recordLoss(p)
+		d.recordLoss(p)
 	case !election.HasTrusted && trusted.Position.Known && trusted.Position.Compare(committed) < 0:
-		recordLoss(p) // Every disk that should have the last writes is older, and the winner may never have had them.
+		d.recordLoss(p) // Every disk that should have the last writes is older, and the winner may never have had them.
 	default:
 		d.recordAbsentees(p, topology.Absentee{Resumed: winner.Position, Trusted: trusted.Node}, committed)
 	}
@@ -267,18 +267,19 @@ func (d *draft) examineAbsentee(p *topology.Partition, absentee topology.Absente
 	r := p.Replica(absentee.Node)
 	switch {
 	case report.Committed.Compare(absentee.Resumed) > 0:
-		recordLoss(p)
+		d.recordLoss(p)
 		d.countRollback(absentee.Trusted)
 	case !report.Committed.Known && report.Last.Compare(absentee.Resumed) > 0:
-		recordLoss(p) // OnPosition cannot tell acknowledged writes from those in flight, so no disk is blamed.
+		d.recordLoss(p) // OnPosition cannot tell acknowledged writes from those in flight, so no disk is blamed.
 	case report.Last.Compare(absentee.Acknowledged) < 0 && r != nil && !r.Rebuilding:
 		d.countRollback(absentee.Node)
 	}
 }
 
 // recordLoss records that p may have lost acknowledged writes. That also covers whatever its absentees have.
-func recordLoss(p *topology.Partition) {
+func (d *draft) recordLoss(p *topology.Partition) {
 	p.Losses++
+	p.LossIndex = d.index
 	p.Absentees = nil
 }
 

@@ -129,14 +129,15 @@ func TestRebuildTables_CopiedReplicaWinsIfItIsTheNewest(t *testing.T) {
 		const program = " positions stores=replica"
 		s := &script{t: t, topo: &topology.Topology{}}
 		for _, line := range []string{
-			"bootstrap", "register a b c" + program, "place 0 a b c", "ack 0 b copied", "ack 0 c copied", "fail b", "fail c",
+			"bootstrap", "register a b c" + program, "place 0 a b c", "ack 0 b copied", "ack 0 c copied",
+			"fail b", "fail c",
 		} {
 			s.run(line)
 		}
 		s.requestRebuild(map[string]uint64{"a": 1})
 		for _, line := range []string{
-			"register c inc=2" + program, "fail a", "register b inc=2" + program, "position b 10", "position c " + position,
-			"remove a force",
+			"register c inc=2" + program, "fail a", "register b inc=2" + program,
+			"position b 10", "position c " + position, "remove a force",
 		} {
 			s.run(line)
 		}

@@ -50,8 +50,9 @@ func Recover(t *topology.Topology, index uint64, timestamp int64, survivors []st
 // endRecovery records the possible loss of a partition that gets its first primary after a disaster recovery, unless
 // this entry has recorded one already. Its absentees still report, which may name a disk.
 func (d *draft) endRecovery(p *topology.Partition) {
-	if p.Recovered {
-		p.Recovered = false
-		p.Losses = max(p.Losses, d.base.Partitions[p.Index].Losses+1)
+	if p.Recovered && p.LossIndex != d.index {
+		p.Losses++
+		p.LossIndex = d.index
 	}
+	p.Recovered = false
 }

@@ -95,7 +95,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a loss of quorum is not reported as an outage",
-		edits:  []edit{{"internal/control/failover/quorum.go", "if q.expiresAt.IsZero() || q.isLapsed() {", "if true {"}},
+		edits:  []edit{{"internal/control/failover/quorum.go", "if q.expiresAt.IsZero() ||", "if true ||"}},
 		cell:   "tables/lost-quorum/3-nodes", symptom: "reports the outage",
 	},
 	{
