@@ -19,15 +19,7 @@ func TestRecovery_CallsOnDataLossOnTheSurvivor(t *testing.T) {
 			ck.OnDataLoss(func(loss clusterkit.DataLoss) { reported.Add(int64(len(loss.Partitions))) })
 		}, withStorage(false, 3))
 		c.Kill(0, 1, 2)
-		store, err := raftstore.OpenStopped(c.DataDir(0), "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		plan, planErr := store.State().PlanRecovery(nil)
-		_, err = store.Recover(plan, time.Now())
-		if err := errors.Join(planErr, err, store.Close()); err != nil {
-			t.Fatal(err)
-		}
+		recoverNode(t, c.DataDir(0))
 
 		for _, start := range []string{"first", "second"} { // The second start must not repeat the report.
 			c.Restart(0)
@@ -38,4 +30,35 @@ func TestRecovery_CallsOnDataLossOnTheSurvivor(t *testing.T) {
 			c.Kill(0)
 		}
 	})
+}
+
+// A node that rejoins receives entries that are more than four billion beyond the old ones in its log.
+func TestRecovery_LeavesARejoinedNodeALogWithoutAGap(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 3, declareRoute)
+		c.Kill(0, 1, 2)
+		recoverNode(t, c.DataDir(0))
+		c.Restart(0)
+		c.Restart(1, 2)
+		c.WaitHealthy()
+
+		c.Kill(1)
+		c.Restart(1) // It verifies its log, which would take hours with the gap.
+
+		c.WaitHealthy()
+	})
+}
+
+// recoverNode makes a stopped node the only voter, like "clusterkit recover".
+func recoverNode(t *testing.T, dataDir string) {
+	t.Helper()
+	store, err := raftstore.OpenStopped(dataDir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan, planErr := store.State().PlanRecovery(nil)
+	_, err = store.Recover(plan, time.Now())
+	if err := errors.Join(planErr, err, store.Close()); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -176,6 +176,13 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 		}
 		checksummed[i] = appendChecksum(entry)
 	}
+	// Raft keeps old entries when it installs a snapshot that ends after them. The gap that would follow them has four
+	// billion indexes after a disaster recovery. The snapshot has replaced them, so the log starts again instead.
+	if tail := l.tail.Load(); tail != 0 && logs[0].Index > tail+1 {
+		if err := l.DeleteRange(1, tail); err != nil {
+			return err
+		}
+	}
 	return l.timedWrite(fmt.Sprintf("write %d entries from %d", len(logs), logs[0].Index), func() error {
 		return l.writeTail(logs[len(logs)-1].Index, checksummed...)
 	})

@@ -135,17 +135,10 @@ func (l *Log) truncateTail(first uint64) error {
 	if err != nil {
 		return err
 	}
-	last := first - 1
-	// Installing a snapshot may have left a gap in the log before first.
-	for ; last >= firstStored && last > 0; last-- {
-		if err := l.store.GetLog(last, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
-			break // only the entry's existence matters here
-		}
+	if firstStored == 0 || first <= firstStored {
+		return l.writeTail(0)
 	}
-	if last < firstStored {
-		last = 0
-	}
-	return l.writeTail(last)
+	return l.writeTail(min(first-1, l.tail.Load())) // StoreLogs leaves no gap, so that entry exists.
 }
 
 // verifyLog checks that every entry after the snapshot index exists and is intact. Entries up to that index
@@ -164,6 +157,7 @@ func (l *Log) verifyLog(snapshotIndex uint64) error {
 			var entry raft.Log
 			err := l.ReadEntry(i, &entry)
 			if errors.Is(err, raft.ErrLogNotFound) && i <= snapshotIndex {
+				i = snapshotIndex // Nothing needs the entries in between, and there may be billions of indexes.
 				continue
 			}
 			if err != nil {

@@ -80,9 +80,14 @@ func TestTail_TracksLastIndex(t *testing.T) {
 		func(s raft.LogStore) error { return s.DeleteRange(1, 5) },   // compaction
 		func(s raft.LogStore) error { return s.DeleteRange(18, 20) }, // conflict with a new leader's log
 		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(18, 19)) },
-		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(100, 103)) }, // append after an installed snapshot
-		func(s raft.LogStore) error { return s.DeleteRange(100, 103) },
-		func(s raft.LogStore) error { return s.DeleteRange(6, 19) }, // all remaining entries
+		func(s raft.LogStore) error { return s.DeleteRange(50, 60) }, // beyond the end
+		func(s raft.LogStore) error { // An append after an installed snapshot also deletes the old entries.
+			if s == plain {
+				return errors.Join(s.DeleteRange(6, 19), s.StoreLogs(makeEntries(100, 103)))
+			}
+			return s.StoreLogs(makeEntries(100, 103))
+		},
+		func(s raft.LogStore) error { return s.DeleteRange(100, 103) }, // all remaining entries
 		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(104, 105)) },
 		func(s raft.LogStore) error { return s.DeleteRange(104, 200) },
 	}
