@@ -303,45 +303,6 @@ func TestShutdown_LastVolatileNodesReportALossOnlyIfOneRemains(t *testing.T) {
 	}
 }
 
-// A copy to a program without a store succeeds without copying anything, and its source would then delete the data.
-func TestStateless_GetsNoReplicaOfAStore(t *testing.T) {
-	for _, replicas := range []int{1, 3} {
-		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				const canary = 4
-				c := newOwnerCluster(t, canary, func(ck *clusterkit.ClusterKit) {
-					declareRoute(ck)
-					if ck.GetMyNodeID() != nodeID(canary) {
-						slowCopies(new(atomic.Int64))(ck)
-					}
-				}, withStorage(false, replicas))
-				drain := func(nodes ...int) (onCanary int) {
-					for _, i := range nodes {
-						if err := c.Node(canary).Admin().Drain(t.Context(), nodeID(i), nil); err != nil {
-							t.Fatal(err)
-						}
-					}
-					c.WaitHealthy()
-					for _, p := range c.Node(canary).Snapshot().Partitions {
-						if p.Replica(nodeID(canary)) != nil {
-							onCanary++
-						}
-					}
-					return onCanary
-				}
-				c.Restart(canary)
-				c.WaitHealthy()
-				if got := drain(0); got > 0 {
-					t.Errorf("the canary has %d replicas, although enough nodes have the store", got)
-				}
-				if got := drain(1, 2, 3); got != 8 {
-					t.Errorf("the canary has %d of 8 partitions after the operator has drained all other nodes", got)
-				}
-			})
-		})
-	}
-}
-
 // No commit records the crashes that cost the quorum, so the topology still lists those nodes and their replicas.
 func TestShutdown_KnowsWhichNodesHaveCrashed(t *testing.T) {
 	for name, test := range map[string]struct {

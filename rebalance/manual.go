@@ -40,6 +40,9 @@ func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart
 	case !target.Eligible():
 		return invalidMove("to: node %q is %s, with intent %q: it accepts no new replicas",
 			to, target.State, target.Intent)
+	case !t.CanHold(p, target):
+		return invalidMove("to: the program of node %q declares no store, so it would lose the data: "+
+			"choose another node", to)
 	case from == p.Primary && !fsm.CanBecomePrimary(target):
 		return invalidMove("to: node %q is about to restart, flapping, impaired or unreachable: "+
 			"it cannot become primary until it is stable", to)

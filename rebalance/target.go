@@ -99,32 +99,18 @@ func (m *placementModel) barFailedNodes(p *topology.Partition) {
 	}
 }
 
-// barStatelessNodes keeps the partitions of a store off the nodes that have none.
-//
-// Suppose that four nodes have a copy hook, and a canary declares only a route. A copy to the canary would succeed
-// without copying anything, and the source would then delete its data. The canary therefore gets no replica. The rule
-// ends when too few nodes with a store are left for the replication factor, so that an operator can drain the rest.
+// barStatelessNodes keeps the partitions of a store off the nodes that have none. See topology.Topology.CanHold.
 func (m *placementModel) barStatelessNodes(t *topology.Topology) {
-	var stateless []int32
-	stateful := 0
-	for _, n := range m.nodes {
-		if n.Program == topology.ProgramStateless {
-			stateless = append(stateless, m.index[n.ID])
-		} else if n.Program == topology.ProgramStateful && n.InService() {
-			stateful++
-		}
-	}
-	if len(stateless) == 0 || stateful < t.Config.ReplicationFactor {
+	if !slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool { return n.Program == topology.ProgramStateful }) {
 		return
 	}
-	hasStore := func(r topology.Replica) bool { return t.Node(r.Node).Program == topology.ProgramStateful }
-	for _, p := range t.Partitions {
-		if !slices.ContainsFunc(p.Replicas, hasStore) {
+	for _, n := range m.nodes {
+		if n.Program != topology.ProgramStateless {
 			continue
 		}
-		for _, k := range stateless {
-			if p.Replica(m.nodes[k].ID) == nil {
-				m.bar(p, k)
+		for _, p := range t.Partitions {
+			if !t.CanHold(p, n) {
+				m.bar(p, m.index[n.ID])
 			}
 		}
 	}

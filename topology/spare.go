@@ -107,7 +107,7 @@ func (t *Topology) replicasToKeep(p *Partition, r *Replica) int {
 		})
 	}
 	if n.Draining() {
-		keep = min(keep, t.InServiceCount())
+		keep = min(keep, t.InServiceCountFor(p))
 	}
 	return keep
 }

@@ -31,9 +31,12 @@ func (t *Topology) SafeToStop(nodeID string) StopCheck {
 // SafeToRestart is like SafeToStop for a node that will return soon. It ignores moves. It also accepts downtime that
 // waiting cannot avoid. For example, with a replication factor of 1 no partition can ever spare its replica.
 func (t *Topology) SafeToRestart(nodeID string) StopCheck {
-	mostRemaining := min(t.Config.ReplicationFactor, t.InServiceCount()) - 1
 	return t.checkStop(nodeID, func(p *Partition) string {
 		need := t.Needs(p, nodeID, AbsenceStop)
+		if need == NeedNone {
+			return ""
+		}
+		mostRemaining := min(t.Config.ReplicationFactor, t.InServiceCountFor(p)) - 1
 		isUnavoidable := (need == NeedLastCopy && mostRemaining < 1) ||
 			(need == NeedWrites && mostRemaining < t.MinInSyncReplicas())
 		if isUnavoidable {

@@ -48,3 +48,34 @@ func (t *Topology) IsStateless(p *Partition) bool {
 	return p.InSync() > 0 &&
 		!slices.ContainsFunc(p.Replicas, func(r Replica) bool { return t.Node(r.Node).Storage() != StorageNone })
 }
+
+// CanHold reports whether the program of n can take a new replica of p.
+//
+// Suppose that three nodes have a copy hook, and a canary declares only a route. A copy to the canary would succeed
+// without copying anything, and the source would then delete its data. The canary therefore cannot hold their
+// partitions, even while one of the three is down. That ends when an operator has drained or removed all three.
+//
+// A partition that has a replica on a stateless node has never belonged to a store alone, so any node can hold it.
+func (t *Topology) CanHold(p *Partition, n *Node) bool {
+	if n.Program != ProgramStateless {
+		return true
+	}
+	hasStore, storeStays := false, false
+	for _, r := range p.Replicas {
+		switch holder := t.Node(r.Node); holder.Program {
+		case ProgramStateless:
+			return true
+		case ProgramStateful:
+			hasStore = true
+			storeStays = storeStays || !holder.Draining()
+		case ProgramUnknown: // It may be about to declare a route.
+		}
+	}
+	canTakeStore := func(other *Node) bool { return other.Program == ProgramStateful && other.InService() }
+	return !hasStore || (!storeStays && !slices.ContainsFunc(t.Nodes, canTakeStore))
+}
+
+// InServiceCountFor returns the number of nodes that are in service and [Topology.CanHold] p.
+func (t *Topology) InServiceCountFor(p *Partition) int {
+	return countFunc(t.Nodes, func(n *Node) bool { return n.InService() && t.CanHold(p, n) })
+}

@@ -172,7 +172,8 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewNode bool) str
 		case local != nil && local.Damaged: // The node's other replicas keep serving during the repair.
 		case local != nil && local.State == topology.ReplicaLearner && !local.CopyFailed():
 			return p.ID + " is still copying"
-		case waitForRepair && t.ActiveInSync(p) < minLiveReplicas && !t.IsStateless(p):
+		case waitForRepair && t.ActiveInSync(p) < minLiveReplicas && !t.IsStateless(p) &&
+			t.InServiceCountFor(p) >= minLiveReplicas:
 			return p.ID + " has a single live copy"
 		}
 	}
