@@ -70,9 +70,9 @@ func (c RebuildTables) apply(d *draft) Outcome {
 // partitions of learners and former replicas, which may have the last intact copy of a key. The store of a node that is
 // not a member may hold any partition.
 func (c RebuildTables) checkSources(t *topology.Topology, isMember bool) Outcome {
-	isSource := func(r topology.Replica) bool {
-		return CanServeAllKeys(t, &r) && c.Responders[r.Node] == t.Node(r.Node).Incarnation
-	}
+	responds := func(r topology.Replica) bool { return c.Responders[r.Node] == t.Node(r.Node).Incarnation }
+	isSource := func(r topology.Replica) bool { return CanServeAllKeys(t, &r) && responds(r) }
+	isSilent := func(r topology.Replica) bool { return t.Active(r.Node) && !responds(r) }
 	outcome := changed()
 	for _, p := range t.Partitions {
 		own := p.Replica(c.Node)
@@ -82,6 +82,9 @@ func (c RebuildTables) checkSources(t *topology.Topology, isMember bool) Outcome
 			return invalid("no other node has an in-sync replica of " + p.ID)
 		case !slices.ContainsFunc(p.Replicas, isSource):
 			outcome = conflict("no running node has an undamaged in-sync replica of " + p.ID)
+		case own != nil && p.Primary == "" && slices.ContainsFunc(p.Replicas, isSilent):
+			// The command may end the election, and a winner that has failed would be the only in-sync replica.
+			outcome = conflict("a node in the election of " + p.ID + " does not respond")
 		case own != nil && hasOnlyCopy(t, p, own):
 			outcome = conflict("the running replicas of " + p.ID + " lack writes that this node has reported")
 		}

@@ -43,6 +43,9 @@ func TestRebuildTables_NeedsAnOpenIntactReplica(t *testing.T) {
 		"the election would wait forever": {
 			"fail-together a b c;register a inc=2 positions", responders{"a": 2}, OutcomeChanged,
 		},
+		"the election could choose a node that does not respond": {
+			"fail-together a b c;register a b inc=2 positions", responders{"a": 2}, OutcomeConflict,
+		},
 		"it has reported newer writes": {
 			"fail-together a b c;register a inc=2 positions;register c positions;position a 5;" +
 				"position c 9 committed=9;fail c",
