@@ -136,6 +136,7 @@ func (n *Node) newRouter() *route.Router {
 		Dial: func(ctx context.Context, nodeID string) (net.Conn, error) {
 			return n.dialStream(ctx, peer.Route, nodeID, routeProtocol)
 		},
+		MaxConns: peer.DefaultRoutes(), TracerProvider: n.config.TracerProvider,
 		Go: goDetached, Logger: n.logger,
 	})
 }

@@ -32,9 +32,12 @@ func (l Limits) withDefaults() Limits {
 	l.HandshakeTimeout = cmp.Or(l.HandshakeTimeout, 5*time.Second)
 	l.Streams = cmp.Or(l.Streams, 2048)
 	l.Tunnels = cmp.Or(l.Tunnels, l.Streams)
-	l.Routes = cmp.Or(l.Routes, connlimit.WithinFileLimit(1<<16))
+	l.Routes = cmp.Or(l.Routes, DefaultRoutes())
 	return l
 }
+
+// DefaultRoutes returns the default of Limits.Routes.
+func DefaultRoutes() int { return connlimit.WithinFileLimit(1 << 16) }
 
 // quota limits the open streams of each caller, so that one caller cannot starve the others.
 type quota struct {

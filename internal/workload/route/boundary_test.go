@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"strings"
 	"testing"
 	"time"
@@ -99,8 +98,8 @@ func TestSealEnvelope_FramesEveryBody(t *testing.T) {
 		for _, length := range []int64{4, -1} {
 			in := httptest.NewRequest(method, "/", strings.NewReader("text"))
 			in.ContentLength = length
-			out := in.Clone(in.Context())
-			sealEnvelope(&httputil.ProxyRequest{In: in, Out: out}, target{}, nil)
+			out := sealEnvelope(in.Context(), in, target{}, nil)
+			new(requestBody).attach(out, in)
 			var wire bytes.Buffer
 			if err := out.Write(&wire); err != nil {
 				t.Fatal(err)

@@ -1,134 +1,291 @@
 package route
 
 import (
+	"context"
 	"errors"
 	"net/http"
-	"net/http/httputil"
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
+
+	"go.opentelemetry.io/otel/baggage"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 )
 
 // The envelope is part of the cluster protocol.
 const (
-	// envelopeHeader has the fields below, encoded like a URL query.
+	// envelopeHeader has the fields below, encoded like a URL query. An empty field is omitted.
+	// For its meaning in a response, see linkWriter.
 	envelopeHeader = "Clusterkit-Route"
 	// pathPrefix precedes the path, which may be empty or relative after http.StripPrefix.
 	pathPrefix = "/route"
 
-	fieldRoute      = "route"
-	fieldKey        = "key"
-	fieldVersion    = "version"
+	fieldRoute   = "route"
+	fieldKey     = "key"
+	fieldVersion = "version"
+
+	fieldProto      = "proto" // omitted for HTTP/2
+	fieldHost       = "host"
+	fieldURLScheme  = "scheme"
+	fieldURLHost    = "authority"
 	fieldRemoteAddr = "remote"
 	fieldRequestURI = "uri"
+	fieldLength     = "length" // Request.ContentLength
+	fieldClose      = "close"  // present if Request.Close is set
 	fieldPattern    = "pattern"
-	fieldPathValue  = "value"  // once for each wildcard of the pattern
-	fieldForm       = "form"   // Request.PostForm, if middleware has parsed it
+	fieldPathValue  = "value"  // "name=value" with the name escaped, once for each path value
+	fieldForm       = "form"   // Request.PostForm after a "?", if middleware has parsed it
+	fieldHeader     = "header" // "Name:value", once for each request header in linkHeaders
 	fieldPreset     = "preset" // "Name:value", once for each response header that middleware has set
-	fieldRole       = "role"
-	fieldClient     = "client"
+
+	fieldRole        = "role"
+	fieldClient      = "client"
+	fieldTimeout     = "timeout" // the nanoseconds until the deadline, because the clocks of two nodes may differ
+	fieldTraceParent = "traceparent"
+	fieldTraceState  = "tracestate"
+	fieldBaggage     = "baggage"
+)
+
+// The events in the body of a response; see linkWriter.
+const (
+	// eventsMarker is a value of envelopeHeader. It says that the body consists of events.
+	eventsMarker = ":events"
+	// eventBytes is the size of an event: its kind, and a big-endian uint32.
+	eventBytes = 5
+
+	eventWrite         = 'w' // The number is the count of the bytes that follow.
+	eventFlush         = 'f'
+	eventReadDeadline  = 'r' // The handler has set one. The owner enforces it.
+	eventWriteDeadline = 'd' // The number is the milliseconds until the deadline, or 0 for none.
 )
 
 var errMalformedEnvelope = errors.New("the forwarded request has a malformed envelope: compare the nodes' releases")
 
-// connectionHeaders apply to one connection; see RFC 9110, section 7.6.1. The entry node also responds to Expect.
-var connectionHeaders = map[string]bool{
+// linkHeaders are the headers that the connection between two nodes would act on; see RFC 9110, section 7.6.1.
+// Those of the client and the handler therefore travel in the envelope.
+var linkHeaders = map[string]bool{
 	"Connection": true, "Proxy-Connection": true, "Keep-Alive": true, "Te": true, "Trailer": true,
-	"Transfer-Encoding": true, "Upgrade": true, "Expect": true,
+	"Transfer-Encoding": true, "Upgrade": true, "Expect": true, "Content-Length": true, envelopeHeader: true,
 }
 
-// sealEnvelope prepares a request for the next node. The handler's response starts with the preset headers.
-func sealEnvelope(r *httputil.ProxyRequest, to target, preset http.Header) {
-	in, out := r.In, r.Out
-	// A handler must see the same request on every node, so restore what ReverseProxy has removed.
-	for name, values := range in.Header {
-		if !connectionHeaders[name] {
-			out.Header[name] = values
-		}
-	}
-	out.Header.Del("Expect")
-	frameBody(out)
-	out.Trailer = in.Trailer // The server fills this map at the end of the body.
-	// Each peer has its own transport, which ignores the host.
-	out.URL = &url.URL{Scheme: "http", Host: "primary", Path: pathPrefix + in.URL.Path, RawQuery: in.URL.RawQuery}
-	if in.URL.RawPath != "" {
-		out.URL.RawPath = pathPrefix + in.URL.RawPath
-	}
-
-	var envelope strings.Builder
-	add := func(field, value string) {
-		envelope.WriteString(field)
-		envelope.WriteByte('=')
-		envelope.WriteString(url.QueryEscape(value))
-		envelope.WriteByte('&')
-	}
-	add(fieldRoute, to.route)
-	add(fieldKey, to.key)
-	add(fieldVersion, strconv.FormatUint(to.version, 10))
-	add(fieldRemoteAddr, in.RemoteAddr)
-	add(fieldRequestURI, in.RequestURI)
-	add(fieldPattern, in.Pattern)
-	for _, name := range wildcards(in.Pattern) {
-		add(fieldPathValue, in.PathValue(name))
-	}
-	if len(in.PostForm) > 0 {
-		add(fieldForm, in.PostForm.Encode())
-	}
+// sealEnvelope returns the request for the next node, without a body. The handler's response starts with the preset
+// headers. The request ends with ctx.
+func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.Header) *http.Request {
+	var fields envelopeFields
+	fields.Grow(256)
+	fields.add(fieldRoute, to.route)
+	fields.add(fieldKey, to.key)
+	fields.add(fieldVersion, strconv.FormatUint(to.version, 10))
+	fields.addRequest(in)
+	fields.addContext(in.Context())
 	for name, values := range preset {
-		for _, value := range values {
-			add(fieldPreset, name+":"+value)
+		fields.addHeader(fieldPreset, name, values)
+	}
+
+	header := make(http.Header, len(in.Header)+2)
+	header["User-Agent"] = noUserAgent
+	for name, values := range in.Header {
+		if linkHeaders[name] {
+			fields.addHeader(fieldHeader, name, values)
+		} else {
+			header[name] = values
 		}
 	}
-	if client := access.FromContext(in.Context()); client != nil {
-		add(fieldRole, client.Identity().Role)
-		add(fieldClient, client.Identity().Name)
+	if asksForUpgrade(in) {
+		header["Connection"], header["Upgrade"] = []string{"Upgrade"}, in.Header["Upgrade"]
 	}
-	out.Header[envelopeHeader] = []string{envelope.String()}
+	header[envelopeHeader] = []string{fields.String()}
+
+	// Each peer has its own transports, which ignore the host.
+	address := &url.URL{Scheme: "http", Host: "primary", Path: pathPrefix + in.URL.Path, RawQuery: in.URL.RawQuery}
+	if in.URL.RawPath != "" {
+		address.RawPath = pathPrefix + in.URL.RawPath
+	}
+	// The server fills in.Trailer at the end of the body.
+	return (&http.Request{Method: in.Method, URL: address, Header: header, Trailer: in.Trailer}).WithContext(ctx)
 }
 
-// openEnvelope changes a forwarded request back into the one that the entry node received. It returns the request's
-// target, and the identity of its client, which is zero if the entry node has authenticated none.
-// It adds the preset headers to response.
-func openEnvelope(r *http.Request, response http.Header) (target, access.Identity, error) {
-	fields, parseErr := url.ParseQuery(r.Header.Get(envelopeHeader))
-	version, versionErr := strconv.ParseUint(fields.Get(fieldVersion), 10, 64)
-	to := target{route: fields.Get(fieldRoute), key: fields.Get(fieldKey), version: version}
-	names := wildcards(fields.Get(fieldPattern))
-	values := fields[fieldPathValue]
-	form, formErr := url.ParseQuery(fields.Get(fieldForm))
-	if errors.Join(parseErr, versionErr, formErr) != nil || to.key == "" || len(names) != len(values) {
-		return target{}, access.Identity{}, errMalformedEnvelope
-	}
+// noUserAgent keeps the transport from adding its own.
+var noUserAgent = []string{""}
 
-	r.Header.Del(envelopeHeader)
+func asksForUpgrade(r *http.Request) bool { return r.ProtoMajor == 1 && r.Header.Get("Upgrade") != "" }
+
+// envelopeFields builds the value of envelopeHeader.
+type envelopeFields struct{ strings.Builder }
+
+func (f *envelopeFields) add(field, value string) {
+	if value != "" {
+		f.WriteString(field)
+		f.WriteByte('=')
+		f.WriteString(url.QueryEscape(value))
+		f.WriteByte('&')
+	}
+}
+
+func (f *envelopeFields) addHeader(field, name string, values []string) {
+	for _, value := range values {
+		f.add(field, name+":"+value)
+	}
+}
+
+func (f *envelopeFields) addRequest(r *http.Request) {
+	if r.ProtoMajor != 2 {
+		f.add(fieldProto, r.Proto)
+	}
+	f.add(fieldHost, r.Host)
+	f.add(fieldURLScheme, r.URL.Scheme)
+	f.add(fieldURLHost, r.URL.Host)
+	f.add(fieldRemoteAddr, r.RemoteAddr)
+	f.add(fieldRequestURI, r.RequestURI)
+	if r.ContentLength != 0 {
+		f.add(fieldLength, strconv.FormatInt(r.ContentLength, 10))
+	}
+	if r.Close {
+		f.add(fieldClose, "1")
+	}
+	f.add(fieldPattern, r.Pattern)
+	for _, name := range pathValueNames(r) {
+		f.add(fieldPathValue, url.QueryEscape(name)+"="+r.PathValue(name))
+	}
+	if r.PostForm != nil {
+		f.add(fieldForm, "?"+r.PostForm.Encode())
+	}
+}
+
+// addContext adds the deadline, and the values that handlerRequest leaves visible.
+func (f *envelopeFields) addContext(ctx context.Context) {
+	if client := access.FromContext(ctx); client != nil {
+		f.add(fieldRole, client.Identity().Role)
+		f.add(fieldClient, client.Identity().Name)
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		f.add(fieldTimeout, strconv.FormatInt(max(1, int64(time.Until(deadline))), 10))
+	}
+	if trace.SpanContextFromContext(ctx).IsValid() {
+		carrier := make(propagation.MapCarrier)
+		propagation.TraceContext{}.Inject(ctx, carrier)
+		f.add(fieldTraceParent, carrier[fieldTraceParent])
+		f.add(fieldTraceState, carrier[fieldTraceState])
+	}
+	if members := baggage.FromContext(ctx); members.Len() > 0 {
+		f.add(fieldBaggage, members.String())
+	}
+}
+
+// envelope is what a node learns from the envelope of a forwarded request.
+type envelope struct {
+	// request is the request that the entry node received. Its context has the trace, but neither of the next two.
+	request *http.Request
+	client  access.Identity // zero if the entry node has authenticated none
+	timeout time.Duration   // zero if the request has no deadline
+	to      target
+	preset  http.Header
+	tracing propagation.MapCarrier // nil if the request has neither a span nor baggage
+}
+
+// openEnvelope reverses sealEnvelope. The server still needs the fields of r, so it changes only the URL and the header.
+func openEnvelope(r *http.Request) (envelope, error) {
+	fields := r.Header.Get(envelopeHeader)
+	for name := range r.Header {
+		if linkHeaders[name] {
+			delete(r.Header, name)
+		}
+	}
 	r.URL.Path = strings.TrimPrefix(r.URL.Path, pathPrefix)
 	r.URL.RawPath = strings.TrimPrefix(r.URL.RawPath, pathPrefix)
-	r.RemoteAddr = fields.Get(fieldRemoteAddr)
-	r.RequestURI = fields.Get(fieldRequestURI)
-	r.Pattern = fields.Get(fieldPattern)
-	r.TLS = nil // The client must not appear to have the certificate of the forwarding node.
-	for i, name := range names {
-		r.SetPathValue(name, values[i])
-	}
-	if len(form) > 0 {
-		r.PostForm = form
-	}
-	for _, header := range fields[fieldPreset] {
-		name, value, _ := strings.Cut(header, ":")
-		response.Add(name, value)
-	}
-	return to, access.Identity{Role: fields.Get(fieldRole), Name: fields.Get(fieldClient)}, nil
-}
+	r = r.WithContext(r.Context())
+	r.Host, r.RemoteAddr, r.RequestURI, r.ContentLength, r.Close = "", "", "", 0, false
 
-// wildcards returns the names of the wildcards in a pattern of http.ServeMux.
-func wildcards(pattern string) (names []string) {
-	for segment := range strings.SplitSeq(pattern, "/") {
-		if strings.HasPrefix(segment, "{") && segment != "{$}" {
-			name, _, _ := strings.Cut(segment, ":") // Other routers allow a regular expression after the name.
-			names = append(names, strings.Trim(name, "{}."))
+	e := envelope{request: r, preset: make(http.Header)}
+	for field := range strings.SplitSeq(fields, "&") {
+		name, escaped, _ := strings.Cut(field, "=")
+		value, err := url.QueryUnescape(escaped)
+		if err != nil || e.set(name, value) != nil {
+			return envelope{}, errMalformedEnvelope
 		}
 	}
-	return names
+	if e.to.key == "" || e.to.version == 0 {
+		return envelope{}, errMalformedEnvelope
+	}
+
+	r.TransferEncoding = nil
+	if r.ProtoMajor == 1 && r.ContentLength < 0 {
+		r.TransferEncoding = []string{"chunked"}
+	} else if r.ProtoMajor == 1 && r.ContentLength == 0 {
+		r.Body = http.NoBody
+	}
+	if e.tracing != nil {
+		ctx := propagation.TraceContext{}.Extract(r.Context(), e.tracing)
+		e.request = r.WithContext(propagation.Baggage{}.Extract(ctx, e.tracing))
+	}
+	return e, nil
+}
+
+// set applies one field. It ignores an unknown one, which a later release may have added.
+func (e *envelope) set(field, value string) (err error) {
+	r := e.request
+	switch field {
+	case fieldRoute:
+		e.to.route = value
+	case fieldKey:
+		e.to.key = value
+	case fieldVersion:
+		e.to.version, err = strconv.ParseUint(value, 10, 64)
+	case fieldProto:
+		r.Proto = value
+		r.ProtoMajor, r.ProtoMinor, _ = http.ParseHTTPVersion(value)
+	case fieldHost:
+		r.Host = value
+	case fieldURLScheme:
+		r.URL.Scheme = value
+	case fieldURLHost:
+		r.URL.Host = value
+	case fieldRemoteAddr:
+		r.RemoteAddr = value
+	case fieldRequestURI:
+		r.RequestURI = value
+	case fieldLength:
+		r.ContentLength, err = strconv.ParseInt(value, 10, 64)
+	case fieldClose:
+		r.Close = true
+	case fieldPattern:
+		r.Pattern = value
+	case fieldPathValue:
+		name, text, _ := strings.Cut(value, "=")
+		name, err = url.QueryUnescape(name)
+		r.SetPathValue(name, text)
+	case fieldForm:
+		r.PostForm, err = url.ParseQuery(strings.TrimPrefix(value, "?"))
+		_ = r.ParseForm() // This fills Form without a read. The middleware has seen the same error, if any.
+	case fieldHeader:
+		addHeaderLine(r.Header, value)
+	case fieldPreset:
+		addHeaderLine(e.preset, value)
+	case fieldRole:
+		e.client.Role = value
+	case fieldClient:
+		e.client.Name = value
+	case fieldTimeout:
+		e.timeout, err = time.ParseDuration(value + "ns")
+	case fieldTraceParent, fieldTraceState, fieldBaggage:
+		if e.tracing == nil {
+			e.tracing = make(propagation.MapCarrier)
+		}
+		e.tracing[field] = value
+	}
+	return err
+}
+
+// addHeaderLine adds a line of the form "Name:value". A name alone stands for the value nil, with which a handler
+// suppresses an automatic header such as Date.
+func addHeaderLine(header http.Header, line string) {
+	if name, value, hasValue := strings.Cut(line, ":"); hasValue {
+		header[name] = append(header[name], value)
+	} else {
+		header[name] = nil
+	}
 }

@@ -1,153 +1,255 @@
 package route
 
 import (
+	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
-	"log"
 	"maps"
 	"net/http"
 	"net/http/httptrace"
-	"net/http/httputil"
+	"net/textproto"
 	"net/url"
+	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// discardLog replaces the standard logger, to which ReverseProxy would report every broken stream.
-var discardLog = log.New(io.Discard, "", 0)
+// deadlineSlack is how long the entry node waits after the deadline of a request. The handler has the same deadline,
+// and chooses the response to it.
+const deadlineSlack = time.Second
 
 // forward sends a request to the primary and relays the response. It returns an error only if it has sent nothing.
-func (rt *Route) forward(w http.ResponseWriter, r *http.Request, primary *topology.Node, to target) error {
-	exchange := new(exchange)
-	ctx := context.WithValue(r.Context(), exchangeKey{}, exchange)
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { exchange.maybeSent.Store(true) },
-	})
-	r = r.WithContext(ctx)
-	if len(r.PostForm) > 0 {
-		r.ContentLength = -1 // Middleware has read the body, and may have restored it. The envelope has the form.
-	}
-	if r.ContentLength != 0 && r.Body != nil {
-		exchange.body = r.Body
-		exchange.remaining = r.ContentLength
-		r.Body = exchange
-	}
+// It calls markStream if the response turns out to be a stream. If the request's context ends, or the primary fails,
+// it ends the response in the client's protocol.
+func (rt *Route) forward(
+	w http.ResponseWriter, r *http.Request, primary *topology.Node, to target, markStream func(),
+) error {
+	e := &exchange{client: w, request: r}
+	defer e.close()
+	ctx, cancel := e.newContext()
+	defer cancel()
+	out := sealEnvelope(ctx, r, to, w.Header())
+	e.body.attach(out, r)
+	transport := rt.router.peerFor(primary).transports.acquire(r)
+	defer transport.release()
 
-	var failure error
-	var responseBody io.Closer
-	proxy := httputil.ReverseProxy{
-		Transport:  rt.router.peerFor(primary).transportFor(r),
-		BufferPool: &rt.router.buffers,
-		ErrorLog:   discardLog,
-		Rewrite:    func(request *httputil.ProxyRequest) { sealEnvelope(request, to, w.Header()) },
-		ModifyResponse: func(response *http.Response) error {
-			responseBody = response.Body
-			rt.counts[outcomeForwarded].Add(1)
-			// The response has the preset headers as the handler has left them.
-			maps.DeleteFunc(w.Header(), func(name string, _ []string) bool { return !connectionHeaders[name] })
-			exchange.allowEarlyResponse(w, r)
-			return nil
-		},
-		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) { failure = err },
-	}
-	proxy.ServeHTTP(w, r)
-	if failure == nil {
+	from, err := transport.RoundTrip(out)
+	e.endInformation()
+	if err == nil {
+		defer func() { _ = from.Body.Close() }()
+		rt.counts[outcomeForwarded].Add(1)
+		e.relay(ctx, from, markStream)
 		return nil
 	}
-	if responseBody != nil {
-		_ = responseBody.Close() // ReverseProxy leaves the connection open if it cannot relay an upgrade.
-	}
-	rt.router.config.Logger.Debug("forwarding failed", "route", to.route, "primary", primary.ID, "error", failure)
-	if !exchange.maybeSent.Load() {
+	rt.router.config.Logger.Debug("forwarding failed", "route", to.route, "primary", primary.ID, "error", err)
+	if !e.maybeSent.Load() {
 		return errUnreachable
 	}
-	exchange.allowEarlyResponse(w, r)
-	if bodyErr := exchange.bodyErr.Load(); bodyErr != nil {
+	e.allowEarlyResponse()
+	if bodyErr := e.body.err.Load(); bodyErr != nil {
 		rt.counts[outcomeInvalid].Add(1)
-		http.Error(w, "clusterkit: cannot forward the body: "+(*bodyErr).Error(), statusOfBodyError(*bodyErr))
+		failure{statusOfBodyError(*bodyErr), "cannot forward the body: " + (*bodyErr).Error()}.respond(w, r)
 		return nil
 	}
 	rt.counts[outcomeUnknown].Add(1)
-	writeUnknown(w)
+	failureOf(r.Context()).respond(w, r)
 	return nil
 }
 
-var errWrongLength = errors.New("its size differs from Request.ContentLength: " +
-	"middleware that replaces the body must set that field to -1, or run inside the route")
-
-func statusOfBodyError(err error) int {
-	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
-		return http.StatusRequestEntityTooLarge
-	}
-	if errors.Is(err, errWrongLength) {
-		return http.StatusInternalServerError
-	}
-	return http.StatusBadRequest
-}
-
-// exchange is the state of one attempt to forward a request. It also wraps the request's body.
+// exchange is the state of one attempt to forward a request.
 type exchange struct {
+	client  http.ResponseWriter
+	request *http.Request
+	body    requestBody
+	trace   httptrace.ClientTrace
 	// maybeSent is set when the transport has a connection for the request, before it writes or reads anything.
 	maybeSent atomic.Bool
+	// readDeadlineLifted is set when the handler has taken over the deadline of the request's body.
+	readDeadlineLifted atomic.Bool
 
-	body      io.Reader // nil if the request has none
-	remaining int64     // the unread bytes of the body; negative if its length is unknown
-	consumed  atomic.Bool
-	bodyErr   atomic.Pointer[error] // set if the body has failed
+	mu        sync.Mutex
+	responded bool            // RoundTrip has returned, so later informational responses are ignored
+	informed  *sync.WaitGroup // writes the latest informational response; nil if there was none
 }
 
 type exchangeKey struct{}
 
-// Read implements io.Reader. It does not use the body after its end, because the server may have closed it.
-func (e *exchange) Read(p []byte) (int, error) {
-	if e.consumed.Load() {
-		return 0, io.EOF
+// newContext returns the context for the transport. It has none of the application's values, such as a ClientTrace.
+func (e *exchange) newContext() (context.Context, context.CancelFunc) {
+	e.trace.GotConn = func(httptrace.GotConnInfo) { e.maybeSent.Store(true) }
+	e.trace.Got1xxResponse = e.inform
+	values := httptrace.WithClientTrace(context.WithValue(context.Background(), exchangeKey{}, e), &e.trace)
+	request := e.request.Context()
+	deadline, hasDeadline := request.Deadline()
+	if !hasDeadline {
+		return &valuesContext{Context: request, values: values}, func() {}
 	}
-	read := e.body.Read
-	if e.remaining > 0 {
-		read = e.readWithinLength
+	ctx, cancel := context.WithDeadline(values, deadline.Add(deadlineSlack))
+	stop := context.AfterFunc(request, func() {
+		if request.Err() != context.DeadlineExceeded {
+			cancel()
+		}
+	})
+	return ctx, func() {
+		stop()
+		cancel()
 	}
-	n, err := read(p)
-	if err == io.EOF {
-		e.consumed.Store(true)
-	} else if err != nil {
-		e.bodyErr.Store(new(err))
-	}
-	return n, err
 }
 
-// readWithinLength reads from a body of known length. It withholds the last bytes until it has seen the end, because
-// the handler would otherwise take the beginning of a longer body for all of it.
-func (e *exchange) readWithinLength(p []byte) (int, error) {
-	n, err := e.body.Read(p)
-	e.remaining -= int64(n)
-	if e.remaining == 0 && err == nil {
-		var extra int64
-		extra, err = io.CopyN(io.Discard, e.body, 1)
-		e.remaining -= extra
+// inform handles an informational response. It must not wait for the client, because an HTTP/2 transport calls it on
+// the goroutine that reads the responses of all clients.
+func (e *exchange) inform(status int, received textproto.MIMEHeader) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.responded {
+		return nil
 	}
+	if text := received.Get(envelopeHeader); text != "" {
+		number, err := strconv.ParseUint(text[1:], 10, 32)
+		if err == nil {
+			e.setDeadline(event{kind: text[0], number: uint32(number)})
+		}
+		return err
+	}
+	previous := e.informed
+	e.informed = new(sync.WaitGroup)
+	e.informed.Go(func() {
+		if previous != nil {
+			previous.Wait()
+		}
+		header := e.client.Header()
+		preset := maps.Clone(header)
+		clear(header)
+		maps.Copy(header, received)
+		e.client.WriteHeader(status)
+		clear(header)
+		maps.Copy(header, preset)
+	})
+	return nil
+}
+
+// endInformation waits until the informational responses have been written.
+func (e *exchange) endInformation() {
+	e.mu.Lock()
+	e.responded = true
+	e.mu.Unlock()
+	if e.informed != nil {
+		e.informed.Wait()
+	}
+}
+
+// setDeadline repeats a handler's call on the client's connection. The handler cannot be told of an error.
+func (e *exchange) setDeadline(call event) {
+	controller := http.NewResponseController(e.client)
 	switch {
-	case e.remaining < 0 || (e.remaining > 0 && err == io.EOF):
-		return 0, errWrongLength
-	case err != nil && err != io.EOF:
-		return 0, err
+	case call.kind == eventReadDeadline:
+		e.readDeadlineLifted.Store(true)
+		_ = controller.SetReadDeadline(time.Time{})
+	case call.number == 0:
+		_ = controller.SetWriteDeadline(time.Time{})
+	default:
+		_ = controller.SetWriteDeadline(time.Now().Add(time.Duration(call.number) * time.Millisecond))
 	}
-	return n, err
 }
-
-// Close leaves the body open for another attempt.
-func (e *exchange) Close() error { return nil }
 
 // allowEarlyResponse lets an HTTP/1 response begin while the client is still sending. By default, the server would
 // discard the rest of the body. The connection cannot be reused, because the transport may still read from it.
-func (e *exchange) allowEarlyResponse(w http.ResponseWriter, r *http.Request) {
-	if r.ProtoMajor == 1 && e.body != nil && !e.consumed.Load() {
-		_ = http.NewResponseController(w).EnableFullDuplex() // A writer without this method has nothing to enable.
-		w.Header().Set("Connection", "close")
+func (e *exchange) allowEarlyResponse() {
+	if e.request.ProtoMajor == 1 && e.body.isOpen() {
+		// A writer without this method has nothing to enable.
+		_ = http.NewResponseController(serverWriter(e.client)).EnableFullDuplex()
+		e.client.Header().Set("Connection", "close")
 	}
+}
+
+// close ends the use of the client's request.
+func (e *exchange) close() {
+	e.body.abandoned.Store(true)
+	if e.readDeadlineLifted.Load() && e.body.isOpen() {
+		// The server would wait without a limit for the rest of the body.
+		_ = http.NewResponseController(serverWriter(e.client)).SetReadDeadline(time.Now())
+	}
+}
+
+// bodyReaders has the buffers through which responses are relayed.
+var bodyReaders = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 32<<10) }}
+
+// relay passes the primary's response to the client. It acts as a handler would on this node.
+func (e *exchange) relay(ctx context.Context, from *http.Response, markStream func()) {
+	res := newResponse(e.client, e.request, markStream)
+	defer res.release()
+	if from.StatusCode == http.StatusSwitchingProtocols {
+		tunnel(ctx, res, from)
+		return
+	}
+	hasEvents := replayHeader(res, from)
+	e.allowEarlyResponse()
+	res.WriteHeader(from.StatusCode)
+
+	var err error
+	if hasEvents {
+		body := bodyReaders.Get().(*bufio.Reader)
+		body.Reset(from.Body)
+		err = replayEvents(res, body, e.setDeadline)
+		body.Reset(nil)
+		bodyReaders.Put(body)
+	} else if from.ContentLength != 0 && hasBody(e.request, from.StatusCode) {
+		_, err = io.Copy(flushingWriter{res}, from.Body)
+	}
+	if err != nil {
+		res.fail()
+		return
+	}
+	replayTrailers(res, e.request, from.Trailer)
+	res.finish()
+}
+
+// flushingWriter relays what a handler writes to a hijacked connection, which has no buffer.
+type flushingWriter struct{ *response }
+
+func (w flushingWriter) Write(p []byte) (int, error) {
+	defer w.Flush()
+	return w.response.Write(p)
+}
+
+// tunnel relays a response with status 101, and then copies bytes in both directions until either side or ctx ends.
+func tunnel(ctx context.Context, res *response, from *http.Response) {
+	owner, isUpgraded := from.Body.(io.ReadWriteCloser)
+	// The owner guards only a connection on which an upgrade was requested; see guardConnection.
+	if !isUpgraded || !asksForUpgrade(res.request) {
+		res.fail()
+		return
+	}
+	client, buffered, err := res.Hijack()
+	if err != nil {
+		res.fail()
+		return
+	}
+	// An error in either direction ends the copy below, and the client learns of it from the close frame.
+	defer context.AfterFunc(ctx, func() { _ = owner.Close() })()
+	fmt.Fprintf(buffered, "HTTP/1.1 %s\r\n", from.Status)
+	_ = from.Header.Write(buffered)
+	_, _ = buffered.WriteString("\r\n")
+	_ = buffered.Flush()
+
+	var upload sync.WaitGroup
+	defer upload.Wait()
+	upload.Go(func() {
+		early, _ := buffered.Peek(buffered.Reader.Buffered())
+		_, _ = owner.Write(early)
+		_, err := io.Copy(owner, client)
+		if half, ok := owner.(interface{ CloseWrite() error }); err != nil || !ok || half.CloseWrite() != nil {
+			_ = owner.Close()
+		}
+	})
+	_, _ = io.Copy(client, owner)
+	_ = owner.Close()
+	_ = res.hijacked.close(true)
 }
 
 var errConnectionLost = errors.New("the connection failed after the request may have been sent")
@@ -161,18 +263,3 @@ func preventReplay(r *http.Request) (*url.URL, error) {
 	}
 	return nil, nil
 }
-
-// copyBufferBytes is the size of the buffer that ReverseProxy would otherwise allocate for each response.
-const copyBufferBytes = 32 << 10
-
-// bufferPool implements httputil.BufferPool.
-type bufferPool struct{ pool sync.Pool }
-
-func (p *bufferPool) Get() []byte {
-	if buffer, ok := p.pool.Get().(*[copyBufferBytes]byte); ok {
-		return buffer[:]
-	}
-	return make([]byte, copyBufferBytes)
-}
-
-func (p *bufferPool) Put(buffer []byte) { p.pool.Put((*[copyBufferBytes]byte)(buffer)) }

@@ -3,7 +3,6 @@ package route
 import (
 	"context"
 	"net"
-	"net/http"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -11,9 +10,6 @@ import (
 )
 
 const (
-	// maxIdleConns and idleTimeout limit the unused connections to one node.
-	maxIdleConns = 256
-	idleTimeout  = 30 * time.Second
 	// dialTimeout limits one attempt to connect. It is below ownerTimeout, so that a request can try again.
 	dialTimeout = 2 * time.Second
 )
@@ -27,15 +23,7 @@ type peerKey struct {
 // peer holds the connections to one node. A node that hangs or loses its network closes none of them, and a request
 // has no timeout of its own. So the peer closes them, and cancels its dials, when the cluster commits the failure.
 type peer struct {
-	http1, http2 *http.Transport
-}
-
-// transportFor keeps the client's version of HTTP. WebSockets need HTTP/1.1, and gRPC needs HTTP/2.
-func (p *peer) transportFor(r *http.Request) http.RoundTripper {
-	if r.ProtoMajor >= 2 {
-		return p.http2
-	}
-	return p.http1
+	transports *transports
 }
 
 // peerFor returns the peer of an active node.
@@ -47,9 +35,9 @@ func (r *Router) peerFor(node *topology.Node) *peer {
 		return p
 	}
 	ctx, closeConns := context.WithCancel(r.lifetime)
-	p := &peer{http1: r.newTransport(ctx, node.ID), http2: r.newTransport(ctx, node.ID)}
-	p.http1.Protocols.SetHTTP1(true)
-	p.http2.Protocols.SetUnencryptedHTTP2(true)
+	p := &peer{transports: newTransports(r.config.MaxConns, func(context.Context) (net.Conn, error) {
+		return r.dial(ctx, node.ID)
+	})}
 	r.peers[key] = p
 	r.config.Go(func() {
 		defer closeConns()
@@ -61,24 +49,15 @@ func (r *Router) peerFor(node *topology.Node) *peer {
 	return p
 }
 
-// newTransport returns a transport without protocols, whose connections close when ctx is canceled.
-func (r *Router) newTransport(ctx context.Context, nodeID string) *http.Transport {
-	return &http.Transport{
-		DialContext: func(context.Context, string, string) (net.Conn, error) {
-			dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
-			defer cancel()
-			conn, err := r.config.Dial(dialCtx, nodeID)
-			if err != nil {
-				return nil, err
-			}
-			return &peerConn{Conn: conn, unregister: context.AfterFunc(ctx, func() { _ = conn.Close() })}, nil
-		},
-		Proxy:               preventReplay,
-		Protocols:           new(http.Protocols),
-		DisableCompression:  true,
-		MaxIdleConnsPerHost: maxIdleConns,
-		IdleConnTimeout:     idleTimeout,
+// dial returns a connection that closes when ctx is canceled.
+func (r *Router) dial(ctx context.Context, nodeID string) (net.Conn, error) {
+	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, err := r.config.Dial(dialCtx, nodeID)
+	if err != nil {
+		return nil, err
 	}
+	return &peerConn{Conn: conn, unregister: context.AfterFunc(ctx, func() { _ = conn.Close() })}, nil
 }
 
 // peerConn is a connection that its peer can close.

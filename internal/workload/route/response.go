@@ -2,92 +2,262 @@ package route
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/http"
-	"slices"
+	"reflect"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// interruptDelay is how long a handler may use its connection after the ownership has ended, for example to send a
-// WebSocket close frame.
-const interruptDelay = 200 * time.Millisecond
+const (
+	// interruptDelay is how long a handler may use its connection after an interruption, for example to send a
+	// WebSocket close frame.
+	interruptDelay = 200 * time.Millisecond
+	// endTimeout limits the time that a client gets to accept the end of an interrupted response.
+	endTimeout = 500 * time.Millisecond
+	// streamDelay is how long a response must stay open after a flush to be a stream. A unary gRPC call flushes too,
+	// but then ends at once.
+	streamDelay = 100 * time.Millisecond
+)
 
-// ownedResponse is the ResponseWriter of a handler on the owner. It detects streams. When the ownership ends, it also
-// interrupts the handler's reads and writes, which a canceled context does not.
-type ownedResponse struct {
+// isInterrupted reports whether a request was canceled with a cause, for example because the node stops or loses the
+// key. A client that leaves gives no cause.
+func isInterrupted(request context.Context) bool {
+	return request.Err() == context.Canceled && context.Cause(request) != context.Canceled
+}
+
+// response is the ResponseWriter of a handler on the owner, and of the relay on the entry node. It does three things:
+//   - It detects a stream.
+//   - After an interruption, it makes blocked reads and writes fail, which a canceled context does not.
+//   - It ends an interrupted response in the client's protocol. A handler that has been interrupted may have given up
+//     silently, and the server would complete its response as a success.
+type response struct {
 	http.ResponseWriter
-	hold         *ownership.Hold
+	request      *http.Request
+	preset       http.Header // the headers that middleware had set; nil if none
+	markStream   func()
 	stopWatching func() bool
-	status       int // the final status, or 0 if the handler has written none
 
-	mu          sync.Mutex
-	hijacked    *hijackedConn
-	timer       *time.Timer // calls interrupt
-	interrupted bool        // the connection has an expired deadline
-	detached    bool        // the ResponseWriter must not be used by the timer
+	status   int      // the final status, or 0 if the handler has written none
+	withheld bool     // the status came after an interruption, and nothing has been passed on
+	protocol protocol // of the body
+	messages frameWriter
+	length   int64 // the declared length of the body, or -1
+	isFinite bool  // the header shows that the body has an end
+	written  int64
+	flushed  bool
+	failed   bool // a write has failed
+	done     bool // finish or fail has been called
+
+	streamTimer *time.Timer // calls markStream
+
+	mu             sync.Mutex
+	hijacked       *hijackedConn
+	interruptTimer *time.Timer
+	writing        bool // the handler is in Write or Flush
+	cutOff         bool // interruptDelay has passed
+	detached       bool // the ResponseWriter must not be used by a timer
 }
 
-func newOwnedResponse(w http.ResponseWriter, hold *ownership.Hold) *ownedResponse {
-	r := &ownedResponse{ResponseWriter: w, hold: hold}
-	r.stopWatching = context.AfterFunc(hold.Context(), r.scheduleInterrupt)
-	return r
+// newResponse returns the response to r. It calls markStream, on any goroutine, if the response turns out to be a
+// stream. The caller must defer release.
+func newResponse(w http.ResponseWriter, r *http.Request, markStream func()) *response {
+	res := &response{ResponseWriter: w, request: r, markStream: markStream, length: -1}
+	if header := w.Header(); len(header) > 0 {
+		res.preset = maps.Clone(header)
+	}
+	res.stopWatching = context.AfterFunc(r.Context(), res.scheduleInterrupt)
+	return res
 }
 
-func (r *ownedResponse) lostOwnership() bool {
-	return errors.Is(context.Cause(r.hold.Context()), topology.ErrNotPrimary)
-}
+func (r *response) interrupted() bool { return isInterrupted(r.request.Context()) }
 
-func (r *ownedResponse) scheduleInterrupt() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.detached && (r.lostOwnership() || r.hijacked != nil) {
-		r.timer = time.AfterFunc(interruptDelay, r.interrupt)
+// WriteHeader implements http.ResponseWriter.
+func (r *response) WriteHeader(status int) {
+	if isInformational(status) || r.begin(status) {
+		r.ResponseWriter.WriteHeader(status)
 	}
 }
 
-func (r *ownedResponse) interrupt() {
+// begin records the status, unless the response has one. It reports whether the response is passed on.
+func (r *response) begin(status int) bool {
+	if r.status != 0 {
+		return !r.withheld
+	}
+	header := r.Header()
+	r.status = status
+	if length := header.Get("Content-Length"); length != "" {
+		r.length, _ = strconv.ParseInt(length, 10, 64) // The server reports an invalid length.
+	}
+	if status == http.StatusOK {
+		r.protocol = protocolOf(header)
+	}
+	isEncoded := header["Content-Encoding"] != nil && r.preset["Content-Encoding"] == nil
+	if r.protocol.hasMessages() && !isEncoded {
+		r.messages.parse = parseMessage
+	}
+	// A compressor may flush by itself, and so does a download that reports its progress.
+	r.isFinite = r.length >= 0 || status != http.StatusOK ||
+		(r.protocol == plainHTTP && (isEncoded || header["Content-Disposition"] != nil))
+	// After an interruption, an error is most likely its consequence, and may wrongly say that nothing has happened.
+	r.withheld = r.interrupted() &&
+		(status >= http.StatusBadRequest || status < http.StatusOK || (r.mayBePartial() && r.length < 0))
+	return !r.withheld
+}
+
+// mayBePartial reports whether the client could take a part of the body for a successful response.
+func (r *response) mayBePartial() bool {
+	return r.status < http.StatusMultipleChoices && hasBody(r.request, r.status) && r.written != r.length
+}
+
+// Write implements http.ResponseWriter.
+func (r *response) Write(p []byte) (n int, err error) {
+	if err := r.enterWrite(); err != nil {
+		return 0, err
+	}
+	if r.messages.parse == nil {
+		n, err = r.ResponseWriter.Write(p)
+	} else if err = r.messages.write(r.ResponseWriter, p, r.interrupted()); err == nil {
+		n = len(p)
+	}
+	r.written += int64(n)
+	r.leaveWrite(err)
+	return n, err
+}
+
+// FlushError flushes for http.ResponseController.
+func (r *response) FlushError() error {
+	if err := r.enterWrite(); err != nil {
+		return err
+	}
+	err := http.NewResponseController(r.ResponseWriter).Flush()
+	r.leaveWrite(err)
+	r.flushed = true
+	// A unary call may send its header long before its message.
+	if r.streamTimer == nil && !r.isFinite && (r.messages.parse == nil || r.messages.begun) {
+		r.streamTimer = time.AfterFunc(streamDelay, r.markStream)
+	}
+	return err
+}
+
+// Flush implements http.Flusher.
+func (r *response) Flush() { _ = r.FlushError() }
+
+func (r *response) enterWrite() error {
+	passes := r.begin(http.StatusOK)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case r.detached:
-	case r.hijacked != nil:
-		_ = r.hijacked.Close()
-	default:
-		controller := http.NewResponseController(r.ResponseWriter)
-		readErr := controller.SetReadDeadline(time.Now())
-		writeErr := controller.SetWriteDeadline(time.Now())
-		r.interrupted = readErr == nil || writeErr == nil
+	if !passes || r.cutOff {
+		r.length = -1 // The body is incomplete.
+		return context.Cause(r.request.Context())
+	}
+	r.writing = true
+	return nil
+}
+
+func (r *response) leaveWrite(err error) {
+	r.failed = r.failed || (err != nil && !errors.Is(err, http.ErrNotSupported))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.writing = false
+}
+
+// Hijack implements http.Hijacker.
+func (r *response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	if r.interrupted() {
+		return nil, nil, context.Cause(r.request.Context())
+	}
+	conn, buffered, err := http.NewResponseController(r.ResponseWriter).Hijack()
+	if err != nil {
+		return nil, nil, err
+	}
+	hijacked := newHijackedConn(r.request.Context(), conn)
+	handshakeSent := r.status == http.StatusSwitchingProtocols
+	if strings.EqualFold(r.request.Header.Get("Upgrade"), "websocket") && (handshakeSent || r.status == 0) {
+		hijacked.expectWebSocket(handshakeSent)
+		_ = buffered.Flush() // The handler's next write reports the same error.
+		buffered.Writer.Reset(hijacked)
+	}
+	r.markStream()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hijacked = hijacked
+	return hijacked, buffered, nil
+}
+
+// Unwrap gives http.ResponseController access to the server's writer.
+func (r *response) Unwrap() http.ResponseWriter { return r.ResponseWriter }
+
+func (r *response) scheduleInterrupt() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.detached && (r.interrupted() || r.hijacked != nil) {
+		r.interruptTimer = time.AfterFunc(interruptDelay, r.interrupt)
 	}
 }
 
-// detach prevents a later interrupt, and closes a hijacked connection. It may be called more than once.
-func (r *ownedResponse) detach() {
+// interrupt makes the handler's reads and writes fail. Unless a write is blocked, the route can still end the response.
+func (r *response) interrupt() {
+	r.mu.Lock()
+	hijacked := r.hijacked
+	if !r.detached && hijacked == nil {
+		r.cutOff = true
+		server := http.NewResponseController(serverWriter(r.ResponseWriter))
+		_ = server.SetReadDeadline(time.Now()) // A writer without deadlines does not block either.
+		if r.writing {
+			_ = server.SetWriteDeadline(time.Now())
+		}
+	}
+	r.mu.Unlock()
+	if hijacked != nil {
+		_ = hijacked.Close()
+	}
+}
+
+// detach stops the timers. It may be called more than once.
+func (r *response) detach() {
 	r.stopWatching()
+	if r.streamTimer != nil {
+		r.streamTimer.Stop()
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.detached = true
-	if r.timer != nil {
-		r.timer.Stop()
+	if r.cutOff && !r.detached {
+		// On HTTP/1.1, an expired read deadline also cancels the later requests of the connection.
+		closeAfterResponse(serverWriter(r.ResponseWriter))
 	}
-	if r.hijacked != nil {
-		_ = r.hijacked.Close()
+	r.detached = true
+	if r.interruptTimer != nil {
+		r.interruptTimer.Stop()
 	}
 }
 
-// finish completes the response after the handler has returned.
-func (r *ownedResponse) finish() {
+// release ends the use of the connection. If the handler has panicked in the middle of the body, it breaks the
+// response, because middleware that recovers would complete it.
+func (r *response) release() {
+	r.detach()
 	if r.hijacked != nil {
-		// The handler may have passed the connection to other goroutines. It belongs to the hold until it closes.
-		if !wakeup.Wait(r.hold.Context(), r.hijacked.closed) {
+		_ = r.hijacked.Close()
+	} else if !r.done && !r.withheld && (r.written > 0 || r.flushed) {
+		r.breakConnection()
+	}
+}
+
+// finish completes the response after the handler has returned. It panics with http.ErrAbortHandler if it has to break
+// the response.
+func (r *response) finish() {
+	ctx := r.request.Context()
+	if r.hijacked != nil {
+		// The handler may have passed the connection to other goroutines. It belongs to the request until it closes.
+		if !wakeup.Wait(ctx, r.hijacked.closed) {
 			grace, cancel := context.WithTimeout(context.Background(), interruptDelay)
 			defer cancel()
 			wakeup.Wait(grace, r.hijacked.closed)
@@ -95,81 +265,107 @@ func (r *ownedResponse) finish() {
 		return
 	}
 	r.detach()
-	// After status 101 without a hijack, no handler speaks the protocol that the client now expects.
-	if r.interrupted || r.status == http.StatusSwitchingProtocols {
-		panic(http.ErrAbortHandler) // The server must not reuse the connection.
-	}
-	// A handler that has lost its key may have given up. The server would complete its response as a success.
+	r.done = true
 	switch {
-	case !r.lostOwnership():
-	case r.status == 0:
-		writeUnknown(r.ResponseWriter)
-	case r.status == http.StatusOK && !revealsTruncation(r.Header()):
+	case r.status == http.StatusSwitchingProtocols:
+		r.fail() // No handler speaks the protocol that the client now expects.
+	case r.interrupted() && (r.status == 0 || r.withheld || r.failed || r.mayBePartial()):
+		r.fail()
+	case r.lacksGRPCStatus():
+		r.fail() // The server of grpc-go drops the status if it stops, or if the deadline passes.
+	case len(r.messages.held) > 0:
+		_, _ = r.ResponseWriter.Write(r.messages.held) // The client reports the incomplete message.
+	}
+}
+
+func (r *response) lacksGRPCStatus() bool {
+	isGRPC := r.protocol == grpc || (r.status == 0 && protocolOf(r.request.Header) == grpc)
+	return isGRPC && !hasGRPCStatus(r.Header())
+}
+
+// fail ends a response that is incomplete, so that the client can tell. It panics with http.ErrAbortHandler if the
+// protocol has no way to say so. Middleware that stores responses then learns it too.
+func (r *response) fail() {
+	r.detach()
+	r.done = true
+	reason := failureOf(r.request.Context())
+	if r.messages.begun && reason == failedUnknown {
+		reason = failedStream
+	}
+	server := http.NewResponseController(serverWriter(r.ResponseWriter))
+	_ = server.SetWriteDeadline(time.Now().Add(endTimeout)) // A writer without deadlines does not block either.
+	switch {
+	case r.status == 0 || r.withheld:
+		clear(r.Header())
+		maps.Copy(r.Header(), r.preset)
+		reason.respond(r.ResponseWriter, r.request)
+	case !r.failed && r.messages.canEnd() && r.length < 0:
+		reason.endMessages(r.ResponseWriter, r.protocol)
+	case !r.failed && r.messages.ended && r.messages.remaining == 0:
+	case !r.failed && r.protocol == eventStream && r.interrupted():
+	default:
+		r.breakConnection()
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// framedTypes are the prefixes of the content types that mark their own end, or that have none.
-var framedTypes = []string{"application/grpc", "application/connect+", "text/event-stream"}
-
-// revealsTruncation reports whether a client cannot mistake a part of the response for all of it.
-func revealsTruncation(header http.Header) bool {
-	isType := func(prefix string) bool { return strings.HasPrefix(header.Get("Content-Type"), prefix) }
-	return header.Get("Content-Length") != "" || slices.ContainsFunc(framedTypes, isType)
-}
-
-// WriteHeader implements http.ResponseWriter.
-func (r *ownedResponse) WriteHeader(status int) {
-	if status >= http.StatusOK || status == http.StatusSwitchingProtocols {
-		r.status = cmp.Or(r.status, status)
+// failureOf returns the failure of a request that has ended without a result.
+func failureOf(request context.Context) failure {
+	if request.Err() == context.DeadlineExceeded {
+		return failedDeadline
 	}
-	r.ResponseWriter.WriteHeader(status)
+	return failedUnknown
 }
 
-// Write implements http.ResponseWriter.
-func (r *ownedResponse) Write(p []byte) (int, error) {
-	r.status = cmp.Or(r.status, http.StatusOK)
-	return r.ResponseWriter.Write(p)
-}
-
-// FlushError flushes for http.ResponseController.
-func (r *ownedResponse) FlushError() error {
-	r.status = cmp.Or(r.status, http.StatusOK)
-	r.hold.MarkStream()
-	return http.NewResponseController(r.ResponseWriter).Flush()
-}
-
-// Flush implements http.Flusher.
-func (r *ownedResponse) Flush() { _ = r.FlushError() }
-
-// Hijack implements http.Hijacker.
-func (r *ownedResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	if r.lostOwnership() {
-		return nil, nil, topology.ErrNotPrimary
+// breakConnection makes the client's read of the body fail, whatever middleware does afterwards.
+// It resets the stream of an HTTP/2 request, and closes the connection of an HTTP/1 request.
+func (r *response) breakConnection() {
+	server := serverWriter(r.ResponseWriter)
+	controller := http.NewResponseController(server)
+	// Errors mean that the connection is broken already, or that only the panic can reach it.
+	if _, isForwarded := r.ResponseWriter.(*linkWriter); !isForwarded {
+		// Send the status, because a client may repeat a request to which it has received nothing at all.
+		closeAfterResponse(server)
+		_ = controller.SetWriteDeadline(time.Now().Add(endTimeout))
+		_ = controller.Flush()
+		if !r.request.ProtoAtLeast(1, 1) {
+			resetConnection(controller) // In HTTP/1.0, closing the connection is the normal end of a body.
+		}
 	}
-	conn, buffered, err := http.NewResponseController(r.ResponseWriter).Hijack()
+	_ = controller.SetWriteDeadline(time.Now().Add(-time.Second))
+}
+
+func resetConnection(controller *http.ResponseController) {
+	conn, _, err := controller.Hijack()
 	if err != nil {
-		return nil, nil, err
+		return
 	}
-	r.hold.MarkStream()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.hijacked = &hijackedConn{Conn: conn, closed: make(chan struct{})}
-	return r.hijacked, buffered, nil
+	if tcp, ok := netutil.Find[*net.TCPConn](conn); ok {
+		_ = tcp.SetLinger(0)
+		_ = tcp.Close()
+	}
+	_ = conn.Close()
 }
 
-// Unwrap gives http.ResponseController access to the server's writer.
-func (r *ownedResponse) Unwrap() http.ResponseWriter { return r.ResponseWriter }
-
-// hijackedConn is a connection that reports when it is closed.
-type hijackedConn struct {
-	net.Conn
-	once   sync.Once
-	closed chan struct{}
-}
-
-// Close implements net.Conn.
-func (c *hijackedConn) Close() error {
-	defer c.once.Do(func() { close(c.closed) })
-	return c.Conn.Close()
+// serverWriter returns the innermost writer that w wraps. Much middleware has no Unwrap method, but nearly all of it
+// embeds the writer that it wraps.
+func serverWriter(w http.ResponseWriter) http.ResponseWriter {
+	const maxLayers = 100
+	for range maxLayers {
+		var inner http.ResponseWriter
+		if wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter }); ok {
+			inner = wrapper.Unwrap()
+		} else if value := reflect.Indirect(reflect.ValueOf(w)); value.Kind() == reflect.Struct {
+			if field, ok := value.Type().FieldByName("ResponseWriter"); ok {
+				if embedded, err := value.FieldByIndexErr(field.Index); err == nil && embedded.CanInterface() {
+					inner, _ = embedded.Interface().(http.ResponseWriter)
+				}
+			}
+		}
+		if inner == nil {
+			break
+		}
+		w = inner
+	}
+	return w
 }

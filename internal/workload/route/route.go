@@ -2,6 +2,7 @@ package route
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -85,16 +86,21 @@ func (rt *Route) Counts() map[string]uint64 {
 func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.MultipartForm != nil { // The owner fails too, so that a test with one node finds the mistake.
 		rt.counts[outcomeInvalid].Add(1)
-		http.Error(w, "clusterkit: middleware has consumed the multipart body: parse it inside the route",
-			http.StatusInternalServerError)
+		const text = "middleware has consumed the multipart body: parse it inside the route"
+		failure{http.StatusInternalServerError, text}.respond(w, r)
 		return
 	}
 	key, r := rt.findKey(r)
 	if key == "" || len(key) > maxKeyBytes {
 		rt.counts[outcomeInvalid].Add(1)
-		http.Error(w, fmt.Sprintf("clusterkit: the request has no valid key for %v: send a key of 1 to %d bytes",
-			rt.workload, maxKeyBytes), http.StatusBadRequest)
+		failure{http.StatusBadRequest, fmt.Sprintf("the request has no valid key for %v: send a key of 1 to %d bytes",
+			rt.workload, maxKeyBytes)}.respond(w, r)
 		return
+	}
+	if timeout, ok := callTimeout(r.Header); ok {
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
+		defer cancel()
+		r = r.WithContext(ctx)
 	}
 	if rt.hashTags {
 		key, _ = ring.HashTag(key)
@@ -146,7 +152,7 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 		}
 	}
 	rt.counts[outcomeUnavailable].Add(1)
-	writeUnavailable(w, err)
+	writeUnavailable(w, r, err)
 }
 
 // attempt tries once to serve or forward a request. After an error, it has neither read the body nor responded.
@@ -166,7 +172,7 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to target) erro
 	}
 	if primary.ID != router.config.NodeID {
 		to.version = t.Version
-		return rt.forward(w, r, primary, to)
+		return rt.forward(w, r, primary, to, func() {})
 	}
 	hold := manager.HoldKey(r.Context(), rt.workload, to.key)
 	if hold == nil {
@@ -218,9 +224,9 @@ func hasOtherCandidate(o observation) bool {
 func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, hold *ownership.Hold) {
 	defer hold.End()
 	rt.counts[outcomeLocal].Add(1)
-	response := newOwnedResponse(w, hold)
-	defer response.detach()
-	r = r.WithContext(hold.Context())
+	r = handlerRequest(hold.Context(), r, rt.router.config.TracerProvider)
+	response := newResponse(w, r, hold.MarkStream)
+	defer response.release()
 	defer RemoveMultipartFiles(r)
 	rt.handler.ServeHTTP(response, r)
 	response.finish()
@@ -234,13 +240,6 @@ func RemoveMultipartFiles(r *http.Request) {
 }
 
 // writeUnavailable responds to a request that no handler has seen.
-func writeUnavailable(w http.ResponseWriter, reason error) {
-	w.Header().Set("Retry-After", "1")
-	http.Error(w, "clusterkit: "+reason.Error()+": send the request again", http.StatusServiceUnavailable)
-}
-
-// writeUnknown responds to a request that a handler may have executed.
-func writeUnknown(w http.ResponseWriter) {
-	http.Error(w, "clusterkit: the owner of the key failed or changed during the request: "+
-		"it may have run, so repeat it only if it is idempotent", http.StatusBadGateway)
+func writeUnavailable(w http.ResponseWriter, r *http.Request, reason error) {
+	failure{http.StatusServiceUnavailable, reason.Error() + ": send the request again"}.respond(w, r)
 }

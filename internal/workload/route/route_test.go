@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"reflect"
 	"testing"
 
@@ -100,8 +99,7 @@ func TestEnvelope_RoundTrips(t *testing.T) {
 		in.Pattern = "GET /rooms/{room}/{$}"
 		in.SetPathValue("room", rapid.String().Draw(t, "room"))
 		sent := target{route: "rooms", key: string(rapid.SliceOfN(rapid.Byte(), 1, 50).Draw(t, "key")), version: 7}
-		out := in.Clone(in.Context())
-		sealEnvelope(&httputil.ProxyRequest{In: in, Out: out}, sent, nil)
+		out := sealEnvelope(in.Context(), in, sent, nil)
 
 		var wire bytes.Buffer
 		if err := out.Write(&wire); err != nil {
@@ -111,10 +109,11 @@ func TestEnvelope_RoundTrips(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		received, _, err := openEnvelope(got, nil)
-		if err != nil || received != sent {
+		received, err := openEnvelope(got)
+		if err != nil || received.to != sent {
 			t.Fatalf("sent %+v, received %+v: %v", sent, received, err)
 		}
+		got = received.request
 		if got.URL.Path != in.URL.Path || got.PathValue("room") != in.PathValue("room") ||
 			!reflect.DeepEqual(got.Header, in.Header) {
 			t.Fatalf("sent %+v, received %+v", in, got)
@@ -123,10 +122,10 @@ func TestEnvelope_RoundTrips(t *testing.T) {
 }
 
 func TestEnvelope_RejectsMissingFields(t *testing.T) {
-	for _, envelope := range []string{"", "key=a", "version=1", "key=a&version=1&pattern=/{room}"} {
+	for _, envelope := range []string{"", "key=a", "version=1", "key=a&version=1&length=x"} {
 		r := httptest.NewRequest("GET", "/route/", nil)
 		r.Header.Set(envelopeHeader, envelope)
-		if _, _, err := openEnvelope(r, nil); !errors.Is(err, errMalformedEnvelope) {
+		if _, err := openEnvelope(r); !errors.Is(err, errMalformedEnvelope) {
 			t.Errorf("%q: got %v", envelope, err)
 		}
 	}

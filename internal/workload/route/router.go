@@ -7,9 +7,12 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
@@ -24,12 +27,6 @@ const (
 	drainPollInterval = 10 * time.Millisecond
 	// maxHeaderBytes fits the largest headers that an entry node accepts by default, and their envelope.
 	maxHeaderBytes = 8 * http.DefaultMaxHeaderBytes
-
-	// An HTTP/2 connection carries the requests of unrelated clients. Its window is the sum of the windows of its
-	// streams, so a handler that does not read its body cannot block the others. The client opens up to 100 streams
-	// before it learns the server's limit, so a lower limit would refuse requests.
-	streamsPerConn    = 100
-	streamWindowBytes = 128 << 10
 )
 
 // Config holds the dependencies of a Router. All fields are required.
@@ -38,6 +35,10 @@ type Config struct {
 	Ownership *ownership.Manager
 	// Dial opens an authenticated connection to the listener that another node has passed to Serve.
 	Dial func(ctx context.Context, nodeID string) (net.Conn, error)
+	// MaxConns is how many connections that listener accepts from all nodes together.
+	MaxConns int
+	// TracerProvider is passed on to the handlers of traced requests. If it is nil, they get the global one.
+	TracerProvider trace.TracerProvider
 	// Policy resolves the roles of the clients of forwarded requests.
 	Policy *access.Policy
 	// Go runs a function in a new goroutine. The function returns soon after the Router's lifetime ends.
@@ -50,7 +51,7 @@ type Router struct {
 	config   Config
 	lifetime context.Context
 	server   *http.Server // serves the requests that other nodes forward
-	buffers  bufferPool
+	shares   *shares
 	// inFlight counts the requests that Drain waits for. It omits upgrades, which do not end by themselves.
 	inFlight atomic.Int64
 	stopping atomic.Bool
@@ -63,17 +64,14 @@ type Router struct {
 // NewRouter returns a Router without routes. Its connections close when lifetime is canceled.
 func NewRouter(lifetime context.Context, c Config) *Router {
 	r := &Router{config: c, lifetime: lifetime, routes: make(map[string]*Route), peers: make(map[peerKey]*peer)}
+	r.shares = newShares(c.MaxConns)
 	//#nosec G112 -- only authenticated nodes connect. They close idle connections, which avoids a race with a request.
 	r.server = &http.Server{
 		Handler:        guardConnection(http.HandlerFunc(r.serveForwarded)),
 		MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:       slog.NewLogLogger(c.Logger.Handler(), slog.LevelWarn),
 		Protocols:      new(http.Protocols),
-		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams:          streamsPerConn,
-			MaxReceiveBufferPerStream:     streamWindowBytes,
-			MaxReceiveBufferPerConnection: streamsPerConn * streamWindowBytes,
-		},
+		HTTP2:          serverHTTP2Config(),
 	}
 	r.server.Protocols.SetHTTP1(true)
 	r.server.Protocols.SetUnencryptedHTTP2(true) // The cluster port provides TLS.
@@ -108,27 +106,47 @@ func (r *Router) Serve(l net.Listener) {
 
 // serveForwarded serves a request from another node.
 func (r *Router) serveForwarded(w http.ResponseWriter, request *http.Request) {
-	target, client, err := openEnvelope(request, w.Header())
+	e, err := openEnvelope(request)
 	if err != nil {
-		http.Error(w, "clusterkit: "+err.Error(), http.StatusBadRequest)
+		failure{http.StatusBadRequest, err.Error()}.respond(w, request)
 		return
 	}
+	link := &linkWriter{server: w, request: request, header: e.preset}
+	r.serveEnvelope(link, e)
+	link.finish()
+}
+
+// serveEnvelope gives a forwarded request its role and its deadline, and passes it to its route.
+func (r *Router) serveEnvelope(w http.ResponseWriter, e envelope) {
+	request := e.request
 	r.mu.RLock()
-	route := r.routes[target.route]
+	route := r.routes[e.to.route]
 	r.mu.RUnlock()
 	if route == nil { // The sender's topology describes an earlier process of this node.
-		writeUnavailable(w, errUndeclared)
+		writeUnavailable(w, request, errUndeclared)
 		return
 	}
-	if client != (access.Identity{}) {
-		resolved, err := r.config.Policy.Client(client)
+	release, err := r.shares.admit(request)
+	if err != nil {
+		route.counts[outcomeUnavailable].Add(1)
+		writeUnavailable(w, request, err)
+		return
+	}
+	defer release()
+	if e.client != (access.Identity{}) {
+		resolved, err := r.config.Policy.Client(e.client)
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusForbidden)
+			failure{http.StatusForbidden, strings.TrimPrefix(err.Error(), "clusterkit: ")}.respond(w, request)
 			return
 		}
 		request = request.WithContext(access.NewContext(request.Context(), resolved))
 	}
-	route.dispatch(w, request, target)
+	if e.timeout > 0 {
+		ctx, cancel := context.WithTimeout(request.Context(), e.timeout)
+		defer cancel()
+		request = request.WithContext(ctx)
+	}
+	route.dispatch(w, request, e.to)
 }
 
 // BeginStop tells the router that the node is about to release its lease. The router then forwards without one.
