@@ -369,6 +369,10 @@ linters:
       - linters: [forbidigo]
         text: "wall-clock:"
         path: ^(http/status|internal/auth/certs/issue|internal/node/committer|raftstore/(internal/disk/backup|recover)|rebalance/loop)\.go
+      # The first fencing tokens of a cluster. Only the time orders it after an earlier cluster.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^internal/node/member\.go
       # The deadlines of tables with WallClockTTL. A jump changes when their keys expire, but the replicas still agree.
       - linters: [forbidigo]
         text: "wall-clock:"

@@ -62,7 +62,8 @@ func TestAcquire_ContextIsCanceledWhenNodeStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := (clusterkit.FencingToken{PartitionID: "partition-3", Partition: 3, Epoch: 1}); token != want {
+	firstEpoch := ck.Snapshot().Offsets.Epoch
+	if want := (clusterkit.FencingToken{PartitionID: "partition-3", Partition: 3, Epoch: firstEpoch}); token != want {
 		t.Errorf("got token %+v, want %+v", token, want)
 	}
 	if err := ck.Stop(); err != nil {

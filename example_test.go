@@ -139,7 +139,7 @@ func ExampleClusterKit_OnTransition() {
 	promotions := make(chan string, 16)
 	ck.OnTransition(func(_ context.Context, t clusterkit.Transition) error {
 		if t.After == clusterkit.RolePrimary {
-			promotions <- fmt.Sprintf("from %s to %s, epoch %d", t.Before, t.After, t.Epoch)
+			promotions <- fmt.Sprintf("from %s to %s", t.Before, t.After)
 		}
 		return nil
 	})
@@ -150,7 +150,7 @@ func ExampleClusterKit_OnTransition() {
 		log.Fatal(err)
 	}
 	fmt.Println(<-promotions)
-	// Output: from none to primary, epoch 1
+	// Output: from none to primary
 }
 
 // The application reports the last write of each replica. After a power failure on all nodes,
@@ -200,12 +200,12 @@ func ExampleClusterKit_Acquire() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(token.PartitionID, "under epoch", token.Epoch)
+	fmt.Println(token.PartitionID, token.Epoch == p.Epoch)
 	// Do the work with ownedCtx, which is canceled when the node loses the partition.
 	// The receiver of a write compares the epoch with the highest one that it has seen.
 	fmt.Println(ownedCtx.Err())
 	// Output:
-	// partition-3 under epoch 1
+	// partition-3 true
 	// <nil>
 }
 

@@ -35,8 +35,8 @@ func ExampleClusterKit_Write() {
 			log.Fatal(err)
 		}
 	}
-	fmt.Println(values["visits"].number, "visits, the last in epoch", values["visits"].stamp.Epoch)
-	// Output: 3 visits, the last in epoch 1
+	fmt.Println(values["visits"].number, "visits, the last in partition", values["visits"].stamp.Partition)
+	// Output: 3 visits, the last in partition 0
 }
 
 func ExampleClusterKit_Read() {

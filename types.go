@@ -33,7 +33,7 @@ import "github.com/skshohagmiah/clusterkit/topology"
 //   - DroppedTables []topology.DroppedTable: the last drop of each name.
 //   - Restore *topology.Restore: the unfinished restore of tables, or nil.
 //   - PublishedRestore string: the ID of the last restore that has finished.
-//   - Offsets topology.Offsets: where the fencing tokens continue after a restore.
+//   - Offsets topology.Offsets: where the fencing tokens began, at the bootstrap or the last restore.
 type Topology = topology.Topology
 
 // Node is the cluster's record of one member. A Node inside a Topology is immutable and shared:
@@ -101,7 +101,7 @@ const (
 //   - ID string: "partition-" followed by Index.
 //   - Index int: from 0 to the partition count minus 1.
 //   - Epoch uint64: the fencing token. It increases when the primary changes or restarts, and with each restore.
-//     It is 0 until the first assignment.
+//     It is 0 until the first assignment, and then starts at the Unix time of the bootstrap in microseconds.
 //   - Primary string: the ID of the primary, or "" if there is none.
 //   - PrimaryIncarnation uint64: the Node.Incarnation of the primary.
 //   - Replicas []Replica: all replicas including the primary, sorted by node ID.

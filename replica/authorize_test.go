@@ -159,9 +159,10 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 				chunk, cursor, err = l.on(2).numbers.service.Export(reader, cursor)
 				must(l.T, err)
 				if strings.Contains(string(chunk), `"entries"`) {
+					before := l.kit(2).Snapshot().Offsets
 					err := l.on(2).numbers.service.Import(reader, chunk)
 					wantError(l.T, err, ErrDenied)
-					if offsets := l.kit(2).Snapshot().Offsets; offsets.Revision != 0 {
+					if offsets := l.kit(2).Snapshot().Offsets; offsets != before {
 						l.T.Errorf("the denied import has set the offsets %+v", offsets)
 					}
 				}

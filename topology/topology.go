@@ -97,7 +97,7 @@ type Topology struct {
 	// Restore is the unfinished restore of tables, or nil. PublishedRestore is the ID of the last finished one.
 	Restore          *Restore `json:"restore,omitempty"`
 	PublishedRestore string   `json:"published_restore,omitempty"`
-	// Offsets records where the fencing tokens continue after a restore.
+	// Offsets records where the fencing tokens began, at the bootstrap or the last restore.
 	Offsets Offsets `json:"offsets,omitzero"`
 
 	privateState //nolint:unused // package opaque uses it through a promoted method
@@ -252,10 +252,10 @@ func (t *Topology) HighestClusterVersion() int {
 	return highest
 }
 
-// Offsets keep the fencing tokens of a restored cluster above those of the clusters that it replaces. Only the library
-// changes them, and they never decrease.
+// Offsets keep the fencing tokens of a new or restored cluster above those of the clusters that it replaces. Only the
+// library changes them, and they never decrease.
 type Offsets struct {
-	// Epoch is the epoch that the last restore gave to all partitions, or 0.
+	// Epoch is the epoch that the bootstrap or the last restore gave to all partitions.
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Revision is the table revision at which Epoch starts. Later epochs start above it.
 	Revision uint64 `json:"revision"`

@@ -56,7 +56,7 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 		if got, want := after.EffectiveSettings(), before.EffectiveSettings(); got != want {
 			t.Errorf("the settings are %+v, want %+v", got, want)
 		}
-		if epoch := after.Partitions[0].Epoch; epoch < 1<<48 {
+		if epoch := after.Partitions[0].Epoch; epoch <= before.Partitions[0].Epoch {
 			t.Errorf("the epoch is %d, which the source may have issued", epoch)
 		}
 	})
@@ -113,6 +113,7 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	run(exitOK, `"created": "2`, "verify-backup", file, "--json")
 	store("new")
 
+	firstEpoch := n.kit.Snapshot().Offsets.Epoch
 	restore(exitFailed, `"files" already has keys`, "")
 	restore(exitFailed, "--overwrite", "--dry-run")
 	restore(exitFailed, `no table "missing"`, "--table missing")
@@ -120,13 +121,13 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	restore(exitFailed, "another type", "--table files --as users")
 	restore(exitOK, "Dry run", "--overwrite --dry-run")
 	restore(exitOK, "Dry run", "--table files --as copy --dry-run")
-	if s := n.kit.Snapshot(); s.Table("copy") != nil || s.Offsets.Epoch != 0 {
+	if s := n.kit.Snapshot(); s.Table("copy") != nil || s.Offsets.Epoch != firstEpoch {
 		t.Error("a refusal or a dry run has changed the topology")
 	}
 	restore(exitOK, "copy", "--table files --as copy")
 	restore(exitFailed, `"copy" already has keys`, "--table files --as copy")
 	wantStored("new new new")
-	if n.kit.Snapshot().Offsets.Epoch != 0 {
+	if n.kit.Snapshot().Offsets.Epoch != firstEpoch {
 		t.Error("a restore under another name has raised the epochs")
 	}
 	n.must(errors.Join(n.files.Delete(n.ctx, "k"), n.files.Set(n.ctx, "newer than the backup", nil)))
@@ -135,7 +136,7 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	if _, err := n.files.Get(n.ctx, "newer than the backup"); !errors.Is(err, replica.ErrNotFound) {
 		t.Errorf("got %v for a key of the replaced table, want ErrNotFound", err)
 	}
-	if n.kit.Snapshot().Offsets.Epoch != 0 {
+	if n.kit.Snapshot().Offsets.Epoch != firstEpoch {
 		t.Error("the restore of one table has raised the epochs")
 	}
 	wantStored("new old new")

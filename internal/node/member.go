@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/gossip"
 	"github.com/skshohagmiah/clusterkit/hooks"
@@ -86,7 +87,7 @@ const defaultHash = "xxhash64"
 func (m *member) bootstrap(ctx context.Context, clusterID string) error {
 	cmd := fsm.Bootstrap{
 		ClusterID: clusterID, Config: m.config.Cluster, Hash: cmp.Or(m.config.Hash, defaultHash),
-		ClusterVersion: m.record.MaxClusterVersion,
+		ClusterVersion: m.record.MaxClusterVersion, TokensAt: time.Now().UnixMilli(),
 	}
 	cmd.Config.Buckets = cmp.Or(cmd.Config.Buckets, fsm.DefaultBuckets(cmd.Config.PartitionCount))
 	for failures := 1; ; failures++ {

@@ -48,7 +48,7 @@ func newHeld(ctx context.Context, ticket *ticket, token uint64) (*Held, error) {
 	return h, nil
 }
 
-// Token returns the fencing token. It is higher than that of every earlier holder of the lock. It can exceed 2^53,
+// Token returns the fencing token. It is higher than that of every earlier holder of the lock. It exceeds 2^53,
 // so send it as a string to programs that read JSON numbers as floating point.
 func (h *Held) Token() uint64 { return h.token }
 

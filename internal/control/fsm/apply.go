@@ -185,6 +185,9 @@ func (c Bootstrap) apply(d *draft) Outcome {
 	for i := range d.next.Partitions {
 		d.next.Partitions[i] = &topology.Partition{ID: topology.PartitionID(i), Index: i, Version: d.index}
 	}
+	if c.TokensAt != 0 {
+		d.raiseTokens(c.TokensAt, 0)
+	}
 	return changed()
 }
 

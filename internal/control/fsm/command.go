@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
@@ -45,6 +46,9 @@ type Bootstrap struct {
 	Hash      string // name of the algorithm that maps keys to partitions
 	// ClusterVersion is the highest version that the bootstrap node supports. Default: version.FirstCluster.
 	ClusterVersion int `json:",omitempty"`
+	// TokensAt is the wall clock of the bootstrap node, in Unix milliseconds. The fencing tokens start there, above
+	// those of earlier clusters; see tokens.go. If it is 0, the first epoch is 1.
+	TokensAt int64 `json:",omitempty"`
 }
 
 // Validate checks every field. The error names the first invalid field and its allowed values.
@@ -54,6 +58,8 @@ func (c Bootstrap) Validate() error {
 		return fmt.Errorf("ClusterID %.80q: use 1 to %d of A-Z a-z 0-9 . _ -", c.ClusterID, textcheck.MaxIDBytes)
 	case !textcheck.IsPrintable(c.Hash, textcheck.MaxIDBytes):
 		return fmt.Errorf("hash function %.80q: use at most %d printable bytes", c.Hash, textcheck.MaxIDBytes)
+	case c.TokensAt > maxTokenTime.Milliseconds():
+		return errors.New(reasonClockRange)
 	}
 	return c.Config.Validate()
 }

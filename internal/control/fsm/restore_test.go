@@ -100,3 +100,28 @@ func TestRestoreSettings_NeitherWeakensNorBlocksTheCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestBootstrap_StartsAboveTheTokensOfAnEarlierCluster(t *testing.T) {
+	t.Parallel()
+	bootstrap := func(at time.Time) topology.Offsets {
+		d := newDraft(new(topology.Topology), 1, 0)
+		config := topology.Config{ClusterName: "shop", PartitionCount: 2, ReplicationFactor: 1}
+		cmd := Bootstrap{ClusterID: "c", Config: config, Hash: "xxhash64", TokensAt: at.UnixMilli()}
+		if outcome := cmd.apply(d); !outcome.Changed() {
+			t.Fatalf("bootstrap at %v: %+v", at, outcome)
+		}
+		return d.next.Offsets
+	}
+	const failovers = 100
+	for _, year := range []int{2001, 2027, 2250} {
+		founded := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
+		old, next := bootstrap(founded), bootstrap(founded.Add(failovers*68*time.Millisecond))
+		unusedRevision, _ := RevisionRange(old, old.Epoch+failovers)
+		if next.Epoch <= old.Epoch+failovers || next.Revision < unusedRevision {
+			t.Errorf("%d: got %+v after %d epochs from %+v, want higher tokens", year, next, failovers, old)
+		}
+		if next.Epoch+RecoveryGap >= 1<<53 {
+			t.Errorf("%d: JavaScript would round the epoch %d", year, next.Epoch)
+		}
+	}
+}

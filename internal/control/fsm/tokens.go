@@ -12,27 +12,32 @@ import (
 // Within a cluster, each epoch of a partition has its own range of revisions. A failover therefore never reissues a
 // revision, even if it loses entries. This needs no clock.
 //
-// A restored cluster cannot know which tokens the source issued after the backup, or which ones an earlier restore
-// led to. The wall clock is all that those clusters share. A restore therefore continues the revisions at the Unix time
-// in nanoseconds, and the epochs at the Unix time in microseconds, which JSON numbers still represent exactly. That is
-// safe if tokens grow more slowly than the clock:
+// A new cluster cannot know which tokens its predecessor has issued, for example before a service was scaled to zero.
+// Nor can a restored cluster know which ones the source issued after the backup. The wall clock is all that those
+// clusters share. A bootstrap and a restore therefore start the revisions at the Unix time in nanoseconds, and the
+// epochs at the Unix time in microseconds, which JSON numbers still represent exactly.
 //
-//   - A cluster that was never restored starts at zero. It is more than a million epochs behind the clock.
-//   - A restored cluster starts at the clock, so it uses small ranges. The clock needs 67 ms to pass the range of one
-//     epoch, and 74 minutes to pass the ranges that a disaster recovery skips. A primary that runs short of revisions
-//     moves all ranges up with RaiseOffsets.
+// That is safe if tokens grow more slowly than the clock, so the ranges are small. The clock needs 67 ms to pass the
+// range of one epoch, and 74 minutes to pass the ranges that a disaster recovery skips. A primary that runs short of
+// revisions moves all ranges up with RaiseOffsets.
+//
+// A cluster that was bootstrapped without a time, as in a simulation, starts at zero with large ranges. It is more than
+// a million epochs behind the clock.
 const (
 	initialRevisionsPerEpoch  = 1 << 40
 	restoredRevisionsPerEpoch = 1 << 26
 	// epochsPerRecovery is the number of ranges that revisions skip after a disaster recovery. It exceeds the
 	// failovers that the surviving node can have missed. Revisions have no room for the whole RecoveryGap.
 	epochsPerRecovery = 1 << 16
-	// minRestoreTime replaces the time of a clock that was never set. It is the start of the year 2000.
-	minRestoreTime = 946684800 * time.Second
+	// minTokenTime replaces the time of a clock that was never set. It is the start of the year 2000.
+	minTokenTime = 946684800 * time.Second
+	// maxTokenTime is the last time whose nanoseconds fit in an int64.
+	maxTokenTime = time.Duration(math.MaxInt64)
 	// maxRevisionOffset leaves room for the revisions that follow.
 	maxRevisionOffset = 3 << 62
 
 	reasonRevisionRange = "the revisions would overflow: restore a backup into a new cluster"
+	reasonClockRange    = "the clock of the leader is after the year 2262: correct it"
 )
 
 // RevisionRange returns the first revision of an epoch, and the number of revisions up to that of the next epoch.
@@ -57,18 +62,25 @@ func (c RaiseTokens) apply(d *draft) Outcome {
 	if !d.next.Bootstrapped() {
 		return conflict(reasonNotBootstrapped)
 	}
-	offsets := d.next.Offsets
-	if max(c.Revision, offsets.Revision) > maxRevisionOffset {
+	if max(c.Revision, d.next.Offsets.Revision) > maxRevisionOffset {
 		return invalid(reasonRevisionRange)
 	}
-	if d.timestamp > time.Duration(math.MaxInt64).Milliseconds() {
-		return invalid("the clock of the leader is after the year 2262: correct it")
+	if d.timestamp > maxTokenTime.Milliseconds() {
+		return invalid(reasonClockRange)
 	}
-	now := max(time.Duration(d.timestamp)*time.Millisecond, minRestoreTime)
+	d.raiseTokens(d.timestamp, c.Revision)
+	return changed()
+}
+
+// raiseTokens continues the tokens at a time in Unix milliseconds, which must not exceed maxTokenTime. The revisions
+// also continue above issued.
+func (d *draft) raiseTokens(at int64, issued uint64) {
+	offsets := d.next.Offsets
+	now := max(time.Duration(at)*time.Millisecond, minTokenTime)
 	revision := uint64(now) //#nosec G115 -- it is positive
-	if revision <= c.Revision {
+	if revision <= issued {
 		// The clock does not bound what the source has issued since the backup. Skip as much as a recovery does.
-		revision = c.Revision + epochsPerRecovery*restoredRevisionsPerEpoch
+		revision = issued + epochsPerRecovery*restoredRevisionsPerEpoch
 	}
 	nextEpoch := firstUnusedEpoch(&d.next)
 	firstUnused, _ := RevisionRange(offsets, nextEpoch)
@@ -82,7 +94,6 @@ func (c RaiseTokens) apply(d *draft) Outcome {
 			d.mutablePartition(i).Epoch = offsets.Epoch
 		}
 	}
-	return changed()
 }
 
 // firstUnusedEpoch returns an epoch above those of all partitions.

@@ -316,11 +316,13 @@ func (e *Engine) rememberConfirmed(previous *topology.Topology, index int) {
 // have drained. Writes that only the predecessor had acknowledged are then lost.
 func (e *Engine) reportUncleanFailover(previous *topology.Topology, index int) {
 	after := e.topology.Partitions[index]
-	if after.Primary != e.config.NodeID || after.Epoch <= 1 {
+	if after.Primary != e.config.NodeID {
 		return
 	}
 	if previous == nil {
-		e.notify(Notice{Kind: NoticeUncleanFailover, Partition: index})
+		if firstEpoch := max(e.topology.Offsets.Epoch, 1); after.Epoch > firstEpoch {
+			e.notify(Notice{Kind: NoticeUncleanFailover, Partition: index})
+		}
 		return
 	}
 	before := previous.Partitions[index%len(previous.Partitions)]
