@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
@@ -22,9 +24,14 @@ const (
 	maxRetryDelay     = 100 * time.Millisecond
 	// releaseInterval is how often a node frees the entries of the partitions that it has lost.
 	releaseInterval = time.Second
+	// dialWait is how old a dial may be for a request to wait for it, so that an unreachable owner delays few calls.
+	dialWait = time.Second
 )
 
-var errNoOwner = errors.New("the key has no owner with a lease")
+var (
+	errNoOwner      = errors.New("the key has no owner with a lease")
+	errNotConnected = errors.New("there is no connection to the owner")
+)
 
 // service is a cache of encoded values on one node. It routes requests to their owners, and serves those of other
 // nodes. It starts and stops with the node.
@@ -32,12 +39,12 @@ type service struct {
 	node     *clusterkit.ClusterKit
 	host     tablehost.Node
 	name     string
+	protocol string
 	options  Options
 	typeHash uint64
 	counters counters
 	tasks    *tasks.Group
 	loader   *loader
-	peers    *peers
 
 	// open sets these fields before the node can own a key.
 	listener net.Listener
@@ -47,19 +54,18 @@ type service struct {
 func newService(node *clusterkit.ClusterKit, name string, options Options, typeHash uint64, load loadFunc) *service {
 	s := &service{
 		node: node, host: tablehost.Of(node), name: name, options: options, typeHash: typeHash,
-		tasks: tasks.NewGroup(clusterkit.ErrStopped),
+		protocol: protocolPrefix + name, tasks: tasks.NewGroup(clusterkit.ErrStopped),
 	}
 	s.loader = &loader{
 		load: load, options: options, counters: &s.counters,
 		logger: s.host.Logger().With("cache", name), workers: newWorkers(),
 	}
-	s.peers = &peers{host: s.host, protocol: protocolPrefix + name, tasks: s.tasks, byID: make(map[string]*peer)}
 	return s
 }
 
 // open prepares the cache before the node joins its cluster.
 func (s *service) open() error {
-	listener, err := s.host.ListenStream(protocolPrefix + s.name)
+	listener, err := s.host.ListenStream(s.protocol)
 	if err != nil {
 		return err
 	}
@@ -74,7 +80,6 @@ func (s *service) open() error {
 // run serves the cache until the node stops.
 func (s *service) run(ctx context.Context) error {
 	s.tasks.Go(s.accept)
-	s.tasks.Go(s.peers.followTopology)
 	for wakeup.Sleep(ctx, releaseInterval) {
 		s.shard.release(s.hasEnded)
 	}
@@ -152,7 +157,7 @@ func (s *service) getFromOwner(ctx context.Context, key string, to route) respon
 	case s.host.ID():
 		return s.getLocal(ctx, key, to.term)
 	}
-	r, err := s.peers.call(ctx, to, request{operation: opGet, typeHash: s.typeHash, key: key})
+	r, err := s.call(ctx, to, request{operation: opGet, typeHash: s.typeHash, key: key})
 	switch {
 	case errors.Is(err, streams.ErrNoListener):
 		return newResponse(statusIncompatible, nil)
@@ -160,6 +165,25 @@ func (s *service) getFromOwner(ctx context.Context, key string, to route) respon
 		return newResponse(statusUnreachable, nil)
 	}
 	return r
+}
+
+// call sends a request to the owner of a key. It fails when that node is gone.
+func (s *service) call(ctx context.Context, to route, req request) (response, error) {
+	shared, err := s.host.Peers().Share(to.owner, pool.Key{Protocol: s.protocol})
+	if err != nil {
+		return nil, err
+	}
+	client, err := shared.Client()
+	if client == nil && err == nil {
+		dialCtx, cancel := context.WithDeadline(ctx, shared.Started.Add(dialWait))
+		defer cancel()
+		wakeup.Wait(dialCtx, shared.Dialed())
+		client, err = shared.Client()
+	}
+	if client == nil {
+		return nil, cmp.Or(err, errNotConnected)
+	}
+	return client.Call(ctx, to.term.partition, req.encode())
 }
 
 func (s *service) getLocal(ctx context.Context, key string, t term) response {
@@ -204,7 +228,7 @@ func (s *service) tryInvalidate(ctx context.Context, key string) error {
 		s.shard.invalidate(key)
 		return nil
 	}
-	r, err := s.peers.call(ctx, to, request{operation: opInvalidate, key: key})
+	r, err := s.call(ctx, to, request{operation: opInvalidate, key: key})
 	if err == nil && r.status() != statusOK {
 		return errNoOwner
 	}

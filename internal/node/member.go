@@ -54,7 +54,6 @@ type member struct {
 	rebalancer *rebalance.Loop
 
 	peers        *directory
-	reachability *reachability
 	committer    *committer
 	lifecycleLog *lifecycleLog
 

@@ -61,9 +61,10 @@ type Node struct {
 	httpServer    *http.Server                 // set during Start, before the node joins
 	mounted       atomic.Pointer[http.Handler] // the application's handler on HTTPAddr, or nil
 	httpAddr      string                       // the advertised address, once the HTTP listener is open
-	peerStreams   streams.Mux                  // application streams from other nodes
-	clientStreams streams.Mux                  // application streams from programs outside the cluster
-	tunnels       *tunnel.Listener             // the connections that other nodes forward to the HTTP API
+	connections   connections
+	peerStreams   streams.Mux      // application streams from other nodes
+	clientStreams streams.Mux      // application streams from programs outside the cluster
+	tunnels       *tunnel.Listener // the connections that other nodes forward to the HTTP API
 
 	history   history.History
 	failovers *failover.Recorder
@@ -118,6 +119,7 @@ func New(c *config.Config) *Node {
 		Logger: n.logger,
 	})
 	n.hooks = hooks.New(hooks.Config{NodeID: c.NodeID, Source: n, Logger: n.logger})
+	n.connections = n.newConnections()
 	n.workloads.router = n.newRouter()
 	n.handler = ckhttp.New(ckhttp.Config{
 		Node: apiNode{n}, Access: n.ports.HTTPAccess(), Names: c.HostNames(), Profiles: c.Profiling,

@@ -92,8 +92,8 @@ func (n *Node) hasLease() bool { return n.Lease().Valid }
 // Disconnected returns the sorted IDs of the active nodes to which this node cannot connect. It returns nil
 // without a lease, because the node then does not know which nodes are active.
 func (n *Node) Disconnected() []string {
-	if m := n.member.Load(); m != nil && n.hasLease() {
-		return m.reachability.disconnected(n.Topology())
+	if n.hasLease() {
+		return n.connections.pool.Disconnected()
 	}
 	return nil
 }

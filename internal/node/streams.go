@@ -53,6 +53,7 @@ func (n *Node) DialStream(ctx context.Context, nodeID, protocol string) (*stream
 	if err := validateProtocol(protocol); err != nil {
 		return nil, err
 	}
+	n.connections.pool.Watch(nodeID) // The application decides when its own streams end.
 	return n.dialStream(ctx, peer.App, nodeID, protocol)
 }
 
@@ -89,7 +90,7 @@ func (n *Node) dialStream(ctx context.Context, kind peer.Kind, nodeID, protocol 
 	}
 	ctx, cancel := context.WithTimeout(ctx, streams.HandshakeTimeout)
 	defer cancel()
-	conn, err := m.reachability.dial(ctx, kind, target)
+	conn, err := m.connect(ctx, kind, target)
 	if err != nil {
 		return nil, fmt.Errorf("clusterkit: stream of %q to %s: %w", protocol, nodeID, err)
 	}
@@ -120,7 +121,8 @@ func (n *Node) DialTunnel(ctx context.Context, header tunnel.Header) (net.Conn, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, tunnel.HandshakeTimeout)
 	defer cancel()
-	conn, err := m.reachability.dial(ctx, peer.Tunnel, target)
+	n.connections.pool.Watch(target.ID)
+	conn, err := m.connect(ctx, peer.Tunnel, target)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -42,12 +43,11 @@ func (h tableHost) LeaseRemaining(registration uint64) time.Duration {
 
 // DialStream implements tablehost.Host.
 func (h tableHost) DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
-	stream, err := h.Node.DialStream(ctx, nodeID, protocol)
-	if err != nil {
-		return nil, err
-	}
-	return stream, nil
+	return h.connections.pool.Dial(ctx, nodeID, protocol)
 }
+
+// Peers implements tablehost.Host.
+func (h tableHost) Peers() *pool.Pool { return h.connections.pool }
 
 // ReportDamage implements tablehost.Host.
 func (h tableHost) ReportDamage(ctx context.Context, damaged map[int]bool) error {

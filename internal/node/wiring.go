@@ -80,7 +80,7 @@ func (n *Node) startMemberTasks(m *member) {
 		return n.peerStreams.Run(ctx, m.port.Streams(peer.App), m.record.ID, m.authenticateStream)
 	})
 	n.startTask("tunnels", func(ctx context.Context) error { return n.acceptTunnels(ctx, m.port.Streams(peer.Tunnel)) })
-	n.startTask("reachability", m.reachability.run)
+	n.startTask("connections", n.runConnections)
 
 	// Gossip and leases detect failures.
 	n.startTask("gossip", m.gossip.Run)
@@ -156,10 +156,6 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 	}
 	m.hooksCtx, m.cancelHooks = context.WithCancel(n.ctx)
 	m.peers = &directory{self: m.record.UUID, port: port, topology: m.topology, lifetime: n.ctx}
-	m.reachability = &reachability{
-		logger: m.logger, topology: m.topology, hasLease: n.hasLease, connect: m.connect,
-		failed: make(chan struct{}, 1), dialingSince: make(map[topology.Incarnation]time.Time),
-	}
 	return m
 }
 

@@ -134,10 +134,10 @@ func (n *Node) newRouter() *route.Router {
 	return route.NewRouter(n.ctx, route.Config{
 		NodeID: n.config.NodeID, Ownership: &n.Manager, Policy: n.ports.HTTPAccess().Policy,
 		Dial: func(ctx context.Context, nodeID string) (net.Conn, error) {
-			return n.dialStream(ctx, peer.Route, nodeID, routeProtocol)
+			return n.connections.pool.Dial(ctx, nodeID, routeProtocol)
 		},
 		MaxConns: peer.DefaultRoutes(), TracerProvider: n.config.TracerProvider,
-		Go: goDetached, Logger: n.logger,
+		Logger: n.logger,
 	})
 }
 
@@ -151,7 +151,7 @@ func (n *Node) runWorkloads(ctx context.Context, m *member) error {
 	n.startTask("route streams", func(ctx context.Context) error {
 		return forwarded.Run(ctx, m.port.Streams(peer.Route), m.record.ID, m.authenticateStream)
 	})
-	n.tasks.Go(func() { n.workloads.router.Serve(listener) })
+	n.tasks.Go(func() { n.workloads.router.Serve(n.connections.callers.Supervise(listener)) })
 	n.tasks.Go(n.CancelLostHolds)
 	n.startTask("release", m.releaseMovingPartitions)
 

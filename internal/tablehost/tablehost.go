@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -128,8 +129,10 @@ type Streams interface {
 	ListenStream(protocol string) (net.Listener, error)
 	// ListenClients accepts the streams of programs outside the cluster.
 	ListenClients(protocol string) (net.Listener, error)
-	// DialStream opens a stream to a node, and times out by itself. The caller must close it.
+	// DialStream is Peers().Dial. It times out by itself, and the stream fails when its peer is gone.
 	DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error)
+	// Peers returns the node's pool of connections.
+	Peers() *pool.Pool
 }
 
 // Stream is an accepted connection.

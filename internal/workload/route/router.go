@@ -34,6 +34,7 @@ type Config struct {
 	NodeID    string
 	Ownership *ownership.Manager
 	// Dial opens an authenticated connection to the listener that another node has passed to Serve.
+	// A request has no timeout of its own, so the connection must fail when that node is gone, or this one stops.
 	Dial func(ctx context.Context, nodeID string) (net.Conn, error)
 	// MaxConns is how many connections that listener accepts from all nodes together.
 	MaxConns int
@@ -41,8 +42,6 @@ type Config struct {
 	TracerProvider trace.TracerProvider
 	// Policy resolves the roles of the clients of forwarded requests.
 	Policy *access.Policy
-	// Go runs a function in a new goroutine. The function returns soon after the Router's lifetime ends.
-	Go     func(func())
 	Logger *slog.Logger
 }
 
@@ -58,12 +57,12 @@ type Router struct {
 
 	mu     sync.RWMutex
 	routes map[string]*Route
-	peers  map[peerKey]*peer
+	peers  map[string]*peer
 }
 
 // NewRouter returns a Router without routes. Its connections close when lifetime is canceled.
 func NewRouter(lifetime context.Context, c Config) *Router {
-	r := &Router{config: c, lifetime: lifetime, routes: make(map[string]*Route), peers: make(map[peerKey]*peer)}
+	r := &Router{config: c, lifetime: lifetime, routes: make(map[string]*Route), peers: make(map[string]*peer)}
 	r.shares = newShares(c.MaxConns)
 	//#nosec G112 -- only authenticated nodes connect. They close idle connections, which avoids a race with a request.
 	r.server = &http.Server{

@@ -46,19 +46,20 @@ type Routes interface {
 	Address(node string) (address string, active bool)
 }
 
-// NodeConfig returns the configuration for the router of a node, with new Tasks and a Pool. The node must wrap
-// the Transport to serve its own requests.
+// NodeConfig returns the configuration for the router of a node, with new Tasks. The node must wrap the Transport
+// to serve its own requests.
 func NodeConfig(node tablehost.Host) Config {
 	view, group := nodeCluster{node}, tasks.NewGroup(tablehost.ErrStopped)
-	pool := NewPool(PoolConfig{Cluster: view, Dial: node.DialStream, Tasks: group, SeparateClients: true})
-	return Config{Cluster: view, Transport: pool, Tasks: group, LocalNode: node.ID()}
+	transport := newPoolTransport(view, node.Peers(), group)
+	transport.separateClients = true
+	return Config{Cluster: view, Transport: transport, Tasks: group, LocalNode: node.ID()}
 }
 
-// ClientConfig returns the configuration for the router of a client, with new Tasks and a Pool.
+// ClientConfig returns the configuration for the router of a client, with new Tasks and a new pool.
 func ClientConfig(c *client.Client) Config {
 	view, group := clientCluster{c}, tasks.NewGroup(client.ErrClosed)
-	pool := NewPool(PoolConfig{Cluster: view, Dial: c.DialStream, Tasks: group})
-	return Config{Cluster: view, Transport: pool, Tasks: group}
+	transport := newPoolTransport(view, newClientPool(view, c.DialStream, group), group)
+	return Config{Cluster: view, Transport: transport, Tasks: group}
 }
 
 // nodeCluster is the cluster as one of its nodes sees it.

@@ -1,7 +1,7 @@
 // Package router sends the requests of tables to the primaries of their partitions, and retries them.
 //
-// A [Router] gets its routes from a [Cluster], and passes single attempts to a [Transport]. [Pool] is the transport
-// for the network. [Batch] and [Router.Scan] divide a call among partitions.
+// A [Router] gets its routes from a [Cluster], and passes single attempts to a [Transport]. The transport for the
+// network uses the connections of a [pool.Pool]. [Batch] and [Router.Scan] divide a call among partitions.
 //
 // # Retries
 //

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
@@ -54,12 +55,12 @@ func (c *scriptedCluster) dial(_ context.Context, node, _ string) (net.Conn, err
 	return near, nil
 }
 
-// newRouter returns a router with a Pool. The test closes it.
+// newRouter returns a router with a pool. The test closes it.
 func (c *scriptedCluster) newRouter(t *testing.T) *Router {
 	group := tasks.NewGroup(client.ErrClosed)
 	t.Cleanup(group.Close)
-	pool := NewPool(PoolConfig{Cluster: c, Dial: c.dial, Tasks: group})
-	return New(Config{Cluster: c, Transport: pool, Tasks: group})
+	transport := newPoolTransport(c, newClientPool(c, c.dial, group), group)
+	return New(Config{Cluster: c, Transport: transport, Tasks: group})
 }
 
 // callMethod sends one call of a method, and returns the error of the router.
@@ -125,26 +126,24 @@ func TestRouter_RetriesEachPeriodOfRefusals(t *testing.T) {
 // dialingHost is a node that can only dial.
 type dialingHost struct {
 	tablehost.Host
-	cluster *scriptedCluster
+	peers *pool.Pool
 }
 
 func (dialingHost) ID() string { return "local" }
 
-func (h dialingHost) DialStream(ctx context.Context, node, protocol string) (net.Conn, error) {
-	return h.cluster.dial(ctx, node, protocol)
-}
+func (h dialingHost) Peers() *pool.Pool { return h.peers }
 
 // The primary limits each connection, so clients could otherwise use up the share of the node.
 func TestNodeConfig_GivesClientsTheirOwnConnection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := new(scriptedCluster)
-		config := NodeConfig(dialingHost{cluster: c})
-		defer config.Tasks.Close()
-		pool := config.Transport.(*Pool)
-		pool.config.Cluster = c
+		c.assign(1, "a", 1)
+		group := tasks.NewGroup(client.ErrClosed)
+		defer group.Close()
+		transport := NodeConfig(dialingHost{peers: newClientPool(c, c.dial, group)}).Transport.(*poolTransport)
 
-		own, ownErr := pool.connect(t.Context(), "a")
-		forClients, err := pool.connect(policy.MarkForClient(t.Context()), "a")
+		own, ownErr := transport.connect(t.Context(), "a")
+		forClients, err := transport.connect(policy.MarkForClient(t.Context()), "a")
 		if err := errors.Join(ownErr, err); err != nil || own == forClients {
 			t.Errorf("got the connections %p and %p, %v; want two", own, forClients, err)
 		}

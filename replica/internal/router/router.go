@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
@@ -311,7 +312,7 @@ func (r *Router) followRoutes() {
 	for r.tasks.Err() == nil {
 		ctx, cancel := context.WithTimeout(r.tasks.Context(), reviewInterval)
 		if err := r.cluster.WaitVersion(ctx, version+1); err != nil {
-			wakeup.Sleep(ctx, redialDelay)
+			wakeup.Sleep(ctx, pool.RedialDelay)
 		}
 		cancel()
 		routes := r.cluster.Routes()
@@ -331,10 +332,10 @@ func (r *Router) followRoutes() {
 	}
 }
 
-// RefreshRoutes asks for new routes, at most once per redialDelay.
+// RefreshRoutes asks for new routes, at most once per pool.RedialDelay.
 func (r *Router) RefreshRoutes() {
 	r.mu.Lock()
-	due := time.Since(r.refreshedAt) >= redialDelay
+	due := time.Since(r.refreshedAt) >= pool.RedialDelay
 	if due {
 		r.refreshedAt = time.Now()
 	}

@@ -23,9 +23,8 @@ const (
 // link is one direction of the replication traffic between this node and another one.
 type link struct {
 	close context.CancelFunc
-	// incarnation, wake and pacer are set only for an outgoing link.
-	incarnation uint64
-	wake        chan struct{}
+	// wake and pacer are set only for an outgoing link.
+	wake chan struct{}
 	// pacer limits the snapshots and the entries for learners.
 	pacer rpc.Pacer
 }
@@ -42,7 +41,7 @@ func (s *Server) wakeLink(node string) {
 		return
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
-	l = &link{close: cancel, incarnation: s.topology.Node(node).Incarnation, wake: make(chan struct{}, 1)}
+	l = &link{close: cancel, wake: make(chan struct{}, 1)}
 	s.outgoing[node] = l
 	s.spawn(func() { s.runLink(ctx, node, l) })
 }
@@ -65,10 +64,11 @@ func (s *Server) discardMessages(node string) {
 	}
 }
 
-// closeStaleLinks closes the links to processes that have exited. The caller holds the mutex.
+// closeStaleLinks ends the links to the nodes that are down, so that they collect no messages. The node's pool closes
+// a connection whose peer is gone, and runLink then reaches the next process. The caller holds the mutex.
 func (s *Server) closeStaleLinks() {
 	for node, l := range s.outgoing {
-		if !s.topology.Active(node) || s.topology.Node(node).Incarnation != l.incarnation {
+		if !s.topology.Active(node) {
 			l.close()
 			delete(s.outgoing, node)
 			s.discardMessages(node)
