@@ -161,8 +161,8 @@ type Health struct {
 	// replicate to them.
 	Unreached []topology.UnreachableNode
 	// Disconnected lists the sorted IDs of the active nodes to which this node has failed to connect for a
-	// second or more, for example because of a firewall between the two. Calls that it forwards to them fail,
-	// although other nodes may see no fault. Only ClusterKit.Health sets it; events do not.
+	// second, or whose heartbeats it has missed for three, for example because of a firewall between the two. Calls
+	// that it forwards to them fail, although other nodes may see no fault. Only ClusterKit.Health sets it.
 	Disconnected []string
 	// Impaired lists the active nodes that have reported an impairment, with the reasons.
 	Impaired []topology.ImpairedNode
