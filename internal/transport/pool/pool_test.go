@@ -113,7 +113,7 @@ func TestPool_EndsConnectionsOverACutLinkAndRecovers(t *testing.T) {
 				time.Sleep(time.Minute)
 				started = time.Now()
 				if _, err := p.Dial(t.Context(), far, "data"); !errors.Is(err, ErrGone) || time.Since(started) > 0 {
-					t.Errorf("Dial: got %v after %v, want ErrGone at once", err, time.Since(started))
+					t.Errorf("Dial: got %v after %v, want ErrGone and no wait", err, time.Since(started))
 				}
 				if got := p.Disconnected(); !slices.Equal(got, []string{far}) {
 					t.Errorf("Disconnected: got %v during the cut", got)
