@@ -137,7 +137,7 @@ func (n *Node) newRouter() *route.Router {
 			return n.connections.pool.Dial(ctx, nodeID, routeProtocol)
 		},
 		MaxConns: peer.DefaultRoutes(), TracerProvider: n.config.TracerProvider,
-		Logger: n.logger,
+		Go: goDetached, Logger: n.logger,
 	})
 }
 

@@ -3,7 +3,9 @@ package route
 import (
 	"errors"
 	"io"
+	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 )
 
@@ -21,12 +23,44 @@ func statusOfBodyError(err error) int {
 }
 
 // requestBody is the body of a request that a node forwards.
+//
+// A transport does not report a failure while it is blocked in Read, and the client of a stream may send nothing for
+// hours. So another goroutine reads from the client, and Read returns as soon as the exchange with the owner is over.
 type requestBody struct {
-	source    io.Reader // nil if the request has none
-	remaining int64     // the unread bytes of the body; negative if its length is unknown
+	spawn     func(func()) // see Config.Go
+	source    io.Reader    // nil if the request has none
+	remaining int64        // the unread bytes of the body; negative if its length is unknown
 	consumed  atomic.Bool
-	abandoned atomic.Bool           // set before the client's request ends, after which the transport must not read
 	err       atomic.Pointer[error] // set if the body has failed
+
+	// The HTTP/2 transport shows the end of an exchange by closing the body, and the other by closing the connection.
+	closed     chan struct{} // has an element after Close
+	connClosed <-chan struct{}
+	stopped    bool // Read has left a goroutine behind
+}
+
+// readResult is the result of one read from the client.
+type readResult struct {
+	size int
+	err  error
+}
+
+const readBufferBytes = 32 << 10
+
+var readBuffers = sync.Pool{New: func() any { return new([readBufferBytes]byte) }}
+
+// begin prepares the body for a connection. The transport may have closed it after another one was unusable.
+func (b *requestBody) begin(conn net.Conn) {
+	if b.source == nil {
+		return
+	}
+	if watched, ok := conn.(*watchedConn); ok {
+		b.connClosed = watched.closed
+	}
+	select {
+	case <-b.closed:
+	default:
+	}
 }
 
 // Read implements io.Reader. It does not use the body after its end, because the server may have closed it.
@@ -34,9 +68,28 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	if b.consumed.Load() {
 		return 0, io.EOF
 	}
-	if b.abandoned.Load() {
+	if b.stopped || len(b.closed) > 0 {
 		return 0, http.ErrBodyReadAfterClose
 	}
+	buffer := readBuffers.Get().(*[readBufferBytes]byte)
+	limit := min(len(p), len(buffer))
+	done := make(chan readResult, 1)
+	b.spawn(func() {
+		size, err := b.readSource(buffer[:limit])
+		done <- readResult{size, err}
+	})
+	select {
+	case result := <-done:
+		defer readBuffers.Put(buffer)
+		return copy(p, buffer[:result.size]), result.err
+	case <-b.closed:
+	case <-b.connClosed:
+	}
+	b.stopped = true
+	return 0, http.ErrBodyReadAfterClose
+}
+
+func (b *requestBody) readSource(p []byte) (int, error) {
 	read := b.source.Read
 	if b.remaining > 0 {
 		read = b.readWithinLength
@@ -69,8 +122,14 @@ func (b *requestBody) readWithinLength(p []byte) (int, error) {
 	return n, err
 }
 
-// Close leaves the body open for another attempt.
-func (b *requestBody) Close() error { return nil }
+// Close makes Read fail. It leaves the client's body open for another attempt.
+func (b *requestBody) Close() error {
+	select {
+	case b.closed <- struct{}{}:
+	default:
+	}
+	return nil
+}
 
 // attach makes b the body of out, with the content of in.
 func (b *requestBody) attach(out, in *http.Request) {
@@ -82,7 +141,7 @@ func (b *requestBody) attach(out, in *http.Request) {
 		out.ContentLength = 0
 		return
 	}
-	b.source, b.remaining = in.Body, out.ContentLength
+	b.source, b.remaining, b.closed = in.Body, out.ContentLength, make(chan struct{}, 1)
 	out.Body = b
 	frameBody(out)
 }

@@ -99,7 +99,7 @@ func TestSealEnvelope_FramesEveryBody(t *testing.T) {
 			in := httptest.NewRequest(method, "/", strings.NewReader("text"))
 			in.ContentLength = length
 			out := sealEnvelope(in.Context(), in, target{}, nil)
-			new(requestBody).attach(out, in)
+			(&requestBody{spawn: func(f func()) { f() }}).attach(out, in)
 			var wire bytes.Buffer
 			if err := out.Write(&wire); err != nil {
 				t.Fatal(err)

@@ -30,6 +30,7 @@ func (rt *Route) forward(
 	w http.ResponseWriter, r *http.Request, primary *topology.Node, to target, markStream func(),
 ) error {
 	e := &exchange{client: w, request: r}
+	e.body.spawn = rt.router.config.Go
 	defer e.close()
 	ctx, cancel := e.newContext()
 	defer cancel()
@@ -81,7 +82,10 @@ type exchangeKey struct{}
 
 // newContext returns the context for the transport. It has none of the application's values, such as a ClientTrace.
 func (e *exchange) newContext() (context.Context, context.CancelFunc) {
-	e.trace.GotConn = func(httptrace.GotConnInfo) { e.maybeSent.Store(true) }
+	e.trace.GotConn = func(got httptrace.GotConnInfo) {
+		e.maybeSent.Store(true)
+		e.body.begin(got.Conn)
+	}
 	e.trace.Got1xxResponse = e.inform
 	values := httptrace.WithClientTrace(context.WithValue(context.Background(), exchangeKey{}, e), &e.trace)
 	request := e.request.Context()
@@ -169,7 +173,7 @@ func (e *exchange) allowEarlyResponse() {
 
 // close ends the use of the client's request.
 func (e *exchange) close() {
-	e.body.abandoned.Store(true)
+	_ = e.body.Close()
 	if e.readDeadlineLifted.Load() && e.body.isOpen() {
 		// The server would wait without a limit for the rest of the body.
 		_ = http.NewResponseController(serverWriter(e.client)).SetReadDeadline(time.Now())
@@ -242,10 +246,8 @@ func tunnel(ctx context.Context, res *response, from *http.Response) {
 	upload.Go(func() {
 		early, _ := buffered.Peek(buffered.Reader.Buffered())
 		_, _ = owner.Write(early)
-		_, err := io.Copy(owner, client)
-		if half, ok := owner.(interface{ CloseWrite() error }); err != nil || !ok || half.CloseWrite() != nil {
-			_ = owner.Close()
-		}
+		_, _ = io.Copy(owner, client)
+		_ = owner.Close()
 	})
 	_, _ = io.Copy(client, owner)
 	_ = owner.Close()

@@ -292,8 +292,12 @@ func (r *response) fail() {
 	if r.messages.begun && reason == failedUnknown {
 		reason = failedStream
 	}
-	server := http.NewResponseController(serverWriter(r.ResponseWriter))
-	_ = server.SetWriteDeadline(time.Now().Add(endTimeout)) // A writer without deadlines does not block either.
+	server := serverWriter(r.ResponseWriter)
+	// A writer without deadlines does not block either.
+	_ = http.NewResponseController(server).SetWriteDeadline(time.Now().Add(endTimeout))
+	if r.request.ContentLength != 0 {
+		closeAfterResponse(server) // An HTTP/1.1 server would first wait for the rest of the request.
+	}
 	switch {
 	case r.status == 0 || r.withheld:
 		clear(r.Header())

@@ -42,6 +42,8 @@ type Config struct {
 	TracerProvider trace.TracerProvider
 	// Policy resolves the roles of the clients of forwarded requests.
 	Policy *access.Policy
+	// Go runs a function in a new goroutine. The function returns when a client's request ends, at the latest.
+	Go     func(func())
 	Logger *slog.Logger
 }
 

@@ -73,7 +73,7 @@ func newTransports(maxConns int, dial func(context.Context) (net.Conn, error)) *
 
 func (t *transports) newTransport() *transport {
 	return &transport{set: t, Transport: &http.Transport{
-		DialContext:        func(ctx context.Context, _, _ string) (net.Conn, error) { return t.dial(ctx) },
+		DialContext:        t.dialWatched,
 		Proxy:              preventReplay,
 		Protocols:          new(http.Protocols),
 		DisableCompression: true,
@@ -83,6 +83,27 @@ func (t *transports) newTransport() *transport {
 			MaxReceiveBufferPerConnection: streamsPerConn * responseWindowBytes,
 		},
 	}}
+}
+
+func (t *transports) dialWatched(ctx context.Context, _, _ string) (net.Conn, error) {
+	conn, err := t.dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &watchedConn{Conn: conn, closed: make(chan struct{})}, nil
+}
+
+// watchedConn is a connection that reports when it is closed; see requestBody.
+type watchedConn struct {
+	net.Conn
+	once   sync.Once
+	closed chan struct{}
+}
+
+// Close implements net.Conn.
+func (c *watchedConn) Close() error {
+	c.once.Do(func() { close(c.closed) })
+	return c.Conn.Close()
 }
 
 // acquire returns the transport for a client's request. Call its release method when the response has ended.
