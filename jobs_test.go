@@ -22,14 +22,16 @@ type jobStart struct {
 
 // declareSingleton declares a singleton on the running nodes, such that it starts on node 1.
 // It returns the name, and a channel that reports each start.
-func (c ownerCluster) declareSingleton(job func(ctx context.Context, node int) error) (string, <-chan jobStart) {
+func (c ownerCluster) declareSingleton(
+	job func(ctx context.Context, node int) error, options ...clusterkit.WorkloadOption,
+) (string, <-chan jobStart) {
 	name := c.keyOn(1)
 	starts := make(chan jobStart, 100)
 	for i := range c.Len() {
 		c.Node(i).Singleton(name, func(ctx context.Context, token clusterkit.FencingToken) error {
 			starts <- jobStart{node: i, epoch: token.Epoch}
 			return job(ctx, i)
-		})
+		}, options...)
 	}
 	return name, starts
 }
@@ -77,20 +79,20 @@ func TestSingleton_SuccessorWaitsInAPlannedMove(t *testing.T) {
 	}
 }
 
-func TestSingleton_HungJobDelaysOneMoveByTenSeconds(t *testing.T) {
+func TestSingleton_HungJobDelaysOneMoveByItsGracePeriod(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newRouteCluster(t, writeNodeID)
 		name, starts := c.declareSingleton(func(context.Context, int) error {
 			<-t.Context().Done()
 			return nil
-		})
+		}, clusterkit.WithGracePeriod(45*time.Second))
 		nextStart(t, starts)
 		started := time.Now()
 		c.move(name, 2)
 		time.Sleep(time.Second)
 		wantReply(t, c.send(0, "GET /id?key="+name, ""), 200, "node-1") // The job does not block the partition.
 		second := nextStart(t, starts)
-		if waited := time.Since(started); second.node != 2 || waited.Truncate(time.Second) != 10*time.Second {
+		if waited := time.Since(started); second.node != 2 || waited.Truncate(time.Second) != 45*time.Second {
 			t.Errorf("the successor started on node %d after %v", second.node, waited)
 		}
 		if err := c.Node(1).Stop(); !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
@@ -115,7 +117,7 @@ func TestSingleton_RestartsAfterAnAbortedMove(t *testing.T) {
 		first := nextStart(t, starts)
 		c.move(name, 2)
 		c.Kill(2)
-		if second := nextStart(t, starts); second.epoch <= first.epoch {
+		if second := nextStart(t, starts); second != first { // The node has never stopped being the owner.
 			t.Errorf("the job started as %+v and then as %+v", first, second)
 		}
 	})

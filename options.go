@@ -89,8 +89,8 @@ type Options struct {
 	Volatile bool
 	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps
 	// serving while load balancers detect this and stop sending it requests. Set it to their probe
-	// interval times their failure threshold. The maximum is 4.5 s, so that Stop still returns
-	// within ten seconds. Default: 0.
+	// interval times their failure threshold. Stop waits for at most 4.5 s of it, so use Shutdown
+	// for a longer time. Default: 0.
 	Withdraw time.Duration
 	// Failover tunes failure detection, and selects what the node does without a quorum.
 	Failover Failover

@@ -18,27 +18,18 @@ import (
 // handler. Its clients may keep 10,000 connections in addition to those of the API, or an eighth of the
 // process's file limit if that is less. A further connection evicts the one that has been idle longest.
 //
-// A stopping node serves the handler until it has handed over its partitions. It then gives the requests in
-// flight up to three seconds.
+// A stopping node serves the handler until it has handed over its partitions, and Options.Withdraw has passed. It
+// then closes the address, and waits for the requests in flight. They can use tables, caches, locks and routes
+// until they end. [WithGracePeriod] and [WithStreamGracePeriod] say how long the node waits.
 //
 // Call Mount before Start if hooks copy data through the handler. Like http.Handle, it panics if handler is
 // nil or if a handler is already mounted.
-func (c *ClusterKit) Mount(handler http.Handler) {
+func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 	if handler == nil {
 		panic(fmt.Errorf("%w: the handler is nil: pass one to Mount", ErrInvalid))
 	}
-	mustDeclare(c.node.Mount(handler))
+	mustDeclare(c.node.Mount(handler, resolveOptions("Mount", options, optionHashTags).Grace))
 }
-
-// RouteOption configures a route; see [ClusterKit.Route].
-type RouteOption func(*routeOptions)
-
-type routeOptions struct{ hashTags bool }
-
-// WithHashTags makes a route place keys as the tables of package replica do: "cart/{alice}/3" belongs to the
-// partition of "alice". The handler then runs on the node that stores the key. By default, a route hashes the
-// whole key, as GetPartition and Write do.
-func WithHashTags() RouteOption { return func(o *routeOptions) { o.hashTags = true } }
 
 // Route returns a handler that runs handler on the primary of each request's key. It works in any server.
 // Other nodes forward the request over the cluster port, including streamed bodies, HTTP/2 and WebSockets.
@@ -52,10 +43,9 @@ func WithHashTags() RouteOption { return func(o *routeOptions) { o.hashTags = tr
 // such values inside the route. Do the same with middleware that replaces the body or parses a multipart form.
 //
 // The request's context is canceled, with the cause ErrNotPrimary, before the node loses the key. Reads and
-// writes of the connection fail 200 ms later. A planned move first gives the requests in flight three seconds,
-// and delays new ones until the next primary serves. A handler that has flushed or hijacked its response is a
-// stream, and gets 200 ms. A paused process observes the cancellation late, so store data with a table or
-// with [ClusterKit.Write].
+// writes of the connection fail 200 ms later. A planned move first waits for the requests in flight; see
+// [WithGracePeriod] and [WithStreamGracePeriod]. A handler may call other routes. A paused process observes
+// the cancellation late, so store data with a table or with [ClusterKit.Write].
 //
 // The handler runs at most once for each request. The route itself responds with these statuses:
 //   - 400 if keyOf returns "" or more than 4,096 bytes.
@@ -65,16 +55,12 @@ func WithHashTags() RouteOption { return func(o *routeOptions) { o.hashTags = tr
 // The name has 1 to 64 characters from A-Z, a-z, 0-9, ".", "_" and "-". A node may declare 256 routes and jobs.
 // Like http.Handle, Route panics if the name is invalid or taken, or if an argument is nil.
 func (c *ClusterKit) Route(
-	name string, keyOf func(*http.Request) string, handler http.Handler, options ...RouteOption,
+	name string, keyOf func(*http.Request) string, handler http.Handler, options ...WorkloadOption,
 ) http.Handler {
 	if keyOf == nil || handler == nil {
 		panic(fmt.Errorf("%w: route %q has a nil argument: pass a key function and a handler", ErrInvalid, name))
 	}
-	var o routeOptions
-	for _, option := range options {
-		option(&o)
-	}
-	routed, err := c.node.AddRoute(name, keyOf, o.hashTags, handler)
+	routed, err := c.node.AddRoute(name, keyOf, handler, resolveOptions("Route", options))
 	mustDeclare(err)
 	return routed
 }
@@ -84,9 +70,9 @@ func (c *ClusterKit) Route(
 // Start. A partition whose primary has not declared it does not run it.
 //
 // The job must return when its context is canceled. That happens in these cases:
-//   - A planned move or a shutdown begins. The successor starts after the job has returned, or after ten
-//     seconds. The partition keeps serving during that time, so the job can still save its progress with
-//     context.WithoutCancel. Stop waits only five seconds in total; use Shutdown for a slower job.
+//   - A planned move or a shutdown begins. The successor starts after the job has returned, or after its grace
+//     period; see [WithGracePeriod]. The partition keeps serving during that time, so the job can still save
+//     its progress with context.WithoutCancel.
 //   - The node's lease is about to expire. The successor does not wait, and may start 100 ms later.
 //   - The partition gets a new epoch on the same node, as in a split. The job restarts after it has returned.
 //
@@ -97,28 +83,32 @@ func (c *ClusterKit) Route(
 // 100 ms to 30 s. If it returns nil, it runs again only after one of the cases above.
 //
 // RunOnPrimary panics if job is nil, or if the name is invalid or taken; see [ClusterKit.Route].
-func (c *ClusterKit) RunOnPrimary(name string, job func(ctx context.Context, partition int, token FencingToken) error) {
+func (c *ClusterKit) RunOnPrimary(
+	name string, job func(ctx context.Context, partition int, token FencingToken) error, options ...WorkloadOption,
+) {
 	if job == nil {
 		panic(fmt.Errorf("%w: job %q is nil: pass a function", ErrInvalid, name))
 	}
 	workload := topology.Workload{Kind: topology.WorkloadJob, Name: name}
 	mustDeclare(c.node.AddJob(workload, func(ctx context.Context, token node.Token) error {
 		return job(ctx, token.Partition, FencingToken(token))
-	}))
+	}, jobGracePeriod("RunOnPrimary", options)))
 }
 
 // Singleton runs job on one node of the cluster: the primary of the key that equals name.
 // "clusterkit status" shows that node. The rules of [ClusterKit.RunOnPrimary] apply.
 //
 // A successor's token has a higher Epoch. Compare only that field, because a split can change the partition.
-func (c *ClusterKit) Singleton(name string, job func(ctx context.Context, token FencingToken) error) {
+func (c *ClusterKit) Singleton(
+	name string, job func(ctx context.Context, token FencingToken) error, options ...WorkloadOption,
+) {
 	if job == nil {
 		panic(fmt.Errorf("%w: singleton %q is nil: pass a function", ErrInvalid, name))
 	}
 	workload := topology.Workload{Kind: topology.WorkloadSingleton, Name: name}
 	mustDeclare(c.node.AddJob(workload, func(ctx context.Context, token node.Token) error {
 		return job(ctx, FencingToken(token))
-	}))
+	}, jobGracePeriod("Singleton", options)))
 }
 
 // mustDeclare panics with the error of a declaration. Such an error is a bug in the program, and a caller that

@@ -136,8 +136,8 @@ func TestRoute_MoveEndsRequestsInFlight(t *testing.T) {
 		name    string
 		handler http.HandlerFunc
 		status  int // 0 for a broken response
-		// pause is how long the move waits for the handler.
-		pause time.Duration
+		// wait is how long the move waits for the handler.
+		wait time.Duration
 	}{
 		{"slow request", func(http.ResponseWriter, *http.Request) {
 			time.Sleep(2 * time.Second)
@@ -181,18 +181,19 @@ func TestRoute_MoveEndsRequestsInFlight(t *testing.T) {
 					}
 					size, _ := io.Copy(io.Discard, r.Body)
 					fmt.Fprint(w, ck.GetMyNodeID(), " ", size)
-				})
+				}, clusterkit.WithGracePeriod(3*time.Second))
 				key := c.keyOn(1)
 				pending := c.sendAsync(0, "GET /first?key="+key, "")
 				<-entered
 				started := time.Now()
 				c.move(key, 2)
-				time.Sleep(50 * time.Millisecond)
-
-				// This request reaches the old primary, which forwards it after the move.
-				wantReply(t, c.send(0, "POST /second?key="+key, strings.Repeat("x", 100_000)), 200, "node-2 100000")
-				if pause := time.Since(started); pause < test.pause || pause > test.pause+150*time.Millisecond {
-					t.Errorf("the move took %v, want %v", pause, test.pause)
+				for got := (reply{}); !strings.HasPrefix(got.body, "node-2") && time.Since(started) < time.Minute; {
+					time.Sleep(50 * time.Millisecond)
+					got = c.send(0, "POST /second?key="+key, strings.Repeat("x", 100_000))
+					wantReply(t, got, 200, " 100000")
+				}
+				if took := time.Since(started); took < test.wait || took > test.wait+150*time.Millisecond {
+					t.Errorf("the move took %v, want %v", took, test.wait)
 				}
 				wantReply(t, <-pending, test.status, "")
 			})

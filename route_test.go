@@ -42,10 +42,11 @@ func queryKey(r *http.Request) string { return r.URL.Query().Get("key") }
 // newRouteCluster returns three nodes that route all requests to the handler, by the query parameter "key".
 func newRouteCluster(
 	t *testing.T, handler func(*clusterkit.ClusterKit, http.ResponseWriter, *http.Request),
+	options ...clusterkit.WorkloadOption,
 ) ownerCluster {
 	return newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 		serve := func(w http.ResponseWriter, r *http.Request) { handler(ck, w, r) }
-		ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(serve)))
+		ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(serve), options...))
 	})
 }
 

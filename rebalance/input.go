@@ -25,9 +25,6 @@ const (
 	positionTimeout = 30 * time.Second
 	// revokeTimeout is how long a primary may take to release its role before the move is aborted.
 	revokeTimeout = 10 * time.Second
-	// releaseTimeout precedes revokeTimeout while the primary ends its jobs and requests. The primary's own limit
-	// is 14 s.
-	releaseTimeout = 20 * time.Second
 	// splitTimeout replaces revokeTimeout while partitions are being split. It is short because a split
 	// blocks all writes.
 	splitTimeout = 150 * time.Millisecond

@@ -178,11 +178,15 @@ func advanceMoves(in *Input, out *Output) []fsm.Command {
 				cmds = append(cmds, fsm.MoveAbort{Partition: i, Session: m.Session})
 			}
 		case topology.StageRevoke:
+			if m.Releasing { // The application's grace periods limit this step, and the primary enforces them.
+				if hasStoppingTarget(in.Topology, p) {
+					cmds = append(cmds, fsm.MoveAbort{Partition: i, Session: m.Session})
+				}
+				continue
+			}
 			timeout := revokeTimeout
 			if m.IsSplit() {
 				timeout = timeoutOfSplit()
-			} else if m.Releasing {
-				timeout = releaseTimeout
 			}
 			if !m.IsSplit() && in.Topology.Node(m.From).RestartTTL != 0 {
 				continue // The primary is about to stop, so it limits the wait itself. An abort would cancel its hooks.
@@ -207,6 +211,12 @@ func advanceMoves(in *Input, out *Output) []fsm.Command {
 		}
 	}
 	return cmds
+}
+
+// hasStoppingTarget reports whether the role of p should go to another node than planned, because the target of its
+// move has begun to stop. An impaired or damaged primary accepts even such a target; see successorPicker.pick.
+func hasStoppingTarget(t *topology.Topology, p *topology.Partition) bool {
+	return t.Node(p.Move.To).RestartTTL != 0 && !t.Node(p.Primary).Impaired() && !hasDamagedPrimary(p)
 }
 
 // isMoveObsolete reports whether a move that is still copying is no longer needed, because:

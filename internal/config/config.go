@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -31,9 +30,6 @@ const (
 
 	// maxPort is the highest TCP or UDP port.
 	maxPort = 65535
-
-	// maxWithdraw is the part of Stop's time limit that Options.Withdraw may use.
-	maxWithdraw = 4500 * time.Millisecond
 )
 
 // Config is the validated configuration of a node: its options with the defaults filled in, and
@@ -77,8 +73,8 @@ func New(o Options) (*Config, error) {
 	c.setCluster(reject)
 	c.setBootstrap(reject)
 	c.validateAuth(reject)
-	if o.Withdraw < 0 || o.Withdraw > maxWithdraw {
-		reject("Withdraw %v: use at most %v", o.Withdraw, maxWithdraw)
+	if o.Withdraw < 0 {
+		reject("Withdraw %v: use 0 or more", o.Withdraw)
 	}
 	if o.MinLease != 0 && (o.MinLease < lease.MinDuration || o.MinLease > lease.MaxDuration) {
 		reject("Failover.MinLease %v: use %v to %v", o.MinLease, lease.MinDuration, lease.MaxDuration)

@@ -13,6 +13,7 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
@@ -45,7 +46,7 @@ func (n *Node) serveHTTP() error {
 
 	server := ckhttp.NewServer(http.HandlerFunc(n.dispatchHTTP), n.logger)
 	server.RegisterOnShutdown(n.handler.Close)
-	n.httpServer = server
+	n.workloads.mount.server = server
 	connContext := server.ConnContext
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		return certs.ConnContext(connContext(ctx, conn), conn)
@@ -73,7 +74,7 @@ func (n *Node) serveHTTP() error {
 		if err := server.Serve(secured); !errors.Is(err, http.ErrServerClosed) {
 			return fmt.Errorf("clusterkit: serve HTTPAddr %s: %w", n.httpAddr, err)
 		}
-		<-ctx.Done() // drainRequests closes the listener first, and waits for the requests in flight.
+		<-ctx.Done() // A stopping node closes the listener first, and waits for the requests in flight.
 		return nil
 	})
 	return nil
@@ -81,7 +82,7 @@ func (n *Node) serveHTTP() error {
 
 // dispatchHTTP passes a request at HTTPAddr to the API or to the mounted handler.
 func (n *Node) dispatchHTTP(w http.ResponseWriter, r *http.Request) {
-	if mounted := n.mounted.Load(); mounted != nil && !n.handler.Serves(r) {
+	if mounted := n.workloads.mount.handler.Load(); mounted != nil && !n.handler.Serves(r) {
 		n.handler.ServeApplication(w, r, *mounted)
 		return
 	}
@@ -89,14 +90,15 @@ func (n *Node) dispatchHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // Mount serves an application's handler at HTTPAddr. ClusterKit.Mount documents the details.
-func (n *Node) Mount(application http.Handler) error {
+func (n *Node) Mount(application http.Handler, grace inflight.Grace) error {
 	var handler http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer route.RemoveMultipartFiles(r)
 		application.ServeHTTP(w, r)
 	})
+	handler = n.workloads.mount.admit(&n.workloads.requests, grace, handler)
 	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
 	handler = guardApplication(httpauth.NewGuard(n.config.HostNames()...), handler)
-	if !n.mounted.CompareAndSwap(nil, &handler) {
+	if !n.workloads.mount.handler.CompareAndSwap(nil, &handler) {
 		return fmt.Errorf("%w: a handler is already mounted: combine the handlers with an http.ServeMux",
 			topology.ErrConflict)
 	}

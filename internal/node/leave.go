@@ -58,6 +58,10 @@ func (m *member) executeDeparture(ctx context.Context, action membership.Departu
 	case membership.DepartureAwaitDemotion:
 		err = errStillVoter
 	case membership.DepartureRemoveRecord:
+		drainAsMember(ctx, m.newLeaveDrain(), func() { m.workloads.mount.refuses.Store(true) })
+		if !membership.IsDrainedToLeave(m.topology(), &m.record) {
+			return false // An operator has canceled the request in the meantime, or the record is gone.
+		}
 		// The removal passes this node's locks on. A failed attempt may still commit, so locks remain refused.
 		m.ownership.SetLeaving(true)
 		m.ownership.AwaitLeaseHolds(ctx)

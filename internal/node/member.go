@@ -39,6 +39,7 @@ type member struct {
 	failovers *failover.Recorder
 	splitter  *splitter
 	workloads *workloads
+	stop      *stopClock
 	program   *program
 	positions *positionSource
 	tables    tablehost.Replicas // nil if the program declares no tables

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,10 +57,8 @@ type Node struct {
 	ports     *listen.Ports
 
 	handler       *ckhttp.Handler
-	httpServer    *http.Server                 // set during Start, before the node joins
-	mounted       atomic.Pointer[http.Handler] // the application's handler on HTTPAddr, or nil
-	httpAddr      string                       // the advertised address, once the HTTP listener is open
 	connections   connections
+	httpAddr      string           // the advertised address, once the HTTP listener is open
 	peerStreams   streams.Mux      // application streams from other nodes
 	clientStreams streams.Mux      // application streams from programs outside the cluster
 	tunnels       *tunnel.Listener // the connections that other nodes forward to the HTTP API

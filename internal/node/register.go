@@ -55,6 +55,7 @@ func (m *member) maintainMembership(ctx context.Context) error {
 			continue
 		}
 		m.ownership.SetLeaving(false)
+		m.workloads.mount.refuses.Store(false)
 
 		action := reg.registrar.Next(membership.RegistrationObservation{
 			Now:                now,

@@ -12,22 +12,21 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// The caller limits the handover. Each later step of a shutdown has its own timeout, so that Stop returns
-// in time even if the cluster, the disk or a hook does not respond. Package hooks defines the timeout for hooks.
+// The caller limits a stop; see stopClock. The steps that do not depend on the application have timeouts of their own.
+// Package hooks defines the timeout for hooks.
 const (
 	// stopTimeout limits a call of Stop.
 	stopTimeout = 9500 * time.Millisecond
-	// stopHandoverTimeout is the time that Stop allows for the announcement and the handover.
+	// stopHandoverTimeout is the time that Stop allows for the announcement, the handover and the requests.
 	stopHandoverTimeout = 4500 * time.Millisecond
-	// releaseGracePeriod is how long local jobs and requests may take to end after the time for the handover is up.
-	releaseGracePeriod = 500 * time.Millisecond
-	// drainGracePeriod is the same for the requests that the node serves or forwards after it has reported down.
-	drainGracePeriod = 4 * time.Second
+	// renewalInterval is how often a stopping node renews its announcement, which would otherwise expire.
+	renewalInterval = 3 * time.Second
 	// announceTimeout limits one attempt to announce that this node is about to stop.
 	announceTimeout = 1500 * time.Millisecond
 	// peerStopTimeout is how much later than this node the others may get their signals, and still count as
@@ -43,11 +42,7 @@ const handoverPollInterval = 10 * time.Millisecond
 // stopSignals connects the callers of Stop and Shutdown to the task that stops the node.
 type stopSignals struct {
 	requested chan struct{} // closed by the first caller
-	// handoverCtx is canceled when the time of any caller is up, or when the node terminates.
-	handoverCtx    context.Context
-	cancelHandover context.CancelFunc
-	// releaseCtx and drainCtx are canceled their grace periods after handoverCtx, or when the node terminates.
-	releaseCtx, drainCtx context.Context
+	clock     stopClock
 
 	report        atomic.Pointer[handoverReport] // nil if the node has had no handover
 	handoverEnded chan struct{}                  // closed after report is set
@@ -57,19 +52,7 @@ type stopSignals struct {
 func (s *stopSignals) init(lifetime context.Context) {
 	s.requested = make(chan struct{})
 	s.handoverEnded = make(chan struct{})
-	s.handoverCtx, s.cancelHandover = context.WithCancel(lifetime)
-	s.releaseCtx = s.afterHandover(lifetime, releaseGracePeriod)
-	s.drainCtx = s.afterHandover(lifetime, drainGracePeriod)
-}
-
-// afterHandover returns a child of lifetime that is canceled a grace period after handoverCtx.
-func (s *stopSignals) afterHandover(lifetime context.Context, grace time.Duration) context.Context {
-	ctx, cancel := context.WithCancel(lifetime)
-	context.AfterFunc(s.handoverCtx, func() {
-		wakeup.Sleep(lifetime, grace)
-		cancel()
-	})
-	return ctx
+	s.clock.init(lifetime)
 }
 
 // handoverReport is the result of a handover.
@@ -124,8 +107,8 @@ func (r *handoverReport) partitionsErr(ids []string, consequence string) error {
 // Stop shuts the node down gracefully. The node remains in the topology and can rejoin later.
 // Stop returns within stopTimeout, and may be called more than once.
 func (n *Node) Stop() error {
-	n.requestStop()
-	defer time.AfterFunc(stopHandoverTimeout, n.stop.cancelHandover).Stop()
+	n.requestStop(time.Now().Add(stopHandoverTimeout))
+	defer time.AfterFunc(stopHandoverTimeout, n.stop.clock.expire).Stop()
 	deadline := time.NewTimer(stopTimeout)
 	defer deadline.Stop()
 	select {
@@ -150,9 +133,11 @@ func (n *Node) Stop() error {
 // Shutdown is like Stop, but the handover may last until ctx is done. In that case Shutdown returns
 // immediately, and the node finishes stopping in the background.
 func (n *Node) Shutdown(ctx context.Context) error {
-	n.requestStop()
+	deadline, _ := ctx.Deadline()
+	n.requestStop(deadline)
 	if !n.awaitDone(ctx) {
-		n.stop.cancelHandover()
+		n.stop.clock.start(time.Now()) // ctx may have been canceled before its deadline.
+		n.stop.clock.expire()
 		wakeup.Wait(n.ctx, n.stop.handoverEnded)
 		return errors.Join(n.stop.report.Load().err(),
 			fmt.Errorf("%w: the node is still stopping: %w", ErrShutdownIncomplete, ctx.Err()))
@@ -187,8 +172,9 @@ func (n *Node) failure() error {
 	return nil
 }
 
-// requestStop begins the shutdown, unless it has already begun.
-func (n *Node) requestStop() {
+// requestStop begins the shutdown, unless it has already begun. deadline is that of the caller, or zero.
+func (n *Node) requestStop(deadline time.Time) {
+	n.stop.clock.start(deadline)
 	switch previous := n.lifecycle.apply(eventStop); {
 	case previous == stateNew:
 		n.cancel(ErrStopped)
@@ -204,8 +190,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 		return nil
 	}
 	if m := n.member.Load(); m != nil && ctx.Err() == nil {
-		m.shutDown(ctx, &n.stop)
-		n.drainRequests(n.stop.drainCtx, m)
+		m.shutDown(&n.stop)
 	}
 	n.terminate(ErrStopped)
 	return nil
@@ -217,47 +202,65 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 //  1. The node announces the stop. The leader moves its primary roles and its vote while the node still serves.
 //     It also moves the partitions that would otherwise stop with the node; see fsm.MustCopyBeforeStop.
 //  2. It waits for that handover, and for load balancers to notice that it is not ready.
-//  3. It ends its remaining jobs, routed requests and locks, releases its lease, and stops its hooks.
-//  4. It commits that it is down, and leaves gossip. Any remaining primary roles fail over.
+//  3. It closes its mounted handler to new requests, and waits for the requests in flight.
+//  4. It ends its remaining jobs, routed requests and locks, releases its lease, and stops its hooks.
+//  5. It commits that it is down, and leaves gossip. Any remaining primary roles fail over.
+//  6. It forwards the requests that have waited for those roles.
 //
-// Step 3 must precede step 4, because that commit promotes new primaries without waiting for the lease to expire.
+// Step 4 follows step 3, so that a request keeps the node's services until it ends. It must precede step 5, because
+// that commit promotes new primaries without waiting for the lease to expire.
 // The announcement is in the topology, so a new leader continues the handover. If the node crashes or has no quorum,
 // the cluster handles the stop as an ordinary failure.
-func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
+func (m *member) shutDown(signals *stopSignals) {
 	m.isStopping.Store(true)
+	clock := m.stop
 	withdrawTimer := time.NewTimer(m.config.Withdraw) // The Withdraw period overlaps with the handover.
 	defer withdrawTimer.Stop()
 	handover := membership.NewHandover(m.topology(), &m.record)
+	stopRenewing := func() {}
+	var drain *inflight.Drain
 	var shutdown membership.Shutdown
 	var observation membership.ShutdownObservation
 	for {
 		observation.HasPeers = len(m.observePeers(m.topology()).Running) > 0
 		switch shutdown.Next(observation) {
 		case membership.ShutdownAnnounce:
-			observation.Announced = m.announceStop(signals.handoverCtx)
+			observation.Announced = m.announceStop(clock.inTime)
 		case membership.ShutdownHandOver:
-			m.awaitHandover(signals.handoverCtx, handover)
+			stopRenewing = m.keepRenewingAnnouncement(clock.inTime)
+			m.awaitHandover(clock.inTime, handover)
 		case membership.ShutdownAwaitWithdrawal:
-			signals.report.Store(m.concludeHandover(signals.handoverCtx, handover, observation.Announced))
+			signals.report.Store(m.concludeHandover(clock.inTime, handover, observation.Announced))
 			close(signals.handoverEnded)
-			wakeup.Wait(signals.handoverCtx, withdrawTimer.C)
-			m.ownership.ReleaseAll(signals.releaseCtx)
-			m.ownership.CancelLeaseHolds() // The jobs and requests could use locks until now.
-			m.ownership.AwaitLeaseHolds(signals.releaseCtx)
-			m.workloads.recordRunningJobs()
-			m.workloads.router.BeginStop()
+			wakeup.Wait(clock.inTime, withdrawTimer.C)
+		case membership.ShutdownEndWork:
+			drain = m.workloads.requests.NewDrain(clock.drainPeriod(), errRequestStopped)
+			m.endWork(clock, drain)
+			stopRenewing()
 		case membership.ShutdownReleaseLease:
 			m.leases.Release()
 		case membership.ShutdownStopHooks:
 			m.cancelHooks()
 			<-m.hooksDone // The dispatcher abandons hooks that do not return in time.
 		case membership.ShutdownReportDown:
-			m.reportDown(ctx)
+			m.reportDown(clock.exit)
 			m.gossip.Leave()
 		case membership.ShutdownDone:
+			m.drainAsOutsider(clock.exit, clock.cancel, drain)
 			return
 		}
 	}
+}
+
+// endWork ends the application's work on this node. Each kind of work ends before the kinds that it may use.
+func (m *member) endWork(clock *stopClock, drain *inflight.Drain) {
+	m.ownership.CancelJobs() // They end concurrently with the requests, so that neither uses up the other's time.
+	drainAsMember(clock.drain, drain, m.workloads.mount.closeListener)
+	m.ownership.ReleaseAll(clock.release, clock.finalLimits())
+	m.ownership.CancelLeaseHolds()
+	m.ownership.AwaitLeaseHolds(clock.release)
+	m.workloads.recordRunningJobs()
+	m.workloads.router.BeginStop()
 }
 
 // observePeers returns what t and gossip say about the other nodes.
@@ -328,6 +331,21 @@ func (m *member) proposeAnnouncement(ctx context.Context) error {
 	return err
 }
 
+// keepRenewingAnnouncement renews the announcement in the background, until ctx is done or the caller calls stop.
+func (m *member) keepRenewingAnnouncement(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var renewer sync.WaitGroup
+	renewer.Go(func() {
+		for wakeup.Sleep(ctx, renewalInterval) {
+			_ = m.proposeAnnouncement(ctx) // The announcement outlasts a failed renewal.
+		}
+	})
+	return func() {
+		cancel()
+		renewer.Wait()
+	}
+}
+
 // awaitHandover waits until other nodes have taken over this node's roles, or ctx is done.
 // It then warns about partitions that will go offline.
 func (m *member) awaitHandover(ctx context.Context, handover *membership.Handover) {
@@ -335,11 +353,7 @@ func (m *member) awaitHandover(ctx context.Context, handover *membership.Handove
 	for {
 		observation := m.observeHandover()
 		observation.Now = time.Since(started)
-		action := handover.Next(observation)
-		if action == membership.HandoverRenew {
-			_ = m.proposeAnnouncement(ctx) // The announcement outlasts two failed renewals.
-		}
-		if action == membership.HandoverEnd || !wakeup.Sleep(ctx, handoverPollInterval) {
+		if handover.Next(observation) == membership.HandoverEnd || !wakeup.Sleep(ctx, handoverPollInterval) {
 			break
 		}
 	}

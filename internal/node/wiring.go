@@ -94,7 +94,7 @@ func (n *Node) startMemberTasks(m *member) {
 		}
 		err := m.maintainMembership(ctx)
 		if errors.Is(err, ErrLeft) {
-			n.drainRequests(ctx, m)
+			m.drainAsOutsider(ctx, ctx, m.newLeaveDrain())
 		}
 		return err
 	})
@@ -145,6 +145,7 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		failovers:    n.failovers,
 		splitter:     &n.splitter,
 		workloads:    &n.workloads,
+		stop:         &n.stop.clock,
 		program:      &n.program,
 		positions:    &n.positions,
 		tables:       n.tableReplicas,

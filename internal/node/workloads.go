@@ -12,6 +12,7 @@ import (
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -20,16 +21,14 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-const (
-	// routeProtocol is the only protocol on streams of the kind peer.Route.
-	routeProtocol = "http"
-	// catchUpTimeout limits how long a stopping node waits for the others to learn the new primaries.
-	catchUpTimeout = time.Second
-)
+// routeProtocol is the only protocol on streams of the kind peer.Route.
+const routeProtocol = "http"
 
 // workloads holds the routes and jobs that the application has declared. It is safe for concurrent use.
 type workloads struct {
 	router     *route.Router
+	requests   inflight.Requests // those of the routes and of the mounted handler
+	mount      mount
 	unfinished atomic.Pointer[jobs.Job] // set by recordRunningJobs
 
 	mu       sync.Mutex
@@ -99,18 +98,19 @@ func (n *Node) declare(workload topology.Workload, install func()) error {
 
 // AddRoute declares a route. ClusterKit.Route documents the details.
 func (n *Node) AddRoute(
-	name string, keyOf func(*http.Request) string, hashTags bool, handler http.Handler,
+	name string, keyOf func(*http.Request) string, handler http.Handler, options route.Options,
 ) (routed http.Handler, err error) {
 	err = n.declare(topology.Workload{Kind: topology.WorkloadRoute, Name: name}, func() {
-		routed = n.workloads.router.Add(name, keyOf, hashTags, handler)
+		routed = n.workloads.router.Add(name, keyOf, handler, options)
 	})
 	return routed, err
 }
 
 // AddJob declares a job or a singleton. ClusterKit.RunOnPrimary documents the details.
-func (n *Node) AddJob(workload topology.Workload, f func(context.Context, Token) error) error {
+func (n *Node) AddJob(workload topology.Workload, f func(context.Context, Token) error, grace time.Duration) error {
 	job := jobs.New(jobs.Config{
-		Workload: workload, Func: f, NodeID: n.config.NodeID, Ownership: &n.Manager, Go: goDetached, Logger: n.logger,
+		Workload: workload, Func: f, Grace: grace,
+		NodeID: n.config.NodeID, Ownership: &n.Manager, Go: goDetached, Logger: n.logger,
 	})
 	return n.declare(workload, func() { n.workloads.jobs = append(n.workloads.jobs, job) })
 }
@@ -132,7 +132,8 @@ func (n *Node) WorkloadStats() []ckhttp.WorkloadStats {
 // newRouter connects the routes to the ownership and the cluster port.
 func (n *Node) newRouter() *route.Router {
 	return route.NewRouter(n.ctx, route.Config{
-		NodeID: n.config.NodeID, Ownership: &n.Manager, Policy: n.ports.HTTPAccess().Policy,
+		NodeID: n.config.NodeID, Ownership: &n.Manager, Requests: &n.workloads.requests,
+		Policy: n.ports.HTTPAccess().Policy,
 		Dial: func(ctx context.Context, nodeID string) (net.Conn, error) {
 			return n.connections.pool.Dial(ctx, nodeID, routeProtocol)
 		},
@@ -210,7 +211,7 @@ func (m *member) mustRelease(p *topology.Partition) bool {
 
 // releasePartition ends the jobs and requests of p, and then acknowledges that until ctx is canceled.
 func (m *member) releasePartition(ctx context.Context, p *topology.Partition) {
-	m.ownership.Release(ctx, p)
+	m.ownership.Release(ctx, p, m.stop.moveLimits)
 	for ctx.Err() == nil {
 		// The committed acknowledgement cancels ctx. Every other outcome leads to another attempt.
 		_, _ = m.propose(ctx, fsm.Ack{
@@ -218,36 +219,5 @@ func (m *member) releasePartition(ctx context.Context, p *topology.Partition) {
 			Session: p.Move.Session, Step: fsm.AckReleased,
 		})
 		wakeup.Sleep(ctx, membershipRetryInterval)
-	}
-}
-
-// drainRequests lets the application's requests finish on a node that has given up its partitions.
-func (n *Node) drainRequests(ctx context.Context, m *member) {
-	ctx, cancel := context.WithTimeout(ctx, route.DrainTimeout)
-	defer cancel()
-	var drains sync.WaitGroup
-	defer drains.Wait()
-	if n.mounted.Load() != nil {
-		drains.Go(func() { _ = n.httpServer.Shutdown(ctx) }) // The task "http" closes the connections that remain.
-	}
-	if router := n.workloads.router; len(router.Routes()) > 0 {
-		router.BeginStop()
-		m.awaitPeersCaughtUp(ctx)
-		router.Drain(ctx)
-	}
-}
-
-// awaitPeersCaughtUp waits until the active nodes have this node's topology, and so forward no more requests to it.
-// A request that met a closing connection would have an unknown outcome.
-func (m *member) awaitPeersCaughtUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
-	defer cancel()
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	t := m.topology()
-	for _, node := range t.Nodes {
-		if node.State == topology.NodeActive && node.ID != m.record.ID {
-			calls.Go(func() { _ = m.client.WaitVersion(ctx, node.RaftAddr, t.Version) }) // The node stops regardless.
-		}
 	}
 }

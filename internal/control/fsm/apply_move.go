@@ -115,7 +115,7 @@ func (c MoveAbort) apply(d *draft) Outcome {
 	}
 	p.Move = nil
 	d.recordMoveAborted()
-	if move.Stage == topology.StageRevoke && !move.IsSplit() {
+	if move.Stage == topology.StageRevoke && !move.IsSplit() && !move.Releasing {
 		// The source may have stopped accepting writes already. A new epoch makes it resume.
 		d.setPrimary(p, move.From)
 	}
@@ -285,8 +285,11 @@ func (d *draft) cancelMoveIfInvalid(p *topology.Partition) {
 			unneededNode = move.To
 		}
 	case p.Primary == move.From:
-		// The target failed in StageRevoke. The source may have stopped accepting writes. A new epoch makes it resume.
-		d.setPrimary(p, move.From)
+		// The target failed in StageRevoke. A source that is still releasing serves, and keeps its epoch and its jobs.
+		// Any other may have stopped accepting writes. A new epoch makes it resume.
+		if !move.Releasing {
+			d.setPrimary(p, move.From)
+		}
 		unneededNode = move.To
 	default:
 		// The source failed in StageRevoke, and failover has already replaced it.

@@ -1,6 +1,10 @@
-// Package inflight tracks the writes that a node is executing as the primary of its partitions.
-// It serializes the writes to each key and assigns them increasing sequence numbers. Before a node
-// hands over or copies a partition, it waits for that partition's in-flight writes.
+// Package inflight tracks the work that a node has to wait for.
+//
+// Writes has the writes that the node is executing as the primary of its partitions. It serializes the writes to each
+// key and assigns them increasing sequence numbers. Before a node hands over or copies a partition, it waits for that
+// partition's writes.
+//
+// Requests has the application's HTTP requests. Before a node stops, it waits for them with a Drain.
 package inflight
 
 import (

@@ -9,14 +9,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-const (
-	// HandoverStallTimeout is how long a stopping node waits for something that does not depend on the
-	// application: a lost lease, or the transfer of the Raft leadership and its vote.
-	HandoverStallTimeout = 3 * time.Second
-	// announcementRenewalInterval is how often a stopping node renews its announcement, which would
-	// otherwise expire during a long handover.
-	announcementRenewalInterval = 3 * time.Second
-)
+// HandoverStallTimeout is how long a stopping node waits for something that does not depend on the
+// application: a lost lease, or the transfer of the Raft leadership and its vote.
+const HandoverStallTimeout = 3 * time.Second
 
 // HandoverAction is the result of Handover.Next.
 type HandoverAction uint8
@@ -24,8 +19,6 @@ type HandoverAction uint8
 const (
 	// HandoverWait means that the node pauses and then calls Next again.
 	HandoverWait HandoverAction = iota
-	// HandoverRenew means that the node announces its stop again, and then calls Next again.
-	HandoverRenew
 	// HandoverEnd means that waiting longer is pointless.
 	HandoverEnd
 )
@@ -61,7 +54,7 @@ type Handover struct {
 	// complete is true if Next has found nothing left to wait for.
 	complete bool
 
-	lastPartitionWork, lastLease, lastAnnouncement time.Duration
+	lastPartitionWork, lastLease time.Duration
 }
 
 // NewHandover returns the Handover of the node with the record self, which begins to stop at topology t.
@@ -88,9 +81,6 @@ func (h *Handover) Next(o HandoverObservation) HandoverAction {
 		return HandoverEnd // No move can finish without a commit.
 	case o.Now-min(h.lastPartitionWork, h.lastLease) >= HandoverStallTimeout:
 		return HandoverEnd
-	case o.Now-h.lastAnnouncement >= announcementRenewalInterval:
-		h.lastAnnouncement = o.Now
-		return HandoverRenew
 	}
 	return HandoverWait
 }

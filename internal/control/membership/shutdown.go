@@ -19,6 +19,9 @@ const (
 	ShutdownHandOver
 	// ShutdownAwaitWithdrawal means that the node waits for load balancers to notice that it is not ready.
 	ShutdownAwaitWithdrawal
+	// ShutdownEndWork means that the node closes its admission, and ends its requests, jobs and locks. It still has
+	// its lease, which they need.
+	ShutdownEndWork
 	// ShutdownReleaseLease means that the node releases its lease, and so stops acting as a primary.
 	ShutdownReleaseLease
 	// ShutdownStopHooks means that the node cancels the application's hooks and waits for them.
@@ -64,6 +67,8 @@ func (s *Shutdown) Next(o ShutdownObservation) ShutdownAction {
 	case ShutdownHandOver:
 		next = ShutdownAwaitWithdrawal
 	case ShutdownAwaitWithdrawal:
+		next = ShutdownEndWork
+	case ShutdownEndWork:
 		next = ShutdownStopHooks
 		if s.hadPeers {
 			next = ShutdownReleaseLease

@@ -11,20 +11,24 @@ func TestShutdown_Next(t *testing.T) {
 		peersAtStart, peersLater, announced bool
 		want                                []ShutdownAction
 	}{
-		{name: "single node", want: []ShutdownAction{ShutdownAwaitWithdrawal, ShutdownStopHooks}},
+		{name: "single node", want: []ShutdownAction{ShutdownAwaitWithdrawal, ShutdownEndWork, ShutdownStopHooks}},
 		{name: "healthy cluster", peersAtStart: true, peersLater: true, announced: true, want: []ShutdownAction{
-			ShutdownAnnounce, ShutdownHandOver, ShutdownAwaitWithdrawal, ShutdownReleaseLease, ShutdownStopHooks,
+			ShutdownAnnounce, ShutdownHandOver, ShutdownAwaitWithdrawal, ShutdownEndWork,
+			ShutdownReleaseLease, ShutdownStopHooks,
 			ShutdownReleaseLease, ShutdownReportDown,
 		}},
 		{name: "announcement fails", peersAtStart: true, peersLater: true, want: []ShutdownAction{
-			ShutdownAnnounce, ShutdownAwaitWithdrawal, ShutdownReleaseLease, ShutdownStopHooks,
+			ShutdownAnnounce, ShutdownAwaitWithdrawal, ShutdownEndWork,
+			ShutdownReleaseLease, ShutdownStopHooks,
 			ShutdownReleaseLease, ShutdownReportDown,
 		}},
 		{name: "peer joins during shutdown", peersLater: true, want: []ShutdownAction{
-			ShutdownAwaitWithdrawal, ShutdownStopHooks, ShutdownReleaseLease, ShutdownReportDown,
+			ShutdownAwaitWithdrawal, ShutdownEndWork,
+			ShutdownStopHooks, ShutdownReleaseLease, ShutdownReportDown,
 		}},
 		{name: "last peer stops first", peersAtStart: true, announced: true, want: []ShutdownAction{
-			ShutdownAnnounce, ShutdownHandOver, ShutdownAwaitWithdrawal, ShutdownReleaseLease, ShutdownStopHooks,
+			ShutdownAnnounce, ShutdownHandOver, ShutdownAwaitWithdrawal, ShutdownEndWork,
+			ShutdownReleaseLease, ShutdownStopHooks,
 		}},
 	} {
 		var s Shutdown

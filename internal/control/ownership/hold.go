@@ -2,10 +2,11 @@ package ownership
 
 import (
 	"context"
+	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -17,19 +18,14 @@ import (
 // that time. This order matters, because a handler that writes to its own partition could not finish after the
 // revocation: the write would wait for the next primary, which would wait for the handler.
 //
-// Invariant: Release sees every hold of its partition. A hold is admitted under holdSet.mu, with a view that is
-// loaded under that lock. Release lists the holds under the same lock, after it has closed the admission.
+// Invariant: Release sees every hold of its partition. Under holdSet.mu, it lists the holds and installs a gate. A later
+// hold is admitted under the same lock, with a view that is loaded under it, and joins the list of that gate.
 
-// The sum of jobReleaseTimeout, requestReleaseTimeout and cancelTimeout must stay below the planner's releaseTimeout.
-const (
-	// jobReleaseTimeout limits the wait for canceled jobs.
-	jobReleaseTimeout = 10 * time.Second
-	// requestReleaseTimeout is how long the requests in flight may continue. New requests wait during that time.
-	requestReleaseTimeout = drainTimeout
-	// streamReleaseTimeout replaces requestReleaseTimeout for a stream, which rarely ends by itself.
-	streamReleaseTimeout = 200 * time.Millisecond
-	// cancelTimeout limits the wait for canceled requests and locks.
-	cancelTimeout = time.Second
+// The reasons why a hold cannot begin.
+var (
+	// ErrHeldBack means that a release is waiting for earlier requests. The release has limits of its own.
+	ErrHeldBack = errors.New("the owner of the key is handing it over")
+	errNotOwner = errors.New("the partition of the key has no primary")
 )
 
 // Hold is one run of a workload on the owner of a partition. Its methods are safe for concurrent use.
@@ -41,7 +37,9 @@ type Hold struct {
 	key            string // "" if the hold is for the whole partition
 	partitionCount int    // when the hold began
 	registration   uint64
-	isStream       atomic.Bool
+	began          time.Time
+	request        *inflight.Request // nil for a job
+	jobGrace       time.Duration     // 0 for the default
 
 	set    *holdSet
 	ctx    context.Context
@@ -53,7 +51,7 @@ type Hold struct {
 func (h *Hold) Context() context.Context { return h.ctx }
 
 // MarkStream records that a request is a stream, so that a planned move cancels it early.
-func (h *Hold) MarkStream() { h.isStream.Store(true) }
+func (h *Hold) MarkStream() { h.request.MarkStream() }
 
 // Covers reports whether the partition is that of the hold, or has been split from it since the hold began.
 func (h *Hold) Covers(partition int) bool { return partition%h.partitionCount == h.Token.Partition }
@@ -91,26 +89,57 @@ func (h *Hold) survivesIn(v *view) bool {
 type holdSet struct {
 	mu    sync.Mutex
 	holds map[*Hold]struct{}
-	// closedBy maps a partition to the session of the latest move that has blocked its new requests.
-	closedBy map[int]uint64
-	stopping bool // set by ReleaseAll
+	// gates has the gate of the latest move of each partition.
+	gates map[int]*gate
+	// stopGate is set by ReleaseAll, and applies to all partitions.
+	stopGate    *gate
+	refusesJobs bool // set by CancelJobs
 }
 
-// admits reports whether h may begin in p. The caller holds s.mu.
-func (s *holdSet) admits(h *Hold, p *topology.Partition) bool {
-	switch {
-	case s.stopping:
-		return false
-	case p.Move == nil || !p.Move.Releasing:
-		return true
+// admit adds h to the set, unless p is being released and does not admit it. The caller holds s.mu.
+func (s *holdSet) admit(h *Hold, p *topology.Partition) error {
+	isReleasing := p.Move != nil && p.Move.Releasing
+	if !h.isRequest() && (isReleasing || s.refusesJobs) {
+		return errNotOwner
 	}
-	return h.isRequest() && s.closedBy[p.Index] != p.Move.Session
+	gates := make([]*gate, 0, 2)
+	if s.stopGate != nil {
+		gates = append(gates, s.stopGate)
+	}
+	if g := s.gates[p.Index]; isReleasing && g != nil && g.session == p.Move.Session {
+		gates = append(gates, g)
+	}
+	for _, g := range gates {
+		if g.isShut {
+			return errNotOwner
+		}
+		if g.heldBack.Contains(h.workload.Name) {
+			return ErrHeldBack
+		}
+	}
+	for _, g := range gates {
+		g.holds = append(g.holds, h)
+	}
+	s.holds[h] = struct{}{}
+	return nil
 }
 
-func (s *holdSet) remove(h *Hold) {
+// shut makes a gate refuse all requests, and returns the holds that its release has not seen end.
+func (s *holdSet) shut(g *gate) []*Hold {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	remaining := g.holds
+	*g = gate{session: g.session, isShut: true}
+	return remaining
+}
+
+// remove reports whether the set had h.
+func (s *holdSet) remove(h *Hold) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, had := s.holds[h]
 	delete(s.holds, h)
+	return had
 }
 
 // filter returns the holds that match. It calls match with s.mu held.
@@ -126,38 +155,51 @@ func (s *holdSet) filter(match func(*Hold) bool) []*Hold {
 	return found
 }
 
-// HoldKey begins a hold on the partition of a key, which must not be empty. The hold's context derives from ctx.
-// HoldKey does not block. It returns nil if this node does not own the partition, if it is releasing the partition,
-// or if the topology does not list the workload for this node yet.
-func (m *Manager) HoldKey(ctx context.Context, w topology.Workload, key string) *Hold {
-	return m.beginHold(ctx, &Hold{workload: w, key: key})
+// HoldRequest begins a hold for a request on the partition of a key, which must not be empty. The hold's context derives
+// from ctx. HoldRequest does not block. It returns ErrHeldBack if the request should wait for a release. It returns
+// another error if this node does not own the partition, or if the topology does not list the route for this node yet.
+func (m *Manager) HoldRequest(
+	ctx context.Context, route topology.Workload, key string, request *inflight.Request,
+) (*Hold, error) {
+	return m.beginHold(ctx, &Hold{workload: route, key: key, request: request})
+}
+
+// HoldKey is like HoldRequest for a job, and returns nil instead of an error. grace is how long a planned move waits for
+// the canceled job, or 0 for the default.
+func (m *Manager) HoldKey(ctx context.Context, job topology.Workload, key string, grace time.Duration) *Hold {
+	h, _ := m.beginHold(ctx, &Hold{workload: job, key: key, jobGrace: grace})
+	return h
 }
 
 // HoldPartition is like HoldKey for the partition with the given index, which must exist.
-func (m *Manager) HoldPartition(ctx context.Context, w topology.Workload, partition int) *Hold {
-	return m.beginHold(ctx, &Hold{workload: w, Token: Token{Partition: partition}})
+func (m *Manager) HoldPartition(ctx context.Context, job topology.Workload, partition int, grace time.Duration) *Hold {
+	h, _ := m.beginHold(ctx, &Hold{workload: job, Token: Token{Partition: partition}, jobGrace: grace})
+	return h
 }
 
-func (m *Manager) beginHold(ctx context.Context, h *Hold) *Hold {
+func (m *Manager) beginHold(ctx context.Context, h *Hold) (*Hold, error) {
 	m.holds.mu.Lock()
 	defer m.holds.mu.Unlock()
 	v := m.view.Load()
 	// A move sets Releasing only if the node's record has a workload.
 	if v == nil || m.lifetime.Err() != nil || !v.topology.Node(v.nodeID).Declares(h.workload) {
-		return nil
+		return nil, errNotOwner
 	}
 	p := h.partitionIn(v)
-	if v.roles[p.Index] != rolePrimary || !m.holds.admits(h, p) || !v.hasStableLease() {
-		return nil
+	if v.roles[p.Index] != rolePrimary || !v.hasStableLease() {
+		return nil, errNotOwner
+	}
+	if err := m.holds.admit(h, p); err != nil {
+		return nil, err
 	}
 	h.Token = Token{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch}
 	h.partitionCount = len(v.roles)
 	h.registration = v.registration
+	h.began = time.Now()
 	h.set = &m.holds
 	h.ctx, h.cancel = context.WithCancelCause(ctx)
 	h.ended = make(chan struct{})
-	m.holds.holds[h] = struct{}{}
-	return h
+	return h, nil
 }
 
 // CancelLostHolds cancels the holds of each partition that this node loses, and all holds shortly before the lease
@@ -180,88 +222,17 @@ func (m *Manager) CancelLostHolds() {
 
 func anyHold(*Hold) bool { return true }
 
-// Release ends the holds of p, whose Move.Releasing must be set in the published topology. It first cancels the jobs
-// and waits for them, while requests continue. It then blocks new requests until the move ends, and waits for those in
-// flight. Every wait has a timeout. Cancel ctx if the move is aborted; the requests then continue.
-func (m *Manager) Release(ctx context.Context, p *topology.Partition) {
-	inPartition := func(h *Hold) bool {
-		return h.Covers(p.Index) && (h.key == "" || h.partitionIn(m.view.Load()).Index == p.Index)
-	}
-	m.releaseJobs(ctx, inPartition)
-	m.holds.mu.Lock()
-	m.holds.closedBy[p.Index] = max(m.holds.closedBy[p.Index], p.Move.Session)
-	m.holds.mu.Unlock()
-	m.releaseRequests(ctx, inPartition)
-}
-
-// ReleaseAll is Release for all partitions of a stopping node. It ends jobs and requests concurrently, so that a slow
-// job cannot use up the time of the requests. When it returns, every hold is canceled, and no other can begin.
-func (m *Manager) ReleaseAll(ctx context.Context) {
-	m.holds.mu.Lock()
-	m.holds.stopping = true
-	m.holds.mu.Unlock()
-	var jobs sync.WaitGroup
-	jobs.Go(func() { m.releaseJobs(ctx, anyHold) })
-	m.releaseRequests(ctx, anyHold)
-	jobs.Wait()
-	cancelHolds(m.holds.filter(anyHold))
-}
-
-func (m *Manager) releaseJobs(ctx context.Context, match func(*Hold) bool) {
-	jobs := m.holds.filter(func(h *Hold) bool { return !h.isRequest() && match(h) })
-	m.cancelAndAwait(ctx, jobs, jobReleaseTimeout)
-}
-
-func (m *Manager) releaseRequests(ctx context.Context, match func(*Hold) bool) {
-	requests := m.holds.filter(func(h *Hold) bool { return h.isRequest() && match(h) })
-	// A request can become a stream at any time, so each round checks again.
-	for range requestReleaseTimeout / streamReleaseTimeout {
-		requests = awaitHolds(ctx, requests, streamReleaseTimeout)
-		if len(requests) == 0 || ctx.Err() != nil {
-			return
-		}
-		for _, h := range requests {
-			if h.isStream.Load() {
-				h.cancel(topology.ErrNotPrimary)
-			}
-		}
-	}
-	m.cancelAndAwait(ctx, requests, cancelTimeout)
-}
-
-// cancelAndAwait cancels the holds and waits for them. It abandons those that outlast the timeout, so that they do not
-// delay later moves too.
-func (m *Manager) cancelAndAwait(ctx context.Context, holds []*Hold, timeout time.Duration) {
-	cancelHolds(holds)
-	remaining := awaitHolds(ctx, holds, timeout)
-	if ctx.Err() != nil {
-		return
-	}
-	for _, h := range remaining {
-		m.holds.remove(h)
-		m.config.Logger.Warn("handover continues without waiting for a job or handler: "+
-			"it should return when its context is canceled",
-			string(h.workload.Kind), h.workload.Name, "partition", h.Token.PartitionID)
-	}
-}
-
 func cancelHolds(holds []*Hold) {
 	for _, h := range holds {
 		h.cancel(topology.ErrNotPrimary)
 	}
 }
 
-// awaitHolds waits until the holds have ended, the timeout expires or ctx is done. It returns those that remain.
-func awaitHolds(ctx context.Context, holds []*Hold, timeout time.Duration) (remaining []*Hold) {
+// awaitHolds waits until the holds have ended, the timeout expires or ctx is done.
+func awaitHolds(ctx context.Context, holds []*Hold, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, h := range holds {
 		wakeup.Wait(ctx, h.ended)
-		select {
-		case <-h.ended:
-		default:
-			remaining = append(remaining, h)
-		}
 	}
-	return remaining
 }

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 )
 
 // leaseHoldSet contains the holds that depend on the node's membership instead of a partition. Locks use them.
@@ -59,9 +61,9 @@ func (m *Manager) SetLeaving(leaving bool) {
 	}
 }
 
-// AwaitLeaseHolds waits until the work of HoldLease has ended, cancelTimeout has passed, or ctx is done.
+// AwaitLeaseHolds waits until the work of HoldLease has ended, a second has passed, or ctx is done.
 func (m *Manager) AwaitLeaseHolds(ctx context.Context) {
-	awaitHolds(ctx, m.leaseHolds.list(), cancelTimeout)
+	awaitHolds(ctx, m.leaseHolds.list(), inflight.CancelTimeout)
 }
 
 func (s *leaseHoldSet) cancelAll() {

@@ -61,7 +61,7 @@ func (m *Manager) Init(lifetime context.Context, config Config) {
 	m.config = config
 	m.holds.holds = make(map[*Hold]struct{})
 	m.leaseHolds.holds = make(map[*Hold]struct{})
-	m.holds.closedBy = make(map[int]uint64)
+	m.holds.gates = make(map[int]*gate)
 }
 
 // Process describes the running process for which a topology is published.

@@ -30,7 +30,9 @@ type Config struct {
 	// Workload has the kind WorkloadJob or WorkloadSingleton.
 	Workload topology.Workload
 	// Func is the application's function.
-	Func      func(context.Context, ownership.Token) error
+	Func func(context.Context, ownership.Token) error
+	// Grace is how long a planned move waits for Func after it has canceled its context, or 0 for the default.
+	Grace     time.Duration
 	NodeID    string
 	Ownership *ownership.Manager
 	// Go runs a function in a goroutine that the node does not wait for, because Func may hang.
@@ -71,7 +73,7 @@ func (j *Job) StartRuns(ctx context.Context, returned chan<- struct{}) {
 	manager, workload := j.config.Ownership, j.config.Workload
 	if workload.Kind == topology.WorkloadSingleton {
 		if len(j.runs) == 0 {
-			j.startLocked(manager.HoldKey(ctx, workload, workload.Name), returned)
+			j.startLocked(manager.HoldKey(ctx, workload, workload.Name, j.config.Grace), returned)
 		}
 		return
 	}
@@ -82,7 +84,7 @@ func (j *Job) StartRuns(ctx context.Context, returned chan<- struct{}) {
 		}
 		// After a split, the run of the parent partition may still work on the keys of this one.
 		if !slices.ContainsFunc(earlier, func(h *ownership.Hold) bool { return h.Covers(p.Index) }) {
-			j.startLocked(manager.HoldPartition(ctx, workload, p.Index), returned)
+			j.startLocked(manager.HoldPartition(ctx, workload, p.Index, j.config.Grace), returned)
 		}
 	}
 }

@@ -10,14 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// ownerTimeout limits how long a request waits for an owner. It outlasts a failover, and the time for which a
-	// planned move blocks new requests.
+	// ownerTimeout limits how long a request waits for an owner. It outlasts a failover. The time for which a
+	// planned move holds the request back does not count.
 	ownerTimeout = 5 * time.Second
 	// retryInterval is the delay between attempts while the topology does not change.
 	retryInterval = 100 * time.Millisecond
@@ -56,9 +57,16 @@ type Route struct {
 	router   *Router
 	workload topology.Workload
 	keyOf    func(*http.Request) string
-	hashTags bool
+	options  Options
 	handler  http.Handler
 	counts   [outcomeCount]atomic.Uint64
+}
+
+// Options has the application's settings for a route.
+type Options struct {
+	// HashTags makes the hash tag of a key select its partition.
+	HashTags bool
+	Grace    inflight.Grace
 }
 
 // target says where a request must run.
@@ -90,6 +98,11 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		failure{http.StatusInternalServerError, text}.respond(w, r)
 		return
 	}
+	if rt.router.refusesClients.Load() {
+		rt.counts[outcomeUnavailable].Add(1)
+		writeUnavailable(w, r, errStopping)
+		return
+	}
 	key, r := rt.findKey(r)
 	if key == "" || len(key) > maxKeyBytes {
 		rt.counts[outcomeInvalid].Add(1)
@@ -102,7 +115,7 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer cancel()
 		r = r.WithContext(ctx)
 	}
-	if rt.hashTags {
+	if rt.options.HashTags {
 		key, _ = ring.HashTag(key)
 	}
 	rt.dispatch(w, r, target{route: rt.workload.Name, key: key})
@@ -131,20 +144,22 @@ func (rt *Route) findKey(r *http.Request) (string, *http.Request) {
 
 // dispatch serves or forwards a request. It waits for up to ownerTimeout while it can do neither.
 func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
-	if r.Header.Get("Upgrade") == "" {
-		rt.router.inFlight.Add(1)
-		defer rt.router.inFlight.Add(-1)
-	}
-	started := time.Now()
-	err := rt.attempt(w, r, to)
+	request := rt.router.config.Requests.Begin(r.Context(), rt.options.Grace)
+	defer request.End()
+	r = r.WithContext(request.Context())
+	waitingSince := time.Now()
+	err := rt.attempt(w, r, to, request)
 	if err == nil {
 		return
 	}
 	changed, unsubscribe := rt.router.config.Ownership.Subscribe()
 	defer unsubscribe()
-	for err != errStopping && r.Context().Err() == nil && time.Since(started) < ownerTimeout {
-		if err = rt.attempt(w, r, to); err == nil {
+	for err != errStopping && r.Context().Err() == nil && time.Since(waitingSince) < ownerTimeout {
+		if err = rt.attempt(w, r, to, request); err == nil {
 			return
+		}
+		if err == ownership.ErrHeldBack {
+			waitingSince = time.Now()
 		}
 		select {
 		case <-changed:
@@ -156,7 +171,8 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 }
 
 // attempt tries once to serve or forward a request. After an error, it has neither read the body nor responded.
-func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to target) error {
+// A stopping node cancels the context of r when the grace period of the request ends.
+func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to target, request *inflight.Request) error {
 	router := rt.router
 	if router.lifetime.Err() != nil {
 		return errStopping
@@ -172,11 +188,11 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to target) erro
 	}
 	if primary.ID != router.config.NodeID {
 		to.version = t.Version
-		return rt.forward(w, r, primary, to, func() {})
+		return rt.forward(w, r, primary, to, request.MarkStream)
 	}
-	hold := manager.HoldKey(r.Context(), rt.workload, to.key)
-	if hold == nil {
-		return errNoPrimary
+	hold, err := manager.HoldRequest(r.Context(), rt.workload, to.key, request)
+	if err != nil {
+		return err
 	}
 	rt.serveLocally(w, r, hold)
 	return nil

@@ -10,21 +10,16 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// DrainTimeout is how long a stopping node should wait for the requests that it is forwarding.
-	DrainTimeout = 3 * time.Second
-	// drainPollInterval is how often Drain checks for requests in flight.
-	drainPollInterval = 10 * time.Millisecond
 	// maxHeaderBytes fits the largest headers that an entry node accepts by default, and their envelope.
 	maxHeaderBytes = 8 * http.DefaultMaxHeaderBytes
 )
@@ -33,6 +28,8 @@ const (
 type Config struct {
 	NodeID    string
 	Ownership *ownership.Manager
+	// Requests tracks each request while this node serves it, forwards it, or looks for its owner.
+	Requests *inflight.Requests
 	// Dial opens an authenticated connection to the listener that another node has passed to Serve.
 	// A request has no timeout of its own, so the connection must fail when that node is gone, or this one stops.
 	Dial func(ctx context.Context, nodeID string) (net.Conn, error)
@@ -53,9 +50,8 @@ type Router struct {
 	lifetime context.Context
 	server   *http.Server // serves the requests that other nodes forward
 	shares   *shares
-	// inFlight counts the requests that Drain waits for. It omits upgrades, which do not end by themselves.
-	inFlight atomic.Int64
-	stopping atomic.Bool
+	// stopping is set by BeginStop, and refusesClients by RefuseClients.
+	stopping, refusesClients atomic.Bool
 
 	mu     sync.RWMutex
 	routes map[string]*Route
@@ -79,11 +75,11 @@ func NewRouter(lifetime context.Context, c Config) *Router {
 	return r
 }
 
-// Add returns a new route. The name must be unique. If hashTags is set, the hash tag of a key selects its partition.
-func (r *Router) Add(name string, keyOf func(*http.Request) string, hashTags bool, handler http.Handler) *Route {
+// Add returns a new route. The name must be unique.
+func (r *Router) Add(name string, keyOf func(*http.Request) string, handler http.Handler, options Options) *Route {
 	route := &Route{
 		router: r, workload: topology.Workload{Kind: topology.WorkloadRoute, Name: name},
-		keyOf: keyOf, hashTags: hashTags, handler: handler,
+		keyOf: keyOf, handler: handler, options: options,
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -98,7 +94,7 @@ func (r *Router) Routes() []*Route {
 	return slices.Collect(maps.Values(r.routes))
 }
 
-// Serve serves the requests that other nodes forward, until the lifetime ends or Drain is called.
+// Serve serves the requests that other nodes forward, until the lifetime ends or Shutdown is called.
 // The listener must yield only connections from authenticated nodes.
 func (r *Router) Serve(l net.Listener) {
 	context.AfterFunc(r.lifetime, func() { _ = r.server.Close() })
@@ -153,12 +149,10 @@ func (r *Router) serveEnvelope(w http.ResponseWriter, e envelope) {
 // BeginStop tells the router that the node is about to release its lease. The router then forwards without one.
 func (r *Router) BeginStop() { r.stopping.Store(true) }
 
-// Drain stops accepting requests from other nodes, and waits until no request is in flight or ctx is done.
-func (r *Router) Drain(ctx context.Context) {
+// RefuseClients makes the routes respond to new requests of clients with "has not run".
+func (r *Router) RefuseClients() { r.refusesClients.Store(true) }
+
+// Shutdown stops accepting requests from other nodes, and waits until it has sent its responses or ctx is done.
+func (r *Router) Shutdown(ctx context.Context) {
 	_ = r.server.Shutdown(ctx) // The end of the lifetime closes the connections that remain.
-	for r.inFlight.Load() > 0 {
-		if !wakeup.Sleep(ctx, drainPollInterval) {
-			return
-		}
-	}
 }

@@ -1,0 +1,196 @@
+package ownership
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+	"github.com/skshohagmiah/clusterkit/internal/control/quiesce"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// A release looks at its holds often right after it has changed something, because short requests end then, and new
+// ones may be waiting. It looks less often while it waits for long ones.
+const (
+	minReleasePoll = time.Millisecond
+	maxReleasePoll = 50 * time.Millisecond
+)
+
+// Limits says how much time a release has. A release asks repeatedly, because the node may begin to stop.
+type Limits struct {
+	// DefaultGrace is the grace period of the routes and jobs for which the application has set none.
+	DefaultGrace time.Duration
+	// Deadline is when the release cancels all requests, or zero.
+	Deadline time.Time
+}
+
+// gate admits the requests of a partition that is being released. holdSet.mu guards its fields.
+type gate struct {
+	session  uint64 // of the move; 0 for a stopping node
+	heldBack quiesce.Routes
+	// isShut is true once the release has ended. Requests then no longer wait for it, but for the next owner.
+	isShut bool
+	// holds has the holds that the release has not yet seen end.
+	holds []*Hold
+}
+
+// release executes the decisions of a quiesce.Release.
+type release struct {
+	manager *Manager
+	gate    *gate
+	limits  func() Limits
+	// isPatient returns the current value of quiesce.Observation.Patient.
+	isPatient      func() bool
+	began          time.Time
+	jobsCanceledAt time.Time // zero until then
+}
+
+// Release ends the holds of p, whose Move.Releasing must be set in the published topology. Package quiesce describes
+// the steps. Afterwards the partition admits no request until the move ends. Cancel ctx if the move is aborted; the
+// requests then continue.
+func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits func() Limits) {
+	g := &gate{session: p.Move.Session}
+	m.holds.mu.Lock()
+	if later := m.holds.gates[p.Index]; later != nil && later.session > g.session {
+		m.holds.mu.Unlock()
+		return
+	}
+	m.holds.gates[p.Index] = g
+	v := m.view.Load()
+	for h := range m.holds.holds {
+		if h.Covers(p.Index) && (h.key == "" || h.partitionIn(v).Index == p.Index) {
+			g.holds = append(g.holds, h)
+		}
+	}
+	m.holds.mu.Unlock()
+
+	isPatient := func() bool {
+		self := m.Topology().Node(m.config.NodeID)
+		return p.Move.Reason == topology.ReasonBalance && self != nil && fsm.CanStayPrimary(self)
+	}
+	(&release{manager: m, gate: g, limits: limits, isPatient: isPatient, began: time.Now()}).run(ctx)
+}
+
+// CancelJobs cancels the jobs of a stopping node, and lets no other begin. It does not wait.
+func (m *Manager) CancelJobs() {
+	m.holds.mu.Lock()
+	m.holds.refusesJobs = true
+	m.holds.mu.Unlock()
+	cancelHolds(m.holds.filter(func(h *Hold) bool { return !h.isRequest() }))
+}
+
+// ReleaseAll is Release for all partitions that a stopping node still has. When it returns, every hold is canceled,
+// and no other can begin.
+func (m *Manager) ReleaseAll(ctx context.Context, limits func() Limits) {
+	m.CancelJobs()
+	g := new(gate)
+	m.holds.mu.Lock()
+	m.holds.stopGate = g
+	for h := range m.holds.holds {
+		g.holds = append(g.holds, h)
+	}
+	m.holds.mu.Unlock()
+
+	(&release{manager: m, gate: g, limits: limits, isPatient: func() bool { return false }, began: time.Now()}).run(ctx)
+	m.holds.shut(g)
+	cancelHolds(m.holds.filter(anyHold))
+}
+
+// run returns when the holds have ended or were abandoned, or when ctx is done.
+func (r *release) run(ctx context.Context) {
+	steps := quiesce.New()
+	var previous quiesce.Routes
+	changedAt := r.began
+	for {
+		observation, jobs := r.observe()
+		decision := steps.Next(observation)
+		if decision.Done {
+			r.finish(ctx)
+			return
+		}
+		if decision.CancelJobs && r.jobsCanceledAt.IsZero() {
+			r.jobsCanceledAt = time.Now()
+			cancelHolds(jobs)
+		}
+		if held := decision.HeldBack; held.All != previous.All || !slices.Equal(held.Names, previous.Names) {
+			r.holdBack(held, previous)
+			previous, changedAt = held, time.Now()
+			continue
+		}
+		if !wakeup.Sleep(ctx, min(max(time.Since(changedAt)/8, minReleasePoll), maxReleasePoll)) {
+			return
+		}
+	}
+}
+
+// observe returns the state of the holds, and the jobs that have not returned. It forgets the holds that have ended.
+func (r *release) observe() (quiesce.Observation, []*Hold) {
+	limits := r.limits()
+	o := quiesce.Observation{
+		Patient: r.isPatient(), Deadline: quiesce.Never,
+		Random: rand.Float64(), //#nosec G404 -- jitter needs no cryptographic randomness
+	}
+	if !limits.Deadline.IsZero() {
+		o.Deadline = limits.Deadline.Sub(r.began)
+	}
+	var jobs []*Hold
+	r.manager.holds.mu.Lock()
+	defer r.manager.holds.mu.Unlock()
+	o.Now = time.Since(r.began)
+	r.gate.holds = slices.DeleteFunc(r.gate.holds, func(h *Hold) bool {
+		_, isRunning := r.manager.holds.holds[h]
+		if h.isRequest() {
+			o.Requests = append(o.Requests, quiesce.Request{
+				Route: h.workload.Name, Began: h.began.Sub(r.began),
+				Grace: h.request.GracePeriod(limits.DefaultGrace), Ended: !isRunning,
+			})
+		} else if isRunning {
+			jobs = append(jobs, h)
+			grace := cmp.Or(h.jobGrace, limits.DefaultGrace)
+			o.HasJobs = o.HasJobs || r.jobsCanceledAt.IsZero() || time.Since(r.jobsCanceledAt) < grace
+		}
+		return !isRunning
+	})
+	return o, jobs
+}
+
+// holdBack applies a decision to the gate. It wakes the waiting requests if some of them may now begin.
+func (r *release) holdBack(routes, previous quiesce.Routes) {
+	r.manager.holds.mu.Lock()
+	r.gate.heldBack = routes
+	r.manager.holds.mu.Unlock()
+	if !routes.All && (previous.All || len(routes.Names) < len(previous.Names)) {
+		r.manager.subscribers.Wake()
+	}
+}
+
+// finish cancels the requests that have outlasted their grace periods, and waits briefly for them. It abandons the
+// holds that still remain, so that they do not delay later moves too.
+func (r *release) finish(ctx context.Context) {
+	m := r.manager
+	remaining := m.holds.shut(r.gate)
+	requests := slices.DeleteFunc(slices.Clone(remaining), func(h *Hold) bool { return !h.isRequest() })
+	for _, h := range requests {
+		if !h.request.IsStream() {
+			m.config.Logger.Warn("handover cancels a request that has outlasted its grace period: "+
+				"use WithGracePeriod or a later deadline for Shutdown", "route", h.workload.Name)
+		}
+	}
+	cancelHolds(requests)
+	awaitHolds(ctx, requests, inflight.CancelTimeout)
+	if ctx.Err() != nil {
+		return
+	}
+	for _, h := range remaining {
+		if m.holds.remove(h) {
+			m.config.Logger.Warn("handover continues without waiting for a job or handler: "+
+				"it should return when its context is canceled",
+				string(h.workload.Kind), h.workload.Name, "partition", h.Token.PartitionID)
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// catchUpTimeout limits how long a stopping node waits for the others to learn the new primaries.
+	catchUpTimeout = time.Second
+	// flushTimeout limits how long a stopping node waits for its servers to send the responses of finished requests.
+	flushTimeout = time.Second
+)
+
+// errRequestStopped is the cause of the requests that a stopping node cancels. A routed handler also loses its key.
+var errRequestStopped = fmt.Errorf("%w: %w", ErrStopped, topology.ErrNotPrimary)
+
+// drainAsMember waits for the application's requests while the node is still a member with a lease, so that they can
+// use tables, caches and locks until they end. closeAdmission keeps new requests away from the mounted handler.
+//
+// The routes stay open. They have to accept requests until the other nodes stop sending them, and forwarding those
+// needs no lease.
+func drainAsMember(ctx context.Context, drain *inflight.Drain, closeAdmission func()) {
+	drain.AwaitEarlier(ctx)
+	closeAdmission()
+	drain.AwaitAll(ctx)
+}
+
+// drainAsOutsider waits for the requests that remain on a node that has given up its lease. Usually, those are only
+// requests that it forwards. It cancels them when waitCtx is done, and returns at the latest when ctx is done.
+func (m *member) drainAsOutsider(ctx, waitCtx context.Context, drain *inflight.Drain) {
+	router, mount := m.workloads.router, &m.workloads.mount
+	var servers sync.WaitGroup
+	defer servers.Wait()
+	flushCtx, cancelFlush := context.WithCancel(ctx)
+	defer cancelFlush()
+
+	servers.Go(func() { mount.shutDown(flushCtx) })
+	if len(router.Routes()) > 0 {
+		router.BeginStop()
+		m.awaitPeersCaughtUp(waitCtx)
+		router.RefuseClients()
+		servers.Go(func() { router.Shutdown(flushCtx) })
+	}
+	drain.AwaitAll(waitCtx)
+	drain.CancelAll()
+	drain.AwaitAll(ctx)
+
+	defer time.AfterFunc(flushTimeout, cancelFlush).Stop()
+	servers.Wait()
+}
+
+// awaitPeersCaughtUp waits until the active nodes have this node's topology, and so forward no more requests to it.
+// A request that met a closing connection would have an unknown outcome.
+func (m *member) awaitPeersCaughtUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	t := m.topology()
+	for _, node := range t.Nodes {
+		if node.State == topology.NodeActive && node.ID != m.record.ID {
+			calls.Go(func() { _ = m.client.WaitVersion(ctx, node.RaftAddr, t.Version) }) // The node stops regardless.
+		}
+	}
+}
+
+// newLeaveDrain begins the wait for the requests of a node that leaves. No caller limits that wait.
+func (m *member) newLeaveDrain() *inflight.Drain {
+	return m.workloads.requests.NewDrain(inflight.DefaultGracePeriod, errRequestStopped)
+}

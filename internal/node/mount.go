@@ -1,0 +1,92 @@
+package node
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"sync/atomic"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+)
+
+// mount admits the requests of the application's handler on HTTPAddr. Its methods are safe for concurrent use.
+type mount struct {
+	handler atomic.Pointer[http.Handler] // nil until the application mounts one
+	server  *http.Server                 // set during Start, before the node joins
+	// refuses is true while a node that leaves is being removed. That can be canceled, so the listener stays open.
+	refuses atomic.Bool
+}
+
+// admit returns a handler that tracks the requests of next, so that a stopping node can wait for them.
+func (m *mount) admit(requests *inflight.Requests, grace inflight.Grace, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		request := requests.Begin(r.Context(), grace)
+		defer request.End()
+		if m.refuses.Load() {
+			w.Header().Set("Connection", "close")
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "clusterkit: this node is leaving: send the request again", http.StatusServiceUnavailable)
+			return
+		}
+		next.ServeHTTP(mountedResponse{w, request}, r.WithContext(request.Context()))
+		// A canceled handler may have given up, and the server would complete its response. A route ends its own.
+		if errors.Is(context.Cause(request.Context()), errRequestStopped) && !request.HasEnteredRoute() {
+			panic(http.ErrAbortHandler)
+		}
+	})
+}
+
+// closeListener refuses new connections, and closes the others once they are idle. It does not wait.
+func (m *mount) closeListener() {
+	done, cancel := context.WithCancel(context.Background())
+	cancel()
+	m.shutDown(done)
+}
+
+// shutDown is like closeListener, and waits until the connections are closed or ctx is done. Without a mounted handler
+// it does nothing, so that the API serves until the node has stopped.
+func (m *mount) shutDown(ctx context.Context) {
+	if m.handler.Load() != nil {
+		_ = m.server.Shutdown(ctx) // The task "http" closes the connections that remain.
+	}
+}
+
+// mountedResponse notices when a response becomes a stream. It has all optional methods of the server's own writer,
+// which speaks HTTP/1.1.
+type mountedResponse struct {
+	http.ResponseWriter
+	request *inflight.Request
+}
+
+// FlushError flushes for http.ResponseController.
+func (w mountedResponse) FlushError() error {
+	if w.Header().Get("Content-Length") == "" {
+		w.request.MarkStream()
+	}
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// Flush implements http.Flusher.
+func (w mountedResponse) Flush() { _ = w.FlushError() }
+
+// Hijack implements http.Hijacker.
+func (w mountedResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	w.request.MarkStream()
+	return http.NewResponseController(w.ResponseWriter).Hijack()
+}
+
+// ReadFrom implements io.ReaderFrom.
+func (w mountedResponse) ReadFrom(r io.Reader) (int64, error) { return io.Copy(w.ResponseWriter, r) }
+
+// CloseNotify implements http.CloseNotifier, which gin requires for streams.
+func (w mountedResponse) CloseNotify() <-chan bool {
+	closed := make(chan bool, 1)
+	context.AfterFunc(w.request.Context(), func() { closed <- true })
+	return closed
+}
+
+// Unwrap gives http.ResponseController access to the server's writer.
+func (w mountedResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }
