@@ -183,10 +183,12 @@ func (c *ClusterKit) Handler() http.Handler {
 //
 //   - With Security.TLS, the listener uses the node's certificate and reloads it when the files
 //     change. TLS.HTTP decides whether clients must use TLS and present a certificate.
-//     Request.TLS is set for requests that arrive over TLS.
+//     Request.TLS is set for requests that arrive over TLS. Clients may use HTTP/2, as gRPC does, unless
+//     server.Protocols excludes it. Without Security.TLS, they need Protocols.SetUnencryptedHTTP2.
 //   - At most 2,048 connections without a client certificate stay open, or fewer if the process
 //     has a low file limit. A new connection evicts the one that has been idle longest.
-//   - A cross-origin browser request that could change state gets status 403.
+//   - A cross-origin browser request that could change state gets status 403, unless its origin is
+//     in Security.TrustedOrigins. Preflights and WebSocket handshakes reach the handler from any origin.
 //   - A plain HTTP request for an unknown host name gets status 421, which prevents DNS rebinding.
 //     Known hosts are IP addresses, names without a dot, this machine's name, and the hosts in
 //     server.Addr, Security.HTTPNames and Options.Services.
@@ -194,7 +196,8 @@ func (c *ClusterKit) Handler() http.Handler {
 //     and [CheckAccess] apply the certificate's role.
 //
 // Serve does not check Security.AuthToken and sets no timeouts. It wraps server.Handler and
-// server.ConnContext, so call it only once for each server. You may call it before Start.
+// server.ConnContext, and may set server.Protocols, so call it only once for each server.
+// You may call it before Start.
 //
 // Serve blocks and closes l before it returns. Stopping the node does not stop the server.
 // The error is http.ErrServerClosed after server.Shutdown or server.Close. Any other error

@@ -139,3 +139,28 @@ func TestMount_RemovesTheFilesOfMultipartForms(t *testing.T) {
 		}
 	})
 }
+
+func TestMount_TrustsItsOwnFrontEndButTheAPIDoesNot(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
+			mux := http.NewServeMux()
+			mux.HandleFunc("/orders", func(http.ResponseWriter, *http.Request) {})
+			mux.Handle("/admin/", http.StripPrefix("/admin", ck.Handler()))
+			ck.Mount(mux)
+		}, func(_ int, o *clusterkit.Options) {
+			o.Security.TrustedOrigins = []string{"http://localhost:5173"}
+			o.Security.HTTPNames = []string{"app.example.com"}
+		})
+		for origin, status := range map[string]int{
+			"http://localhost:5173": 200, "https://app.example.com": 200,
+			"http://localhost:8000": 403, "http://app.example.com": 403, "https://page.example": 403,
+		} {
+			page := []string{"Origin: " + origin, "Sec-Fetch-Site: cross-site"}
+			wantReply(t, c.send(0, "POST /orders", "", page...), status, "")
+			wantReply(t, c.send(0, "OPTIONS /orders", "", page...), 200, "")
+			wantReply(t, c.send(0, "GET /orders", "", append(page, "Upgrade: websocket")...), 200, "")
+			wantReply(t, c.send(0, "POST /nodes/node-0/drain", "", page...), 403, "cross-origin")
+			wantReply(t, c.send(0, "POST /admin/nodes/node-0/drain", "", page...), 403, "cross-origin")
+		}
+	})
+}

@@ -257,8 +257,14 @@ type Security struct {
 	// HTTPNames lists additional host names of the HTTP API, such as those of a load balancer, a proxy
 	// or a server that mounts Handler. The machine's name and the hosts in Options are always
 	// allowed. Requests for other names are rejected, to prevent DNS rebinding. Health probes and
-	// HTTPS requests are exempt.
+	// HTTPS requests are exempt. A page at https://NAME belongs to the service, so it counts as one
+	// of TrustedOrigins.
 	HTTPNames []string
+	// TrustedOrigins lists the origins of the application's front ends, such as "https://app.example.com"
+	// or "http://localhost:5173". Their pages may send POST and other requests that change state to the
+	// handlers of Mount and Serve. Those handlers must still set the CORS headers. The HTTP API trusts
+	// no other origin. Default: none.
+	TrustedOrigins []string
 	// AuthReads requires authorization for HTTP reads too. /health, /ready and the dashboard's
 	// static page are exempt. It needs AuthToken, Authorize or Roles. Default: false.
 	AuthReads bool
@@ -382,6 +388,7 @@ func internalOptions(o Options) config.Options {
 		AuthToken:       o.Security.AuthToken,
 		Authorize:       o.Security.Authorize,
 		HTTPNames:       o.Security.HTTPNames,
+		TrustedOrigins:  o.Security.TrustedOrigins,
 		AuthReads:       o.Security.AuthReads,
 		Profiling:       o.Security.Profiling,
 		Logger:          o.Logger,

@@ -22,7 +22,9 @@ func serveApplication(t *testing.T, files *clusterkit.TLS) (addr string, result 
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
 		DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 		Services: map[string]string{"kv": "kv.example:80"},
-		Security: clusterkit.Security{TLS: files, HTTPNames: []string{"balancer.example"}},
+		Security: clusterkit.Security{
+			TLS: files, HTTPNames: []string{"balancer.example"}, TrustedOrigins: []string{"https://app.example"},
+		},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -82,6 +84,7 @@ func TestServe_RejectsForeignPages(t *testing.T) {
 		{"POST", "kv.example", "", 200},
 		{"GET", addr, "https://page.example", 200},
 		{"POST", addr, "https://page.example", 403},
+		{"POST", addr, "https://app.example", 200},
 		{"GET", "page.example", "", 421},
 		{"POST", "page.example", "http://page.example", 421},
 	} {

@@ -127,13 +127,13 @@ func waitForTokens(r *http.Request, limiter *rate.Limiter, tokens int) error {
 type longRequests struct {
 	open atomic.Int64
 	// embeddedSlots is a semaphore. It limits the requests when the handler is embedded in another server,
-	// where no Listener limits the connections.
+	// where no Listener limits the connections, or where HTTP/2 carries many requests on each.
 	embeddedSlots chan struct{}
 }
 
 // acquire admits a request, or reports false at the limit. The caller calls release when the request ends.
 func (l *longRequests) acquire(r *http.Request) (release func(), ok bool) {
-	embedded := connOf(r).limit == nil
+	embedded := connOf(r).limit == nil || r.ProtoMajor > 1
 	if embedded {
 		select {
 		case l.embeddedSlots <- struct{}{}:

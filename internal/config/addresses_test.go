@@ -146,6 +146,7 @@ func TestNew_ExposedAddressesRequireSecurity(t *testing.T) {
 			"outside the networks", Options{RaftAddr: "10.0.0.5:9001", Insecure: true,
 				AllowedCIDRs: []string{"192.168.0.0/16"}}, []string{"outside AllowedCIDRs"},
 		},
+		{"malformed origin", Options{TrustedOrigins: []string{"app.example"}}, []string{"TrustedOrigins[0]"}},
 		{"malformed CIDR", Options{AllowedCIDRs: []string{"10.0.0.0"}}, []string{"AllowedCIDRs[0]"}},
 		{"link-local", Options{RaftAddr: "169.254.1.1:9001", Insecure: true}, []string{"link-local"}},
 		{"TLS alone", Options{RaftAddr: "10.0.0.5:9001", TLS: files}, []string{"GossipKeys are required"}},

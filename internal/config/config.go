@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -308,4 +309,14 @@ func (c *Config) HostNames() []string {
 	names := append(slices.Collect(maps.Values(c.Services)), c.HTTPNames...)
 	names = append(names, c.JoinAddrs...)
 	return append(names, c.HTTPAddr, c.HTTPBindAddr, c.RaftAddr, c.GossipAddr)
+}
+
+// ApplicationOrigins returns the origins whose pages may send any request to the application's handlers. A page under
+// one of HTTPNames can do that anyway, by sending the request to its own origin.
+func (c *Config) ApplicationOrigins() []string {
+	origins := slices.Clone(c.TrustedOrigins)
+	for _, name := range c.HTTPNames {
+		origins = append(origins, httpauth.HTTPSOrigin(name))
+	}
+	return origins
 }

@@ -52,6 +52,7 @@ type Options struct {
 	AuthToken       string
 	Authorize       func(*http.Request) error
 	HTTPNames       []string
+	TrustedOrigins  []string
 	AuthReads       bool
 	Profiling       bool
 	Logger          *slog.Logger

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 )
 
 const (
@@ -27,6 +28,11 @@ func (c *Config) validateAuth(reject rejectFunc) {
 	c.validateRoles(reject)
 	if c.AuthReads && c.AuthToken == "" && c.Authorize == nil && len(c.Roles) == 0 {
 		reject("Security.AuthReads needs AuthToken, Authorize or Roles: without one, remote clients could not read")
+	}
+	for i, origin := range c.TrustedOrigins {
+		if err := httpauth.CheckOrigin(origin); err != nil {
+			reject("Security.TrustedOrigins[%d] %q: %v", i, origin, err)
+		}
 	}
 }
 

@@ -97,7 +97,7 @@ func (n *Node) Mount(application http.Handler, grace inflight.Grace) error {
 	})
 	handler = n.workloads.mount.admit(&n.workloads.requests, grace, handler)
 	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
-	handler = guardApplication(httpauth.NewGuard(n.config.HostNames()...), handler)
+	handler = n.guardApplication(n.config.HostNames(), handler)
 	if !n.workloads.mount.handler.CompareAndSwap(nil, &handler) {
 		return fmt.Errorf("%w: a handler is already mounted: combine the handlers with an http.ServeMux",
 			topology.ErrConflict)
@@ -136,7 +136,7 @@ const maxApplicationConns = 2048
 // and request checks. ClusterKit.Serve documents the details.
 func (n *Node) Serve(server *http.Server, l net.Listener) error {
 	l = connlimit.NewListener(l, "application", maxApplicationConns, n.logger)
-	l, err := n.ports.SecureApplication(l)
+	l, err := n.ports.SecureApplication(server, l)
 	if err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func (n *Node) Serve(server *http.Server, l net.Listener) error {
 		handler = http.DefaultServeMux //nolint:forbidigo // the application chose this mux by leaving Handler nil
 	}
 	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
-	server.Handler = guardApplication(httpauth.NewGuard(hosts...), handler)
+	server.Handler = n.guardApplication(hosts, handler)
 	return server.Serve(l)
 }
 
@@ -166,8 +166,9 @@ func (n *Node) Authenticate(next http.Handler) http.Handler {
 	return n.ports.HTTPAccess().Authenticate(next)
 }
 
-// guardApplication sets Request.TLS and rejects the requests that fail the guard's checks.
-func guardApplication(guard *httpauth.Guard, next http.Handler) http.Handler {
+// guardApplication sets Request.TLS and rejects the requests for other hosts, or from untrusted pages.
+func (n *Node) guardApplication(hosts []string, next http.Handler) http.Handler {
+	guard := httpauth.NewGuard(hosts...).TrustOrigins(n.config.ApplicationOrigins()...)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r = withTLSState(r)
 		err := guard.Check(r, r.TLS != nil)
@@ -176,7 +177,8 @@ func guardApplication(guard *httpauth.Guard, next http.Handler) http.Handler {
 			http.Error(w, err.Error()+": use an IP address or localhost, or add the name to Security.HTTPNames",
 				http.StatusMisdirectedRequest)
 		case err != nil:
-			http.Error(w, err.Error(), http.StatusForbidden)
+			http.Error(w, err.Error()+": add the origin of your own front end to Security.TrustedOrigins",
+				http.StatusForbidden)
 		default:
 			next.ServeHTTP(w, r)
 		}

@@ -28,7 +28,52 @@ const closeNotifyTimeout = 100 * time.Millisecond
 // A node certificate exempts its connection from package connlimit. A client's connection stays under that
 // limit until a handler counts it toward the client's own limits.
 func (s *Store) Listener(l net.Listener, allowPlaintext, mutual bool) net.Listener {
-	config := s.HTTPServerConfig(mutual)
+	return s.listener(l, allowPlaintext, s.HTTPServerConfig(mutual))
+}
+
+// ListenerFor is like Listener, but also offers HTTP/2, unless the server has turned it off. It sets server.Protocols.
+//
+// net/http looks at the negotiated protocol only on a *tls.Conn, and Accept cannot return one before it has seen the
+// client's first byte. The server therefore takes the decrypted bytes for plaintext, and recognizes HTTP/2 by its
+// preface.
+func (s *Store) ListenerFor(server *http.Server, l net.Listener, allowPlaintext, mutual bool) net.Listener {
+	protocols := protocolsOf(server)
+	protocols.SetUnencryptedHTTP2(protocols.HTTP2() || protocols.UnencryptedHTTP2())
+	server.Protocols = &protocols
+	var offered []string
+	if protocols.UnencryptedHTTP2() {
+		offered = append(offered, "h2")
+	}
+	if protocols.HTTP1() {
+		offered = append(offered, "http/1.1")
+	}
+	return s.listener(l, allowPlaintext, offering(s.HTTPServerConfig(mutual), offered))
+}
+
+// protocolsOf returns the protocols that a server would speak over TLS, by the rules of net/http.
+func protocolsOf(server *http.Server) (protocols http.Protocols) {
+	if server.Protocols != nil {
+		return *server.Protocols
+	}
+	protocols.SetHTTP1(true)
+	protocols.SetHTTP2(server.TLSNextProto == nil || server.TLSNextProto["h2"] != nil)
+	return protocols
+}
+
+// offering returns a configuration like that of serverConfig, which offers the given protocols through ALPN.
+func offering(config *tls.Config, protocols []string) *tls.Config {
+	offer := config.Clone()
+	offer.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		current, err := config.GetConfigForClient(hello) // a new value for each handshake
+		if err == nil {
+			current.NextProtos = protocols
+		}
+		return current, err
+	}
+	return offer
+}
+
+func (s *Store) listener(l net.Listener, allowPlaintext bool, config *tls.Config) net.Listener {
 	return netutil.WrapListener(l, func(raw net.Conn) net.Conn {
 		return &serverConn{Conn: raw, store: s, config: config, allowPlaintext: allowPlaintext}
 	})

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"os"
 	"strings"
 )
@@ -37,6 +38,35 @@ func NewGuard(addrs ...string) *Guard {
 		}
 	}
 	return g
+}
+
+// TrustOrigins lets pages of the given origins send requests that change state, and returns g. Each origin must pass
+// [CheckOrigin]. Call it before Check.
+func (g *Guard) TrustOrigins(origins ...string) *Guard {
+	for _, origin := range origins {
+		_ = g.crossOrigin.AddTrustedOrigin(origin) // An invalid origin stays untrusted.
+	}
+	return g
+}
+
+// CheckOrigin returns an error unless a browser can send origin in the Origin header. The comparison is exact, so
+// any other spelling would never match.
+func CheckOrigin(origin string) error {
+	u, err := url.Parse(origin)
+	switch {
+	case err != nil || u.Hostname() == "" || origin != u.Scheme+"://"+strings.ToLower(u.Host):
+		return errors.New("use scheme://host or scheme://host:port in lowercase, such as https://app.example.com")
+	case strings.Contains(u.Host, "*"):
+		return errors.New("list each origin, without wildcards")
+	case (u.Scheme == "https" && u.Port() == "443") || (u.Scheme == "http" && u.Port() == "80"):
+		return errors.New("omit the default port, as browsers do")
+	}
+	return nil
+}
+
+// HTTPSOrigin returns the origin of the pages at a host name or host:port over HTTPS.
+func HTTPSOrigin(addr string) string {
+	return "https://" + strings.TrimSuffix(strings.ToLower(addr), ":443")
 }
 
 // AllowsHost reports whether a Host header, with or without a port, is safe from DNS rebinding.

@@ -54,3 +54,17 @@ func TestGuard_RejectsCrossOriginAndRebinding(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckOrigin_AcceptsOnlyWhatBrowsersSend(t *testing.T) {
+	t.Parallel()
+	for origin, valid := range map[string]bool{
+		"https://app.example.com": true, "http://localhost:5173": true, "http://[::1]:3000": true,
+		"capacitor://localhost": true, "app.example.com": false, "https://app.example.com/": false, "": false,
+		"https://App.example.com": false, "https://*.example.com": false, "*": false, "null": false,
+		"https://app.example.com:443": false, "https://user@app.example.com": false,
+	} {
+		if err := httpauth.CheckOrigin(origin); (err == nil) != valid {
+			t.Errorf("CheckOrigin(%q) = %v, want valid = %v", origin, err, valid)
+		}
+	}
+}

@@ -83,8 +83,9 @@ func (p *Ports) SecureHTTP(l net.Listener) net.Listener {
 }
 
 // SecureApplication adds TLS to the listener of an application's server, if the node has certificates.
-// It loads them itself, so it works before LoadCerts. On error, it closes l.
-func (p *Ports) SecureApplication(l net.Listener) (net.Listener, error) {
+// It loads them itself, so it works before LoadCerts. On error, it closes l. It also prepares the server
+// for HTTP/2 over that listener.
+func (p *Ports) SecureApplication(server *http.Server, l net.Listener) (net.Listener, error) {
 	if p.config.TLS == nil {
 		return l, nil
 	}
@@ -92,7 +93,8 @@ func (p *Ports) SecureApplication(l net.Listener) (net.Listener, error) {
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	return store.Listener(l, p.config.TLS.HTTP == config.HTTPPlain, p.config.TLS.HTTP == config.HTTPSMutual), nil
+	mode := p.config.TLS.HTTP
+	return store.ListenerFor(server, l, mode == config.HTTPPlain, mode == config.HTTPSMutual), nil
 }
 
 // HTTPAccess returns the access policy of the HTTP API.
