@@ -128,11 +128,12 @@ type HealthStatus string
 
 // The values of HealthStatus.
 const (
-	// Healthy means that every partition has all its replicas and every node is active.
+	// Healthy means that every partition has all its replicas, every node is active, and
+	// Health.ServiceProblems is empty.
 	Healthy HealthStatus = "healthy"
 	// Degraded means that every partition accepts writes, but a replica is missing or damaged, or a
-	// node is down, impaired, slow or unreachable. After a loss of quorum, ClusterKit.Health also
-	// reports it until every primary has confirmed that it serves.
+	// node is down, impaired, slow or unreachable, or Health.ServiceProblems is not empty. After a loss
+	// of quorum, ClusterKit.Health also reports it until every primary has confirmed that it serves.
 	Degraded HealthStatus = "degraded"
 	// Critical means that a partition refuses writes or has no intact replica, or that this node cannot
 	// reach a quorum. A partition refuses writes if it is offline, or counts in Health.BelowMinInSync.
@@ -162,7 +163,7 @@ type Health struct {
 	Unreached []topology.UnreachableNode
 	// Disconnected lists the sorted IDs of the active nodes to which this node has failed to connect for a
 	// second, or whose heartbeats it has missed for three, for example because of a firewall between the two. Calls
-	// that it forwards to them fail, although other nodes may see no fault. Only ClusterKit.Health sets it.
+	// that it forwards to them fail. Other nodes learn that from ServiceProblems. Only ClusterKit.Health sets it.
 	Disconnected []string
 	// Impaired lists the active nodes that have reported an impairment, with the reasons.
 	Impaired []topology.ImpairedNode
@@ -172,6 +173,9 @@ type Health struct {
 	// DataProblems lists damaged replicas, partitions without an intact replica or with a mismatch, and copies that are
 	// falling behind. The String method of each gives the next step.
 	DataProblems []topology.DataProblem
+	// ServiceProblems lists the routes and jobs that no node serves, and the jobs and forwards that keep failing on
+	// any node. The String method of each describes it.
+	ServiceProblems []topology.ServiceProblem
 }
 
 // publicHealth converts the internal form of Health.
@@ -189,5 +193,6 @@ func publicHealth(h hooks.Health) Health {
 		Impaired:        h.Impaired,
 		BelowMinInSync:  h.BelowMinInSync,
 		DataProblems:    h.DataProblems,
+		ServiceProblems: h.ServiceProblems,
 	}
 }

@@ -37,7 +37,7 @@ func TestSingleton_EpochAndLockTokenRiseInANewCluster(t *testing.T) {
 		}
 		oldEpoch, oldToken := deploy(3)
 		if epoch, token := deploy(0); epoch <= oldEpoch || token <= oldToken {
-			t.Errorf("the epoch went from %d to %d, and the lock's token from %d to %d", oldEpoch, epoch, oldToken, token)
+			t.Errorf("the epoch went from %d to %d, and the token from %d to %d", oldEpoch, epoch, oldToken, token)
 		}
 	})
 }

@@ -80,7 +80,8 @@ func (c *ClusterKit) Route(
 // Failover.OnQuorumLoss is Serve, a job also keeps running on a node in a network partition.
 //
 // If job returns an error or panics, the node logs that and calls it again, after a backoff that grows from
-// 100 ms to 30 s. If it returns nil, it runs again only after one of the cases above.
+// 100 ms to 30 s. If it returns nil, it runs again only after one of the cases above. A job that keeps failing
+// appears in Health.ServiceProblems on every node.
 //
 // RunOnPrimary panics if job is nil, or if the name is invalid or taken; see [ClusterKit.Route].
 func (c *ClusterKit) RunOnPrimary(

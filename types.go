@@ -72,6 +72,7 @@ type Topology = topology.Topology
 //   - Unreachable bool: primaries cannot replicate to the node, so other nodes are preferred
 //     as primaries.
 //   - Impairment Impairment: the fault that the process has reported about itself, or "".
+//   - Problems []topology.ServiceProblem: the jobs and forwards that keep failing in the process.
 //   - CapacityBytes int64: the total size of the replicas that the node's tables can hold, or 0 if unknown.
 //   - RecoveredIndex uint64: the Raft index at which Unreachable or Impairment was last cleared, or 0.
 //   - DamageFound uint64: how often the node has reported a damaged replica.

@@ -74,7 +74,8 @@ type HealthStatus string
 const (
 	// Healthy means that every partition has all its replicas and every node is active or retired.
 	Healthy HealthStatus = "healthy"
-	// Degraded means that every partition accepts writes, but a replica is missing or damaged, or a node is down.
+	// Degraded means that every partition accepts writes, but a replica is missing or damaged, a node is down, or
+	// the service has a problem.
 	Degraded HealthStatus = "degraded"
 	// Critical means that at least one partition refuses writes or has no intact replica.
 	Critical HealthStatus = "critical"
@@ -109,6 +110,9 @@ type Health struct {
 	// DataProblems lists damaged replicas, partitions without an intact replica, and copies that are
 	// falling behind. The String method of each gives the next step.
 	DataProblems []topology.DataProblem
+	// ServiceProblems lists the routes and jobs that no node serves, and the jobs and forwards that keep failing on
+	// any node. The String method of each describes it.
+	ServiceProblems []topology.ServiceProblem
 }
 
 // HealthChange reports a change of the health status.
@@ -128,6 +132,7 @@ func HealthOf(t *topology.Topology) Health {
 	h.Impaired = t.ImpairedNodes()
 	h.BelowMinInSync = t.BelowMinInSync()
 	h.DataProblems = t.DataProblems()
+	h.ServiceProblems = t.ServiceProblems()
 	underReplicated := 0 // counted separately, because the state "moving" can hide a missing replica
 
 	// Count runs of partitions in the same state. One map update per partition would be too slow for
@@ -160,7 +165,8 @@ func HealthOf(t *topology.Topology) Health {
 		if slices.ContainsFunc(t.Partitions, (*topology.Partition).NoIntactReplica) {
 			h.Status = Critical
 		}
-	case h.NodesDown+h.ReplicasInError+underReplicated+len(h.Unreached)+len(h.Impaired)+h.BelowMinInSync > 0:
+	case h.NodesDown+h.ReplicasInError+underReplicated+len(h.Unreached)+len(h.Impaired)+h.BelowMinInSync > 0,
+		len(h.ServiceProblems) > 0:
 		h.Status = Degraded
 	}
 	return h

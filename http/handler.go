@@ -119,7 +119,7 @@ func (h *Handler) readRoutes() []route {
 	all := []route{
 		{"/cluster", h.serveCluster, []string{"version", "wait"}},
 		{"/partitions", h.servePartitions, pageParams},
-		{"/partitions/stats", topologyEndpoint(h, h.partitionStats), nil},
+		{"/partitions/stats", h.servePartitionStats, nil},
 		{"/partitions/key", h.servePartitionForKey, []string{"key", "table"}},
 		{"/nodes", h.serveNodes, pageParams},
 		{"/nodes/{id}", h.nodeEndpoint(describeNode), nil},

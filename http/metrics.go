@@ -198,6 +198,7 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 		float64(t.BelowMinInSync()))
 	s.gauge("node_partitions_served", "Partitions for which this node accepts writes: it is their primary, it holds "+
 		"a lease, and they have enough in-sync replicas.", float64(s.handler.countServed(t)))
+	s.collectServiceProblems(t)
 	for _, n := range t.ImpairedNodes() {
 		s.send(prometheus.GaugeValue, "node_impaired", "1 for each active node that has reported an impairment.", 1,
 			[]string{"node", "reason"}, []string{n.Node, string(n.Reason)})

@@ -67,6 +67,7 @@ paths:
                   version: {type: integer}
                   moves: {type: integer}
                   states: {type: object, additionalProperties: {type: integer}}
+                  service_problems: {type: array, items: {$ref: "#/components/schemas/ServiceProblem"}}
                   singletons:
                     type: array
                     description: The singleton jobs. Each has either the node that runs it, or a problem.
@@ -693,7 +694,8 @@ paths:
     get:
       summary: Uptime, members, partitions, data problems, consensus, hooks, checks and build
       description: >
-        The field status is ok, refusing_writes, no_quorum or recovering. The field refusing_writes is a RefusingWrites.
+        The field status is ok, service_problems, refusing_writes, no_quorum or recovering.
+        The field refusing_writes is a RefusingWrites, and service_problems is a list of ServiceProblem.
         The field disconnected lists the IDs of the active nodes to which this node cannot connect.
       responses:
         "200": {description: Details, content: {application/json: {}}}
@@ -1056,6 +1058,21 @@ components:
               id: {type: string}
               old_primary: {type: string}
               new_primary: {type: string, description: Empty while the partition is offline}
+    ServiceProblem:
+      type: object
+      description: A route or job that no node serves, or a job or forward that keeps failing.
+      required: [kind, node, text]
+      properties:
+        kind: {type: string, enum: [undeclared, job_failing, disconnected, forwards_failing]}
+        node: {type: string, description: The node that has the problem}
+        workload_kind: {type: string, enum: [route, job, singleton]}
+        name: {type: string, description: The name of the route or job}
+        peer: {type: string, description: The node that is called}
+        partitions: {type: integer, description: The number of affected partitions}
+        partition: {type: string, description: The first of them}
+        failures: {type: integer, description: The failures since the problem began. It may be a minute old.}
+        error: {type: string, description: The last error. Only an operator gets it.}
+        text: {type: string}
     RefusingWrites:
       type: object
       description: The partitions of the cluster that refuse writes. It is absent if there is none.

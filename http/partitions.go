@@ -165,18 +165,23 @@ func nodeLoads(t *topology.Topology) map[string]nodeLoad {
 	return out
 }
 
-func (h *Handler) partitionStats(t *topology.Topology) any {
+func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request) error {
+	t, err := h.bootstrappedTopology()
+	if err != nil {
+		return err
+	}
 	b := balanceOf(t)
 	stats := map[string]any{
 		"count": len(t.Partitions), "replication_factor": t.Config.ReplicationFactor, "version": t.Version,
 		"states": h.countPartitionsByState(t), "moves": countMoves(t), "nodes": b.nodes,
 		"primaries": b.primaries, "replicas": b.replicas, "waiting": describeWaiting(t),
 		"data_problems": describeDataProblems(t), "singletons": h.describeSingletons(t),
+		"service_problems": describeServiceProblems(t, r),
 	}
 	if refusing := describeRefusingWrites(t); refusing != nil {
 		stats["refusing_writes"] = refusing
 	}
-	return stats
+	return writeOK(w, stats)
 }
 
 // hasLease reports whether this node holds a lease, which means that a quorum has recently confirmed

@@ -144,12 +144,13 @@ func (h *Handler) serveHealth(w http.ResponseWriter, _ *http.Request) error {
 // uptimeSeconds returns the uptime in seconds, truncated to milliseconds.
 func (h *Handler) uptimeSeconds() float64 { return h.uptime().Truncate(time.Millisecond).Seconds() }
 
-func (h *Handler) serveHealthDetailed(w http.ResponseWriter, _ *http.Request) error {
+func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) error {
 	t := h.node.Topology()
 	members := h.countNodesByState(t)
 	members["known"] = len(t.Nodes)
 	c := h.node.Consensus()
 	ready, checks := h.readiness()
+	problems := describeServiceProblems(t, r)
 	detail := map[string]any{
 		"status": "ok", "ready": ready, "checks": checks,
 		"node_id": h.node.ID(), "uptime_seconds": h.uptimeSeconds(),
@@ -163,6 +164,10 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, _ *http.Request) er
 		"rebalance": h.describeRebalance(t), "waiting": describeWaiting(t), "unreached": describeUnreachable(t),
 		"lease": h.node.Lease(), "impaired": orEmpty(t.ImpairedNodes()), "below_min_in_sync": t.BelowMinInSync(),
 		"data_problems": describeDataProblems(t), "disconnected": orEmpty(h.node.Disconnected()),
+		"service_problems": problems,
+	}
+	if len(problems) > 0 {
+		detail["status"] = "service_problems"
 	}
 	if h.node.Failovers().IsRecovering() {
 		detail["status"] = "recovering"

@@ -2,10 +2,12 @@ package http
 
 import (
 	"maps"
+	"net/http"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -38,6 +40,39 @@ func (s scrape) collectWorkloads(all []WorkloadStats) {
 		s.send(prometheus.CounterValue, "job_failures_total", "Calls of a job or singleton that failed or panicked.",
 			float64(stats.Failures), names, values)
 	}
+}
+
+func (s scrape) collectServiceProblems(t *topology.Topology) {
+	type labels struct{ kind, name string }
+	counts := map[labels]int{{kind: string(topology.ServiceDisconnected)}: 0} // A healthy cluster has the metric too.
+	for _, p := range t.ServiceProblems() {
+		counts[labels{string(p.Kind), p.Workload.Name}]++
+	}
+	for l, count := range counts {
+		s.send(prometheus.GaugeValue, "service_problems", "Problems of the whole cluster, by the name of the route or "+
+			"job, and by kind: undeclared, job_failing, disconnected or forwards_failing.",
+			float64(count), []string{"kind", "name"}, []string{l.kind, l.name})
+	}
+}
+
+// describeServiceProblems returns the problems of the service, as the client of r may see them. It never returns nil.
+func describeServiceProblems(t *topology.Topology, r *http.Request) []httpjson.ServiceProblem {
+	client := access.FromContext(r.Context())
+	described := []httpjson.ServiceProblem{}
+	for _, p := range t.ServiceProblems() {
+		if client == nil || !client.CanOperate() {
+			p.Error = "" // Reads are public by default, and an application's error may contain a password.
+		}
+		problem := httpjson.ServiceProblem{
+			Kind: p.Kind, Node: p.Node, WorkloadKind: p.Workload.Kind, Name: p.Workload.Name, Peer: p.Peer,
+			Partitions: p.Partitions, Failures: p.Failures, Error: p.Error, Text: p.String(),
+		}
+		if p.Partitions > 0 {
+			problem.Partition = topology.PartitionID(p.Partition)
+		}
+		described = append(described, problem)
+	}
+	return described
 }
 
 // describeSingletons returns the singletons that the active nodes declare, sorted by name.

@@ -17,6 +17,9 @@ import (
 // maxListedErrors limits how many failed replicas status lists. Thousands may fail for the same reason.
 const maxListedErrors = 5
 
+// maxListedProblems limits how many problems of the service status lists.
+const maxListedProblems = 10
+
 // statusCmd shows a summary of the cluster.
 type statusCmd struct {
 	apiClient
@@ -42,6 +45,8 @@ type statusJSON struct {
 	Waiting []httpjson.Waiting `json:"waiting,omitempty"`
 	// DataProblems lists damaged replicas and other problems of the stored data.
 	DataProblems []httpjson.DataProblem `json:"data_problems,omitempty"`
+	// ServiceProblems lists the routes and jobs that no node serves, and the jobs and forwards that keep failing.
+	ServiceProblems []httpjson.ServiceProblem `json:"service_problems,omitempty"`
 	// Singletons says where each singleton job runs.
 	Singletons []httpjson.Singleton `json:"singletons,omitempty"`
 	// NotReady explains why the queried node has no leader. It is empty if there is a leader.
@@ -103,6 +108,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Refusing   *httpjson.RefusingWrites        `json:"refusing_writes"`
 		Problems   []httpjson.DataProblem          `json:"data_problems"`
 		Singletons []httpjson.Singleton            `json:"singletons"`
+		Service    []httpjson.ServiceProblem       `json:"service_problems"`
 	}
 	var leader struct {
 		ID string `json:"leader_id"`
@@ -145,11 +151,12 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 			n.Reason = ""
 			n.Leader = false
 		}
-		// Refusing, Waiting, Problems and Conflicts advise the operator. Omit them, because they may be outdated
+		// These fields advise the operator. Omit them, because they may be outdated
 		// and following the advice requires a quorum.
 		stats.Refusing = nil
 		stats.Waiting = nil
 		stats.Problems = nil
+		stats.Service = nil
 		rebalance.Conflicts = nil
 	}
 	notReady := ""
@@ -163,7 +170,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
 		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, Upgrade: upgrade,
 		DataProblems: stats.Problems, Singletons: stats.Singletons, copyStatus: c.fetchCopies(ctx, nodes.Nodes),
-		RefusingWrites: stats.Refusing,
+		RefusingWrites: stats.Refusing, ServiceProblems: stats.Service,
 	}, nil
 }
 
@@ -233,6 +240,7 @@ func printStatus(out io.Writer, s statusJSON) {
 	for _, problem := range s.DataProblems {
 		safePrintf(out, "problem     %s\n", problem.Text)
 	}
+	printServiceProblems(out, s.ServiceProblems)
 	for _, n := range s.Nodes {
 		if n.Lagging > 0 {
 			safePrintf(out, "lagging     %s is behind in %d of its replicas, and writes do not wait for it: "+
@@ -261,6 +269,17 @@ func printStatus(out io.Writer, s statusJSON) {
 		safePrintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\n", n.ID, n.IP, state, raft, n.Primaries, n.Replicas, n.Learners)
 	}
 	_ = w.Flush() // there is nowhere to report a failed write
+}
+
+// printServiceProblems prints the first problems. One broken job can cause a problem on every node.
+func printServiceProblems(out io.Writer, problems []httpjson.ServiceProblem) {
+	for i, problem := range problems {
+		if i == maxListedProblems {
+			safePrintf(out, "problem     %d more: see clusterkit status --json\n", len(problems)-i)
+			break
+		}
+		safePrintf(out, "problem     %s\n", problem.Text)
+	}
 }
 
 // printSingletons prints the node of each singleton job, or the reason why it has none.

@@ -45,6 +45,27 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.node }} is impaired ({{ $labels.reason }})"
           description: "The node has transferred its primary roles. Free disk space, or check the disk."
+      - alert: ClusterKitJobFailing
+        expr: max by (job, name) (clusterkit_service_problems{kind="job_failing"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.name }} keeps failing"
+          description: "clusterkit status names the nodes and the partitions. The log of each node has the errors."
+      - alert: ClusterKitForwardsFailing
+        expr: max by (job) (clusterkit_service_problems{kind=~"disconnected|forwards_failing"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: calls between running nodes fail"
+          description: "clusterkit status names the nodes. Check the network between them, and their logs."
+      - alert: ClusterKitWorkloadNotServed
+        expr: max by (job, name) (clusterkit_service_problems{kind="undeclared"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: no node serves {{ $labels.name }} in some partitions"
+          description: "Their primaries do not declare it. Finish the rollout, or declare it on every node."
       - alert: ClusterKitTooFewInSync
         expr: max by (job) (clusterkit_partitions_below_min_in_sync) > 0
         for: 1m

@@ -104,7 +104,7 @@ function onLeader(e) {
 }
 
 let refreshTimer = 0;
-// refreshDetails fetches the Raft roles, the versions, the data problems and the timeline, which events do not contain.
+// refreshDetails fetches the Raft roles, the versions, the problems and the timeline, which events do not contain.
 // Calls within 300 ms share one fetch.
 function refreshDetails() {
   refreshTimer ||= setTimeout(async () => {
@@ -117,7 +117,7 @@ function refreshDetails() {
         state.me = timeline.node;
         drawTimeline(timeline);
         drawClusterVersion(upgrade);
-        drawDataProblems(summary.data_problems);
+        drawProblems([...summary.data_problems, ...summary.service_problems]);
         draw();
       }
     } catch { /* checkConnection reports an unreachable node */ }
@@ -130,8 +130,8 @@ function drawClusterVersion({cluster_version: current, highest_cluster_version: 
 }
 
 const maxProblems = 5;
-// drawDataProblems shows the most severe problems. It keeps unchanged text, which a screen reader would repeat.
-function drawDataProblems(problems) {
+// drawProblems shows the most severe problems. It keeps unchanged text, which a screen reader would repeat.
+function drawProblems(problems) {
   const lines = problems.slice(0, maxProblems).map(p => el("p", p.node ? "alert mild" : "alert", p.text));
   const more = problems.length - lines.length;
   if (more) lines.push(el("p", "alert mild", `${plural(more, "more problem")}: see clusterkit status`));

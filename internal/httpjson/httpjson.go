@@ -190,3 +190,17 @@ type Singleton struct {
 	Node      string `json:"node,omitempty"`
 	Problem   string `json:"problem,omitempty"`
 }
+
+// ServiceProblem is a topology.ServiceProblem. Only an operator gets Error, also as a part of Text.
+type ServiceProblem struct {
+	Kind         topology.ServiceProblemKind `json:"kind"`
+	Node         string                      `json:"node"`
+	WorkloadKind topology.WorkloadKind       `json:"workload_kind,omitempty"`
+	Name         string                      `json:"name,omitempty"`
+	Peer         string                      `json:"peer,omitempty"`
+	Partitions   int                         `json:"partitions,omitempty"`
+	Partition    string                      `json:"partition,omitempty"`
+	Failures     uint64                      `json:"failures,omitempty"`
+	Error        string                      `json:"error,omitempty"`
+	Text         string                      `json:"text"`
+}

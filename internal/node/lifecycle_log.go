@@ -81,6 +81,7 @@ func (l *lifecycleLog) logMembership(ctx context.Context) error {
 				l.logger.LogAttrs(ctx, slog.LevelInfo, event.message, event.attrs()...)
 			}
 			l.logImpairments(previous, t)
+			l.logProblems(previous, t)
 			previous = t
 		case membership.IsRegistered(t, l.self):
 			l.logJoined(t)
@@ -238,6 +239,29 @@ func (l *lifecycleLog) logImpairments(before, after *topology.Topology) {
 			l.logger.Info("node is no longer impaired", "node", n.ID, "version", after.Version)
 		default:
 			l.logger.Warn("node is impaired", "node", n.ID, "reason", string(n.Impairment), "version", after.Version)
+		}
+	}
+}
+
+// logProblems logs the start and the end of the problems that this node has reported.
+func (l *lifecycleLog) logProblems(before, after *topology.Topology) {
+	old, current := before.Node(l.self.ID), after.Node(l.self.ID)
+	if old == nil || current == nil {
+		return
+	}
+	has := func(n *topology.Node, p topology.ServiceProblem) bool {
+		return slices.ContainsFunc(n.Problems, func(other topology.ServiceProblem) bool {
+			return other.Kind == p.Kind && other.Workload == p.Workload && other.Peer == p.Peer
+		})
+	}
+	for _, p := range current.Problems {
+		if !has(old, p) {
+			l.logger.Warn("service problem reported", "problem", p.String())
+		}
+	}
+	for _, p := range old.Problems {
+		if !has(current, p) {
+			l.logger.Info("service problem ended", "problem", p.String())
 		}
 	}
 }

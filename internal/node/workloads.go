@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
 	"github.com/skshohagmiah/clusterkit/internal/workload/jobs"
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -29,6 +30,7 @@ type workloads struct {
 	router     *route.Router
 	requests   inflight.Requests // those of the routes and of the mounted handler
 	mount      mount
+	forwards   failures.Forwards        // the results of the requests that router forwards
 	unfinished atomic.Pointer[jobs.Job] // set by recordRunningJobs
 
 	mu       sync.Mutex
@@ -138,7 +140,7 @@ func (n *Node) newRouter() *route.Router {
 			return n.connections.pool.Dial(ctx, nodeID, routeProtocol)
 		},
 		MaxConns: peer.DefaultRoutes(), TracerProvider: n.config.TracerProvider,
-		Go: goDetached, Logger: n.logger,
+		Forwards: &n.workloads.forwards, Go: goDetached, Logger: n.logger,
 	})
 }
 

@@ -110,6 +110,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Flapping = false
 	n.Unreachable = false
 	n.Impairment = topology.ImpairmentNone
+	n.Problems = nil
 	n.RecoveredIndex = 0
 	n.DamageFound = 0
 	n.DamageRepaired = 0
@@ -142,6 +143,7 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	n.Since = old.Since
 	n.RestartTTL = old.RestartTTL
 	n.Unreachable = old.Unreachable
+	n.Problems = old.Problems
 	n.RecoveredIndex = old.RecoveredIndex
 	n.ReportsPositions = old.ReportsPositions // An election in progress depends on it.
 	d.putNode(n)

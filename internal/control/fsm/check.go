@@ -102,6 +102,9 @@ func checkNodes(t *topology.Topology, report reportFunc) {
 		if !isValidIntent(n.Intent) || n.RestartTTL < 0 || n.StateIndex > t.Version {
 			report("node %s has intent %.80q, restart %s, state index %d", n.ID, n.Intent, n.RestartTTL, n.StateIndex)
 		}
+		if err := topology.ValidateProblems(n.ID, n.Problems); err != nil {
+			report("%w", err)
+		}
 		if !n.Impairment.Valid() {
 			report("node %s has impairment %.80q", n.ID, n.Impairment)
 		}

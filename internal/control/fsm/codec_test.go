@@ -63,6 +63,9 @@ func sampleCommands() []Command {
 		PutData{Key: "flags/dark", Value: []byte("on")},
 		DeleteData{Key: "flags/dark"},
 		ReportImpairment{Node: "node-1", Incarnation: 2, Impairment: topology.ImpairmentDiskFull},
+		ReportProblems{Node: "node-1", Incarnation: 2, Problems: []topology.ServiceProblem{
+			{Kind: topology.ServiceDisconnected, Node: "node-1", Peer: "node-2"},
+		}},
 		RaiseClusterVersion{To: 3},
 		RaiseTokens{Revision: 9},
 		RaiseOffsets{Revision: 9},

@@ -5,6 +5,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -50,10 +52,14 @@ type Job struct {
 	// runs has the hold of each run that has not returned, by the partition in which it began.
 	// Invariant: no two of them cover the same key, and a singleton has at most one.
 	runs map[int]*ownership.Hold
+	// calls has the history of each run that is calling the function or waiting to retry, by the same key.
+	calls map[int]*failures.Run
 }
 
 // New returns a job without runs.
-func New(c Config) *Job { return &Job{config: c, runs: make(map[int]*ownership.Hold)} }
+func New(c Config) *Job {
+	return &Job{config: c, runs: make(map[int]*ownership.Hold), calls: make(map[int]*failures.Run)}
+}
 
 // Workload returns the job's kind and name.
 func (j *Job) Workload() topology.Workload { return j.config.Workload }
@@ -63,6 +69,13 @@ func (j *Job) Running() int { return int(j.running.Load()) }
 
 // Failures returns the number of calls that have failed or panicked.
 func (j *Job) Failures() uint64 { return j.failures.Load() }
+
+// Problem describes the partitions in which the job keeps failing. It returns false if there are none.
+func (j *Job) Problem() (topology.ServiceProblem, bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return failures.JobProblem(time.Now(), j.config.NodeID, j.config.Workload, j.calls)
+}
 
 // StartRuns starts the job in each partition that this node owns and that has no run. It does not block.
 // Call it after each change of the topology or the lease, and after each signal on returned, which must have
@@ -108,21 +121,34 @@ func (j *Job) startLocked(hold *ownership.Hold, returned chan<- struct{}) {
 
 // callUntilDone calls the function until it succeeds or ctx is canceled.
 func (j *Job) callUntilDone(ctx context.Context, token ownership.Token) {
-	for failures := 1; ctx.Err() == nil; failures++ {
+	run := new(failures.Run)
+	j.locked(func() { j.calls[token.Partition] = run })
+	defer j.locked(func() { delete(j.calls, token.Partition) })
+	for attempt := 1; ctx.Err() == nil; attempt++ {
 		started := time.Now()
+		j.locked(func() { run.Begin(started) })
 		err := j.call(ctx, token)
 		wasCanceled := ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
 		if err == nil || wasCanceled {
 			return
 		}
 		if time.Since(started) > backoffMax {
-			failures = 1
+			attempt = 1
 		}
 		j.failures.Add(1)
+		errorText := fmt.Sprint(err) // Unlike err.Error, this contains a panic.
+		j.locked(func() { run.Fail(time.Now(), errorText) })
 		j.config.Logger.Warn("job failed", string(j.config.Workload.Kind), j.config.Workload.Name,
-			"partition", token.PartitionID, "attempt", failures, "error", guard.WithStack(err))
-		wakeup.Sleep(ctx, wakeup.Backoff(failures, backoffMin, backoffMax))
+			"partition", token.PartitionID, "attempt", attempt, "error", guard.WithStack(err))
+		wakeup.Sleep(ctx, wakeup.Backoff(attempt, backoffMin, backoffMax))
 	}
+}
+
+// locked calls f with j.mu held.
+func (j *Job) locked(f func()) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	f()
 }
 
 // call calls the function once. It cancels the call's context afterwards, which stops the goroutines of a failed call.

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -41,6 +42,7 @@ func (rt *Route) forward(
 
 	from, err := transport.RoundTrip(out)
 	e.endInformation()
+	rt.recordForward(e, primary, err)
 	if err == nil {
 		defer func() { _ = from.Body.Close() }()
 		rt.counts[outcomeForwarded].Add(1)
@@ -60,6 +62,16 @@ func (rt *Route) forward(
 	rt.counts[outcomeUnknown].Add(1)
 	failureOf(r.Context()).respond(w, r)
 	return nil
+}
+
+// recordForward records whether the primary has responded. It ignores the failures that the client has caused.
+func (rt *Route) recordForward(e *exchange, primary *topology.Node, err error) {
+	forwards, path := rt.router.config.Forwards, failures.PathTo(rt.workload.Name, primary)
+	if err == nil {
+		forwards.Succeed(path)
+	} else if e.request.Context().Err() == nil && e.body.err.Load() == nil {
+		forwards.Fail(time.Now(), path, err.Error())
+	}
 }
 
 // exchange is the state of one attempt to forward a request.

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -39,6 +40,8 @@ type Config struct {
 	TracerProvider trace.TracerProvider
 	// Policy resolves the roles of the clients of forwarded requests.
 	Policy *access.Policy
+	// Forwards records the results of forwarded requests, for the health of the cluster.
+	Forwards *failures.Forwards
 	// Go runs a function in a new goroutine. The function returns when a client's request ends, at the latest.
 	Go     func(func())
 	Logger *slog.Logger

@@ -1,0 +1,63 @@
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: a job keeps failing
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="job_failing", name="billing"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_service_problems{job="kv", instance="b", kind="job_failing", name="billing"}', values: '_x5 1x30 stale'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ClusterKitJobFailing}
+      - eval_time: 7m
+        alertname: ClusterKitJobFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kv, name: billing}
+            exp_annotations:
+              summary: "kv: billing keeps failing"
+              description: "clusterkit status names the nodes and the partitions. The log of each node has the errors."
+      - {eval_time: 37m, alertname: ClusterKitJobFailing}
+  - name: a link is cut
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="disconnected", name=""}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_service_problems{job="kv", instance="b", kind="disconnected", name=""}', values: '_x5 1x30 stale'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ClusterKitForwardsFailing}
+      - eval_time: 6m
+        alertname: ClusterKitForwardsFailing
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kv}
+            exp_annotations:
+              summary: "kv: calls between running nodes fail"
+              description: "clusterkit status names the nodes. Check the network between them, and their logs."
+      - {eval_time: 37m, alertname: ClusterKitForwardsFailing}
+  - name: forwards fail
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="forwards_failing", name="rooms"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_service_problems{job="kv", instance="b", kind="forwards_failing", name="rooms"}', values: '_x5 1x30 stale'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ClusterKitForwardsFailing}
+      - eval_time: 6m
+        alertname: ClusterKitForwardsFailing
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kv}
+            exp_annotations:
+              summary: "kv: calls between running nodes fail"
+              description: "clusterkit status names the nodes. Check the network between them, and their logs."
+      - {eval_time: 37m, alertname: ClusterKitForwardsFailing}
+  - name: a rollout is stuck
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="undeclared", name="rooms"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_service_problems{job="kv", instance="b", kind="undeclared", name="rooms"}', values: '_x5 1x30 stale'}
+    alert_rule_test:
+      - {eval_time: 19m, alertname: ClusterKitWorkloadNotServed}
+      - eval_time: 20m
+        alertname: ClusterKitWorkloadNotServed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kv, name: rooms}
+            exp_annotations:
+              summary: "kv: no node serves rooms in some partitions"
+              description: "Their primaries do not declare it. Finish the rollout, or declare it on every node."
+      - {eval_time: 37m, alertname: ClusterKitWorkloadNotServed}
