@@ -30,6 +30,7 @@ type requestBody struct {
 	spawn     func(func()) // see Config.Go
 	source    io.Reader    // nil if the request has none
 	remaining int64        // the unread bytes of the body; negative if its length is unknown
+	isTouched atomic.Bool  // Read has been called
 	consumed  atomic.Bool
 	err       atomic.Pointer[error] // set if the body has failed
 
@@ -65,6 +66,7 @@ func (b *requestBody) begin(conn net.Conn) {
 
 // Read implements io.Reader. It does not use the body after its end, because the server may have closed it.
 func (b *requestBody) Read(p []byte) (int, error) {
+	b.isTouched.Store(true)
 	if b.consumed.Load() {
 		return 0, io.EOF
 	}
@@ -131,15 +133,25 @@ func (b *requestBody) Close() error {
 	return nil
 }
 
+// takeBack closes the body, and reports whether the client's body is still unread.
+func (b *requestBody) takeBack() bool {
+	_ = b.Close()
+	return !b.isTouched.Load()
+}
+
+// hasRequestBody reports whether attach would find a body in r.
+func hasRequestBody(r *http.Request) bool {
+	return r.Body != nil && (r.ContentLength != 0 || len(r.PostForm) > 0)
+}
+
 // attach makes b the body of out, with the content of in.
 func (b *requestBody) attach(out, in *http.Request) {
+	if !hasRequestBody(in) {
+		return
+	}
 	out.ContentLength = in.ContentLength
 	if len(in.PostForm) > 0 {
 		out.ContentLength = -1 // Middleware has read the body, and may have restored it. The envelope has the form.
-	}
-	if out.ContentLength == 0 || in.Body == nil {
-		out.ContentLength = 0
-		return
 	}
 	b.source, b.remaining, b.closed = in.Body, out.ContentLength, make(chan struct{}, 1)
 	out.Body = b

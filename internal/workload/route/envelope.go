@@ -27,6 +27,7 @@ const (
 	fieldRoute   = "route"
 	fieldKey     = "key"
 	fieldVersion = "version"
+	fieldReturn  = "return" // present if the sender can take the request back
 
 	fieldProto      = "proto" // omitted for HTTP/2
 	fieldHost       = "host"
@@ -80,6 +81,9 @@ func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.
 	fields.add(fieldRoute, to.route)
 	fields.add(fieldKey, to.key)
 	fields.add(fieldVersion, strconv.FormatUint(to.version, 10))
+	if to.isReturnable {
+		fields.add(fieldReturn, "1")
+	}
 	fields.addRequest(in)
 	fields.addContext(in.Context())
 	for name, values := range preset {
@@ -235,6 +239,8 @@ func (e *envelope) set(field, value string) (err error) {
 		e.to.key = value
 	case fieldVersion:
 		e.to.version, err = strconv.ParseUint(value, 10, 64)
+	case fieldReturn:
+		e.to.isReturnable = true
 	case fieldProto:
 		r.Proto = value
 		r.ProtoMajor, r.ProtoMinor, _ = http.ParseHTTPVersion(value)

@@ -24,19 +24,26 @@ import (
 // and chooses the response to it.
 const deadlineSlack = time.Second
 
-// forward sends a request to the primary and relays the response. It returns an error only if it has sent nothing.
-// It calls markStream if the response turns out to be a stream. If the request's context ends, or the primary fails,
-// it ends the response in the client's protocol.
+// forward sends a request to the primary and relays the response. It calls markStream if the response turns out to be
+// a stream. If the request's context ends, or the primary fails, it ends the response in the client's protocol.
+//
+// After an error, no handler has run and the body is unread. With errReturned, newer is the version of the topology in
+// which the key has another primary.
 func (rt *Route) forward(
 	w http.ResponseWriter, r *http.Request, primary *topology.Node, to target, markStream func(),
-) error {
+) (newer uint64, err error) {
 	e := &exchange{client: w, request: r}
 	e.body.spawn = rt.router.config.Go
 	defer e.close()
 	ctx, cancel := e.newContext()
 	defer cancel()
+	e.withholdsBody = to.isReturnable && hasRequestBody(r)
+	to.isReturnable = to.isReturnable || !hasRequestBody(r)
 	out := sealEnvelope(ctx, r, to, w.Header())
 	e.body.attach(out, r)
+	if e.withholdsBody {
+		withholdBody(out)
+	}
 	transport := rt.router.peerFor(primary).transports.acquire(r)
 	defer transport.release()
 
@@ -45,23 +52,31 @@ func (rt *Route) forward(
 	rt.recordForward(e, primary, err)
 	if err == nil {
 		defer func() { _ = from.Body.Close() }()
+		if newer := returnedAt(from); newer != 0 {
+			if e.body.takeBack() {
+				return newer, errReturned
+			}
+			e.allowEarlyResponse()
+			writeUnavailable(w, r, errReturned)
+			return 0, nil
+		}
 		rt.counts[outcomeForwarded].Add(1)
 		e.relay(ctx, from, markStream)
-		return nil
+		return 0, nil
 	}
 	rt.router.config.Logger.Debug("forwarding failed", "route", to.route, "primary", primary.ID, "error", err)
 	if !e.maybeSent.Load() {
-		return errUnreachable
+		return 0, errUnreachable
 	}
 	e.allowEarlyResponse()
 	if bodyErr := e.body.err.Load(); bodyErr != nil {
 		rt.counts[outcomeInvalid].Add(1)
 		failure{statusOfBodyError(*bodyErr), "cannot forward the body: " + (*bodyErr).Error()}.respond(w, r)
-		return nil
+		return 0, nil
 	}
 	rt.counts[outcomeUnknown].Add(1)
 	failureOf(r.Context()).respond(w, r)
-	return nil
+	return 0, nil
 }
 
 // recordForward records whether the primary has responded. It ignores the failures that the client has caused.
@@ -80,6 +95,8 @@ type exchange struct {
 	request *http.Request
 	body    requestBody
 	trace   httptrace.ClientTrace
+	// withholdsBody is true if status 100 is meant for this node; see withholdBody.
+	withholdsBody bool
 	// maybeSent is set when the transport has a connection for the request, before it writes or reads anything.
 	maybeSent atomic.Bool
 	// readDeadlineLifted is set when the handler has taken over the deadline of the request's body.
@@ -122,7 +139,7 @@ func (e *exchange) newContext() (context.Context, context.CancelFunc) {
 func (e *exchange) inform(status int, received textproto.MIMEHeader) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.responded {
+	if e.responded || (status == http.StatusContinue && e.withholdsBody) {
 		return nil
 	}
 	if text := received.Get(envelopeHeader); text != "" {

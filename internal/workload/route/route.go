@@ -76,6 +76,8 @@ type target struct {
 	key string
 	// version is the oldest topology that may decide the next hop.
 	version uint64
+	// isReturnable is true if the node that forwards the request can take it back; see returnRequest.
+	isReturnable bool
 }
 
 // Workload returns the kind and the name of the route.
@@ -148,17 +150,20 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 	defer request.End()
 	r = r.WithContext(request.Context())
 	waitingSince := time.Now()
-	err := rt.attempt(w, r, to, request)
+	err := rt.attempt(w, r, &to, request)
 	if err == nil {
 		return
+	}
+	if isPartOfMove(err) {
+		waitingSince = time.Now()
 	}
 	changed, unsubscribe := rt.router.config.Ownership.Subscribe()
 	defer unsubscribe()
 	for err != errStopping && r.Context().Err() == nil && time.Since(waitingSince) < ownerTimeout {
-		if err = rt.attempt(w, r, to, request); err == nil {
+		if err = rt.attempt(w, r, &to, request); err == nil {
 			return
 		}
-		if err == ownership.ErrHeldBack {
+		if isPartOfMove(err) {
 			waitingSince = time.Now()
 		}
 		select {
@@ -170,9 +175,12 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 	writeUnavailable(w, r, err)
 }
 
+// isPartOfMove reports whether an attempt has failed because a planned move is making progress.
+func isPartOfMove(err error) bool { return err == ownership.ErrHeldBack || err == errReturned }
+
 // attempt tries once to serve or forward a request. After an error, it has neither read the body nor responded.
 // A stopping node cancels the context of r when the grace period of the request ends.
-func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to target, request *inflight.Request) error {
+func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, request *inflight.Request) error {
 	router := rt.router
 	if router.lifetime.Err() != nil {
 		return errStopping
@@ -186,13 +194,22 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to target, requ
 	if err != nil {
 		return err
 	}
+	if primary.ID != router.config.NodeID && to.isReturnable {
+		w.(*linkWriter).returnRequest(t.Version)
+		return nil
+	}
 	if primary.ID != router.config.NodeID {
-		to.version = t.Version
-		return rt.forward(w, r, primary, to, request.MarkStream)
+		next := target{route: to.route, key: to.key, version: t.Version, isReturnable: p.Move != nil && p.Move.Releasing}
+		newer, err := rt.forward(w, r, primary, next, request.MarkStream)
+		to.version = max(to.version, newer)
+		return err
 	}
 	hold, err := manager.HoldRequest(r.Context(), rt.workload, to.key, request)
 	if err != nil {
 		return err
+	}
+	if to.isReturnable {
+		w.(*linkWriter).admit()
 	}
 	rt.serveLocally(w, r, hold)
 	return nil

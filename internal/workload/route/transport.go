@@ -73,11 +73,12 @@ func newTransports(maxConns int, dial func(context.Context) (net.Conn, error)) *
 
 func (t *transports) newTransport() *transport {
 	return &transport{set: t, Transport: &http.Transport{
-		DialContext:        t.dialWatched,
-		Proxy:              preventReplay,
-		Protocols:          new(http.Protocols),
-		DisableCompression: true,
-		IdleConnTimeout:    idleTimeout,
+		DialContext:           t.dialWatched,
+		Proxy:                 preventReplay,
+		Protocols:             new(http.Protocols),
+		DisableCompression:    true,
+		ExpectContinueTimeout: continueTimeout,
+		IdleConnTimeout:       idleTimeout,
 		HTTP2: &http.HTTP2Config{
 			MaxReceiveBufferPerStream:     responseWindowBytes,
 			MaxReceiveBufferPerConnection: streamsPerConn * responseWindowBytes,
