@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
@@ -22,6 +20,7 @@ const (
 	maxNameBytes       = 40 // The name is part of a stream protocol, which has at most 64 bytes.
 	minMaxBytes        = 1 << 10
 	defaultLoadTimeout = 30 * time.Second
+	defaultMaxLoads    = 128
 )
 
 var (
@@ -39,8 +38,13 @@ type Options struct {
 	// TTL is how long a value stays cached after its load has finished. Default: values do not expire.
 	TTL time.Duration
 	// LoadTimeout limits one call of the loader. After that time, the callers get context.DeadlineExceeded even
-	// if the loader keeps running, and the next Get starts a new load. Default: 30 seconds.
+	// if the loader keeps running, and the next Get starts a new load. A load may wait as long for its turn.
+	// Default: 30 seconds.
 	LoadTimeout time.Duration
+	// MaxLoads limits the loaders that run at once on this node. Further loads wait, and one whose callers have all
+	// left is then canceled. A loader counts until it returns, but lends its turn to nested loads while it is in Get.
+	// Default: 128.
+	MaxLoads int
 	// Errors lists the loader's sentinel errors that callers test with errors.Is, such as sql.ErrNoRows. Nodes
 	// identify them by their text. ErrNotFound, ErrPanic and context.DeadlineExceeded are always included.
 	Errors []error
@@ -56,6 +60,8 @@ func validate(name string, o Options) error {
 		return fmt.Errorf("TTL is %v: use a positive duration, or 0 for no expiry", o.TTL)
 	case o.LoadTimeout < 0:
 		return fmt.Errorf("LoadTimeout is %v: use a positive duration, or 0 for the default", o.LoadTimeout)
+	case o.MaxLoads < 0:
+		return fmt.Errorf("MaxLoads is %d: use a positive number, or 0 for the default", o.MaxLoads)
 	case slices.Contains(o.Errors, nil):
 		return errors.New("an element of Errors is nil: remove it")
 	}
@@ -75,8 +81,8 @@ type Cache[V any] struct {
 // The name has 1 to 40 characters from A-Z a-z 0-9 . _ -. V is any type that a table can store; see docs/values.md.
 //
 // The function load reads a value from the data source. It runs concurrently, and on any node, so it must not depend
-// on the values in the caller's context. It should return when its context is done. It may call Get of any cache,
-// as long as no key depends on itself.
+// on the values in the caller's context. It should return when its context is done. It may call Get of any cache
+// with that context, as long as no key depends on itself.
 //
 // If the declaration is invalid, Start and every call of the cache return clusterkit.ErrInvalid, or
 // clusterkit.ErrConflict if the name is taken. If the node has already started, the calls return clusterkit.ErrStarted.
@@ -104,6 +110,7 @@ func declare[V any](
 		return nil, fmt.Errorf("%w: %w", clusterkit.ErrInvalid, err)
 	}
 	options.LoadTimeout = cmp.Or(options.LoadTimeout, defaultLoadTimeout)
+	options.MaxLoads = cmp.Or(options.MaxLoads, defaultMaxLoads)
 	options.Errors = append([]error{ErrNotFound, ErrPanic, context.DeadlineExceeded}, options.Errors...)
 	loadEncoded := func(ctx context.Context, key string) ([]byte, error) {
 		value, err := load(ctx, key)
@@ -112,8 +119,8 @@ func declare[V any](
 		}
 		return typed.Encode(value)
 	}
-	s := newService(node, name, options, xxhash.Sum64(typed.Schema()), loadEncoded)
-	err := s.host.AttachCache(name, s.open, s.run)
+	s := newService(node, name, options, typed.Fingerprint(), loadEncoded)
+	err := s.host.AttachCache(name, s.open, s.run, s.outbox.flush)
 	if errors.Is(err, clusterkit.ErrStarted) {
 		return nil, fmt.Errorf("%w: call cache.New before Start", clusterkit.ErrStarted)
 	}
@@ -130,7 +137,7 @@ func (s invalidStore) Open(clusterkit.StoreConfig) error { return s.err }
 func (s invalidStore) Run(context.Context) error         { return s.err }
 
 // Get returns the value of a key, and loads it if it is not cached. The caller owns the result and may modify it.
-// If ctx is done first, Get returns, and the owner's load continues for other callers.
+// If ctx is done first, Get returns, and the owner's load continues for other callers; see Options.MaxLoads.
 //
 // A failure of the cluster does not fail Get. If the owner cannot serve the key, Get runs the loader on this node and
 // does not cache the result. It also does so before Start and after Stop.

@@ -190,6 +190,7 @@ func TestNew_InvalidDeclarationFailsStartAndCalls(t *testing.T) {
 		"MaxBytes is 0":     withOptions("a", Options{}),
 		"TTL is -1ns":       withOptions("a", Options{MaxBytes: 1024, TTL: -1}), // otter would never expire the entry
 		"LoadTimeout is":    withOptions("a", Options{MaxBytes: 1024, LoadTimeout: -1}),
+		"MaxLoads is -1":    withOptions("a", Options{MaxBytes: 1024, MaxLoads: -1}),
 		"Errors is nil":     withOptions("a", Options{MaxBytes: 1024, Errors: []error{nil}}),
 		"loader is nil": func(node *clusterkit.ClusterKit) error {
 			return New[int](node, "a", testOptions, nil).Invalidate(t.Context(), "")
@@ -266,21 +267,27 @@ func TestMetrics_AppearOnTheNodeAndInTheRegisterer(t *testing.T) {
 
 func TestProtocol_KeepsItsFormat(t *testing.T) {
 	golden.Constants(t, "testdata/v1-constants.golden", "protocol.go", "op", "status")
+	items, _ := encodeItems([]item{{entryID{"key", 7}, []byte("value"), time.Unix(1, 0)}}, time.Unix(0, 0))
 	golden.Binary(t, "testdata/v1-messages.golden",
 		[]byte(protocolPrefix),
 		request{operation: opGet, typeHash: 7, key: "key"}.encode(),
 		newResponse(statusOK, []byte("value")),
-		failureResponse(ErrNotFound, []error{ErrPanic, ErrNotFound}))
+		failureResponse(ErrNotFound, []error{ErrPanic, ErrNotFound}),
+		fetchRequest(term{partition: 3, epoch: 7}).encode(), items)
 }
 
 func TestProtocol_ToleratesMalformedMessages(t *testing.T) {
 	if got := decodeRequest([]byte{byte(opInvalidate)}); got != (request{}) {
 		t.Errorf("a short request decodes to %+v", got)
 	}
-	for _, r := range []response{nil, {0}, {byte(statusUnreachable + 1)}} {
+	for _, r := range []response{nil, {0}, {byte(statusCount)}} {
 		if r.status() != statusIncompatible {
 			t.Errorf("%v has status %d", r, r.status())
 		}
+	}
+	items, _ := encodeItems([]item{{id: entryID{key: "key"}, value: []byte("value")}}, time.Now())
+	if got := decodeItems(items[1:len(items)-1], time.Now()); len(got) > 0 {
+		t.Errorf("an incomplete item decodes to %+v", got)
 	}
 	if _, err := newResponse(statusLoadFailed, nil).result(nil); err == nil {
 		t.Error("a failure without a body is not an error")

@@ -12,7 +12,7 @@ type counters struct {
 	hits, misses, evictions              atomic.Int64
 	loads, failedLoads, loadMicroseconds atomic.Int64
 	invalidations, failedInvalidations   atomic.Int64
-	directLoads                          [statusUnreachable + 1]atomic.Int64 // by the status that caused them
+	directLoads                          [statusCount]atomic.Int64 // by the status that caused them
 }
 
 var directLoadReasons = map[status]string{
@@ -20,6 +20,7 @@ var directLoadReasons = map[status]string{
 	statusIncompatible: "incompatible",
 	statusTooLarge:     "too_large",
 	statusUnreachable:  "unreachable",
+	statusMoving:       "moving",
 }
 
 func (c *counters) countLoad(result status, duration time.Duration) {
@@ -51,7 +52,9 @@ func (s *service) collect(out chan<- prometheus.Metric) {
 	counter("invalidations_total", "Successful calls of Invalidate.", float64(c.invalidations.Load()))
 	counter("invalidation_errors_total", "Calls of Invalidate that no owner confirmed.",
 		float64(c.failedInvalidations.Load()))
-	gauge("loads_in_flight", "Running loaders, including those that timed out.", float64(s.loader.running.Load()))
+	running, waiting := s.loader.count()
+	gauge("loads_waiting", "Loads that wait because of Options.MaxLoads.", float64(waiting))
+	gauge("loads_in_flight", "Running loaders, including those that timed out.", float64(running))
 	gauge("entries", "Cached values.", float64(s.shard.entries.EstimatedSize()))
 	gauge("bytes", "Memory of the entries.", float64(s.shard.entries.WeightedSize()))
 	gauge("max_bytes", "The value of Options.MaxBytes.", float64(s.options.MaxBytes))

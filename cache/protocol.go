@@ -6,16 +6,23 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 )
 
 // protocolPrefix and the name of a cache form its stream protocol. The number is the version of these messages:
 //
 //	request:  operation (1) | hash of the value type (8, little-endian) | key
 //	response: status (1) | body
+//	item:     type hash (8) | nanoseconds to live, or 0 (8) | key size (4) | value size (4) | key | value
 const protocolPrefix = "clusterkit.cache.1/"
 
 const (
 	requestHeaderBytes = 9
+	itemHeaderBytes    = 24
+	// batchBytes is the size at which a response takes no more items. Gets share the connection.
+	batchBytes = 256 << 10
 	// maxErrorBytes limits the text of a loader's error, so that the response fits in a frame.
 	maxErrorBytes = 16 << 10
 )
@@ -25,6 +32,9 @@ type operation byte
 const (
 	opGet operation = iota + 1
 	opInvalidate
+	opGetNested // opGet for a loader
+	opLoad      // the owner asks a node to run its loader, because the owner has another value type
+	opFetch     // a new owner asks for the next items of the previous term, which takes the place of the key
 )
 
 type status byte
@@ -33,9 +43,11 @@ const (
 	statusOK           status = iota + 1 // for opGet, the body is the encoded value
 	statusLoadFailed                     // the body is a loadError in JSON
 	statusNoOwner                        // the node does not own the key now
-	statusIncompatible                   // the node has another value type, or does not understand the request
+	statusIncompatible                   // the node lacks the cache or the value type, or does not understand the request
 	statusTooLarge                       // the value does not fit in a frame
-	statusUnreachable                    // the owner did not respond; this status is never sent
+	statusUnreachable                    // the owner, or the node that loads for it, did not respond
+	statusMoving                         // the key is changing its owner, so the request may soon succeed
+	statusCount
 )
 
 type request struct {
@@ -43,6 +55,8 @@ type request struct {
 	typeHash  uint64
 	key       string
 }
+
+func (r request) entryID() entryID { return entryID{key: r.key, typeHash: r.typeHash} }
 
 func (r request) encode() []byte {
 	b := make([]byte, 0, requestHeaderBytes+len(r.key))
@@ -63,13 +77,68 @@ func decodeRequest(b []byte) request {
 	}
 }
 
+const termFormat = "%d/%d"
+
+func fetchRequest(t term) request {
+	return request{operation: opFetch, key: fmt.Sprintf(termFormat, t.partition, t.epoch)}
+}
+
+// term returns the argument of opFetch.
+func (r request) term() (t term, ok bool) {
+	_, err := fmt.Sscanf(r.key, termFormat, &t.partition, &t.epoch)
+	return t, err == nil && t.partition >= 0
+}
+
+// encodeItems returns a response with about batchBytes of the first items, and the number of items that it has used.
+// It skips those that have expired, and those that may not fit in a frame.
+func encodeItems(items []item, now time.Time) (r response, used int) {
+	r = newResponse(statusOK, nil)
+	for ; used < len(items) && len(r) < batchBytes; used++ {
+		it := items[used]
+		var lifetime time.Duration
+		if !it.expires.IsZero() {
+			if lifetime = it.expires.Sub(now); lifetime <= 0 {
+				continue
+			}
+		}
+		if batchBytes+itemHeaderBytes+len(it.id.key)+len(it.value) > rpc.MaxPayload {
+			continue
+		}
+		r = binary.LittleEndian.AppendUint64(r, it.id.typeHash)
+		r = binary.LittleEndian.AppendUint64(r, uint64(lifetime))       //#nosec G115 -- not negative
+		r = binary.LittleEndian.AppendUint32(r, uint32(len(it.id.key))) //#nosec G115 -- below MaxPayload
+		r = binary.LittleEndian.AppendUint32(r, uint32(len(it.value)))  //#nosec G115 -- below MaxPayload
+		r = append(append(r, it.id.key...), it.value...)
+	}
+	return r, used
+}
+
+// decodeItems returns the complete items in the body of a response, whose values refer to it. Their lifetimes count
+// from the time of the request, so that a copy never extends them.
+func decodeItems(body []byte, requested time.Time) (items []item) {
+	for len(body) >= itemHeaderBytes {
+		it := item{id: entryID{typeHash: binary.LittleEndian.Uint64(body)}}
+		if lifetime := binary.LittleEndian.Uint64(body[8:]); lifetime != 0 {
+			it.expires = requested.Add(time.Duration(lifetime)) //#nosec G115 -- an overflow expires the item
+		}
+		keyEnd := uint64(binary.LittleEndian.Uint32(body[16:]))
+		end := keyEnd + uint64(binary.LittleEndian.Uint32(body[20:]))
+		if body = body[itemHeaderBytes:]; end > uint64(len(body)) {
+			break
+		}
+		it.id.key, it.value, body = string(body[:keyEnd]), body[keyEnd:end], body[end:]
+		items = append(items, it)
+	}
+	return items
+}
+
 // A response is immutable. The owner caches a value in this form, and shares it among all callers.
 type response []byte
 
 func newResponse(s status, body []byte) response { return slices.Concat([]byte{byte(s)}, body) }
 
 func (r response) status() status {
-	if len(r) == 0 || status(r[0]) < statusOK || status(r[0]) > statusUnreachable {
+	if len(r) == 0 || status(r[0]) < statusOK || status(r[0]) >= statusCount {
 		return statusIncompatible
 	}
 	return status(r[0])

@@ -11,7 +11,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
-	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -26,6 +25,11 @@ const (
 	releaseInterval = time.Second
 	// dialWait is how old a dial may be for a request to wait for it, so that an unreachable owner delays few calls.
 	dialWait = time.Second
+	// moveAttempts is how often a request is sent while its key changes owners. The pauses add up to about half a
+	// second, and a move usually takes some milliseconds.
+	moveAttempts = 12
+	// copyLane keeps the copies of entries from delaying requests, whose lanes are their partitions.
+	copyLane = -1
 )
 
 var (
@@ -45,6 +49,8 @@ type service struct {
 	counters counters
 	tasks    *tasks.Group
 	loader   *loader
+	inbox    *inbox
+	outbox   *outbox
 
 	// open sets these fields before the node can own a key.
 	listener net.Listener
@@ -58,8 +64,10 @@ func newService(node *clusterkit.ClusterKit, name string, options Options, typeH
 	}
 	s.loader = &loader{
 		load: load, options: options, counters: &s.counters,
-		logger: s.host.Logger().With("cache", name), workers: newWorkers(),
+		logger: s.host.Logger().With("cache", name), workers: newWorkers(), slots: slots{limit: options.MaxLoads},
 	}
+	s.inbox = &inbox{host: s.host, tasks: s.tasks, fetch: s.fetch, copies: make(map[term]*incomingCopy)}
+	s.outbox = &outbox{host: s.host, offers: make(map[term]*offer)}
 	return s
 }
 
@@ -70,9 +78,8 @@ func (s *service) open() error {
 		return err
 	}
 	s.listener = listener
-	s.shard = newShard(s.options, &s.counters, func(key string, done func(response)) {
-		s.loader.start(s.tasks.Context(), key, done)
-	})
+	s.shard = newShard(s.options, &s.counters)
+	s.inbox.shard, s.outbox.shard = s.shard, s.shard
 	s.host.AddMetrics(s.collect)
 	return nil
 }
@@ -80,8 +87,9 @@ func (s *service) open() error {
 // run serves the cache until the node stops.
 func (s *service) run(ctx context.Context) error {
 	s.tasks.Go(s.accept)
+	s.tasks.Go(s.followTopology)
 	for wakeup.Sleep(ctx, releaseInterval) {
-		s.shard.release(s.hasEnded)
+		s.outbox.collect()
 	}
 	err := s.listener.Close()
 	s.tasks.Close()
@@ -90,9 +98,12 @@ func (s *service) run(ctx context.Context) error {
 	return err
 }
 
-func (s *service) hasEnded(t term) bool {
-	p := s.host.Topology().Partitions[t.partition]
-	return p.Epoch != t.epoch || p.Primary != s.host.ID()
+func (s *service) followTopology() {
+	changed, unsubscribe := s.host.Subscribe()
+	defer unsubscribe()
+	for s.inbox.review(); wakeup.Wait(s.tasks.Context(), changed); {
+		s.inbox.review()
+	}
 }
 
 // A route says where the requests for a key go.
@@ -100,6 +111,16 @@ type route struct {
 	term term
 	// owner is the ID of a node. It is empty if the key has no owner, or if this node has no lease.
 	owner string
+	// isMoving means that the key has no owner only because it is changing owners.
+	isMoving bool
+}
+
+// refusal returns the response of a node that is not the owner.
+func (r route) refusal() response {
+	if r.isMoving || r.owner != "" {
+		return newResponse(statusMoving, nil)
+	}
+	return newResponse(statusNoOwner, nil)
 }
 
 // locate returns the route of a key. If it names this node, no later term had begun when locate was called.
@@ -115,25 +136,23 @@ func (s *service) locate(key string) route {
 		return route{}
 	}
 	owner := p.Serving()
-	if owner == s.host.ID() && !s.host.IsPrimary(p) {
-		return route{}
+	if owner == "" || owner == s.host.ID() && !s.host.IsPrimary(p) {
+		return route{isMoving: p.Primary != ""}
 	}
 	return route{term: term{partition: p.Index, epoch: p.Epoch}, owner: owner}
 }
 
 // get returns the encoded value of a key. The caller must not modify it.
 func (s *service) get(ctx context.Context, key string) ([]byte, error) {
-	to := s.locate(key)
-	r := s.getFromOwner(ctx, key, to)
-	if !r.hasResult() && ctx.Err() == nil {
-		// All waiters of a load fail together when its owner stops. A new owner can merge them again.
-		if next := s.locate(key); next.owner != "" && next != to {
-			r = s.getFromOwner(ctx, key, next)
-		}
+	req := request{operation: opGet, typeHash: s.typeHash, key: key}
+	if reclaim := lendSlot(ctx); reclaim != nil {
+		defer reclaim()
+		req.operation = opGetNested
 	}
+	r := s.getFromOwners(ctx, req)
 	if !r.hasResult() && ctx.Err() == nil {
 		s.counters.directLoads[r.status()].Add(1)
-		r = s.loadDirectly(ctx, key)
+		r = s.loadDirectly(ctx, req)
 	}
 	if !r.hasResult() {
 		return nil, ctx.Err()
@@ -141,23 +160,48 @@ func (s *service) get(ctx context.Context, key string) ([]byte, error) {
 	return r.result(s.options.Errors)
 }
 
+// getFromOwners follows a key through changes of its owner. All waiters of a load fail together when its owner
+// stops, and the next owner can merge them again.
+func (s *service) getFromOwners(ctx context.Context, req request) response {
+	to := s.locate(req.key)
+	for attempt := 1; ; attempt++ {
+		r := s.getFromOwner(ctx, req, to)
+		if r.hasResult() || ctx.Err() != nil || attempt == moveAttempts {
+			return r
+		}
+		if r.status() == statusMoving {
+			wakeup.Sleep(ctx, wakeup.Backoff(attempt, minRetryDelay, maxRetryDelay))
+		}
+		next := s.locate(req.key)
+		if r.status() != statusMoving && next == to {
+			return r
+		}
+		to = next
+	}
+}
+
 // loadDirectly runs the loader for one caller. Callers must not share this load, because Invalidate cannot reach it.
-func (s *service) loadDirectly(ctx context.Context, key string) response {
+func (s *service) loadDirectly(ctx context.Context, req request) response {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan response, 1)
-	s.loader.start(ctx, key, func(r response) { done <- r })
+	s.loader.start(ctx, job{key: req.key, isNested: req.operation == opGetNested}, func(r response) { done <- r })
 	return <-done
 }
 
-func (s *service) getFromOwner(ctx context.Context, key string, to route) response {
+func (s *service) getFromOwner(ctx context.Context, req request, to route) response {
 	switch to.owner {
 	case "":
-		return newResponse(statusNoOwner, nil)
+		return to.refusal()
 	case s.host.ID():
-		return s.getLocal(ctx, key, to.term)
+		return s.getLocal(ctx, req, to.term)
 	}
-	r, err := s.call(ctx, to, request{operation: opGet, typeHash: s.typeHash, key: key})
+	return s.ask(ctx, to.owner, to.term.partition, req)
+}
+
+// ask is like call, but turns an error into a status.
+func (s *service) ask(ctx context.Context, nodeID string, lane int, req request) response {
+	r, err := s.call(ctx, nodeID, lane, req)
 	switch {
 	case errors.Is(err, streams.ErrNoListener):
 		return newResponse(statusIncompatible, nil)
@@ -167,9 +211,9 @@ func (s *service) getFromOwner(ctx context.Context, key string, to route) respon
 	return r
 }
 
-// call sends a request to the owner of a key. It fails when that node is gone.
-func (s *service) call(ctx context.Context, to route, req request) (response, error) {
-	shared, err := s.host.Peers().Share(to.owner, pool.Key{Protocol: s.protocol})
+// call sends a request to another node. It fails when that node is gone.
+func (s *service) call(ctx context.Context, nodeID string, lane int, req request) (response, error) {
+	shared, err := s.host.Peers().Share(nodeID, pool.Key{Protocol: s.protocol})
 	if err != nil {
 		return nil, err
 	}
@@ -183,19 +227,39 @@ func (s *service) call(ctx context.Context, to route, req request) (response, er
 	if client == nil {
 		return nil, cmp.Or(err, errNotConnected)
 	}
-	return client.Call(ctx, to.term.partition, req.encode())
+	return client.Call(ctx, lane, req.encode())
 }
 
-func (s *service) getLocal(ctx context.Context, key string, t term) response {
-	if r, found := s.shard.lookup(key, t); found {
+// fetch returns the next entries of a term that has ended on another node.
+func (s *service) fetch(from route) []item {
+	ctx := s.tasks.Context()
+	for attempt := 1; attempt <= moveAttempts; attempt++ {
+		requested := time.Now()
+		r := s.ask(ctx, from.owner, copyLane, fetchRequest(from.term))
+		if r.status() == statusOK {
+			return decodeItems(r[1:], requested)
+		}
+		if r.status() != statusMoving || !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minRetryDelay, maxRetryDelay)) {
+			break
+		}
+	}
+	return nil
+}
+
+func (s *service) getLocal(ctx context.Context, req request, t term) response {
+	if r, found := s.shard.lookup(req.entryID(), t); found {
 		return r
 	}
+	if copied := s.inbox.pending(t); copied != nil && !wakeup.Wait(ctx, copied) {
+		return newResponse(statusUnreachable, nil)
+	}
 	done := make(chan response, 1)
-	s.shard.load(key, t, func(r response) { done <- r })
+	leave := s.load(req, t, s.host.ID(), func(r response) { done <- r })
 	select {
 	case r := <-done:
 		return r
 	case <-ctx.Done():
+		leave()
 		return newResponse(statusUnreachable, nil)
 	}
 }
@@ -225,55 +289,11 @@ func (s *service) tryInvalidate(ctx context.Context, key string) error {
 	case "":
 		return errNoOwner
 	case s.host.ID():
-		s.shard.invalidate(key)
-		return nil
+		return s.invalidateLocal(key, to)
 	}
-	r, err := s.call(ctx, to, request{operation: opInvalidate, key: key})
+	r, err := s.call(ctx, to.owner, to.term.partition, request{operation: opInvalidate, key: key})
 	if err == nil && r.status() != statusOK {
 		return errNoOwner
 	}
 	return err
-}
-
-func (s *service) accept() {
-	for {
-		conn, err := s.listener.Accept()
-		if err != nil {
-			return // The listener fails only when it is closed.
-		}
-		started := s.tasks.Go(func() {
-			_ = rpc.Serve(s.tasks.Context(), conn, rpc.Handler{Handle: s.handle}) // The other node dials again.
-		})
-		if !started {
-			_ = conn.Close()
-		}
-	}
-}
-
-// handle serves a request of another node. It neither blocks nor forwards the request.
-func (s *service) handle(call *rpc.Request) {
-	req := decodeRequest(call.Payload)
-	to := s.locate(req.key)
-	switch {
-	case to.owner != s.host.ID():
-		respond(call, newResponse(statusNoOwner, nil))
-	case req.operation == opInvalidate:
-		s.shard.invalidate(req.key)
-		respond(call, newResponse(statusOK, nil))
-	case req.operation == opGet && req.typeHash == s.typeHash:
-		if r, found := s.shard.lookup(req.key, to.term); found {
-			respond(call, r)
-			return
-		}
-		s.shard.load(req.key, to.term, func(r response) { respond(call, r) })
-	default:
-		respond(call, newResponse(statusIncompatible, nil))
-	}
-}
-
-func respond(call *rpc.Request, r response) {
-	if len(r) > rpc.MaxPayload {
-		r = newResponse(statusTooLarge, nil)
-	}
-	call.Respond(r)
 }

@@ -17,9 +17,14 @@ type manualShard struct {
 	started []func(response)
 }
 
+type manualFlight struct{}
+
+func (manualFlight) join(bool) bool { return true }
+func (manualFlight) leave()         {}
+
 func newManualShard(t *testing.T, o Options) *manualShard {
 	s := &manualShard{t: t}
-	s.shard = newShard(o, &counters{}, func(_ string, done func(response)) { s.started = append(s.started, done) })
+	s.shard = newShard(o, &counters{})
 	t.Cleanup(s.close)
 	return s
 }
@@ -27,7 +32,13 @@ func newManualShard(t *testing.T, o Options) *manualShard {
 // get returns a variable that receives the value.
 func (s *manualShard) get(key string, in term) *string {
 	value := "waiting"
-	s.load(key, in, func(r response) { value = string(r[1:]) })
+	s.load(miss{
+		id: entryID{key: key}, term: in, respond: func(r response) { value = string(r[1:]) },
+		start: func(done func(response)) flight {
+			s.started = append(s.started, done)
+			return manualFlight{}
+		},
+	})
 	return &value
 }
 
@@ -63,12 +74,12 @@ func TestShard_LaterTermIgnoresEarlierLoads(t *testing.T) {
 	s := newManualShard(t, testOptions)
 	s.get("finishes", firstTerm)
 	s.get("runs", firstTerm)
-	s.release(func(term) bool { return true })
+	s.release(func(term) bool { return true }, func(term, item) {})
 	s.finish(0, "old")
 	s.expect(s.get("finishes", secondTerm), "waiting", 3)
 	s.expect(s.get("runs", secondTerm), "waiting", 4)
 	s.finish(3, "new")
-	s.release(func(t term) bool { return t == firstTerm })
+	s.release(func(t term) bool { return t == firstTerm }, func(term, item) {})
 	s.expect(s.get("runs", secondTerm), "new", 4)
 	if count := s.entries.EstimatedSize(); count != 1 {
 		t.Errorf("%d entries remain, want 1", count)

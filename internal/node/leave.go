@@ -59,6 +59,7 @@ func (m *member) executeDeparture(ctx context.Context, action membership.Departu
 		err = errStillVoter
 	case membership.DepartureRemoveRecord:
 		drainAsMember(ctx, m.newLeaveDrain(), func() { m.workloads.mount.refuses.Store(true) })
+		m.handOverCaches(ctx)
 		if !membership.IsDrainedToLeave(m.topology(), &m.record) {
 			return false // An operator has canceled the request in the meantime, or the record is gone.
 		}

@@ -71,6 +71,8 @@ type member struct {
 
 	// registrationError is the error of the latest registration attempt, if it was logged as a warning.
 	registrationError atomic.Pointer[string]
+
+	handOverCaches func(context.Context)
 }
 
 var (

@@ -236,6 +236,7 @@ func (m *member) shutDown(signals *stopSignals) {
 		case membership.ShutdownEndWork:
 			drain = m.workloads.requests.NewDrain(clock.drainPeriod(), errRequestStopped)
 			m.endWork(clock, drain)
+			m.handOverCaches(clock.inTime)
 			stopRenewing()
 		case membership.ShutdownReleaseLease:
 			m.leases.Release()

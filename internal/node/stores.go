@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
@@ -35,6 +36,9 @@ type Store struct {
 	// Export and Import are nil if backups do not include the store.
 	Export func(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
 	Import func(ctx context.Context, chunk json.RawMessage) error
+
+	// handOver is set for a cache; see tablehost.Node.AttachCache.
+	handOver func(context.Context)
 }
 
 // RegisterStore adds a store that Start opens. It fails if the name is invalid or taken, or if
@@ -59,6 +63,20 @@ func (n *Node) addStore(store Store, kind topology.Program) error {
 	n.stores = append(n.stores, store)
 	n.program.declare(kind)
 	return nil
+}
+
+// handOverCaches waits until the next owners have copied the entries of this node's caches, or ctx is done.
+func (n *Node) handOverCaches(ctx context.Context) {
+	n.mu.Lock()
+	stores := n.stores
+	n.mu.Unlock()
+	var handovers sync.WaitGroup
+	for _, store := range stores {
+		if store.handOver != nil {
+			handovers.Go(func() { store.handOver(ctx) })
+		}
+	}
+	handovers.Wait()
 }
 
 // checkNotStarted returns ErrStopped or ErrStarted unless the node is new.

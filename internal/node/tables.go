@@ -83,8 +83,11 @@ func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tableh
 }
 
 // AttachCache implements tablehost.Node. A cache opens and closes like a store, but has nothing to lose.
-func (h tableHost) AttachCache(name string, open func() error, run func(context.Context) error) error {
+func (h tableHost) AttachCache(
+	name string, open func() error, run func(context.Context) error, handOver func(context.Context),
+) error {
 	store := Store{Name: "cache " + name, Open: func(config.Options) error { return open() }, Run: run}
+	store.handOver = handOver
 	return h.addStore(store, topology.ProgramStateless)
 }
 

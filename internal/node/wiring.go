@@ -156,6 +156,7 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		client:       peer.NewClient(port),
 		hooksDone:    make(chan struct{}),
 	}
+	m.handOverCaches = n.handOverCaches
 	m.hooksCtx, m.cancelHooks = context.WithCancel(n.ctx)
 	m.peers = &directory{self: m.record.UUID, port: port, topology: m.topology, lifetime: n.ctx}
 	return m

@@ -17,7 +17,8 @@ type Node interface {
 	Attach(create func(Host) Service) (Service, error)
 	// AttachCache makes the node call open and run like the methods of a clusterkit.Store, and has the errors of
 	// RegisterStore. Unlike a store, a cache does not make partitions wait for the node's disk.
-	AttachCache(name string, open func() error, run func(context.Context) error) error
+	// A node that stops or leaves calls handOver when its partitions have moved, and remains active until it returns.
+	AttachCache(name string, open func() error, run func(context.Context) error, handOver func(context.Context)) error
 	// Service returns the attached Service, or nil.
 	Service() Service
 	// Logger returns the node's logger.

@@ -1,0 +1,23 @@
+package codec
+
+import "testing"
+
+type deeplyNested[Leaf any] struct {
+	Items []struct {
+		Variants []struct{ Prices []struct{ Leaf Leaf } }
+	}
+	Next *deeplyNested[Leaf]
+}
+
+func TestFingerprint_CoversFieldsBelowTheDepthOfTheSchema(t *testing.T) {
+	type before struct{ Amount int }
+	type renamed struct{ Amount int }
+	type after struct{ Amount, Tax int }
+	old := must(For[deeplyNested[before]](nil)).Fingerprint()
+	if must(For[deeplyNested[renamed]](nil)).Fingerprint() != old {
+		t.Error("the name of a Go type changes the fingerprint")
+	}
+	if must(For[deeplyNested[after]](nil)).Fingerprint() == old {
+		t.Error("an added field keeps the fingerprint")
+	}
+}
