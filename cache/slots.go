@@ -139,7 +139,7 @@ func (s *slots) lend(c *claim) bool {
 	return true
 }
 
-// reclaim ends a successful call of lend, at once or when a slot is free.
+// reclaim ends a successful call of lend, immediately or when a slot is free.
 func (s *slots) reclaim(c *claim) *resumption {
 	r := &resumption{claim: c, granted: make(chan struct{})}
 	r.element = s.resuming.PushBack(r)

@@ -14,6 +14,7 @@ var features = []feature{
 	{name: "tables", dataDir: "replica", hasTables: true, declare: declareTables, check: verifyTables},
 	{name: "durable-hooks", dataDir: recordsDir, hasHooks: true, declare: declareDurableStore, check: compareStores},
 	{name: "volatile-hooks", volatile: true, hasHooks: true, declare: declareVolatileStore, check: compareStores},
+	{name: "cache", declare: declareCache, check: checkCache},
 	{name: "stateless", declare: declareStateless, check: expectNoLoss},
 }
 
@@ -39,6 +40,8 @@ type process struct {
 	node    *clusterkit.ClusterKit
 	dataDir string
 	release release
+	// database is shared by all processes of a world.
+	database *database
 }
 
 // release is a version of the program.

@@ -99,6 +99,19 @@ var mutations = []mutation{
 		cell:   "tables/lost-quorum/3-nodes", symptom: "reports the outage",
 	},
 	{
+		defect: "Invalidate misses the entries of a canary",
+		edits: []edit{{
+			"cache/shard.go", "s.entries.Invalidate(entryID{key, typeHash})",
+			"s.entries.Invalidate(entryID{key, typeHash}); break",
+		}},
+		cell: "cache/canary-declares-more/3-nodes", symptom: "after the Invalidate",
+	},
+	{
+		defect: "a cache starts every load",
+		edits:  []edit{{"cache/service.go", "limit: options.MaxLoads", "limit: 1000"}},
+		cell:   "cache/lost-quorum/3-nodes", symptom: "queries in flight",
+	},
+	{
 		defect: "health ignores a node that cannot be dialed",
 		edits:  []edit{{"internal/node/status.go", "len(health.Disconnected) > 0", "false"}},
 		cell:   "tables/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",

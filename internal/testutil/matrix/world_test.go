@@ -47,6 +47,8 @@ type world struct {
 	zones    map[int]string
 	// hung has the nodes that exchange no messages.
 	hung map[int]bool
+	// database is the source of the cache.
+	database database
 }
 
 // newWorld returns a settled cluster that is older than clusterAge, and has keys in all partitions. All options
@@ -68,7 +70,9 @@ func newWorld(t *testing.T, f feature, size int, seed uint64) *world {
 
 func (w *world) declare(node *clusterkit.ClusterKit) app {
 	i := nodeNumber(node.GetMyNodeID())
-	return w.feature.declare(process{node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i]})
+	return w.feature.declare(process{
+		node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
+	})
 }
 
 func (w *world) configure(i int, options *clusterkit.Options) {
