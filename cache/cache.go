@@ -42,7 +42,7 @@ type Options struct {
 	// Default: 30 seconds.
 	LoadTimeout time.Duration
 	// MaxLoads limits the loaders that run concurrently on this node. Further loads wait, and one whose callers have
-	// all left is then canceled. A loader counts until it returns, but lends its turn to nested loads while it is in
+	// all left is then canceled. A loader counts until it returns, but yields its turn to nested loads while it is in
 	// Get. Default: 128.
 	MaxLoads int
 	// Errors lists the loader's sentinel errors that callers test with errors.Is, such as sql.ErrNoRows. Nodes

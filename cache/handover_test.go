@@ -109,7 +109,8 @@ func TestInherits(t *testing.T) {
 		{"a", "", 8, false},
 		{"", "b", 8, false},
 	} {
-		if got := inherits(test.owner, 7, &topology.Partition{Primary: test.next, Epoch: test.epoch}); got != test.want {
+		p := &topology.Partition{Primary: test.next, Epoch: test.epoch}
+		if got := inherits(test.owner, 7, p); got != test.want {
 			t.Errorf("%+v: got %t", test, got)
 		}
 	}

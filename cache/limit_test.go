@@ -160,7 +160,7 @@ func TestSlots_KeepTheirInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &slots{limit: rapid.IntRange(1, 3).Draw(t, "limit")}
 		var claims []*claim
-		lent := make(map[*claim]int)
+		yielded := make(map[*claim]int)
 		pick := func(t *rapid.T, isEligible func(*claim) bool) *claim {
 			eligible := slices.DeleteFunc(slices.Clone(claims), func(c *claim) bool { return !isEligible(c) })
 			if len(eligible) == 0 {
@@ -184,29 +184,29 @@ func TestSlots_KeepTheirInvariants(t *testing.T) {
 			"leave":   func(t *rapid.T) { s.leave(pick(t, func(c *claim) bool { return c.waiters > 0 })) },
 			"timeout": func(t *rapid.T) { s.withdraw(pick(t, anyClaim)) },
 			"return":  func(t *rapid.T) { s.release(pick(t, (*claim).hasSlot)) },
-			"lend": func(t *rapid.T) {
-				if c := pick(t, anyClaim); s.lend(c) {
-					lent[c]++
+			"yield": func(t *rapid.T) {
+				if c := pick(t, anyClaim); s.yield(c) {
+					yielded[c]++
 				}
 			},
 			"reclaim": func(t *rapid.T) {
-				c := pick(t, func(c *claim) bool { return lent[c] > 0 })
-				lent[c]--
+				c := pick(t, func(c *claim) bool { return yielded[c] > 0 })
+				yielded[c]--
 				s.reclaim(c)
 			},
 			"": func(t *rapid.T) {
-				var running, lending int
+				var running, yielding int
 				for _, c := range claims {
 					if c.hasSlot() {
 						running++
-						lending += min(c.gets, 1)
+						yielding += min(c.gets, 1)
 					}
 				}
-				active := running - lending
+				active := running - yielding
 				isStuck := active < s.limit && s.resuming.Len()+s.nested.Len() > 0 ||
 					running < s.limit && s.outer.Len() > 0
-				if running != s.running || lending != s.lending || active > s.limit || isStuck {
-					t.Fatalf("%d loaders run and %d lend, but the slots are %+v", running, lending, s)
+				if running != s.running || yielding != s.yielding || active > s.limit || isStuck {
+					t.Fatalf("%d loaders run and %d yield, but the slots are %+v", running, yielding, s)
 				}
 			},
 		})

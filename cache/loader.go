@@ -156,9 +156,9 @@ func (x *load) leave() {
 	x.loader.slots.leave(&x.claim)
 }
 
-// lendSlot lends the slot of the loader to which ctx belongs, in whichever cache. It returns nil if there is no such
+// yieldSlot yields the slot of the loader to which ctx belongs, in whichever cache. It returns nil if there is no such
 // loader. Otherwise the result waits until the loader has a slot again, or ctx is done.
-func lendSlot(ctx context.Context) (reclaim func()) {
+func yieldSlot(ctx context.Context) (reclaim func()) {
 	x, _ := ctx.Value(loadKey{}).(*load)
 	if x == nil {
 		return nil
@@ -166,7 +166,7 @@ func lendSlot(ctx context.Context) (reclaim func()) {
 	l := x.loader
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.slots.lend(&x.claim) {
+	if !l.slots.yield(&x.claim) {
 		return nil
 	}
 	return func() {

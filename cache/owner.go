@@ -75,7 +75,7 @@ func (s *service) load(req request, t term, caller string, respond func(response
 	j := job{key: req.key, isNested: req.operation == opGetNested}
 	if req.typeHash != s.typeHash {
 		j.delegate = func(ctx context.Context) response {
-			defer lendSlot(ctx)() // The other node's loader may need a key of this node.
+			defer yieldSlot(ctx)() // The other node's loader may need a key of this node.
 			return s.ask(ctx, caller, t.partition, request{operation: opLoad, typeHash: req.typeHash, key: req.key})
 		}
 	}

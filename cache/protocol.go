@@ -43,7 +43,7 @@ const (
 	statusOK           status = iota + 1 // for opGet, the body is the encoded value
 	statusLoadFailed                     // the body is a loadError in JSON
 	statusNoOwner                        // the node does not own the key now
-	statusIncompatible                   // the node lacks the cache or the value type, or does not understand the request
+	statusIncompatible                   // the node lacks the cache or the value type, or cannot parse the request
 	statusTooLarge                       // the value does not fit in a frame
 	statusUnreachable                    // the owner, or the node that loads for it, did not respond
 	statusMoving                         // the key is changing its owner, so the request may soon succeed

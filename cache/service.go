@@ -145,7 +145,7 @@ func (s *service) locate(key string) route {
 // get returns the encoded value of a key. The caller must not modify it.
 func (s *service) get(ctx context.Context, key string) ([]byte, error) {
 	req := request{operation: opGet, typeHash: s.typeHash, key: key}
-	if reclaim := lendSlot(ctx); reclaim != nil {
+	if reclaim := yieldSlot(ctx); reclaim != nil {
 		defer reclaim()
 		req.operation = opGetNested
 	}

@@ -5,8 +5,8 @@ import "container/list"
 // slots decides which loads of one cache run on one node. It is deterministic, and not safe for concurrent use.
 //
 // Suppose that the limit is 100, and the loader of an order calls Get for its customer. If 100 orders held all slots
-// while they waited, no customer could load. A loader therefore lends its slot while it is in Get, and only nested
-// loads, for which some loader waits, may borrow it:
+// while they waited, no customer could load. A loader therefore yields its slot while it is in Get, and only nested
+// loads, for which some loader waits, may use it:
 //
 //   - A load for the application starts while fewer than limit loaders run.
 //   - A nested load starts, and a loader returns from Get, while fewer than limit loaders run outside of Get.
@@ -18,8 +18,8 @@ import "container/list"
 // another load has to wait. Its slot is free only once its loader has returned.
 type slots struct {
 	limit int
-	// running counts the loaders that have not returned, and lending counts those of them that are in Get.
-	running, lending int
+	// running counts the loaders that have not returned, and yielding counts those of them that are in Get.
+	running, yielding int
 	// The queues are served in this order. Each element of resuming is a *resumption, and of the others a *claim.
 	resuming, nested, outer list.List
 	// abandoned has the running claims without waiters.
@@ -122,24 +122,24 @@ func (s *slots) release(c *claim) {
 	c.state = claimEnded
 	s.running--
 	if c.gets > 0 { // The loader has left a goroutine behind.
-		s.lending--
+		s.yielding--
 	}
 	s.advance()
 }
 
-// lend notes that a loader has called Get. It returns false if the loader has already returned.
-func (s *slots) lend(c *claim) bool {
+// yield notes that a loader has called Get. It returns false if the loader has already returned.
+func (s *slots) yield(c *claim) bool {
 	if !c.hasSlot() {
 		return false
 	}
 	if c.gets++; c.gets == 1 {
-		s.lending++
+		s.yielding++
 		s.advance()
 	}
 	return true
 }
 
-// reclaim ends a successful call of lend, immediately or when a slot is free.
+// reclaim ends a successful call of yield, immediately or when a slot is free.
 func (s *slots) reclaim(c *claim) *resumption {
 	r := &resumption{claim: c, granted: make(chan struct{})}
 	r.element = s.resuming.PushBack(r)
@@ -159,7 +159,7 @@ func (s *slots) grant(r *resumption) {
 	r.element = nil
 	close(r.granted)
 	if r.claim.gets--; r.claim.gets == 0 && r.claim.hasSlot() {
-		s.lending--
+		s.yielding--
 	}
 }
 
@@ -179,7 +179,7 @@ func (s *slots) waiting() int { return s.resuming.Len() + s.nested.Len() + s.out
 
 func (s *slots) admitNext() bool {
 	switch {
-	case s.running-s.lending >= s.limit:
+	case s.running-s.yielding >= s.limit:
 		return false
 	case s.resuming.Len() > 0:
 		s.grant(s.resuming.Front().Value.(*resumption))

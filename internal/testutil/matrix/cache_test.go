@@ -84,7 +84,8 @@ func declareCache(p process) app {
 	case smallerRelease:
 		return newCacheApp(p, func(v int64) smaller { return smaller{v} }, func(r smaller) int64 { return r.Version })
 	case largerRelease:
-		return newCacheApp(p, func(v int64) larger { return larger{v, 1, 1} }, func(r larger) int64 { return r.Version })
+		valueOf := func(v int64) larger { return larger{v, 1, 1} }
+		return newCacheApp(p, valueOf, func(r larger) int64 { return r.Version })
 	default:
 		return newCacheApp(p, func(v int64) usual { return usual{v, 1} }, func(r usual) int64 { return r.Version })
 	}

@@ -10,8 +10,8 @@
 //	responsive --it stops gracefully, or leaves--> leaving --3 s without a heartbeat--> gone
 //
 // Suppose that a firewall separates node-2 from node-3, and both keep their leases. After 3 s node-2 closes its
-// connections to node-3, which ends the requests in flight. Dials then fail immediately, so their callers know that they
-// have sent nothing. Node-2 keeps trying to restore the heartbeat, and dials succeed again as soon as it has.
+// connections to node-3, which ends the requests in flight. Dials then fail immediately, so their callers know that
+// they have sent nothing. Node-2 keeps trying to restore the heartbeat, and dials succeed again as soon as it has.
 //
 // The heartbeat has a connection of its own, so a slow reader on another connection cannot delay it. TCP_USER_TIMEOUT
 // would close such a connection. The heartbeat runs only while a peer is in use, and costs two bytes a second in each

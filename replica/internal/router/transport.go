@@ -104,7 +104,9 @@ func (p *poolTransport) connect(ctx context.Context, node string) (*rpc.Client, 
 }
 
 // Send implements Transport.
-func (p *poolTransport) Send(ctx context.Context, node string, request *protocol.Request, response *protocol.Response) error {
+func (p *poolTransport) Send(
+	ctx context.Context, node string, request *protocol.Request, response *protocol.Response,
+) error {
 	client, err := p.connect(ctx, node)
 	if err != nil {
 		return fmt.Errorf("%w: %w", rpc.ErrNotSent, err)
