@@ -173,6 +173,15 @@ type Failover struct {
 	// most of the work of an idle node. The Raft leader's value applies, so use the same value on
 	// all nodes. Default: 400 ms.
 	MinLease time.Duration
+	// RideThrough is how long the node's running jobs, locks and routed requests continue after its
+	// lease has expired, up to 1 min. Only the Raft leader renews leases, so this is the time that
+	// the cluster has to replace a lost leader without interrupting work on other nodes.
+	//
+	// If this node hangs or is partitioned, the successors of its jobs and locks wait that much
+	// longer. Requests and tables do not, so a handler on this node can overlap with one on the
+	// new owner for that time. A crash or a planned move causes no wait. A negative value ends
+	// the work with the lease. Nodes may have different values. Default: 3 s.
+	RideThrough time.Duration
 	// Profile selects the timeouts of gossip's failure detector. Default: ProfileLAN.
 	Profile Profile
 	// CrashLinksOff disables crash links, the idle TCP connections whose closing reveals a crashed
@@ -379,6 +388,7 @@ func internalOptions(o Options) config.Options {
 		Volatile:        o.Volatile,
 		Withdraw:        o.Withdraw,
 		MinLease:        o.Failover.MinLease,
+		RideThrough:     o.Failover.RideThrough,
 		Profile:         config.Profile(o.Failover.Profile),
 		CrashLinksOff:   o.Failover.CrashLinksOff,
 		GossipKeys:      o.Security.GossipKeys,

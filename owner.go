@@ -73,7 +73,8 @@ func (c *ClusterKit) Route(
 //   - A planned move or a shutdown begins. The successor starts after the job has returned, or after its grace
 //     period; see [WithGracePeriod]. The partition keeps serving during that time, so the job can still save
 //     its progress with context.WithoutCancel.
-//   - The node's lease is about to expire. The successor does not wait, and may start 100 ms later.
+//   - The node has had no lease for Failover.RideThrough, or learns that it was marked as down. The successor
+//     does not wait for the job to return, and starts at least 100 ms after that time has passed.
 //   - The partition gets a new epoch on the same node, as in a split. The job restarts after it has returned.
 //
 // A paused process observes the cancellation late, so protect side effects with the token. If

@@ -20,6 +20,7 @@ import "github.com/skshohagmiah/clusterkit/topology"
 //   - ClusterVersion int: selects the formats in use; see Admin.RaiseClusterVersion.
 //   - Nodes []*Node: the members, sorted by ID.
 //   - AbsentDisks []topology.AbsentDisk: the unassigned replicas that are still on the disks of absent nodes.
+//   - Stragglers []topology.Straggler: the failed processes whose jobs and locks may still be running.
 //   - BootstrapNode topology.NodeAddress: the node that must not bootstrap a second cluster.
 //   - PartitionBytes []int64: the approximate size of each partition's tables; empty if unknown.
 //   - Partitions []*Partition: the partitions, in index order.
@@ -57,6 +58,7 @@ type Topology = topology.Topology
 //   - Program topology.Program: whether the node's program has declared data, or only routes, jobs and caches.
 //   - Volatile bool: the node loses its application data when it restarts.
 //   - ReportsPositions bool: the program has durable tables or OnPosition.
+//   - RideThrough time.Duration: how long the node's running work continues without a lease; see [Failover].
 //   - Release string: the ClusterKit release with which the node last registered.
 //   - MinClusterVersion int: the lowest cluster version that this release supports.
 //   - MaxClusterVersion int: the highest cluster version that this release supports.

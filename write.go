@@ -123,6 +123,9 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 // the node stops. Cancel ctx when you no longer need it. A paused process observes the cancellation
 // late, so protect side effects with the token.
 //
+// The context never outlasts the lease, so a slow election of the Raft leader cancels it too. Use
+// a job for work that should continue; see Failover.RideThrough.
+//
 // The error is ctx.Err(), ErrStopped, or ErrConflict if the partition has been split.
 // After an error the returned context is nil.
 func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (FencingToken, context.Context, error) {

@@ -99,6 +99,8 @@ func (h *Handler) describeSingletons(t *topology.Topology) []httpjson.Singleton 
 			singleton.Problem = "not running: " + p.ID + " has no primary"
 		case !t.Node(p.Primary).Declares(declared[name]):
 			singleton.Problem = "not running: declare it on " + p.Primary + ", the primary of " + p.ID
+		case t.JobsWaitFor(p.Index) != "":
+			singleton.Problem = "starts on " + p.Primary + " once it has certainly ended on " + t.JobsWaitFor(p.Index)
 		default:
 			singleton.Node = p.Primary
 		}

@@ -73,19 +73,27 @@ func (s *Store) PreVote(ctx context.Context) (bool, error) {
 	}
 	req := s.newPreVoteRequest()
 	others := s.otherVoters()
-	responses := make(chan raft.RequestPreVoteResponse, len(others))
+	leader, _ := s.Leader()
+	type response struct {
+		raft.RequestPreVoteResponse
+		isFromLeader, isRefusal bool
+	}
+	responses := make(chan response, len(others))
 	for _, server := range others {
 		s.goCall(func() error {
 			var resp raft.RequestPreVoteResponse
 			err := s.transport.RequestPreVote(server.ID, server.Address, req, &resp)
 			resp.Granted = err == nil && resp.Granted
-			responses <- resp
+			responses <- response{resp, string(server.ID) == leader, err == nil && !resp.Granted}
 			return nil // a failed request counts as a refusal
 		})
 	}
 	granted := 1 // this node's own vote
+	awaitsLeader, wasRefused := leader != "", false
 	for pending := len(others); granted < quorum(len(others)+1); pending-- {
-		if pending == 0 {
+		// A leader that hangs never responds. A voter that has refused may notice the silence a moment later,
+		// so another round succeeds long before this one would time out.
+		if pending == 0 || (pending == 1 && awaitsLeader && wasRefused) {
 			return false, nil
 		}
 		select {
@@ -96,6 +104,8 @@ func (s *Store) PreVote(ctx context.Context) (bool, error) {
 			if resp.Granted {
 				granted++
 			}
+			awaitsLeader = awaitsLeader && !resp.isFromLeader
+			wasRefused = wasRefused || resp.isRefusal
 		case <-ctx.Done():
 			return false, ctx.Err()
 		case <-s.ctx.Done():

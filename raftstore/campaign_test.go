@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -227,6 +228,24 @@ func TestTransferLeadership_SucceedsToLoserOfElection(t *testing.T) {
 		c.waitUntil("the loser leads", loser.IsLeader)
 		if d := time.Since(start); d > 100*time.Millisecond {
 			t.Errorf("the transfer took %v, want at most 100ms", d)
+		}
+	})
+}
+
+func TestPreVote_DoesNotWaitForAHungLeaderAfterARefusal(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		leader := c.leader()
+		time.Sleep(5 * time.Second)
+		follower := c.members[0]
+		if follower == leader {
+			follower = c.members[1]
+		}
+		c.net.Isolate(leader.ip)
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if campaigned, err := follower.store.PreVote(ctx); campaigned || err != nil {
+			t.Errorf("campaigned %v, %v; want a prompt refusal", campaigned, err)
 		}
 	})
 }

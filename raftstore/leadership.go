@@ -189,12 +189,6 @@ func (s *Store) Leader() (uuid, addr string) {
 	return string(id), string(leaderAddr)
 }
 
-// PreviousLeader returns the UUID of the most recent leader other than this node, or "" if there was none.
-func (s *Store) PreviousLeader() string {
-	uuid, _ := s.previousLeader.Load().(string)
-	return uuid
-}
-
 // Term returns the current Raft term.
 func (s *Store) Term() uint64 { return s.raft.CurrentTerm() }
 

@@ -124,9 +124,8 @@ type Store struct {
 	fsm       *stateMachine
 	raft      *raft.Raft
 
-	leaderTerm     atomic.Uint64         // the term whose Barrier this leader has applied, or 0
-	leaderChanges  chan raft.Observation // receives leader changes; capacity 1
-	previousLeader atomic.Value          // UUID of the most recent leader other than this node
+	leaderTerm    atomic.Uint64         // the term whose Barrier this leader has applied, or 0
+	leaderChanges chan raft.Observation // receives leader changes; capacity 1
 
 	commitSlots     chan struct{} // semaphore: one slot per commit in flight
 	broadcastNeeded chan struct{} // signaled when followers may need the commit index; capacity 1
@@ -237,10 +236,7 @@ func (s *Store) start() (err error) {
 	}
 	s.transport.BeforeTimeoutNow(s.abandonElection)
 	s.raft.RegisterObserver(raft.NewObserver(s.leaderChanges, false, func(o *raft.Observation) bool {
-		change, ok := o.Data.(raft.LeaderObservation)
-		if ok && change.LeaderID != "" && change.LeaderID != s.id {
-			s.previousLeader.Store(string(change.LeaderID))
-		}
+		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	}))
 	return nil

@@ -143,6 +143,8 @@ const (
 	factDiskFull
 	// factOffline: the partition has no primary. Session is its epoch.
 	factOffline
+	// factStraggler: the topology lists the incarnation as a straggler. Session is its registration.
+	factStraggler
 )
 
 // fact is a condition whose age the planner needs to know. Facts are map keys, so a change to any field
@@ -199,6 +201,9 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		if p.Primary == "" {
 			record(offlineFact(p))
 		}
+	}
+	for _, s := range t.Stragglers {
+		record(stragglerFact(s))
 	}
 	if t.Pause != nil {
 		record(fact{Kind: factPause, Session: t.Pause.Session})

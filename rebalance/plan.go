@@ -19,7 +19,8 @@ func Plan(in Input) Output {
 		return out
 	}
 	// A command for a partition that an earlier one has changed is rejected, and planned again if it is still needed.
-	out.Commands = slices.Concat(planFailover(&in, &out), planStatelessRestarts(in.Topology), planPromotions(&in, &out))
+	out.Commands = slices.Concat(planFailover(&in, &out), planStatelessRestarts(in.Topology), planPromotions(&in, &out),
+		planStragglerEnds(&in, &out))
 	if len(out.Commands) > 0 {
 		return out
 	}

@@ -243,7 +243,9 @@ func (s *scheduler) planByPriority(out *Output) []fsm.Command {
 	if pending || s.allCopies.total > 0 || slices.ContainsFunc(s.topo.Partitions, hasMove) {
 		return s.cmds
 	}
-	s.balancePrimaries()
+	if !s.in.isQuietAfterFailure(out) {
+		s.balancePrimaries()
+	}
 	if len(s.cmds) == 0 {
 		return finishRebalance(s.topo)
 	}

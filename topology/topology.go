@@ -76,6 +76,8 @@ type Topology struct {
 	PartitionBytes []int64 `json:"partition_bytes,omitempty"`
 	// AbsentDisks lists the unassigned replicas that are still on the disks of absent nodes, oldest disk first.
 	AbsentDisks []AbsentDisk `json:"absent_disks,omitempty"`
+	// Stragglers lists the failed processes whose jobs and locks may still be running, oldest first.
+	Stragglers []Straggler `json:"stragglers,omitempty"`
 	// Pause is non-nil while healing and balancing are paused.
 	Pause *Pause `json:"pause,omitempty"`
 	// ResumedAt is the Raft index at which the last pause ended. Node failures before this index cannot trigger

@@ -49,6 +49,8 @@ func (n Node) Validate() error {
 		n.MaxClusterVersion > maxClusterVersion:
 		return fmt.Errorf("node supports cluster versions %d to %d: use an ascending range within 1 to %d",
 			n.MinClusterVersion, n.MaxClusterVersion, maxClusterVersion)
+	case n.RideThrough < 0 || n.RideThrough > MaxRideThrough:
+		return fmt.Errorf("node RideThrough %v: use 0 to %v", n.RideThrough, MaxRideThrough)
 	case n.Program > ProgramStateful:
 		return fmt.Errorf("node Program %d: use 0 to %d", n.Program, ProgramStateful)
 	case len(n.Services) > MaxServices:

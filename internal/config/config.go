@@ -80,6 +80,10 @@ func New(o Options) (*Config, error) {
 	if o.MinLease != 0 && (o.MinLease < lease.MinDuration || o.MinLease > lease.MaxDuration) {
 		reject("Failover.MinLease %v: use %v to %v", o.MinLease, lease.MinDuration, lease.MaxDuration)
 	}
+	c.RideThrough = max(0, cmp.Or(o.RideThrough, lease.DefaultRideThrough))
+	if c.RideThrough > topology.MaxRideThrough {
+		reject("Failover.RideThrough %v: use at most %v", o.RideThrough, topology.MaxRideThrough)
+	}
 	c.Profile = cmp.Or(o.Profile, ProfileLAN)
 	if !slices.Contains([]Profile{ProfileLocal, ProfileLAN, ProfileWAN}, c.Profile) {
 		reject("Failover.Profile %q: use local, lan or wan", o.Profile)

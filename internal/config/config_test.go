@@ -67,6 +67,7 @@ func TestNew_ErrorNamesInvalidField(t *testing.T) {
 		{func(o *Options) { o.Config = &topology.Config{PartitionCount: -1} }, "Options.Config.PartitionCount"},
 		{func(o *Options) { o.Config = &topology.Config{ReplicationFactor: 99} }, "Options.Config.ReplicationFactor"},
 		{func(o *Options) { o.Withdraw = -time.Second }, "Options.Withdraw"},
+		{func(o *Options) { o.RideThrough = time.Hour }, "Options.Failover.RideThrough"},
 		{func(o *Options) { o.MinLease = time.Millisecond }, "Options.Failover.MinLease"},
 		{func(o *Options) { o.MaxVoters = 4 }, "Options.Config.MaxVoters"},
 		{func(o *Options) { o.AuthToken = "secret" }, "Options.Security.AuthToken has 6 characters"},

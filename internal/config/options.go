@@ -42,6 +42,7 @@ type Options struct {
 	MaxVoters       int
 	Withdraw        time.Duration
 	MinLease        time.Duration
+	RideThrough     time.Duration
 	Profile         Profile
 	CrashLinksOff   bool
 	TLS             *TLS

@@ -28,17 +28,13 @@ func (n *Node) TableHost() tablehost.Node { return tableHost{n} }
 // HasQuorum implements tablehost.Host.
 func (h tableHost) HasQuorum() bool { return h.hasLease() }
 
-// LeaseRemaining implements tablehost.Node.
-func (h tableHost) LeaseRemaining(registration uint64) time.Duration {
+// WorkRemaining implements tablehost.Node.
+func (h tableHost) WorkRemaining(registration uint64) time.Duration {
 	m := h.member.Load()
 	if m == nil || h.Registration() != registration {
 		return 0
 	}
-	remaining := m.leases.Remaining() // Read it first, so that it cannot belong to a later registration.
-	if !m.leases.Valid(registration) {
-		return 0
-	}
-	return remaining
+	return m.leases.WorkRemaining(registration)
 }
 
 // DialStream implements tablehost.Host.

@@ -179,6 +179,7 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Services:      n.config.Services,
 		Stores:        n.storeNames,
 		EnabledStores: n.storesOnDisk,
+		RideThrough:   n.config.RideThrough,
 		Tables:        fsm.DeclaredNames(n.declarations),
 		Volatile:      n.config.Volatile,
 
@@ -271,6 +272,7 @@ func (m *member) newLeases() *lease.Leases {
 		OnLeaderSilent: m.clusterChanged.Wake,
 		Observer:       m.failovers,
 		BaseDuration:   m.config.MinLease,
+		RideThrough:    m.config.RideThrough,
 		Logger:         m.logger,
 	})
 }

@@ -32,12 +32,13 @@ type Node interface {
 	AdvancePlanner(d time.Duration)
 }
 
-// Liveness tells how long the cluster cannot declare a node failed.
+// Liveness tells how long the cluster cannot pass the work of a node on to another.
 type Liveness interface {
-	// LeaseRemaining returns the time left on the node's lease for a registration, which is a Node.StateIndex, or 0.
+	// WorkRemaining returns how long the work of a registration, which is a Node.StateIndex, may continue: until
+	// Failover.RideThrough after the node's lease. It is 0 once the node knows that the registration has ended.
 	// The result does not depend on OnQuorumLoss.
-	LeaseRemaining(registration uint64) time.Duration
-	// HasCurrentLease reports whether LeaseRemaining is positive for the registration in the node's topology.
+	WorkRemaining(registration uint64) time.Duration
+	// HasCurrentLease reports whether the node has a lease for the registration in the node's topology.
 	// It usually needs no system call.
 	HasCurrentLease() bool
 	// HoldLease registers work that the node cancels before it stops or leaves. See ownership.Manager.HoldLease.

@@ -13,7 +13,7 @@ import (
 
 var (
 	errNotRenewed = errors.New("no renewal has succeeded within the TTL")
-	errNoLease    = errors.New("the node's lease has ended")
+	errNoLease    = errors.New("the node has been without a lease for too long, or was marked as down")
 )
 
 // Held is one acquisition of a lock. Its methods may be called concurrently.
@@ -54,7 +54,8 @@ func (h *Held) Token() uint64 { return h.token }
 
 // Context returns a context that ends before another caller can acquire the lock. It has the values of the context
 // that was passed to Lock. After Unlock, its cause is context.Canceled. Otherwise the cause matches [ErrLost]:
-// no renewal has succeeded for 90 % of the TTL, the node has lost its lease, stops or leaves, or the client has closed.
+// no renewal has succeeded for 90 % of the TTL, the node has had no lease for Failover.RideThrough, it was marked as
+// down, it stops or leaves, or the client has closed.
 //
 // Its Err method reads the clock, so it reports a loss immediately when a paused process resumes.
 func (h *Held) Context() context.Context { return heldContext{Context: h.ctx, held: h} }

@@ -11,8 +11,8 @@
 //
 // Each lock is one row of a replicated table, which exists only while the lock is in use. Waiters acquire a lock in
 // the order in which they reached its primary. The package renews a lock in the background. A lock passes on when
-// its holder unlocks it, when its TTL ends without a renewal, or when the cluster commits the failure of the
-// holder's node. In each case the holder's context ends first.
+// its holder unlocks it, when its TTL ends without a renewal, or after the failure of the holder's node.
+// In each case the holder's context ends first.
 //
 // A process can pause right after it has checked that context. Send the fencing token with each operation that the
 // lock protects, and let the receiver reject lower tokens. docs/locks.md lists all guarantees and limits.

@@ -24,12 +24,12 @@ const (
 
 // ticket is the caller's side of a queue.Ticket.
 //
-// Invariant: while ttlLeft and leaseLeft are both positive, only the caller can remove the ticket from its queue.
+// Invariant: while ttlLeft and leaseLeft are both positive, only the caller can remove a ticket that is first.
 //
 //   - The primary starts the TTL after it has received a request. The caller starts it before it sends that request.
 //     The partition's clock may stop, but never runs faster than the primary's own.
-//   - The cluster commits the failure of a member only after its lease has ended, or its process has exited.
-//     A node that stops or leaves is the exception. It first cancels its holders through HoldLease.
+//   - The cluster removes the holder of a failed member only after its ride-through has ended, or its process has
+//     exited. A node that stops or leaves is the exception. It first cancels its holders through HoldLease.
 //
 // A ticket joins at most once, and no ticket overtakes it. Any state in which it was first therefore proves that it
 // holds the lock while the invariant applies, however old that state is.
@@ -62,12 +62,12 @@ func (t *ticket) untilRenewal() time.Duration { return t.ttl/3 - t.age() }
 // late timers.
 func (t *ticket) ttlLeft() time.Duration { return t.ttl - t.ttl/10 - t.age() }
 
-// leaseLeft returns how long the cluster certainly does not commit the failure of the ticket's member.
+// leaseLeft returns how long the cluster certainly does not take the lock from the ticket's member.
 func (t *ticket) leaseLeft() time.Duration {
 	if t.table.node == nil {
 		return math.MaxInt64
 	}
-	return t.table.node.LeaseRemaining(t.member.Registration)
+	return t.table.node.WorkRemaining(t.member.Registration)
 }
 
 // extend sends a join or a renewal. It returns the fencing token, or 0 if the ticket must wait.
@@ -118,13 +118,18 @@ func (t *ticket) awaitRegistration(ctx context.Context) error {
 			return false, nil
 		}
 		t.member = queue.Member{Cluster: current.ClusterID, Node: self.ID, Registration: self.StateIndex}
-		return t.leaseLeft() > 0, nil
+		return t.mayBegin(), nil
 	})
 }
 
 // isReady reports whether the ticket holds the lock, with enough time left for its next renewal.
 func (t *ticket) isReady(token uint64) bool {
-	return token != 0 && t.age() < t.ttl/2 && t.leaseLeft() > 0
+	return token != 0 && t.age() < t.ttl/2 && t.mayBegin()
+}
+
+// mayBegin reports whether the caller may begin to hold the lock. Unlike a holder, it needs the lease itself.
+func (t *ticket) mayBegin() bool {
+	return t.table.node == nil || (t.table.node.HasCurrentLease() && t.leaseLeft() > 0)
 }
 
 // awaitTurn renews the ticket until it is ready. Unlike a holder, a waiter continues when its own count of the TTL

@@ -248,6 +248,7 @@ func (d *draft) failNodes(failures []FailNode) {
 	failed := make(map[string]bool, len(failures))
 	for _, failure := range failures {
 		n := d.mutableNode(d.next.Node(failure.Node))
+		d.recordStraggler(n, failure.Reason)
 		n.State = topology.NodeDown
 		n.Reason = failure.Reason
 		n.StateIndex = d.index

@@ -147,6 +147,7 @@ var commandsByKind = map[string]Command{
 	"report_space":          ReportSpace{},
 	"abandon_replicas":      AbandonReplicas{},
 	"reassign_stateless":    ReassignStateless{},
+	"end_straggler":         EndStraggler{},
 	"report_damage":         ReportDamage{},
 	"mark_falling_behind":   MarkFallingBehind{},
 	"mark_lagging":          MarkLagging{},

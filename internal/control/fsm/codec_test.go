@@ -73,6 +73,7 @@ func sampleCommands() []Command {
 		MarkMismatch{Partition: 1, Epoch: 2, Mismatch: true},
 		ReportSpace{Node: "node-1", Incarnation: 2, CapacityBytes: 1000, PartitionBytes: map[int]int64{1: 10}},
 		AbandonReplicas{Partition: 1, Version: 4},
+		EndStraggler{Node: "node-1", Registration: 4},
 		ReassignStateless{Partition: 1, Version: 4, Node: "node-1"},
 		ReportDamage{Node: "node-1", Incarnation: 2, Damaged: map[int]bool{0: true, 1: false}},
 		MarkFallingBehind{Partition: 1, Epoch: 2, Node: "node-1", Session: 4, FallingBehind: true},

@@ -72,6 +72,7 @@ type history struct {
 	// epochOwners records the primary process of each (partition, epoch) pair.
 	epochOwners map[[2]uint64]string
 	snapshot    []byte // encoding of topo
+	jobs        jobModel
 }
 
 func newHistory(pick chooser) *history {
@@ -93,7 +94,7 @@ func (h *history) run(steps int) error {
 		first = append(first, RegisterNode{
 			Node: topology.Node{
 				ID: nodeName(i), UUID: nodeName(i) + "-0", Incarnation: 1, Weight: 1 + h.pick(3),
-				ReportsPositions: h.pick(3) != 0,
+				ReportsPositions: h.pick(3) != 0, RideThrough: time.Second,
 			},
 		})
 	}
@@ -133,6 +134,10 @@ func (h *history) randomCommand() Command {
 				return h.randomAck(p, p.Primary, p.Move.Session, AckRevoked)
 			}
 		}
+	}
+	if len(t.Stragglers) > 0 && h.pick(16) == 0 {
+		s := t.Stragglers[h.pick(len(t.Stragglers))]
+		return EndStraggler{Node: s.Node, Registration: s.Registration}
 	}
 	if h.pick(4) == 0 {
 		return h.randomAdminCommand(p, node)
@@ -334,6 +339,7 @@ func (h *history) randomRegistration(id string) Command {
 	if h.pick(2) == 0 {
 		n.Workloads = testWorkloads
 	}
+	n.RideThrough = time.Second
 	n.ReportsPositions = h.pick(3) != 0
 	return RegisterNode{Node: n}
 }
@@ -395,6 +401,9 @@ func (h *history) applyAndCheck(e Entry) error {
 		return err
 	}
 	if err := topologytest.CheckStep(before, after); err != nil {
+		return err
+	}
+	if err := h.jobs.step(before, after, e); err != nil {
 		return err
 	}
 	if err := h.checkRetryIsNoOp(e); err != nil {

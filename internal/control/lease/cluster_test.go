@@ -40,7 +40,6 @@ type testNode struct {
 
 	term             atomic.Uint64
 	isLeader         atomic.Bool
-	previousLeader   atomic.Value // UUID of the previous leader, as a string
 	registration     atomic.Uint64
 	clockRatePercent atomic.Int64 // clock speed, in percent of real time
 	unhealthy        atomic.Bool
@@ -197,10 +196,6 @@ func (node *testNode) Leader() (uuid, addr string) {
 	return "", ""
 }
 
-func (node *testNode) PreviousLeader() string {
-	uuid, _ := node.previousLeader.Load().(string)
-	return uuid
-}
 func (node *testNode) Registration() uint64      { return node.registration.Load() }
 func (node *testNode) Accept() (net.Conn, error) { return node.listener.Accept() }
 

@@ -63,8 +63,8 @@
 //
 // These mechanisms avoid needless failovers. Safety does not depend on them.
 //
-//   - A new leader gives each node one second to respond. The previous leader gets no such grace
-//     period, because its silence is the usual reason for the election.
+//   - A new leader gives each node one second to respond. A leader whose pings have stopped gets no
+//     such grace period, because its silence is the reason for the election.
 //   - A leader that was paused gives the nodes time to respond before it reports any lease as ended.
 //   - While several nodes lose packets, the leader waits longer before it reports a lease as ended (loss.go).
 //   - A leader that has lost quorum confirmation for longer than D reports no lease as ended. If that
@@ -82,4 +82,17 @@
 //
 // A holder may lose its lease when the cluster loses its quorum, or when an election outlasts the
 // lease.
+//
+// # Ride-through
+//
+// Such a gap only delays new requests, but it would destroy running work: jobs, locks and streams. That
+// work therefore continues until R after the end of the holder's last lease, where R is
+// Config.RideThrough (expiry.go). A renewal for the same registration proves that no failover has
+// happened in between.
+//
+// The successors wait instead. The commit that marks a silent node as down lists it as a
+// topology.Straggler, which blocks its locks and the jobs of its partitions. By the invariant above, the
+// lease had ended before that commit. Any leader that has seen the entry for R, plus an allowance for
+// drift, therefore knows that the work was canceled, and removes the entry (rebalance/stragglers.go).
+// The argument needs no knowledge of when the lease ended, so it holds through further elections.
 package lease

@@ -2,45 +2,54 @@ package lease
 
 import "time"
 
-// marginsPerLease is the ratio of Config.BaseDuration to the margin, which is the last part of a lease. The leader
-// renews a lease halfway through, so a lease reaches its margin only if several rounds have failed.
+// DefaultRideThrough is the default of how long running work continues without a lease. It covers an election in which
+// two rounds of votes fail, each of which costs up to a second.
+const DefaultRideThrough = 3 * time.Second
+
+// marginsPerLease is the ratio of Config.BaseDuration to the margin, by which a node cancels its work early. The
+// margin lets the cancellation reach the work in time. It is 25 ms with the default duration.
 const marginsPerLease = 16
 
-// ownLeaseState is the state of this node's lease.
-type ownLeaseState uint8
-
-const (
-	leaseAbsent   ownLeaseState = iota
-	leaseStable                 // valid for longer than the margin
-	leaseExpiring               // valid, but within the margin
-)
-
-func (l *Leases) margin() time.Duration { return l.config.BaseDuration / marginsPerLease }
-
-// Stable is like Valid, but becomes false shortly before the lease expires: 25 ms with the default duration.
-// Work that only a canceled context can stop depends on it. Config.Changed reports each change of the result.
-func (l *Leases) Stable(registration uint64) bool { return l.stateFor(registration) == leaseStable }
-
-func (l *Leases) stateFor(registration uint64) ownLeaseState {
-	switch {
-	case !l.Valid(registration):
-		return leaseAbsent
-	case l.Remaining() <= l.margin():
-		return leaseExpiring
+// workRemaining returns how long work that began under a lease for registration may continue at time now, if l is the
+// latest lease. The result is 0 if the work must end. extension is the ride-through minus the margin.
+func (l Lease) workRemaining(registration uint64, extension, now time.Duration) time.Duration {
+	if registration == 0 || registration != l.Registration {
+		return 0
 	}
-	return leaseStable
+	return max(0, l.Until+extension-now)
 }
 
-// armExpiryTimer sets the timer to the next change of the ownLeaseState. The caller holds l.mu.
+// WorkRemaining returns how long the jobs, locks and requests that began under a lease for registration may continue,
+// unless the lease is renewed. They may outlast the lease by Config.RideThrough, but not a call of Release.
+// Config.Changed reports when the result becomes 0.
+func (l *Leases) WorkRemaining(registration uint64) time.Duration {
+	w := l.validity.Load()
+	if w == nil {
+		return 0
+	}
+	extension := l.config.RideThrough - l.config.BaseDuration/marginsPerLease
+	return w.lease.workRemaining(registration, extension, l.config.Clock.Now())
+}
+
+// ownLeaseState is what this node's lease allows.
+type ownLeaseState struct {
+	valid      bool // the node may act as a primary
+	allowsWork bool // its running work may continue
+}
+
+// armExpiryTimer sets the timer to the next change of the reported state. The caller holds l.mu.
 //
 // Only a grant postpones this timer. Pings must not, because a leader without a quorum still sends them.
-func (l *Leases) armExpiryTimer() {
-	if l.validity.Load() == nil {
+func (l *Leases) armExpiryTimer(registration uint64) {
+	if l.reported == (ownLeaseState{}) {
 		return
 	}
-	wait := l.Remaining()
-	if l.reported == leaseStable {
-		wait -= l.margin()
+	wait := l.config.BaseDuration // A timer stops while the machine is suspended, so read the clock regularly.
+	if l.reported.valid {
+		wait = l.Remaining()
+	}
+	if l.reported.allowsWork {
+		wait = min(wait, l.WorkRemaining(registration))
 	}
 	l.expiryTimer.Reset(max(wait, time.Millisecond))
 }
@@ -48,11 +57,12 @@ func (l *Leases) armExpiryTimer() {
 // notifyIfChanged calls Config.Changed if the ownLeaseState has changed since the last notification.
 func (l *Leases) notifyIfChanged() {
 	for {
-		state := l.stateFor(l.config.Topology.Registration())
+		registration := l.config.Topology.Registration()
+		state := ownLeaseState{valid: l.Valid(registration), allowsWork: l.WorkRemaining(registration) > 0}
 		l.mu.Lock()
 		changed := state != l.reported
 		l.reported = state
-		l.armExpiryTimer()
+		l.armExpiryTimer(registration)
 		l.mu.Unlock()
 		if !changed {
 			return
@@ -60,12 +70,4 @@ func (l *Leases) notifyIfChanged() {
 		// Check again afterwards, because a concurrent call may have seen a newer state.
 		l.config.Changed()
 	}
-}
-
-// expire discards an expired lease and reports the change.
-func (l *Leases) expire() {
-	if w := l.validity.Load(); w != nil && l.config.Clock.Now() >= w.lease.Until {
-		l.validity.CompareAndSwap(w, nil)
-	}
-	l.notifyIfChanged()
 }

@@ -136,10 +136,10 @@ func (g *granter) SetDuration(d time.Duration) {
 // SetNodes sets the active nodes, and drops the state of all others.
 //
 // The nodes of the first call may hold leases from earlier terms. They also get gracePeriod to respond,
-// except for previousLeader, which has either failed or transferred its leadership. In later calls, a
+// except for silentLeader, whose silence has caused the election. In later calls, a
 // node with a new registration starts with fresh state and gets the expiry bound of MaxDuration to
 // request a lease.
-func (g *granter) SetNodes(nodes []Node, previousLeader string, now time.Duration) {
+func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration) {
 	active := make(map[Incarnation]*holderState, len(nodes))
 	for _, n := range nodes {
 		h := g.holders[n.Incarnation]
@@ -149,7 +149,7 @@ func (g *granter) SetNodes(nodes []Node, previousLeader string, now time.Duratio
 				h.expiry = now + gracePeriod
 				h.priorExpiry = now + expiryBound(MaxDuration)
 			}
-			if !g.initialized && n.UUID == previousLeader {
+			if !g.initialized && n.UUID == silentLeader {
 				h.expiry = now
 			}
 		}

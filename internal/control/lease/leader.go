@@ -109,7 +109,7 @@ func (l *Leases) step(ctx context.Context, tasks *sync.WaitGroup) {
 	}
 	now := l.config.Clock.Now()
 	nodes := l.config.Topology.Nodes()
-	previousLeader := l.config.Consensus.PreviousLeader()
+	silentLeader := l.takeSilentLeader(now)
 	l.mu.Lock()
 	d := l.duration
 	l.mu.Unlock()
@@ -132,7 +132,7 @@ func (l *Leases) step(ctx context.Context, tasks *sync.WaitGroup) {
 	}
 	if l.leader.nodes == nil || !slices.Equal(nodes, l.leader.nodes) {
 		l.leader.nodes = nodes
-		l.leader.granter.SetNodes(nodes, previousLeader, now)
+		l.leader.granter.SetNodes(nodes, silentLeader, now)
 		l.reconcileLinks(ctx, tasks, nodes)
 		l.leader.schedule.expedite() // a newly registered node is waiting for its lease
 	}
@@ -140,6 +140,22 @@ func (l *Leases) step(ctx context.Context, tasks *sync.WaitGroup) {
 	l.leader.mu.Unlock()
 	l.advanceRounds()
 	l.reportEnded()
+}
+
+// takeSilentLeader returns the UUID of the leader whose pings to this node have stopped, or "". It then forgets that
+// leader, because this node now leads.
+//
+// That is not always Raft's previous leader. Suppose that A hangs, B wins the election, and C deposes B before B has
+// sent a ping. C must end the lease of A as soon as possible, and give B the time to respond.
+func (l *Leases) takeSilentLeader(now time.Duration) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	leader := l.lastPinger
+	l.lastPinger = ""
+	if now-l.lastPing <= l.duration/roundsPerLease {
+		return ""
+	}
+	return leader
 }
 
 // allowForPause gives every node time to respond after this process was paused. The leader read no

@@ -35,8 +35,6 @@ type Consensus interface {
 	Voters() []string
 	// Leader returns the leader's UUID and address, or empty strings if it is unknown.
 	Leader() (uuid, addr string)
-	// PreviousLeader returns the UUID of the previous leader, or "" if it is unknown.
-	PreviousLeader() string
 }
 
 // Topology is the part of the applied topology that leases depend on.
@@ -61,6 +59,9 @@ type Config struct {
 	// BaseDuration is the lease duration that this node grants while nodes respond quickly. It must be
 	// between MinDuration and MaxDuration. The default is DefaultDuration.
 	BaseDuration time.Duration
+	// RideThrough is how long this node's running work continues after its lease has expired; see WorkRemaining.
+	// It must equal the value in the node's record. The default is 0.
+	RideThrough time.Duration
 	// CanServe reports whether this node is able to serve as a primary. While it returns false, the node
 	// requests no lease and its current lease expires. It must not block.
 	CanServe func() bool
@@ -68,8 +69,8 @@ type Config struct {
 	Wake <-chan struct{}
 	// OnLeaderSilent is called periodically while this node receives no pings. It must not block.
 	OnLeaderSilent func()
-	// Changed is called when this node's lease begins, ends or is about to end. On the leader it is also called when
-	// another node's lease ends. It is called without locks held and must not block.
+	// Changed is called when this node's lease begins or ends, and when its running work must end. On the leader it is
+	// also called when another node's lease ends. It is called without locks held and must not block.
 	Changed func()
 	// Observer learns of contacts and timeouts. By default there is none.
 	Observer Observer
@@ -91,13 +92,14 @@ const (
 // the node is the Raft leader. Its methods may be called concurrently.
 type Leases struct {
 	config   Config
-	validity atomic.Pointer[window]
+	validity atomic.Pointer[window] // the latest lease, even if it has expired; nil after Release
 
 	mu           sync.Mutex // guards the holder and voter state below
 	holder       holder
 	record       voterRecord
 	duration     time.Duration // the lease duration announced by the last ping
 	lastPing     time.Duration // when that ping arrived
+	lastPinger   string        // the UUID of the last other leader that is known to have sent a ping, or ""
 	silenceTimer *time.Timer   // wakes watchLeader
 	voters       []string      // the voter set last observed
 	votersSince  time.Duration // when that set was first observed

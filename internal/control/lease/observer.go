@@ -41,6 +41,9 @@ func (l *Leases) observePing(term uint64) {
 		return
 	}
 	if leader, _ := l.config.Consensus.Leader(); leader != "" && l.config.Consensus.Term() == term {
+		l.mu.Lock()
+		l.lastPinger = leader
+		l.mu.Unlock()
 		l.config.Observer.PingReceived(leader)
 	}
 }

@@ -117,7 +117,6 @@ func TestLeader_EndsSilentPredecessorsLeaseEarly(t *testing.T) {
 		for _, node := range cluster.nodes[1:] {
 			node.term.Store(2)
 		}
-		cluster.nodes[2].previousLeader.Store("a")
 		cluster.nodes[2].isLeader.Store(true)
 		cluster.wakeAll()
 		ended := func() bool {
@@ -179,4 +178,29 @@ func TestLeader_CountsFromRestartOfVoters(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The leader hangs, and its successor is deposed before it has sent a ping. That successor is slow, but healthy.
+func TestLeader_GivesADeposedSuccessorTimeToRespond(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 5, 5)
+		cluster.run()
+		time.Sleep(10 * time.Second) // let the voter set become stable
+		cluster.elect(0, 1)
+		time.Sleep(3 * testDuration)
+		cluster.net.Isolate("10.0.0.1")
+		cluster.net.SetSendDelay("10.0.0.2", 100*time.Millisecond)
+		time.Sleep(2 * testDuration)
+		for _, node := range cluster.nodes[1:] {
+			node.term.Store(3)
+		}
+		cluster.nodes[2].isLeader.Store(true)
+		cluster.wakeAll()
+		cluster.eventually(50*time.Millisecond, "the hung leader's lease ends", func() bool {
+			s, _ := cluster.nodes[2].State(cluster.member(0))
+			return s.Expired
+		})
+		cluster.eventually(time.Second, "the deposed successor has a lease", cluster.nodes[1].hasLease)
+	})
 }

@@ -40,7 +40,7 @@ func (l *Leases) watchLeader(ctx context.Context, tasks *sync.WaitGroup) {
 		case <-ctx.Done():
 			return
 		case <-l.expiryTimer.C:
-			l.expire()
+			l.notifyIfChanged()
 			continue
 		case <-l.silenceTimer.C:
 		}

@@ -13,7 +13,7 @@ import (
 
 // A hold ties a job or a routed request to this node's ownership of a partition.
 //
-// If the node loses the partition without warning, CancelLostHolds cancels the hold before the lease expires.
+// If the node loses the partition without warning, CancelLostHolds cancels the hold before a successor job starts.
 // A planned move instead sets Move.Releasing, and waits for Release. The node remains the serving primary during
 // that time. This order matters, because a handler that writes to its own partition could not finish after the
 // revocation: the write would wait for the next primary, which would wait for the handler.
@@ -73,7 +73,7 @@ func (h *Hold) partitionIn(v *view) *topology.Partition {
 	return v.topology.Partitions[h.Token.Partition]
 }
 
-// survivesIn reports whether v lets the work continue, provided that the lease is stable.
+// survivesIn reports whether v lets the work continue, provided that v.allowsWork.
 //
 // A request ignores the epoch. Within one registration, only Release lets another node become the primary. Any other
 // new epoch, such as that of a split, leaves the key on this node. A job has a token, so it must restart.
@@ -186,7 +186,7 @@ func (m *Manager) beginHold(ctx context.Context, h *Hold) (*Hold, error) {
 		return nil, errNotOwner
 	}
 	p := h.partitionIn(v)
-	if v.roles[p.Index] != rolePrimary || !v.hasStableLease() {
+	if v.roles[p.Index] != rolePrimary || !v.mayBegin(h.workload, p.Index) {
 		return nil, errNotOwner
 	}
 	if err := m.holds.admit(h, p); err != nil {
@@ -202,18 +202,18 @@ func (m *Manager) beginHold(ctx context.Context, h *Hold) (*Hold, error) {
 	return h, nil
 }
 
-// CancelLostHolds cancels the holds of each partition that this node loses, and all holds shortly before the lease
-// expires. It runs until the node stops, and then cancels the rest.
+// CancelLostHolds cancels the holds of each partition that this node loses, and all holds when it has had no lease
+// for Failover.RideThrough. It runs until the node stops, and then cancels the rest.
 func (m *Manager) CancelLostHolds() {
 	_ = m.WaitUntil(m.lifetime, func() (bool, error) { // The error only says that the node has stopped.
 		// Read the view under the lock, so that it is not older than any hold.
 		current := sync.OnceValues(func() (*view, bool) {
 			v := m.view.Load()
-			return v, v.hasStableLease()
+			return v, v.allowsWork()
 		})
 		cancelHolds(m.holds.filter(func(h *Hold) bool {
-			v, stable := current()
-			return !stable || !h.survivesIn(v)
+			v, allowed := current()
+			return !allowed || !h.survivesIn(v)
 		}))
 		return false, nil
 	})

@@ -11,8 +11,8 @@ import (
 
 // leaseHoldSet contains the holds that depend on the node's membership instead of a partition. Locks use them.
 //
-// After a failure, the cluster waits for the lease to expire, so such work can watch the clock. A node that stops or
-// leaves skips that wait. It must therefore cancel the work itself, before it tells the cluster.
+// After a failure, the cluster waits for the lease and the ride-through, so such work can watch the clock. A node that
+// stops or leaves skips that wait. It must therefore cancel the work itself, before it tells the cluster.
 type leaseHoldSet struct {
 	mu sync.Mutex
 	// Only the fields cancel and ended of these holds are set.

@@ -146,9 +146,19 @@ func (v *view) hasLease() bool {
 	return v.leases == nil || v.leases.Valid(v.registration)
 }
 
-// hasStableLease is like hasLease, but becomes false shortly before the lease expires.
-func (v *view) hasStableLease() bool {
-	return v.leases == nil || v.leases.Stable(v.registration)
+// allowsWork reports whether running jobs and requests may continue. They outlast the lease by Failover.RideThrough,
+// so that the election of a Raft leader does not interrupt them.
+func (v *view) allowsWork() bool {
+	return v.leases == nil || v.leases.WorkRemaining(v.registration) > 0
+}
+
+// mayBegin reports whether a workload may begin in a partition of which this node is the primary. New work needs the
+// lease itself. A job also waits until no former primary can still be running it.
+func (v *view) mayBegin(w topology.Workload, partition int) bool {
+	if w.Kind != topology.WorkloadRoute && v.topology.JobsWaitFor(partition) != "" {
+		return false
+	}
+	return v.hasLease() && v.allowsWork()
 }
 
 // notPrimaryError returns an error that redirects the caller to the partition's current or next

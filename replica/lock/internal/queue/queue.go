@@ -29,7 +29,7 @@ type Member struct {
 	Registration uint64 `json:"registration,omitempty"`
 }
 
-// HasFailed reports whether t proves that the member's locks have ended permanently. A topology proves nothing if it
+// HasFailed reports whether t proves that the member's registration has ended. A topology proves nothing if it
 // predates the registration or belongs to another cluster. Otherwise a missing record is proof too: the cluster
 // removes only a node that is down, and a leaving node ends its locks before it removes itself.
 func (m Member) HasFailed(t *topology.Topology) bool {
@@ -109,7 +109,13 @@ func (q *Queue) Apply(r Request, env Env) Outcome {
 	previousHolder := q.Holder()
 	previousCount := len(q.Tickets)
 	isDead := func(t Ticket) bool { return t.Expires <= env.Clock || t.HasFailed(env.Topology) }
-	q.Tickets = slices.DeleteFunc(q.Tickets, isDead)
+	// The holder on a straggler may still be working. Its waiters have never been first, so they can go immediately.
+	q.Tickets = slices.DeleteFunc(q.Tickets, func(t Ticket) bool {
+		if t.ID == previousHolder && env.Topology.IsStraggler(t.Node, t.Registration) {
+			return t.Expires <= env.Clock
+		}
+		return isDead(t)
+	})
 	q.Tombstones = slices.DeleteFunc(q.Tombstones, isDead)
 
 	position := indexOf(q.Tickets, r.ID)

@@ -1,0 +1,39 @@
+package rebalance
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// stragglerWait returns how long after the end of a lease its holder has certainly canceled its jobs and locks. It
+// adds 2 % for the drift of two clocks, and 100 ms in which the canceled work can return.
+func stragglerWait(rideThrough time.Duration) time.Duration {
+	return rideThrough + rideThrough/50 + 100*time.Millisecond
+}
+
+func stragglerFact(s topology.Straggler) fact {
+	return fact{Kind: factStraggler, Incarnation: s.Process, Session: s.Registration}
+}
+
+// planStragglerEnds ends each straggler whose process has exited, or whose work has certainly ended.
+//
+// The leader need not know when the lease ended. That was before the commit which added the straggler, and so before
+// any leader first saw it. A new leader therefore starts the wait again, which is always safe.
+func planStragglerEnds(in *Input, out *Output) []fsm.Command {
+	if len(in.Topology.Stragglers) == 0 {
+		return nil
+	}
+	members := indexMembers(in.Members)
+	var cmds []fsm.Command
+	for _, s := range in.Topology.Stragglers {
+		hasExited := members[s.Process.UUID].LastExited == s.Process.Number
+		// The only node is its own quorum. If its previous process still ran, it would never lose its lease.
+		isPointless := len(in.Topology.Nodes) == 1 && s.Process.UUID == in.Self
+		if hasExited || isPointless || in.hasHeldFor(stragglerFact(s), stragglerWait(s.RideThrough), out) {
+			cmds = append(cmds, fsm.EndStraggler{Node: s.Node, Registration: s.Registration})
+		}
+	}
+	return cmds
+}
