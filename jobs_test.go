@@ -124,12 +124,11 @@ func TestSingleton_RestartsAfterAnAbortedMove(t *testing.T) {
 }
 
 func TestSingleton_ContextEndsBeforeTheLease(t *testing.T) {
-	noRideThrough := func(_ int, o *clusterkit.Options) { o.Failover.RideThrough = -1 }
 	// In the second case, the leader keeps sending pings to the node, but has no quorum to grant a lease.
 	for name, isolated := range map[string][]int{"alone": {1}, "with the leader": {0, 1}} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := newOwnerCluster(t, 5, noSetup, noRideThrough)
+				c := newOwnerCluster(t, 5, noSetup, withoutRideThrough)
 				p := c.partitionOf(c.keyOn(1))
 				_, acquired, err := c.Node(1).Acquire(t.Context(), p)
 				if err != nil {

@@ -47,6 +47,9 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 // [WithGracePeriod] and [WithStreamGracePeriod]. A handler may call other routes. A paused process observes
 // the cancellation late, so store data with a table or with [ClusterKit.Write].
 //
+// A node that is cut off cancels the context only Failover.RideThrough after its lease has expired, when a new
+// owner may already serve. Writes to the response block while the node has no lease.
+//
 // The handler runs at most once for each request. The route itself responds with these statuses:
 //   - 400 if keyOf returns "" or more than 4,096 bytes.
 //   - 503 with Retry-After if it finds no reachable owner for five seconds. The handler has not run.

@@ -15,6 +15,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 )
 
+func withoutRideThrough(_ int, o *clusterkit.Options) { o.Failover.RideThrough = -1 }
+
 // workLog records when jobs, locks and handlers begin and end. It is safe for concurrent use.
 type workLog struct {
 	mu   sync.Mutex
@@ -301,4 +303,52 @@ func TestRideThrough_EndsWhenTheNodeLearnsOfItsFailover(t *testing.T) {
 			t.Errorf("the lock's context has the cause %v, want ErrLost", cause)
 		}
 	})
+}
+
+// The handler responds a second after the fault, when its node has no lease. Only after an election is it still the
+// owner.
+func TestRideThrough_RespondsOnlyWithALease(t *testing.T) {
+	responses := map[string]func(http.ResponseWriter){
+		"nothing": func(http.ResponseWriter) {},
+		"status":  func(w http.ResponseWriter) { w.WriteHeader(http.StatusNoContent) },
+		"body":    func(w http.ResponseWriter) { fmt.Fprint(w, "done") },
+		"hijacked": func(w http.ResponseWriter) {
+			conn, buffered, _ := http.NewResponseController(w).Hijack()
+			fmt.Fprint(buffered, "HTTP/1.1 204 No Content\r\n\r\n")
+			_ = errors.Join(buffered.Flush(), conn.Close())
+		},
+	}
+	for _, isCutOff := range []bool{false, true} {
+		t.Run(fmt.Sprint("cut off: ", isCutOff), func(t *testing.T) {
+			t.Parallel()
+			bubble.Test(t, func(t *testing.T) {
+				c := newRouteCluster(t, func(ck *clusterkit.ClusterKit, w http.ResponseWriter, r *http.Request) {
+					time.Sleep(time.Second)
+					if p, _ := ck.GetPartition(queryKey(r)); ck.IsPrimary(p) {
+						t.Error("the node still has a lease")
+					}
+					responses[r.URL.Path[1:]](w)
+				})
+				time.Sleep(15 * time.Second) // The nodes become voters.
+				replies := make(map[string]<-chan reply)
+				for name := range responses {
+					replies[name] = c.sendAsync(1, "GET /"+name+"?key="+c.keyOn(1), "")
+				}
+				time.Sleep(10 * time.Millisecond)
+				if isCutOff {
+					c.Partition(1)
+				} else {
+					c.Partition(0)
+					c.Delay(2, 300*time.Millisecond)
+					time.Sleep(time.Second)
+					c.Delay(2, 0)
+				}
+				for name, pending := range replies {
+					if got := <-pending; (got.status/100 == 2) == isCutOff {
+						t.Errorf("%s: got status %d and %q", name, got.status, got.body)
+					}
+				}
+			})
+		})
+	}
 }

@@ -208,14 +208,19 @@ func TestRoute_FollowsAFailover(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var overlaps overlapDetector
 				entered := make(chan struct{})
-				c := newRouteCluster(t, func(ck *clusterkit.ClusterKit, w http.ResponseWriter, r *http.Request) {
+				handler := func(ck *clusterkit.ClusterKit, w http.ResponseWriter, r *http.Request) {
 					defer overlaps.enter(t, queryKey(r), ck.GetMyNodeID())()
 					_, _ = io.Copy(w, r.Body)
 					if r.Method == "GET" {
 						close(entered)
 						<-r.Context().Done()
 					}
-				})
+				}
+				// With a ride-through, the isolated handler would run on, and only its response would be withheld.
+				c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+					serve := func(w http.ResponseWriter, r *http.Request) { handler(ck, w, r) }
+					ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(serve)))
+				}, withoutRideThrough)
 				query := "?key=" + c.keyOn(1)
 				pending := c.sendAsync(0, "GET /wait"+query, "")
 				<-entered

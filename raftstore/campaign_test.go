@@ -237,11 +237,10 @@ func TestPreVote_DoesNotWaitForAHungLeaderAfterARefusal(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		leader := c.leader()
 		time.Sleep(5 * time.Second)
-		follower := c.members[0]
-		if follower == leader {
-			follower = c.members[1]
-		}
-		c.net.Isolate(leader.ip)
+		follower := c.follower(leader)
+		c.net.setPartitioned(leader.addr, true)
+		c.net.listen(leader.addr) // Nothing accepts from this listener, so a dial hangs.
+		c.net.setPartitioned(leader.addr, false)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		if campaigned, err := follower.store.PreVote(ctx); campaigned || err != nil {

@@ -41,10 +41,11 @@ type Hold struct {
 	request        *inflight.Request // nil for a job
 	jobGrace       time.Duration     // 0 for the default
 
-	set    *holdSet
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	ended  chan struct{}
+	manager *Manager
+	set     *holdSet
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	ended   chan struct{}
 }
 
 // Context returns the context of the work. Its cause is topology.ErrNotPrimary if the ownership is ending.
@@ -196,6 +197,7 @@ func (m *Manager) beginHold(ctx context.Context, h *Hold) (*Hold, error) {
 	h.partitionCount = len(v.roles)
 	h.registration = v.registration
 	h.began = time.Now()
+	h.manager = m
 	h.set = &m.holds
 	h.ctx, h.cancel = context.WithCancelCause(ctx)
 	h.ended = make(chan struct{})

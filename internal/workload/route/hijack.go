@@ -16,15 +16,20 @@ const closeTimeout = 100 * time.Millisecond
 type hijackedConn struct {
 	net.Conn
 	request context.Context
-	closing atomic.Bool
-	closed  chan struct{}
+	// awaitLease is that of the response.
+	awaitLease func() error
+	closing    atomic.Bool
+	closed     chan struct{}
 
 	writing chan struct{} // has an element while a goroutine uses frames
 	frames  frameWriter   // has no parse function unless the connection carries a WebSocket
 }
 
-func newHijackedConn(request context.Context, conn net.Conn) *hijackedConn {
-	return &hijackedConn{Conn: conn, request: request, closed: make(chan struct{}), writing: make(chan struct{}, 1)}
+func newHijackedConn(request context.Context, conn net.Conn, awaitLease func() error) *hijackedConn {
+	return &hijackedConn{
+		Conn: conn, request: request, awaitLease: awaitLease,
+		closed: make(chan struct{}), writing: make(chan struct{}, 1),
+	}
 }
 
 // expectWebSocket says that the connection will carry WebSocket frames, after the handshake unless that has been sent.
@@ -40,6 +45,9 @@ func (c *hijackedConn) expectWebSocket(handshakeSent bool) {
 
 // Write implements net.Conn.
 func (c *hijackedConn) Write(p []byte) (int, error) {
+	if err := c.awaitLease(); err != nil {
+		return 0, err
+	}
 	if c.frames.parse == nil {
 		return c.Conn.Write(p)
 	}

@@ -45,6 +45,8 @@ type response struct {
 	preset       http.Header // the headers that middleware had set; nil if none
 	markStream   func()
 	stopWatching func() bool
+	// awaitLease is called before anything is passed on, which an error prevents. Only the owner sets it.
+	awaitLease func() error
 
 	status   int      // the final status, or 0 if the handler has written none
 	withheld bool     // the status came after an interruption, and nothing has been passed on
@@ -56,6 +58,8 @@ type response struct {
 	flushed  bool
 	failed   bool // a write has failed
 	done     bool // finish or fail has been called
+
+	unconfirmed bool // the request has ended while the node had no lease, so a part of the response is missing
 
 	streamTimer *time.Timer // calls markStream
 
@@ -71,6 +75,7 @@ type response struct {
 // stream. The caller must defer release.
 func newResponse(w http.ResponseWriter, r *http.Request, markStream func()) *response {
 	res := &response{ResponseWriter: w, request: r, markStream: markStream, length: -1}
+	res.awaitLease = func() error { return nil }
 	if header := w.Header(); len(header) > 0 {
 		res.preset = maps.Clone(header)
 	}
@@ -79,6 +84,12 @@ func newResponse(w http.ResponseWriter, r *http.Request, markStream func()) *res
 }
 
 func (r *response) interrupted() bool { return isInterrupted(r.request.Context()) }
+
+// confirmOwner waits until the node has a lease. It reports false if the request has ended first.
+func (r *response) confirmOwner() bool {
+	r.unconfirmed = r.unconfirmed || r.awaitLease() != nil
+	return !r.unconfirmed
+}
 
 // WriteHeader implements http.ResponseWriter.
 func (r *response) WriteHeader(status int) {
@@ -92,6 +103,7 @@ func (r *response) begin(status int) bool {
 	if r.status != 0 {
 		return !r.withheld
 	}
+	isOwner := r.confirmOwner()
 	header := r.Header()
 	r.status = status
 	if length := header.Get("Content-Length"); length != "" {
@@ -108,8 +120,8 @@ func (r *response) begin(status int) bool {
 	r.isFinite = r.length >= 0 || status != http.StatusOK ||
 		(r.protocol == plainHTTP && (isEncoded || header["Content-Disposition"] != nil))
 	// After an interruption, an error is most likely its consequence, and may wrongly say that nothing has happened.
-	r.withheld = r.interrupted() &&
-		(status >= http.StatusBadRequest || status < http.StatusOK || (r.mayBePartial() && r.length < 0))
+	r.withheld = !isOwner || (r.interrupted() &&
+		(status >= http.StatusBadRequest || status < http.StatusOK || (r.mayBePartial() && r.length < 0)))
 	return !r.withheld
 }
 
@@ -152,7 +164,7 @@ func (r *response) FlushError() error {
 func (r *response) Flush() { _ = r.FlushError() }
 
 func (r *response) enterWrite() error {
-	passes := r.begin(http.StatusOK)
+	passes := r.begin(http.StatusOK) && r.confirmOwner()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !passes || r.cutOff {
@@ -179,12 +191,12 @@ func (r *response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	hijacked := newHijackedConn(r.request.Context(), conn)
+	hijacked := newHijackedConn(r.request.Context(), conn, r.awaitLease)
+	_ = buffered.Flush() // The handler's next write reports the same error.
+	buffered.Writer.Reset(hijacked)
 	handshakeSent := r.status == http.StatusSwitchingProtocols
 	if strings.EqualFold(r.request.Header.Get("Upgrade"), "websocket") && (handshakeSent || r.status == 0) {
 		hijacked.expectWebSocket(handshakeSent)
-		_ = buffered.Flush() // The handler's next write reports the same error.
-		buffered.Writer.Reset(hijacked)
 	}
 	r.markStream()
 	r.mu.Lock()
@@ -264,11 +276,16 @@ func (r *response) finish() {
 		}
 		return
 	}
+	if r.status == 0 {
+		r.confirmOwner() // The server would respond with a success.
+	}
 	r.detach()
 	r.done = true
 	switch {
 	case r.status == http.StatusSwitchingProtocols:
 		r.fail() // No handler speaks the protocol that the client now expects.
+	case r.unconfirmed:
+		r.fail()
 	case r.interrupted() && (r.status == 0 || r.withheld || r.failed || r.mayBePartial()):
 		r.fail()
 	case r.lacksGRPCStatus():

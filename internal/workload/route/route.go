@@ -259,6 +259,7 @@ func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, hold *owne
 	rt.counts[outcomeLocal].Add(1)
 	r = handlerRequest(hold.Context(), r, rt.router.config.TracerProvider)
 	response := newResponse(w, r, hold.MarkStream)
+	response.awaitLease = hold.AwaitLease
 	defer response.release()
 	defer RemoveMultipartFiles(r)
 	rt.handler.ServeHTTP(response, r)
