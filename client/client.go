@@ -41,6 +41,9 @@ const (
 	tcpKeepAlive        = 15 * time.Second
 	tlsHandshakeTimeout = 5 * time.Second
 	idleConnTimeout     = 90 * time.Second
+	// pingInterval is how long an HTTP/2 connection may be silent before a ping, and then before it is closed.
+	// A request that times out leaves the connection open, so later ones would use it after a firewall has dropped it.
+	pingInterval = 5 * time.Second
 )
 
 // Client routes requests to the nodes of one cluster. Create it with New and release it with
@@ -241,7 +244,7 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		budget:         retryBudget{tokens: maxRetryTokens},
 		forwardedSince: make(map[string]time.Duration),
 	}
-	c.http = c.newAPIClient(c.DialContext, false).Client
+	c.http = c.newServiceClient()
 	c.plain = c.newAPIClient(c.dialTCP, false)
 	c.verified = c.newAPIClient(c.dialVerified, false)
 	c.tunneled = c.newAPIClient(c.dialTunneled, true)
@@ -257,14 +260,23 @@ type apiClient struct {
 	isTunnel bool
 }
 
-// newAPIClient returns a pool that opens its connections with dial.
+// newServiceClient returns the pool for the application's services. Over TLS, it uses HTTP/2 where a server offers it.
+func (c *Client) newServiceClient() *http.Client {
+	pool := c.newAPIClient(c.DialContext, false).Client
+	transport := pool.Transport.(*http.Transport)
+	transport.ForceAttemptHTTP2 = c.opts.tls != nil
+	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingInterval, PingTimeout: pingInterval}
+	return pool
+}
+
+// newAPIClient returns a pool that opens its connections with dial. It speaks HTTP/1.1, which can upgrade a connection.
 func (c *Client) newAPIClient(
 	dial func(ctx context.Context, network, addr string) (net.Conn, error), isTunnel bool,
 ) apiClient {
 	transport := &http.Transport{
 		TLSClientConfig: c.opts.tls.Clone(), DialContext: dial,
 		MaxIdleConnsPerHost: c.opts.maxIdleConns, IdleConnTimeout: idleConnTimeout,
-		TLSHandshakeTimeout: tlsHandshakeTimeout, ForceAttemptHTTP2: c.opts.tls != nil,
+		TLSHandshakeTimeout: tlsHandshakeTimeout,
 	}
 	if !isTunnel {
 		transport.Proxy = c.selectProxy
