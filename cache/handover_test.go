@@ -8,21 +8,27 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestHandover_DeploymentsKeepTheCacheWarm(t *testing.T) {
-	for name, deploy := range map[string]func(cluster[[]byte]){
-		"rolling restart": func(c cluster[[]byte]) {
-			for _, node := range []int{1, 2, 1} {
-				must(c.t, c.Stop(node))
-				c.Restart(node)
-				c.WaitHealthy()
-			}
-		},
-		"leave": func(c cluster[[]byte]) { must(c.t, c.Node(2).Leave(c.t.Context())) },
+	rollingRestart := func(c cluster[[]byte]) {
+		for _, node := range []int{1, 2, 1} {
+			must(c.t, c.Stop(node))
+			c.Restart(node)
+			c.WaitHealthy()
+		}
+	}
+	for name, test := range map[string]struct {
+		replicas int
+		deploy   func(cluster[[]byte])
+	}{
+		"rolling restart":                  {3, rollingRestart},
+		"rolling restart with one replica": {1, rollingRestart},
+		"leave":                            {3, func(c cluster[[]byte]) { must(c.t, c.Node(2).Leave(c.t.Context())) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
@@ -31,7 +37,7 @@ func TestHandover_DeploymentsKeepTheCacheWarm(t *testing.T) {
 				c := newCluster(t, Options{MaxBytes: 64 << 20}, func(context.Context, string) ([]byte, error) {
 					loads.Add(1)
 					return make([]byte, 16<<10), nil // A partition takes several batches.
-				})
+				}, func(_ int, o *clusterkit.Options) { o.Config.ReplicationFactor = test.replicas })
 				reader := c.App(0)
 				read := func(i int) {
 					if _, err := reader.Get(t.Context(), fmt.Sprint(i%keys)); err != nil {
@@ -48,7 +54,7 @@ func TestHandover_DeploymentsKeepTheCacheWarm(t *testing.T) {
 						read(i)
 					}
 				})
-				deploy(c)
+				test.deploy(c)
 				cancel()
 				readers.Wait()
 				for i := range keys {
