@@ -70,7 +70,7 @@ func TestLedger_DetectsDivergentTopologies(t *testing.T) {
 		d := &api.Document{}
 		d.Cluster.Version = version
 		d.Cluster.PartitionMap.Partitions = map[string]api.PartitionDocument{
-			"p": {Epoch: epoch, PrimaryNode: primary},
+			"p": {Epoch: 1<<50 + epoch, PrimaryNode: primary},
 		}
 		return d
 	}

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -39,6 +40,7 @@ type Ledger struct {
 	assigned    map[term]string             // the primary according to the topologies
 	digests     map[uint64][sha256.Size]byte
 	epochs      map[string]uint64 // the highest of each partition
+	firstEpoch  uint64            // the lowest of all partitions, or 0 until one is placed
 	claims      int
 	violations  []string
 }
@@ -98,7 +100,10 @@ func (l *Ledger) AddTopology(node string, doc *api.Document) {
 		l.digests[doc.Cluster.Version] = digest
 	}
 	for id, p := range doc.Cluster.PartitionMap.Partitions {
-		l.epochs[id] = max(l.epochs[id], p.Epoch)
+		if p.Epoch > 0 {
+			l.epochs[id] = max(l.epochs[id], p.Epoch)
+			l.firstEpoch = min(cmp.Or(l.firstEpoch, p.Epoch), p.Epoch)
+		}
 		if p.PrimaryNode == "" {
 			continue
 		}
@@ -116,12 +121,13 @@ func (l *Ledger) violate(format string, args ...any) {
 	}
 }
 
-// Counts returns the number of claims, and the sum of the highest epochs of all partitions.
+// Counts returns the number of claims, and the sum of the highest epochs of all partitions. A cluster starts its
+// epochs at the clock, so the lowest one that the ledger has seen counts as 1.
 func (l *Ledger) Counts() (claims int, epochs uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, epoch := range l.epochs {
-		epochs += epoch
+		epochs += epoch - l.firstEpoch + 1
 	}
 	return l.claims, epochs
 }
