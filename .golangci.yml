@@ -38,7 +38,7 @@ linters:
           files:
             - ${base-path}/{topology,http/api,internal/control/fsm,internal/version,ring,rebalance/placement}/**
             - ${base-path}/replica/lock/internal/queue/**
-            - ${base-path}/internal/control/{admission,membership}/**
+            - ${base-path}/internal/control/{admission,membership,quiesce}/**
             - ${base-path}/replica/internal/{engine,kv,protocol,replog,wire}/**
             - "!$test"
           allow:
@@ -348,7 +348,7 @@ linters:
         path: _test\.go$|^(bench|examples)/
       - linters: [forbidigo]
         text: "pure-clock:"
-        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(engine|kv|protocol|replog|wire))/
+        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(engine|kv|protocol|replog|wire))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
         path: ^(cmd|lab|internal/testutil)/ # No node runs this code.

@@ -87,8 +87,8 @@ func (c *ClusterKit) WaitReady(ctx context.Context) error {
 // the node (see Err), or that the node did not stop in time.
 //
 // The handover gets 4.5 s. If that cuts off such a copy, OnTransition hooks or the writes of tables,
-// the error is ErrShutdownIncomplete. The error is the same if a job has not returned half a second later.
-// Use Shutdown if the hooks or jobs need more time.
+// the error is ErrShutdownIncomplete. The error is the same if a job has not returned two seconds later.
+// Requests of up to three seconds end normally. Use Shutdown if hooks, jobs or requests need more time.
 //
 // Stop may be called more than once, before Start, and from a hook. It cancels the contexts of the
 // running hooks and waits two seconds for them. It then logs each hook that is still running.
@@ -102,15 +102,20 @@ func (c *ClusterKit) Stop() error {
 // partition accepts no writes during that time. The node keeps the roles that no remaining node can
 // take, as when the whole cluster stops, and it stops waiting three seconds after it loses the quorum.
 //
-// Shutdown returns nil if it has cut nothing short. ErrShutdownIncomplete names the partitions that
+// Jobs, routed requests and the requests of a mounted handler get the same time, unless [WithGracePeriod]
+// gives them less. The node keeps its lease until they have ended. It cancels the remaining requests
+// shortly before the deadline of ctx, so that the handover can still finish. Without a deadline, it
+// waits for a request or a job that never ends, like http.Server.Shutdown.
+//
+// Shutdown returns nil if the handover was complete. ErrShutdownIncomplete names the partitions that
 // fail over without a handover, and counts the hooks that ignored the cancellation of their context.
 // It also names the partitions that no remaining node has copied in time, and a job that did not return.
 // Any other error is an earlier failure of the node; see Err.
 //
 // When ctx is done, Shutdown ends the handover and returns an ErrShutdownIncomplete that also wraps
 // ctx.Err(). The node then needs up to five more seconds; call Stop or use Done to wait for it.
-// A concurrent call of Stop also ends the handover, after 4.5 s. A hook that calls Shutdown must set
-// a deadline, because the handover may wait for that hook.
+// A concurrent call of Stop also ends the handover, after 4.5 s. A hook, a job or a handler that calls
+// Shutdown must set a deadline, because the node may wait for its caller.
 func (c *ClusterKit) Shutdown(ctx context.Context) error {
 	return c.node.Shutdown(ctx)
 }

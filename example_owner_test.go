@@ -6,6 +6,7 @@ import (
 	"log"
 	"net/http"
 	"net/http/httptest"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 )
@@ -31,6 +32,29 @@ func ExampleClusterKit_Route() {
 	mux.ServeHTTP(response, httptest.NewRequest("GET", "/rooms/lobby", nil))
 	fmt.Print(response.Body)
 	// Output: node-1 owns the room lobby
+}
+
+func ExampleWithGracePeriod() {
+	ck, stop := newExampleNode()
+	defer stop()
+	userOf := func(r *http.Request) string { return r.URL.Query().Get("user") }
+	waiting := make(chan struct{})
+	poll := ck.Route("polls", userOf, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		close(waiting)
+		<-r.Context().Done() // A real long poll also waits for a message.
+	}), clusterkit.WithGracePeriod(100*time.Millisecond))
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+
+	go poll.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/?user=ada", nil))
+	<-waiting
+	// Without the option, Shutdown would wait for the poll.
+	fmt.Println("stopped:", ck.Shutdown(context.Background()))
+	// Output: stopped: <nil>
 }
 
 func ExampleClusterKit_Singleton() {

@@ -120,3 +120,34 @@ func TestHandover_SecondMarkGetsNoGracePeriod(t *testing.T) {
 		t.Errorf("got %d commands, want a handover for each of %d primaries", got, primaries)
 	}
 }
+
+// The application's grace periods limit a release, so the planner has no timeout for it.
+func TestHandover_ReleaseLastsUntilItsTargetStops(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 4, 3, 3)
+	p := sim.topo.Partitions[0]
+	source := *sim.topo.Node(p.Primary)
+	source.Workloads = []topology.Workload{{Kind: topology.WorkloadRoute, Name: "reports"}}
+	sim.apply(fsm.RegisterNode{Node: source})
+	p = sim.topo.Partitions[0]
+	target := sim.topo.Sources(p, p.Primary)[0].ID
+	sim.apply(primaryMove(p, target, topology.ReasonManual))
+	abort := fsm.MoveAbort{Partition: 0, Session: sim.topo.Partitions[0].Move.Session}
+	plansAbort := func() bool {
+		return slices.ContainsFunc(sim.plan().Commands, func(c fsm.Command) bool { return c == fsm.Command(abort) })
+	}
+
+	sim.plan()
+	sim.advance(time.Hour)
+	if plansAbort() {
+		t.Error("the planner aborts a release of an hour")
+	}
+	sim.apply(fsm.ExpectRestart{Node: target, TTL: time.Minute})
+	if !plansAbort() {
+		t.Error("the role still moves to a node that stops")
+	}
+	sim.apply(abort)
+	if after := sim.topo.Partitions[0]; after.Epoch != p.Epoch {
+		t.Errorf("the abort has changed the epoch from %d to %d, which restarts the jobs", p.Epoch, after.Epoch)
+	}
+}

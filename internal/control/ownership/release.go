@@ -33,7 +33,7 @@ type Limits struct {
 type gate struct {
 	session  uint64 // of the move; 0 for a stopping node
 	heldBack quiesce.Routes
-	// isShut is true once the release has ended. Requests then no longer wait for it, but for the next owner.
+	// isShut is true once the release has ended. Requests then wait for the next owner instead.
 	isShut bool
 	// holds has the holds that the release has not yet seen end.
 	holds []*Hold

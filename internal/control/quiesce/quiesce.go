@@ -198,8 +198,8 @@ func (r *Release) holdBackLateRoutes(o Observation, pending []Request) {
 	}
 }
 
-// hasPatience reports whether the Release may still admit requests in order to wait for the pending ones.
-func (r *Release) hasPatience(o Observation, pending []Request) bool {
+// mayKeepAdmitting reports whether the Release may still admit requests in order to wait for the pending ones.
+func (r *Release) mayKeepAdmitting(o Observation, pending []Request) bool {
 	return slices.ContainsFunc(pending, func(q Request) bool { return o.Now-r.jobTime < q.Grace })
 }
 
@@ -212,7 +212,7 @@ func (r *Release) awaitChance(o Observation, pending []Request) {
 	if len(awaited) > 0 && r.failures == 0 {
 		r.order = []string{oldest(awaited).Route}
 	}
-	mustWait := r.hasPatience(o, awaited) || o.Now < r.retryAt
+	mustWait := r.mayKeepAdmitting(o, awaited) || o.Now < r.retryAt
 	r.jobsCanceled = r.jobsCanceled || !mustWait || !o.Patient
 	if !mustWait && !o.HasJobs {
 		r.attempt = &attempt{stage: 1, stageBegan: o.Now}
@@ -230,7 +230,7 @@ func (r *Release) continueAttempt(o Observation, pending []Request) (succeeded b
 	overdue := slices.DeleteFunc(remaining, func(q Request) bool {
 		return q.isBrief() || o.Now-r.attempt.stageBegan <= r.timeAllowed(q.Route)
 	})
-	if r.hasPatience(o, overdue) {
+	if r.mayKeepAdmitting(o, overdue) {
 		r.giveUpAttempt(o, oldest(overdue).Route)
 	}
 	return false

@@ -3,6 +3,7 @@ package matrix
 import (
 	"context"
 	"errors"
+	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica"
@@ -15,7 +16,7 @@ var features = []feature{
 	{name: "durable-hooks", dataDir: recordsDir, hasHooks: true, declare: declareDurableStore, check: compareStores},
 	{name: "volatile-hooks", volatile: true, hasHooks: true, declare: declareVolatileStore, check: compareStores},
 	{name: "cache", declare: declareCache, check: checkCache},
-	{name: "stateless", declare: declareStateless, check: expectNoLoss},
+	{name: "routes", declare: declareRoutes, check: expectNoLoss},
 }
 
 // feature is a program that uses one feature of the library.
@@ -37,6 +38,7 @@ type feature struct {
 
 // process is one run of a node.
 type process struct {
+	t       *testing.T
 	node    *clusterkit.ClusterKit
 	dataDir string
 	release release

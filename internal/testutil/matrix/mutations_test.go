@@ -69,7 +69,23 @@ var mutations = []mutation{
 	{
 		defect: "a program without data waits for its disks",
 		edits:  []edit{{"topology/storage.go", "case n.Program == ProgramStateless:", "case false:"}},
-		cell:   "stateless/accept-loss/3-nodes", symptom: "until all partitions accept calls",
+		cell:   "routes/accept-loss/3-nodes", symptom: "until all partitions accept calls",
+	},
+	{
+		defect: "a move holds back the requests that its handlers wait for",
+		edits: []edit{{
+			"internal/control/quiesce/quiesce.go", "	if r.attempt == nil {",
+			"	r.late.All = true\n	if r.attempt == nil {",
+		}},
+		cell: "routes/rolling-restart/3-nodes", symptom: "has not ended",
+	},
+	{
+		defect: "an interrupted handler completes its response",
+		edits: []edit{{
+			"internal/workload/route/response.go", "func (r *response) fail() {",
+			"func (r *response) fail() {\n	if r.flushed {\n		r.done = true\n		return\n	}",
+		}},
+		cell: "routes/hang-two-of-five/5-nodes", symptom: "looks complete",
 	},
 	{
 		defect: "a partition that refuses writes waits for HealAfter",

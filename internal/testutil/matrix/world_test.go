@@ -71,7 +71,7 @@ func newWorld(t *testing.T, f feature, size int, seed uint64) *world {
 func (w *world) declare(node *clusterkit.ClusterKit) app {
 	i := nodeNumber(node.GetMyNodeID())
 	return w.feature.declare(process{
-		node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
+		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
 	})
 }
 
