@@ -55,6 +55,9 @@ const (
 const (
 	// eventsMarker is a value of envelopeHeader. It says that the body consists of events.
 	eventsMarker = ":events"
+	// returnedPrefix begins the value of envelopeHeader in the response that returns a request. The version of the
+	// receiver's topology follows.
+	returnedPrefix = ":returned="
 	// eventBytes is the size of an event: its kind, and a big-endian uint32.
 	eventBytes = 5
 

@@ -15,13 +15,8 @@ import (
 // That is possible only while the sender has the whole body. A sender that knows of a move therefore sends
 // "Expect: 100-continue", and withholds the body until the owner has admitted the request.
 
-const (
-	// returnedPrefix begins the value of envelopeHeader in the response that returns a request. The version of the
-	// receiver's topology follows. The value cannot be mistaken for a handler's header, which has a name.
-	returnedPrefix = ":returned="
-	// continueTimeout is so long that the transport never sends a withheld body by itself.
-	continueTimeout = 365 * 24 * time.Hour
-)
+// continueTimeout is so long that the transport never sends a withheld body by itself.
+const continueTimeout = 365 * 24 * time.Hour
 
 // errReturned means that the next node has not run the request, because the key has moved.
 var errReturned = errors.New("the key has moved to another node")

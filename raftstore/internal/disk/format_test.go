@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 )
 
-// TestReadIdentity_ReadsFormat3 covers reading.
+// TestReadIdentity_ReadsFormat4 covers reading.
 func TestIdentity_MatchesTheGoldenFile(t *testing.T) {
 	t.Parallel()
 	identity, err := ReadIdentity(t.TempDir(), "node-7")
@@ -28,7 +28,7 @@ func TestIdentity_MatchesTheGoldenFile(t *testing.T) {
 	if err := errors.Join(err, readErr, identity.Close()); err != nil {
 		t.Fatal(err)
 	}
-	golden.Format(t, "testdata/identity-3.json", content)
+	golden.Format(t, "testdata/identity-4.json", content)
 }
 
 func sampleConfiguration() raft.Configuration {

@@ -25,7 +25,7 @@ import (
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 3 // Only unreleased builds wrote formats 1 and 2.
+	identityFormat = 4 // Only unreleased builds wrote formats 1 to 3.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"
