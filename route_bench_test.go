@@ -25,6 +25,7 @@ func BenchmarkRoute(b *testing.B) {
 			Config: &clusterkit.Config{PartitionCount: 1, ReplicationFactor: 1},
 		}
 		o.Failover.MinLease = 1500 * time.Millisecond
+		o.Bootstrap = i == 0
 		if i > 0 {
 			o.JoinAddr = nodes[0].Snapshot().Nodes[0].IP
 		}
