@@ -189,3 +189,18 @@ func TestRoute_WebSocketEndsAtAFrameBoundary(t *testing.T) {
 		}
 	})
 }
+
+// See findings/go-read-deadline-cancels-later-requests.sh. Between two nodes, the later requests are those of others.
+func TestRoute_ReadDeadlineAffectsNoOtherRequest(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newServedCluster(t, func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			fmt.Fprint(w, r.Context().Err())
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
+			time.Sleep(2 * time.Second)
+		})
+		for _, body := range []string{"", "text", ""} {
+			wantReply(t, readReply(c.newClient(0, 1)(t.Context(), "/", strings.NewReader(body))), 200, "<nil>")
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -27,6 +28,7 @@ type linkWriter struct {
 	server  http.ResponseWriter
 	request *http.Request // as the server has received it
 	header  http.Header   // The handler has its own map, because another goroutine may announce a deadline.
+	body    linkBody
 
 	// mu is held while the server's writer is in use.
 	mu        sync.Mutex
@@ -39,6 +41,31 @@ type linkWriter struct {
 	deadlinesMu     sync.Mutex
 	unannounced     []event
 	hasReadDeadline bool
+}
+
+// newLinkWriter returns the writer for a request, whose envelope is e.
+func newLinkWriter(server http.ResponseWriter, request *http.Request, e envelope) *linkWriter {
+	l := &linkWriter{server: server, request: request, header: e.preset}
+	if request.ContentLength != 0 {
+		l.body.ReadCloser, e.request.Body = e.request.Body, &l.body
+		l.body.isOpen.Store(true)
+	}
+	return l
+}
+
+// linkBody is a request's body that knows whether it has been read to its end.
+type linkBody struct {
+	io.ReadCloser
+	isOpen atomic.Bool
+}
+
+// Read implements io.Reader.
+func (b *linkBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err == io.EOF {
+		b.isOpen.Store(false)
+	}
+	return n, err
 }
 
 // event is one thing that a handler has done.
@@ -153,11 +180,15 @@ func (l *linkWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // SetReadDeadline sets the deadline for http.ResponseController. The entry node reads ahead of the handler, so it only
 // lifts its own deadline. The handler then sees the timeout, and chooses the response.
 func (l *linkWriter) SetReadDeadline(deadline time.Time) error {
+	if !l.body.isOpen.Load() {
+		// On HTTP/1.1, the deadline could now only cancel the connection's later requests, which are those of others.
+		return nil
+	}
 	l.deadlinesMu.Lock()
 	isFirst := !l.hasReadDeadline
 	l.hasReadDeadline = true
 	l.deadlinesMu.Unlock()
-	if isFirst && l.request.ContentLength != 0 {
+	if isFirst {
 		l.announce(event{kind: eventReadDeadline})
 	}
 	return http.NewResponseController(l.server).SetReadDeadline(deadline)

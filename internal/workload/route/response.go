@@ -68,6 +68,7 @@ type response struct {
 	interruptTimer *time.Timer
 	writing        bool // the handler is in Write or Flush
 	cutOff         bool // interruptDelay has passed
+	readExpired    bool // interrupt has set the read deadline
 	detached       bool // the ResponseWriter must not be used by a timer
 }
 
@@ -223,7 +224,9 @@ func (r *response) interrupt() {
 	if !r.detached && hijacked == nil {
 		r.cutOff = true
 		server := http.NewResponseController(serverWriter(r.ResponseWriter))
-		_ = server.SetReadDeadline(time.Now()) // A writer without deadlines does not block either.
+		if r.readExpired = r.mayBeReading(); r.readExpired {
+			_ = server.SetReadDeadline(time.Now()) // A writer without deadlines does not block either.
+		}
 		if r.writing {
 			_ = server.SetWriteDeadline(time.Now())
 		}
@@ -234,6 +237,14 @@ func (r *response) interrupt() {
 	}
 }
 
+// mayBeReading reports whether the request may have a body that has not been read to its end.
+func (r *response) mayBeReading() bool {
+	if link, isForwarded := r.ResponseWriter.(*linkWriter); isForwarded {
+		return link.body.isOpen.Load()
+	}
+	return r.request.ContentLength != 0
+}
+
 // detach stops the timers. It may be called more than once.
 func (r *response) detach() {
 	r.stopWatching()
@@ -242,7 +253,7 @@ func (r *response) detach() {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.cutOff && !r.detached {
+	if r.readExpired && !r.detached {
 		// On HTTP/1.1, an expired read deadline also cancels the later requests of the connection.
 		closeAfterResponse(serverWriter(r.ResponseWriter))
 	}
@@ -312,13 +323,13 @@ func (r *response) fail() {
 	server := serverWriter(r.ResponseWriter)
 	// A writer without deadlines does not block either.
 	_ = http.NewResponseController(server).SetWriteDeadline(time.Now().Add(endTimeout))
-	if r.request.ContentLength != 0 {
-		closeAfterResponse(server) // An HTTP/1.1 server would first wait for the rest of the request.
-	}
 	switch {
 	case r.status == 0 || r.withheld:
 		clear(r.Header())
 		maps.Copy(r.Header(), r.preset)
+		if r.mayBeReading() {
+			closeAfterResponse(server) // An HTTP/1.1 server would first wait for the rest of the request.
+		}
 		reason.respond(r.ResponseWriter, r.request)
 	case !r.failed && r.messages.canEnd() && r.length < 0:
 		reason.endMessages(r.ResponseWriter, r.protocol)

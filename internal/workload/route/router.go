@@ -111,7 +111,7 @@ func (r *Router) serveForwarded(w http.ResponseWriter, request *http.Request) {
 		failure{http.StatusBadRequest, err.Error()}.respond(w, request)
 		return
 	}
-	link := &linkWriter{server: w, request: request, header: e.preset}
+	link := newLinkWriter(w, request, e)
 	r.serveEnvelope(link, e)
 	link.finish()
 }
