@@ -36,7 +36,7 @@ PACKAGES = $(GO) list ./... | sort -r
 except = grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(1))"
 
 .PHONY: help demo test test-long lint sim matrix mutations fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
-	compose-up compose-down clean vet unit race test-portable test-peers cross test-wine image bin/bench bin/server-side \
+	compose-up compose-down clean vet unit race test-portable test-peers test-gin cross test-wine image bin/bench bin/server-side \
 	bin/peers/bench api api-record check race-short
 
 help: ## list the targets
@@ -65,7 +65,7 @@ unit:
 # Several of these suites measure time, CPU or memory, so they run one at a time. A failure does not stop the others.
 test-long: ## run the long suites, and those that need an idle machine; faults and attack need root
 	@$(MAKE) --no-print-directory -j1 --keep-going SCREENSHOT=bin/dashboard.png \
-		race test-portable test-peers cross release-check sim matrix mutations faults upgrade monitoring attack page
+		race test-portable test-peers test-gin cross release-check sim matrix mutations faults upgrade monitoring attack page
 
 # With cgo, pebble includes zstd. No test uses it, and optimizing it takes almost a minute.
 race race-short: export CGO_ENABLED := 1
@@ -104,6 +104,11 @@ test-peers: export CGO_CFLAGS := -O0
 test-peers:
 	@echo "vet and tests: bench/peers"
 	@cd bench/peers && $(GO) vet -race ./... && $(GO) test -race -vet=off -count=1 -timeout 15m ./...
+
+# gin has many dependencies, so its test is in a module that make test leaves out.
+test-gin:
+	@echo "tests: examples/interop/gin"
+	@$(GO) test -C examples/interop/gin -tags nomsgpack -count=1 ./...
 
 # The compiled code never runs, so the compiler skips optimization and debug information.
 cross: ## compile and vet everything for macOS, Windows, and Linux on arm64 and 386

@@ -38,9 +38,11 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 // The node that receives a request calls keyOf once. That function may read up to 1 MiB of the body, and
 // handler still gets all of it. Both functions are called concurrently.
 //
-// A forwarded request keeps its URL, headers, Host, RemoteAddr, path values, and the role from
-// [ClusterKit.Authenticate]. It loses Request.TLS and all other context values, so put middleware that sets
-// such values inside the route. Do the same with middleware that replaces the body or parses a multipart form.
+// The handler sees the same request on every node: its URL, headers, Host, RemoteAddr and path values. Its
+// context has the deadline, the OpenTelemetry span context and baggage, and the role from
+// [ClusterKit.Authenticate]. Request.TLS and all other context values are hidden, even if the request is not
+// forwarded. So put routers and middleware that use such values inside the route. Do the same with middleware
+// that replaces the body or parses a multipart form.
 //
 // The request's context is canceled, with the cause ErrNotPrimary, before the node loses the key. Reads and
 // writes of the connection fail 200 ms later. A planned move first waits for the requests in flight; see
@@ -50,10 +52,16 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 // A node that is cut off cancels the context only Failover.RideThrough after its lease has expired, when a new
 // owner may already serve. Writes to the response block while the node has no lease.
 //
-// The handler runs at most once for each request. The route itself responds with these statuses:
-//   - 400 if keyOf returns "" or more than 4,096 bytes.
-//   - 503 with Retry-After if it finds no reachable owner for five seconds. The handler has not run.
-//   - 502 if the owner failed or lost the key before it responded. The handler may have run.
+// The handler runs at most once for each request. The route itself responds with these statuses, or with these
+// codes to a client of gRPC or Connect:
+//   - 400 or InvalidArgument if keyOf returns "" or more than 4,096 bytes.
+//   - 503 or Unavailable if it finds no reachable owner for five seconds. The handler has not run.
+//   - 502 or Unknown if the owner failed or lost the key before it responded. The handler may have run.
+//   - 504 or DeadlineExceeded if the owner has not responded a second after the request's deadline.
+//
+// The route also ends a response that is interrupted later. A stream of gRPC or Connect ends with Unavailable,
+// and a WebSocket with the close code 1001. An event stream ends. The client of any other response gets a read
+// error, and the route then panics with http.ErrAbortHandler.
 //
 // The name has 1 to 64 characters from A-Z, a-z, 0-9, ".", "_" and "-". A node may declare 256 routes and jobs.
 // Like http.Handle, Route panics if the name is invalid or taken, or if an argument is nil.

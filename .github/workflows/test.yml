@@ -28,6 +28,7 @@ jobs:
       - run: make test
       - run: make race-short
       - run: make test-peers
+      - run: make test-gin
       - run: make upgrade TIMING=false
       - run: make cross
       - run: make release-check

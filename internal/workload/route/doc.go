@@ -1,10 +1,10 @@
 // Package route serves HTTP requests on the primary of their key.
 //
 // The entry node is the node that receives a request from a client. It finds the key, and either calls the handler or
-// forwards the request to the primary over the cluster port. An envelope in a header
-// carries what HTTP does not, such as the key and the client's role. Only the server on the cluster port reads
-// envelopes, so a client cannot supply one. That server must never take a client's bytes for a request, so it closes
-// a connection after each exchange that could leave such bytes behind; see guardConnection.
+// forwards the request to the primary over the cluster port. An envelope in a header carries what HTTP does not, such
+// as the key and the client's role. Only the server on the cluster port reads envelopes, so a client cannot supply one.
+// That server must never take a client's bytes for a request, so it closes a connection after each exchange that could
+// leave such bytes behind; see guardConnection.
 //
 // # One request, two paths
 //
