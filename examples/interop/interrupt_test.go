@@ -197,7 +197,11 @@ func TestInterruption_EndsEachCallInItsProtocol(t *testing.T) {
 		"owner stops":       {1, func(_ *testing.T, c waitingCluster, owner, _ int) { _ = c.Node(owner).Stop() }},
 		"owner dies":        {1, func(_ *testing.T, c waitingCluster, owner, _ int) { c.Kill(owner) }},
 		"owner is cut off":  {1, func(_ *testing.T, c waitingCluster, owner, _ int) { c.Partition(owner) }},
-		"entry node stops":  {1, func(_ *testing.T, c waitingCluster, _, entry int) { _ = c.Node(entry).Stop() }},
+		"link is cut": {1, func(_ *testing.T, c waitingCluster, owner, entry int) {
+			c.Cut(owner, entry)
+			c.Cut(entry, owner)
+		}},
+		"entry node stops": {1, func(_ *testing.T, c waitingCluster, _, entry int) { _ = c.Node(entry).Stop() }},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {

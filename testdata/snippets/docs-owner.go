@@ -10,8 +10,12 @@ import (
 )
 
 var (
-	ck           *clusterkit.ClusterKit
-	mux          *http.ServeMux
-	handler      http.Handler
-	sendInvoices func(ctx context.Context, epoch uint64) error
+	ck                    *clusterkit.ClusterKit
+	mux                   *http.ServeMux
+	handler               http.Handler
+	loadSession, compress func(http.Handler) http.Handler
+	newChiRouter          func() http.Handler
+	gorillaVars           func(*http.Request) map[string]string
+	roomOf                func(*http.Request) string
+	sendInvoices          func(ctx context.Context, epoch uint64) error
 )

@@ -62,7 +62,7 @@ func Compare(t *testing.T, router Router) {
 			if test.only != "" && test.only != local.version {
 				continue
 			}
-			atOwner, elsewhere := test.run(t.Context(), local), test.run(t.Context(), remote)
+			atOwner, elsewhere := run(t, test.run, local), run(t, test.run, remote)
 			if atOwner != elsewhere {
 				t.Errorf("%s over %s:\nat the owner:    %.2000s\nat another node: %.2000s",
 					test.name, local.version, atOwner, elsewhere)
@@ -78,7 +78,7 @@ func Compare(t *testing.T, router Router) {
 	// The router may recover from panics, which must not make a partial response look complete.
 	results := make(chan string, len(entries))
 	for _, e := range entries {
-		go func() { results <- get("endless")(t.Context(), e) }()
+		go func() { results <- run(t, get("endless"), e) }()
 	}
 	time.Sleep(time.Second)
 	if err := c.Node(0).Admin().MovePartition(t.Context(), partition.ID, "", c.Node(successor).GetMyNodeID()); err != nil {
@@ -89,6 +89,12 @@ func Compare(t *testing.T, router Router) {
 			t.Errorf("a move interrupted a response, and the client got %.2000s", got)
 		}
 	}
+}
+
+func run(t *testing.T, exchange exchange, e entry) string {
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	return exchange(ctx, e)
 }
 
 // prepare does what typical middleware does.

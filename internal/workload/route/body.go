@@ -46,7 +46,11 @@ type readResult struct {
 	err  error
 }
 
-const readBufferBytes = 32 << 10
+const (
+	readBufferBytes = 32 << 10
+	// shortBodyBytes is the largest rest of a body that is not worth a goroutine. It usually comes with the header.
+	shortBodyBytes = 4 << 10
+)
 
 var readBuffers = sync.Pool{New: func() any { return new([readBufferBytes]byte) }}
 
@@ -72,6 +76,9 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	}
 	if b.stopped || len(b.closed) > 0 {
 		return 0, http.ErrBodyReadAfterClose
+	}
+	if b.remaining > 0 && b.remaining <= shortBodyBytes {
+		return b.readSource(p)
 	}
 	buffer := readBuffers.Get().(*[readBufferBytes]byte)
 	limit := min(len(p), len(buffer))

@@ -188,7 +188,11 @@ func (r *response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if r.interrupted() {
 		return nil, nil, context.Cause(r.request.Context())
 	}
-	conn, buffered, err := http.NewResponseController(r.ResponseWriter).Hijack()
+	controller := http.NewResponseController(r.ResponseWriter)
+	if r.status == http.StatusSwitchingProtocols {
+		_ = controller.Flush() // gin delays the status until then. Hijack reports a broken connection.
+	}
+	conn, buffered, err := controller.Hijack()
 	if err != nil {
 		return nil, nil, err
 	}
