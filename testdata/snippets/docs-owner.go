@@ -3,6 +3,7 @@ package snippets
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"time"
 
@@ -17,5 +18,8 @@ var (
 	newChiRouter          func() http.Handler
 	gorillaVars           func(*http.Request) map[string]string
 	roomOf                func(*http.Request) string
+	options               clusterkit.Options
+	grpcServer            http.Handler
+	listener              net.Listener
 	sendInvoices          func(ctx context.Context, epoch uint64) error
 )
