@@ -158,6 +158,7 @@ func TestRoute_BalancingWaitsForLongRequestsAndAdmitsOthers(t *testing.T) {
 		})
 		nextStart(t, starts)
 		report := c.sendAsync(0, "GET /work?for=25s&key="+key, "")
+		time.Sleep(time.Second) // The report must reach its handler before the move begins.
 		for i, weight := range []int{100, 1, 100} {
 			if err := c.Node(0).Admin().SetWeight(t.Context(), nodeID(i), weight); err != nil {
 				t.Fatal(err)
