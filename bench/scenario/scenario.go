@@ -19,7 +19,8 @@ func All(peers Peers) []command.Group {
 		}},
 		{Title: "Tables", Commands: []command.Command{tables.Scan, tables.Watchers, tables.Backup}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
-			faults.Command, faults.SoakCommand, jepsenCommand, lossCommand, upgradeCommand, kubernetes.Command,
+			faults.Command, faults.SoakCommand, jepsenCommand, lossCommand, bystandersCommand, upgradeCommand,
+			kubernetes.Command,
 		}},
 	}
 }

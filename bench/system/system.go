@@ -35,6 +35,7 @@ func All() []cluster.System {
 		ServerSideHTTP,
 		Plain,
 		Routed,
+		Working,
 		Sync,
 		SyncBroken,
 		Async,
