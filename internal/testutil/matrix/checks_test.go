@@ -162,6 +162,9 @@ func (w *world) expectNoFailedCall() {
 func (w *world) expectReportedOutage(witnesses []int, began time.Time) {
 	w.t.Helper()
 	outage := time.Since(began)
+	if w.feature.hasHolders {
+		outage -= successorDelay
+	}
 	for _, i := range witnesses {
 		w.await(nodeID(i)+" reports the outage", callLimit, func() error {
 			var list struct {

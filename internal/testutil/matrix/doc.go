@@ -16,6 +16,7 @@
 //     The type ledger explains how the test knows which disks have a write.
 //   - A planned change never removes the last copy.
 //   - The replicas end equal.
+//   - A job or a lock has one holder, and its tokens rise. A failure that leaves a quorum interrupts none elsewhere.
 //   - With a quorum, all partitions accept calls again within recoveryLimit, and without an operator.
 //   - A node does not report "healthy" while its calls fail, and GET /failovers does not understate an outage.
 //

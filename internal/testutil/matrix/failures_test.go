@@ -62,16 +62,21 @@ func (w *world) replicasOfAPartition() []int {
 func killed(choose victims) func(*world) {
 	return func(w *world) {
 		nodes := choose(w)
+		checkBystanders := w.watchBystanders(nodes)
 		w.kill(nodes...)
 		w.expectServiceIfQuorum()
+		checkBystanders()
 		w.start(nodes...)
 	}
 }
 
 func hung(choose victims) func(*world) {
 	return func(w *world) {
-		w.hang(choose(w)...)
+		nodes := choose(w)
+		checkBystanders := w.watchBystanders(nodes)
+		w.hang(nodes...)
 		w.expectServiceIfQuorum()
+		checkBystanders()
 		w.resume()
 	}
 }

@@ -15,6 +15,8 @@ var features = []feature{
 	{name: "tables", dataDir: "replica", hasTables: true, declare: declareTables, check: verifyTables},
 	{name: "durable-hooks", dataDir: recordsDir, hasHooks: true, declare: declareDurableStore, check: compareStores},
 	{name: "volatile-hooks", volatile: true, hasHooks: true, declare: declareVolatileStore, check: compareStores},
+	{name: "jobs", hasHolders: true, declare: declareJobs, check: expectNoLoss},
+	{name: "locks", dataDir: "replica", hasHolders: true, declare: declareLocks, check: verifyTables},
 	{name: "cache", declare: declareCache, check: checkCache},
 	{name: "routes", declare: declareRoutes, check: expectNoLoss},
 }
@@ -30,6 +32,8 @@ type feature struct {
 	hasTables bool
 	// hasHooks means that hooks keep the feature's data, and that the smaller release omits OnSplit.
 	hasHooks bool
+	// hasHolders means that calls need a job or a lock, which resumes up to successorDelay after its partition.
+	hasHolders bool
 	// declare sets up a node before each of its starts.
 	declare func(process) app
 	// check tests the feature's own rules after each event, when the cluster has settled and no call is in flight.
@@ -44,6 +48,8 @@ type process struct {
 	release release
 	// database is shared by all processes of a world.
 	database *database
+	// holders is shared too.
+	holders *holders
 }
 
 // release is a version of the program.

@@ -88,6 +88,16 @@ var mutations = []mutation{
 		cell: "routes/hang-two-of-five/5-nodes", symptom: "looks complete",
 	},
 	{
+		defect: "a job starts while its predecessor rides through",
+		edits:  []edit{{"internal/control/ownership/view.go", "w.Kind != topology.WorkloadRoute &&", "false &&"}},
+		cell:   "jobs/hang-leader/3-nodes", symptom: "there are two holders",
+	},
+	{
+		defect: "a lock passes on while its holder rides through",
+		edits:  []edit{{"replica/lock/internal/queue/queue.go", "t.ID == previousHolder &&", "false &&"}},
+		cell:   "locks/hang-two-of-five/5-nodes", symptom: "there are two holders",
+	},
+	{
 		defect: "a partition that refuses writes waits for HealAfter",
 		edits:  []edit{{"rebalance/outage.go", "if in.Settings.HealAfter < 0 ||", "if true ||"}},
 		cell:   "tables/kill-two-of-five/5-nodes", symptom: "until all partitions accept calls",

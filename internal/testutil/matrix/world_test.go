@@ -49,6 +49,8 @@ type world struct {
 	hung map[int]bool
 	// database is the source of the cache.
 	database database
+	// holders has the jobs and the locks.
+	holders *holders
 }
 
 // newWorld returns a settled cluster that is older than clusterAge, and has keys in all partitions. All options
@@ -59,6 +61,7 @@ func newWorld(t *testing.T, f feature, size int, seed uint64) *world {
 		releases: make(map[int]release), zones: make(map[int]string), hung: make(map[int]bool),
 	}
 	w.load = &load{world: w}
+	w.holders = &holders{t: t, latest: make(map[string]*tenure)}
 	w.cluster = replicatest.NewCluster(t, 0, w.declare, w.configure)
 	w.start(0)
 	w.start(w.newNodes(size - 1)...)
@@ -72,6 +75,7 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 	i := nodeNumber(node.GetMyNodeID())
 	return w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
+		holders: w.holders,
 	})
 }
 

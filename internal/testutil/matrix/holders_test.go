@@ -1,0 +1,127 @@
+package matrix
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+// wrapUpTime is how long a job or the holder of a lock works after its cancellation. A successor that does not wait
+// for it is therefore seen to overlap. It is below the 100 ms that a failover allows.
+const wrapUpTime = 50 * time.Millisecond
+
+// successorDelay is how long the manual lets the successor of a job or a lock wait after a failover without proof of
+// an exit. GET /failovers measures only until the partitions accept writes.
+const successorDelay = 3200 * time.Millisecond
+
+// holders records who runs each job and who holds each lock, in all processes of a world. It fails the test if a
+// resource has two holders, or if its token does not rise. It is safe for concurrent use.
+type holders struct {
+	t *testing.T
+
+	mu sync.Mutex
+	// latest has the last tenure of each resource.
+	latest map[string]*tenure
+	// interrupted has the tenures that have ended against the will of their holders, oldest first.
+	interrupted []*tenure
+}
+
+// tenure is one run of a job, or one acquisition of a lock.
+type tenure struct {
+	name  string
+	node  *clusterkit.ClusterKit
+	token uint64
+	// mayRepeatToken allows the token of the previous tenure in the same process. A job restarts with its token after
+	// an aborted move.
+	mayRepeatToken bool
+	// losses is the Partition.Losses of a lock. A reported loss of its row voids the guarantees.
+	losses       uint64
+	began, ended time.Time
+}
+
+func (t *tenure) String() string {
+	return fmt.Sprintf("%s on %s with the token %d", t.name, t.node.GetMyNodeID(), t.token)
+}
+
+// isRunning reports whether the holder is at work. A simulated crash ends no goroutine, but it does end that.
+func (t *tenure) isRunning() bool { return t.ended.IsZero() && t.node.Err() == nil }
+
+// begin records that a tenure covers the resources from now on.
+func (h *holders) begin(next *tenure, resources ...string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	next.began = time.Now()
+	var checked *tenure
+	for _, resource := range resources {
+		previous := h.latest[resource]
+		h.latest[resource] = next
+		if previous == nil || previous == checked || previous.losses != next.losses {
+			continue
+		}
+		checked = previous
+		isRepeated := next.mayRepeatToken && next.node == previous.node && next.token == previous.token
+		if previous.isRunning() {
+			h.t.Errorf("there are two holders: %v has begun while %v runs", next, previous)
+		} else if next.token <= previous.token && !isRepeated {
+			h.t.Errorf("the token has not risen: %v follows %v", next, previous)
+		}
+	}
+}
+
+func (h *holders) end(t *tenure) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	t.ended = time.Now()
+}
+
+// interrupt ends a tenure whose context was canceled.
+func (h *holders) interrupt(t *tenure) {
+	h.mu.Lock()
+	h.interrupted = append(h.interrupted, t)
+	h.mu.Unlock()
+	select {
+	case <-time.After(wrapUpTime):
+	case <-t.node.Done():
+	}
+	h.end(t)
+}
+
+// holderOf returns the process that works on a resource, or nil.
+func (h *holders) holderOf(resource string) *clusterkit.ClusterKit {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if t := h.latest[resource]; t != nil && t.isRunning() {
+		return t.node
+	}
+	return nil
+}
+
+// watchBystanders is called before the victims fail. The result is called when the cluster has recovered. If a quorum
+// has remained, it checks that the other nodes have kept their jobs and locks.
+func (w *world) watchBystanders(victims []int) (check func()) {
+	w.holders.mu.Lock()
+	defer w.holders.mu.Unlock()
+	earlier, failed := len(w.holders.interrupted), time.Now()
+	return func() {
+		w.t.Helper()
+		if len(w.holders.list(earlier)) == 0 || !w.hasQuorum() {
+			return
+		}
+		for _, t := range w.holders.list(earlier) {
+			if !t.began.After(failed) && !slices.Contains(victims, nodeNumber(t.node.GetMyNodeID())) {
+				w.fatalf("the failure of %v has interrupted a healthy node: %v", victims, t)
+			}
+		}
+	}
+}
+
+// list returns the interrupted tenures, except for the first skip.
+func (h *holders) list(skip int) []*tenure {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Clone(h.interrupted[skip:])
+}
