@@ -45,8 +45,9 @@ func newServedCluster(t *testing.T, handler http.HandlerFunc) servedCluster {
 // newClient returns a function that sends requests to node i, on connections of its own.
 func (c servedCluster) newClient(i, version int) func(context.Context, string, io.Reader) (*http.Response, error) {
 	network := c.Network(i)
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return network.DialContext(ctx, addr) }
 	transport := &http.Transport{
-		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return network.DialContext(ctx, addr) },
+		DialContext: dial,
 		Protocols:   new(http.Protocols),
 		HTTP2:       &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10},
 	}
@@ -173,8 +174,8 @@ func TestRoute_WebSocketEndsAtAFrameBoundary(t *testing.T) {
 		c := newRouteCluster(t, func(_ *clusterkit.ClusterKit, w http.ResponseWriter, r *http.Request) {
 			conn, buffered, _ := http.NewResponseController(w).Hijack()
 			defer conn.Close()
-			fmt.Fprint(buffered, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
-				hello, "\x81\x05he")
+			fmt.Fprint(buffered, "HTTP/1.1 101 Switching Protocols\r\n",
+				"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n", hello, "\x81\x05he")
 			_ = buffered.Flush()
 			<-r.Context().Done()
 		})

@@ -87,7 +87,8 @@ type waitingCluster = *replicatest.Cluster[waitingNode]
 func dialGRPC(t *testing.T, c waitingCluster, node int, options ...grpc.DialOption) grpc_health_v1.HealthClient {
 	url, _ := nodetest.Serve(t, c.Node(node), c.Network(node), c.App(node), true)
 	conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(url, "http://"), append(options,
-		grpc.WithContextDialer(c.Network(node).DialContext), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+		grpc.WithContextDialer(c.Network(node).DialContext),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +114,9 @@ func callsThrough(t *testing.T, c waitingCluster, node int) map[string]func(cont
 	}
 	for _, http2 := range []bool{false, true} {
 		url, client := nodetest.Serve(t, c.Node(node), c.Network(node), c.App(node), http2)
-		protocols := map[string]connect.ClientOption{"Connect": connect.WithProtoJSON(), "gRPC-Web": connect.WithGRPCWeb()}
+		protocols := map[string]connect.ClientOption{
+			"Connect": connect.WithProtoJSON(), "gRPC-Web": connect.WithGRPCWeb(),
+		}
 		if http2 {
 			protocols["gRPC"] = connect.WithGRPC()
 		} else {
@@ -128,7 +131,8 @@ func callsThrough(t *testing.T, c waitingCluster, node int) map[string]func(cont
 		for name, protocol := range protocols {
 			name = fmt.Sprintf("%s, HTTP/2: %t", name, http2)
 			calls["unary "+name] = func(ctx context.Context) error {
-				_, err := connect.NewClient[text, text](client, url+"/unary", protocol).CallUnary(ctx, lobbyRequest("a"))
+				_, err := connect.NewClient[text, text](client, url+"/unary", protocol).
+					CallUnary(ctx, lobbyRequest("a"))
 				return err
 			}
 			calls["stream "+name] = func(ctx context.Context) error {

@@ -51,7 +51,7 @@ func Compare(t *testing.T, router Router) {
 	for !c.Node(owner).IsPrimary(partition) {
 		owner++
 	}
-	other, successor := (owner+1)%3, (owner+2)%3
+	other, successor := (owner+1)%3, c.Node((owner+2)%3).GetMyNodeID()
 
 	var entries []entry
 	for _, http2 := range []bool{false, true} {
@@ -81,7 +81,7 @@ func Compare(t *testing.T, router Router) {
 		go func() { results <- run(t, get("endless"), e) }()
 	}
 	time.Sleep(time.Second)
-	if err := c.Node(0).Admin().MovePartition(t.Context(), partition.ID, "", c.Node(successor).GetMyNodeID()); err != nil {
+	if err := c.Node(0).Admin().MovePartition(t.Context(), partition.ID, "", successor); err != nil {
 		t.Fatal(err)
 	}
 	for range entries {
@@ -133,7 +133,8 @@ func serve(t *testing.T, ck *clusterkit.ClusterKit, network clusterkit.Network, 
 	protocols.SetHTTP1(!http2)
 	protocols.SetUnencryptedHTTP2(http2)
 	server := &http.Server{
-		Handler: h, Protocols: &protocols, ReadTimeout: serverTimeout, WriteTimeout: serverTimeout, IdleTimeout: time.Hour,
+		Handler: h, Protocols: &protocols,
+		ReadTimeout: serverTimeout, WriteTimeout: serverTimeout, IdleTimeout: time.Hour,
 	}
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(func() { _ = server.Close() })

@@ -111,7 +111,9 @@ var actions = map[string]http.HandlerFunc{
 	"chi": func(w http.ResponseWriter, r *http.Request) {
 		router := chi.NewRouter()
 		router.Route("/rooms/{name}", func(room chi.Router) {
-			room.Get("/chi", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "in ", chi.URLParam(r, "name")) })
+			room.Get("/chi", func(w http.ResponseWriter, r *http.Request) {
+				fmt.Fprint(w, "in ", chi.URLParam(r, "name"))
+			})
 		})
 		router.ServeHTTP(w, r)
 	},
@@ -123,6 +125,7 @@ var actions = map[string]http.HandlerFunc{
 	},
 }
 
+// #nosec G705 -- only the test reads the response
 func describe(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
 	body, err := io.ReadAll(r.Body)

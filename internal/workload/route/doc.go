@@ -21,8 +21,8 @@
 //
 // The envelope has the version of the topology in which the sender found the primary. The receiver waits until it has
 // applied that version. If it then finds another primary, its topology is strictly newer, and it returns the request to
-// the sender with that version; see returnRequest. If the sender has already streamed the body, the receiver forwards the
-// request itself. Each further hop therefore needs another committed change of the primary.
+// the sender with that version; see returnRequest. If the sender has already streamed the body, the receiver forwards
+// the request itself. Each further hop therefore needs another committed change of the primary.
 //
 // # Retries
 //

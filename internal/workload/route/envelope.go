@@ -80,7 +80,7 @@ var linkHeaders = map[string]bool{
 // headers. The request ends with ctx.
 func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.Header) *http.Request {
 	var fields envelopeFields
-	fields.Grow(256)
+	fields.text.Grow(256)
 	fields.add(fieldRoute, to.route)
 	fields.add(fieldKey, to.key)
 	fields.add(fieldVersion, strconv.FormatUint(to.version, 10))
@@ -105,7 +105,7 @@ func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.
 	if asksForUpgrade(in) {
 		header["Connection"], header["Upgrade"] = []string{"Upgrade"}, in.Header["Upgrade"]
 	}
-	header[envelopeHeader] = []string{fields.String()}
+	header[envelopeHeader] = []string{fields.text.String()}
 
 	// Each peer has its own transports, which ignore the host.
 	address := &url.URL{Scheme: "http", Host: "primary", Path: pathPrefix + in.URL.Path, RawQuery: in.URL.RawQuery}
@@ -122,14 +122,14 @@ var noUserAgent = []string{""}
 func asksForUpgrade(r *http.Request) bool { return r.ProtoMajor == 1 && r.Header.Get("Upgrade") != "" }
 
 // envelopeFields builds the value of envelopeHeader.
-type envelopeFields struct{ strings.Builder }
+type envelopeFields struct{ text strings.Builder }
 
 func (f *envelopeFields) add(field, value string) {
 	if value != "" {
-		f.WriteString(field)
-		f.WriteByte('=')
-		f.WriteString(url.QueryEscape(value))
-		f.WriteByte('&')
+		f.text.WriteString(field)
+		f.text.WriteByte('=')
+		f.text.WriteString(url.QueryEscape(value))
+		f.text.WriteByte('&')
 	}
 }
 
@@ -194,7 +194,7 @@ type envelope struct {
 	tracing propagation.MapCarrier // nil if the request has neither a span nor baggage
 }
 
-// openEnvelope reverses sealEnvelope. The server still needs the fields of r, so it changes only the URL and the header.
+// openEnvelope reverses sealEnvelope. The server still needs the fields of r, so it changes only its URL and header.
 func openEnvelope(r *http.Request) (envelope, error) {
 	fields := r.Header.Get(envelopeHeader)
 	for name := range r.Header {

@@ -220,17 +220,24 @@ func (e *exchange) relay(ctx context.Context, from *http.Response, markStream fu
 		tunnel(ctx, res, from)
 		return
 	}
+	body := bodyReaders.Get().(*bufio.Reader)
+	body.Reset(from.Body)
+	defer bodyReaders.Put(body)
+	defer body.Reset(nil)
 	hasEvents := replayHeader(res, from)
+	if hasEvents {
+		// The first event is sent with the header. Until it has arrived, the route can still choose the status.
+		if _, err := body.Peek(1); err != nil && err != io.EOF {
+			res.fail()
+			return
+		}
+	}
 	e.allowEarlyResponse()
 	res.WriteHeader(from.StatusCode)
 
 	var err error
 	if hasEvents {
-		body := bodyReaders.Get().(*bufio.Reader)
-		body.Reset(from.Body)
 		err = replayEvents(res, body, e.setDeadline)
-		body.Reset(nil)
-		bodyReaders.Put(body)
 	} else if from.ContentLength != 0 && hasBody(e.request, from.StatusCode) {
 		_, err = io.Copy(flushingWriter{res}, from.Body)
 	}

@@ -198,7 +198,8 @@ func (l *linkWriter) SetReadDeadline(deadline time.Time) error {
 func (l *linkWriter) SetWriteDeadline(deadline time.Time) error {
 	var milliseconds uint32
 	if !deadline.IsZero() {
-		milliseconds = uint32(min(max(time.Until(deadline).Milliseconds()+1, 1), math.MaxUint32)) //#nosec G115 -- limited
+		left := time.Until(deadline).Milliseconds() + 1
+		milliseconds = uint32(min(max(left, 1), math.MaxUint32)) //#nosec G115 -- limited to the range
 	}
 	err := http.NewResponseController(l.server).SetWriteDeadline(deadline)
 	l.announce(event{eventWriteDeadline, milliseconds})

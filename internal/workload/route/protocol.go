@@ -102,7 +102,11 @@ func (f failure) respond(w http.ResponseWriter, r *http.Request) {
 		f.endMessages(w, p)
 	case connectUnary:
 		header.Set("Content-Type", "application/json")
-		w.WriteHeader(f.status)
+		status := f.status
+		if status == http.StatusBadGateway {
+			status = http.StatusInternalServerError // A client that loses the body would take 502 for Unavailable.
+		}
+		w.WriteHeader(status)
 		_, _ = w.Write(f.connectError()) // Only the client could be told of an error.
 	default:
 		http.Error(w, f.message(), f.status)

@@ -210,6 +210,13 @@ func (r *response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return hijacked, buffered, nil
 }
 
+// CloseNotify implements the deprecated http.CloseNotifier, on which the streams of gin depend.
+func (r *response) CloseNotify() <-chan bool {
+	ended := make(chan bool, 1)
+	context.AfterFunc(r.request.Context(), func() { ended <- true })
+	return ended
+}
+
 // Unwrap gives http.ResponseController access to the server's writer.
 func (r *response) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"pgregory.net/rapid"
@@ -56,7 +57,8 @@ func TestResponse_DetectsStreams(t *testing.T) {
 			var marked atomic.Bool
 			request := httptest.NewRequest("GET", "/", nil)
 			request.Header.Set("Upgrade", "h2c")
-			respond(httptest.NewRecorder(), request, func() { marked.Store(true) }, func(w http.ResponseWriter, _ func()) {
+			mark := func() { marked.Store(true) }
+			respond(httptest.NewRecorder(), request, mark, func(w http.ResponseWriter, _ func()) {
 				addHeaderLine(w.Header(), test.header)
 				fmt.Fprint(w, test.body)
 				if test.flushes {
@@ -103,6 +105,17 @@ func TestResponse_JudgesWhatFollowsAnInterruption(t *testing.T) {
 			t.Errorf("%s: got %d with %v, want %d with the preset header", name, recorder.Code, header, test.want)
 		}
 	}
+}
+
+// Context.Stream of gin ends only through CloseNotify.
+func TestResponse_NotifiesOfAnInterruption(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		respond(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil), nil,
+			func(w http.ResponseWriter, interrupt func()) {
+				time.AfterFunc(time.Second, interrupt)
+				<-w.(interface{ CloseNotify() <-chan bool }).CloseNotify()
+			})
+	})
 }
 
 // opaqueWriter has neither Unwrap nor any other optional method, like the writer of much logging middleware.
@@ -205,5 +218,20 @@ func TestFrameWriter_DoesNotHoldALargeFrame(t *testing.T) {
 	_ = frames.write(&passed, []byte{0, 1, 0, 0, 0, 'a'}, false)
 	if passed.Len() != 6 || frames.canEnd() {
 		t.Errorf("%d bytes have passed, and a last frame may follow: %t", passed.Len(), frames.canEnd())
+	}
+}
+
+func TestRelay_ReportsAnOwnerThatFailsAfterTheHeader(t *testing.T) {
+	for version, want := range map[string]string{"": "502 clusterkit: the owner", "1": `500 {"code":"unknown"`} {
+		recorder := httptest.NewRecorder()
+		e := &exchange{client: recorder, request: httptest.NewRequest("POST", "/", nil)}
+		e.request.Header.Set("Connect-Protocol-Version", version)
+		e.relay(t.Context(), &http.Response{
+			StatusCode: http.StatusOK, Header: http.Header{envelopeHeader: {eventsMarker}},
+			Body: io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF)),
+		}, nil)
+		if got := fmt.Sprint(recorder.Code, " ", recorder.Body); !strings.HasPrefix(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
 	}
 }

@@ -84,7 +84,8 @@ func TestTransports_BoundTheConnectionsOfOrdinaryRequests(t *testing.T) {
 		used[set.acquire(&http.Request{ProtoMajor: 1})]++
 	}
 	if used[set.http1] != 25 || len(set.http2) != 10 {
-		t.Errorf("1,025 requests use %d HTTP/1.1 and %d HTTP/2 connections, want 25 and 10", used[set.http1], len(set.http2))
+		t.Errorf("1,025 requests use %d HTTP/1.1 and %d HTTP/2 connections, want 25 and 10",
+			used[set.http1], len(set.http2))
 	}
 	set.http1.release()
 	if set.acquire(&http.Request{ProtoMajor: 1}) != set.http1 {
