@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"sync"
@@ -166,7 +167,9 @@ func (b *bystanders) startWork(keys map[*cluster.Node]string) (err error) {
 			b.keepOpen("requests", entry.URL(cluster.KV, "/request"+query))
 		}
 	}
-	time.Sleep(time.Second) // An ordinary request cannot tell its client that it has arrived.
+	// An ordinary request cannot tell its client that it has arrived. The random part keeps the fault from always
+	// coming at the same point between two lease renewals, which decides how long the failover takes.
+	time.Sleep(time.Second + rand.N(200*time.Millisecond)) //#nosec G404 -- the delay is no secret
 	b.jobs, err = b.listJobs()
 	return err
 }
