@@ -204,7 +204,8 @@ func TestRideThrough_SuccessorsWaitButRequestsDoNot(t *testing.T) {
 				}
 				time.Sleep(2*rideThrough + time.Second)
 
-				if took := c.log.list("stream")[0].ended.Sub(failed); took < rideThrough || took > rideThrough+time.Second {
+				took := c.log.list("stream")[0].ended.Sub(failed)
+				if took < rideThrough || took > rideThrough+time.Second {
 					t.Errorf("the stream on the isolated node has ended after %v", took)
 				}
 				c.expectSuccession("lock", "lock", failed)

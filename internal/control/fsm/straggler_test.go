@@ -34,7 +34,10 @@ func (m *jobModel) step(before, after *topology.Topology, e Entry) error {
 		}
 	}
 	m.orphans = slices.DeleteFunc(m.orphans, func(job orphanedJob) bool {
-		return slices.ContainsFunc(e.Commands, func(c Command) bool { end, _ := c.(EndStraggler); return end == job.end })
+		return slices.ContainsFunc(e.Commands, func(c Command) bool {
+			end, _ := c.(EndStraggler)
+			return end == job.end
+		})
 	})
 	for _, job := range m.orphans {
 		for i := job.partition; i < len(after.Partitions); i += job.count {
@@ -48,20 +51,20 @@ func (m *jobModel) step(before, after *topology.Topology, e Entry) error {
 
 func TestFailNode_RecordsAStragglerOnlyIfWorkMayRemain(t *testing.T) {
 	route := []topology.Workload{{Kind: topology.WorkloadRoute, Name: "rooms"}}
+	withJobs := topology.Node{Workloads: testWorkloads, RideThrough: time.Second}
+	withTables := topology.Node{Stores: []string{topology.TableStore}, RideThrough: time.Second}
 	for name, test := range map[string]struct {
 		node                   topology.Node
 		reason                 topology.DownReason
 		locksWait, jobsWaitToo bool
 	}{
-		"silence":         {topology.Node{Workloads: testWorkloads, RideThrough: 1}, topology.DownSilence, true, true},
-		"restart":         {topology.Node{Workloads: testWorkloads, RideThrough: 1}, topology.DownRestarted, true, true},
-		"crash":           {node: topology.Node{Workloads: testWorkloads, RideThrough: 1}, reason: topology.DownCrash},
-		"stop":            {node: topology.Node{Workloads: testWorkloads, RideThrough: 1}, reason: topology.DownStopped},
+		"silence":         {withJobs, topology.DownSilence, true, true},
+		"restart":         {withJobs, topology.DownRestarted, true, true},
+		"crash":           {node: withJobs, reason: topology.DownCrash},
+		"stop":            {node: withJobs, reason: topology.DownStopped},
 		"no ride-through": {node: topology.Node{Workloads: testWorkloads}, reason: topology.DownSilence},
 		"only routes":     {node: topology.Node{Workloads: route, RideThrough: 1}, reason: topology.DownSilence},
-		"only tables": {
-			topology.Node{Stores: []string{topology.TableStore}, RideThrough: time.Second}, topology.DownSilence, true, false,
-		},
+		"only tables":     {withTables, topology.DownSilence, true, false},
 	} {
 		test.node.ID, test.node.UUID, test.node.Incarnation = "a", "a", 1
 		config := topology.Config{ClusterName: "test", PartitionCount: 1, ReplicationFactor: 1}
