@@ -214,8 +214,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 func (m *member) shutDown(signals *stopSignals) {
 	m.isStopping.Store(true)
 	clock := m.stop
-	withdrawTimer := time.NewTimer(m.config.Withdraw) // The Withdraw period overlaps with the handover.
-	defer withdrawTimer.Stop()
+	withdrawal := clock.beginWithdrawal(m.config.Withdraw) // It overlaps with the handover.
 	handover := membership.NewHandover(m.topology(), &m.record)
 	stopRenewing := func() {}
 	var drain *inflight.Drain
@@ -232,7 +231,7 @@ func (m *member) shutDown(signals *stopSignals) {
 		case membership.ShutdownAwaitWithdrawal:
 			signals.report.Store(m.concludeHandover(clock.inTime, handover, observation.Announced))
 			close(signals.handoverEnded)
-			wakeup.Wait(clock.inTime, withdrawTimer.C)
+			wakeup.Sleep(clock.inTime, time.Until(withdrawal))
 		case membership.ShutdownEndWork:
 			drain = m.workloads.requests.NewDrain(clock.drainPeriod(), errRequestStopped)
 			m.endWork(clock, drain)

@@ -49,6 +49,8 @@ type stopClock struct {
 	isRunning bool
 	deadline  time.Time // the earliest of all callers, or zero
 	reserve   time.Duration
+	// withdrawal is when Options.Withdraw ends, or zero.
+	withdrawal time.Time
 }
 
 // init prepares the clock of a node with the given lifetime.
@@ -77,6 +79,14 @@ func (c *stopClock) start(deadline time.Time) {
 	}
 }
 
+// beginWithdrawal records that load balancers stop using the node within the given period, and returns its end.
+func (c *stopClock) beginWithdrawal(period time.Duration) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.withdrawal = time.Now().Add(period)
+	return c.withdrawal
+}
+
 // moveLimits returns the time that a move may give the jobs and requests of its partition. In a stop, the caller's
 // time replaces the default grace period.
 func (c *stopClock) moveLimits() ownership.Limits {
@@ -85,7 +95,7 @@ func (c *stopClock) moveLimits() ownership.Limits {
 	if !c.isRunning {
 		return ownership.Limits{DefaultGrace: inflight.DefaultGracePeriod}
 	}
-	limits := ownership.Limits{DefaultGrace: quiesce.Never}
+	limits := ownership.Limits{DefaultGrace: quiesce.Never, Withdrawal: c.withdrawal}
 	if !c.deadline.IsZero() {
 		limits.Deadline = c.deadline.Add(-c.reserve)
 	}

@@ -27,6 +27,8 @@ type Limits struct {
 	DefaultGrace time.Duration
 	// Deadline is when the release cancels all requests, or zero.
 	Deadline time.Time
+	// Withdrawal is when load balancers no longer use the stopping node, or zero.
+	Withdrawal time.Time
 }
 
 // gate admits the requests of a partition that is being released. holdSet.mu guards its fields.
@@ -138,6 +140,7 @@ func (r *release) observe() (quiesce.Observation, []*Hold) {
 	if !limits.Deadline.IsZero() {
 		o.Deadline = limits.Deadline.Sub(r.began)
 	}
+	o.Withdrawal = limits.Withdrawal.Sub(r.began)
 	var jobs []*Hold
 	r.manager.holds.mu.Lock()
 	defer r.manager.holds.mu.Unlock()
@@ -164,7 +167,8 @@ func (r *release) holdBack(routes, previous quiesce.Routes) {
 	r.manager.holds.mu.Lock()
 	r.gate.heldBack = routes
 	r.manager.holds.mu.Unlock()
-	if !routes.All && (previous.All || len(routes.Names) < len(previous.Names)) {
+	isAdmitted := func(route string) bool { return !routes.Contains(route) }
+	if (previous.All && !routes.All) || slices.ContainsFunc(previous.Names, isAdmitted) {
 		r.manager.subscribers.Wake()
 	}
 }

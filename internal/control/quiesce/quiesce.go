@@ -20,13 +20,20 @@
 // The Release stops waiting for a request whose grace period is over. Once it has itself lasted for a grace period, it
 // gives up no more attempts. It therefore ends after two grace periods for each route, besides the time of the jobs.
 //
-// A stopping node also has a deadline. It holds back a route permanently as soon as a new request might not end in time.
+// A stopping node also has a deadline. A route is late once there may be no time for another attempt, and the Release
+// then holds it back regardless of the attempts. But while one more request would end in time, it still admits a late
+// route on which the stop itself may depend:
+//
+//   - A slower route has a request in flight, which may be calling this one.
+//   - Load balancers still use the node. It has to wait for their requests wherever those run, so a report of 15 s that
+//     it held back for 15 s would cost it 30 s.
 //
 // The package is pure. Times are relative to the start of the Release.
 package quiesce
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 )
@@ -70,6 +77,8 @@ type Observation struct {
 	Patient bool
 	// Deadline is when the grace period of all requests ends at the latest, or Never.
 	Deadline time.Duration
+	// Withdrawal is the time until which load balancers send requests to the stopping node.
+	Withdrawal time.Duration
 	// Random is uniformly distributed in [0, 1).
 	Random float64
 }
@@ -109,12 +118,11 @@ type Release struct {
 	longest map[string]time.Duration
 	// order lists routes in the order in which an attempt holds them back. The other routes follow together.
 	order []string
-	// late has the routes for which the deadline is too near to admit another request.
+	// late has the routes for which the deadline is too near for another attempt.
 	late Routes
 
 	// attempt is nil while the Release admits requests.
-	attempt  *attempt
-	failures int
+	attempt *attempt
 	// readmittedAt is when the last attempt failed. A request may have been blocked until then, so its age restarts.
 	readmittedAt time.Duration
 	retryAt      time.Duration
@@ -140,14 +148,17 @@ func New() *Release {
 // observes every few milliseconds, until the decision is Done. Next does not retain o.Requests.
 func (r *Release) Next(o Observation) Decision {
 	pending := r.observe(o)
-	r.holdBackLateRoutes(o, pending)
+	r.findLateRoutes(o, pending)
 	done := false
 	if r.attempt == nil {
 		r.awaitChance(o, pending)
 	} else {
 		done = r.continueAttempt(o, pending)
 	}
-	return Decision{CancelJobs: r.jobsCanceled, HeldBack: r.heldBack(), Done: done}
+	held := r.heldByAttempt()
+	late := slices.DeleteFunc(slices.Clone(r.late.Names), func(route string) bool { return r.isNeeded(o, pending, route) })
+	held = Routes{All: held.All || r.late.All, Names: slices.Concat(held.Names, late)}
+	return Decision{CancelJobs: r.jobsCanceled, HeldBack: held, Done: done}
 }
 
 // observe records the durations of the requests that have ended, and returns the pending ones.
@@ -172,12 +183,12 @@ func (r *Release) age(o Observation, q Request) time.Duration {
 }
 
 // timeAllowed returns how long an attempt waits for the requests of a route.
-func (r *Release) timeAllowed(route string) time.Duration {
-	return r.longest[route] + r.longest[route]/4 + slack
-}
+func (r *Release) timeAllowed(route string) time.Duration { return withMargin(r.longest[route]) }
 
-// holdBackLateRoutes adds the routes to r.late whose next request might not end before the deadline.
-func (r *Release) holdBackLateRoutes(o Observation, pending []Request) {
+func withMargin(d time.Duration) time.Duration { return d + d/4 + slack }
+
+// findLateRoutes adds the routes to r.late whose next request might not end before the deadline.
+func (r *Release) findLateRoutes(o Observation, pending []Request) {
 	remaining := o.Deadline - o.Now
 	r.late.All = r.late.All || remaining <= 2*slack
 	if o.Now < slack {
@@ -189,13 +200,30 @@ func (r *Release) holdBackLateRoutes(o Observation, pending []Request) {
 		}
 		needed := 2 * r.timeAllowed(q.Route)
 		// While its route is held back, a request may be old only because it is blocked.
-		if age := r.age(o, q); age > r.longest[q.Route] && !r.heldBack().Contains(q.Route) {
+		if age := r.age(o, q); age > r.longest[q.Route] && !r.heldByAttempt().Contains(q.Route) {
 			needed = max(needed, unknownLengthFactor*age)
 		}
 		if remaining <= needed {
 			r.late.Names = append(r.late.Names, q.Route)
 		}
 	}
+}
+
+// isNeeded reports whether the Release admits a late route, because the stop may depend on it.
+func (r *Release) isNeeded(o Observation, pending []Request, route string) bool {
+	own, slowest := r.longest[route], time.Duration(0)
+	for _, q := range pending {
+		switch {
+		case q.isBrief():
+		case q.Route == route:
+			own = max(own, r.age(o, q))
+		default:
+			slowest = max(slowest, r.longest[q.Route], r.age(o, q))
+		}
+	}
+	// A request that has not ended may take much longer than its age, so a caller waits until the duration is known.
+	mayHaveCaller := slowest > own && own <= r.timeAllowed(route)
+	return (mayHaveCaller || o.Now < o.Withdrawal) && o.Now+withMargin(own) < o.Deadline
 }
 
 // mayKeepAdmitting reports whether the Release may still admit requests in order to wait for the pending ones.
@@ -209,14 +237,31 @@ func (r *Release) awaitChance(o Observation, pending []Request) {
 	awaited := slices.DeleteFunc(slices.Clone(pending), func(q Request) bool {
 		return q.isBrief() || q.Began > awaitedUntil
 	})
-	if len(awaited) > 0 && r.failures == 0 {
-		r.order = []string{oldest(awaited).Route}
-	}
-	mustWait := r.mayKeepAdmitting(o, awaited) || o.Now < r.retryAt
+	// An attempt would hold back the late routes too. But with nothing in flight, it succeeds at once.
+	isTooEarly := o.Now < r.retryAt || (o.Now < o.Withdrawal && len(r.late.Names) > 0)
+	mustWait := r.mayKeepAdmitting(o, awaited) || (isTooEarly && len(pending) > 0)
 	r.jobsCanceled = r.jobsCanceled || !mustWait || !o.Patient
-	if !mustWait && !o.HasJobs {
-		r.attempt = &attempt{stage: 1, stageBegan: o.Now}
+	if mustWait || o.HasJobs {
+		return
 	}
+	r.attempt = &attempt{stage: 1, stageBegan: o.Now}
+	if len(r.order) == 0 {
+		r.order = r.slowestRoute(o, pending)
+	}
+}
+
+// slowestRoute returns the name of the route whose requests take longest, or nothing if it has seen no request.
+func (r *Release) slowestRoute(o Observation, pending []Request) []string {
+	durations := maps.Clone(r.longest)
+	for _, q := range pending {
+		if !q.isBrief() {
+			durations[q.Route] = max(durations[q.Route], r.age(o, q))
+		}
+	}
+	routes := slices.SortedFunc(maps.Keys(durations), func(a, b string) int {
+		return cmp.Or(cmp.Compare(durations[b], durations[a]), cmp.Compare(a, b))
+	})
+	return routes[:min(len(routes), 1)]
 }
 
 // continueAttempt advances the attempt or gives it up. It reports whether the attempt has succeeded.
@@ -241,7 +286,6 @@ func (r *Release) giveUpAttempt(o Observation, route string) {
 	others := slices.DeleteFunc(r.order, func(other string) bool { return other == route })
 	r.order = slices.Insert(others, 0, route)
 	r.attempt = nil
-	r.failures++
 	r.readmittedAt = o.Now
 	// The requests that were held back begin together, so the delay starts when they should have ended.
 	delay := r.longest[route] + time.Duration(o.Random*float64(2*r.timeAllowed(route)))
@@ -257,11 +301,6 @@ func (r *Release) heldByAttempt() Routes {
 		return Routes{All: true}
 	}
 	return Routes{Names: r.order[:r.attempt.stage]}
-}
-
-func (r *Release) heldBack() Routes {
-	held := r.heldByAttempt()
-	return Routes{All: held.All || r.late.All, Names: slices.Concat(held.Names, r.late.Names)}
 }
 
 // oldest returns the request that began first. A caller begins before the request that it sends.

@@ -39,6 +39,7 @@ type model struct {
 	partitions int
 	grace      time.Duration
 	deadline   time.Duration
+	withdrawal time.Duration
 	patient    bool
 	jobNeeds   time.Duration // how long the job of each partition takes to return
 	seed       uint64
@@ -126,7 +127,7 @@ func advance(calls []*call, owners []*owner, now time.Duration, out *result) []*
 // decide applies one decision, and checks the invariants.
 func (m model) decide(t interface{ Fatalf(string, ...any) }, o *owner, now time.Duration, random float64, out *result) {
 	observation := Observation{
-		Now: now, Patient: m.patient, Deadline: m.deadline, Random: random,
+		Now: now, Patient: m.patient, Deadline: m.deadline, Withdrawal: m.withdrawal, Random: random,
 		HasJobs: m.jobNeeds > 0 && now < o.canceledAt+m.jobNeeds,
 	}
 	for _, c := range o.calls {
@@ -226,6 +227,36 @@ func TestRelease_Situations(t *testing.T) {
 			took: 16 * time.Second, apiWait: 100 * ms,
 		},
 		{
+			name: "a route calls a slow one before a deadline",
+			model: model{deadline: 28 * time.Second, loads: []load{{
+				route: "order", first: -time.Minute + 500*ms, interval: time.Second, work: 2 * time.Second,
+				calls: &load{route: "report", work: 6 * time.Second},
+			}}},
+			took: 17 * time.Second,
+		},
+		{
+			name: "the partition becomes idle between two attempts",
+			model: model{deadline: time.Minute, loads: []load{
+				{route: "report", first: -time.Second, work: 8 * time.Second},
+				{route: "report", first: 6 * time.Second, work: 12 * time.Second},
+			}},
+			took: 18100 * ms,
+		},
+		{
+			name: "two slow routes begin with the stop",
+			model: model{deadline: 18 * time.Second, loads: []load{
+				newReports, {route: "export", first: 100 * ms, interval: 100 * ms, work: 15 * time.Second},
+			}},
+			took: 18 * time.Second,
+		},
+		{
+			name: "a withdrawal that lasts until the deadline",
+			model: model{deadline: 4 * time.Second, withdrawal: 4 * time.Second, loads: []load{
+				steady(0, "api", 2*time.Second, nil),
+			}},
+			took: 4 * time.Second, apiWait: 2500 * ms,
+		},
+		{
 			name: "two partitions call each other on one route",
 			model: model{partitions: 2, loads: []load{
 				steady(0, "api", 50*ms, callTo(1, "api", nil)), steady(1, "api", 50*ms, callTo(0, "api", nil)),
@@ -247,6 +278,20 @@ func TestRelease_Situations(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// The stopping node has to wait for the requests of its own clients, even if another node runs them.
+func TestRelease_AdmitsLongRequestsDuringTheWithdrawal(t *testing.T) {
+	for _, began := range []time.Duration{-14 * time.Second, -5 * time.Second} {
+		m := model{grace: Never, deadline: 28 * time.Second, withdrawal: 4 * time.Second, loads: []load{
+			{route: "report", first: began, work: 15 * time.Second},
+			{route: "report", first: 100 * ms, work: 15 * time.Second},
+			{route: "report", first: 3 * time.Second, work: 15 * time.Second},
+		}}
+		if got := m.run(t); got.longestWait["report"] > 0 || got.canceled > 0 {
+			t.Errorf("with a request that began at %v: got %+v", began, got)
+		}
 	}
 }
 
@@ -280,7 +325,7 @@ func TestRelease_EndsInTime(t *testing.T) {
 			patient: rapid.Bool().Draw(t, "patient"), seed: rapid.Uint64().Draw(t, "seed"),
 		}
 		if rapid.Bool().Draw(t, "stops") {
-			m.deadline = ticks(500)
+			m.deadline, m.withdrawal = ticks(500), ticks(500)
 		}
 		for range rapid.IntRange(0, 4).Draw(t, "loads") {
 			l := draw()
