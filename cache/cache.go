@@ -41,9 +41,9 @@ type Options struct {
 	// if the loader keeps running, and the next Get starts a new load. A load may wait as long for its turn.
 	// Default: 30 seconds.
 	LoadTimeout time.Duration
-	// MaxLoads limits the loaders that run concurrently on this node. Further loads wait, and one whose callers have
-	// all left is then canceled. A loader counts until it returns, but yields its turn to nested loads while it is in
-	// Get. Default: 128.
+	// MaxLoads limits the loaders that run concurrently on this node. Further loads wait. Those whose callers have
+	// all left are then canceled, except for a quarter of MaxLoads. A loader counts until it returns, but yields its
+	// turn to nested loads while it is in Get. Default: 128.
 	MaxLoads int
 	// Errors lists the loader's sentinel errors that callers test with errors.Is, such as sql.ErrNoRows. Nodes
 	// identify them by their text. ErrNotFound, ErrPanic and context.DeadlineExceeded are always included.

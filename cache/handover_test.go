@@ -91,8 +91,8 @@ func TestHandover_KeepsTheTimeToLive(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, Options{MaxBytes: 1 << 20, TTL: 20 * time.Second}, countingLoader(0))
 		key := keyOwnedBy(t, c.Node(1))
-		expiry := time.Now().Add(20 * time.Second)
 		c.expect(1, key, 1)
+		expiry := time.Now().Add(20 * time.Second) // The load may have waited for the copy of an earlier move.
 		time.Sleep(10 * time.Second)
 		c.move(key, 2)
 		time.Sleep(time.Until(expiry) - 100*time.Millisecond)

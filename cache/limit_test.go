@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -78,6 +79,69 @@ func TestGet_AbandonedLoadFillsTheCacheWhileSlotsAreFree(t *testing.T) {
 		_ = getWithin(c.App(0), 10*time.Millisecond, "key")
 		time.Sleep(time.Second)
 		c.expect(1, "key", 1)
+	})
+}
+
+// Three nodes with four slots each can finish 240 loads of 50 ms in a second.
+func TestGet_OverloadStillFillsTheCache(t *testing.T) {
+	for _, perSecond := range []int{300, 500, 1000} {
+		t.Run(fmt.Sprint(perSecond, " misses per second"), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				const seconds, capacity = 3, 240
+				var database gauge
+				options := Options{MaxBytes: 1 << 20, MaxLoads: 4}
+				c := newCluster(t, options, func(ctx context.Context, _ string) (int, error) {
+					return 1, database.query(ctx, 50*time.Millisecond)
+				})
+				var succeeded atomic.Int64
+				var callers sync.WaitGroup
+				for i := range seconds * perSecond {
+					callers.Go(func() {
+						if getWithin(c.App(i%3), 100*time.Millisecond, fmt.Sprint(i)) == nil {
+							succeeded.Add(1)
+						}
+					})
+					if i == perSecond { // Newer loads must not keep a patient caller waiting until the overload ends.
+						callers.Go(func() {
+							if err := getWithin(c.App(0), time.Second, "patient"); err != nil {
+								t.Error(err)
+							}
+						})
+					}
+					time.Sleep(time.Second / time.Duration(perSecond))
+				}
+				callers.Wait()
+				if got := succeeded.Load() / seconds; got < capacity*2/3 {
+					t.Errorf("%d loads have finished per second, want nearly %d", got, capacity)
+				}
+			})
+		})
+	}
+}
+
+// A cold cache has made its database so slow that no caller waits for a load.
+func TestGet_OverloadFillsTheCacheEvenIfAllCallersGiveUp(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const keys, rounds = 300, 40
+		var database gauge
+		c := newCluster(t, Options{MaxBytes: 1 << 20, MaxLoads: 8}, func(ctx context.Context, _ string) (int, error) {
+			return 1, database.query(ctx, 200*time.Millisecond)
+		})
+		var failures atomic.Int64
+		var callers sync.WaitGroup
+		for i := range rounds * keys {
+			callers.Go(func() {
+				err := getWithin(c.App(i%3), 100*time.Millisecond, fmt.Sprint(i%keys))
+				if isLastRound := i/keys == rounds-1; isLastRound && err != nil {
+					failures.Add(1)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		callers.Wait()
+		if failures.Load() > 0 {
+			t.Errorf("%d of %d keys are still not cached", failures.Load(), keys)
+		}
 	})
 }
 

@@ -2,6 +2,9 @@ package cache
 
 import "container/list"
 
+// slotsPerAbandonedLoad sets the share of the slots that loads without waiters may keep while other loads wait.
+const slotsPerAbandonedLoad = 4
+
 // slots decides which loads of one cache run on one node. It is deterministic, and not safe for concurrent use.
 //
 // Suppose that the limit is 100, and the loader of an order calls Get for its customer. If 100 orders held all slots
@@ -15,13 +18,21 @@ import "container/list"
 // they cannot deadlock each other.
 //
 // A load whose callers have all left keeps running, because the next caller will want its value. It is canceled when
-// another load has to wait. Its slot is free only once its loader has returned.
+// another load has to wait, unless such loads have at most a quarter of the slots. The cache thus fills even if every
+// load outlasts its callers. The slot of a canceled load is free only once its loader has returned.
+//
+// The loads for the application start from both ends of their queue in turn. Suppose that callers give up after 100 ms,
+// and arrive faster than loads finish. The oldest load has then waited for almost 100 ms, and will be canceled. If only
+// such loads started, none would finish, and the cache would stay cold. The newest load has all its time left. The
+// oldest still gets every second slot, so that a patient caller does not starve.
 type slots struct {
 	limit int
 	// running counts the loaders that have not returned, and yielding counts those of them that are in Get.
 	running, yielding int
 	// The queues are served in this order. Each element of resuming is a *resumption, and of the others a *claim.
 	resuming, nested, outer list.List
+	// isTurnOfNewest says from which end of outer the next load starts.
+	isTurnOfNewest bool
 	// abandoned has the running claims without waiters.
 	abandoned list.List
 }
@@ -168,7 +179,7 @@ func (s *slots) grant(r *resumption) {
 func (s *slots) advance() {
 	for s.admitNext() {
 	}
-	if s.waiting() > 0 && s.abandoned.Len() > 0 {
+	if s.waiting() > 0 && s.abandoned.Len() > s.limit/slotsPerAbandonedLoad {
 		c := s.abandoned.Back().Value.(*claim)
 		s.withdraw(c)
 		c.cancel()
@@ -186,7 +197,12 @@ func (s *slots) admitNext() bool {
 	case s.nested.Len() > 0:
 		s.admit(s.nested.Front().Value.(*claim))
 	case s.outer.Len() > 0 && s.running < s.limit:
-		s.admit(s.outer.Front().Value.(*claim))
+		next := s.outer.Front()
+		if s.isTurnOfNewest {
+			next = s.outer.Back()
+		}
+		s.isTurnOfNewest = !s.isTurnOfNewest
+		s.admit(next.Value.(*claim))
 	default:
 		return false
 	}
