@@ -110,6 +110,18 @@ func TestMount_StopEndsWhatOutlastsItsGracePeriod(t *testing.T) {
 		wakeup.Sleep(r.Context(), 10*time.Second)
 	}
 	poll := func(_ http.ResponseWriter, r *http.Request) { wakeup.Sleep(r.Context(), 10*time.Second) }
+	flushWith := func(status int, name, value string) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set(name, value)
+			w.WriteHeader(status)
+			stream(w, r)
+		}
+	}
+	lastFlush := func(w http.ResponseWriter, r *http.Request) {
+		poll(w, r)
+		w.(http.Flusher).Flush()
+		time.Sleep(50 * time.Millisecond)
+	}
 	tests := []struct {
 		name    string
 		handler http.HandlerFunc
@@ -121,6 +133,10 @@ func TestMount_StopEndsWhatOutlastsItsGracePeriod(t *testing.T) {
 		{name: "stream", handler: stream},
 		{"stream with a period", stream, clusterkit.WithStreamGracePeriod(time.Minute), "", 200, 10 * time.Second},
 		{"long poll with a period", poll, clusterkit.WithGracePeriod(2 * time.Second), "", 0, 2 * time.Second},
+		{name: "compressed", handler: flushWith(200, "Content-Encoding", "br"), status: 200, took: 10 * time.Second},
+		{name: "download", handler: flushWith(200, "Content-Disposition", "inline"), status: 200, took: 10 * time.Second},
+		{name: "other status", handler: flushWith(202, "Location", "/"), status: 202, took: 10 * time.Second},
+		{name: "flush at the end", handler: lastFlush, status: 200, took: 10 * time.Second},
 		{name: "declined upgrade", handler: poll, header: "Upgrade: h2c", status: 200, took: 10 * time.Second},
 	}
 	for _, test := range tests {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 )
 
 // mount admits the requests of the application's handler on HTTPAddr. Its methods are safe for concurrent use.
@@ -31,7 +32,9 @@ func (m *mount) admit(requests *inflight.Requests, grace inflight.Grace, next ht
 			http.Error(w, "clusterkit: this node is leaving: send the request again", http.StatusServiceUnavailable)
 			return
 		}
-		next.ServeHTTP(mountedResponse{w, request}, r.WithContext(request.Context()))
+		response := &mountedResponse{w, request, route.StreamDetector{Mark: request.MarkStream}}
+		defer response.stream.Stop()
+		next.ServeHTTP(response, r.WithContext(request.Context()))
 		// A canceled handler may have given up, and the server would complete its response. A route ends its own.
 		if errors.Is(context.Cause(request.Context()), errRequestStopped) && !request.HasEnteredRoute() {
 			panic(http.ErrAbortHandler)
@@ -59,34 +62,45 @@ func (m *mount) shutDown(ctx context.Context) {
 type mountedResponse struct {
 	http.ResponseWriter
 	request *inflight.Request
+	stream  route.StreamDetector
+}
+
+func (w *mountedResponse) begin(status int) {
+	header := w.Header()
+	w.stream.Begin(status, header, header["Content-Encoding"] != nil)
+}
+
+// WriteHeader implements http.ResponseWriter.
+func (w *mountedResponse) WriteHeader(status int) {
+	w.begin(status)
+	w.ResponseWriter.WriteHeader(status)
 }
 
 // FlushError flushes for http.ResponseController.
-func (w mountedResponse) FlushError() error {
-	if w.Header().Get("Content-Length") == "" {
-		w.request.MarkStream()
-	}
+func (w *mountedResponse) FlushError() error {
+	w.begin(http.StatusOK)
+	w.stream.Flushed()
 	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
 // Flush implements http.Flusher.
-func (w mountedResponse) Flush() { _ = w.FlushError() }
+func (w *mountedResponse) Flush() { _ = w.FlushError() }
 
 // Hijack implements http.Hijacker.
-func (w mountedResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+func (w *mountedResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	w.request.MarkStream()
 	return http.NewResponseController(w.ResponseWriter).Hijack()
 }
 
 // ReadFrom implements io.ReaderFrom.
-func (w mountedResponse) ReadFrom(r io.Reader) (int64, error) { return io.Copy(w.ResponseWriter, r) }
+func (w *mountedResponse) ReadFrom(r io.Reader) (int64, error) { return io.Copy(w.ResponseWriter, r) }
 
 // CloseNotify implements http.CloseNotifier, which gin requires for streams.
-func (w mountedResponse) CloseNotify() <-chan bool {
+func (w *mountedResponse) CloseNotify() <-chan bool {
 	closed := make(chan bool, 1)
 	context.AfterFunc(w.request.Context(), func() { closed <- true })
 	return closed
 }
 
 // Unwrap gives http.ResponseController access to the server's writer.
-func (w mountedResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *mountedResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }

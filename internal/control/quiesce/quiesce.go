@@ -237,7 +237,7 @@ func (r *Release) awaitChance(o Observation, pending []Request) {
 	awaited := slices.DeleteFunc(slices.Clone(pending), func(q Request) bool {
 		return q.isBrief() || q.Began > awaitedUntil
 	})
-	// An attempt would hold back the late routes too. But with nothing in flight, it succeeds at once.
+	// An attempt would hold back the late routes too. But with nothing in flight, it succeeds immediately.
 	isTooEarly := o.Now < r.retryAt || (o.Now < o.Withdrawal && len(r.late.Names) > 0)
 	mustWait := r.mayKeepAdmitting(o, awaited) || (isTooEarly && len(pending) > 0)
 	r.jobsCanceled = r.jobsCanceled || !mustWait || !o.Patient

@@ -23,9 +23,6 @@ const (
 	interruptDelay = 200 * time.Millisecond
 	// endTimeout limits the time that a client gets to accept the end of an interrupted response.
 	endTimeout = 500 * time.Millisecond
-	// streamDelay is how long a response must stay open after a flush to be a stream. A unary gRPC call flushes too,
-	// but then ends at once.
-	streamDelay = 100 * time.Millisecond
 )
 
 // isInterrupted reports whether a request was canceled with a cause, for example because the node stops or loses the
@@ -43,7 +40,7 @@ type response struct {
 	http.ResponseWriter
 	request      *http.Request
 	preset       http.Header // the headers that middleware had set; nil if none
-	markStream   func()
+	stream       StreamDetector
 	stopWatching func() bool
 	// awaitLease is called before anything is passed on, which an error prevents. Only the owner sets it.
 	awaitLease func() error
@@ -53,15 +50,12 @@ type response struct {
 	protocol protocol // of the body
 	messages frameWriter
 	length   int64 // the declared length of the body, or -1
-	isFinite bool  // the header shows that the body has an end
 	written  int64
 	flushed  bool
 	failed   bool // a write has failed
 	done     bool // finish or fail has been called
 
 	unconfirmed bool // the request has ended while the node had no lease, so a part of the response is missing
-
-	streamTimer *time.Timer // calls markStream
 
 	mu             sync.Mutex
 	hijacked       *hijackedConn
@@ -75,7 +69,7 @@ type response struct {
 // newResponse returns the response to r. It calls markStream, on any goroutine, if the response turns out to be a
 // stream. The caller must defer release.
 func newResponse(w http.ResponseWriter, r *http.Request, markStream func()) *response {
-	res := &response{ResponseWriter: w, request: r, markStream: markStream, length: -1}
+	res := &response{ResponseWriter: w, request: r, stream: StreamDetector{Mark: markStream}, length: -1}
 	res.awaitLease = func() error { return nil }
 	if header := w.Header(); len(header) > 0 {
 		res.preset = maps.Clone(header)
@@ -117,9 +111,7 @@ func (r *response) begin(status int) bool {
 	if r.protocol.hasMessages() && !isEncoded {
 		r.messages.parse = parseMessage
 	}
-	// A compressor may flush by itself, and so does a download that reports its progress.
-	r.isFinite = r.length >= 0 || status != http.StatusOK ||
-		(r.protocol == plainHTTP && (isEncoded || header["Content-Disposition"] != nil))
+	r.stream.Begin(status, header, isEncoded)
 	// After an interruption, an error is most likely its consequence, and may wrongly say that nothing has happened.
 	r.withheld = !isOwner || (r.interrupted() &&
 		(status >= http.StatusBadRequest || status < http.StatusOK || (r.mayBePartial() && r.length < 0)))
@@ -155,8 +147,8 @@ func (r *response) FlushError() error {
 	r.leaveWrite(err)
 	r.flushed = true
 	// A unary call may send its header long before its message.
-	if r.streamTimer == nil && !r.isFinite && (r.messages.parse == nil || r.messages.begun) {
-		r.streamTimer = time.AfterFunc(streamDelay, r.markStream)
+	if r.messages.parse == nil || r.messages.begun {
+		r.stream.Flushed()
 	}
 	return err
 }
@@ -203,7 +195,7 @@ func (r *response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if strings.EqualFold(r.request.Header.Get("Upgrade"), "websocket") && (handshakeSent || r.status == 0) {
 		hijacked.expectWebSocket(handshakeSent)
 	}
-	r.markStream()
+	r.stream.Mark()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.hijacked = hijacked
@@ -259,9 +251,7 @@ func (r *response) mayBeReading() bool {
 // detach stops the timers. It may be called more than once.
 func (r *response) detach() {
 	r.stopWatching()
-	if r.streamTimer != nil {
-		r.streamTimer.Stop()
-	}
+	r.stream.Stop()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.readExpired && !r.detached {
