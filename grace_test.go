@@ -300,6 +300,26 @@ func TestShutdown_DeadlineReplacesTheDefaultGracePeriod(t *testing.T) {
 	})
 }
 
+// Handlers that wait for a stuck disk must not keep the partition on that disk for their grace period.
+func TestRoute_ImpairedOwnerHandsOverWithinSeconds(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newRouteCluster(t, workFor, clusterkit.WithGracePeriod(time.Minute))
+		key := c.keyOn(1)
+		stuck, short := c.sendAsync(0, "GET /work?for=1h&key="+key, ""), c.sendAsync(0, "GET /work?for=3s&key="+key, "")
+		time.Sleep(time.Second)
+		reported := time.Now()
+		if err := c.Node(1).ReportImpairment(t.Context(), clusterkit.ImpairmentDiskStuck); err != nil {
+			t.Fatal(err)
+		}
+		wantReply(t, <-short, 200, "node-1")
+		wantReply(t, <-stuck, 502, "may have run")
+		eventually(t, "the move", func() bool { return c.partitionOf(key).Primary != nodeID(1) })
+		if took := time.Since(reported); took > 4*time.Second {
+			t.Errorf("the role moved after %v", took)
+		}
+	})
+}
+
 func TestWorkloadOptions_PanicWhenMisused(t *testing.T) {
 	job := func(context.Context, clusterkit.FencingToken) error { return nil }
 	handler := http.NotFoundHandler()

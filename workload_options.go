@@ -43,7 +43,7 @@ func WithHashTags() WorkloadOption {
 //
 // A job is canceled first, and has the period to return. Afterwards its successor starts regardless.
 //
-// A failover has no grace period.
+// A failover has no grace period, and a node whose disk is full or stuck gives requests at most 3 s.
 func WithGracePeriod(period time.Duration) WorkloadOption {
 	return WorkloadOption{optionGracePeriod, func(o *route.Options) error { return setPeriod(&o.Grace.Period, period) }}
 }

@@ -21,6 +21,10 @@ const (
 	maxReleasePoll = 50 * time.Millisecond
 )
 
+// unwritableGrace limits the requests of a primary whose disk is full or stuck. They may be waiting for that disk, and
+// the partition accepts no writes until it has moved.
+const unwritableGrace = 3 * time.Second
+
 // Limits says how much time a release has. A release asks repeatedly, because the node may begin to stop.
 type Limits struct {
 	// DefaultGrace is the grace period of the routes and jobs for which the application has set none.
@@ -75,7 +79,25 @@ func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits fun
 		self := m.Topology().Node(m.config.NodeID)
 		return p.Move.Reason == topology.ReasonBalance && self != nil && fsm.CanStayPrimary(self)
 	}
+	limits = m.shortenIfUnwritable(limits)
 	(&release{manager: m, gate: g, limits: limits, isPatient: isPatient, began: time.Now()}).run(ctx)
+}
+
+// shortenIfUnwritable returns limits whose deadline is at most unwritableGrace after they first see that this node
+// cannot write. The result is not safe for concurrent use.
+func (m *Manager) shortenIfUnwritable(limits func() Limits) func() Limits {
+	var deadline time.Time
+	return func() Limits {
+		self := m.Topology().Node(m.config.NodeID)
+		if deadline.IsZero() && self != nil && self.Impaired() && self.Impairment != topology.ImpairmentDiskSlow {
+			deadline = time.Now().Add(unwritableGrace)
+		}
+		l := limits()
+		if !deadline.IsZero() && (l.Deadline.IsZero() || deadline.Before(l.Deadline)) {
+			l.Deadline = deadline
+		}
+		return l
+	}
 }
 
 // CancelJobs cancels the jobs of a stopping node, and lets no other begin. It does not wait.
