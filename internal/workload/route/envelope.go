@@ -5,9 +5,11 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/propagation"
@@ -40,7 +42,7 @@ const (
 	fieldPattern    = "pattern"
 	fieldPathValue  = "value"  // "name=value" with the name escaped, once for each path value
 	fieldForm       = "form"   // Request.PostForm after a "?", if middleware has parsed it
-	fieldHeader     = "header" // "Name:value", once for each request header in linkHeaders
+	fieldHeader     = "header" // "Name:value", once for each request header that needs the envelope
 	fieldPreset     = "preset" // "Name:value", once for each response header that middleware has set
 
 	fieldRole        = "role"
@@ -55,6 +57,8 @@ const (
 const (
 	// eventsMarker is a value of envelopeHeader. It says that the body consists of events.
 	eventsMarker = ":events"
+	// noStatusMarker is a value of envelopeHeader. It says that the handler has returned without writing anything.
+	noStatusMarker = ":no-status"
 	// returnedPrefix begins the value of envelopeHeader in the response that returns a request. The version of the
 	// receiver's topology follows.
 	returnedPrefix = ":returned="
@@ -76,6 +80,14 @@ var linkHeaders = map[string]bool{
 	"Transfer-Encoding": true, "Upgrade": true, "Expect": true, "Content-Length": true, envelopeHeader: true,
 }
 
+// needsEnvelope reports whether the connection between two nodes would act on a header, or change its name.
+func needsEnvelope(name string) bool {
+	return linkHeaders[name] || name != http.CanonicalHeaderKey(name)
+}
+
+// hasControlCharacter reports whether a transport may refuse the value of a header. Middleware can set any value.
+func hasControlCharacter(value string) bool { return strings.ContainsFunc(value, unicode.IsControl) }
+
 // sealEnvelope returns the request for the next node, without a body. The handler's response starts with the preset
 // headers. The request ends with ctx.
 func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.Header) *http.Request {
@@ -96,7 +108,7 @@ func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.
 	header := make(http.Header, len(in.Header)+2)
 	header["User-Agent"] = noUserAgent
 	for name, values := range in.Header {
-		if linkHeaders[name] {
+		if needsEnvelope(name) || slices.ContainsFunc(values, hasControlCharacter) {
 			fields.addHeader(fieldHeader, name, values)
 		} else {
 			header[name] = values

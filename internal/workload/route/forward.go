@@ -37,8 +37,8 @@ func (rt *Route) forward(
 	defer e.close()
 	ctx, cancel := e.newContext()
 	defer cancel()
+	to.isReturnable = to.isReturnable || !hasRequestBody(r) || expectsContinue(r)
 	e.withholdsBody = to.isReturnable && hasRequestBody(r)
-	to.isReturnable = to.isReturnable || !hasRequestBody(r)
 	out := sealEnvelope(ctx, r, to, w.Header())
 	e.body.attach(out, r)
 	if e.withholdsBody {
@@ -49,6 +49,11 @@ func (rt *Route) forward(
 
 	from, err := transport.RoundTrip(out)
 	e.endInformation()
+	if err != nil && !e.isValid.Load() && ctx.Err() == nil {
+		rt.counts[outcomeInvalid].Add(1)
+		failure{http.StatusBadRequest, "cannot forward the request: " + err.Error()}.respond(w, r)
+		return 0, nil
+	}
 	rt.recordForward(e, primary, err)
 	if err == nil {
 		defer func() { _ = from.Body.Close() }()
@@ -97,6 +102,8 @@ type exchange struct {
 	trace   httptrace.ClientTrace
 	// withholdsBody is true if status 100 is meant for this node; see withholdBody.
 	withholdsBody bool
+	// isValid is set when the transport has checked the request, and looks for a connection.
+	isValid atomic.Bool
 	// maybeSent is set when the transport has a connection for the request, before it writes or reads anything.
 	maybeSent atomic.Bool
 	// readDeadlineLifted is set when the handler has taken over the deadline of the request's body.
@@ -111,6 +118,7 @@ type exchangeKey struct{}
 
 // newContext returns the context for the transport. It has none of the application's values, such as a ClientTrace.
 func (e *exchange) newContext() (context.Context, context.CancelFunc) {
+	e.trace.GetConn = func(string) { e.isValid.Store(true) }
 	e.trace.GotConn = func(got httptrace.GotConnInfo) {
 		e.maybeSent.Store(true)
 		e.body.begin(got.Conn)
@@ -194,8 +202,10 @@ func (e *exchange) setDeadline(call event) {
 // discard the rest of the body. The connection cannot be reused, because the transport may still read from it.
 func (e *exchange) allowEarlyResponse() {
 	if e.request.ProtoMajor == 1 && e.body.isOpen() {
-		// A writer without this method has nothing to enable.
-		_ = http.NewResponseController(serverWriter(e.client)).EnableFullDuplex()
+		server := serverWriter(e.client)
+		_ = http.NewResponseController(server).EnableFullDuplex() // A writer without this method has nothing to enable.
+		// The server then also gives the client time to read the response, which a reset would discard.
+		closeAfterResponse(server)
 		e.client.Header().Set("Connection", "close")
 	}
 }
@@ -224,7 +234,7 @@ func (e *exchange) relay(ctx context.Context, from *http.Response, markStream fu
 	body.Reset(from.Body)
 	defer bodyReaders.Put(body)
 	defer body.Reset(nil)
-	hasEvents := replayHeader(res, from)
+	hasStatus, hasEvents := replayHeader(res, from)
 	if hasEvents {
 		// The first event is sent with the header. Until it has arrived, the route can still choose the status.
 		if _, err := body.Peek(1); err != nil && err != io.EOF {
@@ -233,7 +243,9 @@ func (e *exchange) relay(ctx context.Context, from *http.Response, markStream fu
 		}
 	}
 	e.allowEarlyResponse()
-	res.WriteHeader(from.StatusCode)
+	if hasStatus { // Otherwise middleware may still choose one, such as 504 after its timeout.
+		res.WriteHeader(from.StatusCode)
+	}
 
 	var err error
 	if hasEvents {

@@ -43,6 +43,15 @@ func (c *hijackedConn) expectWebSocket(handshakeSent bool) {
 	}
 }
 
+// Read implements net.Conn. It returns nothing once close has begun, which discards a part of the client's bytes.
+func (c *hijackedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.closing.Load() {
+		return 0, net.ErrClosed
+	}
+	return n, err
+}
+
 // Write implements net.Conn.
 func (c *hijackedConn) Write(p []byte) (int, error) {
 	if err := c.awaitLease(); err != nil {
@@ -74,7 +83,9 @@ func (c *hijackedConn) close(goAway bool) error {
 	}
 	defer close(c.closed)
 	if goAway && c.frames.parse != nil {
-		_ = c.SetDeadline(time.Now().Add(closeTimeout)) // Errors mean that the client is gone, or does not read.
+		// Errors mean that the client is gone, or does not read.
+		_ = c.SetDeadline(time.Now().Add(closeTimeout))
+		defer time.AfterFunc(closeTimeout, func() { _ = c.Conn.Close() }).Stop() // The handler may renew the deadline.
 		c.writing <- struct{}{}
 		if c.frames.begun && c.frames.canEnd() {
 			_, _ = c.Conn.Write(goingAway)

@@ -23,7 +23,7 @@ import (
 // from a full buffer, and would never learn that the handler has lifted the server's WriteTimeout.
 //
 // So the body is a sequence of events, such as write and flush. Before the status, an event travels in a response with
-// status 102. The values of envelopeHeader have the handler's linkHeaders, and the headers that it has set to nil.
+// status 102. The values of envelopeHeader have the headers that need the envelope, and those that are set to nil.
 type linkWriter struct {
 	server  http.ResponseWriter
 	request *http.Request // as the server has received it
@@ -49,6 +49,8 @@ func newLinkWriter(server http.ResponseWriter, request *http.Request, e envelope
 	if request.ContentLength != 0 {
 		l.body.ReadCloser, e.request.Body = e.request.Body, &l.body
 		l.body.isOpen.Store(true)
+		l.body.isWithheld.Store(e.to.isReturnable)
+		l.body.link = l
 	}
 	return l
 }
@@ -56,16 +58,30 @@ func newLinkWriter(server http.ResponseWriter, request *http.Request, e envelope
 // linkBody is a request's body that knows whether it has been read to its end.
 type linkBody struct {
 	io.ReadCloser
+	link   *linkWriter
 	isOpen atomic.Bool
+	// isWithheld is true while the sender waits for status 100; see withholdBody.
+	isWithheld atomic.Bool
 }
 
 // Read implements io.Reader.
 func (b *linkBody) Read(p []byte) (int, error) {
+	if b.isWithheld.Load() && !b.link.askForBody() {
+		return 0, errBodyRefused
+	}
 	n, err := b.ReadCloser.Read(p)
 	if err == io.EOF {
 		b.isOpen.Store(false)
 	}
 	return n, err
+}
+
+// Close implements io.Closer.
+func (b *linkBody) Close() error {
+	if b.isWithheld.Load() {
+		return nil // An HTTP/1.1 server would wait for the body.
+	}
+	return b.ReadCloser.Close()
 }
 
 // event is one thing that a handler has done.
@@ -84,15 +100,23 @@ func (l *linkWriter) WriteHeader(status int) {
 	l.writeHeader(status)
 }
 
-func (l *linkWriter) writeHeader(status int) {
+// writeHeader sends a status, and adds the markers to envelopeHeader.
+func (l *linkWriter) writeHeader(status int, markers ...string) {
 	if l.status != 0 || l.hijacked {
 		return
 	}
+	if !isInformational(status) && status < http.StatusMultipleChoices {
+		l.sendContinue() // The handler may still read the body, and this is the last chance to ask for it.
+	}
 	out := l.server.Header()
-	var sealed []string
+	sealed := markers
 	for name, values := range l.header {
 		switch {
-		case status < http.StatusOK || (len(values) > 0 && !linkHeaders[name]):
+		case status < http.StatusOK:
+			if !strings.EqualFold(name, envelopeHeader) {
+				out[name] = values
+			}
+		case len(values) > 0 && !needsEnvelope(name):
 			out[name] = values
 		case len(values) == 0:
 			sealed = append(sealed, name)
@@ -170,6 +194,7 @@ func (l *linkWriter) FlushError() error {
 func (l *linkWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	l.mu.Lock()
 	defer l.unlock()
+	l.sendContinue()
 	conn, buffered, err := http.NewResponseController(l.server).Hijack()
 	if err == nil {
 		l.hijacked, l.hasEvents = true, false
@@ -244,11 +269,11 @@ func (l *linkWriter) unlock() {
 // Unwrap gives http.ResponseController access to the server's writer.
 func (l *linkWriter) Unwrap() http.ResponseWriter { return l.server }
 
-// finish sends the status if the handler has not, and the trailers.
+// finish sends the header if the handler has not, and the trailers.
 func (l *linkWriter) finish() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.writeHeader(http.StatusOK)
+	l.writeHeader(http.StatusOK, noStatusMarker)
 	if !l.hasEvents {
 		return
 	}
@@ -277,9 +302,11 @@ func declaresTrailer(header http.Header, name string) bool {
 	return false
 }
 
-// replayHeader gives w the headers that a handler has given to a linkWriter. It reports whether the body has events.
-// It has none if the handler has hijacked the connection and written the response itself.
-func replayHeader(w http.ResponseWriter, from *http.Response) (hasEvents bool) {
+// replayHeader gives w the headers that a handler has given to a linkWriter. It reports whether the handler has written
+// a status, and whether the body has events. It has none if the handler has hijacked the connection and written the
+// response itself.
+func replayHeader(w http.ResponseWriter, from *http.Response) (hasStatus, hasEvents bool) {
+	hasStatus = true
 	header := w.Header()
 	clear(header) // The response has the preset headers as the handler has left them.
 	for name, values := range from.Header {
@@ -288,16 +315,19 @@ func replayHeader(w http.ResponseWriter, from *http.Response) (hasEvents bool) {
 		}
 	}
 	for _, line := range from.Header[envelopeHeader] {
-		if line == eventsMarker {
+		switch line {
+		case eventsMarker:
 			hasEvents = true
-		} else {
+		case noStatusMarker:
+			hasStatus = false
+		default:
 			addHeaderLine(header, line)
 		}
 	}
 	if length := from.Header["Content-Length"]; !hasEvents && length != nil && header["Content-Length"] == nil {
 		header["Content-Length"] = length
 	}
-	return hasEvents
+	return hasStatus, hasEvents
 }
 
 var errUnknownEvent = errors.New("the response has an unknown event: compare the nodes' releases")

@@ -191,6 +191,9 @@ func (r *response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	hijacked := newHijackedConn(r.request.Context(), conn, r.awaitLease)
 	_ = buffered.Flush() // The handler's next write reports the same error.
 	buffered.Writer.Reset(hijacked)
+	if buffered.Reader.Buffered() == 0 {
+		buffered.Reader.Reset(hijacked)
+	}
 	handshakeSent := r.status == http.StatusSwitchingProtocols
 	if strings.EqualFold(r.request.Header.Get("Upgrade"), "websocket") && (handshakeSent || r.status == 0) {
 		hijacked.expectWebSocket(handshakeSent)
@@ -264,13 +267,13 @@ func (r *response) detach() {
 	}
 }
 
-// release ends the use of the connection. If the handler has panicked in the middle of the body, it breaks the
+// release ends the use of the connection. If the handler has panicked before the end of the body, it breaks the
 // response, because middleware that recovers would complete it.
 func (r *response) release() {
 	r.detach()
 	if r.hijacked != nil {
 		_ = r.hijacked.Close()
-	} else if !r.done && !r.withheld && (r.written > 0 || r.flushed) {
+	} else if !r.done && !r.withheld && (r.written > 0 || r.flushed || (r.status != 0 && r.mayBePartial())) {
 		r.breakConnection()
 	}
 }

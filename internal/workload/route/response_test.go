@@ -122,9 +122,16 @@ func TestResponse_NotifiesOfAnInterruption(t *testing.T) {
 type opaqueWriter struct{ http.ResponseWriter }
 
 func TestResponse_PartNeverLooksComplete(t *testing.T) {
-	endings := map[string]func(interrupt func()){
-		"interruption": func(interrupt func()) { interrupt() },
-		"panic":        func(func()) { panic("the handler has a bug") },
+	endings := map[string]func(w io.Writer, interrupt func()){
+		"interruption": func(w io.Writer, interrupt func()) {
+			fmt.Fprint(w, "the first half")
+			interrupt()
+		},
+		"panic": func(w io.Writer, _ func()) {
+			fmt.Fprint(w, "the first half")
+			panic("the handler has a bug")
+		},
+		"panic after the status": func(io.Writer, func()) { panic("the handler has a bug") },
 	}
 	for name, end := range endings {
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -134,8 +141,7 @@ func TestResponse_PartNeverLooksComplete(t *testing.T) {
 			}()
 			respond(&opaqueWriter{w}, r, nil, func(w http.ResponseWriter, interrupt func()) {
 				w.WriteHeader(http.StatusCreated)
-				fmt.Fprint(w, "the first half")
-				end(interrupt)
+				end(w, interrupt)
 			})
 		}))
 		server.Config.ErrorLog = log.New(io.Discard, "", 0)

@@ -13,7 +13,8 @@ import (
 // forwards it again.
 //
 // That is possible only while the sender has the whole body. A sender that knows of a move therefore sends
-// "Expect: 100-continue", and withholds the body until the owner has admitted the request.
+// "Expect: 100-continue", and withholds the body until the owner has admitted the request. If the client has sent that
+// header itself, the body waits until the handler wants it, as it would on one node.
 
 // continueTimeout is so long that the transport never sends a withheld body by itself.
 const continueTimeout = 365 * 24 * time.Hour
@@ -21,15 +22,31 @@ const continueTimeout = 365 * 24 * time.Hour
 // errReturned means that the next node has not run the request, because the key has moved.
 var errReturned = errors.New("the key has moved to another node")
 
-// withholdBody makes the transport wait for the owner's call of admit before it reads the body of out.
+var errBodyRefused = errors.New("the client sends no body, because the handler has responded before asking for it")
+
+// expectsContinue reports whether the client waits for status 100. An HTTP/2 server hides that.
+func expectsContinue(r *http.Request) bool {
+	return strings.EqualFold(r.Header.Get("Expect"), "100-continue")
+}
+
+// withholdBody makes the transport wait for the owner's call of askForBody before it reads the body of out.
 func withholdBody(out *http.Request) {
 	out.Header["Expect"] = []string{"100-continue"}
 	out.ProtoMajor, out.ProtoMinor = 1, 1 // Without a version, the transport sends the header, but does not wait.
 }
 
-// admit asks the sender of a returnable request for its body.
-func (l *linkWriter) admit() {
-	if l.request.ContentLength != 0 {
+// askForBody asks the sender of a returnable request for its body. It reports false if it is too late for that.
+func (l *linkWriter) askForBody() bool {
+	l.mu.Lock()
+	defer l.unlock()
+	l.sendContinue()
+	return !l.body.isWithheld.Load()
+}
+
+// sendContinue is askForBody for a caller that holds mu.
+func (l *linkWriter) sendContinue() {
+	if l.status == 0 && l.body.isWithheld.Load() {
+		defer l.body.isWithheld.Store(false) // A concurrent read must wait, or the server would write status 100 too.
 		l.server.WriteHeader(http.StatusContinue)
 	}
 }
@@ -41,10 +58,11 @@ func (l *linkWriter) returnRequest(version uint64) {
 	l.server.WriteHeader(l.status)
 }
 
-// returnedAt returns the version that returnRequest has sent, or 0 for any other response.
+// returnedAt returns the version that returnRequest has sent, or 0 for any other response. The status counts too,
+// because a handler that has hijacked the connection may repeat the headers of its client.
 func returnedAt(response *http.Response) uint64 {
 	text, isReturned := strings.CutPrefix(response.Header.Get(envelopeHeader), returnedPrefix)
-	if !isReturned {
+	if !isReturned || response.StatusCode != http.StatusMisdirectedRequest {
 		return 0
 	}
 	version, _ := strconv.ParseUint(text, 10, 64) // Only nodes write it.

@@ -209,8 +209,8 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 	if err != nil {
 		return err
 	}
-	if to.isReturnable {
-		w.(*linkWriter).admit()
+	if to.isReturnable && !expectsContinue(r) {
+		w.(*linkWriter).askForBody()
 	}
 	rt.serveLocally(w, r, hold)
 	return nil

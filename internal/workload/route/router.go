@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	// maxHeaderBytes fits the largest headers that an entry node accepts by default, and their envelope.
-	maxHeaderBytes = 8 * http.DefaultMaxHeaderBytes
+	// maxHeaderBytes fits the largest headers that an entry node accepts by default, and their envelope. That may have a
+	// form of 10 MiB, which escaping makes up to five times as large.
+	maxHeaderBytes = 64 << 20
 )
 
 // Config holds the dependencies of a Router. All fields are required.
