@@ -103,6 +103,30 @@ func TestMount_RequestKeepsEveryServiceUntilItEnds(t *testing.T) {
 	}
 }
 
+func TestMount_RequestCallsItsOwnAddressRepeatedlyDuringAStop(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var c ownerCluster
+		c = newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+			mux := http.NewServeMux()
+			mux.Handle("/inner", ck.Route("inner", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				workFor(ck, w, r)
+			})))
+			mux.HandleFunc("/outer", func(http.ResponseWriter, *http.Request) {
+				for range 5 {
+					wantReply(t, c.send(1, "GET /inner?for=1s&key="+c.keyOn(0), ""), 200, "node-0")
+				}
+			})
+			ck.Mount(mux)
+		})
+		pending := c.sendAsync(1, "GET /outer", "")
+		time.Sleep(500 * time.Millisecond)
+		if err := shutDownWithin(c.Node(1), 30*time.Second); err != nil {
+			t.Error(err)
+		}
+		wantReply(t, <-pending, 200, "")
+	})
+}
+
 func TestMount_StopEndsWhatOutlastsItsGracePeriod(t *testing.T) {
 	stream := func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "the first half")

@@ -20,8 +20,10 @@ const (
 	// CancelTimeout is how long a node waits for a request or a lock that it has canceled.
 	CancelTimeout = time.Second
 
-	// slowRequest is the age at which a request counts as slow.
-	slowRequest = 200 * time.Millisecond
+	// A request counts as slow once it has used a seventh of the default grace period, and at least minSlowRequest. The
+	// requests that a Drain admits until then have the other six.
+	slowRequestDivisor = 7
+	minSlowRequest     = 200 * time.Millisecond
 	// pollInterval is how often Drain looks at the requests.
 	pollInterval = 10 * time.Millisecond
 )
@@ -140,13 +142,14 @@ func (rs *Requests) NewDrain(defaultPeriod time.Duration, cause error) *Drain {
 
 // AwaitEarlier waits for the requests that are older than the Drain, while the node still admits new ones. Those
 // requests can thus still call the node's own address. It returns early if a new request turns out to be slow, because
-// clients then still use this node, and the later it refuses them, the longer it has to wait for them.
+// clients may still use this node, and a request that it admitted later might not end in time.
 func (d *Drain) AwaitEarlier(ctx context.Context) {
+	slowRequest := max(d.defaultPeriod/slowRequestDivisor, minSlowRequest)
 	for {
 		hasEarlier := false
 		for _, r := range d.requests.list() {
 			switch {
-			case r.GracePeriod(d.defaultPeriod) <= slowRequest || d.isExpired(r):
+			case r.GracePeriod(d.defaultPeriod) <= minSlowRequest || d.isExpired(r):
 			case !r.outermost().began.After(d.began):
 				hasEarlier = true
 			case time.Since(r.began) > slowRequest:
