@@ -72,15 +72,31 @@ func (c *hijackedConn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Close implements net.Conn.
-func (c *hijackedConn) Close() error { return c.close(isInterrupted(c.request)) }
+// Close implements net.Conn. It does not wait for the client, because a WebSocket library may call it with a mutex
+// held. That would stop the clock of a test in virtual time. The route waits instead, when the handler has returned.
+func (c *hijackedConn) Close() error {
+	if c.closing.Swap(true) {
+		return net.ErrClosed
+	}
+	if !isInterrupted(c.request) || c.frames.parse == nil {
+		return c.shutDown(false)
+	}
+	time.AfterFunc(0, func() { _ = c.shutDown(true) })
+	return nil
+}
 
-// close closes the connection. If goAway is set, it first tells the client of a WebSocket to reconnect.
+// close closes the connection, and waits for that. If goAway is set, it first tells the client of a WebSocket to
+// reconnect.
 func (c *hijackedConn) close(goAway bool) error {
 	if c.closing.Swap(true) {
 		<-c.closed
 		return net.ErrClosed
 	}
+	return c.shutDown(goAway)
+}
+
+// shutDown does the work of close. Only the caller that has set c.closing calls it.
+func (c *hijackedConn) shutDown(goAway bool) error {
 	defer close(c.closed)
 	if goAway && c.frames.parse != nil {
 		// Errors mean that the client is gone, or does not read.

@@ -272,7 +272,7 @@ func (r *response) detach() {
 func (r *response) release() {
 	r.detach()
 	if r.hijacked != nil {
-		_ = r.hijacked.Close()
+		_ = r.hijacked.close(r.interrupted())
 	} else if !r.done && !r.withheld && (r.written > 0 || r.flushed || (r.status != 0 && r.mayBePartial())) {
 		r.breakConnection()
 	}
