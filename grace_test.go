@@ -59,9 +59,11 @@ func TestMount_RequestKeepsEveryServiceUntilItEnds(t *testing.T) {
 		work time.Duration
 		stop func(*clusterkit.ClusterKit) error
 	}{
-		"Stop":     {3 * time.Second, (*clusterkit.ClusterKit).Stop},
-		"Shutdown": {45 * time.Second, func(ck *clusterkit.ClusterKit) error { return shutDownWithin(ck, time.Minute) }},
-		"Leave":    {15 * time.Second, func(ck *clusterkit.ClusterKit) error { return ck.Leave(context.Background()) }},
+		"Stop": {3 * time.Second, (*clusterkit.ClusterKit).Stop},
+		"Shutdown": {45 * time.Second, func(ck *clusterkit.ClusterKit) error {
+			return shutDownWithin(ck, time.Minute)
+		}},
+		"Leave": {15 * time.Second, func(ck *clusterkit.ClusterKit) error { return ck.Leave(context.Background()) }},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -108,9 +110,8 @@ func TestMount_RequestCallsItsOwnAddressRepeatedlyDuringAStop(t *testing.T) {
 		var c ownerCluster
 		c = newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 			mux := http.NewServeMux()
-			mux.Handle("/inner", ck.Route("inner", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				workFor(ck, w, r)
-			})))
+			inner := func(w http.ResponseWriter, r *http.Request) { workFor(ck, w, r) }
+			mux.Handle("/inner", ck.Route("inner", queryKey, http.HandlerFunc(inner)))
 			mux.HandleFunc("/outer", func(http.ResponseWriter, *http.Request) {
 				for range 5 {
 					wantReply(t, c.send(1, "GET /inner?for=1s&key="+c.keyOn(0), ""), 200, "node-0")
@@ -158,7 +159,7 @@ func TestMount_StopEndsWhatOutlastsItsGracePeriod(t *testing.T) {
 		{"stream with a period", stream, clusterkit.WithStreamGracePeriod(time.Minute), "", 200, 10 * time.Second},
 		{"long poll with a period", poll, clusterkit.WithGracePeriod(2 * time.Second), "", 0, 2 * time.Second},
 		{name: "compressed", handler: flushWith(200, "Content-Encoding", "br"), status: 200, took: 10 * time.Second},
-		{name: "download", handler: flushWith(200, "Content-Disposition", "inline"), status: 200, took: 10 * time.Second},
+		{name: "file", handler: flushWith(200, "Content-Disposition", "inline"), status: 200, took: 10 * time.Second},
 		{name: "other status", handler: flushWith(202, "Location", "/"), status: 202, took: 10 * time.Second},
 		{name: "flush at the end", handler: lastFlush, status: 200, took: 10 * time.Second},
 		{name: "declined upgrade", handler: poll, header: "Upgrade: h2c", status: 200, took: 10 * time.Second},
@@ -270,13 +271,15 @@ func TestRoute_NestedCallsSurviveARollingRestart(t *testing.T) {
 				var c ownerCluster
 				c = newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 					mux := http.NewServeMux()
-					mux.Handle("/inner", ck.Route("inner", queryKey, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
-					mux.Handle("/outer", ck.Route("outer", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					inner := func(http.ResponseWriter, *http.Request) {}
+					outer := func(w http.ResponseWriter, r *http.Request) {
 						if !r.URL.Query().Has("last") {
 							time.Sleep(200 * time.Millisecond)
 							w.WriteHeader(max(c.send(0, call(queryKey(r)), "").status, 200))
 						}
-					})))
+					}
+					mux.Handle("/inner", ck.Route("inner", queryKey, http.HandlerFunc(inner)))
+					mux.Handle("/outer", ck.Route("outer", queryKey, http.HandlerFunc(outer)))
 					ck.Mount(mux)
 				})
 				stop := repeat(12, func() {
@@ -309,7 +312,8 @@ func TestShutdown_DeadlineReplacesTheDefaultGracePeriod(t *testing.T) {
 			return nil
 		})
 		nextStart(t, starts)
-		long, endless := c.sendAsync(0, "GET /work?for=50s&key="+key, ""), c.sendAsync(0, "GET /work?for=1h&key="+key, "")
+		long := c.sendAsync(0, "GET /work?for=50s&key="+key, "")
+		endless := c.sendAsync(0, "GET /work?for=1h&key="+key, "")
 		time.Sleep(time.Second)
 		stopped := make(chan error)
 		go func() { stopped <- shutDownWithin(c.Node(1), time.Minute) }()
@@ -351,8 +355,10 @@ func TestWorkloadOptions_PanicWhenMisused(t *testing.T) {
 		ck := newOwnerCluster(t, 1, noSetup).Node(0)
 		for text, declare := range map[string]func(){
 			"WithHashTags does not apply to Mount": func() { ck.Mount(handler, clusterkit.WithHashTags()) },
-			"WithStreamGracePeriod does not apply": func() { ck.Singleton("a", job, clusterkit.WithStreamGracePeriod(1)) },
-			"use a positive one":                   func() { ck.Route("a", queryKey, handler, clusterkit.WithGracePeriod(0)) },
+			"WithStreamGracePeriod does not apply": func() {
+				ck.Singleton("a", job, clusterkit.WithStreamGracePeriod(1))
+			},
+			"use a positive one": func() { ck.Route("a", queryKey, handler, clusterkit.WithGracePeriod(0)) },
 		} {
 			func() {
 				defer func() {

@@ -18,8 +18,8 @@ import (
 // that time. This order matters, because a handler that writes to its own partition could not finish after the
 // revocation: the write would wait for the next primary, which would wait for the handler.
 //
-// Invariant: Release sees every hold of its partition. Under holdSet.mu, it lists the holds and installs a gate. A later
-// hold is admitted under the same lock, with a view that is loaded under it, and joins the list of that gate.
+// Invariant: Release sees every hold of its partition. Under holdSet.mu, it lists the holds and installs a gate. A
+// later hold is admitted under the same lock, with a view that is loaded under it, and joins the list of that gate.
 
 // The reasons why a hold cannot begin.
 var (
@@ -156,7 +156,7 @@ func (s *holdSet) filter(match func(*Hold) bool) []*Hold {
 	return found
 }
 
-// HoldRequest begins a hold for a request on the partition of a key, which must not be empty. The hold's context derives
+// HoldRequest begins a hold for a request on the partition of a key, which must not be empty. Its context derives
 // from ctx. HoldRequest does not block. It returns ErrHeldBack if the request should wait for a release. It returns
 // another error if this node does not own the partition, or if the topology does not list the route for this node yet.
 func (m *Manager) HoldRequest(
@@ -165,8 +165,8 @@ func (m *Manager) HoldRequest(
 	return m.beginHold(ctx, &Hold{workload: route, key: key, request: request})
 }
 
-// HoldKey is like HoldRequest for a job, and returns nil instead of an error. grace is how long a planned move waits for
-// the canceled job, or 0 for the default.
+// HoldKey is like HoldRequest for a job, and returns nil instead of an error. grace is how long a planned move waits
+// for the canceled job, or 0 for the default.
 func (m *Manager) HoldKey(ctx context.Context, job topology.Workload, key string, grace time.Duration) *Hold {
 	h, _ := m.beginHold(ctx, &Hold{workload: job, key: key, jobGrace: grace})
 	return h

@@ -1,7 +1,7 @@
 // Package quiesce decides how the owner of a partition reaches a moment at which none of its jobs and requests runs.
 // A planned move needs that moment, because two nodes must not work on one key.
 //
-// The simple way is to hold back new requests, and to wait for those in flight. That goes wrong in two cases. One report
+// The simple way is to hold back new requests, and to wait for those in flight. That fails in two cases. One report
 // of 15 s would delay all other requests by 15 s. And a handler that calls another route would wait for a request that
 // is being held back, which waits for the handler. The owner cannot recognize such a call, because it arrives like any
 // other, often through a load balancer. A Release therefore makes attempts, and gives up those that take too long:
@@ -156,7 +156,8 @@ func (r *Release) Next(o Observation) Decision {
 		done = r.continueAttempt(o, pending)
 	}
 	held := r.heldByAttempt()
-	late := slices.DeleteFunc(slices.Clone(r.late.Names), func(route string) bool { return r.isNeeded(o, pending, route) })
+	isNeeded := func(route string) bool { return r.isNeeded(o, pending, route) }
+	late := slices.DeleteFunc(slices.Clone(r.late.Names), isNeeded)
 	held = Routes{All: held.All || r.late.All, Names: slices.Concat(held.Names, late)}
 	return Decision{CancelJobs: r.jobsCanceled, HeldBack: held, Done: done}
 }

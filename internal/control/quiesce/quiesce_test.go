@@ -190,8 +190,9 @@ func TestRelease_Situations(t *testing.T) {
 			took: 31 * time.Second, apiWait: 100 * ms,
 		},
 		{
-			name: "long requests before a deadline", model: model{loads: []load{api, reports}, deadline: 18 * time.Second},
-			took: 16 * time.Second, apiWait: 100 * ms,
+			name:  "long requests before a deadline",
+			model: model{loads: []load{api, reports}, deadline: 18 * time.Second},
+			took:  16 * time.Second, apiWait: 100 * ms,
 		},
 		{
 			name:  "long requests begin with the stop",
@@ -301,7 +302,7 @@ func TestRelease_BalancingWaitsBeforeItDisturbsAnything(t *testing.T) {
 		grace: 30 * time.Second, deadline: Never,
 	}
 	if got := m.run(t); got.canceled != 1 || got.jobStopped != 0 {
-		t.Errorf("an urgent move: got %+v, want it to cancel the job first, and the request after its grace period", got)
+		t.Errorf("an urgent move: got %+v, want it to cancel the job first, and the request after its grace", got)
 	}
 	m.patient = true
 	if got := m.run(t); got.canceled != 0 || got.jobStopped < m.grace {
@@ -313,7 +314,9 @@ func TestRelease_BalancingWaitsBeforeItDisturbsAnything(t *testing.T) {
 func TestRelease_EndsInTime(t *testing.T) {
 	routes := []string{"a", "b", "c"}
 	rapid.Check(t, func(t *rapid.T) {
-		ticks := func(limit int) time.Duration { return tick * time.Duration(rapid.IntRange(0, limit).Draw(t, "ticks")) }
+		ticks := func(limit int) time.Duration {
+			return tick * time.Duration(rapid.IntRange(0, limit).Draw(t, "ticks"))
+		}
 		draw := func() load {
 			return load{
 				partition: rapid.IntRange(0, 1).Draw(t, "partition"), route: rapid.SampledFrom(routes).Draw(t, "route"),
