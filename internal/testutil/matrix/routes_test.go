@@ -34,7 +34,7 @@ type routesApp struct {
 	outer http.Handler
 }
 
-// handlerRuns has an *atomic.Int32 for each request in flight, by the ID in its query. It counts the runs of the handler.
+// handlerRuns counts the runs of the handler. It has an *atomic.Int32 for each request in flight, by its ID.
 var (
 	handlerRuns   sync.Map
 	lastRequestID atomic.Int64
@@ -69,8 +69,8 @@ func declareRoutes(p process) app {
 	return routesApp{t: p.t, outer: outer}
 }
 
-// post calls a handler like a server. The response is complete unless the handler has aborted it.
-func post(ctx context.Context, h http.Handler, url, body string) (response *httptest.ResponseRecorder, isComplete bool) {
+// post calls a handler like a server. ok is false if the handler has aborted the response.
+func post(ctx context.Context, h http.Handler, url, body string) (response *httptest.ResponseRecorder, ok bool) {
 	response = httptest.NewRecorder()
 	defer func() {
 		if fault := recover(); fault != nil && fault != http.ErrAbortHandler {

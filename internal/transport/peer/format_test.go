@@ -54,7 +54,9 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	golden.JSON(t, "testdata/v10-timing.json", failover.Timing{
 		MeasuredBy: "node-1", Origin: failover.OriginLastContact, Detected: 1, Committed: 2, Served: 3, IsServed: true,
 	})
-	golden.JSON(t, "testdata/v10-error.json", wireError{Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2"})
+	golden.JSON(t, "testdata/v10-error.json", wireError{
+		Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2",
+	})
 }
 
 // newerNetwork makes its port dial like a release that speaks the next protocol version.
