@@ -162,7 +162,7 @@ func TestMount_StopEndsWhatOutlastsItsGracePeriod(t *testing.T) {
 		{name: "file", handler: flushWith(200, "Content-Disposition", "inline"), status: 200, took: 10 * time.Second},
 		{name: "other status", handler: flushWith(202, "Location", "/"), status: 202, took: 10 * time.Second},
 		{name: "flush at the end", handler: lastFlush, status: 200, took: 10 * time.Second},
-		{name: "declined upgrade", handler: poll, header: "Upgrade: h2c", status: 200, took: 10 * time.Second},
+		{name: "declined upgrade", handler: poll, header: "Upgrade: other", status: 200, took: 10 * time.Second},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

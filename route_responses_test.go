@@ -139,6 +139,39 @@ func TestRoute_UnusualRequestIsNoFailureOfTheOwner(t *testing.T) {
 	})
 }
 
+// For http.NewRequest, the length 0 means "unknown", and a request without a body has none at all.
+func TestRoute_ServesARequestThatTheProgramHasMade(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var routes []http.Handler
+		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
+			echo := func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }
+			routes = append(routes, ck.Route("test", queryKey, http.HandlerFunc(echo)))
+		})
+		for node, route := range routes {
+			for want, body := range map[string]io.Reader{"text": io.MultiReader(strings.NewReader("text")), "": nil} {
+				r, _ := http.NewRequest("POST", "/?key="+c.keyOn(1), body)
+				recorder := httptest.NewRecorder()
+				route.ServeHTTP(recorder, r)
+				if got := readReply(recorder.Result(), nil); got.status != http.StatusOK || got.body != want {
+					t.Errorf("through node %d: got %v, want %q", node, got, want)
+				}
+			}
+		}
+	})
+}
+
+// The HTTP client of Java offers this upgrade in each request without TLS.
+func TestRoute_DeclinesTheUpgradeToHTTP2(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newRouteCluster(t, func(_ *clusterkit.ClusterKit, w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, r.Header["Upgrade"])
+		})
+		for node := range c.Len() {
+			wantReply(t, c.send(node, "GET /a?key="+c.keyOn(1), "", "Connection: Upgrade", "Upgrade: h2c"), 200, "[]")
+		}
+	})
+}
+
 // Many handlers renew their read deadline for each message. A client may keep sending after the close frame.
 func TestRoute_MoveEndsTheSocketOfAClientThatKeepsSending(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

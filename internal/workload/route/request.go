@@ -15,6 +15,26 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 )
 
+// normalize returns the request that a route serves or forwards for r. It does not modify r.
+func normalize(r *http.Request) *http.Request {
+	if isFromProgram := r.RequestURI == ""; isFromProgram && r.ContentLength == 0 && r.Body != http.NoBody {
+		// http.NewRequest has other conventions than a server: nil is no body, and the length 0 is an unknown one.
+		if r = r.WithContext(r.Context()); r.Body == nil {
+			r.Body = http.NoBody
+		} else {
+			r.ContentLength = -1
+		}
+	}
+	if strings.EqualFold(r.Header.Get("Upgrade"), "h2c") {
+		// Some clients offer HTTP/2 in each request, which would cost a connection to the owner each time. A handler
+		// must not accept either, because it would then get the client's requests for all other keys.
+		r = r.WithContext(r.Context())
+		r.Header = r.Header.Clone()
+		r.Header.Del("Upgrade")
+	}
+	return r
+}
+
 // handlerRequest returns the request that a handler sees, whether or not r was forwarded. It removes what an envelope
 // cannot carry, so that a program which depends on that fails in a test with one node. The request ends with ctx.
 func handlerRequest(ctx context.Context, r *http.Request, provider trace.TracerProvider) *http.Request {

@@ -105,7 +105,7 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, r, errStopping)
 		return
 	}
-	key, r := rt.findKey(r)
+	key, r := rt.findKey(normalize(r))
 	if key == "" || len(key) > maxKeyBytes {
 		rt.counts[outcomeInvalid].Add(1)
 		failure{http.StatusBadRequest, fmt.Sprintf("the request has no valid key for %v: send a key of 1 to %d bytes",
