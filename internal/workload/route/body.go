@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"reflect"
 	"sync"
 	"sync/atomic"
 )
@@ -163,6 +164,43 @@ func (b *requestBody) attach(out, in *http.Request) {
 	b.source, b.remaining, b.closed = in.Body, out.ContentLength, make(chan struct{}, 1)
 	out.Body = b
 	frameBody(out)
+	if in.ProtoMajor == 1 {
+		detachLimits(in.Body)
+	}
+}
+
+var limitType = reflect.TypeOf(http.MaxBytesReader(nil, nil, 0)).Elem()
+
+// detachLimits makes each http.MaxBytesReader in body forget its ResponseWriter. The limit still applies.
+//
+// Such a reader sets the header "Connection: close" from within Read. Another goroutine reads a forwarded body, so
+// that would race with the response. The route closes the connection itself; see allowEarlyResponse.
+// net/http has no way to ask for this, so the function changes a private field. If a release of Go renames it,
+// a test fails.
+func detachLimits(body any) {
+	const maxLayers = 100
+	for layer, depth := reflect.ValueOf(body), 0; depth < maxLayers; depth++ {
+		if layer = reflect.Indirect(layer); layer.Kind() != reflect.Struct {
+			return
+		}
+		if layer.Type() == limitType {
+			if writer := layer.FieldByName("w"); writer.CanAddr() {
+				reflect.NewAt(writer.Type(), writer.Addr().UnsafePointer()).Elem().SetZero()
+			}
+		}
+		layer = wrappedBody(layer)
+	}
+}
+
+// wrappedBody returns the body in a field of a struct, or the zero Value if it has none.
+func wrappedBody(wrapper reflect.Value) reflect.Value {
+	for i := range wrapper.NumField() {
+		switch field := wrapper.Field(i); field.Type() {
+		case reflect.TypeFor[io.ReadCloser](), reflect.TypeFor[io.Closer]():
+			return field.Elem()
+		}
+	}
+	return reflect.Value{}
 }
 
 // isOpen reports whether the client may still be sending.
