@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// maxHeaderBytes fits the largest headers that an entry node accepts by default, and their envelope. That may have a
-	// form of 10 MiB, which escaping makes up to five times as large.
+	// maxHeaderBytes fits the largest headers that an entry node accepts by default, and their envelope. That may have
+	// a form of 10 MiB, which escaping makes up to five times as large.
 	maxHeaderBytes = 64 << 20
 )
 
