@@ -132,7 +132,7 @@ func TestServeHTTP_MatchesTheDocumentation(t *testing.T) {
 			end := regexp.MustCompile(`"\$URL.*\n`).FindStringIndex(example)[1]
 			got := shop.curl(t, os.Expand(example[:end], func(name string) string { return variables[name] }))
 			pattern := regexp.QuoteMeta(strings.Join(strings.Fields(example[end:]), " "))
-			pattern = regexp.MustCompile(`\d{10}|\d+\\\.\d+|(AQ)?(\\\.){3}`).ReplaceAllString(pattern, `[^"]+`)
+			pattern = regexp.MustCompile(`\d{10,}|\d+\\\.\d+|(AQ)?(\\\.){3}`).ReplaceAllString(pattern, `[^"]+`)
 			if !regexp.MustCompile("^" + pattern + "$").MatchString(strings.Join(strings.Fields(got), " ")) {
 				t.Errorf("curl %sprinted\n%s", example, got)
 			}
