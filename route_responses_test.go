@@ -78,15 +78,16 @@ func TestRoute_EchoedHeadersMeanNothingToNodes(t *testing.T) {
 }
 
 func TestRoute_HandlerDecidesWhetherAnExpectedBodyIsSent(t *testing.T) {
+	refuse := func(w http.ResponseWriter) { http.Error(w, "no", http.StatusUnauthorized) }
 	tests := map[string]struct {
 		handler   http.HandlerFunc
 		want      string
 		continues bool
 	}{
 		"/read":   {func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }, "text", true},
-		"/refuse": {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", 401) }, "no\n", false},
+		"/refuse": {func(w http.ResponseWriter, _ *http.Request) { refuse(w) }, "no\n", false},
 		"/refuse-and-drain": {func(w http.ResponseWriter, r *http.Request) {
-			http.Error(w, "no", 401)
+			refuse(w)
 			_, _ = io.Copy(io.Discard, r.Body)
 			_ = r.Body.Close()
 		}, "no\n", false},
