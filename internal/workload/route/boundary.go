@@ -2,8 +2,10 @@ package route
 
 import (
 	"io"
+	"net"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // The server on the cluster port trusts each request on a node's connection, but a client's bytes travel on that
@@ -60,3 +62,33 @@ func closeAfterResponse(w http.ResponseWriter) {
 	_, _ = io.Copy(io.Discard, http.MaxBytesReader(w, io.NopCloser(strings.NewReader("x")), 0))
 	w.Header().Del("Connection") // The server adds it again, unless the response switches protocols.
 }
+
+// lingerTimeout is how long the other node may take to read a connection's last response. net/http allows as much.
+const lingerTimeout = 500 * time.Millisecond
+
+// lingerListener yields connections that close as soon as the other node has read their last response.
+//
+// After closeAfterResponse, the server calls CloseWrite and then sleeps for 500 ms, so that a reset cannot discard the
+// response. A client with 1,000 refused upgrades per second would thus hold 500 connections beyond its share.
+type lingerListener struct{ net.Listener }
+
+// Accept implements net.Listener.
+func (l lingerListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return lingerConn{conn}, nil
+}
+
+type lingerConn struct{ net.Conn }
+
+// CloseWrite discards what arrives until the other node closes the connection, and then closes it too.
+func (c lingerConn) CloseWrite() error {
+	_ = c.SetReadDeadline(time.Now().Add(lingerTimeout)) // If this fails, so does the read.
+	_, _ = io.Copy(io.Discard, c.Conn)
+	return c.Close()
+}
+
+// NetConn returns the wrapped connection.
+func (c lingerConn) NetConn() net.Conn { return c.Conn }

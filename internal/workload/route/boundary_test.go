@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
 // carriesAnotherRequest sends a request to a server, and reports whether it then responds to a second one.
@@ -115,4 +118,43 @@ func TestSealEnvelope_FramesEveryBody(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A client whose upgrades are refused must not use up the connections that the owner keeps for others.
+func TestRouter_FreesTheConnectionOfARefusedUpgrade(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		host := simnet.New(1).Host("10.0.0.1")
+		listener, err := host.Listen("10.0.0.1:1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		watched := watchedListener{listener, make(chan struct{})}
+		go NewRouter(t.Context(), Config{Logger: slog.New(slog.DiscardHandler)}).Serve(watched)
+		conn, err := host.DialContext(t.Context(), "10.0.0.1:1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: a\r\n"+upgradeHeaders+"\r\n")
+		if _, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil {
+			t.Fatal(err)
+		}
+		_ = conn.Close()
+		closed := time.Now()
+		<-watched.closed
+		if kept := time.Since(closed); kept >= lingerTimeout/2 {
+			t.Errorf("the owner has kept the connection for %v after the sender has closed it", kept)
+		}
+		time.Sleep(time.Minute) // The server's goroutine sleeps on, and must end before the test.
+	})
+}
+
+// watchedListener reports when its only connection is closed.
+type watchedListener struct {
+	net.Listener
+	closed chan struct{}
+}
+
+func (l watchedListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return &watchedConn{Conn: conn, closed: l.closed}, err
 }
