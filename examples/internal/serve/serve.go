@@ -22,16 +22,17 @@ import (
 const (
 	// readHeaderTimeout limits how long a client may take to send its request headers.
 	readHeaderTimeout = 5 * time.Second
-	// drainTimeout is how long a shutdown lets requests in flight run before it cancels them.
-	drainTimeout = 3 * time.Second
+	// defaultShutdownTimeout fits into the 30 s that Kubernetes allows by default.
+	defaultShutdownTimeout = 25 * time.Second
 	// cancelTimeout is how long canceled requests have to respond before their connections close.
 	cancelTimeout = time.Second
-	// handoverTimeout is how long a stopping node may take to hand over its partitions. With the other
-	// steps, it fits into the 30 s that Kubernetes allows by default.
-	handoverTimeout = 15 * time.Second
 	// progressInterval is how often WaitReady logs the failing readiness checks.
 	progressInterval = 10 * time.Second
 )
+
+// errShutdown is the cause of the requests that a shutdown cancels. Without a cause, a route would assume that the
+// client has left, and would not tell it that its response is incomplete.
+var errShutdown = errors.New("the server is shutting down")
 
 // Config describes the application's HTTP server.
 type Config struct {
@@ -40,6 +41,9 @@ type Config struct {
 	// Handler serves the requests. Cross-origin browser requests that could change state
 	// are rejected before they reach it.
 	Handler http.Handler
+	// ShutdownTimeout limits a graceful shutdown. The requests in flight may use three quarters of it,
+	// and the node gets the rest to hand over its partitions. The default is 25 s.
+	ShutdownTimeout time.Duration
 }
 
 // Run starts the HTTP server and ck, and serves until the process receives SIGINT or
@@ -64,8 +68,8 @@ func Run(ck *clusterkit.ClusterKit, config Config) error {
 // run serves on listener until ctx is done, the server fails, or the node stops.
 func run(ctx context.Context, ck *clusterkit.ClusterKit, listener net.Listener, config Config) error {
 	logger := slog.With("addr", listener.Addr().String())
-	requestCtx, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancelRequests()
+	requestCtx, cancelRequests := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancelRequests(errShutdown)
 	server := &http.Server{
 		Handler:           http.NewCrossOriginProtection().Handler(config.Handler),
 		ReadHeaderTimeout: readHeaderTimeout,
@@ -87,9 +91,11 @@ func run(ctx context.Context, ck *clusterkit.ClusterKit, listener net.Listener, 
 	case runErr = <-exited:
 	}
 
-	logger.Info("shutting down")
-	drain(server, cancelRequests) // requests in flight still need the node
-	stopErr := Shutdown(ck)
+	timeout := cmp.Or(config.ShutdownTimeout, defaultShutdownTimeout)
+	deadline := time.Now().Add(timeout)
+	logger.Info("shutting down", "timeout", timeout)
+	drain(server, timeout*3/4, cancelRequests) // requests in flight still need the node
+	stopErr := shutDownBy(ck, deadline)
 	if err := cmp.Or(runErr, stopErr); err != nil {
 		return err
 	}
@@ -101,7 +107,11 @@ func run(ctx context.Context, ck *clusterkit.ClusterKit, listener net.Listener, 
 // Shutdown stops ck gracefully and waits until it has stopped. It returns an error only if the node has
 // failed. A handover that was cut short is logged, because the other nodes take over regardless.
 func Shutdown(ck *clusterkit.ClusterKit) error {
-	ctx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
+	return shutDownBy(ck, time.Now().Add(defaultShutdownTimeout))
+}
+
+func shutDownBy(ck *clusterkit.ClusterKit, deadline time.Time) error {
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	if err := ck.Shutdown(ctx); errors.Is(err, clusterkit.ErrShutdownIncomplete) {
 		slog.Warn("the shutdown was not graceful", "error", err)
@@ -142,12 +152,12 @@ func WaitReady(ctx context.Context, ck *clusterkit.ClusterKit, logger *slog.Logg
 	}
 }
 
-// drain closes the listener and waits for the requests in flight. After drainTimeout it
+// drain closes the listener and waits for the requests in flight. After timeout it
 // cancels those that remain, such as requests that wait for a lock.
-func drain(server *http.Server, cancelRequests context.CancelFunc) {
-	timer := time.AfterFunc(drainTimeout, cancelRequests)
+func drain(server *http.Server, timeout time.Duration, cancelRequests context.CancelCauseFunc) {
+	timer := time.AfterFunc(timeout, func() { cancelRequests(errShutdown) })
 	defer timer.Stop()
-	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout+cancelTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout+cancelTimeout)
 	defer cancel()
 	if err := server.Shutdown(ctx); err != nil {
 		slog.Warn("closing connections that are still active", "error", err)

@@ -53,11 +53,13 @@ func TestRun_DrainsTheServerBeforeItStopsTheNode(t *testing.T) {
 		case <-ck.Done():
 			w.WriteHeader(nodeStopped)
 		case <-r.Context().Done():
-			w.WriteHeader(requestCanceled)
+			if errors.Is(context.Cause(r.Context()), errShutdown) {
+				w.WriteHeader(requestCanceled)
+			}
 		}
 	})
 	result := make(chan error, 1)
-	go func() { result <- run(ctx, ck, listener, Config{Handler: handler}) }()
+	go func() { result <- run(ctx, ck, listener, Config{Handler: handler, ShutdownTimeout: 2 * time.Second}) }()
 	if err := ck.WaitReady(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -76,6 +78,33 @@ func TestRun_DrainsTheServerBeforeItStopsTheNode(t *testing.T) {
 	if err := ck.WaitReady(ctx); !errors.Is(err, clusterkit.ErrStopped) {
 		t.Errorf("WaitReady after run = %v, want ErrStopped", err)
 	}
+}
+
+func TestRun_LetsASlowRequestFinish(t *testing.T) {
+	t.Parallel()
+	ck := newNode(t, "127.0.0.1:0")
+	listener := listen(t)
+	ctx, shutDown := context.WithTimeout(t.Context(), time.Minute)
+	defer shutDown()
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		shutDown()
+		select {
+		case <-time.After(4 * time.Second):
+		case <-r.Context().Done():
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	})
+	result := make(chan error, 1)
+	go func() { result <- run(ctx, ck, listener, Config{Handler: handler}) }()
+	resp, err := http.Get("http://" + listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		t.Errorf("status = %d, want %d", resp.StatusCode, http.StatusOK)
+	}
+	<-result
 }
 
 // An HTTP client may dial a connection and never use it, because another one became free first.
@@ -103,9 +132,9 @@ func TestRun_DoesNotWaitForUnusedConnection(t *testing.T) {
 	_ = resp.Body.Close()
 
 	shutDown()
-	_ = unused.SetReadDeadline(time.Now().Add(drainTimeout))
+	_ = unused.SetReadDeadline(time.Now().Add(3 * time.Second)) // net/http would close it after 5 s
 	if _, err := unused.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("read from the unused connection = %v, want EOF before the drain timeout", err)
+		t.Errorf("read from the unused connection = %v, want EOF", err)
 	}
 	if err := <-result; err != nil {
 		t.Errorf("run = %v, want nil", err)
