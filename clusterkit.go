@@ -190,7 +190,7 @@ func (c *ClusterKit) Handler() http.Handler {
 //     change. TLS.HTTP decides whether clients must use TLS and present a certificate.
 //     Request.TLS is set for requests that arrive over TLS. Clients may use HTTP/2, as gRPC does, unless
 //     server.Protocols excludes it. Without Security.TLS, they need Protocols.SetUnencryptedHTTP2.
-//   - At most 2,048 connections without a client certificate stay open, or fewer if the process
+//   - At most 10,000 connections without a client certificate stay open, or fewer if the process
 //     has a low file limit. A new connection evicts the one that has been idle longest.
 //   - A cross-origin browser request that could change state gets status 403, unless its origin is
 //     in Security.TrustedOrigins. Preflights and WebSocket handshakes reach the handler from any origin.

@@ -7,11 +7,15 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
+	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 )
 
 // serveApplication calls Serve on a node that has not started. The handler responds with 202
@@ -130,4 +134,38 @@ func TestServe_ReportsMissingCertificate(t *testing.T) {
 	if err := <-result; !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Serve = %v, want ErrNotExist", err)
 	}
+}
+
+// A load balancer looks like one client, and its WebSockets are idle for most of the time.
+func TestServe_KeepsThousandsOfConnectionsFromOneAddress(t *testing.T) {
+	const count = 2100
+	if connlimit.WithinFileLimit(count) < count {
+		t.Skip("the limit on open files is too low")
+	}
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 1, noSetup)
+		listener, err := c.Network(0).Listen("10.0.0.1:80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var closed atomic.Int32
+		server := &http.Server{ConnState: func(_ net.Conn, state http.ConnState) {
+			if state == http.StateClosed {
+				closed.Add(1)
+			}
+		}}
+		go func() { _ = c.Node(0).Serve(server, listener) }()
+		defer server.Close()
+		for range count {
+			conn, err := c.Network(0).DialContext(t.Context(), "10.0.0.1:80")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+		}
+		synctest.Wait()
+		if closed.Load() > 0 {
+			t.Errorf("the server has closed %d of %d connections", closed.Load(), count)
+		}
+	})
 }

@@ -129,8 +129,8 @@ func (n *Node) warnIfInsecure() {
 	}
 }
 
-// maxApplicationConns limits the unauthenticated connections of one application server.
-const maxApplicationConns = 2048
+// maxApplicationConns limits the unauthenticated connections of one application server. Mount has as many.
+const maxApplicationConns = 10_000
 
 // Serve runs an application's HTTP server on l, with the node's TLS settings, a connection limit
 // and request checks. ClusterKit.Serve documents the details.
