@@ -952,7 +952,7 @@ components:
             marks:
               type: array
               description: Why a live node receives no new partitions or is losing its partitions; absent if none applies
-              items: {enum: [cordoned, drained, leaves, may restart, flaps, slow or unreachable, disk full, disk slow, disk stuck]}
+              items: {enum: [cordoned, draining, drained, leaves, may restart, flaps, slow or unreachable, disk full, disk slow, disk stuck]}
     Load:
       type: object
       required: [primaries, replicas, learners]

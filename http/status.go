@@ -86,13 +86,14 @@ type nodeJSON struct {
 }
 
 // nodeMarks returns the values of nodeJSON.Marks for a node.
-func nodeMarks(n *topology.Node) (marks []string) {
+func nodeMarks(n *topology.Node, load nodeLoad) (marks []string) {
+	drains, isEmpty := n.Intent == topology.IntentDrain, load == nodeLoad{}
 	for _, m := range []struct {
 		applies bool
 		text    string
 	}{
-		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentDrain, "drained"},
-		{n.Intent == topology.IntentLeave, "leaves"},
+		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentLeave, "leaves"},
+		{drains && !isEmpty, "draining"}, {drains && isEmpty, "drained"},
 		{n.RestartTTL > 0, "may restart"}, {n.Flapping, "flaps"}, {n.Unreachable, "slow or unreachable"},
 		{n.Impaired(), string(n.Impairment)},
 	} {
@@ -113,8 +114,8 @@ func (h *Handler) serveNodes(w http.ResponseWriter, r *http.Request) error {
 			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters), func() encodedBody {
 				loads := nodeLoads(t)
 				return encodeList(t.Nodes, func(n *topology.Node) any {
-					isLeader := n.UUID == c.LeaderUUID
-					return nodeJSON{newNodeRecord(n), loads[n.ID], suffrage(c, n.UUID), isLeader, nodeMarks(n)}
+					isLeader, load := n.UUID == c.LeaderUUID, loads[n.ID]
+					return nodeJSON{newNodeRecord(n), load, suffrage(c, n.UUID), isLeader, nodeMarks(n, load)}
 				})
 			}
 		})
