@@ -27,8 +27,18 @@ func (l *Leases) WorkRemaining(registration uint64) time.Duration {
 	if w == nil {
 		return 0
 	}
-	extension := l.config.RideThrough - l.config.BaseDuration/marginsPerLease
-	return w.lease.workRemaining(registration, extension, l.config.Clock.Now())
+	return w.lease.workRemaining(registration, l.workExtension(), l.config.Clock.Now())
+}
+
+// AllowsWork reports whether WorkRemaining is positive. Each routed request asks, so it tries Valid first, which
+// usually needs no system call.
+func (l *Leases) AllowsWork(registration uint64) bool {
+	return (l.workExtension() >= 0 && l.Valid(registration)) || l.WorkRemaining(registration) > 0
+}
+
+// workExtension returns how long work may outlast the lease. It is negative without a ride-through.
+func (l *Leases) workExtension() time.Duration {
+	return l.config.RideThrough - l.config.BaseDuration/marginsPerLease
 }
 
 // ownLeaseState is what this node's lease allows.

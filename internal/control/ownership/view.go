@@ -149,7 +149,7 @@ func (v *view) hasLease() bool {
 // allowsWork reports whether running jobs and requests may continue. They outlast the lease by Failover.RideThrough,
 // so that the election of a Raft leader does not interrupt them.
 func (v *view) allowsWork() bool {
-	return v.leases == nil || v.leases.WorkRemaining(v.registration) > 0
+	return v.leases == nil || v.leases.AllowsWork(v.registration)
 }
 
 // mayBegin reports whether a workload may begin in a partition of which this node is the primary. New work needs the
