@@ -258,6 +258,46 @@ func TestRoute_RollingRestartFailsNoLongRequest(t *testing.T) {
 	}
 }
 
+func TestRoute_BlueGreenFailsNoRequest(t *testing.T) {
+	for _, work := range []time.Duration{200 * time.Millisecond, 15 * time.Second} {
+		t.Run(work.String(), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newRouteCluster(t, workFor)
+				if err := c.Start(3, 4, 5); err != nil {
+					t.Fatal(err)
+				}
+				for i := 3; i < 6; i++ {
+					if err := c.Node(i).WaitReady(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+				}
+				var served atomic.Int64
+				stop := repeat(12, func() { // The load balancer has switched to the green nodes.
+					time.Sleep(rand.N(work))
+					request := fmt.Sprint("POST /work?for=", work, "&key=", rand.N(100))
+					wantReply(t, c.send(3+rand.N(3), request, "x"), 200, "x")
+					served.Add(1)
+				})
+				time.Sleep(2 * work)
+				before := served.Load()
+				var blue sync.WaitGroup
+				for i := range 3 {
+					blue.Go(func() {
+						if err := shutDownWithin(c.Node(i), time.Minute); err != nil {
+							t.Error(err)
+						}
+					})
+				}
+				blue.Wait()
+				stop()
+				if before == 0 || served.Load() == before {
+					t.Errorf("%d requests ended before the stop, and %d in total", before, served.Load())
+				}
+			})
+		})
+	}
+}
+
 func TestRoute_NestedCallsSurviveARollingRestart(t *testing.T) {
 	// Each case returns the request that the handler of a key sends.
 	calls := map[string]func(key string) string{
