@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 )
 
-func TestSingleton_EpochAndLockTokenRiseInANewCluster(t *testing.T) {
+func TestSingleton_EpochAndLockTokenRiseAfterScalingToZero(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		// deploy forms a cluster on empty disks, moves a singleton, takes a lock, and stops all nodes.
 		deploy := func(moves int) (epoch, lockToken uint64) {

@@ -140,7 +140,8 @@ func TestServe_ReportsMissingCertificate(t *testing.T) {
 func TestServe_KeepsThousandsOfConnectionsFromOneAddress(t *testing.T) {
 	const count = 2100
 	if connlimit.WithinFileLimit(count) < count {
-		t.Skip("the limit on open files is too low")
+		// Go has already raised the limit to the hard one, and only a privileged process can raise that.
+		t.Skipf("Serve takes an eighth of the open files: raise the hard limit to %d", 8*count)
 	}
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 1, noSetup)

@@ -228,7 +228,7 @@ func TestSlots_KeepTheirInvariants(t *testing.T) {
 		pick := func(t *rapid.T, isEligible func(*claim) bool) *claim {
 			eligible := slices.DeleteFunc(slices.Clone(claims), func(c *claim) bool { return !isEligible(c) })
 			if len(eligible) == 0 {
-				t.Skip()
+				t.Skip("no claim allows this action") // rapid draws another action; the test itself continues.
 			}
 			return eligible[rapid.IntRange(0, len(eligible)-1).Draw(t, "claim")]
 		}

@@ -54,8 +54,8 @@ func handlerRequest(ctx context.Context, r *http.Request, provider trace.TracerP
 	return r
 }
 
-// serverValue has a placeholder for the server. Without one, a ReverseProxy in a handler would end a broken response
-// as if it were complete.
+// serverValue has an empty http.Server under ServerContextKey, which is the same on every node. A ReverseProxy in a
+// handler checks only that the key is set. Without it, the proxy would end a broken response as if it were complete.
 var serverValue = context.WithValue(context.Background(), http.ServerContextKey, new(http.Server))
 
 // valuesContext has the deadline and the cancellation of one context, and the values of another.
