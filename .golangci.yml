@@ -252,12 +252,12 @@ linters:
           files:
             - $all
             - "!$test"
-            - "!${base-path}/{bench,examples,lab}/**"
+            - "!${base-path}/{bench,examples,internal/lab}/**"
             - "!${base-path}/internal/testutil/**"
             - "!${base-path}/replica/replicatest/**"
           deny:
             - {pkg: github.com/skshohagmiah/clusterkit/internal/testutil, desc: &support the library does not import test support}
-            - {pkg: github.com/skshohagmiah/clusterkit/lab, desc: *support}
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/lab, desc: *support}
             - {pkg: github.com/skshohagmiah/clusterkit/replica/replicatest, desc: *support}
             - {pkg: testing, desc: *support}
 
@@ -284,7 +284,9 @@ linters:
             - {pkg: github.com/skshohagmiah/clusterkit/, desc: examples import only the public API so that users can copy them}
 
         harness:
-          files: ["${base-path}/{bench,lab}/**", "!$test"]
+          list-mode: lax
+          files: ["${base-path}/{bench,internal/lab}/**", "!$test"]
+          allow: [github.com/skshohagmiah/clusterkit/internal/lab/]
           deny:
             - {pkg: github.com/skshohagmiah/clusterkit/internal, desc: the harness tests the library from outside}
 
@@ -351,10 +353,10 @@ linters:
         path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(engine|kv|protocol|replog|wire))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
-        path: ^(cmd|lab|internal/testutil)/ # No node runs this code.
+        path: ^(cmd|internal/lab|internal/testutil)/ # No node runs this code.
       - linters: [forbidigo]
         text: "portable:"
-        path: _(test|linux|unix)\.go$|^(bench|examples|lab|internal/testutil)/
+        path: _(test|linux|unix)\.go$|^(bench|examples|internal/lab|internal/testutil)/
       - linters: [forbidigo]
         text: "synctest:"
         path: ^internal/testutil/bubble/

@@ -186,7 +186,7 @@ upgrade: bin/bench ## upgrade a cluster under writes to a test build with a newe
 # Tests with outside tools
 
 attack: bin/server-side ## test the threats of docs/security.md on real processes; needs root (ONLY=regexp)
-	@$(GO) test -count=1 -timeout 5m $(if $(ONLY),-run '$(ONLY)') -v ./lab/attack -args -node $(BIN)/server-side | \
+	@$(GO) test -count=1 -timeout 5m $(if $(ONLY),-run '$(ONLY)') -v ./internal/lab/attack -args -node $(BIN)/server-side | \
 		grep -Ev '^=== '; exit $${PIPESTATUS[0]}
 
 monitoring: bin/server-side ## test the alert rules with promtool and a real Prometheus

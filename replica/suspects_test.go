@@ -64,7 +64,7 @@ func runCrashNode(t *testing.T, args []string) {
 	os.Exit(0)
 }
 
-// These ports lie below the ephemeral ports, and below those that package lab/cluster reserves.
+// These ports lie below the ephemeral ports, and below those that package internal/lab/cluster reserves.
 const firstCrashPort, crashPortCount = 12000, 8000
 
 var (

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
 const rootModule = "github.com/skshohagmiah/clusterkit"
@@ -50,7 +50,7 @@ func buildBaseline(ctx context.Context, env *Env, root, commit, mainDir string) 
 	if err != nil {
 		return "", fmt.Errorf("unknown commit %q: check the name, or fetch the history: %w", commit, err)
 	}
-	binary, err := buildCommit(ctx, root, hash, mainDir, "lab", "bench")
+	binary, err := buildCommit(ctx, root, hash, mainDir, "internal/lab", "bench")
 	if err == nil || ctx.Err() != nil {
 		return binary, err
 	}

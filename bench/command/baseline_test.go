@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
 func writeFiles(t *testing.T, root string, files map[string]string) {
@@ -34,10 +34,10 @@ func TestBuildBaseline_UsesCurrentHarnessIfItCompiles(t *testing.T) {
 		return output
 	}
 	writeFiles(t, root, map[string]string{
-		"go.mod":     "module library\ngo 1.26\n",
-		"library.go": `package library; const Version = "old"`,
-		"lab/lab.go": `package lab; const Version = "old"`,
-		"bench/removed.go": `package main; import ("fmt"; "library"; "library/lab")
+		"go.mod":              "module library\ngo 1.26\n",
+		"library.go":          `package library; const Version = "old"`,
+		"internal/lab/lab.go": `package lab; const Version = "old"`,
+		"bench/removed.go": `package main; import ("fmt"; "library"; "library/internal/lab")
 			func main() { fmt.Println(library.Version, lab.Version) }`,
 	})
 	run("git", "init")
@@ -45,13 +45,13 @@ func TestBuildBaseline_UsesCurrentHarnessIfItCompiles(t *testing.T) {
 	run("git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "--no-gpg-sign", "-m", "old")
 	run("git", "rm", "bench/removed.go")
 	writeFiles(t, root, map[string]string{
-		"library.go": `package library; const Version, Added = "new", "new"`,
-		"lab/lab.go": `package lab; const Version = "new"`,
+		"library.go":          `package library; const Version, Added = "new", "new"`,
+		"internal/lab/lab.go": `package lab; const Version = "new"`,
 	})
 	env := &Env{Logf: t.Logf}
 	for name, want := range map[string]string{"Version": "old new", "Added": "old old"} {
 		writeFiles(t, root, map[string]string{
-			"bench/main.go": `package main; import ("fmt"; "library"; "library/lab")
+			"bench/main.go": `package main; import ("fmt"; "library"; "library/internal/lab")
 				func main() { fmt.Println(library.` + name + `, lab.Version) }`,
 		})
 		env.Report = report.New("test")

@@ -15,8 +15,8 @@ import (
 	"syscall"
 
 	"github.com/skshohagmiah/clusterkit/bench/command/render"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
 // Command is a subcommand.

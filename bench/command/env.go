@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/cluster/network"
-	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster/network"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
 // startTimeout limits the formation of a deployment.

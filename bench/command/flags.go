@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 // Flags holds the flags of a subcommand, and validates them before the subcommand runs. A number

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
 // Rounds measures several systems in turn, so that a drift in the machine's speed affects them alike.

@@ -6,9 +6,9 @@ import (
 	"os"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
-	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
 // RecoveryTimeout limits a wait for a system to settle. It covers the 90 s for which ClusterKit

@@ -15,9 +15,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	clusterkit "github.com/skshohagmiah/clusterkit/bench/system"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/report"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 const (

@@ -3,8 +3,8 @@ package main
 import (
 	"context"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // ycsbMix is one of the core workloads in table 2 of Cooper et al., "Benchmarking Cloud Serving Systems with

@@ -16,8 +16,8 @@ import (
 	_ "github.com/pingcap/go-ycsb/pkg/workload" // registers the workload "core"
 	"github.com/pingcap/go-ycsb/pkg/ycsb"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // indexer is a cluster.RangeReader that finds only the keys that it has been told about.

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
-	"github.com/skshohagmiah/clusterkit/lab/check"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/check"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // restoredBackups is how many backups of a history are restored. Each needs a new cluster.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 const (

@@ -11,10 +11,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
-	"github.com/skshohagmiah/clusterkit/lab/report"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // failoverMargin is how long the probe runs before a fault, and after service has resumed.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // nemesis runs rounds of load under repeated faults, for the jepsen and loss subcommands.

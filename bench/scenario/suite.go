@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // Peers holds what package peers adds to the subcommands.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	asyncclient "github.com/skshohagmiah/clusterkit/examples/async/client"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 // Async is examples/async. Its client sends each write immediately and waits for the acknowledgement.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 // Routed has no store. Its nodes respond on their KV ports with their ID, followed by the body of the request.

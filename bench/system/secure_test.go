@@ -19,9 +19,9 @@ import (
 	serverside "github.com/skshohagmiah/clusterkit/examples/server-side/client"
 	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
 const securedKeys = 40

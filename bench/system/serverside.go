@@ -11,7 +11,7 @@ import (
 	"net/url"
 
 	serverside "github.com/skshohagmiah/clusterkit/examples/server-side/client"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 const serverSideProgram = "examples/server-side"

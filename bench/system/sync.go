@@ -4,7 +4,7 @@ import (
 	"context"
 
 	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 const syncProgram = "examples/sync"

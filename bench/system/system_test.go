@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // TestMain lets the test binary act as the node program of the embedded systems.

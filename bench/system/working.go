@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 )
 

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 // startProcessCluster starts a cluster of three voters, each in its own process.

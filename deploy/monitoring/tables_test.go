@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 // loadKeys is the number of keys that startLoad writes. It is small enough for an exact count.

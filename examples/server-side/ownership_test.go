@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 

@@ -22,7 +22,7 @@ import (
 	"gonum.org/v1/plot/vg/draw"
 	"gonum.org/v1/plot/vg/vgsvg"
 
-	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
 //go:embed report.html

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
 func sampleReport() *report.Report {

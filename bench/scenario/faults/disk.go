@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // exitTimeout limits the time from a disk failure to the exit of the node.

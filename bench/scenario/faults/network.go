@@ -8,11 +8,11 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/lab/check"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/cluster/network"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/check"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster/network"
+	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // fenceTimeout is the longest lease plus three polling intervals of check.Ledger.

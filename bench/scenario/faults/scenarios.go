@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster/network"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster/network"
+	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
 )
 
 // scenario is a fault and its requirements. The checks of trial.execute apply to all scenarios.

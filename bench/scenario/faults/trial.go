@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/lab/check"
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
-	"github.com/skshohagmiah/clusterkit/lab/report"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/check"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 const (

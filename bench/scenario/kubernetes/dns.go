@@ -15,7 +15,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
-	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 // options holds the flags. A subcommand offers those to which it gives a default.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/lab/check"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/lab/check"
 )
 
 var seeds = flag.Int("seeds", 20, "number of histories per kind of fault")
