@@ -17,10 +17,10 @@ import (
 //   - ErrInvalid, ErrNotFound or ErrConflict: the cluster rejected the operation.
 //   - ErrUnavailable: the operation had no effect, usually because there is no Raft leader.
 //   - ErrUnknown: the operation may have been committed. All operations are idempotent, so retry.
-type Admin struct{ node *node.Node }
+type Admin struct{ operator *node.Operator }
 
 // Admin returns the administrative operations of the cluster.
-func (c *ClusterKit) Admin() Admin { return Admin{c.node} }
+func (c *ClusterKit) Admin() Admin { return Admin{c.node.Operator} }
 
 // DrainProgress reports what a draining node still holds.
 type DrainProgress struct {
@@ -33,12 +33,12 @@ type DrainProgress struct {
 // Cordon stops the cluster from assigning new replicas or primary roles to a node, until Uncordon.
 // The node keeps its current assignments.
 func (a Admin) Cordon(ctx context.Context, nodeID string) error {
-	return a.node.Operate(ctx, fsm.SetIntent{Node: nodeID, Intent: topology.IntentCordon})
+	return a.operator.Operate(ctx, fsm.SetIntent{Node: nodeID, Intent: topology.IntentCordon})
 }
 
 // Uncordon cancels a cordon or a drain, so that the node receives assignments again.
 func (a Admin) Uncordon(ctx context.Context, nodeID string) error {
-	return a.node.Operate(ctx, fsm.SetIntent{Node: nodeID})
+	return a.operator.Operate(ctx, fsm.SetIntent{Node: nodeID})
 }
 
 // Drain moves a node's primary roles and then its replicas to other nodes. It returns when the node
@@ -48,22 +48,22 @@ func (a Admin) Uncordon(ctx context.Context, nodeID string) error {
 // The error is ErrConflict if no other node could take the replicas.
 func (a Admin) Drain(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
 	if progress == nil {
-		return a.node.Drain(ctx, nodeID, nil)
+		return a.operator.Drain(ctx, nodeID, nil)
 	}
-	return a.node.Drain(ctx, nodeID, func(p node.DrainProgress) { progress(DrainProgress(p)) })
+	return a.operator.Drain(ctx, nodeID, func(p node.DrainProgress) { progress(DrainProgress(p)) })
 }
 
 // SetWeight overrides a node's Options.Weight, which is its relative share of replicas and
 // primaries. A weight of 0 removes the override when the node next starts.
 func (a Admin) SetWeight(ctx context.Context, nodeID string, weight int) error {
-	return a.node.Operate(ctx, fsm.SetWeight{Node: nodeID, Weight: weight})
+	return a.operator.Operate(ctx, fsm.SetWeight{Node: nodeID, Weight: weight})
 }
 
 // Configure changes the cluster-wide settings that are not zero in s. The settings are stored in
 // the Raft log, so they survive restarts and leader changes. Read the current values from
 // Snapshot().Settings.
 func (a Admin) Configure(ctx context.Context, s Settings) error {
-	return a.node.Operate(ctx, fsm.Configure{Settings: s})
+	return a.operator.Operate(ctx, fsm.Configure{Settings: s})
 }
 
 // SplitPartitions splits every partition in two. count must be twice the current partition count.
@@ -76,7 +76,7 @@ func (a Admin) Configure(ctx context.Context, s Settings) error {
 // The error is ErrConflict if a replica is out of sync, a move is in progress, or a node has no
 // OnSplit hook for its data. The message names the cause, and nothing has changed.
 func (a Admin) SplitPartitions(ctx context.Context, count int) error {
-	return a.node.SplitPartitions(ctx, count)
+	return a.operator.SplitPartitions(ctx, count)
 }
 
 // MovePartition moves a replica of a partition between the nodes with the IDs from and to.
@@ -85,13 +85,13 @@ func (a Admin) SplitPartitions(ctx context.Context, count int) error {
 //
 // If the move leaves the cluster unbalanced, the planner makes further moves to correct that.
 func (a Admin) MovePartition(ctx context.Context, partitionID, from, to string) error {
-	return a.node.MovePartition(ctx, partitionID, from, to)
+	return a.operator.MovePartition(ctx, partitionID, from, to)
 }
 
 // ResetReplica lets a replica in the state ReplicaError try to copy its partition again.
 // Replica.Problem holds the error that stopped it.
 func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) error {
-	return a.node.ResetReplica(ctx, partitionID, nodeID)
+	return a.operator.ResetReplica(ctx, partitionID, nodeID)
 }
 
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are out of
@@ -106,7 +106,7 @@ func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 // If every in-sync replica of a listed partition is damaged, nodeID must be its primary. That node
 // then deletes the keys that no running replica can repair, and the other replicas copy from it.
 func (a Admin) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
-	return a.node.PromoteReplica(ctx, nodeID, partitionIDs...)
+	return a.operator.PromoteReplica(ctx, nodeID, partitionIDs...)
 }
 
 // RemoveNode deletes the record of a node that is permanently down. With force, it also discards
@@ -116,14 +116,14 @@ func (a Admin) PromoteReplica(ctx context.Context, nodeID string, partitionIDs .
 // The cluster remembers the address of its bootstrap node after the record is gone, to keep that
 // node from starting a second cluster. Removing the node again, with force, releases the address.
 func (a Admin) RemoveNode(ctx context.Context, nodeID string, force bool) error {
-	return a.node.Operate(ctx, fsm.RemoveNode{Node: nodeID, Force: force})
+	return a.operator.Operate(ctx, fsm.RemoveNode{Node: nodeID, Force: force})
 }
 
 // PauseRebalancing stops the planner from starting moves, including those that replace lost
 // replicas. Failover and the moves in progress continue. The pause lasts until ResumeRebalancing,
 // or for ttl if that is not 0. The note is shown to operators.
 func (a Admin) PauseRebalancing(ctx context.Context, ttl time.Duration, note string) error {
-	return a.node.Operate(ctx, fsm.PauseMoves{
+	return a.operator.Operate(ctx, fsm.PauseMoves{
 		Pause: topology.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: note},
 	})
 }
@@ -131,13 +131,13 @@ func (a Admin) PauseRebalancing(ctx context.Context, ttl time.Duration, note str
 // ResumeRebalancing ends a pause. It also ends the pause that the leader starts automatically
 // when many nodes fail together.
 func (a Admin) ResumeRebalancing(ctx context.Context) error {
-	return a.node.Operate(ctx, fsm.ResumeMoves{})
+	return a.operator.Operate(ctx, fsm.ResumeMoves{})
 }
 
 // Rebalance makes the leader plan moves immediately, instead of waiting for more nodes to join.
 // The leader rebalances automatically, so this call only skips that delay.
 func (a Admin) Rebalance(ctx context.Context) error {
-	return a.node.Operate(ctx)
+	return a.operator.Operate(ctx)
 }
 
 // RaiseClusterVersion completes an upgrade: it lets the nodes use the formats of a newer cluster
@@ -147,12 +147,12 @@ func (a Admin) Rebalance(ctx context.Context) error {
 // The error is ErrConflict if a node does not support the version, even a node that is down.
 // The message names those nodes. The error is ErrInvalid if the cluster has a higher version.
 func (a Admin) RaiseClusterVersion(ctx context.Context, version int) error {
-	return a.node.Operate(ctx, fsm.RaiseClusterVersion{To: version})
+	return a.operator.Operate(ctx, fsm.RaiseClusterVersion{To: version})
 }
 
 // Plan is a dry run. It returns the moves that the planner would make after the given change.
 func (a Admin) Plan(change Scenario) (Preview, error) {
-	return a.node.Preview(change)
+	return a.operator.Preview(change)
 }
 
 // SafeToStop reports whether every partition and the Raft quorum would stay available if the node
@@ -162,5 +162,5 @@ func (a Admin) Plan(change Scenario) (Preview, error) {
 // The result reserves nothing, so two nodes can both be reported safe although only one may stop.
 // Use ClusterKit.PrepareRestart to check and reserve atomically.
 func (a Admin) SafeToStop(nodeID string) StopCheck {
-	return a.node.SafeToStop(nodeID)
+	return a.operator.SafeToStop(nodeID)
 }

@@ -14,18 +14,14 @@ import (
 // The sizes and the rates are recent estimates. They omit the share of a node that does not respond
 // within 2 s. Snapshot().Tables has the records alone, and needs no other node.
 func (a Admin) Tables(ctx context.Context) ([]api.TableStats, error) {
-	if !a.node.Topology().Bootstrapped() {
-		return nil, ErrNotReady
-	}
-	report, err := a.node.Tables(ctx)
-	return report.Tables, err
+	return a.operator.ListTables(ctx)
 }
 
 // DescribeTable returns a table's record and size, and how the declarations of the running nodes
 // differ from the record. It waits up to 2 s for the other nodes. The caller owns the result.
 // The error is ErrNotFound if the catalog has no such table.
 func (a Admin) DescribeTable(ctx context.Context, name string) (api.TableDescription, error) {
-	return a.node.DescribeTable(ctx, name)
+	return a.operator.DescribeTable(ctx, name)
 }
 
 // TableChange is the argument of [Admin.AlterTable]. A nil field leaves its option unchanged.
@@ -49,7 +45,7 @@ type TableChange struct {
 // The error is ErrNotFound if the catalog has no such table. It is ErrUnknown if an active node has
 // not confirmed the change when ctx is done, or after 10 s if ctx has no deadline.
 func (a Admin) AlterTable(ctx context.Context, name string, change TableChange) error {
-	return a.node.AlterTable(ctx, fsm.AlterTable{
+	return a.operator.AlterTable(ctx, fsm.AlterTable{
 		Name: name, TTL: change.TTL, PrimaryOnly: change.PrimaryOnly, WallClockTTL: change.WallClockTTL,
 		ResetFormat: change.ResetFormat,
 	})
@@ -62,5 +58,5 @@ func (a Admin) AlterTable(ctx context.Context, name string, change TableChange) 
 // The error is ErrConflict if a node declares the table, even a node that is down. It is ErrNotFound
 // if the catalog has no such table, as when an earlier attempt with an unknown outcome has dropped it.
 func (a Admin) DropTable(ctx context.Context, name string) error {
-	return a.node.DropTable(ctx, fsm.DropTable{Name: name})
+	return a.operator.DropTable(ctx, fsm.DropTable{Name: name})
 }

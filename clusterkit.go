@@ -71,7 +71,7 @@ func (c *ClusterKit) Start() error {
 // node keeps running. WaitReady may be called concurrently, and before Start. Do not
 // call it from a hook that copies data, because readiness waits for that hook.
 func (c *ClusterKit) WaitReady(ctx context.Context) error {
-	return c.node.WaitReady(ctx)
+	return c.node.Readiness.WaitReady(ctx)
 }
 
 // Stop shuts the node down gracefully. The node remains a member of the cluster. Before it stops, it
@@ -141,7 +141,7 @@ func (c *ClusterKit) Err() error {
 // announced a restart. The check and the announcement are atomic, so concurrent calls on different
 // nodes account for each other. See Admin for the other errors.
 func (c *ClusterKit) PrepareRestart(ctx context.Context, ttl time.Duration) error {
-	return c.node.AnnounceRestart(ctx, ttl)
+	return c.node.Operator.AnnounceRestart(ctx, ttl)
 }
 
 // Leave removes this node from the cluster permanently. The node moves its roles and replicas to

@@ -15,14 +15,14 @@ import (
 // data in memory, so the total is limited to 4,096 keys and 32 MiB. SetCustomData copies the value.
 // See Admin for the other errors.
 func (c *ClusterKit) SetCustomData(ctx context.Context, key string, value []byte) error {
-	return c.node.Operate(ctx, fsm.PutData{Key: key, Value: value})
+	return c.node.Operator.Operate(ctx, fsm.PutData{Key: key, Value: value})
 }
 
 // CompareAndSetCustomData is like SetCustomData, but succeeds only if the key has the given version.
 // Read the version from Snapshot().Datum(key). A version of 0 requires that the key does not exist.
 // If the version differs, the error is ErrConflict and nothing has changed.
 func (c *ClusterKit) CompareAndSetCustomData(ctx context.Context, key string, version uint64, value []byte) error {
-	return c.node.Operate(ctx, fsm.PutData{Key: key, Value: value, IfVersion: &version})
+	return c.node.Operator.Operate(ctx, fsm.PutData{Key: key, Value: value, IfVersion: &version})
 }
 
 // GetCustomData returns a copy of the key's value, and whether the key exists. It reads this node's
@@ -37,7 +37,7 @@ func (c *ClusterKit) GetCustomData(key string) ([]byte, bool) {
 
 // DeleteCustomData deletes a key. Deleting a missing key is not an error. See Admin for the errors.
 func (c *ClusterKit) DeleteCustomData(ctx context.Context, key string) error {
-	return c.node.Operate(ctx, fsm.DeleteData{Key: key})
+	return c.node.Operator.Operate(ctx, fsm.DeleteData{Key: key})
 }
 
 // ListCustomDataKeys returns the sorted keys in a new slice. It does not block.

@@ -14,7 +14,7 @@ import (
 //
 // GetPartition hashes the whole key. For a key of a table, use replica.Table.Partition, which honors hash tags.
 func (c *ClusterKit) GetPartition(key string) (*Partition, error) {
-	return c.node.GetPartition(key)
+	return c.node.Ownership.GetPartition(key)
 }
 
 // PartitionByID returns the partition with the given ID, such as "partition-3", from the latest
@@ -39,7 +39,7 @@ func (c *ClusterKit) PartitionByID(id string) (*Partition, error) {
 // The result is this node only while IsPrimary is true, so a node never forwards a request to
 // itself. The result is shared: do not modify it. GetPrimary does not allocate.
 func (c *ClusterKit) GetPrimary(p *Partition) *Node {
-	return c.node.GetPrimary(p)
+	return c.node.Ownership.GetPrimary(p)
 }
 
 // GetReplicas returns the nodes other than the primary that must receive the partition's writes.
@@ -49,13 +49,13 @@ func (c *ClusterKit) GetPrimary(p *Partition) *Node {
 // The result is shared: do not modify it. GetReplicas allocates at most once for each partition
 // and topology version.
 func (c *ClusterKit) GetReplicas(p *Partition) []Node {
-	return c.node.GetReplicas(p)
+	return c.node.Ownership.GetReplicas(p)
 }
 
 // GetNodes returns the primary, if there is one, followed by the result of GetReplicas.
 // The result is shared: do not modify it.
 func (c *ClusterKit) GetNodes(p *Partition) []Node {
-	return c.node.GetNodes(p)
+	return c.node.Ownership.GetNodes(p)
 }
 
 // IsPrimary reports whether this node owns the partition now. That requires that this incarnation
@@ -66,13 +66,13 @@ func (c *ClusterKit) GetNodes(p *Partition) []Node {
 // ApplyReplicated, or send a FencingToken with each write. IsPrimary takes no lock and does not
 // allocate.
 func (c *ClusterKit) IsPrimary(p *Partition) bool {
-	return c.node.IsPrimary(p)
+	return c.node.Ownership.IsPrimary(p)
 }
 
 // IsReplica reports whether this node is currently an in-sync replica or a learner of the partition,
 // and not its primary. It does not allocate.
 func (c *ClusterKit) IsReplica(p *Partition) bool {
-	return c.node.IsReplica(p)
+	return c.node.Ownership.IsReplica(p)
 }
 
 // GetMyNodeID returns Options.NodeID.
@@ -101,5 +101,5 @@ func (c *ClusterKit) Watch(ctx context.Context, from uint64) iter.Seq2[TopologyU
 // WaitVersion blocks until this node has applied the given topology version or a later one.
 // The error is ctx.Err(), or ErrStopped if the node stops first.
 func (c *ClusterKit) WaitVersion(ctx context.Context, version uint64) error {
-	return c.node.WaitVersion(ctx, version)
+	return c.node.Ownership.WaitVersion(ctx, version)
 }

@@ -75,5 +75,5 @@ func (c *ClusterKit) RegisterStore(name string, store Store) error {
 		entry.Export = backup.Export
 		entry.Import = backup.Import
 	}
-	return c.node.RegisterStore(entry)
+	return c.node.Stores.Register(entry)
 }

@@ -23,7 +23,7 @@ type Stream interface {
 // ListenStream may be called at any time. Call it before Start, so that early dials succeed.
 // The protocol name has 1 to 64 bytes. The error is ErrConflict if the name already has a listener.
 func (c *ClusterKit) ListenStream(protocol string) (net.Listener, error) {
-	return c.node.ListenStream(protocol)
+	return c.node.Connections.ListenStream(protocol)
 }
 
 // ListenClients is like ListenStream, but accepts streams from programs outside the cluster.
@@ -34,7 +34,7 @@ func (c *ClusterKit) ListenStream(protocol string) (net.Listener, error) {
 // node's DataDir. With Security.Insecure and no AuthToken, any client may connect. A client with one
 // of Security.Roles may connect only if ClientRole.Streams lists the protocol.
 func (c *ClusterKit) ListenClients(protocol string) (net.Listener, error) {
-	return c.node.ListenClients(protocol)
+	return c.node.Connections.ListenClients(protocol)
 }
 
 // DialStream opens a stream to a node that has called ListenStream with the same protocol. The target
@@ -44,7 +44,7 @@ func (c *ClusterKit) ListenClients(protocol string) (net.Listener, error) {
 // The error is ErrNotReady before this node has a topology, and ErrInvalid if the target is not a
 // member. All other errors are temporary.
 func (c *ClusterKit) DialStream(ctx context.Context, nodeID, protocol string) (Stream, error) {
-	stream, err := c.node.DialStream(ctx, nodeID, protocol)
+	stream, err := c.node.Connections.DialStream(ctx, nodeID, protocol)
 	if err != nil {
 		return nil, err
 	}

@@ -66,7 +66,7 @@ func (o Ownership) Replicate(ctx context.Context, send func(context.Context, Nod
 //     stored, so retry the write.
 //   - ErrNotReady, the error of write, or ctx.Err() while waiting.
 func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.Context, Ownership) error) error {
-	return c.node.Write(ctx, key, func(ctx context.Context, o node.Owned) error {
+	return c.node.Ownership.Write(ctx, key, func(ctx context.Context, o node.Owned) error {
 		return write(ctx, Ownership{Stamp: o.Stamp, Replicas: o.Replicas, owned: o})
 	})
 }
@@ -78,7 +78,7 @@ func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.C
 // Read may call read more than once, so use the result only after Read has returned.
 // The errors are those of Write, except for ErrUnknown.
 func (c *ClusterKit) Read(ctx context.Context, key string, read func(*Partition) error) error {
-	return c.node.Read(ctx, key, read)
+	return c.node.Ownership.Read(ctx, key, read)
 }
 
 // ApplyReplicated handles a write that the primary has sent to this node. It calls store if this
@@ -91,7 +91,7 @@ func (c *ClusterKit) Read(ctx context.Context, key string, read func(*Partition)
 //   - ErrInvalid if the stamp refers to an unknown partition.
 //   - The error of store, or ctx.Err() while waiting for the sender's topology version.
 func (c *ClusterKit) ApplyReplicated(ctx context.Context, stamp Stamp, store func() error) error {
-	return c.node.Apply(ctx, stamp, store)
+	return c.node.Ownership.Apply(ctx, stamp, store)
 }
 
 // ServeCopy runs on the primary when a learner requests a partition's data. The learner sends the
@@ -104,13 +104,13 @@ func (c *ClusterKit) ApplyReplicated(ctx context.Context, stamp Stamp, store fun
 // The error is a *NotPrimaryError, ErrInvalid, the error of read, or ctx.Err(). It is
 // ErrUnavailable while the learner does not accept this node's writes; see Ownership.Replicate.
 func (c *ClusterKit) ServeCopy(ctx context.Context, partition int, version uint64, read func() error) error {
-	return c.node.ServeCopy(ctx, partition, version, read)
+	return c.node.Ownership.ServeCopy(ctx, partition, version, read)
 }
 
 // Token returns the fencing token of a partition that this node owns. If the node does not own
 // it, the error is ErrNotPrimary. Token does not block.
 func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
-	token, err := c.node.Token(p)
+	token, err := c.node.Ownership.Token(p)
 	return FencingToken(token), err
 }
 
@@ -129,7 +129,7 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 // The error is ctx.Err(), ErrStopped, or ErrConflict if the partition has been split.
 // After an error the returned context is nil.
 func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (FencingToken, context.Context, error) {
-	token, owned, err := c.node.Acquire(ctx, p)
+	token, owned, err := c.node.Ownership.Acquire(ctx, p)
 	return FencingToken(token), owned, err
 }
 
@@ -143,7 +143,7 @@ func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (FencingToken, c
 // The error is ErrNotPrimary if the token's epoch has ended, ErrInvalid, ErrUnavailable or
 // ErrUnknown. The call is idempotent.
 func (c *ClusterKit) MarkOutOfSync(ctx context.Context, token FencingToken, nodeID string) error {
-	return c.node.Mark(ctx, node.Token(token), nodeID, 0, false)
+	return c.node.Ownership.Mark(ctx, node.Token(token), nodeID, 0, false)
 }
 
 // MarkDisconnected is MarkOutOfSync for a replica that may have missed the write only because of a
@@ -151,7 +151,7 @@ func (c *ClusterKit) MarkOutOfSync(ctx context.Context, token FencingToken, node
 // for it, and MarkDisconnected does not count toward that. Call MarkOutOfSync if the outage lasts.
 // The errors are those of MarkOutOfSync.
 func (c *ClusterKit) MarkDisconnected(ctx context.Context, token FencingToken, nodeID string) error {
-	return c.node.MarkDisconnected(ctx, node.Token(token), nodeID)
+	return c.node.Ownership.MarkDisconnected(ctx, node.Token(token), nodeID)
 }
 
 // MarkInSync adds a learner to the in-sync set of a partition that this node owns. Use it if

@@ -273,7 +273,7 @@ func testPeerCannotImpersonateAnotherNode(t *testing.T, sim *simulation) {
 	}) {
 		t.Fatal("gossip did not accept the forged address")
 	}
-	if s, err := leader.DialStream(ctx, victim.ID, "x"); err == nil ||
+	if s, err := leader.Connections.DialStream(ctx, victim.ID, "x"); err == nil ||
 		!strings.Contains(err.Error(), "the certificate is for") {
 		t.Errorf("DialStream to the impostor = %v, %v; want a certificate error", s, err)
 	}
@@ -361,7 +361,7 @@ func testRegisterRejectsForgedNodes(t *testing.T, sim *simulation) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for _, node := range nodes {
-		if err := node.Operate(ctx, fsm.PutData{Key: "from-" + node.ID(), Value: []byte("v")}); err != nil {
+		if err := node.Operator.Operate(ctx, fsm.PutData{Key: "from-" + node.ID(), Value: []byte("v")}); err != nil {
 			t.Errorf("%s: %v", node.ID(), err)
 		}
 		if n := len(node.Topology().Nodes); n != 3 {
@@ -391,7 +391,7 @@ func TestNode_IdleConnectionsDoNotBlockProgress(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	if err := nodes[1].Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
+	if err := nodes[1].Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Error(err)
 	}
 	// The proposal may have used a pooled connection, so force a new one.

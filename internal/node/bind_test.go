@@ -83,7 +83,7 @@ func TestBindAddr_DefaultsToAllInterfacesWithAllowedCIDRs(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitCondition(t, "a readiness check that names Bind.RaftAddr", func() bool {
-		return strings.Contains(fmt.Sprint(node.Ready()), "Bind.RaftAddr")
+		return strings.Contains(fmt.Sprint(node.Readiness.Ready()), "Bind.RaftAddr")
 	})
 	o.AllowedCIDRs = []string{"192.0.2.0/24"}
 	c, err := config.New(config.Options{

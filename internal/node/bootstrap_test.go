@@ -142,7 +142,7 @@ func TestReady_AllowsSequentialStartup(t *testing.T) {
 
 func testReadyAllowsSequentialStartup(t *testing.T, sim *simulation) {
 	ready := func(node *Node) bool {
-		for _, check := range node.Ready() {
+		for _, check := range node.Readiness.Ready() {
 			if !check.OK {
 				return false
 			}
@@ -165,7 +165,7 @@ func testReadyAllowsSequentialStartup(t *testing.T, sim *simulation) {
 			return len(topo.Nodes) == 3 && healthy(topo, 3)
 		})
 	}
-	if nodes[0].readiness.isolated.Load() {
+	if nodes[0].Readiness.isolated.Load() {
 		t.Error("a member still considers itself isolated")
 	}
 }
@@ -204,7 +204,7 @@ func TestBootstrap_FormerBootstrapNodeIsRefused(t *testing.T) {
 			o.Config = &topology.Config{ClusterName: "separate"}
 		},
 		"clusterkit remove node-1 --force": func(t *testing.T, _ *config.Options, member *Node) {
-			if err := member.Operate(t.Context(), fsm.RemoveNode{Node: "node-1", Force: true}); err != nil {
+			if err := member.Operator.Operate(t.Context(), fsm.RemoveNode{Node: "node-1", Force: true}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second) // lets all voters apply the removal
@@ -271,7 +271,7 @@ func TestBootstrap_WaitsForLeaderlessCluster(t *testing.T) {
 		start(t, options[2])
 		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
-		if err := wiped.WaitReady(ctx); !errors.Is(err, ErrRefused) {
+		if err := wiped.Readiness.WaitReady(ctx); !errors.Is(err, ErrRefused) {
 			t.Errorf("WaitReady = %v, want ErrRefused", err)
 		}
 	})
@@ -282,7 +282,7 @@ func awaitReady(t *testing.T, node *Node) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	if err := node.WaitReady(ctx); err != nil {
+	if err := node.Readiness.WaitReady(ctx); err != nil {
 		t.Fatalf("%s: %v", node.ID(), err)
 	}
 }

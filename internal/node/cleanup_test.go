@@ -25,18 +25,18 @@ func TestFailure_RevokesOwnershipFirst(t *testing.T) {
 	awaitTopology(t, node, "all partitions to have a primary", func(topo *topology.Topology) bool {
 		return healthy(topo, 1)
 	})
-	p, err := node.GetPartition("k")
+	p, err := node.Ownership.GetPartition("k")
 	if err != nil {
 		t.Fatal(err)
 	}
-	awaitCondition(t, "the only node to be primary", func() bool { return node.IsPrimary(p) }) // It needs a lease too.
+	awaitCondition(t, "the only node to be primary with a lease", func() bool { return node.Ownership.IsPrimary(p) })
 	errDisk := errors.New("the disk is broken")
 	node.startTask("test", func(context.Context) error { return errDisk })
 	<-node.ctx.Done()
-	if node.IsPrimary(p) {
+	if node.Ownership.IsPrimary(p) {
 		t.Error("IsPrimary = true after the node failed")
 	}
-	if _, err := node.Token(p); err == nil {
+	if _, err := node.Ownership.Token(p); err == nil {
 		t.Error("Token succeeded after the node failed")
 	}
 	<-node.Done()

@@ -115,7 +115,7 @@ func primariesBalanced(topo *topology.Topology) bool {
 // awaitTopology waits until the node's topology satisfies ok.
 func awaitTopology(t *testing.T, node *Node, what string, ok func(*topology.Topology) bool) {
 	t.Helper()
-	changed, cancel := node.Subscribe()
+	changed, cancel := node.Ownership.Subscribe()
 	defer cancel()
 	deadline := time.After(waitTimeout)
 	for !ok(node.Topology()) {
@@ -148,20 +148,20 @@ func testClusterAgreesOnPrimariesAndFailsOver(t *testing.T, sim *simulation) {
 	for _, key := range keys {
 		primaries := 0
 		for _, node := range nodes {
-			p, err := node.GetPartition(key)
+			p, err := node.Ownership.GetPartition(key)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if node.IsPrimary(p) {
+			if node.Ownership.IsPrimary(p) {
 				primaries++
-				if node.GetPrimary(p).ID != node.ID() || node.IsReplica(p) {
+				if node.Ownership.GetPrimary(p).ID != node.ID() || node.Ownership.IsReplica(p) {
 					t.Errorf("%s is primary of %s, but GetPrimary or IsReplica disagrees", node.ID(), p.ID)
 				}
-			} else if !node.IsReplica(p) {
+			} else if !node.Ownership.IsReplica(p) {
 				t.Errorf("%s holds no replica of %s", node.ID(), p.ID)
 			}
-			if all, rest := node.GetNodes(p), node.GetReplicas(p); len(all) != 3 || len(rest) != 2 ||
-				all[0].ID != node.GetPrimary(p).ID || all[1].ID != rest[0].ID {
+			if all, rest := node.Ownership.GetNodes(p), node.Ownership.GetReplicas(p); len(all) != 3 || len(rest) != 2 ||
+				all[0].ID != node.Ownership.GetPrimary(p).ID || all[1].ID != rest[0].ID {
 				t.Errorf("%s: nodes %v, replicas %v", p.ID, all, rest)
 			}
 		}
@@ -239,13 +239,13 @@ func TestRestart_ReportsStoredTopologyAsUnknown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := node.Publish(topo, ownership.Process{Incarnation: tc.incarnation}); err != nil {
+		if err := node.Ownership.Publish(topo, ownership.Process{Incarnation: tc.incarnation}); err != nil {
 			t.Fatal(err)
 		}
-		if got := node.GetNodes(p); len(got) != tc.wantNodes {
+		if got := node.Ownership.GetNodes(p); len(got) != tc.wantNodes {
 			t.Errorf("incarnation %d (registered: %d): %s is held by %v", tc.incarnation, registered, p.ID, got)
 		}
-		shown := api.NewDocument(apiNode{node}.Topology(), "").Cluster
+		shown := api.NewDocument(newAPINode(node).Topology(), "").Cluster
 		status, state := shown.Nodes[0].Status, shown.PartitionMap.Partitions[p.ID].State
 		if status != tc.wantStatus || state != string(tc.wantState) {
 			t.Errorf("incarnation %d (registered: %d): node status = %s, partition state = %s",
@@ -384,10 +384,10 @@ func TestJoin_RetriesUnreachableSeedForever(t *testing.T) {
 	simulate(t, func(t *testing.T, sim *simulation) {
 		// JoinAddr is the address of the next simulated host, which starts later.
 		node := sim.start(t, config.Options{NodeID: "node-2", JoinAddr: "10.0.0.2:8080"})
-		if _, err := node.GetPartition("k"); !errors.Is(err, ErrNotReady) {
+		if _, err := node.Ownership.GetPartition("k"); !errors.Is(err, ErrNotReady) {
 			t.Errorf("GetPartition = %v, want ErrNotReady", err)
 		}
-		if member := node.Ready()[0]; member.OK ||
+		if member := node.Readiness.Ready()[0]; member.OK ||
 			!strings.Contains(member.Detail, "not a member yet: JoinAddr 10.0.0.2:8080: ") {
 			t.Errorf("readiness check = %+v, want a failure that names JoinAddr", member)
 		}

@@ -2,16 +2,33 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"net"
 
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
+	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// connections holds both ends of the connections that routes, caches and tables have with other nodes.
-type connections struct {
+// Connections holds both ends of a node's streams: those of routes, caches, tables and the application to other nodes,
+// those of clients, and the tunnels that forward a client to another node. Its methods are safe for concurrent use.
+type Connections struct {
+	lifetime  context.Context // canceled when the node terminates
+	config    *config.Config
+	ports     *listen.Ports
+	ownership *ownership.Manager
+	member    *memberSlot
+
+	peerStreams   streams.Mux      // application streams from other nodes
+	clientStreams streams.Mux      // application streams from programs outside the cluster
+	tunnels       *tunnel.Listener // the connections that other nodes forward to the HTTP API
+
 	pool       *pool.Pool
 	callers    *pool.Callers
 	heartbeats net.Listener
@@ -19,40 +36,44 @@ type connections struct {
 }
 
 // newConnections connects a pool to the topology and the cluster port. It starts no goroutine.
-func (n *Node) newConnections() connections {
-	group := tasks.NewGroup(ErrStopped)
-	heartbeats, _ := n.peerStreams.Listen(pool.HeartbeatProtocol) // A new node has no other listener.
-	return connections{
-		heartbeats: heartbeats, tasks: group, callers: pool.NewCallers(group),
-		pool: pool.New(pool.Config{
-			Lookup:     func(nodeID string) pool.Listing { return pool.ListingOf(n.Topology(), nodeID) },
-			Dial:       n.dialForPool,
-			Tasks:      group,
-			Heartbeats: &pool.HeartbeatConfig{Logger: n.logger, HasLease: n.hasLease},
-		}),
+func newConnections(
+	lifetime context.Context, config *config.Config, logger *slog.Logger, ports *listen.Ports,
+	ownership *ownership.Manager, member *memberSlot,
+) *Connections {
+	c := &Connections{
+		lifetime: lifetime, config: config, ports: ports, ownership: ownership, member: member,
+		tunnels: tunnel.NewListener(), tasks: tasks.NewGroup(ErrStopped),
 	}
+	c.heartbeats, _ = c.peerStreams.Listen(pool.HeartbeatProtocol) // A new Mux has no other listener.
+	c.callers = pool.NewCallers(c.tasks)
+	c.pool = pool.New(pool.Config{
+		Lookup:     func(nodeID string) pool.Listing { return pool.ListingOf(ownership.Topology(), nodeID) },
+		Dial:       c.dialForPool,
+		Tasks:      c.tasks,
+		Heartbeats: &pool.HeartbeatConfig{Logger: logger, HasLease: member.hasLease},
+	})
+	return c
 }
 
-func (n *Node) dialForPool(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
+func (c *Connections) dialForPool(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
 	kind := peer.App
 	if protocol == routeProtocol {
 		kind = peer.Route // Clients decide how many of these there are, so they have a quota of their own.
 	}
-	stream, err := n.dialStream(ctx, kind, nodeID, protocol)
+	stream, err := c.dialStream(ctx, kind, nodeID, protocol)
 	if err != nil {
 		return nil, err
 	}
 	return stream, nil
 }
 
-// runConnections serves heartbeats and passes each topology to the pool, until the node terminates. A stopping node
+// run serves heartbeats and passes each topology to the pool, until the node terminates. A stopping node
 // thus keeps its connections for as long as it has requests to finish.
-func (n *Node) runConnections(ctx context.Context) error {
-	c := n.connections
+func (c *Connections) run(ctx context.Context) error {
 	defer c.tasks.Close()
 	defer func() { _ = c.heartbeats.Close() }()
 	c.tasks.Go(func() { c.callers.ServeHeartbeats(c.heartbeats) })
-	changed, unsubscribe := n.Subscribe()
+	changed, unsubscribe := c.ownership.Subscribe()
 	defer unsubscribe()
 	for wakeup.Wait(ctx, changed) {
 		c.pool.Review()

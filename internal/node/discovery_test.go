@@ -95,7 +95,7 @@ func awaitOneCluster(t *testing.T, nodes ...*Node) string {
 func expectWaiting(t *testing.T, reason string, nodes ...*Node) {
 	t.Helper()
 	for _, node := range nodes {
-		if got := describeFailures(node.Ready()); node.ClusterID() != "" || !strings.Contains(got, reason) {
+		if got := describeFailures(node.Readiness.Ready()); node.ClusterID() != "" || !strings.Contains(got, reason) {
 			t.Fatalf("%s has cluster %q and readiness %q, want it to wait with %q",
 				node.ID(), node.ClusterID(), got, reason)
 		}
@@ -280,7 +280,7 @@ func (d *deployment) startAndIsolateWinner(t *testing.T, options []config.Option
 // expectIdle checks that the node is not ready for the given reason, and that its cluster has no primary.
 func expectIdle(t *testing.T, reason string, node *Node) {
 	t.Helper()
-	if got := describeFailures(node.Ready()); !strings.Contains(got, reason) {
+	if got := describeFailures(node.Readiness.Ready()); !strings.Contains(got, reason) {
 		t.Errorf("%s has readiness %q, want %q", node.ID(), got, reason)
 	}
 	for _, p := range node.Topology().Partitions {

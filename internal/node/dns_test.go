@@ -88,7 +88,7 @@ func testDNSClusterSurvivesOutage(t *testing.T, sim *simulation) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	for _, node := range nodes[1:] {
-		if err := node.Operate(ctx, fsm.PutData{Key: "k", Value: []byte(node.ID())}); err != nil {
+		if err := node.Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte(node.ID())}); err != nil {
 			t.Errorf("a write through %s: %v", node.ID(), err)
 		}
 	}
@@ -129,13 +129,13 @@ func testDNSMovedNodeWaitsForStaleRecord(t *testing.T, sim *simulation) {
 	o.RaftAddr = "node-3:9001"
 	moved := startWithDNS(o, func() string { return "10.0.0.4" })
 	time.Sleep(30 * time.Second)
-	if reason := describeFailures(moved.Ready()); moved.Err() != nil || !strings.Contains(reason, "stale") {
+	if reason := describeFailures(moved.Readiness.Ready()); moved.Err() != nil || !strings.Contains(reason, "stale") {
 		t.Fatalf("Err = %v, readiness: %s; want the node to wait for DNS", moved.Err(), reason)
 	}
 	record.Store("10.0.0.4")
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if err := moved.WaitReady(ctx); err != nil {
+	if err := moved.Readiness.WaitReady(ctx); err != nil {
 		t.Error(err)
 	}
 }
@@ -167,7 +167,7 @@ func TestStart_WaitsForOwnAddress(t *testing.T) {
 func TestStart_WaitsForStoppingPredecessor(t *testing.T) {
 	simulate(t, func(t *testing.T, sim *simulation) {
 		nodes := sim.cluster(t, 3)
-		if err := nodes[2].AnnounceRestart(t.Context(), time.Minute); err != nil {
+		if err := nodes[2].Operator.AnnounceRestart(t.Context(), time.Minute); err != nil {
 			t.Fatal(err)
 		}
 		replacement := sim.start(t, config.Options{NodeID: "node-3", JoinAddr: nodes[0].httpAddr})

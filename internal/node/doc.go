@@ -9,6 +9,9 @@
 //  4. register.go adds the node to the topology, and publish.go passes each topology on to the application.
 //  5. stop.go hands the node's roles over, and terminates it.
 //
+// A Node delegates the calls of the application to its components: [Operator] executes operations,
+// [Stores] opens the data, [Connections] carries streams, and [Readiness] answers probes.
+//
 // Every long-running goroutine is a task (Node.startTask), and closes its own resources. An error from any task
 // terminates the node: it releases its lease, cancels all tasks, waits for them, and finally unlocks DataDir.
 //

@@ -21,7 +21,7 @@ func TestDrain_ErrorNamesALackOfRoom(t *testing.T) {
 			sizes[i] = 10
 		}
 		for _, node := range nodes {
-			err := node.Operate(t.Context(), fsm.ReportSpace{
+			err := node.Operator.Operate(t.Context(), fsm.ReportSpace{
 				Node: node.ID(), Incarnation: node.Topology().Node(node.ID()).Incarnation,
 				CapacityBytes: 140, PartitionBytes: sizes,
 			})
@@ -31,7 +31,8 @@ func TestDrain_ErrorNamesALackOfRoom(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		if err := nodes[0].Drain(ctx, "node-4", nil); err == nil || !strings.Contains(err.Error(), "no node has room") {
+		if err := nodes[0].Operator.Drain(ctx, "node-4", nil); err == nil ||
+			!strings.Contains(err.Error(), "no node has room") {
 			t.Errorf("Drain = %v, want a lack of room", err)
 		}
 	})

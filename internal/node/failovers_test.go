@@ -74,7 +74,7 @@ func (c *failoverCluster) await(what string, condition func() bool) {
 func (c *failoverCluster) pauseBalancing() {
 	c.t.Helper()
 	pause := fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}}
-	if err := c.pick(true).Operate(c.t.Context(), pause); err != nil {
+	if err := c.pick(true).Operator.Operate(c.t.Context(), pause); err != nil {
 		c.t.Fatal(err)
 	}
 	c.await("the pause", func() bool {
@@ -121,7 +121,7 @@ func (c *failoverCluster) awaitServed(failedAt time.Time) time.Duration {
 		c.await("a primary of each partition", func() bool {
 			return slices.ContainsFunc(c.nodes, func(n *Node) bool {
 				partitions := n.Topology().Partitions
-				return len(partitions) > 0 && n.IsPrimary(partitions[i])
+				return len(partitions) > 0 && n.Ownership.IsPrimary(partitions[i])
 			})
 		})
 	}
@@ -264,10 +264,10 @@ func TestFailovers_IncludeAnEarlyHandover(t *testing.T) {
 
 		p := leader.Topology().Partitions[index]
 		target := c.nodes[slices.IndexFunc(c.nodes, func(n *Node) bool { return n.ID() != p.Primary })]
-		if err := leader.MovePartition(t.Context(), p.ID, "", target.ID()); err != nil {
+		if err := leader.Operator.MovePartition(t.Context(), p.ID, "", target.ID()); err != nil {
 			t.Fatal(err)
 		}
-		c.await("the handover", func() bool { return target.IsPrimary(target.Topology().Partitions[index]) })
+		c.await("the handover", func() bool { return target.Ownership.IsPrimary(target.Topology().Partitions[index]) })
 		seen := time.Since(failedAt) + takeover
 		checkServed(t, c.awaitFailover(leader, victim, isServed), seen)
 	})

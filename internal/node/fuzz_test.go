@@ -54,7 +54,7 @@ func FuzzHTTP(f *testing.F) {
 	f.Cleanup(func() { _ = node.Stop() })
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	if err := node.WaitVersion(ctx, 1); err != nil {
+	if err := node.Ownership.WaitVersion(ctx, 1); err != nil {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, method, path, query, body string) {

@@ -16,7 +16,7 @@ import (
 // OnPartitionChange adds a hook that is called when a partition is assigned to a node.
 func (n *Node) OnPartitionChange(f hooks.ChangeFunc) {
 	n.program.declare(topology.ProgramStateful)
-	n.NotifySubscribers()
+	n.Ownership.NotifySubscribers()
 	n.splitter.countDataHook()
 	n.hooks.OnPartitionChange(f)
 }
@@ -24,7 +24,7 @@ func (n *Node) OnPartitionChange(f hooks.ChangeFunc) {
 // OnTransition adds a hook that is called when this node's role in a partition changes.
 func (n *Node) OnTransition(f hooks.TransitionFunc) {
 	n.program.declare(topology.ProgramStateful)
-	n.NotifySubscribers()
+	n.Ownership.NotifySubscribers()
 	n.splitter.countDataHook()
 	n.hooks.OnTransition(f)
 }
@@ -37,8 +37,8 @@ func (n *Node) Events() *hooks.Lifecycle { return n.events }
 func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	n.positions.callback.Store(&f)
 	n.program.declare(topology.ProgramStateful)
-	n.NotifySubscribers()
-	if n.member.Load() != nil && n.attachedTables() != nil {
+	n.Ownership.NotifySubscribers()
+	if n.member.Load() != nil && n.Stores.attachedTables() != nil {
 		n.logger.Error("OnPosition has no effect", "error", errPositionWithTables)
 	}
 }

@@ -52,7 +52,7 @@ func (n *Node) serveHTTP() error {
 		return certs.ConnContext(connContext(ctx, conn), conn)
 	}
 	n.startTask("forwarded http", func(context.Context) error {
-		secured := n.ports.SecureHTTP(ckhttp.Listener(n.tunnels, n.logger))
+		secured := n.ports.SecureHTTP(ckhttp.Listener(n.Connections.tunnels, n.logger))
 		_ = server.Serve(secured) // Only the task below ends it, by closing the server.
 		return nil
 	})
@@ -67,7 +67,7 @@ func (n *Node) serveHTTP() error {
 				return fmt.Errorf("clusterkit: listen on HTTPAddr %s: %w", addr, err)
 			}
 		}
-		defer n.clientStreams.Close()
+		defer n.Connections.clientStreams.Close()
 		stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 		defer stop()
 		secured := n.ports.SecureHTTP(ckhttp.Listener(listener, n.logger))

@@ -90,7 +90,7 @@ func testStuckRaftLog(t *testing.T, sim *simulation, leader, writing bool) {
 	defer repair()
 	victim.member.Load().store.StallWrites(stuck.Done())
 	if writing {
-		go func() { _ = observer.Operate(t.Context(), fsm.PutData{Key: "k", Value: []byte("v")}) }()
+		go func() { _ = observer.Operator.Operate(t.Context(), fsm.PutData{Key: "k", Value: []byte("v")}) }()
 		time.Sleep(20 * time.Millisecond) // The entry reaches the victim's log.
 	}
 
@@ -148,7 +148,7 @@ func TestStart_WritesNothingBeforeStoresOpen(t *testing.T) {
 		}
 		before := readFiles(t, options.DataDir)
 		node := create(t, options)
-		err := node.RegisterStore(Store{
+		err := node.Stores.Register(Store{
 			Name: "reserve",
 			Open: func(config.Options) error {
 				if !maps.EqualFunc(before, readFiles(t, options.DataDir), bytes.Equal) {

@@ -21,10 +21,10 @@ var errStillVoter = errors.New("its vote is still needed: fewer than a majority 
 // It returns topology.ErrConflict if the request is canceled.
 func (n *Node) Leave(ctx context.Context) error {
 	id := n.config.NodeID
-	if err := n.Operate(ctx, fsm.SetIntent{Node: id, Intent: topology.IntentLeave}); err != nil {
+	if err := n.Operator.Operate(ctx, fsm.SetIntent{Node: id, Intent: topology.IntentLeave}); err != nil {
 		return err
 	}
-	err := n.awaitDrained(ctx, id, nil)
+	err := n.Operator.awaitDrained(ctx, id, nil)
 	if errors.Is(err, topology.ErrConflict) {
 		return fmt.Errorf("%w, by an operator or because all nodes were leaving: use Stop to keep the partitions "+
 			"on disk", err)

@@ -37,7 +37,7 @@ func testLeaveTwoOfThreeConcurrently(t *testing.T, sim *simulation) {
 		}
 		leaving.Wait()
 		remaining := nodes[remainingIndex]
-		if err := remaining.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
+		if err := remaining.Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
 			t.Errorf("the remaining node %s cannot commit: %v", remaining.ID(), err)
 		}
 		if voters := remaining.member.Load().store.Voters(); len(voters) != 1 {
@@ -87,7 +87,7 @@ func testLeaveInterruptedLeaveCompletesAfterRestart(t *testing.T, sim *simulatio
 	nodes := sim.cluster(t, 3)
 	o := restartOptions(nodes[2])
 	o.JoinAddr = nodes[0].httpAddr
-	if err := nodes[0].Operate(t.Context(),
+	if err := nodes[0].Operator.Operate(t.Context(),
 		fsm.SetIntent{Node: "node-3", Intent: topology.IntentLeave}); err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +168,7 @@ func testRemovePartitionedNodeRejoins(t *testing.T, sim *simulation) {
 	awaitTopology(t, nodes[0], "node-4 to be down", func(topo *topology.Topology) bool {
 		return !topo.Active("node-4")
 	})
-	if err := nodes[0].Operate(ctx, fsm.RemoveNode{Node: "node-4", Force: true}); err != nil {
+	if err := nodes[0].Operator.Operate(ctx, fsm.RemoveNode{Node: "node-4", Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(10 * time.Second) // the network partition continues after the removal
@@ -179,7 +179,7 @@ func testRemovePartitionedNodeRejoins(t *testing.T, sim *simulation) {
 	awaitTopology(t, nodes[3], "the current topology", func(topo *topology.Topology) bool {
 		return topo.Version >= nodes[0].Topology().Version
 	})
-	if err := nodes[3].Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
+	if err := nodes[3].Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Error(err)
 	}
 }
@@ -197,7 +197,7 @@ func testAnnounceRestartOneNodeAtATime(t *testing.T, sim *simulation) {
 	var errs [2]error
 	var requests sync.WaitGroup
 	for i, node := range nodes[:2] {
-		requests.Go(func() { errs[i] = node.AnnounceRestart(ctx, time.Minute) })
+		requests.Go(func() { errs[i] = node.Operator.AnnounceRestart(ctx, time.Minute) })
 	}
 	requests.Wait()
 	if (errs[0] == nil) == (errs[1] == nil) || !errors.Is(errors.Join(errs[:]...), topology.ErrConflict) {
@@ -207,7 +207,7 @@ func testAnnounceRestartOneNodeAtATime(t *testing.T, sim *simulation) {
 	if errs[0] != nil {
 		allowed, refused = refused, allowed
 	}
-	if s := nodes[2].SafeToStop(refused.ID()); s.Safe {
+	if s := nodes[2].Operator.SafeToStop(refused.ID()); s.Safe {
 		t.Error("SafeToStop reports the second node as safe")
 	}
 	o := restartOptions(allowed)
@@ -219,7 +219,7 @@ func testAnnounceRestartOneNodeAtATime(t *testing.T, sim *simulation) {
 		n := topo.Node(o.NodeID)
 		return n.State == topology.NodeActive && n.RestartTTL == 0 && healthy(topo, 3)
 	})
-	if err := refused.AnnounceRestart(ctx, time.Minute); err != nil {
+	if err := refused.Operator.AnnounceRestart(ctx, time.Minute); err != nil {
 		t.Errorf("AnnounceRestart after the first node returned: %v", err)
 	}
 }

@@ -129,3 +129,14 @@ func (l *lifecycle) err() error {
 	}
 	return l.cause
 }
+
+// checkNotStarted returns ErrStopped or ErrStarted unless the node is new.
+func (l *lifecycle) checkNotStarted() error {
+	switch current := l.state(); {
+	case current.wasStopCalled():
+		return ErrStopped
+	case current != stateNew:
+		return ErrStarted
+	}
+	return nil
+}

@@ -99,7 +99,7 @@ func recordedCluster(t *testing.T, sim *simulation) ([]*Node, []*logRecorder) {
 
 // checkNamed returns one of the node's readiness checks.
 func checkNamed(n *Node, name string) ckhttp.Check {
-	checks := n.Ready()
+	checks := n.Readiness.Ready()
 	return checks[slices.IndexFunc(checks, func(c ckhttp.Check) bool { return c.Name == name })]
 }
 

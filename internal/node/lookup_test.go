@@ -44,7 +44,7 @@ func nodeWithTopology(tb testing.TB, partitions int) *Node {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	if err := node.Publish(topo, ownership.Process{Incarnation: 1}); err != nil {
+	if err := node.Ownership.Publish(topo, ownership.Process{Incarnation: 1}); err != nil {
 		tb.Fatal(err)
 	}
 	return node
@@ -52,18 +52,18 @@ func nodeWithTopology(tb testing.TB, partitions int) *Node {
 
 func TestLookup_DoesNotAllocate(t *testing.T) {
 	node := nodeWithTopology(t, 64)
-	p, err := node.GetPartition("user:123")
+	p, err := node.Ownership.GetPartition("user:123")
 	if err != nil {
 		t.Fatal(err)
 	}
-	node.GetNodes(p) // fills the cache for this topology version
+	node.Ownership.GetNodes(p) // fills the cache for this topology version
 	for name, f := range map[string]func(){
-		"GetPartition": func() { _, _ = node.GetPartition("user:123") },
-		"GetPrimary":   func() { node.GetPrimary(p) },
-		"GetReplicas":  func() { node.GetReplicas(p) },
-		"GetNodes":     func() { node.GetNodes(p) },
-		"IsPrimary":    func() { node.IsPrimary(p) },
-		"IsReplica":    func() { node.IsReplica(p) },
+		"GetPartition": func() { _, _ = node.Ownership.GetPartition("user:123") },
+		"GetPrimary":   func() { node.Ownership.GetPrimary(p) },
+		"GetReplicas":  func() { node.Ownership.GetReplicas(p) },
+		"GetNodes":     func() { node.Ownership.GetNodes(p) },
+		"IsPrimary":    func() { node.Ownership.IsPrimary(p) },
+		"IsReplica":    func() { node.Ownership.IsReplica(p) },
 	} {
 		if n := testing.AllocsPerRun(100, f); n != 0 {
 			t.Errorf("%s allocates %v times", name, n)
@@ -78,8 +78,9 @@ func TestLookup_UnknownPartition(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range []*topology.Partition{nil, {Index: 3}, {Index: -1}} {
-		if node.GetPrimary(p) != nil || node.GetReplicas(p) != nil || node.GetNodes(p) != nil || node.IsPrimary(p) ||
-			node.IsReplica(p) {
+		if node.Ownership.GetPrimary(p) != nil || node.Ownership.GetReplicas(p) != nil ||
+			node.Ownership.GetNodes(p) != nil || node.Ownership.IsPrimary(p) ||
+			node.Ownership.IsReplica(p) {
 			t.Errorf("%+v: a lookup returned a result without a topology", p)
 		}
 	}
@@ -96,7 +97,7 @@ func TestIsPrimary_FalseOnceRoleMoveStarts(t *testing.T) {
 			Step: fsm.AckCopied,
 		},
 	}})
-	if !node.IsPrimary(p) {
+	if !node.Ownership.IsPrimary(p) {
 		t.Fatal("node-1 should lead partition-0")
 	}
 	topo, out := fsm.Apply(topo, 101, fsm.Entry{Commands: []fsm.Command{
@@ -106,14 +107,14 @@ func TestIsPrimary_FalseOnceRoleMoveStarts(t *testing.T) {
 		t.Fatal(out[0].Reason)
 	}
 	other := topo.Partitions[1]
-	wasPrimary, wasReplica := node.IsPrimary(other), node.IsReplica(other)
-	if err := node.Publish(topo, ownership.Process{Incarnation: 1}); err != nil {
+	wasPrimary, wasReplica := node.Ownership.IsPrimary(other), node.Ownership.IsReplica(other)
+	if err := node.Ownership.Publish(topo, ownership.Process{Incarnation: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if node.IsPrimary(p) || node.IsReplica(p) {
+	if node.Ownership.IsPrimary(p) || node.Ownership.IsReplica(p) {
 		t.Error("the node still reports a role after its primary role was revoked")
 	}
-	if node.IsPrimary(other) != wasPrimary || node.IsReplica(other) != wasReplica {
+	if node.Ownership.IsPrimary(other) != wasPrimary || node.Ownership.IsReplica(other) != wasReplica {
 		t.Error("another partition changed")
 	}
 }
@@ -134,8 +135,8 @@ func startOwner(tb testing.TB, key string) (owned func() bool) {
 	}
 	tb.Cleanup(func() { _ = n.Stop() })
 	owned = func() bool {
-		p, _ := n.GetPartition(key)
-		return n.IsPrimary(p)
+		p, _ := n.Ownership.GetPartition(key)
+		return n.Ownership.IsPrimary(p)
 	}
 	for deadline := time.Now().Add(30 * time.Second); !owned(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -170,21 +171,21 @@ func BenchmarkLookup(b *testing.B) {
 		b.Run(fmt.Sprintf("GetPartition/%d", partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				_, _ = node.GetPartition(key)
+				_, _ = node.Ownership.GetPartition(key)
 			}
 		})
 		b.Run(fmt.Sprintf("GetPartition+IsPrimary/%d", partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				p, _ := node.GetPartition(key)
-				node.IsPrimary(p)
+				p, _ := node.Ownership.GetPartition(key)
+				node.Ownership.IsPrimary(p)
 			}
 		})
 		b.Run(fmt.Sprintf("GetReplicas/%d", partitions), func(b *testing.B) {
-			p, _ := node.GetPartition(key)
+			p, _ := node.Ownership.GetPartition(key)
 			b.ReportAllocs()
 			for b.Loop() {
-				node.GetReplicas(p)
+				node.Ownership.GetReplicas(p)
 			}
 		})
 	}

@@ -24,24 +24,25 @@ func TestMark_RequiresCurrentSession(t *testing.T) {
 		})
 		var owned *topology.Partition
 		for _, p := range nodes[0].Topology().Partitions {
-			if nodes[0].IsPrimary(p) {
+			if nodes[0].Ownership.IsPrimary(p) {
 				owned = p
 			}
 		}
-		token, err := nodes[0].Token(owned)
+		token, err := nodes[0].Ownership.Token(owned)
 		if err != nil {
 			t.Fatal(err)
 		}
 		replicaID := nodes[1].ID()
 		// Mark the replica as out of sync, which starts a new copy session.
-		if err := nodes[0].Mark(t.Context(), token, replicaID, 0, false); err != nil {
+		if err := nodes[0].Ownership.Mark(t.Context(), token, replicaID, 0, false); err != nil {
 			t.Fatal(err)
 		}
 		session := <-copySessions
-		if err := nodes[0].Mark(t.Context(), token, replicaID, session-1, true); !errors.Is(err, topology.ErrConflict) {
+		err = nodes[0].Ownership.Mark(t.Context(), token, replicaID, session-1, true)
+		if !errors.Is(err, topology.ErrConflict) {
 			t.Errorf("Mark with an earlier session = %v, want ErrConflict", err)
 		}
-		if err := nodes[0].Mark(t.Context(), token, replicaID, session, true); err != nil {
+		if err := nodes[0].Ownership.Mark(t.Context(), token, replicaID, session, true); err != nil {
 			t.Error(err)
 		}
 		if r := nodes[0].Topology().Partitions[owned.Index].Replica(replicaID); r.State != topology.ReplicaInSync {

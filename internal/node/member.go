@@ -75,6 +75,15 @@ type member struct {
 	handOverCaches func(context.Context)
 }
 
+// memberSlot holds a node's member. It is empty until the node has found its cluster, and is safe for concurrent use.
+type memberSlot struct{ atomic.Pointer[member] }
+
+// hasLease reports whether the node holds a lease, which means that a quorum has recently confirmed it.
+func (s *memberSlot) hasLease() bool {
+	m := s.Load()
+	return m != nil && m.leases.Remaining() > 0
+}
+
 var (
 	_ peer.Handler   = (*member)(nil)
 	_ hooks.Acker    = (*member)(nil)

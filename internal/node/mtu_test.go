@@ -49,7 +49,7 @@ func testMTUBlackHole(t *testing.T, sim *simulation, victimIsLeader bool) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if err := others[0].Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
+	if err := others[0].Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Errorf("write during the fault: %v", err)
 	}
 	sim.network.Heal()

@@ -12,14 +12,11 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/node/join"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
-	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/logfilter"
 	"github.com/skshohagmiah/clusterkit/raftstore"
@@ -47,21 +44,23 @@ type (
 // Node is one process in one cluster. Its methods are safe for concurrent use, including from hooks.
 // Package clusterkit documents their guarantees.
 type Node struct {
-	// Manager provides lookups, reads, writes and fencing tokens. It is embedded by value so that a
-	// lookup follows no extra pointer.
-	ownership.Manager
+	// Ownership provides lookups, reads, writes and fencing tokens. It is a value so that a lookup follows no
+	// extra pointer.
+	Ownership ownership.Manager
+
+	// New sets these components. None of them has a reference to the Node.
+	Operator    *Operator
+	Stores      *Stores
+	Connections *Connections
+	Readiness   *Readiness
 
 	config    *config.Config
 	logger    *slog.Logger
 	logFilter *logfilter.Filter
 	ports     *listen.Ports
 
-	handler       *ckhttp.Handler
-	connections   connections
-	httpAddr      string           // the advertised address, once the HTTP listener is open
-	peerStreams   streams.Mux      // application streams from other nodes
-	clientStreams streams.Mux      // application streams from programs outside the cluster
-	tunnels       *tunnel.Listener // the connections that other nodes forward to the HTTP API
+	handler  *ckhttp.Handler
+	httpAddr string // the advertised address, once the HTTP listener is open
 
 	history   history.History
 	failovers *failover.Recorder
@@ -74,21 +73,11 @@ type Node struct {
 
 	lifecycle lifecycle
 	stop      stopSignals
-	readiness readiness
 	joiner    atomic.Pointer[join.Joiner] // nil until Start
-	member    atomic.Pointer[member]      // nil until the node has found its cluster
+	member    memberSlot
 
-	mu           sync.Mutex
-	identity     *raftstore.Identity // set once by Start, under mu
-	stores       []Store             // guarded by mu
-	collectors   []collectFunc       // guarded by mu
-	storeNames   []string            // the value of Node.Stores, set during Start
-	storesOnDisk []string            // the names of the stores that have data in DataDir
-
-	tables        tablehost.Service      // guarded by mu; nil if the program declares no tables
-	tableReplicas tablehost.Replicas     // set during Start, if there are tables
-	declarations  []fsm.TableDeclaration // set during Start, if there are tables
-	rebuild       *tableRebuild          // set during Start, if the table store is damaged
+	mu       sync.Mutex
+	identity *raftstore.Identity // set once by Start, under mu
 
 	ctx    context.Context // canceled when the node terminates
 	cancel context.CancelCauseFunc
@@ -102,28 +91,36 @@ func New(c *config.Config) *Node {
 		config:    c,
 		httpAddr:  c.HTTPAddr,
 		failovers: failover.NewRecorder(),
-		tunnels:   tunnel.NewListener(),
 		done:      make(chan struct{}),
 	}
 	n.logger, n.logFilter = logfilter.New(guard.Logger(c.Logger))
 	n.ports = listen.New(c, n.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stop.init(n.ctx)
-	n.Manager.Init(n.ctx, ownership.Config{
+	n.Stores = &Stores{
+		config: c, logger: n.logger, lifecycle: &n.lifecycle, member: &n.member,
+		program: &n.program, positions: &n.positions,
+	}
+	n.Operator = &Operator{config: c, logger: n.logger, ownership: &n.Ownership, member: &n.member, stores: n.Stores}
+	n.Readiness = &Readiness{
+		config: c, logger: n.logger, lifetime: n.ctx, lifecycle: &n.lifecycle,
+		ownership: &n.Ownership, member: &n.member,
+	}
+	n.Ownership.Init(n.ctx, ownership.Config{
 		NodeID: c.NodeID,
-		Commit: n.Operate,
+		Commit: n.Operator.Operate,
 		Go:     goDetached,
 		Logger: n.logger,
 	})
-	n.hooks = hooks.New(hooks.Config{NodeID: c.NodeID, Source: n, Logger: n.logger})
-	n.connections = n.newConnections()
+	n.hooks = hooks.New(hooks.Config{NodeID: c.NodeID, Source: &n.Ownership, Logger: n.logger})
+	n.Connections = newConnections(n.ctx, c, n.logger, n.ports, &n.Ownership, &n.member)
 	n.workloads.router = n.newRouter()
 	n.handler = ckhttp.New(ckhttp.Config{
-		Node: apiNode{n}, Access: n.ports.HTTPAccess(), Names: c.HostNames(), Profiles: c.Profiling,
+		Node: newAPINode(n), Access: n.ports.HTTPAccess(), Names: c.HostNames(), Profiles: c.Profiling,
 		ForwardServices: c.ForwardServices,
 		Insecure:        c.SecurityRisks() != nil, Logger: n.logger, Started: time.Now(),
 	})
-	n.events = hooks.NewLifecycle(n, n.logger)
+	n.events = hooks.NewLifecycle(&n.Ownership, n.logger)
 	return n
 }
 

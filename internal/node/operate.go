@@ -5,31 +5,50 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/admission"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/rebalance"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// operateTimeout limits an operation whose context has no deadline.
-const operateTimeout = 10 * time.Second
+const (
+	// operateTimeout limits an operation whose context has no deadline.
+	operateTimeout = 10 * time.Second
+	// splitRetryInterval is how long writes continue after a split has waited in vain for a lagging replica.
+	splitRetryInterval = 2 * time.Second
+)
+
+// Operator executes the operations behind clusterkit.Admin and the POST endpoints. To drain node-3, for example, it
+// proposes a command, and then follows the published topologies until node-3 is empty.
+// Its methods are safe for concurrent use.
+type Operator struct {
+	config    *config.Config
+	logger    *slog.Logger
+	ownership *ownership.Manager
+	member    *memberSlot
+	stores    *Stores
+}
 
 // Operate commits the commands as one entry, and waits until this node has applied it. It returns
 // the error of the first rejected command. A command that changes nothing is not an error.
 // Without commands, Operate makes the leader plan immediately instead of waiting for more nodes to join.
-func (n *Node) Operate(ctx context.Context, cmds ...fsm.Command) error {
+func (o *Operator) Operate(ctx context.Context, cmds ...fsm.Command) error {
 	for _, cmd := range cmds {
 		// Validate data here, because an oversized value could not even be sent to the leader.
 		if err := fsm.CheckDataChange(cmd); err != nil {
 			return err
 		}
 	}
-	m := n.member.Load()
+	m := o.member.Load()
 	if m == nil {
 		return ErrNotReady
 	}
@@ -39,7 +58,7 @@ func (n *Node) Operate(ctx context.Context, cmds ...fsm.Command) error {
 	if err := cmp.Or(err, result.Err()); err != nil || !result.Changed() {
 		return err
 	}
-	if err := n.WaitVersion(ctx, result.Index); err != nil {
+	if err := o.ownership.WaitVersion(ctx, result.Index); err != nil {
 		return fmt.Errorf("clusterkit: the operation was committed, but this node has not applied it yet: %w", err)
 	}
 	return nil
@@ -61,18 +80,18 @@ type DrainProgress struct {
 
 // Drain moves a node's primary roles and then its replicas to other nodes, and waits until it is empty.
 // If progress is not nil, Drain calls it whenever the counts change.
-func (n *Node) Drain(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
-	if err := n.Operate(ctx, fsm.SetIntent{Node: nodeID, Intent: topology.IntentDrain}); err != nil {
+func (o *Operator) Drain(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
+	if err := o.Operate(ctx, fsm.SetIntent{Node: nodeID, Intent: topology.IntentDrain}); err != nil {
 		return err
 	}
-	return n.awaitDrained(ctx, nodeID, progress)
+	return o.awaitDrained(ctx, nodeID, progress)
 }
 
 // awaitDrained waits until a node holds no replicas or has been removed.
 // It returns topology.ErrConflict if the drain is canceled.
-func (n *Node) awaitDrained(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
+func (o *Operator) awaitDrained(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
 	last := DrainProgress{Primaries: -1, Replicas: -1} // impossible counts, so that the first ones are reported
-	return n.awaitTopology(ctx, func(t *topology.Topology) (bool, error) {
+	return o.awaitTopology(ctx, func(t *topology.Topology) (bool, error) {
 		record := t.Node(nodeID)
 		if record == nil {
 			return true, nil
@@ -90,7 +109,7 @@ func (n *Node) awaitDrained(ctx context.Context, nodeID string, progress func(Dr
 	}, func() string {
 		text := fmt.Sprintf("%s still leads %d partitions and holds %d replicas, and the drain continues", nodeID,
 			last.Primaries, last.Replicas)
-		if shortage := n.Topology().RoomShortage(); shortage != "" {
+		if shortage := o.ownership.Topology().RoomShortage(); shortage != "" {
 			text += "; " + shortage
 		}
 		return text
@@ -99,10 +118,10 @@ func (n *Node) awaitDrained(ctx context.Context, nodeID string, progress func(Dr
 
 // awaitTopology waits until a published topology satisfies condition.
 // If ctx is done first, the error includes the text from describePending.
-func (n *Node) awaitTopology(
+func (o *Operator) awaitTopology(
 	ctx context.Context, condition func(*topology.Topology) (bool, error), describePending func() string,
 ) error {
-	err := n.WaitUntil(ctx, func() (bool, error) { return condition(n.Topology()) })
+	err := o.ownership.WaitUntil(ctx, func() (bool, error) { return condition(o.ownership.Topology()) })
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return fmt.Errorf("clusterkit: %s: %w", describePending(), err)
 	}
@@ -110,8 +129,8 @@ func (n *Node) awaitTopology(
 }
 
 // MovePartition starts to move a replica of a partition from one node to another.
-func (n *Node) MovePartition(ctx context.Context, partitionID, from, to string) error {
-	t := n.Topology()
+func (o *Operator) MovePartition(ctx context.Context, partitionID, from, to string) error {
+	t := o.ownership.Topology()
 	if !t.Bootstrapped() {
 		return ErrNotReady
 	}
@@ -119,12 +138,12 @@ func (n *Node) MovePartition(ctx context.Context, partitionID, from, to string) 
 	if err != nil {
 		return err
 	}
-	return n.Operate(ctx, move)
+	return o.Operate(ctx, move)
 }
 
 // ResetReplica clears the error of a failed replica, so that it copies the partition again.
-func (n *Node) ResetReplica(ctx context.Context, partitionID, nodeID string) error {
-	t := n.Topology()
+func (o *Operator) ResetReplica(ctx context.Context, partitionID, nodeID string) error {
+	t := o.ownership.Topology()
 	if !t.Bootstrapped() {
 		return ErrNotReady
 	}
@@ -132,17 +151,17 @@ func (n *Node) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 	if i < 0 {
 		return fmt.Errorf("%w: there is no partition %q", topology.ErrNotFound, partitionID)
 	}
-	return n.Operate(ctx, fsm.ResetReplica{Partition: i, Node: nodeID})
+	return o.Operate(ctx, fsm.ResetReplica{Partition: i, Node: nodeID})
 }
 
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are missing
 // writes (an unclean election). Without partitionIDs, it selects every offline partition that has a
 // replica on the node or no replica at all. For a listed partition that is online and has no intact
 // replica, it accepts the loss of the damaged keys. A running replica that is newer wins instead of the node.
-func (n *Node) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
-	n.awaitPositions(ctx)
+func (o *Operator) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
+	o.awaitPositions(ctx)
 	var cmds []fsm.Command
-	t := n.Topology()
+	t := o.ownership.Topology()
 	for _, p := range t.Partitions {
 		_, offline := t.OfflineStatus(p)
 		promotable := offline && (p.Replica(nodeID) != nil || len(p.Replicas) == 0)
@@ -162,16 +181,16 @@ func (n *Node) PromoteReplica(ctx context.Context, nodeID string, partitionIDs .
 	case len(cmds) == 0:
 		return fmt.Errorf("%w: no offline partition has a replica on %s", topology.ErrConflict, nodeID)
 	}
-	return n.Operate(ctx, cmds...)
+	return o.Operate(ctx, cmds...)
 }
 
 // awaitPositions gives the running replicas of offline partitions a moment to report their positions.
-func (n *Node) awaitPositions(ctx context.Context) {
+func (o *Operator) awaitPositions(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, operateTimeout/2)
 	defer cancel()
 	// After a timeout, the state machine refuses the promotion and names the silent node.
-	_ = n.WaitUntil(ctx, func() (bool, error) {
-		t := n.Topology()
+	_ = o.ownership.WaitUntil(ctx, func() (bool, error) {
+		t := o.ownership.Topology()
 		return !slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
 			election, _ := t.Election(p)
 			return p.Primary == "" && len(election.Silent) > 0
@@ -181,12 +200,12 @@ func (n *Node) awaitPositions(ctx context.Context) {
 
 // Preview simulates a change, and returns everything that the planner would do in response.
 // It commits nothing.
-func (n *Node) Preview(change topology.Scenario) (topology.Preview, error) {
-	t := n.Topology()
+func (o *Operator) Preview(change topology.Scenario) (topology.Preview, error) {
+	t := o.ownership.Topology()
 	if !t.Bootstrapped() {
 		return topology.Preview{}, ErrNotReady
 	}
-	preview, err := rebalance.Preview(t, change, n.config.Settings)
+	preview, err := rebalance.Preview(t, change, o.config.Settings)
 	if err != nil {
 		return topology.Preview{}, fmt.Errorf("%w: %w", topology.ErrInvalid, err)
 	}
@@ -196,13 +215,13 @@ func (n *Node) Preview(change topology.Scenario) (topology.Preview, error) {
 // AnnounceRestart announces that this node will be down for at most ttl, and waits until other nodes
 // have taken over its primary roles. A zero ttl withdraws the announcement. AnnounceRestart returns
 // topology.ErrConflict if the cluster cannot spare the node now.
-func (n *Node) AnnounceRestart(ctx context.Context, ttl time.Duration) error {
-	id := n.config.NodeID
-	if err := n.Operate(ctx, fsm.ExpectRestart{Node: id, TTL: ttl}); err != nil || ttl == 0 {
+func (o *Operator) AnnounceRestart(ctx context.Context, ttl time.Duration) error {
+	id := o.config.NodeID
+	if err := o.Operate(ctx, fsm.ExpectRestart{Node: id, TTL: ttl}); err != nil || ttl == 0 {
 		return err
 	}
 	remaining := 0
-	return n.awaitTopology(ctx, func(t *topology.Topology) (bool, error) {
+	return o.awaitTopology(ctx, func(t *topology.Topology) (bool, error) {
 		remaining = membership.CountTransferablePrimaries(t, id)
 		return remaining == 0, nil
 	}, func() string { return fmt.Sprintf("this node still leads %d partitions", remaining) })
@@ -210,14 +229,14 @@ func (n *Node) AnnounceRestart(ctx context.Context, ttl time.Duration) error {
 
 // SafeToStop reports whether the cluster would keep all partitions and its Raft quorum if the given
 // node stopped now. It treats nodes that have announced a restart as already stopped.
-func (n *Node) SafeToStop(nodeID string) topology.StopCheck {
-	t := n.Topology()
+func (o *Operator) SafeToStop(nodeID string) topology.StopCheck {
+	t := o.ownership.Topology()
 	check := t.SafeToStop(nodeID)
-	m := n.member.Load()
+	m := o.member.Load()
 	if m == nil || t.Node(nodeID) == nil {
 		return check
 	}
-	if !n.hasLease() {
+	if !o.member.hasLease() {
 		check.Safe = false
 		check.Reasons = append(check.Reasons, "this node reaches no quorum: its view of the other nodes may be stale")
 	}
@@ -226,4 +245,34 @@ func (n *Node) SafeToStop(nodeID string) topology.StopCheck {
 		check.Reasons = append(check.Reasons, risk)
 	}
 	return check
+}
+
+// SplitPartitions raises the partition count to count by splitting every partition, and waits for
+// the split to finish. It returns topology.ErrConflict if the split is refused or aborted.
+//
+// Writes stop during a split, so one attempt waits only briefly for a lagging replica. SplitPartitions repeats the
+// attempt until the replica has worked off its backlog, or ctx is done.
+func (o *Operator) SplitPartitions(ctx context.Context, count int) error {
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	hasEnded := func(t *topology.Topology) (bool, error) { return t.Splitting == nil, nil }
+	describePending := func() string { return "in-flight writes or lagging replicas are blocking the split" }
+	for {
+		if err := o.Operate(ctx, fsm.Split{Count: count}); err != nil {
+			return err
+		}
+		if err := o.awaitTopology(ctx, hasEnded, describePending); err != nil {
+			return err
+		}
+		switch t := o.ownership.Topology(); {
+		case len(t.Partitions) >= count:
+			return nil
+		case !t.HasLaggingReplica():
+			return fsm.OutcomeConflict.Errorf("the split was aborted, and nothing has changed: " +
+				"a write took too long, or a node was lost; try again")
+		case !wakeup.Sleep(ctx, splitRetryInterval):
+			return fsm.OutcomeConflict.Errorf("the split was aborted, and nothing has changed: " +
+				"a lagging replica has not caught up; reduce the writes, or drain its node, and try again")
+		}
+	}
 }

@@ -30,11 +30,11 @@ func TestOperate_NotReadyBeforeJoin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := node.Drain(t.Context(), "node-1", nil); !errors.Is(err, ErrNotReady) {
+	if err := node.Operator.Drain(t.Context(), "node-1", nil); !errors.Is(err, ErrNotReady) {
 		t.Errorf("Drain: got %v, want %v", err, ErrNotReady)
 	}
 	for _, intent := range []topology.NodeIntent{topology.IntentDrain, topology.IntentLeave} {
-		err := node.Operate(t.Context(), fsm.SetIntent{Node: "node-1", Intent: intent})
+		err := node.Operator.Operate(t.Context(), fsm.SetIntent{Node: "node-1", Intent: intent})
 		if !errors.Is(err, topology.ErrUnavailable) {
 			t.Errorf("Operate: got %v, want %v", err, topology.ErrUnavailable)
 		}
@@ -58,47 +58,47 @@ func testOperateAllOperations(t *testing.T, sim *simulation) {
 	}
 
 	var progress []DrainProgress
-	check(nodes[1].Drain(ctx, "node-3", func(p DrainProgress) { progress = append(progress, p) }))
+	check(nodes[1].Operator.Drain(ctx, "node-3", func(p DrainProgress) { progress = append(progress, p) }))
 	if last := progress[len(progress)-1]; last != (DrainProgress{}) || progress[0].Replicas == 0 {
 		t.Errorf("drain progress = %v, want it to fall from some replicas to zero", progress)
 	}
-	check(nodes[0].Operate(ctx, fsm.SetIntent{Node: "node-3", Intent: topology.IntentNone}))
-	check(nodes[0].Operate(ctx))
+	check(nodes[0].Operator.Operate(ctx, fsm.SetIntent{Node: "node-3", Intent: topology.IntentNone}))
+	check(nodes[0].Operator.Operate(ctx))
 	awaitTopology(t, nodes[0], "node-3 to hold its share again", func(topo *topology.Topology) bool {
 		return topo.Loads()["node-3"].Replicas == 12 && healthy(topo, 3) && primariesBalanced(topo)
 	})
 
-	check(nodes[2].Operate(ctx, fsm.PauseMoves{
+	check(nodes[2].Operator.Operate(ctx, fsm.PauseMoves{
 		Pause: topology.Pause{Reason: topology.PauseOperator, Note: "the test moves things itself"},
 	}))
 	p := nodes[0].Topology().Partitions[0]
 	to := p.Replicas[slices.IndexFunc(p.Replicas, func(r topology.Replica) bool { return r.Node != p.Primary })].Node
-	check(nodes[3].MovePartition(ctx, p.ID, "", to))
+	check(nodes[3].Operator.MovePartition(ctx, p.ID, "", to))
 	awaitTopology(t, nodes[0], to+" to lead "+p.ID, func(topo *topology.Topology) bool {
 		return topo.Partitions[0].Primary == to
 	})
-	if err := nodes[3].MovePartition(ctx, "partition-99", "", to); !errors.Is(err, topology.ErrInvalid) {
+	if err := nodes[3].Operator.MovePartition(ctx, "partition-99", "", to); !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("MovePartition of an unknown partition = %v, want ErrInvalid", err)
 	}
-	err := nodes[3].Operate(ctx, fsm.SetIntent{Node: "node-9", Intent: topology.IntentCordon})
+	err := nodes[3].Operator.Operate(ctx, fsm.SetIntent{Node: "node-9", Intent: topology.IntentCordon})
 	if !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "no such node") {
 		t.Errorf("cordon of an unknown node = %v, want ErrInvalid", err)
 	}
-	err = nodes[3].Operate(ctx, fsm.RemoveNode{Node: "node-2", Force: true})
+	err = nodes[3].Operator.Operate(ctx, fsm.RemoveNode{Node: "node-2", Force: true})
 	if !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("removing an active node = %v, want ErrInvalid", err)
 	}
-	check(nodes[1].Operate(ctx, fsm.ResumeMoves{}))
+	check(nodes[1].Operator.Operate(ctx, fsm.ResumeMoves{}))
 
-	check(nodes[1].Operate(ctx, fsm.SetWeight{Node: "node-1", Weight: 2}))
+	check(nodes[1].Operator.Operate(ctx, fsm.SetWeight{Node: "node-1", Weight: 2}))
 	if n := nodes[1].Topology().Node("node-1"); n.Weight != 2 || !n.WeightSet {
 		t.Errorf("after SetWeight: %+v", n)
 	}
-	check(nodes[1].Operate(ctx, fsm.SetWeight{Node: "node-1", Weight: 0}))
-	if s := nodes[0].SafeToStop("node-2"); !s.Safe {
+	check(nodes[1].Operator.Operate(ctx, fsm.SetWeight{Node: "node-1", Weight: 0}))
+	if s := nodes[0].Operator.SafeToStop("node-2"); !s.Safe {
 		awaitTopology(t, nodes[0], "moves to end", func(topo *topology.Topology) bool { return healthy(topo, 3) })
 	}
-	preview, err := nodes[2].Preview(topology.Scenario{Remove: []string{"node-4"}})
+	preview, err := nodes[2].Operator.Preview(topology.Scenario{Remove: []string{"node-4"}})
 	check(err)
 	if preview.Copies == 0 || preview.After["node-4"].Replicas != 0 {
 		t.Errorf("Preview = %+v, want copies that empty node-4", preview)
@@ -129,7 +129,7 @@ func testLeaveLeaderTransfersLeadership(t *testing.T, sim *simulation) {
 			return len(topo.Nodes) == 2 && healthy(topo, 2)
 		})
 	}
-	if err := nodes[1].Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
+	if err := nodes[1].Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Errorf("the remaining nodes cannot commit: %v", err)
 	}
 	alone := sim.start(t, config.Options{NodeID: "node-1"})
@@ -148,7 +148,7 @@ func testTokenCanceledWhenPrimaryMoves(t *testing.T, sim *simulation) {
 	nodes := sim.cluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	if err := nodes[0].Operate(ctx,
+	if err := nodes[0].Operator.Operate(ctx,
 		fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: ""}}); err != nil {
 		t.Fatal(err)
 	}
@@ -157,19 +157,19 @@ func testTokenCanceledWhenPrimaryMoves(t *testing.T, sim *simulation) {
 		return nodes[slices.IndexFunc(nodes, func(node *Node) bool { return node.ID() == id })]
 	}
 	owner := nodeByID(p.Primary)
-	token, owned, err := owner.Acquire(ctx, p)
+	token, owned, err := owner.Ownership.Acquire(ctx, p)
 	if err != nil || token.Epoch != p.Epoch || token.PartitionID != p.ID {
 		t.Fatalf("Acquire = %+v, %v; want a token for the current epoch", token, err)
 	}
 	other := nodes[(slices.Index(nodes, owner)+1)%3]
-	if _, err := other.Token(p); !errors.Is(err, topology.ErrNotPrimary) {
+	if _, err := other.Ownership.Token(p); !errors.Is(err, topology.ErrNotPrimary) {
 		t.Errorf("Token on a replica = %v, want ErrNotPrimary", err)
 	}
 	var newToken Token
 	var waiting sync.WaitGroup
 	var newOwned context.Context
-	waiting.Go(func() { newToken, newOwned, err = other.Acquire(ctx, p) })
-	if err := other.MovePartition(ctx, p.ID, "", other.ID()); err != nil {
+	waiting.Go(func() { newToken, newOwned, err = other.Ownership.Acquire(ctx, p) })
+	if err := other.Operator.MovePartition(ctx, p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -184,13 +184,13 @@ func testTokenCanceledWhenPrimaryMoves(t *testing.T, sim *simulation) {
 	if err != nil || newToken.Epoch <= token.Epoch {
 		t.Errorf("Acquire on the new primary = %+v, %v; want a later epoch", newToken, err)
 	}
-	if err := owner.Mark(ctx, token, other.ID(), 0, false); !errors.Is(err, topology.ErrNotPrimary) {
+	if err := owner.Ownership.Mark(ctx, token, other.ID(), 0, false); !errors.Is(err, topology.ErrNotPrimary) {
 		t.Errorf("Mark with an old token = %v, want ErrNotPrimary", err)
 	}
 	// The three indexes add up to 3, which gives the index of the remaining node.
 	third := nodes[3-slices.Index(nodes, owner)-slices.Index(nodes, other)].ID()
 	session := other.Topology().Partitions[0].Replica(third).Session
-	if err := other.Mark(ctx, newToken, third, 0, false); err != nil {
+	if err := other.Ownership.Mark(ctx, newToken, third, 0, false); err != nil {
 		t.Fatal(err)
 	}
 	awaitTopology(t, other, third+" to have copied again", func(topo *topology.Topology) bool {
@@ -215,7 +215,8 @@ func compareAndSet(ctx context.Context, t *testing.T, nodes []*Node) {
 				if d := node.Topology().Datum("count"); d != nil {
 					version, count = d.Version, d.Value[0]
 				}
-				err := node.Operate(ctx, fsm.PutData{Key: "count", IfVersion: &version, Value: []byte{count + 1}})
+				increment := fsm.PutData{Key: "count", IfVersion: &version, Value: []byte{count + 1}}
+				err := node.Operator.Operate(ctx, increment)
 				switch {
 				case err == nil:
 					done++
@@ -232,11 +233,11 @@ func compareAndSet(ctx context.Context, t *testing.T, nodes []*Node) {
 			return topo.Datum("count").Value[0] == byte(rounds*len(nodes))
 		})
 	}
-	err := nodes[0].Operate(ctx, fsm.PutData{Key: "count", IfVersion: new(uint64)})
+	err := nodes[0].Operator.Operate(ctx, fsm.PutData{Key: "count", IfVersion: new(uint64)})
 	if !errors.Is(err, topology.ErrConflict) {
 		t.Errorf("create-only put of an existing key = %v, want ErrConflict", err)
 	}
-	err = nodes[0].Operate(ctx, fsm.PutData{Key: "absent", IfVersion: new(uint64(5))})
+	err = nodes[0].Operator.Operate(ctx, fsm.PutData{Key: "absent", IfVersion: new(uint64(5))})
 	if !errors.Is(err, topology.ErrConflict) {
 		t.Errorf("conditional put of a missing key = %v, want ErrConflict", err)
 	}
@@ -252,7 +253,7 @@ func testCustomDataPutWatchDelete(t *testing.T, sim *simulation) {
 	defer cancel()
 	from := nodes[2].Topology().Version
 	value := bytes.Repeat([]byte{0, 255}, topology.MaxDataValue/2)
-	if err := nodes[1].Operate(ctx, fsm.PutData{Key: "flags/dark", Value: value}); err != nil {
+	if err := nodes[1].Operator.Operate(ctx, fsm.PutData{Key: "flags/dark", Value: value}); err != nil {
 		t.Fatal(err)
 	}
 	if d := nodes[1].Topology().Datum("flags/dark"); d == nil || !bytes.Equal(d.Value, value) {
@@ -282,15 +283,15 @@ func testCustomDataPutWatchDelete(t *testing.T, sim *simulation) {
 		break
 	}
 	compareAndSet(ctx, t, nodes)
-	if err := nodes[0].Operate(ctx, fsm.PutData{Key: ""}); !errors.Is(err, topology.ErrInvalid) {
+	if err := nodes[0].Operator.Operate(ctx, fsm.PutData{Key: ""}); !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("put with an empty key = %v, want ErrInvalid", err)
 	}
-	err := nodes[0].Operate(ctx, fsm.PutData{Key: "k", Value: make([]byte, topology.MaxDataValue+1)})
+	err := nodes[0].Operator.Operate(ctx, fsm.PutData{Key: "k", Value: make([]byte, topology.MaxDataValue+1)})
 	if !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("put of an oversized value = %v, want ErrInvalid", err)
 	}
 	for range 2 {
-		if err := nodes[2].Operate(ctx, fsm.DeleteData{Key: "flags/dark"}); err != nil {
+		if err := nodes[2].Operator.Operate(ctx, fsm.DeleteData{Key: "flags/dark"}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -421,7 +422,7 @@ func testLeaveWithdrawsFirst(t *testing.T, sim *simulation) {
 		})
 	}
 	if !isReady(leaving) {
-		t.Fatalf("not ready: %+v", leaving.Ready())
+		t.Fatalf("not ready: %+v", leaving.Readiness.Ready())
 	}
 	result := make(chan error, 1)
 	go func() { result <- leaving.Leave(t.Context()) }()
@@ -429,7 +430,7 @@ func testLeaveWithdrawsFirst(t *testing.T, sim *simulation) {
 		return !topo.HasReplicas("node-2")
 	})
 	time.Sleep(3 * time.Second)
-	_, err := leaving.GetPartition("key")
+	_, err := leaving.Ownership.GetPartition("key")
 	known := first.Topology().Node("node-2") != nil
 	if err != nil || isReady(leaving) || !known {
 		t.Errorf("3s after the drain: GetPartition error = %v, ready = %v, registered = %v; want nil, false, true",
@@ -442,7 +443,7 @@ func testLeaveWithdrawsFirst(t *testing.T, sim *simulation) {
 
 // isReady reports whether all readiness checks pass.
 func isReady(n *Node) bool {
-	return !slices.ContainsFunc(n.Ready(), func(check ckhttp.Check) bool { return !check.OK })
+	return !slices.ContainsFunc(n.Readiness.Ready(), func(check ckhttp.Check) bool { return !check.OK })
 }
 
 // TestStop_WithdrawsFirst checks that a stopping node reports that it is not ready, and keeps serving
@@ -456,16 +457,16 @@ func testStopWithdrawsFirst(t *testing.T, sim *simulation) {
 	node := start(t, o)
 	awaitTopology(t, node, "its partitions", func(topo *topology.Topology) bool { return healthy(topo, 1) })
 	if !isReady(node) {
-		t.Fatalf("not ready: %+v", node.Ready())
+		t.Fatalf("not ready: %+v", node.Readiness.Ready())
 	}
 	began := time.Now()
 	result := make(chan error, 1)
 	go func() { result <- node.Stop() }()
 	time.Sleep(3 * time.Second)
-	p, err := node.GetPartition("key")
-	if err != nil || !node.IsPrimary(p) || isReady(node) {
+	p, err := node.Ownership.GetPartition("key")
+	if err != nil || !node.Ownership.IsPrimary(p) || isReady(node) {
 		t.Errorf("3s into Stop: GetPartition error = %v, primary = %v, ready = %v; want nil, true, false",
-			err, err == nil && node.IsPrimary(p), isReady(node))
+			err, err == nil && node.Ownership.IsPrimary(p), isReady(node))
 	}
 	if err := <-result; err != nil || time.Since(began) > stopTimeout {
 		t.Errorf("stopped after %v: %v", time.Since(began), err)

@@ -57,7 +57,7 @@ func (n *Node) publishTopology(ctx context.Context, m *member, t *topology.Topol
 	}
 	// Update the history first, because a caller that sees t may immediately watch from its version.
 	n.history.Add(t, historyLength)
-	if err := n.Publish(t, process); err != nil {
+	if err := n.Ownership.Publish(t, process); err != nil {
 		return err
 	}
 	n.lifecycle.apply(topologyEvent(t, &m.record))
@@ -65,7 +65,7 @@ func (n *Node) publishTopology(ctx context.Context, m *member, t *topology.Topol
 		m.lifecycleLog.logDataLoss(previous, t)
 		m.lifecycleLog.logRestore(previous, t)
 	}
-	n.NotifySubscribers()
+	n.Ownership.NotifySubscribers()
 	return nil
 }
 
@@ -128,7 +128,7 @@ func (n *Node) Watch(ctx context.Context, fromVersion uint64) iter.Seq2[topology
 			return before != nil && after.Version > before.Version, nil
 		}
 		for {
-			if err := n.WaitUntil(ctx, hasUpdate); err != nil {
+			if err := n.Ownership.WaitUntil(ctx, hasUpdate); err != nil {
 				if errors.Is(err, ErrCompacted) {
 					yield(topology.Update{}, err)
 				}

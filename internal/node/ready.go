@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -11,32 +12,41 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// readiness holds the inputs of Ready other than the lifecycle state and the topology.
-type readiness struct {
+// Readiness decides whether a node can serve requests, and explains why not. Its methods are safe for concurrent use.
+type Readiness struct {
+	config    *config.Config
+	logger    *slog.Logger
+	lifetime  context.Context // canceled when the node terminates
+	lifecycle *lifecycle
+	ownership *ownership.Manager
+	member    *memberSlot
+
 	isolated  atomic.Bool            // set by watchIsolation
 	joinError atomic.Pointer[string] // the error of the latest failed join attempt
 	wasReady  atomic.Bool            // true once all checks have passed
 }
 
 // Ready returns the checks behind GET /ready. The node can serve requests if all of them pass.
-func (n *Node) Ready() []ckhttp.Check {
-	if n.readiness.isolated.Load() {
+func (r *Readiness) Ready() []ckhttp.Check {
+	if r.isolated.Load() {
 		detail := "too few nodes in InitialMembers can be reached: they may be waiting until this node is ready"
-		if m := n.member.Load(); m != nil {
+		if m := r.member.Load(); m != nil {
 			if wait := m.peers.quorumWait(); wait.needed > 0 {
 				detail += "; " + wait.String()
 			}
 		}
 		return []ckhttp.Check{{Name: "member", OK: true, Detail: detail}}
 	}
-	checks := n.readinessChecks()
+	checks := r.checks()
 	if allPass(checks) {
-		n.member.Load().lifecycleLog.logReady()
-		n.readiness.wasReady.Store(true)
+		r.member.Load().lifecycleLog.logReady()
+		r.wasReady.Store(true)
 	}
 	return checks
 }
@@ -46,26 +56,26 @@ func allPass(checks []ckhttp.Check) bool {
 	return !slices.ContainsFunc(checks, func(c ckhttp.Check) bool { return !c.OK })
 }
 
-// readinessChecks evaluates the checks of Ready without side effects.
-func (n *Node) readinessChecks() []ckhttp.Check {
+// checks evaluates the checks of Ready without side effects.
+func (r *Readiness) checks() []ckhttp.Check {
 	// Read the state first. The topology is then at least as recent as the one that caused the state.
-	current := n.lifecycle.state()
-	t := n.Topology()
-	m := n.member.Load()
-	serving := t.Bootstrapped() && (n.hasLease() || n.config.OnQuorumLoss == config.Serve)
+	current := r.lifecycle.state()
+	t := r.ownership.Topology()
+	m := r.member.Load()
+	serving := t.Bootstrapped() && (r.member.hasLease() || r.config.OnQuorumLoss == config.Serve)
 	return []ckhttp.Check{
-		n.memberCheck(current, m), leaderCheck(m, serving), n.replicasCheck(m, t), servedCheck(t, serving),
+		r.memberCheck(current, m), leaderCheck(m, serving), r.replicasCheck(m, t), servedCheck(t, serving),
 	}
 }
 
 // memberCheck passes only in stateMember. The member m is nil until the node has found its cluster.
-func (n *Node) memberCheck(current state, m *member) ckhttp.Check {
+func (r *Readiness) memberCheck(current state, m *member) ckhttp.Check {
 	check := ckhttp.Check{Name: "member"}
 	switch current {
 	case stateMember:
 		check.OK = true
 	case stateNew, stateJoining:
-		check.Detail = n.describeJoining(m)
+		check.Detail = r.describeJoining(m)
 	case stateLeaving:
 		check.Detail = "the node is drained and is leaving the cluster"
 	case stateStopping, stateStopped:
@@ -77,9 +87,9 @@ func (n *Node) memberCheck(current state, m *member) ckhttp.Check {
 }
 
 // describeJoining explains why the node is not a member yet.
-func (n *Node) describeJoining(m *member) string {
+func (r *Readiness) describeJoining(m *member) string {
 	detail := "the node is not a member yet"
-	lastError := n.readiness.joinError.Load()
+	lastError := r.joinError.Load()
 	if m != nil {
 		lastError = m.registrationError.Load()
 		if m.identity.Incarnation() > 1 {
@@ -115,16 +125,16 @@ func leaderCheck(m *member, serving bool) ckhttp.Check {
 
 // replicasCheck passes when the node's replicas are in-sync. Once the node has been ready, the check
 // always passes, so that a later rebalance does not take the node out of service.
-func (n *Node) replicasCheck(m *member, t *topology.Topology) ckhttp.Check {
+func (r *Readiness) replicasCheck(m *member, t *topology.Topology) ckhttp.Check {
 	check := ckhttp.Check{Name: "replicas_in_sync"}
 	switch {
-	case n.readiness.wasReady.Load(): // The check passes.
+	case r.wasReady.Load(): // The check passes.
 	case !t.Bootstrapped():
 		check.Detail = "the node has not loaded the partition map yet"
 	default:
 		isNewNode := m != nil && m.identity.Incarnation() == 1
-		check.Detail = pendingReplicaWork(t, n.config.NodeID, isNewNode)
-		if check.Detail == "" && isNewNode && mustWaitForVote(t, n.config.NodeID, m.store.Consensus().Voters) {
+		check.Detail = pendingReplicaWork(t, r.config.NodeID, isNewNode)
+		if check.Detail == "" && isNewNode && mustWaitForVote(t, r.config.NodeID, m.store.Consensus().Voters) {
 			check.Detail = "the node has no vote yet, and the quorum cannot survive the loss of another voter"
 		}
 	}
@@ -197,17 +207,17 @@ func mustWaitForVote(t *topology.Topology, nodeID string, voters []string) bool 
 	return t.EffectiveSettings().MaxVoters > 1 && liveVoters-1 <= len(voters)/2
 }
 
-// pollReadiness calls Ready, so that the node logs "node is ready" even if no probe calls it.
+// poll calls Ready, so that the node logs "node is ready" even if no probe calls it.
 //
 // Once Ready has passed, it never checks the node's replicas again. A node that has just registered
 // has no replicas yet, so it could pass too early. The checks must therefore pass twice in a row
-// before pollReadiness calls Ready.
-func (n *Node) pollReadiness(ctx context.Context) error {
+// before poll calls Ready.
+func (r *Readiness) poll(ctx context.Context) error {
 	passedBefore := false
-	for !n.readiness.wasReady.Load() && wakeup.Sleep(ctx, lifecyclePollInterval) {
-		passed := allPass(n.readinessChecks())
+	for !r.wasReady.Load() && wakeup.Sleep(ctx, lifecyclePollInterval) {
+		passed := allPass(r.checks())
 		if passed && passedBefore {
-			n.Ready()
+			r.Ready()
 		}
 		passedBefore = passed
 	}
@@ -227,13 +237,13 @@ const (
 // A node is isolated if it sees too few peers for a quorum. It then reports itself as ready. An orchestrator may
 // start the next node, or publish a node's DNS name, only after that node is ready. Without this exception, the nodes
 // would deadlock.
-func (n *Node) watchIsolation(ctx context.Context) error {
-	isolated := &n.readiness.isolated
+func (r *Readiness) watchIsolation(ctx context.Context) error {
+	isolated := &r.isolated
 	defer isolated.Store(false)
 	lastSawQuorum := time.Now()
 	for wakeup.Sleep(ctx, isolationPollInterval) {
-		if m := n.member.Load(); m != nil {
-			if leader, _ := m.store.Leader(); leader != "" && m.isRegistered(n.Topology()) {
+		if m := r.member.Load(); m != nil {
+			if leader, _ := m.store.Leader(); leader != "" && m.isRegistered(r.ownership.Topology()) {
 				return nil
 			}
 			// An isolated node keeps that status when it sees a quorum. Its DNS name must stay
@@ -252,17 +262,17 @@ func (n *Node) watchIsolation(ctx context.Context) error {
 const readyPollInterval = 20 * time.Millisecond
 
 // WaitReady blocks until every check of Ready passes, the node stops, or ctx is done.
-func (n *Node) WaitReady(ctx context.Context) error {
+func (r *Readiness) WaitReady(ctx context.Context) error {
 	poll := time.NewTicker(readyPollInterval)
 	defer poll.Stop()
 	for {
-		if current := n.lifecycle.state(); current.wasStopCalled() || current.isTerminated() {
-			if err := n.Err(); err != nil {
+		if current := r.lifecycle.state(); current.wasStopCalled() || current.isTerminated() {
+			if err := r.lifecycle.err(); err != nil {
 				return err
 			}
 			return ErrStopped
 		}
-		failures := describeFailures(n.Ready())
+		failures := describeFailures(r.Ready())
 		if failures == "" {
 			return nil
 		}
@@ -272,7 +282,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		select {
 		case <-poll.C:
 		case <-ctx.Done():
-		case <-n.ctx.Done():
+		case <-r.lifetime.Done():
 		}
 	}
 }
@@ -291,4 +301,19 @@ func describeFailures(checks []ckhttp.Check) string {
 		failures = append(failures, failure)
 	}
 	return strings.Join(failures, ", ")
+}
+
+// recordJoinFailure logs a failed join and saves the error for Ready. Early failures are logged at
+// debug level, because nodes that start together must wait for the bootstrap node.
+func (r *Readiness) recordJoinFailure(err error, waited time.Duration) {
+	if r.lifetime.Err() != nil {
+		return // The attempt failed because the node was stopped.
+	}
+	message := err.Error()
+	r.joinError.Store(&message)
+	level := slog.LevelWarn
+	if waited < membership.JoinWarningDelay {
+		level = slog.LevelDebug
+	}
+	r.logger.Log(r.lifetime, level, "cannot join the cluster yet, retrying", "error", err)
 }

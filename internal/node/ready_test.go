@@ -52,7 +52,7 @@ func TestReady_NewNodeWaitsForReplicas(t *testing.T) {
 func TestReady_UnaffectedByWeightOverride(t *testing.T) {
 	simulate(t, func(t *testing.T, sim *simulation) {
 		n := sim.cluster(t, 3)[1]
-		if err := n.Operate(t.Context(), fsm.SetWeight{Node: n.ID(), Weight: 2}); err != nil {
+		if err := n.Operator.Operate(t.Context(), fsm.SetWeight{Node: n.ID(), Weight: 2}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second) // lets the rebalance finish
@@ -61,7 +61,7 @@ func TestReady_UnaffectedByWeightOverride(t *testing.T) {
 		if grown := n.Consensus().LastLogIndex - before; grown != 0 {
 			t.Errorf("the Raft log of an idle cluster grew by %d entries", grown)
 		}
-		for _, check := range n.Ready() {
+		for _, check := range n.Readiness.Ready() {
 			if !check.OK {
 				t.Errorf("not ready: %+v", check)
 			}
@@ -101,7 +101,7 @@ func TestReady_NewNodeWaitsForFaultTolerantQuorum(t *testing.T) {
 func waitReadyFor(t *testing.T, n *Node, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	return n.WaitReady(ctx)
+	return n.Readiness.WaitReady(ctx)
 }
 
 // readyStatus returns the status code of GET /ready.
@@ -177,7 +177,7 @@ func TestWaitReady_ReadinessOverridesCanceledContext(t *testing.T) {
 		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
 		n := create(t, sim.place(config.Options{NodeID: "node-1"}))
-		if err := n.WaitReady(canceled); !errors.Is(err, context.Canceled) {
+		if err := n.Readiness.WaitReady(canceled); !errors.Is(err, context.Canceled) {
 			t.Errorf("WaitReady before Start = %v, want context.Canceled", err)
 		}
 		if err := n.Start(); err != nil {
@@ -186,7 +186,7 @@ func TestWaitReady_ReadinessOverridesCanceledContext(t *testing.T) {
 		if err := waitReadyFor(t, n, time.Minute); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.WaitReady(canceled); err != nil {
+		if err := n.Readiness.WaitReady(canceled); err != nil {
 			t.Errorf("WaitReady on a ready node = %v, want nil", err)
 		}
 	})

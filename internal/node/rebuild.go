@@ -33,26 +33,26 @@ type tableRebuild struct {
 }
 
 // runTables serves the tables. It first replaces a damaged store.
-func (n *Node) runTables(ctx context.Context) error {
-	tables := n.attachedTables()
-	if n.rebuild != nil {
-		replicas, err := tables.Rebuild(func() error { return n.awaitRebuildApproval(ctx) })
+func (s *Stores) runTables(ctx context.Context) error {
+	tables := s.attachedTables()
+	if s.rebuild != nil {
+		replicas, err := tables.Rebuild(func() error { return s.awaitRebuildApproval(ctx) })
 		if err != nil {
 			return fmt.Errorf("clusterkit: %w", err)
 		}
-		n.rebuild.Replicas = replicas
-		close(n.rebuild.opened)
+		s.rebuild.Replicas = replicas
+		close(s.rebuild.opened)
 	}
 	return tables.Run(ctx)
 }
 
-// awaitOpenStores waits until all stores are open. It returns false if ctx is done first.
-func (n *Node) awaitOpenStores(ctx context.Context) bool {
-	if n.rebuild == nil {
+// awaitOpen waits until all stores are open. It returns false if ctx is done first.
+func (s *Stores) awaitOpen(ctx context.Context) bool {
+	if s.rebuild == nil {
 		return true
 	}
 	select {
-	case <-n.rebuild.opened:
+	case <-s.rebuild.opened:
 		return true
 	case <-ctx.Done():
 		return false
@@ -60,14 +60,14 @@ func (n *Node) awaitOpenStores(ctx context.Context) bool {
 }
 
 // awaitRebuildApproval returns nil once the cluster has confirmed that the damaged store holds no last copy.
-func (n *Node) awaitRebuildApproval(ctx context.Context) error {
-	n.logger.Error("the table store cannot be opened; checking whether the other replicas have its data",
-		"error", n.rebuild.damage, "timeout", rebuildTimeout.String())
+func (s *Stores) awaitRebuildApproval(ctx context.Context) error {
+	s.logger.Error("the table store cannot be opened; checking whether the other replicas have its data",
+		"error", s.rebuild.damage, "timeout", rebuildTimeout.String())
 	ctx, cancel := context.WithTimeout(ctx, rebuildTimeout)
 	defer cancel()
 	obstacle := errors.New("the node cannot find its cluster")
 	for !errors.Is(obstacle, topology.ErrInvalid) && wakeup.Sleep(ctx, rebuildRetryInterval) {
-		m := n.member.Load()
+		m := s.member.Load()
 		if m == nil {
 			continue
 		}
@@ -85,7 +85,7 @@ func (n *Node) awaitRebuildApproval(ctx context.Context) error {
 		`to accept the loss instead, run "clusterkit remove %s --force" and start this node again; `+
 		`if that command finds no leader without this node, first run "clusterkit recover" on an intact one; `+
 		"if no node can start, move each DataDir away, start with an empty DataDir and restore a backup",
-		n.rebuild.damage, obstacle, n.config.NodeID)
+		s.rebuild.damage, obstacle, s.config.NodeID)
 }
 
 // requestRebuild proposes fsm.RebuildTables once. If no peer is known, it searches for peers at the same time.

@@ -98,7 +98,7 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 	awaitTopology(t, nodes[0], "six nodes", func(topo *topology.Topology) bool {
 		return topo.HasReplicas("powered-off") && healthy(topo, 3)
 	})
-	if err := extra[0].Drain(t.Context(), "drained", nil); err != nil {
+	if err := extra[0].Operator.Drain(t.Context(), "drained", nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := extra[0].Stop(); err != nil {
@@ -153,7 +153,7 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 func TestRetire_EmptyNodeDoesNotBlockNewStore(t *testing.T) {
 	simulate(t, func(t *testing.T, sim *simulation) {
 		nodes := sim.cluster(t, 4)
-		if err := nodes[3].Drain(t.Context(), "node-4", nil); err != nil {
+		if err := nodes[3].Operator.Drain(t.Context(), "node-4", nil); err != nil {
 			t.Fatal(err)
 		}
 		if err := nodes[3].Stop(); err != nil {
@@ -177,7 +177,7 @@ func TestRetire_EmptyNodeDoesNotBlockNewStore(t *testing.T) {
 		_ = outdated.Start() // WaitReady returns the same error.
 		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
-		if err := outdated.WaitReady(ctx); !errors.Is(err, ErrRefused) {
+		if err := outdated.Readiness.WaitReady(ctx); !errors.Is(err, ErrRefused) {
 			t.Errorf("the node returned without the store: got %v, want ErrRefused", err)
 		}
 	})

@@ -77,14 +77,14 @@ func keepWriting(t *testing.T, what string, entryNode *Node, byID *sync.Map) (st
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond) // less than a failover by lease
 		defer cancel()
 		for n := entryNode; ; {
-			err := n.Write(ctx, key, func(context.Context, Owned) error { return nil })
+			err := n.Ownership.Write(ctx, key, func(context.Context, Owned) error { return nil })
 			redirect, ok := errors.AsType[*topology.NotPrimaryError](err)
 			if !ok || redirect.Primary == nil || ctx.Err() != nil {
 				return err
 			}
 			owner, _ := byID.Load(redirect.Primary.ID)
 			n = owner.(*Node)
-			if err := n.WaitVersion(ctx, redirect.Version); err != nil {
+			if err := n.Ownership.WaitVersion(ctx, redirect.Version); err != nil {
 				return err
 			}
 		}

@@ -27,12 +27,12 @@ func testSettingsAreClusterWide(t *testing.T, sim *simulation) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	if err := second.Operate(ctx, fsm.Configure{Settings: topology.Settings{NodeCopies: 4}}); err != nil {
+	if err := second.Operator.Operate(ctx, fsm.Configure{Settings: topology.Settings{NodeCopies: 4}}); err != nil {
 		t.Fatal(err)
 	}
 	want := topology.Settings{HealAfter: 5 * time.Minute, NodeCopies: 4}
 	awaitTopology(t, first, "the change", func(topo *topology.Topology) bool { return topo.Settings == want })
-	err := first.Operate(ctx, fsm.Configure{Settings: topology.Settings{MaxVoters: 4}})
+	err := first.Operator.Operate(ctx, fsm.Configure{Settings: topology.Settings{MaxVoters: 4}})
 	if !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "MaxVoters") {
 		t.Errorf("Configure with an even MaxVoters = %v, want ErrInvalid", err)
 	}
@@ -60,22 +60,22 @@ func testSettingsChangeReplicationFactor(t *testing.T, sim *simulation) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	err := first.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 17}})
+	err := first.Operator.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 17}})
 	if !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "1 to 16") {
 		t.Errorf("Configure with replication factor 17 = %v, want ErrInvalid", err)
 	}
 	// The factor may exceed the number of nodes.
-	if err := first.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 3}}); err != nil {
+	if err := first.Operator.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 3}}); err != nil {
 		t.Fatal(err)
 	}
 	awaitTopology(t, first, "two copies of each partition", hasReplicaCount(2))
-	if c := first.Conflicts(); len(c) != 1 ||
+	if c := first.Ownership.Conflicts(); len(c) != 1 ||
 		!strings.Contains(c[0], "3 replicas wanted, but the nodes allow only 2") {
 		t.Errorf("Conflicts = %q, want one about the missing third replica", c)
 	}
 	sim.start(t, config.Options{NodeID: "node-3", JoinAddr: first.httpAddr, Config: oldConfig})
 	awaitTopology(t, first, "three copies", hasReplicaCount(3))
-	if err := first.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}}); err != nil {
+	if err := first.Operator.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}}); err != nil {
 		t.Fatal(err)
 	}
 	awaitTopology(t, first, "one copy", hasReplicaCount(1))

@@ -24,14 +24,14 @@ func testSlowLinkNodeCatchesUp(t *testing.T, sim *simulation) {
 	defer cancel()
 	value := make([]byte, topology.MaxDataValue)
 	for i := range values {
-		if err := nodes[0].Operate(ctx, fsm.PutData{Key: fmt.Sprint(i), Value: value}); err != nil {
+		if err := nodes[0].Operator.Operate(ctx, fsm.PutData{Key: fmt.Sprint(i), Value: value}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	o := sim.place(config.Options{NodeID: "node-4", JoinAddr: nodes[0].httpAddr})
 	sim.network.SetRate("10.0.0.4", 250e3)
 	slowNode := start(t, o)
-	if err := slowNode.WaitVersion(ctx, nodes[0].Topology().Version); err != nil {
+	if err := slowNode.Ownership.WaitVersion(ctx, nodes[0].Topology().Version); err != nil {
 		t.Fatalf("the node is at version %d, want %d: %v",
 			slowNode.Topology().Version, nodes[0].Topology().Version, err)
 	}

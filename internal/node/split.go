@@ -12,9 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/admission"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -24,8 +22,6 @@ const (
 	maxConcurrentSplits = 64
 	// splitVoteTimeout limits how long the leader waits for the nodes to report whether they can split.
 	splitVoteTimeout = time.Second
-	// splitRetryInterval is how long writes continue after a split has waited in vain for a lagging replica.
-	splitRetryInterval = 2 * time.Second
 	// slowSplitThreshold is the duration above which a split is logged. Writes wait during a split.
 	slowSplitThreshold = 250 * time.Millisecond
 )
@@ -178,34 +174,4 @@ func (m *member) requestSplitVote(ctx context.Context, n *topology.Node) admissi
 	}
 	response, err := m.client.Identity(ctx, n.RaftAddr)
 	return admission.SplitVote{NodeID: n.ID, Incarnation: response.Incarnation, CanSplit: response.Splits, Err: err}
-}
-
-// SplitPartitions raises the partition count to count by splitting every partition, and waits for
-// the split to finish. It returns topology.ErrConflict if the split is refused or aborted.
-//
-// Writes stop during a split, so one attempt waits only briefly for a lagging replica. SplitPartitions repeats the
-// attempt until the replica has worked off its backlog, or ctx is done.
-func (n *Node) SplitPartitions(ctx context.Context, count int) error {
-	ctx, cancel := withDefaultTimeout(ctx)
-	defer cancel()
-	hasEnded := func(t *topology.Topology) (bool, error) { return t.Splitting == nil, nil }
-	describePending := func() string { return "in-flight writes or lagging replicas are blocking the split" }
-	for {
-		if err := n.Operate(ctx, fsm.Split{Count: count}); err != nil {
-			return err
-		}
-		if err := n.awaitTopology(ctx, hasEnded, describePending); err != nil {
-			return err
-		}
-		switch t := n.Topology(); {
-		case len(t.Partitions) >= count:
-			return nil
-		case !t.HasLaggingReplica():
-			return fsm.OutcomeConflict.Errorf("the split was aborted, and nothing has changed: " +
-				"a write took too long, or a node was lost; try again")
-		case !wakeup.Sleep(ctx, splitRetryInterval):
-			return fsm.OutcomeConflict.Errorf("the split was aborted, and nothing has changed: " +
-				"a lagging replica has not caught up; reduce the writes, or drain its node, and try again")
-		}
-	}
 }

@@ -29,7 +29,7 @@ func testSplitRequiresSupportOnEveryNode(t *testing.T, sim *simulation) {
 	replicated := func(topo *topology.Topology) bool { return len(topo.Nodes) == 2 && healthy(topo, 2) }
 	awaitTopology(t, first, "two copies", replicated)
 	for range 2 {
-		err := first.SplitPartitions(t.Context(), 32)
+		err := first.Operator.SplitPartitions(t.Context(), 32)
 		if !errors.Is(err, topology.ErrConflict) ||
 			!strings.Contains(err.Error(), "node-2 keeps data that its program cannot split") ||
 			strings.Contains(err.Error(), "node-1") || len(first.Topology().Partitions) != 16 {
@@ -40,13 +40,13 @@ func testSplitRequiresSupportOnEveryNode(t *testing.T, sim *simulation) {
 		time.Sleep(time.Second)
 		return nil
 	})
-	if err := first.SplitPartitions(t.Context(), 32); err != nil || len(first.Topology().Partitions) != 32 {
+	if err := first.Operator.SplitPartitions(t.Context(), 32); err != nil || len(first.Topology().Partitions) != 32 {
 		t.Errorf("after SplitPartitions: %d partitions, %v; want 32", len(first.Topology().Partitions), err)
 	}
-	if err := first.SplitPartitions(t.Context(), 32); err != nil {
+	if err := first.Operator.SplitPartitions(t.Context(), 32); err != nil {
 		t.Errorf("repeating the request during the split: %v", err)
 	}
-	if err := first.SplitPartitions(t.Context(), 48); !errors.Is(err, topology.ErrInvalid) ||
+	if err := first.Operator.SplitPartitions(t.Context(), 48); !errors.Is(err, topology.ErrInvalid) ||
 		!strings.Contains(err.Error(), "32 partitions becomes two") {
 		t.Errorf("splitting 32 partitions into 48 = %v, want ErrInvalid", err)
 	}
@@ -75,28 +75,28 @@ func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, sim *simulation) {
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p, err := node.GetPartition("k")
-	if err != nil || !node.IsPrimary(p) {
+	p, err := node.Ownership.GetPartition("k")
+	if err != nil || !node.Ownership.IsPrimary(p) {
 		t.Fatalf("GetPartition = %+v, %v; want a partition that the node leads", p, err)
 	}
-	_, owned, err := node.Acquire(t.Context(), p)
+	_, owned, err := node.Ownership.Acquire(t.Context(), p)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var splitting sync.WaitGroup
 	splitting.Go(func() {
-		if err := node.SplitPartitions(t.Context(), 32); err != nil {
+		if err := node.Operator.SplitPartitions(t.Context(), 32); err != nil {
 			t.Error(err)
 		}
 	})
 	time.Sleep(time.Second)
-	if node.IsPrimary(p) {
+	if node.Ownership.IsPrimary(p) {
 		t.Error("IsPrimary = true while the data is being split")
 	}
 	time.AfterFunc(time.Second, func() { close(release) })
 	began := time.Now()
-	err = node.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
-		if now, _ := node.GetPartition("k"); o.Stamp.Partition != now.Index || o.Stamp.Epoch <= p.Epoch {
+	err = node.Ownership.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
+		if now, _ := node.Ownership.GetPartition("k"); o.Stamp.Partition != now.Index || o.Stamp.Epoch <= p.Epoch {
 			t.Errorf("written to %+v, and the key belongs to %+v", o.Stamp, now)
 		}
 		return nil
@@ -105,10 +105,10 @@ func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, sim *simulation) {
 		t.Errorf("write to a child partition = %v after %v, want nil after at least 1s", err, waited)
 	}
 	splitting.Wait()
-	if node.IsPrimary(p) || owned.Err() == nil {
+	if node.Ownership.IsPrimary(p) || owned.Err() == nil {
 		t.Error("a lookup or token from before the split is still valid")
 	}
-	if _, _, err := node.Acquire(t.Context(), p); !errors.Is(err, topology.ErrConflict) {
+	if _, _, err := node.Ownership.Acquire(t.Context(), p); !errors.Is(err, topology.ErrConflict) {
 		t.Errorf("Acquire with a partition from before the split = %v, want ErrConflict", err)
 	}
 }
@@ -124,26 +124,27 @@ func testSplitAbortedBySlowWrite(t *testing.T, sim *simulation) {
 	owner, other, _ := ownerOf(t, nodes, "k")
 	release := startBlockedWrite(t, owner, "k")
 	began := time.Now()
-	err := other.SplitPartitions(t.Context(), 32)
+	err := other.Operator.SplitPartitions(t.Context(), 32)
 	if took := time.Since(began); !errors.Is(err, topology.ErrConflict) ||
 		!strings.Contains(err.Error(), "aborted") || took > 250*time.Millisecond {
 		t.Errorf("SplitPartitions = %v after %v, want an abort within 250ms", err, took)
 	}
 	for _, node := range nodes {
-		if err := node.WaitVersion(t.Context(), other.Topology().Version); err != nil {
+		if err := node.Ownership.WaitVersion(t.Context(), other.Topology().Version); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, key := range []string{"a", "b", "c", "d"} {
 		primary, _, _ := ownerOf(t, nodes, key)
-		if err := primary.Write(t.Context(), key, func(context.Context, Owned) error { return nil }); err != nil {
+		write := func(context.Context, Owned) error { return nil }
+		if err := primary.Ownership.Write(t.Context(), key, write); err != nil {
 			t.Errorf("a write to %s: %v", key, err)
 		}
 	}
 	if err := release(); err != nil {
 		t.Errorf("the write that aborted the split: %v", err)
 	}
-	if err := other.SplitPartitions(t.Context(), 32); err != nil {
+	if err := other.Operator.SplitPartitions(t.Context(), 32); err != nil {
 		t.Errorf("split after the write finished: %v", err)
 	}
 }

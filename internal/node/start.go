@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -81,17 +80,17 @@ func (n *Node) start() error {
 	n.logStarted()
 	n.ports.LogBindAddresses()
 	if len(n.config.BootstrapMembers) > 0 {
-		n.startTask("isolation", n.watchIsolation)
+		n.startTask("isolation", n.Readiness.watchIsolation)
 	}
 
 	if permanent, err := n.joinCluster(n.ctx, j); err != nil {
 		if permanent {
 			return err
 		}
-		n.recordJoinFailure(err, 0)
+		n.Readiness.recordJoinFailure(err, 0)
 		n.startTask("join", func(ctx context.Context) error { return n.retryJoin(ctx, j) })
 	}
-	if !n.awaitOpenStores(n.ctx) {
+	if !n.Stores.awaitOpen(n.ctx) {
 		return context.Cause(n.ctx)
 	}
 	return n.awaitMembership()
@@ -103,7 +102,7 @@ func (n *Node) openDataDir() error {
 		return err
 	}
 	// A store may free its reserve of disk space when it opens. Some file systems need that to overwrite a file.
-	if err := n.openStores(); err != nil {
+	if err := n.Stores.open(n.startTask); err != nil {
 		return err
 	}
 	if err := n.identity.BeginRun(); err != nil {
@@ -151,7 +150,7 @@ func (n *Node) retryJoin(ctx context.Context, j *join.Joiner) error {
 		if err == nil || permanent {
 			return err
 		}
-		n.recordJoinFailure(err, time.Since(started))
+		n.Readiness.recordJoinFailure(err, time.Since(started))
 	}
 	return nil
 }
@@ -162,33 +161,18 @@ func backOff(ctx context.Context, failures int) bool {
 	return wakeup.Sleep(ctx, wakeup.Backoff(failures, joinBackoffMin, joinBackoffMax))
 }
 
-// recordJoinFailure logs a failed join and saves the error for Ready. Early failures are logged at
-// debug level, because nodes that start together must wait for the bootstrap node.
-func (n *Node) recordJoinFailure(err error, waited time.Duration) {
-	if n.ctx.Err() != nil {
-		return // The attempt failed because the node was stopped.
-	}
-	message := err.Error()
-	n.readiness.joinError.Store(&message)
-	level := slog.LevelWarn
-	if waited < membership.JoinWarningDelay {
-		level = slog.LevelDebug
-	}
-	n.logger.Log(n.ctx, level, "cannot join the cluster yet, retrying", "error", err)
-}
-
 // awaitMembership waits until the node is registered and holds a lease. It returns nil after
 // startTimeout, because an unreachable cluster must not keep a service from starting.
 func (n *Node) awaitMembership() error {
 	ctx, cancel := context.WithTimeout(n.ctx, startTimeout)
 	defer cancel()
-	err := n.WaitUntil(ctx, func() (bool, error) {
+	err := n.Ownership.WaitUntil(ctx, func() (bool, error) {
 		m := n.member.Load()
 		if m == nil || n.lifecycle.state() == stateJoining {
 			return false, nil
 		}
 		t := n.Topology()
-		return m.isRegistered(t) && allPartitionsPlaced(t) && n.HasRequiredLease(), nil
+		return m.isRegistered(t) && allPartitionsPlaced(t) && n.Ownership.HasRequiredLease(), nil
 	})
 	if err == nil {
 		return nil
@@ -197,7 +181,7 @@ func (n *Node) awaitMembership() error {
 		// If the cause is a missing quorum, logQuorum reports it.
 		if m := n.member.Load(); m == nil || m.peers.quorumWait().needed == 0 {
 			n.logger.Warn("node has not joined yet, still retrying", "waited", startTimeout.String(),
-				"checks", describeFailures(n.readinessChecks()))
+				"checks", describeFailures(n.Readiness.checks()))
 		}
 		return nil
 	}

@@ -10,12 +10,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// apiNode adapts a Node for the HTTP API. It overrides Topology, so that the API does not present
-// a stale topology from disk as current.
-type apiNode struct{ *Node }
-
-// Topology returns the node's topology, without node states and primaries until this process has registered.
-func (a apiNode) Topology() *topology.Topology { return a.ConfirmedTopology() }
+// Topology returns the latest published topology. It is immutable and never nil.
+func (n *Node) Topology() *topology.Topology { return n.Ownership.Topology() }
 
 // Certificates returns the remaining validity of the node's certificates, or nil without TLS.
 func (n *Node) Certificates() map[string]time.Duration {
@@ -86,14 +82,11 @@ func (n *Node) Lease() ckhttp.Lease {
 	return ckhttp.Lease{Valid: remaining > 0, Remaining: remaining}
 }
 
-// hasLease reports whether the node holds a lease, which means that a quorum has recently confirmed it.
-func (n *Node) hasLease() bool { return n.Lease().Valid }
-
 // Disconnected returns the sorted IDs of the active nodes to which this node cannot connect. It returns nil
 // without a lease, because the node then does not know which nodes are active.
 func (n *Node) Disconnected() []string {
-	if n.hasLease() {
-		return n.connections.pool.Disconnected()
+	if n.member.hasLease() {
+		return n.Connections.pool.Disconnected()
 	}
 	return nil
 }
@@ -108,7 +101,7 @@ func (n *Node) Health() hooks.Health {
 	if health.Status == hooks.Healthy && (n.failovers.IsRecovering() || len(health.Disconnected) > 0) {
 		health.Status = hooks.Degraded
 	}
-	if !n.hasLease() {
+	if !n.member.hasLease() {
 		health.Status = hooks.Critical
 		health.NoQuorum = true
 		health.Partitions = map[topology.PartitionState]int{topology.StateUnknown: len(n.Topology().Partitions)}

@@ -123,7 +123,7 @@ func (n *Node) Stop() error {
 	var handoverErr error
 	if report := n.stop.report.Load(); report != nil {
 		handoverErr = report.uncopiedErr()
-		if report.announced && (n.hooks.HasTransitionHooks() || n.attachedTables() != nil) {
+		if report.announced && (n.hooks.HasTransitionHooks() || n.Stores.attachedTables() != nil) {
 			handoverErr = report.err()
 		}
 	}

@@ -19,10 +19,12 @@ import (
 // that a later Stop returns too.
 func TestStop_FromHook(t *testing.T) {
 	calls := map[string]func(context.Context, *Node) error{
-		"Stop":          func(_ context.Context, node *Node) error { return node.Stop() },
-		"Leave":         func(ctx context.Context, node *Node) error { return node.Leave(ctx) },
-		"Drain":         func(ctx context.Context, node *Node) error { return node.Drain(ctx, node.ID(), nil) },
-		"RestartIntent": func(ctx context.Context, node *Node) error { return node.AnnounceRestart(ctx, time.Minute) },
+		"Stop":  func(_ context.Context, node *Node) error { return node.Stop() },
+		"Leave": func(ctx context.Context, node *Node) error { return node.Leave(ctx) },
+		"Drain": func(ctx context.Context, node *Node) error { return node.Operator.Drain(ctx, node.ID(), nil) },
+		"RestartIntent": func(ctx context.Context, node *Node) error {
+			return node.Operator.AnnounceRestart(ctx, time.Minute)
+		},
 	}
 	for name, call := range calls {
 		for _, kind := range []string{"transition", "lifecycle"} {
@@ -219,7 +221,7 @@ func TestStop_ReleasesLeaseBeforeHooksUnlessAlone(t *testing.T) {
 				cancelHooks := m.cancelHooks
 				var hadLease, wasActive bool
 				m.cancelHooks = func() {
-					hadLease = node.hasLease()
+					hadLease = node.member.hasLease()
 					wasActive = m.isRegistered(m.store.Topology())
 					cancelHooks()
 				}

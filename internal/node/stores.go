@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -41,35 +43,59 @@ type Store struct {
 	handOver func(context.Context)
 }
 
-// RegisterStore adds a store that Start opens. It fails if the name is invalid or taken, or if
-// the node has started or stopped.
-func (n *Node) RegisterStore(store Store) error { return n.addStore(store, topology.ProgramStateful) }
+// Stores holds the data that opens and closes together with a node: the application's stores, the caches and the
+// tables. The program registers them before Start, which opens them in that order.
+// The exported methods are safe for concurrent use.
+type Stores struct {
+	config    *config.Config
+	logger    *slog.Logger
+	lifecycle *lifecycle
+	member    *memberSlot
+	program   *program
+	positions *positionSource
 
-// addStore implements RegisterStore. kind says whether the store has data that the cluster must keep.
-func (n *Node) addStore(store Store, kind topology.Program) error {
+	mu         sync.Mutex
+	stores     []Store
+	collectors []collectFunc
+	tables     tablehost.Service // nil if the program declares no tables
+
+	// open sets these fields, before the node joins its cluster.
+	names         []string               // the value of topology.Node.Stores
+	onDisk        []string               // the names of the stores that have data in DataDir
+	tableReplicas tablehost.Replicas     // nil without tables
+	declarations  []fsm.TableDeclaration // nil without tables
+	rebuild       *tableRebuild          // nil unless the table store is damaged
+}
+
+// Register adds a store that Start opens. It fails if the name is invalid or taken, or if
+// the node has started or stopped.
+func (s *Stores) Register(store Store) error { return s.add(store, topology.ProgramStateful) }
+
+// add implements Register. kind says whether the store has data that the cluster must keep.
+func (s *Stores) add(store Store, kind topology.Program) error {
 	// A backup cursor has the form "name/cursor", so a name cannot contain a slash.
 	if store.Name == "" || len(store.Name) > maxStoreNameBytes || strings.Contains(store.Name, "/") {
 		return fmt.Errorf("%w: store name %q: use 1 to %d bytes and no slash",
 			topology.ErrInvalid, store.Name, maxStoreNameBytes)
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if err := n.checkNotStarted(); err != nil {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.lifecycle.checkNotStarted(); err != nil {
 		return fmt.Errorf("%w: cannot register store %q: call RegisterStore before Start", err, store.Name)
 	}
-	if store.Name == topology.TableStore || indexOfStore(n.stores, store.Name) >= 0 {
+	if store.Name == topology.TableStore || indexOfStore(s.stores, store.Name) >= 0 {
 		return fmt.Errorf("%w: the store name %q is taken: use another name", topology.ErrConflict, store.Name)
 	}
-	n.stores = append(n.stores, store)
-	n.program.declare(kind)
+	s.stores = append(s.stores, store)
+	s.program.declare(kind)
 	return nil
 }
 
 // handOverCaches waits until the next owners have copied the entries of this node's caches, or ctx is done.
-func (n *Node) handOverCaches(ctx context.Context) {
-	n.mu.Lock()
-	stores := n.stores
-	n.mu.Unlock()
+func (s *Stores) handOverCaches(ctx context.Context) {
+	s.mu.Lock()
+	stores := s.stores
+	s.mu.Unlock()
 	var handovers sync.WaitGroup
 	for _, store := range stores {
 		if store.handOver != nil {
@@ -79,64 +105,53 @@ func (n *Node) handOverCaches(ctx context.Context) {
 	handovers.Wait()
 }
 
-// checkNotStarted returns ErrStopped or ErrStarted unless the node is new.
-func (n *Node) checkNotStarted() error {
-	switch current := n.lifecycle.state(); {
-	case current.wasStopCalled():
-		return ErrStopped
-	case current != stateNew:
-		return ErrStarted
-	}
-	return nil
-}
-
 // indexOfStore returns the index of the named store, or -1.
 func indexOfStore(stores []Store, name string) int {
 	return slices.IndexFunc(stores, func(store Store) bool { return store.Name == name })
 }
 
-// registeredStores returns the stores in the order of their registration. The caller must not
+// registered returns the stores in the order of their registration. The caller must not
 // modify the result.
-func (n *Node) registeredStores() []Store {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.stores
+func (s *Stores) registered() []Store {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stores
 }
 
-// readStoreMarkers finds the replicated data sets that DataDir holds. Each one creates a marker
+// readMarkers finds the replicated data sets that DataDir holds. Each one creates a marker
 // file when the cluster enables it. The program must declare all of them. Otherwise the local
 // replicas would miss writes while the cluster still counts them as in-sync.
-func (n *Node) readStoreMarkers() error {
-	markers, err := os.ReadDir(filepath.Join(n.config.DataDir, "stores"))
+func (s *Stores) readMarkers() error {
+	markers, err := os.ReadDir(filepath.Join(s.config.DataDir, "stores"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	if n.attachedTables() != nil {
-		n.storeNames = []string{topology.TableStore}
+	if s.attachedTables() != nil {
+		s.names = []string{topology.TableStore}
 	}
 	for _, marker := range markers {
 		name := marker.Name()
-		if !slices.Contains(n.storeNames, name) {
+		if !slices.Contains(s.names, name) {
 			return fmt.Errorf("clusterkit: DataDir %s has the store %q, which the program lacks: declare its tables "+
 				"before Start; to discard it, stop all nodes and delete %[2]s and stores/%[2]s in each "+
-				"DataDir", n.config.DataDir, name)
+				"DataDir", s.config.DataDir, name)
 		}
-		n.storesOnDisk = append(n.storesOnDisk, name)
+		s.onDisk = append(s.onDisk, name)
 	}
 	return nil
 }
 
-// openStores opens and starts the registered stores. The caller must have locked DataDir.
-func (n *Node) openStores() error {
-	if n.attachedTables() != nil && n.positions.callback.Load() != nil {
+// open opens and starts the registered stores. The caller must have locked DataDir.
+func (s *Stores) open(startTask func(name string, f func(context.Context) error)) error {
+	if s.attachedTables() != nil && s.positions.callback.Load() != nil {
 		return errPositionWithTables
 	}
-	if err := n.readStoreMarkers(); err != nil {
+	if err := s.readMarkers(); err != nil {
 		return err
 	}
-	options := n.config.Options
-	options.Logger = n.logger
-	for _, store := range n.registeredStores() {
+	options := s.config.Options
+	options.Logger = s.logger
+	for _, store := range s.registered() {
 		err := guard.WithStack(guard.Isolate(func() error { return store.Open(options) }))
 		if errors.Is(err, version.ErrIncompatible) {
 			err = fsm.OutcomeIncompatibleVersion.Errorf("%w", err)
@@ -144,17 +159,17 @@ func (n *Node) openStores() error {
 		if err != nil {
 			return fmt.Errorf("clusterkit: open store %q: %w", store.Name, err)
 		}
-		n.startTask(store.Name, func(ctx context.Context) error {
+		startTask(store.Name, func(ctx context.Context) error {
 			return guard.WithStack(guard.Isolate(func() error { return store.Run(ctx) }))
 		})
 	}
 	return nil
 }
 
-// backupStores returns the stores that backups include. They are sorted by name, so that all
+// inBackups returns the stores that backups include. They are sorted by name, so that all
 // nodes export them in the same order.
-func (n *Node) backupStores() []Store {
-	stores := slices.Clone(n.registeredStores())
+func (s *Stores) inBackups() []Store {
+	stores := slices.Clone(s.registered())
 	stores = slices.DeleteFunc(stores, func(store Store) bool { return store.Export == nil })
 	slices.SortFunc(stores, func(a, b Store) int { return strings.Compare(a.Name, b.Name) })
 	return stores
@@ -162,9 +177,9 @@ func (n *Node) backupStores() []Store {
 
 // Export returns the chunk of a backup that starts at cursor. The cursor is "" for the first
 // chunk. Otherwise it is the name of a store, a slash, and that store's own cursor.
-func (n *Node) Export(ctx context.Context, cursor string) (ckhttp.BackupChunk, error) {
+func (s *Stores) Export(ctx context.Context, cursor string) (ckhttp.BackupChunk, error) {
 	name, storeCursor, _ := strings.Cut(cursor, "/")
-	stores := n.backupStores()
+	stores := s.inBackups()
 	if name == "" {
 		if len(stores) == 0 {
 			return ckhttp.BackupChunk{}, nil
@@ -177,7 +192,7 @@ func (n *Node) Export(ctx context.Context, cursor string) (ckhttp.BackupChunk, e
 	}
 	var data json.RawMessage
 	var next string
-	err := n.callStore(name, func() (err error) {
+	err := s.call(name, func() (err error) {
 		data, next, err = stores[i].Export(ctx, storeCursor)
 		return err
 	})
@@ -192,11 +207,11 @@ func (n *Node) Export(ctx context.Context, cursor string) (ckhttp.BackupChunk, e
 }
 
 // Import restores one chunk of a backup. For a chunk without data, it only checks that the store exists.
-func (n *Node) Import(ctx context.Context, chunk ckhttp.BackupChunk) error {
+func (s *Stores) Import(ctx context.Context, chunk ckhttp.BackupChunk) error {
 	if chunk.Store == "" {
 		return nil // Export returns such a chunk on a node without backup stores.
 	}
-	stores := n.backupStores()
+	stores := s.inBackups()
 	i := indexOfStore(stores, chunk.Store)
 	if i < 0 {
 		return noBackupStoreError(chunk.Store)
@@ -204,14 +219,14 @@ func (n *Node) Import(ctx context.Context, chunk ckhttp.BackupChunk) error {
 	if len(chunk.Data) == 0 {
 		return nil
 	}
-	return n.callStore(chunk.Store, func() error { return stores[i].Import(ctx, chunk.Data) })
+	return s.call(chunk.Store, func() error { return stores[i].Import(ctx, chunk.Data) })
 }
 
-// callStore runs a method of a store on behalf of a request, and logs a fault.
-func (n *Node) callStore(name string, method func() error) error {
+// call runs a method of a store on behalf of a request, and logs a fault.
+func (s *Stores) call(name string, method func() error) error {
 	err := guard.Isolate(method)
 	if guard.FaultOf(err) != nil {
-		n.logger.Error("a store panicked", "store", name, "error", guard.WithStack(err))
+		s.logger.Error("a store panicked", "store", name, "error", guard.WithStack(err))
 	}
 	return err
 }

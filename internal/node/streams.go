@@ -16,23 +16,23 @@ import (
 
 // ListenStream returns a listener for the streams that other nodes open with DialStream.
 // It returns topology.ErrConflict if the protocol already has a listener.
-func (n *Node) ListenStream(protocol string) (net.Listener, error) {
-	return listenForProtocol(&n.peerStreams, protocol)
+func (c *Connections) ListenStream(protocol string) (net.Listener, error) {
+	return listenForProtocol(&c.peerStreams, protocol)
 }
 
 // ListenClients is like ListenStream for the streams that programs outside the cluster open at HTTPAddr.
-func (n *Node) ListenClients(protocol string) (net.Listener, error) {
-	return listenForProtocol(&n.clientStreams, protocol)
+func (c *Connections) ListenClients(protocol string) (net.Listener, error) {
+	return listenForProtocol(&c.clientStreams, protocol)
 }
 
 // AcceptStream performs the stream handshake on a client's connection, and passes it to the protocol's
 // listener. The connection must carry its authenticated client; see access.OfConn.
-func (n *Node) AcceptStream(conn net.Conn) {
+func (c *Connections) AcceptStream(conn net.Conn) {
 	if access.OfConn(conn) == nil {
 		_ = conn.Close() // Without a client, the stream would have the rights of a node.
 		return
 	}
-	n.clientStreams.ServeConn(n.ctx, conn, n.config.NodeID, func(net.Conn, string) error { return nil })
+	c.clientStreams.ServeConn(c.lifetime, conn, c.config.NodeID, func(net.Conn, string) error { return nil })
 }
 
 // listenForProtocol registers a listener with a stream multiplexer.
@@ -49,12 +49,12 @@ func listenForProtocol(mux *streams.Mux, protocol string) (net.Listener, error) 
 }
 
 // DialStream opens a stream to a node that has called ListenStream for the protocol.
-func (n *Node) DialStream(ctx context.Context, nodeID, protocol string) (*streams.Stream, error) {
+func (c *Connections) DialStream(ctx context.Context, nodeID, protocol string) (*streams.Stream, error) {
 	if err := validateProtocol(protocol); err != nil {
 		return nil, err
 	}
-	n.connections.pool.Watch(nodeID) // The application decides when its own streams end.
-	return n.dialStream(ctx, peer.App, nodeID, protocol)
+	c.pool.Watch(nodeID) // The application decides when its own streams end.
+	return c.dialStream(ctx, peer.App, nodeID, protocol)
 }
 
 // authenticateStream returns an error unless the remote end of conn may act as the given node.
@@ -78,9 +78,11 @@ func (m *member) connect(ctx context.Context, kind peer.Kind, target *topology.N
 }
 
 // dialStream opens a stream of the given kind on a node's cluster port, and performs the stream handshake.
-func (n *Node) dialStream(ctx context.Context, kind peer.Kind, nodeID, protocol string) (*streams.Stream, error) {
-	t := n.Topology()
-	m := n.member.Load()
+func (c *Connections) dialStream(
+	ctx context.Context, kind peer.Kind, nodeID, protocol string,
+) (*streams.Stream, error) {
+	t := c.ownership.Topology()
+	m := c.member.Load()
 	if !t.Bootstrapped() || m == nil {
 		return nil, ErrNotReady
 	}
@@ -113,15 +115,15 @@ func validateProtocol(name string) error {
 }
 
 // DialTunnel opens a tunnel to the HTTP API of the member header.Target. It dials only that member's cluster port.
-func (n *Node) DialTunnel(ctx context.Context, header tunnel.Header) (net.Conn, error) {
-	m := n.member.Load()
-	target := n.Topology().Node(header.Target)
+func (c *Connections) DialTunnel(ctx context.Context, header tunnel.Header) (net.Conn, error) {
+	m := c.member.Load()
+	target := c.ownership.Topology().Node(header.Target)
 	if m == nil || target == nil {
-		return nil, fmt.Errorf("%s does not know that node", n.config.NodeID)
+		return nil, fmt.Errorf("%s does not know that node", c.config.NodeID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, tunnel.HandshakeTimeout)
 	defer cancel()
-	n.connections.pool.Watch(target.ID)
+	c.pool.Watch(target.ID)
 	conn, err := m.connect(ctx, peer.Tunnel, target)
 	if err != nil {
 		return nil, err
@@ -133,21 +135,23 @@ func (n *Node) DialTunnel(ctx context.Context, header tunnel.Header) (net.Conn, 
 }
 
 // DialService connects to one of this node's Options.Services.
-func (n *Node) DialService(ctx context.Context, name string) (net.Conn, error) {
-	addr, ok := n.config.Services[name]
+func (c *Connections) DialService(ctx context.Context, name string) (net.Conn, error) {
+	addr, ok := c.config.Services[name]
 	if !ok {
-		return nil, fmt.Errorf("%s has not registered that service", n.config.NodeID)
+		return nil, fmt.Errorf("%s has not registered that service", c.config.NodeID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, tunnel.HandshakeTimeout)
 	defer cancel()
-	return n.ports.Network.DialContext(ctx, addr)
+	return c.ports.Network.DialContext(ctx, addr)
 }
 
 // Relay copies data between a client and its destination, until either disconnects or the node terminates.
-func (n *Node) Relay(client, destination net.Conn) { tunnel.Relay(n.ctx, client, destination) }
+func (c *Connections) Relay(client, destination net.Conn) {
+	tunnel.Relay(c.lifetime, client, destination)
+}
 
 // acceptTunnels passes the tunnels that other nodes open to the HTTP server, until the cluster port closes.
-func (n *Node) acceptTunnels(ctx context.Context, source net.Listener) error {
+func (c *Connections) acceptTunnels(ctx context.Context, source net.Listener) error {
 	var handshakes sync.WaitGroup
 	defer handshakes.Wait()
 	for {
@@ -156,7 +160,7 @@ func (n *Node) acceptTunnels(ctx context.Context, source net.Listener) error {
 			return nil // The port reports why it has closed.
 		}
 		handshakes.Go(func() {
-			header, err := tunnel.ReadHeader(ctx, conn, n.config.NodeID)
+			header, err := tunnel.ReadHeader(ctx, conn, c.config.NodeID)
 			if err != nil {
 				return // The forwarding node reports the failure to the client.
 			}
@@ -165,7 +169,7 @@ func (n *Node) acceptTunnels(ctx context.Context, source net.Listener) error {
 				// start local authentication, which reveals the path of DataDir.
 				header.Entry = ""
 			}
-			n.tunnels.Deliver(ctx, conn, header)
+			c.tunnels.Deliver(ctx, conn, header)
 		})
 	}
 }

@@ -18,7 +18,7 @@ import (
 func TestStreams_CarryHTTPAndIdentifyCaller(t *testing.T) {
 	simulate(t, func(t *testing.T, sim *simulation) {
 		nodes := sim.cluster(t, 3)
-		listener, err := nodes[1].ListenStream("api")
+		listener, err := nodes[1].Connections.ListenStream("api")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,7 +35,7 @@ func TestStreams_CarryHTTPAndIdentifyCaller(t *testing.T) {
 		go func() { served <- server.Serve(listener) }()
 		transport := &http.Transport{DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			node, _, _ := net.SplitHostPort(addr)
-			return nodes[2].DialStream(ctx, node, "api")
+			return nodes[2].Connections.DialStream(ctx, node, "api")
 		}}
 		resp, err := (&http.Client{Transport: transport}).Get("http://" + nodes[1].ID() + "/")
 		if err != nil {
@@ -48,13 +48,14 @@ func TestStreams_CarryHTTPAndIdentifyCaller(t *testing.T) {
 		_ = resp.Body.Close()
 		transport.CloseIdleConnections()
 
-		if _, err := nodes[1].ListenStream("api"); !errors.Is(err, topology.ErrConflict) {
+		if _, err := nodes[1].Connections.ListenStream("api"); !errors.Is(err, topology.ErrConflict) {
 			t.Errorf("a second listener: %v, want ErrConflict", err)
 		}
-		if _, err := nodes[0].DialStream(t.Context(), "unknown", "api"); !errors.Is(err, topology.ErrInvalid) {
+		_, err = nodes[0].Connections.DialStream(t.Context(), "unknown", "api")
+		if !errors.Is(err, topology.ErrInvalid) {
 			t.Errorf("DialStream to an unknown node = %v, want ErrInvalid", err)
 		}
-		if _, err := nodes[0].DialStream(t.Context(), nodes[2].ID(), "api"); err == nil ||
+		if _, err := nodes[0].Connections.DialStream(t.Context(), nodes[2].ID(), "api"); err == nil ||
 			!strings.Contains(err.Error(), "does not listen") {
 			t.Errorf("DialStream to a node with no listener = %v, want a refusal", err)
 		}
@@ -76,7 +77,7 @@ func TestStreams_RejectImpersonation(t *testing.T) {
 
 func testStreamsRejectImpersonation(t *testing.T, sim *simulation) {
 	_, nodes := sim.startTLSCluster(t, 2, config.HTTPSMutual)
-	listener, err := nodes[1].ListenStream("x")
+	listener, err := nodes[1].Connections.ListenStream("x")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +97,7 @@ func testStreamsRejectImpersonation(t *testing.T, sim *simulation) {
 	if _, err := streams.Open(ctx, conn, "x", "node-2", "node-2"); !errors.Is(err, streams.ErrRejected) {
 		t.Errorf("node-1 claiming to be node-2: %v, want ErrRejected", err)
 	}
-	s, err := nodes[0].DialStream(ctx, "node-2", "x")
+	s, err := nodes[0].Connections.DialStream(ctx, "node-2", "x")
 	if err != nil {
 		t.Fatal(err)
 	}

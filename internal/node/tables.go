@@ -11,7 +11,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -25,13 +24,54 @@ type tableHost struct{ *Node }
 // TableHost returns the node as its tables see it.
 func (n *Node) TableHost() tablehost.Node { return tableHost{n} }
 
+// WaitVersion implements tablehost.Host.
+func (h tableHost) WaitVersion(ctx context.Context, version uint64) error {
+	return h.Ownership.WaitVersion(ctx, version)
+}
+
+// IsPrimary implements tablehost.Host.
+func (h tableHost) IsPrimary(p *topology.Partition) bool { return h.Ownership.IsPrimary(p) }
+
+// Acquire implements tablehost.Host.
+func (h tableHost) Acquire(ctx context.Context, p *topology.Partition) (Token, context.Context, error) {
+	return h.Ownership.Acquire(ctx, p)
+}
+
+// ListenStream implements tablehost.Host.
+func (h tableHost) ListenStream(protocol string) (net.Listener, error) {
+	return h.Connections.ListenStream(protocol)
+}
+
+// ListenClients implements tablehost.Host.
+func (h tableHost) ListenClients(protocol string) (net.Listener, error) {
+	return h.Connections.ListenClients(protocol)
+}
+
+// Operate implements tablehost.Host.
+func (h tableHost) Operate(ctx context.Context, commands ...fsm.Command) error {
+	return h.Operator.Operate(ctx, commands...)
+}
+
 // HasQuorum implements tablehost.Host.
-func (h tableHost) HasQuorum() bool { return h.hasLease() }
+func (h tableHost) HasQuorum() bool { return h.member.hasLease() }
+
+// HoldLease implements tablehost.Node.
+func (h tableHost) HoldLease(cancel context.CancelCauseFunc) (end func(), err error) {
+	return h.Ownership.HoldLease(cancel)
+}
+
+// Subscribe implements tablehost.Node.
+func (h tableHost) Subscribe() (<-chan struct{}, func()) { return h.Ownership.Subscribe() }
+
+// WaitUntil implements tablehost.Node.
+func (h tableHost) WaitUntil(ctx context.Context, condition func() (bool, error)) error {
+	return h.Ownership.WaitUntil(ctx, condition)
+}
 
 // WorkRemaining implements tablehost.Node.
 func (h tableHost) WorkRemaining(registration uint64) time.Duration {
 	m := h.member.Load()
-	if m == nil || h.Registration() != registration {
+	if m == nil || h.Ownership.Registration() != registration {
 		return 0
 	}
 	return m.leases.WorkRemaining(registration)
@@ -39,43 +79,29 @@ func (h tableHost) WorkRemaining(registration uint64) time.Duration {
 
 // DialStream implements tablehost.Host.
 func (h tableHost) DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
-	return h.connections.pool.Dial(ctx, nodeID, protocol)
+	return h.Connections.pool.Dial(ctx, nodeID, protocol)
 }
 
 // Peers implements tablehost.Host.
-func (h tableHost) Peers() *pool.Pool { return h.connections.pool }
+func (h tableHost) Peers() *pool.Pool { return h.Connections.pool }
 
 // ReportDamage implements tablehost.Host.
 func (h tableHost) ReportDamage(ctx context.Context, damaged map[int]bool) error {
-	return h.Operate(ctx, fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
+	return h.Operator.Operate(ctx, fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
 }
 
 // MarkFallingBehind implements tablehost.Host.
 func (h tableHost) MarkFallingBehind(
 	ctx context.Context, token Token, nodeID string, session uint64, behind bool,
 ) error {
-	return h.Operate(ctx, fsm.MarkFallingBehind{
+	return h.Operator.Operate(ctx, fsm.MarkFallingBehind{
 		Partition: token.Partition, Epoch: token.Epoch, Node: nodeID, Session: session, FallingBehind: behind,
 	})
 }
 
 // Attach implements tablehost.Node. The tables open, close and appear in backups like a store.
 func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tablehost.Service, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.tables != nil {
-		return h.tables, nil
-	}
-	if err := h.checkNotStarted(); err != nil {
-		return nil, err
-	}
-	h.tables = create(h)
-	h.program.declare(topology.ProgramStateful)
-	h.stores = append(h.stores, Store{
-		Name: topology.TableStore, Open: h.openTables, Run: h.runTables,
-		Export: h.tables.Export, Import: h.tables.Import,
-	})
-	return h.tables, nil
+	return h.Stores.attachTables(func() tablehost.Service { return create(h) })
 }
 
 // AttachCache implements tablehost.Node. A cache opens and closes like a store, but has nothing to lose.
@@ -84,16 +110,16 @@ func (h tableHost) AttachCache(
 ) error {
 	store := Store{Name: "cache " + name, Open: func(config.Options) error { return open() }, Run: run}
 	store.handOver = handOver
-	return h.addStore(store, topology.ProgramStateless)
+	return h.Stores.add(store, topology.ProgramStateless)
 }
 
 // Service implements tablehost.Node.
-func (h tableHost) Service() tablehost.Service { return h.attachedTables() }
+func (h tableHost) Service() tablehost.Service { return h.Stores.attachedTables() }
 
 // HasCurrentLease implements tablehost.Node.
 func (h tableHost) HasCurrentLease() bool {
 	m := h.member.Load()
-	return m != nil && m.leases.Valid(h.Registration())
+	return m != nil && m.leases.Valid(h.Ownership.Registration())
 }
 
 // Logger implements tablehost.Node.
@@ -113,82 +139,85 @@ func (h tableHost) AdvancePlanner(d time.Duration) {
 type collectFunc = func(chan<- prometheus.Metric)
 
 // AddMetrics implements tablehost.Node.
-func (h tableHost) AddMetrics(collect collectFunc) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.collectors = append(h.collectors, collect)
+func (h tableHost) AddMetrics(collect collectFunc) { h.Stores.addCollector(collect) }
+
+// addCollector adds a function to those that collect calls.
+func (s *Stores) addCollector(collect collectFunc) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.collectors = append(s.collectors, collect)
+}
+
+// attachTables returns the node's tables. The first call creates them, and must precede Start.
+func (s *Stores) attachTables(create func() tablehost.Service) (tablehost.Service, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.tables != nil {
+		return s.tables, nil
+	}
+	if err := s.lifecycle.checkNotStarted(); err != nil {
+		return nil, err
+	}
+	s.tables = create()
+	s.program.declare(topology.ProgramStateful)
+	s.stores = append(s.stores, Store{
+		Name: topology.TableStore, Open: s.openTables, Run: s.runTables,
+		Export: s.tables.Export, Import: s.tables.Import,
+	})
+	return s.tables, nil
 }
 
 // attachedTables returns the node's tables, or nil if the program declares none.
-func (n *Node) attachedTables() tablehost.Service {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.tables
+func (s *Stores) attachedTables() tablehost.Service {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.tables
 }
 
-func (n *Node) openTables(o config.Options) (err error) {
-	n.tableReplicas, err = n.attachedTables().Open(tablehost.Config{
+func (s *Stores) openTables(o config.Options) (err error) {
+	s.tableReplicas, err = s.attachedTables().Open(tablehost.Config{
 		DataDir: o.DataDir, Volatile: o.Volatile, Logger: o.Logger, TracerProvider: o.TracerProvider,
 	})
 	if errors.Is(err, tablehost.ErrStoreDamaged) {
-		n.rebuild = &tableRebuild{damage: err, opened: make(chan struct{})}
-		n.tableReplicas = n.rebuild
+		s.rebuild = &tableRebuild{damage: err, opened: make(chan struct{})}
+		s.tableReplicas = s.rebuild
 		err = nil // runTables continues.
 	}
-	n.declarations = n.attachedTables().Declarations()
-	n.positions.tables = n.tableReplicas
-	n.positions.durableTables = !o.Volatile
+	s.declarations = s.attachedTables().Declarations()
+	s.positions.tables = s.tableReplicas
+	s.positions.durableTables = !o.Volatile
 	return err
 }
 
 // MarkInSync adds a learner to the in-sync set for the application. That set also covers the tables, and the
 // application cannot know whether the learner has them.
 func (n *Node) MarkInSync(ctx context.Context, token Token, nodeID string, session uint64) error {
-	if n.attachedTables() != nil {
+	if n.Stores.attachedTables() != nil {
 		return fmt.Errorf("%w: the learner must also copy the tables: instead of calling MarkInSync, "+
 			"return from its hook when it has caught up", topology.ErrInvalid)
 	}
-	return n.Mark(ctx, token, nodeID, session, true)
-}
-
-// Tables returns the size and the load of the cluster's tables. A node without tables reports only the catalog.
-func (n *Node) Tables(ctx context.Context) (api.TableReport, error) {
-	if tables := n.attachedTables(); tables != nil {
-		return tables.TableReport(ctx)
-	}
-	report := api.NewTableReport()
-	report.Tables = tablehost.ListTables(n.Topology())
-	return report, nil
-}
-
-// VerifyTables checks all replicas of the cluster's tables. It returns topology.ErrNotFound if this node declares none.
-func (n *Node) VerifyTables(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error) {
-	if tables := n.attachedTables(); tables != nil {
-		return tables.Verify(ctx, progress)
-	}
-	return api.VerifyReport{}, fmt.Errorf("%w: this node declares no tables, so there is nothing to verify",
-		topology.ErrNotFound)
+	return n.Ownership.Mark(ctx, token, nodeID, session, true)
 }
 
 // ServeKeys passes an authorized HTTP request to the tables.
-func (n *Node) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
-	if tables := n.attachedTables(); tables != nil {
+func (s *Stores) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
+	if tables := s.attachedTables(); tables != nil {
 		return tables.ServeKeys(w, r, table)
 	}
 	return fmt.Errorf("%w: this node's program has no tables: declare them with replica.New", topology.ErrNotFound)
 }
 
-// CollectStores sends the metrics of the caches and the tables.
-func (n *Node) CollectStores(out chan<- prometheus.Metric) {
-	n.mu.Lock()
-	collectors := n.collectors
-	n.mu.Unlock()
+// collect sends the metrics of the caches and the tables.
+func (s *Stores) collect(out chan<- prometheus.Metric) {
+	s.mu.Lock()
+	collectors := s.collectors
+	s.mu.Unlock()
 	for _, collect := range collectors {
 		collect(out)
 	}
-	if tables := n.attachedTables(); tables != nil {
+	if tables := s.attachedTables(); tables != nil {
 		// After a fault the scrape continues with the node's own metrics.
-		_ = n.callStore(topology.TableStore, func() error {
+		_ = s.call(topology.TableStore, func() error {
 			tables.Collect(out)
 			return nil
 		})

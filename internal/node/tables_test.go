@@ -104,7 +104,7 @@ func TestMove_WaitsForHooksAndTables(t *testing.T) {
 		target.copying.Store(false)
 		awaitCondition(t, "two in-sync replicas", func() bool { return partition().InSync() == 2 })
 
-		err := first.Operate(t.Context(), fsm.SetIntent{
+		err := first.Operator.Operate(t.Context(), fsm.SetIntent{
 			Node: "node-1", UUID: first.identity.UUID(), Intent: topology.IntentDrain,
 		})
 		if err != nil {

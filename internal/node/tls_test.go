@@ -126,7 +126,7 @@ func testTLSClusterServesAndFailsOver(t *testing.T, sim *simulation) {
 	authority, nodes := sim.startTLSCluster(t, 3, config.HTTPSMutual)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	if err := nodes[1].Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
+	if err := nodes[1].Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Fatal(err)
 	}
 	url := "https://" + nodes[2].httpAddr + "/cluster"

@@ -37,7 +37,7 @@ func (s *firewalledStore) copy(ctx context.Context, tr hooks.Transition) error {
 	if tr.Primary == nil {
 		return errors.New("no primary to copy from")
 	}
-	return s.nodes[tr.Primary.ID].ServeCopy(ctx, tr.Partition, tr.Version, func() error { return nil })
+	return s.nodes[tr.Primary.ID].Ownership.ServeCopy(ctx, tr.Partition, tr.Version, func() error { return nil })
 }
 
 func (s *firewalledStore) send(stamp topology.Stamp) func(context.Context, topology.Node) error {
@@ -46,7 +46,7 @@ func (s *firewalledStore) send(stamp topology.Stamp) func(context.Context, topol
 			<-ctx.Done()
 			return ctx.Err()
 		}
-		return s.nodes[n.ID].Apply(ctx, stamp, func() error { return nil })
+		return s.nodes[n.ID].Ownership.Apply(ctx, stamp, func() error { return nil })
 	}
 }
 
@@ -60,7 +60,7 @@ func (s *firewalledStore) write(t *testing.T) time.Duration {
 			key := fmt.Sprintf("key-%d", i)
 			for {
 				for _, node := range s.nodes {
-					err := node.Write(t.Context(), key, func(ctx context.Context, o Owned) error {
+					err := node.Ownership.Write(t.Context(), key, func(ctx context.Context, o Owned) error {
 						return o.Replicate(ctx, s.send(o.Stamp))
 					})
 					if err == nil {
@@ -144,7 +144,7 @@ func testReplicateStopsWaitingForRefusedLearner(t *testing.T, sim *simulation) {
 		return s.copy(ctx, tr)
 	})
 	write := func() {
-		err := owner.Write(t.Context(), "k", func(ctx context.Context, o Owned) error {
+		err := owner.Ownership.Write(t.Context(), "k", func(ctx context.Context, o Owned) error {
 			return o.Replicate(ctx, s.send(o.Stamp))
 		})
 		if err != nil {

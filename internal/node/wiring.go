@@ -77,10 +77,12 @@ func (n *Node) startMemberTasks(m *member) {
 		return peer.NewServer(m.port, m, m.logger).Run(ctx)
 	})
 	n.startTask("streams", func(ctx context.Context) error {
-		return n.peerStreams.Run(ctx, m.port.Streams(peer.App), m.record.ID, m.authenticateStream)
+		return n.Connections.peerStreams.Run(ctx, m.port.Streams(peer.App), m.record.ID, m.authenticateStream)
 	})
-	n.startTask("tunnels", func(ctx context.Context) error { return n.acceptTunnels(ctx, m.port.Streams(peer.Tunnel)) })
-	n.startTask("connections", n.runConnections)
+	n.startTask("tunnels", func(ctx context.Context) error {
+		return n.Connections.acceptTunnels(ctx, m.port.Streams(peer.Tunnel))
+	})
+	n.startTask("connections", n.Connections.run)
 
 	// Gossip and leases detect failures.
 	n.startTask("gossip", m.gossip.Run)
@@ -89,7 +91,7 @@ func (n *Node) startMemberTasks(m *member) {
 	// The planner on the leader turns failures into commands. Each node proposes its own registration and departure.
 	n.startTask("rebalance", m.rebalancer.Run)
 	n.startTask("register", func(ctx context.Context) error {
-		if !n.awaitOpenStores(ctx) {
+		if !n.Stores.awaitOpen(ctx) {
 			return nil
 		}
 		err := m.maintainMembership(ctx)
@@ -113,12 +115,12 @@ func (n *Node) startMemberTasks(m *member) {
 
 	// Each new topology goes to lookups and writes, and then to the application's hooks.
 	n.startTask("publish", func(ctx context.Context) error { return n.publishTopologies(ctx, m) })
-	n.startTask("ownership", n.CancelLostWrites)
+	n.startTask("ownership", n.Ownership.CancelLostWrites)
 	n.startTask("workloads", func(ctx context.Context) error { return n.runWorkloads(ctx, m) })
 	n.startTask("problems", func(ctx context.Context) error { return n.reportProblems(ctx, m) })
 	n.startTask("hooks", func(context.Context) error {
 		defer close(m.hooksDone)
-		if !n.awaitOpenStores(m.hooksCtx) {
+		if !n.Stores.awaitOpen(m.hooksCtx) {
 			return nil
 		}
 		return n.hooks.Run(m.hooksCtx)
@@ -131,7 +133,7 @@ func (n *Node) startMemberTasks(m *member) {
 	n.startTask("refusal log", m.lifecycleLog.logRefusedWrites)
 	n.startTask("membership log", m.lifecycleLog.logMembership)
 	n.startTask("quorum log", m.lifecycleLog.logQuorum)
-	n.startTask("readiness log", n.pollReadiness)
+	n.startTask("readiness log", n.Readiness.poll)
 }
 
 // newMember returns a member that has only its cluster port.
@@ -142,21 +144,21 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		identity:     n.identity,
 		ports:        n.ports,
 		joiner:       j,
-		ownership:    &n.Manager,
+		ownership:    &n.Ownership,
 		failovers:    n.failovers,
 		splitter:     &n.splitter,
 		workloads:    &n.workloads,
 		stop:         &n.stop.clock,
 		program:      &n.program,
 		positions:    &n.positions,
-		tables:       n.tableReplicas,
-		declarations: n.declarations,
+		tables:       n.Stores.tableReplicas,
+		declarations: n.Stores.declarations,
 		record:       n.newRecord(port.Addr()),
 		port:         port,
 		client:       peer.NewClient(port),
 		hooksDone:    make(chan struct{}),
 	}
-	m.handOverCaches = n.handOverCaches
+	m.handOverCaches = n.Stores.handOverCaches
 	m.hooksCtx, m.cancelHooks = context.WithCancel(n.ctx)
 	m.peers = &directory{self: m.record.UUID, port: port, topology: m.topology, lifetime: n.ctx}
 	return m
@@ -177,10 +179,10 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Zone:          n.config.Zone,
 		Weight:        n.config.Weight,
 		Services:      n.config.Services,
-		Stores:        n.storeNames,
-		EnabledStores: n.storesOnDisk,
+		Stores:        n.Stores.names,
+		EnabledStores: n.Stores.onDisk,
 		RideThrough:   n.config.RideThrough,
-		Tables:        fsm.DeclaredNames(n.declarations),
+		Tables:        fsm.DeclaredNames(n.Stores.declarations),
 		Volatile:      n.config.Volatile,
 
 		Release:           version.Release,

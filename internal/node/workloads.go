@@ -94,7 +94,7 @@ func (n *Node) declare(workload topology.Workload, install func()) error {
 	install()
 	w.declared = declared
 	n.program.declare(topology.ProgramStateless)
-	n.NotifySubscribers()
+	n.Ownership.NotifySubscribers()
 	return nil
 }
 
@@ -112,7 +112,7 @@ func (n *Node) AddRoute(
 func (n *Node) AddJob(workload topology.Workload, f func(context.Context, Token) error, grace time.Duration) error {
 	job := jobs.New(jobs.Config{
 		Workload: workload, Func: f, Grace: grace,
-		NodeID: n.config.NodeID, Ownership: &n.Manager, Go: goDetached, Logger: n.logger,
+		NodeID: n.config.NodeID, Ownership: &n.Ownership, Go: goDetached, Logger: n.logger,
 	})
 	return n.declare(workload, func() { n.workloads.jobs = append(n.workloads.jobs, job) })
 }
@@ -134,10 +134,10 @@ func (n *Node) WorkloadStats() []ckhttp.WorkloadStats {
 // newRouter connects the routes to the ownership and the cluster port.
 func (n *Node) newRouter() *route.Router {
 	return route.NewRouter(n.ctx, route.Config{
-		NodeID: n.config.NodeID, Ownership: &n.Manager, Requests: &n.workloads.requests,
+		NodeID: n.config.NodeID, Ownership: &n.Ownership, Requests: &n.workloads.requests,
 		Policy: n.ports.HTTPAccess().Policy,
 		Dial: func(ctx context.Context, nodeID string) (net.Conn, error) {
-			return n.connections.pool.Dial(ctx, nodeID, routeProtocol)
+			return n.Connections.pool.Dial(ctx, nodeID, routeProtocol)
 		},
 		MaxConns: peer.DefaultRoutes(), TracerProvider: n.config.TracerProvider,
 		Forwards: &n.workloads.forwards, Go: goDetached, Logger: n.logger,
@@ -146,7 +146,7 @@ func (n *Node) newRouter() *route.Router {
 
 // runWorkloads waits for the first declaration, and then runs the routes and jobs until the node terminates.
 func (n *Node) runWorkloads(ctx context.Context, m *member) error {
-	if err := n.WaitUntil(ctx, func() (bool, error) { return len(n.workloads.list()) > 0, nil }); err != nil {
+	if err := n.Ownership.WaitUntil(ctx, func() (bool, error) { return len(n.workloads.list()) > 0, nil }); err != nil {
 		return err
 	}
 	var forwarded streams.Mux
@@ -154,11 +154,11 @@ func (n *Node) runWorkloads(ctx context.Context, m *member) error {
 	n.startTask("route streams", func(ctx context.Context) error {
 		return forwarded.Run(ctx, m.port.Streams(peer.Route), m.record.ID, m.authenticateStream)
 	})
-	n.tasks.Go(func() { n.workloads.router.Serve(n.connections.callers.Supervise(listener)) })
-	n.tasks.Go(n.CancelLostHolds)
+	n.tasks.Go(func() { n.workloads.router.Serve(n.Connections.callers.Supervise(listener)) })
+	n.tasks.Go(n.Ownership.CancelLostHolds)
 	n.startTask("release", m.releaseMovingPartitions)
 
-	changed, unsubscribe := n.Subscribe()
+	changed, unsubscribe := n.Ownership.Subscribe()
 	defer unsubscribe()
 	returned := make(chan struct{}, 1)
 	for {

@@ -17,11 +17,11 @@ import (
 func ownerOf(t *testing.T, nodes []*Node, key string) (owner, other *Node, p *topology.Partition) {
 	t.Helper()
 	for _, node := range nodes {
-		partition, err := node.GetPartition(key)
+		partition, err := node.Ownership.GetPartition(key)
 		switch {
 		case err != nil:
 			t.Fatal(err)
-		case node.IsPrimary(partition):
+		case node.Ownership.IsPrimary(partition):
 			owner, p = node, partition
 		default:
 			other = node
@@ -39,7 +39,7 @@ func startBlockedWrite(t *testing.T, node *Node, key string) (release func() err
 	released, result := make(chan struct{}), make(chan error, 1)
 	var writing sync.WaitGroup
 	writing.Go(func() {
-		result <- node.Write(t.Context(), key, func(context.Context, Owned) error { <-released; return nil })
+		result <- node.Ownership.Write(t.Context(), key, func(context.Context, Owned) error { <-released; return nil })
 	})
 	synctest.Wait()
 	return func() error { close(released); writing.Wait(); return <-result }
@@ -55,24 +55,27 @@ func testWriteDelaysHandover(t *testing.T, sim *simulation) {
 	nodes := sim.cluster(t, 3)
 	owner, other, p := ownerOf(t, nodes, "k")
 	release := startBlockedWrite(t, owner, "k")
-	if err := owner.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
+	if err := owner.Operator.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second)
-	if now := other.Topology().Partitions[p.Index]; now.Epoch != p.Epoch || other.IsPrimary(now) {
+	if now := other.Topology().Partitions[p.Index]; now.Epoch != p.Epoch || other.Ownership.IsPrimary(now) {
 		t.Errorf("the partition was handed over with a write in flight: %+v", now)
 	}
-	if owner.IsPrimary(p) || owner.GetPrimary(p) != nil {
+	if owner.Ownership.IsPrimary(p) || owner.Ownership.GetPrimary(p) != nil {
 		t.Error("the old primary is still reported as primary during the handover")
 	}
 	for _, handedOver := range []bool{false, true} { // during the handover, writes wait at the new primary
-		err := owner.Write(t.Context(), "k", func(context.Context, Owned) error { t.Error("two owners"); return nil })
+		err := owner.Ownership.Write(t.Context(), "k", func(context.Context, Owned) error {
+			t.Error("two owners")
+			return nil
+		})
 		redirect, ok := errors.AsType[*topology.NotPrimaryError](err)
 		if !ok || !errors.Is(err, topology.ErrNotPrimary) ||
 			redirect.Primary == nil || redirect.Primary.ID != other.ID() {
 			t.Fatalf("Write on the old primary (handed over: %v) = %v, want a redirect", handedOver, err)
 		}
-		if err := other.WaitVersion(t.Context(), redirect.Version); err != nil {
+		if err := other.Ownership.WaitVersion(t.Context(), redirect.Version); err != nil {
 			t.Fatal(err)
 		}
 		if !handedOver {
@@ -82,7 +85,8 @@ func testWriteDelaysHandover(t *testing.T, sim *simulation) {
 				}
 			})
 		}
-		if err := other.Write(t.Context(), "k", func(context.Context, Owned) error { return nil }); err != nil {
+		write := func(context.Context, Owned) error { return nil }
+		if err := other.Ownership.Write(t.Context(), "k", write); err != nil {
 			t.Errorf("Write on the new primary: %v", err)
 		}
 	}
@@ -98,7 +102,7 @@ func testWriteUnknownOutcomeAfterHandoverTimeout(t *testing.T, sim *simulation) 
 	nodes := sim.cluster(t, 2)
 	owner, other, p := ownerOf(t, nodes, "k")
 	release := startBlockedWrite(t, owner, "k")
-	if err := owner.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
+	if err := owner.Operator.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
 	awaitTopology(t, other, "the new owner", func(topo *topology.Topology) bool {
@@ -120,7 +124,7 @@ func testReplicateEvictsUnresponsiveReplica(t *testing.T, sim *simulation) {
 	owner, _, p := ownerOf(t, nodes, "k")
 	var unresponsiveID string
 	began := time.Now()
-	err := owner.Write(t.Context(), "k", func(ctx context.Context, o Owned) error {
+	err := owner.Ownership.Write(t.Context(), "k", func(ctx context.Context, o Owned) error {
 		unresponsiveID = o.Replicas[0].ID
 		return o.Replicate(ctx, func(ctx context.Context, n topology.Node) error {
 			if n.ID == unresponsiveID {
@@ -154,7 +158,10 @@ func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
 	result := make(chan error, 1)
 	var writing sync.WaitGroup
 	writing.Go(func() {
-		result <- owner.Write(t.Context(), "k", func(ctx context.Context, _ Owned) error { <-ctx.Done(); return nil })
+		result <- owner.Ownership.Write(t.Context(), "k", func(ctx context.Context, _ Owned) error {
+			<-ctx.Done()
+			return nil
+		})
 	})
 	synctest.Wait()
 	host, _, _ := net.SplitHostPort(owner.httpAddr)
@@ -163,17 +170,20 @@ func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
 	if err := <-result; !errors.Is(err, topology.ErrUnknown) {
 		t.Errorf("Write that outlasted the lease = %v, want ErrUnknown", err)
 	}
-	if n := owner.GetPrimary(p); n != nil {
+	if n := owner.Ownership.GetPrimary(p); n != nil {
 		t.Errorf("GetPrimary without a lease = %s, want nil", n.ID)
 	}
-	err := owner.Write(t.Context(), "k", func(context.Context, Owned) error {
+	err := owner.Ownership.Write(t.Context(), "k", func(context.Context, Owned) error {
 		t.Error("written without a lease")
 		return nil
 	})
 	if redirect, ok := errors.AsType[*topology.NotPrimaryError](err); !ok || redirect.Primary != nil {
 		t.Errorf("Write without a lease = %v, want NotPrimaryError with no primary", err)
 	}
-	err = owner.Read(t.Context(), "k", func(*topology.Partition) error { t.Error("read without a lease"); return nil })
+	err = owner.Ownership.Read(t.Context(), "k", func(*topology.Partition) error {
+		t.Error("read without a lease")
+		return nil
+	})
 	if !errors.Is(err, topology.ErrNotPrimary) {
 		t.Errorf("Read without a lease = %v, want ErrNotPrimary", err)
 	}
@@ -188,7 +198,7 @@ func testApplyAcceptsOnlyCurrentPrimary(t *testing.T, sim *simulation) {
 	nodes := sim.cluster(t, 3)
 	owner, other, p := ownerOf(t, nodes, "k")
 	var stamp topology.Stamp
-	if err := owner.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
+	if err := owner.Ownership.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
 		stamp = o.Stamp
 		return nil
 	}); err != nil {
@@ -196,24 +206,24 @@ func testApplyAcceptsOnlyCurrentPrimary(t *testing.T, sim *simulation) {
 	}
 	stored := 0
 	store := func() error { stored++; return nil }
-	if err := other.Apply(t.Context(), stamp, store); err != nil || stored != 1 {
+	if err := other.Ownership.Apply(t.Context(), stamp, store); err != nil || stored != 1 {
 		t.Errorf("a replica refuses its owner's write: %v", err)
 	}
-	if err := owner.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrConflict) {
+	if err := owner.Ownership.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrConflict) {
 		t.Errorf("Apply on the primary = %v, want ErrConflict", err)
 	}
-	err := other.Apply(t.Context(), topology.Stamp{Partition: 1 << 20}, store)
+	err := other.Ownership.Apply(t.Context(), topology.Stamp{Partition: 1 << 20}, store)
 	if !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("Apply to an unknown partition = %v, want ErrInvalid", err)
 	}
-	if err := other.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
+	if err := other.Operator.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
 	for _, node := range nodes {
 		awaitTopology(t, node, "the new owner", func(topo *topology.Topology) bool {
 			return topo.Partitions[p.Index].Epoch > stamp.Epoch
 		})
-		if err := node.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrNotPrimary) {
+		if err := node.Ownership.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrNotPrimary) {
 			t.Errorf("%s: Apply with an old epoch = %v, want ErrNotPrimary", node.ID(), err)
 		}
 	}
@@ -236,21 +246,22 @@ func TestServeCopy_WaitsForWritesInFlight(t *testing.T) {
 func testServeCopyWaitsForWritesInFlight(t *testing.T, sim *simulation) {
 	nodes := sim.cluster(t, 3)
 	owner, other, p := ownerOf(t, nodes, "k")
-	err := other.ServeCopy(t.Context(), p.Index, p.Version, func() error {
+	err := other.Ownership.ServeCopy(t.Context(), p.Index, p.Version, func() error {
 		t.Error("the copy function ran on a replica")
 		return nil
 	})
 	if !errors.Is(err, topology.ErrNotPrimary) {
 		t.Errorf("ServeCopy on a replica = %v, want ErrNotPrimary", err)
 	}
-	if err := owner.ServeCopy(t.Context(), -1, 0, func() error { return nil }); !errors.Is(err, topology.ErrInvalid) {
+	err = owner.Ownership.ServeCopy(t.Context(), -1, 0, func() error { return nil })
+	if !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("ServeCopy of an unknown partition = %v, want ErrInvalid", err)
 	}
 	release := startBlockedWrite(t, owner, "k")
 	written, served := false, make(chan error, 1)
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		served <- owner.ServeCopy(t.Context(), p.Index, p.Version, func() error {
+		served <- owner.Ownership.ServeCopy(t.Context(), p.Index, p.Version, func() error {
 			if !written {
 				t.Error("the copy started before a write in flight finished")
 			}

@@ -54,7 +54,7 @@ type Manager struct {
 	lifetime context.Context // canceled when the node stops
 }
 
-// Init prepares m in place. This lets a node embed the Manager by value, which saves every lookup
+// Init prepares m in place. This lets a node hold the Manager by value, which saves every lookup
 // a pointer dereference. Once lifetime is canceled, all waits return ErrStopped.
 func (m *Manager) Init(lifetime context.Context, config Config) {
 	m.lifetime = lifetime

@@ -1,0 +1,55 @@
+package node
+
+import (
+	"net"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// apiNode implements ckhttp.Node with a Node and its components.
+type apiNode struct {
+	*Node
+	*Operator
+	ckhttp.Forwarder
+	ckhttp.BackupService
+}
+
+func newAPINode(n *Node) apiNode {
+	return apiNode{Node: n, Operator: n.Operator, Forwarder: n.Connections, BackupService: n.Stores}
+}
+
+// Topology returns the node's topology, without node states and primaries until this process has registered.
+// The API thus never presents a stale topology from disk as current.
+func (a apiNode) Topology() *topology.Topology { return a.Ownership.ConfirmedTopology() }
+
+// Subscribe implements ckhttp.Node.
+func (a apiNode) Subscribe() (<-chan struct{}, func()) { return a.Ownership.Subscribe() }
+
+// GetPartition implements ckhttp.Node.
+func (a apiNode) GetPartition(key string) (*topology.Partition, error) {
+	return a.Ownership.GetPartition(key)
+}
+
+// Encoding implements ckhttp.Node.
+func (a apiNode) Encoding() string { return a.Ownership.Encoding() }
+
+// Conflicts implements ckhttp.Node.
+func (a apiNode) Conflicts() []string { return a.Ownership.Conflicts() }
+
+// Ready implements ckhttp.Node.
+func (a apiNode) Ready() []ckhttp.Check { return a.Readiness.Ready() }
+
+// AcceptStream implements ckhttp.Node.
+func (a apiNode) AcceptStream(conn net.Conn) { a.Connections.AcceptStream(conn) }
+
+// CollectStores implements ckhttp.Node.
+func (a apiNode) CollectStores(out chan<- prometheus.Metric) { a.Stores.collect(out) }
+
+// ServeKeys implements ckhttp.Node.
+func (a apiNode) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
+	return a.Stores.ServeKeys(w, r, table)
+}
