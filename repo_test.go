@@ -3,9 +3,14 @@ package clusterkit_test
 // This file holds the rules for the repository that no linter can check. The others are in .golangci.yml.
 
 import (
+	"bytes"
+	"encoding/json"
 	"go/ast"
+	"go/importer"
 	"go/parser"
 	"go/token"
+	"go/types"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -95,4 +100,95 @@ func TestGoStatements_OnlyInNode(t *testing.T) {
 			}
 		}
 	}
+}
+
+// maxMethods limits the methods of one type. Each method can change every field, so a reader of a larger type cannot
+// tell which of them keep its invariants. The largest type of etcd/raft has 43 methods, and that of memberlist 91.
+const maxMethods = 120
+
+// The limit includes unexported methods and those of embedded types.
+func TestTypes_HaveAtMost120Methods(t *testing.T) {
+	t.Parallel()
+	counts := countMethods(t, "./...")
+	if counts["internal/node.member"] == 0 {
+		t.Error("the count omits the unexported type internal/node.member")
+	}
+	delete(counts, "replica/internal/engine.Engine") // TEMPORARY: remove this line when the engine has been split.
+	for name, count := range counts {
+		if count > maxMethods {
+			t.Errorf("%s has %d methods, want at most %d: move a component and its state into a type of its own",
+				name, count, maxMethods)
+		}
+	}
+}
+
+// countMethods returns the size of the method set of a pointer to each package-level type, by names such as
+// "cache.Options". It omits aliases and test files. It reads the source, because export data lacks unexported types.
+func countMethods(t *testing.T, pattern string) map[string]int {
+	t.Helper()
+	packages := listPackages(t, pattern)
+	fset := token.NewFileSet()
+	config := types.Config{
+		IgnoreFuncBodies: true,
+		Importer: importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) {
+			return os.Open(packages[path].Export)
+		}),
+	}
+	counts := make(map[string]int)
+	for path, listed := range packages {
+		if listed.DepOnly {
+			continue
+		}
+		var files []*ast.File
+		for _, name := range listed.GoFiles {
+			file, err := parser.ParseFile(fset, filepath.Join(listed.Dir, name), nil, parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			files = append(files, file)
+		}
+		pkg, err := config.Check(path, fset, files, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range pkg.Scope().Names() {
+			if object, ok := pkg.Scope().Lookup(name).(*types.TypeName); ok && !object.IsAlias() {
+				receiver := object.Type()
+				if !types.IsInterface(receiver) {
+					receiver = types.NewPointer(receiver)
+				}
+				counts[strings.TrimPrefix(path, modulePath+"/")+"."+name] = types.NewMethodSet(receiver).Len()
+			}
+		}
+	}
+	return counts
+}
+
+// listedPackage has the fields that "go help list" describes.
+type listedPackage struct {
+	ImportPath, Dir, Export string
+	GoFiles                 []string
+	DepOnly                 bool
+}
+
+// listPackages compiles the packages that match a pattern. It returns them and their dependencies by import path.
+func listPackages(t *testing.T, pattern string) map[string]listedPackage {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-export",
+		"-json=ImportPath,Dir,Export,GoFiles,DepOnly", pattern)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // shares the build cache of make test
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	packages := make(map[string]listedPackage)
+	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
+		var listed listedPackage
+		if err := decoder.Decode(&listed); err != nil {
+			t.Fatal(err)
+		}
+		packages[listed.ImportPath] = listed
+	}
+	return packages
 }
