@@ -26,6 +26,7 @@ var (
 	count            int
 	counts           map[string]int
 	requestID, token string
+	take             replica.Call[int, int]
 	errSoldOut       error
 	ship             func(ctx context.Context, key, item string) error
 )
