@@ -36,13 +36,14 @@ linters:
         pure:
           list-mode: lax
           files:
-            - ${base-path}/{topology,http/api,internal/control/fsm,internal/version,ring,rebalance/placement}/**
+            - ${base-path}/{topology,http/api,internal/control/fsm,internal/control/topology,internal/version,ring,rebalance/placement}/**
             - ${base-path}/replica/lock/internal/queue/**
             - ${base-path}/internal/control/{admission,membership,quiesce}/**
             - ${base-path}/replica/internal/{engine,kv,protocol,replog,wire}/**
             - "!$test"
           allow:
             - github.com/skshohagmiah/clusterkit/internal/control/fsm
+            - github.com/skshohagmiah/clusterkit/internal/control/topology
             - github.com/skshohagmiah/clusterkit/internal/util/textcheck
             - github.com/skshohagmiah/clusterkit/internal/version
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
@@ -350,7 +351,7 @@ linters:
         path: _test\.go$|^(bench|examples)/
       - linters: [forbidigo]
         text: "pure-clock:"
-        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(engine|kv|protocol|replog|wire))/
+        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce|topology)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(engine|kv|protocol|replog|wire))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
         path: ^(cmd|internal/lab|internal/testutil)/ # No node runs this code.
@@ -387,7 +388,7 @@ linters:
       # A wrong clock cannot lower the tokens of that cluster; see internal/control/fsm/tokens.go.
       - linters: [forbidigo]
         text: "wall-timestamp:"
-        path: ^(topology/|internal/control/fsm/|(hooks/events|http/nodes|internal/node/committer)\.go)
+        path: ^(topology/|internal/control/(fsm|topology)/|(hooks/events|http/nodes|internal/node/committer)\.go)
       # A new leader decides whether earlier failures were a mass failure. An error here only pauses copies.
       - linters: [forbidigo]
         text: "wall-timestamp:"

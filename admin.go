@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Admin performs administrative operations on a cluster. Its methods may be called concurrently and
@@ -148,19 +148,4 @@ func (a Admin) Rebalance(ctx context.Context) error {
 // The message names those nodes. The error is ErrInvalid if the cluster has a higher version.
 func (a Admin) RaiseClusterVersion(ctx context.Context, version int) error {
 	return a.operator.Operate(ctx, fsm.RaiseClusterVersion{To: version})
-}
-
-// Plan is a dry run. It returns the moves that the planner would make after the given change.
-func (a Admin) Plan(change Scenario) (Preview, error) {
-	return a.operator.Preview(change)
-}
-
-// SafeToStop reports whether every partition and the Raft quorum would stay available if the node
-// stopped now. A partition with tables must also keep accepting writes. SafeToStop treats nodes that
-// have announced a restart as down.
-//
-// The result reserves nothing, so two nodes can both be reported safe although only one may stop.
-// Use ClusterKit.PrepareRestart to check and reserve atomically.
-func (a Admin) SafeToStop(nodeID string) StopCheck {
-	return a.operator.SafeToStop(nodeID)
 }

@@ -12,7 +12,7 @@ import (
 // The caller owns the result.
 //
 // The sizes and the rates are recent estimates. They omit the share of a node that does not respond
-// within 2 s. Snapshot().Tables has the records alone, and needs no other node.
+// within 2 s.
 func (a Admin) Tables(ctx context.Context) ([]api.TableStats, error) {
 	return a.operator.ListTables(ctx)
 }

@@ -40,7 +40,7 @@ func TestAdmin_OperationsChangeTopology(t *testing.T) {
 		if got := c.Node(0).Snapshot().Node("node-2").Weight; got != 3 {
 			t.Errorf("the weight is %d after SetWeight, want 3", got)
 		}
-		highest := c.Node(0).Snapshot().HighestClusterVersion()
+		highest := raftState(c.Node(0)).HighestClusterVersion()
 		must(t, admin.RaiseClusterVersion(t.Context(), highest))
 		wantError(t, admin.RaiseClusterVersion(t.Context(), highest+1), clusterkit.ErrConflict)
 		must(t, admin.Rebalance(t.Context()))
@@ -54,7 +54,7 @@ func TestAdmin_RebalanceNeedsStartedNode(t *testing.T) {
 
 func checkDrain(t *testing.T, ck *clusterkit.ClusterKit) {
 	must(t, ck.Admin().Cordon(t.Context(), "node-2"))
-	if n := ck.Snapshot().Node("node-2"); n.Eligible() || n.Draining() {
+	if n := ck.Snapshot().Node("node-2"); n.Intent != topology.IntentCordon {
 		t.Errorf("after Cordon: got %+v, want a cordoned node", n)
 	}
 
@@ -68,7 +68,7 @@ func checkDrain(t *testing.T, ck *clusterkit.ClusterKit) {
 	}
 
 	must(t, ck.Admin().Uncordon(t.Context(), "node-2"))
-	if n := ck.Snapshot().Node("node-2"); !n.Eligible() {
+	if n := ck.Snapshot().Node("node-2"); n.Intent != topology.IntentNone {
 		t.Errorf("after Uncordon: got %+v, want an eligible node", n)
 	}
 }
@@ -78,7 +78,7 @@ func checkSelfReports(t *testing.T, ck *clusterkit.ClusterKit) {
 	eventually(t, "SafeToStop", func() bool { return ck.Admin().SafeToStop(id).Safe })
 	must(t, ck.PrepareRestart(t.Context(), time.Minute))
 	_, primaries := assignments(ck, id)
-	if ttl := ck.Snapshot().Node(id).RestartTTL; ttl != time.Minute || len(primaries) > 0 {
+	if ttl := raftState(ck).Node(id).RestartTTL; ttl != time.Minute || len(primaries) > 0 {
 		t.Errorf("after PrepareRestart: got the TTL %v and primaries %v, want a minute and none", ttl, primaries)
 	}
 	if ck.Admin().SafeToStop("node-0").Safe {

@@ -62,7 +62,7 @@ func TestAcquire_ContextIsCanceledWhenNodeStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	firstEpoch := ck.Snapshot().Offsets.Epoch
+	firstEpoch := raftState(ck).Offsets.Epoch
 	if want := (clusterkit.FencingToken{PartitionID: "partition-3", Partition: 3, Epoch: firstEpoch}); token != want {
 		t.Errorf("got token %+v, want %+v", token, want)
 	}

@@ -88,7 +88,7 @@ func TestMount_RequestKeepsEveryServiceUntilItEnds(t *testing.T) {
 							t.Error(err)
 						}
 						wantReply(t, c.send(1, "GET /routed?key=a", ""), 404, "") // through the node's own address
-						if self := ck.Snapshot().Node(nodeID(1)); self.RestartTTL == 0 && name != "Leave" {
+						if self := raftState(ck).Node(nodeID(1)); self.RestartTTL == 0 && name != "Leave" {
 							t.Error("the announcement of the stop has expired")
 						}
 					})

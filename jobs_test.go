@@ -217,7 +217,7 @@ func TestSingleton_StatusNamesItsNode(t *testing.T) {
 		for i, want := range []string{`"problem":"not running: declare it on node-1`, `"node":"node-1"`} {
 			c.Node(i).Singleton(name, func(context.Context, clusterkit.FencingToken) error { return nil })
 			eventually(t, "the declaration", func() bool {
-				return c.Node(2).Snapshot().Node(nodeID(i)).Workloads != nil
+				return raftState(c.Node(2)).Node(nodeID(i)).Workloads != nil
 			})
 			wantReply(t, c.send(2, "GET /partitions/stats", ""), 200, want)
 		}

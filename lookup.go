@@ -6,6 +6,8 @@ import (
 	"iter"
 	"strconv"
 	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // GetPartition returns the key's partition from the latest topology that this node has applied.
@@ -14,7 +16,7 @@ import (
 //
 // GetPartition hashes the whole key. For a key of a table, use replica.Table.Partition, which honors hash tags.
 func (c *ClusterKit) GetPartition(key string) (*Partition, error) {
-	return c.node.Ownership.GetPartition(key)
+	return c.node.Ownership.Lookups().GetPartition(key)
 }
 
 // PartitionByID returns the partition with the given ID, such as "partition-3", from the latest
@@ -39,7 +41,7 @@ func (c *ClusterKit) PartitionByID(id string) (*Partition, error) {
 // The result is this node only while IsPrimary is true, so a node never forwards a request to
 // itself. The result is shared: do not modify it. GetPrimary does not allocate.
 func (c *ClusterKit) GetPrimary(p *Partition) *Node {
-	return c.node.Ownership.GetPrimary(p)
+	return c.node.Ownership.Lookups().GetPrimary(p)
 }
 
 // GetReplicas returns the nodes other than the primary that must receive the partition's writes.
@@ -49,13 +51,13 @@ func (c *ClusterKit) GetPrimary(p *Partition) *Node {
 // The result is shared: do not modify it. GetReplicas allocates at most once for each partition
 // and topology version.
 func (c *ClusterKit) GetReplicas(p *Partition) []Node {
-	return c.node.Ownership.GetReplicas(p)
+	return c.node.Ownership.Lookups().GetReplicas(p)
 }
 
 // GetNodes returns the primary, if there is one, followed by the result of GetReplicas.
 // The result is shared: do not modify it.
 func (c *ClusterKit) GetNodes(p *Partition) []Node {
-	return c.node.Ownership.GetNodes(p)
+	return c.node.Ownership.Lookups().GetNodes(p)
 }
 
 // IsPrimary reports whether this node owns the partition now. That requires that this incarnation
@@ -66,13 +68,13 @@ func (c *ClusterKit) GetNodes(p *Partition) []Node {
 // ApplyReplicated, or send a FencingToken with each write. IsPrimary takes no lock and does not
 // allocate.
 func (c *ClusterKit) IsPrimary(p *Partition) bool {
-	return c.node.Ownership.IsPrimary(p)
+	return c.node.Ownership.Lookups().IsPrimary(p)
 }
 
 // IsReplica reports whether this node is currently an in-sync replica or a learner of the partition,
 // and not its primary. It does not allocate.
 func (c *ClusterKit) IsReplica(p *Partition) bool {
-	return c.node.Ownership.IsReplica(p)
+	return c.node.Ownership.Lookups().IsReplica(p)
 }
 
 // GetMyNodeID returns Options.NodeID.
@@ -84,7 +86,34 @@ func (c *ClusterKit) GetMyNodeID() string {
 // is empty until the node has a topology. It is immutable and shared: do not modify it.
 // Snapshot takes no lock.
 func (c *ClusterKit) Snapshot() *Topology {
-	return c.node.Topology()
+	return c.node.Ownership.Lookups().Topology()
+}
+
+// TopologyUpdate is the difference between two versions of the topology. See [ClusterKit.Watch].
+type TopologyUpdate struct {
+	// Before and After are the two versions. To resume watching later, pass After.Version to Watch.
+	Before, After *Topology
+	// Changes lists the partitions that differ, in index order. To find other changes, such as to nodes, compare
+	// Before and After.
+	Changes []PartitionChange
+}
+
+// PartitionChange is a partition that differs between two versions of the topology.
+type PartitionChange struct {
+	// Before is the older version, or nil for a new partition. After is the newer version.
+	Before, After *Partition
+}
+
+// publicUpdate returns the update from before to after, in which the given partitions have changed.
+func publicUpdate(before, after *Topology, changes []topology.Change) TopologyUpdate {
+	publicChange := func(c topology.Change) PartitionChange {
+		change := PartitionChange{After: after.Partitions[c.After.Index]}
+		if c.Before != nil {
+			change.Before = before.Partitions[c.Before.Index]
+		}
+		return change
+	}
+	return TopologyUpdate{Before: before, After: after, Changes: convertEach(changes, publicChange)}
 }
 
 // Watch yields the changes of the topology after the version from. Pass the Version of a Snapshot
@@ -95,7 +124,23 @@ func (c *ClusterKit) Snapshot() *Topology {
 // the version, because it is too old or belongs to another cluster. A node retains about 1,000
 // versions of a small cluster. Take a new Snapshot and watch from its Version.
 func (c *ClusterKit) Watch(ctx context.Context, from uint64) iter.Seq2[TopologyUpdate, error] {
-	return c.node.Watch(ctx, from)
+	return func(yield func(TopologyUpdate, error) bool) {
+		var latest topology.Projection
+		for update, err := range c.node.Watch(ctx, from) {
+			if err != nil {
+				yield(TopologyUpdate{}, err)
+				return
+			}
+			if latest.State != update.Before {
+				latest = latest.Next(update.Before)
+			}
+			before := latest.Public
+			latest = latest.Next(update.After)
+			if !yield(publicUpdate(before, latest.Public, update.Changes), nil) {
+				return
+			}
+		}
+	}
 }
 
 // WaitVersion blocks until this node has applied the given topology version or a later one.

@@ -210,7 +210,7 @@ func TestRideThrough_SuccessorsWaitButRequestsDoNot(t *testing.T) {
 				}
 				c.expectSuccession("lock", "lock", failed)
 				c.expectSuccession(partition, partition, failed)
-				if t := c.Node(2).Snapshot(); t.SplitAt > 0 {
+				if t := raftState(c.Node(2)); t.SplitAt > 0 {
 					c.expectSuccession(partition, t.Partitions[c.partitionOf(key).Index%6+6].ID, failed)
 				}
 			})

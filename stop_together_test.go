@@ -202,7 +202,7 @@ func TestStorage_FollowsTheDeclarations(t *testing.T) {
 				ck := newOwnerCluster(t, 1, beforeStart).Node(0)
 				afterStart(ck)
 				time.Sleep(time.Second)
-				if got := ck.Snapshot().Nodes[0].Storage(); got != test.want {
+				if got := ck.Snapshot().Nodes[0].Storage; got != test.want {
 					t.Errorf("got storage %v, want %v", got, test.want)
 				}
 			})

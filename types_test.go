@@ -21,8 +21,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // go doc shows no fields for an alias, so its comment must list them. An alias may only refer to
@@ -31,8 +31,7 @@ func TestAliases_DocumentEveryField(t *testing.T) {
 	fieldsByType := make(map[string][]string)
 	for name, value := range map[string]any{
 		"Topology": Topology{}, "Node": Node{}, "Partition": Partition{}, "Replica": Replica{}, "Move": Move{},
-		"TopologyUpdate": TopologyUpdate{}, "PartitionChange": PartitionChange{}, "Settings": Settings{},
-		"Scenario": Scenario{}, "Preview": Preview{}, "StopCheck": StopCheck{}, "Stamp": Stamp{},
+		"Settings": Settings{}, "Stamp": Stamp{},
 		"NotPrimaryError": NotPrimaryError{}, "ReplicaState": ReplicaLearner, "Role": RoleNone,
 		"NodeIntent": NodeIntent(""), "Impairment": ImpairmentNone,
 	} {

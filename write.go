@@ -110,7 +110,7 @@ func (c *ClusterKit) ServeCopy(ctx context.Context, partition int, version uint6
 // Token returns the fencing token of a partition that this node owns. If the node does not own
 // it, the error is ErrNotPrimary. Token does not block.
 func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
-	token, err := c.node.Ownership.Token(p)
+	token, err := c.node.Ownership.Lookups().Token(p)
 	return FencingToken(token), err
 }
 
@@ -129,7 +129,7 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 // The error is ctx.Err(), ErrStopped, or ErrConflict if the partition has been split.
 // After an error the returned context is nil.
 func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (FencingToken, context.Context, error) {
-	token, owned, err := c.node.Ownership.Acquire(ctx, p)
+	token, owned, err := c.node.Ownership.Lookups().Acquire(ctx, p)
 	return FencingToken(token), owned, err
 }
 

@@ -136,7 +136,7 @@ func (s *service) locate(key string) route {
 		return route{}
 	}
 	owner := p.Serving()
-	if owner == "" || owner == s.host.ID() && !s.host.IsPrimary(p) {
+	if owner == "" || owner == s.host.ID() && !s.node.IsPrimary(p) {
 		return route{isMoving: p.Primary != ""}
 	}
 	return route{term: term{partition: p.Index, epoch: p.Epoch}, owner: owner}

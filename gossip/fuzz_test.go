@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // FuzzDecodeMember checks that decodeMember either returns an error or returns a member that could be

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // metaVersion is the first byte of a node's metadata. Nodes ignore JSON fields that they do not know, so a new

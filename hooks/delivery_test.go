@@ -5,7 +5,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestNeedsDelivery(t *testing.T) {
@@ -43,7 +44,7 @@ func TestNeedsDelivery(t *testing.T) {
 func TestApplicableHooks_ChangeFuncsOnlyForLearner(t *testing.T) {
 	t.Parallel()
 	transitions := []TransitionFunc{func(context.Context, Transition) error { return nil }}
-	changes := []ChangeFunc{func(string, *topology.Node, *topology.Node) {}}
+	changes := []ChangeFunc{func(string, *public.Node, *public.Node) {}}
 	for _, role := range []topology.Role{
 		topology.RoleNone, topology.RoleLearner, topology.RoleReplica, topology.RolePrimary, topology.RoleRevoked,
 		topology.RoleLeaving,

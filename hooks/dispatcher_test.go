@@ -12,8 +12,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // fakeCluster implements hooks.Source and hooks.Acker. It applies commands directly to a topology,
@@ -335,7 +336,7 @@ func TestDispatcher_LateHookReceivesCurrentState(t *testing.T) {
 		d.OnTransition(func(_ context.Context, tr hooks.Transition) error { calls.add(tr); return nil })
 		var mu sync.Mutex
 		var notifications []string
-		d.OnPartitionChange(func(id string, from, to *topology.Node) {
+		d.OnPartitionChange(func(id string, from, to *public.Node) {
 			mu.Lock()
 			defer mu.Unlock()
 			notifications = append(notifications, id+" "+from.ID+"→"+to.ID)
@@ -362,7 +363,7 @@ func TestChangeFunc_CalledOnEveryNode(t *testing.T) {
 		var mu sync.Mutex
 		for _, id := range []string{"a", "b", "c"} {
 			d := hooks.New(cluster.config(id, 1))
-			d.OnPartitionChange(func(p string, from, to *topology.Node) {
+			d.OnPartitionChange(func(p string, from, to *public.Node) {
 				mu.Lock()
 				defer mu.Unlock()
 				notifications[id] = append(notifications[id], p+" "+from.ID+"→"+to.ID)
@@ -395,7 +396,7 @@ func TestChangeFunc_WaitsForDownNodeToReturn(t *testing.T) {
 		})
 		d := hooks.New(cluster.config("a", 1))
 		var notifications []string
-		d.OnPartitionChange(func(id string, from, to *topology.Node) {
+		d.OnPartitionChange(func(id string, from, to *public.Node) {
 			notifications = append(notifications, fmt.Sprintf("%s %s→%s.%d", id, from.ID, to.ID, to.Incarnation>>32))
 		})
 		defer startDispatcher(t, d)()

@@ -4,7 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Event is one of NodeJoin, NodeRejoin, NodeLeave, RebalanceStart, RebalanceComplete, HealthChange and
@@ -19,11 +20,11 @@ type DataLoss struct {
 }
 
 // NodeJoin reports a new member, or a node that returned under its old name with an empty disk.
-type NodeJoin struct{ Node topology.Node }
+type NodeJoin struct{ Node public.Node }
 
 // NodeRejoin reports a node that returned after being down, or that restarted before the cluster noticed.
 type NodeRejoin struct {
-	Node topology.Node
+	Node public.Node
 	// Offline is how long the node was down, measured with the Raft leaders' wall clocks. It is 0 if
 	// the outage was not observed or its duration is unknown.
 	Offline time.Duration
@@ -37,7 +38,7 @@ type NodeRejoin struct {
 // removed.
 type NodeLeave struct {
 	// Node is the node's record before it left.
-	Node topology.Node
+	Node public.Node
 	// Reason is "crash", "silence", "stopped" or "restarted" for a node that may return. It is
 	// "removed" if the node's record was deleted, or if another node has taken its ID.
 	Reason string
@@ -230,7 +231,7 @@ const reasonRemoved = "removed"
 
 // newNodeLeave returns the event for n's departure, with the partitions that n holds in t.
 func newNodeLeave(t *topology.Topology, n *topology.Node, reason string) NodeLeave {
-	event := NodeLeave{Node: *cloneNode(n), Reason: reason}
+	event := NodeLeave{Node: *cloneNode(n.Public()), Reason: reason}
 	for _, p := range t.Partitions {
 		if p.Replica(n.ID) == nil {
 			continue
@@ -250,7 +251,7 @@ func arrivalEvents(before, after *topology.Topology, n *topology.Node) []Event {
 	down := n.State != topology.NodeActive
 	switch {
 	case previous == nil || previous.UUID != n.UUID:
-		events := []Event{NodeJoin{*cloneNode(n)}}
+		events := []Event{NodeJoin{*cloneNode(n.Public())}}
 		if down {
 			events = append(events, newNodeLeave(after, n, string(n.Reason)))
 		}
@@ -258,7 +259,7 @@ func arrivalEvents(before, after *topology.Topology, n *topology.Node) []Event {
 	case down || previous.StateIndex == n.StateIndex: // the node is down, or its state is unchanged
 		return nil
 	}
-	event := NodeRejoin{Node: *cloneNode(n)}
+	event := NodeRejoin{Node: *cloneNode(n.Public())}
 	if previous.State == topology.NodeDown && previous.Since > 0 && n.Since > previous.Since {
 		event.Offline = time.Duration(n.Since-previous.Since) * time.Millisecond
 	}

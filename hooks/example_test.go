@@ -9,7 +9,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // memoryCluster implements hooks.Source and hooks.Acker. It applies acknowledgements directly to its
@@ -86,7 +87,7 @@ func ExampleDispatcher_OnPartitionChange() {
 		Source: cluster, Acker: cluster, Logger: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
-	d.OnPartitionChange(func(partitionID string, copyFrom, copyTo *topology.Node) {
+	d.OnPartitionChange(func(partitionID string, copyFrom, copyTo *public.Node) {
 		fmt.Println(partitionID, "from", copyFrom.ID, "to", copyTo.ID)
 		cancel()
 	})

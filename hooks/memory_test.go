@@ -12,8 +12,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // churn commits n topology versions that start and abort copies to node b, cycling through the
@@ -67,7 +68,7 @@ func TestDispatcher_MemoryBoundedWithBlockedHooks(t *testing.T) {
 			<-release // ignores the context
 			return nil
 		})
-		d.OnPartitionChange(func(string, *topology.Node, *topology.Node) { <-release })
+		d.OnPartitionChange(func(string, *public.Node, *public.Node) { <-release })
 		defer startDispatcher(t, d)()
 		advance(time.Second)
 		churn(cluster, partitions, 100)

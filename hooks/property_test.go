@@ -13,8 +13,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // TestDispatcher_RandomHistories runs one node's dispatcher against random topology histories. Hooks
@@ -234,7 +235,7 @@ func (h *history) onTransition(ctx context.Context, tr hooks.Transition) error {
 	return nil
 }
 
-func (h *history) onPartitionChange(id string, from, to *topology.Node) {
+func (h *history) onPartitionChange(id string, from, to *public.Node) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if to == nil {

@@ -6,7 +6,8 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Transition describes a change of this node's assignment for one partition. Each call receives its
@@ -44,14 +45,14 @@ type Transition struct {
 	After topology.Role
 	// Sources lists the nodes to copy from: the active in-sync replicas other than this node, with the
 	// primary first.
-	Sources []topology.Node
+	Sources []public.Node
 	// Primary is the partition's primary, or nil if there is none. It may be this node, or a node
 	// whose role is being revoked.
-	Primary *topology.Node
+	Primary *public.Node
 	// Targets is set when After is primary. It lists the active in-sync replicas, lagging replicas and
 	// learners, which must receive the primary's writes. The list is a snapshot: adding a replica later
 	// does not call the primary's hook again. Call GetReplicas for each write to get the current list.
-	Targets []topology.Node
+	Targets []public.Node
 	// Reason is why the partition is moving: "heal", "balance", "drain", "stop" or "manual". It is empty if no
 	// move is in flight.
 	Reason string
@@ -108,7 +109,7 @@ type Split struct {
 //
 // Skipping: a copy that is aborted before the hook's turn is not reported. A pending copy may be
 // reported again after a restart, or after another hook is registered.
-type ChangeFunc func(partitionID string, copyFrom, copyTo *topology.Node)
+type ChangeFunc func(partitionID string, copyFrom, copyTo *public.Node)
 
 // newTransition returns the Transition that takes node self from role before to assignment after. The
 // result shares memory with t, so it must be cloned before a hook receives it.
@@ -123,13 +124,13 @@ func newTransition(
 		tr.Reason, tr.Stage = string(p.Move.Reason), p.Move.Stage
 	}
 	if p.Primary != "" {
-		tr.Primary = t.Node(p.Primary)
+		tr.Primary = t.Node(p.Primary).Public()
 	}
 	for _, n := range t.Sources(p, self) {
-		tr.Sources = append(tr.Sources, *n)
+		tr.Sources = append(tr.Sources, *n.Public())
 	}
 	if after.Role == topology.RolePrimary {
-		tr.Targets = t.WriteTargets(p)
+		tr.Targets = topology.PublicNodes(t.WriteTargets(p))
 	}
 	return tr
 }
@@ -142,7 +143,7 @@ func (t Transition) clone() Transition {
 	return t
 }
 
-func cloneNodes(nodes []topology.Node) []topology.Node {
+func cloneNodes(nodes []public.Node) []public.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
 		nodes[i] = *cloneNode(&nodes[i])
@@ -151,7 +152,7 @@ func cloneNodes(nodes []topology.Node) []topology.Node {
 }
 
 // cloneNode returns a deep copy of n, or nil if n is nil.
-func cloneNode(n *topology.Node) *topology.Node {
+func cloneNode(n *public.Node) *public.Node {
 	if n == nil {
 		return nil
 	}

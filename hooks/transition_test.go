@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // TestNewTransition_EveryMoveStage checks the Transition that each node receives while a partition's
@@ -87,7 +88,7 @@ func TestNewTransition_EveryMoveStage(t *testing.T) {
 	check("offline", "a", "error of no primary, sources [], targets []")
 }
 
-func formatIDs(nodes []topology.Node) string {
+func formatIDs(nodes []public.Node) string {
 	var out []string
 	for _, n := range nodes {
 		out = append(out, n.ID)
@@ -97,10 +98,10 @@ func formatIDs(nodes []topology.Node) string {
 
 func TestTransition_CloneSharesNoMemory(t *testing.T) {
 	t.Parallel()
-	node := topology.Node{ID: "a", Services: map[string]string{"kv": "a:1"}}
-	tr := Transition{Primary: &node, Sources: []topology.Node{node}, Targets: []topology.Node{node}}
+	node := public.Node{ID: "a", Services: map[string]string{"kv": "a:1"}}
+	tr := Transition{Primary: &node, Sources: []public.Node{node}, Targets: []public.Node{node}}
 	clone := tr.clone()
-	for _, n := range []*topology.Node{clone.Primary, &clone.Sources[0], &clone.Targets[0]} {
+	for _, n := range []*public.Node{clone.Primary, &clone.Sources[0], &clone.Targets[0]} {
 		n.ID = "modified"
 		n.Services["kv"] = "modified"
 	}

@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // job is one round of work for a partition. A worker plans the job while it holds Dispatcher.mu, and
@@ -44,14 +45,14 @@ type jobResult struct {
 // copyRequest holds the arguments of a ChangeFunc.
 type copyRequest struct {
 	partitionID string
-	from, to    *topology.Node
+	from, to    *public.Node
 }
 
 // newCopyRequest describes a copy of p to the target node, from the preferred source if there is one.
 func newCopyRequest(t *topology.Topology, p *topology.Partition, target string) copyRequest {
-	request := copyRequest{partitionID: p.ID, to: t.Node(target)}
+	request := copyRequest{partitionID: p.ID, to: t.Node(target).Public()}
 	if sources := t.Sources(p, target); len(sources) > 0 {
-		request.from = sources[0]
+		request.from = sources[0].Public()
 	}
 	return request
 }

@@ -17,8 +17,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // TestDispatcher_DeliversRoleNoneForCopyAbortedWhileDown checks that a node that crashed during a copy
@@ -142,7 +143,7 @@ func TestDispatcher_AcksAfterBothHookKindsSucceed(t *testing.T) {
 			calls = append(calls, "transition "+string(tr.After))
 			return nil
 		})
-		d.OnPartitionChange(func(_ string, from, to *topology.Node) {
+		d.OnPartitionChange(func(_ string, from, to *public.Node) {
 			if inSync() {
 				t.Error("acknowledged before the copy")
 			}

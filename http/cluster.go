@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // serveCluster serves GET /cluster, the whole topology. The ETag changes with every committed change.
@@ -23,7 +23,7 @@ func (h *Handler) serveCluster(w http.ResponseWriter, r *http.Request) error {
 		return h.writeNotModified(w)
 	}
 	return h.serveCached(w, r, "cluster", func(t *topology.Topology) any {
-		return api.NewDocument(t, h.node.Encoding())
+		return httpjson.NewDocument(t, h.node.Encoding())
 	})
 }
 

@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // TestEvents_CompactedPrecedesSnapshot checks that a client gets exactly one "compacted" event if its

@@ -5,8 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // describeDataProblems lists the problems of the stored data, each with its next step. It never returns nil.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (

@@ -23,8 +23,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // fakeNode implements Node, with a topology that the test changes through commit.

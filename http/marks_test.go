@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // An operator may stop a node that is shown as drained, and a drain can wait for long requests.

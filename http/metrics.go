@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // metrics serves GET /metrics from a private registry, and records the API's own request metrics.

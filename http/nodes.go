@@ -5,8 +5,8 @@ import (
 	"strconv"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // millisPerSecond converts the topology's timestamps, which are Unix milliseconds, to seconds.

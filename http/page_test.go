@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 var screenshot = flag.String("screenshot", "", "file to which TestPage_Tables writes a screenshot")

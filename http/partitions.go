@@ -5,14 +5,14 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/ring"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func describePartition(t *topology.Topology, p *topology.Partition) httpjson.Partition {
 	out := httpjson.Partition{
-		PartitionDocument: api.NewPartitionDocument(p, t.Config.ReplicationFactor), Version: p.Version,
+		PartitionDocument: httpjson.NewPartitionDocument(p, t.Config.ReplicationFactor), Version: p.Version,
 		Replicas: make([]httpjson.Replica, len(p.Replicas)),
 	}
 	for i, r := range p.Replicas {
@@ -123,10 +123,10 @@ func (k *keyJSON) setPartition(t *topology.Topology, p *topology.Partition) {
 		switch {
 		case n == nil:
 		case replica.Node == p.Primary:
-			primary := api.NewNodeDocument(n)
+			primary := httpjson.NewNodeDocument(n)
 			k.Primary = &primary
 		case replica.State == topology.ReplicaInSync:
-			k.Replicas = append(k.Replicas, api.NewNodeDocument(n))
+			k.Replicas = append(k.Replicas, httpjson.NewNodeDocument(n))
 		}
 	}
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // rolePolicy returns roles whose tokens equal their names.

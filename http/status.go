@@ -8,10 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // leaderID returns the NodeID of the Raft leader, or "" if it is unknown.
@@ -68,7 +67,7 @@ func nodeIDs(t *topology.Topology, uuids []string) []string {
 
 func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
 	return httpjson.NodeRecord{
-		NodeDocument: api.NewNodeDocument(n), UUID: n.UUID, Incarnation: n.Incarnation,
+		NodeDocument: httpjson.NewNodeDocument(n), UUID: n.UUID, Incarnation: n.Incarnation,
 		RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr, DownReason: string(n.Reason),
 		Release: n.Release, MinClusterVersion: n.MinClusterVersion, MaxClusterVersion: n.MaxClusterVersion,
 	}

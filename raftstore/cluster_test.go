@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // memNet is an in-memory network for the stores of one test. It works inside a synctest bubble. A partitioned

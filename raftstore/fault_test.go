@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // faultyStore is a disk.Backend that stalls, fails or panics on demand.

@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // stateMachine implements raft.FSM. It decodes each entry, applies it to the topology, and publishes the

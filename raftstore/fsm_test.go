@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestRestore_ReplacesTopology(t *testing.T) {

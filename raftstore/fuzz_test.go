@@ -13,9 +13,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // FuzzApply checks that the state machine either applies an entry or snapshot completely, or fails the node.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (

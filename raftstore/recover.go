@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Survivor is a node that will be a voter after a recovery.

@@ -14,8 +14,8 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Each case recreates the files that a crash at one step of a recovery would leave, and then recovers again.

@@ -15,9 +15,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (

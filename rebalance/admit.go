@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // ErrNotSeen means that gossip does not report the node as alive yet. The node should retry shortly.

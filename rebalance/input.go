@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 	"github.com/skshohagmiah/clusterkit/ring/hashring"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Store is the part of the replicated log that the loop uses.

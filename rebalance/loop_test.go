@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // loopFixture fakes the dependencies of a Loop: the log, gossip, leases and other nodes. All hooks
@@ -152,7 +152,7 @@ func advanceClock(d time.Duration) {
 }
 
 func (fixture *loopFixture) replicaCount(i int) int {
-	return fixture.Topology().Loads()[nodeID(i)].Replicas
+	return fixture.Topology().Public().Loads()[nodeID(i)].Replicas
 }
 
 func TestLoop_Converges(t *testing.T) {
@@ -161,7 +161,7 @@ func TestLoop_Converges(t *testing.T) {
 		fixture := newLoopFixture(8, 3)
 		fixture.run(t, func() {
 			if fixture.replicaCount(0)+fixture.replicaCount(1)+fixture.replicaCount(2) != 16 {
-				t.Errorf("loads = %+v, want 16 replicas in total", fixture.topo.Loads())
+				t.Errorf("loads = %+v, want 16 replicas in total", fixture.topo.Public().Loads())
 			}
 			advanceClock(time.Minute)
 			for _, p := range fixture.Topology().Partitions {

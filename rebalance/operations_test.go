@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // newBalancedCluster returns a fully replicated and balanced cluster.
@@ -25,7 +25,7 @@ func newBalancedCluster(t *testing.T, partitions, rf, nodes int) *simCluster {
 	return sim
 }
 
-func (sim *simCluster) load(i int) topology.Load { return sim.topo.Loads()[nodeID(i)] }
+func (sim *simCluster) load(i int) topology.Load { return sim.topo.Public().Loads()[nodeID(i)] }
 
 func TestDrain_MovesPrimariesFirst(t *testing.T) {
 	t.Parallel()

@@ -3,7 +3,7 @@ package rebalance
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // outages recognizes the partitions that have a primary, but too few in-sync replicas to accept writes to tables.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // simCluster simulates a cluster for the planner, using the real state machine. The test controls

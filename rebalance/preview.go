@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // maxPreviewRounds bounds a dry run. Without copy limits, the planner converges in a few rounds.
@@ -21,7 +21,7 @@ const maxPreviewRounds = 64
 // limits. It returns an error if the scenario is invalid. Preview is pure and does not modify its
 // arguments.
 func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settings) (topology.Preview, error) {
-	out := topology.Preview{Before: t.Loads()}
+	out := topology.Preview{Before: t.Public().Loads()}
 	settings = t.Settings.Or(settings)
 	settings.NodeCopies = len(t.Partitions)
 	settings.ClusterCopies = 100 // percent
@@ -46,7 +46,7 @@ func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settin
 		}
 		run.acknowledge()
 		if run.topo == before {
-			out.After = run.topo.Loads()
+			out.After = run.topo.Public().Loads()
 			out.Violations = run.violations()
 			return out, nil
 		}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // A dry run predicts the number of copies and the final loads of the real rebalance.
@@ -56,7 +56,7 @@ func TestPreview_MatchesRealRebalance(t *testing.T) {
 		if want.Copies != sim.copies {
 			t.Errorf("seed %d: %+v: %d copies predicted, %d made", seed, scenario, want.Copies, sim.copies)
 		}
-		for node, got := range sim.topo.Loads() {
+		for node, got := range sim.topo.Public().Loads() {
 			// The order of the moves decides which node gets a remainder, so allow a difference of 1.
 			predicted := want.After[node]
 			if diff := got.Replicas - predicted.Replicas; diff < -1 || diff > 1 || got.Weight != predicted.Weight {

@@ -2,7 +2,7 @@ package rebalance
 
 import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // planStatelessRestarts starts each offline partition that has nothing to lose on the node with the fewest primaries

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // newStatelessCluster returns four stateless nodes. Its only partition is in-sync on nodes 1 to replicas.

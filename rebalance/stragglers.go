@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // stragglerWait returns how long after the end of a lease its holder has certainly canceled its jobs and locks. It

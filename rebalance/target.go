@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 	"github.com/skshohagmiah/clusterkit/ring/hashring"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // placementModel translates the topology into a placement.Problem. It treats every move in flight as

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // shouldStartEmpty reports whether all replicas of the offline partition p were volatile and are gone, and another

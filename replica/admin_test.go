@@ -127,7 +127,7 @@ func TestAlterTable_WaitsForAllActiveNodes(t *testing.T) {
 		}
 		must(t, alter(time.Hour, time.Minute))
 		for i, node := range l.Running() {
-			if ttl := node.Kit.Snapshot().Table("base").Options.TTL; ttl != time.Hour {
+			if ttl := raftState(node.Kit).Table("base").Options.TTL; ttl != time.Hour {
 				t.Errorf("node %d has the TTL %v after AlterTable", i, ttl)
 			}
 		}

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // rolesOfNode3 returns the numbers of primary roles and of in-sync replicas that node 3 has, according to node 1.

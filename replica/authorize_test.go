@@ -159,10 +159,10 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 				chunk, cursor, err = l.on(2).numbers.service.Export(reader, cursor)
 				must(l.T, err)
 				if strings.Contains(string(chunk), `"entries"`) {
-					before := l.kit(2).Snapshot().Offsets
+					before := raftState(l.kit(2)).Offsets
 					err := l.on(2).numbers.service.Import(reader, chunk)
 					wantError(l.T, err, ErrDenied)
-					if offsets := l.kit(2).Snapshot().Offsets; offsets != before {
+					if offsets := raftState(l.kit(2)).Offsets; offsets != before {
 						l.T.Errorf("the denied import has set the offsets %+v", offsets)
 					}
 				}

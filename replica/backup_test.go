@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func declareNotes(node *clusterkit.ClusterKit) *Table[string] {
@@ -153,7 +153,7 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 		}
 		check := changed(func(c *tablebackup.Chunk) { c.Restore.Step = tablebackup.StepCheck })
 		for _, chunk := range []string{check, changed(func(*tablebackup.Chunk) {}), write(part("k"))} {
-			if restore := node.Kit.Snapshot().Restore; restore != nil && !strings.Contains(chunk, `"write"`) {
+			if restore := raftState(node.Kit).Restore; restore != nil && !strings.Contains(chunk, `"write"`) {
 				t.Errorf("a refused or checked chunk has begun the restore %+v", restore)
 			}
 			if err := node.App.service.Import(t.Context(), []byte(chunk)); err != nil {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // catchUpBlobBytes is the size of a value of writeBlobs.
@@ -137,7 +137,7 @@ func TestCopy_ReportsThatItFallsBehind(t *testing.T) {
 		l.writeBlobs(l.on(1), 40, 40)
 		l.Start(3)
 		isFlagged := func() bool {
-			return slices.ContainsFunc(l.kit(1).Snapshot().Partitions, func(p *topology.Partition) bool {
+			return slices.ContainsFunc(raftState(l.kit(1)).Partitions, func(p *topology.Partition) bool {
 				return p.Replica("node-3").FallingBehind
 			})
 		}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // deployLab is a cluster whose nodes may run different programs.
@@ -66,7 +66,7 @@ func (l *deployLab) prepareStock() fsm.Command {
 	stock := topology.Table{Name: "stock", Format: l.on(1).numbers.values.Codec.Format()}
 	l.operate(fsm.BeginRestore{ID: id, Source: id, Tables: []topology.Table{stock}})
 	l.operate(fsm.SealRestore{ID: id, Node: "node-1"})
-	return fsm.PublishRestore{ID: id, SealedAt: l.kit(1).Snapshot().Restore.SealedAt}
+	return fsm.PublishRestore{ID: id, SealedAt: raftState(l.kit(1)).Restore.SealedAt}
 }
 
 func (l *deployLab) wantTTL(table *Table[int], key string, want time.Duration) {
@@ -101,7 +101,7 @@ func TestDeploy_RefusesAnotherCodecBeforeItWrites(t *testing.T) {
 			wantErrorText(l.T, err, text)
 		}
 		wantError(l.T, l.deploy(4, withStock(Options{Codec: JSON})), clusterkit.ErrRefused)
-		if t := l.kit(1).Snapshot(); t.Table("added") != nil || len(t.Nodes) != 3 {
+		if t := raftState(l.kit(1)); t.Table("added") != nil || len(t.Nodes) != 3 {
 			l.T.Error("a refused node has changed the topology")
 		}
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
@@ -78,7 +79,7 @@ func (c *electionCluster) backUp(nodes ...int) (restore func()) {
 
 // rollbacks returns the nodes whose disks the cluster has named.
 func (c *electionCluster) rollbacks(observer int) (nodes []string) {
-	for _, n := range c.Node(observer).Snapshot().Nodes {
+	for _, n := range tablehost.Of(c.Node(observer)).Topology().Nodes {
 		if n.Rollbacks > 0 {
 			nodes = append(nodes, n.ID)
 		}

@@ -191,7 +191,7 @@ func (l *lab[A]) Copies(want int) {
 		flapping := false
 		nodes := l.Running()
 		for _, n := range nodes {
-			t := n.Kit.Snapshot()
+			t := raftState(n.Kit)
 			healthy = healthy && t.Bootstrapped() && len(t.Nodes) >= len(nodes)
 			for _, member := range t.Nodes {
 				flapping = flapping || member.Flapping

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
@@ -50,7 +51,7 @@ func runWithFarNode(t *testing.T, test func(c *farCluster)) {
 			}
 		})
 		time.Sleep(5 * time.Second)
-		if !c.Node(0).Snapshot().HasLaggingReplica() {
+		if !tablehost.Of(c.Node(0)).Topology().HasLaggingReplica() {
 			t.Fatal("no replica is lagging")
 		}
 		test(c)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // lastCopyLab has one table, and a hook that records which nodes were told to delete a partition.
@@ -48,8 +49,8 @@ func runLastCopy(t *testing.T, test func(l *lastCopyLab)) {
 	})
 }
 
-func (l *lastCopyLab) admin() clusterkit.Admin        { return l.Running()[1].Kit.Admin() }
-func (l *lastCopyLab) snapshot() *clusterkit.Topology { return l.Running()[1].Kit.Snapshot() }
+func (l *lastCopyLab) admin() clusterkit.Admin      { return l.Running()[1].Kit.Admin() }
+func (l *lastCopyLab) snapshot() *topology.Topology { return raftState(l.Running()[1].Kit) }
 
 // destroy crashes nodes that never start again.
 func (l *lastCopyLab) destroy(nodes ...int) {

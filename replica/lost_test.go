@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func (l rotLab) wantDamaged(node, key int) {
@@ -143,7 +143,7 @@ func TestTemporaryReadErrorOfTheOnlyReplica_LosesNothing(t *testing.T) {
 		l.setReplicationFactor(1)
 		l.Await(time.Minute, "every partition has one replica", func() bool {
 			hasMore := func(p *topology.Partition) bool { return len(p.Replicas) > 1 }
-			return !slices.ContainsFunc(l.kit(1).Snapshot().Partitions, hasMore)
+			return !slices.ContainsFunc(raftState(l.kit(1)).Partitions, hasMore)
 		})
 		node := nodeNumber(l.partition().Primary)
 		for i := range 100 {

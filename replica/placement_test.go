@@ -25,7 +25,7 @@ func TestWatermarks_LargePartitionLeavesASmallNodeBeforeItIsFull(t *testing.T) {
 	runLab(t, 4, true, setup, func(l *lab[*Table[[]byte]]) {
 		node := l.Running()[1]
 		isSettled := func() bool {
-			topo := node.Kit.Snapshot()
+			topo := raftState(node.Kit)
 			return topo.Rebalance.Done && topo.HasReplicas(small) &&
 				!slices.ContainsFunc(topo.Partitions, topo.LacksReplica)
 		}
@@ -38,7 +38,7 @@ func TestWatermarks_LargePartitionLeavesASmallNodeBeforeItIsFull(t *testing.T) {
 		tags := []string{"{a}", "{b}", "{c}", "{d}", "{e}", "{f}"}
 		tag := tags[slices.IndexFunc(tags, isOnSmallNode)]
 		value := make([]byte, 32<<10)
-		for i := range node.Kit.Snapshot().Node(small).CapacityBytes / int64(len(value)) {
+		for i := range raftState(node.Kit).Node(small).CapacityBytes / int64(len(value)) {
 			_, _ = rand.Read(value) // It never fails.
 			must(l.T, node.App.Set(l.T.Context(), fmt.Sprint(tag, i), value))
 			time.Sleep(100 * time.Millisecond) // the write rate

@@ -118,7 +118,7 @@ func TestRebuild_CountsTheOldStoreAsCapacityWhileItExists(t *testing.T) {
 	}
 	runLab(t, 3, false, setup, func(running *lab[*Table[string]]) {
 		l := rebuildLab{running}
-		capacity := func() int64 { return l.Running()[1].Kit.Snapshot().Node("node-3").CapacityBytes }
+		capacity := func() int64 { return raftState(l.Running()[1].Kit).Node("node-3").CapacityBytes }
 		l.Stop(3)
 		l.breakStore(3, "no segment")
 		sparseFile := filepath.Join(server.Dir(l.Dir(3)), "data", "sparse")

@@ -159,12 +159,12 @@ func TestStart_RebuildsAStoreThatCannotBeOpened(t *testing.T) {
 	for fault := range storeFaults {
 		t.Run(fault, func(t *testing.T) {
 			runRebuild(t, 3, 3, func(l rebuildLab) {
-				uuid := l.Running()[1].Kit.Snapshot().Node("node-3").UUID
+				uuid := raftState(l.Running()[1].Kit).Node("node-3").UUID
 				l.Stop(3)
 				l.breakStore(3, fault)
 				l.Start(3)
 				l.awaitKeys(3)
-				n := l.Running()[1].Kit.Snapshot().Node("node-3")
+				n := raftState(l.Running()[1].Kit).Node("node-3")
 				if n.UUID != uuid || n.DamageFound != 6 || n.DamageRepaired != 6 {
 					l.T.Errorf("got %+v, want the old identity and 6 repairs", n)
 				}

@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // rotLab is a cluster whose blobs are in pebble's files. All have one hash tag, so they are in one partition.
@@ -54,7 +54,7 @@ func runRotWith(t *testing.T, config apiConfig, test func(l rotLab)) {
 func (l rotLab) partition() *topology.Partition {
 	index, err := l.on(1).blobs.Partition(rotKey(0))
 	must(l.T, err)
-	return l.kit(1).Snapshot().Partitions[index]
+	return raftState(l.kit(1)).Partitions[index]
 }
 
 func (l rotLab) appliedIndex(node int) uint64 {
@@ -102,7 +102,7 @@ func (l rotLab) awaitRepair(nodes ...int) {
 	l.T.Helper()
 	for _, node := range nodes {
 		l.Await(time.Minute, "the node is repaired", func() bool {
-			t := l.kit(1).Snapshot()
+			t := raftState(l.kit(1))
 			return l.findDamage(node) == nil && t.Node(fmt.Sprint("node-", node)).DamageRepaired > 0 &&
 				!slices.ContainsFunc(t.Partitions, (*topology.Partition).HasDamage)
 		})

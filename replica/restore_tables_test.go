@@ -14,11 +14,11 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // backedUpKeys is enough for every partition to have some.
@@ -241,7 +241,7 @@ func TestRestore_SealEndsWithItsNode(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		backup, _ := l.backUpAndEmpty()
 		l.load(backup, false, "numbers")
-		seal := fsm.SealRestore{ID: l.kit(1).Snapshot().Restore.ID, Node: "node-3"}
+		seal := fsm.SealRestore{ID: raftState(l.kit(1)).Restore.ID, Node: "node-3"}
 		must(l.T, tablehost.Of(l.kit(1)).Operate(l.ctx, seal))
 		a := l.on(1)
 		wantError(l.T, a.numbers.Set(l.timeout(time.Second), "k", 1), ErrUnavailable)

@@ -119,7 +119,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 			t.Fatal(err)
 		}
 		target := router.ShardOf(routes, "k")
-		first, size := fsm.RevisionRange(l.Running()[1].Kit.Snapshot().Offsets, 0)
+		first, size := fsm.RevisionRange(raftState(l.Running()[1].Kit).Offsets, 0)
 		calls := make([]protocol.Call, protocol.MaxItems) // Each call consumes a revision.
 		for range size / 2 / protocol.MaxItems {
 			for i := range calls {
@@ -135,7 +135,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 			}
 		}
 		l.Await(time.Second, "a higher offset", func() bool {
-			return l.Running()[1].Kit.Snapshot().Offsets.Revision > first
+			return raftState(l.Running()[1].Kit).Offsets.Revision > first
 		})
 	})
 }

@@ -68,7 +68,7 @@ func TestScrub_RepairsColdDataByDefault(t *testing.T) {
 		follower := nodeNumber(l.partition().Primary)%3 + 1
 		l.flipBit(follower, 50)
 		l.Await(90*time.Second, "the scrub has found the damage", func() bool {
-			return l.kit(1).Snapshot().Node(fmt.Sprint("node-", follower)).DamageFound > 0
+			return raftState(l.kit(1)).Node(fmt.Sprint("node-", follower)).DamageFound > 0
 		})
 		l.awaitRepair(follower)
 	})
@@ -240,7 +240,7 @@ func TestScrub_KeepsAMismatchInARangeThatItHasPassed(t *testing.T) {
 		l.wantFindings("mismatch  false")
 		awaitRange()
 		awaitRange() // This is the first range of the next pass. Its report waits for the rate limit.
-		if !l.kit(1).Snapshot().Partitions[index].Mismatch {
+		if !raftState(l.kit(1)).Partitions[index].Mismatch {
 			l.T.Error("a pass that began before the mismatch has cleared it")
 		}
 	})

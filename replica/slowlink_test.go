@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // copySources are the ways in which node 3 gets the writes that it has missed.
@@ -20,10 +20,10 @@ var copySources = map[string]apiConfig{
 func (l *apiLab) awaitCopy(limit time.Duration, condition func([]*topology.Partition) bool) time.Duration {
 	l.T.Helper()
 	l.Start(3)
-	l.Await(time.Minute, "node 3 is up", func() bool { return l.kit(1).Snapshot().Active("node-3") })
+	l.Await(time.Minute, "node 3 is up", func() bool { return raftState(l.kit(1)).Active("node-3") })
 	started := time.Now()
 	l.Await(limit, "the copy reaches the expected state", func() bool {
-		current := l.kit(1).Snapshot()
+		current := raftState(l.kit(1))
 		if !current.Active("node-3") {
 			l.T.Fatalf("node 3 is down after %v", time.Since(started))
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
@@ -17,7 +18,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Table is a replicated map from string keys to values of type V. Create it with [New] on the nodes,

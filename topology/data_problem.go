@@ -1,47 +1,9 @@
 package topology
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 )
-
-// DataProblemKind classifies a [DataProblem].
-type DataProblemKind string
-
-const (
-	// ProblemNoIntactReplica means that some keys may be unreadable. See [Partition.NoIntactReplica].
-	ProblemNoIntactReplica DataProblemKind = "no_intact_replica"
-	// ProblemMismatch means that replicas differ without a majority. See Partition.Mismatch.
-	ProblemMismatch DataProblemKind = "mismatch"
-	// ProblemDamaged means that a node has damaged replicas. See Replica.Damaged.
-	ProblemDamaged DataProblemKind = "damaged"
-	// ProblemRebuilding means that a node refills a table store that it could not open. See Replica.Rebuilding.
-	ProblemRebuilding DataProblemKind = "rebuilding"
-	// ProblemFallingBehind means that the copies to a node are slower than the writes. See Replica.FallingBehind.
-	ProblemFallingBehind DataProblemKind = "falling_behind"
-	// ProblemNoRoom means that healing or a drain waits, because no node has room for the new replica.
-	ProblemNoRoom DataProblemKind = "no_room"
-	// ProblemLowSpace means that a node is above [WatermarkHigh].
-	ProblemLowSpace DataProblemKind = "low_space"
-	// ProblemUnfinishedRestore means that a restore is running, or was interrupted. See Topology.Restore.
-	ProblemUnfinishedRestore DataProblemKind = "unfinished_restore"
-)
-
-// DataProblemKinds returns all kinds, the most severe first.
-func DataProblemKinds() []DataProblemKind {
-	return []DataProblemKind{
-		ProblemNoIntactReplica,
-		ProblemMismatch,
-		ProblemDamaged,
-		ProblemRebuilding,
-		ProblemFallingBehind,
-		ProblemNoRoom,
-		ProblemLowSpace,
-		ProblemUnfinishedRestore,
-	}
-}
 
 // DataProblem describes partitions whose stored data has the same problem on the same node.
 type DataProblem struct {
@@ -55,52 +17,27 @@ type DataProblem struct {
 	Tables []string `json:"tables,omitempty"`
 }
 
-// DataProblems returns the current problems, sorted by severity and then by node ID. It takes O(replicas) time.
-func (t *Topology) DataProblems() []DataProblem {
-	type group struct {
-		kind DataProblemKind
-		node string
-	}
-	partitions := make(map[group][]string)
-	add := func(kind DataProblemKind, node string, p *Partition) {
-		key := group{kind, node}
-		partitions[key] = append(partitions[key], p.ID)
-	}
-	for _, p := range t.Partitions {
-		if p.NoIntactReplica() {
-			add(ProblemNoIntactReplica, "", p)
-		}
-		if p.Mismatch {
-			add(ProblemMismatch, "", p)
-		}
-		for i := range p.Replicas {
-			r := &p.Replicas[i]
-			if r.Damaged {
-				add(ProblemDamaged, r.Node, p)
-			}
-			if r.Rebuilding {
-				add(ProblemRebuilding, r.Node, p)
-			}
-			if r.FallingBehind {
-				add(ProblemFallingBehind, r.Node, p)
-			}
-		}
-	}
-	t.addSpaceProblems(add)
-	var problems []DataProblem
-	for key, ids := range partitions {
-		problems = append(problems, DataProblem{Kind: key.kind, Node: key.node, Partitions: ids})
-	}
-	if t.Restore != nil {
-		problems = append(problems,
-			DataProblem{Kind: ProblemUnfinishedRestore, Partitions: []string{}, Tables: t.Restore.TableNames()})
-	}
-	kinds := DataProblemKinds()
-	slices.SortFunc(problems, func(a, b DataProblem) int {
-		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), cmp.Compare(a.Node, b.Node))
-	})
-	return problems
-}
+// DataProblemKind classifies a [DataProblem].
+type DataProblemKind string
+
+const (
+	// ProblemNoIntactReplica means that every in-sync replica is damaged, so some keys may be unreadable.
+	ProblemNoIntactReplica DataProblemKind = "no_intact_replica"
+	// ProblemMismatch means that replicas differ without a majority.
+	ProblemMismatch DataProblemKind = "mismatch"
+	// ProblemDamaged means that a node has damaged replicas.
+	ProblemDamaged DataProblemKind = "damaged"
+	// ProblemRebuilding means that a node refills a table store that it could not open.
+	ProblemRebuilding DataProblemKind = "rebuilding"
+	// ProblemFallingBehind means that the copies to a node are slower than the writes.
+	ProblemFallingBehind DataProblemKind = "falling_behind"
+	// ProblemNoRoom means that healing or a drain waits, because no node has room for the new replica.
+	ProblemNoRoom DataProblemKind = "no_room"
+	// ProblemLowSpace means that a node is above its high disk watermark, so its replicas move away.
+	ProblemLowSpace DataProblemKind = "low_space"
+	// ProblemUnfinishedRestore means that a restore is running, or was interrupted.
+	ProblemUnfinishedRestore DataProblemKind = "unfinished_restore"
+)
 
 // maxNamedPartitions limits the partitions that DataProblem.String names, to keep the text readable.
 const maxNamedPartitions = 3

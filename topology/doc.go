@@ -1,34 +1,35 @@
-// Package topology defines the read-only view of a cluster: its nodes, partitions, replicas and moves. It also defines
-// the errors that every ClusterKit package returns. Package http/api has the JSON form that clients receive.
+// Package topology describes a cluster to applications: its nodes, its partitions, and the replicas of each partition.
+// It also defines the errors that every ClusterKit package returns. ClusterKit.Snapshot returns a [Topology], and
+// lookups such as GetPartition and GetPrimary return its parts.
 //
-// A [Topology] is the state that Raft replicates, at one version. It is immutable, and so is everything that it points
-// to. Any number of goroutines may read it without locks, and callers must not modify it. Each committed change
-// produces a new Topology that shares its unchanged nodes and partitions with the previous one.
+// # An example
 //
-// # Replicas
+// Take four nodes, 16 partitions and a replication factor of 3. Say that the key "user:123" hashes to partition-5.
+// Its primary, node-1, accepts the writes and sends them to the replicas on node-2 and node-3. This is what a program
+// sees of partition-5 when an operator drains node-2, and node-1 later crashes:
 //
-// Each partition has one primary and a set of replicas. As in Kafka, an in-sync replica has every acknowledged write,
-// and normally only an in-sync replica can become the primary. A learner is still copying the partition.
+//	version  event                epoch  primary  node-1   node-2   node-3   node-4   move
+//	40                            7      node-1   in_sync  in_sync  in_sync
+//	42       the drain moves it   7      node-1   in_sync  in_sync  in_sync  learner  prepare
+//	47       node-4 has a copy    7      node-1   in_sync  leaving  in_sync  in_sync  settle
+//	49       all nodes know that  7      node-1   in_sync           in_sync  in_sync
+//	63       node-1 crashes       8      node-3   learner           in_sync  in_sync
 //
-//	         move starts            copy completes            replaced            move settles
-//	(absent) ──────────▶ learner ─────────────────▶ in_sync ──────────▶ leaving ────────────▶ (absent)
-//	                        ▲                          │
-//	                        └──────────────────────────┘
-//	                     node fails or misses a write
+// The version grows with every change in the cluster. The epoch grows only when the partition gets a new primary, so
+// it is a fencing token: from version 63 on, a store can reject whatever node-1 still sends with epoch 7. As in Kafka,
+// an in-sync replica has every acknowledged write, and normally only such a replica becomes the primary.
+// [ReplicaState] and [MoveStage] describe the other states.
 //
-// # Moves
+// # Sharing
 //
-// A [Move] relocates one replica, or only the primary role. It has up to three stages:
+// A Topology is immutable, and so is everything that it points to. Any number of goroutines may read it without locks,
+// and callers must not modify it. Each change produces a new Topology, which shares its unchanged nodes and partitions
+// with the previous one.
 //
-//	prepare  The target copies the partition.
-//	revoke   The source stops accepting writes. This stage applies only if the source is the primary.
-//	settle   The source keeps its data until every node has applied the change.
+// # What is not here
 //
-// # Epochs and sessions
-//
-// A partition's epoch is a fencing token: it increases whenever the primary changes. A session identifies one attempt
-// at a copy or a move by the Raft index at which the attempt started. The cluster rejects an acknowledgement from an
-// earlier session.
-//
-// The package performs no I/O, reads no clock and starts no goroutines.
+// The nodes agree on much more than this, such as the evidence of elections and the progress of repairs. That state
+// changes from release to release, so it is private. Each node derives a Topology from it once for every version, and
+// a lookup returns a pointer into that Topology without allocating. ClusterKit.Health reports the problems in the
+// private state that an operator should know about.
 package topology

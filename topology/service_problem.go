@@ -1,36 +1,6 @@
 package topology
 
-import (
-	"cmp"
-	"fmt"
-	"maps"
-	"slices"
-
-	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
-	"github.com/skshohagmiah/clusterkit/ring"
-)
-
-// ServiceProblemKind says why a part of the application's work does not get done.
-type ServiceProblemKind string
-
-const (
-	// ServiceUndeclared means that primaries do not declare a route, job or singleton that other active nodes declare.
-	// No node serves it in their partitions. That is normal while a rollout adds or removes it.
-	ServiceUndeclared ServiceProblemKind = "undeclared"
-	// ServiceJobFailing means that a job or singleton keeps returning errors or panicking.
-	ServiceJobFailing ServiceProblemKind = "job_failing"
-	// ServiceDisconnected means that a node cannot connect to an active node, so all calls to that node fail.
-	ServiceDisconnected ServiceProblemKind = "disconnected"
-	// ServiceForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
-	ServiceForwardsFailing ServiceProblemKind = "forwards_failing"
-)
-
-const (
-	// MaxNodeProblems is the maximum length of Node.Problems.
-	MaxNodeProblems = 16
-	// MaxProblemErrorBytes is the maximum length of ServiceProblem.Error.
-	MaxProblemErrorBytes = 256
-)
+import "fmt"
 
 // ServiceProblem describes requests or jobs that fail although their partitions have a primary.
 type ServiceProblem struct {
@@ -52,6 +22,21 @@ type ServiceProblem struct {
 	// secrets.
 	Error string `json:",omitempty"`
 }
+
+// ServiceProblemKind says why a part of the application's work does not get done.
+type ServiceProblemKind string
+
+const (
+	// ServiceUndeclared means that primaries do not declare a route, job or singleton that other active nodes declare.
+	// No node serves it in their partitions. That is normal while a rollout adds or removes it.
+	ServiceUndeclared ServiceProblemKind = "undeclared"
+	// ServiceJobFailing means that a job or singleton keeps returning errors or panicking.
+	ServiceJobFailing ServiceProblemKind = "job_failing"
+	// ServiceDisconnected means that a node cannot connect to an active node, so all calls to that node fail.
+	ServiceDisconnected ServiceProblemKind = "disconnected"
+	// ServiceForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
+	ServiceForwardsFailing ServiceProblemKind = "forwards_failing"
+)
 
 // String describes the problem, and gives its last error or the next step.
 func (p ServiceProblem) String() string {
@@ -77,93 +62,25 @@ func (p ServiceProblem) String() string {
 		p.Workload, p.Failures, p.Node, p.Peer, cause)
 }
 
-// ServiceProblems returns the workloads that primaries do not declare, and then the problems that the active nodes
-// have reported, sorted by node. It omits failing calls to nodes that are down, because a failover ends those.
-func (t *Topology) ServiceProblems() []ServiceProblem {
-	problems := t.undeclaredWorkloads()
-	for _, n := range t.Nodes {
-		for _, p := range n.Problems {
-			if n.State == NodeActive && (p.Peer == "" || t.Active(p.Peer)) {
-				problems = append(problems, p)
-			}
-		}
-	}
-	return problems
+// Workload identifies application code that runs only on the owner of a partition.
+type Workload struct {
+	// Kind says how the code runs.
+	Kind WorkloadKind
+	// Name is unique among the workloads of one kind. It has the form of a node ID.
+	Name string
 }
 
-// undeclaredWorkloads returns the problems of the kind ServiceUndeclared. It reads the partitions only if the active
-// nodes differ in their declarations.
-func (t *Topology) undeclaredWorkloads() (problems []ServiceProblem) {
-	active := 0
-	declarations := make(map[Workload]int)
-	for _, n := range t.Nodes {
-		if n.State == NodeActive {
-			active++
-			for _, w := range n.Workloads {
-				declarations[w]++
-			}
-		}
-	}
-	maps.DeleteFunc(declarations, func(_ Workload, nodes int) bool { return nodes == active })
-	byKindAndName := func(a, b Workload) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) }
-	for _, w := range slices.SortedFunc(maps.Keys(declarations), byKindAndName) {
-		if problem := t.undeclared(w); problem.Partitions > 0 {
-			problems = append(problems, problem)
-		}
-	}
-	return problems
-}
+// WorkloadKind says how a node runs a Workload.
+type WorkloadKind string
 
-// undeclared counts the partitions that should run w, and whose primary does not declare it.
-func (t *Topology) undeclared(w Workload) ServiceProblem {
-	lacks := make(map[string]bool, len(t.Nodes))
-	for _, n := range t.Nodes {
-		lacks[n.ID] = !n.Declares(w)
-	}
-	problem := ServiceProblem{Kind: ServiceUndeclared, Workload: w}
-	for _, p := range t.partitionsOf(w) {
-		if !lacks[p.Primary] {
-			continue
-		}
-		if problem.Partitions == 0 {
-			problem.Node, problem.Partition = p.Primary, p.Index
-		}
-		problem.Partitions++
-	}
-	return problem
-}
+const (
+	// WorkloadRoute is an HTTP handler that runs on the primary of each request's key.
+	WorkloadRoute WorkloadKind = "route"
+	// WorkloadJob is a function that runs once for each partition, on its primary.
+	WorkloadJob WorkloadKind = "job"
+	// WorkloadSingleton is a function that runs on the primary of the key that equals its name.
+	WorkloadSingleton WorkloadKind = "singleton"
+)
 
-// partitionsOf returns the partitions whose primaries run w.
-func (t *Topology) partitionsOf(w Workload) []*Partition {
-	if w.Kind != WorkloadSingleton {
-		return t.Partitions
-	}
-	hash, hashErr := ring.ParseHash(t.Hash)
-	locator, err := ring.NewLocator(hash, len(t.Partitions))
-	if hashErr != nil || err != nil {
-		return nil // The cluster is not bootstrapped.
-	}
-	return t.Partitions[locator.Locate(w.Name):][:1]
-}
-
-// ValidateProblems checks the value of Node.Problems for the node with the given ID.
-func ValidateProblems(nodeID string, problems []ServiceProblem) error {
-	if len(problems) > MaxNodeProblems {
-		return fmt.Errorf("node has %d problems: report at most %d", len(problems), MaxNodeProblems)
-	}
-	for _, p := range problems {
-		hasWorkload, hasPeer := validateWorkloads([]Workload{p.Workload}) == nil, textcheck.IsID(p.Peer)
-		fitsKind := (p.Kind == ServiceJobFailing && hasWorkload && p.Peer == "") ||
-			(p.Kind == ServiceDisconnected && p.Workload == Workload{} && hasPeer) ||
-			(p.Kind == ServiceForwardsFailing && hasWorkload && hasPeer)
-		switch {
-		case p.Node != nodeID:
-			return fmt.Errorf("problem of node %.80q: a node reports only its own problems", p.Node)
-		case !fitsKind || p.Partition < 0 || p.Partitions < 0:
-			return fmt.Errorf("problem of kind %.80q: use a kind that nodes report, with its fields", p.Kind)
-		case !textcheck.IsPrintable(p.Error, MaxProblemErrorBytes):
-			return fmt.Errorf("problem Error %.80q: use at most %d printable bytes", p.Error, MaxProblemErrorBytes)
-		}
-	}
-	return nil
-}
+// String returns the kind and the quoted name, such as `route "rooms"`.
+func (w Workload) String() string { return fmt.Sprintf("%s %.80q", w.Kind, w.Name) }

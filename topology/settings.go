@@ -7,14 +7,35 @@ import (
 	"time"
 )
 
-// maxVotersLimit is the upper limit of Settings.MaxVoters.
-const maxVotersLimit = 9
+// MaxPartitions is the upper limit of Config.PartitionCount. It is the largest count for which the planner and the
+// encodings are benchmarked.
+const MaxPartitions = 65536
 
-// ResetToDefault is the value of Settings.MinInSyncReplicas that removes the setting, so that the default applies.
-const ResetToDefault = -1
+// MaxReplicationFactor is the upper limit of Config.ReplicationFactor.
+const MaxReplicationFactor = 16
+
+// Config is the configuration with which a cluster was bootstrapped. An operator can later change ReplicationFactor,
+// and a split doubles PartitionCount. The other fields never change.
+type Config struct {
+	// ClusterName is the human-readable name of the cluster. The cluster rejects a node that is configured with
+	// another name. The default is "clusterkit-cluster".
+	ClusterName string
+	// PartitionCount is the number of partitions, from 1 to 65,536. The default is 16.
+	PartitionCount int
+	// ReplicationFactor is the desired number of replicas of each partition, from 1 to 16. The default is 3.
+	// A cluster with fewer active nodes keeps working and reports itself as degraded.
+	ReplicationFactor int
+	// AllowUncleanPromotion lets an out-of-sync replica become the primary when every in-sync replica is down or
+	// has lost its disk. It corresponds to Kafka's unclean leader election, and can lose acknowledged writes.
+	// A leaving replica is preferred over a learner. The default is false.
+	AllowUncleanPromotion bool
+	// Buckets is the number of groups in which tables store their keys. It is PartitionCount times a power of two, and
+	// at most 65,536. See clusterkit.Config.Buckets for the default.
+	Buckets int `json:",omitempty"`
+}
 
 // Settings control healing, copying, Raft voters and the replication factor. They are stored in the topology, so they
-// do not depend on which node is the leader. A zero field is unset; see [Settings.WithDefaults].
+// do not depend on which node is the leader. In a request to change them, a zero field keeps its value.
 type Settings struct {
 	// HealAfter is how long a node can be down before its replicas are reassigned to other nodes. The default is 60 s.
 	// A negative value disables healing.
@@ -32,13 +53,15 @@ type Settings struct {
 	// MaxVoters is the maximum number of Raft voters. It must be odd and at most 9. The default is 5.
 	MaxVoters int `json:",omitempty"`
 	// ReplicationFactor sets Config.ReplicationFactor. The planner then adds or removes replicas with ordinary moves.
-	// This field is always 0 in Topology.Settings, because the value is stored in Config.
 	ReplicationFactor int `json:",omitempty"`
 	// MinInSyncReplicas is the number of in-sync replicas, including the primary, that a partition needs to accept
-	// writes to tables. It is at most 16. [ResetToDefault] removes the setting. See [Topology.MinInSyncReplicas] for
-	// the default.
+	// writes to tables. It is at most 16, and is capped at the replication factor. The default is 2 if the replication
+	// factor and the number of members are both at least 3, and otherwise 1. [ResetToDefault] restores the default.
 	MinInSyncReplicas int `json:",omitempty"`
 }
+
+// ResetToDefault is the value of Settings.MinInSyncReplicas that removes the setting, so that the default applies.
+const ResetToDefault = -1
 
 // Or returns s with each unset field taken from other.
 func (s Settings) Or(other Settings) Settings {
@@ -85,46 +108,5 @@ func (s Settings) Validate() error {
 	return errors.Join(errs...)
 }
 
-// MinInSyncReplicas returns the number of in-sync replicas, including the primary, that a partition needs to accept
-// writes to tables. It is Settings.MinInSyncReplicas, capped at the replication factor. The default is 2 if the
-// replication factor and the number of members are both at least 3, and otherwise 1. An [Election] waits for the same
-// number of replicas.
-//
-// Only an operator lowers the minimum: with a setting, by removing a node, or by asking one to leave. Members that are
-// down therefore count, and the cluster keeps their records for as long as the minimum depends on them.
-func (t *Topology) MinInSyncReplicas() int {
-	if t.Settings.MinInSyncReplicas > 0 {
-		return min(t.Settings.MinInSyncReplicas, t.Config.ReplicationFactor)
-	}
-	if t.Config.ReplicationFactor < minResilientNodes {
-		return 1
-	}
-	members := 0
-	for _, n := range t.Nodes {
-		if n.Intent != IntentLeave {
-			members++
-		}
-		if members == minResilientNodes { // Every write asks for the minimum, so do not visit all nodes.
-			return 2
-		}
-	}
-	return 1
-}
-
-// BelowMinInSync returns the number of partitions that reject writes to tables, because they have fewer than
-// [Topology.MinInSyncReplicas] in-sync replicas on active nodes. It returns 0 for a cluster without tables.
-func (t *Topology) BelowMinInSync() int {
-	if !t.HasTables() {
-		return 0
-	}
-	minimum := t.MinInSyncReplicas()
-	return countFunc(t.Partitions, func(p *Partition) bool { return t.ActiveInSync(p) < minimum })
-}
-
-// EffectiveSettings returns the settings that are in effect, including the defaults and the replication factor.
-func (t *Topology) EffectiveSettings() Settings {
-	s := t.Settings.WithDefaults()
-	s.ReplicationFactor = t.Config.ReplicationFactor
-	s.MinInSyncReplicas = t.MinInSyncReplicas()
-	return s
-}
+// maxVotersLimit is the upper limit of Settings.MaxVoters.
+const maxVotersLimit = 9

@@ -3,113 +3,37 @@ package topology
 import (
 	"slices"
 	"strings"
-
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm/opaque"
 )
 
-// MaxPartitions is the upper limit of Config.PartitionCount. It is the largest count for which the planner and the
-// encodings are benchmarked.
-const MaxPartitions = 65536
-
-// MaxReplicationFactor is the upper limit of Config.ReplicationFactor.
-const MaxReplicationFactor = 16
-
-// MaxBuckets is the upper limit of Topology.Buckets.
-const MaxBuckets = MaxPartitions
-
-// maxClusterVersion is the upper limit of a cluster version. Raft entries and snapshots store it in one byte.
-const maxClusterVersion = 255
-
-// Config is the configuration with which a cluster was bootstrapped. An operator can later change ReplicationFactor,
-// and a split doubles PartitionCount. The other fields never change.
-type Config struct {
-	// ClusterName is the human-readable name of the cluster. The cluster rejects a node that is configured with
-	// another name. The default is "clusterkit-cluster".
-	ClusterName string
-	// PartitionCount is the number of partitions, from 1 to 65,536. The default is 16.
-	PartitionCount int
-	// ReplicationFactor is the desired number of replicas of each partition, from 1 to 16. The default is 3.
-	// A cluster with fewer active nodes keeps working and reports itself as degraded.
-	ReplicationFactor int
-	// AllowUncleanPromotion lets an out-of-sync replica become the primary when every in-sync replica is down or
-	// has lost its disk. It corresponds to Kafka's unclean leader election, and can lose acknowledged writes.
-	// A leaving replica is preferred over a learner. The default is false.
-	AllowUncleanPromotion bool
-	// Buckets sets Topology.Buckets. It must be PartitionCount times a power of two, and at most 65,536. The default is
-	// that of clusterkit.Config.Buckets. This field is always 0 in Topology.Config.
-	Buckets int `json:",omitempty"`
-}
-
-// Topology is the committed state of a cluster at one version. It is immutable and safe for concurrent use.
+// Topology describes a cluster at one version. It is immutable and safe for concurrent use.
 //
 // Successive versions share the nodes and partitions that did not change, so equal pointers imply equal contents.
-// The JSON tags define the format of Raft snapshots. For the public JSON format, see [Document].
+// The JSON form that clients receive is [github.com/skshohagmiah/clusterkit/http/api.Document].
 type Topology struct {
 	// ClusterID is a random ID chosen at bootstrap. It is empty until then.
-	ClusterID string `json:"cluster_id"`
+	ClusterID string
+	// Version increases with each committed change. It is the Raft index of the last one, so it has gaps.
+	Version uint64
+	// ClusterVersion selects the formats that the nodes store and exchange. Only an operator raises it. It is unrelated
+	// to Version.
+	ClusterVersion int
 	// Config is the cluster's configuration, with the current PartitionCount and ReplicationFactor.
-	Config Config `json:"config"`
-	// Hash names the algorithm that maps keys to partitions.
-	Hash string `json:"hash"`
-	// InitialPartitions is the partition count at bootstrap. It never changes.
-	InitialPartitions int `json:"initial_partitions,omitempty"`
-	// Buckets is the number of groups in which tables store their keys. It is InitialPartitions times a power of two,
-	// and at least the partition count. It never changes while a node declares [TableStore], so it limits the splits
-	// of a cluster with tables. In a cluster without tables, a split beyond it raises it to the new partition count.
-	Buckets int `json:"buckets,omitempty"`
-	// Settings holds the settings that were set explicitly. See [Topology.EffectiveSettings].
-	Settings Settings `json:"settings,omitzero"`
-	// Version is the Raft index of the last entry that changed the topology.
-	Version uint64 `json:"version"`
-	// ClusterVersion selects the formats that the nodes store and exchange. Every node supports it. It starts at the
-	// highest version of the bootstrap node, and only an operator raises it. It is unrelated to Version.
-	ClusterVersion int `json:"cluster_version"`
+	Config Config
+	// Hash names the algorithm that maps keys to partitions. Package ring implements it.
+	Hash string
+	// Settings holds the settings that are in effect, including the defaults.
+	Settings Settings
 	// Nodes is sorted by ID.
-	Nodes []*Node `json:"nodes"`
-	// BootstrapNode is the last node that registered with options that bootstrap a cluster. It outlives the node's
-	// record. The voters call its address, so that it cannot start a second cluster after it is reinstalled.
-	BootstrapNode NodeAddress `json:"bootstrap_node,omitzero"`
+	Nodes []*Node
 	// Partitions has Config.PartitionCount elements, ordered by index.
-	Partitions []*Partition `json:"partitions"`
-	// PartitionBytes is the approximate size of one replica of each partition, by index. It is empty until a primary
-	// has reported the size of its tables. The sizes are more accurate when a node is near a [Watermark].
-	PartitionBytes []int64 `json:"partition_bytes,omitempty"`
-	// AbsentDisks lists the unassigned replicas that are still on the disks of absent nodes, oldest disk first.
-	AbsentDisks []AbsentDisk `json:"absent_disks,omitempty"`
-	// Stragglers lists the failed processes whose jobs and locks may still be running, oldest first.
-	Stragglers []Straggler `json:"stragglers,omitempty"`
+	Partitions []*Partition
 	// Pause is non-nil while healing and balancing are paused.
-	Pause *Pause `json:"pause,omitempty"`
-	// ResumedAt is the Raft index at which the last pause ended. Node failures before this index cannot trigger
-	// another mass-failure pause.
-	ResumedAt uint64 `json:"resumed_at,omitempty"`
-	// Splitting is non-nil while a split is in progress.
-	Splitting *Splitting `json:"splitting,omitempty"`
-	// SplitAt is the Raft index at which the last split completed. A Partition from an earlier version covers a
-	// different set of keys than the current partition with the same index.
-	SplitAt uint64 `json:"split_at,omitempty"`
+	Pause *Pause
 	// Rebalance is the current or most recent rebalance. It is nil until the first move.
-	Rebalance *Rebalance `json:"rebalance,omitempty"`
+	Rebalance *Rebalance
 	// Data is the application's custom data, sorted by key.
-	Data []*Datum `json:"data,omitempty"`
-	// Tables is the catalog of package replica, sorted by name.
-	Tables []*Table `json:"tables,omitempty"`
-	// DroppedTables has the last drop of each name, ordered by index. It keeps the newest MaxDroppedTables.
-	DroppedTables []DroppedTable `json:"dropped_tables,omitempty"`
-	// Restore is the unfinished restore of tables, or nil. PublishedRestore is the ID of the last finished one.
-	Restore          *Restore `json:"restore,omitempty"`
-	PublishedRestore string   `json:"published_restore,omitempty"`
-	// Offsets records where the fencing tokens began, at the bootstrap or the last restore.
-	Offsets Offsets `json:"offsets,omitzero"`
-
-	privateState //nolint:unused // package opaque uses it through a promoted method
+	Data []*Datum
 }
-
-// NodeAddress is the ID of a node and the host:port of its cluster port.
-type NodeAddress struct{ ID, RaftAddr string }
-
-// privateState holds the state machine's receipts, which are not part of the public API.
-type privateState = opaque.Slot //nolint:unused // Topology embeds it
 
 // Bootstrapped reports whether the cluster has been bootstrapped.
 func (t *Topology) Bootstrapped() bool { return t.ClusterID != "" }
@@ -123,142 +47,61 @@ func (t *Topology) Node(id string) *Node {
 	return t.Nodes[i]
 }
 
-// NodeByUUID returns the node with the given UUID, or nil if there is none. It takes O(n) time.
-func (t *Topology) NodeByUUID(uuid string) *Node {
-	i := slices.IndexFunc(t.Nodes, func(n *Node) bool { return n.UUID == uuid })
-	if i < 0 {
-		return nil
-	}
-	return t.Nodes[i]
-}
-
 // Active reports whether the node with the given ID exists and is active.
 func (t *Topology) Active(id string) bool {
 	n := t.Node(id)
 	return n != nil && n.State == NodeActive
 }
 
-// HasReplicas reports whether the node has a replica of any partition.
-func (t *Topology) HasReplicas(nodeID string) bool {
-	return slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.Replica(nodeID) != nil })
+// Load is the number of replicas on a node, together with its weight.
+type Load struct {
+	// Replicas is the number of replicas, including the primaries.
+	Replicas int `json:"replicas"`
+	// Primaries is the number of partitions for which the node is the primary.
+	Primaries int `json:"primaries"`
+	// Weight is the value of Node.Weight.
+	Weight int `json:"weight"`
 }
 
-// HasLaggingReplica reports whether any partition has a replica in state ReplicaLagging. It takes O(replicas) time.
-func (t *Topology) HasLaggingReplica() bool {
-	return slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.Lagging() > 0 })
-}
-
-// ReplicaCounts returns the number of primaries and the number of replicas on the node. The second number includes the
-// primaries, and counts replicas in every state.
-func (t *Topology) ReplicaCounts(nodeID string) (primaries, replicas int) {
-	for _, p := range t.Partitions {
-		if p.Replica(nodeID) != nil {
-			replicas++
-		}
-		if p.Primary == nodeID {
-			primaries++
-		}
-	}
-	return primaries, replicas
-}
-
-// InServiceCount returns the number of nodes that are active and not draining.
-func (t *Topology) InServiceCount() int {
-	return countFunc(t.Nodes, (*Node).InService)
-}
-
-// ActiveInSync returns the number of in-sync replicas of p that are on active nodes.
-func (t *Topology) ActiveInSync(p *Partition) int {
-	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && t.Active(r.Node) })
-}
-
-// Sources returns the nodes from which the target node can copy p: the other active nodes with an in-sync replica.
-// The primary comes first. The result is empty if there is no such node.
-func (t *Topology) Sources(p *Partition, target string) []*Node {
-	var sources []*Node
-	for _, r := range p.Replicas {
-		if r.State != ReplicaInSync || r.Node == target || !t.Active(r.Node) {
-			continue
-		}
-		i := len(sources)
-		if r.Node == p.Primary {
-			i = 0
-		}
-		sources = slices.Insert(sources, i, t.Node(r.Node))
-	}
-	return sources
-}
-
-// ReceivesWrites reports whether writes to p must be replicated to the node. That is the case if the node is active and
-// its replica takes writes; see [Replica.TakesWrites].
-func (t *Topology) ReceivesWrites(p *Partition, nodeID string) bool {
-	r := p.Replica(nodeID)
-	return r != nil && r.TakesWrites() && t.Active(nodeID)
-}
-
-// WriteTargets returns the nodes to which the primary of p must replicate its writes: the other active nodes whose
-// replica is in-sync, lagging or a learner.
-func (t *Topology) WriteTargets(p *Partition) []Node {
-	var targets []Node
-	for _, r := range p.Replicas {
-		if r.Node != p.Primary && t.ReceivesWrites(p, r.Node) {
-			targets = append(targets, *t.Node(r.Node))
-		}
-	}
-	return targets
-}
-
-// Unconfirmed returns a copy of t in which the state of every node and partition is unknown.
-//
-// A restarted node shows this copy of its stored topology until a quorum confirms the current one. The copy still
-// lists the members and their replicas. It is for display only: do not plan or commit changes based on it.
-func (t *Topology) Unconfirmed() *Topology {
-	result := *t
-	result.Nodes = slices.Clone(t.Nodes)
-	for i, n := range result.Nodes {
-		clone := *n
-		clone.State = NodeUnknown
-		clone.Reason = ""
-		result.Nodes[i] = &clone
-	}
-	result.Partitions = slices.Clone(t.Partitions)
-	for i, p := range result.Partitions {
-		clone := *p
-		clone.unconfirmed = true
-		result.Partitions[i] = &clone
-	}
-	return &result
-}
-
-// countFunc returns the number of items for which match returns true.
-func countFunc[T any](items []T, match func(T) bool) int {
-	n := 0
-	for _, item := range items {
-		if match(item) {
-			n++
-		}
-	}
-	return n
-}
-
-// HighestClusterVersion returns the highest cluster version that every node supports, including the nodes that are
-// down. An operator can raise ClusterVersion up to it. Without nodes, the result is ClusterVersion.
-func (t *Topology) HighestClusterVersion() int {
-	if len(t.Nodes) == 0 {
-		return t.ClusterVersion
-	}
-	highest := maxClusterVersion
+// Loads returns the load of each active node, by node ID. It counts the replicas that take writes.
+func (t *Topology) Loads() map[string]Load {
+	loads := make(map[string]Load, len(t.Nodes))
 	for _, n := range t.Nodes {
-		highest = min(highest, max(n.MaxClusterVersion, t.ClusterVersion))
+		if n.State == NodeActive {
+			loads[n.ID] = Load{Weight: n.Weight}
+		}
 	}
-	return highest
+	for _, p := range t.Partitions {
+		for _, r := range p.Replicas {
+			load, active := loads[r.Node]
+			if !active || !r.TakesWrites() {
+				continue
+			}
+			load.Replicas++
+			if r.Node == p.Primary {
+				load.Primaries++
+			}
+			loads[r.Node] = load
+		}
+	}
+	return loads
 }
 
-// Offsets keep the fencing tokens of a new or restored cluster above those of the clusters that it replaces. Only the
-// library changes them, and they never decrease.
-type Offsets struct {
-	// Epoch is the epoch that the bootstrap or the last restore gave to all partitions.
-	Epoch uint64 `json:"epoch,omitempty"`
-	// Revision is the table revision at which Epoch starts. Later epochs start above it.
-	Revision uint64 `json:"revision"`
+// Datum is one key-value pair of the custom data. It is immutable: callers must not modify Value.
+type Datum struct {
+	Key   string
+	Value []byte
+	// Version is the Raft index at which the value was set.
+	Version uint64
+}
+
+// Datum returns the custom data with the given key, or nil if there is none. It takes O(log n) time.
+func (t *Topology) Datum(key string) *Datum {
+	i, found := slices.BinarySearchFunc(t.Data, key, func(d *Datum, key string) int {
+		return strings.Compare(d.Key, key)
+	})
+	if !found {
+		return nil
+	}
+	return t.Data[i]
 }

@@ -9,7 +9,7 @@ import (
 	"reflect"
 
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // backupCmd writes a backup to standard output.

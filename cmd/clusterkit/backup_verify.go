@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // verifyBackupCmd verifies and describes a backup file. It contacts no node.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // certCmd groups the commands that create the files for Security.TLS.

@@ -7,7 +7,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // keyCmd shows the partition and the nodes that own a key.

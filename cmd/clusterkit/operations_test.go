@@ -108,7 +108,7 @@ func TestCommands_AdministerRealCluster(t *testing.T) {
 	mustRun("settings --wait --timeout=1m") // Primaries may still be moving between the other nodes.
 	mustRun("status", "active, drained", "16 per node (max 1.00x fair share)",
 		"conflict    3 replicas wanted, but the nodes allow only 2")
-	if primaries, replicas := first.Snapshot().ReplicaCounts("node-3"); primaries+replicas != 0 {
+	if primaries, replicas := raftState(first).ReplicaCounts("node-3"); primaries+replicas != 0 {
 		t.Errorf("node-3 has %d primaries and %d replicas after the drain, want none", primaries, replicas)
 	}
 	for _, p := range first.Snapshot().Partitions {

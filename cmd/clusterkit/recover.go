@@ -6,8 +6,8 @@ import (
 	"io"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/raftstore"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // recoverCmd rewrites the Raft configuration of a stopped node after a permanent loss of quorum.

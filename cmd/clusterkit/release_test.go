@@ -43,7 +43,7 @@ func TestRestore_RefusesAnUnreleasedBackupAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	const path = "testdata/unreleased.backup"
 	n := startTableNode(t)
-	before := n.kit.Snapshot()
+	before := raftState(n.kit)
 	for _, args := range [][]string{{"restore", path, "--addr", n.addr}, {"verify-backup", path}} {
 		code, _, stderr := runCLI(n.ctx, args...)
 		if code == exitOK {
@@ -52,7 +52,7 @@ func TestRestore_RefusesAnUnreleasedBackupAndChangesNothing(t *testing.T) {
 		wantContains(t, "the error of "+args[0], stderr, "format version 1, but ClusterKit")
 		wantContains(t, "the error of "+args[0], stderr, "unreleased build")
 	}
-	if after := n.kit.Snapshot(); after.Offsets != before.Offsets || len(after.Data) > 0 {
+	if after := raftState(n.kit); after.Offsets != before.Offsets || len(after.Data) > 0 {
 		t.Errorf("the refused restore has left the offsets %+v and %d keys", after.Offsets, len(after.Data))
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // restoreHeader restores a backup that has no chunks.
@@ -45,14 +45,14 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 	addr := ck.Snapshot().Node("node-1").IP
 
 	t.Run("settings and epochs", func(t *testing.T) {
-		before := ck.Snapshot()
+		before := raftState(ck)
 		settings := api.SettingsDocument{ReplicationFactor: 2, MinInSyncReplicas: 2}
 		code, output := restoreHeader(t, addr, backupfile.Header{Settings: settings})
 		if code != exitOK {
 			t.Fatal(output)
 		}
 		wantContains(t, "the output", output, "min-in-sync-replicas")
-		after := ck.Snapshot()
+		after := raftState(ck)
 		if got, want := after.EffectiveSettings(), before.EffectiveSettings(); got != want {
 			t.Errorf("the settings are %+v, want %+v", got, want)
 		}
@@ -113,7 +113,7 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	run(exitOK, `"created": "2`, "verify-backup", file, "--json")
 	store("new")
 
-	firstEpoch := n.kit.Snapshot().Offsets.Epoch
+	firstEpoch := raftState(n.kit).Offsets.Epoch
 	restore(exitFailed, `"files" already has keys`, "")
 	restore(exitFailed, "--overwrite", "--dry-run")
 	restore(exitFailed, `no table "missing"`, "--table missing")
@@ -121,13 +121,13 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	restore(exitFailed, "another type", "--table files --as users")
 	restore(exitOK, "Dry run", "--overwrite --dry-run")
 	restore(exitOK, "Dry run", "--table files --as copy --dry-run")
-	if s := n.kit.Snapshot(); s.Table("copy") != nil || s.Offsets.Epoch != firstEpoch {
+	if s := raftState(n.kit); s.Table("copy") != nil || s.Offsets.Epoch != firstEpoch {
 		t.Error("a refusal or a dry run has changed the topology")
 	}
 	restore(exitOK, "copy", "--table files --as copy")
 	restore(exitFailed, `"copy" already has keys`, "--table files --as copy")
 	wantStored("new new new")
-	if n.kit.Snapshot().Offsets.Epoch != firstEpoch {
+	if raftState(n.kit).Offsets.Epoch != firstEpoch {
 		t.Error("a restore under another name has raised the epochs")
 	}
 	n.must(errors.Join(n.files.Delete(n.ctx, "k"), n.files.Set(n.ctx, "newer than the backup", nil)))
@@ -136,7 +136,7 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	if _, err := n.files.Get(n.ctx, "newer than the backup"); !errors.Is(err, replica.ErrNotFound) {
 		t.Errorf("got %v for a key of the replaced table, want ErrNotFound", err)
 	}
-	if n.kit.Snapshot().Offsets.Epoch != firstEpoch {
+	if raftState(n.kit).Offsets.Epoch != firstEpoch {
 		t.Error("the restore of one table has raised the epochs")
 	}
 	wantStored("new old new")
@@ -196,8 +196,8 @@ func TestRestore_ShowsAnInterruptionAndKeepsConcurrentChanges(t *testing.T) {
 	_, verified, _ := runCLI(n.ctx, "verify-backup", backUp())
 	wantContains(t, "the output of verify-backup", verified, "unfinished restore")
 	run(n.addr, exitOK, "Done", "restore", "--discard")
-	if _, err := n.files.Get(n.ctx, "k"); !errors.Is(err, replica.ErrNotFound) || n.kit.Snapshot().Restore != nil {
-		t.Errorf("Get returns %v after the discard, and the restore is %+v", err, n.kit.Snapshot().Restore)
+	if _, err := n.files.Get(n.ctx, "k"); !errors.Is(err, replica.ErrNotFound) || raftState(n.kit).Restore != nil {
+		t.Errorf("Get returns %v after the discard, and the restore is %+v", err, raftState(n.kit).Restore)
 	}
 
 	racing := startRestoreProxy(t, n.addr, func(body string) bool {

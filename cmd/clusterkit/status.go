@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // maxListedErrors limits how many failed replicas status lists. Thousands may fail for the same reason.

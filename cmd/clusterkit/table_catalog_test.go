@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func checkAlter(n *tableNode) {
@@ -16,7 +16,7 @@ func checkAlter(n *tableNode) {
 	n.run(exitOK, "Done", "alter users --ttl=2h --primary-only --wall-clock-ttl=true")
 	n.run(exitOK, "node-1: TTL is 2h0m0s in the table, but 0s in the program", "describe users")
 	n.run(exitOK, "Done", "alter users --ttl=0 --primary-only=false")
-	if got := n.kit.Snapshot().Table("users").Options; got != (topology.TableOptions{WallClockTTL: true}) {
+	if got := raftState(n.kit).Table("users").Options; got != (topology.TableOptions{WallClockTTL: true}) {
 		n.t.Errorf("the options are %+v, want only WallClockTTL", got)
 	}
 	n.run(exitOK, `"value.visits": "uint64"`, "describe users -o json")
@@ -38,11 +38,11 @@ func (s slowTypist) Read(p []byte) (int, error) {
 func checkDrop(n *tableNode) {
 	const name = "../old"
 	create := func() {
-		format := n.kit.Snapshot().Table("files").Format // No node has to convert such values.
+		format := raftState(n.kit).Table("files").Format // No node has to convert such values.
 		host, id := tablehost.Of(n.kit), fmt.Sprint(n.kit.Snapshot().Version)
 		begin := fsm.BeginRestore{ID: id, Source: id, Tables: []topology.Table{{Name: name, Format: format}}}
 		n.must(host.Operate(n.ctx, begin, fsm.SealRestore{ID: id, Node: host.ID()}))
-		n.must(host.Operate(n.ctx, fsm.PublishRestore{ID: id, SealedAt: n.kit.Snapshot().Restore.SealedAt}))
+		n.must(host.Operate(n.ctx, fsm.PublishRestore{ID: id, SealedAt: raftState(n.kit).Restore.SealedAt}))
 	}
 	drop := func(terminal io.Reader) error {
 		parser, err := newParser(io.Discard, io.Discard)

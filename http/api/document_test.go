@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 )
 
@@ -21,7 +21,7 @@ func TestDocument_MatchesGoldenFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := json.MarshalIndent(api.NewDocument(sample, "uint64"), "", "  ")
+	got, err := json.MarshalIndent(httpjson.NewDocument(sample, "uint64"), "", "  ")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // TestFailure_RevokesOwnershipFirst checks that a failed node loses ownership before peers can
@@ -36,7 +36,7 @@ func TestFailure_RevokesOwnershipFirst(t *testing.T) {
 	if node.Ownership.IsPrimary(p) {
 		t.Error("IsPrimary = true after the node failed")
 	}
-	if _, err := node.Ownership.Token(p); err == nil {
+	if _, err := node.Ownership.Lookups().Token(p.Public()); err == nil {
 		t.Error("Token succeeded after the node failed")
 	}
 	<-node.Done()

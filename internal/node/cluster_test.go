@@ -22,7 +22,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // waitTimeout bounds waits for a condition. It is generous, because only a failing test reaches it.
@@ -152,16 +154,18 @@ func testClusterAgreesOnPrimariesAndFailsOver(t *testing.T, sim *simulation) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if node.Ownership.IsPrimary(p) {
+			lookups, shown := node.Ownership.Lookups(), p.Public()
+			if lookups.IsPrimary(shown) {
 				primaries++
-				if node.Ownership.GetPrimary(p).ID != node.ID() || node.Ownership.IsReplica(p) {
+				if lookups.GetPrimary(shown).ID != node.ID() || lookups.IsReplica(shown) {
 					t.Errorf("%s is primary of %s, but GetPrimary or IsReplica disagrees", node.ID(), p.ID)
 				}
-			} else if !node.Ownership.IsReplica(p) {
+			} else if !lookups.IsReplica(shown) {
 				t.Errorf("%s holds no replica of %s", node.ID(), p.ID)
 			}
-			if all, rest := node.Ownership.GetNodes(p), node.Ownership.GetReplicas(p); len(all) != 3 || len(rest) != 2 ||
-				all[0].ID != node.Ownership.GetPrimary(p).ID || all[1].ID != rest[0].ID {
+			all, rest := lookups.GetNodes(shown), lookups.GetReplicas(shown)
+			if len(all) != 3 || len(rest) != 2 ||
+				all[0].ID != lookups.GetPrimary(shown).ID || all[1].ID != rest[0].ID {
 				t.Errorf("%s: nodes %v, replicas %v", p.ID, all, rest)
 			}
 		}
@@ -242,10 +246,10 @@ func TestRestart_ReportsStoredTopologyAsUnknown(t *testing.T) {
 		if err := node.Ownership.Publish(topo, ownership.Process{Incarnation: tc.incarnation}); err != nil {
 			t.Fatal(err)
 		}
-		if got := node.Ownership.GetNodes(p); len(got) != tc.wantNodes {
+		if got := node.Ownership.Lookups().GetNodes(p.Public()); len(got) != tc.wantNodes {
 			t.Errorf("incarnation %d (registered: %d): %s is held by %v", tc.incarnation, registered, p.ID, got)
 		}
-		shown := api.NewDocument(newAPINode(node).Topology(), "").Cluster
+		shown := httpjson.NewDocument(newAPINode(node).Topology(), "").Cluster
 		status, state := shown.Nodes[0].Status, shown.PartitionMap.Partitions[p.ID].State
 		if status != tc.wantStatus || state != string(tc.wantState) {
 			t.Errorf("incarnation %d (registered: %d): node status = %s, partition state = %s",
@@ -276,7 +280,7 @@ func TestHooks_SuccessfulCopyMarksLearnerInSync(t *testing.T) {
 		return nil
 	})
 	var changes []string
-	first.OnPartitionChange(func(id string, from, to *topology.Node) {
+	first.OnPartitionChange(func(id string, from, to *public.Node) {
 		mu.Lock()
 		defer mu.Unlock()
 		changes = append(changes, from.ID+"→"+to.ID)

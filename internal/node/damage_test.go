@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 func TestReportDamage_TransfersOnlyThatRole(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/gossip"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/raftstore"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // directory looks up the addresses, the IDs and the liveness of the other nodes. It is safe for concurrent use.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // resolvingHost is a simulated host that resolves names when it dials or listens.

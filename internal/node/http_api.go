@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // apiNode implements ckhttp.Node with a Node and its components.

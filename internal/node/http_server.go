@@ -14,10 +14,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Handler returns the HTTP API, which the application can also mount in its own server.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // TestIdentity_ClonedDataDirIsRefused checks that a process started from a copy of a running node's

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 // ReportImpairment commits the impairment of this process. A leader transfers the leadership first, because its
 // Raft log is on the impaired disk. Unlike Operate, it does not wait until this node has applied the entry.
 func (n *Node) ReportImpairment(ctx context.Context, impairment topology.Impairment) error {
-	if !impairment.Valid() {
+	if !topology.IsValidImpairment(impairment) {
 		return fmt.Errorf("%w: impairment %.80q: use one of the Impairment constants", topology.ErrInvalid, impairment)
 	}
 	m := n.member.Load()

@@ -12,7 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // TestLeave_TwoOfThreeConcurrently checks that the remaining node has a quorum, even if the leader is
@@ -150,7 +150,7 @@ func testLeaveAllNodesConcurrently(t *testing.T, sim *simulation) {
 	sim.start(t, config.Options{NodeID: "node-4", JoinAddr: joinAddr})
 	awaitTopology(t, nodes[0], "four nodes with balanced partitions", func(topo *topology.Topology) bool {
 		return len(topo.Nodes) == 4 && healthy(topo, 3) && primariesBalanced(topo) &&
-			topo.Loads()["node-1"].Replicas > 0
+			topo.Public().Loads()["node-1"].Replicas > 0
 	})
 }
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // state is the phase of a node's lifecycle.

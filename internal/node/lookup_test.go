@@ -11,7 +11,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // nodeWithTopology returns an unstarted node that has applied a topology of three nodes.
@@ -52,18 +53,18 @@ func nodeWithTopology(tb testing.TB, partitions int) *Node {
 
 func TestLookup_DoesNotAllocate(t *testing.T) {
 	node := nodeWithTopology(t, 64)
-	p, err := node.Ownership.GetPartition("user:123")
+	p, err := node.Ownership.Lookups().GetPartition("user:123")
 	if err != nil {
 		t.Fatal(err)
 	}
-	node.Ownership.GetNodes(p) // fills the cache for this topology version
+	node.Ownership.Lookups().GetNodes(p) // fills the cache for this topology version
 	for name, f := range map[string]func(){
-		"GetPartition": func() { _, _ = node.Ownership.GetPartition("user:123") },
-		"GetPrimary":   func() { node.Ownership.GetPrimary(p) },
-		"GetReplicas":  func() { node.Ownership.GetReplicas(p) },
-		"GetNodes":     func() { node.Ownership.GetNodes(p) },
-		"IsPrimary":    func() { node.Ownership.IsPrimary(p) },
-		"IsReplica":    func() { node.Ownership.IsReplica(p) },
+		"GetPartition": func() { _, _ = node.Ownership.Lookups().GetPartition("user:123") },
+		"GetPrimary":   func() { node.Ownership.Lookups().GetPrimary(p) },
+		"GetReplicas":  func() { node.Ownership.Lookups().GetReplicas(p) },
+		"GetNodes":     func() { node.Ownership.Lookups().GetNodes(p) },
+		"IsPrimary":    func() { node.Ownership.Lookups().IsPrimary(p) },
+		"IsReplica":    func() { node.Ownership.Lookups().IsReplica(p) },
 	} {
 		if n := testing.AllocsPerRun(100, f); n != 0 {
 			t.Errorf("%s allocates %v times", name, n)
@@ -77,10 +78,10 @@ func TestLookup_UnknownPartition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range []*topology.Partition{nil, {Index: 3}, {Index: -1}} {
-		if node.Ownership.GetPrimary(p) != nil || node.Ownership.GetReplicas(p) != nil ||
-			node.Ownership.GetNodes(p) != nil || node.Ownership.IsPrimary(p) ||
-			node.Ownership.IsReplica(p) {
+	for _, p := range []*public.Partition{nil, {Index: 3}, {Index: -1}} {
+		l := node.Ownership.Lookups()
+		if l.GetPrimary(p) != nil || l.GetReplicas(p) != nil || l.GetNodes(p) != nil || l.IsPrimary(p) ||
+			l.IsReplica(p) {
 			t.Errorf("%+v: a lookup returned a result without a topology", p)
 		}
 	}
@@ -90,14 +91,14 @@ func TestIsPrimary_FalseOnceRoleMoveStarts(t *testing.T) {
 	t.Parallel()
 	node := nodeWithTopology(t, 3)
 	topo := node.Topology()
-	p := topo.Partitions[0]
+	p := topo.Partitions[0].Public()
 	topo, _ = fsm.Apply(topo, 100, fsm.Entry{Commands: []fsm.Command{
 		fsm.Ack{
-			Partition: 0, Node: "node-2", Incarnation: 1, Session: p.Replica("node-2").Session,
+			Partition: 0, Node: "node-2", Incarnation: 1, Session: topo.Partitions[0].Replica("node-2").Session,
 			Step: fsm.AckCopied,
 		},
 	}})
-	if !node.Ownership.IsPrimary(p) {
+	if !node.Ownership.Lookups().IsPrimary(p) {
 		t.Fatal("node-1 should lead partition-0")
 	}
 	topo, out := fsm.Apply(topo, 101, fsm.Entry{Commands: []fsm.Command{
@@ -106,15 +107,16 @@ func TestIsPrimary_FalseOnceRoleMoveStarts(t *testing.T) {
 	if !out[0].Changed() {
 		t.Fatal(out[0].Reason)
 	}
-	other := topo.Partitions[1]
-	wasPrimary, wasReplica := node.Ownership.IsPrimary(other), node.Ownership.IsReplica(other)
+	other := topo.Partitions[1].Public()
+	wasPrimary, wasReplica := node.Ownership.Lookups().IsPrimary(other), node.Ownership.Lookups().IsReplica(other)
 	if err := node.Ownership.Publish(topo, ownership.Process{Incarnation: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if node.Ownership.IsPrimary(p) || node.Ownership.IsReplica(p) {
+	if node.Ownership.Lookups().IsPrimary(p) || node.Ownership.Lookups().IsReplica(p) {
 		t.Error("the node still reports a role after its primary role was revoked")
 	}
-	if node.Ownership.IsPrimary(other) != wasPrimary || node.Ownership.IsReplica(other) != wasReplica {
+	if node.Ownership.Lookups().IsPrimary(other) != wasPrimary ||
+		node.Ownership.Lookups().IsReplica(other) != wasReplica {
 		t.Error("another partition changed")
 	}
 }
@@ -135,8 +137,8 @@ func startOwner(tb testing.TB, key string) (owned func() bool) {
 	}
 	tb.Cleanup(func() { _ = n.Stop() })
 	owned = func() bool {
-		p, _ := n.Ownership.GetPartition(key)
-		return n.Ownership.IsPrimary(p)
+		p, _ := n.Ownership.Lookups().GetPartition(key)
+		return n.Ownership.Lookups().IsPrimary(p)
 	}
 	for deadline := time.Now().Add(30 * time.Second); !owned(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -171,21 +173,21 @@ func BenchmarkLookup(b *testing.B) {
 		b.Run(fmt.Sprintf("GetPartition/%d", partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				_, _ = node.Ownership.GetPartition(key)
+				_, _ = node.Ownership.Lookups().GetPartition(key)
 			}
 		})
 		b.Run(fmt.Sprintf("GetPartition+IsPrimary/%d", partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				p, _ := node.Ownership.GetPartition(key)
-				node.Ownership.IsPrimary(p)
+				p, _ := node.Ownership.Lookups().GetPartition(key)
+				node.Ownership.Lookups().IsPrimary(p)
 			}
 		})
 		b.Run(fmt.Sprintf("GetReplicas/%d", partitions), func(b *testing.B) {
-			p, _ := node.Ownership.GetPartition(key)
+			p, _ := node.Ownership.Lookups().GetPartition(key)
 			b.ReportAllocs()
 			for b.Loop() {
-				node.Ownership.GetReplicas(p)
+				node.Ownership.Lookups().GetReplicas(p)
 			}
 		})
 	}

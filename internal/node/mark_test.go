@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // TestMark_RequiresCurrentSession checks that the primary can mark a replica in sync only for the
@@ -28,7 +28,7 @@ func TestMark_RequiresCurrentSession(t *testing.T) {
 				owned = p
 			}
 		}
-		token, err := nodes[0].Ownership.Token(owned)
+		token, err := nodes[0].Ownership.Lookups().Token(owned.Public())
 		if err != nil {
 			t.Fatal(err)
 		}

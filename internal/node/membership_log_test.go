@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // warningRecorder collects logged warnings and errors, except those about Security.Insecure.

@@ -16,7 +16,7 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // TestOperate_NotReadyBeforeJoin checks that a node that has not joined reports that it is not ready.
@@ -65,7 +65,7 @@ func testOperateAllOperations(t *testing.T, sim *simulation) {
 	check(nodes[0].Operator.Operate(ctx, fsm.SetIntent{Node: "node-3", Intent: topology.IntentNone}))
 	check(nodes[0].Operator.Operate(ctx))
 	awaitTopology(t, nodes[0], "node-3 to hold its share again", func(topo *topology.Topology) bool {
-		return topo.Loads()["node-3"].Replicas == 12 && healthy(topo, 3) && primariesBalanced(topo)
+		return topo.Public().Loads()["node-3"].Replicas == 12 && healthy(topo, 3) && primariesBalanced(topo)
 	})
 
 	check(nodes[2].Operator.Operate(ctx, fsm.PauseMoves{
@@ -162,7 +162,7 @@ func testTokenCanceledWhenPrimaryMoves(t *testing.T, sim *simulation) {
 		t.Fatalf("Acquire = %+v, %v; want a token for the current epoch", token, err)
 	}
 	other := nodes[(slices.Index(nodes, owner)+1)%3]
-	if _, err := other.Ownership.Token(p); !errors.Is(err, topology.ErrNotPrimary) {
+	if _, err := other.Ownership.Lookups().Token(p.Public()); !errors.Is(err, topology.ErrNotPrimary) {
 		t.Errorf("Token on a replica = %v, want ErrNotPrimary", err)
 	}
 	var newToken Token

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // problemInterval is the time between two checks of a node's own problems, and so the least time between two reports.

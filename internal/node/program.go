@@ -3,7 +3,7 @@ package node
 import (
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // program tracks the value of Node.Program as the application makes its declarations, before or after Start.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // TestPropose_TrustsOnlyLeaderResponse checks that a result from any node but the leader counts as an

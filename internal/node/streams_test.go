@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestStreams_CarryHTTPAndIdentifyCaller(t *testing.T) {

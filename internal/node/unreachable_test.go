@@ -11,8 +11,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // firewalledStore is a fake replicated store. It can block incoming replication to one node, whose
@@ -40,8 +41,8 @@ func (s *firewalledStore) copy(ctx context.Context, tr hooks.Transition) error {
 	return s.nodes[tr.Primary.ID].Ownership.ServeCopy(ctx, tr.Partition, tr.Version, func() error { return nil })
 }
 
-func (s *firewalledStore) send(stamp topology.Stamp) func(context.Context, topology.Node) error {
-	return func(ctx context.Context, n topology.Node) error {
+func (s *firewalledStore) send(stamp topology.Stamp) func(context.Context, public.Node) error {
+	return func(ctx context.Context, n public.Node) error {
 		if blocked := s.blocked.Load(); blocked != nil && *blocked == n.ID {
 			<-ctx.Done()
 			return ctx.Err()

@@ -13,13 +13,13 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
 	"github.com/skshohagmiah/clusterkit/internal/workload/jobs"
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // routeProtocol is the only protocol on streams of the kind peer.Route.

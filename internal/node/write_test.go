@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // ownerOf returns the primary of the key, another node, and the key's partition.
@@ -62,7 +63,7 @@ func testWriteDelaysHandover(t *testing.T, sim *simulation) {
 	if now := other.Topology().Partitions[p.Index]; now.Epoch != p.Epoch || other.Ownership.IsPrimary(now) {
 		t.Errorf("the partition was handed over with a write in flight: %+v", now)
 	}
-	if owner.Ownership.IsPrimary(p) || owner.Ownership.GetPrimary(p) != nil {
+	if owner.Ownership.IsPrimary(p) || owner.Ownership.Lookups().GetPrimary(p.Public()) != nil {
 		t.Error("the old primary is still reported as primary during the handover")
 	}
 	for _, handedOver := range []bool{false, true} { // during the handover, writes wait at the new primary
@@ -126,7 +127,7 @@ func testReplicateEvictsUnresponsiveReplica(t *testing.T, sim *simulation) {
 	began := time.Now()
 	err := owner.Ownership.Write(t.Context(), "k", func(ctx context.Context, o Owned) error {
 		unresponsiveID = o.Replicas[0].ID
-		return o.Replicate(ctx, func(ctx context.Context, n topology.Node) error {
+		return o.Replicate(ctx, func(ctx context.Context, n public.Node) error {
 			if n.ID == unresponsiveID {
 				<-ctx.Done()
 				return ctx.Err()
@@ -170,7 +171,7 @@ func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
 	if err := <-result; !errors.Is(err, topology.ErrUnknown) {
 		t.Errorf("Write that outlasted the lease = %v, want ErrUnknown", err)
 	}
-	if n := owner.Ownership.GetPrimary(p); n != nil {
+	if n := owner.Ownership.Lookups().GetPrimary(p.Public()); n != nil {
 		t.Errorf("GetPrimary without a lease = %s, want nil", n.ID)
 	}
 	err := owner.Ownership.Write(t.Context(), "k", func(context.Context, Owned) error {
@@ -180,7 +181,7 @@ func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
 	if redirect, ok := errors.AsType[*topology.NotPrimaryError](err); !ok || redirect.Primary != nil {
 		t.Errorf("Write without a lease = %v, want NotPrimaryError with no primary", err)
 	}
-	err = owner.Ownership.Read(t.Context(), "k", func(*topology.Partition) error {
+	err = owner.Ownership.Read(t.Context(), "k", func(*public.Partition) error {
 		t.Error("read without a lease")
 		return nil
 	})

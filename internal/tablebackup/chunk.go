@@ -12,8 +12,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Version is the value of Chunk.Format. Only unreleased builds wrote versions 1 and 2.

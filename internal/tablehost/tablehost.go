@@ -19,8 +19,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Errors about the state of the node. Package clusterkit exports and documents them.

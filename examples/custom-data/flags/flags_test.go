@@ -10,19 +10,20 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/custom-data/flags"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // fakeCluster implements flags.Cluster by applying commands directly to a topology.
 type fakeCluster struct {
-	t     *clusterkit.Topology
+	t     *topology.Topology
 	index uint64
 }
 
 func newFakeCluster() *fakeCluster {
-	return &fakeCluster{t: &clusterkit.Topology{ClusterID: "c", Version: 1}, index: 1}
+	return &fakeCluster{t: &topology.Topology{ClusterID: "c", Version: 1}, index: 1}
 }
 
-func (m *fakeCluster) Snapshot() *clusterkit.Topology { return m.t }
+func (m *fakeCluster) Snapshot() *clusterkit.Topology { return m.t.Public() }
 
 func (m *fakeCluster) commit(cmd fsm.Command) {
 	m.index++

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // evidence holds what a node has observed about the liveness of the active nodes.

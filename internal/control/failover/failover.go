@@ -25,7 +25,7 @@ package failover
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // ID identifies a failover. The ID of a failed node's failover is the same on all its witnesses.

@@ -3,7 +3,7 @@ package failover
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // This file records losses of quorum. A node holds a lease only while a quorum of voters renews it, so the lease is

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // lateDivisor limits the delay with which a node may ask the primaries to a tenth of the duration that it measures.

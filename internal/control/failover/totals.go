@@ -3,7 +3,7 @@ package failover
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // bucketBounds are the upper bounds of the histogram, in seconds. They are dense around the two usual durations: tens

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // AbandonReplicas removes all replicas of a partition and marks it as Lost. All of them must be on volatile nodes that

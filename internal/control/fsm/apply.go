@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // Apply applies the entry that was committed at the given Raft index. It returns the next topology and the outcome of

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // lookupNode returns the node with the given ID. If uuid is not empty, the node must also have that UUID. If there

@@ -3,8 +3,8 @@ package fsm
 import (
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func (c MoveStart) apply(d *draft) Outcome {

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func (c RegisterNode) apply(d *draft) Outcome {
@@ -192,7 +192,7 @@ func (d *draft) isActiveIncarnation(nodeID string, incarnation uint64) bool {
 func (c ReportImpairment) apply(d *draft) Outcome {
 	n := d.next.Node(c.Node)
 	switch {
-	case !c.Impairment.Valid():
+	case !topology.IsValidImpairment(c.Impairment):
 		return invalid(`Impairment: use "", "disk full", "disk slow" or "disk stuck"`)
 	case n == nil || n.Incarnation != c.Incarnation:
 		return conflict("the incarnation is not registered")

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/skshohagmiah/clusterkit/topology"
+import "github.com/skshohagmiah/clusterkit/internal/control/topology"
 
 const (
 	// A scan that misses the cache seeks in every bucket, so the default has no more than the splits need.

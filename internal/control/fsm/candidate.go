@@ -3,7 +3,7 @@ package fsm
 import (
 	"cmp"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // PrimaryCounts returns the number of primaries on each node, by node ID. Nodes without a primary are omitted.

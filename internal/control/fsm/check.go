@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Check verifies the invariants of a topology, and returns the violations joined into one error. DecodeSnapshot calls
@@ -106,7 +106,7 @@ func checkNodes(t *topology.Topology, report reportFunc) {
 		if err := topology.ValidateProblems(n.ID, n.Problems); err != nil {
 			report("%w", err)
 		}
-		if !n.Impairment.Valid() {
+		if !topology.IsValidImpairment(n.Impairment) {
 			report("node %s has impairment %.80q", n.ID, n.Impairment)
 		}
 		if n.State != topology.NodeActive && n.State != topology.NodeDown {

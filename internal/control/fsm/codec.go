@@ -8,9 +8,9 @@ import (
 	"io"
 	"reflect"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // An encoded entry or snapshot is one byte with the cluster version at which it was written, followed by a body in the

@@ -3,7 +3,7 @@ package fsm
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // This file defines the commands that operators and applications request.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // newDamageCluster returns a cluster with one partition on n0, n1 and n2, and the empty node n3.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // maxDataKeyBytes is the maximum length of a key of the custom data.

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/skshohagmiah/clusterkit/topology"
+import "github.com/skshohagmiah/clusterkit/internal/control/topology"
 
 // primaryCounts returns the number of primaries on each node. The draft counts them once, and setPrimary and
 // clearPrimary keep the counts current. An entry that fails many nodes therefore needs only one count.

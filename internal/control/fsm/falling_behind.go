@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/skshohagmiah/clusterkit/topology"
+import "github.com/skshohagmiah/clusterkit/internal/control/topology"
 
 // MarkFallingBehind sets or clears Replica.FallingBehind of a learner or a lagging replica for the primary.
 type MarkFallingBehind struct {

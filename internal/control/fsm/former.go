@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // Former replicas

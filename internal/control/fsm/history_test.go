@@ -13,9 +13,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // chooser returns a random number in [0, n). It is backed either by rapid, which can shrink a failure, or by a seeded

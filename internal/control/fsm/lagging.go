@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/skshohagmiah/clusterkit/topology"
+import "github.com/skshohagmiah/clusterkit/internal/control/topology"
 
 // Lagging replicas
 //

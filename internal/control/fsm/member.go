@@ -3,7 +3,7 @@ package fsm
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // Lease is the leader's view of a node's lease, which permits the node to act as a primary. The zero value means that

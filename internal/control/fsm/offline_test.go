@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 func TestOfflinePartitions_ReportAwaitedNodes(t *testing.T) {

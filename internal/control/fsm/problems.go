@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // ReportProblems replaces Node.Problems of the registered incarnation, so that the health of every node shows them.

@@ -3,7 +3,7 @@ package fsm
 import (
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 func TestReportProblems_LastWhileBothProcessesRun(t *testing.T) {

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // RebuildTables asks for permission to replace a table store that cannot be opened by an empty one. A node proposes

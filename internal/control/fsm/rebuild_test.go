@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // newRebuildScript returns a cluster with in-sync replicas on a, b and c, after lines that semicolons separate.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm/opaque"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // maxReceipts is the number of receipts that a topology keeps. It is four times the limit of 64 commits in flight.

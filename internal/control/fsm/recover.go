@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // RecoveryGap is the amount that disaster recovery adds to the version and to every epoch. The lost majority may have

@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Recovery from any state must satisfy all invariants, raise every epoch, and preserve the in-sync sets.

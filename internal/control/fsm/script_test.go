@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // TestScripts runs the data-driven tests in testdata/scripts. Each paragraph of a script has commands, a line "----",

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 func TestReportSpace_OnlyThePrimarySetsASize(t *testing.T) {

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/skshohagmiah/clusterkit/topology"
+import "github.com/skshohagmiah/clusterkit/internal/control/topology"
 
 // ReassignStateless brings an offline partition that has nothing to lose online on any active node, in a higher epoch.
 // That node gets the only replica, and healing adds the others. The partition records no loss.

@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // MustCopyBeforeStop reports whether p has to be copied to another node before the given node stops. The planner uses

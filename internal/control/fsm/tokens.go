@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // This file defines how epochs and table revisions, which are both fencing tokens, keep increasing.

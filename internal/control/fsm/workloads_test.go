@@ -3,7 +3,7 @@ package fsm
 import (
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 var testWorkloads = []topology.Workload{{Kind: topology.WorkloadSingleton, Name: "billing"}}

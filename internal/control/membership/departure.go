@@ -3,7 +3,7 @@ package membership
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // leaveGracePeriod is the minimum time between a leave request and the node's removal. If all nodes

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // stoppingTopology returns one partition with in-sync replicas on a and b. Node a is its primary in epoch 3, and is

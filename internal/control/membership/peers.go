@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // Peers is what a stopping node knows about the other nodes.

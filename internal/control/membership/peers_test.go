@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // Of the voters a, b and c, node a is stopping and b has stopped. The cases differ in c. Node d runs and does not vote.

@@ -3,7 +3,7 @@ package membership
 import (
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // RecallTargets returns the nodes that a voter recalls, so that none of them bootstraps a second cluster

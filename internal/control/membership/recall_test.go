@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 func TestRecallTargets(t *testing.T) {

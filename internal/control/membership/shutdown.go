@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // ShutdownAction is the result of Shutdown.Next.

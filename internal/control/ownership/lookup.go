@@ -1,6 +1,9 @@
 package ownership
 
-import "github.com/skshohagmiah/clusterkit/topology"
+import (
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
+)
 
 // GetPartition returns the partition that contains key, or ErrNotReady before the first Publish.
 func (m *Manager) GetPartition(key string) (*topology.Partition, error) {
@@ -20,9 +23,47 @@ func (m *Manager) Locate(key string) (*topology.Topology, *topology.Partition) {
 	return v.topology, v.partitionOf(key)
 }
 
-// viewContaining returns the current view, or nil if p is not one of its partitions.
-func (m *Manager) viewContaining(p *topology.Partition) *view {
+// IsPrimary reports whether this node owns the partition now.
+// It returns false if p was looked up before the latest split.
+func (m *Manager) IsPrimary(p *topology.Partition) bool {
 	v := m.view.Load()
+	return v != nil && p != nil && v.isPrimary(p.Index, p.Version)
+}
+
+// Lookups answers the application's questions about ownership, with the records of the public package topology.
+// The library itself asks the Manager, whose records include the bookkeeping. Both read the same view.
+type Lookups struct{ m *Manager }
+
+// Lookups returns the application's side of m.
+func (m *Manager) Lookups() Lookups { return Lookups{m} }
+
+// Topology returns the latest published topology, or an empty one before the first Publish.
+// The result is shared and must not be modified.
+func (l Lookups) Topology() *public.Topology {
+	if v := l.m.view.Load(); v != nil {
+		return v.public
+	}
+	return &public.Topology{}
+}
+
+// GetPartition returns the partition that contains key, or ErrNotReady before the first Publish.
+func (l Lookups) GetPartition(key string) (*public.Partition, error) {
+	v := l.m.view.Load()
+	if v == nil {
+		return nil, ErrNotReady
+	}
+	return v.public.Partitions[v.locator.Locate(key)], nil
+}
+
+// IsPrimary is [Manager.IsPrimary] for a public record.
+func (l Lookups) IsPrimary(p *public.Partition) bool {
+	v := l.m.view.Load()
+	return v != nil && p != nil && v.isPrimary(p.Index, p.Version)
+}
+
+// viewContaining returns the current view, or nil if p is not one of its partitions.
+func (l Lookups) viewContaining(p *public.Partition) *view {
+	v := l.m.view.Load()
 	if v == nil || p == nil || uint(p.Index) >= uint(len(v.roles)) {
 		return nil
 	}
@@ -31,27 +72,27 @@ func (m *Manager) viewContaining(p *topology.Partition) *view {
 
 // GetPrimary returns the partition's current primary, even if p comes from an older topology.
 // It returns nil if no primary is known, or if this node is the primary but may not serve.
-func (m *Manager) GetPrimary(p *topology.Partition) *topology.Node {
-	v := m.viewContaining(p)
+func (l Lookups) GetPrimary(p *public.Partition) *public.Node {
+	v := l.viewContaining(p)
 	if v == nil {
 		return nil
 	}
-	primary := v.topology.Partitions[p.Index].Primary
+	primary := v.public.Partitions[p.Index].Primary
 	if !v.confirmed || (primary == v.nodeID && !v.owns(p.Index)) {
 		return nil
 	}
-	return v.topology.Node(primary)
+	return v.public.Node(primary)
 }
 
 // GetReplicas returns the nodes, other than the primary, that must receive the partition's writes.
 // The result is shared and must not be modified.
-func (m *Manager) GetReplicas(p *topology.Partition) []topology.Node {
-	v := m.viewContaining(p)
+func (l Lookups) GetReplicas(p *public.Partition) []public.Node {
+	v := l.viewContaining(p)
 	if v == nil {
 		return nil
 	}
 	nodes := v.partitionNodes(p.Index)
-	if len(nodes) > 0 && v.topology.Partitions[p.Index].Primary != "" {
+	if len(nodes) > 0 && v.public.Partitions[p.Index].Primary != "" {
 		return nodes[1:]
 	}
 	return nodes
@@ -59,24 +100,17 @@ func (m *Manager) GetReplicas(p *topology.Partition) []topology.Node {
 
 // GetNodes returns the primary, if there is one, followed by the result of GetReplicas.
 // The result is shared and must not be modified.
-func (m *Manager) GetNodes(p *topology.Partition) []topology.Node {
-	v := m.viewContaining(p)
+func (l Lookups) GetNodes(p *public.Partition) []public.Node {
+	v := l.viewContaining(p)
 	if v == nil {
 		return nil
 	}
 	return v.partitionNodes(p.Index)
 }
 
-// IsPrimary reports whether this node owns the partition now.
-// It returns false if p was looked up before the latest split.
-func (m *Manager) IsPrimary(p *topology.Partition) bool {
-	v := m.viewContaining(p)
-	return v != nil && v.roles[p.Index] == rolePrimary && !v.predatesSplit(p) && v.hasLease()
-}
-
 // IsReplica reports whether this node is an in-sync replica or a learner of the partition.
 // It returns false on the primary.
-func (m *Manager) IsReplica(p *topology.Partition) bool {
-	v := m.viewContaining(p)
+func (l Lookups) IsReplica(p *public.Partition) bool {
+	v := l.viewContaining(p)
 	return v != nil && v.roles[p.Index] == roleReplica
 }

@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 )
 
 // SendFunc sends one write to a replica. It returns nil once the replica has stored the write.
-type SendFunc func(context.Context, topology.Node) error
+type SendFunc func(context.Context, public.Node) error
 
 // Owned describes this node's ownership of a partition during one write.
 type Owned struct {
@@ -29,7 +30,7 @@ type Owned struct {
 	Stamp topology.Stamp
 	// Replicas are the other nodes that must receive the write: in-sync and lagging replicas, and learners.
 	// The slice is shared and must not be modified.
-	Replicas []topology.Node
+	Replicas []public.Node
 
 	manager   *Manager
 	partition *topology.Partition // as it was when the write began
@@ -49,7 +50,7 @@ func (o Owned) Replicate(ctx context.Context, send SendFunc) error {
 }
 
 // replicateTo delivers the write to one replica, or else removes the replica from the in-sync set.
-func (o Owned) replicateTo(ctx context.Context, replica topology.Node, send SendFunc) error {
+func (o Owned) replicateTo(ctx context.Context, replica public.Node, send SendFunc) error {
 	err := o.manager.deliver(ctx, replica, send, func() bool { return o.isNeededBy(replica.ID) })
 	if err == nil {
 		return nil
@@ -70,7 +71,7 @@ func (o Owned) replicateTo(ctx context.Context, replica topology.Node, send Send
 //
 // A send to an unreachable replica can hang, so deliver also evaluates needed whenever m.deliveries
 // is woken. Every change that can make needed false must wake that set.
-func (m *Manager) deliver(ctx context.Context, replica topology.Node, send SendFunc, needed func() bool) error {
+func (m *Manager) deliver(ctx context.Context, replica public.Node, send SendFunc, needed func() bool) error {
 	changed, unsubscribe := m.deliveries.Subscribe() // before the first check, so that no change is missed
 	defer unsubscribe()
 	if !needed() {

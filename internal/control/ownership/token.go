@@ -6,7 +6,8 @@ import (
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Token is a fencing token. It identifies one period in which one node owns a partition. No other
@@ -22,9 +23,9 @@ type Token struct {
 
 // Token returns the fencing token of a partition that this node owns now. Otherwise it returns
 // topology.ErrNotPrimary. It does not block.
-func (m *Manager) Token(p *topology.Partition) (Token, error) {
-	v := m.viewContaining(p)
-	if v == nil || v.predatesSplit(p) || !v.owns(p.Index) {
+func (l Lookups) Token(p *public.Partition) (Token, error) {
+	v := l.viewContaining(p)
+	if v == nil || v.predatesSplit(p.Version) || !v.owns(p.Index) {
 		return Token{}, topology.ErrNotPrimary
 	}
 	current := v.topology.Partitions[p.Index]
@@ -34,14 +35,14 @@ func (m *Manager) Token(p *topology.Partition) (Token, error) {
 // Acquire waits until this node owns the partition, and returns its fencing token. The returned
 // context derives from ctx, and is canceled when the node loses the partition.
 // Acquire returns topology.ErrConflict if the partition has been split.
-func (m *Manager) Acquire(ctx context.Context, p *topology.Partition) (Token, context.Context, error) {
+func (l Lookups) Acquire(ctx context.Context, p *public.Partition) (Token, context.Context, error) {
 	var token Token
-	err := m.WaitUntil(ctx, func() (bool, error) {
-		if v := m.viewContaining(p); v != nil && v.predatesSplit(p) {
+	err := l.m.WaitUntil(ctx, func() (bool, error) {
+		if v := l.viewContaining(p); v != nil && v.predatesSplit(p.Version) {
 			return false, fsm.OutcomeConflict.Errorf("%s was split: look the key up again", p.ID)
 		}
 		var notPrimary error
-		token, notPrimary = m.Token(p)
+		token, notPrimary = l.Token(p)
 		return notPrimary == nil, nil
 	})
 	if err != nil {
@@ -49,11 +50,16 @@ func (m *Manager) Acquire(ctx context.Context, p *topology.Partition) (Token, co
 	}
 
 	ownedCtx, cancel := context.WithCancelCause(ctx)
-	m.config.Go(func() {
-		err := m.WaitUntil(ownedCtx, func() (bool, error) {
-			return !m.view.Load().ownsInEpoch(token.Partition, token.Epoch), nil
+	l.m.config.Go(func() {
+		err := l.m.WaitUntil(ownedCtx, func() (bool, error) {
+			return !l.m.view.Load().ownsInEpoch(token.Partition, token.Epoch), nil
 		})
 		cancel(cmp.Or(err, error(topology.ErrNotPrimary)))
 	})
 	return token, ownedCtx, nil
+}
+
+// Acquire is [Lookups.Acquire] for the library's own record of a partition.
+func (m *Manager) Acquire(ctx context.Context, p *topology.Partition) (Token, context.Context, error) {
+	return m.Lookups().Acquire(ctx, p.Public())
 }

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // probeInterval is the delay between attempts to resend a missed write to an unreachable replica.
@@ -137,7 +137,7 @@ func (m *Manager) probeUntilReachable(nodeID string) {
 			return
 		}
 		acceptable := func() bool { return write.isAcceptableTo(m.Topology(), nodeID) }
-		err := m.deliver(m.lifetime, *t.Node(nodeID), write.send, acceptable)
+		err := m.deliver(m.lifetime, *t.Node(nodeID).Public(), write.send, acceptable)
 		acknowledged := err == nil && acceptable() // deliver also returns nil for an obsolete write.
 		if acknowledged || m.lifetime.Err() != nil {
 			m.unreachable.markReachable(nodeID)

@@ -7,9 +7,10 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/rebalance"
 	"github.com/skshohagmiah/clusterkit/ring"
-	"github.com/skshohagmiah/clusterkit/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // view is one applied topology plus the values that this node derives from it.
@@ -17,7 +18,9 @@ import (
 type view struct {
 	nodeID   string
 	topology *topology.Topology
-	locator  ring.Locator
+	// public is what applications see of topology.
+	public  *public.Topology
+	locator ring.Locator
 	// roles holds this node's role in each partition.
 	roles []localRole
 	// registration is the log index at which this process became active, or 0 if it is not active.
@@ -31,7 +34,7 @@ type view struct {
 	// confirmedTopology equals topology if confirmed is true. Otherwise it omits the stale parts.
 	confirmedTopology *topology.Topology
 	// nodeCache holds the result of partitionNodes for each partition.
-	nodeCache []atomic.Pointer[[]topology.Node]
+	nodeCache []atomic.Pointer[[]public.Node]
 	// conflicts returns the violated placement rules. It computes them on first use.
 	conflicts func() []string
 }
@@ -54,7 +57,7 @@ func newView(t *topology.Topology, prev *view, nodeID string, process Process) (
 		confirmedTopology: t,
 		leases:            process.Leases,
 		roles:             make([]localRole, len(t.Partitions)),
-		nodeCache:         make([]atomic.Pointer[[]topology.Node], len(t.Partitions)),
+		nodeCache:         make([]atomic.Pointer[[]public.Node], len(t.Partitions)),
 		conflicts:         sync.OnceValue(func() []string { return rebalance.Conflicts(t) }),
 	}
 	if n := t.Node(nodeID); n != nil && n.State == topology.NodeActive && n.Incarnation == process.Incarnation {
@@ -65,12 +68,13 @@ func newView(t *topology.Topology, prev *view, nodeID string, process Process) (
 		v.confirmedTopology = t.Unconfirmed()
 	}
 
-	var prevTopology *topology.Topology
+	var projection topology.Projection
 	if prev != nil {
-		prevTopology = prev.topology
+		projection = topology.Projection{State: prev.topology, Public: prev.public}
 		v.locator = prev.locator
 		copy(v.roles, prev.roles)
 	}
+	v.public = projection.Next(t).Public
 	if v.locator.Partitions() != len(t.Partitions) {
 		hash, err := ring.ParseHash(t.Hash)
 		if err != nil {
@@ -81,7 +85,7 @@ func newView(t *topology.Topology, prev *view, nodeID string, process Process) (
 			return nil, err
 		}
 	}
-	for _, change := range topology.Diff(prevTopology, t) {
+	for _, change := range topology.Diff(projection.State, t) {
 		v.roles[change.After.Index] = roleIn(change.After, nodeID, process.Incarnation)
 	}
 	return v, nil
@@ -101,7 +105,7 @@ func roleIn(p *topology.Partition, nodeID string, incarnation uint64) localRole 
 
 // partitionNodes returns a partition's primary, if it has one, followed by the other nodes that
 // receive its writes. The result is cached and shared.
-func (v *view) partitionNodes(partition int) []topology.Node {
+func (v *view) partitionNodes(partition int) []public.Node {
 	if nodes := v.nodeCache[partition].Load(); nodes != nil {
 		return *nodes
 	}
@@ -109,8 +113,8 @@ func (v *view) partitionNodes(partition int) []topology.Node {
 		return nil
 	}
 	p := v.topology.Partitions[partition]
-	nodes := v.topology.WriteTargets(p)
-	if primary := v.topology.Node(p.Primary); primary != nil {
+	nodes := topology.PublicNodes(v.topology.WriteTargets(p))
+	if primary := v.public.Node(p.Primary); primary != nil {
 		nodes = slices.Insert(nodes, 0, *primary)
 	}
 	v.nodeCache[partition].Store(&nodes) // A concurrent call stores an equal value.
@@ -125,6 +129,12 @@ func (v *view) partitionOf(key string) *topology.Partition {
 // owns reports whether this node may start a read or a write in the partition now.
 func (v *view) owns(partition int) bool { return v.roles[partition] == rolePrimary && v.hasLease() }
 
+// isPrimary is like owns for a partition that may come from another topology. version is its Version.
+func (v *view) isPrimary(partition int, version uint64) bool {
+	return uint(partition) < uint(len(v.roles)) && v.roles[partition] == rolePrimary && !v.predatesSplit(version) &&
+		v.hasLease()
+}
+
 // ownsInEpoch reports whether this node owns the partition and the partition has the given epoch.
 func (v *view) ownsInEpoch(partition int, epoch uint64) bool {
 	return v.owns(partition) && v.topology.Partitions[partition].Epoch == epoch
@@ -136,9 +146,9 @@ func (v *view) mayFinishWrites(partition int) bool {
 	return v.topology.Partitions[partition].Primary == v.nodeID && v.hasLease()
 }
 
-// predatesSplit reports whether p was looked up before the latest partition split.
+// predatesSplit reports whether a partition with the given Version was looked up before the latest split.
 // Some of its keys may now belong to another partition.
-func (v *view) predatesSplit(p *topology.Partition) bool { return p.Version < v.topology.SplitAt }
+func (v *view) predatesSplit(version uint64) bool { return version < v.topology.SplitAt }
 
 // hasLease reports whether this node may act on the view now. A lease for a different registration
 // does not count, because the view may predate a failover that this node has not applied yet.
@@ -166,7 +176,7 @@ func (v *view) mayBegin(w topology.Workload, partition int) bool {
 func (v *view) notPrimaryError(partition int) *topology.NotPrimaryError {
 	p := v.topology.Partitions[partition]
 	err := &topology.NotPrimaryError{PartitionID: p.ID, Version: v.topology.Version}
-	primary := v.topology.Node(cmp.Or(p.Serving(), successor(p)))
+	primary := v.public.Node(cmp.Or(p.Serving(), successor(p)))
 	if primary != nil && primary.ID != v.nodeID && v.confirmed {
 		err.Primary = primary
 	}

@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -75,7 +76,7 @@ func (m *Manager) tryWrite(
 
 // Read calls read while this node owns the key's partition. If ownership changes during the call,
 // Read discards the result and starts over, so it may call read more than once.
-func (m *Manager) Read(ctx context.Context, key string, read func(*topology.Partition) error) error {
+func (m *Manager) Read(ctx context.Context, key string, read func(*public.Partition) error) error {
 	for {
 		p, err := m.awaitOwnership(ctx, key)
 		if err != nil {
@@ -138,12 +139,12 @@ func (m *Manager) ServeCopy(ctx context.Context, partition int, version uint64, 
 
 // awaitOwnership returns the key's partition if this node owns it, and a *topology.NotPrimaryError
 // if another node does. While no node owns it, awaitOwnership waits for up to primaryWaitTimeout.
-func (m *Manager) awaitOwnership(ctx context.Context, key string) (*topology.Partition, error) {
+func (m *Manager) awaitOwnership(ctx context.Context, key string) (*public.Partition, error) {
 	v := m.view.Load()
 	if v == nil {
 		return nil, ErrNotReady
 	}
-	p := v.partitionOf(key)
+	p := v.public.Partitions[v.locator.Locate(key)]
 	if v.owns(p.Index) {
 		return p, nil
 	}
@@ -153,7 +154,7 @@ func (m *Manager) awaitOwnership(ctx context.Context, key string) (*topology.Par
 	var redirect *topology.NotPrimaryError
 	err := m.WaitUntil(waitCtx, func() (bool, error) {
 		v := m.view.Load()
-		p = v.partitionOf(key)
+		p = v.public.Partitions[v.locator.Locate(key)]
 		redirect = v.notPrimaryError(p.Index)
 		return v.owns(p.Index) || redirect.Primary != nil, nil
 	})

@@ -30,7 +30,10 @@ var mutations = []mutation{
 	{
 		defect: "a node that is down loses its replicas without a replacement",
 		edits: []edit{
-			{"topology/spare.go", "if r == nil || (absence", "if r == nil || !t.Active(nodeID) || (absence"},
+			{
+				"internal/control/topology/spare.go",
+				"if r == nil || (absence", "if r == nil || !t.Active(nodeID) || (absence",
+			},
 			{"internal/control/fsm/former.go", "if n.State == topology.NodeDown &&", "if false &&"},
 		},
 		cell: "tables/two-machines/2-nodes", symptom: lostWrites,
@@ -46,8 +49,11 @@ var mutations = []mutation{
 	},
 	{
 		defect: "an election trusts an in-sync replica with an older disk",
-		edits:  []edit{{"topology/election.go", "(shouldHaveAllWrites && !p.isOutdated(&r))", "shouldHaveAllWrites"}},
-		cell:   "durable-hooks/older-than-learner/3-nodes", symptom: lostWrites,
+		edits: []edit{{
+			"internal/control/topology/election.go",
+			"(shouldHaveAllWrites && !p.isOutdated(&r))", "shouldHaveAllWrites",
+		}},
+		cell: "durable-hooks/older-than-learner/3-nodes", symptom: lostWrites,
 	},
 	{
 		defect: "nothing names a disk that has lost acknowledged entries",
@@ -68,7 +74,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a program without data waits for its disks",
-		edits:  []edit{{"topology/storage.go", "case n.Program == ProgramStateless:", "case false:"}},
+		edits:  []edit{{"internal/control/topology/storage.go", "case n.Program == ProgramStateless:", "case false:"}},
 		cell:   "routes/accept-loss/3-nodes", symptom: "until all partitions accept calls",
 	},
 	{

@@ -207,7 +207,7 @@ func (w *world) fatalf(format string, args ...any) {
 	w.t.Helper()
 	if t := w.topology(); t != nil {
 		for _, n := range t.Nodes {
-			w.t.Logf("%s is %v %v", n.ID, n.State, n.Reason)
+			w.t.Logf("%s is %v", n.ID, n.State)
 		}
 		for _, p := range t.Partitions {
 			var replicas []string

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // eventTrace records the events of one history, one per line. It is safe for concurrent use.

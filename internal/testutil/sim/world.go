@@ -17,9 +17,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // World is a simulated cluster. Call its methods from one goroutine inside a synctest bubble, unless a
@@ -287,7 +288,7 @@ func (w *World) Running() []int {
 func (w *World) WaitCrashed() { w.crashed.Wait() }
 
 // Topology returns the latest topology that node i has applied. The node must be running.
-func (w *World) Topology(i int) *topology.Topology { return w.nodes[i].Kit.Snapshot() }
+func (w *World) Topology(i int) *topology.Topology { return tablehost.Of(w.nodes[i].Kit).Topology() }
 
 // Close stops the clients and all nodes. It returns the recorded invariant violations.
 func (w *World) Close() error {
@@ -323,7 +324,7 @@ func (w *World) recordViolation(err error) {
 func (w *World) checkTopologies(ctx context.Context, kit *clusterkit.ClusterKit) {
 	last := &topology.Topology{}
 	for kit.WaitVersion(ctx, last.Version+1) == nil {
-		current := kit.Snapshot()
+		current := tablehost.Of(kit).Topology()
 		w.traceVersion(kit.GetMyNodeID(), last, current)
 		if err := fsm.Check(current); err != nil {
 			w.recordViolation(fmt.Errorf("%s at version %d: %w", kit.GetMyNodeID(), current.Version, err))
@@ -425,7 +426,7 @@ func (w *World) Settled(t *topology.Topology) bool {
 // AllServed reports whether every partition has a running primary that considers itself the primary.
 func (w *World) AllServed(t *topology.Topology) bool {
 	for _, p := range t.Partitions {
-		if _, kit := w.runningNode(nodeNumber(p.Primary)); kit == nil || !kit.IsPrimary(p) {
+		if _, kit := w.runningNode(nodeNumber(p.Primary)); kit == nil || !tablehost.Of(kit).IsPrimary(p) {
 			return false
 		}
 	}
@@ -458,7 +459,7 @@ func (w *World) Describe() string {
 		if t.Pause != nil {
 			out += fmt.Sprintf(" paused: %+v", *t.Pause)
 		}
-		out += fmt.Sprintf(" loads: %v", t.Loads())
+		out += fmt.Sprintf(" loads: %v", t.Public().Loads())
 		out += "\n"
 		for _, p := range t.Partitions {
 			if p.State(t.Config.ReplicationFactor) != topology.StateHealthy {

@@ -18,8 +18,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // nullNetwork is a Network that accepts no connections and fails every dial.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (

@@ -3,7 +3,7 @@ package pool
 import (
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 func TestState_Next(t *testing.T) {

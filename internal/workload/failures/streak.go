@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (

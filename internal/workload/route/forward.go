@@ -16,8 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // deadlineSlack is how long the entry node waits after the deadline of a request. The handler has the same deadline,

@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // dialTimeout limits one attempt to connect. It is below ownerTimeout, so that a request can try again.

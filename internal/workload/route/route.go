@@ -12,8 +12,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/ring"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var rooms = topology.Workload{Kind: topology.WorkloadRoute, Name: "rooms"}

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Snapshots extends raft.FileSnapshotStore with a checksum of the metadata. The file store checksums the

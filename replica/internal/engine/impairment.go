@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // A primary cannot evict its own replica. If its disk is slow, stuck or full, it reports an impairment instead. The

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Repair

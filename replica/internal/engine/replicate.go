@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // A packet between nodes is FormatVersion followed by messages. A message is a partition's index,

@@ -3,8 +3,8 @@ package engine
 import (
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // The driver may have checked a write against a catalog from before the seal, so the engine must refuse it too.

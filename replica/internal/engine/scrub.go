@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // mismatchInterval is the longest time between two comparisons of a partition with an unresolved mismatch.

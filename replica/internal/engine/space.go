@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 const (

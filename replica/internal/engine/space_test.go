@@ -3,7 +3,7 @@ package engine
 import (
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 func TestSpace_ReportsRarelyAndBeforeTheDiskIsFull(t *testing.T) {

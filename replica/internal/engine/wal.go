@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // logRecordOverhead exceeds the encoded size of a log record without entries.

@@ -5,9 +5,9 @@ import (
 	"net"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // scriptedHost knows one partition. Its peers send response, and close the stream.

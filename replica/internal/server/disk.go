@@ -5,10 +5,10 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // shortLookupBatch is how many point lookups a worker takes at a time.

@@ -8,9 +8,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestIsDamage_ExcludesFaultsOfTheEnvironment(t *testing.T) {

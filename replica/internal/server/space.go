@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // The pause after a measurement of the disk is spacePauseFactor times its duration, within these limits.

@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
@@ -39,7 +40,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Service holds all tables of one node. It is a tablehost.Service. Its methods may be called concurrently.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // logFrameBytes is the space that the log needs for a batch in addition to its data.

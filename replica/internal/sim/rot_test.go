@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // rot is a span that a machine cannot read. The store keeps the keys, so that the checks know the right content.

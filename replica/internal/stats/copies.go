@@ -2,8 +2,8 @@ package stats
 
 import (
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // copiesOf returns the progress of the learners of the local primaries.

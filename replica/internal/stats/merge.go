@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // reportResponse is a node's report, or the reason why there is none.

@@ -9,11 +9,11 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // cursorWithWrites returns a cursor for partitions that have each had up to the given number of writes.

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/codec"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // NewRecordedTable returns the handler for a table that the node does not declare. It shows values by the record.

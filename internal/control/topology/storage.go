@@ -15,21 +15,6 @@ const (
 	ProgramStateful
 )
 
-// Storage says what becomes of a node's replicas when its process exits.
-type Storage uint8
-
-const (
-	// StorageNone means that the replicas have no data, so any other node can serve their partitions.
-	StorageNone Storage = iota + 1
-	// StorageVolatile means that the data is in memory, and ends with the process.
-	StorageVolatile
-	// StorageDurable means that the data is on a disk, and returns with the node.
-	StorageDurable
-)
-
-// String returns "none", "volatile" or "durable".
-func (s Storage) String() string { return enumName("Storage", s, "none", "volatile", "durable") }
-
 // Storage returns what the node's replicas have to lose. For example, a program with only routes has StorageNone.
 // If it adds a table, it has StorageDurable, or StorageVolatile with the option Volatile.
 func (n *Node) Storage() Storage {

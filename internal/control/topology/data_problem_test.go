@@ -3,7 +3,7 @@ package topology_test
 import (
 	"fmt"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 func ExampleTopology_DataProblems() {

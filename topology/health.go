@@ -7,10 +7,12 @@ import (
 	"time"
 )
 
+// The types in this file are the details of clusterkit.Health.
+
 // OfflineGroup describes partitions that are offline for the same reason, and the nodes that can bring them back.
 type OfflineGroup struct {
 	// AwaitedNodes lists the nodes that the partitions wait for: those that are down and have a replica that the
-	// [Election] needs, or else those that have not reported their positions yet. It is empty if every in-sync replica
+	// election needs, or else those that have not reported their positions yet. It is empty if every in-sync replica
 	// is lost, and the partitions wait for an operator.
 	AwaitedNodes []string `json:"for"`
 	// Since is the time at which the last of those nodes went down, in Unix milliseconds by the leader's wall clock.
@@ -21,64 +23,6 @@ type OfflineGroup struct {
 	Candidates []string `json:"copies"`
 	// Partitions lists the IDs of the partitions, in index order.
 	Partitions []string `json:"partitions"`
-}
-
-// OfflineStatus reports whether p is offline and, if so, which nodes it waits for.
-func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline bool) {
-	if p.Epoch == 0 || p.Primary != "" {
-		return OfflineGroup{}, false
-	}
-	status = OfflineGroup{AwaitedNodes: []string{}, Candidates: []string{}, Partitions: []string{p.ID}}
-	var down, inSyncDown []string
-	for _, r := range p.Replicas {
-		if t.Active(r.Node) {
-			status.Candidates = append(status.Candidates, r.Node)
-			continue
-		}
-		down = append(down, r.Node)
-		if r.State == ReplicaInSync {
-			inSyncDown = append(inSyncDown, r.Node)
-		}
-	}
-	e, comparesPositions := t.Election(p)
-	switch {
-	case !e.HasInSync && !p.Lost:
-		status.AwaitedNodes = append(status.AwaitedNodes, inSyncDown...)
-	case !comparesPositions:
-		status.AwaitedNodes = append(status.AwaitedNodes, down...)
-	case e.Running < e.Needed || len(e.Silent) == 0:
-		status.AwaitedNodes = append(status.AwaitedNodes, e.Down...)
-	default:
-		status.AwaitedNodes = e.Silent
-	}
-	for _, id := range status.AwaitedNodes {
-		if n := t.Node(id); n.State != NodeActive {
-			status.Since = max(status.Since, n.Since)
-		}
-	}
-	return status, true
-}
-
-// OfflinePartitions returns the offline partitions, grouped by the nodes that can bring them back. The result
-// is empty if no partition is offline.
-func (t *Topology) OfflinePartitions() []OfflineGroup {
-	var groups []OfflineGroup
-	for _, p := range t.Partitions {
-		status, offline := t.OfflineStatus(p)
-		if !offline {
-			continue
-		}
-		i := slices.IndexFunc(groups, func(group OfflineGroup) bool {
-			return slices.Equal(group.AwaitedNodes, status.AwaitedNodes) &&
-				slices.Equal(group.Candidates, status.Candidates)
-		})
-		if i < 0 {
-			groups = append(groups, status)
-			continue
-		}
-		groups[i].Partitions = append(groups[i].Partitions, p.ID)
-	}
-	return groups
 }
 
 // String describes the problem and its fix to an operator. g.Partitions must not be empty.
@@ -117,4 +61,27 @@ func formatTimeOfDay(unixMillis int64) string {
 	sinceMidnight := time.Duration(unixMillis%(24*time.Hour).Milliseconds()) * time.Millisecond
 	return fmt.Sprintf("%02d:%02d:%02d UTC",
 		sinceMidnight/time.Hour, sinceMidnight/time.Minute%60, sinceMidnight/time.Second%60)
+}
+
+// UnreachableNode describes a node that is alive, but to which primaries cannot replicate their writes.
+// Typical causes are a blocked service port and a slow store.
+type UnreachableNode struct {
+	// Node is the node's ID.
+	Node string `json:"node"`
+	// MissedFrom lists the IDs of the primaries whose writes the node has missed, in sorted order.
+	MissedFrom []string `json:"by"`
+}
+
+// String describes the problem and its fix to an operator.
+func (u UnreachableNode) String() string {
+	return u.Node + " is slow or unreachable: it misses the writes of " + strings.Join(u.MissedFrom, ", ") +
+		", so its primary roles move to other nodes: open its service ports to all nodes, or check why it is slow"
+}
+
+// ImpairedNode names an active node and the impairment that it has reported.
+type ImpairedNode struct {
+	// Node is the node's ID.
+	Node string `json:"node"`
+	// Reason is the reported impairment.
+	Reason Impairment `json:"reason"`
 }

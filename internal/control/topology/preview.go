@@ -32,37 +32,3 @@ type Preview struct {
 	// replication factor, or the zones may conflict with the weights.
 	Violations []string
 }
-
-// Load is the number of replicas on a node, together with its weight.
-type Load struct {
-	// Replicas is the number of replicas, including the primaries.
-	Replicas int `json:"replicas"`
-	// Primaries is the number of partitions for which the node is the primary.
-	Primaries int `json:"primaries"`
-	// Weight is the value of Node.Weight.
-	Weight int `json:"weight"`
-}
-
-// Loads returns the load of each active node, by node ID. It counts only in-sync replicas and learners.
-func (t *Topology) Loads() map[string]Load {
-	loads := make(map[string]Load, len(t.Nodes))
-	for _, n := range t.Nodes {
-		if n.State == NodeActive {
-			loads[n.ID] = Load{Weight: n.Weight}
-		}
-	}
-	for _, p := range t.Partitions {
-		for _, r := range p.Replicas {
-			load, active := loads[r.Node]
-			if !active || !r.TakesWrites() {
-				continue
-			}
-			load.Replicas++
-			if r.Node == p.Primary {
-				load.Primaries++
-			}
-			loads[r.Node] = load
-		}
-	}
-	return loads
-}

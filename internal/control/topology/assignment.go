@@ -1,25 +1,5 @@
 package topology
 
-// Role is a node's role in one partition.
-type Role string
-
-const (
-	// RoleNone means that the node has no replica. It can delete any data that it still has.
-	RoleNone Role = "none"
-	// RoleLearner means that the node is copying the partition.
-	RoleLearner Role = "learner"
-	// RoleReplica means that the node has an in-sync or lagging replica, and is not the primary.
-	RoleReplica Role = "replica"
-	// RolePrimary means that the node accepts writes.
-	RolePrimary Role = "primary"
-	// RoleRevoked means that the node is the primary, but must stop accepting writes for a move or a split.
-	RoleRevoked Role = "revoked"
-	// RoleError means that the node failed to copy the partition. See [ReplicaError].
-	RoleError Role = "error"
-	// RoleLeaving means that the node's replica was replaced. The node keeps its data until the move settles.
-	RoleLeaving Role = "leaving"
-)
-
 // Assignment is the desired state of one partition on one node. ClusterKit calls the application's hooks when an
 // assignment changes. Assignments can be compared with ==.
 type Assignment struct {

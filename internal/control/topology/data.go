@@ -16,14 +16,6 @@ const (
 	MaxDataBytes = 32 << 20
 )
 
-// Datum is one key-value pair of the custom data. It is immutable: callers must not modify Value.
-type Datum struct {
-	Key   string
-	Value []byte
-	// Version is the Raft index at which the value was set.
-	Version uint64
-}
-
 // Datum returns the custom data with the given key, or nil if there is none. It takes O(log n) time.
 func (t *Topology) Datum(key string) *Datum {
 	i, found := slices.BinarySearchFunc(t.Data, key, func(d *Datum, key string) int {

@@ -1,18 +1,6 @@
 package topology
 
-import (
-	"slices"
-	"strings"
-)
-
-// UnreachableNode describes a node that is alive, but to which primaries cannot replicate their writes.
-// Typical causes are a blocked service port and a slow store.
-type UnreachableNode struct {
-	// Node is the node's ID.
-	Node string `json:"node"`
-	// MissedFrom lists the IDs of the primaries whose writes the node has missed, in sorted order.
-	MissedFrom []string `json:"by"`
-}
+import "slices"
 
 // UnreachableNodes returns the active nodes that are marked as unreachable, sorted by ID. It takes
 // O(partitions) time for each such node.
@@ -28,12 +16,6 @@ func (t *Topology) UnreachableNodes() []UnreachableNode {
 		}
 	}
 	return nodes
-}
-
-// String describes the problem and its fix to an operator.
-func (u UnreachableNode) String() string {
-	return u.Node + " is slow or unreachable: it misses the writes of " + strings.Join(u.MissedFrom, ", ") +
-		", so its primary roles move to other nodes: open its service ports to all nodes, or check why it is slow"
 }
 
 // MissedWrites examines the other nodes that replicate to the given node as primaries. It returns the sorted IDs of

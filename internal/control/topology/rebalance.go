@@ -2,17 +2,6 @@ package topology
 
 import "time"
 
-// PauseReason is the reason why healing and balancing are paused.
-type PauseReason string
-
-const (
-	// PauseOperator means that an operator requested the pause.
-	PauseOperator PauseReason = "operator"
-	// PauseMassFailure means that the leader paused automatically, because many nodes failed at the same time.
-	// Copying all of their replicas could overload the remaining nodes.
-	PauseMassFailure PauseReason = "mass_failure"
-)
-
 // Pause describes a pause of healing (restoring the replication factor) and balancing. Failover continues during a
 // pause.
 type Pause struct {

@@ -1,0 +1,20 @@
+package topology
+
+// IsValidImpairment reports whether i is one of the constants of its type.
+func IsValidImpairment(i Impairment) bool {
+	return i == ImpairmentNone || i == ImpairmentDiskFull || i == ImpairmentDiskSlow || i == ImpairmentDiskStuck
+}
+
+// Impaired reports whether the node is active and has reported an impairment.
+func (n *Node) Impaired() bool { return n.State == NodeActive && n.Impairment != ImpairmentNone }
+
+// ImpairedNodes returns the active nodes that have reported an impairment, sorted by ID.
+func (t *Topology) ImpairedNodes() []ImpairedNode {
+	var nodes []ImpairedNode
+	for _, n := range t.Nodes {
+		if n.Impaired() {
+			nodes = append(nodes, ImpairedNode{Node: n.ID, Reason: n.Impairment})
+		}
+	}
+	return nodes
+}

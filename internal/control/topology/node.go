@@ -1,0 +1,141 @@
+package topology
+
+import "time"
+
+// DownReason is the reason why a node was marked as down.
+type DownReason string
+
+const (
+	// DownCrash means that the process exited and its kernel closed its connections.
+	DownCrash DownReason = "crash"
+	// DownSilence means that the node stopped responding to probes. It may be hung, partitioned or powered off.
+	DownSilence DownReason = "silence"
+	// DownStopped means that the node shut down gracefully. It may return.
+	DownStopped DownReason = "stopped"
+	// DownRestarted means that a higher incarnation of the node has replaced the registered one.
+	DownRestarted DownReason = "restarted"
+)
+
+// Node is the cluster's record of one process that embeds ClusterKit.
+// A Node inside a Topology is immutable. To change one, copy it, including its maps and slices.
+type Node struct {
+	// ID is the node ID that the operator configured. It is unique within the cluster.
+	ID string
+	// UUID identifies the node's data directory, and is also its Raft server ID. A node that loses its data
+	// directory returns with a new UUID.
+	UUID string
+	// Incarnation identifies one start of the node, and increases with each start. It includes 32 random bits, so
+	// processes that start from copies of the same data directory have different incarnations.
+	Incarnation uint64
+	// Name is a human-readable name.
+	Name string
+	// IP is the host:port of the node's HTTP server.
+	IP string
+	// RaftAddr is the host:port of the cluster port, which carries Raft traffic and requests between nodes.
+	RaftAddr string
+	// GossipAddr is the host:port on which memberlist listens.
+	GossipAddr string
+	// Zone is the node's failure domain. It may be empty.
+	Zone string
+	// Weight determines the node's share of replicas and primaries, relative to other nodes. It is at least 1.
+	Weight int
+	// Services maps the name of each service that the node offers to its address.
+	Services map[string]string
+	// Stores names the replicated stores that the node's program declares. In package replica, all tables together
+	// form one store, [TableStore]. See [Topology.NodeWithoutStore].
+	Stores []string `json:",omitempty"`
+	// EnabledStores lists the Stores that the node's data directory records as enabled. It is set only in a
+	// registration request, and is always empty in a Topology.
+	EnabledStores []string `json:",omitempty"`
+	// Tables has the sorted names of the tables that the node's program declares. The node also serves all other
+	// tables in Topology.Tables.
+	Tables []string `json:",omitempty"`
+	// Workloads lists the routes and jobs that the node's program has declared, in the order of their declaration.
+	Workloads []Workload `json:",omitempty"`
+	// Program is what the node's program has declared about its data. A node with durable replicas stays
+	// ProgramStateful if it restarts with a program that declares less. See [Node.Storage].
+	Program Program `json:",omitempty"`
+	// Volatile reports whether the application keeps its data only in memory, and so loses it on restart.
+	Volatile bool `json:",omitempty"`
+	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].
+	ReportsPositions bool `json:",omitempty"`
+	// RideThrough is how long the process's jobs, locks and routed requests continue without a lease, or 0 if they end
+	// with it. See [Straggler].
+	RideThrough time.Duration `json:",omitempty"`
+	// Release is the ClusterKit release with which the node last registered, such as "0.1.0".
+	Release string `json:",omitempty"`
+	// MinClusterVersion and MaxClusterVersion are the lowest and highest values of Topology.ClusterVersion that this
+	// release supports. A value of 0 means 1.
+	MinClusterVersion int `json:",omitempty"`
+	MaxClusterVersion int `json:",omitempty"`
+	// State is the committed liveness state.
+	State NodeState
+	// Reason is the reason why the node is down. It is empty while the node is active.
+	Reason DownReason
+
+	// StateIndex is the Raft index at which State or Incarnation last changed. A lease is valid for one StateIndex.
+	StateIndex uint64 `json:",omitempty"`
+	// Since is the time of that change in Unix milliseconds, by the leader's wall clock. Use it only for display and
+	// for approximate durations.
+	Since int64 `json:",omitempty"`
+
+	// Abandoned reports whether a disaster recovery has continued without the node, which has not returned since.
+	// An [Election] does not insist on its replicas.
+	Abandoned bool `json:",omitempty"`
+
+	// Intent is the maintenance state that an operator has requested. It persists across restarts.
+	Intent NodeIntent `json:",omitempty"`
+	// WeightSet reports whether an operator has overridden Weight. The override persists across restarts.
+	WeightSet bool `json:",omitempty"`
+	// RestartTTL is the maximum expected downtime of an announced restart, or 0 if no restart is announced. The node's
+	// next start clears it.
+	RestartTTL time.Duration `json:",omitempty"`
+	// Flapping reports whether the node has recently failed and returned too often. A flapping node keeps its
+	// replicas, but is a primary only where no other node can be.
+	Flapping bool `json:",omitempty"`
+	// Unreachable reports whether the node is alive but most primaries cannot replicate to it. Such a node is a
+	// primary only where no other node can be. See [Topology.UnreachableNodes].
+	Unreachable bool `json:",omitempty"`
+	// Impairment is the fault that this incarnation has reported about itself. An impaired node is a primary only where
+	// no other node can be. While its disk is full, it gets no new replicas and loses those that stay out of sync.
+	Impairment Impairment `json:",omitempty"`
+	// Problems lists the jobs and the calls to other nodes that keep failing in this incarnation. No placement depends
+	// on them. See [Topology.ServiceProblems].
+	Problems []ServiceProblem `json:",omitempty"`
+	// CapacityBytes is the total size of the replicas that the node's tables can hold, or 0 if it is unknown. It
+	// excludes the space of other programs and the room for compactions. It survives a restart. See [Watermark].
+	CapacityBytes int64 `json:",omitempty"`
+	// RecoveredIndex is the Raft index at which Unreachable or Impairment was last cleared, or 0 if neither was
+	// cleared since the node became active. It reveals a fault that began and ended between two observed topologies.
+	RecoveredIndex uint64 `json:",omitempty"`
+	// DamageFound and DamageRepaired count how often the node has set and cleared Replica.Damaged. They survive a
+	// restart, and reveal a repair that began and ended between two observed topologies.
+	// Each replica of a rebuilt store counts too.
+	DamageFound, DamageRepaired uint64 `json:",omitempty"`
+	// Rollbacks counts the node's replicas that an election has found without writes that they had acknowledged. Such a
+	// disk has ignored an fsync, or was restored from a backup. The count survives a restart.
+	Rollbacks uint64 `json:",omitempty"`
+}
+
+// Incarnation identifies one process of one node, from its start to its exit.
+type Incarnation struct {
+	// UUID is the value of Node.UUID.
+	UUID string
+	// Number is the value of Node.Incarnation.
+	Number uint64
+}
+
+// Process returns the identity of the node's registered process.
+func (n *Node) Process() Incarnation { return Incarnation{UUID: n.UUID, Number: n.Incarnation} }
+
+// Eligible reports whether the node can be assigned new replicas: it is active, neither cordoned nor draining, and
+// its disk is not full.
+func (n *Node) Eligible() bool {
+	return n.State == NodeActive && n.Intent == IntentNone && n.Impairment != ImpairmentDiskFull
+}
+
+// Draining reports whether the node's intent is IntentDrain or IntentLeave.
+func (n *Node) Draining() bool { return n.Intent == IntentDrain || n.Intent == IntentLeave }
+
+// InService reports whether the node is active and not draining. A cordoned node qualifies.
+func (n *Node) InService() bool { return n.State == NodeActive && !n.Draining() }

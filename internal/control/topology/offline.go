@@ -1,0 +1,61 @@
+package topology
+
+import "slices"
+
+// OfflineStatus reports whether p is offline and, if so, which nodes it waits for.
+func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline bool) {
+	if p.Epoch == 0 || p.Primary != "" {
+		return OfflineGroup{}, false
+	}
+	status = OfflineGroup{AwaitedNodes: []string{}, Candidates: []string{}, Partitions: []string{p.ID}}
+	var down, inSyncDown []string
+	for _, r := range p.Replicas {
+		if t.Active(r.Node) {
+			status.Candidates = append(status.Candidates, r.Node)
+			continue
+		}
+		down = append(down, r.Node)
+		if r.State == ReplicaInSync {
+			inSyncDown = append(inSyncDown, r.Node)
+		}
+	}
+	e, comparesPositions := t.Election(p)
+	switch {
+	case !e.HasInSync && !p.Lost:
+		status.AwaitedNodes = append(status.AwaitedNodes, inSyncDown...)
+	case !comparesPositions:
+		status.AwaitedNodes = append(status.AwaitedNodes, down...)
+	case e.Running < e.Needed || len(e.Silent) == 0:
+		status.AwaitedNodes = append(status.AwaitedNodes, e.Down...)
+	default:
+		status.AwaitedNodes = e.Silent
+	}
+	for _, id := range status.AwaitedNodes {
+		if n := t.Node(id); n.State != NodeActive {
+			status.Since = max(status.Since, n.Since)
+		}
+	}
+	return status, true
+}
+
+// OfflinePartitions returns the offline partitions, grouped by the nodes that can bring them back. The result
+// is empty if no partition is offline.
+func (t *Topology) OfflinePartitions() []OfflineGroup {
+	var groups []OfflineGroup
+	for _, p := range t.Partitions {
+		status, offline := t.OfflineStatus(p)
+		if !offline {
+			continue
+		}
+		i := slices.IndexFunc(groups, func(group OfflineGroup) bool {
+			return slices.Equal(group.AwaitedNodes, status.AwaitedNodes) &&
+				slices.Equal(group.Candidates, status.Candidates)
+		})
+		if i < 0 {
+			groups = append(groups, status)
+			continue
+		}
+		groups[i].Partitions = append(groups[i].Partitions, p.ID)
+	}
+	return groups
+}

@@ -1,0 +1,114 @@
+package topology
+
+import public "github.com/skshohagmiah/clusterkit/topology"
+
+// Projection pairs one version of the replicated state with the part of it that applications see. The zero Projection
+// is the predecessor of the first one. A Projection is immutable.
+type Projection struct {
+	// State is the replicated state.
+	State *Topology
+	// Public describes State to applications.
+	Public *public.Topology
+}
+
+// Next returns the projection of t. It reuses the public records of the nodes and partitions that t shares with
+// p.State. A commit that changes 3 of 4,096 partitions therefore builds 3 records, and copies 4,096 pointers.
+func (p Projection) Next(t *Topology) Projection {
+	if p.State == nil {
+		p = Projection{State: &Topology{}, Public: &public.Topology{}}
+	}
+	next := &public.Topology{
+		ClusterID:      t.ClusterID,
+		Version:        t.Version,
+		ClusterVersion: t.ClusterVersion,
+		Config:         public.Config(t.Config),
+		Hash:           t.Hash,
+		Settings:       t.EffectiveSettings(),
+		Nodes:          make([]*public.Node, len(t.Nodes)),
+		Partitions:     make([]*public.Partition, len(t.Partitions)),
+		Data:           t.Data,
+	}
+	next.Config.Buckets = t.Buckets
+	if t.Pause != nil {
+		next.Pause = &public.Pause{Reason: t.Pause.Reason, Note: t.Pause.Note, TTL: t.Pause.TTL}
+	}
+	if t.Rebalance != nil {
+		next.Rebalance = &public.Rebalance{Moves: t.Rebalance.Moves, Done: t.Rebalance.Done}
+	}
+	for i, n := range t.Nodes {
+		if p.State.Node(n.ID) == n {
+			next.Nodes[i] = p.Public.Node(n.ID)
+		} else {
+			next.Nodes[i] = n.Public()
+		}
+	}
+	for i, partition := range t.Partitions {
+		if i < len(p.State.Partitions) && p.State.Partitions[i] == partition {
+			next.Partitions[i] = p.Public.Partitions[i]
+		} else {
+			next.Partitions[i] = partition.Public()
+		}
+	}
+	return Projection{State: t, Public: next}
+}
+
+// Public returns what applications see of t. It builds every record; [Projection.Next] builds only the changed ones.
+func (t *Topology) Public() *public.Topology { return Projection{}.Next(t).Public }
+
+// Public returns what applications see of n, or nil if n is nil. The result shares n.Services.
+func (n *Node) Public() *public.Node {
+	if n == nil {
+		return nil
+	}
+	return &public.Node{
+		ID:          n.ID,
+		UUID:        n.UUID,
+		Incarnation: n.Incarnation,
+		Name:        n.Name,
+		IP:          n.IP,
+		RaftAddr:    n.RaftAddr,
+		GossipAddr:  n.GossipAddr,
+		Zone:        n.Zone,
+		Weight:      n.Weight,
+		Services:    n.Services,
+		Storage:     n.Storage(),
+		State:       n.State,
+		Intent:      n.Intent,
+		Impairment:  n.Impairment,
+	}
+}
+
+// PublicNodes returns what applications see of the nodes, or nil if there are none.
+func PublicNodes(nodes []Node) []public.Node {
+	var result []public.Node
+	for i := range nodes {
+		result = append(result, *nodes[i].Public())
+	}
+	return result
+}
+
+// Public returns what applications see of p, or nil if p is nil.
+func (p *Partition) Public() *public.Partition {
+	if p == nil {
+		return nil
+	}
+	result := &public.Partition{
+		ID:       p.ID,
+		Index:    p.Index,
+		Epoch:    p.Epoch,
+		Primary:  p.Primary,
+		Replicas: make([]public.Replica, len(p.Replicas)),
+		Losses:   p.Losses,
+		Version:  p.Version,
+	}
+	for i := range p.Replicas {
+		r := &p.Replicas[i]
+		result.Replicas[i] = public.Replica{Node: r.Node, State: r.State, Session: r.Session, Problem: r.Problem}
+	}
+	if m := p.Move; m != nil {
+		result.Move = &public.Move{
+			From: m.From, To: m.To, RoleOnly: m.RoleOnly, Stage: m.Stage, Releasing: m.Releasing, Reason: m.Reason,
+		}
+	}
+	return result
+}

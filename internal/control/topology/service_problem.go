@@ -1,0 +1,109 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/ring"
+)
+
+const (
+	// MaxNodeProblems is the maximum length of Node.Problems.
+	MaxNodeProblems = 16
+	// MaxProblemErrorBytes is the maximum length of ServiceProblem.Error.
+	MaxProblemErrorBytes = 256
+)
+
+// ServiceProblems returns the workloads that primaries do not declare, and then the problems that the active nodes
+// have reported, sorted by node. It omits failing calls to nodes that are down, because a failover ends those.
+func (t *Topology) ServiceProblems() []ServiceProblem {
+	problems := t.undeclaredWorkloads()
+	for _, n := range t.Nodes {
+		for _, p := range n.Problems {
+			if n.State == NodeActive && (p.Peer == "" || t.Active(p.Peer)) {
+				problems = append(problems, p)
+			}
+		}
+	}
+	return problems
+}
+
+// undeclaredWorkloads returns the problems of the kind ServiceUndeclared. It reads the partitions only if the active
+// nodes differ in their declarations.
+func (t *Topology) undeclaredWorkloads() (problems []ServiceProblem) {
+	active := 0
+	declarations := make(map[Workload]int)
+	for _, n := range t.Nodes {
+		if n.State == NodeActive {
+			active++
+			for _, w := range n.Workloads {
+				declarations[w]++
+			}
+		}
+	}
+	maps.DeleteFunc(declarations, func(_ Workload, nodes int) bool { return nodes == active })
+	byKindAndName := func(a, b Workload) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) }
+	for _, w := range slices.SortedFunc(maps.Keys(declarations), byKindAndName) {
+		if problem := t.undeclared(w); problem.Partitions > 0 {
+			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
+
+// undeclared counts the partitions that should run w, and whose primary does not declare it.
+func (t *Topology) undeclared(w Workload) ServiceProblem {
+	lacks := make(map[string]bool, len(t.Nodes))
+	for _, n := range t.Nodes {
+		lacks[n.ID] = !n.Declares(w)
+	}
+	problem := ServiceProblem{Kind: ServiceUndeclared, Workload: w}
+	for _, p := range t.partitionsOf(w) {
+		if !lacks[p.Primary] {
+			continue
+		}
+		if problem.Partitions == 0 {
+			problem.Node, problem.Partition = p.Primary, p.Index
+		}
+		problem.Partitions++
+	}
+	return problem
+}
+
+// partitionsOf returns the partitions whose primaries run w.
+func (t *Topology) partitionsOf(w Workload) []*Partition {
+	if w.Kind != WorkloadSingleton {
+		return t.Partitions
+	}
+	hash, hashErr := ring.ParseHash(t.Hash)
+	locator, err := ring.NewLocator(hash, len(t.Partitions))
+	if hashErr != nil || err != nil {
+		return nil // The cluster is not bootstrapped.
+	}
+	return t.Partitions[locator.Locate(w.Name):][:1]
+}
+
+// ValidateProblems checks the value of Node.Problems for the node with the given ID.
+func ValidateProblems(nodeID string, problems []ServiceProblem) error {
+	if len(problems) > MaxNodeProblems {
+		return fmt.Errorf("node has %d problems: report at most %d", len(problems), MaxNodeProblems)
+	}
+	for _, p := range problems {
+		hasWorkload, hasPeer := validateWorkloads([]Workload{p.Workload}) == nil, textcheck.IsID(p.Peer)
+		fitsKind := (p.Kind == ServiceJobFailing && hasWorkload && p.Peer == "") ||
+			(p.Kind == ServiceDisconnected && p.Workload == Workload{} && hasPeer) ||
+			(p.Kind == ServiceForwardsFailing && hasWorkload && hasPeer)
+		switch {
+		case p.Node != nodeID:
+			return fmt.Errorf("problem of node %.80q: a node reports only its own problems", p.Node)
+		case !fitsKind || p.Partition < 0 || p.Partitions < 0:
+			return fmt.Errorf("problem of kind %.80q: use a kind that nodes report, with its fields", p.Kind)
+		case !textcheck.IsPrintable(p.Error, MaxProblemErrorBytes):
+			return fmt.Errorf("problem Error %.80q: use at most %d printable bytes", p.Error, MaxProblemErrorBytes)
+		}
+	}
+	return nil
+}
