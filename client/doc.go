@@ -10,8 +10,12 @@
 //		return post(ctx, "http://"+t.Addr+"/kv/set", body)
 //	})
 //
-// The caller's function sends the request, with HTTP, gRPC or any other protocol. Its error tells
-// [Client.Do] how to continue:
+// Suppose that node-3 is the primary of "user:123", and has just crashed. Do calls the function with the address of
+// node-3. The connection is refused, so the function returns its error through [Retryable]. Do backs off for a few
+// milliseconds, and tries again. As soon as the client has the topology with the failover, it calls the function with
+// the address of node-1, and the write succeeds.
+//
+// The function may use HTTP, gRPC or any other protocol. Its error tells [Client.Do] how to continue:
 //
 //   - [Redirect]: the node is not the primary. Do retries on the primary.
 //   - [Retryable]: the request had no effect. Do retries it.

@@ -1,8 +1,15 @@
 // Package gossip is ClusterKit's failure detector. It is not part of the public API and may change in
 // any release.
 //
-// The package combines two sources in a member table. hashicorp/memberlist (the SWIM protocol) detects
-// unresponsive nodes within seconds. Crash links detect an exited process within milliseconds.
+// Suppose that node-3 of five nodes is killed. Its kernel closes its idle connections to the other
+// nodes, the crash links. Within milliseconds, the leader knows of two links that have ended. It marks
+// node-3 as dead with the evidence "crash", and can fail it over immediately. Now suppose that the host
+// of node-3 loses power instead. No connection closes. After some seconds of failed probes, memberlist
+// marks it as dead with the evidence "silence". That proves nothing, because node-3 may only be cut
+// off, so the leader relies on its lease instead.
+//
+// The package combines these two sources in a member table: the crash links, and hashicorp/memberlist
+// (the SWIM protocol).
 //
 //	memberlist events ───────▶ ┌────────┐
 //	local crash links ───────▶ │ member │ ──Members, Changed──▶ the leader's control loop

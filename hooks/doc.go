@@ -1,10 +1,20 @@
 // Package hooks calls the application when the cluster changes. It is not a public API and may
 // change in any release. Applications register their hooks through package clusterkit.
 //
-// The package sits between the committed topology and the application's storage. It has two parts.
-// A [Dispatcher] delivers this node's partition assignments, and acknowledges to the Raft leader
-// when a hook has copied or drained a partition. A [Lifecycle] reports events about nodes and the
-// cluster. Neither runs application code on a Raft or gossip goroutine.
+// Suppose that the leader moves a replica of partition-3 to this node:
+//
+//  1. The topology lists this node as a learner. The dispatcher calls the hook with that role, and the
+//     hook starts to copy the data.
+//  2. The source is unreachable, so the hook returns an error. The dispatcher calls it again within
+//     50 ms, and doubles that delay after each further error, up to 10 s.
+//  3. The hook returns nil. The dispatcher acknowledges that to the leader, and the commit makes the
+//     replica in sync.
+//  4. The dispatcher calls the hook with the role replica. The source's hook later gets the role none,
+//     and may delete its data.
+//
+// The package has two parts. A [Dispatcher] delivers this node's partition assignments, and
+// acknowledges to the Raft leader when a hook has copied or drained a partition. A [Lifecycle] reports
+// events about nodes and the cluster. Neither runs application code on a Raft or gossip goroutine.
 //
 // Each kind of hook documents when it is called, on which goroutine, whether it may block, and what
 // may be skipped. See [TransitionFunc], [ChangeFunc] and [On].

@@ -8,8 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft notices a dead leader only after heartbeatTimeout, which is too slow for a failover. The node's failure
-// detectors know sooner, so they start the election:
+// Raft notices a dead leader only after heartbeatTimeout, which is too slow for a failover. Suppose that the leader,
+// node-1, is killed. Raft would do nothing for at least 4 s. But node-2 learns of the crash within milliseconds, from
+// its crash links, and starts the election itself:
 //
 //  1. A voter that knows of the leader's crash calls CampaignInTerm. One that only suspects it calls PreVote, which
 //     campaigns if a majority has lost the leader too.

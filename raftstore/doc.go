@@ -1,6 +1,12 @@
 // Package raftstore replicates the cluster topology with Raft. It is internal to ClusterKit, and may change
 // in any release.
 //
+// Suppose that node-3 crashes, and that node-1 leads five voters. The planner passes the command "node-3 has failed" to
+// [Store.Commit]. Raft writes it to the log of node-1, and sends it to the others. When two of them have it on disk
+// too, it is committed. Each node then applies it with package fsm, which computes the same new primaries everywhere,
+// and [Store.Topology] returns the new version. The followers do not wait for a later entry to learn of the commit,
+// because the leader tells them immediately.
+//
 // The package runs hashicorp/raft. It contains the state machine that applies log entries, cluster bootstrap,
 // elections and voter selection. It never runs user code and never assigns partitions. Package [disk] stores the
 // identity, the log and the snapshots, and package [transport] carries the requests. Neither imports the other.

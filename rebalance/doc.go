@@ -1,6 +1,17 @@
 // Package rebalance decides which topology changes the Raft leader commits: failover, placement,
 // healing, draining and balancing. It is internal to ClusterKit and may change in any release.
 //
+// Suppose that node-3 of five nodes crashes. It has about 10 of the 48 replicas, and is the primary of
+// 3 partitions. The leader makes a plan after each event, and when a delay ends:
+//
+//	at 0 s   gossip proves the crash   mark node-3 down, which promotes 3 other replicas
+//	at 5 s   nothing has changed       wait, because node-3 will probably return
+//	at 60 s  HealAfter has passed      start as many copies as the limits allow
+//	later    a copy has finished       complete its move, and start the next copy
+//
+// No plan knows the one before. If another node becomes the leader halfway, it finds the unfinished
+// moves and the missing replicas in the topology, and continues.
+//
 // [Plan] makes the decisions. It is a pure function from the committed topology, the observed gossip
 // and lease state, and the age of each observation (a [Memory]) to a list of commands. It reads no
 // clock, so the same input always produces the same plan.
@@ -23,20 +34,22 @@
 //	balance       even out replicas; throttled, and delayed to batch joins
 //	primaries     even out primaries; copies no data
 //
-// A pause stops everything below handover. As an exception, a pause after a mass failure still ends
-// outages immediately, and heals partitions that have a single live replica after HealAfter.
-//
 // # Failures
 //
 // An incarnation has failed when there is evidence that its process crashed, when it has sent a leave
 // message, or when its lease has expired. A gossip timeout alone never causes a failover.
 //
-// A replica whose copy failed does not count toward the replication factor, and the planner chooses
-// another node. The failed replica stays in the topology until it is reset or its node restarts. This
-// keeps the planner from choosing the same node again.
-//
 // # Other decisions
 //
 // [Preview] simulates a change to the cluster. [ManualMove] validates a move that an operator
 // requests. [Admit] decides whether a node may register. All three are pure.
+//
+// # Exceptions
+//
+// A pause stops every priority below handover. But a pause after a mass failure still ends
+// outages immediately, and heals partitions that have a single live replica after HealAfter.
+//
+// A replica whose copy failed does not count toward the replication factor, and the planner chooses
+// another node. The failed replica stays in the topology until it is reset or its node restarts. This
+// keeps the planner from choosing the same node again.
 package rebalance

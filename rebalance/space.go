@@ -12,9 +12,14 @@ import (
 
 // Disk watermarks
 //
-// The planner never looks at free space, which lags behind its own moves. It compares each node's capacity with the
-// sizes of the partitions that are assigned to it. A move changes neither number, and both are in the topology. A new
-// leader therefore decides as the old one did, and a slow deletion causes no further moves.
+// Suppose that node-3 has a capacity of 100 GiB, and that its partitions have grown to 93 GiB. That is above its high
+// watermark of 90 GiB, so the planner moves its largest replica, of 8 GiB, to another node. The remaining 85 GiB are
+// above the low watermark of 80 GiB, so node-3 gets no replica back.
+//
+// The planner never looks at free space, which lags behind its own moves: node-3 would look too full until it has
+// deleted that replica. It compares each node's capacity with the sizes of the partitions that are assigned to it. A
+// move changes neither number, and both are in the topology. A new leader therefore decides as the old one did, and a
+// slow deletion causes no further moves. These are the rules:
 //
 //   - A node gets a replica only if it then stays within its low watermark. If no node can take a missing replica
 //     that way, the high watermark applies.

@@ -6,6 +6,10 @@
 //	err := sessions.Set(ctx, id, Session{User: "ann"})
 //	session, err := sessions.Get(ctx, id)
 //
+// Suppose that node-1 makes these calls, and that node-2 is the primary of the key's partition. Set sends the write to
+// node-2, and returns when all three replicas have it on disk. If node-2 then crashes, another replica becomes the
+// primary. Get waits for that, usually for tens of milliseconds, and returns the session.
+//
 // # Operations
 //
 // [Table.Update] and [Method] change one key atomically, and [Transact] changes several keys that share a hash

@@ -3,6 +3,10 @@
 //
 //	key ──hash──▶ uint64 ──mod partition count──▶ partition
 //
+// For example, the XXH64 of "user:123" is 12838382303697200627. Of 16 partitions, that selects
+// partition 3. After a split to 32 it selects partition 19, which is 3 + 16. Every key of partition 3
+// ends up in 3 or 19, so the nodes that hold partition 3 can split it without any other data.
+//
 // The mapping is a contract with clients in other languages and never changes. [Hash] describes the
 // supported hash functions. The file testdata/vectors.json has test vectors for such clients.
 //

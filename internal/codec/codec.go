@@ -1,5 +1,10 @@
 // Package codec converts the values of tables and caches to and from their stored form. A value that Encode accepts
 // comes back equal from Decode. The package refuses every conversion that might lose data.
+//
+// For example, CBOR encodes a map[string]any that holds the int 7 without complaint, but decodes the number as an
+// int64. A type assertion in the application would then fail on another node, long after the write. Encode therefore
+// refuses that value with [ErrType]. What is wrong with every value of a type, such as an unexported field, is refused
+// earlier, by [For].
 package codec
 
 import (

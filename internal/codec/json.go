@@ -15,8 +15,9 @@ import (
 	"unicode/utf8"
 )
 
-// Parsing JSON into a Go type can round numbers, cut or pad arrays, and ignore nulls and repeated names, all without
-// an error. This file detects every such change in one way. It compares two documents:
+// Parsing JSON into a Go type can round numbers, cut or pad arrays, and ignore nulls and repeated names, all without an
+// error. For example, a client sends {"id":9007199254740993} for a map[string]any, and would read 9007199254740992
+// back. This file detects every such change in one way. It compares two documents:
 //
 //   - given is what a client has sent.
 //   - shown is the JSON form of the resulting value, which the client would read.

@@ -1,6 +1,12 @@
 // Package node runs one ClusterKit node. It connects the components (gossip, Raft, leases, hooks,
 // the rebalancer and the HTTP API) and owns their goroutines. Package clusterkit is its public API.
 //
+// Suppose that node-2 joins a running cluster. It opens its DataDir and its HTTP port, and gets the cluster ID from
+// JoinAddr. With that ID it starts gossip and Raft, and asks the leader to register it. From then on it publishes each
+// topology that Raft applies. One of them makes it a learner of partition-3, so its hook copies that partition. A later
+// one makes it the primary, and IsPrimary is true while it has a lease. On SIGTERM it hands that role to another node,
+// releases its lease, and stops.
+//
 // These files follow the life of a [Node], whose states lifecycle.go defines:
 //
 //  1. node.go creates the parts that need no I/O: ownership, the hook dispatchers and the HTTP handler.

@@ -5,10 +5,13 @@ import (
 	"slices"
 )
 
-// This file finds augmenting paths, which fix imbalances that no single move can. Partition p takes a
-// slot on a full node, partition q moves from that node to the next, and so on until a node has spare
-// capacity. The cost of a path is the number of changes that it adds. A move costs 1 if its target did
-// not hold the partition before the plan, and saves 1 if it undoes such a move.
+// This file finds augmenting paths, which fix imbalances that no single move can. Suppose that node A
+// has one primary role too many, that B has its quota, and that C has one too few. None of A's
+// partitions has a replica on C, so no single move helps. But partition p can move from A to B, if
+// partition q moves from B to C. That is a path of two moves.
+//
+// The cost of a path is the number of changes that it adds. A move costs 1 if its target did not hold
+// the partition before the plan, and saves 1 if it undoes such a move.
 //
 // Costs can be negative, so the search is a queue-based Bellman-Ford search over nodes, with a cost
 // bound that grows by iterative deepening. Successive shortest paths never get cheaper, so the search

@@ -1,6 +1,12 @@
 // Package placement assigns replicas and primaries to nodes while moving as little data as possible.
 // It is internal to ClusterKit and may change in any release.
 //
+// Suppose that three nodes each hold all of 16 partitions, and that a fourth joins. The fair share of
+// each node is now 12 of the 48 replicas. The solver takes 4 replicas from each old node, all of
+// different partitions, and gives them to the new one. That makes 12 copies, and no balanced placement
+// needs fewer. A placement that ignored the current replicas could also move some between the old
+// nodes.
+//
 // Every result is a pure function of the [Problem], which identifies nodes and partitions by index.
 // Ties are broken by node key, so the order of the nodes does not matter. All functions are safe for
 // concurrent use as long as the caller does not modify the Problem.
@@ -14,9 +20,6 @@
 // Among the placements that satisfy these rules, [Replicas] looks for one with the fewest copies. A
 // copy is a replica on a node that did not hold it before. [Primaries] likewise looks for the fewest
 // changes of primary.
-//
-// A rule that cannot be satisfied, for example with fewer nodes than replicas, is not an error. The
-// solver returns its best placement and lists the rule in [Placement].Conflicts.
 //
 // # Algorithm
 //
@@ -50,4 +53,9 @@
 //     Increase Hit Rates" (IEEE/ACM Transactions on Networking, 1998).
 //
 // Kafka's sticky assignor (KIP-54) has the same goal: balance first, then the fewest moves.
+//
+// # Rules that cannot be met
+//
+// A rule that cannot be satisfied, for example with fewer nodes than replicas, is not an error. The
+// solver returns its best placement and lists the rule in [Placement].Conflicts.
 package placement

@@ -9,10 +9,13 @@
 //	defer held.Unlock(context.WithoutCancel(ctx))
 //	return writeReport(held.Context(), held.Token())
 //
-// Each lock is one row of a replicated table, which exists only while the lock is in use. Waiters acquire a lock in
-// the order in which they reached its primary. The package renews a lock in the background. A lock passes on when
-// its holder unlocks it, when its TTL ends without a renewal, or after the failure of the holder's node.
-// In each case the holder's context ends first.
+// Suppose that node-1 holds "report", and that node-2 and then node-3 ask for it. The lock is one row of a replicated
+// table, which now lists these three in that order. Each of them renews its place three times per TTL. When node-1
+// unlocks, one write removes it and gives node-2 a higher token. Node-2 watches the row, so its Lock returns. The row
+// is deleted when the last one has left.
+//
+// A lock also passes on when its TTL ends without a renewal, or after the failure of the holder's node. In each case
+// the holder's context ends first.
 //
 // A process can pause right after it has checked that context. Send the fencing token with each operation that the
 // lock protects, and let the receiver reject lower tokens. docs/locks.md lists all guarantees and limits.

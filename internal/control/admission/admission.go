@@ -1,5 +1,10 @@
 // Package admission decides which proposed commands the Raft leader may commit.
 //
+// Suppose that node-2 proposes the acknowledgement "node-3 has copied partition-7". The topology does
+// have such a copy in flight, so the state machine would accept it, and an empty replica would count as
+// in sync. Only the leader knows that the connection has the certificate of node-2, so it refuses the
+// command before it reaches the log.
+//
 // The state machine validates every command against the topology. This package adds the checks that
 // need knowledge outside the topology: who sent the command, which nodes are Raft voters, and what
 // the nodes report about themselves. The package performs no I/O: package node collects the inputs.

@@ -1,5 +1,9 @@
 // Package history retains the most recent topologies of a cluster, so that a node can send a client
 // only the changes since the version that the client has.
+//
+// Suppose that a client has seen version 70, and reconnects when the cluster has version 72. The node rebuilds versions
+// 70 and 71 from the newest one, and can report each change. That takes little memory: if a failover has changed 5 of
+// 1,000 partitions, the older version keeps only those 5.
 package history
 
 import (

@@ -1,10 +1,13 @@
 // Package inflight tracks the work that a node has to wait for.
 //
-// Writes has the writes that the node is executing as the primary of its partitions. It serializes the writes to each
-// key and assigns them increasing sequence numbers. Before a node hands over or copies a partition, it waits for that
-// partition's writes.
+// [Writes] has the writes that the node is executing as the primary of its partitions. Suppose that writes 41 and 42 of
+// partition-3 are running when a learner asks for a copy. They began before the learner was added, so they will never
+// be sent to it. The node therefore waits for these two before it serves the copy. It does not wait for write 43, which
+// begins later and does reach the learner. A handover waits in the same way. Writes to one key run one at a time, so
+// their sequence numbers have the order in which they took effect.
 //
-// Requests has the application's HTTP requests. Before a node stops, it waits for them with a Drain.
+// [Requests] has the application's HTTP requests. Before a node stops, it waits for them with a [Drain]. For example,
+// an upload may take another 30 s by default, but a stream, which rarely ends by itself, is canceled after 200 ms.
 package inflight
 
 import (

@@ -2,6 +2,19 @@
 // must not act as one. A node that is partitioned, paused or suspended loses its lease by its own
 // clock, before another node takes over its partitions.
 //
+// Suppose that leases last 400 ms, and that a message takes 1 ms:
+//
+//	  0 ms  The leader starts a round, and pings every node.
+//	  1 ms  Node-3 replies with a request for a lease.
+//	  2 ms  A quorum of voters has replied, so the leader knows that it still leads. It grants
+//	        node-3 a lease of 398 ms, counted from the request.
+//	100 ms  Node-3 loses its network. It misses the next round, at 200 ms.
+//	399 ms  The lease ends on the clock of node-3, which stops acting as a primary.
+//	504 ms  The leader reports the lease as ended, and may give the partitions to other nodes.
+//
+// The two nodes never compare their clocks, and node-3 needs no message to stop. The 105 ms between the last two steps
+// allow for a clock that runs slowly, and for an action that began just before the lease ended.
+//
 // # Terms
 //
 //   - The holder is the node that has the lease. Every active node is a holder, including the Raft

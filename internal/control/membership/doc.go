@@ -1,4 +1,12 @@
-// Package membership decides how a node takes part in its cluster. It has five state machines:
+// Package membership decides how a node takes part in its cluster: when it bootstraps, registers,
+// campaigns, stops and leaves.
+//
+// Suppose that the leader of three voters crashes. Both survivors notice that within milliseconds. If
+// both campaigned, each would vote for itself, and neither would win. So each passes what it sees to
+// [Elector.Next]. The one with the lower UUID is told to campaign now. The other is told to wait, and
+// to ask again after 75 ms. By then it normally has a new leader, and does nothing.
+//
+// The package has five such state machines:
 //
 //   - [Formation] chooses the node that bootstraps a cluster of identical nodes.
 //   - [Registrar] keeps the node's record in the topology.

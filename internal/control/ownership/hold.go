@@ -13,10 +13,12 @@ import (
 
 // A hold ties a job or a routed request to this node's ownership of a partition.
 //
+// Suppose that a handler needs another 300 ms when the leader starts to move its partition, and that it will write to
+// that partition. If the node were revoked first, the write would wait for the next primary, which would wait for the
+// handler. A planned move therefore sets Move.Releasing, and waits for Release. The node remains the serving primary
+// for those 300 ms, and is revoked only afterwards.
+//
 // If the node loses the partition without warning, CancelLostHolds cancels the hold before a successor job starts.
-// A planned move instead sets Move.Releasing, and waits for Release. The node remains the serving primary during
-// that time. This order matters, because a handler that writes to its own partition could not finish after the
-// revocation: the write would wait for the next primary, which would wait for the handler.
 //
 // Invariant: Release sees every hold of its partition. Under holdSet.mu, it lists the holds and installs a gate. A
 // later hold is admitted under the same lock, with a view that is loaded under it, and joins the list of that gate.

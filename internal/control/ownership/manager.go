@@ -1,6 +1,12 @@
 // Package ownership is the data path of a node. It answers which node owns a key, and it fences
 // reads and writes so that they succeed only while this node is the partition's primary.
 //
+// Suppose that node-1 is the primary of partition-3 in epoch 7, and that the application writes a key
+// of it. [Manager.Write] checks that node-1 owns the partition, and runs the write with a stamp of
+// epoch 7. Now the process pauses for a second, and node-2 becomes the primary in epoch 8. A replica
+// that has seen epoch 8 refuses the stamp in [Manager.Apply]. Write also checks the ownership again at
+// the end, so the caller gets an error, and does not acknowledge the write.
+//
 // A node owns a partition when two conditions hold: the topology names the node as the primary,
 // and the node holds a valid lease for the registration that this topology records. The node
 // publishes each applied topology as an immutable view. A lookup loads the view with one atomic

@@ -1,7 +1,11 @@
 // Package join finds the cluster that a node belongs to, or decides that the node may bootstrap one.
 //
-// A node needs the cluster ID before it opens its cluster port, because streams and gossip use the ID to reject other
-// clusters. [Joiner.FindCluster] takes the first rule that applies:
+// Suppose that node-2 starts for the first time, with the JoinAddr of node-1. It asks node-1 for the cluster ID and for
+// the addresses of some members. It needs the ID before it opens its cluster port, because streams and gossip use the
+// ID to reject other clusters. At each later start, it finds the ID in its DataDir, so it also starts while node-1 is
+// down.
+//
+// In general, [Joiner.FindCluster] takes the first rule that applies:
 //
 //  1. If DataDir has a cluster ID, the node rejoins that cluster. It needs no response from a peer.
 //  2. With Bootstrap, the node creates a cluster.
@@ -15,8 +19,10 @@
 //
 // # Preventing a second cluster
 //
-// A bootstrap node that has lost its DataDir looks like the first node of a new cluster. If it bootstrapped again, two
-// clusters would own every partition (split brain). It knows no peer to ask, so the existing cluster must contact it:
+// Suppose that node-1 is reinstalled, and starts with Bootstrap and an empty DataDir. It looks like the first node of a
+// new cluster. If it bootstrapped again, two clusters would own every partition (split brain). It knows no peer to ask,
+// so the existing cluster must contact it. The voters call its address every 500 ms, and it listens for 700 ms before
+// it bootstraps:
 //
 //  1. Each voter periodically sends a recall to the address of every missing member ([Recaller]). A recall is a probe
 //     that carries a hash of the cluster's name and the member's ID. All voters send them, so a failover leaves no gap.

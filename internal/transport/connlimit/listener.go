@@ -1,9 +1,10 @@
 // Package connlimit limits the unauthenticated connections of a listener.
 //
-// A listener at its limit still accepts every new connection. To make space, it evicts the
-// longest-idle unauthenticated connection of the source address that uses the most capacity. A flood
-// therefore cannot lock out a cluster member. An authenticated connection does not count
-// toward the limit and is never evicted.
+// Suppose that the limit is 2,048, that one host has opened that many connections, and that a cluster
+// member now connects. A listener that refused new connections would lock the member out. This one
+// accepts it, and makes space: it evicts the longest-idle connection of the source address that uses
+// the most capacity, which is the flooding host. The member then authenticates. From then on its
+// connection does not count toward the limit, and is never evicted.
 package connlimit
 
 import (

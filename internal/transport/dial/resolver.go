@@ -1,5 +1,8 @@
 // Package dial connects to cluster members by host name without depending on DNS being available.
-// It caches the last addresses of each host, and uses them when a lookup fails or is slow.
+//
+// Suppose that the DNS server runs on the host that has just failed. The new leader must reach kv-2 now, and cannot
+// wait seconds for a lookup to time out. The package caches the last addresses of each host, and uses them when a
+// lookup fails or takes more than 25 ms. The lookup continues, and updates the cache if it succeeds.
 package dial
 
 import (

@@ -10,6 +10,9 @@
 //	'A'   application data     internal/transport/streams
 //	'T'   a forwarded client   internal/transport/tunnel
 //
+// For example, the leader opens a lease stream to node-3 by dialing its RaftAddr, and sending 'l', the tag and the
+// version. The port of node-3 reads these 18 bytes, and hands the connection to package lease.
+//
 // A consumer accepts its kind through Port.Streams. The tag is derived from the ClusterID, so the port
 // closes a stream from another cluster before any consumer reads it.
 // A sixth kind, 'M', has no consumer. It names the node that the caller expects; see Port.Recall.

@@ -1,5 +1,10 @@
 // Package rpc carries calls or one-way messages over a single connection. The caller dials and redials.
 //
+// Suppose that a client sends a value of 1 MiB for one table, and then a request of 100 bytes for another. In a plain
+// queue the small request would wait for the whole value, which takes 84 ms at 100 Mbit/s. Here each call names a lane,
+// and the lanes take turns of 16 KiB. The large value travels in 64 fragments, and the small request goes after the
+// next one. Each response has the ID of its call, so responses may arrive in any order.
+//
 // A Client talks to Serve, and Send talks to Receive. Each side first writes a preface with the versions that it
 // supports, and then frames of the highest version that both support. If there is none, both sides fail with
 // version.ErrIncompatible before they send a frame. One system call reads or writes many frames.

@@ -4,8 +4,10 @@
 //	client ── POST /forward?node=B ──▶ node A ── cluster port: Header ──▶ node B
 //	       ◀────────── TLS, the token and HTTP requests, end to end ──────────▶
 //
-// Node A only copies bytes. Node B serves them like a new, unauthenticated connection to its HTTP API, so the
-// client has exactly the rights that it would have if it connected directly.
+// Suppose that a client reaches node A through a published port, and needs a key on node B. It asks A for a tunnel, and
+// then starts TLS and sends its token through it, as on a new connection to B. Node A only copies bytes. Node B serves
+// them like a new, unauthenticated connection to its HTTP API, so the client has exactly the rights that it would have
+// if it connected directly, and none of A's.
 //
 // On the cluster port, A sends the Header as JSON after a two-byte length, and B responds with one byte.
 package tunnel

@@ -1,8 +1,11 @@
 // Package failures decides when the failures of a job or of forwarded requests are a problem, and when it has ended.
 //
-// One failure is no problem: a job restarts, and a client retries. A streak of failures is one, once it has three
-// failures and has lasted two seconds. The node then commits it as a [topology.ServiceProblem], so that every node
-// shows it. [Run] and [Forwards] say what ends a streak. Callers pass the time, so the rules are deterministic.
+// One failure is no problem: a job restarts, and a client retries. Suppose that a job fails five times in the half
+// second of a failover, and then works again. No operator needs to know. But if its database is down and it still fails
+// 2 s after the first time, the node commits a [topology.ServiceProblem], so that every node shows it.
+//
+// A streak is a problem once it has three failures and has lasted two seconds. [Run] and [Forwards] say what ends one.
+// Callers pass the time, so the rules are deterministic.
 package failures
 
 import (

@@ -1,5 +1,12 @@
 // Package jobs runs the application's functions on the primaries of partitions, and restarts those that fail.
 // Package ownership decides when a run may begin and when it must end.
+//
+// Suppose that node-1 is the primary of 6 partitions. A job has 6 runs there, each on its own goroutine. If the
+// function of partition-3 returns an error, that run calls it again within 100 ms, and doubles the delay after each
+// further error, up to 30 s. If the function returns nil, it is not called again while node-1 keeps the partition. When
+// the partition moves to node-2, the run's context ends, and node-2 starts a new run with a higher epoch.
+//
+// A singleton has one run in the whole cluster, on the primary of the partition that its name hashes to.
 package jobs
 
 import (

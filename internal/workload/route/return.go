@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// A request may wait at the old owner during a move. If that node then forwarded it, a stopping node would have to wait
-// twice: for its own long requests, and then for those of its successor. So it returns the request to the sender, which
-// forwards it again.
+// Suppose that node-2 is stopping, and holds back a request from node-1 while its own report of 15 s finishes. If it
+// then forwarded that request to its successor, it would have to stay for another 15 s, until that one has finished
+// too. So it returns the request to node-1, which forwards it again.
 //
 // That is possible only while the sender has the whole body. A sender that knows of a move therefore sends
 // "Expect: 100-continue", and withholds the body until the owner has admitted the request. If the client has sent that

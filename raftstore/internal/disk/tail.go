@@ -11,10 +11,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
-// Per-entry checksums cannot detect that the last entries of the log are missing. Raft would accept the
-// shorter log, although other nodes rely on the entries that this node acknowledged. Every write therefore
-// also updates a tail record in the same transaction. The tail record is stored after all entries, and holds
-// the index of the last one.
+// Per-entry checksums cannot detect that the last entries of the log are missing. Suppose that a node has acknowledged
+// entry 100, and that damage hides the entries from 98 on. The first 97 are intact, so Raft would accept the shorter
+// log, although other nodes rely on the rest. Every write therefore also updates a tail record in the same transaction.
+// It is stored after all entries, and holds the index of the last one. Here it says 100, or is missing too, and the
+// node refuses to start.
 //
 // A truncation updates the tail record before it deletes entries. Entries beyond the recorded index are
 // therefore left over from an interrupted truncation.

@@ -2,7 +2,8 @@
 // reveal the connection that a request arrived on. A node needs the connection to check the sender's ID against the
 // peer's certificate.
 //
-// A request takes these steps:
+// Suppose that an attacker has the certificate of node-3, and sends a vote request in the name of node-2. Raft would
+// believe the name. This transport compares it with the certificate in step 3, and refuses the request:
 //
 //  1. The sender checks that its storage is healthy, and resolves the receiver's current address.
 //  2. It takes a pooled connection, or dials and authenticates one. A new connection starts with a preamble that has

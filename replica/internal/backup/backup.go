@@ -1,7 +1,9 @@
 // Package backup exports and restores tables in the chunks that package tablebackup defines.
 //
-// An export reads a snapshot of one partition after another. Each primary holds its snapshot, and the cursor holds
-// all other state, so any node can continue an export.
+// An export reads a snapshot of one partition after another. Suppose that it has finished partitions 0 to 6, and has
+// read half of partition 7 when that primary crashes. The snapshot is gone, so the export reads partition 7 again from
+// the new primary, and the restore later skips the first half. Each chunk comes with a cursor that holds all other
+// state, so any node can continue an export.
 //
 // A restore writes the entries to hidden tables as ordinary writes, so the target may have any number of partitions.
 // It then publishes all of them in one commit. Package fsm describes the states of a restore.

@@ -1,8 +1,13 @@
 // Package combiner merges the concurrent read-modify-write cycles of a key into one read and one write.
 //
-// Separate cycles on a hot key would conflict, or wait a round trip for each other. An [Updater] combines the updates
-// of the calling process, and retries through a router. A primary combines the calls of methods with a [Combiner] that
-// has Config.Slots. It makes single attempts, and leaves the retries to the callers' routers.
+// Suppose that 50 goroutines each add 1 to a counter that is 7. As separate cycles they would conflict, or take 100
+// round trips in turn. Here the first arrival runs alone, and stores 8. The other 49 arrive during its two round trips,
+// and share the next round: one read, 49 function calls, and one write. They get 9 to 57, as if each had run alone, and
+// all 50 are done after four round trips.
+//
+// An [Updater] combines the updates of the calling process, and retries through a router. A primary combines the calls
+// of methods with a [Combiner] that has Config.Slots. It makes single attempts, and leaves the retries to the callers'
+// routers.
 //
 // # Rounds
 //

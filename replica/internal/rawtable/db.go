@@ -1,9 +1,12 @@
 // Package rawtable implements the calls of tables on encoded values. Package replica adds Go types and documents
 // the guarantees. Package tablehttp adds JSON.
 //
-// A call starts a span, applies the default timeout, verifies the declaration of a remote table, and then uses the
-// router. A watch has no span and no timeout. Many calls take functions that encode or decode, so that the span
-// covers their time and their errors.
+// Suppose that an application calls Set on a replica.Table[Cart], with a context that has no deadline. This package
+// starts a span, and has package replica encode the cart. It gives the call the default timeout of 10 s. On a client it
+// verifies the table's declaration. It then passes the bytes to the router. A PUT over HTTP uses the same calls.
+//
+// Many calls take functions that encode or decode, so that the span covers their time and their errors. A watch has no
+// span and no timeout.
 package rawtable
 
 import (

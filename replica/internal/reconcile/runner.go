@@ -1,10 +1,13 @@
 // Package reconcile calls an application's function for each key of a table, on the key's primary.
 //
-// The function must see the latest value of each key at least once, but no node stores which calls are due.
-// A primary derives that instead. In each primary term it follows the partition's log, and concurrently lists the
-// older keys. If it falls too far behind the log, it skips ahead and concurrently scans for the skipped changes.
-// Changed keys get most of the calls while the listing lasts; see fairQueue.
-// For each queued key, a goroutine reads the committed value and calls the function.
+// Suppose that node-2 is the primary of a partition with 1,000 orders, and that a new order is stored. Node-2 sees the
+// change in the partition's log, and queues the key. A goroutine reads its committed value, and calls the function. Now
+// node-2 crashes. No node has stored which calls were due, so the new primary lists the partition, and calls the
+// function for all 1,001 keys. The function thus sees the latest value of each key at least once.
+//
+// In each term, a primary follows the log and lists the older keys concurrently. Changed keys get most of the calls
+// while the listing lasts; see fairQueue. If the primary falls too far behind the log, it skips ahead and concurrently
+// scans for the skipped changes.
 //
 // A key has at most one task on a node, so its calls there never overlap. A change during a call queues the key again.
 //

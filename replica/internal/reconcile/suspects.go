@@ -20,10 +20,14 @@ import (
 
 // This file keeps a value that crashes its Reconcile function from crashing the cluster forever.
 //
-// An ordinary call is noted in the local callJournal. After a crash, the node stores a crashRecord for each
-// key in the journal. Such a key is a suspect, and its calls are isolated: a node runs one of them at a time, and
-// counts it in the replicated crashRecord before it starts. The next primary therefore sees the count even if the
-// crashed node never returns.
+// Suppose that 64 calls are running, and that one of them exhausts the memory. The node has noted all 64 keys in its
+// local callJournal, but cannot know which one was at fault. After its restart, it stores a crashRecord for each of
+// them. These keys are now suspects, and their calls are isolated: a node runs one of them at a time. For 63 of them
+// the call returns, which deletes the record. The last one crashes the process again, and is parked after three such
+// calls.
+//
+// A node counts an isolated call in the replicated crashRecord before it starts. The next primary therefore sees the
+// count even if the crashed node never returns.
 
 const (
 	// MaxIsolatedAttempts is the number of unfinished isolated calls after which a key is parked.

@@ -1,8 +1,21 @@
 // Package replog implements the replication rules of one partition's log. It has no clock, disk or
 // network. The caller delivers topology changes and messages, and writes, sends and applies entries.
 //
-// The protocol is PacificA (Lin et al., 2008), which Kafka also uses: consensus decides who the
-// primary and the in-sync replicas are, and the primary replicates the log to them.
+// Suppose that A is the primary in epoch 7, and that B and C follow it. Entry 11 is on all three disks,
+// so it is committed. Entry 12 has reached only A and B when A crashes, so its caller has no response
+// yet. The cluster may promote either follower, because both have every committed entry:
+//
+//   - If it promotes B, B appends an empty entry 13 in epoch 8, and sends 12 and 13 to C. The write of
+//     entry 12 has then taken effect.
+//   - If it promotes C, C appends an empty entry 12 in epoch 8. That conflicts with B's entry 12, so B
+//     truncates its log. The write has had no effect.
+//
+// Either way, the logs are equal again, and the new primary serves once its empty entry is committed.
+//
+// # Rules
+//
+// The protocol is PacificA (Lin et al., 2008), which Kafka also uses: consensus decides who the primary
+// and the in-sync replicas are, and the primary replicates the log to them.
 //
 //   - Only the primary of an epoch creates entries in that epoch.
 //   - A follower accepts entries only if its log contains the position before them. It truncates its

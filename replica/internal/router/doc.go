@@ -1,5 +1,10 @@
 // Package router sends the requests of tables to the primaries of their partitions, and retries them.
 //
+// Suppose that a caller increments a counter, and that the router last saw the partition's log at index 100. The
+// primary, node-2, commits the write at index 105, and crashes before it responds. The router sends the same call to
+// the new primary, node-3, and adds that an earlier attempt may be in the log after index 100. Node-3 finds the call's
+// ID at 105, and returns the recorded result. The counter has risen once, and the caller sees no error.
+//
 // A [Router] gets its routes from a [Cluster], and passes single attempts to a [Transport]. The transport for the
 // network uses the connections of a [pool.Pool]. [Batch] and [Router.Scan] divide a call among partitions.
 //

@@ -1,6 +1,11 @@
 // Package scrub finds damage in data that no client reads. It runs two kinds of engine.ScrubTask: a replica reads its
 // data from disk, and a primary compares the checksums of all replicas. The engine repairs what they find.
 //
+// Suppose that faulty memory on node-3 changed a value before it was stored. Its block has a valid checksum, so the
+// first task finds nothing. In the second, all three replicas hash the same 2 MiB of keys at the same log index. Node-1
+// and node-2 agree, so node-3 counts as damaged, and copies that range again. With only two replicas there is no
+// majority. The scrub then reports a mismatch, and changes nothing.
+//
 // [Scrubber.Run] runs the node's own tasks in the background, in the order of an engine.ScrubSchedule.
 // [Scrubber.Verify] has all nodes run the same tasks immediately.
 package scrub

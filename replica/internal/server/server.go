@@ -1,6 +1,11 @@
 // Package server drives a node's engine.Engine in production. It connects the engine to the topology,
 // the log, pebble and the other nodes.
 //
+// Suppose that this node is the primary of a key, and that a handler sets it. The handler's goroutine gives the request
+// to the engine, which appends an entry in memory. That wakes three goroutines: one writes the entry to the log, and
+// two send it to the followers. The finished log write and the two acknowledgements are further inputs. The last of
+// them commits the entry. No goroutine has waited for a disk or the network inside the engine.
+//
 // One mutex serializes the inputs of the engine. The goroutine that has an input delivers it, and no
 // goroutine blocks or runs application code while it holds the mutex. All slow work runs on other
 // goroutines, which report their results as further inputs.

@@ -1,7 +1,11 @@
 // Package service is the node's side of tables. It collects the declarations, opens the server, and connects it to
 // the node's own calls, to other processes, and to backups, statistics and reconcilers.
 //
-// A request arrives on a stream, or from the node's own router without a connection. Both take the same steps:
+// Suppose that a client sets a key of the table "sessions", for which the catalog records a TTL of one hour. The
+// request arrives on a stream. The service checks that the client's role may write the key, gives the write that TTL,
+// and passes it to the engine. When the engine has committed it, the service responds on the same stream.
+//
+// A request from the node's own router has no connection, but takes the same steps:
 //
 //  1. The request is validated and authorized. The router does that for a local one.
 //  2. prepare checks its tables against the catalog, and applies their recorded options.

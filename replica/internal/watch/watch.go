@@ -1,7 +1,12 @@
 // Package watch follows keys and prefixes with long polls.
 //
-// A primary keeps nothing about a watch between two polls. Each poll says what the consumer has seen: a revision
-// for a key, or a position in the partition's log for a prefix. A slow consumer therefore never delays a writer.
+// Suppose that a watch of "{acme}/" has seen the partition's log up to index 100. It asks the primary for the changes
+// after 100, and the primary holds that request. Entries 101 and 102 change other keys. Entry 103 changes "{acme}/tea",
+// so the primary responds with it, and the watch next asks for the changes after 103. If the primary has failed by
+// then, the watch asks the new one the same question.
+//
+// A primary thus keeps nothing about a watch between two polls, and a slow consumer never delays a writer. A watch of
+// one key sends the revision that it has seen instead of a position.
 //
 // A prefix watch takes these steps in each partition:
 //

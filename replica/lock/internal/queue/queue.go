@@ -1,8 +1,9 @@
 // Package queue is the replicated state of one lock. It is pure.
 //
-// A queue holds tickets in the order of their arrival, and the first ticket holds the lock. Each ticket has its own
-// expiry time, so the tickets of dead waiters expire concurrently. One [Queue.Apply] removes a holder and promotes
-// its successor, so a handover needs one write.
+// A queue holds tickets in the order of their arrival, and the first ticket holds the lock. Suppose that it has the
+// tickets A, B, C and D with a TTL of 10 s, and that the process of A, B and C dies. Each ticket has its own expiry
+// time, so all three expire within 10 s, and D does not wait for 30. One [Queue.Apply] removes them and makes D the
+// holder, so a handover needs one write.
 package queue
 
 import (
