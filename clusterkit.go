@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node"
+	"github.com/skshohagmiah/clusterkit/internal/runner"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
@@ -16,11 +17,12 @@ import (
 // A commit between two releases has the version of one of them.
 const Version = version.Release
 
-// ClusterKit is one node of a cluster. Create it with NewClusterKit, then call Start and finally
-// Stop. A stopped node cannot be started again. All methods may be called concurrently, including
-// from hooks.
+// ClusterKit is one node of a cluster. Create it with NewClusterKit, and then call Run, or Start and
+// finally Stop. A stopped node cannot be started again. All methods may be called concurrently, and all
+// except Run may be called from hooks.
 type ClusterKit struct {
-	node *node.Node
+	node   *node.Node
+	runner *runner.Runner
 	tableHandle
 }
 
@@ -36,7 +38,36 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 		return nil, err
 	}
 	n := node.New(c)
-	return &ClusterKit{node: n, tableHandle: tablehost.NewHandle(n.TableHost())}, nil
+	return &ClusterKit{node: n, runner: runner.New(n, c), tableHandle: tablehost.NewHandle(n.TableHost())}, nil
+}
+
+// Run runs the node and the application's HTTP server until ctx is done, and then stops both, so that a rolling
+// restart fails no request. Declare tables and register hooks before you call it. A typical main function ends with:
+//
+//	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+//	defer stop()
+//	return ck.Run(ctx, &http.Server{Addr: ":9080", Handler: mux, ReadHeaderTimeout: 5 * time.Second})
+//
+// Run listens on server.Addr, and passes the server and the options to [ClusterKit.Serve], which adds the node's
+// TLS settings and its checks of origins and host names. It then calls Start, unless the application has done so.
+// The server accepts requests before the node is ready, so point the load balancer's probe at GET /ready of
+// Options.HTTPAddr. Until the node is ready, Run logs the reason every ten seconds.
+//
+// When ctx is done, Run calls [ClusterKit.Shutdown] with Options.ShutdownTimeout. Suppose that Options.Withdraw is
+// 4 s. The node fails its probe and hands over its partitions, and the server accepts requests for another 4 s.
+// The server then closes its address. The requests in flight keep their tables and locks, and have until 24 s after
+// the signal, or 23 s inside a route. Streams get only 200 ms; see [WithStreamGracePeriod].
+//
+// Pass a nil server if the program has none, or uses only [ClusterKit.Mount] or Serve. A *grpc.Server can be the
+// server's Handler. If you run a server yourself instead, stop it first, and then cancel ctx.
+//
+// Run also ends if the node or the server does. In every case, it stops both before it returns. The error is nil
+// after ctx is done, even if the node was not ready yet, and after Stop, Leave or server.Shutdown. Run only logs an
+// ErrShutdownIncomplete, because the other nodes take over regardless. Otherwise the error is that of Start, of the
+// failed node (see Err) or of the server. It is ErrInvalid if server.TLSConfig is set, which Serve would ignore,
+// and ErrStopped if the node had stopped before the call.
+func (c *ClusterKit) Run(ctx context.Context, server *http.Server, options ...WorkloadOption) error {
+	return c.runner.Run(ctx, server, resolveOptions("Run", options, optionHashTags).Grace)
 }
 
 // Start opens the node's listeners and stores, and bootstraps or joins a cluster. Register hooks and
@@ -102,7 +133,7 @@ func (c *ClusterKit) Stop() error {
 // partition accepts no writes during that time. The node keeps the roles that no remaining node can
 // take, as when the whole cluster stops, and it stops waiting three seconds after it loses the quorum.
 //
-// Jobs, routed requests and the requests of a mounted handler get the same time, unless [WithGracePeriod]
+// Jobs and the requests of Route, Mount and Serve get the same time, unless [WithGracePeriod]
 // gives them less. The node keeps its lease until they have ended. It cancels the remaining requests
 // shortly before the deadline of ctx, so that the handover can still finish. Without a deadline, it
 // waits for a request or a job that never ends, like http.Server.Shutdown.
@@ -184,7 +215,8 @@ func (c *ClusterKit) Handler() http.Handler {
 	return c.node.Handler()
 }
 
-// Serve runs the application's own HTTP server on l, with the protections of the node's API:
+// Serve runs the application's own HTTP server on l. [ClusterKit.Run] calls it; call it yourself for a listener of
+// your own, or for a second server. The server gets the protections of the node's API:
 //
 //   - With Security.TLS, the listener uses the node's certificate and reloads it when the files
 //     change. TLS.HTTP decides whether clients must use TLS and present a certificate.
@@ -200,13 +232,16 @@ func (c *ClusterKit) Handler() http.Handler {
 //   - A request with a client certificate passes through [ClusterKit.Authenticate], so tables
 //     and [CheckAccess] apply the certificate's role.
 //
-// Serve does not check Security.AuthToken and sets no timeouts. It wraps server.Handler and
-// server.ConnContext, and may set server.Protocols, so call it only once for each server.
+// The node shuts the server down as a part of its own stop, exactly as it does with a mounted handler; see
+// [ClusterKit.Mount]. The options set the grace periods of the requests. If the node fails, they get one second.
+// Use [ClusterKit.Done] to wait for all that, because Serve returns as soon as l is closed, like http.Server.Serve.
+//
+// Serve does not check Security.AuthToken, sets no timeouts, and ignores server.TLSConfig. It wraps server.Handler,
+// server.ConnContext and server.ConnState, and may set server.Protocols, so call it only once for each server.
 // You may call it before Start.
 //
-// Serve blocks and closes l before it returns. Stopping the node does not stop the server.
-// The error is http.ErrServerClosed after server.Shutdown or server.Close. Any other error
-// reports unusable certificate files or a failed listener.
-func (c *ClusterKit) Serve(server *http.Server, l net.Listener) error {
-	return c.node.Serve(server, l)
+// Serve blocks and closes l before it returns. The error is http.ErrServerClosed once the node or the application
+// has shut the server down. Any other error reports unusable certificate files or a failed listener.
+func (c *ClusterKit) Serve(server *http.Server, l net.Listener, options ...WorkloadOption) error {
+	return c.node.Serve(server, l, resolveOptions("Serve", options, optionHashTags).Grace)
 }

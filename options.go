@@ -89,9 +89,13 @@ type Options struct {
 	Volatile bool
 	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps
 	// serving while load balancers detect this and stop sending it requests. Set it to their probe
-	// interval times their failure threshold. Stop waits for at most 4.5 s of it, so use Shutdown
-	// for a longer time. Default: 0.
+	// interval times their failure threshold. Stop waits for at most 4.5 s of it, so use Run or
+	// Shutdown for a longer time. Default: 0.
 	Withdraw time.Duration
+	// ShutdownTimeout is the time that [ClusterKit.Run] allows for a graceful stop: for Withdraw, the handover and
+	// the requests in flight. The node may need five more seconds afterwards. Stop and Shutdown do not use it.
+	// Default: 25 s, which fits into the 30 s that Kubernetes gives a pod.
+	ShutdownTimeout time.Duration
 	// Failover tunes failure detection, and selects what the node does without a quorum.
 	Failover Failover
 	// Security configures encryption, authentication and the limits of clients. A node whose RaftAddr
@@ -388,6 +392,7 @@ func internalOptions(o Options) config.Options {
 		Weight:          o.Weight,
 		Volatile:        o.Volatile,
 		Withdraw:        o.Withdraw,
+		ShutdownTimeout: o.ShutdownTimeout,
 		MinLease:        o.Failover.MinLease,
 		RideThrough:     o.Failover.RideThrough,
 		Profile:         config.Profile(o.Failover.Profile),

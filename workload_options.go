@@ -9,8 +9,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 )
 
-// WorkloadOption configures a route, a job or a mounted handler. The call that declares one of those panics with
-// ErrInvalid if an option does not apply to it, or has an invalid value.
+// WorkloadOption configures a route, a job, a mounted handler or a server. The call that declares one of those panics
+// with ErrInvalid if an option does not apply to it, or has an invalid value.
 type WorkloadOption struct {
 	name  string
 	apply func(*route.Options) error
@@ -50,7 +50,7 @@ func WithGracePeriod(period time.Duration) WorkloadOption {
 
 // WithStreamGracePeriod is like [WithGracePeriod] for the requests whose response is a stream, such as server-sent
 // events or a WebSocket. The default is 200 ms, because most streams last until one side ends them. Set a longer period
-// for streams that end by themselves, such as exports or generated text. It applies to routes and mounted handlers.
+// for streams that end by themselves, such as exports or generated text. It does not apply to jobs.
 func WithStreamGracePeriod(period time.Duration) WorkloadOption {
 	return WorkloadOption{optionStreamGracePeriod, func(o *route.Options) error {
 		return setPeriod(&o.Grace.Stream, period)

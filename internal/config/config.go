@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
@@ -23,6 +24,9 @@ const (
 	defaultReplicationFactor = 3
 	defaultWeight            = 1
 	defaultDataDir           = "./clusterkit-data"
+
+	// defaultShutdownTimeout, and the 5 s that a node may need afterwards, fit into the 30 s of a pod in Kubernetes.
+	defaultShutdownTimeout = 25 * time.Second
 
 	// The default cluster port is the HTTP port plus raftPortOffset, so 8080 gives 9001.
 	// The default gossip port is the cluster port plus gossipPortOffset.
@@ -76,6 +80,10 @@ func New(o Options) (*Config, error) {
 	c.validateAuth(reject)
 	if o.Withdraw < 0 {
 		reject("Withdraw %v: use 0 or more", o.Withdraw)
+	}
+	c.ShutdownTimeout = cmp.Or(o.ShutdownTimeout, defaultShutdownTimeout)
+	if o.ShutdownTimeout < 0 {
+		reject("ShutdownTimeout %v: use a positive time, or 0 for the default", o.ShutdownTimeout)
 	}
 	if o.MinLease != 0 && (o.MinLease < lease.MinDuration || o.MinLease > lease.MaxDuration) {
 		reject("Failover.MinLease %v: use %v to %v", o.MinLease, lease.MinDuration, lease.MaxDuration)

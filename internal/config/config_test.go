@@ -69,6 +69,7 @@ func TestNew_ErrorNamesInvalidField(t *testing.T) {
 		{func(o *Options) { o.Withdraw = -time.Second }, "Options.Withdraw"},
 		{func(o *Options) { o.RideThrough = time.Hour }, "Options.Failover.RideThrough"},
 		{func(o *Options) { o.MinLease = time.Millisecond }, "Options.Failover.MinLease"},
+		{func(o *Options) { o.ShutdownTimeout = -time.Second }, "Options.ShutdownTimeout"},
 		{func(o *Options) { o.MaxVoters = 4 }, "Options.Config.MaxVoters"},
 		{func(o *Options) { o.AuthToken = "secret" }, "Options.Security.AuthToken has 6 characters"},
 		{func(o *Options) { o.AuthToken = strings.Repeat("x", 513) }, "Options.Security.AuthToken has 513 characters"},

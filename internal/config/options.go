@@ -41,6 +41,7 @@ type Options struct {
 	HealAfter       time.Duration
 	MaxVoters       int
 	Withdraw        time.Duration
+	ShutdownTimeout time.Duration
 	MinLease        time.Duration
 	RideThrough     time.Duration
 	Profile         Profile

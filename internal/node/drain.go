@@ -21,7 +21,7 @@ const (
 var errRequestStopped = fmt.Errorf("%w: %w", ErrStopped, topology.ErrNotPrimary)
 
 // drainAsMember waits for the application's requests while the node is still a member with a lease, so that they can
-// use tables, caches and locks until they end. closeAdmission keeps new requests away from the mounted handler.
+// use tables, caches and locks until they end. closeAdmission keeps new requests away from its handlers.
 //
 // The routes stay open. They have to accept requests until the other nodes stop sending them, and forwarding those
 // needs no lease.

@@ -17,7 +17,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
-	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 )
 
 // Handler returns the HTTP API, which the application can also mount in its own server.
@@ -91,11 +90,7 @@ func (n *Node) dispatchHTTP(w http.ResponseWriter, r *http.Request) {
 
 // Mount serves an application's handler at HTTPAddr. ClusterKit.Mount documents the details.
 func (n *Node) Mount(application http.Handler, grace inflight.Grace) error {
-	var handler http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		defer route.RemoveMultipartFiles(r)
-		application.ServeHTTP(w, r)
-	})
-	handler = n.workloads.mount.admit(&n.workloads.requests, grace, handler)
+	handler := n.workloads.mount.admit(&n.workloads.requests, grace, application)
 	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
 	handler = n.guardApplication(n.config.HostNames(), handler)
 	if !n.workloads.mount.handler.CompareAndSwap(nil, &handler) {
@@ -133,8 +128,8 @@ func (n *Node) warnIfInsecure() {
 const maxApplicationConns = 10_000
 
 // Serve runs an application's HTTP server on l, with the node's TLS settings, a connection limit
-// and request checks. ClusterKit.Serve documents the details.
-func (n *Node) Serve(server *http.Server, l net.Listener) error {
+// and request checks, until the node stops it. ClusterKit.Serve documents the details.
+func (n *Node) Serve(server *http.Server, l net.Listener, grace inflight.Grace) error {
 	l = connlimit.NewListener(l, "application", maxApplicationConns, n.logger)
 	l, err := n.ports.SecureApplication(server, l)
 	if err != nil {
@@ -156,9 +151,10 @@ func (n *Node) Serve(server *http.Server, l net.Listener) error {
 	if handler == nil {
 		handler = http.DefaultServeMux //nolint:forbidigo // the application chose this mux by leaving Handler nil
 	}
+	handler = n.workloads.mount.admit(&n.workloads.requests, grace, handler)
 	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
 	server.Handler = n.guardApplication(hosts, handler)
-	return server.Serve(l)
+	return n.workloads.mount.own.Serve(server, l)
 }
 
 // Authenticate wraps an application's handler. ClusterKit.Authenticate documents the details.

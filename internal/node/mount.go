@@ -11,12 +11,15 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
+	"github.com/skshohagmiah/clusterkit/internal/workload/serve"
 )
 
-// mount admits the requests of the application's handler on HTTPAddr. Its methods are safe for concurrent use.
+// mount admits the application's requests: those of its handler on HTTPAddr, and those of its own servers.
+// Its methods are safe for concurrent use.
 type mount struct {
 	handler atomic.Pointer[http.Handler] // nil until the application mounts one
 	server  *http.Server                 // set during Start, before the node joins
+	own     serve.Servers                // the servers of Serve
 	// refuses is true while a node that leaves is being removed. That can be canceled, so the listener stays open.
 	refuses atomic.Bool
 }
@@ -34,7 +37,9 @@ func (m *mount) admit(requests *inflight.Requests, grace inflight.Grace, next ht
 		}
 		response := &mountedResponse{w, request, route.StreamDetector{Mark: request.MarkStream}}
 		defer response.stream.Stop()
-		next.ServeHTTP(response, r.WithContext(request.Context()))
+		r = r.WithContext(request.Context())
+		defer route.RemoveMultipartFiles(r) // The server removes only those of its own copy of the request.
+		next.ServeHTTP(response, r)
 		// A canceled handler may have given up, and the server would complete its response. A route ends its own.
 		if errors.Is(context.Cause(request.Context()), errRequestStopped) && !request.HasEnteredRoute() {
 			panic(http.ErrAbortHandler)
@@ -42,23 +47,39 @@ func (m *mount) admit(requests *inflight.Requests, grace inflight.Grace, next ht
 	})
 }
 
-// closeListener refuses new connections, and closes the others once they are idle. It does not wait.
-func (m *mount) closeListener() {
+// closeListeners refuses new connections, and closes the others once they are idle. It does not wait.
+func (m *mount) closeListeners() {
 	done, cancel := context.WithCancel(context.Background())
 	cancel()
-	m.shutDown(done)
+	m.shutDownHTTPAddr(done)
+	m.own.CloseListeners()
 }
 
-// shutDown is like closeListener, and waits until the connections are closed or ctx is done. Without a mounted handler
-// it does nothing, so that the API serves until the node has stopped.
+// shutDown is like closeListeners, and waits until the connections are closed or ctx is done.
 func (m *mount) shutDown(ctx context.Context) {
+	m.closeListeners()
+	m.shutDownHTTPAddr(ctx)
+	m.own.Shutdown(ctx)
+}
+
+// shutDownHTTPAddr does nothing without a mounted handler, so that the API serves until the node has stopped.
+func (m *mount) shutDownHTTPAddr(ctx context.Context) {
 	if m.handler.Load() != nil {
 		_ = m.server.Shutdown(ctx) // The task "http" closes the connections that remain.
 	}
 }
 
-// mountedResponse notices when a response becomes a stream. It has all optional methods of the server's own writer,
-// which speaks HTTP/1.1.
+// closeOwnServers ends the application's servers on a node that has terminated. After a graceful stop, they have
+// ended already. After a failure, their requests get flushTimeout to report it to their clients.
+func (m *mount) closeOwnServers(requests *inflight.Requests) {
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	defer cancel()
+	m.own.Shutdown(ctx)
+	requests.NewDrain(0, errRequestStopped).CancelAll() // A server does not close hijacked connections.
+}
+
+// mountedResponse notices when a response becomes a stream. It has all optional methods of net/http's writer for
+// HTTP/1.1. Over HTTP/2, Hijack returns http.ErrNotSupported.
 type mountedResponse struct {
 	http.ResponseWriter
 	request *inflight.Request
@@ -88,8 +109,11 @@ func (w *mountedResponse) Flush() { _ = w.FlushError() }
 
 // Hijack implements http.Hijacker.
 func (w *mountedResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	w.request.MarkStream()
-	return http.NewResponseController(w.ResponseWriter).Hijack()
+	conn, buffer, err := http.NewResponseController(w.ResponseWriter).Hijack()
+	if err == nil {
+		w.request.MarkStream()
+	}
+	return conn, buffer, err
 }
 
 // ReadFrom implements io.ReaderFrom.

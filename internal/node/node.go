@@ -159,6 +159,7 @@ func (n *Node) terminate(cause error) {
 // It then releases the remaining resources and closes done.
 func (n *Node) cleanUp() {
 	<-n.ctx.Done()
+	n.workloads.mount.closeOwnServers(&n.workloads.requests)
 	n.tasks.Wait()
 	if n.identity != nil {
 		if err := n.identity.Close(); err != nil {

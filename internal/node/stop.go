@@ -178,6 +178,7 @@ func (n *Node) requestStop(deadline time.Time) {
 	switch previous := n.lifecycle.apply(eventStop); {
 	case previous == stateNew:
 		n.cancel(ErrStopped)
+		n.workloads.mount.closeOwnServers(&n.workloads.requests)
 		close(n.done)
 	case previous.isRunning():
 		close(n.stop.requested)
@@ -202,7 +203,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 //  1. The node announces the stop. The leader moves its primary roles and its vote while the node still serves.
 //     It also moves the partitions that would otherwise stop with the node; see fsm.MustCopyBeforeStop.
 //  2. It waits for that handover, and for load balancers to notice that it is not ready.
-//  3. It closes its mounted handler to new requests, and waits for the requests in flight.
+//  3. It closes its mounted handler and the servers of Serve to new requests, and waits for the requests in flight.
 //  4. It ends its remaining jobs, routed requests and locks, releases its lease, and stops its hooks.
 //  5. It commits that it is down, and leaves gossip. Any remaining primary roles fail over.
 //  6. It forwards the requests that have waited for those roles.
@@ -255,7 +256,7 @@ func (m *member) shutDown(signals *stopSignals) {
 // endWork ends the application's work on this node. Each kind of work ends before the kinds that it may use.
 func (m *member) endWork(clock *stopClock, drain *inflight.Drain) {
 	m.ownership.CancelJobs() // They end concurrently with the requests, so that neither uses up the other's time.
-	drainAsMember(clock.drain, drain, m.workloads.mount.closeListener)
+	drainAsMember(clock.drain, drain, m.workloads.mount.closeListeners)
 	m.ownership.ReleaseAll(clock.release, clock.finalLimits())
 	m.ownership.CancelLeaseHolds()
 	m.ownership.AwaitLeaseHolds(clock.release)

@@ -28,7 +28,7 @@ const routeProtocol = "http"
 // workloads holds the routes and jobs that the application has declared. It is safe for concurrent use.
 type workloads struct {
 	router     *route.Router
-	requests   inflight.Requests // those of the routes and of the mounted handler
+	requests   inflight.Requests // those of the routes, the mounted handler and the application's servers
 	mount      mount
 	forwards   failures.Forwards        // the results of the requests that router forwards
 	unfinished atomic.Pointer[jobs.Job] // set by recordRunningJobs

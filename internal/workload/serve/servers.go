@@ -1,0 +1,140 @@
+// Package serve ties the application's own HTTP servers to the life of a node.
+//
+// A server and a node need each other until the end. Suppose that a pod gets SIGTERM while it serves a request of 2 s,
+// and its load balancer takes 4 s to notice. If the server stops first, it refuses 4 s of requests. If the node stops
+// first, the request in flight loses its tables. The node therefore stops the servers in the middle of its own
+// shutdown: [Servers.CloseListeners] after the 4 s, and [Servers.Shutdown] after the requests have ended.
+package serve
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"sync"
+)
+
+// Servers is the set of the application's servers on one node. The zero value is empty. It is safe for concurrent use.
+type Servers struct {
+	mu      sync.Mutex
+	serving []*server
+	// abort closes the connections that remain. It is nil until CloseListeners, after which no server starts.
+	abort     context.CancelFunc
+	shutdowns sync.WaitGroup
+}
+
+// Serve runs httpServer on l, until it fails or is shut down. It wraps httpServer.ConnState. After CloseListeners, it
+// closes l and returns http.ErrServerClosed.
+func (s *Servers) Serve(httpServer *http.Server, l net.Listener) error {
+	if !s.add(newServer(httpServer)) {
+		_ = l.Close()
+		return http.ErrServerClosed
+	}
+	return httpServer.Serve(l)
+}
+
+func (s *Servers) add(added *server) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.abort != nil {
+		return false
+	}
+	s.serving = append(s.serving, added)
+	return true
+}
+
+// CloseListeners makes the servers refuse new connections, and close the others once they are idle. It does not wait
+// for requests. A server that the application has shut down is left to the application.
+func (s *Servers) CloseListeners() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.abort != nil {
+		return
+	}
+	ctx, abort := context.WithCancel(context.Background())
+	s.abort = abort
+	for _, server := range s.serving {
+		// Each call of http.Server.Shutdown runs the functions of RegisterOnShutdown again, so there is only one.
+		if !server.isShuttingDown() {
+			s.shutdowns.Go(func() { server.shutDown(ctx) })
+			<-server.shuttingDown
+		}
+	}
+}
+
+// Shutdown calls CloseListeners, and waits until the connections are closed. When ctx is done, it closes them itself.
+func (s *Servers) Shutdown(ctx context.Context) {
+	s.CloseListeners()
+	defer context.AfterFunc(ctx, s.abort)()
+	s.shutdowns.Wait()
+}
+
+// server is an http.Server whose shutdown does not wait for the connections that have never sent a request.
+//
+// net/http waits five seconds for such a connection, although it would no longer serve a request on it.
+// An http.Transport leaves one in its pool whenever another connection becomes free while it dials.
+type server struct {
+	http *http.Server
+	// shuttingDown is closed once http.Server.Shutdown has closed the listeners.
+	shuttingDown chan struct{}
+
+	mu     sync.Mutex
+	unused map[net.Conn]struct{} // nil after the shutdown has begun
+}
+
+func newServer(httpServer *http.Server) *server {
+	s := &server{http: httpServer, shuttingDown: make(chan struct{}), unused: make(map[net.Conn]struct{})}
+	connState := httpServer.ConnState
+	httpServer.ConnState = func(conn net.Conn, state http.ConnState) {
+		if !s.track(conn, state) {
+			_ = conn.Close()
+		}
+		if connState != nil {
+			connState(conn, state)
+		}
+	}
+	httpServer.RegisterOnShutdown(sync.OnceFunc(s.beginShutdown))
+	return s
+}
+
+// track records the state of a connection. It reports false for a new connection that arrives during the shutdown.
+func (s *server) track(conn net.Conn, state http.ConnState) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case state != http.StateNew:
+		delete(s.unused, conn)
+	case s.unused == nil:
+		return false
+	default:
+		s.unused[conn] = struct{}{}
+	}
+	return true
+}
+
+// beginShutdown closes the unused connections.
+func (s *server) beginShutdown() {
+	s.mu.Lock()
+	unused := s.unused
+	s.unused = nil
+	s.mu.Unlock()
+	close(s.shuttingDown)
+	for conn := range unused {
+		_ = conn.Close()
+	}
+}
+
+func (s *server) isShuttingDown() bool {
+	select {
+	case <-s.shuttingDown:
+		return true
+	default:
+		return false
+	}
+}
+
+// shutDown waits for the requests in flight, and closes their connections when ctx is done.
+func (s *server) shutDown(ctx context.Context) {
+	if s.http.Shutdown(ctx) != nil {
+		_ = s.http.Close() // Its only error is that of a listener, and those are closed.
+	}
+}
