@@ -1,6 +1,8 @@
 // Command chat serves chat rooms over WebSockets. A client may connect to any node. Route brings all
 // members of a room to the node that owns it, so a broadcast is a loop over a local map.
 //
+// It shows ClusterKit.Route with WebSockets. To run it:
+//
 //	go build
 //	./chat -id node-1 -http 127.0.0.1:8080 -chat 127.0.0.1:9080 &
 //	./chat -id node-2 -http 127.0.0.1:8081 -chat 127.0.0.1:9081 -join 127.0.0.1:8080 &
@@ -14,15 +16,20 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"hash/crc32"
+	"log"
 	"net/http"
+	"os"
+	"os/signal"
 	"strings"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/coder/websocket"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
@@ -45,7 +52,27 @@ type hub struct {
 	members map[*member]bool
 }
 
-func main() { serve.Main("chat", newHandler) }
+func main() {
+	id := flag.String("id", "node-1", "unique ID of this node")
+	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
+	addr := flag.String("chat", "127.0.0.1:9080", "address of the chat service")
+	join := flag.String("join", "", "-http address of any member; empty for the first node")
+	flag.Parse()
+
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	server := &http.Server{Addr: *addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := ck.Run(ctx, server); err != nil {
+		log.Fatal(err)
+	}
+}
 
 func roomOf(r *http.Request) string { return r.PathValue("room") }
 

@@ -3,8 +3,9 @@
 //
 //	service Counters { rpc Increment(google.protobuf.StringValue) returns (google.protobuf.Int64Value); }
 //
-// To run it:
+// It shows Options.Services, client.Do, replica.Method and idempotency keys. To run it:
 //
+//	go build
 //	./grpc-routing -id node-1 -http 127.0.0.1:8080 -grpc 127.0.0.1:9080 &
 //	./grpc-routing -id node-2 -http 127.0.0.1:8081 -grpc 127.0.0.1:9081 -join 127.0.0.1:8080 &
 //	./grpc-routing -http 127.0.0.1:8080 -increment visits # calls the service, and prints the new count
@@ -30,7 +31,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
@@ -67,19 +67,26 @@ func runNode(options clusterkit.Options) error {
 	if err != nil {
 		return err
 	}
-	if err := ck.Start(); err != nil {
-		return errors.Join(err, listener.Close())
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	signaled, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	go func() {
-		select {
-		case <-ctx.Done():
-		case <-ck.Done():
-		}
+	context.AfterFunc(signaled, func() {
+		stop() // A second signal ends the process immediately.
 		server.GracefulStop()
+	})
+
+	// The calls in flight need the node, so it runs until the server has stopped.
+	serving, stopNode := context.WithCancel(context.Background())
+	served := make(chan error, 1)
+	go func() {
+		defer stopNode()
+		served <- server.Serve(listener)
 	}()
-	return errors.Join(server.Serve(listener), serve.Shutdown(ck))
+	err = ck.Run(serving, nil)
+	server.GracefulStop() // The node may have failed, or left the cluster.
+	if serveErr := <-served; !errors.Is(serveErr, grpc.ErrServerStopped) {
+		err = errors.Join(err, serveErr)
+	}
+	return err
 }
 
 // newServer declares the table and registers the service, as generated code would.

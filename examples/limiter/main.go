@@ -1,6 +1,8 @@
 // Command limiter is a cluster-wide rate limiter that uses one leaky bucket per client.
 // By default a client may send a burst of ten requests, and then one per second.
 //
+// It shows Table.Update with KeyState.Clock and KeyState.SetTTL. To run it:
+//
 //	go build
 //	./limiter -id node-1 -http 127.0.0.1:8080 -limiter 127.0.0.1:9080 &
 //	./limiter -id node-2 -http 127.0.0.1:8081 -limiter 127.0.0.1:9081 -join 127.0.0.1:8080 &
@@ -8,15 +10,19 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
+	"log"
 	"math"
 	"net/http"
+	"os"
+	"os/signal"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
@@ -31,9 +37,27 @@ type limiter struct {
 }
 
 func main() {
+	id := flag.String("id", "node-1", "unique ID of this node")
+	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
+	addr := flag.String("limiter", "127.0.0.1:9080", "address of the rate limiter")
+	join := flag.String("join", "", "-http address of any member; empty for the first node")
 	burst := flag.Int("burst", 10, "requests allowed in a burst; use the same value on all nodes")
 	every := flag.Duration("every", time.Second, "interval between requests at the sustained rate")
-	serve.Main("limiter", func(ck *clusterkit.ClusterKit) http.Handler { return newHandler(ck, *burst, *every) })
+	flag.Parse()
+
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	server := &http.Server{Addr: *addr, Handler: newHandler(ck, *burst, *every), ReadHeaderTimeout: 5 * time.Second}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := ck.Run(ctx, server); err != nil {
+		log.Fatal(err)
+	}
 }
 
 // newHandler declares the bucket table. Call it before the node starts.

@@ -2,6 +2,8 @@
 // replication. ClusterKit tells each node which partitions it owns and when to copy them.
 // Any node accepts any request and forwards it to the key's primary.
 //
+// It shows Write, Read, OnTransition and OnSplit. To run it:
+//
 //	go build
 //	./own-storage -id node-1 -http 127.0.0.1:8080 -kv 127.0.0.1:9080 &
 //	./own-storage -id node-2 -http 127.0.0.1:8081 -kv 127.0.0.1:9081 -join 127.0.0.1:8080 &
@@ -18,11 +20,14 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"os"
+	"os/signal"
 	"strconv"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 )
 
 // record is a key, its value, and the stamp of the write. The record with the latest stamp wins.
@@ -48,9 +53,11 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	server := &http.Server{Addr: *addr, Handler: s.routes(), ReadHeaderTimeout: 5 * time.Second}
 
-	// Run starts the node, calls WaitReady, and shuts down gracefully on SIGINT or SIGTERM.
-	if err := serve.Run(s.ck, serve.Config{Addr: *addr, Handler: s.routes()}); err != nil {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := s.ck.Run(ctx, server); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -1,6 +1,8 @@
 // Command queue is a replicated work queue with at-least-once delivery. A worker takes a
 // job for a limited time. If it does not complete the job in time, another worker gets it.
 //
+// It shows hash tags, Scan inside Transact, and TTLs as timeouts. To run it:
+//
 //	go build
 //	./queue -id node-1 -http 127.0.0.1:8080 -queue 127.0.0.1:9080 &
 //	./queue -id node-2 -http 127.0.0.1:8081 -queue 127.0.0.1:9081 -join 127.0.0.1:8080 &
@@ -10,15 +12,20 @@
 package main
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
+	"flag"
 	"fmt"
+	"log"
 	"net/http"
 	"net/url"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
@@ -32,7 +39,27 @@ type service struct {
 	holds   *replica.Table[string] // {queue}receipt: the key of a job; expires with the hold
 }
 
-func main() { serve.Main("queue", newHandler) }
+func main() {
+	id := flag.String("id", "node-1", "unique ID of this node")
+	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
+	addr := flag.String("queue", "127.0.0.1:9080", "address of the queue service")
+	join := flag.String("join", "", "-http address of any member; empty for the first node")
+	flag.Parse()
+
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	server := &http.Server{Addr: *addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := ck.Run(ctx, server); err != nil {
+		log.Fatal(err)
+	}
+}
 
 // newHandler declares the tables. Call it before the node starts.
 func newHandler(ck *clusterkit.ClusterKit) http.Handler {

@@ -1,6 +1,8 @@
 // Command scheduler runs periodic jobs. Each job runs on the primary of its key, and
 // moves to another node if that node fails.
 //
+// It shows Table.Reconcile. To run it:
+//
 //	go build
 //	./scheduler -id node-1 -http 127.0.0.1:8080 -jobs 127.0.0.1:9080 &
 //	./scheduler -id node-2 -http 127.0.0.1:8081 -jobs 127.0.0.1:9081 -join 127.0.0.1:8080 &
@@ -14,12 +16,15 @@ package main
 
 import (
 	"context"
+	"flag"
 	"log"
 	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
@@ -34,12 +39,29 @@ type job struct {
 type workFunc func(ctx context.Context, name string, run uint64) error
 
 func main() {
-	serve.Main("jobs", func(ck *clusterkit.ClusterKit) http.Handler {
-		return routes(schedule(ck, func(_ context.Context, name string, run uint64) error {
-			log.Printf("running job %q on %s (run %d)", name, ck.GetMyNodeID(), run)
-			return nil
-		}))
+	id := flag.String("id", "node-1", "unique ID of this node")
+	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
+	addr := flag.String("jobs", "127.0.0.1:9080", "address of the scheduler")
+	join := flag.String("join", "", "-http address of any member; empty for the first node")
+	flag.Parse()
+
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
 	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	jobs := schedule(ck, func(_ context.Context, name string, run uint64) error {
+		log.Printf("running job %q on %s (run %d)", name, ck.GetMyNodeID(), run)
+		return nil
+	})
+	server := &http.Server{Addr: *addr, Handler: routes(jobs), ReadHeaderTimeout: 5 * time.Second}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := ck.Run(ctx, server); err != nil {
+		log.Fatal(err)
+	}
 }
 
 // schedule declares the job table and calls work whenever a job is due.

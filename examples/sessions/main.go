@@ -2,6 +2,8 @@
 // Any node can serve any request, and sessions survive the loss of a node.
 // A session expires 30 minutes after its last visit, even if the cluster is down or is restored from a backup.
 //
+// It shows Set, Update and Delete of a table with WallClockTTL. To run it:
+//
 //	go build
 //	./sessions -id node-1 -http 127.0.0.1:8080 -site 127.0.0.1:9080 &
 //	./sessions -id node-2 -http 127.0.0.1:8081 -site 127.0.0.1:9081 -join 127.0.0.1:8080 &
@@ -12,16 +14,19 @@
 package main
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
 	"log"
 	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
@@ -56,10 +61,11 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	sessions := declareSessions(ck)
+	server := &http.Server{Addr: *addr, Handler: routes(declareSessions(ck)), ReadHeaderTimeout: 5 * time.Second}
 
-	// Run starts the node, calls WaitReady, and shuts down gracefully on SIGINT or SIGTERM.
-	if err := serve.Run(ck, serve.Config{Addr: *addr, Handler: routes(sessions)}); err != nil {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := ck.Run(ctx, server); err != nil {
 		log.Fatal(err)
 	}
 }

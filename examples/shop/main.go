@@ -1,6 +1,8 @@
 // Command shop hosts online shops. A checkout is one transaction: it reduces the stock, stores
 // the order and empties the cart, or it changes nothing.
 //
+// It shows Transact across three tables, and Scan with After and Limit. To run it:
+//
 //	go build
 //	./shop -id node-1 -http 127.0.0.1:8080 -shop 127.0.0.1:9080 &
 //	./shop -id node-2 -http 127.0.0.1:8081 -shop 127.0.0.1:9081 -join 127.0.0.1:8080 &
@@ -11,15 +13,21 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
+	"log"
 	"net/http"
 	"net/url"
+	"os"
+	"os/signal"
 	"strconv"
+	"syscall"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
@@ -40,7 +48,27 @@ type service struct {
 	carts, orders *replica.Table[order]  // by user, and by ID
 }
 
-func main() { serve.Main("shop", newHandler) }
+func main() {
+	id := flag.String("id", "node-1", "unique ID of this node")
+	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
+	addr := flag.String("shop", "127.0.0.1:9080", "address of the shops")
+	join := flag.String("join", "", "-http address of any member; empty for the first node")
+	flag.Parse()
+
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	server := &http.Server{Addr: *addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := ck.Run(ctx, server); err != nil {
+		log.Fatal(err)
+	}
+}
 
 // newHandler declares the tables. Call it before the node starts.
 func newHandler(ck *clusterkit.ClusterKit) http.Handler {

@@ -16,26 +16,18 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
 	"unicode"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 )
 
 // Service is the service under which a node registers its KV address.
 const Service = "kv"
 
 const (
-	// drainTimeout limits two steps of a shutdown: the wait for a primary role to start
-	// moving, and the wait for requests in flight.
-	drainTimeout = 2 * time.Second
-	// drainGrace is how long ClusterKit keeps running after the HTTP server stops accepting
-	// requests, so that requests in flight can complete.
-	drainGrace = 300 * time.Millisecond
 	// closeTimeout limits App.Close.
 	closeTimeout = 5 * time.Second
 	// healthTimeout limits a health check.
@@ -113,8 +105,6 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 			return err
 		}
 	}
-	withdraw := env.Options.Withdraw
-	env.Options.Withdraw += drainGrace
 	ck, err := clusterkit.NewClusterKit(env.Options)
 	if err != nil {
 		return err
@@ -144,53 +134,20 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
 	}
-	serve.CloseUnusedOnShutdown(server)
+
+	// Run would not wait for DNS, so the server has its own listener. The node stops it all the same.
+	ctx, stop := context.WithCancel(ctx)
 	served := make(chan error, 1)
-	go func() { served <- ck.Serve(server, listener) }()
-
-	if err := ck.Start(); err != nil {
-		return errors.Join(err, shutdownServer(server), closeApp(app))
+	go func() {
+		defer stop()
+		served <- ck.Serve(server, listener)
+	}()
+	err = ck.Run(ctx, nil)
+	_ = server.Close() // It is still open if the node did not stop in time.
+	if serveErr := <-served; !errors.Is(serveErr, http.ErrServerClosed) {
+		err = errors.Join(err, serveErr)
 	}
-	go logWhenReady(ctx, ck, logger, env.KVAddr)
-	select {
-	case <-ctx.Done():
-	case <-ck.Done():
-	case err = <-served:
-	}
-	stopped := make(chan error, 1)
-	go func() { stopped <- serve.Shutdown(ck) }()
-	waitForHandover(ck, withdraw)
-	return errors.Join(err, shutdownServer(server), <-stopped, closeApp(app))
-}
-
-// logWhenReady logs when the node becomes ready. It returns early if ctx is done or the node
-// stops. The store serves in the meantime, because its peers may need it to copy data.
-func logWhenReady(ctx context.Context, ck *clusterkit.ClusterKit, logger *slog.Logger, addr string) {
-	if err := serve.WaitReady(ctx, ck, logger); err == nil {
-		logger.Info("ready for requests", "addr", addr)
-	}
-}
-
-// waitForHandover blocks until a stopping node can stop accepting requests. It waits until other
-// nodes have taken over its primary roles, or until none of them has moved for drainTimeout. It also waits
-// until the withdraw period has passed, so that load balancers notice the failing readiness check.
-func waitForHandover(ck *clusterkit.ClusterKit, withdraw time.Duration) {
-	withdrawn := time.After(withdraw)
-	isPrimary := func(p *clusterkit.Partition) bool { return p.Primary == ck.GetMyNodeID() }
-	isMoving := func(p *clusterkit.Partition) bool { return isPrimary(p) && p.Move != nil }
-	for t := ck.Snapshot(); slices.ContainsFunc(t.Partitions, isPrimary); t = ck.Snapshot() {
-		ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
-		err := ck.WaitVersion(ctx, t.Version+1)
-		cancel()
-		stillMoving := errors.Is(err, context.DeadlineExceeded) && slices.ContainsFunc(t.Partitions, isMoving)
-		if err != nil && !stillMoving {
-			break
-		}
-	}
-	select {
-	case <-withdrawn:
-	case <-ck.Done():
-	}
+	return errors.Join(err, closeApp(app))
 }
 
 // errWindowsAddrUnavailable is WSAEADDRNOTAVAIL, which Windows returns instead of EADDRNOTAVAIL.
@@ -228,16 +185,6 @@ func closeApp(app App) error {
 	case <-time.After(closeTimeout):
 		return fmt.Errorf("closing the store timed out after %v: check the disk", closeTimeout)
 	}
-}
-
-// shutdownServer waits up to drainTimeout for requests in flight, then closes their connections.
-func shutdownServer(server *http.Server) error {
-	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
-	defer cancel()
-	if server.Shutdown(ctx) != nil {
-		return server.Close()
-	}
-	return nil
 }
 
 // Healthcheck sends GET /health to the local node at HTTP_BIND_ADDR or HTTP_ADDR, and returns an error

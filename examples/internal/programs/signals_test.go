@@ -1,6 +1,6 @@
 //go:build unix
 
-package serve
+package programs
 
 import (
 	"bufio"
@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -16,45 +17,26 @@ import (
 	"time"
 )
 
-// program is a small example and a request that uses its node.
-type program struct {
-	name     string
-	addrFlag string
-	method   string
-	path     string
-}
-
-var programs = []program{
-	{"sessions", "-site", "POST", "/login?user=ann"},
-	{"own-storage", "-kv", "POST", "/set/color/blue"},
-	{"locks", "-locks", "POST", "/locks/report?hold=30s"},
-	{"queue", "-queue", "POST", "/mail?work=a"},
-	{"scheduler", "-jobs", "PUT", "/jobs/report?every=1h"},
-	{"limiter", "-limiter", "POST", "/ann"},
-	{"shop", "-shop", "PUT", "/acme/stock/anvil/5"},
-}
-
-func TestExamples_ExitGracefullyOnSignal(t *testing.T) {
+func TestPrograms_RunInANewModuleUntilASignal(t *testing.T) {
 	t.Parallel()
 	programs := programs
 	if testing.Short() {
-		programs = programs[:3] // Linking is slow, and the others use Main as locks does.
+		programs = programs[:3] // Linking is slow, and most of the others have the same main function as sessions.
 	}
-	bin := t.TempDir()
-	args := []string{"build", "-o", bin}
-	for _, p := range programs {
-		args = append(args, "../../"+p.name)
-	}
-	if out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
+	bin := buildCopies(t, programs)
 
 	for _, p := range programs {
 		for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 			t.Run(fmt.Sprintf("%s/%v/ready", p.name, sig), func(t *testing.T) {
 				t.Parallel()
 				proc := startProcess(t, bin, p)
-				_, addr, _ := strings.Cut(proc.awaitLog(t, "ready for requests"), "addr=")
+				if p.method == "" {
+					proc.awaitLog(t, "node is ready")
+					proc.stop(t, sig)
+					return
+				}
+				_, addr, _ := strings.Cut(proc.awaitLog(t, "server is listening"), "addr=")
+				proc.awaitLog(t, "node is ready")
 				req, err := http.NewRequestWithContext(t.Context(), p.method, "http://"+addr+p.path, nil)
 				if err != nil {
 					t.Fatal(err)
@@ -71,15 +53,62 @@ func TestExamples_ExitGracefullyOnSignal(t *testing.T) {
 			})
 			t.Run(fmt.Sprintf("%s/%v/not ready", p.name, sig), func(t *testing.T) {
 				t.Parallel()
-				seed := listen(t)
+				seed, err := net.Listen("tcp", "127.0.0.1:0")
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer func() { _ = seed.Close() }()
 				proc := startProcess(t, bin, p, "-id", "node-2", "-join", seed.Addr().String())
 				rejectJoin(t, seed)
 				proc.stop(t, sig)
-				if strings.Contains(proc.log.String(), "ready for requests") {
+				if strings.Contains(proc.log.String(), "node is ready") {
 					t.Errorf("a node without a cluster reported ready:\n%s", &proc.log)
 				}
 			})
 		}
+	}
+}
+
+// buildCopies copies the main.go of each program into a new module, and builds it there without a network. The module
+// has the requirements of the examples, but not their packages. buildCopies returns the directory of the binaries.
+func buildCopies(t *testing.T, programs []program) string {
+	t.Helper()
+	module, bin := t.TempDir(), t.TempDir()
+	files := []string{"go.mod", "go.sum"}
+	for _, p := range programs {
+		files = append(files, filepath.Join(p.name, "main.go"))
+	}
+	for _, file := range files {
+		copyFile(t, filepath.Join(examplesDir, file), filepath.Join(module, file))
+	}
+	library, err := filepath.Abs(filepath.Join(examplesDir, ".."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{
+		{"mod", "edit", "-module=example.com/copy", "-replace=github.com/skshohagmiah/clusterkit=" + library},
+		{"build", "-o", bin, "./..."},
+	} {
+		cmd := exec.CommandContext(t.Context(), "go", args...)
+		cmd.Dir, cmd.Env = module, append(os.Environ(), "GOPROXY=off", "GOWORK=off")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", cmd, err, out)
+		}
+	}
+	return bin
+}
+
+func copyFile(t *testing.T, from, to string) {
+	t.Helper()
+	content, err := os.ReadFile(from)
+	if err == nil {
+		err = os.MkdirAll(filepath.Dir(to), 0o700)
+	}
+	if err == nil {
+		err = os.WriteFile(to, content, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -129,7 +158,7 @@ func (p *process) stop(t *testing.T, sig syscall.Signal) {
 	if err := p.cmd.Process.Signal(sig); err != nil {
 		t.Fatal(err)
 	}
-	p.awaitLog(t, "shutdown complete")
+	p.awaitLog(t, "node stopped")
 	if err := p.cmd.Wait(); err != nil {
 		t.Errorf("after %v: %v\n%s", sig, err, &p.log)
 	}

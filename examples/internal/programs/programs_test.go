@@ -1,0 +1,69 @@
+package programs
+
+import (
+	"go/build"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// examplesDir is the root of the module of the examples.
+const examplesDir = "../.."
+
+// program is a small example, and an HTTP request that uses its node. The method is empty if it speaks no plain HTTP.
+type program struct {
+	name     string
+	addrFlag string
+	method   string
+	path     string
+}
+
+var programs = []program{
+	{"sessions", "-site", "POST", "/login?user=ann"},
+	{"own-storage", "-kv", "POST", "/set/color/blue"},
+	{"grpc-routing", "-grpc", "", ""},
+	{"locks", "-locks", "POST", "/locks/report?hold=30s"},
+	{"queue", "-queue", "POST", "/mail?work=a"},
+	{"scheduler", "-jobs", "PUT", "/jobs/report?every=1h"},
+	{"limiter", "-limiter", "POST", "/ann"},
+	{"shop", "-shop", "PUT", "/acme/stock/anvil/5"},
+	{"chat", "-chat", "", ""},
+}
+
+// A command without a README is a small program. It must be in the list above, and need no other file of the examples.
+func TestPrograms_AreOneFile(t *testing.T) {
+	t.Parallel()
+	mains, err := filepath.Glob(filepath.Join(examplesDir, "*", "main.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := 0
+	for _, file := range mains {
+		dir := filepath.Dir(file)
+		if _, err := os.Stat(filepath.Join(dir, "README.md")); err == nil {
+			continue
+		}
+		found++
+		name := filepath.Base(dir)
+		if !slices.ContainsFunc(programs, func(p program) bool { return p.name == name }) {
+			t.Errorf("%s is not in the list of programs: add it", name)
+		}
+		pkg, err := build.ImportDir(dir, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(pkg.GoFiles) != 1 {
+			t.Errorf("%s has the files %v, want only main.go", name, pkg.GoFiles)
+		}
+		for _, path := range pkg.Imports {
+			if strings.Contains(path, "/clusterkit/examples") || strings.Contains(path, "/internal") {
+				t.Errorf("%s imports %s, so a copy of its file does not build", name, path)
+			}
+		}
+	}
+	if found != len(programs) {
+		t.Errorf("found %d small programs, want %d", found, len(programs))
+	}
+}
