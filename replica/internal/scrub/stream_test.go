@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 )
 
@@ -25,9 +26,9 @@ func (scriptedHost) Topology() *topology.Topology {
 func (h scriptedHost) DialStream(ctx context.Context, _, _ string) (net.Conn, error) {
 	client, server := net.Pipe()
 	go func() {
-		stream, release := openStream(ctx, server)
-		defer release()
-		if stream.receive(&engine.ScrubTask{}) == nil {
+		stream := jsonstream.Open(ctx, server, streamLimits)
+		defer stream.Close()
+		if stream.Receive(&engine.ScrubTask{}) == nil {
 			_, _ = server.Write([]byte(h.response + "\n"))
 		}
 	}()

@@ -3,11 +3,10 @@
 package stats
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -25,8 +25,9 @@ import (
 
 const (
 	// ReportProtocol is the stream protocol between nodes for GET /tables. The dialing node sends one
-	// reportRequest in JSON. The accepting node responds with one nodeReport and closes the stream.
-	ReportProtocol = "replica/report/2"
+	// reportRequest. The accepting node responds with one nodeReport and closes the stream. Package jsonstream
+	// frames the messages.
+	ReportProtocol = "replica/report/3"
 	// reportTimeout is how long a node waits for the reports of the others.
 	reportTimeout = 2 * time.Second
 	// reportMaxAge is how long a node reuses the report of the cluster.
@@ -180,44 +181,31 @@ func (r *Reporter) fetchReport(ctx context.Context, node string, request reportR
 	ctx, cancel := context.WithTimeoutCause(ctx, reportTimeout, errNoReport)
 	defer cancel()
 	conn, err := r.host.DialStream(ctx, node, ReportProtocol)
-	if err == nil {
-		defer closeWhenDone(ctx, conn)()
-		// Unlike an Encoder, Marshal adds no newline. A peer that closes with unread data would reset the connection.
-		encoded, _ := json.Marshal(request) // The type always has a JSON form.
-		_, err = conn.Write(encoded)
+	if err != nil {
+		return report, cmp.Or(context.Cause(ctx), err)
 	}
-	if err == nil {
-		err = json.NewDecoder(io.LimitReader(conn, maxReportBytes)).Decode(&report)
+	stream := jsonstream.Open(ctx, conn, jsonstream.Limits{ReceiveBytes: maxReportBytes})
+	defer stream.Close()
+	if err := stream.Send(request); err != nil {
+		return report, err
 	}
-	if err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
+	err = stream.Receive(&report)
 	return report, err
 }
 
 var errNoReport = fmt.Errorf("the node did not respond within %v", reportTimeout)
 
-// closeWhenDone closes conn when ctx is done or the caller calls the result.
-func closeWhenDone(ctx context.Context, conn net.Conn) func() {
-	closeConn := func() { _ = conn.Close() } // An incomplete report fails to decode.
-	stop := context.AfterFunc(ctx, closeConn)
-	return func() {
-		stop()
-		closeConn()
-	}
-}
-
 // SendReport sends this node's report on a stream with ReportProtocol, and closes the stream.
 func (r *Reporter) SendReport(conn net.Conn) {
 	ctx, cancel := context.WithTimeout(r.tasks.Context(), reportTimeout)
 	defer cancel()
-	defer closeWhenDone(ctx, conn)()
+	stream := jsonstream.Open(ctx, conn, jsonstream.Limits{ReceiveBytes: maxRequestBytes})
+	defer stream.Close()
 	var request reportRequest
-	err := json.NewDecoder(io.LimitReader(conn, maxRequestBytes)).Decode(&request)
-	if err != nil || r.host.WaitVersion(ctx, request.MinVersion) != nil {
+	if stream.Receive(&request) != nil || r.host.WaitVersion(ctx, request.MinVersion) != nil {
 		return // The other node reports the failure.
 	}
-	_ = json.NewEncoder(conn).Encode(r.localReport(request)) // As above.
+	_ = stream.Send(r.localReport(request)) // As above.
 }
 
 // localReport describes this node. It takes up to sizeWait.

@@ -16,7 +16,7 @@ func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
 		Response nodeReport
 	}
 	request := reportRequest{MinVersion: 7, VersionOnly: true, Compare: "carts"}
-	golden.JSON(t, "testdata/v2-report.json", map[string]exchange{ReportProtocol: {request, nodeReport{
+	golden.JSON(t, "testdata/v3-report.json", map[string]exchange{ReportProtocol: {request, nodeReport{
 		WindowSeconds: 10, Tables: []tableReport{{}}, Partitions: []api.PartitionStats{{}},
 		Quarantined: []string{"node-2"}, Full: true, Stalled: true, Differences: []string{"TTL"},
 	}}})
