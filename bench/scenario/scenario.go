@@ -14,8 +14,7 @@ func All(peers Peers) []command.Group {
 		{Title: "Start here", Commands: []command.Command{suiteCommand(peers), runCommand(peers), failoverCommand}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{
-			lookupCommand, formCommand, movesCommand, routeCommand, idleCommand, unauthenticatedCommand,
-			replaceCommand, scaleCommand,
+			lookupCommand, formCommand, routeCommand, scaleCommand,
 		}},
 		{Title: "Tables", Commands: []command.Command{tables.Scan, tables.Watchers, tables.Backup}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
