@@ -25,6 +25,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
+	"github.com/skshohagmiah/clusterkit/internal/util/switches"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -223,7 +224,7 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	if err := rawconn.CheckSwitches(); err != nil {
+	if err := switches.Check(); err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
 	if o.loadTLS != nil {

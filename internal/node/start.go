@@ -11,8 +11,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node/join"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
-	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/switches"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 )
@@ -56,7 +56,7 @@ func (n *Node) Start() error {
 // start performs the steps of Start. It serves HTTP before it joins, so that probes and peers can see a node that
 // waits.
 func (n *Node) start() error {
-	if err := rawconn.CheckSwitches(); err != nil {
+	if err := switches.Check(); err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
 	if err := n.registerMetrics(); err != nil {

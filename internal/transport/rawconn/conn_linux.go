@@ -7,6 +7,8 @@ import (
 	"net"
 	"syscall"
 	"unsafe"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/switches"
 )
 
 // conn is a TCP connection that reads and writes with raw system calls.
@@ -18,7 +20,7 @@ type conn struct {
 // Wrap wraps c so that it reads and writes with raw system calls. It returns c unchanged if c is not
 // a *net.TCPConn or the RawTCP switch is off.
 func Wrap(c net.Conn) net.Conn {
-	if tcp, ok := c.(*net.TCPConn); ok && RawTCP.On() {
+	if tcp, ok := c.(*net.TCPConn); ok && switches.RawTCP.On() {
 		if raw, err := tcp.SyscallConn(); err == nil {
 			return &conn{tcp, raw}
 		}

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
+	"github.com/skshohagmiah/clusterkit/internal/util/switches"
 )
 
 const (
@@ -39,7 +39,7 @@ func (f *osFile) prepare() error {
 		return err
 	}
 	f.direct = direct
-	if rawconn.IOUring.On() {
+	if switches.IOUring.On() {
 		f.ring = newUring()
 	}
 	// A write in an io_uring can outlive a killed process. It keeps the file open, and so it holds this lock.

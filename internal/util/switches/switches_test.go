@@ -1,4 +1,4 @@
-package rawconn
+package switches
 
 import (
 	"strings"
@@ -22,9 +22,9 @@ func TestSwitch_Values(t *testing.T) {
 				if got := s.On(); got != c.on {
 					t.Errorf("On = %v, want %v", got, c.on)
 				}
-				err := CheckSwitches()
+				err := Check()
 				if (err == nil) != c.valid {
-					t.Fatalf("CheckSwitches = %v, want valid = %v", err, c.valid)
+					t.Fatalf("Check = %v, want valid = %v", err, c.valid)
 				}
 				if err != nil && !strings.Contains(err.Error(), string(s)) {
 					t.Errorf("the error %q does not name the variable", err)
