@@ -72,6 +72,7 @@ step transact $peers run -workload transact -duration 3s -system $table,etcd-lea
 step watchers $peers watchers -duration 2s -system $table,etcd-leader
 step scan $peers scan -duration 1s -system $table,etcd-leader
 step backup bin/bench backup -system $table -runs 1
+step group-commit bin/bench group-commit
 step restart bin/bench failover -system $table -keys 1000000 -kinds kill-all -trials 3
 step route bin/bench route
 step upgrade env CLUSTERKIT_IO_URING=off bin/bench upgrade

@@ -16,7 +16,7 @@ func All(peers Peers) []command.Group {
 		{Title: "The control plane", Commands: []command.Command{
 			lookupCommand, formCommand, routeCommand, scaleCommand,
 		}},
-		{Title: "Tables", Commands: []command.Command{tables.Scan, tables.Watchers, tables.Backup}},
+		{Title: "Tables", Commands: []command.Command{tables.Scan, tables.Watchers, tables.Backup, groupCommitCommand}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
 			faults.Command, faults.SoakCommand, jepsenCommand, lossCommand, bystandersCommand, upgradeCommand,
 			kubernetes.Command,

@@ -28,6 +28,7 @@ func All() []cluster.System {
 		TableNoUring,
 		TableEmbedded,
 		TableForwarded,
+		TableNoGroupCommit,
 		TableVolatile,
 		TableShortLease,
 		TableLocks,

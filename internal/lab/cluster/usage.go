@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -64,17 +65,36 @@ func MeasureCosts(nodes []*Node, wait func() error) (cpu, memory []float64, err 
 	return cpu, memory, err
 }
 
-// Goroutines scrapes the metrics of a ClusterKit node and returns its number of goroutines.
-func (n *Node) Goroutines(ctx context.Context) (count float64, err error) {
-	var metrics []byte
-	if err := n.Get(ctx, "/metrics", &metrics); err != nil {
-		return 0, err
+// Metrics scrapes a ClusterKit node. It returns the value of each metric by name, summed over all labels.
+func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
+	var text []byte
+	if err := n.Get(ctx, "/metrics", &text); err != nil {
+		return nil, err
 	}
-	_, value, _ := strings.Cut(string(metrics), "\nclusterkit_goroutines ")
-	if _, err := fmt.Sscan(value, &count); err != nil {
-		return 0, fmt.Errorf("read clusterkit_goroutines of %s: %w", n.ID, err)
+	sums := make(map[string]float64)
+	for line := range strings.Lines(string(text)) {
+		fields := strings.Fields(line)
+		if len(fields) == 0 || fields[0] == "#" {
+			continue
+		}
+		value, err := strconv.ParseFloat(fields[len(fields)-1], 64)
+		if err != nil {
+			return nil, fmt.Errorf("metrics of %s: %w", n.ID, err)
+		}
+		name, _, _ := strings.Cut(fields[0], "{")
+		sums[name] += value
 	}
-	return count, nil
+	return sums, nil
+}
+
+// Goroutines returns the number of goroutines of a ClusterKit node.
+func (n *Node) Goroutines(ctx context.Context) (float64, error) {
+	metrics, err := n.Metrics(ctx)
+	count, ok := metrics["clusterkit_goroutines"]
+	if err == nil && !ok {
+		err = fmt.Errorf("%s has no metric clusterkit_goroutines", n.ID)
+	}
+	return count, err
 }
 
 // cpuTime reads the scheduler's counters, because /proc/PID/stat has a resolution of only 10 ms.

@@ -56,7 +56,8 @@ func Regressions(baseline, current *Report, reference string) error {
 	var errs []error
 	compared := false
 	for _, s := range current.Series {
-		before, now := baseline.ratios(s, reference), current.ratios(s, reference)
+		before := baseline.Ratios(s.System, reference, s.Name).Samples
+		now := current.Ratios(s.System, reference, s.Name).Samples
 		if s.System == reference || s.IsTail || len(before) == 0 || len(now) == 0 {
 			continue
 		}
@@ -77,15 +78,17 @@ func Regressions(baseline, current *Report, reference string) error {
 	return errors.Join(errs...)
 }
 
-func (r *Report) ratios(like Series, reference string) []float64 {
-	series, base := r.Find(like.System, like.Name), r.Find(reference, like.Name)
+// Ratios divides each sample of a system by the sample of the reference system from the same round. It omits rounds
+// with a sample that is not positive. The result has no samples unless both systems have the metric.
+func (r *Report) Ratios(system, reference, metric string) Series {
+	ratios := Series{System: system, Metric: Metric{Name: metric, Unit: "×"}}
+	series, base := r.Find(system, metric), r.Find(reference, metric)
 	if series == nil || base == nil {
-		return nil
+		return ratios
 	}
-	var ratios []float64
 	for i := range min(len(series.Samples), len(base.Samples)) {
 		if series.Samples[i] > 0 && base.Samples[i] > 0 {
-			ratios = append(ratios, series.Samples[i]/base.Samples[i])
+			ratios.Samples = append(ratios.Samples, series.Samples[i]/base.Samples[i])
 		}
 	}
 	return ratios

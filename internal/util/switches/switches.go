@@ -17,6 +17,8 @@ const (
 	IOUring Switch = "CLUSTERKIT_IO_URING"
 	// RawTCP controls whether TCP connections use raw system calls.
 	RawTCP Switch = "CLUSTERKIT_RAW_TCP"
+	// GroupCommit controls whether a busy node may commit the writes of its tables in rounds.
+	GroupCommit Switch = "CLUSTERKIT_GROUP_COMMIT"
 )
 
 // On reports whether the optimization is allowed. It reads the environment on every call, and
@@ -39,7 +41,10 @@ func (s Switch) read() (on bool, err error) {
 
 // Check returns an error that names every switch with an invalid value, or nil.
 func Check() error {
-	_, ioUringErr := IOUring.read()
-	_, rawTCPErr := RawTCP.read()
-	return errors.Join(ioUringErr, rawTCPErr)
+	var errs []error
+	for _, s := range []Switch{IOUring, RawTCP, GroupCommit} {
+		_, err := s.read()
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/switches"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wal"
@@ -80,6 +81,9 @@ func newServer(config Config) (*Server, error) {
 		incoming:        make(map[string]*link),
 		memberships:     make(map[engine.MembershipChange]bool),
 		copySessions:    make(map[int]uint64),
+	}
+	if !switches.GroupCommit.On() {
+		s.config.IgnoreCPU = true
 	}
 	if err := s.open(); err != nil {
 		return nil, errors.Join(err, s.closeAfterError())
