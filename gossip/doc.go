@@ -1,6 +1,9 @@
 // Package gossip is ClusterKit's failure detector. It is not part of the public API and may change in
 // any release.
 //
+// An application configures it with [Failover] and the GossipKeys of [Security], and learns of a failed node
+// through [ClusterKit.OnNodeLeave].
+//
 // Suppose that node-3 of five nodes is killed. Its kernel closes its idle connections to the other
 // nodes, the crash links. Within milliseconds, the leader knows of two links that have ended. It marks
 // node-3 as dead with the evidence "crash", and can fail it over immediately. Now suppose that the host
@@ -55,4 +58,8 @@
 // A new incarnation does not prove that the old one has exited, because someone may have copied the
 // data directory. The new one takes over the row when the old one is dead or has left, when the
 // topology lists the new one as active, or when the caller has verified it at its cluster port.
+//
+// [Failover]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Failover
+// [Security]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Security
+// [ClusterKit.OnNodeLeave]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnNodeLeave
 package gossip

@@ -1,5 +1,8 @@
 // Package hooks calls the application when the cluster changes. It is not a public API and may
-// change in any release. Applications register their hooks through package clusterkit.
+// change in any release.
+//
+// The package implements [ClusterKit.OnPartitionChange], [ClusterKit.OnTransition], and listeners for events such
+// as [ClusterKit.OnNodeJoin].
 //
 // Suppose that the leader moves a replica of partition-3 to this node:
 //
@@ -69,4 +72,8 @@
 // Lifecycle is also level-triggered. It derives events by comparing the last topology that it
 // reported with the newest one (see [Events]). All nodes therefore derive their events from the same
 // committed history, and a slow listener receives the net change instead of a backlog.
+//
+// [ClusterKit.OnPartitionChange]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnPartitionChange
+// [ClusterKit.OnTransition]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnTransition
+// [ClusterKit.OnNodeJoin]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnNodeJoin
 package hooks

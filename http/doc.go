@@ -2,6 +2,9 @@
 // operator commands and a dashboard. The endpoints are public API. The Go API is internal to
 // ClusterKit and may change in any release, except for NewServer and Listener. Import it as ckhttp.
 //
+// A node serves this API at its HTTPAddr. [ClusterKit.Handler] returns it for another server, and
+// [ClusterKit.Mount] serves the handlers of an application next to it.
+//
 // GET requests never change state. Operations use POST and require permission (see [Access]). No
 // endpoint adds a node: nodes join through gossip, and the leader admits them. openapi.yaml, served at
 // /openapi.yaml, describes every endpoint. Errors are JSON:
@@ -17,4 +20,7 @@
 // The package makes no cluster decisions; it reports what its [Node] returns. It does not queue
 // events. A slow event stream skips ahead to the latest topology, and the history from which streams
 // resume is bounded.
+//
+// [ClusterKit.Handler]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Handler
+// [ClusterKit.Mount]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Mount
 package http

@@ -1,6 +1,9 @@
 // Package raftstore replicates the cluster topology with Raft. It is internal to ClusterKit, and may change
 // in any release.
 //
+// An application reads the replicated topology with [ClusterKit.Snapshot] and [ClusterKit.Watch]. Calls such as
+// [ClusterKit.SetCustomData] and the operations of [Admin] commit entries to its log.
+//
 // Suppose that node-3 crashes, and that node-1 leads five voters. The planner passes the command "node-3 has failed" to
 // [Store.Commit]. Raft writes it to the log of node-1, and sends it to the others. When two of them have it on disk
 // too, it is committed. Each node then applies it with package fsm, which computes the same new primaries everywhere,
@@ -45,4 +48,9 @@
 //
 // If a majority of the voters is permanently lost, [OpenStopped] reads the DataDir of a stopped survivor, and
 // the Recover method of its result replaces the Raft configuration with one that lists only the survivors.
+//
+// [ClusterKit.Snapshot]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Snapshot
+// [ClusterKit.Watch]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Watch
+// [ClusterKit.SetCustomData]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.SetCustomData
+// [Admin]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin
 package raftstore

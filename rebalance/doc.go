@@ -1,6 +1,9 @@
 // Package rebalance decides which topology changes the Raft leader commits: failover, placement,
 // healing, draining and balancing. It is internal to ClusterKit and may change in any release.
 //
+// An application previews the moves with [Admin.Plan], and causes them with calls such as [Admin.Drain],
+// [Admin.SetWeight] and [Admin.MovePartition]. [Admin.PauseRebalancing] suspends the balancing.
+//
 // Suppose that node-3 of five nodes crashes. It has about 10 of the 48 replicas, and is the primary of
 // 3 partitions. The leader makes a plan after each event, and when a delay ends:
 //
@@ -52,4 +55,10 @@
 // A replica whose copy failed does not count toward the replication factor, and the planner chooses
 // another node. The failed replica stays in the topology until it is reset or its node restarts. This
 // keeps the planner from choosing the same node again.
+//
+// [Admin.Plan]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.Plan
+// [Admin.Drain]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.Drain
+// [Admin.SetWeight]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.SetWeight
+// [Admin.MovePartition]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.MovePartition
+// [Admin.PauseRebalancing]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.PauseRebalancing
 package rebalance

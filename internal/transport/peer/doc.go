@@ -1,5 +1,5 @@
 // Package peer implements the cluster port, the TCP port on which nodes talk to each other. It
-// multiplexes six kinds of streams. Each stream is one connection, and starts with a preamble of a
+// multiplexes several kinds of streams. Each stream is one connection, and starts with a preamble of a
 // kind byte, a 16-byte cluster tag and a version byte.
 //
 //	kind  stream               consumer
@@ -9,13 +9,14 @@
 //	'l'   lease protocol       internal/control/lease
 //	'A'   application data     internal/transport/streams
 //	'T'   a forwarded client   internal/transport/tunnel
+//	'H'   routed requests      internal/workload/route
 //
 // For example, the leader opens a lease stream to node-3 by dialing its RaftAddr, and sending 'l', the tag and the
 // version. The port of node-3 reads these 18 bytes, and hands the connection to package lease.
 //
 // A consumer accepts its kind through Port.Streams. The tag is derived from the ClusterID, so the port
 // closes a stream from another cluster before any consumer reads it.
-// A sixth kind, 'M', has no consumer. It names the node that the caller expects; see Port.Recall.
+// One more kind, 'M', has no consumer. It names the node that the caller expects; see Port.Recall.
 //
 // The version is the one that the dialer speaks. If the port does not support it, it responds with the byte 0xff
 // and the lowest and highest version that it supports. Otherwise the port itself sends nothing.
