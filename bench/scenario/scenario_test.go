@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A benchmark that nobody runs breaks unnoticed, and its targets mean nothing. The other groups check guarantees or
+// A benchmark without a step breaks unnoticed, and its targets mean nothing. The other groups check guarantees or
 // demonstrate the library, and suite only runs other subcommands.
 func TestReport_HasAStepForEveryBenchmark(t *testing.T) {
 	script, err := os.ReadFile("../report.sh")
