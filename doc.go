@@ -1,53 +1,93 @@
 // Package clusterkit turns the processes of a Go service into a cluster that
-// shards state across its nodes.
+// shards state across its nodes. It tells you where a key belongs, and you
+// decide how to store it.
 //
-// Every node embeds a [ClusterKit]. Keys hash to partitions. Each partition has
-// one primary and several replicas. Gossip and leases detect joins and failures,
-// the Raft leader commits new partition assignments, and every node applies them.
+// Every process embeds one node, a [ClusterKit]. Keys hash to partitions, 16 by
+// default. Each partition lives on three nodes: one primary and two replicas.
+// When a node joins or fails, the cluster reassigns partitions, and every node
+// learns the result. There is no external coordinator.
 //
-// # Starting a node
+// # The core: seven methods and a hook
 //
-// Create a node with [NewClusterKit], register hooks and tables, and start it.
-// The first node bootstraps the cluster. The others set Options.JoinAddr.
+//   - [ClusterKit.GetPartition] returns the partition of a key.
+//   - [ClusterKit.GetPrimary] returns the node that accepts its writes.
+//   - [ClusterKit.GetReplicas] returns the other nodes that must receive them.
+//   - [ClusterKit.GetNodes] returns both.
+//   - [ClusterKit.IsPrimary] reports whether this node is the primary.
+//   - [ClusterKit.IsReplica] reports whether it is one of the replicas.
+//   - [ClusterKit.GetMyNodeID] returns this node's ID.
+//   - [ClusterKit.OnPartitionChange] is the hook. It says when a node must copy a partition.
 //
-//	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: "node-1", HTTPAddr: ":8080"})
-//	if err != nil {
-//		return err
+// The seven methods read local memory, so you can call them for every request.
+// This program answers where a key belongs, until it gets a signal:
+//
+//	func main() {
+//		ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: "node-1", HTTPAddr: ":8080"})
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		ck.OnPartitionChange(func(partitionID string, from, to *clusterkit.Node) {
+//			if from != nil && to.ID == ck.GetMyNodeID() {
+//				log.Printf("copy %s from %s", partitionID, from.ID) // Copy the data before you return.
+//			}
+//		})
+//		mux := http.NewServeMux()
+//		mux.HandleFunc("GET /{key}", func(w http.ResponseWriter, r *http.Request) {
+//			partition, err := ck.GetPartition(r.PathValue("key"))
+//			if err != nil {
+//				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+//				return
+//			}
+//			fmt.Fprintf(w, "%s; this node owns it: %t\n", partition.ID, ck.IsPrimary(partition))
+//		})
+//		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+//		defer stop()
+//		if err := ck.Run(ctx, &http.Server{Addr: "localhost:9080", Handler: mux}); err != nil {
+//			log.Fatal(err)
+//		}
 //	}
-//	if err := ck.Start(); err != nil {
-//		return err
-//	}
-//	defer ck.Stop()
-//	if err := ck.WaitReady(ctx); err != nil {
-//		return err
-//	}
 //
-// # Storing data
+// The node "node-1" bootstraps the cluster. Every other node sets Options.JoinAddr
+// to the HTTPAddr of a member. [ClusterKit.Run] starts the node and the server, and
+// stops both gracefully. A program that has a main loop of its own calls
+// [ClusterKit.Start], [ClusterKit.WaitReady] and [ClusterKit.Stop] instead.
+//
+// Everything else is optional, and builds on this core.
+//
+// # If you want the data stored for you
 //
 // Package [github.com/skshohagmiah/clusterkit/replica] provides replicated tables
 // of Go values, with scans, watches and transactions. It routes requests,
-// replicates writes and moves data for you.
+// replicates writes and moves data, so you need neither the lookups nor the hook.
+// Package [github.com/skshohagmiah/clusterkit/cache] caches the values of a
+// database on their owners.
 //
-// To use your own storage, find the partition of a key with
-// [ClusterKit.GetPartition] and its nodes with [ClusterKit.GetPrimary] and
-// [ClusterKit.GetReplicas]. Copy data in an [ClusterKit.OnPartitionChange] or
-// [ClusterKit.OnTransition] hook when a partition moves. Wrap requests in
-// [ClusterKit.Write] and [ClusterKit.Read], which check ownership and make a
-// planned move wait for writes in flight. On any node except the primary they
-// return a [NotPrimaryError] that names the primary.
+// # If your own store must not lose a write
 //
-// # Running code on the owner
+// Suppose that IsPrimary returns true, and the partition moves before your code
+// has stored the value. The new primary then lacks the write. [ClusterKit.Write]
+// and [ClusterKit.Read] close that gap: they succeed only if the node owned the key
+// for the whole call, and a planned move waits for Write. [ClusterKit.OnTransition]
+// is the hook for a copy that can fail, and for deleting a partition that has left.
+// [Bring your own storage] walks through a complete store.
 //
-// [ClusterKit.Route] serves HTTP requests on the primary of their key.
-// [ClusterKit.RunOnPrimary] and [ClusterKit.Singleton] run background jobs there.
-// Package [github.com/skshohagmiah/clusterkit/cache] caches values on their owner,
-// and package [github.com/skshohagmiah/clusterkit/replica/lock] provides locks.
+// # If code must run on one node
 //
-// # Operating a cluster
+// [ClusterKit.Route] serves each HTTP request on the primary of its key, so all
+// members of a chat room meet in one process. For background work there are
+// [ClusterKit.Singleton], [ClusterKit.RunOnPrimary], [ClusterKit.Acquire], the
+// Reconcile method of a table, and the locks of package
+// [github.com/skshohagmiah/clusterkit/replica/lock]. The table [Which call to choose]
+// compares the five by need, guarantee and failover time.
+//
+// # If you operate the cluster
 //
 // [ClusterKit.Admin] drains nodes, moves partitions and changes settings. The
 // same operations are available from the clusterkit command and from the HTTP API
 // at Options.HTTPAddr, which also serves a dashboard at /ui and Prometheus metrics
 // at /metrics. Programs outside the cluster route requests with package
 // [github.com/skshohagmiah/clusterkit/client].
+//
+// [Bring your own storage]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/own-storage.md
+// [Which call to choose]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/owner.md#which-call-to-choose
 package clusterkit

@@ -3,6 +3,7 @@ package clusterkit_test
 import (
 	"bufio"
 	"context"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,21 +18,33 @@ import (
 // goBlock matches a Go code block in Markdown, and captures the code.
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 
-// TestReadme_ProgramsRun builds each Go program in README.md, runs it until it
-// prints its result, and checks that SIGTERM stops it gracefully.
+// TestReadme_ProgramsRun builds each Go program in README.md, sends it the request
+// that the README shows, and checks that SIGTERM stops it gracefully.
 func TestReadme_ProgramsRun(t *testing.T) {
 	t.Parallel()
-	wantLines := []string{
-		"user:123 is in partition-3; this node owns it: true",
-		"visits: 1, error: <nil>",
+	readme := readText(t, "README.md")
+	programs := goBlock.FindAllStringSubmatch(readme, -1)
+	requests := regexp.MustCompile("`curl localhost:9080(/.*?)` prints `(.*?)`").FindAllStringSubmatch(readme, -1)
+	if len(programs) != 2 || len(requests) != 2 {
+		t.Fatalf("README.md has %d programs and %d requests, want 2 of each", len(programs), len(requests))
 	}
-	programs := goBlock.FindAllStringSubmatch(readText(t, "README.md"), -1)
-	if len(programs) != len(wantLines) {
-		t.Fatalf("README.md has %d programs, want %d", len(programs), len(wantLines))
-	}
-	for i, want := range wantLines {
+	for i, request := range requests {
 		binary := buildProgram(t, withFreePorts(t, programs[i][1]))
-		runUntilLine(t, binary, want)
+		runForOneRequest(t, binary, request[1], request[2])
+	}
+}
+
+// The package comment has no test of its own, so its program must be one that the test above runs.
+func TestReadme_HasTheProgramOfThePackageComment(t *testing.T) {
+	t.Parallel()
+	var program strings.Builder
+	for line := range strings.Lines(readText(t, "doc.go")) {
+		if code, ok := strings.CutPrefix(line, "//\t"); ok {
+			program.WriteString(code)
+		}
+	}
+	if program.Len() == 0 || !strings.Contains(readText(t, "README.md"), program.String()) {
+		t.Errorf("README.md does not have this program of doc.go:\n%s", &program)
 	}
 }
 
@@ -48,12 +61,16 @@ func readText(t *testing.T, path string) string {
 // A port that the test chose could be taken by another process while the program compiles.
 func withFreePorts(t *testing.T, source string) string {
 	t.Helper()
-	const defaultAddr = `HTTPAddr: ":8080"`
-	if !strings.Contains(source, defaultAddr) {
-		t.Fatalf("program does not contain %s", defaultAddr)
+	for fixed, free := range map[string]string{
+		`HTTPAddr: ":8080"`: `HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0"`,
+		`"localhost:9080"`:  `"127.0.0.1:0"`,
+	} {
+		if !strings.Contains(source, fixed) {
+			t.Fatalf("program does not contain %s", fixed)
+		}
+		source = strings.Replace(source, fixed, free, 1)
 	}
-	const anyPorts = `HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0"`
-	return strings.Replace(source, defaultAddr, anyPorts, 1)
+	return source
 }
 
 // buildProgram compiles source against this module and returns the path of the binary.
@@ -71,9 +88,9 @@ func buildProgram(t *testing.T, source string) string {
 	return binary
 }
 
-// runUntilLine runs a program, sends SIGTERM once it logs want, and expects exit status 0.
-// Windows has no SIGTERM, so the program is killed there.
-func runUntilLine(t *testing.T, binary, want string) {
+// runForOneRequest runs a program, and gets path once its node is ready. It then sends SIGTERM, and expects
+// exit status 0. Windows has no SIGTERM, so the program is killed there.
+func runForOneRequest(t *testing.T, binary, path, want string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -91,11 +108,14 @@ func runUntilLine(t *testing.T, binary, want string) {
 	if graceful {
 		stopSignal = syscall.SIGTERM
 	}
-	found := false
+	var addr, got string
 	for lines := bufio.NewScanner(stderr); lines.Scan(); {
 		t.Log(lines.Text())
-		if strings.HasSuffix(lines.Text(), want) {
-			found = true
+		if _, after, ok := strings.Cut(lines.Text(), "server is listening addr="); ok {
+			addr = after
+		}
+		if strings.Contains(lines.Text(), "node is ready") {
+			got = strings.TrimSpace(readReply(http.Get("http://" + addr + path)).body)
 			if err := cmd.Process.Signal(stopSignal); err != nil {
 				t.Error(err)
 			}
@@ -104,7 +124,7 @@ func runUntilLine(t *testing.T, binary, want string) {
 	if err := cmd.Wait(); err != nil && graceful {
 		t.Errorf("program did not stop gracefully: %v", err)
 	}
-	if !found {
-		t.Errorf("program did not log %q", want)
+	if got != want {
+		t.Errorf("GET %s = %q, want %q", path, got, want)
 	}
 }

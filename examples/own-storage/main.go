@@ -128,7 +128,7 @@ func (s *store) get(w http.ResponseWriter, r *http.Request) {
 	respond(w, rec.Value, err)
 }
 
-// replicate stores a record sent by the partition's primary. Apply rejects a former primary.
+// replicate stores a record sent by the partition's primary. ApplyReplicated rejects a former primary.
 func (s *store) replicate(w http.ResponseWriter, r *http.Request) {
 	var rec record
 	err := json.NewDecoder(r.Body).Decode(&rec)

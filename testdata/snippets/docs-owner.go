@@ -3,8 +3,11 @@ package snippets
 
 import (
 	"context"
-	"net"
+	"io"
 	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -20,7 +23,10 @@ var (
 	roomOf                            func(*http.Request) string
 	options                           clusterkit.Options
 	grpcServer                        http.Handler
-	listener                          net.Listener
+	server                            *http.Server
+	partition                         *clusterkit.Partition
+	compactUntilDone                  func(ctx context.Context, partition int, epoch uint64) error
+	loadIndex                         func(ctx context.Context, epoch uint64) io.Closer
 	keyOf                             func(*http.Request) string
 	reports, longPolls, generatedText http.Handler
 	billing                           func(context.Context, clusterkit.FencingToken) error

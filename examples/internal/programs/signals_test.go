@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-func TestPrograms_RunInANewModuleUntilASignal(t *testing.T) {
+func TestPrograms_RunInAnotherModuleUntilASignal(t *testing.T) {
 	t.Parallel()
 	programs := programs
 	if testing.Short() {
