@@ -2,6 +2,10 @@
 // operator commands and a dashboard. The endpoints are public API. The Go API is internal to
 // ClusterKit and may change in any release, except for NewServer and Listener. Import it as ckhttp.
 //
+// Suppose that an operator sends POST /nodes/node-3/drain to a follower. The handler checks the token,
+// and passes the command to its [Node], which has the leader commit it. The response follows when this
+// node has applied that version, so a GET that comes next already shows the drain.
+//
 // A node serves this API at its HTTPAddr. [ClusterKit.Handler] returns it for another server, and
 // [ClusterKit.Mount] serves the handlers of an application next to it.
 //

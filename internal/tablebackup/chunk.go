@@ -2,9 +2,12 @@
 // without a cluster. The package performs no I/O.
 //
 // An export is a sequence of chunks. The first and the last chunk have the catalog. The keys of each partition come
-// from one snapshot, in consecutive parts. If a failover, a move or a split ends a snapshot early, the export reads the
-// partition again. It cannot take back what it has written to a pipe, so a restore first reads all chunks into
-// a [Summary], and then skips the parts of incomplete snapshots.
+// from one snapshot, in consecutive parts.
+//
+// Suppose that an export has written two parts of partition 7 when a failover ends that snapshot. It reads the
+// partition again, in five parts, but it cannot take back what it has written to a pipe. A restore therefore first
+// reads all chunks into a [Summary], and then skips the two parts of the incomplete snapshot. A move or a split can end
+// a snapshot too.
 package tablebackup
 
 import (

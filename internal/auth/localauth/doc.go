@@ -3,6 +3,10 @@
 // without certificates, other nodes use it on the cluster port. A loopback source address would not
 // be enough, because a local proxy can forward remote requests.
 //
+// For example, the user who runs the node types "clusterkit drain node-3" on its machine, without a
+// token. The node names a file in its DataDir, the CLI proves that it has read the file, and the drain
+// runs. Another OS user cannot read the file, and is refused.
+//
 // The node keeps a secret token in a file in DataDir. A mutual challenge-response handshake shows
 // that both sides know the token:
 //

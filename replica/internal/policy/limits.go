@@ -1,5 +1,9 @@
 // Package policy applies the roles and the limits of clients to table requests.
 //
+// Suppose that a client asks for many large listings over HTTP, and reads none of them. The node must hold each result
+// until it is sent. Those bytes count toward the client's limit, 256 MiB by default, and beyond it the client's further
+// calls fail with ErrTooManyBytes. The calls of the node's own application continue.
+//
 // A node works for a client in two ways. It handles the requests on the client's streams, which packages service
 // and rpc count. It also runs whole calls, such as those of an HTTP handler, with the client in their context.
 // Such a call keeps a reservation for everything that it holds while it waits for the client or for other nodes.
