@@ -65,7 +65,8 @@ func testSettingsChangeReplicationFactor(t *testing.T, sim *simulation) {
 		t.Errorf("Configure with replication factor 17 = %v, want ErrInvalid", err)
 	}
 	// The factor may exceed the number of nodes.
-	if err := first.Operator.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 3}}); err != nil {
+	raise := fsm.Configure{Settings: topology.Settings{ReplicationFactor: 3}}
+	if err := first.Operator.Operate(ctx, raise); err != nil {
 		t.Fatal(err)
 	}
 	awaitTopology(t, first, "two copies of each partition", hasReplicaCount(2))
@@ -75,7 +76,8 @@ func testSettingsChangeReplicationFactor(t *testing.T, sim *simulation) {
 	}
 	sim.start(t, config.Options{NodeID: "node-3", JoinAddr: first.httpAddr, Config: oldConfig})
 	awaitTopology(t, first, "three copies", hasReplicaCount(3))
-	if err := first.Operator.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}}); err != nil {
+	lower := fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}}
+	if err := first.Operator.Operate(ctx, lower); err != nil {
 		t.Fatal(err)
 	}
 	awaitTopology(t, first, "one copy", hasReplicaCount(1))

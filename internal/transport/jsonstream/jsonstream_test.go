@@ -89,7 +89,7 @@ func TestStream_StopsWaitingForASilentPeer(t *testing.T) {
 				start := time.Now()
 				err := call(s, new(string))
 				if waited := time.Since(start); waited != test.wantWait || !errors.Is(err, test.wantErr) {
-					t.Errorf("%s returned %v after %v, want %v after %v", name, err, waited, test.wantErr, test.wantWait)
+					t.Errorf("%s: got %v after %v, want %v after %v", name, err, waited, test.wantErr, test.wantWait)
 				}
 			})
 		}
