@@ -73,7 +73,7 @@ func (f *readAheadFile) ReadAt(p []byte, offset int64) (int, error) {
 	}
 	n := copy(p, f.buffer[offset-f.start:])
 	if n < len(p) {
-		return f.File.ReadAt(p, offset) // The error of the file names the table.
+		return f.File.ReadAt(p, offset) // The file ends too early, and reports that itself.
 	}
 	return n, nil
 }

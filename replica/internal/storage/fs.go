@@ -169,9 +169,9 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		return nil, err
 	}
 	if db.config.Volatile {
-		return tableFile{file, db, name}, nil // Buffers only save system calls.
+		return tableFile{file, db}, nil // Buffers only save system calls.
 	}
-	return newBufferedWriteFile(tableFile{file, db, name}), nil
+	return newBufferedWriteFile(tableFile{file, db}), nil
 }
 
 func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
@@ -180,13 +180,13 @@ func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error)
 	if err != nil {
 		return nil, err
 	}
+	if !strings.HasSuffix(name, tableSuffix) {
+		return file, nil
+	}
 	if slices.Contains(options, vfs.SequentialReadsOption) && !fs.db.config.Volatile {
-		return newReadAheadFile(tableFile{file, fs.db, name}), nil
+		file = newReadAheadFile(file)
 	}
-	if slices.Contains(options, vfs.RandomReadsOption) {
-		return blockFile{tableFile{file, fs.db, name}}, nil
-	}
-	return tableFile{file, fs.db, name}, nil
+	return blockFile{file, fs.db, name}, nil
 }
 
 func (fs guardFS) OpenDir(name string) (vfs.File, error) {
@@ -220,19 +220,11 @@ func (db *DB) pauseRead() {
 	}
 }
 
-// tableFile is a table, or any file that is open for reading.
+// tableFile is an sstable that is open for writing.
 type tableFile struct {
 	vfs.File
-	db   *DB
-	path string
+	db *DB
 }
-
-func (f tableFile) ReadAt(p []byte, offset int64) (int, error) {
-	f.db.pauseRead()
-	return guardRead(f.db, f.path, func() (int, error) { return f.File.ReadAt(p, offset) })
-}
-
-func (f tableFile) Stat() (vfs.FileInfo, error) { return guardRead(f.db, f.path, f.File.Stat) }
 
 func (f tableFile) Write(p []byte) (n int, err error) {
 	err = f.db.writeTable(func() error {
@@ -244,16 +236,6 @@ func (f tableFile) Write(p []byte) (n int, err error) {
 
 func (f tableFile) Sync() error     { return f.db.writeTable(f.File.Sync) }
 func (f tableFile) SyncData() error { return f.db.writeTable(f.File.SyncData) }
-
-// blockFile is a table that pebble reads one block at a time.
-type blockFile struct{ tableFile }
-
-func (f blockFile) ReadAt(p []byte, offset int64) (int, error) {
-	if !f.db.hasDefect(f.path) {
-		return f.tableFile.ReadAt(p, offset)
-	}
-	return guardRead(f.db, f.path, func() (int, error) { return readBlock(f.File, p, offset) })
-}
 
 // metadataFile is a directory, or a file other than a table that is open for writing.
 type metadataFile struct {

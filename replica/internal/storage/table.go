@@ -4,10 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"io"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -71,23 +68,7 @@ type meteredFile struct {
 
 func (f *meteredFile) ReadAt(p []byte, offset int64) (int, error) {
 	f.bytesRead += len(p)
-	return readBlock(f.ReadableFile, p, offset)
-}
-
-// readBlock reads one block with its trailer, or the footer. It verifies the checksum of a block before pebble does,
-// because the store does not need the diagnostics that pebble computes for a mismatch.
-func readBlock(file io.ReaderAt, p []byte, offset int64) (int, error) {
-	const maxFooterBytes = 128
-	n, err := file.ReadAt(p, offset)
-	if err != nil || n <= maxFooterBytes {
-		return n, err
-	}
-	content, trailer := p[:n-block.TrailerLen], p[n-block.TrailerLen:]
-	checksummer := block.Checksummer{Type: block.ChecksumTypeCRC32c}
-	if checksummer.Checksum(content, trailer[0]) != binary.LittleEndian.Uint32(trailer[1:]) {
-		return 0, fmt.Errorf("%w: checksum mismatch in the block at offset %d", pebble.ErrCorruption, offset)
-	}
-	return n, nil
+	return f.ReadableFile.ReadAt(p, offset)
 }
 
 func (db *DB) openTable(t table) (*tableReader, error) {
