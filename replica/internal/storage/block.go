@@ -34,10 +34,14 @@ type blockFile struct {
 
 func (f blockFile) ReadAt(p []byte, offset int64) (int, error) {
 	f.db.pauseRead()
-	return guardRead(f.db, f.path, func() (int, error) { return readBlock(f.File, p, offset) })
+	n, err := guardRead(f.path, func() (int, error) { return readBlock(f.File, p, offset) })
+	if err != nil {
+		f.db.abortExcise(f.path, offset, err)
+	}
+	return n, err
 }
 
-func (f blockFile) Stat() (vfs.FileInfo, error) { return guardRead(f.db, f.path, f.File.Stat) }
+func (f blockFile) Stat() (vfs.FileInfo, error) { return guardRead(f.path, f.File.Stat) }
 
 // readBlock fills p with a block whose checksum is right, or with the footer, which pebble checks cheaply.
 func readBlock(file vfs.File, p []byte, offset int64) (int, error) {

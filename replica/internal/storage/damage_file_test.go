@@ -136,7 +136,7 @@ func TestDrop_LosesNothingIfBlockGoesBadDuringExcise(t *testing.T) {
 		s := newRotStore(t, disk.config(), 0)
 		disk.setFault(func(op errorfs.Op) error {
 			isData := op.Path == s.target && op.Offset < int64(s.dataBlock(100).Offset)
-			if op.Kind == errorfs.OpFileReadAt && isData && s.ingesting.Load() {
+			if op.Kind == errorfs.OpFileReadAt && isData && s.excise.Load() != nil {
 				return syscall.EIO
 			}
 			return nil
@@ -146,6 +146,76 @@ func TestDrop_LosesNothingIfBlockGoesBadDuringExcise(t *testing.T) {
 		s.reopen()
 		if failed := s.checkReads(); failed > 0 {
 			t.Errorf("%d reads fail", failed)
+		}
+	})
+}
+
+// The reads of other goroutines look like those of the excise.
+func TestDrop_IgnoresOtherFailedReadsDuringExcise(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		disk := newDisk(unlimited)
+		s := newRotStore(t, disk.config(), 0)
+		s.flip(s.dataBlock(90))
+		s.excise.Store(s.prepareExcise(buckets(1, 2)))
+		if failed := s.checkReads(); failed == 0 {
+			t.Error("no read has failed")
+		}
+	})
+}
+
+func TestDrop_FailsTheStoreIfANewSSTableIsBadDuringExcise(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newRotStore(t, newDisk(unlimited).config(), 0)
+		prepared := s.prepareExcise(buckets(1, 2))
+		s.overwrite(25)
+		s.selectTarget(0, 2)
+		s.flip(s.dataBlock(0))
+		wantError(t, s.ingest(prepared, nil), errBadBlock)
+		s.reopen()
+		if _, _, err := s.Get(rotKey(0, 0)); !errors.Is(err, kv.ErrDamaged) {
+			t.Errorf("a key in the bad block has the error %v", err)
+		}
+	})
+}
+
+// prepareExcise makes the reads that precede an excise of the span.
+func (s *rotStore) prepareExcise(span kv.Span) *exciseCheck {
+	prepared := &exciseCheck{span: span, blocks: make(map[tableNumber][]int64)}
+	_, err := s.findObstacle(prepared)
+	check(s.t, err)
+	return prepared
+}
+
+// Pebble's job that collects statistics never backs off by itself.
+func TestOpen_DoesNotSpinOnAnUnreadableSSTable(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const spinning = 1000 // reads; the fault then ends, so that the clock of the bubble can advance
+		disk := newDisk(unlimited)
+		s := newRotStore(t, disk.config(), 0)
+		var attempts atomic.Int64
+		disk.setFault(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileReadAt && op.Path == s.target && attempts.Add(1) < spinning {
+				return syscall.EIO
+			}
+			return nil
+		})
+		s.reopen()
+		time.Sleep(10 * idleInterval)
+		if count := attempts.Load(); count == 0 || count > 20*readAttempts {
+			t.Errorf("%d reads of the file in 10 s, want about %d per second", count, readAttempts)
+		}
+	})
+}
+
+func TestOpen_NamesReplacedSSTable(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newRotStore(t, realFiles(t), 0)
+		replaced := s.target
+		s.selectTarget(0, 1)
+		check(t, errors.Join(s.Close(), vfs.Copy(vfs.Default, s.target, replaced)))
+		_, err := Open(s.config)
+		if damage, ok := errors.AsType[*kv.DamageError](err); !ok || damage.File != replaced {
+			t.Errorf("%s was replaced: got error %v", replaced, err)
 		}
 	})
 }

@@ -101,11 +101,11 @@ type DB struct {
 	calls     sync.WaitGroup         // calls and goroutines that use pebble
 	resources map[io.Closer]struct{} // open iterators and snapshot writers
 
-	lastFlush   chan (<-chan struct{}) // a lock that holds the completion of the latest flush
-	replaceLock chan struct{}          // holds a value while it is free
-	commitMu    sync.RWMutex           // held for reading during a commit
-	fence       *fence                 // guarded by commitMu
-	ingesting   atomic.Bool
+	lastFlush   chan (<-chan struct{})      // a lock that holds the completion of the latest flush
+	replaceLock chan struct{}               // holds a value while it is free
+	commitMu    sync.RWMutex                // held for reading during a commit
+	fence       *fence                      // guarded by commitMu
+	excise      atomic.Pointer[exciseCheck] // nil unless an excise is running
 
 	status        atomic.Pointer[status]
 	wake          chan struct{} // asks the monitor for a new status
@@ -224,9 +224,10 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		MemTableStopWritesThreshold: math.MaxInt32,
 		L0StopWritesThreshold:       math.MaxInt32,
 		EventListener: &pebble.EventListener{
-			BackgroundError: db.backgroundError,
-			DataCorruption:  func(info pebble.DataCorruptionInfo) { db.abortExcise(info.Details) },
+			BackgroundError: db.pebbleJobFailed,
 			CompactionEnd:   db.healer.compactionEnded,
+			// The default ends the process. Whoever has caused the read gets the same error, and handles it.
+			DataCorruption: func(pebble.DataCorruptionInfo) {},
 		},
 	}
 	options.Experimental.CompactionScheduler = &db.scheduler
@@ -311,14 +312,22 @@ func (db *DB) fail(cause error) error {
 	return db.stopError()
 }
 
-// backgroundError handles an error of pebble's background work. Neither damage nor a full disk is a failure.
+// pebbleJobFailed receives the errors of pebble's flushes, of its compactions, and of the job that collects statistics.
+//
+// That job reads every sstable after Open, and tries again at once until it has succeeded. It would keep a core busy
+// for as long as one sstable is damaged, so it has to wait here. A compaction must not wait, because it holds pebble's
+// mutex. The healer recognizes its error, and a flush reads no sstable.
+func (db *DB) pebbleJobFailed(err error) {
+	db.backgroundError(err)
+	if damagedTable(err) != "" && !db.healer.takeCompactionError(err) {
+		_ = db.sleep(idleInterval) // An error means that the store has stopped.
+	}
+}
+
+// backgroundError handles an error of background work. Neither damage nor a full disk is a failure.
 func (db *DB) backgroundError(err error) {
 	if path := damagedTable(err); path != "" {
 		db.healer.suspect(path)
-		// The collector of table statistics backs off here. Other callers may hold the mutex of pebble.
-		if calledFrom(".collectTableStats") {
-			_ = db.sleep(idleInterval)
-		}
 		return
 	}
 	if !fsutil.IsDiskFull(err) && !errors.Is(err, pebble.ErrCancelledCompaction) {

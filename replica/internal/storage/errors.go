@@ -4,8 +4,7 @@ import (
 	"errors"
 	"io"
 	"os"
-	"regexp"
-	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -31,7 +30,7 @@ func (e *tableReadError) Error() string { return e.err.Error() }
 func (e *tableReadError) Unwrap() error { return e.err }
 
 // guardRead runs a read of a file. For a table, it retries the read and adds the path to its error.
-func guardRead[T any](db *DB, path string, read func() (T, error)) (T, error) {
+func guardRead[T any](path string, read func() (T, error)) (T, error) {
 	result, err := read()
 	if err == nil || !strings.HasSuffix(path, tableSuffix) {
 		return result, err
@@ -42,33 +41,7 @@ func guardRead[T any](db *DB, path string, read func() (T, error)) (T, error) {
 	if err == nil {
 		return result, nil
 	}
-	db.abortExcise(err)
 	return result, &tableReadError{path: path, err: err}
-}
-
-// abortExcise fails the store if the failed read belongs to an excise. An excise takes a failed read for the end of
-// the table, and would drop keys outside its span (findings/pebble-excise-read-error.sh). DB.tryExcise has just
-// read the same blocks, so this happens only if a block goes bad between the two reads.
-func (db *DB) abortExcise(cause error) {
-	if db.ingesting.Load() && calledFrom("storage.(*DB).ingest") {
-		_ = db.fail(cause)
-	}
-}
-
-// calledFrom reports whether a function whose name has the suffix is on the stack. Pebble does not tell its file
-// system or its event listener which operation has failed.
-func calledFrom(suffix string) bool {
-	var callers [128]uintptr
-	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
-	for {
-		frame, more := frames.Next()
-		if strings.HasSuffix(frame.Function, suffix) {
-			return true
-		}
-		if !more {
-			return false
-		}
-	}
 }
 
 // damagedTable returns the path of the table that has caused an error, or "" if the error has another cause.
@@ -89,9 +62,6 @@ func isResourceShortage(err error) bool {
 	return errors.As(err, &errno) && (errno.Temporary() || errno == syscall.ENOMEM)
 }
 
-// inconsistentTable matches the error of pebble.Open for a table that is missing or has the wrong size.
-var inconsistentTable = regexp.MustCompile(`L\d: (\d+): `)
-
 // openError converts an error of pebble.Open to a *kv.DamageError if the stored files have caused it.
 func (db *DB) openError(err error) error {
 	var errno syscall.Errno
@@ -99,23 +69,57 @@ func (db *DB) openError(err error) error {
 	if isEnvironment || fsutil.IsDiskFull(err) || errors.Is(err, os.ErrPermission) {
 		return err
 	}
-	if match := inconsistentTable.FindStringSubmatch(err.Error()); match != nil {
-		return &kv.DamageError{File: db.path(match[1] + tableSuffix), Err: err}
-	}
 	if errors.Is(err, pebble.ErrDBDoesNotExist) {
-		return &kv.DamageError{File: db.path("marker.manifest.*"), Err: err}
+		return &kv.DamageError{File: db.path(manifestMarkerPrefix + "*"), Err: err}
 	}
-	if strings.Contains(err.Error(), "format major version") && !db.hasFile("marker.format-version.", "") {
-		return &kv.DamageError{File: db.path("marker.format-version.*"), Err: err}
+	if db.hasFile("", tableSuffix) && !db.hasFile(formatMarkerPrefix, "") {
+		return &kv.DamageError{File: db.path(formatMarkerPrefix + "*"), Err: err}
+	}
+	if pathErr, ok := errors.AsType[*os.PathError](err); ok && errno == syscall.EIO {
+		return &kv.DamageError{File: pathErr.Path, Err: err}
+	}
+	if path := db.findLostTable(); path != "" {
+		return &kv.DamageError{File: path, Err: err}
 	}
 	if pebble.IsCorruptionError(err) || errors.Is(err, os.ErrNotExist) || errno == syscall.EIO {
-		manifest := db.path("MANIFEST-*")
+		manifest := db.path(manifestPrefix + "*")
 		if description, peekErr := pebble.Peek(db.config.Dir, db.config.FS); peekErr == nil && description.Exists {
 			manifest = description.ManifestFilename
 		}
 		return &kv.DamageError{File: manifest, Err: err}
 	}
 	return err
+}
+
+// findLostTable returns the path of an sstable that is missing or has the wrong size, or "". It changes no file.
+//
+// Pebble refuses a store with such a file, but names the file only in the text of its error. If it is told to skip that
+// check and to open each sstable, it reports the first bad one in a pebble.DataCorruptionInfo.
+func (db *DB) findLostTable() string {
+	options := db.options.Clone()
+	options.ReadOnly = true
+	options.DisableConsistencyCheck = true
+	store, err := pebble.Open(db.config.Dir, options)
+	if err != nil {
+		return ""
+	}
+	defer store.Close()
+	levels, err := store.SSTables(pebble.WithProperties())
+	if err != nil {
+		return damagedTable(err)
+	}
+	// All sstables are valid, but one may have been replaced by another. Pebble does not reveal the expected size of a
+	// file whose sstables are virtual, so such a file is blamed only if no other has the wrong size.
+	suspect := ""
+	for _, info := range slices.Concat(levels...) {
+		path := db.tablePath(info)
+		if info.Virtual {
+			suspect = db.path("*" + tableSuffix)
+		} else if file, err := db.config.FS.Stat(path); err != nil || file.Size() != byteCount(info.Size) {
+			return path
+		}
+	}
+	return suspect
 }
 
 // hasFile reports whether Open found a file whose name has the prefix and the suffix.

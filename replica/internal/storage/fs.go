@@ -143,7 +143,7 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		file, err = db.create(name, category)
 		return err
 	}
-	if strings.HasPrefix(fs.PathBase(name), "marker.manifest.") {
+	if strings.HasPrefix(fs.PathBase(name), manifestMarkerPrefix) {
 		// After a power failure, the marker must not name a manifest whose directory entry was lost
 		// (findings/pebble-marker-before-manifest.sh).
 		db.writeMetadata(db.syncDir)
@@ -176,7 +176,7 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 
 func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	fs.db.pauseRead()
-	file, err := guardRead(fs.db, name, func() (vfs.File, error) { return fs.FS.Open(name, options...) })
+	file, err := guardRead(name, func() (vfs.File, error) { return fs.FS.Open(name, options...) })
 	if err != nil {
 		return nil, err
 	}

@@ -33,6 +33,8 @@ type healer struct {
 	blockers    map[string]bool // files that have made a compaction fail
 	lastFailure time.Time       // of a compaction
 	backoff     time.Duration   // the pause of compactions after lastFailure
+	// compactionErr is the error at lastFailure, until pebble has reported it again as a background error.
+	compactionErr error
 }
 
 func (h *healer) suspect(path string) {
@@ -64,8 +66,20 @@ func (h *healer) compactionEnded(info pebble.CompactionInfo) {
 	h.suspects[path] = true
 	h.blockers[path] = true
 	h.lastFailure = time.Now()
+	h.compactionErr = info.Err
 	h.backoff = min(max(2*h.backoff, idleInterval), recheckInterval)
 	wakeup.Signal(h.wake)
+}
+
+// takeCompactionError reports whether a background error is that of the compaction that has just ended.
+func (h *healer) takeCompactionError(err error) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !errors.Is(err, h.compactionErr) {
+		return false
+	}
+	h.compactionErr = nil
+	return true
 }
 
 // pruneBlockers forgets the files that have no defect any more, and returns the others.

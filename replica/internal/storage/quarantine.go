@@ -23,19 +23,23 @@ const (
 
 // tryExcise fences the span and calls excise, unless an excise of the span would read a bad block. In that case, it
 // returns the extent of the defect. The check follows the flush, which may take long. It requires replaceLock.
-func (db *DB) tryExcise(ctx context.Context, span kv.Span, excise func() error) (obstacle kv.Span, err error) {
+func (db *DB) tryExcise(
+	ctx context.Context, span kv.Span, excise func(*exciseCheck) error,
+) (obstacle kv.Span, err error) {
 	err = db.withFence(ctx, span, func() (err error) {
-		obstacle, err = db.findObstacle(span)
+		check := &exciseCheck{span: span, blocks: make(map[tableNumber][]int64)}
+		obstacle, err = db.findObstacle(check)
 		if err != nil || !obstacle.IsEmpty() {
 			return err
 		}
-		return excise()
+		return excise(check)
 	})
 	return obstacle, err
 }
 
-// findObstacle returns the extent of a defect that an excise of the span would read, or an empty span.
-func (db *DB) findObstacle(span kv.Span) (kv.Span, error) {
+// findObstacle returns the extent of a defect that an excise would read, or an empty span. It fills in the check.
+func (db *DB) findObstacle(check *exciseCheck) (kv.Span, error) {
+	span := check.span
 	tables, err := db.tablesIn(span)
 	if err != nil {
 		return kv.Span{}, err
@@ -44,7 +48,13 @@ func (db *DB) findObstacle(span kv.Span) (kv.Span, error) {
 		if covers(span, t.span) {
 			continue
 		}
-		err := db.readTable(t, func(reader *tableReader) error { return reader.checkExcise(span) })
+		err := db.readTable(t, func(reader *tableReader) error {
+			err := reader.checkExcise(span)
+			if err == nil {
+				check.blocks[t.number()] = reader.file.offsets
+			}
+			return err
+		})
 		if err == nil && !db.hasDefect(t.path) {
 			continue
 		}
@@ -74,7 +84,7 @@ func (db *DB) quarantine(ctx context.Context, span kv.Span) error {
 		return err
 	}
 	for attempt := 1; ; {
-		obstacle, err := db.tryExcise(ctx, span, func() error { return db.quarantineFenced(span) })
+		obstacle, err := db.tryExcise(ctx, span, db.quarantineFenced)
 		switch {
 		case !obstacle.IsEmpty():
 			span = enclose(span, obstacle)
@@ -86,7 +96,8 @@ func (db *DB) quarantine(ctx context.Context, span kv.Span) error {
 	}
 }
 
-func (db *DB) quarantineFenced(span kv.Span) error {
+func (db *DB) quarantineFenced(check *exciseCheck) error {
+	span := check.span
 	tables, err := db.tablesIn(span)
 	if err != nil {
 		return err
@@ -112,7 +123,7 @@ func (db *DB) quarantineFenced(span kv.Span) error {
 	if err := db.addHoles(defects, tables); err != nil {
 		return err
 	}
-	if err := db.ingest(span, salvaged.paths); err != nil {
+	if err := db.ingest(check, salvaged.paths); err != nil {
 		return err
 	}
 	if len(defects) > 0 {

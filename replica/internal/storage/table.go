@@ -25,6 +25,15 @@ type table struct {
 	span    kv.Span
 }
 
+// tableNumber identifies an sstable. Pebble never reuses one.
+type tableNumber uint64
+
+func (t table) number() tableNumber { return tableNumber(t.FileNum) }
+
+func (db *DB) tablePath(info pebble.SSTableInfo) string {
+	return db.path(info.BackingSSTNum.String() + tableSuffix)
+}
+
 // tables returns the live tables that match, from the first level to the last.
 func (db *DB) tables(match func(table) bool) ([]table, error) {
 	if err := db.beginCall(); err != nil {
@@ -39,7 +48,7 @@ func (db *DB) tables(match func(table) bool) ([]table, error) {
 			if !info.Largest.IsExclusiveSentinel() {
 				span.End = successor(span.End)
 			}
-			path := db.path(info.BackingSSTNum.String() + tableSuffix)
+			path := db.tablePath(info)
 			t := table{TableInfo: info.TableInfo, path: path, level: level, virtual: info.Virtual, span: span}
 			if match(t) {
 				tables = append(tables, t)
@@ -60,14 +69,16 @@ type tableReader struct {
 	file  *meteredFile
 }
 
-// meteredFile counts the bytes that it reads.
+// meteredFile records how much it reads, and where.
 type meteredFile struct {
 	sstable.ReadableFile
 	bytesRead int
+	offsets   []int64
 }
 
 func (f *meteredFile) ReadAt(p []byte, offset int64) (int, error) {
 	f.bytesRead += len(p)
+	f.offsets = append(f.offsets, offset)
 	return f.ReadableFile.ReadAt(p, offset)
 }
 

@@ -233,11 +233,11 @@ func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string, mis
 		return err
 	}
 	defer func() { db.replaceLock <- struct{}{} }()
-	replace := func() error {
+	replace := func(check *exciseCheck) error {
 		if err := db.addMissing(ctx, missing); err != nil {
 			return err
 		}
-		if err := db.ingest(span, paths); err != nil {
+		if err := db.ingest(check, paths); err != nil {
 			return err
 		}
 		for _, complete := range subtractAll(span, missing) {
@@ -276,10 +276,11 @@ func (db *DB) withFence(ctx context.Context, span kv.Span, replace func() error)
 	return replace()
 }
 
-// ingest excises a span and adds the files. DB.abortExcise depends on its name.
-func (db *DB) ingest(span kv.Span, paths []string) error {
-	db.ingesting.Store(true)
-	defer db.ingesting.Store(false)
+// ingest excises the span of a check, and adds the files.
+func (db *DB) ingest(check *exciseCheck, paths []string) error {
+	db.excise.Store(check)
+	defer db.excise.Store(nil)
+	span := check.span
 	// Pebble may keep the bounds.
 	bounds := pebble.KeyRange{Start: bytes.Clone(span.Start), End: bytes.Clone(span.End)}
 	if bounds.Start == nil {
