@@ -170,6 +170,7 @@ func TestDrop_FailsTheStoreIfANewSSTableIsBadDuringExcise(t *testing.T) {
 		s.overwrite(25)
 		s.selectTarget(0, 2)
 		s.flip(s.dataBlock(0))
+		<-s.replaceLock // An ingest requires it.
 		wantError(t, s.ingest(prepared, nil), errBadBlock)
 		s.reopen()
 		if _, _, err := s.Get(rotKey(0, 0)); !errors.Is(err, kv.ErrDamaged) {
