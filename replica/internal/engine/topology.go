@@ -293,6 +293,8 @@ func (e *Engine) rememberConfirmed(previous *topology.Topology, index int) {
 	}
 	before, after := previous.Partitions[index], e.topology.Partitions[index]
 	committed := p.log().At(p.replica.Commit())
+	// A later primary also commits entries of this epoch, which their author may never have stored.
+	isOfThisEpoch := committed.Epoch == before.Epoch && p.replica.Epoch() == before.Epoch
 	for _, r := range before.Replicas {
 		now := after.Replica(r.Node)
 		// The target of a move starts empty. This node may have skipped the topology that removed its earlier replica.
@@ -302,7 +304,7 @@ func (e *Engine) rememberConfirmed(previous *topology.Topology, index int) {
 			continue
 		}
 		// A follower does not know which other followers a commit has waited for.
-		hasCommitted := committed.Epoch == before.Epoch && (p.primary != nil || r.Node == before.Primary)
+		hasCommitted := isOfThisEpoch && (p.primary != nil || r.Node == before.Primary)
 		if hasCommitted && r.State == topology.ReplicaInSync && now.CatchingUp() {
 			if p.confirmed == nil {
 				p.confirmed = make(map[string]replog.Position)
