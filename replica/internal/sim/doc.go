@@ -6,6 +6,9 @@
 //	go test ./replica/internal/sim -run TestHistories -args -seeds 10000
 //	go test ./replica/internal/sim -v -run TestHistories_Keep -args -seed 42
 //
+// The simulated store loses unflushed batches in a crash, and has bad blocks that it may quarantine. One test makes the
+// same calls on it and on a real store, and compares the results.
+//
 // # Checks
 //
 // The simulator records every entry that any replica applies, and decodes it with its own decoder. This

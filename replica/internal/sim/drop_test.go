@@ -81,7 +81,7 @@ func TestHistories_KeepAllGuaranteesWithDrops(t *testing.T) {
 			s.after(s.between(0, 600*ms)>>s.random.IntN(4), strike)
 			switch {
 			case s.stopping:
-				s.liftHopelessRot()
+				s.endHopelessRot()
 			case len(s.clients) == 0:
 			case s.withCheckpoints && s.chance(0.4):
 				s.rotBucket(pick(s, s.machines...), s.between(0, time.Second))

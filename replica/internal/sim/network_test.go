@@ -149,6 +149,8 @@ func (p *process) matches(node string, partitions []int) []uint64 {
 // transfer is a snapshot on its way.
 type transfer struct {
 	items image
+	// lost are the items that the sender could not read. The receiver does not see them.
+	lost map[*item]bool
 	// done tells the sender that the transfer has ended. Only its first call has an effect.
 	done func()
 }
@@ -157,7 +159,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 	s := p.sim
 	p.engine.SnapshotStarting(snapshot)
 	ended := false
-	t := &transfer{items: p.store.current().within(snapshot.Span)}
+	t := &transfer{items: p.store.current().within(snapshot.Span), lost: p.lostVersions(snapshot.Span)}
 	t.done = func() {
 		if !ended {
 			ended = true
@@ -178,7 +180,9 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 		incoming, err := engine.NewIncomingSnapshot(header)
 		receiver.must(err)
 		for _, it := range t.items {
-			receiver.must(incoming.Observe(it.key, it.value))
+			if !t.lost[it] {
+				receiver.must(incoming.Observe(it.key, it.value))
+			}
 		}
 		incoming.Context = t
 		if !receiver.engine.OfferSnapshot(incoming) {
@@ -207,11 +211,7 @@ func (p *process) install(snapshot *engine.IncomingSnapshot) {
 	t := snapshot.Context.(*transfer)
 	p.afterDisk(p.writesStuck, s.delay(ms, 300*ms), func() {
 		p.saveCheckpoint()
-		p.store.replace(snapshot.Span, t.items)
-		p.clearRot(snapshot.Span)
-		for _, span := range snapshot.Missing {
-			p.rot = append(p.rot, rot{Span: span, recorded: true})
-		}
+		p.installSnapshot(snapshot.Span, t.items, snapshot.Missing, t.lost)
 		s.observeSnapshot(p.machine, snapshot.Partition)
 		p.crashSometimes()
 		p.after(s.delay(ms, 100*ms), func() {

@@ -118,6 +118,9 @@ func (m *machine) boot() {
 	}
 	s.logf("%s boots", m.id)
 	m.incarnation++
+	if m.hasHole(allKeys) {
+		s.count(holeSurvivesRestart)
+	}
 	p := &process{machine: m, booted: s.now, acknowledgedBatches: m.store.written()}
 	p.archive = archiveDisk{sim: s, files: make(map[uint64][]byte)}
 	var recovery engine.Recovery
@@ -299,8 +302,7 @@ func (p *process) startReplicaWork(effects *engine.Effects) {
 		p.saveCheckpoint()
 		p.afterDisk(p.writesStuck, s.delay(ms, 500*ms), func() {
 			s.logf("%s drops p%d", p.id, drop.Partition)
-			p.store.replace(drop.Span, nil)
-			p.clearRot(drop.Span)
+			p.replaceSpan(drop.Span, nil, holeDropped)
 			p.after(s.delay(ms, 100*ms), func() {
 				p.engine.SpanDeleted(drop)
 				p.saveCheckpoint()

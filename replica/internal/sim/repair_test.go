@@ -20,7 +20,7 @@ func TestHistories_KeepAllGuaranteesWithBitRot(t *testing.T) {
 		strike = func() {
 			s.after(s.between(0, 600*ms), strike)
 			if s.stopping {
-				s.liftHopelessRot()
+				s.endHopelessRot()
 			} else if len(s.clients) > 0 {
 				s.rotBucket(pick(s, s.machines...), s.between(0, time.Second))
 				if s.acceptLoss {

@@ -12,13 +12,17 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
-// rot is a span that a machine cannot read. The store keeps the keys, so that the checks know the right content.
+// rot is a span that a machine cannot scan. The store keeps the keys, so that the checks know the right content.
 type rot struct {
 	kv.Span
+	// lost are the versions that no lookup returns. A later write of the same key is readable.
+	lost map[*item]bool
+	// atRisk are intact versions in older sstables, which a quarantine gives up too.
+	atRisk map[*item]bool
 	// foundBy is the last process whose read has failed.
 	foundBy *process
-	// recorded means that a snapshot has lacked the span. Every process knows such rot.
-	recorded bool
+	// isHole means that the store has given the lost versions up. Every process knows a hole. See hole_test.go.
+	isHole bool
 }
 
 var allKeys = kv.Span{End: []byte{0xff, 0xff, 0xff, 0xff}}
@@ -31,7 +35,13 @@ func spanOfKey(key []byte) kv.Span { return kv.Span{Start: key, End: append(byte
 
 func (m *machine) addRot(span kv.Span) {
 	m.sim.logf("%s cannot read %x", m.id, span)
-	m.rot = append(m.rot, rot{Span: span})
+	lost := make(map[*item]bool)
+	for _, stored := range m.store.images {
+		for _, it := range stored.within(span) {
+			lost[it] = true
+		}
+	}
+	m.rot = append(m.rot, rot{Span: span, lost: lost})
 }
 
 func (m *machine) hasRot(span kv.Span) bool {
@@ -45,10 +55,9 @@ func (m *machine) clearRot(span kv.Span) {
 			rest = append(rest, r)
 			continue
 		}
-		for _, part := range []kv.Span{{Start: r.Start, End: span.Start}, {Start: span.End, End: r.End}} {
-			if bytes.Compare(part.Start, part.End) < 0 {
-				rest = append(rest, rot{Span: part, foundBy: r.foundBy, recorded: r.recorded})
-			}
+		for _, part := range r.Subtract(span) {
+			r.Span = part
+			rest = append(rest, r)
 		}
 	}
 	m.rot = rest
@@ -84,7 +93,7 @@ func (m *machine) compact() {
 func (p *process) updateDamage() {
 	var spans []kv.Span
 	for _, r := range p.rot {
-		if r.foundBy == p || r.recorded {
+		if r.foundBy == p || r.isHole {
 			spans = append(spans, r.Span)
 		}
 	}
@@ -93,19 +102,24 @@ func (p *process) updateDamage() {
 
 // rottenReader fails the reads that pass over rot. Such a read finds no key, so ignoring its error loses data.
 type rottenReader struct {
-	kv.Reader
+	source  interface{ next() image }
 	process *process
 }
 
+// Get returns a version that the machine has not lost, even inside rot. It cannot tell there that a key is absent.
 func (r rottenReader) Get(key []byte) ([]byte, bool, error) {
-	if err := r.process.findRot(spanOfKey(key)); err != nil {
-		return nil, false, err
+	p, stored := r.process, r.source.next()
+	if i, found := stored.search(key); !found || p.hasLost(stored[i]) {
+		return nil, false, p.findRot(spanOfKey(key))
 	}
-	return r.Reader.Get(key)
+	if len(p.rot) > 0 && p.hasHole(spanOfKey(key)) {
+		p.sim.count(holeServesNewKey)
+	}
+	return stored.Get(key)
 }
 
 func (r rottenReader) NewIterator(span kv.Span) (kv.Iterator, error) {
-	inner, err := r.Reader.NewIterator(span)
+	inner, err := r.source.next().NewIterator(span)
 	if len(r.process.rot) == 0 {
 		return inner, err
 	}
@@ -197,14 +211,16 @@ func (p *process) installPatch(patch *engine.Patch) {
 	s.logf("%s patches %x with %d keys", p.id, patch.Span, len(content.image))
 	p.checkPatch(patch.Span, content.image)
 	p.store.flush(p.acknowledgedBatches)
-	p.store.replace(patch.Span, content.image)
-	p.clearRot(patch.Span)
+	p.replaceSpan(patch.Span, content.image, holePatched)
 	p.crashSometimes()
 	p.after(s.delay(ms, 100*ms), func() { p.engine.PatchDone(true) })
 }
 
-// discard clears rot as if all its keys had been written again. It verifies that an operator has allowed that, and
-// that no other replica can continue without a snapshot.
+// discard applies a patch with Discard. It verifies that an operator has allowed that, and that no other replica can
+// continue without a snapshot.
+//
+// The checks cannot follow a change without an entry, so the lost records come back as if they had been written again.
+// The applied state and the expiry index are really lost, unless the patch writes them.
 func (p *process) discard(patch *engine.Patch) {
 	s := p.sim
 	for i, assignment := range s.topology.Partitions {
@@ -215,8 +231,16 @@ func (p *process) discard(patch *engine.Patch) {
 			s.failf("%s discards %x without permission, or while another replica is in sync", p.id, patch.Span)
 		}
 	}
-	p.store.flush(p.acknowledgedBatches)
-	p.clearRot(patch.Span)
+	restored := writer{slices.Clone(p.store.current())}
+	for _, it := range p.store.current().within(patch.Span) {
+		if kind := it.key[2]; kind != kindState && kind != kindExpiry {
+			restored.Set(it.key, it.value)
+		}
+	}
+	p.must(patch.WriteDerivedKeys(&restored, &iterator{items: p.store.current().within(patch.Buckets())}))
+	p.store.flush(p.store.written())
+	p.store.images[0] = restored.image
+	p.discardDamage(patch.Span)
 	p.crashSometimes()
 	p.after(s.delay(ms, 100*ms), func() { p.engine.PatchDone(true) })
 }
@@ -260,19 +284,28 @@ func (s *simulation) rotBucket(m *machine, delay time.Duration) {
 	s.after(delay, m.compact)
 }
 
-// liftHopelessRot ends the rot of the keys that no in-sync replica can read. The cluster must repair all other rot.
-func (s *simulation) liftHopelessRot() {
+// endHopelessRot helps the partitions whose primary has rot that no in-sync replica can repair. A read error ends by
+// itself, and for a hole the operator accepts the loss. The cluster must repair all other rot.
+func (s *simulation) endHopelessRot() {
 	for _, m := range s.machines {
 		m.compact()
-		for _, r := range m.rot {
-			for i, assignment := range s.topology.Partitions {
-				canRead := func(replica topology.Replica) bool {
-					return replica.State == topology.ReplicaInSync && !s.machine(replica.Node).hasRot(r.Span)
-				}
-				isPrimary := assignment.Primary == m.id && s.span(i, len(s.histories)).Contains(r.Start)
-				if isPrimary && !slices.ContainsFunc(assignment.Replicas, canRead) {
-					m.clearRot(r.Span)
-				}
+	}
+	for i, assignment := range s.topology.Partitions {
+		if assignment.Primary == "" {
+			continue
+		}
+		primary := s.machine(assignment.Primary)
+		for _, r := range slices.Clone(primary.rot) {
+			span := r.Intersect(s.span(i, len(s.histories)))
+			canRead := func(replica topology.Replica) bool {
+				return replica.State == topology.ReplicaInSync && !s.machine(replica.Node).hasRot(span)
+			}
+			switch {
+			case span.IsEmpty() || slices.ContainsFunc(assignment.Replicas, canRead):
+			case !r.isHole:
+				primary.endReadErrors(span)
+			case !s.topology.Partitions[i].Replica(primary.id).Discarding:
+				s.discardDamaged(assignment)
 			}
 		}
 	}

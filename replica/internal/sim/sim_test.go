@@ -83,6 +83,8 @@ type simulation struct {
 	snapshotQueueTime, snapshotTransferTime time.Duration
 	// verdicts counts the results of comparisons.
 	verdicts [engine.VerdictNoMajority + 1]int
+	// holeEvents counts what has happened to holes.
+	holeEvents map[holeEvent]int
 	// claimed has the keys for which a client has asked for priority.
 	claimed protocol.ClaimSet
 }

@@ -38,6 +38,9 @@ func (m image) NewIterator(span kv.Span) (kv.Iterator, error) {
 	return &iterator{items: m.within(span)}, nil
 }
 
+// next lets an image stand in for a freshReader.
+func (m image) next() image { return m }
+
 // writer changes an unpublished image.
 type writer struct{ image }
 
@@ -131,10 +134,4 @@ func (r *freshReader) next() image {
 		r.images = r.images[1:]
 	}
 	return first
-}
-
-func (r *freshReader) Get(key []byte) ([]byte, bool, error) { return r.next().Get(key) }
-
-func (r *freshReader) NewIterator(span kv.Span) (kv.Iterator, error) {
-	return r.next().NewIterator(span)
 }
