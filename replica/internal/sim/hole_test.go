@@ -15,9 +15,9 @@ import (
 // a lookup of d succeeds, but a lookup of c fails, and so does every scan that passes over the span. A restart forgets
 // the rot until a read meets it again, and the rot may end by itself, as a read error can.
 //
-// A quarantine turns that rot into a hole. The store gives up c for good, and keeps the new d. It knows the hole after
-// a restart, and only a patch, a snapshot, a drop or a discard ends it. The store quarantines rot that blocks its
-// compactions, and rot that is in the way of a replacement: a patch of c alone makes a hole of [d, e).
+// A quarantine turns that rot into a hole. The store gives up c permanently, and keeps the new d. It knows the hole
+// after a restart, and only a patch, a snapshot, a drop or a discard ends it. The store quarantines rot that blocks
+// its compactions, and rot that is in the way of a replacement: a patch of c alone makes a hole of [d, e).
 //
 // The images of the store still have c, so that the checks know the right content. The engine never sees it.
 // TestStoreModel_MatchesTheRealStore compares all this with package storage.

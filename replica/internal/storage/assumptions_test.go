@@ -49,7 +49,7 @@ func (a assumption) requireNoError(err error) {
 	a.require(err == nil, "%v", err)
 }
 
-// requireReturns runs a call that would block for good if the assumption were wrong. It needs real time, because a
+// requireReturns runs a call that would never return if the assumption were wrong. It needs real time, because a
 // wait for a mutex stops the clock of a bubble.
 func (a assumption) requireReturns(call func()) {
 	a.t.Helper()
@@ -192,7 +192,7 @@ func TestPebbleAssumption_ManifestIsSyncedBeforeItsMarker(t *testing.T) {
 
 func TestPebbleAssumption_OpenNeedsNeitherLogsNorOptions(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		a := assumption{t, "it opens a store without logs and with an empty OPTIONS file, and then writes no other bytes"}
+		a := assumption{t, "Open needs no logs and only an empty OPTIONS file, and writes nothing else"}
 		disk := newDisk(unlimited)
 		for _, op := range recordLifetime(t, disk) {
 			a.require(op.Kind != errorfs.OpFileWrite || !strings.HasSuffix(op.Path, ".log"), "it writes to %s", op.Path)
@@ -394,7 +394,7 @@ func TestPebbleAssumption_LookupStopsAtTheNewestVersion(t *testing.T) {
 func TestPebbleAssumption_ProbeNamesALostSSTable(t *testing.T) {
 	for name, lose := range fileLosses {
 		bubble.Test(t, func(t *testing.T) {
-			a := assumption{t, "a read-only store without the consistency check names a lost sstable, and changes no file"}
+			a := assumption{t, "a read-only store names a lost sstable, and changes no file"}
 			disk := newDisk(unlimited)
 			s := newRotStore(t, disk.config(), 0)
 			check(t, errors.Join(s.Close(), lose(disk, s.target)))
@@ -474,7 +474,8 @@ func TestPebbleAssumption_IngestIsDurableOnReturn(t *testing.T) {
 	check(t, db.Set([]byte("a1"), nil, pebble.NoSync))
 	file, err := mem.Create("input", vfs.WriteCategoryUnspecified)
 	check(t, err)
-	writer := sstable.NewWriter(objstorageprovider.NewFileWritable(file), options.MakeWriterOptions(0, db.TableFormat()))
+	writable := objstorageprovider.NewFileWritable(file)
+	writer := sstable.NewWriter(writable, options.MakeWriterOptions(0, db.TableFormat()))
 	check(t, errors.Join(writer.Set([]byte("a2"), nil), writer.Close()))
 	_, err = db.IngestAndExcise(t.Context(), []string{"input"}, nil, nil, spanA)
 	check(t, err)
@@ -551,7 +552,7 @@ func TestPebbleAssumption_StatisticsJobMayWait(t *testing.T) {
 func TestPebbleAssumption_FailedCompactionsAreRetried(t *testing.T) {
 	for _, manual := range []bool{true, false} {
 		bubble.Test(t, func(t *testing.T) {
-			a := assumption{t, "it compacts the inputs of a failed compaction on request, and by itself within 6 minutes"}
+			a := assumption{t, "it repeats a failed compaction on request, and by itself within 6 minutes"}
 			disk := newDisk(unlimited)
 			s := newRotStore(t, disk.config(), 6)
 			s.reopen()

@@ -163,7 +163,7 @@ func TestDrop_IgnoresOtherFailedReadsDuringExcise(t *testing.T) {
 	})
 }
 
-func TestDrop_FailsTheStoreIfANewSSTableIsBadDuringExcise(t *testing.T) {
+func TestDrop_FailsTheStoreIfAnUncheckedSSTableIsBadDuringExcise(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRotStore(t, newDisk(unlimited).config(), 0)
 		prepared := s.prepareExcise(buckets(1, 2))

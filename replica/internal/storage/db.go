@@ -226,7 +226,7 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		EventListener: &pebble.EventListener{
 			BackgroundError: db.pebbleJobFailed,
 			CompactionEnd:   db.healer.compactionEnded,
-			// The default ends the process. Whoever has caused the read gets the same error, and handles it.
+			// The default ends the process. The caller of the read gets the same error, and handles it.
 			DataCorruption: func(pebble.DataCorruptionInfo) {},
 		},
 	}
@@ -314,7 +314,7 @@ func (db *DB) fail(cause error) error {
 
 // pebbleJobFailed receives the errors of pebble's flushes, of its compactions, and of the job that collects statistics.
 //
-// That job reads every sstable after Open, and tries again at once until it has succeeded. It would keep a core busy
+// That job reads every sstable after Open, and retries immediately until it has succeeded. It would keep a core busy
 // for as long as one sstable is damaged (findings/pebble-stats-job-has-no-backoff.sh), so it has to wait here.
 // A compaction must not wait, because it holds pebble's mutex. The healer recognizes its error, and a flush reads no
 // sstable.
