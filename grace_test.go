@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // workFor is a handler that reads the body, and works for the duration in the query parameter "for".
@@ -207,7 +208,7 @@ func TestRoute_BalancingWaitsForLongRequestsAndAdmitsOthers(t *testing.T) {
 		}
 		eventually(t, "the move to begin", func() bool {
 			move := c.partitionOf(key).Move
-			return move != nil && move.Releasing
+			return move != nil && move.Stage == topology.StageRelease
 		})
 		stop := repeat(1, func() {
 			started := time.Now()

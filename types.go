@@ -123,7 +123,6 @@ const (
 //   - To string: the ID of the target node, or "" if the move removes a replica.
 //   - RoleOnly bool: only the primary role moves. If From equals To, the partition is splitting.
 //   - Stage topology.MoveStage: the progress of the move.
-//   - Releasing bool: the source still serves while it ends its jobs and routed requests.
 //   - Reason topology.MoveReason: why the move started.
 type Move = topology.Move
 

@@ -76,7 +76,7 @@ func damagedOnlyIn(t, other *topology.Topology, nodeID string) string {
 			continue
 		}
 		r, otherReplica := c.After.Replica(nodeID), c.Before.Replica(nodeID)
-		if r != nil && otherReplica != nil && r.Damaged && !otherReplica.Damaged {
+		if r != nil && otherReplica != nil && r.Damaged() && !otherReplica.Damaged() {
 			return c.After.ID
 		}
 	}
@@ -96,7 +96,7 @@ func addDataProblems(oldPart, newPart *topology.Partition, add func(verb, why, f
 		add("had equal replicas again", "", "", "", "good")
 	}
 	for _, r := range newPart.Replicas {
-		if old := oldPart.Replica(r.Node); r.Rebuilding && old != nil && !old.Rebuilding {
+		if old := oldPart.Replica(r.Node); r.Rebuilding() && old != nil && !old.Rebuilding() {
 			add("began a rebuild", "the table store could not be opened", newPart.Primary, r.Node, "bad")
 		}
 		if old := oldPart.Replica(r.Node); r.FallingBehind && (old == nil || !old.FallingBehind) {

@@ -129,7 +129,7 @@ func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 		if m := p.Move; m != nil {
 			out.Moves = append(out.Moves, httpjson.PlannedMove{
 				Partition: p.ID, From: m.From, To: m.To, Role: m.RoleOnly,
-				Stage: m.Stage.String(), Reason: string(m.Reason),
+				Stage: stageName(m), Reason: string(m.Reason),
 			})
 		}
 		for _, r := range p.Replicas {

@@ -17,7 +17,7 @@ func describePartition(t *topology.Topology, p *topology.Partition) httpjson.Par
 	}
 	for i, r := range p.Replicas {
 		out.Replicas[i] = httpjson.Replica{
-			Node: r.Node, State: r.State.String(), Damaged: r.Damaged, FallingBehind: r.FallingBehind,
+			Node: r.Node, State: r.State.String(), Damaged: r.Damaged(), FallingBehind: r.FallingBehind,
 		}
 		if r.Position.Known {
 			out.Replicas[i].Position = &httpjson.Position{Epoch: r.Position.Epoch, Sequence: r.Position.Sequence}
@@ -26,7 +26,7 @@ func describePartition(t *topology.Topology, p *topology.Partition) httpjson.Par
 	}
 	if m := p.Move; m != nil {
 		out.Move = &httpjson.Move{
-			From: m.From, To: m.To, Role: m.RoleOnly, Stage: m.Stage.String(), Reason: string(m.Reason),
+			From: m.From, To: m.To, Role: m.RoleOnly, Stage: stageName(m), Reason: string(m.Reason),
 		}
 	}
 	return out
@@ -274,4 +274,12 @@ func spreadOf(counts, weights []int) httpjson.Spread {
 		s.Imbalance = max(s.Imbalance, float64(c)*float64(totalWeight)/(float64(totalCount)*float64(weights[i])))
 	}
 	return s
+}
+
+// stageName returns "prepare", "revoke" or "settle". For the HTTP API, the whole handover of a role is one stage.
+func stageName(m *topology.Move) string {
+	if m.IsHandingOver() {
+		return topology.StageRevoke.String()
+	}
+	return m.Stage.String()
 }

@@ -53,7 +53,7 @@ func (sim *simCluster) ackHooksExcept(hanging string) bool {
 				})
 			}
 		}
-		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
+		if m := p.Move; m.IsHandingOver() {
 			cmds = append(cmds, fsm.Ack{
 				Partition: i, Node: m.From, Incarnation: sim.topo.Node(m.From).Incarnation, Session: m.Session,
 				Step: fsm.AckRevoked,

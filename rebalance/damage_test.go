@@ -26,7 +26,7 @@ func (sim *simCluster) repairAll() {
 	for _, p := range sim.topo.Partitions {
 		sim.setMismatch(p.Index, false)
 		for _, r := range p.Replicas {
-			if r.Damaged {
+			if r.Damaged() {
 				sim.setDamaged(p.Index, r.Node, false)
 			}
 		}

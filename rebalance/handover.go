@@ -88,7 +88,7 @@ func planHandovers(in *Input, out *Output) []fsm.Command {
 }
 
 func hasDamagedPrimary(p *topology.Partition) bool {
-	return p.HasDamage() && p.Primary != "" && p.Replica(p.Primary).Damaged
+	return p.HasDamage() && p.Primary != "" && p.Replica(p.Primary).Damaged()
 }
 
 // cannotWait reports whether the node is about to stop, or serves its partitions badly right now.
@@ -124,11 +124,11 @@ func (s *successorPicker) pick(p *topology.Partition) *topology.Node {
 		switch {
 		case r.State != topology.ReplicaInSync || r == primary:
 			return false
-		case r.Damaged && fsm.CanServeAllKeys(s.topo, primary):
+		case r.Damaged() && fsm.CanServeAllKeys(s.topo, primary):
 			return false
-		case primary.Damaged && fsm.CanServeAllKeys(s.topo, r):
+		case primary.Damaged() && fsm.CanServeAllKeys(s.topo, r):
 			return true
-		case primary.Damaged && fsm.CanStayPrimary(primaryNode):
+		case primary.Damaged() && fsm.CanStayPrimary(primaryNode):
 			return false
 		}
 		return fsm.CanBecomePrimary(n) || (primaryNode.Impaired() && !n.Impaired())

@@ -156,7 +156,6 @@ type fact struct {
 	Partition   int
 	Session     uint64
 	Stage       topology.MoveStage
-	Releasing   bool
 }
 
 func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Process()} }
@@ -170,9 +169,7 @@ func offlineFact(p *topology.Partition) fact {
 }
 
 func stageFact(p *topology.Partition) fact {
-	return fact{
-		Kind: factStage, Partition: p.Index, Session: p.Move.Session, Stage: p.Move.Stage, Releasing: p.Move.Releasing,
-	}
+	return fact{Kind: factStage, Partition: p.Index, Session: p.Move.Session, Stage: p.Move.Stage}
 }
 
 // Observe returns m updated for the topology t. Facts that still hold keep their start time, new facts

@@ -178,13 +178,12 @@ func advanceMoves(in *Input, out *Output) []fsm.Command {
 			if isMoveObsolete(in.Topology, p) {
 				cmds = append(cmds, fsm.MoveAbort{Partition: i, Session: m.Session})
 			}
-		case topology.StageRevoke:
-			if m.Releasing { // The application's grace periods limit this step, and the primary enforces them.
-				if hasStoppingTarget(in.Topology, p) {
-					cmds = append(cmds, fsm.MoveAbort{Partition: i, Session: m.Session})
-				}
-				continue
+		case topology.StageRelease: // The application's grace periods limit this stage, and the primary enforces them.
+			if hasStoppingTarget(in.Topology, p) {
+				cmds = append(cmds, fsm.MoveAbort{Partition: i, Session: m.Session})
 			}
+		case topology.StageDrained: // The primary waits for other partitions, whose own timeouts apply.
+		case topology.StageRevoke:
 			timeout := revokeTimeout
 			if m.IsSplit() {
 				timeout = timeoutOfSplit()
@@ -192,9 +191,7 @@ func advanceMoves(in *Input, out *Output) []fsm.Command {
 			if !m.IsSplit() && in.Topology.Node(m.From).RestartTTL != 0 {
 				continue // The primary is about to stop, so it limits the wait itself. An abort would cancel its hooks.
 			}
-			// During a split, a primary that has finished its writes (Drained) waits for other partitions. The
-			// timeout does not apply to it.
-			if !m.Drained && in.hasHeldFor(stageFact(p), timeout, out) {
+			if in.hasHeldFor(stageFact(p), timeout, out) {
 				cmds = append(cmds, fsm.MoveAbort{Partition: i, Session: m.Session})
 			}
 		case topology.StageSettle:

@@ -162,11 +162,11 @@ func (d *dryRun) acknowledgeHooks() {
 		})
 	}
 	for i, p := range d.topo.Partitions {
-		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
+		if m := p.Move; m.IsHandingOver() {
 			ack := fsm.Ack{
 				Partition: i, Node: m.From, Incarnation: d.topo.Node(m.From).Incarnation, Session: m.Session,
 			}
-			if m.Releasing {
+			if m.IsReleasing() {
 				ack.Step = fsm.AckReleased
 				cmds = append(cmds, ack)
 			}

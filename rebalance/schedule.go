@@ -152,7 +152,7 @@ func (s *scheduler) balancePrimaries() {
 				continue
 			}
 			n := s.model.nodes[nodeIndex]
-			if r.Node == part.Primary || (fsm.CanBecomePrimary(n) && !s.in.onProbation(n) && !r.Damaged) {
+			if r.Node == part.Primary || (fsm.CanBecomePrimary(n) && !s.in.onProbation(n) && !r.Damaged()) {
 				candidates = append(candidates, nodeIndex)
 			}
 		}

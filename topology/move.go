@@ -18,26 +18,32 @@ type Move struct {
 	RoleOnly bool
 	// Stage is the current stage.
 	Stage MoveStage
-	// Releasing reports, in StageRevoke, whether the source is still ending its jobs and routed requests.
-	Releasing bool
 	// Reason is the reason why the move was started.
 	Reason MoveReason
 }
 
-// MoveStage is the current stage of a move.
+// MoveStage is the current stage of a move. A move passes the stages in this order, and skips those that do not apply.
+// For example, the move of a replica that is not the primary has only StagePrepare and StageSettle.
 type MoveStage uint8
 
 const (
 	// StagePrepare waits for the target, a learner, to copy the partition.
 	StagePrepare MoveStage = iota + 1
+	// StageRelease waits for the source, which is the primary, to end its jobs and routed requests. It serves until
+	// then, because they may write to the partition.
+	StageRelease
 	// StageRevoke waits for the source, which is the primary, to stop accepting writes. The target is in-sync.
 	StageRevoke
+	// StageDrained occurs only in a split. The primary has stopped writing, and waits for those of other partitions.
+	StageDrained
 	// StageSettle waits for every node to apply the change. The source is in state ReplicaLeaving.
 	StageSettle
 )
 
-// String returns "prepare", "revoke" or "settle".
-func (s MoveStage) String() string { return enumName("MoveStage", s, "prepare", "revoke", "settle") }
+// String returns "prepare", "release", "revoke", "drained" or "settle".
+func (s MoveStage) String() string {
+	return enumName("MoveStage", s, "prepare", "release", "revoke", "drained", "settle")
+}
 
 // MoveReason is the reason why a move was started.
 type MoveReason string

@@ -54,7 +54,7 @@ func (p *Partition) InSync() int {
 // Serving returns the ID of the node that may act as the primary now. It returns "" if the partition has no primary,
 // or if a move has revoked the primary.
 func (p *Partition) Serving() string {
-	if p.Move != nil && p.Move.Stage == StageRevoke && !p.Move.Releasing {
+	if p.Move != nil && (p.Move.Stage == StageRevoke || p.Move.Stage == StageDrained) {
 		return ""
 	}
 	return p.Primary

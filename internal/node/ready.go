@@ -179,7 +179,7 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewNode bool) str
 		case p.Primary == "" && local != nil && local.State == topology.ReplicaInSync && fsm.CanElect(t, p):
 			return p.ID + " is about to be served by its newest copy"
 		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
-		case local != nil && local.Damaged: // The node's other replicas keep serving during the repair.
+		case local != nil && local.Damaged(): // The node's other replicas keep serving during the repair.
 		case local != nil && local.State == topology.ReplicaLearner && !local.CopyFailed():
 			return p.ID + " is still copying"
 		case waitForRepair && t.ActiveInSync(p) < minLiveReplicas && !t.IsStateless(p) &&

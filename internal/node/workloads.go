@@ -208,7 +208,7 @@ func (m *member) releaseMovingPartitions(ctx context.Context) error {
 
 // mustRelease reports whether a move of p waits for the routes and jobs of this process.
 func (m *member) mustRelease(p *topology.Partition) bool {
-	return p.Move != nil && p.Move.Releasing && p.Primary == m.record.ID && p.PrimaryIncarnation == m.record.Incarnation
+	return p.Move.IsReleasing() && p.Primary == m.record.ID && p.PrimaryIncarnation == m.record.Incarnation
 }
 
 // releasePartition ends the jobs and requests of p, and then acknowledges that until ctx is canceled.

@@ -146,7 +146,7 @@ type Stream interface {
 type Control interface {
 	// ReportImpairment publishes the state of the node's disk.
 	ReportImpairment(ctx context.Context, impairment topology.Impairment) error
-	// ReportDamage sets or clears Replica.Damaged for this node's replicas, by partition index. It waits until this
+	// ReportDamage reports damage or repairs in this node's replicas, by partition index. It waits until this
 	// node has applied the change.
 	ReportDamage(ctx context.Context, damaged map[int]bool) error
 	// MarkFallingBehind sets or clears Replica.FallingBehind for a learner of the token's partition. The session must

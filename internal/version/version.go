@@ -9,8 +9,8 @@ import "fmt"
 // Release is the semantic version of this source tree, without the leading "v".
 const Release = "0.1.0"
 
-// FirstCluster is the cluster version of release 0.1.0. Only unreleased builds had version 1.
-const FirstCluster = 2
+// FirstCluster is the cluster version of release 0.1.0. Only unreleased builds had versions 1 and 2.
+const FirstCluster = 3
 
 // Cluster returns the cluster versions that this release supports. docs/upgrades.md says when they change.
 func Cluster() Range { return Range{Min: FirstCluster, Max: maxCluster} }

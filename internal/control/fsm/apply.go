@@ -243,11 +243,3 @@ func addReplica(p *topology.Partition, r topology.Replica) {
 func deleteReplica(p *topology.Partition, nodeID string) {
 	p.Replicas = slices.DeleteFunc(p.Replicas, func(r topology.Replica) bool { return r.Node == nodeID })
 }
-
-// resetToLearner makes r copy the partition from scratch in a new session.
-func resetToLearner(r *topology.Replica, session uint64) {
-	*r = topology.Replica{
-		Node: r.Node, State: topology.ReplicaLearner, Session: session, Problem: r.Problem, Damaged: r.Damaged,
-		Rebuilding: r.Rebuilding, Partial: r.Partial, UpToDate: r.UpToDate,
-	}
-}

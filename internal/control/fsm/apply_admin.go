@@ -190,7 +190,7 @@ func (c ResetReplica) apply(d *draft) Outcome {
 		return conflict("the replica is not in the error state")
 	}
 	p = d.mutablePartition(c.Partition)
-	resetToLearner(p.Replica(c.Node), d.index)
+	d.advanceReplica(p.Replica(c.Node), topology.EventRestarted)
 	return changed()
 }
 
@@ -207,7 +207,7 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		return conflict("the node has no replica with this session")
 	case c.Node == p.Primary:
 		return invalid("the primary is in-sync by definition")
-	case c.InSync && r.CatchingUp():
+	case c.InSync && r.Allows(topology.EventCaughtUp):
 		if !d.next.Active(c.Node) {
 			return conflict("the replica's node is down")
 		}
@@ -222,9 +222,8 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		// A learner must restart too. Otherwise it would become in-sync without the write that it missed.
 		p = d.mutablePartition(c.Partition)
 		r = p.Replica(c.Node)
-		missed := r.Missed || (!c.Transient && !r.Damaged)
-		resetToLearner(r, d.index)
-		r.Missed = missed
+		d.advanceReplica(r, topology.EventRestarted)
+		r.Missed = r.Missed || (!c.Transient && !r.Damaged())
 		d.cancelMoveIfInvalid(p)
 		d.markUnreachableIfMajorityMissed(c.Node)
 		return changed()

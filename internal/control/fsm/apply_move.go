@@ -28,27 +28,11 @@ func (c MoveStart) apply(d *draft) Outcome {
 		return outcome
 	}
 
-	p = d.mutablePartition(c.Partition)
-	p.Move = &topology.Move{
-		Session: d.index, From: c.From, To: c.To, RoleOnly: c.RoleOnly, Stage: topology.StagePrepare, Reason: c.Reason,
-	}
 	copiesData := !c.RoleOnly && c.To != ""
 	d.recordMoveStarted(c.Reason, copiesData)
-	switch {
-	case c.RoleOnly:
-		d.beginRevoke(p)
-	case c.To == "":
-		d.releaseSource(p)
-	default:
-		addReplica(p, topology.Replica{Node: c.To, State: topology.ReplicaLearner, Session: d.index})
-	}
+	d.startMove(d.mutablePartition(c.Partition),
+		topology.Move{From: c.From, To: c.To, RoleOnly: c.RoleOnly, Reason: c.Reason})
 	return changed()
-}
-
-// beginRevoke starts the transfer of the primary role of p, which must be mutable.
-func (d *draft) beginRevoke(p *topology.Partition) {
-	p.Move.Stage = topology.StageRevoke
-	p.Move.Releasing = len(d.next.Node(p.Primary).Workloads) > 0
 }
 
 // checkSourceAndTarget returns changed() if the move is allowed, and otherwise the outcome that rejects it.
@@ -59,7 +43,7 @@ func (c MoveStart) checkSourceAndTarget(d *draft, p *topology.Partition) Outcome
 		return conflict("the source is not the primary")
 	case c.RoleOnly && (c.To == c.From || target == nil || target.State != topology.ReplicaInSync):
 		return conflict("the target is not an in-sync replica")
-	case c.RoleOnly && target.Damaged && hasIntactPrimary(&d.next, p):
+	case c.RoleOnly && target.Damaged() && hasIntactPrimary(&d.next, p):
 		return conflict("the target is damaged: wait for its repair")
 	case !c.RoleOnly && c.From != "" && source == nil:
 		return invalid("the source holds no replica")
@@ -86,15 +70,13 @@ func (c MoveSettle) apply(d *draft) Outcome {
 		return notFound("partition")
 	case p.Move == nil || p.Move.Session != c.Session:
 		return conflict(reasonStaleMove)
-	case p.Move.Stage != topology.StageSettle:
+	case !p.Move.Allows(topology.MoveSettled):
 		return conflict("the move is in stage " + p.Move.Stage.String())
 	case p.Primary == "":
 		// The target failed while it was the only in-sync replica. The source may have the only remaining data.
 		return conflict("the partition is offline")
 	}
-	p = d.mutablePartition(c.Partition)
-	d.unassignIfSpare(p, p.Move.From)
-	p.Move = nil
+	d.advanceMove(d.mutablePartition(c.Partition), topology.MoveSettled)
 	return changed()
 }
 
@@ -105,7 +87,7 @@ func (c MoveAbort) apply(d *draft) Outcome {
 		return notFound("partition")
 	case p.Move == nil || p.Move.Session != c.Session:
 		return conflict(reasonStaleMove)
-	case p.Move.Stage == topology.StageSettle:
+	case !p.Move.Allows(topology.MoveAborted):
 		return conflict("the move is settling and cannot be aborted")
 	}
 	p = d.mutablePartition(c.Partition)
@@ -113,9 +95,9 @@ func (c MoveAbort) apply(d *draft) Outcome {
 	if !move.RoleOnly {
 		d.unassignIfSpare(p, move.To)
 	}
-	p.Move = nil
+	cancelMove(p, topology.MoveAborted)
 	d.recordMoveAborted()
-	if move.Stage == topology.StageRevoke && !move.IsSplit() && !move.Releasing {
+	if move.HasRevoked() && !move.IsSplit() {
 		// The source may have stopped accepting writes already. A new epoch makes it resume.
 		d.setPrimary(p, move.From)
 	}
@@ -155,21 +137,10 @@ func (c Ack) apply(d *draft) Outcome {
 // markInSync makes the node's replica in-sync. If it is the target of a move, the move advances.
 func (d *draft) markInSync(partition int, nodeID string) {
 	p := d.mutablePartition(partition)
-	r := p.Replica(nodeID)
-	r.State = topology.ReplicaInSync
-	d.completeCopy(r)
+	d.advanceReplica(p.Replica(nodeID), topology.EventCaughtUp)
 	removeAbsentee(p, nodeID)
-	r.Missed = false
-	if !isCopyTarget(p, nodeID) {
-		return
-	}
-	switch p.Move.From {
-	case "":
-		p.Move = nil
-	case p.Primary:
-		d.beginRevoke(p)
-	default:
-		d.releaseSource(p)
+	if isCopyTarget(p, nodeID) {
+		d.advanceMove(p, topology.MoveCopied)
 	}
 }
 
@@ -185,18 +156,18 @@ func (c Ack) applyFailed(d *draft) Outcome {
 	}
 	p := d.mutablePartition(c.Partition)
 	r := p.Replica(c.Node)
-	r.State = topology.ReplicaError
+	d.advanceReplica(r, topology.EventCopyFailed)
 	r.Problem = c.Detail
 	if isCopyTarget(p, c.Node) {
-		p.Move = nil
+		cancelMove(p, topology.MoveInvalidated)
 		d.recordMoveAborted()
 	}
 	return changed()
 }
 
-// isFromSourceOf reports whether move is in StageRevoke, and c comes from its source. The move may be nil.
+// isFromSourceOf reports whether move hands the primary role over, and c comes from its source. move may be nil.
 func (c Ack) isFromSourceOf(move *topology.Move) bool {
-	return move != nil && move.Stage == topology.StageRevoke && move.Session == c.Session && move.From == c.Node
+	return move.IsHandingOver() && move.Session == c.Session && move.From == c.Node
 }
 
 // applyReleased revokes the primary, now that its jobs and routed requests have ended.
@@ -204,10 +175,10 @@ func (c Ack) applyReleased(d *draft, p *topology.Partition) Outcome {
 	if !c.isFromSourceOf(p.Move) {
 		return conflict(reasonStaleMove)
 	}
-	if !p.Move.Releasing {
+	if !p.Move.Allows(topology.MoveReleased) {
 		return unchanged("the primary is already revoked")
 	}
-	d.mutablePartition(c.Partition).Move.Releasing = false
+	d.advanceMove(d.mutablePartition(c.Partition), topology.MoveReleased)
 	return changed()
 }
 
@@ -217,7 +188,7 @@ func (c Ack) applyRevoked(d *draft, p *topology.Partition) Outcome {
 	if !c.isFromSourceOf(move) {
 		return conflict(reasonStaleMove)
 	}
-	if move.Releasing {
+	if move.IsReleasing() {
 		return conflict("the primary has not released its jobs and requests")
 	}
 	if move.IsSplit() {
@@ -225,33 +196,8 @@ func (c Ack) applyRevoked(d *draft, p *topology.Partition) Outcome {
 	}
 	p = d.mutablePartition(c.Partition)
 	d.setPrimary(p, move.To)
-	if move.RoleOnly {
-		p.Move = nil
-		return changed()
-	}
-	d.releaseSource(p)
+	d.advanceMove(p, topology.MoveRevoked)
 	return changed()
-}
-
-// releaseSource retires the source of p's move. Normally the source starts leaving, and the move enters StageSettle.
-func (d *draft) releaseSource(p *topology.Partition) {
-	move := p.Move
-	switch {
-	case !d.next.CanSpare(p, move.From, topology.AbsenceUnassign):
-		// For example, another replica was lost during the move. The planner removes the source once it is surplus.
-		p.Move = nil
-	case p.Replica(move.From) == nil || !d.next.Active(move.From):
-		// A source that is down serves no requests, so there is no reason to wait.
-		d.unassignIfSpare(p, move.From)
-		p.Move = nil
-	default:
-		source := p.Replica(move.From)
-		source.Problem = ""
-		source.Discarding = false
-		source.State = topology.ReplicaLeaving
-		source.Session = d.index
-		move.Stage = topology.StageSettle
-	}
 }
 
 // unassignIfSpare removes the node's replica, if it has one and p can spare it. Otherwise the replica stays, and one
@@ -264,7 +210,7 @@ func (d *draft) unassignIfSpare(p *topology.Partition, nodeID string) {
 	case d.next.CanSpare(p, nodeID, topology.AbsenceUnassign):
 		d.removeReplica(p, nodeID)
 	case r.State == topology.ReplicaLeaving:
-		resetToLearner(r, d.index)
+		d.advanceReplica(r, topology.EventRestarted)
 	}
 }
 
@@ -285,20 +231,20 @@ func (d *draft) cancelMoveIfInvalid(p *topology.Partition) {
 			unneededNode = move.To
 		}
 	case p.Primary == move.From:
-		// The target failed in StageRevoke. A source that is still releasing serves, and keeps its epoch and its jobs.
+		// The target failed during the handover. A source that is still releasing keeps its epoch and its jobs.
 		// Any other may have stopped accepting writes. A new epoch makes it resume.
-		if !move.Releasing {
+		if move.HasRevoked() {
 			d.setPrimary(p, move.From)
 		}
 		unneededNode = move.To
 	default:
-		// The source failed in StageRevoke, and failover has already replaced it.
+		// The source failed during the handover, and failover has already replaced it.
 		unneededNode = move.From
 	}
 	if r := p.Replica(unneededNode); r != nil && r.State != topology.ReplicaInSync && !move.RoleOnly {
 		d.unassignIfSpare(p, unneededNode)
 	}
-	p.Move = nil
+	cancelMove(p, topology.MoveInvalidated)
 	if move.Stage != topology.StageSettle { // A move that was settling has effectively finished.
 		d.recordMoveAborted()
 	}

@@ -154,26 +154,18 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 // partitions online. An in-sync replica stays in-sync unless the node has lost its data. Every other replica starts
 // a new session.
 func (d *draft) reactivateReplicas(nodeID string, lostData bool) {
+	event := topology.EventNodeReturned
+	if lostData {
+		event = topology.EventNodeReturnedEmpty
+	}
 	for i, p := range d.next.Partitions {
 		if p.Replica(nodeID) == nil {
 			continue
 		}
 		p = d.mutablePartition(i)
 		r := p.Replica(nodeID)
-		if lostData {
-			r.Damaged = false
-			r.Discarding = false
-		}
 		hadLastCopy := r.State == topology.ReplicaInSync && p.InSync() == 1
-		clearPositions(r)
-		switch {
-		case r.State == topology.ReplicaInSync && !lostData:
-		case r.State == topology.ReplicaInSync, r.State == topology.ReplicaError:
-			resetToLearner(r, d.index)
-		default:
-			r.Session = d.index
-			r.Missed = false
-		}
+		d.advanceReplica(r, event)
 		if p.Primary == "" {
 			// After a loss of data, the planner promotes only volatile nodes.
 			becameDurable := lostData && d.next.Node(nodeID).Storage() == topology.StorageDurable
@@ -264,14 +256,9 @@ func (d *draft) failNodes(failures []FailNode) {
 		if failed[p.Primary] {
 			d.clearPrimary(p)
 		}
-		// A lagging replica misses the application's writes while its node is down.
-		d.restartCopies(p, func(r topology.Replica) bool {
-			return failed[r.Node] && r.State == topology.ReplicaLagging
-		})
 		for k, r := range p.Replicas {
-			// A new session invalidates acknowledgements in flight. demoteDownReplicas handles in-sync replicas.
-			if failed[r.Node] && r.State != topology.ReplicaInSync {
-				p.Replicas[k].Session = d.index
+			if failed[r.Node] { // An in-sync replica stays in-sync until demoteDownReplicas runs.
+				d.advanceReplica(&p.Replicas[k], topology.EventInterrupted)
 			}
 		}
 		switch {

@@ -65,7 +65,7 @@ func readabilityOf(r *topology.Replica, n *topology.Node) readability {
 	switch {
 	case n.Impairment == topology.ImpairmentDiskStuck:
 		return readsNothing
-	case r.Damaged:
+	case r.Damaged():
 		return readsSomeKeys
 	}
 	return readsAllKeys

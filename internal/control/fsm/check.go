@@ -123,17 +123,14 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 		if t.Node(r.Node) == nil {
 			report("replica on unknown node %s", r.Node)
 		}
-		if r.LogSession() > t.Version || r.State < topology.ReplicaLearner || r.State > topology.ReplicaLagging {
-			report("replica on %s has %s, session %d", r.Node, r.State, r.LogSession())
+		if err := r.Validate(); err != nil {
+			report("replica on %s %w", r.Node, err)
+		}
+		if r.LogSession() > t.Version {
+			report("replica on %s has session %d", r.Node, r.LogSession())
 		}
 		if r.State == topology.ReplicaLagging && !t.Active(r.Node) {
 			report("%s is lagging, but down", r.Node)
-		}
-		if r.Missed && r.State == topology.ReplicaInSync {
-			report("%s is in-sync, but has missed a write", r.Node)
-		}
-		if r.Rebuilding && r.State == topology.ReplicaInSync {
-			report("%s is in-sync, but is being rebuilt", r.Node)
 		}
 		if r.FallingBehind && !isCopying(t, p, &r) {
 			report("%s is falling behind, but is not copying", r.Node)
@@ -187,11 +184,8 @@ func checkMove(t *topology.Topology, p *topology.Partition, report reportFunc) {
 	if move.Session == 0 || move.Session > t.Version {
 		report("a move has session %d", move.Session)
 	}
-	if move.RoleOnly && move.Stage != topology.StageRevoke {
-		report("a role-only move is in stage %s", move.Stage)
-	}
-	if move.Releasing && (move.Stage != topology.StageRevoke || move.IsSplit()) {
-		report("a move that transfers no primary role is releasing")
+	if err := move.Validate(); err != nil {
+		report("a move %w", err)
 	}
 	if violation := moveViolation(t, p); violation != "" {
 		report("a move %s", violation)
@@ -210,19 +204,18 @@ func moveViolation(t *topology.Topology, p *topology.Partition) string {
 		if move.From != "" && source == nil {
 			return "has a source that holds no replica"
 		}
-	case topology.StageRevoke:
+	case topology.StageRelease, topology.StageRevoke, topology.StageDrained:
 		if target == nil || target.State != topology.ReplicaInSync || !t.Active(move.To) {
-			return "is in the revoke stage, but its target is not in-sync and active"
+			return "hands the role over, but its target is not in-sync and active"
 		}
 		if p.Primary != move.From {
-			return "is in the revoke stage, but its source is not the primary"
+			return "hands the role over, but its source is not the primary"
 		}
 	case topology.StageSettle:
 		if source == nil || source.State != topology.ReplicaLeaving || !t.Active(move.From) {
 			return "is in the settle stage, but its source is not active and leaving"
 		}
-	default:
-		return "has " + move.Stage.String()
+	default: // Move.Validate reports it.
 	}
 	return ""
 }

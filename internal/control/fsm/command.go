@@ -145,7 +145,7 @@ type AckStep string
 const (
 	// AckCopied means that the learner has copied the partition.
 	AckCopied AckStep = "copied"
-	// AckReleased means that the primary has ended its jobs and routed requests; see topology.Move.Releasing.
+	// AckReleased means that the primary has ended its jobs and routed requests; see topology.StageRelease.
 	AckReleased AckStep = "released"
 	// AckRevoked means that the revoked primary has stopped accepting writes and has finished those in flight.
 	AckRevoked AckStep = "revoked"

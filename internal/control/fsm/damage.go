@@ -11,10 +11,10 @@ import (
 //
 // A damaged replica cannot read some of its stored keys. It still stores new writes, and its other keys are valid.
 //
-//  1. Its node sets Replica.Damaged with ReportDamage.
+//  1. Its node reports the damage with ReportDamage.
 //  2. If it is the primary, the planner moves the role to an intact replica with an ordinary move.
 //  3. Once the primary is intact, the damaged replica becomes a learner. It keeps its data.
-//  4. Its node repairs it and clears the flag. The primary then adds it to the in-sync set.
+//  4. Its node repairs it and reports that. The primary then adds it to the in-sync set.
 //
 // A repair does not depend on step 3. A damaged replica therefore stays in the in-sync set, and may rejoin it, while
 // the primary is damaged too or while writes need the replica for MinInSyncReplicas. Damage never stops all writes.
@@ -24,7 +24,7 @@ import (
 //   - After each entry, no replica is due for step 3; see nextDamagedToDemote.
 //   - No move unassigns a replica that may have the last intact copy of a key; see topology.Topology.Needs.
 
-// ReportDamage sets or clears Replica.Damaged for the replicas of an active incarnation. It ignores the partitions of
+// ReportDamage reports damage or repairs in the replicas of an active incarnation. It ignores the partitions of
 // which the node has no replica.
 type ReportDamage struct {
 	Node        string
@@ -38,21 +38,15 @@ func (c ReportDamage) apply(d *draft) Outcome {
 	}
 	outcome := unchanged("the replicas already have these flags")
 	for _, i := range slices.Sorted(maps.Keys(c.Damaged)) {
+		event := topology.EventRepaired
+		if c.Damaged[i] {
+			event = topology.EventDamageFound
+		}
 		p, ok := d.lookupPartition(i)
-		if !ok || p.Replica(c.Node) == nil || p.Replica(c.Node).Damaged == c.Damaged[i] {
+		if !ok || p.Replica(c.Node) == nil || !p.Replica(c.Node).Allows(event) {
 			continue
 		}
-		r := d.mutablePartition(i).Replica(c.Node)
-		r.Damaged = c.Damaged[i]
-		r.Discarding = false
-		// The primary may have removed the replica before this report. Damage does not make a node unreachable.
-		r.Missed = false
-		n := d.mutableNode(d.next.Node(c.Node))
-		if r.Damaged {
-			n.DamageFound++
-		} else {
-			n.DamageRepaired++
-		}
+		d.advanceReplica(d.mutablePartition(i).Replica(c.Node), event)
 		outcome = changed()
 	}
 	return outcome
@@ -68,13 +62,13 @@ func (d *draft) discardDamaged(p *topology.Partition, nodeID string) Outcome {
 		return conflict("only the primary can discard damaged keys: promote " + p.Primary)
 	case p.Serving() != nodeID:
 		return conflict("the primary is transferring its role: try again")
-	case p.Replica(nodeID).Discarding:
+	case !p.Replica(nodeID).Allows(topology.EventDiscardAllowed):
 		return unchanged("the primary already discards its damaged keys")
 	}
 	p = d.mutablePartition(p.Index)
 	d.restartCopies(p, func(r topology.Replica) bool { return r.Node != nodeID && r.TakesWrites() })
 	d.setPrimary(p, nodeID)
-	p.Replica(nodeID).Discarding = true
+	d.advanceReplica(p.Replica(nodeID), topology.EventDiscardAllowed)
 	p.DiscardEpoch = p.Epoch
 	d.recordLoss(p)
 	d.cancelMoveIfInvalid(p)
@@ -95,7 +89,7 @@ func hasIntactPrimary(t *topology.Topology, p *topology.Partition) bool {
 // nextDamagedToDemote returns a damaged replica that must leave the in-sync set now, or nil.
 func nextDamagedToDemote(t *topology.Topology, p *topology.Partition) *topology.Replica {
 	i := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool {
-		return r.Damaged && r.State == topology.ReplicaInSync
+		return r.Damaged() && r.State == topology.ReplicaInSync
 	})
 	if i < 0 || !hasIntactPrimary(t, p) || p.InSync() <= t.MinInSyncReplicas() {
 		return nil
@@ -107,7 +101,7 @@ func nextDamagedToDemote(t *topology.Topology, p *topology.Partition) *topology.
 func (d *draft) demoteDamagedReplicas(i int) {
 	for nextDamagedToDemote(&d.next, d.next.Partitions[i]) != nil {
 		p := d.mutablePartition(i)
-		resetToLearner(nextDamagedToDemote(&d.next, p), d.index)
+		d.advanceReplica(nextDamagedToDemote(&d.next, p), topology.EventRestarted)
 		d.cancelMoveIfInvalid(p)
 	}
 }
@@ -116,20 +110,12 @@ const reasonAwaitsRepair = "the replica is damaged: wait for its repair"
 
 // AwaitsRepair reports whether the learner r must be repaired before it may become in-sync.
 func AwaitsRepair(t *topology.Topology, p *topology.Partition, r *topology.Replica) bool {
-	return r.Damaged && hasIntactPrimary(t, p) && p.InSync() >= t.MinInSyncReplicas()
+	return r.Damaged() && hasIntactPrimary(t, p) && p.InSync() >= t.MinInSyncReplicas()
 }
 
-// checkDamage verifies the invariants of Replica.Damaged.
+// checkDamage verifies that no damaged replica is in-sync without a reason.
 func checkDamage(t *topology.Topology, p *topology.Partition, report reportFunc) {
 	if r := nextDamagedToDemote(t, p); r != nil {
 		report("%s is damaged and in-sync, although the partition does not need it", r.Node)
-	}
-	for _, r := range p.Replicas {
-		if r.Discarding && (!r.Damaged || r.State != topology.ReplicaInSync) {
-			report("%s may discard keys, but is not a damaged in-sync replica", r.Node)
-		}
-		if r.Damaged && r.Missed {
-			report("%s is damaged, and counts toward its node's unreachable mark", r.Node)
-		}
 	}
 }

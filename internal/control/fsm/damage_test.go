@@ -38,7 +38,7 @@ func (c *checkedCluster) wantReplicas(want string) {
 		if r.Node == p.Primary {
 			text += "*"
 		}
-		if r.Damaged {
+		if r.Damaged() {
 			text += "!"
 		}
 		if r.State != topology.ReplicaInSync {
@@ -221,10 +221,10 @@ func checkDamageStep(before, after *topology.Topology, command Command) error {
 				continue // The data may be gone.
 			}
 			now := next.Replica(r.Node)
-			if _, isRebuild := command.(RebuildTables); isRebuild && now != nil && now.Rebuilding && !now.Damaged {
+			if _, isRebuild := command.(RebuildTables); isRebuild && now != nil && now.Rebuilding() && !now.Damaged() {
 				continue // The new store has no damage.
 			}
-			if now != nil && now.Damaged != r.Damaged && !isReport {
+			if now != nil && now.Damaged() != r.Damaged() && !isReport {
 				return fmt.Errorf("%s: the flag of %s has changed without a report", prev.ID, r.Node)
 			}
 			if now == nil && !isSafeRemoval(prev, next, r) {
@@ -238,12 +238,12 @@ func checkDamageStep(before, after *topology.Topology, command Command) error {
 func isSafeRemoval(prev, next *topology.Partition, removed topology.Replica) bool {
 	move := prev.Move
 	switch {
-	case !removed.Damaged && !next.HasDamage():
+	case !removed.Damaged() && !next.HasDamage():
 		return true
 	case move == nil:
 		return false
 	case move.To == removed.Node:
-		return move.Stage == topology.StagePrepare && !removed.Damaged && !next.NoIntactReplica()
+		return move.Stage == topology.StagePrepare && !removed.Damaged() && !next.NoIntactReplica()
 	}
 	replacement := next.Replica(move.To)
 	return move.From == removed.Node && replacement != nil && replacement.Intact()
@@ -263,7 +263,7 @@ func TestDiscardDamaged_NeedsThePrimaryAndEndsWithTheDamage(t *testing.T) {
 	c.wantReplicas("n0*! n1!(learner) n2!(learner)")
 	c.setDamaged(false, "n0")
 	c.setDamaged(true, "n0")
-	if p := c.topo.Partitions[0]; p.Losses != 1 || p.DiscardEpoch != p.Epoch || p.Replica("n0").Discarding {
+	if p := c.topo.Partitions[0]; p.Losses != 1 || p.DiscardEpoch != p.Epoch || p.Replica("n0").Discarding() {
 		t.Fatalf("got %+v, want one loss in this epoch, and no permission for another", p)
 	}
 }

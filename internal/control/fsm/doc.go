@@ -4,15 +4,24 @@
 // the next topology with one [Outcome] per command. Apply is a pure function, so all nodes that apply the same entries
 // reach the same state. It performs no I/O, reads no clock, and never depends on the iteration order of a map.
 //
-// Most commands are compare-and-swap operations. A command carries the incarnation, version, session or epoch that its
-// proposer observed, and has no effect if that value is stale. Delayed and duplicated commands are therefore harmless.
+// # An example
 //
-// These commands drive a move through its stages:
+// A partition has in-sync replicas on the nodes a and b, and a is its primary in epoch 1. The leader wants to move the
+// replica from b to c, but a fails during the copy:
 //
-//	MoveStart ──▶ prepare ──Ack(copied)──▶ revoke ──Ack(revoked)──▶ settle ──MoveSettle──▶ done
+//	index  command                             outcome   the partition afterwards
+//	10     MoveStart{From: b, To: c}           changed   c is a learner in session 10
+//	11     FailNode{Node: a}                   changed   b is the primary in epoch 2; c restarts in session 11
+//	12     Ack{Node: c, Session: 10, copied}   conflict  the same: c has copied from a, and may lack writes
+//	13     Ack{Node: c, Session: 11, copied}   changed   c is in-sync; the move revokes b, which is now the primary
+//	14     Ack{Node: b, Session: 10, revoked}  changed   c is the primary in epoch 3; b stays, because a is still down
 //
-// The revoke stage applies only if the source is the primary. Before the settle stage, MoveAbort or a failure of the
-// target cancels the move, and the source keeps its replica.
+// Index 11 shows that one command has all its consequences in one commit, so no node sees a partition whose primary is
+// down. Index 12 shows why delayed and duplicated commands are harmless: a command carries the incarnation, version,
+// session or epoch that its proposer has observed, and has no effect if that value is stale.
+//
+// A command checks its preconditions, and then names what has happened. [topology.Replica.Next] and
+// [topology.Move.Next] decide the next state, and only transition.go calls them. testdata/scripts has longer stories.
 //
 // The package also defines the encoding of log entries and snapshots, the invariants of the state ([Check]),
 // and a few types that the components of the control plane exchange, such as [Member] and [Lease].

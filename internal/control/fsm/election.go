@@ -122,7 +122,7 @@ func hasOnlyCopy(t *topology.Topology, p *topology.Partition, down *topology.Rep
 
 // mayWin reports whether a replica can be promoted without an operator who names it.
 func mayWin(r *topology.Replica, n *topology.Node) bool {
-	return n.State == topology.NodeActive && (!r.Rebuilding || r.MayBeComplete())
+	return n.State == topology.NodeActive && (!r.Rebuilding() || r.MayBeComplete())
 }
 
 // bestReplica returns the best primary among the running replicas that match, or nil.
@@ -169,7 +169,7 @@ func (d *draft) newestReplica(p *topology.Partition) *topology.Replica {
 func (d *draft) newerOrSame(p *topology.Partition, r *topology.Replica) *topology.Replica {
 	newer := d.bestReplica(p, func(other *topology.Replica) bool {
 		position := other.Position
-		if other.Damaged && other.State != topology.ReplicaInSync {
+		if other.Damaged() && other.State != topology.ReplicaInSync {
 			position = other.Committed
 		}
 		isAsComplete := other.MayBeComplete() || !r.MayBeComplete()
@@ -208,12 +208,7 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 	}
 
 	d.restartCopies(p, func(r topology.Replica) bool { return r.Node != winner.Node && r.TakesWrites() })
-	if winner.State != topology.ReplicaInSync {
-		d.endRebuild(winner)
-		*winner = topology.Replica{
-			Node: winner.Node, State: topology.ReplicaInSync, Session: d.index, Damaged: winner.Damaged,
-		}
-	}
+	d.advanceReplica(winner, topology.EventElected)
 	removeAbsentee(p, winner.Node)
 	p.Lost = false
 	d.setPrimary(p, winner.Node)
@@ -271,7 +266,7 @@ func (d *draft) examineAbsentee(p *topology.Partition, absentee topology.Absente
 		d.countRollback(absentee.Trusted)
 	case !report.Committed.Known && report.Last.Compare(absentee.Resumed) > 0:
 		d.recordLoss(p) // OnPosition cannot tell acknowledged writes from those in flight, so no disk is blamed.
-	case report.Last.Compare(absentee.Acknowledged) < 0 && r != nil && !r.Rebuilding:
+	case report.Last.Compare(absentee.Acknowledged) < 0 && r != nil && !r.Rebuilding():
 		d.countRollback(absentee.Node)
 	}
 }
@@ -348,11 +343,6 @@ func (d *draft) markUpToDateReplicas(i int) {
 	}
 }
 
-func clearPositions(r *topology.Replica) {
-	r.Position = topology.Position{}
-	r.Committed = topology.Position{}
-}
-
 // checkElection verifies the invariants of positions, and that a partition without a primary has a reason to wait.
 func checkElection(t *topology.Topology, p *topology.Partition, report reportFunc) {
 	for _, r := range p.Replicas {
@@ -362,8 +352,8 @@ func checkElection(t *topology.Topology, p *topology.Partition, report reportFun
 		if (r.Position != topology.Position{} || r.Committed != topology.Position{}) && p.Primary != "" {
 			report("%s has a position, but the partition is not offline", r.Node)
 		}
-		if r.State == topology.ReplicaInSync && (r.Partial || p.Lost) {
-			report("%s is in-sync, but is partly copied or the partition is marked as lost", r.Node)
+		if r.State == topology.ReplicaInSync && p.Lost {
+			report("%s is in-sync, but the partition is marked as lost", r.Node)
 		}
 	}
 	if len(p.Absentees) > maxAbsentees {

@@ -7,6 +7,33 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
+// The case in the package comment.
+func Example() {
+	t, _ := fsm.Apply(exampleCluster(), 2, fsm.Entry{Commands: []fsm.Command{
+		fsm.RegisterNode{Node: topology.Node{ID: "c", UUID: "u-c", Incarnation: 1}},
+	}})
+	for i, command := range []fsm.Command{
+		fsm.MoveStart{Version: t.Partitions[0].Version, From: "b", To: "c"},
+		fsm.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash},
+		fsm.Ack{Node: "c", Incarnation: 1, Session: 10, Step: fsm.AckCopied},
+		fsm.Ack{Node: "c", Incarnation: 1, Session: 11, Step: fsm.AckCopied},
+		fsm.Ack{Node: "b", Incarnation: 1, Session: 10, Step: fsm.AckRevoked},
+	} {
+		var outcomes []fsm.Outcome
+		t, outcomes = fsm.Apply(t, uint64(10+i), fsm.Entry{Commands: []fsm.Command{command}})
+		p := t.Partitions[0]
+		b, c := p.Replica("b"), p.Replica("c")
+		fmt.Printf("%d changed=%t: %q serves epoch %d, b is %s, c is %s in session %d\n",
+			10+i, outcomes[0].Changed(), p.Serving(), p.Epoch, b.State, c.State, c.Session)
+	}
+	// Output:
+	// 10 changed=true: "a" serves epoch 1, b is in_sync, c is learner in session 10
+	// 11 changed=true: "b" serves epoch 2, b is in_sync, c is learner in session 11
+	// 12 changed=false: "b" serves epoch 2, b is in_sync, c is learner in session 11
+	// 13 changed=true: "" serves epoch 2, b is in_sync, c is in_sync in session 11
+	// 14 changed=true: "c" serves epoch 3, b is in_sync, c is in_sync in session 11
+}
+
 func ExampleApply() {
 	t := exampleCluster()
 	failure := fsm.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash}
@@ -50,7 +77,7 @@ func ExampleEncodeEntry() {
 	fmt.Println(b[0], string(b[1:]))
 	fmt.Printf("%+v %v\n", e.Commands[0], err)
 	// Output:
-	// 2 {"id":"e-1","commands":[{"kind":"move_settle","body":{"Partition":3,"Session":42}}]}
+	// 3 {"id":"e-1","commands":[{"kind":"move_settle","body":{"Partition":3,"Session":42}}]}
 	// {Partition:3 Session:42} <nil>
 }
 

@@ -20,7 +20,7 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	p.PrimaryIncarnation = d.next.Node(nodeID).Incarnation
 	// Positions are needed only while the partition is offline.
 	for i := range p.Replicas {
-		clearPositions(&p.Replicas[i])
+		p.Replicas[i].ClearPositions()
 		p.Replicas[i].FallingBehind = false // The new primary measures its own copies.
 	}
 	if d.cachedPrimaryCounts != nil {
@@ -55,10 +55,7 @@ func (d *draft) failOver(p *topology.Partition) {
 func (d *draft) restartCopies(p *topology.Partition, match func(topology.Replica) bool) {
 	for i, r := range p.Replicas {
 		if match(r) {
-			p.Replicas[i].State = topology.ReplicaLearner
-			p.Replicas[i].Session = d.index
-			p.Replicas[i].Discarding = false
-			clearPositions(&p.Replicas[i])
+			d.advanceReplica(&p.Replicas[i], topology.EventRestarted)
 		}
 	}
 }

@@ -25,9 +25,7 @@ func (d *draft) removeReplica(p *topology.Partition, nodeID string) {
 	if n.State == topology.NodeDown && n.Storage() == topology.StorageDurable {
 		replicas := d.next.FormerReplicas(n.UUID)
 		i := sort.Search(len(replicas), func(i int) bool { return replicas[i].Partition > p.Index })
-		d.setFormerReplicas(n.UUID, slices.Insert(slices.Clone(replicas), i, topology.FormerReplica{
-			Partition: p.Index, Damaged: r.Damaged, Partial: r.Partial, Rebuilding: r.Rebuilding,
-		}))
+		d.setFormerReplicas(n.UUID, slices.Insert(slices.Clone(replicas), i, r.Former(p.Index)))
 	}
 	deleteReplica(p, nodeID)
 }
@@ -62,13 +60,9 @@ func (d *draft) reassignFormerReplicas(n *topology.Node) {
 	}
 	for _, former := range replicas {
 		p := d.mutablePartition(former.Partition)
-		addReplica(p, topology.Replica{
-			Node: n.ID, State: topology.ReplicaLearner, Session: d.index,
-			Damaged: former.Damaged, Partial: former.Partial, Rebuilding: former.Rebuilding,
-		})
+		addReplica(p, former.Reassign(n.ID, d.index))
 		if p.Move == nil && d.next.CanSpare(p, n.ID, topology.AbsenceUnassign) {
-			p.Move = &topology.Move{Session: d.index, From: n.ID, Reason: topology.ReasonHeal}
-			d.releaseSource(p)
+			d.startMove(p, topology.Move{From: n.ID, Reason: topology.ReasonHeal})
 		}
 	}
 }
@@ -78,9 +72,10 @@ func (d *draft) reassignFormerReplicas(n *topology.Node) {
 func (d *draft) markFormerReplicasAsRebuilding(uuid string) bool {
 	before := d.next.FormerReplicas(uuid)
 	after := slices.Clone(before)
-	for i := range after {
-		after[i].Rebuilding = true
-		after[i].Damaged = false
+	for i, former := range before {
+		after[i] = topology.FormerReplica{
+			Partition: former.Partition, Integrity: topology.IntegrityRebuilding, Partial: former.Partial,
+		}
 	}
 	if slices.Equal(before, after) {
 		return false

@@ -130,7 +130,7 @@ func (h *history) randomCommand() Command {
 	}
 	if t.Splitting != nil && h.pick(4) != 0 {
 		for _, p := range t.Partitions {
-			if !p.Move.Drained {
+			if p.Move.Stage != topology.StageDrained {
 				return h.randomAck(p, p.Primary, p.Move.Session, AckRevoked)
 			}
 		}
@@ -186,7 +186,7 @@ func (h *history) randomCommand() Command {
 		if p.Move != nil {
 			node = p.Move.From
 		}
-		if p.Move != nil && p.Move.Releasing && h.pick(4) != 0 {
+		if p.Move.IsReleasing() && h.pick(4) != 0 {
 			return h.randomAck(p, node, moveSession, AckReleased)
 		}
 		return h.randomAck(p, node, moveSession, AckRevoked)

@@ -49,28 +49,20 @@ func (c MarkLagging) apply(d *draft) Outcome {
 		return conflict("the node has no replica with this session")
 	case c.Node == p.Primary:
 		return invalid("the primary is in-sync by definition")
-	case !r.TakesWrites():
+	case !r.Allows(topology.EventEvicted):
 		return conflict("the replica is " + r.State.String())
 	case !d.next.Active(c.Node):
 		return conflict("the replica's node is down")
 	}
 	p = d.mutablePartition(c.Partition)
 	r = p.Replica(c.Node)
-	r.EvictedAt = d.index
-	r.Missed = r.Missed || (!c.Transient && !r.Damaged)
-	r.Discarding = false
-	if !isCopyTarget(p, c.Node) {
-		r.State = topology.ReplicaLagging
-		d.completeCopy(r)
+	if isCopyTarget(p, c.Node) {
+		d.advanceReplica(r, topology.EventTargetEvicted)
+	} else {
+		d.advanceReplica(r, topology.EventEvicted)
 	}
+	r.Missed = r.Missed || (!c.Transient && !r.Damaged())
 	d.cancelMoveIfInvalid(p)
 	d.markUnreachableIfMajorityMissed(c.Node)
 	return changed()
-}
-
-// completeCopy clears what a replica records only until it has a complete copy.
-func (d *draft) completeCopy(r *topology.Replica) {
-	r.Partial = false
-	d.endRebuild(r)
-	r.Problem = ""
 }

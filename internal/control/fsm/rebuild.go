@@ -7,7 +7,7 @@ import (
 )
 
 // RebuildTables asks for permission to replace a table store that cannot be opened by an empty one. A node proposes
-// it before it registers. On success, the node's replicas are learners with Replica.Rebuilding set.
+// it before it registers. On success, the node's replicas are learners in IntegrityRebuilding.
 //
 // Each partition of the node needs an intact in-sync replica whose store is known to be open. The topology
 // alone cannot show that: after a power failure it lists every node as active, although all their stores may be
@@ -47,16 +47,11 @@ func (c RebuildTables) apply(d *draft) Outcome {
 		outcome = changed()
 	}
 	for i, p := range d.next.Partitions {
-		if r := p.Replica(c.Node); !isMember || r == nil || (r.Rebuilding && !r.Damaged) {
+		if r := p.Replica(c.Node); !isMember || r == nil || !r.Allows(topology.EventStoreReplaced) {
 			continue
 		}
-		if !p.Replica(c.Node).Damaged {
-			d.mutableNode(d.next.Node(c.Node)).DamageFound++
-		}
 		p = d.mutablePartition(i)
-		*p.Replica(c.Node) = topology.Replica{
-			Node: c.Node, State: topology.ReplicaLearner, Session: d.index, Rebuilding: true,
-		}
+		d.advanceReplica(p.Replica(c.Node), topology.EventStoreReplaced)
 		if p.Primary == "" {
 			d.tryBringOnline(p, onlineOptions{})
 		}
@@ -90,12 +85,4 @@ func (c RebuildTables) checkSources(t *topology.Topology, isMember bool) Outcome
 		}
 	}
 	return outcome
-}
-
-// endRebuild clears Replica.Rebuilding of a replica that becomes in-sync, and counts the repair.
-func (d *draft) endRebuild(r *topology.Replica) {
-	if r.Rebuilding {
-		r.Rebuilding = false
-		d.mutableNode(d.next.Node(r.Node)).DamageRepaired++
-	}
 }

@@ -68,7 +68,7 @@ func TestRebuildTables_NeedsAnOpenIntactReplica(t *testing.T) {
 
 func TestRebuildTables_RefusesADamagedSource(t *testing.T) {
 	s := newRebuildScript(t, "bootstrap", "fail b;fail c")
-	s.topo.Partitions[0].Replica("a").Damaged = true
+	s.topo.Partitions[0].Replica("a").Integrity = topology.IntegrityDamaged
 	if got := s.requestRebuild(map[string]uint64{"a": 1}); got.Kind != OutcomeConflict {
 		t.Errorf("got %+v, want a conflict", got)
 	}
@@ -115,11 +115,11 @@ func checkRebuilds(before *topology.Topology, prev, next *topology.Partition, c 
 	}
 	for _, old := range prev.Replicas {
 		r := next.Replica(old.Node)
-		started := r != nil && r.Rebuilding && !old.Rebuilding
+		started := r != nil && r.Rebuilding() && !old.Rebuilding()
 		if started && !slices.ContainsFunc(prev.Replicas, isSource) {
 			return fmt.Errorf("%s: %s discards what may be the last copy", prev.ID, old.Node)
 		}
-		if old.Rebuilding && next.Primary == old.Node {
+		if old.Rebuilding() && next.Primary == old.Node {
 			return fmt.Errorf("%s: the emptied replica on %s has won an election", prev.ID, old.Node)
 		}
 	}

@@ -55,10 +55,8 @@ func (c Split) apply(d *draft) Outcome {
 	}
 
 	for i, p := range d.next.Partitions {
-		d.mutablePartition(i).Move = &topology.Move{
-			Session: d.index, From: p.Primary, To: p.Primary, RoleOnly: true,
-			Stage: topology.StageRevoke, Reason: topology.ReasonSplit,
-		}
+		d.startMove(d.mutablePartition(i),
+			topology.Move{From: p.Primary, To: p.Primary, RoleOnly: true, Reason: topology.ReasonSplit})
 	}
 	d.next.Splitting = &topology.Splitting{Session: d.index, Remaining: count}
 	return changed()
@@ -71,7 +69,7 @@ func (d *draft) splitBlocker(p *topology.Partition) string {
 		return "has no primary"
 	}
 	for _, r := range p.Replicas {
-		if r.Damaged {
+		if r.Damaged() {
 			return "has a damaged replica on " + r.Node + ": wait for its repair"
 		}
 		isLagging := r.State == topology.ReplicaLagging
@@ -87,10 +85,10 @@ func (d *draft) splitBlocker(p *topology.Partition) string {
 
 // markDrained records that the partition's primary has stopped writing. The last partition completes the split.
 func (d *draft) markDrained(partition int) Outcome {
-	if d.next.Partitions[partition].Move.Drained {
+	if !d.next.Partitions[partition].Move.Allows(topology.MoveRevoked) {
 		return unchanged("the primary has already stopped writing")
 	}
-	d.mutablePartition(partition).Move.Drained = true
+	d.advanceMove(d.mutablePartition(partition), topology.MoveRevoked)
 	split := *d.next.Splitting
 	split.Remaining--
 	d.next.Splitting = &split
@@ -105,7 +103,7 @@ func (d *draft) completeSplit() {
 	count := len(d.next.Partitions)
 	for i := range count {
 		parent := d.mutablePartition(i)
-		parent.Move = nil
+		d.advanceMove(parent, topology.MoveSplit)
 		d.setPrimary(parent, parent.Primary)
 
 		child := *parent
@@ -142,7 +140,7 @@ func (d *draft) abortSplit() {
 	d.next.Splitting = nil
 	for i, p := range d.next.Partitions {
 		if isSplitting(p) {
-			d.mutablePartition(i).Move = nil
+			cancelMove(d.mutablePartition(i), topology.MoveInvalidated)
 		}
 	}
 }
@@ -157,7 +155,7 @@ func checkSplit(t *topology.Topology, report reportFunc) {
 			continue
 		}
 		splitting++
-		if !p.Move.Drained {
+		if p.Move.Stage != topology.StageDrained {
 			writing++
 		}
 	}

@@ -38,7 +38,9 @@ func CanStartAnywhere(t *topology.Topology, p *topology.Partition) bool {
 func (d *draft) reassignStateless(partition int, nodeID string) {
 	p := d.mutablePartition(partition)
 	p.Replicas = []topology.Replica{{Node: nodeID, State: topology.ReplicaInSync, Session: d.index}}
-	p.Move = nil // Only a move that is settling outlasts its primary.
+	if p.Move != nil { // Only a move that is settling outlasts its primary.
+		cancelMove(p, topology.MoveInvalidated)
+	}
 	d.setPrimary(p, nodeID)
 }
 

@@ -88,7 +88,7 @@ func (d *draft) completeEnabledStores() {
 	for i, p := range d.next.Partitions {
 		for k, r := range p.Replicas {
 			if r.State == topology.ReplicaLearner {
-				d.mutablePartition(i).Replicas[k].Session = d.index
+				d.advanceReplica(&d.mutablePartition(i).Replicas[k], topology.EventInterrupted)
 			}
 		}
 	}

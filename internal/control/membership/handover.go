@@ -134,12 +134,7 @@ func (h *Handover) Uncopied(o HandoverObservation) []string {
 
 // isPending reports whether the node is the primary of p, and the role is moving or could move.
 func (h *Handover) isPending(t *topology.Topology, p *topology.Partition) bool {
-	return p.Primary == h.self.ID && (isRevoked(p) || isTransferable(t, p))
-}
-
-// isRevoked reports whether the primary of p has been told to release its role.
-func isRevoked(p *topology.Partition) bool {
-	return p.Move != nil && p.Move.Stage == topology.StageRevoke
+	return p.Primary == h.self.ID && (p.Move.IsHandingOver() || isTransferable(t, p))
 }
 
 // Unreleased returns the IDs of the partitions that have failed over, or are about to, although the node
@@ -152,7 +147,7 @@ func (h *Handover) Unreleased(o HandoverObservation) []string {
 		p, release := t.Partitions[index], o.Releases[index]
 		// The node may have released the role in a later epoch than the last one that Next has seen.
 		failedOver := p.Primary != h.self.ID && release.Epoch < h.epochs[index]
-		mustRelease := h.isPending(t, p) && (isRevoked(p) || !o.Peers.QuorumIsGone)
+		mustRelease := h.isPending(t, p) && (p.Move.IsHandingOver() || !o.Peers.QuorumIsGone)
 		willFailOver := mustRelease && (p.Move == nil || p.Move.Session != release.Session)
 		if failedOver || willFailOver {
 			ids = append(ids, p.ID)

@@ -15,7 +15,7 @@ import (
 //
 // Suppose that a handler needs another 300 ms when the leader starts to move its partition, and that it will write to
 // that partition. If the node were revoked first, the write would wait for the next primary, which would wait for the
-// handler. A planned move therefore sets Move.Releasing, and waits for Release. The node remains the serving primary
+// handler. A planned move therefore enters StageRelease, and waits for Release. The node remains the serving primary
 // for those 300 ms, and is revoked only afterwards.
 //
 // If the node loses the partition without warning, CancelLostHolds cancels the hold before a successor job starts.
@@ -101,7 +101,7 @@ type holdSet struct {
 
 // admit adds h to the set, unless p is being released and does not admit it. The caller holds s.mu.
 func (s *holdSet) admit(h *Hold, p *topology.Partition) error {
-	isReleasing := p.Move != nil && p.Move.Releasing
+	isReleasing := p.Move.IsReleasing()
 	if !h.isRequest() && (isReleasing || s.refusesJobs) {
 		return errNotOwner
 	}
@@ -184,7 +184,7 @@ func (m *Manager) beginHold(ctx context.Context, h *Hold) (*Hold, error) {
 	m.holds.mu.Lock()
 	defer m.holds.mu.Unlock()
 	v := m.view.Load()
-	// A move sets Releasing only if the node's record has a workload.
+	// A move enters StageRelease only if the node's record has a workload.
 	if v == nil || m.lifetime.Err() != nil || !v.topology.Node(v.nodeID).Declares(h.workload) {
 		return nil, errNotOwner
 	}

@@ -56,7 +56,7 @@ type release struct {
 	jobsCanceledAt time.Time // zero until then
 }
 
-// Release ends the holds of p, whose Move.Releasing must be set in the published topology. Package quiesce describes
+// Release ends the holds of p, whose move must be in StageRelease in the published topology. Package quiesce describes
 // the steps. Afterwards the partition admits no request until the move ends. Cancel ctx if the move is aborted; the
 // requests then continue.
 func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits func() Limits) {

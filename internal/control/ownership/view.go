@@ -186,7 +186,7 @@ func (v *view) notPrimaryError(partition int) *topology.NotPrimaryError {
 // successor returns the ID of the node that will be the primary in the next epoch, if a move has revoked the current
 // primary. Otherwise it returns "".
 func successor(p *topology.Partition) string {
-	if p.Move != nil && p.Move.Stage == topology.StageRevoke {
+	if p.Move.IsHandingOver() {
 		return p.Move.To
 	}
 	return ""

@@ -2,12 +2,9 @@ package topology
 
 import "slices"
 
-// Intact reports whether the replica is in-sync and has no known damage.
-func (r *Replica) Intact() bool { return r.State == ReplicaInSync && !r.Damaged }
-
 // HasDamage reports whether any replica of the partition is damaged.
 func (p *Partition) HasDamage() bool {
-	return slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.Damaged })
+	return slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.Damaged() })
 }
 
 // NoIntactReplica reports whether the partition has a damaged replica, and no in-sync replica without damage.

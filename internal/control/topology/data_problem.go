@@ -39,10 +39,10 @@ func (t *Topology) DataProblems() []DataProblem {
 		}
 		for i := range p.Replicas {
 			r := &p.Replicas[i]
-			if r.Damaged {
+			if r.Damaged() {
 				add(ProblemDamaged, r.Node, p)
 			}
-			if r.Rebuilding {
+			if r.Rebuilding() {
 				add(ProblemRebuilding, r.Node, p)
 			}
 			if r.FallingBehind {

@@ -11,11 +11,12 @@ func ExampleTopology_DataProblems() {
 	for i := range 5 {
 		t.Partitions = append(t.Partitions, &topology.Partition{
 			ID: topology.PartitionID(i), Replicas: []topology.Replica{
-				{Node: "node-1", State: topology.ReplicaInSync, Damaged: i == 4},
+				{Node: "node-1", State: topology.ReplicaInSync},
 				{Node: "node-2", State: topology.ReplicaLearner, FallingBehind: i < 2},
 			},
 		})
 	}
+	t.Partitions[4].Replicas[0].Integrity = topology.IntegrityDamaged
 	for _, problem := range t.DataProblems() {
 		fmt.Printf("%s %q %v\n", problem.Kind, problem.Node, problem.Partitions)
 	}

@@ -1,5 +1,27 @@
 // Package topology defines the state that Raft replicates, and the rules that only read it. Package fsm changes it.
 //
+// A [Topology] is that state at one version. It is immutable, and so is everything that it points to, so any number of
+// goroutines may read it without locks. Each commit produces a new Topology that shares its unchanged nodes and
+// partitions with the previous one.
+//
+// # Versions, epochs and sessions
+//
+// Three numbers keep late messages from doing harm. Suppose that a partition has the primary node-1 in epoch 7, and
+// that node-4 starts to copy it at Raft index 80. The topology then has version 80, and node-4's replica has session
+// 80. At index 83, node-1 fails:
+//
+//   - The version becomes 83. The cluster rejects a move that the leader has planned for the partition before that.
+//   - node-2 becomes the primary, in epoch 8. The cluster rejects whatever node-1 still proposes with epoch 7.
+//   - node-4 gets session 83, because its copy from node-1 may lack writes that node-2 has. The cluster rejects the
+//     acknowledgement of session 80, and node-4 copies again.
+//
+// # Where to read on
+//
+// [Replica] and [Move] are state machines. Each has a diagram, a case, and one transition function.
+// [Topology.Needs] decides whether a partition can spare a replica, and [Election] when an offline one may resume.
+//
+// # The public package
+//
 // The public package of the same name has what applications see of this state. Its records are smaller: a Node here
 // also counts damaged replicas and failed jobs, for example, and a Replica has its position in an election.
 // [Projection] builds the public records once for each version that a node publishes. Fields can therefore be added
@@ -8,35 +30,6 @@
 //
 // Both packages use the same enumerations and errors; shared.go lists them. A file that needs both kinds of record
 // imports the other package as "public".
-//
-// A [Topology] is the state that Raft replicates, at one version. It is immutable, and so is everything that it points
-// to. Any number of goroutines may read it without locks, and callers must not modify it. Each committed change
-// produces a new Topology that shares its unchanged nodes and partitions with the previous one.
-//
-// # Replicas
-//
-// Each partition has one primary and a set of replicas. As in Kafka, an in-sync replica has every acknowledged write,
-// and normally only an in-sync replica can become the primary. A learner is still copying the partition.
-//
-//	         move starts            copy completes            replaced            move settles
-//	(absent) ──────────▶ learner ─────────────────▶ in_sync ──────────▶ leaving ────────────▶ (absent)
-//	                        ▲                          │
-//	                        └──────────────────────────┘
-//	                     node fails or misses a write
-//
-// # Moves
-//
-// A [Move] relocates one replica, or only the primary role. It has up to three stages:
-//
-//	prepare  The target copies the partition.
-//	revoke   The source stops accepting writes. This stage applies only if the source is the primary.
-//	settle   The source keeps its data until every node has applied the change.
-//
-// # Epochs and sessions
-//
-// A partition's epoch is a fencing token: it increases whenever the primary changes. A session identifies one attempt
-// at a copy or a move by the Raft index at which the attempt started. The cluster rejects an acknowledgement from an
-// earlier session.
 //
 // The package performs no I/O, reads no clock and starts no goroutines.
 package topology

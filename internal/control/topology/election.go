@@ -39,7 +39,7 @@ func (p Position) String() string {
 // and of one that has only fallen behind. It is false of one that is known to be empty or half copied. A rebuilt table
 // store counts as empty until it reports a position, which it has only after it has installed a whole copy.
 func (r *Replica) MayBeComplete() bool {
-	isEmpty := r.Position == Position{Known: true} || (r.Rebuilding && !r.Position.Known)
+	isEmpty := r.Position == Position{Known: true} || (r.Rebuilding() && !r.Position.Known)
 	return r.State == ReplicaInSync || (!r.Partial && !isEmpty)
 }
 

@@ -108,7 +108,7 @@ type Node struct {
 	// RecoveredIndex is the Raft index at which Unreachable or Impairment was last cleared, or 0 if neither was
 	// cleared since the node became active. It reveals a fault that began and ended between two observed topologies.
 	RecoveredIndex uint64 `json:",omitempty"`
-	// DamageFound and DamageRepaired count how often the node has set and cleared Replica.Damaged. They survive a
+	// DamageFound and DamageRepaired count how often the node has reported damage and a repair. They survive a
 	// restart, and reveal a repair that began and ended between two observed topologies.
 	// Each replica of a rebuilt store counts too.
 	DamageFound, DamageRepaired uint64 `json:",omitempty"`

@@ -1,94 +1,5 @@
 package topology
 
-// Replica describes one node's replica of a partition.
-type Replica struct {
-	// Node is the ID of the node that stores the replica.
-	Node string
-	// State is the replication state.
-	State ReplicaState
-	// Session is the Raft index at which the replica last started to copy or to leave. It does not change when the
-	// replica becomes in-sync or lagging. The cluster rejects an acknowledgement that carries an earlier session.
-	Session uint64
-	// EvictedAt is the Raft index at which the primary's tables last stopped waiting for the replica, or 0.
-	// See [Replica.LogSession].
-	EvictedAt uint64 `json:",omitempty"`
-	// Problem is the error that last put the replica into ReplicaError. It stays set while the copy is retried,
-	// until the replica is in-sync.
-	Problem string `json:",omitempty"`
-	// Missed reports whether the replica missed a write, so that the primary removed it from the in-sync set. It is
-	// cleared when the replica catches up. A removal for a short network outage does not set it.
-	Missed bool `json:",omitempty"`
-	// Damaged reports whether the replica's node has found stored data that is unreadable or wrong. The replica keeps
-	// its data, and leaves the in-sync set when an intact replica can serve. The flag survives a restart. It is
-	// cleared when the node reports the repair, or loses its data.
-	Damaged bool `json:",omitempty"`
-	// Discarding reports whether an operator has allowed this damaged replica to delete the keys that it cannot
-	// repair. It is then the only in-sync replica. The flag is cleared together with Damaged.
-	Discarding bool `json:",omitempty"`
-	// Rebuilding reports whether the replica's node has replaced a table store that it could not open, and has not
-	// copied the partition again yet. Such a replica is not in-sync, and only an operator can promote it.
-	Rebuilding bool `json:",omitempty"`
-	// FallingBehind reports whether the replica is catching up, but more slowly than the partition's writes arrive.
-	// The primary sets and clears it. It is also cleared when the replica is in-sync or the epoch changes.
-	FallingBehind bool `json:",omitempty"`
-	// Partial reports whether the application's hook may have begun to copy the partition over the replica's data. Its
-	// position then proves nothing, because it stores new writes while it lacks older ones. The flag is set only for
-	// programs with OnPosition, and is cleared when the replica is in-sync.
-	Partial bool `json:",omitempty"`
-	// UpToDate reports whether the replica should have every acknowledged write to tables although it is not in-sync:
-	// since it left, the partition has had too few in-sync replicas to accept one. KIP-966 calls it an eligible leader.
-	UpToDate bool `json:",omitempty"`
-	// Position is the replica's last write, and Committed is the last write that its tables know to be committed.
-	// The node reports them while the partition is offline; see [Election]. Otherwise they are unknown.
-	Position, Committed Position `json:",omitzero"`
-}
-
-// TakesWrites reports whether the replica is in-sync, lagging or a learner. Such a replica must receive every write
-// while its node is active.
-func (r *Replica) TakesWrites() bool { return r.State == ReplicaInSync || r.CatchingUp() }
-
-// CatchingUp reports whether the replica is a learner or lagging. Such a replica receives writes, and may become
-// in-sync.
-func (r *Replica) CatchingUp() bool { return r.State == ReplicaLearner || r.State == ReplicaLagging }
-
-// LogSession is the session in which the replica follows the log of the tables. It changes with Session, and also with
-// each eviction. A primary that asks to add the replica to the in-sync set names this session. The cluster can then
-// reject a request that arrives after a later eviction, when the replica may lack writes again.
-func (r *Replica) LogSession() uint64 { return max(r.Session, r.EvictedAt) }
-
-// CopyFailed reports whether the replica's copy has failed, and no retry has succeeded yet.
-func (r *Replica) CopyFailed() bool {
-	return r.State == ReplicaError || (r.State == ReplicaLearner && r.Problem != "")
-}
-
-// Move is a planned relocation of one replica, or of the primary role. It has one of these forms:
-//
-//	From and To set         To copies the partition and then replaces From.
-//	only To set             To becomes an additional replica.
-//	only From set           From is removed.
-//	RoleOnly                To, which is in-sync, takes the primary role from From. Both replicas stay.
-//	RoleOnly, From == To    The partition is being split.
-//
-// The source is kept if the partition cannot spare it, for example because another replica has failed during the move.
-// See [Topology.Needs].
-type Move struct {
-	// Session is the Raft index at which the move started.
-	Session uint64
-	// From is the ID of the source node, and To is the ID of the target node.
-	From, To string
-	// RoleOnly reports whether only the primary role moves, without any data.
-	RoleOnly bool
-	// Stage is the current stage.
-	Stage MoveStage
-	// Reason is the reason why the move was started.
-	Reason MoveReason
-	// Releasing reports, in StageRevoke, whether the source is still ending its jobs and routed requests. It serves as
-	// the primary until then, because they may write to the partition. Only a node with Workloads has this step.
-	Releasing bool `json:",omitempty"`
-	// Drained reports, during a split, whether the primary has finished its in-flight writes.
-	Drained bool `json:",omitempty"`
-}
-
 // Partition is one shard of the key space. A Partition inside a Topology is immutable and shared between versions.
 type Partition struct {
 	// ID is "partition-<Index>".
@@ -157,7 +68,7 @@ func (p *Partition) Lagging() int {
 // Serving returns the ID of the node that may act as the primary now. It returns "" if the partition has no primary,
 // or if a move has revoked the primary.
 func (p *Partition) Serving() string {
-	if p.Move != nil && p.Move.Stage == StageRevoke && !p.Move.Releasing {
+	if p.Move.HasRevoked() {
 		return ""
 	}
 	return p.Primary
@@ -188,9 +99,6 @@ type Splitting struct {
 	// Remaining is the number of partitions whose primary may still be writing.
 	Remaining int
 }
-
-// IsSplit reports whether the move is part of a split.
-func (m *Move) IsSplit() bool { return m.RoleOnly && m.From == m.To }
 
 // IsSplitOf reports whether zero or more splits turn count partitions into c.PartitionCount partitions.
 func (c Config) IsSplitOf(count int) bool { return isDoublingOf(c.PartitionCount, count) }

@@ -106,9 +106,7 @@ func (p *Partition) Public() *public.Partition {
 		result.Replicas[i] = public.Replica{Node: r.Node, State: r.State, Session: r.Session, Problem: r.Problem}
 	}
 	if m := p.Move; m != nil {
-		result.Move = &public.Move{
-			From: m.From, To: m.To, RoleOnly: m.RoleOnly, Stage: m.Stage, Releasing: m.Releasing, Reason: m.Reason,
-		}
+		result.Move = &public.Move{From: m.From, To: m.To, RoleOnly: m.RoleOnly, Stage: m.Stage, Reason: m.Reason}
 	}
 	return result
 }

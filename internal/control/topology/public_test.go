@@ -28,7 +28,7 @@ func projectionSample() *Topology {
 				ID: "partition-1", Index: 1, Epoch: 7, Primary: "a", Losses: 1, Version: 8,
 				Replicas: []Replica{{Node: "a", State: ReplicaInSync, Session: 5, Problem: "no space"}},
 				Move: &Move{
-					From: "a", To: "c", RoleOnly: true, Stage: StageRevoke, Releasing: true, Reason: ReasonDrain,
+					From: "a", To: "c", RoleOnly: true, Stage: StageRevoke, Reason: ReasonDrain,
 				},
 			},
 		},
@@ -82,7 +82,10 @@ func TestProjection_PublicRulesAgree(t *testing.T) {
 	for _, state := range states {
 		p.Replicas = append(p.Replicas, Replica{Node: state.String(), State: state})
 	}
-	for _, p.Move = range []*Move{nil, {Stage: StagePrepare}, {Stage: StageRevoke}, {Stage: StageSettle}} {
+	for _, p.Move = range []*Move{
+		nil, {Stage: StagePrepare}, {Stage: StageRelease}, {Stage: StageRevoke}, {Stage: StageDrained},
+		{Stage: StageSettle},
+	} {
 		got := p.Public()
 		if got.Serving() != p.Serving() || got.InSync() != p.InSync() {
 			t.Errorf("move %+v: %q serves with %d in-sync, want %q with %d",

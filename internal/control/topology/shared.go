@@ -75,7 +75,9 @@ const (
 	StateUnknown  = public.StateUnknown
 
 	StagePrepare = public.StagePrepare
+	StageRelease = public.StageRelease
 	StageRevoke  = public.StageRevoke
+	StageDrained = public.StageDrained
 	StageSettle  = public.StageSettle
 
 	ReasonHeal    = public.ReasonHeal

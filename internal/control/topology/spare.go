@@ -64,7 +64,7 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		return n.ID != nodeID && other.Intact() && n.State == NodeActive && n.Impairment != ImpairmentDiskStuck && stays
 	})
 	othersHaveDamage := slices.ContainsFunc(p.Replicas, func(other Replica) bool {
-		return other.Node != nodeID && other.Damaged
+		return other.Node != nodeID && other.Damaged()
 	})
 	switch {
 	case remaining == 0 && othersHaveDamage:
@@ -125,7 +125,7 @@ func (p *Partition) hasReplaced(r *Replica) bool {
 // repaired, so it is treated like any other replica.
 func (p *Partition) isUnfinishedCopy(r *Replica) bool {
 	isTarget := p.Move != nil && p.Move.Stage == StagePrepare && p.Move.To == r.Node
-	return isTarget && r.State != ReplicaInSync && !r.Damaged
+	return isTarget && r.State != ReplicaInSync && !r.Damaged()
 }
 
 // survivesDeletionOf reports whether every key of p is known to be readable without r.

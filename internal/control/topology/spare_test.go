@@ -25,7 +25,7 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 			case "lagging":
 				r.State = ReplicaLagging
 			case "damaged":
-				r.Damaged = true
+				r.Integrity = IntegrityDamaged
 			case "down":
 				n.State = NodeDown
 			case "stopping":

@@ -17,7 +17,7 @@ func CheckUnassignments(before, after *topology.Topology, i int) error {
 	prev, next := before.Partitions[i], after.Partitions[i]
 	intact := 0
 	for _, r := range next.Replicas {
-		if r.State == topology.ReplicaInSync && !r.Damaged && after.Active(r.Node) {
+		if r.State == topology.ReplicaInSync && !r.Damaged() && after.Active(r.Node) {
 			intact++
 		}
 	}

@@ -200,7 +200,7 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 	}
 	if primary.ID != router.config.NodeID {
 		next := target{route: to.route, key: to.key, version: t.Version}
-		next.isReturnable = p.Move != nil && p.Move.Releasing
+		next.isReturnable = p.Move.IsReleasing()
 		newer, err := rt.forward(w, r, primary, next, request.MarkStream)
 		to.version = max(to.version, newer)
 		return err

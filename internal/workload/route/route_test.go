@@ -42,7 +42,7 @@ func TestNextHop(t *testing.T) {
 			o.partition.Move = &topology.Move{Stage: topology.StageRevoke}
 		}, errNoPrimary},
 		"releasing": {func(o *observation) {
-			o.partition.Move = &topology.Move{Stage: topology.StageRevoke, Releasing: true}
+			o.partition.Move = &topology.Move{Stage: topology.StageRelease}
 		}, nil},
 		"stopping": {func(o *observation) {
 			o.hasLease = false

@@ -161,6 +161,9 @@ func (i *Identity) load(nodeID, advice string) error {
 	case record.Format > identityFormat:
 		return incompatibleError("%s; if no newer release wrote the file, %s",
 			version.Only(identityFormat).Refusal(path+" has format", record.Format), advice)
+	case 0 < record.ClusterVersion && record.ClusterVersion < version.FirstCluster:
+		return incompatibleError("%s",
+			version.Cluster().RefusalOfUnreleased(path+" has cluster version", record.ClusterVersion))
 	case !isSupportedDataDir(record.ClusterVersion):
 		return incompatibleError("%s, and keep the DataDir",
 			version.Cluster().Refusal(path+" has cluster version", record.ClusterVersion))

@@ -174,7 +174,7 @@ func (e *Engine) obstacleToComparing(p *partition) string {
 	}
 	for _, r := range e.topology.Partitions[p.index].Replicas {
 		switch {
-		case r.Damaged:
+		case r.Damaged():
 			return "the replica on " + r.Node + " is damaged"
 		case r.State != topology.ReplicaInSync && r.State != topology.ReplicaLagging:
 			return "the replica on " + r.Node + " is not in sync"

@@ -83,8 +83,8 @@ func (e *Engine) IsDamaged(index int) bool {
 func (e *Engine) DamageReports() map[int]bool {
 	reports := make(map[int]bool)
 	for index := range e.partitions {
-		if own := e.ownReplica(index); own != nil && own.Damaged != e.IsDamaged(index) {
-			reports[index] = !own.Damaged
+		if own := e.ownReplica(index); own != nil && own.Damaged() != e.IsDamaged(index) {
+			reports[index] = !own.Damaged()
 		}
 	}
 	return reports
@@ -126,7 +126,7 @@ func (e *Engine) clearDamage(span kv.Span) {
 // verifyFlaggedReplicas looks for the damage that an earlier process has reported.
 func (e *Engine) verifyFlaggedReplicas() {
 	for index := range e.partitions {
-		if own := e.ownReplica(index); own != nil && own.Damaged {
+		if own := e.ownReplica(index); own != nil && own.Damaged() {
 			e.startVerification(index)
 		}
 	}

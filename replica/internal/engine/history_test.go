@@ -3,6 +3,7 @@ package engine
 import (
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -85,7 +86,9 @@ func TestPrefixWatch_StartsOverAfterAnAcceptedLoss(t *testing.T) {
 		next.Version = n.topology.Version + 1
 		next.Partitions[0].Epoch = 2
 		next.Partitions[0].DiscardEpoch = 2
-		next.Partitions[0].Replicas[0].Discarding = discarding
+		if discarding {
+			next.Partitions[0].Replicas[0].Integrity = topology.IntegrityDiscarding
+		}
 		n.must(n.SetTopology(next))
 		n.must(n.settle())
 	}

@@ -154,7 +154,7 @@ func (e *Engine) shouldEvict(p *partition, m *member) bool {
 	if !m.follower.Required {
 		// The primary repeats a transient eviction when the node turns out to be faulty.
 		r := e.topology.Partitions[p.index].Replica(m.peer.id)
-		return m.sample.late && !r.Missed && !r.Damaged && e.isFaulty(m)
+		return m.sample.late && !r.Missed && !r.Damaged() && e.isFaulty(m)
 	}
 	// Commits cannot continue until the snapshot is installed, and it may wait for a commit.
 	if m.follower.State == replog.NeedsSnapshot {

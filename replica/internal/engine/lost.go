@@ -65,12 +65,12 @@ func (e *Engine) hasUnreportedDamage(p *partition) bool {
 		return false
 	}
 	own := e.ownReplica(p.index)
-	return own != nil && own.CatchingUp() && !own.Damaged
+	return own != nil && own.CatchingUp() && !own.Damaged()
 }
 
 func (e *Engine) isDiscarding(p *partition) bool {
 	own := e.ownReplica(p.index)
-	return own != nil && own.Discarding
+	return own != nil && own.Discarding()
 }
 
 // verifyBeforeDiscard starts step 2 if the current topology has started a DiscardEpoch.

@@ -132,7 +132,7 @@ func (e *Engine) isCopyDue(p *partition) bool {
 		return false
 	}
 	own := e.ownReplica(p.index)
-	return own != nil && own.Damaged && !e.isPatching(p)
+	return own != nil && own.Damaged() && !e.isPatching(p)
 }
 
 // repairSources returns the other active nodes that have a replica of a partition.

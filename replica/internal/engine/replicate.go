@@ -396,7 +396,7 @@ func (e *Engine) handleAck(p *partition, node string, ack *replog.Ack) {
 		return
 	}
 	delete(p.confirmed, node)
-	lossExpected := e.topology.Node(node).Volatile || e.topology.Partitions[p.index].Replica(node).Rebuilding
+	lossExpected := e.topology.Node(node).Volatile || e.topology.Partitions[p.index].Replica(node).Rebuilding()
 	if ack.Rejection != nil && ack.Rejection.Last.Compare(confirmed) < 0 && !lossExpected {
 		lost := confirmed.Index - min(ack.Rejection.Last.Index, confirmed.Index)
 		e.notify(Notice{Kind: NoticeLostEntries, Partition: p.index, Node: node, Entries: lost})

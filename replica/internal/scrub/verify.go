@@ -78,7 +78,7 @@ func (s *Scrubber) Verify(ctx context.Context, progress func(api.VerifyReport)) 
 // intact. The index must exist.
 func (s *Scrubber) VerifyPrimary(ctx context.Context, index int) error {
 	p := s.partition(index)
-	if p.Primary == "" || p.Replica(p.Primary).Damaged {
+	if p.Primary == "" || p.Replica(p.Primary).Damaged() {
 		return errors.New("the partition has no undamaged primary")
 	}
 	var damage error
@@ -154,7 +154,7 @@ func (c *partitionCheck) run(ctx context.Context) {
 		if err := c.runWithRetries(ctx, engine.ScrubRead, r.Node); err != nil {
 			c.add(api.FindingUnchecked, r.Node, "cannot read the replica: "+err.Error())
 		}
-		if r.Damaged {
+		if r.Damaged() {
 			c.add(api.FindingDamaged, r.Node, "the node has reported damage")
 		}
 	}

@@ -150,7 +150,7 @@ func needForSetAsideStore(t *topology.Topology, nodeID string) setAsideNeed {
 // does not tell, because the planner unassigns the replicas of a node that stays down or full.
 func awaitsCopy(t *topology.Topology, p *topology.Partition, nodeID string) bool {
 	own := p.Replica(nodeID)
-	if own != nil && own.Rebuilding {
+	if own != nil && own.Rebuilding() {
 		return true
 	}
 	inSync := own != nil && own.State == topology.ReplicaInSync

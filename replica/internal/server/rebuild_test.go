@@ -51,9 +51,9 @@ func TestSetAside_KeepsTheFirstAndTheLatestStore(t *testing.T) {
 
 func TestNeedForSetAsideStore_UntilEveryPartitionIsSafe(t *testing.T) {
 	for name, change := range map[string]func(*topology.Partition){
-		"copying": func(p *topology.Partition) { p.Replicas[1].Rebuilding = true },
+		"copying": func(p *topology.Partition) { p.Replicas[1].Integrity = topology.IntegrityRebuilding },
 		"offline": func(p *topology.Partition) { p.Primary = "" },
-		"damaged": func(p *topology.Partition) { p.Replicas[0].Damaged = true },
+		"damaged": func(p *topology.Partition) { p.Replicas[0].Integrity = topology.IntegrityDamaged },
 	} {
 		p := &topology.Partition{Primary: "a", Replicas: []topology.Replica{
 			{Node: "a", State: topology.ReplicaInSync}, {Node: "b", State: topology.ReplicaLearner},

@@ -187,7 +187,7 @@ func (p *process) report() {
 		}
 		move := assignment.Move
 		revoked := move != nil && move.Stage == topology.StageRevoke && move.From == p.id
-		if revoked && !move.Drained && p.engine.Drained(i) {
+		if revoked && p.engine.Drained(i) {
 			p.propose(fsm.Ack{
 				Partition: i, Node: p.id, Incarnation: p.incarnation, Session: move.Session, Step: fsm.AckRevoked,
 			})
@@ -263,7 +263,7 @@ func (s *simulation) planPartition(p *topology.Partition) {
 		if p.Move.Stage == topology.StageSettle {
 			s.commit(fsm.MoveSettle{Partition: p.Index, Session: p.Move.Session})
 		}
-	case p.Replica(p.Primary).Damaged && !p.NoIntactReplica():
+	case p.Replica(p.Primary).Damaged() && !p.NoIntactReplica():
 		if to := pick(s, p.Replicas...); fsm.CanServeAllKeys(t, &to) {
 			s.transferRole(p, to.Node)
 		}

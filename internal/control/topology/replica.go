@@ -1,0 +1,152 @@
+package topology
+
+import "errors"
+
+// Replica describes one node's replica of a partition.
+//
+// State says what the partition may rely on the replica for, and Integrity says whether the replica can read what it
+// has stored. They change only through [Replica.Next]. The rule is this. A replica is in-sync for as long as the
+// primary waits for it. It is lagging if the primary has stopped waiting, but it still receives everything. It becomes
+// a learner, in a new session, as soon as it may have a gap, and only a complete copy in that session makes it in-sync
+// again. Damage does not change State by itself, because a damaged replica still stores new writes.
+//
+//	                CopyFailed           CaughtUp            Replaced
+//	   error ◀──────────────── learner ───────────▶ in_sync ──────────▶ leaving
+//	     │                      ▲   │                │   ▲
+//	     │                      │   │ Evicted        │   │ CaughtUp
+//	     └──────────────────────┤   ▼       Evicted  │   │
+//	Restarted, from any state   └─ lagging ◀─────────┘   │
+//	                                  └──────────────────┘
+//
+//	              DamageFound           DiscardAllowed
+//	   sound ◀─────────────────▶ damaged ─────────────▶ discarding ──▶ sound, when Repaired
+//	     ▲        Repaired          │ StoreReplaced
+//	     │                          ▼          DamageFound
+//	     └───────────────────── rebuilding ◀───────────────▶ rebuild_damaged
+//	        CaughtUp or Evicted                 Repaired
+//
+// Suppose that node-3 has an in-sync replica. The numbers are Raft indexes:
+//
+//	index  what happens                        event        state    session  integrity
+//	50     node-3 pauses, and writes wait      Evicted      lagging  12       sound
+//	53     it keeps up again                   CaughtUp     in_sync  12       sound
+//	70     it finds a bad block                DamageFound  in_sync  12       damaged
+//	70     two intact replicas can serve       Restarted    learner  70       damaged
+//	74     it has repaired the block's keys    Repaired     learner  70       sound
+//	75     it has the writes since index 70    CaughtUp     in_sync  70       sound
+//
+// The pause costs no copy, because the session stays. After index 70, the cluster rejects a late acknowledgement from
+// session 12.
+type Replica struct {
+	// Node is the ID of the node that stores the replica.
+	Node string
+	// State is the replication state.
+	State ReplicaState
+	// Integrity is the condition of the stored data. It survives a restart.
+	Integrity Integrity `json:",omitempty"`
+	// Session is the Raft index at which the replica last started to copy or to leave. It does not change when the
+	// replica catches up or starts lagging. The cluster rejects an acknowledgement that carries an earlier session.
+	Session uint64
+	// EvictedAt is the Raft index at which the primary's tables last stopped waiting for the replica, or 0.
+	// See [Replica.LogSession].
+	EvictedAt uint64 `json:",omitempty"`
+	// Problem is the error that last put the replica into ReplicaError. It stays set while the copy is retried,
+	// until the replica has a complete copy.
+	Problem string `json:",omitempty"`
+
+	// The next four fields are not states. They are independent observations about a replica that is not in-sync, and
+	// each serves another decision. Package fsm sets them, and Next clears them when they no longer apply.
+
+	// Missed reports whether the replica missed a write, so that the primary removed it from the in-sync set.
+	// It counts toward Node.Unreachable. A removal for a short network outage or for damage does not set it.
+	Missed bool `json:",omitempty"`
+	// FallingBehind reports whether the replica is catching up, but more slowly than the partition's writes arrive.
+	// The primary sets and clears it, to warn the operator. A new epoch also clears it.
+	FallingBehind bool `json:",omitempty"`
+	// Partial reports whether the application's hook may have begun to copy the partition over the replica's data. Its
+	// position then proves nothing in an election, because it stores new writes while it lacks older ones. It is set
+	// only for programs with OnPosition.
+	Partial bool `json:",omitempty"`
+	// UpToDate reports whether the replica should still have every acknowledged write to tables: since it left the
+	// in-sync set, the partition has had too few in-sync replicas to accept one. KIP-966 calls it an eligible leader.
+	UpToDate bool `json:",omitempty"`
+
+	// Position is the replica's last write, and Committed is the last write that its tables know to be committed.
+	// The node reports them while the partition is offline; see [Election]. Otherwise they are unknown.
+	Position, Committed Position `json:",omitzero"`
+}
+
+// Integrity is the condition of a replica's stored data. [Replica] has a diagram.
+type Integrity uint8
+
+const (
+	// IntegritySound means that the replica has no known damage.
+	IntegritySound Integrity = iota
+	// IntegrityDamaged means that the node has found stored data that is unreadable or wrong. The replica keeps its
+	// data, and leaves the in-sync set when an intact replica can serve.
+	IntegrityDamaged
+	// IntegrityDiscarding means that an operator has allowed a damaged replica to delete the keys that it cannot
+	// repair. The permission ends when the replica leaves the in-sync set.
+	IntegrityDiscarding
+	// IntegrityRebuilding means that the node has replaced a table store that it could not open, and has not copied
+	// the partition again yet. Until it has installed a whole copy, only an operator can promote the replica.
+	IntegrityRebuilding
+	// IntegrityRebuildDamaged means that the node has found damage in the new store before the rebuild has ended.
+	IntegrityRebuildDamaged
+)
+
+// Damaged reports whether the replica has stored data that is unreadable or wrong.
+func (r *Replica) Damaged() bool {
+	return r.Integrity == IntegrityDamaged || r.Discarding() || r.Integrity == IntegrityRebuildDamaged
+}
+
+// Discarding reports whether the replica may delete the keys that it cannot repair.
+func (r *Replica) Discarding() bool { return r.Integrity == IntegrityDiscarding }
+
+// Rebuilding reports whether the replica has lost its tables with their store, and has not copied them again yet.
+func (r *Replica) Rebuilding() bool {
+	return r.Integrity == IntegrityRebuilding || r.Integrity == IntegrityRebuildDamaged
+}
+
+// TakesWrites reports whether the replica is in-sync, lagging or a learner. Such a replica must receive every write
+// while its node is active.
+func (r *Replica) TakesWrites() bool { return r.State == ReplicaInSync || r.CatchingUp() }
+
+// CatchingUp reports whether the replica is a learner or lagging. Such a replica receives writes, and may become
+// in-sync.
+func (r *Replica) CatchingUp() bool { return r.State == ReplicaLearner || r.State == ReplicaLagging }
+
+// LogSession is the session in which the replica follows the log of the tables. It changes with Session, and also with
+// each eviction. A primary that asks to add the replica to the in-sync set names this session. The cluster can then
+// reject a request that arrives after a later eviction, when the replica may lack writes again.
+func (r *Replica) LogSession() uint64 { return max(r.Session, r.EvictedAt) }
+
+// CopyFailed reports whether the replica's copy has failed, and no retry has succeeded yet.
+func (r *Replica) CopyFailed() bool {
+	return r.State == ReplicaError || (r.State == ReplicaLearner && r.Problem != "")
+}
+
+// Intact reports whether the replica is in-sync and has no known damage.
+func (r *Replica) Intact() bool { return r.State == ReplicaInSync && !r.Damaged() }
+
+// Validate returns an error if the replica has a combination of values that cannot occur.
+func (r *Replica) Validate() error {
+	isInSync := r.State == ReplicaInSync
+	switch {
+	case r.State < ReplicaLearner || r.State > ReplicaLagging:
+		return errors.New("has " + r.State.String())
+	case r.Integrity > IntegrityRebuildDamaged:
+		return errors.New("has an unknown integrity")
+	case (isInSync || r.State == ReplicaLagging) && (r.Rebuilding() || r.Partial):
+		return errors.New("is in-sync or lagging, but is being rebuilt or is partly copied")
+	case isInSync && (r.Missed || r.UpToDate):
+		return errors.New("is in-sync, but has missed a write or is marked as up to date")
+	case r.Discarding() && !isInSync:
+		return errors.New("may discard keys, but is not in-sync")
+	case r.FallingBehind && !r.CatchingUp():
+		return errors.New("is falling behind, but is not copying")
+	case r.Missed && r.Damaged():
+		return errors.New("is damaged, and counts toward its node's unreachable mark")
+	}
+	return nil
+}
