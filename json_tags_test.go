@@ -25,7 +25,7 @@ var unrelatedTags = map[string]string{
 	"Abandoned given_up": "the same",
 }
 
-// A tag keeps a format stable when its field is renamed, and then misleads whoever reads the log or the file. So a key
+// A tag keeps a format stable when its field is renamed, and then misleads the reader of a log or a file. So a key
 // must have the words of its field's name. It may add a unit or a qualifier: HealAfter can be "heal_after_seconds".
 func TestJSONTags_NameTheirFields(t *testing.T) {
 	t.Parallel()

@@ -21,7 +21,7 @@ import "errors"
 //	index  what happens                       event     stage    who serves
 //	80     the leader starts the move         Started   prepare  node-1, in epoch 7
 //	85     node-4 has copied the partition    Copied    release  node-1, which ends its job
-//	86     the job has ended                  Released  revoke   nobody
+//	86     the job has ended                  Released  revoke   no node
 //	87     the writes in flight have ended    Revoked   settle   node-4, in epoch 8
 //	88     all nodes have applied index 87    Settled            node-4, and node-1 deletes its data
 //

@@ -304,7 +304,7 @@ func (s *simulation) endHopelessRot() {
 			case span.IsEmpty() || slices.ContainsFunc(assignment.Replicas, canRead):
 			case !r.isHole:
 				primary.endReadErrors(span)
-			case !s.topology.Partitions[i].Replica(primary.id).Discarding:
+			case !s.topology.Partitions[i].Replica(primary.id).Discarding():
 				s.discardDamaged(assignment)
 			}
 		}
