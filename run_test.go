@@ -219,10 +219,11 @@ func TestRun_ClosesUnusedConnectionAndKeepsTheHooksOfTheServer(t *testing.T) {
 }
 
 func TestRun_EndsWithTheNodeOrTheServer(t *testing.T) {
+	ctx := context.Background()
 	for name, end := range map[string]func(*clusterkit.ClusterKit, *http.Server) error{
 		"Stop":            func(ck *clusterkit.ClusterKit, _ *http.Server) error { return ck.Stop() },
-		"Leave":           func(ck *clusterkit.ClusterKit, _ *http.Server) error { return ck.Leave(context.Background()) },
-		"server.Shutdown": func(_ *clusterkit.ClusterKit, s *http.Server) error { return s.Shutdown(context.Background()) },
+		"Leave":           func(ck *clusterkit.ClusterKit, _ *http.Server) error { return ck.Leave(ctx) },
+		"server.Shutdown": func(_ *clusterkit.ClusterKit, s *http.Server) error { return s.Shutdown(ctx) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -364,7 +365,8 @@ func TestRun_ServesAndExplainsWhileTheNodeIsNotReady(t *testing.T) {
 			}()
 			defer logWriter.Close()
 			ck, network := newLoneNode(t, func(o *clusterkit.Options) {
-				o.NodeID, o.JoinAddr, o.Logger = "node-2", "127.0.0.1:7000", slog.New(slog.NewTextHandler(logWriter, nil))
+				o.NodeID, o.JoinAddr = "node-2", "127.0.0.1:7000"
+				o.Logger = slog.New(slog.NewTextHandler(logWriter, nil))
 			})
 			p := startProgram(ck, &http.Server{Addr: "127.0.0.1:9080", Handler: http.NotFoundHandler()})
 			client := clientOn(network)
@@ -395,8 +397,9 @@ func TestRun_OnlyLogsAnIncompleteShutdown(t *testing.T) {
 		p.signal()
 		signaled := time.Now()
 		p.wantExit(t, nil)
-		if err := ck.Stop(); !errors.Is(err, clusterkit.ErrShutdownIncomplete) || time.Since(signaled) > 30*time.Second {
-			t.Errorf("Stop = %v after %v, want ErrShutdownIncomplete within 30s", err, time.Since(signaled))
+		took := time.Since(signaled)
+		if err := ck.Stop(); !errors.Is(err, clusterkit.ErrShutdownIncomplete) || took > 30*time.Second {
+			t.Errorf("Stop = %v after %v, want ErrShutdownIncomplete within 30s", err, took)
 		}
 	})
 }

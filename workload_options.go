@@ -34,7 +34,7 @@ func WithHashTags() WorkloadOption {
 }
 
 // WithGracePeriod sets how long a planned move or a stopping node waits for a request or a job. The period must be
-// positive. The default is 30 s. In [ClusterKit.Shutdown] and [ClusterKit.Stop], the default is all the time that
+// positive. The default is 30 s. When Run, Shutdown or Stop stops the node, the default is all the time that
 // the call has, and no period extends that time.
 //
 // A request continues undisturbed during the period, and is canceled afterwards. Set a long period for reports or

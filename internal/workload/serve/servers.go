@@ -50,7 +50,7 @@ func (s *Servers) CloseListeners() {
 	if s.abort != nil {
 		return
 	}
-	ctx, abort := context.WithCancel(context.Background())
+	ctx, abort := context.WithCancel(context.Background()) //#nosec G118 -- Shutdown calls it if that is needed
 	s.abort = abort
 	for _, server := range s.serving {
 		// Each call of http.Server.Shutdown runs the functions of RegisterOnShutdown again, so there is only one.
