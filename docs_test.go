@@ -30,6 +30,8 @@ var (
 	punctuation = regexp.MustCompile(`[^\pL\d_ -]`)
 	importLine  = regexp.MustCompile(`(?m)^import .*"$`)
 	importBlock = regexp.MustCompile(`(?ms)^import \(.*?\)$`)
+	// A code block is fenced or indented.
+	codeBlockStart = regexp.MustCompile("\n\n(```|    )")
 	// A snippet may end before it uses a name.
 	unusedName = regexp.MustCompile(`(declared|imported|imported as \w+) and not used`)
 )
@@ -125,6 +127,29 @@ func TestDocs_IndexReachesEveryPage(t *testing.T) {
 	for _, page := range markdownPages(t) {
 		if !slices.Contains(reached, page) {
 			t.Errorf("no chain of links leads from %s to %s; add a link", index, page)
+		}
+	}
+}
+
+// TestDocs_PagesStartWithCode keeps the manual's order: the usual case with its code or command comes first, and the
+// thresholds and rare cases come last.
+func TestDocs_PagesStartWithCode(t *testing.T) {
+	t.Parallel()
+	const (
+		openingLines = 20 // about one screen
+		lastSection  = "\n## Limits and exceptions\n"
+	)
+	for _, page := range markdownPages(t) {
+		if path.Dir(page) != "docs" {
+			continue
+		}
+		text := readText(t, page)
+		start := codeBlockStart.FindStringIndex(text)
+		if start == nil || strings.Count(text[:start[1]], "\n") >= openingLines {
+			t.Errorf("%s has no code block in its first %d lines; start with the usual case", page, openingLines)
+		}
+		if _, rest, _ := strings.Cut(text, lastSection); strings.Contains(rest, "\n## ") {
+			t.Errorf("%s has a section after %q; move it up", page, strings.TrimSpace(lastSection))
 		}
 	}
 }
