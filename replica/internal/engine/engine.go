@@ -281,24 +281,21 @@ func (e *Engine) wakeAt(at time.Duration) {
 
 // Tick does the work that depends on time. Call it every TickInterval.
 func (e *Engine) Tick() {
+	e.tickTables()
+	e.tickReplication()
+}
+
+// tickTables expires locks, records and operations. tickReplication sends the entries that it has proposed.
+func (e *Engine) tickTables() {
 	scanTimeouts := e.now-e.lastTimeoutScan >= timeoutScanInterval
 	if scanTimeouts {
 		e.lastTimeoutScan = e.now
 	}
-	e.decayLag()
 	for _, p := range e.partitions {
-		if p == nil {
-			continue
-		}
-		if len(p.archive) > 0 {
-			e.releaseArchive(p, e.neededAfter(p))
-		}
-		e.scheduleApply(p)
-		if p.primary == nil {
+		if p == nil || p.primary == nil {
 			continue
 		}
 		hasLease := e.hasLease(p)
-		e.checkMembers(p, hasLease)
 		e.expireKeyLocks(p)
 		e.expirePriorities(p)
 		e.advanceClock(p, hasLease)
@@ -310,15 +307,31 @@ func (e *Engine) Tick() {
 		if scanTimeouts {
 			e.expireOperations(p, hasLease)
 		}
-		e.scheduleWork(p)
+	}
+	e.admitBlocked()
+	e.cache.freeDiscarded()
+}
+
+func (e *Engine) tickReplication() {
+	e.decayLag()
+	for _, p := range e.partitions {
+		if p == nil {
+			continue
+		}
+		if len(p.archive) > 0 {
+			e.releaseArchive(p, e.neededAfter(p))
+		}
+		e.scheduleApply(p)
+		if p.primary != nil {
+			e.checkMembers(p, e.hasLease(p))
+			e.scheduleWork(p)
+		}
 	}
 	e.wal.tick()
 	e.effects.LogReady = e.effects.LogReady || e.wal.areCommitsDue()
-	e.admitBlocked()
 	e.continueRepairs()
 	e.expireDeliveries()
 	e.measureCopies()
-	e.cache.freeDiscarded()
 	e.checkOwnHealth()
 	e.wakePeers()
 }
