@@ -27,7 +27,7 @@ import "github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 func (e *Engine) enqueueWrite(op *Operation) {
 	p := op.partition
 	size := op.Request.Write.Size()
-	if len(p.primary.queue) == 0 && e.blocked.len() == 0 && e.hasRoomFor(p, size) {
+	if len(p.primary.queue) == 0 && e.blocked.Len() == 0 && e.hasRoomFor(p, size) {
 		e.admit(op, size)
 		return
 	}
@@ -39,7 +39,7 @@ func (e *Engine) enqueueWrite(op *Operation) {
 	}
 	e.setQueuedBytes(op, size)
 	p.primary.queue = append(p.primary.queue, op)
-	e.blocked.push(p.index)
+	e.blocked.Push(p.index)
 	e.admitQueued(p)
 }
 
@@ -70,7 +70,7 @@ func (e *Engine) hasRoomFor(p *partition, size int) bool {
 	used := p.usage.unapplied
 	nodeLimit := e.config.maxProposedBytes()
 	if e.topology.MinInSyncReplicas() > 2 {
-		// sendLimit does not order the entries of a partition that is below the minimum, so those of all
+		// SendLimit does not order the entries of a partition that is below the minimum, so those of all
 		// primaries must fit in each log together.
 		nodeLimit = min(nodeLimit, e.config.maxUnappliedBytes()/(3*len(e.topology.Nodes)))
 	}
@@ -84,8 +84,8 @@ func (e *Engine) hasRoomFor(p *partition, size int) bool {
 // some go behind those that have not.
 func (e *Engine) admitBlocked() {
 	var served []int
-	for range e.blocked.len() {
-		p := e.partition(e.blocked.pop())
+	for range e.blocked.Len() {
+		p := e.partition(e.blocked.Pop())
 		if p == nil || p.primary == nil {
 			continue
 		}
@@ -94,14 +94,14 @@ func (e *Engine) admitBlocked() {
 		switch len(p.primary.queue) {
 		case 0:
 		case queued:
-			e.blocked.push(p.index)
+			e.blocked.Push(p.index)
 		default:
 			served = append(served, p.index)
 		}
 		e.scheduleWork(p)
 	}
 	for _, index := range served {
-		e.blocked.push(index)
+		e.blocked.Push(index)
 	}
 }
 
@@ -114,7 +114,7 @@ func (e *Engine) admitQueued(p *partition) {
 		primary.queue = primary.queue[1:]
 		switch {
 		case op.state == operationDone:
-		case op.Timeout > 0 && e.now-op.submitted > op.Timeout/2:
+		case op.Timeout > 0 && e.clock.Monotonic()-op.submitted > op.Timeout/2:
 			// Load shedding. Otherwise every write in a long queue would finish just after its caller has left.
 			e.fail(op, protocol.StatusOverloaded, "the write waited for more than half of its timeout")
 		default:
@@ -139,8 +139,8 @@ func (e *Engine) releaseAdmission(op *Operation) {
 // checkSpace is going to refuse it or delayWrite needs the remaining TTL.
 func (e *Engine) admit(op *Operation, size int) {
 	p := op.partition
-	p.primary.lastRoomAt = e.uptime
-	mayBeBlind := e.fullNode(p) == "" && p.primary.priorities.blocker(op) == nil
+	p.primary.lastRoomAt = e.clock.Now()
+	mayBeBlind := p.primary.lag.FullNode() == "" && !p.primary.locks.IsClaimed(&op.caller)
 	mutations := op.Request.Write.Mutations
 	var missing [][]byte
 	for i, key := range op.keys {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 // maxDeliveries limits the pieces in flight to one node. Config.maxBatchBytes limits their size.
@@ -29,7 +30,7 @@ type delivery struct {
 	partition *partition
 	member    *member
 	piece     *archivePiece
-	started   timestamp
+	started   uptime.Time
 	// entries is set in deliveryReady, and round in deliverySent.
 	entries []replog.Entry
 	round   uint64
@@ -63,7 +64,7 @@ const slowDeliveryTime = 500 * time.Millisecond
 
 // removeCompleteDeliveries frees the window. A slow delivery marks the link as congested for as long as it took.
 // Only acknowledged ones count, so a learner that is stuck cannot delay the promotion of the others.
-func (peer *peer) removeCompleteDeliveries(now timestamp) {
+func (peer *peer) removeCompleteDeliveries(now uptime.Time) {
 	for _, d := range peer.deliveries {
 		if elapsed := now - d.started; elapsed > slowDeliveryTime && d.member.follower.Match >= d.piece.last.Index {
 			peer.congestedUntil = max(peer.congestedUntil, now+elapsed)
@@ -74,7 +75,7 @@ func (peer *peer) removeCompleteDeliveries(now timestamp) {
 
 // isCongested reports whether new entries for the node would wait behind pieces of the archive. A learner that joined
 // the in-sync set now would block commits until its eviction.
-func (peer *peer) isCongested(now timestamp) bool {
+func (peer *peer) isCongested(now uptime.Time) bool {
 	return len(peer.deliveries) > 0 && now < peer.congestedUntil
 }
 
@@ -82,30 +83,30 @@ func (peer *peer) isCongested(now timestamp) bool {
 func (e *Engine) scheduleDeliveries(p *partition, m *member) {
 	peer := m.peer
 	if _, ok := p.replica.NeedsArchive(m.follower); ok {
-		peer.awaitingArchive.push(p.index)
+		peer.awaitingArchive.Push(p.index)
 	}
-	if len(peer.deliveries) > 0 || peer.awaitingArchive.len() > 0 {
+	if len(peer.deliveries) > 0 || peer.awaitingArchive.Len() > 0 {
 		e.startDeliveries(peer)
 	}
 }
 
 func (e *Engine) startDeliveries(peer *peer) {
-	peer.removeCompleteDeliveries(e.uptime)
+	peer.removeCompleteDeliveries(e.clock.Now())
 	room := int64(e.config.maxBatchBytes())
 	for _, d := range peer.deliveries {
 		room -= d.piece.bytes
 	}
-	for room > 0 && len(peer.deliveries) < maxDeliveries && peer.awaitingArchive.len() > 0 {
-		p := e.partition(peer.awaitingArchive.pop())
+	for room > 0 && len(peer.deliveries) < maxDeliveries && peer.awaitingArchive.Len() > 0 {
+		p := e.partition(peer.awaitingArchive.Pop())
 		if p == nil || p.primary == nil {
 			continue
 		}
 		m := p.primary.member(peer.id)
-		if m == nil || m.copy.loading || e.isReplicationPaused(p, m) {
+		if m == nil || m.copy.loading || m.lag.IsPaused() {
 			continue
 		}
 		if index, ok := p.replica.NeedsArchive(m.follower); ok {
-			d := &delivery{partition: p, member: m, piece: p.pieceWith(index), started: e.uptime}
+			d := &delivery{partition: p, member: m, piece: p.pieceWith(index), started: e.clock.Now()}
 			peer.deliveries = append(peer.deliveries, d)
 			room -= d.piece.bytes
 			e.loadPiece(d)
@@ -119,12 +120,12 @@ func (e *Engine) expireDeliveries() {
 	for _, id := range e.peerOrder {
 		peer := e.peers[id]
 		for _, d := range peer.deliveries {
-			if d.state == deliveryReading && e.uptime-d.started >= archiveReadTimeout {
+			if d.state == deliveryReading && e.clock.Since(d.started) >= archiveReadTimeout {
 				e.discardPieces(d.piece)
 				d.end()
 			}
 		}
-		peer.removeCompleteDeliveries(e.uptime)
+		peer.removeCompleteDeliveries(e.clock.Now())
 	}
 }
 

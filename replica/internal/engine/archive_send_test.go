@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 func TestPeer_IsCongestedAfterSlowDelivery(t *testing.T) {
 	tests := map[string]struct {
 		match          uint64
-		ended, checked timestamp
+		ended, checked uptime.Time
 		want           bool
 	}{
 		"slow":             {1, time.Second, time.Second, true},

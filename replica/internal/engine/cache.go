@@ -1,11 +1,12 @@
 package engine
 
 import (
-	"iter"
 	"math"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
 )
 
 // Row cache
@@ -22,7 +23,7 @@ import (
 // Invariant: the rows of a partition match storage at its applied index. They hold only committed data, so they remain
 // valid when the replica's role changes. The engine discards them whenever storage changes other than by a put or a
 // delete: by a snapshot, a patch, a split, a dropped table or a dropped replica. A lookup adds its result only to the
-// rowSet that the partition had when the lookup started.
+// Set that the partition had when the lookup started.
 //
 // A storage batch in flight is visible to lookups before the cache has it. A linearizable read must not return an
 // older state than such a lookup. During the batch, the primary therefore looks up the changed keys. Once a lookup
@@ -42,54 +43,40 @@ const (
 )
 
 // CachedBytes returns the memory of the row cache. It is at most Config.CacheBytes.
-func (e *Engine) CachedBytes() int64 { return e.cache.bytes }
+func (e *Engine) CachedBytes() int64 { return e.cache.Bytes() }
 
 // usableRows returns the cached rows of a partition, or nil while its storage may differ from the applied entries.
-func (e *Engine) usableRows(p *partition) *rowSet {
+func (e *Engine) usableRows(p *partition) *rowcache.Set {
 	isPatching := e.storage.patch != nil && e.storage.patch.partition == p
-	if p.state != partitionActive || isPatching || p.applied.isReplaying() || e.IsDamaged(p.index) {
+	if p.state != partitionActive || isPatching || p.applied.IsReplaying() || e.IsDamaged(p.index) {
 		return nil
 	}
-	if p.rows == nil && e.cache.limit > 0 {
-		p.rows = newRowSet(e.cache)
+	if p.rows == nil {
+		p.rows = e.cache.NewSet()
 	}
 	return p.rows
 }
 
 func (p *partition) discardRows() {
 	if p.rows != nil {
-		p.rows.discard()
+		p.rows.Discard()
 		p.rows = nil
-	}
-}
-
-// recordChanges yields the changes that entries make to the records of tables.
-func recordChanges(entries []replog.Entry) iter.Seq[change] {
-	return func(yield func(change) bool) {
-		for _, entry := range entries {
-			r := readEntry(entry.Data)
-			for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
-				if qualifiedNameOf(c.key) != nil && !yield(c) {
-					return
-				}
-			}
-		}
 	}
 }
 
 // applyToCache applies entries to the cached rows of a partition.
 func (e *Engine) applyToCache(p *partition, entries []replog.Entry) {
-	if p.rows == nil || len(p.rows.byName) == 0 {
+	if p.rows == nil || p.rows.Len() == 0 {
 		return
 	}
-	first, last := e.layout.ordinals(p.index)
-	for c := range recordChanges(entries) {
+	first, last := e.layout.Ordinals(p.index)
+	for c := range format.RecordChanges(entries) {
 		// An entry from before a split also has keys of the other child.
-		if ordinal := ordinalOf(c.key); first <= ordinal && ordinal <= last {
-			p.rows.apply(c)
+		if ordinal := format.OrdinalOf(c.Key); first <= ordinal && ordinal <= last {
+			p.rows.Apply(c)
 		}
 	}
-	e.cache.evict()
+	e.cache.Evict()
 }
 
 // recentEntries returns the entries with indexes in (after, through]. It reports false if the log no longer has
@@ -107,8 +94,8 @@ func (p *partition) recentEntries(after, through uint64, maxBytes int) ([]replog
 // mayHaveChanged reports false if no entry with an index in (after, through] changes a record that matches.
 func (p *partition) mayHaveChanged(after, through uint64, maxBytes int, matches func(name []byte) bool) bool {
 	entries, ok := p.recentEntries(after, through, maxBytes)
-	for c := range recordChanges(entries) {
-		if matches(qualifiedNameOf(c.key)) {
+	for c := range format.RecordChanges(entries) {
+		if matches(format.QualifiedNameOf(c.Key)) {
 			return true
 		}
 	}
@@ -125,7 +112,7 @@ func (e *Engine) cacheResult(l *Lookup) {
 	} else if l.keys.tooLarge == 0 {
 		e.cacheKey(l)
 	}
-	e.cache.evict()
+	e.cache.Evict()
 }
 
 // cacheKey adds the record of a lookup of one key. The lookup does not know which of the recent entries it has seen,
@@ -133,14 +120,14 @@ func (e *Engine) cacheResult(l *Lookup) {
 func (e *Engine) cacheKey(l *Lookup) {
 	p := l.partition
 	stored := l.keys.records[0]
-	name := string(qualifiedNameOf(l.keys.keys[0]))
+	name := string(format.QualifiedNameOf(l.keys.keys[0]))
 	lastVisible := p.applied.Index
 	if p.applying {
 		lastVisible = p.applicableIndex()
 	}
 	isKey := func(changed []byte) bool { return string(changed) == name }
-	if e.cache.acceptsValue(stored.value) && !p.mayHaveChanged(l.index, lastVisible, maxComparedBytes, isKey) {
-		p.rows.put(name, stored, false)
+	if e.cache.AcceptsValue(stored.Value) && !p.mayHaveChanged(l.index, lastVisible, maxComparedBytes, isKey) {
+		p.rows.Put(name, stored, false)
 	}
 }
 
@@ -158,7 +145,7 @@ func (l *Lookup) mayRevealBatch() bool {
 func (s *scanLookup) isWorthCaching() bool {
 	size := 0
 	for i := range min(len(s.records), s.limit) {
-		size += s.records[i].size()
+		size += s.records[i].Size()
 	}
 	return (s.limit <= shortPageRecords && size <= shortPageBytes) || s.wastedSteps > int64(len(s.records))
 }
@@ -171,9 +158,9 @@ func (e *Engine) cacheRange(p *partition, s *scanLookup) {
 	}
 	maxBytes := e.config.maxBatchBytes()
 	missed, ok := p.recentEntries(s.state.Index, p.applied.Index, maxBytes)
-	isAhead := p.mayHaveChanged(p.applied.Index, s.state.Index, maxBytes, s.names.contains)
-	if ok && !isAhead && s.names.start < s.names.end {
-		p.rows.putRange(s.names, s.records, s.keysOnly)
+	isAhead := p.mayHaveChanged(p.applied.Index, s.state.Index, maxBytes, s.names.Contains)
+	if ok && !isAhead && s.names.Start < s.names.End {
+		p.rows.PutRange(s.names, s.records, s.keysOnly)
 		e.applyToCache(p, missed)
 	}
 }
@@ -183,44 +170,39 @@ func (e *Engine) cacheRange(p *partition, s *scanLookup) {
 func (e *Engine) ReadCached(read *protocol.CachedRead) (protocol.Record, bool) {
 	p := e.partition(read.Partition)
 	isRouted := p != nil && e.topology != nil && e.nextTopology == nil && read.PartitionCount == len(e.partitions)
-	if !isRouted || e.topology.Version < read.TopologyVersion || p.applied.clearedDrop < e.drops.newest {
+	if !isRouted || e.topology.Version < read.TopologyVersion || p.applied.ClearedDrop < e.drops.newest {
 		return protocol.Record{}, false
 	}
 	r := e.cachedRow(p, read.Key)
-	if r == nil || (read.ValueLimit > 0 && len(r.value) > read.ValueLimit) {
+	if r == nil || (read.ValueLimit > 0 && len(r.Value) > read.ValueLimit) {
 		return protocol.Record{}, false
 	}
 	if read.Stale {
-		serves := e.hasReached(p, read.After) && !e.isAheadOfCatalog(p) && !e.isPastWallDeadline(r.record)
-		return r.export(e.clocks(p.applied.clock)), serves
+		serves := e.hasReached(p, read.After) && !e.isAheadOfCatalog(p) && !e.isPastWallDeadline(r.Record)
+		return r.Export(e.clocks(p.applied.Clock)), serves
 	}
 	if p.primary == nil || !p.primary.open || e.mayHaveRevealedChange(p, read) {
 		return protocol.Record{}, false
 	}
 	// The lease must be valid after the read. Otherwise a successor may have acknowledged newer writes.
-	if p.primary.revoked || !e.hasLease(p) {
+	if p.primary.revoked || !p.primary.HasLease() {
 		return protocol.Record{}, false
 	}
-	if r.deadline != 0 {
+	if r.Deadline != 0 {
 		e.advanceClock(p, true)
 	}
 	now := e.clocks(p.primary.clock)
-	return r.export(now), !r.isOverdue(now)
+	return r.Export(now), !r.IsOverdue(now)
 }
 
 // cachedRow returns the row that has the whole record of a key, or nil.
-func (e *Engine) cachedRow(p *partition, key protocol.Key) *row {
+func (e *Engine) cachedRow(p *partition, key protocol.Key) *rowcache.Row {
 	rows := e.usableRows(p)
 	if rows == nil {
 		return nil
 	}
 	var buffer [inlineKeyBytes]byte
-	r := rows.byName[string(appendQualifiedName(buffer[:0], key.Table, key.Name))]
-	if r == nil || r.valueOmitted {
-		return nil
-	}
-	r.used = true
-	return r
+	return rows.Get(format.AppendQualifiedName(buffer[:0], key.Table, key.Name))
 }
 
 // mayHaveRevealedChange reports whether a response may have shown a change of the key that the cache lacks.
@@ -229,8 +211,8 @@ func (e *Engine) mayHaveRevealedChange(p *partition, read *protocol.CachedRead) 
 		return false
 	}
 	var buffer [inlineKeyBytes]byte
-	_, ordinal := e.layout.locate(e.hash, read.Key.Name)
-	key := appendQualifiedName(appendKeyPrefix(buffer[:0], ordinal, kindData), read.Key.Table, read.Key.Name)
+	_, ordinal := e.layout.Locate(e.hash, read.Key.Name)
+	key := format.AppendQualifiedName(format.AppendKeyPrefix(buffer[:0], ordinal, format.KindData), read.Key.Table, read.Key.Name)
 	change, _ := p.primary.overlay.get(key)
 	return change.index > p.applied.Index
 }
@@ -249,7 +231,7 @@ func (e *Engine) completeFromCache(op *Operation) bool {
 	if !ok {
 		return false
 	}
-	clock := p.applied.clock
+	clock := p.applied.Clock
 	if !read.Stale {
 		clock = p.primary.clock
 		op.Response.Revision = e.lastRevision(p.primary)
@@ -262,29 +244,29 @@ func (e *Engine) completeFromCache(op *Operation) bool {
 
 // readCachedPage fills a scan from the cache, and reports whether the cache had the whole page. In any case it
 // removes the names from the start of the scan that are known to be absent.
-func (p *partition) readCachedPage(rows *rowSet, s *scanLookup) bool {
-	r, emptyUntil := rows.firstRecord(s.names)
-	s.skipped = nameRange{start: s.names.start, end: emptyUntil}
-	s.names.start = emptyUntil
+func (p *partition) readCachedPage(rows *rowcache.Set, s *scanLookup) bool {
+	r, emptyUntil := rows.FirstRecord(s.names)
+	s.skipped = rowcache.NameRange{Start: s.names.Start, End: emptyUntil}
+	s.names.Start = emptyUntil
 	if p.mayHaveRevealedBatch {
 		return false
 	}
-	records := make([]namedRecord, 0, min(s.limit, shortPageRecords))
+	records := make([]rowcache.NamedRecord, 0, min(s.limit, shortPageRecords))
 	size := 0
 	for r != nil && len(records) < s.limit && size < maxPageBytes {
-		next := namedRecord{name: r.name, record: r.record}
+		next := rowcache.NamedRecord{Name: r.Name, Record: r.Record}
 		if s.keysOnly {
-			next.value = nil
+			next.Value = nil
 		}
-		if r.valueOmitted && !s.keysOnly {
+		if r.ValueOmitted && !s.keysOnly {
 			return false
 		}
 		records = append(records, next)
-		size += next.size()
-		r, emptyUntil = rows.firstRecord(nameRange{start: r.end, end: s.names.end})
+		size += next.Size()
+		r, emptyUntil = rows.FirstRecord(rowcache.NameRange{Start: r.End, End: s.names.End})
 	}
-	if r == nil && emptyUntil < s.names.end {
-		s.prefetchEnd = rows.endOfUnknown(nameRange{start: emptyUntil, end: s.names.end})
+	if r == nil && emptyUntil < s.names.End {
+		s.prefetchEnd = rows.EndOfUnknown(rowcache.NameRange{Start: emptyUntil, End: s.names.End})
 		return false
 	}
 	s.state = p.applied

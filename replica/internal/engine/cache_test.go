@@ -11,7 +11,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
 )
 
 // cachingNode is a primary without followers that has a row cache.
@@ -22,7 +24,7 @@ type cachingNode struct {
 
 func newCachingNode(t rapid.TB, cacheBytes int64) *cachingNode {
 	n := &cachingNode{singleNode: newSingleNode(t, "a", singleTopology("a"))}
-	n.cache = newRowCache(cacheBytes)
+	n.cache = rowcache.New(cacheBytes)
 	return n
 }
 
@@ -55,47 +57,13 @@ func (n *cachingNode) isCached(name string, primaryOnly bool) bool {
 func (n *cachingNode) storedValues() map[string]string {
 	values := make(map[string]string)
 	for key, encoded := range n.store {
-		if name := qualifiedNameOf([]byte(key)); name != nil {
-			r, err := decodeRecord(encoded)
+		if name := format.QualifiedNameOf([]byte(key)); name != nil {
+			r, err := format.DecodeRecord(encoded)
 			n.must(err)
-			values[string(name)] = string(r.value)
+			values[string(name)] = string(r.Value)
 		}
 	}
 	return values
-}
-
-// checkRows verifies the invariants of the cache against the applied values.
-func (n *cachingNode) checkRows(applied map[string]string) {
-	var size int64
-	var ranges []*row
-	for r := n.cache.queue.newer; r != &n.cache.queue; r = r.newer {
-		if r.set.isDiscarded {
-			continue
-		}
-		size += int64(r.size)
-		value, exists := applied[r.name]
-		if r.exists() != exists || (!r.valueOmitted && string(r.value) != value) || r.set.byName[r.name] != r {
-			n.t.Fatalf("the row %q has %+v, want %q", r.name, r.record, value)
-		}
-		for name := range applied {
-			if r.name < name && name < r.end {
-				n.t.Fatalf("the range from %q to %q hides %q", r.name, r.end, name)
-			}
-		}
-		if r.end != "" {
-			ranges = append(ranges, r)
-		}
-	}
-	if size != n.CachedBytes() || size > n.cache.limit {
-		n.t.Fatalf("the rows have %d bytes, and the cache counts %d of %d", size, n.CachedBytes(), n.cache.limit)
-	}
-	slices.SortFunc(ranges, func(a, b *row) int { return strings.Compare(a.name, b.name) })
-	for i := 1; i < len(ranges); i++ {
-		previous, r := ranges[i-1], ranges[i]
-		if previous.end > r.name || (previous.end == r.name && !r.exists()) {
-			n.t.Fatalf("the range at %q overlaps or continues that from %q to %q", r.name, previous.name, previous.end)
-		}
-	}
 }
 
 // checkPage compares the response to a scan with the values at its position.
@@ -103,7 +71,7 @@ func checkPage(t rapid.TB, op *Operation, values map[string]string) {
 	query := op.Request.Range
 	var got, want []string
 	for _, qualified := range slices.Sorted(maps.Keys(values)) {
-		name := strings.TrimPrefix(qualified, qualifiedName("t", ""))
+		name := strings.TrimPrefix(qualified, format.QualifiedName("t", ""))
 		switch {
 		case !strings.HasPrefix(name, query.Prefix) || name < query.Start:
 		case query.KeysOnly:
@@ -186,7 +154,7 @@ func TestRowCache_AgreesWithStorageInAnyOrderOfEvents(t *testing.T) {
 		m := &cacheMachine{cachingNode: n, states: make(map[uint64]map[string]string)}
 		steps := []func(*rapid.T){m.write, m.stepStorage, m.scan, m.get, m.runLookups, m.reportLookups}
 		for range 300 {
-			m.Advance(m.now + time.Millisecond)
+			m.Advance(m.clock.Monotonic() + time.Millisecond)
 			steps[rapid.IntRange(0, len(steps)-1).Draw(t, "step")](t)
 			effects := m.TakeEffects()
 			m.waiting = append(m.waiting, effects.Lookups...)
@@ -215,14 +183,14 @@ func TestRowCache_KeepsTheHeadOfAQueueInOneRow(t *testing.T) {
 		op := &Operation{Request: head}
 		n.Submit(op)
 		for _, l := range n.effects.Lookups {
-			if start := l.scan.names.start; start <= qualifiedName("t", job(i)) {
+			if start := l.scan.names.Start; start <= format.QualifiedName("t", job(i)) {
 				t.Fatalf("after job %d, a lookup starts among the deleted keys, at %q", i, start)
 			}
 		}
 		n.must(n.settle())
 		checkPage(t, op, n.storedValues())
 	}
-	if rows := len(n.partitions[0].rows.byName); rows > length+1 {
+	if rows := n.partitions[0].rows.Len(); rows > length+1 {
 		t.Errorf("the cache has %d rows for %d jobs", rows, length)
 	}
 }
@@ -287,7 +255,7 @@ func TestRowCache_AMissCanBeCanceledWhileHitsContinue(t *testing.T) {
 func TestReadCached_MissesOnADivergedReplica(t *testing.T) {
 	n := newCachingNode(t, 1<<20)
 	n.submit(getRequest("a"))
-	n.ReportDiverged(n.layout.span(0))
+	n.ReportDiverged(n.layout.Span(0))
 	if n.isCached("a", false) {
 		t.Error("a diverged replica serves a cached key")
 	}
@@ -329,26 +297,10 @@ func TestRowCache_KeepsNeitherUnreadWritesNorRemoteReads(t *testing.T) {
 		n.Submit(&Operation{Request: getRequest(name), Remote: true})
 	}
 	n.checkRows(n.storedValues())
-	if rows := len(n.partitions[0].rows.byName); rows > maxUnreadSplits+1 {
+	if rows := n.partitions[0].rows.Len(); rows > rowcache.MaxUnreadSplits+1 {
 		t.Errorf("the cache has %d rows", rows)
 	}
 }
 
-func TestRowCache_FreesDiscardedRowsInSteps(t *testing.T) {
-	n := newCachingNode(t, 1<<30)
-	rows := n.usableRows(n.partitions[0])
-	for i := range maxUnlinkedRows + 1 {
-		rows.put(fmt.Sprint(i), record{}, false)
-	}
-	n.partitions[0].discardRows()
-	n.checkRows(nil)
-	for _, want := range []int{1, 0} {
-		n.Tick()
-		if len(rows.byName) != want {
-			t.Errorf("%d rows remain, want %d", len(rows.byName), want)
-		}
-	}
-	if n.cache.queue.newer != &n.cache.queue || len(n.cache.discarded) > 0 {
-		t.Error("the cache still refers to the set")
-	}
-}
+// checkRows verifies the invariants of the cache against the applied values.
+func (n *cachingNode) checkRows(applied map[string]string) { n.must(n.cache.Check(applied)) }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
@@ -11,7 +12,7 @@ import (
 
 // Checkpoints
 //
-// Recovery needs the layout and each appliedState. Without them it could use none of the intact keys. The driver
+// Recovery needs the layout and each AppliedState. Without them it could use none of the intact keys. The driver
 // therefore keeps a second copy outside storage, which Recovery reads only if the first is damaged. The copy may be
 // older than storage, because applying entries again leads to the same keys.
 //
@@ -48,14 +49,14 @@ func (e *Engine) Divergence() string {
 	if len(e.damage.diverged) == 0 {
 		return ""
 	}
-	return string(e.damage.diverged.appendTo(nil))
+	return string(e.damage.diverged.AppendTo(nil))
 }
 
 // restoreDivergence resumes the repairs of an earlier process. It ignores the spans of dropped replicas.
-func (e *Engine) restoreDivergence(saved spanSet) {
+func (e *Engine) restoreDivergence(saved format.SpanSet) {
 	for index, p := range e.partitions {
 		if p != nil {
-			e.damage.diverged = e.damage.diverged.with(saved.within(e.layout.span(index))...)
+			e.damage.diverged = e.damage.diverged.With(saved.Within(e.layout.Span(index))...)
 		}
 	}
 }
@@ -63,7 +64,7 @@ func (e *Engine) restoreDivergence(saved spanSet) {
 // Checkpoint returns the encoded layout, applied states, drop markers and Divergence. It omits what storage is about
 // to replace.
 func (e *Engine) Checkpoint() []byte {
-	b := []byte{FormatVersion}
+	b := []byte{format.Version}
 	if divergence := e.Divergence(); divergence != "" {
 		b = wire.AppendBytes(wire.AppendBytes(b, divergenceKey), divergence)
 	}
@@ -71,18 +72,18 @@ func (e *Engine) Checkpoint() []byte {
 	if batch := e.storage.inFlight; batch != nil && batch.Flush {
 		// Each child starts with its parent's state, so the states are right for both layouts.
 		newest = batch.layout
-	} else if e.layout.isValid() {
-		b = wire.AppendBytes(wire.AppendBytes(b, layoutKey), e.layout.encode())
+	} else if e.layout.IsValid() {
+		b = wire.AppendBytes(wire.AppendBytes(b, format.LayoutKey), e.layout.Encode())
 	}
-	for index := range newest.partitions {
+	for index := range newest.Partitions {
 		p := e.parentOf(index)
-		switch key := newest.stateKey(index); {
+		switch key := newest.StateKey(index); {
 		case p == nil || p.deleted:
 			b = wire.AppendBytes(wire.AppendBytes(b, key), "")
 		case p.state == partitionDropping:
 			b = wire.AppendBytes(wire.AppendBytes(b, dropMarkerKey(key)), "")
 		case p.state == partitionActive:
-			b = wire.AppendBytes(wire.AppendBytes(b, key), p.applied.encode())
+			b = wire.AppendBytes(wire.AppendBytes(b, key), p.applied.Encode())
 		}
 	}
 	return b
@@ -92,10 +93,10 @@ func (e *Engine) Checkpoint() []byte {
 // it needs a damaged key. The error is version.ErrIncompatible or wire.ErrMalformed; the call then has no effect.
 func (r *Recovery) SetCheckpoint(encoded []byte) error {
 	d := wire.NewDecoder(encoded)
-	if err := checkVersion(&d); err != nil {
+	if err := format.CheckVersion(&d); err != nil {
 		return err
 	}
-	checkpoint := make(mapWriter)
+	checkpoint := make(kv.Map)
 	for d.More() {
 		checkpoint.Set(d.Bytes(), d.Bytes())
 	}
@@ -104,7 +105,7 @@ func (r *Recovery) SetCheckpoint(encoded []byte) error {
 	}
 	if divergence, ok := checkpoint[divergenceKey]; ok {
 		d = wire.NewDecoder(divergence)
-		diverged := decodeSpanSet(&d)
+		diverged := format.DecodeSpanSet(&d)
 		if err := d.Finish(); err != nil {
 			return err
 		}
@@ -158,12 +159,8 @@ func (r checkpointReader) Get(key []byte) ([]byte, bool, error) {
 // markReplaying records which recovered replicas may have keys from beyond their applied position.
 func (e *Engine) markReplaying() {
 	for _, p := range e.partitions {
-		if p != nil && e.damage.unreadable.covers(kv.KeySpan(e.layout.stateKey(p.index))) {
-			p.applied.replayUntil = p.log().Last()
+		if p != nil && e.damage.unreadable.Covers(kv.KeySpan(e.layout.StateKey(p.index))) {
+			p.applied.ReplayUntil = p.log().Last()
 		}
 	}
 }
-
-// isReplaying reports whether storage may be ahead of the applied position, because that is from a checkpoint.
-// A primary has finished when it opens: an entry of a later epoch follows all entries that storage had applied.
-func (s appliedState) isReplaying() bool { return s.Compare(s.replayUntil) < 0 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
@@ -88,15 +89,15 @@ func TestRecovery_NeedsOnlyTheLayoutDuringASplit(t *testing.T) {
 	n.startSplit()
 	batch := n.NextStorageBatch()
 	checkpoint := n.Checkpoint()
-	check := func(stored layout) {
-		for index := range stored.partitions {
-			recovered, err := n.recoverFrom(checkpoint, damagedKeyStore{n.store, stored.stateKey(index)})
+	check := func(stored format.Layout) {
+		for index := range stored.Partitions {
+			recovered, err := n.recoverFrom(checkpoint, damagedKeyStore{n.store, stored.StateKey(index)})
 			n.must(err)
 			if got := recovered.Position(index); got != want || recovered.layout != stored {
 				t.Errorf("partition %d: got %v in %+v, want %v in %+v", index, got, recovered.layout, want, stored)
 			}
 		}
-		_, err := n.recoverFrom(checkpoint, damagedKeyStore{n.store, layoutKey})
+		_, err := n.recoverFrom(checkpoint, damagedKeyStore{n.store, format.LayoutKey})
 		if !errors.Is(err, kv.ErrDamaged) {
 			t.Errorf("got %v for a damaged layout, want kv.ErrDamaged", err)
 		}

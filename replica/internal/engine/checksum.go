@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
@@ -43,7 +43,7 @@ type checksumRequest struct {
 type Checksum struct {
 	request   checksumRequest
 	partition int
-	layout    layout
+	layout    format.Layout
 
 	iterator kv.Iterator
 	digest   digest
@@ -52,7 +52,7 @@ type Checksum struct {
 
 // Open fixes the state of storage that Run sees. It reads nothing.
 func (c *Checksum) Open(store kv.Reader) {
-	c.iterator, c.err = store.NewIterator(c.layout.span(c.partition))
+	c.iterator, c.err = store.NewIterator(c.layout.Span(c.partition))
 }
 
 // Run reads the range, and releases the iterator. After an error the comparison has no verdict.
@@ -71,11 +71,11 @@ func (c *Checksum) Run() error {
 
 // checkPosition verifies the position in the iterator's own view, so that no error of timing can cause a mismatch.
 func (c *Checksum) checkPosition() error {
-	encoded, found := seekExact(c.iterator, c.layout.stateKey(c.partition))
+	encoded, found := kv.SeekExact(c.iterator, c.layout.StateKey(c.partition))
 	if !found {
 		return errWrongPosition
 	}
-	state, err := decodeAppliedState(encoded)
+	state, err := format.DecodeAppliedState(encoded)
 	if err == nil && state.Position != c.request.position {
 		return errWrongPosition
 	}
@@ -87,7 +87,7 @@ func hashRange(iterator kv.Iterator, from []byte, maxBytes int) (d digest) {
 	var header []byte
 	for ok := iterator.SeekGE(from); ok; ok = iterator.Next() {
 		key, value := iterator.Key(), iterator.Value()
-		if !isReplicated(key) {
+		if !format.IsReplicated(key) {
 			continue
 		}
 		header = wire.AppendInt(wire.AppendBytes(header[:0], key), len(value))
@@ -101,17 +101,6 @@ func hashRange(iterator kv.Iterator, from []byte, maxBytes int) (d digest) {
 	}
 	d.sum = hash.Sum64()
 	return d
-}
-
-// isReplicated reports whether log entries write a storage key. An entry holds the exact bytes of its changes, so the
-// log position determines these keys, including overdue records and obsolete keys of the expiry index. Each
-// replica writes the other keys by itself.
-func isReplicated(key []byte) bool {
-	if len(key) < keyPrefixBytes {
-		return false
-	}
-	kind := key[ordinalBytes]
-	return kind == kindData || kind == kindIdempotency || kind == kindExpiry
 }
 
 // vote is the digest of one replica.
@@ -148,19 +137,4 @@ func judge(votes []vote) (verdict Verdict, accepted digest, outvoted []string) {
 		}
 	}
 	return VerdictNoMajority, votes[0].digest, nil
-}
-
-// ScrubPiece divides a result of Engine.Span into about that many pieces of whole buckets. It returns the one that
-// starts at from, or the first one if from is outside the span. next is the start of the following piece, or nil.
-func ScrubPiece(span kv.Span, from []byte, pieces int) (piece kv.Span, next []byte) {
-	if len(from) < ordinalBytes || !span.Contains(from) {
-		from = span.Start
-	}
-	first, last := ordinalOf(span.Start), ordinalOf(span.End)
-	end := ordinalOf(from) + max((last-first+1)/max(pieces, 1), 1)
-	if end > last {
-		return kv.Span{Start: from, End: span.End}, nil
-	}
-	next = appendKeyPrefix(nil, end, 0)
-	return kv.Span{Start: from, End: bytes.Clone(next)}, next
 }

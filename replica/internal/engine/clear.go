@@ -1,17 +1,14 @@
 package engine
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
 	"sort"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
 // Dropped tables
@@ -22,12 +19,12 @@ import (
 //
 //  1. When the primary sees the drop, it fails the operations on the old table that it has not evaluated.
 //  2. continueClears appends the clear, which has the name and the Raft index of the drop.
-//  3. Each replica applies it as range deletes, and stores that index as appliedState.clearedDrop.
+//  3. Each replica applies it as range deletes, and stores that index as AppliedState.ClearedDrop.
 //  4. The primary starts the operations on the new table, and removes the old keys from the expiry index; see purge.go.
 //
 // Invariants:
 //
-//   - Clears follow the order of the drops, so clearedDrop says which ones a replica lacks. It travels with the data
+//   - Clears follow the order of the drops, so ClearedDrop says which ones a replica lacks. It travels with the data
 //     through restarts, snapshots and splits. Any new primary therefore appends exactly the missing clears, even if
 //     it is a stale replica or has skipped topologies.
 //   - All changes to the old table precede the clear, and all changes to the new table follow it.
@@ -35,54 +32,6 @@ import (
 //
 // Request.CatalogVersion says which of the two tables an operation means. A watch or a read from before the clear
 // also shows that by its position; see history.clearedAt.
-
-// dropIndexBytes is the size of a Raft index in a dropKey.
-const dropIndexBytes = 8
-
-// dropKey returns the key of a changeClear or a changePurged. It is not a storage key. It has the kind of an
-// appliedState, so that no reader of entries takes it for a record.
-func dropKey(index uint64, table string) []byte {
-	return append(binary.BigEndian.AppendUint64(appendKeyPrefix(nil, 0, kindState), index), table...)
-}
-
-// concernsDrop reports whether the change has a dropKey.
-func (c change) concernsDrop() bool { return c.kind == changeClear || c.kind == changePurged }
-
-// drop decodes a dropKey.
-func (c change) drop() topology.DroppedTable {
-	rest := c.key[keyPrefixBytes:]
-	return topology.DroppedTable{Index: binary.BigEndian.Uint64(rest), Name: string(rest[dropIndexBytes:])}
-}
-
-// nextDropChange is nextChange for an entry whose changes concern a drop. Such an entry has no other changes and
-// no receipts. For any other entry it returns false.
-func (r *entryReader) nextDropChange() (c change, ok bool) {
-	if r.receipts > 0 {
-		return change{}, false
-	}
-	c, ok = r.nextChange()
-	return c, ok && c.concernsDrop()
-}
-
-// clearTable deletes the records and the remembered calls that a table has in a span.
-func clearTable(w kv.Writer, span kv.Span, table string) {
-	first, last := ordinalsOf(span)
-	for ordinal := first; ordinal <= last; ordinal++ {
-		for _, kind := range []byte{kindData, kindIdempotency} {
-			name := append(appendKeyPrefix(nil, ordinal, kind), table...)
-			keys := span.Intersect(kv.Span{Start: append(bytes.Clone(name), 0), End: append(name, 1)})
-			if !keys.IsEmpty() {
-				w.DeleteRange(keys)
-			}
-		}
-	}
-}
-
-// ownerOf returns the table in the storage key of a record or of a remembered call.
-func ownerOf(key []byte) []byte {
-	table, _, _ := bytes.Cut(key[keyPrefixBytes:], []byte{0})
-	return table
-}
 
 // dropSet indexes Topology.DroppedTables. The zero value has no drops.
 type dropSet struct {
@@ -153,7 +102,7 @@ func (d dropSet) needsClear(request *protocol.Request, cleared uint64) bool {
 func (e *Engine) HasDroppedKeys(t *topology.Topology, partition int, table string) bool {
 	p := e.partition(partition)
 	hasName := func(drop topology.DroppedTable) bool { return drop.Name == table }
-	return p != nil && slices.ContainsFunc(dropsAfter(t, p.applied.clearedDrop), hasName)
+	return p != nil && slices.ContainsFunc(dropsAfter(t, p.applied.ClearedDrop), hasName)
 }
 
 // applyDrops performs steps 1 and 2 if the topology has new drops.
@@ -206,17 +155,17 @@ func describeDrop(table string) string {
 // the buckets, so a backlog of drops must not become one storage batch. The caller must call scheduleWork.
 func (e *Engine) continueClears(p *partition) {
 	primary := p.primary
-	if p.applied.clearedDrop >= e.drops.newest || p.applied.Index < primary.lastClear || !e.canPropose(p) {
+	if p.applied.ClearedDrop >= e.drops.newest || p.applied.Index < primary.lastClear || !e.canPropose(p) {
 		return
 	}
-	missing := dropsAfter(e.topology, p.applied.clearedDrop)
+	missing := dropsAfter(e.topology, p.applied.ClearedDrop)
 	entry := e.newEntry(p, nil)
 	for _, drop := range missing {
 		if drop.Index != missing[0].Index {
 			break // One Raft entry may drop several tables.
 		}
 		for _, table := range []string{drop.Name, protocol.SuspectTable(drop.Name)} {
-			entry.add(changeClear, dropKey(drop.Index, table))
+			entry.Add(format.ChangeClear, format.DropKey(drop.Index, table))
 			primary.overlay.removeTable(table)
 			delete(e.expirations, table)
 		}
@@ -226,15 +175,15 @@ func (e *Engine) continueClears(p *partition) {
 
 // removeTable forgets the records of a table. Lookups that precede its clear must not use the overlay for it.
 func (o *overlay) removeTable(table string) {
-	maps.DeleteFunc(o.records, func(key string, _ overlayRecord) bool { return string(ownerOf([]byte(key))) == table })
+	maps.DeleteFunc(o.records, func(key string, _ overlayRecord) bool { return string(format.OwnerOf([]byte(key))) == table })
 }
 
 // awaitClear reports whether storage still has dropped keys under the name of one of the operation's tables. The
 // operation then starts again after the next clear, or has failed because the primary cannot commit that entry.
 func (e *Engine) awaitClear(op *Operation) bool {
 	p := op.partition
-	exportsDropped := op.Request.Op == protocol.OpExport && p.applied.clearedDrop < e.drops.newest
-	if !exportsDropped && !e.drops.needsClear(&op.Request, p.applied.clearedDrop) {
+	exportsDropped := op.Request.Op == protocol.OpExport && p.applied.ClearedDrop < e.drops.newest
+	if !exportsDropped && !e.drops.needsClear(&op.Request, p.applied.ClearedDrop) {
 		return false
 	}
 	switch {
@@ -251,20 +200,5 @@ func (e *Engine) awaitClear(op *Operation) bool {
 // isAheadOfCatalog reports whether storage may have applied the clear for a drop that this node has not seen.
 // A stale read could then take the values of a new table for those of the old one.
 func (e *Engine) isAheadOfCatalog(p *partition) bool {
-	return max(p.applied.clearedDrop, p.incomingDrop) > e.topology.Version
-}
-
-// observeClears discards the history of each table that the applied entries have cleared, and records the position.
-func (h *history) observeClears(entries []replog.Entry) {
-	for _, entry := range entries {
-		r := readEntry(entry.Data)
-		for c, ok := r.nextDropChange(); ok && c.kind == changeClear; c, ok = r.nextDropChange() {
-			if h.clearedAt == nil {
-				h.clearedAt = make(map[string]replog.Position)
-			}
-			table := c.drop().Name
-			h.clearedAt[table] = entry.Position
-			delete(h.tables, table)
-		}
-	}
+	return max(p.applied.ClearedDrop, p.incomingDrop) > e.topology.Version
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -68,7 +69,7 @@ func TestDrop_FailsTheOperationsOnTheOldTable(t *testing.T) {
 			t.Errorf("%s completes %d times with %+v", name, n.completions[op], op.Response)
 		}
 	}
-	if len(p.history.tables) > 0 {
+	if p.history.Bytes() > 0 {
 		t.Error("the history keeps the dropped table")
 	}
 }
@@ -113,9 +114,9 @@ func TestDrop_LeavesOnlyTheAppliedState(t *testing.T) {
 	n.Tick()
 	n.must(n.settle())
 
-	state := n.store[string(n.layout.stateKey(0))]
-	decoded, err := decodeAppliedState(state)
-	if err != nil || decoded.clearedDrop != 2 || decoded.purgedDrop != 2 || len(n.store) != 2 {
+	state := n.store[string(n.layout.StateKey(0))]
+	decoded, err := format.DecodeAppliedState(state)
+	if err != nil || decoded.ClearedDrop != 2 || decoded.PurgedDrop != 2 || len(n.store) != 2 {
 		t.Errorf("got the state %+v, %v in the store %q", decoded, err, n.store)
 	}
 	golden.Binary(t, "testdata/v1-drop.golden", append(slices.Clone(n.batches), state)...)

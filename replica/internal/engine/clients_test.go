@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/locks"
 )
 
 func TestClients_LeaveRoomInTheWriteQueue(t *testing.T) {
 	n := newSampleNode(t)
 	tag := protocol.Key{Name: "{a}"}
-	n.submit(priorityRequest(1, keyLockTimeout, "*"))
+	n.submit(priorityRequest(1, locks.KeyTimeout, "*"))
 	for id, step := range []struct{ forClient, queued bool }{
 		{true, true}, {true, true}, {true, true}, {true, false}, {false, true}, {false, false},
 	} {

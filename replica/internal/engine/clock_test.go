@@ -10,7 +10,7 @@ import (
 // tickFor lets time pass. It calls work after each tick.
 func (n *singleNode) tickFor(d time.Duration, work func()) {
 	for range d / TickInterval {
-		n.Advance(n.now + TickInterval)
+		n.Advance(n.clock.Monotonic() + TickInterval)
 		n.Tick()
 		work()
 	}
@@ -30,7 +30,7 @@ func TestFullDisk_ExpiresOnlyKeysThatNoClientRenews(t *testing.T) {
 			n := newSampleNode(t)
 			settle := func() { n.must(n.settle()) }
 			get := protocol.Request{Op: protocol.OpGet, PartitionCount: 1, Keys: []protocol.Key{lease}}
-			n.SetDiskFull(true)
+			n.Lag().Disk().SetFull(true)
 			for i := range byte(6) {
 				op := n.submit(writeRequest(protocol.Call{ID: protocol.CallID{i, 2}}, test.refused))
 				if op.Response.Status != protocol.StatusFull {
@@ -62,7 +62,7 @@ func TestFullDisk_ExpiresOtherKeysWhileOneIsRenewed(t *testing.T) {
 	idle := protocol.Mutation{Key: protocol.Key{Table: "t", Name: "idle"}, TTL: 3 * time.Second}
 	n.submit(writeRequest(protocol.Call{ID: protocol.CallID{0, 3}}, idle))
 
-	n.SetDiskFull(true)
+	n.Lag().Disk().SetFull(true)
 	const interval = 500 * time.Millisecond
 	for i := range byte(9) {
 		if elapsed := time.Duration(i) * interval; elapsed < idle.TTL && !exists(idle.Key) {
@@ -75,7 +75,7 @@ func TestFullDisk_ExpiresOtherKeysWhileOneIsRenewed(t *testing.T) {
 		t.Error("the idle key has not expired")
 	}
 
-	n.SetDiskFull(false)
+	n.Lag().Disk().SetFull(false)
 	n.tickFor(interval, settle)
 	if !exists(renewed.Key) {
 		t.Error("the renewed key has expired before its client could write again")

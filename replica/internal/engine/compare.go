@@ -7,6 +7,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
@@ -73,7 +74,7 @@ type Comparison struct {
 	Bytes int
 
 	request  checksumRequest
-	deadline timestamp
+	deadline uptime.Time
 	// members are those of the primary at the start. awaited are the nodes that have not voted.
 	members []*member
 	awaited []string
@@ -148,15 +149,15 @@ func (e *Engine) Compare(c *Comparison) {
 		e.effects.Compared = append(e.effects.Compared, c)
 		return
 	}
-	if span := e.layout.span(p.index); !span.Contains(c.From) {
+	if span := e.layout.Span(p.index); !span.Contains(c.From) {
 		c.From = span.Start
 	}
 	e.lastComparisonID++
 	c.request = checksumRequest{
 		id: e.lastComparisonID, position: p.log().Last(), from: string(c.From), maxBytes: c.MaxBytes,
 	}
-	c.deadline = e.uptime + compareTimeout
-	c.members = p.primary.members
+	c.deadline = e.clock.Now() + compareTimeout
+	c.members = p.primary.followers
 	for _, r := range e.topology.Partitions[p.index].Replicas {
 		c.awaited = append(c.awaited, r.Node)
 	}
@@ -180,8 +181,8 @@ func (e *Engine) obstacleToComparing(p *partition) string {
 			return "the replica on " + r.Node + " is not in sync"
 		}
 	}
-	for _, m := range p.primary.followers() {
-		if m.lagging && !e.isTimed(p, m) {
+	for _, m := range p.primary.followers {
+		if !m.follower.InSync && !m.lag.IsTimed() {
 			return "the lagging replica on " + m.peer.id + " needs a snapshot, or its disk is full"
 		}
 	}
@@ -272,7 +273,7 @@ func (e *Engine) finishComparison(p *partition, reason string) {
 
 // replaceRange starts the repair of a range in which the local replica was outvoted.
 func (e *Engine) replaceRange(p *partition, from, next string) {
-	span := e.layout.span(p.index)
+	span := e.layout.Span(p.index)
 	wrong := kv.Span{Start: []byte(from), End: span.End}
 	if span.Contains([]byte(next)) {
 		wrong.End = []byte(next)
@@ -289,9 +290,9 @@ func (e *Engine) continueComparison(p *partition) {
 		switch reason := e.obstacleToComparing(p); {
 		case reason != "":
 			e.finishComparison(p, reason)
-		case !slices.Equal(c.members, p.primary.members):
+		case !slices.Equal(c.members, p.primary.followers):
 			e.finishComparison(p, "the replicas have changed")
-		case e.uptime >= c.deadline:
+		case e.clock.Now() >= c.deadline:
 			e.finishComparison(p, "the replica on "+c.awaited[0]+" has not responded")
 		}
 	}
@@ -303,8 +304,8 @@ func (e *Engine) continueComparison(p *partition) {
 // extendDeadline makes the comparison wait for as long as its lagging followers approach its position.
 func (c *Comparison) extendDeadline() {
 	for _, m := range c.members {
-		if m.lagging && m.match < c.request.position.Index {
-			c.deadline = max(c.deadline, m.progressAt+compareTimeout)
+		if !m.follower.InSync && m.follower.Match < c.request.position.Index {
+			c.deadline = max(c.deadline, m.lag.ProgressAt()+compareTimeout)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -30,15 +31,15 @@ import (
 // damageState is the node's knowledge of damage. It consists of spans, so a split does not change it.
 type damageState struct {
 	// unreadable are the keys for which storage returns an error. diverged are those that may have wrong values.
-	unreadable, diverged spanSet
+	unreadable, diverged format.SpanSet
 	// unverified are the spans of Effects.Verifications that are in flight.
-	unverified spanSet
+	unverified format.SpanSet
 }
 
 // SetDamage replaces the spans that storage cannot read. They may overlap. The engine keeps their keys.
 func (e *Engine) SetDamage(spans []kv.Span) {
-	next := newSpanSet(spans...)
-	added, removed := next.without(e.damage.unreadable...), e.damage.unreadable.without(next...)
+	next := format.NewSpanSet(spans...)
+	added, removed := next.Without(e.damage.unreadable...), e.damage.unreadable.Without(next...)
 	if len(added) == 0 && len(removed) == 0 {
 		return
 	}
@@ -47,17 +48,17 @@ func (e *Engine) SetDamage(spans []kv.Span) {
 }
 
 // ReportDamage adds a span to those of SetDamage.
-func (e *Engine) ReportDamage(span kv.Span) { e.SetDamage(e.damage.unreadable.with(span)) }
+func (e *Engine) ReportDamage(span kv.Span) { e.SetDamage(e.damage.unreadable.With(span)) }
 
 // ReportDiverged declares that a span of one local replica has wrong data. The replica serves no reads until it has
 // replaced the span. The engine keeps the span's keys.
 func (e *Engine) ReportDiverged(span kv.Span) {
-	e.damage.diverged = e.damage.diverged.with(span)
-	e.expediteRepairs(spanSet{span})
+	e.damage.diverged = e.damage.diverged.With(span)
+	e.expediteRepairs(format.SpanSet{span})
 }
 
 // expediteRepairs ends the backoff of the replicas with new damage.
-func (e *Engine) expediteRepairs(added spanSet) {
+func (e *Engine) expediteRepairs(added format.SpanSet) {
 	e.effects.StateChanged = true
 	for _, p := range e.partitions {
 		if p != nil && e.affects(added, p) {
@@ -68,7 +69,7 @@ func (e *Engine) expediteRepairs(added spanSet) {
 
 // Verified reports that the driver has read an element of Effects.Verifications, and has reported its damage.
 func (e *Engine) Verified(span kv.Span) {
-	e.damage.unverified = e.damage.unverified.without(span)
+	e.damage.unverified = e.damage.unverified.Without(span)
 	e.effects.StateChanged = true
 }
 
@@ -99,8 +100,8 @@ func (e *Engine) ownReplica(index int) *topology.Replica {
 }
 
 // affects reports whether a set has keys of a partition. It is cheap for an empty set.
-func (e *Engine) affects(set spanSet, p *partition) bool {
-	return len(set) > 0 && len(set.within(e.layout.span(p.index))) > 0
+func (e *Engine) affects(set format.SpanSet, p *partition) bool {
+	return len(set) > 0 && len(set.Within(e.layout.Span(p.index))) > 0
 }
 
 func (e *Engine) isDiverged(p *partition) bool { return e.affects(e.damage.diverged, p) }
@@ -110,15 +111,15 @@ func (e *Engine) needsRepair(p *partition) bool {
 }
 
 // damagedSpans returns the keys that a replica must replace.
-func (e *Engine) damagedSpans(p *partition) spanSet {
-	return e.damage.unreadable.with(e.damage.diverged...).within(e.layout.span(p.index))
+func (e *Engine) damagedSpans(p *partition) format.SpanSet {
+	return e.damage.unreadable.With(e.damage.diverged...).Within(e.layout.Span(p.index))
 }
 
 // clearDamage records that storage has replaced a span.
 func (e *Engine) clearDamage(span kv.Span) {
 	if len(e.damage.unreadable) > 0 || len(e.damage.diverged) > 0 {
-		e.damage.unreadable = e.damage.unreadable.without(span)
-		e.damage.diverged = e.damage.diverged.without(span)
+		e.damage.unreadable = e.damage.unreadable.Without(span)
+		e.damage.diverged = e.damage.diverged.Without(span)
 		e.effects.StateChanged = true
 	}
 }
@@ -133,8 +134,8 @@ func (e *Engine) verifyFlaggedReplicas() {
 }
 
 func (e *Engine) startVerification(index int) {
-	span := e.layout.span(index)
-	e.damage.unverified = e.damage.unverified.with(span)
+	span := e.layout.Span(index)
+	e.damage.unverified = e.damage.unverified.With(span)
 	e.effects.Verifications = append(e.effects.Verifications, span)
 }
 
@@ -143,13 +144,6 @@ func (e *Engine) hasIntactPeer(p *partition) bool {
 	return slices.ContainsFunc(e.topology.Partitions[p.index].Replicas, func(r topology.Replica) bool {
 		return r.Node != e.config.NodeID && fsm.CanServeAllKeys(e.topology, &r)
 	})
-}
-
-// awaitsRepair reports whether a learner must stay out of the in-sync set because it is damaged.
-func (e *Engine) awaitsRepair(p *partition, m *member) bool {
-	assignment := e.topology.Partitions[p.index]
-	r := assignment.Replica(m.peer.id)
-	return r != nil && fsm.AwaitsRepair(e.topology, assignment, r)
 }
 
 // failDamaged fails an operation that needs damaged keys. The sender retries while another replica may have them.
@@ -169,9 +163,9 @@ func (e *Engine) failDamaged(op *Operation) {
 func (e *Engine) finishDamagedLookup(l *Lookup) {
 	switch {
 	case l.op == nil:
-		expiry := &l.primary.expiry[l.sweep.from.clock()]
+		expiry := &l.primary.expiry[l.sweep.from.Clock()]
 		expiry.running = false
-		expiry.retryAt = e.uptime + sweepRetryInterval
+		expiry.retryAt = e.clock.Now() + sweepRetryInterval
 	case l.op.state != operationDone && e.requireServing(l.op):
 		e.failDamaged(l.op)
 	}

@@ -1,10 +1,9 @@
 package engine
 
 import (
-	"cmp"
-	"math"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -24,79 +23,29 @@ import (
 //   - The engine keeps no maximum of the wall clock. After a jump to a distant year, a maximum would outlast the
 //     correction of the clock.
 
-// clockKind selects one of the clocks that measure TTLs.
-type clockKind uint8
-
-const (
-	// partitionClock advances only while the partition accepts writes.
-	partitionClock clockKind = iota
-	// wallClock is the time since the Unix epoch on this node.
-	wallClock
-	clockKinds
-)
-
-const (
-	// never is a time that no clock reaches.
-	never = time.Duration(math.MaxInt64)
-	// maxWallTime is the latest time of the wall clock, and its latest deadline. It is in the year 2262.
-	maxWallTime = never - 1
-)
-
-// clocks has the time of each clock.
-type clocks [clockKinds]time.Duration
-
 // SetWallTime sets the wall clock of the following inputs, as the time since the Unix epoch. It may jump in both
 // directions. A time before 1970 counts as the start of 1970.
-func (e *Engine) SetWallTime(now time.Duration) { e.wallTime = min(max(now, 0), maxWallTime) }
+func (e *Engine) SetWallTime(now time.Duration) { e.wallTime = min(max(now, 0), format.MaxWallTime) }
 
 // clocks returns the given time of a partition's clock together with the current wall time.
-func (e *Engine) clocks(partitionTime time.Duration) clocks {
-	return clocks{partitionClock: partitionTime, wallClock: e.wallTime}
-}
-
-// deadline says when a record expires, or is 0 if it does not. The highest bit is the clockKind, and the others are
-// the time of that clock. The deadlines of each clock are therefore one ordered range of the expiry index.
-type deadline uint64
-
-const deadlineTimeBits = 63
-
-// at returns the deadline at a time of the clock. The time must not be negative.
-func (k clockKind) at(t time.Duration) deadline {
-	return deadline(k)<<deadlineTimeBits | deadline(t) //#nosec G115 -- not negative
-}
-
-func (d deadline) clock() clockKind { return clockKind(d >> deadlineTimeBits) } //#nosec G115 -- one bit
-
-func (d deadline) time() time.Duration { return time.Duration(d & math.MaxInt64) } //#nosec G115 -- 63 bits
-
-// deadlineOf returns the deadline of the record that a put writes at this time.
-func (c clocks) deadlineOf(m *protocol.Mutation) deadline {
-	remaining := cmp.Or(m.Remaining, m.TTL)
-	switch {
-	case m.TTL <= 0:
-		return 0
-	case m.Deadline > 0:
-		return wallClock.at(min(time.Duration(m.Deadline), maxWallTime))
-	case m.WallClock:
-		return wallClock.at(c[wallClock] + min(remaining, maxWallTime-c[wallClock]))
-	}
-	return partitionClock.at(c[partitionClock] + remaining)
+func (e *Engine) clocks(partitionTime time.Duration) format.Clocks {
+	return format.Clocks{format.PartitionClock: partitionTime, format.WallClock: e.wallTime}
 }
 
 // isPastWallDeadline reports whether the record has a wall-clock deadline that has passed on this node.
-func (e *Engine) isPastWallDeadline(r record) bool {
-	return r.deadline.clock() == wallClock && r.deadline.time() <= e.wallTime
+func (e *Engine) isPastWallDeadline(r format.Record) bool {
+	return r.Deadline.Clock() == format.WallClock && r.Deadline.Time() <= e.wallTime
 }
 
 // requireExpiry expires the overdue records among op.keys. stored holds the result of a pinned lookup. It fails the
 // operation if a record remains whose wall-clock deadline has passed.
-func (e *Engine) requireExpiry(op *Operation, stored []record) bool {
+func (e *Engine) requireExpiry(op *Operation, stored []format.Record) bool {
 	p := op.partition
 	if e.expireOverdue(p, op.keys, stored) {
 		return true
 	}
 	for i := range stored {
-		if e.isPastWallDeadline(p.primary.overlay.current(op.keys[i], stored[i]).record) {
+		if e.isPastWallDeadline(p.primary.overlay.current(op.keys[i], stored[i]).Record) {
 			e.failUnloggedExpiry(op)
 			return false
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -46,27 +47,27 @@ func TestDeadline_IsStoredWithItsClock(t *testing.T) {
 	for name, test := range map[string]struct {
 		wallTime time.Duration
 		put      protocol.Mutation
-		want     deadline
+		want     format.Deadline
 	}{
 		"no TTL":          {year, protocol.Mutation{TTL: protocol.NoTTL, WallClock: true}, 0},
-		"partition clock": {year, protocol.Mutation{TTL: 5}, partitionClock.at(time.Second + 5)},
-		"wall clock":      {year, putToken, wallClock.at(year + time.Hour)},
-		"remaining time":  {year, protocol.Mutation{TTL: 5, Remaining: 2, WallClock: true}, wallClock.at(year + 2)},
-		"restored":        {year, protocol.Mutation{TTL: 5, Remaining: 2, Deadline: 7}, wallClock.at(7)},
-		"latest restored": {year, protocol.Mutation{TTL: 5, Deadline: math.MaxInt64}, wallClock.at(maxWallTime)},
-		"before 1970":     {-year, putToken, wallClock.at(time.Hour)},
-		"longest TTL":     {loginTime, longest, wallClock.at(156 * year)},
-		"overflow":        {250 * year, longest, wallClock.at(maxWallTime)},
-		"after 2262":      {math.MaxInt64, longest, wallClock.at(maxWallTime)},
+		"partition clock": {year, protocol.Mutation{TTL: 5}, format.PartitionClock.At(time.Second + 5)},
+		"wall clock":      {year, putToken, format.WallClock.At(year + time.Hour)},
+		"remaining time":  {year, protocol.Mutation{TTL: 5, Remaining: 2, WallClock: true}, format.WallClock.At(year + 2)},
+		"restored":        {year, protocol.Mutation{TTL: 5, Remaining: 2, Deadline: 7}, format.WallClock.At(7)},
+		"latest restored": {year, protocol.Mutation{TTL: 5, Deadline: math.MaxInt64}, format.WallClock.At(format.MaxWallTime)},
+		"before 1970":     {-year, putToken, format.WallClock.At(time.Hour)},
+		"longest TTL":     {loginTime, longest, format.WallClock.At(156 * year)},
+		"overflow":        {250 * year, longest, format.WallClock.At(format.MaxWallTime)},
+		"after 2262":      {math.MaxInt64, longest, format.WallClock.At(format.MaxWallTime)},
 	} {
 		var e Engine
 		e.SetWallTime(test.wallTime)
-		written := record{revision: 1, deadline: e.clocks(time.Second).deadlineOf(&test.put)}
-		got, err := decodeRecord(written.appendHeader(nil))
-		if err != nil || got.deadline != test.want {
-			t.Errorf("%s: got %x, %v; want %x", name, got.deadline, err, test.want)
+		written := format.Record{Revision: 1, Deadline: e.clocks(time.Second).DeadlineOf(&test.put)}
+		got, err := format.DecodeRecord(written.AppendHeader(nil))
+		if err != nil || got.Deadline != test.want {
+			t.Errorf("%s: got %x, %v; want %x", name, got.Deadline, err, test.want)
 		}
-		if remaining := got.export(clocks{}).Remaining; remaining > protocol.MaxTTL {
+		if remaining := got.Export(format.Clocks{}).Remaining; remaining > protocol.MaxTTL {
 			t.Errorf("%s: %v remain after the clock was set back, which no restore accepts", name, remaining)
 		}
 	}
@@ -162,7 +163,7 @@ func TestWallDeadline_PassesOnAFullDisk(t *testing.T) {
 	n := newTokenNode(t)
 	lock := protocol.Mutation{Key: protocol.Key{Table: "t", Name: "lock"}, TTL: time.Minute}
 	n.submit(writeRequest(protocol.Call{}, lock))
-	n.SetDiskFull(true)
+	n.Lag().Disk().SetFull(true)
 	for _, renewal := range []protocol.Mutation{putToken, lock} {
 		n.submit(writeRequest(protocol.Call{}, renewal))
 		if paused := n.partitions[0].primary.pause != nil; paused == renewal.WallClock {

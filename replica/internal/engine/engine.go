@@ -4,25 +4,26 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/history"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/locks"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
+	"github.com/skshohagmiah/clusterkit/replica/internal/worklist"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 
 const (
 	// TickInterval is how often the driver calls Tick.
-	TickInterval = 50 * time.Millisecond
-	// maxTimeStep is the most that Engine.uptime advances between two inputs. A longer gap means that
-	// the process was paused. That time must not expire keys, and must not count against other nodes.
-	maxTimeStep = 4 * TickInterval
-	// maxInputGap is the longest time between two inputs of a process that gets the CPU when it needs it.
-	maxInputGap = 2 * TickInterval
+	TickInterval = uptime.TickInterval
 	// timeoutScanInterval is how often Tick looks for operations whose timeout has passed.
 	timeoutScanInterval = 500 * time.Millisecond
 )
-
-// timestamp is a value of Engine.uptime.
-type timestamp = time.Duration
 
 // Config holds the parameters of an Engine. All sizes and durations must be positive.
 type Config struct {
@@ -58,7 +59,7 @@ func (c *Config) maxUnappliedBytes() int { return c.SegmentBytes / 2 }
 // maxProposedBytes limits the unapplied entries of all partitions that the node is the primary of.
 func (c *Config) maxProposedBytes() int { return c.SegmentBytes / 8 }
 
-// maxUnorderedBytes is a node's share of each log; see sendLimit. The shares of all nodes and the entries that a
+// maxUnorderedBytes is a node's share of each log; see SendLimit. The shares of all nodes and the entries that a
 // node has proposed itself cannot fill its log.
 func (c *Config) maxUnorderedBytes(nodes int) int { return c.maxUnappliedBytes() / (4 * nodes) }
 
@@ -98,7 +99,7 @@ type Effects struct {
 	Snapshots   []*OutgoingSnapshot
 	Installs    []*IncomingSnapshot
 	Drops       []Drop
-	Memberships []MembershipChange
+	Memberships []lag.MembershipChange
 	Notices     []Notice
 
 	CatchUpTasks []CatchUpTask
@@ -120,10 +121,10 @@ type Engine struct {
 	config  Config
 	effects Effects
 
-	// now is the driver's monotonic time. uptime is the same without the pauses of the process.
-	now, uptime     time.Duration
+	clock           *uptime.Clock
+	lockEnv         locks.Env
 	lastTimeoutScan time.Duration
-	// wallTime is the time of the wall clock, from 0 to maxWallTime. Only wall-clock deadlines depend on it.
+	// wallTime is the time of the wall clock, from 0 to MaxWallTime. Only wall-clock deadlines depend on it.
 	wallTime time.Duration
 
 	// topology is the last applied topology, or nil. nextTopology waits for a change of the layout.
@@ -135,23 +136,21 @@ type Engine struct {
 	sealed map[string]bool
 	// neededOffset is the highest Offsets.Revision that a primary has asked for.
 	neededOffset uint64
-	layout       layout
+	layout       format.Layout
 	// partitions has an element for every partition of the layout. It is nil without a local replica.
 	partitions []*partition
 
 	wal     walState
-	group   groupCommit
+	rounds  *rounds.Scheduler
 	storage storageState
-	cache   *rowCache
+	cache   *rowcache.Cache
 	damage  damageState
 	archive archiveState
 	peers   map[string]*peer
 	// peerOrder has the keys of peers in a deterministic order.
 	peerOrder []string
 
-	lagMonitor lagMonitor
-	disk       diskHealth
-	diskFull   bool
+	lag *lag.Monitor
 
 	// usage is the sum of partition.usage over all local replicas; setUsage maintains it. The engine limits
 	// unapplied, because a rotation copies every unapplied entry into the new segment.
@@ -161,16 +160,16 @@ type Engine struct {
 	// trimThreshold is the value of usage.retained at which the logs are trimmed next.
 	trimThreshold int
 	// blocked are the primaries with queued writes. starved are the followers that have dropped entries.
-	blocked, starved partitionQueue
+	blocked, starved worklist.Queue
 
 	// copiesMeasuredAt is the start of the current progressInterval.
-	copiesMeasuredAt timestamp
+	copiesMeasuredAt uptime.Time
 	// measuringSize is true while a sizeMeasurement is in flight.
 	measuringSize bool
 	// purgeLookups counts the pages of purges in flight.
 	purgeLookups int
 
-	builder    entryBuilder
+	builder    format.Builder
 	lastLockID uint64
 	// lastComparisonID numbers the comparisons that this process leads.
 	lastComparisonID uint64
@@ -213,17 +212,17 @@ type partition struct {
 	// archive has the entries before the log, oldest first.
 	archive []*archivePiece
 	trimmed trimmedReceipts
-	history history
+	history history.History
 	// rows is the partition's part of the row cache, or nil.
-	rows *rowSet
+	rows *rowcache.Set
 	// applied is the last entry that StorageWritten has reported, so a lookup may see later ones.
 	// Invariant: log().Base().Index <= applied.Index <= applicableIndex().
-	applied appliedState
+	applied format.AppliedState
 	// applying is true while the storage batch in flight has entries of this partition, and during its Patch.
 	applying bool
 	// mayHaveRevealedBatch means that a read may have responded with a change of that batch.
 	mayHaveRevealedBatch bool
-	// incomingDrop is the clearedDrop of the last batch or snapshot that the engine has passed to storage.
+	// incomingDrop is the ClearedDrop of the last batch or snapshot that the engine has passed to storage.
 	incomingDrop uint64
 	// afterApply starts the install or the drop that waits for that batch.
 	afterApply func()
@@ -256,28 +255,32 @@ func (e *Engine) partition(index int) *partition {
 
 // Advance sets the time of the following inputs. The time must not decrease.
 func (e *Engine) Advance(now time.Duration) {
-	step := min(now-e.now, maxTimeStep)
-	e.uptime += step
-	e.now = now
-	if step > maxInputGap {
-		e.excludeFromDiskTime(step)
+	if gap := e.clock.Advance(now); gap > 0 {
+		e.lag.Disk().Exclude(gap)
 	}
 }
 
 // TakeEffects returns the work that the inputs since the last call have caused.
 func (e *Engine) TakeEffects() Effects {
-	e.advanceGroupCommit()
+	reads := 0
+	for _, op := range e.effects.Completed {
+		if op.Request.Op == protocol.OpGet {
+			reads++
+		}
+	}
+	e.rounds.ObserveReads(reads)
+	e.effects.WakeAt = e.rounds.Advance()
+	e.applyLogWriteDelay()
 	effects := e.effects
 	e.effects = Effects{}
 	return effects
 }
 
-// wakeAt lowers Effects.WakeAt to a future value of Engine.now.
-func (e *Engine) wakeAt(at time.Duration) {
-	if e.effects.WakeAt == 0 || at < e.effects.WakeAt {
-		e.effects.WakeAt = at
-	}
-}
+// Lag returns the monitor of slow replicas and of the own disk. The driver calls its Check for Effects.CheckLag.
+func (e *Engine) Lag() *lag.Monitor { return e.lag }
+
+// Rounds returns the state of group commit. The driver reports the CPU utilization to it.
+func (e *Engine) Rounds() *rounds.Scheduler { return e.rounds }
 
 // Tick does the work that depends on time. Call it every TickInterval.
 func (e *Engine) Tick() {
@@ -287,17 +290,16 @@ func (e *Engine) Tick() {
 
 // tickTables expires locks, records and operations. tickReplication sends the entries that it has proposed.
 func (e *Engine) tickTables() {
-	scanTimeouts := e.now-e.lastTimeoutScan >= timeoutScanInterval
+	scanTimeouts := e.clock.Monotonic()-e.lastTimeoutScan >= timeoutScanInterval
 	if scanTimeouts {
-		e.lastTimeoutScan = e.now
+		e.lastTimeoutScan = e.clock.Monotonic()
 	}
 	for _, p := range e.partitions {
 		if p == nil || p.primary == nil {
 			continue
 		}
-		hasLease := e.hasLease(p)
-		e.expireKeyLocks(p)
-		e.expirePriorities(p)
+		hasLease := p.primary.HasLease()
+		p.primary.locks.Tick()
 		e.advanceClock(p, hasLease)
 		e.continueClears(p)
 		e.continuePurge(p)
@@ -309,11 +311,11 @@ func (e *Engine) tickTables() {
 		}
 	}
 	e.admitBlocked()
-	e.cache.freeDiscarded()
+	e.cache.FreeDiscarded()
 }
 
 func (e *Engine) tickReplication() {
-	e.decayLag()
+	e.lag.Tick()
 	for _, p := range e.partitions {
 		if p == nil {
 			continue
@@ -323,7 +325,7 @@ func (e *Engine) tickReplication() {
 		}
 		e.scheduleApply(p)
 		if p.primary != nil {
-			e.checkMembers(p, e.hasLease(p))
+			p.primary.lag.Tick()
 			e.scheduleWork(p)
 		}
 	}
@@ -332,7 +334,7 @@ func (e *Engine) tickReplication() {
 	e.continueRepairs()
 	e.expireDeliveries()
 	e.measureCopies()
-	e.checkOwnHealth()
+	e.lag.Disk().Tick()
 	e.wakePeers()
 }
 
@@ -350,7 +352,7 @@ func (e *Engine) Stop() {
 func (e *Engine) scheduleWork(p *partition) {
 	e.updateRole(p)
 	if p.primary != nil {
-		e.holdOrRelease(p)
+		p.primary.rounds.Update(!p.primary.open || p.primary.revoked || len(p.primary.awaitingLog) > 0)
 	}
 	e.scheduleLogWrite(p)
 	e.updateUsage(p)
@@ -362,10 +364,10 @@ func (e *Engine) scheduleWork(p *partition) {
 		e.scheduleAck(p)
 		return
 	}
-	e.measureLag(p)
-	for _, m := range p.primary.followers() {
+	p.primary.lag.Measure()
+	for _, m := range p.primary.followers {
 		e.scheduleAppend(p, m)
-		e.promoteIfReady(p, m)
+		m.lag.PromoteIfReady()
 	}
 	e.releasePrimaryOnly(p)
 	if p.primary.revoked && e.Drained(p.index) {
@@ -399,35 +401,3 @@ func (e *Engine) setUsage(p *partition, next usage) {
 
 // hasLogRoom reports whether the node may add entries to its logs.
 func (e *Engine) hasLogRoom() bool { return e.usage.unapplied < e.config.maxUnappliedBytes() }
-
-// partitionQueue is a FIFO queue of partition indexes without duplicates. The zero value is empty.
-type partitionQueue struct {
-	items  []int
-	queued []bool
-}
-
-func (q *partitionQueue) len() int { return len(q.items) }
-
-// push adds an index, unless the queue has it. It reports whether it added the index.
-func (q *partitionQueue) push(index int) bool {
-	if index >= len(q.queued) {
-		q.queued = append(q.queued, make([]bool, index+1-len(q.queued))...)
-	}
-	if q.queued[index] {
-		return false
-	}
-	q.queued[index] = true
-	q.items = append(q.items, index)
-	return true
-}
-
-// peek returns the first index. The queue must not be empty.
-func (q *partitionQueue) peek() int { return q.items[0] }
-
-// pop removes and returns the first index. The queue must not be empty.
-func (q *partitionQueue) pop() int {
-	index := q.items[0]
-	q.items = q.items[1:]
-	q.queued[index] = false
-	return index
-}

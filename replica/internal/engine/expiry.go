@@ -2,12 +2,14 @@ package engine
 
 import (
 	"bytes"
-	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 // Expiry
@@ -53,20 +55,20 @@ type expiry struct {
 	// lastIndex is the last entry of a sweep. The next page waits until it is applied.
 	lastIndex uint64
 	// retryAt is the earliest time of the next page.
-	retryAt timestamp
+	retryAt uptime.Time
 }
 
 // observeDeadline makes a later sweep cover a deadline, unless that is 0.
-func (pr *primary) observeDeadline(d deadline) {
+func (pr *primary) observeDeadline(d format.Deadline) {
 	if d != 0 {
-		expiry := &pr.expiry[d.clock()]
-		expiry.next = min(expiry.next, d.time())
+		expiry := &pr.expiry[d.Clock()]
+		expiry.next = min(expiry.next, d.Time())
 	}
 }
 
 // countExpiration counts the expiry of a storage key, if that is a table's record.
 func (e *Engine) countExpiration(key []byte) {
-	table, _, isRecord := bytes.Cut(qualifiedNameOf(key), []byte{0})
+	table, _, isRecord := bytes.Cut(format.QualifiedNameOf(key), []byte{0})
 	if !isRecord {
 		return
 	}
@@ -84,61 +86,61 @@ func (e *Engine) countExpiration(key []byte) {
 // expireOverdue appends an entry that expires the overdue records among keys, if there are any. stored
 // holds the result of a pinned lookup. It reports false if such records may remain, because the partition cannot
 // append entries or the entry is full.
-func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) bool {
+func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []format.Record) bool {
 	if !e.canPropose(p) {
 		return false
 	}
 	primary := p.primary
 	entry := e.newEntry(p, nil)
-	for i := 0; i < len(stored) && len(entry.data) < protocol.MaxWriteBytes; i++ {
-		if current := primary.overlay.current(keys[i], stored[i]); current.isOverdue(entry.now) {
-			entry.remove(changeExpire, keys[i], current.record)
-			// A read may name a key twice. propose replaces this placeholder.
-			primary.overlay.put(keys[i], record{}, p.lastIndex()+1)
+	for i := 0; i < len(stored) && entry.Size() < protocol.MaxWriteBytes; i++ {
+		if current := primary.overlay.current(keys[i], stored[i]); current.IsOverdue(entry.Now) {
+			entry.Remove(format.ChangeExpire, keys[i], current.Record)
+			// A read may name a key twice. This hides the record until propose adds the real change.
+			primary.overlay.put(keys[i], format.Record{}, p.lastIndex()+1)
 		}
 	}
-	if entry.changes > 0 {
+	if entry.Changes > 0 {
 		e.propose(p, entry)
 	}
-	return len(entry.data) < protocol.MaxWriteBytes
+	return entry.Size() < protocol.MaxWriteBytes
 }
 
 // advanceClock adds the time since the last call to the partition's clock, if clients could renew their keys.
 func (e *Engine) advanceClock(p *partition, hasLease bool) {
 	primary := p.primary
-	if e.uptime == primary.clockAt {
+	if e.clock.Now() == primary.clockAt {
 		return
 	}
 	if e.hasRoomFor(p, 0) {
-		primary.lastRoomAt = e.uptime
+		primary.lastRoomAt = e.clock.Now()
 	}
-	if primary.pause != nil && (primary.pause.elapsed >= primary.pause.end || e.fullNode(p) == "") {
+	if primary.pause != nil && (primary.pause.elapsed >= primary.pause.end || p.primary.lag.FullNode() == "") {
 		primary.pause = nil
 	}
 	switch {
 	case !hasLease || !e.canCommit(p) || e.areWritesStuck(p):
 	case primary.pause != nil:
-		primary.pause.elapsed += e.uptime - primary.clockAt
+		primary.pause.elapsed += e.clock.Since(primary.clockAt)
 	default:
-		primary.clock += e.uptime - primary.clockAt
+		primary.clock += e.clock.Since(primary.clockAt)
 	}
-	primary.clockAt = e.uptime
+	primary.clockAt = e.clock.Now()
 }
 
 // areWritesStuck reports whether writes have been unable to pass one of their stages: admission, the logs of the
 // required replicas, or storage.
 func (e *Engine) areWritesStuck(p *partition) bool {
 	primary := p.primary
-	admitsNothing := e.uptime-primary.lastRoomAt >= replicaLagTimeout || !e.hasRevisions(primary)
-	return admitsNothing || slices.ContainsFunc(primary.members, e.isBlocking) || e.isStorageStuck()
+	admitsNothing := e.clock.Since(primary.lastRoomAt) >= lag.Timeout || !e.hasRevisions(primary)
+	return admitsNothing || primary.lag.IsBlocked() || e.lag.Disk().IsStorageStuck()
 }
 
 // checkpointClock logs the clock of an idle partition that has deadlines on that clock. A failover resumes at
 // the clock of the last entry, so this limits how much it extends them.
 func (e *Engine) checkpointClock(p *partition) {
 	primary := p.primary
-	next := primary.expiry[partitionClock].next
-	if next == never || p.applied.Index < p.lastIndex() || !e.canPropose(p) {
+	next := primary.expiry[format.PartitionClock].next
+	if next == format.Never || p.applied.Index < p.lastIndex() || !e.canPropose(p) {
 		return
 	}
 	if primary.clock-primary.loggedClock >= max(minClockCheckpoint, (next-primary.clock)/64) {
@@ -170,35 +172,35 @@ func (e *Engine) AdvanceClock(partition int, d time.Duration) (replog.Position, 
 
 // continueSweeps continues the sweep of each clock.
 func (e *Engine) continueSweeps(p *partition) {
-	for clock := range clockKinds {
+	for clock := range format.ClockKinds {
 		e.continueSweep(p, clock)
 	}
 }
 
 // continueSweep starts the next page of a clock's sweep, or a new sweep if a deadline has passed.
-func (e *Engine) continueSweep(p *partition, clock clockKind) {
+func (e *Engine) continueSweep(p *partition, clock format.ClockKind) {
 	primary := p.primary
 	expiry := &primary.expiry[clock]
-	isDue := (expiry.sweep != nil || e.isSweepDue(primary, clock)) && e.uptime >= expiry.retryAt
+	isDue := (expiry.sweep != nil || e.isSweepDue(primary, clock)) && e.clock.Now() >= expiry.retryAt
 	if !isDue || expiry.running || max(expiry.lastIndex, primary.lastClear) > p.applied.Index || !e.canPropose(p) {
 		return
 	}
 	if expiry.sweep == nil {
-		first, last := e.layout.ordinals(p.index)
-		from := clock.at(expiry.next)
-		through := clock.at(e.sweepHorizon(primary, clock))
+		first, last := e.layout.Ordinals(p.index)
+		from := clock.At(expiry.next)
+		through := clock.At(e.sweepHorizon(primary, clock))
 		expiry.sweep = &sweepLookup{
-			span: e.layout.span(p.index), lastOrdinal: last, from: from, through: through,
-			maxBytes: e.config.quantumBytes(), resume: appendExpiryPrefix(nil, first, from),
+			span: e.layout.Span(p.index), lastOrdinal: last, from: from, through: through,
+			maxBytes: e.config.quantumBytes(), resume: format.AppendExpiryPrefix(nil, first, from),
 		}
 		if primary.isPaused(clock) {
 			primary.pause.sweptAt = primary.pause.elapsed
 		}
 		// Storage may not have the index entries of the overlay yet.
-		expiry.next = never
+		expiry.next = format.Never
 		for _, r := range primary.overlay.records {
-			if r.deadline.clock() == clock {
-				primary.observeDeadline(r.deadline)
+			if r.Deadline.Clock() == clock {
+				primary.observeDeadline(r.Deadline)
 			}
 		}
 	}
@@ -212,21 +214,21 @@ type sweepLookup struct {
 	span        kv.Span
 	lastOrdinal int
 	// from skips the deleted entries of earlier sweeps, which are slow to pass until they are compacted.
-	from, through deadline
+	from, through format.Deadline
 	maxBytes      int
 	// resume is the first key of the page. Run sets it to that of the next page, or to nil.
 	resume []byte
 
 	due []indexedRecord
 	// next is the lowest deadline after through in the buckets that the page has finished, or 0.
-	next deadline
+	next format.Deadline
 }
 
 // indexedRecord is an entry of the expiry index, with the record that it refers to.
 type indexedRecord struct {
 	key      []byte
-	deadline deadline
-	stored   record
+	deadline format.Deadline
+	stored   format.Record
 }
 
 func (s *sweepLookup) run(iterator kv.Iterator) error {
@@ -237,12 +239,12 @@ func (s *sweepLookup) run(iterator kv.Iterator) error {
 // readIndexedRecords sets the stored record of each element, without its value.
 func readIndexedRecords(iterator kv.Iterator, records []indexedRecord) error {
 	for i := range records {
-		if value, found := seekExact(iterator, records[i].key); found {
-			stored, err := decodeRecord(value)
+		if value, found := kv.SeekExact(iterator, records[i].key); found {
+			stored, err := format.DecodeRecord(value)
 			if err != nil {
 				return err
 			}
-			stored.value = nil
+			stored.Value = nil
 			records[i].stored = stored
 		}
 	}
@@ -251,12 +253,12 @@ func readIndexedRecords(iterator kv.Iterator, records []indexedRecord) error {
 
 func (s *sweepLookup) collectDue(iterator kv.Iterator) {
 	size := 0
-	ordinal := ordinalOf(s.resume)
+	ordinal := format.OrdinalOf(s.resume)
 	valid := iterator.SeekGE(s.resume)
 	s.resume = nil
 	for valid {
-		key, deadline, inIndex := parseExpiryKey(iterator.Key())
-		inIndex = inIndex && ordinalOf(key) == ordinal && deadline.clock() == s.from.clock()
+		key, deadline, inIndex := format.ParseExpiryKey(iterator.Key())
+		inIndex = inIndex && format.OrdinalOf(key) == ordinal && deadline.Clock() == s.from.Clock()
 		if inIndex && deadline <= s.through {
 			if len(s.due) == maxSweepKeys || size >= s.maxBytes {
 				s.resume = bytes.Clone(iterator.Key())
@@ -270,15 +272,15 @@ func (s *sweepLookup) collectDue(iterator kv.Iterator) {
 		if inIndex && (s.next == 0 || deadline < s.next) {
 			s.next = deadline
 		}
-		ordinal = max(ordinal+1, ordinalOf(iterator.Key()))
-		valid = ordinal <= s.lastOrdinal && iterator.SeekGE(appendExpiryPrefix(nil, ordinal, s.from))
+		ordinal = max(ordinal+1, format.OrdinalOf(iterator.Key()))
+		valid = ordinal <= s.lastOrdinal && iterator.SeekGE(format.AppendExpiryPrefix(nil, ordinal, s.from))
 	}
 }
 
 // finishSweepPage expires the records of a page. If the partition cannot, the page is read again later.
 func (e *Engine) finishSweepPage(p *partition, l *Lookup) {
 	primary, page := p.primary, l.sweep
-	expiry := &primary.expiry[page.from.clock()]
+	expiry := &primary.expiry[page.from.Clock()]
 	expiry.running = false
 	// A page from before a clear may have records that no longer exist.
 	if !e.canPropose(p) || l.index < primary.lastClear {
@@ -288,15 +290,15 @@ func (e *Engine) finishSweepPage(p *partition, l *Lookup) {
 	for _, due := range page.due {
 		current := primary.overlay.current(due.key, due.stored)
 		switch {
-		case current.deadline != due.deadline:
-			entry.add(changeDelete, expiryKey(due.key, due.deadline)) // The record was replaced.
+		case current.Deadline != due.deadline:
+			entry.Add(format.ChangeDelete, format.ExpiryKey(due.key, due.deadline)) // The record was replaced.
 		case e.maySweep(primary, due.key, due.deadline):
-			entry.remove(changeExpire, due.key, current.record)
+			entry.Remove(format.ChangeExpire, due.key, current.Record)
 		default:
 			primary.observeDeadline(due.deadline)
 		}
 	}
-	if entry.changes > 0 {
+	if entry.Changes > 0 {
 		expiry.lastIndex = e.propose(p, entry)
 	}
 	primary.observeDeadline(page.next)

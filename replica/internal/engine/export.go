@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -43,9 +44,9 @@ func (e *Engine) startExport(op *Operation) {
 // Export reads the records of all tables in one partition. It may be used concurrently with the engine, but by only
 // one goroutine at a time.
 type Export struct {
-	layout    layout
+	layout    format.Layout
 	partition int
-	now       clocks
+	now       format.Clocks
 	iterator  kv.Iterator
 }
 
@@ -54,18 +55,18 @@ var ErrReplicaRemoved = errors.New("the replica was removed")
 
 // Open fixes the state that Read sees, and returns its log index. After success, the caller must call Close.
 func (x *Export) Open(store kv.Reader) (index uint64, err error) {
-	if x.iterator, err = store.NewIterator(x.layout.span(x.partition)); err != nil {
+	if x.iterator, err = store.NewIterator(x.layout.Span(x.partition)); err != nil {
 		return 0, err
 	}
-	encoded, found := seekExact(x.iterator, x.layout.stateKey(x.partition))
+	encoded, found := kv.SeekExact(x.iterator, x.layout.StateKey(x.partition))
 	if !found {
 		return 0, errors.Join(x.Close(), ErrReplicaRemoved)
 	}
-	state, err := decodeAppliedState(encoded)
+	state, err := format.DecodeAppliedState(encoded)
 	if err != nil {
 		return 0, errors.Join(x.Close(), err)
 	}
-	x.now[partitionClock] = max(x.now[partitionClock], state.clock)
+	x.now[format.PartitionClock] = max(x.now[format.PartitionClock], state.Clock)
 	return state.Index, nil
 }
 
@@ -76,7 +77,7 @@ func (x *Export) Read(
 	from []byte, maxBytes int, visit func(table, name []byte, r protocol.Record),
 ) (next []byte, err error) {
 	if len(from) == 0 {
-		from = x.layout.span(x.partition).Start
+		from = x.layout.Span(x.partition).Start
 	}
 	size := 0
 	for valid := x.iterator.SeekGE(from); valid; {
@@ -84,17 +85,17 @@ func (x *Export) Read(
 		if size >= maxBytes {
 			return bytes.Clone(key), nil
 		}
-		table, name, isRecord := bytes.Cut(qualifiedNameOf(key), []byte{0})
+		table, name, isRecord := bytes.Cut(format.QualifiedNameOf(key), []byte{0})
 		if !isRecord {
-			valid = x.iterator.SeekGE(nextKind(key))
+			valid = x.iterator.SeekGE(format.NextKind(key))
 			continue
 		}
-		r, err := decodeRecord(value)
+		r, err := format.DecodeRecord(value)
 		if err != nil {
 			return nil, err
 		}
-		if !r.isOverdue(x.now) {
-			visit(table, name, r.export(x.now))
+		if !r.IsOverdue(x.now) {
+			visit(table, name, r.Export(x.now))
 		}
 		size += len(key) + len(value)
 		valid = x.iterator.Next()
@@ -104,6 +105,3 @@ func (x *Export) Read(
 
 // Close releases the iterator, and returns its first error.
 func (x *Export) Close() error { return x.iterator.Close() }
-
-// nextKind returns the smallest key that follows all keys with the same bucket and kind.
-func nextKind(key []byte) []byte { return appendKeyPrefix(nil, ordinalOf(key), key[ordinalBytes]+1) }

@@ -15,13 +15,15 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
 func sampleSnapshotHeader() *SnapshotHeader {
-	return &SnapshotHeader{Partition: 5, Session: 300, Span: layout{3, 6, 768}.span(5)}
+	return &SnapshotHeader{Partition: 5, Session: 300, Span: format.Layout{InitialPartitions: 3, Partitions: 6, Buckets: 768}.Span(5)}
 }
 
 func TestFormats_MatchTheGoldenFiles(t *testing.T) {
@@ -44,21 +46,21 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 
 	_, follower, packets := newSamplePair(t)
 	gap := replog.Append{Epoch: 1, Session: 1, Round: 4, Prev: replog.Position{Epoch: 1, Index: 9}}
-	follower.must(follower.Receive("a", gap.AppendTo([]byte{FormatVersion, 0, messageAppend})))
+	follower.must(follower.Receive("a", gap.AppendTo([]byte{format.Version, 0, messageAppend})))
 	rejection := follower.AppendMessages("a", nil)
 	golden.Binary(t, "testdata/v1-packets.golden", append(packets, rejection)...)
 
 	golden.Binary(t, "testdata/v1-snapshot-header.golden", sampleSnapshotHeader().AppendTo(nil))
 
-	golden.Constants(t, "testdata/v1-key-kinds.golden", "layout.go", "kind")
-	golden.Constants(t, "testdata/v1-change-kinds.golden", "entry.go", "change")
+	golden.Constants(t, "testdata/v1-key-kinds.golden", "../format/layout.go", "Kind")
+	golden.Constants(t, "testdata/v1-change-kinds.golden", "../format/entry.go", "Change")
 	golden.Constants(t, "testdata/v1-message-kinds.golden", "replicate.go", "message")
 }
 
 func TestFormats_RefuseUnknownVersions(t *testing.T) {
 	n := newSampleNode(t)
 	_, follower, packets := newSamplePair(t)
-	for name, format := range map[string]struct {
+	for name, test := range map[string]struct {
 		encoded []byte
 		decode  func([]byte) error
 	}{
@@ -68,20 +70,20 @@ func TestFormats_RefuseUnknownVersions(t *testing.T) {
 			_, err := NewIncomingSnapshot(b)
 			return err
 		}},
-		"storage": {n.store[string(layoutKey)], func(b []byte) error {
-			_, err := new(Recovery).Finish(singleConfig("a"), mapStore{string(layoutKey): b}, singleSegmentBytes)
+		"storage": {n.store[string(format.LayoutKey)], func(b []byte) error {
+			_, err := new(Recovery).Finish(singleConfig("a"), kvtest.Store{string(format.LayoutKey): b}, singleSegmentBytes)
 			return err
 		}},
 	} {
 		for found, want := range map[byte]error{
-			0: version.ErrIncompatible, FormatVersion: nil, FormatVersion + 1: version.ErrIncompatible,
+			0: version.ErrIncompatible, format.Version: nil, format.Version + 1: version.ErrIncompatible,
 		} {
-			if err := format.decode(append([]byte{found}, format.encoded[1:]...)); !errors.Is(err, want) {
+			if err := test.decode(append([]byte{found}, test.encoded[1:]...)); !errors.Is(err, want) {
 				t.Errorf("%s of version %d: got %v, want %v", name, found, err, want)
 			}
 		}
-		for _, truncated := range [][]byte{{}, format.encoded[:len(format.encoded)-1]} {
-			if err := format.decode(truncated); !errors.Is(err, wire.ErrMalformed) {
+		for _, truncated := range [][]byte{{}, test.encoded[:len(test.encoded)-1]} {
+			if err := test.decode(truncated); !errors.Is(err, wire.ErrMalformed) {
 				t.Errorf("%s truncated to %d bytes: got %v, want ErrMalformed", name, len(truncated), err)
 			}
 		}

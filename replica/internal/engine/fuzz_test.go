@@ -6,8 +6,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
@@ -21,8 +24,8 @@ func requireFormatError(t *testing.T, err error) {
 
 // runFor lets time pass. It returns the first error of storage.
 func (n *singleNode) runFor(d time.Duration) error {
-	for range d / maxTimeStep {
-		n.Advance(n.now + maxTimeStep)
+	for range d / uptime.MaxStep {
+		n.Advance(n.clock.Monotonic() + uptime.MaxStep)
 		n.Tick()
 		if err := n.settle(); err != nil {
 			return err
@@ -37,13 +40,13 @@ func FuzzReceive(f *testing.F) {
 		f.Add(packet, packets[0])
 	}
 	rejection := replog.Ack{Epoch: 1, Session: 1, Rejection: &replog.Rejection{Round: 1, PrevIndex: 2}}
-	f.Add(rejection.AppendTo([]byte{FormatVersion, 0, messageAck}), packets[1])
+	f.Add(rejection.AppendTo([]byte{format.Version, 0, messageAck}), packets[1])
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		primary, follower, _ := newSamplePair(t)
 		receive := func(n *singleNode, from string) error {
 			for _, packet := range [][]byte{first, second} {
 				requireFormatError(t, n.Receive(from, packet))
-				if err := n.runFor(maxTimeStep); err != nil {
+				if err := n.runFor(uptime.MaxStep); err != nil {
 					return err
 				}
 				n.AppendMessages(from, nil)
@@ -66,7 +69,7 @@ func FuzzReplay(f *testing.F) {
 			requireFormatError(t, err)
 			return
 		}
-		n := &singleNode{t: t, store: mapStore{string(layoutKey): sample.layout.encode()}}
+		n := &singleNode{t: t, store: kvtest.Store{string(format.LayoutKey): sample.layout.Encode()}}
 		var err error
 		n.Engine, err = recovery.Finish(singleConfig("b"), n.store, singleSegmentBytes)
 		n.must(err)

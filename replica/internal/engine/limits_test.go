@@ -9,8 +9,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/locks"
 )
 
 // putRequest returns a write of a value with the given size.
@@ -34,7 +36,7 @@ func TestPackets_FitTheConnectionWithTheLargestLog(t *testing.T) {
 func TestWritesBehindAKeyLock_CountAgainstTheQueue(t *testing.T) {
 	n := newSampleNode(t)
 	tag := protocol.Key{Name: "{a}"}
-	n.submit(priorityRequest(1, keyLockTimeout, "*"))
+	n.submit(priorityRequest(1, locks.KeyTimeout, "*"))
 	var waiting []*Operation
 	for id := range 20 {
 		request := putRequest(id, n.config.QueueBytes/5)
@@ -51,11 +53,11 @@ func TestWritesBehindAKeyLock_CountAgainstTheQueue(t *testing.T) {
 	}
 
 	n.Cancel(waiting[0])
-	if held := len(n.partitions[0].primary.priorities.find(tag, 1).waiting); held != 3 {
-		t.Errorf("%d writes wait for the lock after a cancellation, want 3", held)
+	if queued, want := n.Status().QueuedBytes, 3*waiting[1].Request.Write.Size(); queued != want {
+		t.Errorf("%d bytes wait for the lock after a cancellation, want the %d of three writes", queued, want)
 	}
-	for range keyLockTimeout / TickInterval {
-		n.Advance(n.now + TickInterval)
+	for range locks.KeyTimeout / TickInterval {
+		n.Advance(n.clock.Monotonic() + TickInterval)
 		n.Tick()
 	}
 	n.must(n.settle())
@@ -97,7 +99,7 @@ func TestPrefixWatch_MayLagByTheLogAndTheHistory(t *testing.T) {
 }
 
 // failingStore fails every scan.
-type failingStore struct{ mapStore }
+type failingStore struct{ kvtest.Store }
 
 func (failingStore) NewIterator(kv.Span) (kv.Iterator, error) {
 	return nil, errors.New("the lookup has read storage")
@@ -117,7 +119,7 @@ func TestCanceledScan_DoesNotReadStorage(t *testing.T) {
 
 func TestFullDisk_RemembersOnlyCallsThatDeleteAKey(t *testing.T) {
 	n := newSampleNode(t)
-	n.SetDiskFull(true)
+	n.Lag().Disk().SetFull(true)
 	remove := protocol.Mutation{Key: protocol.Key{Table: "t", Name: "a"}, Delete: true}
 	for i, step := range []struct {
 		idempotencyKey string
@@ -150,15 +152,14 @@ func TestStarvedProcess_DoesNotBlameItsDisk(t *testing.T) {
 		},
 	} {
 		n, follower, _ := newSamplePair(t)
-		n.config.SlowThreshold = 40 * time.Millisecond
 		block(n, follower)
 		tick := func(interval time.Duration) topology.Impairment {
 			for range 40 {
-				n.Advance(n.now + interval)
+				n.Advance(n.clock.Monotonic() + interval)
 				n.Tick()
-				n.CheckLag()
+				n.Lag().Check()
 			}
-			return n.Impairment()
+			return n.Lag().Disk().Impairment()
 		}
 		if got := tick(3 * TickInterval); got != topology.ImpairmentNone {
 			t.Errorf("%s: the impairment is %v after late ticks", name, got)

@@ -3,10 +3,11 @@ package engine
 import (
 	"bytes"
 	"errors"
-	"slices"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
 )
 
 // maxPageBytes is the size of values at which a response is complete.
@@ -23,7 +24,7 @@ type Lookup struct {
 	// op is nil for a sweep, a purge and a copy.
 	op *Operation
 	// rows is the part of the row cache that gets the result, or nil.
-	rows *rowSet
+	rows *rowcache.Set
 	// skipped means that no operation needs the result.
 	skipped bool
 	// damage is what Run has found, or nil. unusable means that the result may be incomplete or wrong.
@@ -45,7 +46,7 @@ type keyLookup struct {
 	span kv.Span
 	// withValues keeps the values, and ends the lookup after maxPageBytes.
 	withValues bool
-	records    []record
+	records    []format.Record
 	// valueLimit is Request.ValueLimit. tooLarge is the size of a value that was discarded because of it, or 0.
 	valueLimit, tooLarge int
 }
@@ -66,16 +67,16 @@ func (l *Lookup) read(store kv.Reader) error {
 	case l.skipped:
 		return nil
 	case l.scan != nil:
-		return withIterator(store, l.scan.span, l.scan.run)
+		return kv.WithIterator(store, l.scan.span, l.scan.run)
 	case l.sweep != nil:
-		return withIterator(store, l.sweep.span, l.sweep.run)
+		return kv.WithIterator(store, l.sweep.span, l.sweep.run)
 	case l.purge != nil:
-		return withIterator(store, l.purge.span, l.purge.run)
+		return kv.WithIterator(store, l.purge.span, l.purge.run)
 	case l.copy != nil:
-		return withIterator(store, l.copy.span, l.copy.run)
+		return kv.WithIterator(store, l.copy.span, l.copy.run)
 	case l.keys.withValues && len(l.keys.keys) > 1:
 		// One iterator makes the reads atomic.
-		return withIterator(store, l.keys.span, l.keys.runAtomically)
+		return kv.WithIterator(store, l.keys.span, l.keys.runAtomically)
 	}
 	return l.keys.run(store.Get)
 }
@@ -89,41 +90,15 @@ func (l *Lookup) IsLong() bool {
 	return l.scan != nil || l.sweep != nil || l.purge != nil || l.copy != nil
 }
 
-func withIterator(store kv.Reader, span kv.Span, run func(kv.Iterator) error) error {
-	iterator, err := store.NewIterator(span)
-	if err != nil {
-		return err
-	}
-	err = run(iterator)
-	return errors.Join(iterator.Close(), err)
-}
-
 func (l *keyLookup) runAtomically(iterator kv.Iterator) error {
 	return l.run(func(key []byte) ([]byte, bool, error) {
-		value, found := seekExact(iterator, key)
+		value, found := kv.SeekExact(iterator, key)
 		return bytes.Clone(value), found, nil
 	})
 }
 
-// setLimit calls kv.SkippingIterator.SetLimit, if the iterator has it.
-func setLimit(iterator kv.Iterator, limit []byte) {
-	if skipping, ok := iterator.(kv.SkippingIterator); ok {
-		skipping.SetLimit(limit)
-	}
-}
-
-// seekExact returns the value of a key. The value is valid until the iterator moves.
-func seekExact(iterator kv.Iterator, key []byte) (value []byte, found bool) {
-	setLimit(iterator, append(slices.Clip(key), 0))
-	defer setLimit(iterator, nil)
-	if !iterator.SeekGE(key) || !bytes.Equal(iterator.Key(), key) {
-		return nil, false
-	}
-	return iterator.Value(), true
-}
-
 func (l *keyLookup) run(get func(key []byte) ([]byte, bool, error)) error {
-	l.records = make([]record, len(l.keys))
+	l.records = make([]format.Record, len(l.keys))
 	size := 0
 	for i, key := range l.keys {
 		if key == nil {
@@ -131,19 +106,19 @@ func (l *keyLookup) run(get func(key []byte) ([]byte, bool, error)) error {
 		}
 		value, found, err := get(key)
 		if found && err == nil {
-			l.records[i], err = decodeRecord(value)
+			l.records[i], err = format.DecodeRecord(value)
 		}
 		if err != nil {
 			return err
 		}
-		if !l.withValues && key[ordinalBytes] == kindData {
-			l.records[i].value = nil
+		if !l.withValues && key[format.OrdinalBytes] == format.KindData {
+			l.records[i].Value = nil
 		}
-		if l.valueLimit > 0 && len(l.records[i].value) > l.valueLimit {
-			l.tooLarge = len(l.records[i].value)
-			l.records[i].value = nil
+		if l.valueLimit > 0 && len(l.records[i].Value) > l.valueLimit {
+			l.tooLarge = len(l.records[i].Value)
+			l.records[i].Value = nil
 		}
-		size += len(l.records[i].value)
+		size += len(l.records[i].Value)
 		if l.withValues && size >= maxPageBytes {
 			l.records = l.records[:i+1]
 			break
@@ -160,17 +135,13 @@ func (e *Engine) startLookup(p *partition, l *Lookup) {
 		l.primary = p.primary
 		l.primary.overlay.pin(l.index)
 	}
-	if e.storage.lookups == 0 {
-		e.storage.lookupProgress = e.uptime
-	}
-	e.storage.lookups++
+	e.lag.Disk().ReadStarted()
 	e.effects.Lookups = append(e.effects.Lookups, l)
 }
 
 // LookupDone reports that Run has succeeded.
 func (e *Engine) LookupDone(l *Lookup) {
-	e.storage.lookups--
-	e.storage.lookupProgress = e.uptime
+	e.lag.Disk().ReadFinished()
 	if l.purge != nil {
 		e.purgeLookups--
 	}

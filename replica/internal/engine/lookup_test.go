@@ -9,6 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
@@ -17,24 +19,27 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 	names := rapid.StringOfN(rapid.SampledFrom([]rune("\x00abÿ")), 0, 4, -1)
 	sizes := rapid.SampledFrom([]int{0, 3, maxBufferedValueBytes, maxBufferedValueBytes + 1, 7, maxPageBytes / 3})
 	rapid.Check(t, func(t *rapid.T) {
-		l := drawLayout(t, 16)
-		l.partitions = min(l.partitions, 2*l.initialPartitions)
-		partition, _ := l.locate(ring.XXHash64, "a")
+		initial := rapid.IntRange(1, 3).Draw(t, "initial")
+		partitions := initial << rapid.IntRange(0, 2).Draw(t, "splits")
+		buckets := partitions << rapid.IntRange(0, 3).Draw(t, "bucket bits")
+		l := format.Layout{InitialPartitions: initial, Partitions: partitions, Buckets: buckets}
+		l.Partitions = min(l.Partitions, 2*l.InitialPartitions)
+		partition, _ := l.Locate(ring.XXHash64, "a")
 		query := protocol.Range{
 			Table: "t", Prefix: rapid.SampledFrom([]string{"", "", "a", "\x00", "ab"}).Draw(t, "prefix"),
 			Start: rapid.OneOf(rapid.Just(""), names).Draw(t, "start"),
 			Limit: rapid.IntRange(1, 20).Draw(t, "limit"), KeysOnly: rapid.Bool().Draw(t, "keysOnly"),
 		}
-		state := appliedState{revision: 9}
-		store := mapStore{string(l.stateKey(partition)): state.encode()}
-		model := make(map[string]record)
+		state := format.AppliedState{Revision: 9}
+		store := kvtest.Store{string(l.StateKey(partition)): state.Encode()}
+		model := make(map[string]format.Record)
 		for i, name := range rapid.SliceOfN(names, 20, 80).Draw(t, "names") {
-			r := record{revision: uint64(i + 1), value: bytes.Repeat([]byte{byte(i + 1)}, sizes.Draw(t, "size"))}
-			owner, ordinal := l.locate(ring.XXHash64, name)
-			store[string(dataKey(ordinal, "t", name))] = append(r.appendHeader(nil), r.value...)
-			store[string(dataKey(ordinal, "tt", name))] = r.appendHeader(nil)
+			r := format.Record{Revision: uint64(i + 1), Value: bytes.Repeat([]byte{byte(i + 1)}, sizes.Draw(t, "size"))}
+			owner, ordinal := l.Locate(ring.XXHash64, name)
+			store[string(format.DataKey(ordinal, "t", name))] = append(r.AppendHeader(nil), r.Value...)
+			store[string(format.DataKey(ordinal, "tt", name))] = r.AppendHeader(nil)
 			if query.KeysOnly {
-				r.value = nil
+				r.Value = nil
 			}
 			if owner == partition && strings.HasPrefix(name, query.Prefix) && name >= query.Start {
 				model[name] = r
@@ -44,10 +49,10 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 		remaining := slices.Sorted(maps.Keys(model))
 		for more := true; more; {
 			s := newScanLookup(query)
-			s.prefetchEnd = rapid.SampledFrom([]string{"", qualifiedName("t", "b"), "u"}).Draw(t, "prefetchEnd")
-			s.span = l.span(partition)
-			s.stateKey = l.stateKey(partition)
-			s.firstOrdinal, s.lastOrdinal = l.ordinals(partition)
+			s.prefetchEnd = rapid.SampledFrom([]string{"", format.QualifiedName("t", "b"), "u"}).Draw(t, "prefetchEnd")
+			s.span = l.Span(partition)
+			s.stateKey = l.StateKey(partition)
+			s.firstOrdinal, s.lastOrdinal = l.Ordinals(partition)
 			if err := (&Lookup{scan: s}).Run(store); err != nil || s.state != state {
 				t.Fatalf("got the state %+v, %v, want %+v", s.state, err, state)
 			}
@@ -55,15 +60,15 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 			size := 0
 			for i, got := range s.records {
 				if len(remaining) == 0 || i == query.Limit || size >= maxPageBytes {
-					t.Fatalf("the page has the extra key %q", got.name)
+					t.Fatalf("the page has the extra key %q", got.Name)
 				}
 				name := remaining[0]
 				remaining = remaining[1:]
-				sameRecord := got.revision == model[name].revision && bytes.Equal(got.value, model[name].value)
-				if got.name != qualifiedName("t", name) || !sameRecord {
-					t.Fatalf("got %q at %d, want %q at %d", got.name, got.revision, name, model[name].revision)
+				sameRecord := got.Revision == model[name].Revision && bytes.Equal(got.Value, model[name].Value)
+				if got.Name != format.QualifiedName("t", name) || !sameRecord {
+					t.Fatalf("got %q at %d, want %q at %d", got.Name, got.Revision, name, model[name].Revision)
 				}
-				size += len(got.name) + len(got.value)
+				size += len(got.Name) + len(got.Value)
 				query.Start = name + "\x00"
 			}
 			more = len(remaining) > 0
@@ -88,7 +93,7 @@ func TestOverlay_CorrectsEveryPinnedLookup(t *testing.T) {
 				next := states[last()]
 				for _, k := range rapid.SliceOfN(rapid.IntRange(0, len(keys)-1), 0, 3).Draw(t, "keys") {
 					next[k] = last() + 1
-					o.put([]byte{keys[k]}, record{revision: next[k]}, next[k])
+					o.put([]byte{keys[k]}, format.Record{Revision: next[k]}, next[k])
 				}
 				states = append(states, next)
 			},
@@ -110,8 +115,8 @@ func TestOverlay_CorrectsEveryPinnedLookup(t *testing.T) {
 				for k, want := range states[last()] {
 					key := []byte{keys[k]}
 					for _, seen := range states[oldest : applied+1] {
-						if got := o.current(key, record{revision: seen[k]}); got.revision != want {
-							t.Fatalf("key %s has revision %d, want %d", key, got.revision, want)
+						if got := o.current(key, format.Record{Revision: seen[k]}); got.Revision != want {
+							t.Fatalf("key %s has revision %d, want %d", key, got.Revision, want)
 						}
 					}
 					if r, kept := o.get(key); kept != (want > oldest) || (kept && r.index != want) {

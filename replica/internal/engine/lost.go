@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -46,8 +47,8 @@ func (e *Engine) prepareSnapshot(p *partition) bool {
 	if !e.hasLostSpans(p) || (p.primary != nil && e.hasIntactPeer(p)) || e.isDiverged(p) {
 		return false
 	}
-	if state := kv.KeySpan(e.layout.stateKey(p.index)); e.damage.unreadable.covers(state) {
-		// A snapshot needs the appliedState. A patch takes that from memory.
+	if state := kv.KeySpan(e.layout.StateKey(p.index)); e.damage.unreadable.Covers(state) {
+		// A snapshot needs the AppliedState. A patch takes that from memory.
 		p.repair.piece = &spanCopy{span: state, earliest: p.applied.Position, latest: p.applied.Position}
 		return false
 	}
@@ -113,25 +114,25 @@ func (p *partition) requestSnapshot(message *replog.Append) {
 
 // Buckets returns the keys of all buckets that the span of a patch with Discard overlaps.
 func (patch *Patch) Buckets() kv.Span {
-	first, last := ordinalsOf(patch.Span)
-	return kv.Span{Start: appendKeyPrefix(nil, first, 0), End: appendKeyPrefix(nil, last, kindEnd)}
+	first, last := format.OrdinalsOf(patch.Span)
+	return kv.Span{Start: format.AppendKeyPrefix(nil, first, 0), End: format.AppendKeyPrefix(nil, last, format.KindEnd)}
 }
 
-// WriteDerivedKeys writes what a patch with Discard must not lose: the appliedState, and the expiry index of the
+// WriteDerivedKeys writes what a patch with Discard must not lose: the AppliedState, and the expiry index of the
 // remaining records. The iterator yields the readable keys of Buckets. The method may be called concurrently with the
 // engine's methods. The error is wire.ErrMalformed.
 func (patch *Patch) WriteDerivedKeys(w kv.Writer, readable kv.Iterator) error {
-	w.Set(patch.layout.stateKey(patch.partition.index), patch.state.encode())
+	w.Set(patch.layout.StateKey(patch.partition.index), patch.state.Encode())
 	for valid := readable.SeekGE(patch.Buckets().Start); valid; valid = readable.Next() {
 		key := readable.Key()
-		if kind := key[ordinalBytes]; kind != kindData && kind != kindIdempotency {
+		if kind := key[format.OrdinalBytes]; kind != format.KindData && kind != format.KindIdempotency {
 			continue
 		}
-		stored, err := decodeRecord(readable.Value())
+		stored, err := format.DecodeRecord(readable.Value())
 		if err != nil {
 			return err
 		}
-		if indexKey := expiryKey(key, stored.deadline); stored.deadline != 0 && patch.Span.Contains(indexKey) {
+		if indexKey := format.ExpiryKey(key, stored.Deadline); stored.Deadline != 0 && patch.Span.Contains(indexKey) {
 			w.Set(indexKey, nil)
 		}
 	}

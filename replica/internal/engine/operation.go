@@ -6,8 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/locks"
 )
 
 // operationState is the stage of an operation.
@@ -66,7 +68,7 @@ type Operation struct {
 	keys [][]byte
 	// startedAt is the time when the operation first started. A read expires the records that were
 	// overdue then.
-	startedAt  clocks
+	startedAt  format.Clocks
 	hasStarted bool
 	// waitIndex is the entry that the operation waits for.
 	waitIndex uint64
@@ -76,17 +78,13 @@ type Operation struct {
 	scanRestarts uint8
 	// queuedBytes and reservedBytes are the size of a write while it is queued or admitted.
 	queuedBytes, reservedBytes int
-	// lockID is the ID of the lock that an OpGetForUpdate was granted, or 0.
-	lockID uint64
-	// awaitedLock is the lock that the operation waits for, or nil.
-	awaitedLock *keyLock
-	delay       priorityDelay
-	watch       watchState
+	caller                     locks.Caller
+	watch                      watchState
 }
 
 // Submit starts an operation. The driver should first wait until TopologyVersion has reached that of the request.
 func (e *Engine) Submit(op *Operation) {
-	op.submitted = e.now
+	op.submitted = e.clock.Monotonic()
 	request := &op.Request
 	p := e.partition(request.Partition)
 	if e.topology == nil || e.nextTopology != nil || request.PartitionCount != len(e.partitions) || p == nil {
@@ -94,6 +92,7 @@ func (e *Engine) Submit(op *Operation) {
 		return
 	}
 	op.partition = p
+	op.caller = locks.Caller{Request: request, Context: op}
 	if !e.locateKeys(op) {
 		e.fail(op, protocol.StatusInvalid, "a key does not belong to the partition")
 		return
@@ -126,14 +125,14 @@ func (e *Engine) locateKeys(op *Operation) bool {
 	request := &op.Request
 	belong := true
 	locate := func(name string) (ordinal int) {
-		partition, ordinal := e.layout.locate(e.hash, name)
+		partition, ordinal := e.layout.Locate(e.hash, name)
 		belong = belong && partition == request.Partition
 		return ordinal
 	}
 	if request.Op != protocol.OpWrite {
 		op.keys = make([][]byte, len(request.Keys))
 		for i, key := range request.Keys {
-			op.keys[i] = dataKey(locate(key.Name), key.Table, key.Name)
+			op.keys[i] = format.DataKey(locate(key.Name), key.Table, key.Name)
 		}
 		return belong
 	}
@@ -142,11 +141,11 @@ func (e *Engine) locateKeys(op *Operation) bool {
 	op.keys = make([][]byte, len(w.Mutations)+len(w.Calls))
 	for i := w.Superseded(); i < len(w.Mutations); i++ {
 		key := w.Mutations[i].Key
-		op.keys[i] = dataKey(locate(key.Name), key.Table, key.Name)
+		op.keys[i] = format.DataKey(locate(key.Name), key.Table, key.Name)
 	}
 	for i := range w.Calls {
 		if key := w.Calls[i].IdempotencyKey; key != "" {
-			op.keys[len(w.Mutations)+i] = idempotencyKey(locate(w.Scope.Name), w.Scope, key)
+			op.keys[len(w.Mutations)+i] = format.IdempotencyKey(locate(w.Scope.Name), w.Scope, key)
 		}
 	}
 	for i := range w.Reads {
@@ -169,7 +168,7 @@ func (e *Engine) start(op *Operation) {
 	case protocol.OpGet, protocol.OpWatchKey:
 		e.lookUpKeys(op)
 	case protocol.OpGetForUpdate:
-		e.acquireKeyLock(op)
+		op.partition.primary.locks.Acquire(&op.caller)
 	case protocol.OpScan:
 		e.startScan(op)
 	case protocol.OpExport:
@@ -249,9 +248,9 @@ func (e *Engine) releasePrimaryOnly(p *partition) {
 		return
 	}
 	index := p.replica.Commit()
-	if e.hasLease(p) && e.canCommit(p) {
+	if p.primary.HasLease() && e.canCommit(p) {
 		index = p.replica.Stored()
-	} else if e.hasLease(p) && primary.open && !primary.revoked {
+	} else if p.primary.HasLease() && primary.open && !primary.revoked {
 		e.releaseLoggedReads(p)
 	}
 	if index > primary.releasedIndex || primary.awaitingLog[len(primary.awaitingLog)-1].waitIndex <= index {
@@ -292,7 +291,7 @@ func (e *Engine) expireOperations(p *partition, hasLease bool) {
 		if op.state == operationParked {
 			margin = 2 * timeoutScanInterval
 		}
-		timedOut := op.Timeout > 0 && e.now-op.submitted+margin >= op.Timeout
+		timedOut := op.Timeout > 0 && e.clock.Monotonic()-op.submitted+margin >= op.Timeout
 		if timedOut || (op.state == operationParked && !hasLease && !primary.revoked) {
 			due = append(due, op)
 		}
@@ -344,12 +343,11 @@ func (e *Engine) complete(op *Operation) {
 	p := op.partition
 	p.primary.operations.Remove(op.element)
 	p.primary.watchers.remove(op)
-	op.stopAwaitingLock()
 	e.releaseAdmission(op)
 	if response.Position == (replog.Position{}) && p.primary.open {
 		response.Position = p.applied.Position
 	}
-	e.releaseKeyLockOf(op)
+	p.primary.locks.Finish(&op.caller, response.Status)
 }
 
 // Refuse completes an operation with StatusRedirect. The driver calls it in the place of Submit.

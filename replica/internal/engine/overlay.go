@@ -1,6 +1,10 @@
 package engine
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+)
 
 // overlay holds the newest state of each key that a recent entry has changed. The zero value is empty.
 //
@@ -26,7 +30,7 @@ type overlay struct {
 }
 
 type overlayRecord struct {
-	record
+	format.Record
 	// index is the entry that has written the record. It is 0 for a record that comes from storage.
 	index uint64
 }
@@ -47,19 +51,19 @@ func (o *overlay) get(key []byte) (overlayRecord, bool) {
 }
 
 // current returns the newest state of a key, given the result of a pinned lookup.
-func (o *overlay) current(key []byte, stored record) overlayRecord {
+func (o *overlay) current(key []byte, stored format.Record) overlayRecord {
 	if r, ok := o.get(key); ok {
 		return r
 	}
-	return overlayRecord{record: stored}
+	return overlayRecord{Record: stored}
 }
 
-func (o *overlay) put(key []byte, r record, index uint64) {
+func (o *overlay) put(key []byte, r format.Record, index uint64) {
 	if o.records == nil {
 		o.records = make(map[string]overlayRecord)
 	}
 	change := overlayChange{key: string(key), index: index}
-	o.records[change.key] = overlayRecord{record: r, index: index}
+	o.records[change.key] = overlayRecord{Record: r, index: index}
 	o.changes = append(o.changes, change)
 }
 

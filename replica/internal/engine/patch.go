@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
@@ -13,45 +14,21 @@ import (
 // spanCopy is the content of a span on another replica. An empty span means that the replica cannot help.
 type spanCopy struct {
 	span kv.Span
-	// The content is that of one position from earliest to latest. The source does not read its appliedState to find
+	// The content is that of one position from earliest to latest. The source does not read its AppliedState to find
 	// out which, because that key may be damaged.
 	earliest, latest replog.Position
 	// items are length-prefixed keys and values.
 	items []byte
 }
 
-func appendSpan(b []byte, span kv.Span) []byte {
-	return wire.AppendBytes(wire.AppendBytes(b, span.Start), span.End)
-}
-
-func decodeSpan(d *wire.Decoder) kv.Span {
-	return kv.Span{Start: bytes.Clone(d.Bytes()), End: bytes.Clone(d.Bytes())}
-}
-
-func (s spanSet) appendTo(b []byte) []byte {
-	b = wire.AppendInt(b, len(s))
-	for _, span := range s {
-		b = appendSpan(b, span)
-	}
-	return b
-}
-
-func decodeSpanSet(d *wire.Decoder) spanSet {
-	var spans []kv.Span
-	for range d.Count(2) {
-		spans = append(spans, decodeSpan(d))
-	}
-	return newSpanSet(spans...)
-}
-
 func (c *spanCopy) appendTo(b []byte) []byte {
-	b = appendSpan(b, c.span)
+	b = format.AppendSpan(b, c.span)
 	b = replog.AppendPosition(replog.AppendPosition(b, c.earliest), c.latest)
 	return wire.AppendBytes(b, c.items)
 }
 
 func decodeSpanCopy(d *wire.Decoder) *spanCopy {
-	c := &spanCopy{span: decodeSpan(d), earliest: replog.DecodePosition(d), latest: replog.DecodePosition(d)}
+	c := &spanCopy{span: format.DecodeSpan(d), earliest: replog.DecodePosition(d), latest: replog.DecodePosition(d)}
 	c.items = bytes.Clone(d.Bytes())
 	return c
 }
@@ -72,7 +49,7 @@ func (l *copyLookup) run(iterator kv.Iterator) error {
 			l.span.End = bytes.Clone(key)
 			break
 		}
-		if isState := len(key) == keyPrefixBytes && key[ordinalBytes] == kindState; !isState {
+		if isState := len(key) == format.KeyPrefixBytes && key[format.OrdinalBytes] == format.KindState; !isState {
 			l.items = wire.AppendBytes(wire.AppendBytes(l.items, key), iterator.Value())
 		}
 	}
@@ -87,10 +64,10 @@ type Patch struct {
 	// keys of Span that are still unreadable absent. See lost.go.
 	Discard bool
 
-	// partition is nil if the span belongs to no replica. state is the partition's appliedState.
+	// partition is nil if the span belongs to no replica. state is the partition's AppliedState.
 	partition *partition
-	state     appliedState
-	layout    layout
+	state     format.AppliedState
+	layout    format.Layout
 	// items are those of a spanCopy, and entries bring them to the position of state.
 	items   []byte
 	entries []replog.Entry
@@ -99,7 +76,7 @@ type Patch struct {
 // Each calls add for the keys of the patch in ascending order. It may be called concurrently with the engine's
 // methods. It returns the first error of add, or wire.ErrMalformed.
 func (patch *Patch) Each(add func(key, value []byte) error) error {
-	content := make(mapWriter)
+	content := make(kv.Map)
 	d := wire.NewDecoder(patch.items)
 	for d.More() {
 		content.Set(d.Bytes(), d.Bytes())
@@ -108,13 +85,13 @@ func (patch *Patch) Each(add func(key, value []byte) error) error {
 		return err
 	}
 	for _, entry := range patch.entries {
-		if err := applyEntry(content, patch.Span, entry.Data); err != nil {
+		if err := format.ApplyEntry(content, patch.Span, entry.Data); err != nil {
 			return err
 		}
 	}
-	content.Set(layoutKey, patch.layout.encode())
+	content.Set(format.LayoutKey, patch.layout.Encode())
 	if patch.partition != nil {
-		content.Set(patch.layout.stateKey(patch.partition.index), patch.state.encode())
+		content.Set(patch.layout.StateKey(patch.partition.index), patch.state.Encode())
 	}
 	for _, key := range slices.Sorted(maps.Keys(content)) {
 		if !patch.Span.Contains([]byte(key)) {
@@ -125,15 +102,4 @@ func (patch *Patch) Each(add func(key, value []byte) error) error {
 		}
 	}
 	return nil
-}
-
-// mapWriter is a kv.Writer in memory.
-type mapWriter map[string][]byte
-
-func (w mapWriter) Set(key, value []byte) { w[string(key)] = bytes.Clone(value) }
-func (w mapWriter) Delete(key []byte)     { delete(w, string(key)) }
-
-func (w mapWriter) DeleteRange(span kv.Span) {
-	start, end := string(span.Start), string(span.End)
-	maps.DeleteFunc(w, func(key string, _ []byte) bool { return start <= key && key < end })
 }

@@ -6,8 +6,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/locks"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 // primary is the state of a partition during one epoch in which this node is its primary. It runs the write pipeline.
@@ -37,22 +42,24 @@ import (
 // successor may commit or discard the entry. All others have had no effect, and fail with StatusRedirect. The
 // successor serves nothing until it has applied its epoch mark, and with it all entries that it has inherited.
 type primary struct {
-	epoch uint64
+	engine    *Engine
+	partition *partition
+	epoch     uint64
 	// open is true once the epoch mark is applied. Until then, operations wait in the list opening.
 	open    bool
 	opening []*Operation
 	// revoked is true while a move or a split forbids new entries.
 	revoked   bool
-	revokedAt timestamp
-	// members has this node's replica first, followed by the followers.
-	members []*member
+	revokedAt uptime.Time
+	followers []*member
+	lag       *lag.Group
 
 	// clock is the partition's clock as of the uptime clockAt. loggedClock is that of the last entry.
 	// Invariant: loggedClock <= clock.
 	clock, loggedClock time.Duration
-	clockAt            timestamp
+	clockAt            uptime.Time
 	// lastRoomAt is when the partition last had room for a write.
-	lastRoomAt timestamp
+	lastRoomAt uptime.Time
 	// pause is nil unless a full disk refuses to renew keys.
 	pause *clockPause
 	// revision is the last revision that was issued.
@@ -82,20 +89,45 @@ type primary struct {
 	retries     map[protocol.CallID]retry
 	retriesFrom uint64
 
-	round      roundState
-	overlay    overlay
-	keyLocks   keyLocks
-	priorities priorities
-	watchers   watchers
-	expiry     [clockKinds]expiry
-	purge      purge
+	rounds   *rounds.Primary
+	overlay  overlay
+	locks    *locks.Table
+	watchers watchers
+	expiry   [format.ClockKinds]expiry
+	purge    purge
 }
 
-func (pr *primary) followers() []*member { return pr.members[1:] }
+// member is the primary's record of one follower.
+type member struct {
+	follower *replog.Follower
+	peer     *peer
+	lag      *lag.Follower
+
+	snapshot     *OutgoingSnapshot
+	nextSnapshot uptime.Time
+	copy         copyState
+}
+
+// IsOpen reports whether the primary has applied its epoch mark, and with it all entries that it has inherited.
+func (pr *primary) IsOpen() bool { return pr.open }
+
+// IsRevoked reports whether a move or a split forbids new entries.
+func (pr *primary) IsRevoked() bool { return pr.revoked }
+
+// RevokedFor returns for how long IsRevoked has been true, or 0.
+func (pr *primary) RevokedFor() time.Duration {
+	if !pr.revoked {
+		return 0
+	}
+	return pr.engine.clock.Since(pr.revokedAt)
+}
+
+// HasLease reports whether the node holds a lease for this epoch now.
+func (pr *primary) HasLease() bool { return pr.engine.config.HasLease(pr.partition.index, pr.epoch) }
 
 // member returns the record of the follower on a node, or nil.
 func (pr *primary) member(node string) *member {
-	for _, m := range pr.followers() {
+	for _, m := range pr.followers {
 		if m.peer.id == node {
 			return m
 		}
@@ -107,21 +139,24 @@ func (pr *primary) member(node string) *member {
 func (e *Engine) updateRole(p *partition) {
 	if primary := p.primary; primary != nil && (!p.replica.IsPrimary() || primary.epoch != p.replica.Epoch()) {
 		e.abortOperations(primary)
+		primary.rounds.Remove()
+		primary.lag.Remove()
 		p.primary = nil
 		if p.compare.running != nil {
 			e.finishComparison(p, "the primary has changed")
 		}
 	}
 	if p.primary == nil && p.replica.IsPrimary() {
-		p.primary = &primary{epoch: p.replica.Epoch(), members: []*member{{}}}
+		p.primary = &primary{epoch: p.replica.Epoch(), engine: e, partition: p, locks: locks.NewTable(&e.lockEnv, p.log())}
+		p.primary.rounds = e.rounds.AddPrimary(p.index, p.replica)
+		p.primary.lag = e.lag.AddGroup(p.index, p.replica, p.primary)
 		p.follower = followerRole{}
 	}
 }
 
 // abortOperations ends all operations of a primary that loses its role.
 func (e *Engine) abortOperations(primary *primary) {
-	primary.keyLocks = keyLocks{}
-	primary.priorities = priorities{resumedWrites: primary.priorities.resumedWrites}
+	primary.locks.Clear()
 	for primary.operations.Len() > 0 {
 		e.abort(primary.operations.Front().Value.(*Operation), protocol.StatusRedirect, "the primary has changed")
 	}
@@ -130,33 +165,30 @@ func (e *Engine) abortOperations(primary *primary) {
 // updatePrimary applies a change of the partition's assignment within the epoch.
 func (e *Engine) updatePrimary(p *partition, assignment *topology.Partition) {
 	primary := p.primary
-	members := []*member{primary.members[0]}
-	for _, f := range p.replica.Followers() {
+	var members []*member
+	for i, timing := range primary.lag.SetFollowers() {
+		f := p.replica.Followers()[i]
 		m := primary.member(f.Node)
 		if m == nil || m.follower != f {
-			m = &member{follower: f, peer: e.peer(f.Node)}
+			m = &member{follower: f, peer: e.peer(f.Node), lag: timing}
 		}
-		m.lagging = assignment.Replica(f.Node).State == topology.ReplicaLagging
-		m.isAwaited = awaitsFollower(e.topology, assignment, f.Node)
 		members = append(members, m)
 	}
-	primary.members = members
+	primary.followers = members
 
 	revoked := assignment.Serving() != e.config.NodeID
 	if revoked && !primary.revoked {
-		primary.revokedAt = e.uptime
+		primary.revokedAt = e.clock.Now()
 	}
 	primary.revoked = revoked
 }
-
-func (e *Engine) hasLease(p *partition) bool { return e.config.HasLease(p.index, p.primary.epoch) }
 
 // checkServing returns StatusOK if the primary may reveal what it has read before this call.
 func (e *Engine) checkServing(p *partition) (protocol.Status, string) {
 	switch {
 	case p.primary.revoked:
 		return protocol.StatusRedirect, "the primary is transferring its role"
-	case !e.hasLease(p):
+	case !p.primary.HasLease():
 		return protocol.StatusNoLease, "the lease of primary " + e.config.NodeID + " has expired"
 	}
 	return protocol.StatusOK, ""
@@ -171,30 +203,30 @@ func (e *Engine) canCommit(p *partition) bool {
 func (e *Engine) canPropose(p *partition) bool { return e.canCommit(p) && e.hasLogRoom() }
 
 // newEntry starts an entry. It consumes one revision for each call, and at least one.
-func (e *Engine) newEntry(p *partition, calls []protocol.Call) *entryBuilder {
-	e.builder.reset(e.clocks(p.primary.clock), e.lastRevision(p.primary)+uint64(max(len(calls), 1)), calls)
+func (e *Engine) newEntry(p *partition, calls []protocol.Call) *format.Builder {
+	e.builder.Reset(e.clocks(p.primary.clock), e.lastRevision(p.primary)+uint64(max(len(calls), 1)), calls)
 	return &e.builder
 }
 
 // propose appends an entry to the log and returns its index. The caller must call scheduleWork.
-func (e *Engine) propose(p *partition, b *entryBuilder) uint64 {
+func (e *Engine) propose(p *partition, b *format.Builder) uint64 {
 	primary := p.primary
-	primary.revision = b.revision
-	primary.loggedClock = b.now[partitionClock]
-	data := b.finish()
+	primary.revision = b.Revision
+	primary.loggedClock = b.Now[format.PartitionClock]
+	data := b.Finish()
 	index := p.replica.Propose(data).Index
-	e.lagMonitor.catchUpTime += time.Duration(len(data)) * catchUpTimePerByte
+	e.lag.ObserveProposal(len(data))
 
-	r := readEntry(data)
-	for c, ok := r.nextEffectiveChange(); ok; c, ok = r.nextEffectiveChange() {
-		if c.key[ordinalBytes] != kindExpiry && !c.concernsDrop() {
-			record := c.record()
-			primary.overlay.put(c.key, record, index)
-			primary.priorities.observeChange(c.key, index)
-			primary.observeDeadline(record.deadline)
+	r := format.ReadEntry(data)
+	for c, ok := r.NextEffectiveChange(); ok; c, ok = r.NextEffectiveChange() {
+		if c.Key[format.OrdinalBytes] != format.KindExpiry && !c.ConcernsDrop() {
+			record := c.Record()
+			primary.overlay.put(c.Key, record, index)
+			primary.locks.ObserveChange(c.Key, index)
+			primary.observeDeadline(record.Deadline)
 		}
-		if c.kind == changeExpire {
-			e.countExpiration(c.key)
+		if c.Kind == format.ChangeExpire {
+			e.countExpiration(c.Key)
 		}
 	}
 	e.updateUsage(p)
@@ -223,11 +255,11 @@ func (e *Engine) openIfReady(p *partition) {
 	}
 	primary.open = true
 	e.effects.StateChanged = true
-	primary.clock = p.applied.clock
-	primary.loggedClock = p.applied.clock
-	primary.clockAt = e.uptime
-	primary.lastRoomAt = e.uptime
-	primary.revision = p.applied.revision
+	primary.clock = p.applied.Clock
+	primary.loggedClock = p.applied.Clock
+	primary.clockAt = e.clock.Now()
+	primary.lastRoomAt = e.clock.Now()
+	primary.revision = p.applied.Revision
 	e.continueClears(p)
 	waiting := primary.opening
 	primary.opening = nil
@@ -236,4 +268,12 @@ func (e *Engine) openIfReady(p *partition) {
 			e.start(op)
 		}
 	}
+}
+
+// lastReleased returns the last entry that does not wait for a round.
+func (p *partition) lastReleased() uint64 {
+	if p.primary == nil {
+		return p.lastIndex()
+	}
+	return p.primary.rounds.Released()
 }

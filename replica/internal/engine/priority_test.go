@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/locks"
 )
 
 // taggedRead returns a key with the tag "a". A name that ends with "*" is a prefix.
@@ -29,16 +30,14 @@ func runPriorityTest(t *testing.T, test func(priorityNode)) {
 	test(n)
 	n.pass(protocol.MaxPriorityDuration)
 	primary := n.partitions[0].primary
-	ps := primary.priorities
-	if len(ps.locks)+len(ps.byTag)+len(ps.postponed)+primary.operations.Len() > 0 ||
-		ps.bytes != 0 || ps.resumedWrites != 0 || n.queuedBytes != 0 {
-		t.Errorf("%d queued bytes and the priorities %+v remain", n.queuedBytes, ps)
+	if !primary.locks.IsEmpty() || primary.operations.Len() > 0 || n.queuedBytes != 0 {
+		t.Errorf("%d queued bytes and the locks %+v remain", n.queuedBytes, primary.locks)
 	}
 }
 
 func (n priorityNode) pass(d time.Duration) {
 	for range d / TickInterval {
-		n.Advance(n.now + TickInterval)
+		n.Advance(n.clock.Monotonic() + TickInterval)
 		n.Tick()
 		n.must(n.settle())
 	}
@@ -168,7 +167,7 @@ func TestPriority_ValidatesClaimedReadsWithoutTheLog(t *testing.T) {
 func TestPriority_ClientsLeaveRoomForNodes(t *testing.T) {
 	runPriorityTest(t, func(n priorityNode) {
 		request := priorityRequest(1, time.Second, "x*")
-		request.Priority.Claims[0].End = "~" + strings.Repeat("x", maxPriorityBytes/2)
+		request.Priority.Claims[0].End = "~" + strings.Repeat("x", locks.MaxClaimBytes/2)
 		request.ForClient = true
 		n.want(protocol.StatusOK, n.submit(request), n.commit(0, "x"))
 		request.ForClient = false

@@ -3,6 +3,7 @@ package engine
 import (
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -145,7 +146,7 @@ func (e *Engine) learners(yield func(*partition, *member) bool) {
 		if p == nil || p.primary == nil {
 			continue
 		}
-		for _, m := range p.primary.followers() {
+		for _, m := range p.primary.followers {
 			if !m.follower.InSync && !yield(p, m) {
 				return
 			}
@@ -155,17 +156,17 @@ func (e *Engine) learners(yield func(*partition, *member) bool) {
 
 // measureCopies ends the current interval if it is due.
 func (e *Engine) measureCopies() {
-	elapsed := e.uptime - e.copiesMeasuredAt
+	elapsed := e.clock.Since(e.copiesMeasuredAt)
 	if elapsed < progressInterval {
 		return
 	}
-	e.copiesMeasuredAt = e.uptime
+	e.copiesMeasuredAt = e.clock.Now()
 	for _, peer := range e.peers {
 		peer.copies = copyTotals{}
 	}
 	for p, m := range e.learners {
 		p.sampleCopy(m, elapsed)
-		if left := p.bytesLeft(m); left > 0 && !m.caughtUp && !e.isReplicationPaused(p, m) {
+		if left := p.bytesLeft(m); left > 0 && !m.lag.IsCaughtUp() && !m.lag.IsPaused() {
 			m.peer.copies.add(&m.copy, left)
 		}
 	}
@@ -247,9 +248,9 @@ func (e *Engine) SnapshotProgress(s *OutgoingSnapshot, bytes int, next []byte) {
 // extrapolateSize estimates the size of a partition's span from the bytes before a key. It assumes that the buckets
 // have equal sizes, and that the key is in the middle of its bucket.
 func extrapolateSize(span kv.Span, key []byte, bytes int64) int64 {
-	first := ordinalOf(span.Start)
-	buckets := float64(ordinalOf(span.End) - first + 1)
-	return int64(float64(bytes) * buckets / (float64(ordinalOf(key)-first) + 0.5))
+	first := format.OrdinalOf(span.Start)
+	buckets := float64(format.OrdinalOf(span.End) - first + 1)
+	return int64(float64(bytes) * buckets / (float64(format.OrdinalOf(key)-first) + 0.5))
 }
 
 // sizeMeasurement finds the size of a snapshot. Above limit, the result is an estimate.
@@ -273,7 +274,7 @@ func (e *Engine) measureSize(p *partition, m *member) {
 	m.copy.measured = true
 	e.measuringSize = true
 	limit := min(max(backlog/snapshotAdvantage, minMeasuredBytes), maxMeasuredBytes)
-	e.startTask(&sizeMeasurement{partition: p, member: m, span: e.layout.span(p.index), limit: limit})
+	e.startTask(&sizeMeasurement{partition: p, member: m, span: e.layout.Span(p.index), limit: limit})
 }
 
 // Run implements CatchUpTask.

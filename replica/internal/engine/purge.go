@@ -3,7 +3,9 @@ package engine
 import (
 	"bytes"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 // Purging the expiry index
@@ -11,7 +13,7 @@ import (
 // The expiry index sorts the keys of all tables by deadline, so a clear cannot delete one table's keys as a range.
 // They are harmless, but a sweep would remove them only at their deadlines, which may be years away. After a clear,
 // the primary therefore reads the whole index in pages, and logs a delete for each obsolete key of a dropped table.
-// A final entry sets appliedState.purgedDrop. Until then, each new primary starts the purge again.
+// A final entry sets AppliedState.PurgedDrop. Until then, each new primary starts the purge again.
 
 const (
 	// maxPurgeLookups limits the pages that a node reads concurrently, and those that it starts in one tick.
@@ -22,13 +24,13 @@ const (
 
 // purge is the primary's progress in the expiry index.
 type purge struct {
-	// through is the appliedState.clearedDrop at which the pass has started. resume is the key of its next page.
+	// through is the AppliedState.ClearedDrop at which the pass has started. resume is the key of its next page.
 	through uint64
 	resume  []byte
 	running bool
 	// The next page waits until the entry lastIndex is applied, and until retryAt.
 	lastIndex uint64
-	retryAt   timestamp
+	retryAt   uptime.Time
 }
 
 // purgeLookup reads one page of the expiry index.
@@ -47,19 +49,19 @@ type purgeLookup struct {
 // continuePurge starts the next page of a purge, if one is due.
 func (e *Engine) continuePurge(p *partition) {
 	state := &p.primary.purge
-	isDue := p.applied.purgedDrop < p.applied.clearedDrop && !state.running && e.uptime >= state.retryAt
+	isDue := p.applied.PurgedDrop < p.applied.ClearedDrop && !state.running && e.clock.Now() >= state.retryAt
 	if !isDue || state.lastIndex > p.applied.Index || e.purgeLookups == maxPurgeLookups || !e.canPropose(p) {
 		return
 	}
-	span := e.layout.span(p.index)
+	span := e.layout.Span(p.index)
 	if state.resume == nil {
-		state.through = p.applied.clearedDrop
-		state.resume = appendKeyPrefix(nil, ordinalOf(span.Start), kindExpiry)
+		state.through = p.applied.ClearedDrop
+		state.resume = format.AppendKeyPrefix(nil, format.OrdinalOf(span.Start), format.KindExpiry)
 	}
 	state.running = true
 	e.purgeLookups++
 	e.startLookup(p, &Lookup{purge: &purgeLookup{
-		span: span, drops: e.drops, after: p.applied.purgedDrop,
+		span: span, drops: e.drops, after: p.applied.PurgedDrop,
 		maxBytes: e.config.quantumBytes(), resume: state.resume,
 	}})
 }
@@ -73,13 +75,13 @@ func (l *purgeLookup) run(iterator kv.Iterator) error {
 			l.resume = bytes.Clone(iterator.Key())
 			break
 		}
-		key, deadline, inIndex := parseExpiryKey(iterator.Key())
+		key, deadline, inIndex := format.ParseExpiryKey(iterator.Key())
 		if !inIndex {
 			// The index is the last part of a bucket.
-			valid = iterator.SeekGE(appendKeyPrefix(nil, ordinalOf(iterator.Key()), kindExpiry))
+			valid = iterator.SeekGE(format.AppendKeyPrefix(nil, format.OrdinalOf(iterator.Key()), format.KindExpiry))
 			continue
 		}
-		if l.drops.byName[string(ownerOf(key))] > l.after {
+		if l.drops.byName[string(format.OwnerOf(key))] > l.after {
 			l.found = append(l.found, indexedRecord{key: key, deadline: deadline})
 			size += len(iterator.Key())
 		}
@@ -94,7 +96,7 @@ func (e *Engine) finishPurgePage(p *partition, l *Lookup) {
 	state := &primary.purge
 	state.running = false
 	if l.unusable {
-		state.retryAt = e.uptime + sweepRetryInterval
+		state.retryAt = e.clock.Now() + sweepRetryInterval
 		return
 	}
 	if !e.canPropose(p) || l.index < primary.lastClear {
@@ -103,17 +105,17 @@ func (e *Engine) finishPurgePage(p *partition, l *Lookup) {
 	entry := e.newEntry(p, nil)
 	for _, indexed := range l.purge.found {
 		// A new table with the same name keeps its keys.
-		if primary.overlay.current(indexed.key, indexed.stored).deadline != indexed.deadline {
-			entry.add(changeDelete, expiryKey(indexed.key, indexed.deadline))
+		if primary.overlay.current(indexed.key, indexed.stored).Deadline != indexed.deadline {
+			entry.Add(format.ChangeDelete, format.ExpiryKey(indexed.key, indexed.deadline))
 		}
 	}
-	if entry.changes > 0 {
+	if entry.Changes > 0 {
 		state.lastIndex = e.propose(p, entry)
 	}
 	state.resume = l.purge.resume
 	if state.resume == nil {
 		entry = e.newEntry(p, nil)
-		entry.add(changePurged, dropKey(state.through, ""))
+		entry.Add(format.ChangePurged, format.DropKey(state.through, ""))
 		state.lastIndex = e.propose(p, entry)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -22,17 +23,17 @@ func (e *Engine) lookUpKeys(op *Operation) {
 		l.rows = e.usableRows(op.partition)
 	}
 	if len(op.keys) > 1 {
-		l.keys.span = e.layout.span(op.partition.index)
+		l.keys.span = e.layout.Span(op.partition.index)
 	}
 	e.startLookup(op.partition, l)
 }
 
 // setRecords puts the result of a read into the response.
-func (e *Engine) setRecords(op *Operation, records []record, readIndex uint64, clock time.Duration) {
+func (e *Engine) setRecords(op *Operation, records []format.Record, readIndex uint64, clock time.Duration) {
 	response := &op.Response
 	response.Records = make([]protocol.Record, len(records))
 	for i, r := range records {
-		response.Records[i] = r.export(e.clocks(clock))
+		response.Records[i] = r.Export(e.clocks(clock))
 	}
 	response.More = len(records) < len(op.keys)
 	e.setReadPosition(op, readIndex, clock)
@@ -69,14 +70,14 @@ func tooLargeResponse(size, limit int) protocol.Response {
 
 // retryAfterExpiry reports whether a read has found an overdue record. The read then starts again after
 // the expiry is applied. If the primary cannot log the expiry, only a wall-clock deadline counts, and the read fails.
-func (e *Engine) retryAfterExpiry(op *Operation, keys [][]byte, stored []record) bool {
+func (e *Engine) retryAfterExpiry(op *Operation, keys [][]byte, stored []format.Record) bool {
 	p := op.partition
 	// If the wall clock was set back, the read would otherwise repeat without expiring anything.
-	op.startedAt[wallClock] = min(op.startedAt[wallClock], e.wallTime)
+	op.startedAt[format.WallClock] = min(op.startedAt[format.WallClock], e.wallTime)
 	var overdueKeys [][]byte
-	var overdue []record
+	var overdue []format.Record
 	for i, r := range stored {
-		if r.isOverdue(op.startedAt) {
+		if r.IsOverdue(op.startedAt) {
 			overdueKeys = append(overdueKeys, keys[i])
 			overdue = append(overdue, r)
 		}
@@ -105,9 +106,9 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 	size := 0
 	for i := range records {
 		current := primary.overlay.current(op.keys[i], records[i])
-		records[i] = current.record
+		records[i] = current.Record
 		dependency = max(dependency, current.index)
-		valueBytes := len(current.value)
+		valueBytes := len(current.Value)
 		if current.index == 0 {
 			valueBytes = max(valueBytes, lookup.tooLarge) // The lookup may have discarded the stored value.
 		}
@@ -144,12 +145,12 @@ func (e *Engine) hasReached(p *partition, position replog.Position) bool {
 
 func (e *Engine) startStaleRead(op *Operation) {
 	p := op.partition
-	hasDroppedKeys := e.drops.needsClear(&op.Request, p.applied.clearedDrop)
+	hasDroppedKeys := e.drops.needsClear(&op.Request, p.applied.ClearedDrop)
 	if hasDroppedKeys || !e.hasReached(p, op.Request.After) {
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" is behind")
 		return
 	}
-	if e.IsDamaged(p.index) || p.applied.isReplaying() {
+	if e.IsDamaged(p.index) || p.applied.IsReplaying() {
 		e.failDamaged(op)
 		return
 	}
@@ -170,6 +171,6 @@ func (e *Engine) finishStaleRead(op *Operation, l *Lookup) {
 	case slices.ContainsFunc(l.keys.records, e.isPastWallDeadline):
 		e.fail(op, protocol.StatusRedirect, "only the primary can decide whether the key has expired")
 	default:
-		e.completeRead(op, l, p.applied.clock)
+		e.completeRead(op, l, p.applied.Clock)
 	}
 }

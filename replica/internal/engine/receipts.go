@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -53,10 +54,10 @@ type receipt struct {
 
 // reportedRevision returns the revision that the calls of an entry report. It is 0 if the entry changes no key.
 func reportedRevision(data []byte) uint64 {
-	r := readEntry(data)
-	for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
-		if qualifiedNameOf(c.key) != nil {
-			return r.revision
+	r := format.ReadEntry(data)
+	for c, ok := r.NextChange(); ok; c, ok = r.NextChange() {
+		if format.QualifiedNameOf(c.Key) != nil {
+			return r.Revision
 		}
 	}
 	return 0
@@ -73,8 +74,8 @@ func (p *partition) trim(index uint64) {
 	t := &p.trimmed
 	for _, entry := range p.log().Entries(after, index, math.MaxInt) {
 		revision := reportedRevision(entry.Data)
-		r := readEntry(entry.Data)
-		for id, result, ok := r.nextReceipt(); ok; id, result, ok = r.nextReceipt() {
+		r := format.ReadEntry(entry.Data)
+		for id, result, ok := r.NextReceipt(); ok; id, result, ok = r.NextReceipt() {
 			t.receipts = append(t.receipts, receipt{
 				id: protocol.CallID(id), index: entry.Index, revision: revision, resultDropped: len(result) > 0,
 			})
@@ -84,7 +85,7 @@ func (p *partition) trim(index uint64) {
 		t.after = t.receipts[excess-1].index
 		t.receipts = slices.Clone(t.receipts[excess:])
 	}
-	p.history.extend(p.log().Base(), p.log().Entries(base, index, math.MaxInt))
+	p.history.Extend(p.log().Base(), p.log().Entries(base, index, math.MaxInt))
 	p.replica.Trim(index)
 }
 
@@ -113,8 +114,8 @@ func (p *partition) receiptsAfter() uint64 {
 func (p *partition) findReceipt(id protocol.CallID, after uint64) (receipt, bool) {
 	after = max(after, p.receiptsAfter(), p.log().Base().Index)
 	for _, entry := range slices.Backward(p.log().Entries(after, p.lastIndex(), math.MaxInt)) {
-		r := readEntry(entry.Data)
-		for other, result, ok := r.nextReceipt(); ok; other, result, ok = r.nextReceipt() {
+		r := format.ReadEntry(entry.Data)
+		for other, result, ok := r.NextReceipt(); ok; other, result, ok = r.NextReceipt() {
 			if bytes.Equal(other, id[:]) {
 				return receipt{id: id, index: entry.Index, revision: reportedRevision(entry.Data), result: result}, true
 			}
@@ -162,7 +163,7 @@ func (v *evaluation) checkAttempt(call *protocol.Call) bool {
 	last, since := p.lastIndex(), call.Since.Index
 	searchable := max(p.receiptsAfter(), primary.retriesFrom) <= since && since <= last
 	if call.Attempt == 0 {
-		if v.op.delay.lastGrant != 0 && primary.retriesFrom <= since && last-since <= maxSearchEntries {
+		if v.op.caller.WasDelayed() && primary.retriesFrom <= since && last-since <= maxSearchEntries {
 			return true // The call was recent before its delay. A new attempt could have to wait for the next lock.
 		}
 		tooOld := since < primary.retriesFrom || since > last || last-since > maxFirstAttemptLag

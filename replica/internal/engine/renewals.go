@@ -3,6 +3,8 @@ package engine
 import (
 	"hash/crc32"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 )
 
 const (
@@ -44,10 +46,12 @@ func (pr *primary) recordRefusedRenewal(key []byte, ttl time.Duration) {
 }
 
 // isPaused reports whether a clockPause has stopped the clock. Nothing stops the wall clock.
-func (pr *primary) isPaused(clock clockKind) bool { return clock == partitionClock && pr.pause != nil }
+func (pr *primary) isPaused(clock format.ClockKind) bool {
+	return clock == format.PartitionClock && pr.pause != nil
+}
 
 // sweepHorizon returns the time of the latest deadline on a clock that a sweep may expire.
-func (e *Engine) sweepHorizon(pr *primary, clock clockKind) time.Duration {
+func (e *Engine) sweepHorizon(pr *primary, clock format.ClockKind) time.Duration {
 	if pr.isPaused(clock) {
 		return pr.clock + pr.pause.elapsed
 	}
@@ -55,7 +59,7 @@ func (e *Engine) sweepHorizon(pr *primary, clock clockKind) time.Duration {
 }
 
 // isSweepDue reports whether a new sweep of a clock's deadlines should start.
-func (e *Engine) isSweepDue(pr *primary, clock clockKind) bool {
+func (e *Engine) isSweepDue(pr *primary, clock format.ClockKind) bool {
 	if pr.isPaused(clock) && pr.pause.elapsed-pr.pause.sweptAt < pausedSweepInterval {
 		return false
 	}
@@ -63,9 +67,9 @@ func (e *Engine) isSweepDue(pr *primary, clock clockKind) bool {
 }
 
 // maySweep reports whether a sweep may expire the record with the given storage key and deadline.
-func (e *Engine) maySweep(pr *primary, key []byte, d deadline) bool {
-	if pr.isPaused(d.clock()) && pr.pause.elapsed < pr.pause.renewedUntil[renewalSlot(key)] {
-		return d.time() <= pr.clock
+func (e *Engine) maySweep(pr *primary, key []byte, d format.Deadline) bool {
+	if pr.isPaused(d.Clock()) && pr.pause.elapsed < pr.pause.renewedUntil[renewalSlot(key)] {
+		return d.Time() <= pr.clock
 	}
-	return d.time() <= e.sweepHorizon(pr, d.clock())
+	return d.Time() <= e.sweepHorizon(pr, d.Clock())
 }

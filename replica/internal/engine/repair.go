@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
@@ -51,7 +53,7 @@ type repairState struct {
 	source string
 	piece  *spanCopy
 	// deadline ends the wait for either. Otherwise it is the earliest time of the next request.
-	deadline timestamp
+	deadline uptime.Time
 	// nextSource is an index into repairSources.
 	nextSource int
 	// failedRounds counts how often all sources have failed since the last progress.
@@ -112,10 +114,10 @@ func (e *Engine) continueRepair(p *partition) {
 	case canInstall && e.isDiscardDue(p):
 		e.startPatch(&Patch{Span: e.damagedSpans(p)[0], Discard: true, partition: p})
 	case piece == nil || p.applied.Index < piece.latest.Index:
-		if repair.isWaiting() && e.uptime >= repair.deadline {
+		if repair.isWaiting() && e.clock.Now() >= repair.deadline {
 			e.skipSource(p)
 		}
-	case !p.log().Has(piece.earliest) || !p.log().Has(piece.latest) || !e.damagedSpans(p).covers(piece.span),
+	case !p.log().Has(piece.earliest) || !p.log().Has(piece.latest) || !e.damagedSpans(p).Covers(piece.span),
 		e.undoesDiscard(p, piece):
 		e.skipSource(p)
 	case canInstall:
@@ -128,7 +130,7 @@ func (e *Engine) continueRepair(p *partition) {
 // isCopyDue reports whether a replica should request a piece. It waits for its flag in the topology, so that
 // operators learn of all damage.
 func (e *Engine) isCopyDue(p *partition) bool {
-	if !e.needsRepair(p) || p.state != partitionActive || p.applied.isReplaying() || e.uptime < p.repair.deadline {
+	if !e.needsRepair(p) || p.state != partitionActive || p.applied.IsReplaying() || e.clock.Now() < p.repair.deadline {
 		return false
 	}
 	own := e.ownReplica(p.index)
@@ -152,16 +154,16 @@ func (e *Engine) requestCopy(p *partition) {
 	sources := e.repairSources(p)
 	if repair.nextSource >= len(sources) {
 		repair.nextSource = 0
-		repair.deadline = e.uptime + TickInterval<<min(repair.failedRounds, maxRepairDoublings)
+		repair.deadline = e.clock.Now() + TickInterval<<min(repair.failedRounds, maxRepairDoublings)
 		repair.failedRounds++
 		return
 	}
 	repair.source = sources[repair.nextSource]
-	repair.deadline = e.uptime + copyTimeout
+	repair.deadline = e.clock.Now() + copyTimeout
 	spans := e.damagedSpans(p)
 	// Each round starts at another span, so that lost spans do not hide the others.
 	batches := slices.Collect(slices.Chunk(spans, maxRequestedSpans))
-	body := batches[repair.failedRounds%len(batches)].appendTo(nil)
+	body := batches[repair.failedRounds%len(batches)].AppendTo(nil)
 	e.sendRepairMessage(repair.source, repairMessage{partition: p.index, kind: messageCopyRequest, body: body})
 }
 
@@ -182,7 +184,7 @@ func (e *Engine) sendRepairMessage(node string, message repairMessage) {
 // appendRepairMessage appends the oldest queued message to b. A piece can fill a packet, so it alternates with the
 // entries that commits wait for.
 func (peer *peer) appendRepairMessage(b []byte) []byte {
-	yields := peer.sentRepairLast && peer.pending.len() > 0
+	yields := peer.sentRepairLast && peer.pending.Len() > 0
 	peer.sentRepairLast = len(peer.repairMessages) > 0 && !yields
 	if !peer.sentRepairLast {
 		return b
@@ -194,9 +196,9 @@ func (peer *peer) appendRepairMessage(b []byte) []byte {
 }
 
 // handleCopyRequest starts to read the first piece of the wanted spans that is not known to be damaged.
-func (e *Engine) handleCopyRequest(p *partition, node string, wanted spanSet) {
-	readable := wanted.within(e.layout.span(p.index)).without(e.damagedSpans(p)...)
-	if len(readable) == 0 || p.applied.isReplaying() {
+func (e *Engine) handleCopyRequest(p *partition, node string, wanted format.SpanSet) {
+	readable := wanted.Within(e.layout.Span(p.index)).Without(e.damagedSpans(p)...)
+	if len(readable) == 0 || p.applied.IsReplaying() {
 		e.sendCopy(p, node, &spanCopy{})
 		return
 	}
@@ -209,8 +211,8 @@ func (e *Engine) finishCopyLookup(p *partition, l *Lookup) {
 	piece := &l.copy.spanCopy
 	// The lookup may have seen a drop, a snapshot, or the entries of another child of a split.
 	wasReplaced := p.state != partitionActive || p.installs != l.copy.installs
-	wasSplit := !spanSet{e.layout.span(p.index)}.covers(piece.span)
-	if len(e.damagedSpans(p).within(piece.span)) > 0 || l.damage != nil || wasReplaced || wasSplit {
+	wasSplit := !format.SpanSet{e.layout.Span(p.index)}.Covers(piece.span)
+	if len(e.damagedSpans(p).Within(piece.span)) > 0 || l.damage != nil || wasReplaced || wasSplit {
 		e.sendCopy(p, l.copy.node, &spanCopy{})
 		return
 	}
@@ -232,7 +234,7 @@ func (e *Engine) handleCopy(p *partition, node string, piece *spanCopy) {
 			p.repair.failedRounds = 0
 		}
 		p.repair.piece = piece
-		p.repair.deadline = e.uptime + copyTimeout
+		p.repair.deadline = e.clock.Now() + copyTimeout
 		e.continueRepair(p)
 	case node == p.repair.source:
 		e.skipSource(p)
@@ -256,15 +258,15 @@ func (e *Engine) clearUnassignedDamage() {
 		return
 	}
 	unassigned := slices.DeleteFunc(slices.Clone(e.damage.unreadable), e.overlapsReplica)
-	assigned := e.damage.unreadable.without(unassigned...)
+	assigned := e.damage.unreadable.Without(unassigned...)
 	for index, p := range e.partitions {
-		span := e.layout.span(index)
-		if p == nil && len(unassigned.within(span)) > 0 && len(assigned.within(span)) == 0 {
+		span := e.layout.Span(index)
+		if p == nil && len(unassigned.Within(span)) > 0 && len(assigned.Within(span)) == 0 {
 			e.dropSpan(index)
 		}
 	}
-	for _, gap := range e.layout.gaps() {
-		if damaged := unassigned.within(gap); len(damaged) > 0 {
+	for _, gap := range e.layout.Gaps() {
+		if damaged := unassigned.Within(gap); len(damaged) > 0 {
 			e.startPatch(&Patch{Span: damaged[0]})
 			return
 		}
@@ -274,13 +276,13 @@ func (e *Engine) clearUnassignedDamage() {
 // overlapsReplica reports whether a span has keys of a local replica that the node keeps.
 func (e *Engine) overlapsReplica(span kv.Span) bool {
 	return slices.ContainsFunc(e.partitions, func(p *partition) bool {
-		return p != nil && p.state != partitionDropping && !span.Intersect(e.layout.span(p.index)).IsEmpty()
+		return p != nil && p.state != partitionDropping && !span.Intersect(e.layout.Span(p.index)).IsEmpty()
 	})
 }
 
 // canPatch reports whether a patch may start. Only one is in flight, and none during a change of the layout.
 func (e *Engine) canPatch() bool {
-	return e.storage.patch == nil && e.topology != nil && e.nextTopology == nil && e.uptime >= e.storage.nextPatch
+	return e.storage.patch == nil && e.topology != nil && e.nextTopology == nil && e.clock.Now() >= e.storage.nextPatch
 }
 
 func (e *Engine) startPatch(patch *Patch) {
@@ -300,7 +302,7 @@ func (e *Engine) PatchDone(installed bool) {
 	if installed {
 		e.clearDamage(patch.Span)
 	} else {
-		e.storage.nextPatch = e.uptime + patchRetryInterval
+		e.storage.nextPatch = e.clock.Now() + patchRetryInterval
 	}
 	if p := patch.partition; p != nil {
 		p.discardRows()

@@ -2,20 +2,22 @@ package engine
 
 import (
 	"slices"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/replica/internal/worklist"
 )
 
-// A packet between nodes is FormatVersion followed by messages. A message is a partition's index,
+// A packet between nodes is Version followed by messages. A message is a partition's index,
 // one of these kinds, and a body.
 const (
 	messageAppend       = iota + 1 // replog.Append
 	messageAck                     // replog.Ack
 	messageProbeRequest            // no body; the follower may have missed an Append
-	messageCopyRequest             // spanSet; see repair.go
+	messageCopyRequest             // SpanSet; see repair.go
 	messageCopy                    // spanCopy
 	messageCompare                 // a length-prefixed compareMessage
 )
@@ -23,27 +25,15 @@ const (
 // peer is this node's record of another node.
 type peer struct {
 	id string
-	// incarnation identifies the process that lagRecord is about.
-	incarnation uint64
-	diskFull    bool
-	// diskSlowOrStuck means that the node reports a slow or stuck disk.
-	diskSlowOrStuck bool
-	// isFollower means that the node has a replica of a partition that this node is the primary of.
-	isFollower bool
-	lagRecord
-	// copyingUntil is in the future while the node receives a snapshot or a backlog.
-	copyingUntil timestamp
-	// lowestLatency is the shortest time in which the process has stored a new entry, or 0 if it is unknown.
-	lowestLatency time.Duration
 	// pending are the partitions that may have a message for the node.
-	pending partitionQueue
+	pending worklist.Queue
 	// repairMessages wait for a packet. sentRepairLast means that the last packet had one.
 	repairMessages []repairMessage
 	sentRepairLast bool
 	// deliveries are the pieces of the archive in flight. awaitingArchive are the partitions that need another.
 	deliveries      []*delivery
-	awaitingArchive partitionQueue
-	congestedUntil  timestamp
+	awaitingArchive worklist.Queue
+	congestedUntil  uptime.Time
 	// sentCopyLast means that the last packet had entries for a learner.
 	sentCopyLast bool
 	// learners counts the node's learners and lagging replicas in the partitions that this node is the primary of.
@@ -52,9 +42,6 @@ type peer struct {
 	trend    copyTrend
 	// notified is true from the node's appearance in Effects.Peers until pending is empty.
 	notified bool
-	// roundEnd and source are the state of group commit for the node as a follower and as a primary.
-	roundEnd roundEnd
-	source   logSource
 }
 
 // peer returns the record of a node, and creates it if necessary.
@@ -66,34 +53,26 @@ func (e *Engine) peer(id string) *peer {
 	return e.peers[id]
 }
 
-// updatePeers copies the state of the nodes from the topology, and forgets nodes that have left.
+// updatePeers passes the topology to the components, and forgets nodes that have left.
 func (e *Engine) updatePeers() {
+	e.lag.SetTopology(e.topology)
+	e.rounds.SetFullyReplicated(len(e.topology.Nodes) <= e.topology.Config.ReplicationFactor)
 	e.peerOrder = slices.DeleteFunc(e.peerOrder, func(id string) bool {
 		n := e.topology.Node(id)
 		if n == nil {
 			delete(e.peers, id)
+			e.rounds.Forget(id)
 		}
 		return n == nil
 	})
 	for _, n := range e.topology.Nodes {
-		peer := e.peer(n.ID)
-		peer.isFollower = false
-		peer.learners = 0
-		peer.diskFull = n.Impairment == topology.ImpairmentDiskFull
-		peer.diskSlowOrStuck = n.Impairment != topology.ImpairmentNone && !peer.diskFull
-		// The control plane handles a node that is down. Its silence must not delay its return.
-		if peer.incarnation != n.Incarnation || n.State == topology.NodeDown {
-			peer.incarnation = n.Incarnation
-			peer.lagRecord = lagRecord{}
-			peer.lowestLatency = 0
-		}
+		e.peer(n.ID).learners = 0
 	}
 	for _, p := range e.topology.Partitions {
 		if p.Primary != e.config.NodeID {
 			continue
 		}
 		for _, r := range p.Replicas {
-			e.peer(r.Node).isFollower = r.Node != p.Primary && e.topology.Active(r.Node)
 			if r.CatchingUp() {
 				e.peer(r.Node).learners++
 			}
@@ -111,7 +90,7 @@ func (e *Engine) wakePeer(peer *peer) {
 // wakePeers sends the commit indexes that no other message has carried.
 func (e *Engine) wakePeers() {
 	for _, id := range e.peerOrder {
-		if peer := e.peers[id]; peer.pending.len() > 0 || len(peer.repairMessages) > 0 || peer.readyDelivery() != nil {
+		if peer := e.peers[id]; peer.pending.Len() > 0 || len(peer.repairMessages) > 0 || peer.readyDelivery() != nil {
 			e.wakePeer(peer)
 		}
 	}
@@ -152,44 +131,40 @@ func (e *Engine) requestProbe(p *partition, node string) {
 
 func (e *Engine) scheduleMessage(p *partition, node string) {
 	peer := e.peer(node)
-	peer.pending.push(p.index)
+	peer.pending.Push(p.index)
 	e.wakePeer(peer)
 }
 
-// sendLimit returns the last index that the primary may send to a follower.
+// SendLimit returns the last index that the primary may send to a follower.
 //
 // Two followers may each be full of uncommitted entries that the other has no room for. With a MinInSyncReplicas of
 // at most 2, evicting one of them ends that deadlock. Otherwise the primaries prevent it by resource ordering: a node
 // that has proposed more than its share of every log sends an entry to one follower after the other, by node ID.
 // The full follower with the highest ID then holds an entry that waits only for nodes with room.
-func (e *Engine) sendLimit(p *partition, m *member) uint64 {
+func (pr *primary) SendLimit(f *replog.Follower) uint64 {
+	e, p := pr.engine, pr.partition
 	limit := p.lastReleased()
 	if e.topology.MinInSyncReplicas() <= 2 || e.usage.proposed <= e.config.maxUnorderedBytes(len(e.topology.Nodes)) {
 		return limit
 	}
-	for _, other := range p.primary.followers() {
-		if other.follower.Required && other.peer.id < m.peer.id {
+	for _, other := range pr.followers {
+		if other.follower.Required && other.peer.id < f.Node {
 			limit = min(limit, other.follower.Match)
 		}
 	}
 	return max(limit, p.replica.Commit())
 }
 
-// isWithheld reports whether a follower lacks only entries that sendLimit withholds from it.
-func (e *Engine) isWithheld(p *partition, m *member) bool {
-	return m.follower != nil && m.follower.Match < p.lastIndex() && m.follower.Match >= e.sendLimit(p, m)
-}
-
 func (e *Engine) scheduleAppend(p *partition, m *member) {
 	e.scheduleDeliveries(p, m)
 	e.measureSize(p, m)
 	switch {
-	case e.isReplicationPaused(p, m):
-	case p.replica.HasEntriesFor(m.follower, e.sendLimit(p, m), e.sendWindow(m)):
-		m.peer.pending.push(p.index)
+	case m.lag.IsPaused():
+	case p.replica.HasEntriesFor(m.follower, p.primary.SendLimit(m.follower), e.sendWindow(m)):
+		m.peer.pending.Push(p.index)
 		e.wakePeer(m.peer)
 	case p.replica.HasCommitFor(m.follower):
-		m.peer.pending.push(p.index) // The next packet or tick carries it.
+		m.peer.pending.Push(p.index) // The next packet or tick carries it.
 	case m.follower.State == replog.NeedsSnapshot:
 		e.startSnapshot(p, m)
 	}
@@ -205,10 +180,10 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 	}
 	peer.sentCopyLast = false
 	start := len(b)
-	b = append(b, FormatVersion)
+	b = append(b, format.Version)
 	b = peer.appendRepairMessage(b)
-	for peer.pending.len() > 0 && len(b)-start <= e.config.quantumBytes() {
-		p := e.partition(peer.pending.pop())
+	for peer.pending.Len() > 0 && len(b)-start <= e.config.quantumBytes() {
+		p := e.partition(peer.pending.Pop())
 		b = appendCompareMessages(b, p, node)
 		switch {
 		case p == nil:
@@ -240,10 +215,10 @@ func appendMessageHeader(b []byte, p *partition, kind byte) []byte {
 
 func (e *Engine) appendPrimaryMessage(b []byte, p *partition, peer *peer) []byte {
 	m := p.primary.member(peer.id)
-	if m == nil || e.isReplicationPaused(p, m) {
+	if m == nil || m.lag.IsPaused() {
 		return b
 	}
-	through, window := e.sendLimit(p, m), e.sendWindow(m)
+	through, window := p.primary.SendLimit(m.follower), e.sendWindow(m)
 	message, ok := p.replica.NextAppend(m.follower, through, window, min(window, e.config.quantumBytes()))
 	if !ok {
 		return b
@@ -252,7 +227,7 @@ func (e *Engine) appendPrimaryMessage(b []byte, p *partition, peer *peer) []byte
 		peer.sentCopyLast = true
 	}
 	if p.replica.HasEntriesFor(m.follower, through, window) {
-		peer.pending.push(p.index)
+		peer.pending.Push(p.index)
 	}
 	return message.AppendTo(appendMessageHeader(b, p, messageAppend))
 }
@@ -281,7 +256,7 @@ func (e *Engine) appendFollowerMessages(b []byte, p *partition, node string) []b
 // The error is version.ErrIncompatible or wire.ErrMalformed; the driver should then close the connection.
 func (e *Engine) Receive(node string, packet []byte) error {
 	d := wire.NewDecoder(packet)
-	if err := checkVersion(&d); err != nil {
+	if err := format.CheckVersion(&d); err != nil {
 		return err
 	}
 	for d.More() {
@@ -289,7 +264,7 @@ func (e *Engine) Receive(node string, packet []byte) error {
 		var message replog.Append
 		var ack replog.Ack
 		var comparison compareMessage
-		var wanted spanSet
+		var wanted format.SpanSet
 		var piece *spanCopy
 		kind := d.Byte()
 		switch kind {
@@ -300,7 +275,7 @@ func (e *Engine) Receive(node string, packet []byte) error {
 		case messageCompare:
 			comparison = decodeCompareMessage(&d)
 		case messageCopyRequest:
-			wanted = decodeSpanSet(&d)
+			wanted = format.DecodeSpanSet(&d)
 		case messageCopy:
 			piece = decodeSpanCopy(&d)
 		case messageProbeRequest:
@@ -353,11 +328,11 @@ func (e *Engine) handleAppend(p *partition, node string, message *replog.Append)
 		if i := slices.IndexFunc(message.Entries, needsRoom); i >= 0 {
 			message.Entries = message.Entries[:i]
 			f.starved = true
-			e.starved.push(p.index)
+			e.starved.Push(p.index)
 		}
 	}
 	if len(message.Entries) > 0 {
-		e.group.observeEntries(&e.peer(node).source)
+		e.rounds.ObserveEntries(node)
 	}
 	rejection := p.replica.HandleAppend(message)
 	// A starved replica rejects only probes. Otherwise the primary would resend entries in a tight loop.
@@ -372,8 +347,8 @@ func (e *Engine) handleAppend(p *partition, node string, message *replog.Append)
 
 // resumeStarved requests the entries that followers have dropped, once the node has room.
 func (e *Engine) resumeStarved() {
-	for e.starved.len() > 0 && e.hasLogRoom() {
-		if p := e.partition(e.starved.pop()); p != nil && p.follower.starved {
+	for e.starved.Len() > 0 && e.hasLogRoom() {
+		if p := e.partition(e.starved.Pop()); p != nil && p.follower.starved {
 			p.follower.starved = false
 			e.requestProbe(p, p.follower.primary)
 		}
@@ -429,4 +404,18 @@ func (e *Engine) PeerReset(node string) {
 		}
 		e.scheduleWork(p)
 	}
+}
+
+// isBlockedCatchUp reports whether the local replica is catching up on a node whose log does not finish a write.
+// Such a replica responds to probes, but reports no progress. It has the whole log of an idle partition without
+// writing anything, so a primary that needs a replica would promote it, and the next write would block.
+// The primary cannot use the node's impairment instead, because that outlasts the fault by seconds.
+func (e *Engine) isBlockedCatchUp(p *partition) bool {
+	return e.lag.Disk().IsLogBlocked() && e.isCatchingUp(e.topology.Partitions[p.index])
+}
+
+// isCatchingUp reports whether the local replica is a learner or lagging.
+func (e *Engine) isCatchingUp(assignment *topology.Partition) bool {
+	own := assignment.Replica(e.config.NodeID)
+	return own != nil && own.CatchingUp()
 }

@@ -45,5 +45,5 @@ func writesToSealed(w *protocol.Write, sealed map[string]bool) bool {
 // publishedAt returns the position at which a restored table has replaced another one in a partition. It is zero for
 // any other table, and if the position precedes the log and the history.
 func (d dropSet) publishedAt(p *partition, table string) replog.Position {
-	return p.history.clearedAt[d.predecessors[table]]
+	return p.history.ClearedAt(d.predecessors[table])
 }

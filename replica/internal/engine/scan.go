@@ -5,8 +5,10 @@ import (
 	"container/heap"
 	"math"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
 )
 
 const (
@@ -20,30 +22,17 @@ const (
 	maxScanRestarts = 3
 )
 
-// nameRange holds the qualified names from start, inclusive, to end, exclusive.
-type nameRange struct{ start, end string }
-
-func (r nameRange) contains(name []byte) bool { return r.start <= string(name) && string(name) < r.end }
-
 // namesOf returns the names that a scan covers.
-func namesOf(r protocol.Range) nameRange {
+func namesOf(r protocol.Range) rowcache.NameRange {
 	// The loop stops at the latest at the NUL after the table.
-	last := appendQualifiedName(nil, r.Table, r.Prefix)
+	last := format.AppendQualifiedName(nil, r.Table, r.Prefix)
 	for last[len(last)-1] == math.MaxUint8 {
 		last = last[:len(last)-1]
 	}
 	last[len(last)-1]++
 	end := string(last)
-	return nameRange{start: min(qualifiedName(r.Table, max(r.Prefix, r.Start)), end), end: end}
+	return rowcache.NameRange{Start: min(format.QualifiedName(r.Table, max(r.Prefix, r.Start)), end), End: end}
 }
-
-// namedRecord is a record with its qualifiedName.
-type namedRecord struct {
-	name string
-	record
-}
-
-func (r *namedRecord) size() int { return len(r.name) + len(r.value) }
 
 func (e *Engine) startScan(op *Operation) {
 	p := op.partition
@@ -56,9 +45,9 @@ func (e *Engine) startScan(op *Operation) {
 		return
 	}
 	s := newScanLookup(op.Request.Range)
-	s.firstOrdinal, s.lastOrdinal = e.layout.ordinals(p.index)
+	s.firstOrdinal, s.lastOrdinal = e.layout.Ordinals(p.index)
 	if _, tagged := protocol.HashTag(op.Request.Range.Prefix); tagged {
-		partition, ordinal := e.layout.locate(e.hash, op.Request.Range.Prefix)
+		partition, ordinal := e.layout.Locate(e.hash, op.Request.Range.Prefix)
 		if partition != p.index {
 			e.fail(op, protocol.StatusInvalid, "the prefix does not belong to the partition")
 			return
@@ -71,9 +60,9 @@ func (e *Engine) startScan(op *Operation) {
 		e.finishPage(op, s)
 		return
 	}
-	s.span = e.layout.span(p.index)
-	s.stateKey = e.layout.stateKey(p.index)
-	if s.limit > shortPageRecords || !e.cache.hasRoom() {
+	s.span = e.layout.Span(p.index)
+	s.stateKey = e.layout.StateKey(p.index)
+	if s.limit > shortPageRecords || !e.cache.HasRoom() {
 		s.prefetchEnd = ""
 	}
 	e.startLookup(p, &Lookup{op: op, scan: s, rows: rows})
@@ -81,8 +70,8 @@ func (e *Engine) startScan(op *Operation) {
 
 func (e *Engine) finishScan(op *Operation, l *Lookup) {
 	s := l.scan
-	hasSkipped := s.skipped.start < s.skipped.end
-	if hasSkipped && op.partition.mayHaveChanged(l.index, s.state.Index, e.config.maxBatchBytes(), s.skipped.contains) {
+	hasSkipped := s.skipped.Start < s.skipped.End
+	if hasSkipped && op.partition.mayHaveChanged(l.index, s.state.Index, e.config.maxBatchBytes(), s.skipped.Contains) {
 		// Storage has the change, so the cache has it too after a short wait.
 		op.scanRestarts++
 		e.await(op, operationRetrying, s.state.Index)
@@ -95,14 +84,14 @@ func (e *Engine) finishScan(op *Operation, l *Lookup) {
 // finishPage responds with a page, unless it has overdue records.
 func (e *Engine) finishPage(op *Operation, s *scanLookup) {
 	var overdueKeys [][]byte
-	var overdue []record
+	var overdue []format.Record
 	table := op.Request.Range.Table
 	for _, r := range s.records {
-		if r.isOverdue(op.startedAt) {
-			name := r.name[len(table)+1:]
-			_, ordinal := e.layout.locate(e.hash, name)
-			overdueKeys = append(overdueKeys, dataKey(ordinal, table, name))
-			overdue = append(overdue, r.record)
+		if r.IsOverdue(op.startedAt) {
+			name := r.Name[len(table)+1:]
+			_, ordinal := e.layout.Locate(e.hash, name)
+			overdueKeys = append(overdueKeys, format.DataKey(ordinal, table, name))
+			overdue = append(overdue, r.Record)
 		}
 	}
 	if !e.retryAfterExpiry(op, overdueKeys, overdue) {
@@ -116,21 +105,21 @@ func (e *Engine) completeScan(op *Operation, s *scanLookup) {
 	response := &op.Response
 	response.Records = make([]protocol.Record, len(s.records))
 	for i, r := range s.records {
-		response.Records[i] = r.export(e.clocks(clock))
-		response.Records[i].Name = r.name[len(op.Request.Range.Table)+1:]
+		response.Records[i] = r.Export(e.clocks(clock))
+		response.Records[i].Name = r.Name[len(op.Request.Range.Table)+1:]
 	}
 	response.More = s.more
 	response.Position = s.state.Position
-	response.Revision = s.state.revision
+	response.Revision = s.state.Revision
 	e.complete(op)
 }
 
 // scanLookup reads one page of a range. Each bucket is sorted, so it merges the buckets.
 type scanLookup struct {
 	// names is the range to read. If more records follow, run lowers its end to the first of them.
-	names nameRange
+	names rowcache.NameRange
 	// skipped precedes names. It had no records when the lookup started.
-	skipped nameRange
+	skipped rowcache.NameRange
 	// limit is the size of the page. The lookup tries to read one more record, from which the cache learns that the
 	// range continues.
 	limit int
@@ -144,8 +133,8 @@ type scanLookup struct {
 	// seekKey and endKey are buffers of refill.
 	seekKey, endKey []byte
 
-	state   appliedState
-	records []namedRecord
+	state   format.AppliedState
+	records []rowcache.NamedRecord
 	more    bool
 	// wastedSteps is the result of kv.SkippingIterator.WastedSteps.
 	wastedSteps int64
@@ -172,7 +161,7 @@ func (s *scanLookup) cutToPage() {
 // bucketCursor holds the next records of one bucket. All buckets share one iterator, so each reads ahead.
 type bucketCursor struct {
 	ordinal  int
-	buffered []namedRecord
+	buffered []rowcache.NamedRecord
 	// resume is the name of the first record that is not buffered, or "" if there is none.
 	resume string
 	// readAhead is the number of records to buffer next. It doubles with each refill.
@@ -182,7 +171,7 @@ type bucketCursor struct {
 // nextName returns the name of the cursor's first record, or "" if there is none.
 func (c *bucketCursor) nextName() string {
 	if len(c.buffered) > 0 {
-		return c.buffered[0].name
+		return c.buffered[0].Name
 	}
 	return c.resume
 }
@@ -202,8 +191,8 @@ func (h *cursorHeap) Pop() any {
 }
 
 func (s *scanLookup) run(iterator kv.Iterator) (err error) {
-	encodedState, _ := seekExact(iterator, s.stateKey)
-	if s.state, err = decodeAppliedState(encodedState); err != nil {
+	encodedState, _ := kv.SeekExact(iterator, s.stateKey)
+	if s.state, err = format.DecodeAppliedState(encodedState); err != nil {
 		if encodedState == nil {
 			return nil // The replica was dropped, so the primary's role has ended and the result is unused.
 		}
@@ -212,7 +201,7 @@ func (s *scanLookup) run(iterator kv.Iterator) (err error) {
 	cursors := make(cursorHeap, 0, s.buckets())
 	// Pebble would mistake ascending seeks for a sequential read, and read ahead after each of them.
 	for ordinal := s.lastOrdinal; ordinal >= s.firstOrdinal; ordinal-- {
-		c := &bucketCursor{ordinal: ordinal, resume: s.names.start, readAhead: s.limit/s.buckets() + 1}
+		c := &bucketCursor{ordinal: ordinal, resume: s.names.Start, readAhead: s.limit/s.buckets() + 1}
 		if err := s.refill(iterator, c, false); err != nil {
 			return err
 		}
@@ -240,7 +229,7 @@ func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
 			}
 		}
 		s.records = append(s.records, c.buffered[0])
-		size += c.buffered[0].size()
+		size += c.buffered[0].Size()
 		c.buffered = c.buffered[1:]
 		if c.nextName() == "" {
 			heap.Pop(&cursors)
@@ -250,7 +239,7 @@ func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
 	}
 	s.more = len(cursors) > 0
 	if s.more {
-		s.names.end = cursors[0].nextName()
+		s.names.End = cursors[0].nextName()
 	}
 	return nil
 }
@@ -260,29 +249,29 @@ func (s *scanLookup) merge(iterator kv.Iterator, cursors cursorHeap) error {
 func (s *scanLookup) refill(iterator kv.Iterator, c *bucketCursor, needsFirst bool) error {
 	count := min(c.readAhead, s.limit+1-len(s.records))
 	c.readAhead = 2 * count
-	s.seekKey = append(appendKeyPrefix(s.seekKey[:0], c.ordinal, kindData), c.resume...)
-	s.endKey = append(appendKeyPrefix(s.endKey[:0], c.ordinal, kindData), s.names.end...)
-	setLimit(iterator, s.endKey)
+	s.seekKey = append(format.AppendKeyPrefix(s.seekKey[:0], c.ordinal, format.KindData), c.resume...)
+	s.endKey = append(format.AppendKeyPrefix(s.endKey[:0], c.ordinal, format.KindData), s.names.End...)
+	kv.SetLimit(iterator, s.endKey)
 	c.resume = ""
-	for valid := iterator.SeekGE(s.seekKey); valid && precedes(iterator.Key(), s.endKey); valid = iterator.Next() {
-		r, err := decodeRecord(iterator.Value())
+	for valid := iterator.SeekGE(s.seekKey); valid && bytes.Compare(iterator.Key(), s.endKey) < 0; valid = iterator.Next() {
+		r, err := format.DecodeRecord(iterator.Value())
 		if err != nil {
 			return err
 		}
 		if s.keysOnly {
-			r.value = nil
+			r.Value = nil
 		}
-		name := string(qualifiedNameOf(iterator.Key()))
+		name := string(format.QualifiedNameOf(iterator.Key()))
 		isNeeded := needsFirst && len(c.buffered) == 0
 		prefetches := name < s.prefetchEnd && len(c.buffered) < count+prefetchPerBucket
-		isWanted := (len(c.buffered) < count || prefetches) && len(r.value) <= maxBufferedValueBytes
+		isWanted := (len(c.buffered) < count || prefetches) && len(r.Value) <= maxBufferedValueBytes
 		if !isNeeded && !isWanted {
 			c.resume = name
 			s.prefetchEnd = min(s.prefetchEnd, name) // The merge could not use later records without another seek.
 			break
 		}
-		r.value = bytes.Clone(r.value)
-		c.buffered = append(c.buffered, namedRecord{name: name, record: r})
+		r.Value = bytes.Clone(r.Value)
+		c.buffered = append(c.buffered, rowcache.NamedRecord{Name: name, Record: r})
 	}
 	return nil
 }

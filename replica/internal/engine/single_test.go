@@ -1,74 +1,23 @@
 package engine
 
 import (
-	"bytes"
-	"maps"
-	"slices"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
-
-// mapStore is a store in memory.
-type mapStore map[string][]byte
-
-func (s mapStore) Set(key, value []byte) { s[string(key)] = bytes.Clone(value) }
-func (s mapStore) Delete(key []byte)     { delete(s, string(key)) }
-
-func (s mapStore) DeleteRange(span kv.Span) { mapWriter(s).DeleteRange(span) }
-
-func (s mapStore) Get(key []byte) ([]byte, bool, error) {
-	value, found := s[string(key)]
-	return bytes.Clone(value), found, nil
-}
-
-func (s mapStore) NewIterator(span kv.Span) (kv.Iterator, error) {
-	outside := func(key string) bool { return !span.Contains([]byte(key)) }
-	return &mapIterator{store: maps.Clone(s), keys: slices.DeleteFunc(slices.Sorted(maps.Keys(s)), outside)}, nil
-}
-
-// mapIterator overwrites its results when it moves, as kv.Iterator allows.
-type mapIterator struct {
-	store      mapStore
-	keys       []string
-	index      int
-	key, value []byte
-}
-
-func (it *mapIterator) moveTo(index int) bool {
-	clear(it.key)
-	clear(it.value)
-	it.index = index
-	if index >= len(it.keys) {
-		return false
-	}
-	it.key = []byte(it.keys[index])
-	it.value = bytes.Clone(it.store[it.keys[index]])
-	return true
-}
-
-func (it *mapIterator) SeekGE(key []byte) bool {
-	index, _ := slices.BinarySearch(it.keys, string(key))
-	return it.moveTo(index)
-}
-
-func (it *mapIterator) Next() bool    { return it.moveTo(it.index + 1) }
-func (it *mapIterator) Key() []byte   { return it.key }
-func (it *mapIterator) Value() []byte { return it.value }
-func (it *mapIterator) Close() error  { return nil }
 
 const singleSegmentBytes = 16 << 20
 
 func singleConfig(node string) Config {
 	return Config{
 		NodeID: node, HasLease: func(int, uint64) bool { return true }, SegmentBytes: singleSegmentBytes,
-		RetainBytes: 1 << 20, QueueBytes: 1 << 20, SlowThreshold: time.Second,
+		RetainBytes: 1 << 20, QueueBytes: 1 << 20, SlowThreshold: 40 * time.Millisecond,
 	}
 }
 
@@ -76,7 +25,7 @@ func singleConfig(node string) Config {
 type singleNode struct {
 	*Engine
 	t     rapid.TB
-	store mapStore
+	store kvtest.Store
 	// batches is the encoded log.
 	batches [][]byte
 	// completions counts how often each operation has completed.
@@ -98,7 +47,7 @@ func singleTopology(nodes ...string) *topology.Topology {
 }
 
 func newSingleNode(t rapid.TB, id string, cluster *topology.Topology) *singleNode {
-	n := &singleNode{t: t, store: mapStore{}, completions: make(map[*Operation]int)}
+	n := &singleNode{t: t, store: kvtest.Store{}, completions: make(map[*Operation]int)}
 	var err error
 	n.Engine, err = new(Recovery).Finish(singleConfig(id), n.store, singleSegmentBytes)
 	n.must(err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
@@ -37,10 +38,10 @@ func EstimateSize(store kv.Reader, span kv.Span, table string) (Size, error) {
 	if err != nil {
 		return Size{}, err
 	}
-	first, last := ordinalOf(span.Start), ordinalOf(span.End)
+	first, last := format.OrdinalOf(span.Start), format.OrdinalOf(span.End)
 	var sample bucketSample
 	for ordinal := first; ordinal <= last && !sample.isSufficient(); ordinal++ {
-		size, err := bucketSize(iterator, dataKey(ordinal, table, ""))
+		size, err := bucketSize(iterator, format.DataKey(ordinal, table, ""))
 		if err != nil {
 			return Size{}, errors.Join(err, iterator.Close())
 		}
@@ -54,12 +55,12 @@ func EstimateSize(store kv.Reader, span kv.Span, table string) (Size, error) {
 // bucketSize returns the size of the records whose storage keys have the prefix.
 func bucketSize(iterator kv.Iterator, prefix []byte) (size Size, _ error) {
 	for ok := iterator.SeekGE(prefix); ok && bytes.HasPrefix(iterator.Key(), prefix); ok = iterator.Next() {
-		r, err := decodeRecord(iterator.Value())
+		r, err := format.DecodeRecord(iterator.Value())
 		if err != nil {
 			return Size{}, err
 		}
 		size.Keys++
-		size.Bytes += int64(len(iterator.Key()) - len(prefix) + len(r.value))
+		size.Bytes += int64(len(iterator.Key()) - len(prefix) + len(r.Value))
 	}
 	return size, nil
 }
@@ -97,11 +98,11 @@ func CountKeys(store kv.Reader, span kv.Span, table string, interrupted func() e
 		return 0, err
 	}
 	count := 0
-	for ordinal := ordinalOf(span.Start); ordinal <= ordinalOf(span.End); ordinal++ {
+	for ordinal := format.OrdinalOf(span.Start); ordinal <= format.OrdinalOf(span.End); ordinal++ {
 		if err := interrupted(); err != nil {
 			return 0, errors.Join(err, iterator.Close())
 		}
-		prefix := dataKey(ordinal, table, "")
+		prefix := format.DataKey(ordinal, table, "")
 		for ok := iterator.SeekGE(prefix); ok && bytes.HasPrefix(iterator.Key(), prefix); ok = iterator.Next() {
 			count++
 		}

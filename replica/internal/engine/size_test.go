@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
@@ -36,7 +37,7 @@ func (s *sortedKeys) Next() bool {
 }
 
 func TestEstimateSize(t *testing.T) {
-	l := layout{initialPartitions: 1, partitions: 1, buckets: 64}
+	l := format.Layout{InitialPartitions: 1, Partitions: 1, Buckets: 64}
 	hash, err := ring.ParseHash("")
 	if err != nil {
 		t.Fatal(err)
@@ -52,19 +53,19 @@ func TestEstimateSize(t *testing.T) {
 		"one large tag":   {keys: 50_000, tags: 1, maxRead: 50_000},
 		"few large tags":  {keys: 50_000, tags: 10, maxRead: 50_000},
 	} {
-		store := &sortedKeys{value: append(record{revision: 1}.appendHeader(nil), "value"...)}
+		store := &sortedKeys{value: append(format.Record{Revision: 1}.AppendHeader(nil), "value"...)}
 		var want Size
 		for i := range test.keys {
 			key := strconv.Itoa(i)
 			if test.tags > 0 {
 				key = "{" + strconv.Itoa(i%test.tags) + "}" + key
 			}
-			_, ordinal := l.locate(hash, key)
-			store.keys = append(store.keys, dataKey(ordinal, "a", key), dataKey(ordinal, "ab", key))
+			_, ordinal := l.Locate(hash, key)
+			store.keys = append(store.keys, format.DataKey(ordinal, "a", key), format.DataKey(ordinal, "ab", key))
 			want = want.Plus(Size{Keys: 1, Bytes: int64(len(key) + len("value"))})
 		}
 		slices.SortFunc(store.keys, bytes.Compare)
-		got, err := EstimateSize(store, l.span(0), "a")
+		got, err := EstimateSize(store, l.Span(0), "a")
 		isNear := func(got, want int64) bool { return math.Abs(float64(got-want)) <= test.maxError*float64(want) }
 		if err != nil || !isNear(got.Keys, want.Keys) || !isNear(got.Bytes, want.Bytes) || store.read > test.maxRead {
 			t.Errorf("%s: got %+v, %v after %d keys; want %+v after at most %d",

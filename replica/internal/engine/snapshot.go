@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/history"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
@@ -15,7 +17,7 @@ import (
 //
 //  1. The primary probes the learner. If the log or the archive has the missing entries, it sends them.
 //  2. Otherwise startSnapshot has the driver send the partition's span of storage. The span includes the
-//     appliedState, so the snapshot carries its own position, and the primary need not pause. The archive keeps the
+//     AppliedState, so the snapshot carries its own position, and the primary need not pause. The archive keeps the
 //     later entries.
 //  3. The learner replaces its span atomically, and restarts its log at that position. Whether or not the transfer
 //     has succeeded, the primary returns to step 1.
@@ -50,17 +52,17 @@ type SnapshotHeader struct {
 
 // AppendTo appends the encoded header to b.
 func (h *SnapshotHeader) AppendTo(b []byte) []byte {
-	b = wire.AppendInt(append(b, FormatVersion), h.Partition)
+	b = wire.AppendInt(append(b, format.Version), h.Partition)
 	b = wire.AppendUint(b, h.Session)
-	b = appendSpan(b, h.Span)
+	b = format.AppendSpan(b, h.Span)
 	if len(h.Missing) > 0 {
-		b = spanSet(h.Missing).appendTo(b)
+		b = format.SpanSet(h.Missing).AppendTo(b)
 	}
 	return b
 }
 
 func (e *Engine) snapshotHeader(p *partition, session uint64) SnapshotHeader {
-	span := e.layout.span(p.index)
+	span := e.layout.Span(p.index)
 	return SnapshotHeader{Partition: p.index, Session: session, Span: span, Missing: e.damagedSpans(p)}
 }
 
@@ -75,7 +77,7 @@ type OutgoingSnapshot struct {
 }
 
 func (e *Engine) startSnapshot(p *partition, m *member) {
-	if m.snapshot != nil || !p.primary.open || e.uptime < m.nextSnapshot || !e.prepareSnapshot(p) {
+	if m.snapshot != nil || !p.primary.open || e.clock.Now() < m.nextSnapshot || !e.prepareSnapshot(p) {
 		return
 	}
 	m.snapshot = &OutgoingSnapshot{
@@ -83,7 +85,7 @@ func (e *Engine) startSnapshot(p *partition, m *member) {
 		Node:           m.peer.id,
 		member:         m,
 	}
-	if needed := max(m.copy.snapshotIndex, m.match); m.copy.snapshotIndex != 0 && needed < p.replica.Oldest() {
+	if needed := max(m.copy.snapshotIndex, m.follower.Match); m.copy.snapshotIndex != 0 && needed < p.replica.Oldest() {
 		m.copy.overruns++
 	}
 	m.copy.snapshotIndex = p.applied.Index
@@ -107,7 +109,7 @@ func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
 	p := e.partition(s.Partition)
 	s.member.snapshot = nil
 	s.member.copy.queued = false
-	s.member.nextSnapshot = e.uptime + snapshotRetryInterval
+	s.member.nextSnapshot = e.clock.Now() + snapshotRetryInterval
 	p.replica.Probe(s.member.follower)
 	e.refreshPrefixWatches(p)
 	e.scheduleWork(p)
@@ -120,27 +122,27 @@ type IncomingSnapshot struct {
 	// Context is for the driver's own use.
 	Context any
 
-	state appliedState
+	state format.AppliedState
 }
 
 // NewIncomingSnapshot decodes a SnapshotHeader. The error is version.ErrIncompatible or wire.ErrMalformed.
 func NewIncomingSnapshot(header []byte) (*IncomingSnapshot, error) {
 	d := wire.NewDecoder(bytes.Clone(header))
-	if err := checkVersion(&d); err != nil {
+	if err := format.CheckVersion(&d); err != nil {
 		return nil, err
 	}
 	h := SnapshotHeader{Partition: d.Int(), Session: d.Uint(), Span: kv.Span{Start: d.Bytes(), End: d.Bytes()}}
 	if d.More() {
-		h.Missing = decodeSpanSet(&d).within(h.Span)
+		h.Missing = format.DecodeSpanSet(&d).Within(h.Span)
 	}
 	return &IncomingSnapshot{SnapshotHeader: h}, d.Finish()
 }
 
 // Observe looks at one key of the snapshot. The error is wire.ErrMalformed.
 func (s *IncomingSnapshot) Observe(key, value []byte) (err error) {
-	isState := len(key) == keyPrefixBytes && key[ordinalBytes] == kindState
-	if isState && bytes.HasPrefix(s.Span.Start, key[:ordinalBytes]) {
-		s.state, err = decodeAppliedState(value)
+	isState := len(key) == format.KeyPrefixBytes && key[format.OrdinalBytes] == format.KindState
+	if isState && bytes.HasPrefix(s.Span.Start, key[:format.OrdinalBytes]) {
+		s.state, err = format.DecodeAppliedState(value)
 	}
 	return err
 }
@@ -156,12 +158,12 @@ func (e *Engine) OfferSnapshot(s *IncomingSnapshot) bool {
 	if !p.replica.AcceptsSnapshot(s.Session, s.state.Position) {
 		return false
 	}
-	if span := e.layout.span(p.index); !bytes.Equal(span.Start, s.Span.Start) || !bytes.Equal(span.End, s.Span.End) {
+	if span := e.layout.Span(p.index); !bytes.Equal(span.Start, s.Span.Start) || !bytes.Equal(span.End, s.Span.End) {
 		return false
 	}
 	p.state = partitionInstalling
 	p.discardRows()
-	p.incomingDrop = s.state.clearedDrop
+	p.incomingDrop = s.state.ClearedDrop
 	e.releaseArchive(p, p.lastIndex())
 	p.whenNotApplying(func() { e.effects.Installs = append(e.effects.Installs, s) })
 	return true
@@ -176,10 +178,10 @@ func (e *Engine) SnapshotInstalled(s *IncomingSnapshot) {
 	p.loggedCommit = s.state.Index
 	p.recoveredCommit = 0
 	p.trimmed = trimmedReceipts{}
-	p.history = history{}
+	p.history = history.History{}
 	p.replica.Restore(s.state.Position)
 	e.clearDamage(s.Span)
-	e.SetDamage(e.damage.unreadable.with(s.Missing...))
+	e.SetDamage(e.damage.unreadable.With(s.Missing...))
 	e.requestProbe(p, p.follower.primary)
 	e.scheduleWork(p)
 	e.applyAssignment(p.index)

@@ -3,6 +3,7 @@ package engine
 import (
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
@@ -56,20 +57,16 @@ type FollowerStatus struct {
 // Status returns a summary of the engine's state. The caller owns the result.
 func (e *Engine) Status() Status {
 	status := Status{RetainedBytes: e.usage.retained, UnappliedBytes: e.usage.unapplied, QueuedBytes: e.queuedBytes}
-	status.CachedBytes = e.cache.bytes
+	status.CachedBytes = e.cache.Bytes()
 	status.ArchiveBytes = e.archive.bytes
-	for _, sizes := range e.historySizes() {
-		status.HistoryBytes += sumOf(sizes)
+	for _, h := range e.histories() {
+		status.HistoryBytes += h.Bytes()
 	}
 	status.Expirations = make(map[string]int64, len(e.expirations))
 	for table, count := range e.expirations {
 		status.Expirations[table] = *count
 	}
-	for _, id := range e.peerOrder {
-		if e.peers[id].isQuarantined(e.uptime) {
-			status.Quarantined = append(status.Quarantined, id)
-		}
-	}
+	status.Quarantined = e.lag.OnProbation()
 	for _, p := range e.partitions {
 		if p != nil {
 			status.Partitions = append(status.Partitions, e.partitionStatus(p))
@@ -86,12 +83,11 @@ func (e *Engine) partitionStatus(p *partition) PartitionStatus {
 	status.Primary = true
 	status.Operations = p.primary.operations.Len()
 	status.OverlayKeys = len(p.primary.overlay.records)
-	for _, m := range p.primary.followers() {
-		follower := FollowerStatus{Node: m.peer.id, InSync: m.follower.InSync, LagEntries: p.lastIndex() - m.match}
-		if m.sample.index != 0 {
-			follower.Lag = e.uptime - m.sample.started
-		}
-		followsLog := m.lagging && m.follower.State == replog.Replicating && !e.hasBacklog(p, m)
+	for _, m := range p.primary.followers {
+		follower := FollowerStatus{Node: m.peer.id, InSync: m.follower.InSync, LagEntries: p.lastIndex() - m.follower.Match}
+		follower.Lag = m.lag.Waited()
+		isLagging := e.topology.Partitions[p.index].Replica(m.peer.id).State == topology.ReplicaLagging
+		followsLog := isLagging && m.follower.State == replog.Replicating && !m.lag.HasBacklog()
 		follower.Copying = !follower.InSync && !followsLog
 		if follower.Copying {
 			follower.Copy = p.copyStatus(m)

@@ -5,24 +5,23 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
+	"github.com/skshohagmiah/clusterkit/replica/internal/worklist"
 )
 
 // storageState is the state of the node's work on storage.
 type storageState struct {
 	// applicable are the partitions with committed entries to apply.
-	applicable partitionQueue
+	applicable worklist.Queue
 	// layoutBatch is a change of the layout that NextStorageBatch returns next, or nil.
 	layoutBatch *StorageBatch
 	inFlight    *StorageBatch
 	// patch is in flight, or nil. No patch starts before nextPatch.
 	patch     *Patch
-	nextPatch timestamp
-	// lookups is the number of lookups in flight. lookupProgress is when one last finished,
-	// or when the first one started.
-	lookups        int
-	lookupProgress timestamp
+	nextPatch uptime.Time
 }
 
 // StorageBatch is one atomic write to storage.
@@ -30,32 +29,31 @@ type StorageBatch struct {
 	// Flush means that the batch must be durable before the driver calls StorageWritten.
 	Flush bool
 
-	layout  layout
+	layout  format.Layout
 	applies []apply
-	started timestamp
 }
 
 // apply is the part of a storage batch for one partition.
 type apply struct {
 	index   int
 	entries []replog.Entry
-	state   appliedState
+	state   format.AppliedState
 }
 
 // WriteTo adds the batch's changes to w. It may be called concurrently with the engine's methods.
 // An error means that a log entry is malformed.
 func (batch *StorageBatch) WriteTo(w kv.Writer) error {
 	for _, a := range batch.applies {
-		span := batch.layout.span(a.index)
+		span := batch.layout.Span(a.index)
 		for _, entry := range a.entries {
-			if err := applyEntry(w, span, entry.Data); err != nil {
+			if err := format.ApplyEntry(w, span, entry.Data); err != nil {
 				return fmt.Errorf("apply entry %d of %s: %w", entry.Index, topology.PartitionID(a.index), err)
 			}
 		}
-		w.Set(batch.layout.stateKey(a.index), a.state.encode())
+		w.Set(batch.layout.StateKey(a.index), a.state.Encode())
 	}
 	if batch.Flush {
-		w.Set(layoutKey, batch.layout.encode())
+		w.Set(format.LayoutKey, batch.layout.Encode())
 	}
 	return nil
 }
@@ -70,25 +68,6 @@ func (batch *StorageBatch) Entries(yield func(partition int, entry replog.Entry)
 			}
 		}
 	}
-}
-
-func applyEntry(w kv.Writer, span kv.Span, data []byte) error {
-	r := readEntry(data)
-	for c, ok := r.nextEffectiveChange(); ok; c, ok = r.nextEffectiveChange() {
-		switch {
-		case c.kind == changeClear:
-			clearTable(w, span, c.drop().Name)
-		case c.kind == changePurged:
-			// It changes only the appliedState.
-		case !span.Contains(c.key):
-			// The entry precedes a split, and the key belongs to the other child.
-		case c.kind == changePut:
-			w.Set(c.key, c.value)
-		default:
-			w.Delete(c.key)
-		}
-	}
-	return r.Err()
 }
 
 // applicableIndex returns the index up to which the partition may apply entries.
@@ -106,7 +85,7 @@ func (e *Engine) mayDelayApply(p *partition) bool {
 }
 
 func (e *Engine) scheduleApply(p *partition) {
-	if p.canApply() && e.storage.applicable.push(p.index) {
+	if p.canApply() && e.storage.applicable.Push(p.index) {
 		e.effects.StorageReady = true
 	}
 }
@@ -121,8 +100,8 @@ func (e *Engine) NextStorageBatch() *StorageBatch {
 	if batch == nil {
 		batch = e.collectApplies()
 	}
-	if batch != nil {
-		batch.started = e.uptime
+	if batch != nil && !batch.Flush {
+		e.lag.Disk().StorageWriteStarted()
 	}
 	e.storage.inFlight = batch
 	return batch
@@ -131,16 +110,16 @@ func (e *Engine) NextStorageBatch() *StorageBatch {
 func (e *Engine) collectApplies() *StorageBatch {
 	var applies []apply
 	size := 0
-	for e.storage.applicable.len() > 0 && size < e.config.maxBatchBytes() {
-		p := e.partition(e.storage.applicable.pop())
+	for e.storage.applicable.Len() > 0 && size < e.config.maxBatchBytes() {
+		p := e.partition(e.storage.applicable.Pop())
 		if p == nil || !p.canApply() {
 			continue
 		}
 		entries := p.log().Entries(p.applied.Index, p.applyLimit(), e.config.quantumBytes())
-		state := p.applied.after(entries)
+		state := p.applied.After(entries)
 		size += p.log().Bytes(p.applied.Index, state.Index)
 		p.applying = true
-		p.incomingDrop = state.clearedDrop
+		p.incomingDrop = state.ClearedDrop
 		applies = append(applies, apply{index: p.index, entries: entries, state: state})
 	}
 	if len(applies) == 0 {
@@ -149,39 +128,19 @@ func (e *Engine) collectApplies() *StorageBatch {
 	return &StorageBatch{layout: e.layout, applies: applies}
 }
 
-// after returns the state that results from applying entries, which must not be empty.
-func (s appliedState) after(entries []replog.Entry) appliedState {
-	s.Position = entries[len(entries)-1].Position
-	for _, entry := range entries {
-		if len(entry.Data) == 0 {
-			continue
-		}
-		r := readEntry(entry.Data)
-		s.clock = r.clock
-		s.revision = r.revision
-		switch c, ok := r.nextDropChange(); {
-		case !ok:
-		case c.kind == changeClear:
-			s.clearedDrop = c.drop().Index
-		default:
-			s.purgedDrop = c.drop().Index
-		}
-	}
-	return s
-}
-
 // StorageWritten reports that readers of storage see the result of NextStorageBatch.
 func (e *Engine) StorageWritten() {
 	batch := e.storage.inFlight
 	e.storage.inFlight = nil
+	e.lag.Disk().StorageWriteFinished()
 	if batch.Flush {
 		e.finishLayoutChange(batch.layout)
 		return
 	}
 	for _, a := range batch.applies {
 		p := e.partitions[a.index]
-		if a.state.clearedDrop != p.applied.clearedDrop {
-			p.history.observeClears(a.entries)
+		if a.state.ClearedDrop != p.applied.ClearedDrop {
+			p.history.ObserveClears(a.entries)
 			p.discardRows()
 		}
 		e.applyToCache(p, a.entries)
@@ -194,7 +153,7 @@ func (e *Engine) StorageWritten() {
 		}
 		e.scheduleWork(p)
 	}
-	e.effects.StorageReady = e.storage.applicable.len() > 0
+	e.effects.StorageReady = e.storage.applicable.Len() > 0
 	e.trimLogs()
 	e.resumeWaitingWork()
 }
@@ -296,7 +255,7 @@ func (e *Engine) startDrop(p *partition) {
 	p.discardRows()
 	e.releaseArchive(p, p.lastIndex())
 	p.whenNotApplying(func() {
-		e.effects.Drops = append(e.effects.Drops, Drop{Partition: p.index, Span: e.layout.span(p.index)})
+		e.effects.Drops = append(e.effects.Drops, Drop{Partition: p.index, Span: e.layout.Span(p.index)})
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -21,15 +22,15 @@ func (e *Engine) SetTopology(t *topology.Topology) error {
 	if err != nil {
 		return err
 	}
-	next := layoutOf(t)
-	if !next.isValid() {
+	next := format.LayoutOf(t)
+	if !next.IsValid() {
 		return fmt.Errorf("the cluster has %d partitions and only %d buckets: tables need a new cluster",
-			next.partitions, next.buckets)
+			next.Partitions, next.Buckets)
 	}
-	sameBuckets := e.layout.buckets == next.buckets && e.layout.initialPartitions == next.initialPartitions
-	if e.layout.isValid() && (!sameBuckets || next.partitions < e.layout.partitions) {
+	sameBuckets := e.layout.Buckets == next.Buckets && e.layout.InitialPartitions == next.InitialPartitions
+	if e.layout.IsValid() && (!sameBuckets || next.Partitions < e.layout.Partitions) {
 		return fmt.Errorf("the table data has %d partitions and %d buckets, and the cluster has %d and %d: "+
-			"the data belongs to another cluster", e.layout.partitions, e.layout.buckets, next.partitions, next.buckets)
+			"the data belongs to another cluster", e.layout.Partitions, e.layout.Buckets, next.Partitions, next.Buckets)
 	}
 	e.hash = hash
 	if next == e.layout {
@@ -39,10 +40,6 @@ func (e *Engine) SetTopology(t *topology.Topology) error {
 	e.nextTopology = t
 	e.continueLayoutChange()
 	return nil
-}
-
-func layoutOf(t *topology.Topology) layout {
-	return layout{initialPartitions: t.InitialPartitions, partitions: len(t.Partitions), buckets: t.Buckets}
 }
 
 // TopologyVersion returns the version of the last topology that the engine has applied, or 0.
@@ -80,7 +77,7 @@ func (e *Engine) Span(index int) (kv.Span, bool) {
 	if e.partition(index) == nil {
 		return kv.Span{}, false
 	}
-	return e.layout.span(index), true
+	return e.layout.Span(index), true
 }
 
 // continueLayoutChange advances the split that nextTopology requires, if there is one.
@@ -92,7 +89,7 @@ func (e *Engine) Span(index int) (kv.Span, bool) {
 //     primary has drained; see fsm.Split and Drained. The replicas of a partition then have the same log, and all of it
 //     is committed.
 //  2. The engine suspends its replicas and applies their whole logs. Submit redirects all new requests.
-//  3. One durable batch stores the new layout, and the parent's appliedState for each child.
+//  3. One durable batch stores the new layout, and the parent's AppliedState for each child.
 //  4. finishLayoutChange creates the children and applies the topology, which starts a new epoch in each.
 //
 // Invariants:
@@ -124,8 +121,8 @@ func (e *Engine) continueLayoutChange() {
 		return
 	}
 
-	batch := &StorageBatch{Flush: true, layout: layoutOf(e.nextTopology)}
-	for child := range batch.layout.partitions {
+	batch := &StorageBatch{Flush: true, layout: format.LayoutOf(e.nextTopology)}
+	for child := range batch.layout.Partitions {
 		if parent := e.parentOf(child); parent != nil {
 			batch.applies = append(batch.applies, apply{index: child, state: parent.applied})
 		}
@@ -136,30 +133,30 @@ func (e *Engine) continueLayoutChange() {
 
 // parentOf returns the local replica that holds the keys of a partition of a later layout, or nil.
 func (e *Engine) parentOf(child int) *partition {
-	if e.layout.partitions == 0 {
+	if e.layout.Partitions == 0 {
 		return nil
 	}
-	return e.partitions[child%e.layout.partitions]
+	return e.partitions[child%e.layout.Partitions]
 }
 
 // finishLayoutChange creates the children, after the new layout has become durable. They inherit the
 // parent's entries in memory, so that watches and retries continue across the split.
-func (e *Engine) finishLayoutChange(next layout) {
-	e.partitions = append(e.partitions, make([]*partition, next.partitions-e.layout.partitions)...)
-	for child := e.layout.partitions; child < next.partitions; child++ {
+func (e *Engine) finishLayoutChange(next format.Layout) {
+	e.partitions = append(e.partitions, make([]*partition, next.Partitions-e.layout.Partitions)...)
+	for child := e.layout.Partitions; child < next.Partitions; child++ {
 		if parent := e.parentOf(child); parent != nil {
 			parent.discardRows()
 			commit := parent.applied.Index
 			e.addPartition(&partition{
 				index: child, replica: replog.New(parent.log().Clone(), commit),
-				trimmed: parent.trimmed.clone(), history: parent.history.clone(),
+				trimmed: parent.trimmed.clone(), history: parent.history.Clone(),
 				applied: parent.applied, loggedCommit: commit,
 			})
 		}
 	}
 	e.limitHistories()
 	e.layout = next
-	if layoutOf(e.nextTopology) != next {
+	if format.LayoutOf(e.nextTopology) != next {
 		e.continueLayoutChange() // The cluster has split again in the meantime.
 		return
 	}
@@ -378,9 +375,9 @@ func (e *Engine) Drained(index int) bool {
 	if p.applied.Index == p.lastIndex() {
 		// Commits do not wait for a lagging replica, but it must split its log at the same entry as the others.
 		lacksEntries := func(m *member) bool { return m.follower.Match < p.lastIndex() }
-		return e.topology.Splitting == nil || !slices.ContainsFunc(p.primary.followers(), lacksEntries)
+		return e.topology.Splitting == nil || !slices.ContainsFunc(p.primary.followers, lacksEntries)
 	}
 	// A transfer with writes in flight is as safe as a failover. A split is not.
-	timedOut := e.uptime-p.primary.revokedAt >= drainTimeout
+	timedOut := e.clock.Since(p.primary.revokedAt) >= drainTimeout
 	return timedOut && e.topology.Splitting == nil && maySkipDrain(e.topology.Node(e.config.NodeID))
 }

@@ -7,9 +7,14 @@ import (
 	"math"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/replica/internal/worklist"
 )
 
 // logRecordOverhead exceeds the encoded size of a log record without entries.
@@ -51,13 +56,15 @@ const (
 type walState struct {
 	// unwritten are the partitions with entries to write. committed are those with a new commit index,
 	// which is written together with entries, or when the log is idle.
-	unwritten, committed partitionQueue
+	unwritten, committed worklist.Queue
 	inFlight             *LogBatch
 	// idleTicks counts the ticks since the last batch started, up to commitDelayTicks.
 	idleTicks int
 	// remaining is the free space in the current segment.
 	remaining    int
 	olderSegment segmentState
+	// isDelayed means that group commit has withheld Effects.LogReady.
+	isDelayed bool
 }
 
 func (w *walState) tick() { w.idleTicks = min(w.idleTicks+1, commitDelayTicks) }
@@ -67,7 +74,7 @@ func (w *walState) tick() { w.idleTicks = min(w.idleTicks+1, commitDelayTicks) }
 // A replica that misses an election proves with its stored commit index that the winner has lost acknowledged writes.
 // Without it, the last write before a quiet period would look like one in flight, and its loss would go unreported.
 func (w *walState) areCommitsDue() bool {
-	return w.idleTicks == commitDelayTicks && w.committed.len() > 0
+	return w.idleTicks == commitDelayTicks && w.committed.Len() > 0
 }
 
 // LogBatch is one atomic write to the shared log.
@@ -78,8 +85,6 @@ type LogBatch struct {
 	records []logRecord
 	// size is an upper bound of the encoded size.
 	size int
-	// started is the uptime at which the driver took the batch.
-	started timestamp
 }
 
 // logRecord states that a partition's log ends with prev and entries, and is committed up to commit.
@@ -92,7 +97,7 @@ type logRecord struct {
 
 // AppendTo appends the encoded batch to b. It may be called concurrently with the engine's methods.
 func (batch *LogBatch) AppendTo(b []byte) []byte {
-	b = append(b, FormatVersion)
+	b = append(b, format.Version)
 	for _, r := range batch.records {
 		b = wire.AppendInt(b, r.partition.index)
 		b = wire.AppendUint(b, r.commit)
@@ -121,22 +126,34 @@ func (e *Engine) scheduleLogWrite(p *partition) {
 		p.replica.MarkWritten(p.lastIndex())
 		p.replica.MarkStored()
 	case written < p.lastReleased():
-		e.group.logDue = cmp.Or(e.group.logDue, e.now+maxLogDelay)
-		if e.wal.unwritten.push(p.index) {
+		e.rounds.LogWriteNeeded()
+		if e.wal.unwritten.Push(p.index) {
 			e.effects.LogReady = true
 		}
 	case p.loggedCommit < p.replica.Commit():
-		e.wal.committed.push(p.index)
+		e.wal.committed.Push(p.index)
+	}
+}
+
+// applyLogWriteDelay withholds Effects.LogReady while group commit delays the next log write.
+func (e *Engine) applyLogWriteDelay() {
+	if until, isDelayed := e.rounds.LogWriteDelay(); isDelayed && e.wal.inFlight == nil {
+		e.effects.WakeAt = min(cmp.Or(e.effects.WakeAt, until), until)
+		e.effects.LogReady = false
+		e.wal.isDelayed = true
+	} else if e.wal.isDelayed {
+		e.effects.LogReady = true
+		e.wal.isDelayed = false
 	}
 }
 
 // NextLogBatch returns the next write to the log. It returns nil if there is none, if one is in flight,
 // if group commit delays it, or if the log is full until the next call of Flushed.
 func (e *Engine) NextLogBatch() *LogBatch {
-	if e.wal.inFlight != nil || e.delaysLogWrite() {
+	if _, isDelayed := e.rounds.LogWriteDelay(); isDelayed || e.wal.inFlight != nil {
 		return nil
 	}
-	batch := &LogBatch{started: e.uptime}
+	batch := &LogBatch{}
 	fits := e.addUnwritten(batch)
 	if len(batch.records) > 0 || (fits && e.wal.areCommitsDue()) {
 		fits = e.addCommitIndexes(batch)
@@ -149,7 +166,8 @@ func (e *Engine) NextLogBatch() *LogBatch {
 	}
 	e.wal.inFlight = batch
 	e.wal.idleTicks = 0
-	e.expectSources()
+	e.lag.Disk().LogWriteStarted()
+	e.rounds.LogWriteStarted(e.wal.unwritten.Len() > 0)
 	return batch
 }
 
@@ -157,10 +175,10 @@ func (e *Engine) NextLogBatch() *LogBatch {
 // segment is full.
 func (e *Engine) addUnwritten(batch *LogBatch) (fits bool) {
 	queue := &e.wal.unwritten
-	for queue.len() > 0 && batch.size < e.config.maxBatchBytes() {
-		p := e.partition(queue.peek())
+	for queue.Len() > 0 && batch.size < e.config.maxBatchBytes() {
+		p := e.partition(queue.Peek())
 		if p == nil || p.replica.Written() == p.lastIndex() {
-			queue.pop()
+			queue.Pop()
 			continue
 		}
 		after := p.replica.Written()
@@ -168,10 +186,10 @@ func (e *Engine) addUnwritten(batch *LogBatch) (fits bool) {
 		if batch.size+logRecordOverhead+p.log().Bytes(after, through) > e.wal.remaining {
 			return false
 		}
-		queue.pop()
+		queue.Pop()
 		batch.add(p, after, through)
 		if through < p.lastIndex() {
-			queue.push(p.index)
+			queue.Push(p.index)
 		}
 	}
 	return true
@@ -181,13 +199,13 @@ func (e *Engine) addUnwritten(batch *LogBatch) (fits bool) {
 // It reports false if it stopped because the segment is full.
 func (e *Engine) addCommitIndexes(batch *LogBatch) (fits bool) {
 	queue := &e.wal.committed
-	for queue.len() > 0 && batch.size+logRecordOverhead <= e.wal.remaining {
-		p := e.partition(queue.pop())
+	for queue.Len() > 0 && batch.size+logRecordOverhead <= e.wal.remaining {
+		p := e.partition(queue.Pop())
 		if p != nil && p.loggedCommit < min(p.replica.Commit(), p.replica.Written()) {
 			batch.add(p, p.replica.Written(), p.replica.Written())
 		}
 	}
-	return queue.len() == 0
+	return queue.Len() == 0
 }
 
 // rotate makes batch the start of a new segment. The older segment must be free.
@@ -208,14 +226,14 @@ func (e *Engine) LogWritten(remaining int) {
 	batch := e.wal.inFlight
 	e.wal.inFlight = nil
 	e.wal.remaining = remaining
-	e.measureLogWrite(batch.started)
+	e.lag.Disk().LogWriteFinished()
 	for _, r := range batch.records {
 		if p := r.partition; p == e.partition(p.index) {
 			p.replica.MarkStored()
 			e.scheduleWork(p)
 		}
 	}
-	e.effects.LogReady = e.wal.unwritten.len() > 0
+	e.effects.LogReady = e.wal.unwritten.Len() > 0
 	e.continueLayoutChange()
 }
 
@@ -244,7 +262,7 @@ type Recovery struct {
 	logs       map[int]*recoveredLog
 	checkpoint map[string][]byte
 	// diverged is the Divergence of the checkpoint.
-	diverged spanSet
+	diverged format.SpanSet
 }
 
 type recoveredLog struct {
@@ -256,7 +274,7 @@ type recoveredLog struct {
 // keep batch. The error is version.ErrIncompatible or wire.ErrMalformed.
 func (r *Recovery) Replay(batch []byte) error {
 	d := wire.NewDecoder(batch)
-	if err := checkVersion(&d); err != nil {
+	if err := format.CheckVersion(&d); err != nil {
 		return err
 	}
 	if r.logs == nil {
@@ -286,13 +304,20 @@ func (r *Recovery) Replay(batch []byte) error {
 func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engine, error) {
 	e := &Engine{
 		config:        config,
-		cache:         newRowCache(config.CacheBytes),
+		clock:         new(uptime.Clock),
+		cache:         rowcache.New(config.CacheBytes),
 		peers:         make(map[string]*peer),
 		wal:           walState{remaining: remaining},
 		trimThreshold: config.RetainBytes,
 	}
+	e.rounds = rounds.New(rounds.Config{
+		Clock: e.clock, BusyCallers: config.BusyCallers, MaxRoundBytes: config.quantumBytes(),
+		Released: func(index int) { e.scheduleWork(e.partitions[index]) },
+	})
+	e.lag = e.newLagMonitor()
+	e.lockEnv = e.newLockEnv()
 	store = checkpointReader{Reader: store, engine: e, checkpoint: r.checkpoint}
-	encoded, found, err := store.Get(layoutKey)
+	encoded, found, err := store.Get(format.LayoutKey)
 	if err != nil {
 		return nil, err
 	}
@@ -300,14 +325,14 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 		return nil, fmt.Errorf("%w: the log has entries, but the table storage is empty", kv.ErrDamaged)
 	}
 	if found {
-		if e.layout, err = decodeLayout(encoded); err != nil {
+		if e.layout, err = format.DecodeLayout(encoded); err != nil {
 			return nil, fmt.Errorf("read the storage layout: %w", err)
 		}
 	}
-	e.partitions = make([]*partition, e.layout.partitions)
+	e.partitions = make([]*partition, e.layout.Partitions)
 	for index := range e.partitions {
 		err := e.recoverPartition(index, store, r.logs[index])
-		if damage, ok := errors.AsType[*kv.DamageError](err); ok && r.hasDropMarker(e.layout.stateKey(index)) {
+		if damage, ok := errors.AsType[*kv.DamageError](err); ok && r.hasDropMarker(e.layout.StateKey(index)) {
 			e.ReportDamage(damage.Span)
 			e.dropSpan(index)
 		} else if err != nil {
@@ -322,13 +347,13 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 }
 
 func (e *Engine) recoverPartition(index int, store kv.Reader, recovered *recoveredLog) error {
-	encoded, found, err := store.Get(e.layout.stateKey(index))
+	encoded, found, err := store.Get(e.layout.StateKey(index))
 	if err != nil {
 		return err
 	}
-	var applied appliedState
+	var applied format.AppliedState
 	if found {
-		if applied, err = decodeAppliedState(encoded); err != nil {
+		if applied, err = format.DecodeAppliedState(encoded); err != nil {
 			return err
 		}
 	}
@@ -344,7 +369,7 @@ func (e *Engine) recoverPartition(index int, store kv.Reader, recovered *recover
 		index: index, replica: replog.New(recovered.log, commit), applied: applied,
 		loggedCommit: commit, recoveredCommit: commit,
 	}
-	p.history.observeClears(p.log().Entries(p.log().Base().Index, applied.Index, math.MaxInt))
+	p.history.ObserveClears(p.log().Entries(p.log().Base().Index, applied.Index, math.MaxInt))
 	e.addPartition(p)
 	return nil
 }

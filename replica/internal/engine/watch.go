@@ -7,8 +7,10 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/history"
 )
 
 // Watches
@@ -32,15 +34,12 @@ import (
 // repeats its request at the new primary. A position before the log continues in the table's history; see
 // history.go. If that lacks a change, OpChanges fails with StatusCompacted.
 
-// maxSkippedEntries is how many entries one OpChanges examines. It bounds the duration of one input.
-const maxSkippedEntries = 1024
-
 // maxClientChanges limits the changes that one Effects holds for the watches of clients. One entry can wake all
 // watches, and the driver applies the limits of their clients only when it takes the responses. The watches beyond
 // this limit poll again.
 const maxClientChanges = 32 * maxPageRecords
 
-// watchers indexes the parked operations by qualifiedName. The zero value is empty.
+// watchers indexes the parked operations by QualifiedName. The zero value is empty.
 type watchers struct {
 	byKey, byPrefix map[string]*list.List
 	// prefixLengths has the distinct lengths of the keys of byPrefix. prefixCounts counts those keys by length.
@@ -148,9 +147,9 @@ func (e *Engine) wakeWatchers(p *partition, entries []replog.Entry) {
 	var woken []*Operation
 	for _, entry := range entries {
 		start := len(woken)
-		r := readEntry(entry.Data)
-		for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
-			if name := qualifiedNameOf(c.key); name != nil {
+		r := format.ReadEntry(entry.Data)
+		for c, ok := r.NextChange(); ok; c, ok = r.NextChange() {
+			if name := format.QualifiedNameOf(c.Key); name != nil {
 				woken = w.take(woken, name)
 			}
 		}
@@ -174,7 +173,7 @@ func (e *Engine) endIdleWatch(op *Operation) {
 	if e.requireServing(op) {
 		op.watch.advance(op.partition.applied.Position)
 		op.Response.Position = op.watch.after
-		op.Response.Revision = op.partition.applied.revision
+		op.Response.Revision = op.partition.applied.Revision
 		e.complete(op)
 	}
 }
@@ -197,7 +196,7 @@ func (e *Engine) refreshPrefixWatches(p *partition) {
 
 func (e *Engine) finishKeyWatch(op *Operation, l *Lookup) {
 	p := op.partition
-	if l.keys.records[0].revision != op.Request.Revision || mayHaveExisted(op) {
+	if l.keys.records[0].Revision != op.Request.Revision || mayHaveExisted(op) {
 		e.finishRead(op, l)
 		return
 	}
@@ -209,7 +208,7 @@ func (e *Engine) finishKeyWatch(op *Operation, l *Lookup) {
 		e.complete(op)
 		return
 	}
-	p.primary.watchers.park(op, string(qualifiedNameOf(op.keys[0])))
+	p.primary.watchers.park(op, string(format.QualifiedNameOf(op.keys[0])))
 }
 
 // mayHaveExisted reports whether a key that a watcher knows as absent may have been created since. Revisions
@@ -221,13 +220,13 @@ func mayHaveExisted(op *Operation) bool {
 	p := op.partition
 	op.watch.advance(op.Request.After)
 	after := op.watch.after
-	if !p.log().Has(after) || p.applied.Index > after.Index+maxSkippedEntries {
+	if !p.log().Has(after) || p.applied.Index > after.Index+history.MaxPageEntries {
 		return true
 	}
 	for _, entry := range p.log().Entries(after.Index, p.applied.Index, math.MaxInt) {
-		r := readEntry(entry.Data)
-		for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
-			if bytes.Equal(c.key, op.keys[0]) {
+		r := format.ReadEntry(entry.Data)
+		for c, ok := r.NextChange(); ok; c, ok = r.NextChange() {
+			if bytes.Equal(c.Key, op.keys[0]) {
 				return true
 			}
 		}
@@ -241,7 +240,7 @@ func (e *Engine) startChanges(op *Operation) {
 	if op.watch.after == (replog.Position{}) {
 		op.watch.after = op.Request.After
 	}
-	clearedAt := p.history.clearedAt[op.Request.Range.Table]
+	clearedAt := p.history.ClearedAt(op.Request.Range.Table)
 	publishedAt := e.drops.publishedAt(p, op.Request.Range.Table)
 	if op.watch.after == protocol.RecentPosition() {
 		op.watch.after = p.recentPosition()
@@ -253,7 +252,7 @@ func (e *Engine) startChanges(op *Operation) {
 		return
 	}
 	// After a loss of data, a watch of the new table may precede a repeated clear. Its position is not in the log then.
-	hasChanges := p.hasChangesAfter(op.Request.Range.Table, op.watch.after)
+	hasChanges := p.history.HasChangesAfter(p.log(), op.Request.Range.Table, op.watch.after)
 	if hasChanges && op.watch.after.Index < clearedAt.Index {
 		e.fail(op, protocol.StatusTableDropped, describeDrop(op.Request.Range.Table))
 		return
@@ -276,7 +275,7 @@ func (e *Engine) startChanges(op *Operation) {
 		e.fail(op, protocol.StatusOverloaded, "too many watches have changes at the same time")
 		return
 	}
-	prefix := qualifiedName(op.Request.Range.Table, op.Request.Range.Prefix)
+	prefix := format.QualifiedName(op.Request.Range.Table, op.Request.Range.Prefix)
 	e.collectChanges(op, []byte(prefix))
 	response := &op.Response
 	if op.Request.ForClient {
@@ -288,7 +287,7 @@ func (e *Engine) startChanges(op *Operation) {
 		return
 	}
 	response.Position = op.watch.after
-	response.Revision = p.applied.revision
+	response.Revision = p.applied.Revision
 	e.complete(op)
 }
 
@@ -307,7 +306,7 @@ func (p *partition) recentPosition() replog.Position {
 	start := max(p.replica.Mark(), p.log().Base().Index)
 	entries := p.log().Entries(start, p.applied.Index, math.MaxInt)
 	since := p.primary.clock - protocol.RecentInterval
-	older := sort.Search(len(entries), func(i int) bool { return readEntry(entries[i].Data).clock >= since })
+	older := sort.Search(len(entries), func(i int) bool { return format.ReadEntry(entries[i].Data).Clock >= since })
 	if older == 0 {
 		return p.log().At(start)
 	}
@@ -317,22 +316,22 @@ func (p *partition) recentPosition() replog.Position {
 // collectChanges appends the matching changes of whole entries to the response, and advances the watch.
 func (e *Engine) collectChanges(op *Operation, prefix []byte) {
 	p := op.partition
-	span := e.layout.span(p.index) // Entries before a split also have keys of the other child.
+	span := e.layout.Span(p.index) // Entries before a split also have keys of the other child.
 	nameOffset := len(op.Request.Range.Table) + 1
-	entries, through := p.entriesAfter(op.Request.Range.Table, op.watch.after.Index)
+	entries, through := p.history.EntriesAfter(p.log(), op.Request.Range.Table, op.watch.after.Index, p.applied.Index)
 	size := 0
 	for _, entry := range entries {
 		first := len(op.Response.Records)
-		r := readEntry(entry.Data)
-		for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
-			name := qualifiedNameOf(c.key)
-			if !bytes.HasPrefix(name, prefix) || !span.Contains(c.key) || !op.passesFilter(name) {
+		r := format.ReadEntry(entry.Data)
+		for c, ok := r.NextChange(); ok; c, ok = r.NextChange() {
+			name := format.QualifiedNameOf(c.Key)
+			if !bytes.HasPrefix(name, prefix) || !span.Contains(c.Key) || !op.passesFilter(name) {
 				continue
 			}
-			changed := c.record().export(e.clocks(p.primary.clock))
+			changed := c.Record().Export(e.clocks(p.primary.clock))
 			changed.Name = string(name[nameOffset:])
-			changed.Revision = r.revision
-			changed.Expired = c.kind == changeExpire
+			changed.Revision = r.Revision
+			changed.Expired = c.Kind == format.ChangeExpire
 			if op.Request.Range.KeysOnly {
 				changed.Value = nil
 			}
@@ -356,3 +355,19 @@ func numberSuperseded(changes []protocol.Record) {
 		}
 	}
 }
+
+// HistoryBytes returns the memory that a node uses for the history of watches, in addition to Config.RetainBytes.
+func HistoryBytes(retainBytes int) int { return retainBytes / 4 }
+
+// histories returns the history of each local replica.
+func (e *Engine) histories() []*history.History {
+	var histories []*history.History
+	for _, p := range e.partitions {
+		if p != nil {
+			histories = append(histories, &p.history)
+		}
+	}
+	return histories
+}
+
+func (e *Engine) limitHistories() { history.Limit(e.histories(), HistoryBytes(e.config.RetainBytes)) }

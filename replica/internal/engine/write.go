@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
@@ -42,22 +43,9 @@ func (e *Engine) describeTooFewReplicas(p *partition) string {
 		p.index, p.replica.InSync(), e.topology.MinInSyncReplicas())
 }
 
-// fullNode returns a node that must store the partition's writes and has no space for more data, or "".
-func (e *Engine) fullNode(p *partition) string {
-	if e.diskFull {
-		return e.config.NodeID
-	}
-	for _, m := range p.primary.followers() {
-		if m.follower.Required && m.peer.diskFull {
-			return m.peer.id
-		}
-	}
-	return ""
-}
-
 // evaluateWrite decides the outcome of a write. stored holds the records of op.keys, or is nil if the
 // write needs none.
-func (e *Engine) evaluateWrite(op *Operation, stored []record) {
+func (e *Engine) evaluateWrite(op *Operation, stored []format.Record) {
 	e.releaseAdmission(op)
 	if !e.requireWritable(op) {
 		return
@@ -72,14 +60,14 @@ func (e *Engine) evaluateWrite(op *Operation, stored []record) {
 		if e.delayWrite(&v) {
 			return
 		}
-		if entry := v.buildEntry(); entry.changes > 0 {
+		if entry := v.buildEntry(); entry.Changes > 0 {
 			if v.changesKeys {
-				op.Response.Revision = entry.revision
+				op.Response.Revision = entry.Revision
 			}
 			v.dependency = e.propose(p, entry)
 			state = operationProposed
 			op.ProposedIndex = v.dependency
-			op.ProposedAt = e.now
+			op.ProposedAt = e.clock.Monotonic()
 			if op.Mixed {
 				p.primary.mixed = append(p.primary.mixed, v.dependency)
 			}
@@ -88,7 +76,7 @@ func (e *Engine) evaluateWrite(op *Operation, stored []record) {
 	if op.Response.Status.ConcernsCall() && v.write.IsCheck() {
 		v.listRefusals()
 	}
-	e.releaseKeyLockOf(op)
+	p.primary.locks.Release(&op.caller, op.Response.Status)
 	e.await(op, state, v.dependency)
 }
 
@@ -98,7 +86,7 @@ type evaluation struct {
 	partition *partition
 	op        *Operation
 	write     *protocol.Write
-	stored    []record
+	stored    []format.Record
 	// dependency is the last entry that has influenced the response. The response waits for it.
 	dependency uint64
 	// changesKeys is set by buildEntry, unless the entry is empty or only remembers calls.
@@ -112,14 +100,14 @@ func (v *evaluation) refuse(status protocol.Status, message string) bool {
 }
 
 // current returns the newest record of op.keys[i].
-func (v *evaluation) current(i int) record {
-	var stored record
+func (v *evaluation) current(i int) format.Record {
+	var stored format.Record
 	if v.stored != nil {
 		stored = v.stored[i]
 	}
 	current := v.partition.primary.overlay.current(v.op.keys[i], stored)
 	v.dependency = max(v.dependency, current.index)
-	return current.record
+	return current.Record
 }
 
 // checkCalls checks all attempts first. Any other refusal then implies that no earlier attempt of
@@ -191,19 +179,19 @@ func (v *evaluation) checkIdempotencyKey(i int) bool {
 		return true
 	}
 	remembered := v.current(len(v.write.Mutations) + i)
-	if !remembered.exists() {
+	if !remembered.Exists() {
 		return true
 	}
 	if v.write.Scope.IsTagScope() {
 		v.op.PrimaryOnly = false // The first call may have written tables that wait for the commit.
 	}
-	d := wire.NewDecoder(remembered.value)
+	d := wire.NewDecoder(remembered.Value)
 	fingerprint, flags := d.Uint(), d.Byte()
 	if fingerprint != call.Fingerprint {
 		return v.refuse(protocol.StatusKeyReused, "a different request has used the idempotency key")
 	}
 	if flags&rememberedNoChange == 0 {
-		v.op.Response.Revision = remembered.revision
+		v.op.Response.Revision = remembered.Revision
 	}
 	if flags&rememberedResult == 0 {
 		return v.refuse(protocol.StatusDuplicateWithoutResult, "")
@@ -244,9 +232,8 @@ func (v *evaluation) checkReads() bool {
 	p := v.partition
 	last := p.lastIndex()
 	oldest, newest := last, uint64(0)
-	lock := p.primary.priorities.find(v.write.Scope, v.write.LockID)
 	for i := range reads {
-		if !lock.provesUnchanged(&reads[i]) {
+		if !p.primary.locks.ProvesUnchanged(v.write, &reads[i]) {
 			oldest = min(oldest, reads[i].Index)
 		}
 		newest = max(newest, reads[i].Index)
@@ -255,7 +242,7 @@ func (v *evaluation) checkReads() bool {
 		return v.refuse(protocol.StatusConflict, "the primary has changed since the read")
 	}
 	for i := range reads {
-		if table := reads[i].Key.Table; reads[i].Index < p.history.clearedAt[table].Index {
+		if table := reads[i].Key.Table; reads[i].Index < p.history.ClearedAt(table).Index {
 			return v.refuse(protocol.StatusTableDropped, describeDrop(table))
 		}
 		if reads[i].Index < v.engine.drops.publishedAt(p, reads[i].Key.Table).Index {
@@ -272,9 +259,9 @@ func (v *evaluation) checkReads() bool {
 
 	set := newReadSet(reads)
 	for _, entry := range slices.Backward(p.log().Entries(oldest, last, math.MaxInt)) {
-		r := readEntry(entry.Data)
-		for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
-			if set.conflicts(qualifiedNameOf(c.key), entry.Index) {
+		r := format.ReadEntry(entry.Data)
+		for c, ok := r.NextChange(); ok; c, ok = r.NextChange() {
+			if set.conflicts(format.QualifiedNameOf(c.Key), entry.Index) {
 				// The response waits for the entry, so that the next attempt reads it.
 				v.dependency = max(v.dependency, entry.Index)
 				return v.refuse(protocol.StatusConflict, "a key has changed since it was read")
@@ -284,7 +271,7 @@ func (v *evaluation) checkReads() bool {
 	return true
 }
 
-// readSet indexes the reads of a write by qualifiedName.
+// readSet indexes the reads of a write by QualifiedName.
 type readSet struct {
 	keys   map[string]uint64
 	ranges []readRange
@@ -298,17 +285,17 @@ type readRange struct {
 func newReadSet(reads []protocol.Read) readSet {
 	set := readSet{keys: make(map[string]uint64, len(reads))}
 	for _, read := range reads {
-		name := qualifiedName(read.Key.Table, read.Key.Name)
+		name := format.QualifiedName(read.Key.Table, read.Key.Name)
 		if !read.IsRange {
 			if index, ok := set.keys[name]; !ok || read.Index < index {
 				set.keys[name] = read.Index
 			}
 			continue
 		}
-		start := qualifiedName(read.Key.Table, read.Start)
+		start := format.QualifiedName(read.Key.Table, read.Start)
 		r := readRange{prefix: []byte(name), start: []byte(start), index: read.Index}
 		if read.End != "" {
-			r.end = []byte(qualifiedName(read.Key.Table, read.End))
+			r.end = []byte(format.QualifiedName(read.Key.Table, read.End))
 		}
 		set.ranges = append(set.ranges, r)
 	}
@@ -333,19 +320,19 @@ func (v *evaluation) checkConditions() bool {
 			continue
 		}
 		current := v.current(i)
-		if m.Condition == protocol.IfAbsent && current.exists() {
+		if m.Condition == protocol.IfAbsent && current.Exists() {
 			return v.refuse(protocol.StatusConditionFailed, "the key exists")
 		}
-		if m.Condition == protocol.IfRevision && current.revision != m.Revision {
+		if m.Condition == protocol.IfRevision && current.Revision != m.Revision {
 			return v.refuse(protocol.StatusConditionFailed,
-				fmt.Sprintf("the key has revision %d, not %d", current.revision, m.Revision))
+				fmt.Sprintf("the key has revision %d, not %d", current.Revision, m.Revision))
 		}
 	}
 	return true
 }
 
 func (v *evaluation) checkSpace() bool {
-	node := v.engine.fullNode(v.partition)
+	node := v.partition.primary.lag.FullNode()
 	primary := v.partition.primary
 	if node == "" {
 		primary.pause = nil
@@ -356,8 +343,8 @@ func (v *evaluation) checkSpace() bool {
 	}
 	for i, stored := range v.stored[:min(len(v.stored), len(v.write.Mutations))] {
 		current := primary.overlay.current(v.op.keys[i], stored)
-		if current.ttl > 0 && current.deadline.clock() == partitionClock {
-			primary.recordRefusedRenewal(v.op.keys[i], max(current.ttl, v.write.Mutations[i].TTL))
+		if current.TTL > 0 && current.Deadline.Clock() == format.PartitionClock {
+			primary.recordRefusedRenewal(v.op.keys[i], max(current.TTL, v.write.Mutations[i].TTL))
 		}
 	}
 	return v.refuse(protocol.StatusFull, "node "+node+" has no space for more data: delete keys or add space")
@@ -370,36 +357,36 @@ func (v *evaluation) addsData() bool {
 		if !v.write.Mutations[i].Delete {
 			return true
 		}
-		deletes = deletes || v.current(i).exists()
+		deletes = deletes || v.current(i).Exists()
 	}
 	isRemembered := func(call protocol.Call) bool { return call.IdempotencyKey != "" && !call.Failed }
 	return !deletes && slices.ContainsFunc(v.write.Calls, isRemembered)
 }
 
 // buildEntry returns the effects of the write. The entry has no changes if there is nothing to do.
-func (v *evaluation) buildEntry() *entryBuilder {
+func (v *evaluation) buildEntry() *format.Builder {
 	w := v.write
 	entry := v.engine.newEntry(v.partition, w.Calls)
 	superseded := w.Superseded()
 	if superseded > 0 {
-		entry.addSuperseded(v.op.keys[superseded], w.Mutations[:superseded])
+		entry.AddSuperseded(v.op.keys[superseded], w.Mutations[:superseded])
 	}
 	for i := superseded; i < len(w.Mutations); i++ {
 		m := &w.Mutations[i]
 		old := v.current(i)
 		switch {
 		case !m.Delete:
-			entry.put(v.op.keys[i], old, m)
-		case old.exists() || superseded > 0:
-			entry.remove(changeDelete, v.op.keys[i], old)
+			entry.Put(v.op.keys[i], old, m)
+		case old.Exists() || superseded > 0:
+			entry.Remove(format.ChangeDelete, v.op.keys[i], old)
 		}
 	}
-	v.changesKeys = entry.changes > 0
+	v.changesKeys = entry.Changes > 0
 	for i := range w.Calls {
 		if call := &w.Calls[i]; call.IdempotencyKey != "" && !call.Failed {
 			value := encodeRememberedCall(call, v.changesKeys)
 			remembered := protocol.Mutation{Value: value, TTL: protocol.IdempotencyWindow}
-			entry.put(v.op.keys[len(w.Mutations)+i], record{}, &remembered)
+			entry.Put(v.op.keys[len(w.Mutations)+i], format.Record{}, &remembered)
 		}
 	}
 	return entry

@@ -1,4 +1,4 @@
-// Package scrub finds damage in data that no client reads. It runs two kinds of engine.ScrubTask: a replica reads its
+// Package scrub finds damage in data that no client reads. It runs two kinds of schedule.Task: a replica reads its
 // data from disk, and a primary compares the checksums of all replicas. The engine repairs what they find.
 //
 // Suppose that faulty memory on node-3 changed a value before it was stored. Its block has a valid checksum, so the
@@ -6,7 +6,7 @@
 // and node-2 agree, so node-3 counts as damaged, and copies that range again. With only two replicas there is no
 // majority. The scrub then reports a mismatch, and changes nothing.
 //
-// [Scrubber.Run] runs the node's own tasks in the background, in the order of an engine.ScrubSchedule.
+// [Scrubber.Run] runs the node's own tasks in the background, in the order of a schedule.Schedule.
 // [Scrubber.Verify] has all nodes run the same tasks immediately.
 package scrub
 
@@ -26,7 +26,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -64,7 +64,7 @@ type Scrubber struct {
 	comparing sync.Map
 
 	mu       sync.Mutex
-	schedule *engine.ScrubSchedule
+	schedule *schedule.Schedule
 }
 
 // New returns a scrubber that continues from Config.ProgressFile. The caller runs Run, and passes the streams of
@@ -79,7 +79,7 @@ func New(config Config) *Scrubber {
 		config:     config,
 		background: newPacer(rate),
 		foreground: newPacer(max(minVerifyBytesPerSecond, verifySpeedup*rate)),
-		schedule:   engine.NewScrubSchedule(config.Host.ID(), config.Interval, saved),
+		schedule:   schedule.New(config.Host.ID(), config.Interval, saved),
 	}
 }
 
@@ -94,7 +94,7 @@ func (s *Scrubber) withSchedule(f func(now time.Duration)) {
 func (s *Scrubber) Run() {
 	ctx := s.config.Tasks.Context()
 	for s.config.Interval > 0 && wakeup.Sleep(ctx, min(roundInterval, s.config.Interval)) {
-		var due []engine.ScrubTask
+		var due []schedule.Task
 		s.withSchedule(func(now time.Duration) { due = s.schedule.Due(s.config.Host.Topology(), now) })
 		if len(due) > 0 {
 			s.runRound(ctx, due)
@@ -103,7 +103,7 @@ func (s *Scrubber) Run() {
 }
 
 // runRound tries each task once. A task that cannot finish stays due.
-func (s *Scrubber) runRound(ctx context.Context, due []engine.ScrubTask) {
+func (s *Scrubber) runRound(ctx context.Context, due []schedule.Task) {
 	lastSave := time.Now()
 	record := func(u update) error {
 		if u.Task != nil {
@@ -132,7 +132,7 @@ func (s *Scrubber) runRound(ctx context.Context, due []engine.ScrubTask) {
 	}
 }
 
-func loadProgress(path string) (saved []engine.SavedScrubTask, _ error) {
+func loadProgress(path string) (saved []schedule.SavedTask, _ error) {
 	if path == "" {
 		return nil, nil
 	}
@@ -153,7 +153,7 @@ func (s *Scrubber) saveProgress() {
 	if s.config.ProgressFile == "" {
 		return
 	}
-	var saved []engine.SavedScrubTask
+	var saved []schedule.SavedTask
 	s.withSchedule(func(now time.Duration) { saved = s.schedule.Save(now) })
 	encoded, err := json.Marshal(saved)
 	if err == nil {
@@ -170,7 +170,7 @@ type Stats struct {
 	Bytes int64
 	// Outvoted and NoMajority count the comparisons with those verdicts.
 	Outvoted, NoMajority int64
-	// Age is the result of engine.ScrubSchedule.Age, and Interval is Config.Interval.
+	// Age is the result of schedule.Schedule.Age, and Interval is Config.Interval.
 	Age, Interval time.Duration
 }
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 )
 
-// Protocol is the stream protocol between nodes for a verification. The dialing node sends an engine.ScrubTask.
+// Protocol is the stream protocol between nodes for a verification. The dialing node sends a schedule.Task.
 // The other node runs it, and sends updates until one is Done. Package jsonstream frames the messages.
 const Protocol = "replica/scrub/1"
 
@@ -24,7 +24,7 @@ func (s *Scrubber) Serve(conn net.Conn) {
 	ctx := s.config.Tasks.Context()
 	stream := jsonstream.Open(ctx, conn, streamLimits)
 	defer stream.Close()
-	var task engine.ScrubTask
+	var task schedule.Task
 	err := stream.Receive(&task)
 	if err == nil {
 		err = s.runTask(ctx, task, s.foreground, func(u update) error { return stream.Send(u) })
@@ -37,7 +37,7 @@ func (s *Scrubber) Serve(conn net.Conn) {
 }
 
 // runTaskOn is like runTask on any node.
-func (s *Scrubber) runTaskOn(ctx context.Context, node string, task engine.ScrubTask, handle func(update)) error {
+func (s *Scrubber) runTaskOn(ctx context.Context, node string, task schedule.Task, handle func(update)) error {
 	conn, err := s.dial(ctx, node)
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w", node, err)

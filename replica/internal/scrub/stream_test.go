@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 )
 
 // scriptedHost knows one partition. Its peers send response, and close the stream.
@@ -28,7 +28,7 @@ func (h scriptedHost) DialStream(ctx context.Context, _, _ string) (net.Conn, er
 	go func() {
 		stream := jsonstream.Open(ctx, server, streamLimits)
 		defer stream.Close()
-		if stream.Receive(&engine.ScrubTask{}) == nil {
+		if stream.Receive(&schedule.Task{}) == nil {
 			_, _ = server.Write([]byte(h.response + "\n"))
 		}
 	}()
@@ -43,7 +43,7 @@ func TestRunTaskOn_SucceedsOnlyIfTheWholePartitionWasChecked(t *testing.T) {
 		`{"bytes":1}`:                  false,
 	} {
 		s := New(Config{Host: scriptedHost{response: response}, BytesPerSecond: 1})
-		if err := s.runTaskOn(t.Context(), "remote", engine.ScrubTask{}, func(update) {}); (err == nil) != want {
+		if err := s.runTaskOn(t.Context(), "remote", schedule.Task{}, func(update) {}); (err == nil) != want {
 			t.Errorf("%s: got %v, want success: %v", response, err, want)
 		}
 	}

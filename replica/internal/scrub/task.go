@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 )
 
 const (
@@ -57,8 +58,8 @@ type update struct {
 	// Bytes were read since the previous update.
 	Bytes int `json:"bytes,omitempty"`
 	// Task, if set, is where another attempt can continue.
-	Task    *engine.ScrubTask `json:"task,omitempty"`
-	Finding *api.Finding      `json:"finding,omitempty"`
+	Task    *schedule.Task `json:"task,omitempty"`
+	Finding *api.Finding   `json:"finding,omitempty"`
 	// Done marks the last update on a stream. Error is then set unless the task has finished.
 	Done  bool   `json:"done,omitempty"`
 	Error string `json:"error,omitempty"`
@@ -69,14 +70,14 @@ type update struct {
 // attempt is one run of a task on this node.
 type attempt struct {
 	*Scrubber
-	task  engine.ScrubTask
+	task  schedule.Task
 	pacer *pacer
 	// send receives the updates. An error ends the attempt.
 	send func(update) error
 }
 
 // runTask runs a task to the end of its partition, or returns the reason why it cannot. A finding is not an error.
-func (s *Scrubber) runTask(ctx context.Context, task engine.ScrubTask, pacer *pacer, send func(update) error) error {
+func (s *Scrubber) runTask(ctx context.Context, task schedule.Task, pacer *pacer, send func(update) error) error {
 	if task.Partition < 0 || task.Partition >= len(s.config.Host.Topology().Partitions) {
 		return errors.New("the node does not know the partition")
 	}
@@ -86,9 +87,9 @@ func (s *Scrubber) runTask(ctx context.Context, task engine.ScrubTask, pacer *pa
 	}
 	a := &attempt{Scrubber: s, task: task, pacer: pacer, send: send}
 	switch task.Kind {
-	case engine.ScrubRead:
+	case schedule.Read:
 		err = a.read(ctx)
-	case engine.ScrubCompare:
+	case schedule.Compare:
 		err = a.compare(ctx)
 	default:
 		err = fmt.Errorf("the node does not know the check %q", task.Kind)
@@ -128,7 +129,7 @@ func (a *attempt) read(ctx context.Context) error {
 	// One partition may hold most of the node's data.
 	pieces := int(min(a.config.Server.Storage().Stats().DiskBytes/pieceBytes, topology.MaxBuckets))
 	for {
-		piece, next := engine.ScrubPiece(span, a.task.From, pieces)
+		piece, next := schedule.Piece(span, a.task.From, pieces)
 		if err := a.readPiece(ctx, piece); err != nil || next == nil {
 			return err
 		}

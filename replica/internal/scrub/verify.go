@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 )
 
 const (
@@ -82,7 +82,7 @@ func (s *Scrubber) VerifyPrimary(ctx context.Context, index int) error {
 		return errors.New("the partition has no undamaged primary")
 	}
 	var damage error
-	err := s.runTaskOn(ctx, p.Primary, engine.ScrubTask{Kind: engine.ScrubRead, Partition: index}, func(u update) {
+	err := s.runTaskOn(ctx, p.Primary, schedule.Task{Kind: schedule.Read, Partition: index}, func(u update) {
 		if u.Finding != nil {
 			damage = fmt.Errorf("%s: %s", p.Primary, u.Finding.Detail)
 		}
@@ -151,14 +151,14 @@ type partitionCheck struct {
 
 func (c *partitionCheck) run(ctx context.Context) {
 	for _, r := range c.partition(c.index).Replicas {
-		if err := c.runWithRetries(ctx, engine.ScrubRead, r.Node); err != nil {
+		if err := c.runWithRetries(ctx, schedule.Read, r.Node); err != nil {
 			c.add(api.FindingUnchecked, r.Node, "cannot read the replica: "+err.Error())
 		}
 		if r.Damaged() {
 			c.add(api.FindingDamaged, r.Node, "the node has reported damage")
 		}
 	}
-	if err := c.runWithRetries(ctx, engine.ScrubCompare, ""); err != nil {
+	if err := c.runWithRetries(ctx, schedule.Compare, ""); err != nil {
 		c.add(api.FindingUnchecked, "", "cannot compare the replicas: "+err.Error())
 		return
 	}
@@ -183,8 +183,8 @@ func (c *partitionCheck) add(kind api.FindingKind, node, detail string) {
 
 // runWithRetries runs a task on a replica, or on the current primary if replica is "". It gives up when the task has
 // made no progress for repairTimeout.
-func (c *partitionCheck) runWithRetries(ctx context.Context, kind engine.ScrubKind, replica string) error {
-	task := engine.ScrubTask{Kind: kind, Partition: c.index}
+func (c *partitionCheck) runWithRetries(ctx context.Context, kind schedule.Kind, replica string) error {
+	task := schedule.Task{Kind: kind, Partition: c.index}
 	lastProgress := time.Now()
 	handle := func(u update) {
 		c.bytesRead.Add(int64(u.Bytes))

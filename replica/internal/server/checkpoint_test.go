@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
@@ -40,7 +41,7 @@ func TestOpen_RemovesTheDropMarkerOfAReadableReplica(t *testing.T) {
 			a.server.loadCheckpoint(&recovery)
 			return recovery.HasDropMarkers()
 		}
-		checkpoint := wire.AppendBytes([]byte{engine.FormatVersion}, "dropping\x00\x00\x01")
+		checkpoint := wire.AppendBytes([]byte{format.Version}, "dropping\x00\x00\x01")
 		checkpoint = wire.AppendBytes(checkpoint, "")
 		if err := a.server.writeCheckpoint(checkpoint); err != nil || !hasMarker() {
 			t.Fatalf("the drop marker is not saved: %v", err)

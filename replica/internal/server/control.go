@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
@@ -174,7 +174,7 @@ func (s *Server) checkLag() {
 		select {
 		case <-s.lagTimer.C:
 			s.lock()
-			s.engine.CheckLag()
+			s.engine.Lag().Check()
 			s.unlock()
 		case <-s.ctx.Done():
 			return
@@ -182,7 +182,7 @@ func (s *Server) checkLag() {
 	}
 }
 
-func (s *Server) changeMembership(change engine.MembershipChange) {
+func (s *Server) changeMembership(change lag.MembershipChange) {
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -217,7 +217,7 @@ func acquire(ctx context.Context, slots chan struct{}) bool {
 func (s *Server) reportImpairments() {
 	var impairment topology.Impairment
 	differs := func() bool {
-		impairment = s.engine.Impairment()
+		impairment = s.engine.Lag().Disk().Impairment()
 		if s.topology == nil {
 			return false
 		}

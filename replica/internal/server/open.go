@@ -16,6 +16,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/switches"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wal"
 )
@@ -76,10 +78,10 @@ func newServer(config Config) (*Server, error) {
 		checkpoints:     checkpointQueue{slot: make(chan struct{}, 1)},
 		shortLookups:    lookupQueue{ready: make(chan struct{}, 1), batchSize: shortLookupBatch},
 		longLookups:     lookupQueue{ready: make(chan struct{}, 1), batchSize: 1},
-		lagTimer:        time.NewTimer(engine.LagCheckInterval),
+		lagTimer:        time.NewTimer(lag.CheckInterval),
 		outgoing:        make(map[string]*link),
 		incoming:        make(map[string]*link),
-		memberships:     make(map[engine.MembershipChange]bool),
+		memberships:     make(map[lag.MembershipChange]bool),
 		copySessions:    make(map[int]uint64),
 	}
 	if !switches.GroupCommit.On() {
@@ -96,7 +98,7 @@ func (s *Server) open() (err error) {
 	options := s.config.Options
 	dir := Dir(options.DataDir)
 	engineConfig := engine.Config{
-		BusyCallers:   engine.DefaultBusyCallers,
+		BusyCallers:   rounds.DefaultBusyCallers,
 		NodeID:        s.config.Host.ID(),
 		HasLease:      s.hasLease,
 		MayCopy:       s.mayCopy,

@@ -56,6 +56,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 )
 
@@ -156,7 +157,7 @@ type Server struct {
 	// outgoing and incoming are the replication connections, by node ID.
 	outgoing, incoming map[string]*link
 	// memberships are the changes in flight.
-	memberships map[engine.MembershipChange]bool
+	memberships map[lag.MembershipChange]bool
 	// copySessions maps a partition to the last session that FinishCopy was called with.
 	copySessions map[int]uint64
 }
@@ -209,7 +210,7 @@ func (s *Server) dispatch(effects *engine.Effects) {
 		s.stateChanged.Wake()
 	}
 	if effects.CheckLag {
-		s.lagTimer.Reset(engine.LagCheckInterval)
+		s.lagTimer.Reset(lag.CheckInterval)
 	}
 	if effects.Flush {
 		s.spawn(s.flush)
@@ -404,9 +405,9 @@ func (s *Server) tick() {
 	var cpuSampled time.Time
 	for {
 		s.lock()
-		s.engine.SetDiskFull(s.storage.Full())
-		s.engine.SetCPUUtilization(cpu.utilization)
-		measuresCPU := s.engine.HasConcurrentWrites() && !s.config.IgnoreCPU
+		s.engine.Lag().Disk().SetFull(s.storage.Full())
+		s.engine.Rounds().SetCPUUtilization(cpu.utilization)
+		measuresCPU := s.engine.Rounds().HasConcurrentWrites() && !s.config.IgnoreCPU
 		s.updateDamage()
 		s.updateArchiveSpace()
 		started := time.Now()

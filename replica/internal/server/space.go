@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/diskspace"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
@@ -47,7 +47,7 @@ func (s *Server) reportSpace() {
 
 func isFull(n *topology.Node) bool { return n.Impairment == topology.ImpairmentDiskFull }
 
-func (s *Server) measureSpace() (engine.Space, error) {
+func (s *Server) measureSpace() (diskspace.Measurement, error) {
 	s.mu.Lock()
 	reclaimable := s.engine.ArchiveBytes()
 	s.mu.Unlock()
@@ -56,10 +56,10 @@ func (s *Server) measureSpace() (engine.Space, error) {
 	}
 	capacity, err := s.storage.DataCapacity(reclaimable)
 	if err != nil {
-		return engine.Space{}, err
+		return diskspace.Measurement{}, err
 	}
 	// A capacity of 0 would mean that it is unknown.
-	space := engine.Space{CapacityBytes: max(1, capacity), PartitionBytes: make(map[int]int64)}
+	space := diskspace.Measurement{CapacityBytes: max(1, capacity), PartitionBytes: make(map[int]int64)}
 	for i, span := range s.primarySpans() {
 		// A partition with an unreadable file keeps its last size.
 		if size, err := s.storage.SpanBytes(span); err == nil {
@@ -90,7 +90,7 @@ func (s *Server) primarySpans() map[int]kv.Span {
 }
 
 // commitSpace commits a measurement if the planner needs it.
-func (s *Server) commitSpace(space engine.Space) error {
+func (s *Server) commitSpace(space diskspace.Measurement) error {
 	host := s.config.Host
 	t := host.Topology()
 	if !t.Active(host.ID()) {

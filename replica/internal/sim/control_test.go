@@ -8,7 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 
@@ -176,7 +176,7 @@ func (p *process) report() {
 	if p.reportDue || p.view == nil {
 		return
 	}
-	if impairment := p.engine.Impairment(); impairment != p.reported {
+	if impairment := p.engine.Lag().Disk().Impairment(); impairment != p.reported {
 		p.reported = impairment
 		p.propose(fsm.ReportImpairment{Node: p.id, Incarnation: p.incarnation, Impairment: impairment})
 	}
@@ -206,7 +206,7 @@ func (p *process) reportPosition(assignment *topology.Partition) {
 	})
 }
 
-func (p *process) requestMembership(change engine.MembershipChange) {
+func (p *process) requestMembership(change lag.MembershipChange) {
 	s := p.sim
 	s.logf("%s requests %+v", p.id, change)
 	if !p.reachesControl() || s.chance(s.jitter) {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 )
 
 // logFrameBytes is the space that the log needs for a batch in addition to its data.
@@ -130,7 +132,7 @@ func (m *machine) boot() {
 	p.loadCheckpoint(&recovery)
 	config := engine.Config{
 		NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile, SlowThreshold: cmp.Or(s.slowThreshold, 20*ms),
-		BusyCallers:  cmp.Or(s.busyCallers, engine.DefaultBusyCallers),
+		BusyCallers:  cmp.Or(s.busyCallers, rounds.DefaultBusyCallers),
 		SegmentBytes: s.segmentBytes, RetainBytes: s.retainBytes, QueueBytes: s.queueBytes, CacheBytes: s.cacheBytes,
 		MayCopy: func(int, uint64) bool { return !m.runsHooks },
 	}
@@ -143,7 +145,7 @@ func (m *machine) boot() {
 	p.recoveredBytes = p.engine.Status().UnappliedBytes
 	m.process = p
 	s.checkRecovery(p)
-	p.after(0, func() { p.engine.SetDiskFull(m.diskFull) })
+	p.after(0, func() { p.engine.Lag().Disk().SetFull(m.diskFull) })
 	p.after(s.between(0, engine.TickInterval), p.tick)
 	for _, other := range s.machines {
 		if other != m {
@@ -191,7 +193,7 @@ func (m *machine) setDiskFull(full bool) {
 	m.diskFull = full
 	m.sim.diskWasFull = m.sim.diskWasFull || full
 	if p := m.process; p != nil {
-		p.after(0, func() { p.engine.SetDiskFull(full) })
+		p.after(0, func() { p.engine.Lag().Disk().SetFull(full) })
 	}
 }
 
@@ -228,7 +230,7 @@ func (p *process) tick() {
 	p.sim.checkProgress(p)
 	p.updateDamage()
 	p.updateArchiveSpace()
-	p.engine.SetCPUUtilization(1 - p.sim.idleCPU)
+	p.engine.Rounds().SetCPUUtilization(1 - p.sim.idleCPU)
 	p.engine.Tick()
 	p.contactControl()
 }
@@ -312,7 +314,7 @@ func (p *process) startReplicaWork(effects *engine.Effects) {
 		})
 	}
 	if effects.CheckLag {
-		p.after(engine.LagCheckInterval, p.engine.CheckLag)
+		p.after(lag.CheckInterval, p.engine.Lag().Check)
 	}
 	for _, change := range effects.Memberships {
 		p.requestMembership(change)

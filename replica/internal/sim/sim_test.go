@@ -42,7 +42,7 @@ type options struct {
 	acceptLoss bool
 	// slowThreshold replaces the engines' SlowThreshold of 20 ms, unless it is 0.
 	slowThreshold time.Duration
-	// busyCallers replaces engine.DefaultBusyCallers, unless it is 0.
+	// busyCallers replaces rounds.DefaultBusyCallers, unless it is 0.
 	busyCallers int
 	// idleCPU is the unused share of the CPU that the nodes report. The simulator itself charges no CPU time.
 	idleCPU float64

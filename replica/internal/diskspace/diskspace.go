@@ -1,4 +1,9 @@
-package engine
+// Package diskspace decides when a node reports its capacity and the sizes of its partitions to the cluster. It is pure.
+//
+// Each report is a Raft entry, so a node reports only what could change a decision of the planner. Suppose every node
+// has 80 GB left below its low watermark. The sizes may then be wrong by an eighth of that, 10 GB, before a primary
+// corrects them. With 8 GB left, an error of 1 GB is enough.
+package diskspace
 
 import (
 	"cmp"
@@ -17,8 +22,8 @@ const (
 	maxReportedSizes = 1024
 )
 
-// Space is a node's measurement of its disk.
-type Space struct {
+// Measurement is a node's measurement of its disk.
+type Measurement struct {
 	// CapacityBytes is the current value for topology.Node.CapacityBytes.
 	CapacityBytes int64
 	// PartitionBytes maps the index of each partition that the node leads to its size.
@@ -30,7 +35,7 @@ type Space struct {
 // The needed accuracy depends on the distance to the watermarks, so a cluster with plenty of room reports almost
 // nothing. Any node may receive a partition, so the node with the least room determines the accuracy of the sizes.
 // A doubling or halving is always reported, because a small node may join later.
-func (s Space) Report(t *topology.Topology, self *topology.Node) (Space, bool) {
+func (s Measurement) Report(t *topology.Topology, self *topology.Node) (Measurement, bool) {
 	errorOf := func(i int) int64 { return distance(s.PartitionBytes[i], t.SizeOf(t.Partitions[i])) }
 	var measured, recorded, sizeError int64
 	for i, size := range s.PartitionBytes {
@@ -51,12 +56,12 @@ func (s Space) Report(t *topology.Topology, self *topology.Node) (Space, bool) {
 	case sizeError > max(sizeTolerance, recorded/100):
 	case measured > 2*recorded+minReportedGrowth, recorded > 2*measured+minReportedGrowth:
 	default:
-		return Space{}, false
+		return Measurement{}, false
 	}
 	worstFirst := slices.SortedFunc(maps.Keys(s.PartitionBytes), func(a, b int) int {
 		return cmp.Or(cmp.Compare(errorOf(b), errorOf(a)), cmp.Compare(a, b))
 	})
-	report := Space{CapacityBytes: s.CapacityBytes, PartitionBytes: make(map[int]int64)}
+	report := Measurement{CapacityBytes: s.CapacityBytes, PartitionBytes: make(map[int]int64)}
 	for _, i := range worstFirst[:min(len(worstFirst), maxReportedSizes)] {
 		report.PartitionBytes[i] = s.PartitionBytes[i]
 	}

@@ -1,4 +1,4 @@
-package engine
+package diskspace
 
 import (
 	"testing"
@@ -17,7 +17,7 @@ func TestSpace_ReportsRarelyAndBeforeTheDiskIsFull(t *testing.T) {
 	reports := 0
 	for size := int64(0); size < capacity*92/100; size += step {
 		otherProgram := size % (1 << 30)
-		measured := Space{CapacityBytes: capacity - otherProgram, PartitionBytes: map[int]int64{0: size}}
+		measured := Measurement{CapacityBytes: capacity - otherProgram, PartitionBytes: map[int]int64{0: size}}
 		if report, needed := measured.Report(topo, self); needed {
 			reports++
 			self.CapacityBytes = report.CapacityBytes
@@ -29,7 +29,7 @@ func TestSpace_ReportsRarelyAndBeforeTheDiskIsFull(t *testing.T) {
 	}
 
 	topo.PartitionBytes[0] = step
-	emptied := Space{CapacityBytes: self.CapacityBytes, PartitionBytes: map[int]int64{0: 0}}
+	emptied := Measurement{CapacityBytes: self.CapacityBytes, PartitionBytes: map[int]int64{0: 0}}
 	if _, needed := emptied.Report(topo, self); !needed {
 		t.Error("the deletion of all data causes no report")
 	}

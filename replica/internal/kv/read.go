@@ -1,0 +1,34 @@
+package kv
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+)
+
+// WithIterator calls run with an iterator over a span, and closes the iterator. It returns the errors of both.
+func WithIterator(store Reader, span Span, run func(Iterator) error) error {
+	iterator, err := store.NewIterator(span)
+	if err != nil {
+		return err
+	}
+	err = run(iterator)
+	return errors.Join(iterator.Close(), err)
+}
+
+// SetLimit calls SkippingIterator.SetLimit, if the iterator has it.
+func SetLimit(iterator Iterator, limit []byte) {
+	if skipping, ok := iterator.(SkippingIterator); ok {
+		skipping.SetLimit(limit)
+	}
+}
+
+// SeekExact returns the value of a key. The value is valid until the iterator moves.
+func SeekExact(iterator Iterator, key []byte) (value []byte, found bool) {
+	SetLimit(iterator, append(slices.Clip(key), 0))
+	defer SetLimit(iterator, nil)
+	if !iterator.SeekGE(key) || !bytes.Equal(iterator.Key(), key) {
+		return nil, false
+	}
+	return iterator.Value(), true
+}

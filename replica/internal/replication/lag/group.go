@@ -1,0 +1,123 @@
+package lag
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+// Primary is what a Group needs to know about this node's role in its partition.
+type Primary interface {
+	// IsOpen reports whether the primary has applied all entries of earlier epochs.
+	IsOpen() bool
+	// IsRevoked reports whether a move or a split forbids new entries, and RevokedFor for how long it has, or 0.
+	IsRevoked() bool
+	RevokedFor() time.Duration
+	// HasLease reports whether the node holds a lease for the epoch now.
+	HasLease() bool
+	// SendLimit returns the last index that the primary may send to a follower now.
+	SendLimit(*replog.Follower) uint64
+}
+
+// Group has the replicas of one partition, during one epoch in which this node is its primary.
+type Group struct {
+	monitor   *Monitor
+	partition int
+	epoch     uint64
+	primary   Primary
+	log       *replog.Replica
+	// replicas has this node's replica first, and then the followers.
+	replicas []*Follower
+}
+
+// AddGroup reports that this node has become the primary of a partition. The caller then calls SetFollowers.
+// The group changes log only by probing followers and by making commits wait for them.
+func (m *Monitor) AddGroup(partition int, log *replog.Replica, primary Primary) *Group {
+	g := &Group{monitor: m, partition: partition, epoch: log.Epoch(), primary: primary, log: log}
+	g.replicas = []*Follower{{group: g}}
+	m.groups[partition] = g
+	return g
+}
+
+// Remove reports that the role has ended.
+func (g *Group) Remove() { delete(g.monitor.groups, g.partition) }
+
+func (g *Group) own() *Follower         { return g.replicas[0] }
+func (g *Group) followers() []*Follower { return g.replicas[1:] }
+func (g *Group) lastIndex() uint64      { return g.log.Log().Last().Index }
+
+func (g *Group) assignment() *topology.Partition { return g.monitor.topology.Partitions[g.partition] }
+
+// SetFollowers takes the followers from the log, which must have the view of the monitor's topology. It returns their
+// records in the same order. A follower keeps its record for as long as it keeps its session.
+func (g *Group) SetFollowers() []*Follower {
+	replicas := []*Follower{g.own()}
+	for _, progress := range g.log.Followers() {
+		f := &Follower{group: g, progress: progress, node: g.monitor.node(progress.Node)}
+		if i := slices.IndexFunc(g.replicas, func(old *Follower) bool { return old.progress == progress }); i >= 0 {
+			f = g.replicas[i]
+		}
+		f.lagging = f.recorded().State == topology.ReplicaLagging
+		f.isAwaited = awaitsFollower(g.monitor.topology, g.assignment(), progress.Node)
+		replicas = append(replicas, f)
+	}
+	g.replicas = replicas
+	return g.followers()
+}
+
+// Tick probes silent followers, and asks for the removal of those that have stopped. Call it every uptime.TickInterval.
+func (g *Group) Tick() {
+	canJudge := g.canJudge()
+	for _, f := range g.replicas {
+		f.tick(canJudge)
+	}
+	g.evictFollowers()
+}
+
+// IsBlocked reports whether commits have been waiting for a replica that makes no progress. It may be this node's.
+func (g *Group) IsBlocked() bool { return slices.ContainsFunc(g.replicas, (*Follower).isBlocking) }
+
+// FullNode returns a node that must store the partition's writes and has no space for more data, or "".
+func (g *Group) FullNode() string {
+	if g.monitor.disk.isFull {
+		return g.monitor.config.NodeID
+	}
+	for _, f := range g.followers() {
+		if f.isRequired() && f.node.isFull() {
+			return f.node.id
+		}
+	}
+	return ""
+}
+
+// needsReplica reports whether the partition lacks MinInSyncReplicas replicas that make progress.
+func (g *Group) needsReplica() bool {
+	working := 1
+	for _, f := range g.followers() {
+		if f.progress.InSync && !f.isBlocking() {
+			working++
+		}
+	}
+	return working < g.monitor.topology.MinInSyncReplicas()
+}
+
+// awaitsFollower reports whether a planned change of p may need the follower on a node to be in-sync. The primary then
+// accepts a slow follower, and writes wait for it until the change has ended.
+//
+// For example, a move releases its source only when the target is in-sync, so a move to a distant node would otherwise
+// never end. Likewise, a node that stops or drains without a replacement needs the other replicas to take over.
+func awaitsFollower(t *topology.Topology, p *topology.Partition, node string) bool {
+	if p.Move != nil && p.Move.To == node {
+		return true
+	}
+	goesWithoutReplacement := func(id string) bool {
+		n := t.Node(id)
+		return n.RestartTTL != 0 || (n.Draining() && t.InServiceCount() < t.Config.ReplicationFactor)
+	}
+	return !goesWithoutReplacement(node) && slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+		isComplete := r.State == topology.ReplicaInSync || r.State == topology.ReplicaLeaving
+		return isComplete && goesWithoutReplacement(r.Node)
+	})
+}
