@@ -133,8 +133,7 @@ func (r *Recovery) hasDropMarker(stateKey []byte) bool {
 
 // dropSpan deletes the keys of a partition that has no local replica. A new replica waits for the drop.
 func (e *Engine) dropSpan(index int) {
-	e.partitions[index] = &partition{index: index, replica: replog.New(replog.Log{}, 0)}
-	e.startDrop(e.partitions[index])
+	e.startDrop(e.addPartition(index, replog.New(replog.Log{}, 0), format.AppliedState{}))
 }
 
 // checkpointReader reads damaged keys from a checkpoint, and reports the damage to the engine.

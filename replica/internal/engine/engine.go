@@ -7,6 +7,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -102,7 +103,7 @@ type Effects struct {
 	Memberships []lag.MembershipChange
 	Notices     []Notice
 
-	CatchUpTasks []CatchUpTask
+	CatchUpTasks []catchup.Task
 	CopyReports  []CopyReport
 
 	// StateChanged means that TopologyVersion, IsOpen, Drained, DamageReports or Impairment may have a new result.
@@ -140,13 +141,14 @@ type Engine struct {
 	// partitions has an element for every partition of the layout. It is nil without a local replica.
 	partitions []*partition
 
-	wal     walState
-	rounds  *rounds.Scheduler
-	storage storageState
-	cache   *rowcache.Cache
-	damage  damageState
-	archive archiveState
-	peers   map[string]*peer
+	wal        walState
+	rounds     *rounds.Scheduler
+	storage    storageState
+	cache      *rowcache.Cache
+	damage     damageState
+	catchUpLog *catchup.Log
+	copies     *catchup.Tracker
+	peers      map[string]*peer
 	// peerOrder has the keys of peers in a deterministic order.
 	peerOrder []string
 
@@ -162,10 +164,6 @@ type Engine struct {
 	// blocked are the primaries with queued writes. starved are the followers that have dropped entries.
 	blocked, starved worklist.Queue
 
-	// copiesMeasuredAt is the start of the current progressInterval.
-	copiesMeasuredAt uptime.Time
-	// measuringSize is true while a sizeMeasurement is in flight.
-	measuringSize bool
 	// purgeLookups counts the pages of purges in flight.
 	purgeLookups int
 
@@ -209,8 +207,8 @@ type partition struct {
 	compare  compareState
 	repair   repairState
 
-	// archive has the entries before the log, oldest first.
-	archive []*archivePiece
+	// tail has the entries before the log.
+	tail    *catchup.Tail
 	trimmed trimmedReceipts
 	history history.History
 	// rows is the partition's part of the row cache, or nil.
@@ -320,8 +318,8 @@ func (e *Engine) tickReplication() {
 		if p == nil {
 			continue
 		}
-		if len(p.archive) > 0 {
-			e.releaseArchive(p, e.neededAfter(p))
+		if !p.tail.IsEmpty() {
+			p.tail.Release(e.neededAfter(p))
 		}
 		e.scheduleApply(p)
 		if p.primary != nil {
@@ -332,7 +330,9 @@ func (e *Engine) tickReplication() {
 	e.wal.tick()
 	e.effects.LogReady = e.effects.LogReady || e.wal.areCommitsDue()
 	e.continueRepairs()
-	e.expireDeliveries()
+	for _, id := range e.peerOrder {
+		e.peers[id].link.Tick()
+	}
 	e.measureCopies()
 	e.lag.Disk().Tick()
 	e.wakePeers()

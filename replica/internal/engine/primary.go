@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -105,7 +106,7 @@ type member struct {
 
 	snapshot     *OutgoingSnapshot
 	nextSnapshot uptime.Time
-	copy         copyState
+	copy         *catchup.Copy
 }
 
 // IsOpen reports whether the primary has applied its epoch mark, and with it all entries that it has inherited.
@@ -141,6 +142,9 @@ func (e *Engine) updateRole(p *partition) {
 		e.abortOperations(primary)
 		primary.rounds.Remove()
 		primary.lag.Remove()
+		for _, m := range primary.followers {
+			m.copy.Remove()
+		}
 		p.primary = nil
 		if p.compare.running != nil {
 			e.finishComparison(p, "the primary has changed")
@@ -171,8 +175,14 @@ func (e *Engine) updatePrimary(p *partition, assignment *topology.Partition) {
 		m := primary.member(f.Node)
 		if m == nil || m.follower != f {
 			m = &member{follower: f, peer: e.peer(f.Node), lag: timing}
+			m.copy = m.peer.link.AddCopy(p.tail, f, timing)
 		}
 		members = append(members, m)
+	}
+	for _, old := range primary.followers {
+		if !slices.Contains(members, old) {
+			old.copy.Remove()
+		}
 	}
 	primary.followers = members
 

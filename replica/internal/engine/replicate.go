@@ -5,8 +5,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 	"github.com/skshohagmiah/clusterkit/replica/internal/worklist"
 )
@@ -24,22 +24,15 @@ const (
 
 // peer is this node's record of another node.
 type peer struct {
-	id string
+	id   string
+	link *catchup.Link
 	// pending are the partitions that may have a message for the node.
 	pending worklist.Queue
 	// repairMessages wait for a packet. sentRepairLast means that the last packet had one.
 	repairMessages []repairMessage
 	sentRepairLast bool
-	// deliveries are the pieces of the archive in flight. awaitingArchive are the partitions that need another.
-	deliveries      []*delivery
-	awaitingArchive worklist.Queue
-	congestedUntil  uptime.Time
 	// sentCopyLast means that the last packet had entries for a learner.
 	sentCopyLast bool
-	// learners counts the node's learners and lagging replicas in the partitions that this node is the primary of.
-	learners int
-	copies   copyTotals
-	trend    copyTrend
 	// notified is true from the node's appearance in Effects.Peers until pending is empty.
 	notified bool
 }
@@ -47,7 +40,7 @@ type peer struct {
 // peer returns the record of a node, and creates it if necessary.
 func (e *Engine) peer(id string) *peer {
 	if e.peers[id] == nil {
-		e.peers[id] = &peer{id: id}
+		e.peers[id] = &peer{id: id, link: e.copies.Link(id)}
 		e.peerOrder = append(e.peerOrder, id)
 	}
 	return e.peers[id]
@@ -56,6 +49,7 @@ func (e *Engine) peer(id string) *peer {
 // updatePeers passes the topology to the components, and forgets nodes that have left.
 func (e *Engine) updatePeers() {
 	e.lag.SetTopology(e.topology)
+	e.copies.SetTopology(e.topology, e.config.NodeID)
 	e.rounds.SetFullyReplicated(len(e.topology.Nodes) <= e.topology.Config.ReplicationFactor)
 	e.peerOrder = slices.DeleteFunc(e.peerOrder, func(id string) bool {
 		n := e.topology.Node(id)
@@ -66,17 +60,7 @@ func (e *Engine) updatePeers() {
 		return n == nil
 	})
 	for _, n := range e.topology.Nodes {
-		e.peer(n.ID).learners = 0
-	}
-	for _, p := range e.topology.Partitions {
-		if p.Primary != e.config.NodeID {
-			continue
-		}
-		for _, r := range p.Replicas {
-			if r.CatchingUp() {
-				e.peer(r.Node).learners++
-			}
-		}
+		e.peer(n.ID)
 	}
 }
 
@@ -90,7 +74,7 @@ func (e *Engine) wakePeer(peer *peer) {
 // wakePeers sends the commit indexes that no other message has carried.
 func (e *Engine) wakePeers() {
 	for _, id := range e.peerOrder {
-		if peer := e.peers[id]; peer.pending.Len() > 0 || len(peer.repairMessages) > 0 || peer.readyDelivery() != nil {
+		if peer := e.peers[id]; peer.pending.Len() > 0 || len(peer.repairMessages) > 0 || peer.link.HasPiece() {
 			e.wakePeer(peer)
 		}
 	}
@@ -156,11 +140,11 @@ func (pr *primary) SendLimit(f *replog.Follower) uint64 {
 }
 
 func (e *Engine) scheduleAppend(p *partition, m *member) {
-	e.scheduleDeliveries(p, m)
-	e.measureSize(p, m)
+	m.copy.Schedule()
+	m.copy.MeasureSize(e.layout)
 	switch {
 	case m.lag.IsPaused():
-	case p.replica.HasEntriesFor(m.follower, p.primary.SendLimit(m.follower), e.sendWindow(m)):
+	case p.replica.HasEntriesFor(m.follower, p.primary.SendLimit(m.follower), m.copy.Window()):
 		m.peer.pending.Push(p.index)
 		e.wakePeer(m.peer)
 	case p.replica.HasCommitFor(m.follower):
@@ -194,7 +178,7 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 		}
 	}
 	if len(b)-start <= e.config.quantumBytes() {
-		b = e.appendArchivedMessage(b, peer)
+		b = e.appendCatchUpMessage(b, peer)
 	}
 	if len(b) == start+1 {
 		peer.notified = false
@@ -218,7 +202,7 @@ func (e *Engine) appendPrimaryMessage(b []byte, p *partition, peer *peer) []byte
 	if m == nil || m.lag.IsPaused() {
 		return b
 	}
-	through, window := p.primary.SendLimit(m.follower), e.sendWindow(m)
+	through, window := p.primary.SendLimit(m.follower), m.copy.Window()
 	message, ok := p.replica.NextAppend(m.follower, through, window, min(window, e.config.quantumBytes()))
 	if !ok {
 		return b

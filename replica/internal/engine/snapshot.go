@@ -85,13 +85,7 @@ func (e *Engine) startSnapshot(p *partition, m *member) {
 		Node:           m.peer.id,
 		member:         m,
 	}
-	if needed := max(m.copy.snapshotIndex, m.follower.Match); m.copy.snapshotIndex != 0 && needed < p.replica.Oldest() {
-		m.copy.overruns++
-	}
-	m.copy.snapshotIndex = p.applied.Index
-	m.copy.snapshotSent = 0
-	m.copy.queued = true
-	m.copy.wasStreaming = false
+	m.copy.SnapshotQueued(p.applied.Index)
 	e.effects.Snapshots = append(e.effects.Snapshots, m.snapshot)
 }
 
@@ -101,6 +95,19 @@ func (e *Engine) SnapshotWanted(s *OutgoingSnapshot) bool {
 	return p != nil && p.primary != nil && p.primary.member(s.Node) == s.member
 }
 
+// SnapshotStarting reports that the driver has taken a snapshot from its queue, and has not opened its iterator yet.
+func (e *Engine) SnapshotStarting(s *OutgoingSnapshot) {
+	if e.SnapshotWanted(s) {
+		s.member.copy.SnapshotStarting(e.partitions[s.Partition].applied.Index)
+	}
+}
+
+// SnapshotProgress reports that the driver has sent more bytes of a snapshot. The argument next is the first key
+// that it has not sent, or nil at the end.
+func (e *Engine) SnapshotProgress(s *OutgoingSnapshot, bytes int, next []byte) {
+	s.member.copy.SnapshotProgress(s.Span, bytes, next)
+}
+
 // SnapshotSent reports that the transfer has ended, successfully or not.
 func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
 	if !e.SnapshotWanted(s) {
@@ -108,7 +115,7 @@ func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
 	}
 	p := e.partition(s.Partition)
 	s.member.snapshot = nil
-	s.member.copy.queued = false
+	s.member.copy.SnapshotEnded()
 	s.member.nextSnapshot = e.clock.Now() + snapshotRetryInterval
 	p.replica.Probe(s.member.follower)
 	e.refreshPrefixWatches(p)
@@ -164,7 +171,7 @@ func (e *Engine) OfferSnapshot(s *IncomingSnapshot) bool {
 	p.state = partitionInstalling
 	p.discardRows()
 	p.incomingDrop = s.state.ClearedDrop
-	e.releaseArchive(p, p.lastIndex())
+	p.tail.Release(p.lastIndex())
 	p.whenNotApplying(func() { e.effects.Installs = append(e.effects.Installs, s) })
 	return true
 }

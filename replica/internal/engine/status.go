@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
@@ -51,14 +52,14 @@ type FollowerStatus struct {
 	// Lag is how long the primary has been waiting for the entry that it is timing, or 0.
 	Lag time.Duration
 	// Copy is set unless the follower is in-sync.
-	Copy CopyStatus
+	Copy catchup.Status
 }
 
 // Status returns a summary of the engine's state. The caller owns the result.
 func (e *Engine) Status() Status {
 	status := Status{RetainedBytes: e.usage.retained, UnappliedBytes: e.usage.unapplied, QueuedBytes: e.queuedBytes}
 	status.CachedBytes = e.cache.Bytes()
-	status.ArchiveBytes = e.archive.bytes
+	status.ArchiveBytes = e.catchUpLog.Bytes()
 	for _, h := range e.histories() {
 		status.HistoryBytes += h.Bytes()
 	}
@@ -90,7 +91,7 @@ func (e *Engine) partitionStatus(p *partition) PartitionStatus {
 		followsLog := isLagging && m.follower.State == replog.Replicating && !m.lag.HasBacklog()
 		follower.Copying = !follower.InSync && !followsLog
 		if follower.Copying {
-			follower.Copy = p.copyStatus(m)
+			follower.Copy = m.copy.Status()
 		}
 		status.Followers = append(status.Followers, follower)
 	}

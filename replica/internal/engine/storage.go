@@ -205,7 +205,7 @@ func (e *Engine) trimLogs() {
 	for count := 1 + len(candidates)/32; e.usage.retained > target && count < 2*len(candidates); count *= 2 {
 		e.trimLargest(candidates, count)
 	}
-	e.finishArchiveFile()
+	e.catchUpLog.FinishFile()
 	e.limitHistories()
 	e.trimThreshold = budget
 	if e.usage.retained > target {
@@ -233,7 +233,7 @@ func (e *Engine) trimLargest(candidates []*partition, count int) {
 		}
 		if excess := p.usage.retained - share; excess > 0 {
 			oldest := p.log().Entries(p.log().Base().Index, p.applied.Index, excess)
-			e.archiveEntries(p, oldest[len(oldest)-1].Index)
+			p.tail.Keep(oldest[len(oldest)-1].Index, e.neededAfter(p))
 			p.trim(oldest[len(oldest)-1].Index)
 			e.updateUsage(p)
 		}
@@ -253,7 +253,7 @@ func (e *Engine) startDrop(p *partition) {
 	e.suspend(p)
 	p.state = partitionDropping
 	p.discardRows()
-	e.releaseArchive(p, p.lastIndex())
+	p.tail.Release(p.lastIndex())
 	p.whenNotApplying(func() {
 		e.effects.Drops = append(e.effects.Drops, Drop{Partition: p.index, Span: e.layout.Span(p.index)})
 	})

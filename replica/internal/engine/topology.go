@@ -146,12 +146,9 @@ func (e *Engine) finishLayoutChange(next format.Layout) {
 	for child := e.layout.Partitions; child < next.Partitions; child++ {
 		if parent := e.parentOf(child); parent != nil {
 			parent.discardRows()
-			commit := parent.applied.Index
-			e.addPartition(&partition{
-				index: child, replica: replog.New(parent.log().Clone(), commit),
-				trimmed: parent.trimmed.clone(), history: parent.history.Clone(),
-				applied: parent.applied, loggedCommit: commit,
-			})
+			p := e.addPartition(child, replog.New(parent.log().Clone(), parent.applied.Index), parent.applied)
+			p.trimmed, p.history = parent.trimmed.clone(), parent.history.Clone()
+			e.scheduleWork(p)
 		}
 	}
 	e.limitHistories()
@@ -233,8 +230,7 @@ func (e *Engine) applyAssignment(index int) {
 		return
 	}
 	if p == nil {
-		p = &partition{index: index, replica: replog.New(replog.Log{}, 0)}
-		e.partitions[index] = p
+		p = e.addPartition(index, replog.New(replog.Log{}, 0), format.AppliedState{})
 	}
 
 	view := replog.View{

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
@@ -315,6 +316,8 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 		Released: func(index int) { e.scheduleWork(e.partitions[index]) },
 	})
 	e.lag = e.newLagMonitor()
+	e.catchUpLog = e.newCatchUpLog()
+	e.copies = catchup.NewTracker(e.catchUpLog)
 	e.lockEnv = e.newLockEnv()
 	store = checkpointReader{Reader: store, engine: e, checkpoint: r.checkpoint}
 	encoded, found, err := store.Get(format.LayoutKey)
@@ -365,16 +368,17 @@ func (e *Engine) recoverPartition(index int, store kv.Reader, recovered *recover
 		recovered = &recoveredLog{log: replog.NewLog(applied.Position)}
 	}
 	commit := max(recovered.commit, applied.Index)
-	p := &partition{
-		index: index, replica: replog.New(recovered.log, commit), applied: applied,
-		loggedCommit: commit, recoveredCommit: commit,
-	}
+	p := e.addPartition(index, replog.New(recovered.log, commit), applied)
+	p.recoveredCommit = commit
 	p.history.ObserveClears(p.log().Entries(p.log().Base().Index, applied.Index, math.MaxInt))
-	e.addPartition(p)
+	e.scheduleWork(p)
 	return nil
 }
 
-func (e *Engine) addPartition(p *partition) {
-	e.partitions[p.index] = p
-	e.scheduleWork(p)
+// addPartition creates the local replica of a partition, whose commit index is on disk.
+func (e *Engine) addPartition(index int, replica *replog.Replica, applied format.AppliedState) *partition {
+	p := &partition{index: index, replica: replica, applied: applied, loggedCommit: replica.Commit()}
+	p.tail = e.catchUpLog.NewTail(index, replica)
+	e.partitions[index] = p
+	return p
 }

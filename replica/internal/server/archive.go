@@ -12,9 +12,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 )
 
-// archiveDir implements engine.ArchiveFiles with a directory, which the first write creates.
+// archiveDir implements catchup.Files with a directory, which the first write creates.
 type archiveDir string
 
 func (s *Server) archiveDir() archiveDir {
@@ -25,7 +26,7 @@ func (d archiveDir) path(id uint64) string {
 	return filepath.Join(string(d), strconv.FormatUint(id, 10))
 }
 
-// Write implements engine.ArchiveFiles.
+// Write implements catchup.Files.
 func (d archiveDir) Write(id uint64, data []byte) error {
 	if err := os.Mkdir(string(d), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -33,7 +34,7 @@ func (d archiveDir) Write(id uint64, data []byte) error {
 	return os.WriteFile(d.path(id), data, 0o600)
 }
 
-// ReadAt implements engine.ArchiveFiles.
+// ReadAt implements catchup.Files.
 func (d archiveDir) ReadAt(id uint64, data []byte, offset int64) error {
 	file, err := os.Open(d.path(id))
 	if err != nil {
@@ -43,7 +44,7 @@ func (d archiveDir) ReadAt(id uint64, data []byte, offset int64) error {
 	return errors.Join(err, file.Close())
 }
 
-// Remove implements engine.ArchiveFiles.
+// Remove implements catchup.Files.
 func (d archiveDir) Remove(id uint64) error { return os.RemoveAll(d.path(id)) }
 
 // clearArchive deletes the files of an earlier process. The caller must have locked the log.
@@ -55,7 +56,7 @@ func (s *Server) clearArchive() {
 
 // updateArchiveSpace tells the engine how much space is left. The caller holds the mutex.
 func (s *Server) updateArchiveSpace() {
-	s.engine.SetArchiveSpace(cmp.Or(s.config.CatchUpBytes, math.MaxInt64), s.storage.SpareBytes())
+	s.engine.CatchUpLog().SetSpace(cmp.Or(s.config.CatchUpBytes, math.MaxInt64), s.storage.SpareBytes())
 }
 
 // dispatchCatchUp is the part of dispatch for replicas that catch up.
@@ -68,12 +69,12 @@ func (s *Server) dispatchCatchUp(effects *engine.Effects) {
 	}
 }
 
-func (s *Server) runCatchUpTask(task engine.CatchUpTask) {
+func (s *Server) runCatchUpTask(task catchup.Task) {
 	err := task.Run(s.archiveDir(), s.storage)
 	if err != nil && s.ctx.Err() == nil {
 		s.logger.Warn("disk access for a catch-up failed; a replica may need a snapshot", "error", err)
 	}
-	s.Inspect(func(e *engine.Engine) { e.CatchUpTaskDone(task, err) })
+	s.Inspect(func(e *engine.Engine) { task.Finish(err) })
 }
 
 func (s *Server) reportCopy(report engine.CopyReport) {

@@ -49,7 +49,7 @@ func isFull(n *topology.Node) bool { return n.Impairment == topology.ImpairmentD
 
 func (s *Server) measureSpace() (diskspace.Measurement, error) {
 	s.mu.Lock()
-	reclaimable := s.engine.ArchiveBytes()
+	reclaimable := s.engine.CatchUpLog().Bytes()
 	s.mu.Unlock()
 	if s.log != nil {
 		reclaimable += setAsideBytes(s.config.Options.DataDir)
