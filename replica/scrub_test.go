@@ -257,7 +257,7 @@ func TestDivergence_IsRepairedAfterARestart(t *testing.T) {
 		l.diverge(1, "wrong")
 		l.on(1).blobs.service.Server().Inspect(func(e *engine.Engine) {
 			span, _ := e.Span(index)
-			e.ReportDiverged(span)
+			e.Repairs().ReportDiverged(span)
 		})
 		isSaved := func() bool {
 			checkpoint, _ := os.ReadFile(filepath.Join(server.Dir(l.Dir(1)), "checkpoint"))

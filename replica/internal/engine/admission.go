@@ -162,7 +162,7 @@ func (e *Engine) admit(op *Operation, size int) {
 	op.reservedBytes = size
 	p.primary.reservedBytes += size
 	e.updateUsage(p)
-	e.startLookup(p, &Lookup{op: op, keys: keyLookup{keys: missing}})
+	e.startLookup(p, &lookup{op: op, keys: keyLookup{keys: missing}})
 }
 
 func isBlind(m *protocol.Mutation) bool {

@@ -47,8 +47,7 @@ func (e *Engine) CachedBytes() int64 { return e.cache.Bytes() }
 
 // usableRows returns the cached rows of a partition, or nil while its storage may differ from the applied entries.
 func (e *Engine) usableRows(p *partition) *rowcache.Set {
-	isPatching := e.storage.patch != nil && e.storage.patch.partition == p
-	if p.state != partitionActive || isPatching || p.applied.IsReplaying() || e.IsDamaged(p.index) {
+	if p.state != partitionActive || p.repair.IsPatching() || p.applied.IsReplaying() || p.IsDamaged() {
 		return nil
 	}
 	if p.rows == nil {
@@ -85,10 +84,10 @@ func (p *partition) recentEntries(after, through uint64, maxBytes int) ([]replog
 	if after >= through {
 		return nil, true
 	}
-	if after < p.log().Base().Index || p.log().Bytes(after, through) > maxBytes {
+	if after < p.Log().Base().Index || p.Log().Bytes(after, through) > maxBytes {
 		return nil, false
 	}
-	return p.log().Entries(after, through, math.MaxInt), true
+	return p.Log().Entries(after, through, math.MaxInt), true
 }
 
 // mayHaveChanged reports false if no entry with an index in (after, through] changes a record that matches.
@@ -103,7 +102,7 @@ func (p *partition) mayHaveChanged(after, through uint64, maxBytes int, matches 
 }
 
 // cacheResult adds the result of a usable lookup to the cache.
-func (e *Engine) cacheResult(l *Lookup) {
+func (e *Engine) cacheResult(l *lookup) {
 	if l.rows == nil || l.skipped || l.rows != e.usableRows(l.partition) {
 		return
 	}
@@ -117,13 +116,13 @@ func (e *Engine) cacheResult(l *Lookup) {
 
 // cacheKey adds the record of a lookup of one key. The lookup does not know which of the recent entries it has seen,
 // so none of them may change the key.
-func (e *Engine) cacheKey(l *Lookup) {
+func (e *Engine) cacheKey(l *lookup) {
 	p := l.partition
 	stored := l.keys.records[0]
 	name := string(format.QualifiedNameOf(l.keys.keys[0]))
 	lastVisible := p.applied.Index
 	if p.applying {
-		lastVisible = p.applicableIndex()
+		lastVisible = p.Applicable()
 	}
 	isKey := func(changed []byte) bool { return string(changed) == name }
 	if e.cache.AcceptsValue(stored.Value) && !p.mayHaveChanged(l.index, lastVisible, maxComparedBytes, isKey) {
@@ -133,7 +132,7 @@ func (e *Engine) cacheKey(l *Lookup) {
 
 // mayRevealBatch reports whether the response to a lookup may show a change of the storage batch in flight. The
 // response to a write waits for the entries that it depends on.
-func (l *Lookup) mayRevealBatch() bool {
+func (l *lookup) mayRevealBatch() bool {
 	if l.scan != nil {
 		return l.scan.state.Index > l.partition.applied.Index
 	}
@@ -207,7 +206,7 @@ func (e *Engine) cachedRow(p *partition, key protocol.Key) *rowcache.Row {
 
 // mayHaveRevealedChange reports whether a response may have shown a change of the key that the cache lacks.
 func (e *Engine) mayHaveRevealedChange(p *partition, read *protocol.CachedRead) bool {
-	if p.applied.Index == p.lastIndex() || (!p.applying && !read.PrimaryOnly) {
+	if p.applied.Index == p.LastIndex() || (!p.applying && !read.PrimaryOnly) {
 		return false
 	}
 	var buffer [inlineKeyBytes]byte
@@ -220,7 +219,7 @@ func (e *Engine) mayHaveRevealedChange(p *partition, read *protocol.CachedRead) 
 // completeFromCache completes an OpGet or an OpGetStale of one key, and reports whether the cache had the answer.
 func (e *Engine) completeFromCache(op *Operation) bool {
 	p, request := op.partition, &op.Request
-	if op.PrimaryOnly && p.applied.Index < p.lastIndex() {
+	if op.PrimaryOnly && p.applied.Index < p.LastIndex() {
 		return false // Response.ReadIndex must cover the writes to other keys that were acknowledged early.
 	}
 	read := protocol.CachedRead{

@@ -92,7 +92,7 @@ func checkPage(t rapid.TB, op *Operation, values map[string]string) {
 type cacheMachine struct {
 	*cachingNode
 	// waiting have not read storage, and finished have not been reported.
-	waiting, finished []*Lookup
+	waiting, finished []Lookup
 	// states has the values in storage after each batch, by index.
 	states map[uint64]map[string]string
 }
@@ -126,7 +126,7 @@ func (m *cacheMachine) runLookups(*rapid.T) {
 }
 
 func (m *cacheMachine) reportLookups(t *rapid.T) {
-	m.finished = slices.DeleteFunc(m.finished, func(l *Lookup) bool {
+	m.finished = slices.DeleteFunc(m.finished, func(l Lookup) bool {
 		isReported := rapid.Bool().Draw(t, "report")
 		if isReported {
 			m.LookupDone(l)
@@ -183,7 +183,7 @@ func TestRowCache_KeepsTheHeadOfAQueueInOneRow(t *testing.T) {
 		op := &Operation{Request: head}
 		n.Submit(op)
 		for _, l := range n.effects.Lookups {
-			if start := l.scan.names.Start; start <= format.QualifiedName("t", job(i)) {
+			if start := l.(*lookup).scan.names.Start; start <= format.QualifiedName("t", job(i)) {
 				t.Fatalf("after job %d, a lookup starts among the deleted keys, at %q", i, start)
 			}
 		}
@@ -255,7 +255,7 @@ func TestRowCache_AMissCanBeCanceledWhileHitsContinue(t *testing.T) {
 func TestReadCached_MissesOnADivergedReplica(t *testing.T) {
 	n := newCachingNode(t, 1<<20)
 	n.submit(getRequest("a"))
-	n.ReportDiverged(n.layout.Span(0))
+	n.Repairs().ReportDiverged(n.layout.Span(0))
 	if n.isCached("a", false) {
 		t.Error("a diverged replica serves a cached key")
 	}

@@ -46,19 +46,10 @@ func dropMarkerKey(stateKey []byte) string { return dropMarkerPrefix + string(st
 // Divergence returns the encoded spans that are known to have wrong data, or "". Effects.StateChanged signals a new
 // result.
 func (e *Engine) Divergence() string {
-	if len(e.damage.diverged) == 0 {
+	if len(e.repairs.Diverged()) == 0 {
 		return ""
 	}
-	return string(e.damage.diverged.AppendTo(nil))
-}
-
-// restoreDivergence resumes the repairs of an earlier process. It ignores the spans of dropped replicas.
-func (e *Engine) restoreDivergence(saved format.SpanSet) {
-	for index, p := range e.partitions {
-		if p != nil {
-			e.damage.diverged = e.damage.diverged.With(saved.Within(e.layout.Span(index))...)
-		}
-	}
+	return string(e.repairs.Diverged().AppendTo(nil))
 }
 
 // Checkpoint returns the encoded layout, applied states, drop markers and Divergence. It omits what storage is about
@@ -151,15 +142,15 @@ func (r checkpointReader) Get(key []byte) ([]byte, bool, error) {
 	if !isDamaged || !isSaved {
 		return value, found, err
 	}
-	r.engine.ReportDamage(damage.Span)
+	r.engine.repairs.ReportDamage(damage.Span)
 	return saved, len(saved) > 0, nil
 }
 
 // markReplaying records which recovered replicas may have keys from beyond their applied position.
 func (e *Engine) markReplaying() {
 	for _, p := range e.partitions {
-		if p != nil && e.damage.unreadable.Covers(kv.KeySpan(e.layout.StateKey(p.index))) {
-			p.applied.ReplayUntil = p.log().Last()
+		if p != nil && e.repairs.IsUnreadable(e.layout.StateKey(p.index)) {
+			p.applied.ReplayUntil = p.Log().Last()
 		}
 	}
 }

@@ -88,7 +88,7 @@ func (e *Engine) appendCatchUpMessage(b []byte, peer *peer) []byte {
 // delaysAck reports whether a learner applies its entries before it acknowledges them. A backlog can arrive faster
 // than storage takes it. Without this backpressure, the node would drop entries and receive them again.
 func (e *Engine) delaysAck(p *partition) bool {
-	if e.usage.unapplied < e.config.maxProposedBytes() || p.follower.ackDue || p.applied.Index >= p.applicableIndex() {
+	if e.usage.unapplied < e.config.maxProposedBytes() || p.follower.ackDue || p.applied.Index >= p.Applicable() {
 		return false
 	}
 	return e.isCatchingUp(e.topology.Partitions[p.index])

@@ -8,7 +8,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/repair"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/history"
@@ -80,10 +82,10 @@ type Effects struct {
 	// Completed are the operations that have their Response.
 	Completed []*Operation
 	// Lookups must be run. They may run concurrently with each other and with all other work.
-	Lookups []*Lookup
+	Lookups []Lookup
 	// Checksums must be opened immediately. Compared are the comparisons that have their result.
-	Checksums []*Checksum
-	Compared  []*Comparison
+	Checksums []*compare.Checksum
+	Compared  []*compare.Comparison
 	// Peers are the nodes for which AppendMessages has new messages.
 	Peers []string
 	// LogReady means that NextLogBatch may have work, and StorageReady that NextStorageBatch may have.
@@ -93,7 +95,7 @@ type Effects struct {
 	// CheckLag asks the driver to call CheckLag after LagCheckInterval.
 	CheckLag bool
 	// Patch replaces a damaged span, or is nil.
-	Patch *Patch
+	Patch *repair.Patch
 	// Verifications are spans that the driver must read from disk to find their damage.
 	Verifications []kv.Span
 
@@ -145,7 +147,8 @@ type Engine struct {
 	rounds     *rounds.Scheduler
 	storage    storageState
 	cache      *rowcache.Cache
-	damage     damageState
+	repairs    *repair.Repairer
+	comparer   *compare.Comparer
 	catchUpLog *catchup.Log
 	copies     *catchup.Tracker
 	peers      map[string]*peer
@@ -169,8 +172,6 @@ type Engine struct {
 
 	builder    format.Builder
 	lastLockID uint64
-	// lastComparisonID numbers the comparisons that this process leads.
-	lastComparisonID uint64
 	// expirations counts the records that this node has expired, by table.
 	expirations map[string]*int64
 }
@@ -204,8 +205,8 @@ type partition struct {
 	// primary is nil unless this node is the primary. follower is used otherwise.
 	primary  *primary
 	follower followerRole
-	compare  compareState
-	repair   repairState
+	compare  *compare.Partition
+	repair   *repair.Partition
 
 	// tail has the entries before the log.
 	tail    *catchup.Tail
@@ -214,7 +215,7 @@ type partition struct {
 	// rows is the partition's part of the row cache, or nil.
 	rows *rowcache.Set
 	// applied is the last entry that StorageWritten has reported, so a lookup may see later ones.
-	// Invariant: log().Base().Index <= applied.Index <= applicableIndex().
+	// Invariant: log().Base().Index <= applied.Index <= Applicable().
 	applied format.AppliedState
 	// applying is true while the storage batch in flight has entries of this partition, and during its Patch.
 	applying bool
@@ -239,9 +240,33 @@ type partition struct {
 	installs uint64
 }
 
-func (p *partition) log() *replog.Log { return p.replica.Log() }
+// Applied returns the state of the last entry that storage has reported. A lookup may see later ones. The caller must
+// not modify it.
+func (p *partition) Applied() *format.AppliedState { return &p.applied }
 
-func (p *partition) lastIndex() uint64 { return p.log().Last().Index }
+// IsActive reports false while a snapshot replaces the replica's data, and while the replica is being deleted.
+func (p *partition) IsActive() bool { return p.state == partitionActive }
+
+// IsDropping reports whether the replica is being deleted, or has been.
+func (p *partition) IsDropping() bool { return p.state == partitionDropping }
+
+// IsApplying reports whether a storage batch or a patch of the replica is in flight.
+func (p *partition) IsApplying() bool { return p.applying }
+
+// IsDamaged reports whether storage may lack keys of the replica, or have wrong ones.
+func (p *partition) IsDamaged() bool { return p.repair.IsDamaged() }
+
+// IsOpenPrimary reports whether this node is the primary, and has applied all entries of earlier epochs.
+func (p *partition) IsOpenPrimary() bool { return p.primary != nil && p.primary.open }
+
+// Installs counts the snapshots that have replaced the replica's data.
+func (p *partition) Installs() uint64 { return p.installs }
+
+// Log returns the entries in memory. The caller must not modify it.
+func (p *partition) Log() *replog.Log { return p.replica.Log() }
+
+// LastIndex returns the index of the last entry.
+func (p *partition) LastIndex() uint64 { return p.Log().Last().Index }
 
 // partition returns the local replica with the given index, or nil.
 func (e *Engine) partition(index int) *partition {
@@ -329,7 +354,7 @@ func (e *Engine) tickReplication() {
 	}
 	e.wal.tick()
 	e.effects.LogReady = e.effects.LogReady || e.wal.areCommitsDue()
-	e.continueRepairs()
+	e.repairs.Continue()
 	for _, id := range e.peerOrder {
 		e.peers[id].link.Tick()
 	}
@@ -356,7 +381,7 @@ func (e *Engine) scheduleWork(p *partition) {
 	}
 	e.scheduleLogWrite(p)
 	e.updateUsage(p)
-	e.continueComparison(p)
+	p.compare.Continue()
 	if !e.mayDelayApply(p) {
 		e.scheduleApply(p)
 	}
@@ -377,7 +402,7 @@ func (e *Engine) scheduleWork(p *partition) {
 
 // updateUsage updates the node's usage with that of the partition.
 func (e *Engine) updateUsage(p *partition) {
-	log := p.log()
+	log := p.Log()
 	next := usage{
 		retained:  log.Bytes(log.Base().Index, p.applied.Index),
 		unapplied: log.Bytes(p.applied.Index, log.Last().Index),

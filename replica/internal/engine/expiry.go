@@ -96,7 +96,7 @@ func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []format.Reco
 		if current := primary.overlay.current(keys[i], stored[i]); current.IsOverdue(entry.Now) {
 			entry.Remove(format.ChangeExpire, keys[i], current.Record)
 			// A read may name a key twice. This hides the record until propose adds the real change.
-			primary.overlay.put(keys[i], format.Record{}, p.lastIndex()+1)
+			primary.overlay.put(keys[i], format.Record{}, p.LastIndex()+1)
 		}
 	}
 	if entry.Changes > 0 {
@@ -140,7 +140,7 @@ func (e *Engine) areWritesStuck(p *partition) bool {
 func (e *Engine) checkpointClock(p *partition) {
 	primary := p.primary
 	next := primary.expiry[format.PartitionClock].next
-	if next == format.Never || p.applied.Index < p.lastIndex() || !e.canPropose(p) {
+	if next == format.Never || p.applied.Index < p.LastIndex() || !e.canPropose(p) {
 		return
 	}
 	if primary.clock-primary.loggedClock >= max(minClockCheckpoint, (next-primary.clock)/64) {
@@ -164,7 +164,7 @@ func (e *Engine) AdvanceClock(partition int, d time.Duration) (replog.Position, 
 	}
 	p.primary.clock += d
 	e.propose(p, e.newEntry(p, nil))
-	position := p.log().Last()
+	position := p.Log().Last()
 	e.continueSweeps(p)
 	e.scheduleWork(p)
 	return position, true
@@ -206,7 +206,7 @@ func (e *Engine) continueSweep(p *partition, clock format.ClockKind) {
 	}
 	expiry.running = true
 	page := *expiry.sweep
-	e.startLookup(p, &Lookup{sweep: &page})
+	e.startLookup(p, &lookup{sweep: &page})
 }
 
 // sweepLookup reads one page of the index entries with deadlines from from to through, which have the same clock.
@@ -278,7 +278,7 @@ func (s *sweepLookup) collectDue(iterator kv.Iterator) {
 }
 
 // finishSweepPage expires the records of a page. If the partition cannot, the page is read again later.
-func (e *Engine) finishSweepPage(p *partition, l *Lookup) {
+func (e *Engine) finishSweepPage(p *partition, l *lookup) {
 	primary, page := p.primary, l.sweep
 	expiry := &primary.expiry[page.from.Clock()]
 	expiry.running = false

@@ -31,7 +31,7 @@ func (e *Engine) startExport(op *Operation) {
 		e.await(op, operationRetrying, p.primary.maxReleasedIndex)
 		return
 	}
-	if e.IsDamaged(p.index) || e.isDiverged(p) {
+	if p.IsDamaged() || p.repair.IsDiverged() {
 		e.failDamaged(op)
 		return
 	}

@@ -39,7 +39,7 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 	n.AdvanceClocks(2 * time.Second)
 	n.submit(protocol.Request{Op: protocol.OpGet, PartitionCount: 1, Keys: []protocol.Key{{Table: "t", Name: "a"}}})
 	var entries [][]byte
-	for _, entry := range n.partitions[0].log().Entries(0, n.partitions[0].lastIndex(), math.MaxInt) {
+	for _, entry := range n.partitions[0].Log().Entries(0, n.partitions[0].LastIndex(), math.MaxInt) {
 		entries = append(entries, entry.Data)
 	}
 	golden.Binary(t, "testdata/v1-log-entries.golden", entries...)
@@ -154,7 +154,7 @@ func TestWriteSize_BoundsTheEntry(t *testing.T) {
 			t.Fatalf("the write failed: %+v", op.Response)
 		}
 		p := n.partitions[0]
-		if size := p.log().Bytes(p.lastIndex()-1, p.lastIndex()) - replog.EntryOverhead; size > w.Size() {
+		if size := p.Log().Bytes(p.LastIndex()-1, p.LastIndex()) - replog.EntryOverhead; size > w.Size() {
 			t.Fatalf("the entry has %d bytes, but Size is %d", size, w.Size())
 		}
 	})

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"bytes"
-	"errors"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -13,15 +12,15 @@ import (
 // maxPageBytes is the size of values at which a response is complete.
 const maxPageBytes = 1 << 20
 
-// Lookup is a read of storage. The driver calls Run, and then LookupDone if Run has succeeded.
-type Lookup struct {
+// lookup is a read of storage for an operation, a sweep or a purge. It implements Lookup.
+type lookup struct {
+	engine    *Engine
 	partition *partition
-	// primary is the role that started the lookup and whose overlay is pinned. It is nil for a stale read
-	// and for a copy.
+	// primary is the role that started the lookup and whose overlay is pinned. It is nil for a stale read.
 	primary *primary
 	// index is the applied index at the start.
 	index uint64
-	// op is nil for a sweep, a purge and a copy.
+	// op is nil for a sweep and a purge.
 	op *Operation
 	// rows is the part of the row cache that gets the result, or nil.
 	rows *rowcache.Set
@@ -31,12 +30,11 @@ type Lookup struct {
 	damage   *kv.DamageError
 	unusable bool
 
-	// Exactly one of keys, scan, sweep, purge and copy is used.
+	// Exactly one of keys, scan, sweep and purge is used.
 	keys  keyLookup
 	scan  *scanLookup
 	sweep *sweepLookup
 	purge *purgeLookup
-	copy  *copyLookup
 }
 
 // keyLookup reads single records.
@@ -51,18 +49,13 @@ type keyLookup struct {
 	valueLimit, tooLarge int
 }
 
-// Run reads storage. It may be called concurrently with the engine's methods.
-// An error means that storage has failed. Damage is not an error: LookupDone handles it.
-func (l *Lookup) Run(store kv.Reader) error {
-	err := l.read(store)
-	if damage, ok := errors.AsType[*kv.DamageError](err); ok {
-		l.damage = damage
-		return nil
-	}
+// Run implements Lookup.
+func (l *lookup) Run(store kv.Reader) (err error) {
+	l.damage, err = kv.SplitDamage(l.read(store))
 	return err
 }
 
-func (l *Lookup) read(store kv.Reader) error {
+func (l *lookup) read(store kv.Reader) error {
 	switch {
 	case l.skipped:
 		return nil
@@ -72,8 +65,6 @@ func (l *Lookup) read(store kv.Reader) error {
 		return kv.WithIterator(store, l.sweep.span, l.sweep.run)
 	case l.purge != nil:
 		return kv.WithIterator(store, l.purge.span, l.purge.run)
-	case l.copy != nil:
-		return kv.WithIterator(store, l.copy.span, l.copy.run)
 	case l.keys.withValues && len(l.keys.keys) > 1:
 		// One iterator makes the reads atomic.
 		return kv.WithIterator(store, l.keys.span, l.keys.runAtomically)
@@ -81,13 +72,12 @@ func (l *Lookup) read(store kv.Reader) error {
 	return l.keys.run(store.Get)
 }
 
-// SkipIfAbandoned makes Run do nothing if the lookup's operation is complete. The driver calls it like a method
-// of the engine, before it runs a lookup that has waited. Under overload its queue would otherwise grow without end.
-func (l *Lookup) SkipIfAbandoned() { l.skipped = l.op != nil && l.op.state == operationDone }
+// SkipIfAbandoned implements Lookup.
+func (l *lookup) SkipIfAbandoned() { l.skipped = l.op != nil && l.op.state == operationDone }
 
-// IsLong reports whether Run reads many keys. The driver should keep such lookups from delaying the others.
-func (l *Lookup) IsLong() bool {
-	return l.scan != nil || l.sweep != nil || l.purge != nil || l.copy != nil
+// IsLong implements Lookup.
+func (l *lookup) IsLong() bool {
+	return l.scan != nil || l.sweep != nil || l.purge != nil
 }
 
 func (l *keyLookup) runAtomically(iterator kv.Iterator) error {
@@ -127,35 +117,32 @@ func (l *keyLookup) run(get func(key []byte) ([]byte, bool, error)) error {
 	return nil
 }
 
-func (e *Engine) startLookup(p *partition, l *Lookup) {
+func (e *Engine) startLookup(p *partition, l *lookup) {
+	l.engine = e
 	l.partition = p
 	l.index = p.applied.Index
-	l.unusable = e.isDiverged(p)
-	if l.copy == nil && (l.op == nil || l.op.Request.Op != protocol.OpGetStale) {
+	l.unusable = p.repair.IsDiverged()
+	if l.op == nil || l.op.Request.Op != protocol.OpGetStale {
 		l.primary = p.primary
 		l.primary.overlay.pin(l.index)
 	}
-	e.lag.Disk().ReadStarted()
-	e.effects.Lookups = append(e.effects.Lookups, l)
+	e.StartLookup(l)
 }
 
-// LookupDone reports that Run has succeeded.
-func (e *Engine) LookupDone(l *Lookup) {
-	e.lag.Disk().ReadFinished()
+// Finish implements Lookup.
+func (l *lookup) Finish() { l.engine.finishLookup(l) }
+
+func (e *Engine) finishLookup(l *lookup) {
 	if l.purge != nil {
 		e.purgeLookups--
 	}
 	p, op := l.partition, l.op
 	if l.damage != nil {
-		e.ReportDamage(l.damage.Span)
+		e.repairs.ReportDamage(l.damage.Span)
 	}
-	l.unusable = l.unusable || l.damage != nil || e.isDiverged(p)
+	l.unusable = l.unusable || l.damage != nil || p.repair.IsDiverged()
 	if !l.unusable {
 		e.cacheResult(l)
-	}
-	if l.copy != nil {
-		e.finishCopyLookup(p, l)
-		return
 	}
 	if l.primary == nil {
 		e.finishStaleRead(op, l)

@@ -53,7 +53,7 @@ func TestScanLookup_PagesAgreeWithASortedModel(t *testing.T) {
 			s.span = l.Span(partition)
 			s.stateKey = l.StateKey(partition)
 			s.firstOrdinal, s.lastOrdinal = l.Ordinals(partition)
-			if err := (&Lookup{scan: s}).Run(store); err != nil || s.state != state {
+			if err := (&lookup{scan: s}).Run(store); err != nil || s.state != state {
 				t.Fatalf("got the state %+v, %v, want %+v", s.state, err, state)
 			}
 			s.cutToPage()

@@ -310,7 +310,7 @@ func (e *Engine) expireOperations(p *partition, hasLease bool) {
 	for _, operations := range lists {
 		*operations = slices.DeleteFunc(*operations, isDone)
 	}
-	primary.pruneRetries(p.lastIndex())
+	primary.pruneRetries(p.LastIndex())
 }
 
 // abort fails an operation at any stage. If it has an entry in the log, the outcome is unknown.

@@ -146,12 +146,10 @@ func (e *Engine) updateRole(p *partition) {
 			m.copy.Remove()
 		}
 		p.primary = nil
-		if p.compare.running != nil {
-			e.finishComparison(p, "the primary has changed")
-		}
+		p.compare.PrimaryStopped()
 	}
 	if p.primary == nil && p.replica.IsPrimary() {
-		p.primary = &primary{epoch: p.replica.Epoch(), engine: e, partition: p, locks: locks.NewTable(&e.lockEnv, p.log())}
+		p.primary = &primary{epoch: p.replica.Epoch(), engine: e, partition: p, locks: locks.NewTable(&e.lockEnv, p.Log())}
 		p.primary.rounds = e.rounds.AddPrimary(p.index, p.replica)
 		p.primary.lag = e.lag.AddGroup(p.index, p.replica, p.primary)
 		p.follower = followerRole{}
@@ -283,7 +281,7 @@ func (e *Engine) openIfReady(p *partition) {
 // lastReleased returns the last entry that does not wait for a round.
 func (p *partition) lastReleased() uint64 {
 	if p.primary == nil {
-		return p.lastIndex()
+		return p.LastIndex()
 	}
 	return p.primary.rounds.Released()
 }

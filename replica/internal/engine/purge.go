@@ -60,7 +60,7 @@ func (e *Engine) continuePurge(p *partition) {
 	}
 	state.running = true
 	e.purgeLookups++
-	e.startLookup(p, &Lookup{purge: &purgeLookup{
+	e.startLookup(p, &lookup{purge: &purgeLookup{
 		span: span, drops: e.drops, after: p.applied.PurgedDrop,
 		maxBytes: e.config.quantumBytes(), resume: state.resume,
 	}})
@@ -91,7 +91,7 @@ func (l *purgeLookup) run(iterator kv.Iterator) error {
 }
 
 // finishPurgePage deletes the obsolete keys of a page. If the partition cannot, the page is read again later.
-func (e *Engine) finishPurgePage(p *partition, l *Lookup) {
+func (e *Engine) finishPurgePage(p *partition, l *lookup) {
 	primary := p.primary
 	state := &primary.purge
 	state.running = false

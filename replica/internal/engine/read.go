@@ -18,7 +18,7 @@ func (e *Engine) lookUpKeys(op *Operation) {
 	if usesCache && e.completeFromCache(op) {
 		return
 	}
-	l := &Lookup{op: op, keys: keyLookup{keys: op.keys, withValues: true, valueLimit: op.Request.ValueLimit}}
+	l := &lookup{op: op, keys: keyLookup{keys: op.keys, withValues: true, valueLimit: op.Request.ValueLimit}}
 	if usesCache && !op.Remote {
 		l.rows = e.usableRows(op.partition)
 	}
@@ -46,7 +46,7 @@ func (e *Engine) setReadPosition(op *Operation, readIndex uint64, clock time.Dur
 }
 
 // finishRead responds with committed records.
-func (e *Engine) finishRead(op *Operation, l *Lookup) {
+func (e *Engine) finishRead(op *Operation, l *lookup) {
 	if e.retryAfterExpiry(op, op.keys, l.keys.records) {
 		return
 	}
@@ -54,7 +54,7 @@ func (e *Engine) finishRead(op *Operation, l *Lookup) {
 }
 
 // completeRead responds with the records of a lookup, unless one exceeds Request.ValueLimit.
-func (e *Engine) completeRead(op *Operation, l *Lookup, clock time.Duration) {
+func (e *Engine) completeRead(op *Operation, l *lookup, clock time.Duration) {
 	if l.keys.tooLarge > 0 {
 		op.Response = tooLargeResponse(l.keys.tooLarge, l.keys.valueLimit)
 	} else {
@@ -85,7 +85,7 @@ func (e *Engine) retryAfterExpiry(op *Operation, keys [][]byte, stored []format.
 	switch {
 	case len(overdue) > 0 && e.canPropose(p):
 		e.expireOverdue(p, overdueKeys, overdue)
-		e.await(op, operationRetrying, p.lastIndex())
+		e.await(op, operationRetrying, p.LastIndex())
 	case slices.ContainsFunc(overdue, e.isPastWallDeadline):
 		e.failUnloggedExpiry(op)
 	default:
@@ -95,10 +95,10 @@ func (e *Engine) retryAfterExpiry(op *Operation, keys [][]byte, stored []format.
 }
 
 // finishUncommittedRead responds with the newest records, which may not be committed yet.
-func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
+func (e *Engine) finishUncommittedRead(op *Operation, found *keyLookup) {
 	p := op.partition
 	primary := p.primary
-	records := lookup.records
+	records := found.records
 	if !e.requireExpiry(op, records) {
 		return
 	}
@@ -110,10 +110,10 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 		dependency = max(dependency, current.index)
 		valueBytes := len(current.Value)
 		if current.index == 0 {
-			valueBytes = max(valueBytes, lookup.tooLarge) // The lookup may have discarded the stored value.
+			valueBytes = max(valueBytes, found.tooLarge) // The lookup may have discarded the stored value.
 		}
-		if lookup.valueLimit > 0 && valueBytes > lookup.valueLimit {
-			op.Response = tooLargeResponse(valueBytes, lookup.valueLimit)
+		if found.valueLimit > 0 && valueBytes > found.valueLimit {
+			op.Response = tooLargeResponse(valueBytes, found.valueLimit)
 			e.await(op, operationEvaluated, dependency)
 			return
 		}
@@ -123,11 +123,11 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 			break
 		}
 	}
-	e.setRecords(op, records, p.lastIndex(), primary.clock)
+	e.setRecords(op, records, p.LastIndex(), primary.clock)
 	op.Response.Revision = e.lastRevision(primary)
 	if op.Request.Op == protocol.OpGetForUpdate && op.Request.Keys[0].IsTagScope() {
 		// The transaction reads committed records next. They must include the writes from before its claims.
-		dependency = p.lastIndex()
+		dependency = p.LastIndex()
 	} else if op.Request.Op == protocol.OpGetForUpdate {
 		e.complete(op) // The write that follows waits for the dependency.
 		return
@@ -150,14 +150,14 @@ func (e *Engine) startStaleRead(op *Operation) {
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" is behind")
 		return
 	}
-	if e.IsDamaged(p.index) || p.applied.IsReplaying() {
+	if p.IsDamaged() || p.applied.IsReplaying() {
 		e.failDamaged(op)
 		return
 	}
 	e.lookUpKeys(op)
 }
 
-func (e *Engine) finishStaleRead(op *Operation, l *Lookup) {
+func (e *Engine) finishStaleRead(op *Operation, l *lookup) {
 	p := op.partition
 	switch {
 	case op.state == operationDone:
@@ -172,5 +172,29 @@ func (e *Engine) finishStaleRead(op *Operation, l *Lookup) {
 		e.fail(op, protocol.StatusRedirect, "only the primary can decide whether the key has expired")
 	default:
 		e.completeRead(op, l, p.applied.Clock)
+	}
+}
+
+// failDamaged fails an operation that needs damaged keys. The sender retries while another replica may have them.
+func (e *Engine) failDamaged(op *Operation) {
+	p := op.partition
+	message := fmt.Sprintf("the replica of %s on node %s is damaged", topology.PartitionID(p.index), e.config.NodeID)
+	if p.repair.MayRecover() {
+		e.fail(op, protocol.StatusRedirect, message)
+		return
+	}
+	e.fail(op, protocol.StatusDamaged, message+", and no reachable replica has an intact copy: "+
+		"start the nodes that are down, or accept the loss with clusterkit promote and restore a backup")
+}
+
+// finishDamagedLookup ends a lookup of the primary whose result is unusable.
+func (e *Engine) finishDamagedLookup(l *lookup) {
+	switch {
+	case l.op == nil:
+		expiry := &l.primary.expiry[l.sweep.from.Clock()]
+		expiry.running = false
+		expiry.retryAt = e.clock.Now() + sweepRetryInterval
+	case l.op.state != operationDone && e.requireServing(l.op):
+		e.failDamaged(l.op)
 	}
 }

@@ -66,13 +66,13 @@ func reportedRevision(data []byte) uint64 {
 // trim discards the log up to index, which must be applied. It keeps the newest receipts, because with large
 // values the log has too few entries to recognize a retry.
 func (p *partition) trim(index uint64) {
-	base := p.log().Base().Index
+	base := p.Log().Base().Index
 	after := max(base, index-min(index, maxTrimmedReceipts))
 	if after > base || p.trimmed.receipts == nil {
 		p.trimmed = trimmedReceipts{after: after, receipts: make([]receipt, 0, index-after)}
 	}
 	t := &p.trimmed
-	for _, entry := range p.log().Entries(after, index, math.MaxInt) {
+	for _, entry := range p.Log().Entries(after, index, math.MaxInt) {
 		revision := reportedRevision(entry.Data)
 		r := format.ReadEntry(entry.Data)
 		for id, result, ok := r.NextReceipt(); ok; id, result, ok = r.NextReceipt() {
@@ -85,7 +85,7 @@ func (p *partition) trim(index uint64) {
 		t.after = t.receipts[excess-1].index
 		t.receipts = slices.Clone(t.receipts[excess:])
 	}
-	p.history.Extend(p.log().Base(), p.log().Entries(base, index, math.MaxInt))
+	p.history.Extend(p.Log().Base(), p.Log().Entries(base, index, math.MaxInt))
 	p.replica.Trim(index)
 }
 
@@ -102,18 +102,18 @@ func (t trimmedReceipts) clone() trimmedReceipts {
 
 // receiptsAfter returns the index after which findReceipt sees all receipts.
 func (p *partition) receiptsAfter() uint64 {
-	after := p.log().Base().Index
+	after := p.Log().Base().Index
 	if p.trimmed.receipts != nil {
 		after = p.trimmed.after
 	}
-	last := p.lastIndex()
+	last := p.LastIndex()
 	return max(after, last-min(last, maxSearchEntries))
 }
 
 // findReceipt searches the entries after an index for a call.
 func (p *partition) findReceipt(id protocol.CallID, after uint64) (receipt, bool) {
-	after = max(after, p.receiptsAfter(), p.log().Base().Index)
-	for _, entry := range slices.Backward(p.log().Entries(after, p.lastIndex(), math.MaxInt)) {
+	after = max(after, p.receiptsAfter(), p.Log().Base().Index)
+	for _, entry := range slices.Backward(p.Log().Entries(after, p.LastIndex(), math.MaxInt)) {
 		r := format.ReadEntry(entry.Data)
 		for other, result, ok := r.NextReceipt(); ok; other, result, ok = r.NextReceipt() {
 			if bytes.Equal(other, id[:]) {
@@ -160,7 +160,7 @@ func (v *evaluation) checkAttempt(call *protocol.Call) bool {
 		return v.refuse(protocol.StatusForgotten, "a later attempt of the call has arrived first")
 	}
 	// The entry of an attempt always has a higher index than Since, even if a loss of data has replaced the log.
-	last, since := p.lastIndex(), call.Since.Index
+	last, since := p.LastIndex(), call.Since.Index
 	searchable := max(p.receiptsAfter(), primary.retriesFrom) <= since && since <= last
 	if call.Attempt == 0 {
 		if v.op.caller.WasDelayed() && primary.retriesFrom <= since && last-since <= maxSearchEntries {

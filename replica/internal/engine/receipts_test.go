@@ -21,7 +21,7 @@ func TestRetry_IsRecognizedAfterLargeEntriesAreTrimmed(t *testing.T) {
 	for id := range byte(20) {
 		write(10+id, 0, "")
 	}
-	if base := n.partitions[0].log().Base().Index; base < since.Index+2 {
+	if base := n.partitions[0].Log().Base().Index; base < since.Index+2 {
 		t.Fatalf("the log starts after entry %d, so the first writes were not trimmed", base)
 	}
 

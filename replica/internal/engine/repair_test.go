@@ -10,8 +10,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
-func textSpan(start, end string) kv.Span { return kv.Span{Start: []byte(start), End: []byte(end)} }
-
 func TestRepairFormats_MatchTheGoldenFiles(t *testing.T) {
 	early, late := replog.Position{Epoch: 1, Index: 2}, replog.Position{Epoch: 3, Index: 4}
 	replaying := format.AppliedState{Position: early, Clock: 5, Revision: 6, ReplayUntil: late}
@@ -19,8 +17,6 @@ func TestRepairFormats_MatchTheGoldenFiles(t *testing.T) {
 	if got, err := format.DecodeAppliedState(replaying.Encode()); got != replaying || err != nil {
 		t.Errorf("decoded %+v, %v; want %+v", got, err, replaying)
 	}
-	piece := spanCopy{span: textSpan("a", "b"), earliest: early, latest: late, items: []byte("\x01a\x01v")}
-	golden.Binary(t, "testdata/v1-repair.golden", format.SpanSet{piece.span}.AppendTo(nil), piece.appendTo(nil))
 }
 
 type unreadableStore struct{ kv.Reader }

@@ -6,6 +6,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/repair"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 	"github.com/skshohagmiah/clusterkit/replica/internal/worklist"
@@ -17,9 +19,9 @@ const (
 	messageAppend       = iota + 1 // replog.Append
 	messageAck                     // replog.Ack
 	messageProbeRequest            // no body; the follower may have missed an Append
-	messageCopyRequest             // SpanSet; see repair.go
-	messageCopy                    // spanCopy
-	messageCompare                 // a length-prefixed compareMessage
+	messageCopyRequest             // format.SpanSet
+	messageCopy                    // repair.Piece
+	messageCompare                 // compare.Message
 )
 
 // peer is this node's record of another node.
@@ -168,12 +170,15 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 	b = peer.appendRepairMessage(b)
 	for peer.pending.Len() > 0 && len(b)-start <= e.config.quantumBytes() {
 		p := e.partition(peer.pending.Pop())
-		b = appendCompareMessages(b, p, node)
-		switch {
-		case p == nil:
-		case p.primary != nil:
+		if p == nil {
+			continue
+		}
+		for _, message := range p.compare.TakeMessages(node) {
+			b = message.AppendTo(appendMessageHeader(b, p, messageCompare))
+		}
+		if p.primary != nil {
 			b = e.appendPrimaryMessage(b, p, peer)
-		default:
+		} else {
 			b = e.appendFollowerMessages(b, p, node)
 		}
 	}
@@ -224,7 +229,7 @@ func (e *Engine) appendFollowerMessages(b []byte, p *partition, node string) []b
 		f.acknowledged = ack.Match
 		f.ackDue = false
 		f.rejection = nil
-		if e.isBlockedCatchUp(p) || e.hasUnreportedDamage(p) {
+		if e.isBlockedCatchUp(p) || p.repair.HasUnreportedDamage() {
 			ack.Match = 0 // The primary keeps probing until it learns the real index.
 		}
 		b = ack.AppendTo(appendMessageHeader(b, p, messageAck))
@@ -247,9 +252,9 @@ func (e *Engine) Receive(node string, packet []byte) error {
 		p := e.partition(d.Int())
 		var message replog.Append
 		var ack replog.Ack
-		var comparison compareMessage
+		var comparison compare.Message
 		var wanted format.SpanSet
-		var piece *spanCopy
+		var piece *repair.Piece
 		kind := d.Byte()
 		switch kind {
 		case messageAppend:
@@ -257,11 +262,11 @@ func (e *Engine) Receive(node string, packet []byte) error {
 		case messageAck:
 			ack = replog.DecodeAck(&d)
 		case messageCompare:
-			comparison = decodeCompareMessage(&d)
+			comparison = compare.DecodeMessage(&d)
 		case messageCopyRequest:
 			wanted = format.DecodeSpanSet(&d)
 		case messageCopy:
-			piece = decodeSpanCopy(&d)
+			piece = repair.DecodePiece(&d)
 		case messageProbeRequest:
 		default:
 			d.Fail()
@@ -275,11 +280,11 @@ func (e *Engine) Receive(node string, packet []byte) error {
 		case messageAck:
 			e.handleAck(p, node, &ack)
 		case messageCompare:
-			e.handleCompareMessage(p, node, comparison)
+			p.compare.Handle(node, comparison)
 		case messageCopyRequest:
-			e.handleCopyRequest(p, node, wanted)
+			p.repair.HandleRequest(node, wanted)
 		case messageCopy:
-			e.handleCopy(p, node, piece)
+			p.repair.HandlePiece(node, piece)
 		case messageProbeRequest:
 			p.probe(node)
 		}
@@ -296,7 +301,7 @@ func (e *Engine) handleAppend(p *partition, node string, message *replog.Append)
 	if f.primary != node || message.Epoch > p.replica.Epoch() {
 		*f = followerRole{primary: node}
 	}
-	if e.precedesDiscard(p, p.applied.Position) {
+	if p.repair.PrecedesDiscard(p.applied.Position) {
 		p.requestSnapshot(message)
 		return
 	}
@@ -305,9 +310,9 @@ func (e *Engine) handleAppend(p *partition, node string, message *replog.Append)
 		needsRoom := func(entry replog.Entry) bool {
 			if len(entry.Data) == 0 {
 				// An epoch mark must pass if a commit waits for it, or if it truncates the log.
-				return entry.Index <= message.Commit && entry.Index > p.lastIndex()
+				return entry.Index <= message.Commit && entry.Index > p.LastIndex()
 			}
-			return !p.log().Has(entry.Position)
+			return !p.Log().Has(entry.Position)
 		}
 		if i := slices.IndexFunc(message.Entries, needsRoom); i >= 0 {
 			message.Entries = message.Entries[:i]

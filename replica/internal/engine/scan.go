@@ -37,11 +37,11 @@ func namesOf(r protocol.Range) rowcache.NameRange {
 func (e *Engine) startScan(op *Operation) {
 	p := op.partition
 	needsAllWrites := op.PrimaryOnly || e.sealed[op.Request.Range.Table]
-	if needsAllWrites && !op.awaitedWrites && p.applied.Index < p.lastIndex() {
+	if needsAllWrites && !op.awaitedWrites && p.applied.Index < p.LastIndex() {
 		// The scan reads only applied entries, and must include the writes that the primary has acknowledged early.
 		// A restore must also see those that are not acknowledged yet.
 		op.awaitedWrites = true
-		e.await(op, operationRetrying, p.lastIndex())
+		e.await(op, operationRetrying, p.LastIndex())
 		return
 	}
 	s := newScanLookup(op.Request.Range)
@@ -65,10 +65,10 @@ func (e *Engine) startScan(op *Operation) {
 	if s.limit > shortPageRecords || !e.cache.HasRoom() {
 		s.prefetchEnd = ""
 	}
-	e.startLookup(p, &Lookup{op: op, scan: s, rows: rows})
+	e.startLookup(p, &lookup{op: op, scan: s, rows: rows})
 }
 
-func (e *Engine) finishScan(op *Operation, l *Lookup) {
+func (e *Engine) finishScan(op *Operation, l *lookup) {
 	s := l.scan
 	hasSkipped := s.skipped.Start < s.skipped.End
 	if hasSkipped && op.partition.mayHaveChanged(l.index, s.state.Index, e.config.maxBatchBytes(), s.skipped.Contains) {

@@ -63,7 +63,7 @@ func (h *SnapshotHeader) AppendTo(b []byte) []byte {
 
 func (e *Engine) snapshotHeader(p *partition, session uint64) SnapshotHeader {
 	span := e.layout.Span(p.index)
-	return SnapshotHeader{Partition: p.index, Session: session, Span: span, Missing: e.damagedSpans(p)}
+	return SnapshotHeader{Partition: p.index, Session: session, Span: span, Missing: p.repair.DamagedSpans()}
 }
 
 // OutgoingSnapshot asks the driver to send the header and all keys in its span to a node. The driver
@@ -77,7 +77,7 @@ type OutgoingSnapshot struct {
 }
 
 func (e *Engine) startSnapshot(p *partition, m *member) {
-	if m.snapshot != nil || !p.primary.open || e.clock.Now() < m.nextSnapshot || !e.prepareSnapshot(p) {
+	if m.snapshot != nil || !p.primary.open || e.clock.Now() < m.nextSnapshot || !p.repair.PrepareSnapshot() {
 		return
 	}
 	m.snapshot = &OutgoingSnapshot{
@@ -171,7 +171,7 @@ func (e *Engine) OfferSnapshot(s *IncomingSnapshot) bool {
 	p.state = partitionInstalling
 	p.discardRows()
 	p.incomingDrop = s.state.ClearedDrop
-	p.tail.Release(p.lastIndex())
+	p.tail.Release(p.LastIndex())
 	p.whenNotApplying(func() { e.effects.Installs = append(e.effects.Installs, s) })
 	return true
 }
@@ -187,8 +187,8 @@ func (e *Engine) SnapshotInstalled(s *IncomingSnapshot) {
 	p.trimmed = trimmedReceipts{}
 	p.history = history.History{}
 	p.replica.Restore(s.state.Position)
-	e.clearDamage(s.Span)
-	e.SetDamage(e.damage.unreadable.With(s.Missing...))
+	e.repairs.Replaced(s.Span)
+	e.repairs.ReportDamage(s.Missing...)
 	e.requestProbe(p, p.follower.primary)
 	e.scheduleWork(p)
 	e.applyAssignment(p.index)

@@ -77,7 +77,7 @@ func (e *Engine) Status() Status {
 }
 
 func (e *Engine) partitionStatus(p *partition) PartitionStatus {
-	status := PartitionStatus{Index: p.index, Applied: p.applied.Position, Last: p.log().Last()}
+	status := PartitionStatus{Index: p.index, Applied: p.applied.Position, Last: p.Log().Last()}
 	if p.primary == nil || !p.primary.open {
 		return status
 	}
@@ -85,7 +85,7 @@ func (e *Engine) partitionStatus(p *partition) PartitionStatus {
 	status.Operations = p.primary.operations.Len()
 	status.OverlayKeys = len(p.primary.overlay.records)
 	for _, m := range p.primary.followers {
-		follower := FollowerStatus{Node: m.peer.id, InSync: m.follower.InSync, LagEntries: p.lastIndex() - m.follower.Match}
+		follower := FollowerStatus{Node: m.peer.id, InSync: m.follower.InSync, LagEntries: p.LastIndex() - m.follower.Match}
 		follower.Lag = m.lag.Waited()
 		isLagging := e.topology.Partitions[p.index].Replica(m.peer.id).State == topology.ReplicaLagging
 		followsLog := isLagging && m.follower.State == replog.Replicating && !m.lag.HasBacklog()

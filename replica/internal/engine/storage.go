@@ -8,7 +8,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/worklist"
 )
 
@@ -19,9 +18,6 @@ type storageState struct {
 	// layoutBatch is a change of the layout that NextStorageBatch returns next, or nil.
 	layoutBatch *StorageBatch
 	inFlight    *StorageBatch
-	// patch is in flight, or nil. No patch starts before nextPatch.
-	patch     *Patch
-	nextPatch uptime.Time
 }
 
 // StorageBatch is one atomic write to storage.
@@ -70,11 +66,11 @@ func (batch *StorageBatch) Entries(yield func(partition int, entry replog.Entry)
 	}
 }
 
-// applicableIndex returns the index up to which the partition may apply entries.
-func (p *partition) applicableIndex() uint64 { return min(p.replica.Commit(), p.replica.Stored()) }
+// Applicable returns the index up to which the partition may apply entries.
+func (p *partition) Applicable() uint64 { return min(p.replica.Commit(), p.replica.Stored()) }
 
 func (p *partition) canApply() bool {
-	return p.state == partitionActive && !p.applying && p.applied.Index < p.applicableIndex()
+	return p.state == partitionActive && !p.applying && p.applied.Index < p.Applicable()
 }
 
 // mayDelayApply reports whether a follower should collect more entries before it applies them. No response
@@ -115,9 +111,9 @@ func (e *Engine) collectApplies() *StorageBatch {
 		if p == nil || !p.canApply() {
 			continue
 		}
-		entries := p.log().Entries(p.applied.Index, p.applyLimit(), e.config.quantumBytes())
+		entries := p.Log().Entries(p.applied.Index, min(p.Applicable(), p.compare.ApplyLimit()), e.config.quantumBytes())
 		state := p.applied.After(entries)
-		size += p.log().Bytes(p.applied.Index, state.Index)
+		size += p.Log().Bytes(p.applied.Index, state.Index)
 		p.applying = true
 		p.incomingDrop = state.ClearedDrop
 		applies = append(applies, apply{index: p.index, entries: entries, state: state})
@@ -147,7 +143,7 @@ func (e *Engine) StorageWritten() {
 		p.applied = a.state
 		e.updateUsage(p)
 		p.finishApplying()
-		e.continueRepair(p)
+		p.repair.Continue()
 		if p.primary != nil {
 			e.handleApplied(p, a.entries)
 		}
@@ -221,7 +217,7 @@ func (e *Engine) trimLargest(candidates []*partition, count int) {
 	repairReserve := e.config.repairLogBytes()
 	for i, p := range candidates {
 		share := max(available, 0) / (len(candidates) - i)
-		if e.retainsForRepair(p) {
+		if p.repair.NeedsLog() {
 			extra := min(max(p.usage.retained-share, 0), repairReserve)
 			repairReserve -= extra
 			available += extra
@@ -232,7 +228,7 @@ func (e *Engine) trimLargest(candidates []*partition, count int) {
 			continue
 		}
 		if excess := p.usage.retained - share; excess > 0 {
-			oldest := p.log().Entries(p.log().Base().Index, p.applied.Index, excess)
+			oldest := p.Log().Entries(p.Log().Base().Index, p.applied.Index, excess)
 			p.tail.Keep(oldest[len(oldest)-1].Index, e.neededAfter(p))
 			p.trim(oldest[len(oldest)-1].Index)
 			e.updateUsage(p)
@@ -253,7 +249,7 @@ func (e *Engine) startDrop(p *partition) {
 	e.suspend(p)
 	p.state = partitionDropping
 	p.discardRows()
-	p.tail.Release(p.lastIndex())
+	p.tail.Release(p.LastIndex())
 	p.whenNotApplying(func() {
 		e.effects.Drops = append(e.effects.Drops, Drop{Partition: p.index, Span: e.layout.Span(p.index)})
 	})
@@ -262,14 +258,41 @@ func (e *Engine) startDrop(p *partition) {
 // SpanDeleted reports that storage has durably deleted the span of a Drop. Later checkpoints omit its drop marker.
 func (e *Engine) SpanDeleted(drop Drop) {
 	e.partitions[drop.Partition].deleted = true
-	e.clearDamage(drop.Span)
+	e.repairs.Replaced(drop.Span)
 }
 
 // Dropped reports that a Drop is complete. It may create a new replica, so the saved checkpoint must not have the
 // drop marker.
 func (e *Engine) Dropped(drop Drop) {
 	e.setUsage(e.partitions[drop.Partition], usage{})
+	e.partitions[drop.Partition].repair.Remove()
 	e.partitions[drop.Partition] = nil
 	e.applyAssignment(drop.Partition)
 	e.resumeWaitingWork()
+}
+
+// Lookup is a read of storage. The driver calls Run, and then LookupDone if Run has succeeded.
+type Lookup interface {
+	// IsLong reports whether Run reads many keys. The driver should keep such lookups from delaying the others.
+	IsLong() bool
+	// SkipIfAbandoned makes Run do nothing if the result is no longer needed. The driver calls it like a method of the
+	// engine, before it runs a lookup that has waited. Under overload its queue would otherwise grow without end.
+	SkipIfAbandoned()
+	// Run reads storage. It may be called concurrently with the engine's methods and with all other work.
+	// An error means that storage has failed. Damage is not an error.
+	Run(store kv.Reader) error
+	// Finish uses the result. Only LookupDone calls it.
+	Finish()
+}
+
+// StartLookup adds a read to Effects.Lookups. The node times all reads, to notice a stuck disk.
+func (e *Engine) StartLookup(l Lookup) {
+	e.lag.Disk().ReadStarted()
+	e.effects.Lookups = append(e.effects.Lookups, l)
+}
+
+// LookupDone reports that Run has succeeded.
+func (e *Engine) LookupDone(l Lookup) {
+	e.lag.Disk().ReadFinished()
+	l.Finish()
 }

@@ -42,6 +42,15 @@ func (e *Engine) SetTopology(t *topology.Topology) error {
 	return nil
 }
 
+// Topology returns the last topology that the node has applied, or nil.
+func (e *Engine) Topology() *topology.Topology { return e.topology }
+
+// Layout returns the layout of storage. It has no partitions before the first topology of a new node.
+func (e *Engine) Layout() format.Layout { return e.layout }
+
+// IsSplitting reports whether a later topology waits for a change of the layout.
+func (e *Engine) IsSplitting() bool { return e.nextTopology != nil }
+
 // TopologyVersion returns the version of the last topology that the engine has applied, or 0.
 func (e *Engine) TopologyVersion() uint64 {
 	if e.topology == nil {
@@ -60,7 +69,7 @@ func (e *Engine) Position(index int) replog.Position {
 	if p == nil || p.state == partitionDropping {
 		return replog.Position{}
 	}
-	return p.log().At(p.replica.Stored())
+	return p.Log().At(p.replica.Stored())
 }
 
 // Committed returns the last entry of the local log of a partition that is known to be committed.
@@ -69,7 +78,7 @@ func (e *Engine) Committed(index int) replog.Position {
 	if p == nil || p.state == partitionDropping {
 		return replog.Position{}
 	}
-	return p.log().At(p.replica.Commit())
+	return p.Log().At(p.replica.Commit())
 }
 
 // Span returns the storage keys of a partition, or false if the node has no replica of it.
@@ -102,7 +111,7 @@ func (e *Engine) Span(index int) (kv.Span, bool) {
 // that partition again, the primary does not have those entries and sends a snapshot.
 func (e *Engine) continueLayoutChange() {
 	writing := e.storage.layoutBatch != nil || (e.storage.inFlight != nil && e.storage.inFlight.Flush)
-	if e.nextTopology == nil || writing || e.storage.patch != nil {
+	if e.nextTopology == nil || writing || e.repairs.IsPatching() {
 		return
 	}
 	ready := true
@@ -115,7 +124,7 @@ func (e *Engine) continueLayoutChange() {
 			p.replica.CommitAll()
 			e.scheduleWork(p)
 		}
-		ready = ready && p.state == partitionActive && p.applied.Index == p.lastIndex()
+		ready = ready && p.state == partitionActive && p.applied.Index == p.LastIndex()
 	}
 	if !ready {
 		return
@@ -146,7 +155,7 @@ func (e *Engine) finishLayoutChange(next format.Layout) {
 	for child := e.layout.Partitions; child < next.Partitions; child++ {
 		if parent := e.parentOf(child); parent != nil {
 			parent.discardRows()
-			p := e.addPartition(child, replog.New(parent.log().Clone(), parent.applied.Index), parent.applied)
+			p := e.addPartition(child, replog.New(parent.Log().Clone(), parent.applied.Index), parent.applied)
 			p.trimmed, p.history = parent.trimmed.clone(), parent.history.Clone()
 			e.scheduleWork(p)
 		}
@@ -187,10 +196,12 @@ func (e *Engine) applyTopology(t *topology.Topology) {
 		e.rememberConfirmed(previous, index)
 		e.applyAssignment(index)
 		e.reportUncleanFailover(previous, index)
-		e.verifyBeforeDiscard(previous, index)
+		if p := e.partitions[index]; p != nil {
+			p.repair.VerifyBeforeDiscard(previous)
+		}
 	}
 	if previous == nil {
-		e.verifyFlaggedReplicas()
+		e.repairs.VerifyMarkedReplicas()
 	}
 	e.applyDrops()
 }
@@ -285,7 +296,7 @@ func (e *Engine) rememberConfirmed(previous *topology.Topology, index int) {
 		return
 	}
 	before, after := previous.Partitions[index], e.topology.Partitions[index]
-	committed := p.log().At(p.replica.Commit())
+	committed := p.Log().At(p.replica.Commit())
 	// A later primary also commits entries of this epoch, which their author may never have stored.
 	isOfThisEpoch := committed.Epoch == before.Epoch && p.replica.Epoch() == before.Epoch
 	for _, r := range before.Replicas {
@@ -368,9 +379,9 @@ func (e *Engine) Drained(index int) bool {
 	if p == nil || p.primary == nil || !p.primary.revoked {
 		return false
 	}
-	if p.applied.Index == p.lastIndex() {
+	if p.applied.Index == p.LastIndex() {
 		// Commits do not wait for a lagging replica, but it must split its log at the same entry as the others.
-		lacksEntries := func(m *member) bool { return m.follower.Match < p.lastIndex() }
+		lacksEntries := func(m *member) bool { return m.follower.Match < p.LastIndex() }
 		return e.topology.Splitting == nil || !slices.ContainsFunc(p.primary.followers, lacksEntries)
 	}
 	// A transfer with writes in flight is as safe as a failover. A split is not.

@@ -111,11 +111,11 @@ func (batch *LogBatch) AppendTo(b []byte) []byte {
 func (batch *LogBatch) add(p *partition, after, through uint64) {
 	p.replica.MarkWritten(through)
 	p.loggedCommit = min(p.replica.Commit(), through)
-	batch.size += logRecordOverhead + p.log().Bytes(after, through)
+	batch.size += logRecordOverhead + p.Log().Bytes(after, through)
 	batch.records = append(batch.records, logRecord{
 		partition: p,
-		prev:      p.log().At(after),
-		entries:   p.log().Entries(after, through, math.MaxInt),
+		prev:      p.Log().At(after),
+		entries:   p.Log().Entries(after, through, math.MaxInt),
 		commit:    p.loggedCommit,
 	})
 }
@@ -124,7 +124,7 @@ func (e *Engine) scheduleLogWrite(p *partition) {
 	written := p.replica.Written()
 	switch {
 	case e.config.Volatile:
-		p.replica.MarkWritten(p.lastIndex())
+		p.replica.MarkWritten(p.LastIndex())
 		p.replica.MarkStored()
 	case written < p.lastReleased():
 		e.rounds.LogWriteNeeded()
@@ -178,18 +178,18 @@ func (e *Engine) addUnwritten(batch *LogBatch) (fits bool) {
 	queue := &e.wal.unwritten
 	for queue.Len() > 0 && batch.size < e.config.maxBatchBytes() {
 		p := e.partition(queue.Peek())
-		if p == nil || p.replica.Written() == p.lastIndex() {
+		if p == nil || p.replica.Written() == p.LastIndex() {
 			queue.Pop()
 			continue
 		}
 		after := p.replica.Written()
-		through := after + uint64(len(p.log().Entries(after, p.lastIndex(), e.config.quantumBytes())))
-		if batch.size+logRecordOverhead+p.log().Bytes(after, through) > e.wal.remaining {
+		through := after + uint64(len(p.Log().Entries(after, p.LastIndex(), e.config.quantumBytes())))
+		if batch.size+logRecordOverhead+p.Log().Bytes(after, through) > e.wal.remaining {
 			return false
 		}
 		queue.Pop()
 		batch.add(p, after, through)
-		if through < p.lastIndex() {
+		if through < p.LastIndex() {
 			queue.Push(p.index)
 		}
 	}
@@ -214,7 +214,7 @@ func (e *Engine) rotate(batch *LogBatch) {
 	batch.Rotate = true
 	for _, p := range e.partitions {
 		if p != nil {
-			batch.add(p, p.applied.Index, p.lastIndex())
+			batch.add(p, p.applied.Index, p.LastIndex())
 		}
 	}
 	e.wal.olderSegment = segmentFlushing
@@ -318,6 +318,8 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 	e.lag = e.newLagMonitor()
 	e.catchUpLog = e.newCatchUpLog()
 	e.copies = catchup.NewTracker(e.catchUpLog)
+	e.repairs = e.newRepairer()
+	e.comparer = e.newComparer()
 	e.lockEnv = e.newLockEnv()
 	store = checkpointReader{Reader: store, engine: e, checkpoint: r.checkpoint}
 	encoded, found, err := store.Get(format.LayoutKey)
@@ -336,14 +338,14 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 	for index := range e.partitions {
 		err := e.recoverPartition(index, store, r.logs[index])
 		if damage, ok := errors.AsType[*kv.DamageError](err); ok && r.hasDropMarker(e.layout.StateKey(index)) {
-			e.ReportDamage(damage.Span)
+			e.repairs.ReportDamage(damage.Span)
 			e.dropSpan(index)
 		} else if err != nil {
 			return nil, fmt.Errorf("recover %s: %w", topology.PartitionID(index), err)
 		}
 	}
 	e.markReplaying()
-	e.restoreDivergence(r.diverged)
+	e.repairs.RestoreDiverged(r.diverged)
 	e.trimLogs()
 	e.flushIfReplayed()
 	return e, nil
@@ -370,7 +372,7 @@ func (e *Engine) recoverPartition(index int, store kv.Reader, recovered *recover
 	commit := max(recovered.commit, applied.Index)
 	p := e.addPartition(index, replog.New(recovered.log, commit), applied)
 	p.recoveredCommit = commit
-	p.history.ObserveClears(p.log().Entries(p.log().Base().Index, applied.Index, math.MaxInt))
+	p.history.ObserveClears(p.Log().Entries(p.Log().Base().Index, applied.Index, math.MaxInt))
 	e.scheduleWork(p)
 	return nil
 }
@@ -379,6 +381,8 @@ func (e *Engine) recoverPartition(index int, store kv.Reader, recovered *recover
 func (e *Engine) addPartition(index int, replica *replog.Replica, applied format.AppliedState) *partition {
 	p := &partition{index: index, replica: replica, applied: applied, loggedCommit: replica.Commit()}
 	p.tail = e.catchUpLog.NewTail(index, replica)
+	p.repair = e.repairs.Add(index, p)
+	p.compare = e.comparer.NewPartition(index, replica, p)
 	e.partitions[index] = p
 	return p
 }

@@ -154,7 +154,7 @@ func (e *Engine) wakeWatchers(p *partition, entries []replog.Entry) {
 			}
 		}
 		for _, op := range woken[start:] {
-			op.watch.advance(p.log().At(entry.Index - 1))
+			op.watch.advance(p.Log().At(entry.Index - 1))
 		}
 	}
 	for _, op := range woken {
@@ -194,7 +194,7 @@ func (e *Engine) refreshPrefixWatches(p *partition) {
 	}
 }
 
-func (e *Engine) finishKeyWatch(op *Operation, l *Lookup) {
+func (e *Engine) finishKeyWatch(op *Operation, l *lookup) {
 	p := op.partition
 	if l.keys.records[0].Revision != op.Request.Revision || mayHaveExisted(op) {
 		e.finishRead(op, l)
@@ -220,10 +220,10 @@ func mayHaveExisted(op *Operation) bool {
 	p := op.partition
 	op.watch.advance(op.Request.After)
 	after := op.watch.after
-	if !p.log().Has(after) || p.applied.Index > after.Index+history.MaxPageEntries {
+	if !p.Log().Has(after) || p.applied.Index > after.Index+history.MaxPageEntries {
 		return true
 	}
-	for _, entry := range p.log().Entries(after.Index, p.applied.Index, math.MaxInt) {
+	for _, entry := range p.Log().Entries(after.Index, p.applied.Index, math.MaxInt) {
 		r := format.ReadEntry(entry.Data)
 		for c, ok := r.NextChange(); ok; c, ok = r.NextChange() {
 			if bytes.Equal(c.Key, op.keys[0]) {
@@ -252,12 +252,12 @@ func (e *Engine) startChanges(op *Operation) {
 		return
 	}
 	// After a loss of data, a watch of the new table may precede a repeated clear. Its position is not in the log then.
-	hasChanges := p.history.HasChangesAfter(p.log(), op.Request.Range.Table, op.watch.after)
+	hasChanges := p.history.HasChangesAfter(p.Log(), op.Request.Range.Table, op.watch.after)
 	if hasChanges && op.watch.after.Index < clearedAt.Index {
 		e.fail(op, protocol.StatusTableDropped, describeDrop(op.Request.Range.Table))
 		return
 	}
-	if e.precedesDiscard(p, op.watch.after) {
+	if p.repair.PrecedesDiscard(op.watch.after) {
 		e.failWatchOfLostKeys(op)
 		return
 	}
@@ -294,7 +294,7 @@ func (e *Engine) startChanges(op *Operation) {
 // failWatchOfLostKeys makes a watch list its keys again after an accepted loss, which deletes keys without an entry.
 // The watch retries until the discard is complete, because an earlier listing would fail on the damage.
 func (e *Engine) failWatchOfLostKeys(op *Operation) {
-	if e.isDiscarding(op.partition) {
+	if op.partition.repair.IsDiscarding() {
 		e.fail(op, protocol.StatusOverloaded, "the partition is discarding its lost keys")
 		return
 	}
@@ -303,12 +303,12 @@ func (e *Engine) failWatchOfLostKeys(op *Operation) {
 
 // recentPosition resolves protocol.RecentPosition on an open primary.
 func (p *partition) recentPosition() replog.Position {
-	start := max(p.replica.Mark(), p.log().Base().Index)
-	entries := p.log().Entries(start, p.applied.Index, math.MaxInt)
+	start := max(p.replica.Mark(), p.Log().Base().Index)
+	entries := p.Log().Entries(start, p.applied.Index, math.MaxInt)
 	since := p.primary.clock - protocol.RecentInterval
 	older := sort.Search(len(entries), func(i int) bool { return format.ReadEntry(entries[i].Data).Clock >= since })
 	if older == 0 {
-		return p.log().At(start)
+		return p.Log().At(start)
 	}
 	return entries[older-1].Position
 }
@@ -318,7 +318,7 @@ func (e *Engine) collectChanges(op *Operation, prefix []byte) {
 	p := op.partition
 	span := e.layout.Span(p.index) // Entries before a split also have keys of the other child.
 	nameOffset := len(op.Request.Range.Table) + 1
-	entries, through := p.history.EntriesAfter(p.log(), op.Request.Range.Table, op.watch.after.Index, p.applied.Index)
+	entries, through := p.history.EntriesAfter(p.Log(), op.Request.Range.Table, op.watch.after.Index, p.applied.Index)
 	size := 0
 	for _, entry := range entries {
 		first := len(op.Response.Records)

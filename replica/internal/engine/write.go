@@ -230,7 +230,7 @@ func (v *evaluation) checkReads() bool {
 		return true
 	}
 	p := v.partition
-	last := p.lastIndex()
+	last := p.LastIndex()
 	oldest, newest := last, uint64(0)
 	for i := range reads {
 		if !p.primary.locks.ProvesUnchanged(v.write, &reads[i]) {
@@ -249,7 +249,7 @@ func (v *evaluation) checkReads() bool {
 			return v.refuse(protocol.StatusConflict, "a restore has replaced the table since the read")
 		}
 	}
-	if oldest < p.log().Base().Index || last-oldest > maxSearchEntries {
+	if oldest < p.Log().Base().Index || last-oldest > maxSearchEntries {
 		return v.refuse(protocol.StatusConflict, "the read is too old to validate: make the function faster")
 	}
 	v.dependency = max(v.dependency, newest)
@@ -258,7 +258,7 @@ func (v *evaluation) checkReads() bool {
 	}
 
 	set := newReadSet(reads)
-	for _, entry := range slices.Backward(p.log().Entries(oldest, last, math.MaxInt)) {
+	for _, entry := range slices.Backward(p.Log().Entries(oldest, last, math.MaxInt)) {
 		r := format.ReadEntry(entry.Data)
 		for c, ok := r.NextChange(); ok; c, ok = r.NextChange() {
 			if set.conflicts(format.QualifiedNameOf(c.Key), entry.Index) {

@@ -33,3 +33,11 @@ func (e *DamageError) Is(target error) bool { return target == ErrDamaged }
 
 // Unwrap returns the cause.
 func (e *DamageError) Unwrap() error { return e.Err }
+
+// SplitDamage separates damage, which a node survives, from the other errors of a store. At most one result is not nil.
+func SplitDamage(err error) (*DamageError, error) {
+	if damage, ok := errors.AsType[*DamageError](err); ok {
+		return damage, nil
+	}
+	return nil, err
+}

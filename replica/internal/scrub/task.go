@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule"
 )
 
@@ -146,7 +147,7 @@ func (a *attempt) readPiece(ctx context.Context, piece kv.Span) error {
 		return err
 	}
 	// The engine must know before the next comparison, which may read an intact copy from the block cache.
-	a.config.Server.Inspect(func(e *engine.Engine) { e.ReportDamage(damage.Span) })
+	a.config.Server.Inspect(func(e *engine.Engine) { e.Repairs().ReportDamage(damage.Span) })
 	return a.report(api.FindingDamaged, a.config.Host.ID(), "the file "+damage.File+" has unreadable data")
 }
 
@@ -157,18 +158,18 @@ func (a *attempt) compare(ctx context.Context) error {
 	}
 	for {
 		c, err := a.compareRange(ctx)
-		if err == nil && c.Verdict == engine.VerdictOutvoted {
+		if err == nil && c.Verdict == compare.VerdictOutvoted {
 			c, err = a.confirmRepair(ctx, c.Outvoted)
 		}
 		if err != nil {
 			return err
 		}
 		switch c.Verdict {
-		case engine.VerdictNone:
+		case compare.VerdictNone:
 			return errors.New(c.Reason)
-		case engine.VerdictOutvoted:
+		case compare.VerdictOutvoted:
 			return fmt.Errorf("the replica on %s still differs", c.Outvoted[0])
-		case engine.VerdictNoMajority:
+		case compare.VerdictNoMajority:
 			if err := a.reportMismatch(ctx, c.Reason); err != nil {
 				return err
 			}
@@ -186,8 +187,8 @@ func (a *attempt) compare(ctx context.Context) error {
 	return a.markMismatch(ctx, false)
 }
 
-func (a *attempt) compareRange(ctx context.Context) (*engine.Comparison, error) {
-	c := &engine.Comparison{Partition: a.task.Partition, From: a.task.From, MaxBytes: rangeBytes}
+func (a *attempt) compareRange(ctx context.Context) (*compare.Comparison, error) {
+	c := &compare.Comparison{Partition: a.task.Partition, From: a.task.From, MaxBytes: rangeBytes}
 	if err := a.compareExclusively(ctx, c); err != nil {
 		return nil, err
 	}
@@ -195,7 +196,7 @@ func (a *attempt) compareRange(ctx context.Context) (*engine.Comparison, error) 
 }
 
 // compareExclusively runs c after the partition's earlier comparisons.
-func (s *Scrubber) compareExclusively(ctx context.Context, c *engine.Comparison) error {
+func (s *Scrubber) compareExclusively(ctx context.Context, c *compare.Comparison) error {
 	stored, _ := s.comparing.LoadOrStore(c.Partition, make(chan struct{}, 1))
 	slot := stored.(chan struct{})
 	select {
@@ -208,7 +209,7 @@ func (s *Scrubber) compareExclusively(ctx context.Context, c *engine.Comparison)
 }
 
 // confirmRepair reports the outvoted replicas, and compares the range again when they have replaced it.
-func (a *attempt) confirmRepair(ctx context.Context, outvoted []string) (*engine.Comparison, error) {
+func (a *attempt) confirmRepair(ctx context.Context, outvoted []string) (*compare.Comparison, error) {
 	a.outvoted.Add(1)
 	for _, node := range outvoted {
 		a.config.Logger.Error("a replica differs from the majority and copies the range again; check the memory and "+
@@ -220,7 +221,7 @@ func (a *attempt) confirmRepair(ctx context.Context, outvoted []string) (*engine
 	for started := time.Now(); wakeup.Sleep(ctx, retryInterval); {
 		c, err := a.compareRange(ctx)
 		isPrimary := a.partition(a.task.Partition).Primary == a.config.Host.ID()
-		if err != nil || c.Verdict != engine.VerdictNone || !isPrimary || time.Since(started) >= repairTimeout {
+		if err != nil || c.Verdict != compare.VerdictNone || !isPrimary || time.Since(started) >= repairTimeout {
 			return c, err
 		}
 	}

@@ -4,11 +4,12 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 )
 
 // Compare runs a comparison, and waits for its result. It sets c.Context. An error means that ctx is done or the
 // server has stopped. The caller must not use c after an error.
-func (s *Server) Compare(ctx context.Context, c *engine.Comparison) error {
+func (s *Server) Compare(ctx context.Context, c *compare.Comparison) error {
 	done := make(chan struct{})
 	c.Context = done
 	s.Inspect(func(e *engine.Engine) { e.Compare(c) })
@@ -37,7 +38,7 @@ func (s *Server) dispatchComparisons(effects *engine.Effects) {
 	}
 }
 
-func (s *Server) runChecksum(checksum *engine.Checksum) {
+func (s *Server) runChecksum(checksum *compare.Checksum) {
 	if err := checksum.Run(); err != nil {
 		// Storage reports its damage and its failure by itself.
 		s.logger.Debug("computing a checksum failed", "error", err)

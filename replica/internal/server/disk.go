@@ -113,19 +113,19 @@ func (s *Server) drop(drop engine.Drop) {
 
 // lookupQueue holds the lookups that wait for a worker. Server.mu guards it.
 type lookupQueue struct {
-	lookups   []*engine.Lookup
+	lookups   []engine.Lookup
 	ready     chan struct{}
 	batchSize int
 }
 
-func (s *Server) queueFor(lookup *engine.Lookup) *lookupQueue {
+func (s *Server) queueFor(lookup engine.Lookup) *lookupQueue {
 	if lookup.IsLong() {
 		return &s.longLookups
 	}
 	return &s.shortLookups
 }
 
-func (q *lookupQueue) push(lookup *engine.Lookup) {
+func (q *lookupQueue) push(lookup engine.Lookup) {
 	q.lookups = append(q.lookups, lookup)
 	if len(q.lookups) == 1 {
 		wakeup.Signal(q.ready)
@@ -133,7 +133,7 @@ func (q *lookupQueue) push(lookup *engine.Lookup) {
 }
 
 // take appends the next batch to dst, and wakes another worker if lookups remain.
-func (q *lookupQueue) take(dst []*engine.Lookup) []*engine.Lookup {
+func (q *lookupQueue) take(dst []engine.Lookup) []engine.Lookup {
 	taken := q.lookups[:min(len(q.lookups), q.batchSize)]
 	for _, lookup := range taken {
 		lookup.SkipIfAbandoned()
@@ -150,7 +150,7 @@ func (q *lookupQueue) take(dst []*engine.Lookup) []*engine.Lookup {
 }
 
 func (s *Server) runLookups(queue *lookupQueue) {
-	var batch []*engine.Lookup
+	var batch []engine.Lookup
 	for wakeup.Wait(s.ctx, queue.ready) {
 		s.mu.Lock()
 		batch = queue.take(batch[:0])

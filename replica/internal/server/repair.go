@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/repair"
 )
 
 // updateDamage tells the engine which spans storage cannot read. The caller holds the mutex.
@@ -18,7 +18,7 @@ func (s *Server) updateDamage() {
 	for _, damage := range s.storage.Damage() {
 		spans = append(spans, damage.Span)
 	}
-	s.engine.SetDamage(spans)
+	s.engine.Repairs().SetDamage(spans)
 }
 
 // verify reads a span from disk, so that storage finds its damage.
@@ -34,10 +34,10 @@ func (s *Server) verify(span kv.Span) {
 	s.lock()
 	defer s.unlock()
 	s.updateDamage()
-	s.engine.Verified(span)
+	s.engine.Repairs().Verified(span)
 }
 
-func (s *Server) patch(patch *engine.Patch) {
+func (s *Server) patch(patch *repair.Patch) {
 	err := s.installPatch(patch)
 	if err != nil && s.ctx.Err() == nil {
 		s.logger.Warn("replacing damaged table data failed", "error", err)
@@ -49,7 +49,7 @@ func (s *Server) patch(patch *engine.Patch) {
 }
 
 // discard applies a patch with Discard.
-func (s *Server) discard(patch *engine.Patch) error {
+func (s *Server) discard(patch *repair.Patch) error {
 	buckets := patch.Buckets()
 	readable, err := s.storage.NewPartialIterator(s.ctx, buckets, []kv.Span{buckets})
 	if err != nil {
@@ -66,7 +66,7 @@ func (s *Server) discard(patch *engine.Patch) error {
 	return s.storage.DiscardDamage(s.ctx, patch.Span)
 }
 
-func (s *Server) installPatch(patch *engine.Patch) error {
+func (s *Server) installPatch(patch *repair.Patch) error {
 	if patch.Discard {
 		return s.discard(patch)
 	}
@@ -90,7 +90,7 @@ func (s *Server) reportDamage() {
 	var reports map[int]bool
 	var divergence, savedDivergence string
 	differs := func() bool {
-		reports = s.engine.DamageReports()
+		reports = s.engine.Repairs().Reports()
 		divergence = s.engine.Divergence()
 		return divergence != savedDivergence || (len(reports) > 0 && s.topology.Active(s.config.Host.ID()))
 	}

@@ -82,7 +82,7 @@ func (s *Server) primarySpans() map[int]kv.Span {
 		if p.Primary != self {
 			continue
 		}
-		if span, ok := s.engine.Span(i); ok && !s.engine.IsDamaged(i) {
+		if span, ok := s.engine.Span(i); ok && !s.engine.Repairs().IsDamaged(i) {
 			spans[i] = span
 		}
 	}

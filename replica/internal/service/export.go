@@ -216,7 +216,7 @@ func (s *Service) submitExport(ctx context.Context, request *protocol.Request) *
 // a replica can serve it.
 func (s *Service) handleExportError(err error) protocol.Response {
 	if damage, ok := errors.AsType[*kv.DamageError](err); ok {
-		s.server.Inspect(func(e *engine.Engine) { e.ReportDamage(damage.Span) })
+		s.server.Inspect(func(e *engine.Engine) { e.Repairs().ReportDamage(damage.Span) })
 		return protocol.Response{Status: protocol.StatusCompacted, Message: "the snapshot is damaged: " + err.Error()}
 	}
 	return protocol.Response{Status: protocol.StatusRedirect, Message: "reading the snapshot failed: " + err.Error()}

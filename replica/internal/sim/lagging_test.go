@@ -6,7 +6,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 )
 
 // setDistance adds a round-trip time to all links of a machine.
@@ -80,7 +80,7 @@ func TestLaggingReplica_TakesPartInComparisons(t *testing.T) {
 	withFarNode(t, threeNodes(), func(s *simulation, _ *load) {
 		s.keepComparing(200 * ms)
 		s.runFor(2 * time.Second)
-		if s.verdicts[engine.VerdictEqual] < 5 || s.verdicts[engine.VerdictNone] > 0 {
+		if s.verdicts[compare.VerdictEqual] < 5 || s.verdicts[compare.VerdictNone] > 0 {
 			s.failf("the verdicts are %v, want only VerdictEqual", s.verdicts)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 )
@@ -91,7 +92,7 @@ type process struct {
 	// lookups is the number of lookups in flight.
 	lookups int
 	// comparisons are those that the engine has not completed.
-	comparisons []*engine.Comparison
+	comparisons []*compare.Comparison
 }
 
 func (m *machine) format() {
@@ -336,7 +337,7 @@ func (p *process) crashSometimes() {
 	}
 }
 
-func (p *process) runLookup(lookup *engine.Lookup) {
+func (p *process) runLookup(lookup engine.Lookup) {
 	s := p.sim
 	first := p.store.current()
 	p.lookups++

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/repair"
 )
 
 // rot is a span that a machine cannot scan. The store keeps the keys, so that the checks know the right content.
@@ -97,7 +98,7 @@ func (p *process) updateDamage() {
 			spans = append(spans, r.Span)
 		}
 	}
-	p.engine.SetDamage(spans)
+	p.engine.Repairs().SetDamage(spans)
 }
 
 // rottenReader fails the reads that pass over rot. Such a read finds no key, so ignoring its error loses data.
@@ -185,7 +186,7 @@ func (p *process) startRepairWork(effects *engine.Effects) {
 		p.afterDisk(p.readsStuck, s.delay(ms, 300*ms), func() {
 			_ = p.findRot(span) // updateDamage reports it.
 			p.updateDamage()
-			p.engine.Verified(span)
+			p.engine.Repairs().Verified(span)
 		})
 	}
 	if patch := effects.Patch; patch != nil {
@@ -193,7 +194,7 @@ func (p *process) startRepairWork(effects *engine.Effects) {
 	}
 }
 
-func (p *process) installPatch(patch *engine.Patch) {
+func (p *process) installPatch(patch *repair.Patch) {
 	s := p.sim
 	if p.diskFull {
 		p.engine.PatchDone(false)
@@ -221,7 +222,7 @@ func (p *process) installPatch(patch *engine.Patch) {
 //
 // The checks cannot follow a change without an entry, so the lost records come back as if they had been written again.
 // The applied state and the expiry index are really lost, unless the patch writes them.
-func (p *process) discard(patch *engine.Patch) {
+func (p *process) discard(patch *repair.Patch) {
 	s := p.sim
 	for i, assignment := range s.topology.Partitions {
 		if !s.span(i, len(s.topology.Partitions)).Contains(patch.Span.Start) || assignment.Primary != p.id {
@@ -259,7 +260,7 @@ func (p *process) checkPatch(span kv.Span, content image) {
 }
 
 func (p *process) reportDamage() {
-	reports := p.engine.DamageReports()
+	reports := p.engine.Repairs().Reports()
 	if len(reports) == 0 {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 )
 
 // maxComparisonTime is the engine's timeout, plus the time for which a process can be paused.
@@ -37,11 +38,11 @@ func (p *process) startScrubWork(effects *engine.Effects) {
 }
 
 // checkVerdict verifies that only a divergence causes a mismatch, and that only its victim gets the blame.
-func (s *simulation) checkVerdict(c *engine.Comparison) {
+func (s *simulation) checkVerdict(c *compare.Comparison) {
 	s.logf("comparison of p%d from %x: verdict %d %v %s", c.Partition, c.From, c.Verdict, c.Outvoted, c.Reason)
 	s.verdicts[c.Verdict]++
 	hasDiverged := func(m *machine) bool { return m.diverged }
-	if c.Verdict == engine.VerdictNoMajority && !slices.ContainsFunc(s.machines, hasDiverged) {
+	if c.Verdict == compare.VerdictNoMajority && !slices.ContainsFunc(s.machines, hasDiverged) {
 		s.failf("the replicas of p%d have a false mismatch", c.Partition)
 	}
 	for _, node := range c.Outvoted {
@@ -64,12 +65,12 @@ func (s *simulation) keepComparing(period time.Duration) {
 		if assignment.Primary == "" || s.machine(assignment.Primary).process == nil {
 			return
 		}
-		c := &engine.Comparison{Partition: assignment.Index, From: cursors[assignment.Index], MaxBytes: 1}
+		c := &compare.Comparison{Partition: assignment.Index, From: cursors[assignment.Index], MaxBytes: 1}
 		if !slices.ContainsFunc(s.machines, func(m *machine) bool { return m.diverged }) {
 			c.MaxBytes = pick(s, 500, 1<<20)
 		}
 		c.Context = func() {
-			if c.Verdict == engine.VerdictEqual || c.Verdict == engine.VerdictNoMajority {
+			if c.Verdict == compare.VerdictEqual || c.Verdict == compare.VerdictNoMajority {
 				cursors[c.Partition] = c.Next
 			}
 		}
@@ -78,7 +79,7 @@ func (s *simulation) keepComparing(period time.Duration) {
 	next()
 }
 
-func (p *process) compare(c *engine.Comparison) {
+func (p *process) compare(c *compare.Comparison) {
 	p.after(0, func() {
 		p.comparisons = append(p.comparisons, c)
 		p.engine.Compare(c)
@@ -113,10 +114,10 @@ func (m *machine) divergeSilently(change divergence, record *item) {
 func (s *simulation) awaitEqualPass() {
 	start := s.verdicts
 	s.await("a pass without a difference", 30*time.Second, func() bool {
-		if s.verdicts[engine.VerdictOutvoted] != start[engine.VerdictOutvoted] {
+		if s.verdicts[compare.VerdictOutvoted] != start[compare.VerdictOutvoted] {
 			start = s.verdicts
 		}
-		return s.verdicts[engine.VerdictEqual]-start[engine.VerdictEqual] > 3*s.plainKeys
+		return s.verdicts[compare.VerdictEqual]-start[compare.VerdictEqual] > 3*s.plainKeys
 	})
 }
 
@@ -129,7 +130,7 @@ func TestComparison_AlwaysHasAVerdictUnderWrites(t *testing.T) {
 		s.keepComparing(15 * ms)
 		s.awaitEqualPass()
 		s.stopping = true
-		if s.verdicts[engine.VerdictNone] > 0 {
+		if s.verdicts[compare.VerdictNone] > 0 {
 			s.failf("some comparisons have no verdict: %v", s.verdicts)
 		}
 	})
@@ -178,8 +179,8 @@ func TestDivergenceWithoutMajority_DiscardsNothing(t *testing.T) {
 		s.machines[1].divergeSilently(loseRecord, record)
 		version := s.topology.Version
 		s.keepComparing(10 * ms)
-		s.await("three passes", time.Second, func() bool { return s.verdicts[engine.VerdictNoMajority] >= 3 })
-		if s.verdicts[engine.VerdictOutvoted] > 0 || s.topology.Version != version {
+		s.await("three passes", time.Second, func() bool { return s.verdicts[compare.VerdictNoMajority] >= 3 })
+		if s.verdicts[compare.VerdictOutvoted] > 0 || s.topology.Version != version {
 			s.failf("a replica was declared wrong: %v", s.verdicts)
 		}
 		s.checkReplica(s.machines[2], 0)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 )
 
 const (
@@ -82,7 +83,7 @@ type simulation struct {
 	// Each snapshot waits for at least snapshotQueueTime, and then takes at least snapshotTransferTime.
 	snapshotQueueTime, snapshotTransferTime time.Duration
 	// verdicts counts the results of comparisons.
-	verdicts [engine.VerdictNoMajority + 1]int
+	verdicts [compare.VerdictNoMajority + 1]int
 	// holeEvents counts what has happened to holes.
 	holeEvents map[holeEvent]int
 	// claimed has the keys for which a client has asked for priority.

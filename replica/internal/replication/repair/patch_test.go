@@ -1,4 +1,4 @@
-package engine
+package repair
 
 import (
 	"bytes"
@@ -7,8 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
 // oneRecord is an iterator with one key.
@@ -26,7 +28,7 @@ func (r oneRecord) Value() []byte          { return r.stored.AppendHeader(nil) }
 func TestDiscard_RestoresTheStateAndTheExpiryIndex(t *testing.T) {
 	patch := Patch{
 		Span:   kv.Span{Start: format.DataKey(1, "table", "lost"), End: format.DataKey(2, "table", "")},
-		layout: format.Layout{InitialPartitions: 1, Partitions: 1, Buckets: 4}, partition: &partition{},
+		layout: format.Layout{InitialPartitions: 1, Partitions: 1, Buckets: 4}, partition: &Partition{},
 	}
 	stored := format.Record{Revision: 1, Deadline: format.PartitionClock.At(time.Hour)}
 	intact := oneRecord{key: format.DataKey(1, "table", "intact"), stored: stored}
@@ -36,4 +38,13 @@ func TestDiscard_RestoresTheStateAndTheExpiryIndex(t *testing.T) {
 	if got := slices.Sorted(maps.Keys(written)); err != nil || !slices.Equal(got, want) {
 		t.Fatalf("got %x, %v; want %x", got, err, want)
 	}
+}
+
+func TestMessages_MatchTheGoldenFile(t *testing.T) {
+	piece := Piece{
+		span:     kv.Span{Start: []byte("a"), End: []byte("b")},
+		earliest: replog.Position{Epoch: 1, Index: 2}, latest: replog.Position{Epoch: 3, Index: 4},
+		items: []byte("\x01a\x01v"),
+	}
+	golden.Binary(t, "testdata/v1-repair.golden", format.SpanSet{piece.span}.AppendTo(nil), piece.AppendTo(nil))
 }

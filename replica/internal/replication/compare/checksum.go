@@ -1,4 +1,4 @@
-package engine
+package compare
 
 import (
 	"errors"
@@ -49,6 +49,9 @@ type Checksum struct {
 	digest   digest
 	err      error
 }
+
+// Partition returns the index of the replica.
+func (c *Checksum) Partition() int { return c.partition }
 
 // Open fixes the state of storage that Run sees. It reads nothing.
 func (c *Checksum) Open(store kv.Reader) {
