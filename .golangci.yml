@@ -39,17 +39,22 @@ linters:
             - ${base-path}/{topology,http/api,internal/control/fsm,internal/control/topology,internal/version,ring,rebalance/placement}/**
             - ${base-path}/replica/lock/internal/queue/**
             - ${base-path}/internal/control/{admission,membership,quiesce}/**
-            - ${base-path}/replica/internal/{engine,kv,protocol,replog,wire}/**
+            - ${base-path}/replica/internal/{diskspace,engine,format,kv,protocol,replication,replog,scrub/schedule,tablestate,uptime,wire,worklist}/**
             - "!$test"
           allow:
             - github.com/skshohagmiah/clusterkit/internal/control/fsm
             - github.com/skshohagmiah/clusterkit/internal/control/topology
             - github.com/skshohagmiah/clusterkit/internal/util/textcheck
             - github.com/skshohagmiah/clusterkit/internal/version
+            - github.com/skshohagmiah/clusterkit/replica/internal/format
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/replication
             - github.com/skshohagmiah/clusterkit/replica/internal/replog
+            - github.com/skshohagmiah/clusterkit/replica/internal/tablestate
+            - github.com/skshohagmiah/clusterkit/replica/internal/uptime
             - github.com/skshohagmiah/clusterkit/replica/internal/wire
+            - github.com/skshohagmiah/clusterkit/replica/internal/worklist
             - github.com/skshohagmiah/clusterkit/ring
             - github.com/skshohagmiah/clusterkit/topology
           deny:
@@ -139,17 +144,22 @@ linters:
             - github.com/skshohagmiah/clusterkit/replica/internal/engine
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/replication
             - github.com/skshohagmiah/clusterkit/replica/internal/replog
             - github.com/skshohagmiah/clusterkit/replica/internal/scrub
             - github.com/skshohagmiah/clusterkit/replica/internal/server
             - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/internal/tablestate
           deny: *tables
         tables-scrub:
           list-mode: lax
           files: ["${base-path}/replica/internal/scrub/**", "!$test"]
           allow:
             - github.com/skshohagmiah/clusterkit/replica/internal/engine
+            - github.com/skshohagmiah/clusterkit/replica/internal/format
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
+            - github.com/skshohagmiah/clusterkit/replica/internal/replication/compare
+            - github.com/skshohagmiah/clusterkit/replica/internal/scrub/schedule
             - github.com/skshohagmiah/clusterkit/replica/internal/server
           deny: *tables
         tables-calls:
@@ -189,14 +199,32 @@ linters:
           list-mode: lax
           files: ["${base-path}/replica/internal/server/**", "!$test"]
           allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/diskspace
             - github.com/skshohagmiah/clusterkit/replica/internal/engine
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/replication
             - github.com/skshohagmiah/clusterkit/replica/internal/replog
             - github.com/skshohagmiah/clusterkit/replica/internal/storage
+            - github.com/skshohagmiah/clusterkit/replica/internal/tablestate
+            - github.com/skshohagmiah/clusterkit/replica/internal/uptime
             - github.com/skshohagmiah/clusterkit/replica/internal/wal
             - github.com/skshohagmiah/clusterkit/replica/internal/wire
           deny: *tables
+        # The engine has two halves. Replication knows nothing of tables, and no component knows its host or another one.
+        engine-halves:
+          files: ["${base-path}/replica/internal/{format,replication}/**"]
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit/replica/internal/engine, desc: &halves replication reaches the tables only through its Listener}
+            - {pkg: github.com/skshohagmiah/clusterkit/replica/internal/tablestate, desc: *halves}
+        engine-components:
+          files:
+            - ${base-path}/replica/internal/format/**
+            - ${base-path}/replica/internal/replication/{catchup,compare,lag,repair,rounds}/**
+            - ${base-path}/replica/internal/tablestate/{history,locks,rowcache}/**
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit/replica/internal/replication, desc: &parts a component reaches its node only through its Env}
+            - {pkg: github.com/skshohagmiah/clusterkit/replica/internal/tablestate, desc: *parts}
         tables-support:
           list-mode: lax
           files: ["${base-path}/replica/internal/{policy,storage,tableerr,tracing,wal}/**", "!$test"]
@@ -351,7 +379,7 @@ linters:
         path: _test\.go$|^(bench|examples)/
       - linters: [forbidigo]
         text: "pure-clock:"
-        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce|topology)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(engine|kv|protocol|replog|wire))/
+        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce|topology)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(diskspace|engine|format|kv|protocol|replication|replog|scrub/schedule|tablestate|uptime|wire|worklist))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
         path: ^(cmd|internal/lab|internal/testutil)/ # No node runs this code.

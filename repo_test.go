@@ -113,7 +113,6 @@ func TestTypes_HaveAtMost120Methods(t *testing.T) {
 	if counts["internal/node.member"] == 0 {
 		t.Error("the count omits the unexported type internal/node.member")
 	}
-	delete(counts, "replica/internal/engine.Engine") // TEMPORARY: remove this line when the engine has been split.
 	for name, count := range counts {
 		if count > maxMethods {
 			t.Errorf("%s has %d methods, want at most %d: move a component and its state into a type of its own",

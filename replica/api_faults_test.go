@@ -243,9 +243,8 @@ func TestGarbage_ExpiresWithoutReadsAndLeavesNoState(t *testing.T) {
 			l.Await(2*time.Second, "the engine is idle", func() bool {
 				var status engine.Status
 				l.on(i).texts.service.Server().Inspect(func(e *engine.Engine) { status = e.Status() })
-				isBusy := func(p engine.PartitionStatus) bool { return p.Operations+p.OverlayKeys > 0 }
-				return status.RetainedBytes <= 1<<20 && status.UnappliedBytes+status.QueuedBytes == 0 &&
-					!slices.ContainsFunc(status.Partitions, isBusy)
+				return status.RetainedBytes <= 1<<20 && status.UnappliedBytes+status.Tables.QueuedBytes == 0 &&
+					status.Tables.Operations+status.Tables.OverlayKeys == 0
 			})
 		}
 	})

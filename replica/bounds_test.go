@@ -187,7 +187,7 @@ func checkIdempotencyBounds(c *boundsCaller) {
 		must(c.T, c.longest.Set(c.ctx, key, "", IfAbsent(), WithIdempotencyKey("once")))
 		for _, node := range c.Running() {
 			node.App.numbers.service.Server().Inspect(func(e *engine.Engine) {
-				e.AdvanceClocks(time.Duration(seconds) * time.Second)
+				e.Tables.AdvanceClocks(time.Duration(seconds) * time.Second)
 			})
 		}
 		return c.longest.Set(c.ctx, key, "", IfAbsent(), WithIdempotencyKey("once"))

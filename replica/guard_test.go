@@ -14,7 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -56,7 +56,7 @@ func (faultySpan) SpanContext() trace.SpanContext {
 func TestApplicationFaults_FailOnlyTheirCall(t *testing.T) {
 	var nilError error = (*fs.PathError)(nil)
 	var jobs *Table[int]
-	var notify func(engine.Notice)
+	var notify func(replication.Notice)
 	config := apiConfig{
 		adjust: func(o *clusterkit.Options) { o.TracerProvider = faultyProvider{} },
 		declare: func(node *clusterkit.ClusterKit) {
@@ -92,7 +92,7 @@ func TestApplicationFaults_FailOnlyTheirCall(t *testing.T) {
 			l.T.Errorf("GetMany = %v, %v; want one value and ErrPanicked", values, err)
 		}
 
-		notify(engine.Notice{Kind: engine.NoticeUncleanFailover})
+		notify(replication.Notice{Kind: replication.NoticeUncleanFailover})
 		if len(l.Logged("OnPossibleLoss failed")) == 0 {
 			l.T.Error("the panic of OnPossibleLoss is not in the log")
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 func (l rotLab) wantDamaged(node, key int) {
@@ -67,8 +68,8 @@ func (l rotLab) storedBlobs(node int) int {
 	tables := l.on(node).blobs.service.Server()
 	index := l.partition().Index
 	var span kv.Span
-	tables.Inspect(func(e *engine.Engine) { span, _ = e.Span(index) })
-	count, err := engine.CountKeys(tables.Storage(), span, "blobs", l.ctx.Err)
+	tables.Inspect(func(e *engine.Engine) { span, _ = e.Replication.Span(index) })
+	count, err := tablestate.CountKeys(tables.Storage(), span, "blobs", l.ctx.Err)
 	must(l.T, err)
 	return count
 }

@@ -256,8 +256,8 @@ func TestDivergence_IsRepairedAfterARestart(t *testing.T) {
 		l.Crash(3)
 		l.diverge(1, "wrong")
 		l.on(1).blobs.service.Server().Inspect(func(e *engine.Engine) {
-			span, _ := e.Span(index)
-			e.Repairs().ReportDiverged(span)
+			span, _ := e.Replication.Span(index)
+			e.Replication.Repairs().ReportDiverged(span)
 		})
 		isSaved := func() bool {
 			checkpoint, _ := os.ReadFile(filepath.Join(server.Dir(l.Dir(1)), "checkpoint"))

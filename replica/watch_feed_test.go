@@ -24,11 +24,7 @@ func useFeeds(t *testing.T, tables ...*Table[string]) {
 
 // countPolls returns the number of requests that wait on the node of a table.
 func countPolls(table *Table[string]) (polls int) {
-	table.service.Server().Inspect(func(e *engine.Engine) {
-		for _, partition := range e.Status().Partitions {
-			polls += partition.Operations
-		}
-	})
+	table.service.Server().Inspect(func(e *engine.Engine) { polls = e.Status().Tables.Operations })
 	return polls
 }
 

@@ -173,7 +173,7 @@ func (c *Cluster[A]) advanceClock(partition int, d time.Duration) {
 			}
 			primary = tables.Server()
 			var ok bool
-			primary.Inspect(func(e *engine.Engine) { position, ok = e.AdvanceClock(partition, d) })
+			primary.Inspect(func(e *engine.Engine) { position, ok = e.Tables.AdvanceClock(partition, d) })
 			if ok {
 				return nil
 			}

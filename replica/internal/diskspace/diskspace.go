@@ -1,4 +1,5 @@
-// Package diskspace decides when a node reports its capacity and the sizes of its partitions to the cluster. It is pure.
+// Package diskspace decides when a node reports its capacity and the sizes of its partitions to the cluster.
+// It is pure.
 //
 // Each report is a Raft entry, so a node reports only what could change a decision of the planner. Suppose every node
 // has 80 GB left below its low watermark. The sizes may then be wrong by an eighth of that, 10 GB, before a primary

@@ -1,12 +1,22 @@
-// Package engine is the state machine of one node's table partitions. It is deterministic: it has no
-// goroutines, clock, disk or network. Package server drives it in production, and package sim drives
-// it in the simulator.
+// Package engine is the state machine of one node's table partitions. It is deterministic: it has no goroutines, clock,
+// disk or network. Package server drives it in production, and package sim drives it in the simulator.
+//
+// # Two halves
+//
+// Suppose a caller sets a key with a condition, and this node is the primary:
+//
+//  1. Package tablestate checks the condition, and turns the request into a log entry that says "put these bytes".
+//  2. Package replication writes the entry to the log, sends it to the followers, commits it, and applies it.
+//  3. Replication reports that storage has applied the entry, and tablestate completes the request.
+//
+// The entry holds effects, so replication need not know what a request means, and never imports tablestate. This
+// package only connects the two. Read the half that you want to change.
 //
 // # Driving the engine
 //
-// The driver calls the methods one at a time. It calls Advance before each input, and TakeEffects after
-// one or more inputs, and both at Effects.WakeAt.
-// The engine starts slow work by returning it, and the driver reports the result:
+// The driver calls the methods of the engine and of its halves one at a time. It calls Advance before each input, and
+// TakeEffects after one or more inputs, and both at Effects.WakeAt. Requests go to Engine.Tables, and return in
+// Effects.Completed. All slow work belongs to Engine.Replication, which returns it, and the driver reports the result:
 //
 //	work                     started by             result
 //	write the log            NextLogBatch           LogWritten
@@ -19,8 +29,9 @@
 //	delete a replica         Effects.Drops          SpanDeleted, Dropped
 //	hash a range             Effects.Checksums      ChecksumDone
 //	replace a damaged span   Effects.Patch          PatchDone
-//	look for damage          Effects.Verifications  SetDamage, then Verified
-//	use the archive          Effects.CatchUpTasks   CatchUpTaskDone
+//	look for damage          Effects.Verifications  SetDamage, then Verified, of Repairs
+//	use the catch-up log     Effects.CatchUpTasks   the task's Finish
+//	look for late replicas   Effects.CheckLag       Check, of Lag
 //	report a slow copy       Effects.CopyReports    SetTopology
 //	change the in-sync set   Effects.Memberships    SetTopology
 //
@@ -28,21 +39,5 @@
 // and a slow disk or peer causes no queue. If log or storage work fails, the driver discards the engine.
 // Damaged data is not such a failure.
 //
-// # Overviews
-//
-// Each mechanism has one overview next to its code. docs/design/tables.md records why it was chosen.
-//
-//	write pipeline       primary.go     log rotation             wal.go
-//	backpressure         admission.go   catch-up and snapshots   snapshot.go
-//	overlay              overlay.go     slow replicas            health.go
-//	retry receipts       receipts.go    expiry                   expiry.go, deadline.go
-//	read validation      write.go       watches                  watch.go
-//	advisory key locks   keylocks.go    splits                   topology.go
-//	comparing replicas   compare.go     scrub schedule           scrub.go
-//	damage               damage.go      repair                   repair.go
-//	catch-up log         archive.go     progress of copies       progress.go
-//	checkpoints          checkpoint.go  lost spans               lost.go
-//	watch history        history.go     priority                 priority.go
-//	dropped tables       clear.go       their expiry index       purge.go
-//	group commit         groupcommit.go row cache                cache.go
+// docs/design/tables.md records why each mechanism was chosen.
 package engine

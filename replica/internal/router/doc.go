@@ -21,7 +21,7 @@
 //  5. It backs off. New routes end the pause early.
 //
 // If Call.Attempt is above 0, the primary searches its log after Call.Since for the call's ID. It either returns the
-// recorded result, or evaluates this attempt and refuses the earlier ones from then on; see engine/receipts.go.
+// recorded result, or evaluates this attempt and refuses the earlier ones from then on; see tablestate/receipts.go.
 // The router maintains these invariants:
 //
 //   - All attempts of a call have the same ID.

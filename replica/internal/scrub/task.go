@@ -123,7 +123,7 @@ func (a *attempt) report(kind api.FindingKind, node, detail string) error {
 func (a *attempt) read(ctx context.Context) error {
 	var span kv.Span
 	var exists bool
-	a.config.Server.Inspect(func(e *engine.Engine) { span, exists = e.Span(a.task.Partition) })
+	a.config.Server.Inspect(func(e *engine.Engine) { span, exists = e.Replication.Span(a.task.Partition) })
 	if !exists {
 		return errors.New("the node has no replica of the partition")
 	}
@@ -147,7 +147,7 @@ func (a *attempt) readPiece(ctx context.Context, piece kv.Span) error {
 		return err
 	}
 	// The engine must know before the next comparison, which may read an intact copy from the block cache.
-	a.config.Server.Inspect(func(e *engine.Engine) { e.Repairs().ReportDamage(damage.Span) })
+	a.config.Server.Inspect(func(e *engine.Engine) { e.Replication.Repairs().ReportDamage(damage.Span) })
 	return a.report(api.FindingDamaged, a.config.Host.ID(), "the file "+damage.File+" has unreadable data")
 }
 

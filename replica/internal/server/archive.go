@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 )
 
@@ -56,7 +57,7 @@ func (s *Server) clearArchive() {
 
 // updateArchiveSpace tells the engine how much space is left. The caller holds the mutex.
 func (s *Server) updateArchiveSpace() {
-	s.engine.CatchUpLog().SetSpace(cmp.Or(s.config.CatchUpBytes, math.MaxInt64), s.storage.SpareBytes())
+	s.engine.Replication.CatchUpLog().SetSpace(cmp.Or(s.config.CatchUpBytes, math.MaxInt64), s.storage.SpareBytes())
 }
 
 // dispatchCatchUp is the part of dispatch for replicas that catch up.
@@ -77,7 +78,7 @@ func (s *Server) runCatchUpTask(task catchup.Task) {
 	s.Inspect(func(e *engine.Engine) { task.Finish(err) })
 }
 
-func (s *Server) reportCopy(report engine.CopyReport) {
+func (s *Server) reportCopy(report replication.CopyReport) {
 	ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
 	defer cancel()
 	if !acquire(ctx, s.membershipSlots) {

@@ -10,6 +10,6 @@ import (
 func (s *Server) ReadCached(read *protocol.CachedRead) (_ protocol.Record, readAt time.Duration, ok bool) {
 	readAt = s.lock()
 	defer s.mu.Unlock() // The read has no effects.
-	record, ok := s.engine.ReadCached(read)
+	record, ok := s.engine.Tables.ReadCached(read)
 	return record, readAt, ok && !s.stopped
 }

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 )
 
 // checkpointPath returns the file that holds the result of Engine.Checkpoint, followed by its CRC-32.
@@ -21,7 +21,7 @@ func (s *Server) checkpointPath() string {
 }
 
 // loadCheckpoint passes the checkpoint to recovery if it is intact. Intact storage opens without it.
-func (s *Server) loadCheckpoint(recovery *engine.Recovery) {
+func (s *Server) loadCheckpoint(recovery *replication.Recovery) {
 	content, err := os.ReadFile(s.checkpointPath())
 	end := len(content) - crc32.Size
 	if err != nil || end < 0 || crc32.ChecksumIEEE(content[:end]) != binary.BigEndian.Uint32(content[end:]) {
@@ -32,8 +32,8 @@ func (s *Server) loadCheckpoint(recovery *engine.Recovery) {
 	}
 }
 
-// saveCheckpoint flushes storage, and saves a checkpoint; see engine/checkpoint.go. If it reports false, the server
-// has failed or stopped.
+// saveCheckpoint flushes storage, and saves a checkpoint; see replication/checkpoint.go. If it reports false, the
+// server has failed or stopped.
 func (s *Server) saveCheckpoint() bool {
 	if s.config.Options.Volatile {
 		return true
@@ -56,7 +56,7 @@ func (s *Server) flushWithCheckpoint() error {
 	}
 	number := s.checkpoints.started.Add(1)
 	s.mu.Lock()
-	checkpoint := s.engine.Checkpoint()
+	checkpoint := s.engine.Replication.Checkpoint()
 	s.mu.Unlock()
 	if err := s.storage.Flush(s.ctx); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
@@ -37,7 +37,7 @@ func TestOpen_RemovesTheDropMarkerOfAReadableReplica(t *testing.T) {
 		a := f.startPrimary()
 		f.fail(a)
 		hasMarker := func() bool {
-			var recovery engine.Recovery
+			var recovery replication.Recovery
 			a.server.loadCheckpoint(&recovery)
 			return recovery.HasDropMarkers()
 		}

@@ -12,7 +12,7 @@ import (
 func (s *Server) Compare(ctx context.Context, c *compare.Comparison) error {
 	done := make(chan struct{})
 	c.Context = done
-	s.Inspect(func(e *engine.Engine) { e.Compare(c) })
+	s.Inspect(func(e *engine.Engine) { e.Replication.Compare(c) })
 	select {
 	case <-done:
 		return nil
@@ -43,5 +43,5 @@ func (s *Server) runChecksum(checksum *compare.Checksum) {
 		// Storage reports its damage and its failure by itself.
 		s.logger.Debug("computing a checksum failed", "error", err)
 	}
-	s.Inspect(func(e *engine.Engine) { e.ChecksumDone(checksum) })
+	s.Inspect(func(e *engine.Engine) { e.Replication.ChecksumDone(checksum) })
 }

@@ -39,9 +39,9 @@ func (s *Server) Position(
 		return reportedPosition(replog.Position{}), topology.Position{}, nil
 	}
 	err = s.await(ctx, func() bool {
-		last = reportedPosition(s.engine.Position(partition))
-		committed = reportedPosition(s.engine.Committed(partition))
-		return s.engine.TopologyVersion() >= version
+		last = reportedPosition(s.engine.Replication.Position(partition))
+		committed = reportedPosition(s.engine.Replication.Committed(partition))
+		return s.engine.Replication.TopologyVersion() >= version
 	})
 	return last, committed, err
 }
@@ -111,7 +111,9 @@ func (s *Server) Drain(ctx context.Context, partition int, version uint64) error
 	// After an error the node serves other partitions, and then calls Drain again.
 	ctx, cancel := context.WithTimeout(ctx, drainAttemptTimeout)
 	defer cancel()
-	drained := func() bool { return s.engine.TopologyVersion() >= version && s.engine.Drained(partition) }
+	drained := func() bool {
+		return s.engine.Replication.TopologyVersion() >= version && s.engine.Replication.Drained(partition)
+	}
 	if err := s.await(ctx, drained); err != nil {
 		return fmt.Errorf("wait until the replicas have stored the writes in flight: %w", err)
 	}
@@ -125,8 +127,8 @@ func (s *Server) WaitServing(ctx context.Context, partition int, version uint64)
 	}
 	var last replog.Position
 	err := s.await(ctx, func() bool {
-		last = s.engine.Position(partition)
-		return s.engine.TopologyVersion() >= version && s.engine.IsOpen(partition)
+		last = s.engine.Replication.Position(partition)
+		return s.engine.Replication.TopologyVersion() >= version && s.engine.Replication.IsOpen(partition)
 	})
 	if err != nil {
 		return err
@@ -136,8 +138,8 @@ func (s *Server) WaitServing(ctx context.Context, partition int, version uint64)
 	for attempt := 1; ; attempt++ {
 		var committed replog.Position
 		err := s.await(ctx, func() bool {
-			committed = s.engine.Committed(partition)
-			return s.engine.IsOpen(partition)
+			committed = s.engine.Replication.Committed(partition)
+			return s.engine.Replication.IsOpen(partition)
 		})
 		if err != nil || committed.Index >= last.Index {
 			return err
@@ -158,12 +160,12 @@ func (s *Server) FinishCopy(partition int, session uint64) bool {
 	defer s.unlock()
 	if !s.stopped && s.copySessions[partition] != session {
 		s.copySessions[partition] = session
-		s.engine.CopyAllowed(partition)
+		s.engine.Replication.CopyAllowed(partition)
 	}
 	return true
 }
 
-// mayCopy implements engine.Config.MayCopy. The caller holds the mutex.
+// mayCopy implements replication.Config.MayCopy. The caller holds the mutex.
 func (s *Server) mayCopy(partition int, session uint64) bool {
 	return s.copySessions[partition] == session
 }
@@ -174,7 +176,7 @@ func (s *Server) checkLag() {
 		select {
 		case <-s.lagTimer.C:
 			s.lock()
-			s.engine.Lag().Check()
+			s.engine.Replication.Lag().Check()
 			s.unlock()
 		case <-s.ctx.Done():
 			return
@@ -217,7 +219,7 @@ func acquire(ctx context.Context, slots chan struct{}) bool {
 func (s *Server) reportImpairments() {
 	var impairment topology.Impairment
 	differs := func() bool {
-		impairment = s.engine.Lag().Disk().Impairment()
+		impairment = s.engine.Replication.Lag().Disk().Impairment()
 		if s.topology == nil {
 			return false
 		}
@@ -241,7 +243,7 @@ func (s *Server) reportImpairments() {
 func (s *Server) reserveRevisions() {
 	var offset uint64
 	isNeeded := func() bool {
-		offset = s.engine.NeededRevisionOffset()
+		offset = s.engine.Tables.NeededRevisionOffset()
 		return offset > 0
 	}
 	for s.await(s.ctx, isNeeded) == nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 )
 
@@ -20,7 +21,7 @@ func (s *Server) writeLog() {
 	for wakeup.Wait(s.ctx, s.logReady) {
 		runtime.Gosched() // Let runnable goroutines add their entries to this batch.
 		s.lock()
-		batch := s.engine.NextLogBatch()
+		batch := s.engine.Replication.NextLogBatch()
 		s.unlock()
 		for batch != nil && s.ctx.Err() == nil {
 			buffer = batch.AppendTo(buffer[:0])
@@ -29,8 +30,8 @@ func (s *Server) writeLog() {
 				return
 			}
 			s.lock()
-			s.engine.LogWritten(s.log.Remaining())
-			batch = s.engine.NextLogBatch()
+			s.engine.Replication.LogWritten(s.log.Remaining())
+			batch = s.engine.Replication.NextLogBatch()
 			s.unlock()
 		}
 	}
@@ -51,7 +52,7 @@ func (s *Server) writeLogBatch(encoded []byte, rotate bool) error {
 func (s *Server) writeStorage() {
 	for wakeup.Wait(s.ctx, s.storageReady) {
 		s.lock()
-		batch := s.engine.NextStorageBatch()
+		batch := s.engine.Replication.NextStorageBatch()
 		s.unlock()
 		for batch != nil && s.ctx.Err() == nil {
 			if batch.Flush && !s.saveCheckpoint() {
@@ -62,17 +63,17 @@ func (s *Server) writeStorage() {
 				return
 			}
 			s.lock()
-			s.engine.StorageWritten()
+			s.engine.Replication.StorageWritten()
 			if batch.Flush {
 				s.spawn(func() { s.saveCheckpoint() })
 			}
-			batch = s.engine.NextStorageBatch()
+			batch = s.engine.Replication.NextStorageBatch()
 			s.unlock()
 		}
 	}
 }
 
-func (s *Server) writeStorageBatch(batch *engine.StorageBatch) error {
+func (s *Server) writeStorageBatch(batch *replication.StorageBatch) error {
 	changes := s.storage.NewBatch()
 	if err := batch.WriteTo(changes); err != nil {
 		return err
@@ -89,10 +90,10 @@ func (s *Server) flush() {
 	}
 	s.lock()
 	defer s.unlock()
-	s.engine.Flushed()
+	s.engine.Replication.Flushed()
 }
 
-func (s *Server) drop(drop engine.Drop) {
+func (s *Server) drop(drop replication.Drop) {
 	if !s.saveCheckpoint() {
 		return
 	}
@@ -104,28 +105,28 @@ func (s *Server) drop(drop engine.Drop) {
 		s.fail(fmt.Errorf("delete the replica of %s: %w", topology.PartitionID(drop.Partition), err))
 		return
 	}
-	s.Inspect(func(e *engine.Engine) { e.SpanDeleted(drop) })
+	s.Inspect(func(e *engine.Engine) { e.Replication.SpanDeleted(drop) })
 	if !s.saveCheckpoint() {
 		return
 	}
-	s.Inspect(func(e *engine.Engine) { e.Dropped(drop) })
+	s.Inspect(func(e *engine.Engine) { e.Replication.Dropped(drop) })
 }
 
 // lookupQueue holds the lookups that wait for a worker. Server.mu guards it.
 type lookupQueue struct {
-	lookups   []engine.Lookup
+	lookups   []replication.Lookup
 	ready     chan struct{}
 	batchSize int
 }
 
-func (s *Server) queueFor(lookup engine.Lookup) *lookupQueue {
+func (s *Server) queueFor(lookup replication.Lookup) *lookupQueue {
 	if lookup.IsLong() {
 		return &s.longLookups
 	}
 	return &s.shortLookups
 }
 
-func (q *lookupQueue) push(lookup engine.Lookup) {
+func (q *lookupQueue) push(lookup replication.Lookup) {
 	q.lookups = append(q.lookups, lookup)
 	if len(q.lookups) == 1 {
 		wakeup.Signal(q.ready)
@@ -133,7 +134,7 @@ func (q *lookupQueue) push(lookup engine.Lookup) {
 }
 
 // take appends the next batch to dst, and wakes another worker if lookups remain.
-func (q *lookupQueue) take(dst []engine.Lookup) []engine.Lookup {
+func (q *lookupQueue) take(dst []replication.Lookup) []replication.Lookup {
 	taken := q.lookups[:min(len(q.lookups), q.batchSize)]
 	for _, lookup := range taken {
 		lookup.SkipIfAbandoned()
@@ -150,7 +151,7 @@ func (q *lookupQueue) take(dst []engine.Lookup) []engine.Lookup {
 }
 
 func (s *Server) runLookups(queue *lookupQueue) {
-	var batch []engine.Lookup
+	var batch []replication.Lookup
 	for wakeup.Wait(s.ctx, queue.ready) {
 		s.mu.Lock()
 		batch = queue.take(batch[:0])
@@ -166,7 +167,7 @@ func (s *Server) runLookups(queue *lookupQueue) {
 		}
 		s.lock()
 		for _, lookup := range batch {
-			s.engine.LookupDone(lookup)
+			s.engine.Replication.LookupDone(lookup)
 		}
 		s.unlock()
 		clear(batch)

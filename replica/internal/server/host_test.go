@@ -18,9 +18,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 // The ID of a fake host is its IP address.
@@ -104,7 +105,7 @@ func (f *fixture) open(id string) (h *fakeHost, err error) {
 		LogBytes:      32 << 20,
 		RetainBytes:   1 << 20,
 		SlowThreshold: time.Minute,
-		OnNotice:      func(engine.Notice) {},
+		OnNotice:      func(replication.Notice) {},
 		SparseLog:     true,
 		WrapLog:       func(log Log) Log { return faultyLog{log, &h.logFails} },
 	})
@@ -226,7 +227,7 @@ func (h *fakeHost) submit(request protocol.Request) func() protocol.Response {
 	request.PartitionCount = 1
 	request.TopologyVersion = max(request.TopologyVersion, h.Topology().Version)
 	done := make(completion)
-	op := &engine.Operation{Request: request, Timeout: time.Minute, Context: done}
+	op := &tablestate.Operation{Request: request, Timeout: time.Minute, Context: done}
 	h.server.Submit(op)
 	return func() protocol.Response {
 		<-done

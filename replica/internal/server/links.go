@@ -58,9 +58,9 @@ func (s *Server) pacerFor(node string) *rpc.Pacer {
 
 // discardMessages drops the messages for a node that is down. The next connection calls PeerReset.
 func (s *Server) discardMessages(node string) {
-	packet := s.engine.AppendMessages(node, nil)
+	packet := s.engine.Replication.AppendMessages(node, nil)
 	for len(packet) > 0 {
-		packet = s.engine.AppendMessages(node, packet[:0])
+		packet = s.engine.Replication.AppendMessages(node, packet[:0])
 	}
 }
 
@@ -81,10 +81,10 @@ func (s *Server) runLink(ctx context.Context, node string, l *link) {
 	nextPacket := func(buffer []byte) (packet []byte, bulk bool) {
 		s.mu.Lock()
 		if ctx.Err() == nil {
-			buffer = s.engine.AppendMessages(node, buffer)
-			bulk = s.engine.SentCopy(node)
+			buffer = s.engine.Replication.AppendMessages(node, buffer)
+			bulk = s.engine.Replication.SentCopy(node)
 		}
-		if s.engine.HasCatchUpTasks() {
+		if s.engine.Replication.HasCatchUpTasks() {
 			s.unlock() // The disk reads the next piece while the link sends this one.
 		} else {
 			s.mu.Unlock()
@@ -95,7 +95,7 @@ func (s *Server) runLink(ctx context.Context, node string, l *link) {
 		conn, err := s.config.Host.DialStream(ctx, node, replicationProtocol)
 		if err == nil {
 			connected := time.Now()
-			s.Inspect(func(e *engine.Engine) { e.PeerReset(node) })
+			s.Inspect(func(e *engine.Engine) { e.Replication.PeerReset(node) })
 			wakeup.Signal(l.wake)
 			err = rpc.Send(ctx, conn, &l.pacer, l.wake, nextPacket)
 			if time.Since(connected) > maxRedialDelay {
@@ -142,7 +142,7 @@ func (s *Server) receivePackets(stream tablehost.Stream) {
 		previous.close()
 	}
 	s.incoming[node] = l
-	s.engine.PeerReset(node)
+	s.engine.Replication.PeerReset(node)
 	s.unlock()
 
 	err := rpc.Receive(ctx, stream, func(packet []byte) error {
@@ -151,7 +151,7 @@ func (s *Server) receivePackets(stream tablehost.Stream) {
 		if s.incoming[node] != l || s.stopped {
 			return net.ErrClosed
 		}
-		return s.engine.Receive(node, packet)
+		return s.engine.Replication.Receive(node, packet)
 	})
 	s.logConnectionError("receiving replication traffic failed", node, err)
 

@@ -16,9 +16,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/switches"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wal"
 )
 
@@ -98,24 +100,25 @@ func (s *Server) open() (err error) {
 	options := s.config.Options
 	dir := Dir(options.DataDir)
 	engineConfig := engine.Config{
-		BusyCallers:   rounds.DefaultBusyCallers,
-		NodeID:        s.config.Host.ID(),
-		HasLease:      s.hasLease,
-		MayCopy:       s.mayCopy,
-		Volatile:      options.Volatile,
-		SegmentBytes:  int(s.config.LogBytes / 2),
-		RetainBytes:   s.config.RetainBytes,
-		CacheBytes:    s.config.storageConfig().ReservableCacheBytes(),
-		QueueBytes:    queueBytes,
-		SlowThreshold: s.config.SlowThreshold,
+		Replication: replication.Config{
+			BusyCallers:   rounds.DefaultBusyCallers,
+			NodeID:        s.config.Host.ID(),
+			HasLease:      s.hasLease,
+			MayCopy:       s.mayCopy,
+			Volatile:      options.Volatile,
+			SegmentBytes:  int(s.config.LogBytes / 2),
+			RetainBytes:   s.config.RetainBytes,
+			SlowThreshold: s.config.SlowThreshold,
+		},
+		Tables: tablestate.Config{CacheBytes: s.config.storageConfig().ReservableCacheBytes(), QueueBytes: queueBytes},
 	}
-	var recovery engine.Recovery
+	var recovery replication.Recovery
 	remaining := 0
 	if !options.Volatile {
 		if err := s.openLog(dir, &recovery); err != nil {
 			return err
 		}
-		engineConfig.SegmentBytes = s.log.SegmentBytes()
+		engineConfig.Replication.SegmentBytes = s.log.SegmentBytes()
 		remaining = s.log.Remaining()
 		s.loadCheckpoint(&recovery)
 		s.clearArchive()
@@ -125,12 +128,12 @@ func (s *Server) open() (err error) {
 	if s.storage, err = storage.Open(storageConfig); err != nil {
 		return fmt.Errorf("open the table storage in %s: %w", storageConfig.Dir, err)
 	}
-	if s.engine, err = recovery.Finish(engineConfig, s.storage, remaining); err != nil {
+	if s.engine, err = engine.Recover(engineConfig, &recovery, s.storage, remaining); err != nil {
 		return fmt.Errorf("recover the tables in %s: %w", dir, err)
 	}
 	if recovery.HasDropMarkers() {
 		// Storage needs no flush, because this process has not written to it.
-		if err := s.writeCheckpoint(s.engine.Checkpoint()); err != nil {
+		if err := s.writeCheckpoint(s.engine.Replication.Checkpoint()); err != nil {
 			return fmt.Errorf("replace the table checkpoint in %s: %w", dir, err)
 		}
 	}
@@ -141,7 +144,7 @@ func (s *Server) open() (err error) {
 	return err
 }
 
-func (s *Server) openLog(dir string, recovery *engine.Recovery) error {
+func (s *Server) openLog(dir string, recovery *replication.Recovery) error {
 	if err := fsutil.EnsurePrivateDir(dir); err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ func (s *Server) updateDamage() {
 	for _, damage := range s.storage.Damage() {
 		spans = append(spans, damage.Span)
 	}
-	s.engine.Repairs().SetDamage(spans)
+	s.engine.Replication.Repairs().SetDamage(spans)
 }
 
 // verify reads a span from disk, so that storage finds its damage.
@@ -34,7 +34,7 @@ func (s *Server) verify(span kv.Span) {
 	s.lock()
 	defer s.unlock()
 	s.updateDamage()
-	s.engine.Repairs().Verified(span)
+	s.engine.Replication.Repairs().Verified(span)
 }
 
 func (s *Server) patch(patch *repair.Patch) {
@@ -44,7 +44,7 @@ func (s *Server) patch(patch *repair.Patch) {
 	}
 	s.lock()
 	defer s.unlock()
-	s.engine.PatchDone(err == nil)
+	s.engine.Replication.PatchDone(err == nil)
 	s.updateDamage()
 }
 
@@ -90,8 +90,8 @@ func (s *Server) reportDamage() {
 	var reports map[int]bool
 	var divergence, savedDivergence string
 	differs := func() bool {
-		reports = s.engine.Repairs().Reports()
-		divergence = s.engine.Divergence()
+		reports = s.engine.Replication.Repairs().Reports()
+		divergence = s.engine.Replication.Divergence()
 		return divergence != savedDivergence || (len(reports) > 0 && s.topology.Active(s.config.Host.ID()))
 	}
 	for s.await(s.ctx, differs) == nil {

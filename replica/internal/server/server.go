@@ -56,8 +56,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 const (
@@ -85,16 +88,16 @@ type Config struct {
 	Storage storage.Config
 	// LogBytes is the size of a new log.
 	LogBytes int64
-	// RetainBytes and SlowThreshold are described in engine.Config.
+	// RetainBytes and SlowThreshold are described in replication.Config.
 	RetainBytes   int
 	SlowThreshold time.Duration
 	// CatchUpBytes limits the engine's archive. With 0, only the free space does. A negative value disables it.
 	CatchUpBytes int64
 	// Admit, if set, receives each operation once the engine has the topology of its request. A result other than ""
 	// is the message of a StatusRedirect. The server holds its mutex, so the function must not block.
-	Admit func(*engine.Operation) (refusal string)
+	Admit func(*tablestate.Operation) (refusal string)
 	// OnNotice receives the engine's notices. It may be called concurrently, and must not block.
-	OnNotice func(engine.Notice)
+	OnNotice func(replication.Notice)
 	// OnLogWrite, if set, receives the duration of each write to the log. It must not block.
 	OnLogWrite func(time.Duration)
 	// SparseLog lets a test create the log without allocating its space.
@@ -163,7 +166,7 @@ type Server struct {
 }
 
 type earlyOperation struct {
-	*engine.Operation
+	*tablestate.Operation
 	arrived time.Time
 }
 
@@ -176,7 +179,7 @@ func (s *Server) lock() time.Duration {
 	now := time.Now()
 	elapsed := now.Sub(s.started)
 	s.engine.Advance(elapsed)
-	s.engine.SetWallTime(s.wallTime(now))
+	s.engine.Tables.SetWallTime(s.wallTime(now))
 	return elapsed
 }
 
@@ -278,14 +281,14 @@ func (s *Server) spawn(task func()) {
 }
 
 // Submit starts operations. Each must have a Completer as its Context, which may be called before Submit returns.
-func (s *Server) Submit(operations ...*engine.Operation) {
+func (s *Server) Submit(operations ...*tablestate.Operation) {
 	s.lock()
 	defer s.unlock()
 	for _, op := range operations {
 		switch {
 		case s.stopped:
-			s.engine.Refuse(op, "the node has stopped")
-		case op.Request.TopologyVersion > s.engine.TopologyVersion():
+			s.engine.Tables.Refuse(op, "the node has stopped")
+		case op.Request.TopologyVersion > s.engine.Replication.TopologyVersion():
 			// A new primary may learn of its role later than the sender.
 			s.early = append(s.early, earlyOperation{Operation: op, arrived: time.Now()})
 		default:
@@ -295,23 +298,23 @@ func (s *Server) Submit(operations ...*engine.Operation) {
 }
 
 // admit passes an operation to the engine, unless Config.Admit refuses it.
-func (s *Server) admit(op *engine.Operation) {
+func (s *Server) admit(op *tablestate.Operation) {
 	if s.config.Admit != nil {
 		if refusal := s.config.Admit(op); refusal != "" {
-			s.engine.Refuse(op, refusal)
+			s.engine.Tables.Refuse(op, refusal)
 			return
 		}
 	}
-	if op.Request.TopologyVersion > s.engine.TopologyVersion() { // Admit may raise the version.
-		s.engine.Refuse(op, "node "+s.config.Host.ID()+" has not applied the current topology")
+	if op.Request.TopologyVersion > s.engine.Replication.TopologyVersion() { // Admit may raise the version.
+		s.engine.Tables.Refuse(op, "node "+s.config.Host.ID()+" has not applied the current topology")
 		return
 	}
-	s.engine.Submit(op)
+	s.engine.Tables.Submit(op)
 }
 
 // submitEarly submits the operations whose topology has arrived, and refuses those that have waited too long.
 func (s *Server) submitEarly() {
-	version := s.engine.TopologyVersion()
+	version := s.engine.Replication.TopologyVersion()
 	oldest := s.early[0]
 	if version == s.earlyVersion && !s.stopped && time.Since(oldest.arrived) < topologyTimeout {
 		return
@@ -320,11 +323,11 @@ func (s *Server) submitEarly() {
 	s.early = slices.DeleteFunc(s.early, func(op earlyOperation) bool {
 		switch {
 		case s.stopped:
-			s.engine.Refuse(op.Operation, "the node has stopped")
+			s.engine.Tables.Refuse(op.Operation, "the node has stopped")
 		case op.Request.TopologyVersion <= version:
 			s.admit(op.Operation)
 		case time.Since(op.arrived) >= topologyTimeout:
-			s.engine.Refuse(op.Operation, "node "+s.config.Host.ID()+" has not applied the current topology")
+			s.engine.Tables.Refuse(op.Operation, "node "+s.config.Host.ID()+" has not applied the current topology")
 		default:
 			return false
 		}
@@ -333,15 +336,15 @@ func (s *Server) submitEarly() {
 }
 
 // Cancel completes a submitted operation as soon as possible. It does nothing if the operation is complete.
-func (s *Server) Cancel(op *engine.Operation) {
+func (s *Server) Cancel(op *tablestate.Operation) {
 	s.lock()
 	defer s.unlock()
 	i := slices.IndexFunc(s.early, func(early earlyOperation) bool { return early.Operation == op })
 	if i >= 0 {
 		s.early = slices.Delete(s.early, i, i+1)
-		s.engine.Refuse(op, "the request was canceled")
+		s.engine.Tables.Refuse(op, "the request was canceled")
 	}
-	s.engine.Cancel(op)
+	s.engine.Tables.Cancel(op)
 }
 
 // Inspect calls f with exclusive access to the engine. The function must not block.
@@ -399,25 +402,25 @@ func (s *Server) Run(ctx context.Context) error {
 var errStopped = errors.New("the table server has stopped")
 
 func (s *Server) tick() {
-	ticker := time.NewTicker(engine.TickInterval)
+	ticker := time.NewTicker(uptime.TickInterval)
 	defer ticker.Stop()
 	cpu := cpuMeter{proc: os.DirFS("/proc")}
 	var cpuSampled time.Time
 	for {
 		s.lock()
-		s.engine.Lag().Disk().SetFull(s.storage.Full())
-		s.engine.Rounds().SetCPUUtilization(cpu.utilization)
-		measuresCPU := s.engine.Rounds().HasConcurrentWrites() && !s.config.IgnoreCPU
+		s.engine.Replication.Lag().Disk().SetFull(s.storage.Full())
+		s.engine.Replication.Rounds().SetCPUUtilization(cpu.utilization)
+		measuresCPU := s.engine.Replication.Rounds().HasConcurrentWrites() && !s.config.IgnoreCPU
 		s.updateDamage()
 		s.updateArchiveSpace()
 		started := time.Now()
 		s.engine.Tick()
-		if time.Since(started) > engine.TickInterval/2 {
+		if time.Since(started) > uptime.TickInterval/2 {
 			// A tick visits every partition. With tens of thousands, the next one would be due immediately, and
 			// requests would hardly ever get the mutex.
-			ticker.Reset(engine.TickInterval)
+			ticker.Reset(uptime.TickInterval)
 		}
-		cachedBytes := s.engine.CachedBytes()
+		cachedBytes := s.engine.Tables.CachedBytes()
 		s.unlock()
 		if !measuresCPU {
 			cpu.suspend()

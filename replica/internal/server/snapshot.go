@@ -16,12 +16,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
 // A snapshot has its own stream, so that it does not delay replication. The stream consists of chunks,
-// each preceded by its length in four big-endian bytes: an engine.SnapshotHeader, chunks of length-prefixed
+// each preceded by its length in four big-endian bytes: a replication.SnapshotHeader, chunks of length-prefixed
 // keys and values, and an empty chunk. The receiver then responds with one chunk. That is empty if it has
 // installed the snapshot, and otherwise holds the reason. The sender's bytes travel in segments; see ackChunk.
 const (
@@ -66,12 +67,13 @@ func readChunk(conn net.Conn, buffer []byte) ([]byte, error) {
 	return buffer, err
 }
 
-func (s *Server) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
+func (s *Server) sendSnapshot(snapshot *replication.OutgoingSnapshot) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		defer cancel()
-		_ = s.await(ctx, func() bool { return !s.engine.SnapshotWanted(snapshot) }) // Any result ends the transfer.
+		isObsolete := func() bool { return !s.engine.Replication.SnapshotWanted(snapshot) }
+		_ = s.await(ctx, isObsolete) // Any result ends the transfer.
 	})
 	err := s.transferSnapshot(ctx, snapshot)
 	if err != nil && ctx.Err() == nil {
@@ -79,15 +81,15 @@ func (s *Server) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 	}
 	cancel()
 	watching.Wait()
-	s.Inspect(func(e *engine.Engine) { e.SnapshotSent(snapshot) })
+	s.Inspect(func(e *engine.Engine) { e.Replication.SnapshotSent(snapshot) })
 }
 
-func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.OutgoingSnapshot) error {
+func (s *Server) transferSnapshot(ctx context.Context, snapshot *replication.OutgoingSnapshot) error {
 	if !acquire(ctx, s.snapshotSlots) {
 		return ctx.Err()
 	}
 	defer func() { <-s.snapshotSlots }()
-	s.Inspect(func(e *engine.Engine) { e.SnapshotStarting(snapshot) })
+	s.Inspect(func(e *engine.Engine) { e.Replication.SnapshotStarting(snapshot) })
 	conn, err := s.config.Host.DialStream(ctx, snapshot.Node, snapshotProtocol)
 	if err != nil {
 		return err
@@ -98,7 +100,7 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 	})
 }
 
-func (s *Server) writeSnapshot(ctx context.Context, conn net.Conn, snapshot *engine.OutgoingSnapshot) error {
+func (s *Server) writeSnapshot(ctx context.Context, conn net.Conn, snapshot *replication.OutgoingSnapshot) error {
 	if err := writeChunk(conn, snapshot.AppendTo(nil)); err != nil {
 		return err
 	}
@@ -107,7 +109,7 @@ func (s *Server) writeSnapshot(ctx context.Context, conn net.Conn, snapshot *eng
 		return err
 	}
 	err = writeKeys(conn, iterator, snapshot.Span.Start, func(bytes int, next []byte) {
-		s.Inspect(func(e *engine.Engine) { e.SnapshotProgress(snapshot, bytes, next) })
+		s.Inspect(func(e *engine.Engine) { e.Replication.SnapshotProgress(snapshot, bytes, next) })
 	})
 	// An iterator that fails ends early, so the final chunk must wait for its error.
 	if err := errors.Join(err, iterator.Close()); err != nil {
@@ -138,7 +140,7 @@ func writeKeys(conn net.Conn, iterator kv.Iterator, start []byte, onChunk func(b
 	return nil
 }
 
-// pendingInstall is the Context of an engine.IncomingSnapshot.
+// pendingInstall is the Context of a replication.IncomingSnapshot.
 type pendingInstall struct {
 	file *storage.SnapshotFile
 	done chan struct{}
@@ -167,7 +169,7 @@ func (s *Server) storeSnapshot(conn net.Conn) error {
 	if err != nil {
 		return err
 	}
-	snapshot, err := engine.NewIncomingSnapshot(header)
+	snapshot, err := replication.NewIncomingSnapshot(header)
 	if err != nil {
 		return err
 	}
@@ -184,7 +186,7 @@ func (s *Server) storeSnapshot(conn net.Conn) error {
 	install := &pendingInstall{file: file, done: make(chan struct{})}
 	snapshot.Context = install
 	s.lock()
-	accepted := s.engine.OfferSnapshot(snapshot)
+	accepted := s.engine.Replication.OfferSnapshot(snapshot)
 	s.unlock()
 	if !accepted {
 		file.Discard()
@@ -198,7 +200,7 @@ func (s *Server) storeSnapshot(conn net.Conn) error {
 	}
 }
 
-func readKeys(conn net.Conn, snapshot *engine.IncomingSnapshot, file *storage.SnapshotFile) (err error) {
+func readKeys(conn net.Conn, snapshot *replication.IncomingSnapshot, file *storage.SnapshotFile) (err error) {
 	var chunk []byte
 	for {
 		if chunk, err = readChunk(conn, chunk); err != nil {
@@ -219,7 +221,7 @@ func readKeys(conn net.Conn, snapshot *engine.IncomingSnapshot, file *storage.Sn
 	}
 }
 
-func (s *Server) install(snapshot *engine.IncomingSnapshot) {
+func (s *Server) install(snapshot *replication.IncomingSnapshot) {
 	if !s.saveCheckpoint() {
 		return
 	}
@@ -232,7 +234,7 @@ func (s *Server) install(snapshot *engine.IncomingSnapshot) {
 		s.fail(fmt.Errorf("install a snapshot of %s: %w", topology.PartitionID(snapshot.Partition), err))
 		return
 	}
-	s.Inspect(func(e *engine.Engine) { e.SnapshotInstalled(snapshot) })
+	s.Inspect(func(e *engine.Engine) { e.Replication.SnapshotInstalled(snapshot) })
 	close(install.done)
 	s.saveCheckpoint()
 }

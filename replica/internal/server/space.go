@@ -49,7 +49,7 @@ func isFull(n *topology.Node) bool { return n.Impairment == topology.ImpairmentD
 
 func (s *Server) measureSpace() (diskspace.Measurement, error) {
 	s.mu.Lock()
-	reclaimable := s.engine.CatchUpLog().Bytes()
+	reclaimable := s.engine.Replication.CatchUpLog().Bytes()
 	s.mu.Unlock()
 	if s.log != nil {
 		reclaimable += setAsideBytes(s.config.Options.DataDir)
@@ -74,7 +74,7 @@ func (s *Server) primarySpans() map[int]kv.Span {
 	self := s.config.Host.ID()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.engine.TopologyVersion() != s.topology.Version {
+	if s.engine.Replication.TopologyVersion() != s.topology.Version {
 		return nil
 	}
 	spans := make(map[int]kv.Span)
@@ -82,7 +82,7 @@ func (s *Server) primarySpans() map[int]kv.Span {
 		if p.Primary != self {
 			continue
 		}
-		if span, ok := s.engine.Span(i); ok && !s.engine.Repairs().IsDamaged(i) {
+		if span, ok := s.engine.Replication.Span(i); ok && !s.engine.Replication.Repairs().IsDamaged(i) {
 			spans[i] = span
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 // catalog indexes the tables of one topology. It is immutable.
@@ -165,7 +165,7 @@ func (c *catalog) describe(in *incoming) {
 }
 
 // applyAwaitedCatalog is server.Config.Admit. It applies the catalog to a request that has arrived before its topology.
-func (s *Service) applyAwaitedCatalog(op *engine.Operation) (refusal string) {
+func (s *Service) applyAwaitedCatalog(op *tablestate.Operation) (refusal string) {
 	if in, ok := op.Context.(*incoming); ok && in.awaitsCatalog {
 		_, refusal = s.latestCatalog().apply(in)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 var errNotStarted = fmt.Errorf("%w: the node has not started", tableerr.ErrUnavailable)
@@ -102,13 +103,13 @@ func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, err
 	s.server.Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
 			counts[partition.Index] = 0
-			if !e.HasDroppedKeys(t, partition.Index, stored) {
-				spans[partition.Index], _ = e.Span(partition.Index)
+			if !e.Tables.HasDroppedKeys(t, partition.Index, stored) {
+				spans[partition.Index], _ = e.Replication.Span(partition.Index)
 			}
 		}
 	})
 	for partition, span := range spans {
-		count, err := engine.CountKeys(s.server.Storage(), span, stored, ctx.Err)
+		count, err := tablestate.CountKeys(s.server.Storage(), span, stored, ctx.Err)
 		if errors.Is(err, kv.ErrDamaged) {
 			err = fmt.Errorf("%w: %w", tableerr.ErrDamaged, err)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 const (
@@ -34,7 +35,7 @@ const (
 
 // exportSnapshot is an open export of one partition.
 type exportSnapshot struct {
-	*engine.Export
+	*tablestate.Export
 	id uint64
 	// header has the fields that all responses share.
 	header    protocol.Response
@@ -170,7 +171,7 @@ func (s *Service) observeLogWrite(took time.Duration) {
 // isInternalTable reports whether the library owns a table. Its name starts with a control character.
 func isInternalTable(name string) bool { return name < " " }
 
-// openSnapshot takes the steps that engine/export.go describes. It returns a snapshot, or nil and the refusal.
+// openSnapshot takes the steps that tablestate/export.go describes. It returns a snapshot, or nil and the refusal.
 func (s *Service) openSnapshot(ctx context.Context, request *protocol.Request) (*exportSnapshot, protocol.Response) {
 	before := s.submitExport(ctx, request)
 	if before.Response.Status != protocol.StatusOK {
@@ -204,7 +205,7 @@ func (s *Service) openSnapshot(ctx context.Context, request *protocol.Request) (
 }
 
 // submitExport passes an OpExport to the engine, and returns the complete operation.
-func (s *Service) submitExport(ctx context.Context, request *protocol.Request) *engine.Operation {
+func (s *Service) submitExport(ctx context.Context, request *protocol.Request) *tablestate.Operation {
 	in := s.newLocalIncoming(request)
 	in.Context = in
 	s.server.Submit(&in.Operation)
@@ -216,7 +217,7 @@ func (s *Service) submitExport(ctx context.Context, request *protocol.Request) *
 // a replica can serve it.
 func (s *Service) handleExportError(err error) protocol.Response {
 	if damage, ok := errors.AsType[*kv.DamageError](err); ok {
-		s.server.Inspect(func(e *engine.Engine) { e.Repairs().ReportDamage(damage.Span) })
+		s.server.Inspect(func(e *engine.Engine) { e.Replication.Repairs().ReportDamage(damage.Span) })
 		return protocol.Response{Status: protocol.StatusCompacted, Message: "the snapshot is damaged: " + err.Error()}
 	}
 	return protocol.Response{Status: protocol.StatusRedirect, Message: "reading the snapshot failed: " + err.Error()}

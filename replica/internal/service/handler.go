@@ -14,12 +14,12 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 // Limits of the requests in flight on one connection. Watches have their own, so they never displace calls.
@@ -34,7 +34,7 @@ const (
 
 // incoming is a request that this node handles, from another process or from its own router.
 type incoming struct {
-	engine.Operation
+	tablestate.Operation
 	service *Service
 	// method is set while the request is a call of a method.
 	method *combiner.Modification
@@ -231,7 +231,7 @@ func (s *Service) readCached(read protocol.CachedRead) (protocol.Record, bool) {
 }
 
 func (s *Service) newLocalIncoming(request *protocol.Request) *incoming {
-	return &incoming{Operation: engine.Operation{Request: *request}, service: s, done: make(chan struct{})}
+	return &incoming{Operation: tablestate.Operation{Request: *request}, service: s, done: make(chan struct{})}
 }
 
 // runLocal is HandleLocal without the metrics and the span.
@@ -270,7 +270,7 @@ type requestConnection struct {
 	// requestBudget and watchBudget are the bytes that the connection may still use.
 	requestBudget, watchBudget atomic.Int64
 	// batch holds the operations that were read together. Submitting them together saves locking.
-	batch []*engine.Operation
+	batch []*tablestate.Operation
 }
 
 // ServeConn handles the requests on a connection, until it fails or the node stops.

@@ -36,14 +36,15 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/scrub"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 // Service holds all tables of one node. It is a tablehost.Service. Its methods may be called concurrently.
@@ -199,7 +200,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		Options: nodeOptions,
 		Storage: storage.Config{
 			CacheBytes: options.CacheBytes, MemoryBytes: options.MemoryBytes, ReserveBytes: options.ReserveBytes,
-			CallerHeapBytes: int64(options.RetainBytes) + int64(engine.HistoryBytes(options.RetainBytes)),
+			CallerHeapBytes: int64(options.RetainBytes) + int64(tablestate.HistoryBytes(options.RetainBytes)),
 		},
 		LogBytes:      options.LogBytes,
 		RetainBytes:   options.RetainBytes,
@@ -292,16 +293,16 @@ func (s *Service) accept(listener net.Listener, serve func(net.Conn)) {
 	}
 }
 
-func (s *Service) handleNotice(notice engine.Notice) {
+func (s *Service) handleNotice(notice replication.Notice) {
 	switch notice.Kind {
-	case engine.NoticeQuarantined:
+	case replication.NoticeQuarantined:
 		s.logger.Warn("a node is slow or unreachable and leaves the in-sync sets that can spare it",
 			"node", notice.Node, "partition", notice.Partition, "for_at_least", notice.Duration)
-	case engine.NoticeLostEntries:
+	case replication.NoticeLostEntries:
 		s.logger.Warn("a replica returned without writes that it had acknowledged; "+
 			"check that its disk honors fsync and was not restored from a backup",
 			"node", notice.Node, "partition", notice.Partition, "entries", notice.Entries)
-	case engine.NoticeUncleanFailover:
+	case replication.NoticeUncleanFailover:
 		for _, recorded := range s.node.Topology().Tables {
 			if !recorded.Options.PrimaryOnly {
 				continue

@@ -62,15 +62,15 @@ func (p *process) updateArchiveSpace() {
 	if p.diskFull {
 		spare = -spare
 	}
-	p.engine.CatchUpLog().SetSpace(p.sim.archiveBytes, spare)
-	if p.diskFull && p.engine.CatchUpLog().Bytes() > 0 {
+	p.engine.Replication.CatchUpLog().SetSpace(p.sim.archiveBytes, spare)
+	if p.diskFull && p.engine.Replication.CatchUpLog().Bytes() > 0 {
 		p.sim.failf("%s keeps an archive on a full disk", p.id)
 	}
 }
 
 func (p *process) startCatchUpWork(effects *engine.Effects) {
 	s := p.sim
-	if size := p.engine.CatchUpLog().Bytes(); size > s.archiveBytes {
+	if size := p.engine.Replication.CatchUpLog().Bytes(); size > s.archiveBytes {
 		s.failf("the archive of %s has %d bytes, which exceeds its budget", p.id, size)
 	}
 	for _, task := range effects.CatchUpTasks {
@@ -92,7 +92,7 @@ func (p *process) startCatchUpWork(effects *engine.Effects) {
 
 func (s *simulation) archivesAreEmpty() bool {
 	for _, m := range s.machines {
-		if m.process.engine.CatchUpLog().Bytes() > 0 || len(m.process.archive.files) > 0 {
+		if m.process.engine.Replication.CatchUpLog().Bytes() > 0 || len(m.process.archive.files) > 0 {
 			return false
 		}
 	}
@@ -132,7 +132,7 @@ func TestArchive_ReturningReplica(t *testing.T) {
 			absent: 2, writes: 100, wantSnapshots: 1, before: func(s *simulation) { s.archiveFaults = 1 },
 		},
 		"the disk fills up": {absent: 2, writes: 100, wantSnapshots: 1, after: func(s *simulation) {
-			s.machines[0].process.engine.CatchUpLog().SetSpace(s.archiveBytes, 0)
+			s.machines[0].process.engine.Replication.CatchUpLog().SetSpace(s.archiveBytes, 0)
 		}},
 	}
 	for name, test := range tests {
@@ -171,7 +171,7 @@ func TestArchive_StuckDiskHoldsLimitedMemory(t *testing.T) {
 		primary.archive.stuck = s.now + 2*time.Second
 		s.crashAndFail(s.machines[2])
 		s.writeTimes(400)
-		if size := primary.engine.CatchUpLog().Bytes(); primary.archive.writes > 0 || size > 20<<10 {
+		if size := primary.engine.Replication.CatchUpLog().Bytes(); primary.archive.writes > 0 || size > 20<<10 {
 			s.failf("the archive has %d bytes after %d writes to disk", size, primary.archive.writes)
 		}
 		s.machines[2].boot()

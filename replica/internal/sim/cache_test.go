@@ -17,7 +17,7 @@ func (s *simulation) checkCachedRead(p *process, submitted *exchange) {
 	if (request.Op != protocol.OpGet && !isStale) || len(request.Keys) == 0 || submitted.misrouted {
 		return
 	}
-	record, hit := p.engine.ReadCached(&protocol.CachedRead{
+	record, hit := p.engine.Tables.ReadCached(&protocol.CachedRead{
 		Key: request.Keys[0], Partition: request.Partition, PartitionCount: request.PartitionCount,
 		TopologyVersion: p.view.Version, Stale: isStale, After: request.After, PrimaryOnly: submitted.PrimaryOnly,
 	})

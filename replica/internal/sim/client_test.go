@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
 // exchange is one request and its response, as the node sees them.
 type exchange struct {
-	engine.Operation
+	tablestate.Operation
 	id      uint64
 	attempt *attempt
 	// misrouted means that the client has deliberately chosen the wrong partition.
@@ -102,7 +102,7 @@ func (p *process) submit(x *exchange) {
 	x.deadline = s.now + x.Timeout
 	p.inFlight = append(p.inFlight, x)
 	s.checkCachedRead(p, x)
-	p.engine.Submit(&x.Operation)
+	p.engine.Tables.Submit(&x.Operation)
 }
 
 func (p *process) respond(x *exchange) {
@@ -250,7 +250,7 @@ func (c *client) send(request *protocol.Request, x *exchange) protocol.Response 
 func (p *process) cancel(x *exchange) {
 	x.canceled = true
 	if x.submitted {
-		p.engine.Cancel(&x.Operation)
+		p.engine.Tables.Cancel(&x.Operation)
 	}
 }
 

@@ -101,7 +101,7 @@ func (p *process) receiveTopology(t *topology.Topology) {
 
 // updateView finds the topology that the engine has applied, and submits the requests that waited for it.
 func (p *process) updateView() {
-	version := p.engine.TopologyVersion()
+	version := p.engine.Replication.TopologyVersion()
 	i := slices.IndexFunc(p.offered, func(t *topology.Topology) bool { return t.Version == version })
 	if i < 0 || p.view == p.offered[i] {
 		return
@@ -176,7 +176,7 @@ func (p *process) report() {
 	if p.reportDue || p.view == nil {
 		return
 	}
-	if impairment := p.engine.Lag().Disk().Impairment(); impairment != p.reported {
+	if impairment := p.engine.Replication.Lag().Disk().Impairment(); impairment != p.reported {
 		p.reported = impairment
 		p.propose(fsm.ReportImpairment{Node: p.id, Incarnation: p.incarnation, Impairment: impairment})
 	}
@@ -187,7 +187,7 @@ func (p *process) report() {
 		}
 		move := assignment.Move
 		revoked := move != nil && move.Stage == topology.StageRevoke && move.From == p.id
-		if revoked && p.engine.Drained(i) {
+		if revoked && p.engine.Replication.Drained(i) {
 			p.propose(fsm.Ack{
 				Partition: i, Node: p.id, Incarnation: p.incarnation, Session: move.Session, Step: fsm.AckRevoked,
 			})
@@ -196,7 +196,7 @@ func (p *process) report() {
 }
 
 func (p *process) reportPosition(assignment *topology.Partition) {
-	last, committed := p.engine.Position(assignment.Index), p.engine.Committed(assignment.Index)
+	last, committed := p.engine.Replication.Position(assignment.Index), p.engine.Replication.Committed(assignment.Index)
 	p.propose(fsm.ReportPositions{
 		Node: p.id, Incarnation: p.incarnation, Reports: map[int]fsm.PositionReport{assignment.Index: {
 			Epoch:     assignment.Epoch,

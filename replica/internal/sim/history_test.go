@@ -10,8 +10,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -171,7 +171,7 @@ func (s *simulation) checkInSyncDisks(partition int) {
 
 func (s *simulation) observeService(p *process, partition int) {
 	if p.view == nil || p.view.Partitions[partition].InSync() >= p.view.MinInSyncReplicas() ||
-		p.view.Version != p.engine.TopologyVersion() {
+		p.view.Version != p.engine.Replication.TopologyVersion() {
 		h := s.histories[partition]
 		h.service += min(s.now-h.servedAt, maxUnnoticedOutage)
 		h.servedAt = s.now
@@ -207,7 +207,7 @@ func (s *simulation) observeSnapshot(m *machine, partition int) {
 	}
 }
 
-func (s *simulation) observeStorageBatch(m *machine, batch *engine.StorageBatch) {
+func (s *simulation) observeStorageBatch(m *machine, batch *replication.StorageBatch) {
 	stored := m.store.current()
 	count := stored.partitionCount()
 	if count < len(s.histories) {
@@ -461,7 +461,7 @@ func (s *simulation) checkRecovery(p *process) {
 		if r == nil || r.State != topology.ReplicaInSync {
 			continue
 		}
-		if last, head := p.engine.Position(i), s.histories[i].head; last.Compare(head.Position) < 0 {
+		if last, head := p.engine.Replication.Position(i), s.histories[i].head; last.Compare(head.Position) < 0 {
 			s.failf("%s recovers p%d up to %v, but %v is committed", p.id, i, last, head.Position)
 		}
 		stored := p.store.current()
@@ -479,8 +479,8 @@ func (s *simulation) checkMemory(p *process) {
 	p.recoveredBytes = min(p.recoveredBytes, status.UnappliedBytes)
 	if status.UnappliedBytes > max(s.segmentBytes/2, p.recoveredBytes)+2*largest ||
 		status.RetainedBytes > 2*s.retainBytes+largest ||
-		status.HistoryBytes > s.retainBytes/4 ||
-		status.QueuedBytes > s.queueBytes+len(status.Partitions)*largest {
+		status.Tables.HistoryBytes > s.retainBytes/4 ||
+		status.Tables.QueuedBytes > s.queueBytes+len(status.Partitions)*largest {
 		s.failf("%s exceeds its memory limits: %+v", p.id, status)
 	}
 }

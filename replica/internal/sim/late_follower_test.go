@@ -213,7 +213,7 @@ func TestLearner_IsNotMarkedWhileItsHooksRun(t *testing.T) {
 		s.commit(fsm.MarkReplica{Epoch: p.Epoch, Node: m.id, Session: p.Replica(m.id).Session, Transient: true})
 		s.requireUnchanged(10 * time.Second)
 		m.runsHooks = false
-		m.process.after(0, func() { m.process.engine.CopyAllowed(0) })
+		m.process.after(0, func() { m.process.engine.Replication.CopyAllowed(0) })
 		s.await("the return", 100*ms, s.isHealthy)
 	})
 }

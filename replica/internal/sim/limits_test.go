@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 )
 
 // Each node receives more writes than its log has room for. It must keep room for those of the other primaries.
@@ -119,7 +119,9 @@ func TestDistantFollowers_DoNotHideASlowLink(t *testing.T) {
 		s.runFor(time.Second)
 		s.requireUnchanged(20 * time.Second)
 		s.machines[2].logDelay = constant(400 * ms)
-		s.await("the quarantine", 5*time.Second, func() bool { return s.hasNotice(engine.NoticeQuarantined, "n2") })
+		s.await("the quarantine", 5*time.Second, func() bool {
+			return s.hasNotice(replication.NoticeQuarantined, "n2")
+		})
 	})
 }
 
@@ -146,7 +148,9 @@ func TestSlowFollower_IsEvictedIfItWasNeverFast(t *testing.T) {
 		slow.logDelay = constant(100 * ms)
 		slow.crash()
 		slow.boot()
-		s.await("the quarantine", 5*time.Second, func() bool { return s.hasNotice(engine.NoticeQuarantined, "n2") })
+		s.await("the quarantine", 5*time.Second, func() bool {
+			return s.hasNotice(replication.NoticeQuarantined, "n2")
+		})
 	})
 }
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
@@ -43,8 +43,8 @@ func (m *machine) reconnect(to *machine) {
 		return
 	}
 	sender, receiver := m.process, to.process
-	sender.after(0, func() { sender.engine.PeerReset(to.id) })
-	receiver.after(m.sim.latency, func() { receiver.engine.PeerReset(m.id) })
+	sender.after(0, func() { sender.engine.Replication.PeerReset(to.id) })
+	receiver.after(m.sim.latency, func() { receiver.engine.Replication.PeerReset(m.id) })
 }
 
 // cut drops the packets to another machine for a while.
@@ -66,7 +66,7 @@ func (p *process) sendPackets(to *machine) {
 	s := p.sim
 	l := &p.links[to.index]
 	for {
-		packet := p.engine.AppendMessages(to.id, nil)
+		packet := p.engine.Replication.AppendMessages(to.id, nil)
 		if len(packet) == 0 {
 			return
 		}
@@ -89,7 +89,7 @@ func (p *process) sendPackets(to *machine) {
 func (p *process) receive(from string, packet []byte) {
 	obsolete := p.obsoleteAcks(from, packet)
 	before := p.matches(from, obsolete)
-	p.must(p.engine.Receive(from, packet))
+	p.must(p.engine.Replication.Receive(from, packet))
 	clear(packet)
 	for i, match := range p.matches(from, obsolete) {
 		if match > before[i] {
@@ -155,19 +155,19 @@ type transfer struct {
 	done func()
 }
 
-func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
+func (p *process) sendSnapshot(snapshot *replication.OutgoingSnapshot) {
 	s := p.sim
-	p.engine.SnapshotStarting(snapshot)
+	p.engine.Replication.SnapshotStarting(snapshot)
 	ended := false
 	t := &transfer{items: p.store.current().within(snapshot.Span), lost: p.lostVersions(snapshot.Span)}
 	t.done = func() {
 		if !ended {
 			ended = true
-			p.after(s.latency, func() { p.engine.SnapshotSent(snapshot) })
+			p.after(s.latency, func() { p.engine.Replication.SnapshotSent(snapshot) })
 		}
 	}
 	receiver := s.machine(snapshot.Node).process
-	aborted := !p.engine.SnapshotWanted(snapshot) && s.chance(0.5)
+	aborted := !p.engine.Replication.SnapshotWanted(snapshot) && s.chance(0.5)
 	aborted = aborted || !p.canRead(&snapshot.SnapshotHeader)
 	if receiver == nil || p.links[receiver.index].cuts > 0 || aborted || s.chance(s.jitter) {
 		t.done()
@@ -177,7 +177,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 	s.snapshots++
 	header := snapshot.AppendTo(nil)
 	receive := func() {
-		incoming, err := engine.NewIncomingSnapshot(header)
+		incoming, err := replication.NewIncomingSnapshot(header)
 		receiver.must(err)
 		for _, it := range t.items {
 			if !t.lost[it] {
@@ -185,7 +185,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 			}
 		}
 		incoming.Context = t
-		if !receiver.engine.OfferSnapshot(incoming) {
+		if !receiver.engine.Replication.OfferSnapshot(incoming) {
 			t.done()
 			return
 		}
@@ -206,7 +206,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 	s.after(time.Second, t.done) // The sender's timeout.
 }
 
-func (p *process) install(snapshot *engine.IncomingSnapshot) {
+func (p *process) install(snapshot *replication.IncomingSnapshot) {
 	s := p.sim
 	t := snapshot.Context.(*transfer)
 	p.afterDisk(p.writesStuck, s.delay(ms, 300*ms), func() {
@@ -215,7 +215,7 @@ func (p *process) install(snapshot *engine.IncomingSnapshot) {
 		s.observeSnapshot(p.machine, snapshot.Partition)
 		p.crashSometimes()
 		p.after(s.delay(ms, 100*ms), func() {
-			p.engine.SnapshotInstalled(snapshot)
+			p.engine.Replication.SnapshotInstalled(snapshot)
 			p.finishReplacing(stateKeyOf(snapshot.Span))
 			p.saveCheckpoint()
 			t.done()

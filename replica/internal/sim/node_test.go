@@ -7,9 +7,12 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 // logFrameBytes is the space that the log needs for a batch in addition to its data.
@@ -126,19 +129,23 @@ func (m *machine) boot() {
 	}
 	p := &process{machine: m, booted: s.now, acknowledgedBatches: m.store.written()}
 	p.archive = archiveDisk{sim: s, files: make(map[uint64][]byte)}
-	var recovery engine.Recovery
+	var recovery replication.Recovery
 	for _, batch := range slices.Concat(m.older, m.current) {
 		p.must(recovery.Replay(batch))
 	}
 	p.loadCheckpoint(&recovery)
 	config := engine.Config{
-		NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile, SlowThreshold: cmp.Or(s.slowThreshold, 20*ms),
-		BusyCallers:  cmp.Or(s.busyCallers, rounds.DefaultBusyCallers),
-		SegmentBytes: s.segmentBytes, RetainBytes: s.retainBytes, QueueBytes: s.queueBytes, CacheBytes: s.cacheBytes,
-		MayCopy: func(int, uint64) bool { return !m.runsHooks },
+		Replication: replication.Config{
+			NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile,
+			SlowThreshold: cmp.Or(s.slowThreshold, 20*ms),
+			BusyCallers:   cmp.Or(s.busyCallers, rounds.DefaultBusyCallers),
+			SegmentBytes:  s.segmentBytes, RetainBytes: s.retainBytes,
+			MayCopy: func(int, uint64) bool { return !m.runsHooks },
+		},
+		Tables: tablestate.Config{QueueBytes: s.queueBytes, CacheBytes: s.cacheBytes},
 	}
 	var err error
-	p.engine, err = recovery.Finish(config, rottenReader{m.store.current(), p}, m.remaining)
+	p.engine, err = engine.Recover(config, &recovery, rottenReader{m.store.current(), p}, m.remaining)
 	p.must(err)
 	if recovery.HasDropMarkers() {
 		p.saveCheckpoint()
@@ -146,8 +153,8 @@ func (m *machine) boot() {
 	p.recoveredBytes = p.engine.Status().UnappliedBytes
 	m.process = p
 	s.checkRecovery(p)
-	p.after(0, func() { p.engine.Lag().Disk().SetFull(m.diskFull) })
-	p.after(s.between(0, engine.TickInterval), p.tick)
+	p.after(0, func() { p.engine.Replication.Lag().Disk().SetFull(m.diskFull) })
+	p.after(s.between(0, uptime.TickInterval), p.tick)
 	for _, other := range s.machines {
 		if other != m {
 			m.reconnect(other)
@@ -194,7 +201,7 @@ func (m *machine) setDiskFull(full bool) {
 	m.diskFull = full
 	m.sim.diskWasFull = m.sim.diskWasFull || full
 	if p := m.process; p != nil {
-		p.after(0, func() { p.engine.Lag().Disk().SetFull(full) })
+		p.after(0, func() { p.engine.Replication.Lag().Disk().SetFull(full) })
 	}
 }
 
@@ -219,19 +226,19 @@ func (p *process) input(run func()) {
 		p.backlog = append(p.backlog, run)
 	default:
 		p.engine.Advance(p.sim.now - p.booted)
-		p.engine.SetWallTime(p.wallTime())
+		p.engine.Tables.SetWallTime(p.wallTime())
 		run()
 		p.startEffects()
 	}
 }
 
 func (p *process) tick() {
-	p.after(engine.TickInterval, p.tick)
+	p.after(uptime.TickInterval, p.tick)
 	p.sim.checkWaitingOperations(p)
 	p.sim.checkProgress(p)
 	p.updateDamage()
 	p.updateArchiveSpace()
-	p.engine.Rounds().SetCPUUtilization(1 - p.sim.idleCPU)
+	p.engine.Replication.Rounds().SetCPUUtilization(1 - p.sim.idleCPU)
 	p.engine.Tick()
 	p.contactControl()
 }
@@ -267,7 +274,7 @@ func (p *process) startEffects() {
 			s.logf("%s has flushed", p.id)
 			p.store.flush(batches)
 			p.saveCheckpoint()
-			p.engine.Flushed()
+			p.engine.Replication.Flushed()
 		})
 	}
 	p.startReplicaWork(&effects)
@@ -307,15 +314,15 @@ func (p *process) startReplicaWork(effects *engine.Effects) {
 			s.logf("%s drops p%d", p.id, drop.Partition)
 			p.replaceSpan(drop.Span, nil, holeDropped)
 			p.after(s.delay(ms, 100*ms), func() {
-				p.engine.SpanDeleted(drop)
+				p.engine.Replication.SpanDeleted(drop)
 				p.saveCheckpoint()
-				p.engine.Dropped(drop)
+				p.engine.Replication.Dropped(drop)
 			})
 			p.crashSometimes()
 		})
 	}
 	if effects.CheckLag {
-		p.after(lag.CheckInterval, p.engine.Lag().Check)
+		p.after(lag.CheckInterval, p.engine.Replication.Lag().Check)
 	}
 	for _, change := range effects.Memberships {
 		p.requestMembership(change)
@@ -323,7 +330,7 @@ func (p *process) startReplicaWork(effects *engine.Effects) {
 	for _, n := range effects.Notices {
 		s.logf("%s notice %+v", p.id, n)
 		s.notices = append(s.notices, notice{Notice: n, epoch: p.view.Partitions[n.Partition].Epoch})
-		if n.Kind == engine.NoticeLostEntries && !s.lossy && !s.machine(n.Node).wiped {
+		if n.Kind == replication.NoticeLostEntries && !s.lossy && !s.machine(n.Node).wiped {
 			s.failf("%s reports lost entries, but no disk has lost any: %+v", p.id, n)
 		}
 	}
@@ -337,7 +344,7 @@ func (p *process) crashSometimes() {
 	}
 }
 
-func (p *process) runLookup(lookup engine.Lookup) {
+func (p *process) runLookup(lookup replication.Lookup) {
 	s := p.sim
 	first := p.store.current()
 	p.lookups++
@@ -346,7 +353,7 @@ func (p *process) runLookup(lookup engine.Lookup) {
 		p.must(lookup.Run(rottenReader{&reader, p}))
 		p.after(s.delay(20*us, 100*ms), func() {
 			p.lookups--
-			p.engine.LookupDone(lookup)
+			p.engine.Replication.LookupDone(lookup)
 		})
 	}
 	if p.copyDelay > 0 && lookup.IsLong() {
@@ -359,7 +366,7 @@ func (p *process) runLookup(lookup engine.Lookup) {
 func (p *process) writeLog() {
 	s := p.sim
 	p.pullingLog = false
-	batch := p.engine.NextLogBatch()
+	batch := p.engine.Replication.NextLogBatch()
 	if batch == nil {
 		return
 	}
@@ -387,14 +394,14 @@ func (p *process) writeLog() {
 		p.current = append(p.current, data)
 		p.remaining = max(p.remaining-len(data)-logFrameBytes, 0)
 		s.observeLogBatch(p.machine, data)
-		p.after(s.delay(20*us, 10*ms), func() { p.engine.LogWritten(p.remaining) })
+		p.after(s.delay(20*us, 10*ms), func() { p.engine.Replication.LogWritten(p.remaining) })
 	})
 }
 
 func (p *process) writeStorage() {
 	s := p.sim
 	p.pullingStorage = false
-	batch := p.engine.NextStorageBatch()
+	batch := p.engine.Replication.NextStorageBatch()
 	if batch == nil {
 		return
 	}
@@ -418,7 +425,7 @@ func (p *process) writeStorage() {
 				s.logf("%s has changed its layout", p.id)
 				p.store.flush(p.store.written())
 			}
-			p.engine.StorageWritten()
+			p.engine.Replication.StorageWritten()
 			if batch.Flush {
 				p.finishReplacing(layoutKey)
 				p.saveCheckpoint()

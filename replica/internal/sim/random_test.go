@@ -11,8 +11,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 )
 
 var (
@@ -296,7 +296,7 @@ func (s *simulation) finish() {
 	s.clocksAdvanced = true
 	for _, m := range s.machines {
 		p := m.process
-		p.after(0, func() { p.engine.AdvanceClocks(protocol.IdempotencyWindow + time.Hour) })
+		p.after(0, func() { p.engine.Tables.AdvanceClocks(protocol.IdempotencyWindow + time.Hour) })
 	}
 	s.await("the expiry index to become empty", 3*time.Second, func() bool {
 		isTemporary := func(it *item) bool { return it.key[2] == kindExpiry || it.key[2] == kindIdempotency }
@@ -338,9 +338,9 @@ func (s *simulation) hasConverged() bool {
 
 func (p *process) isIdle() bool {
 	status := p.engine.Status()
-	isBusy := func(r engine.PartitionStatus) bool {
-		return r.Applied != p.sim.histories[r.Index].head.Position || r.Operations > 0 || r.OverlayKeys > 0
+	isBusy := func(r replication.PartitionStatus) bool {
+		return r.Applied != p.sim.histories[r.Index].head.Position
 	}
-	return len(p.inFlight) == 0 && status.UnappliedBytes == 0 && status.QueuedBytes == 0 &&
-		!slices.ContainsFunc(status.Partitions, isBusy)
+	return len(p.inFlight) == 0 && status.UnappliedBytes == 0 && status.Tables.QueuedBytes == 0 &&
+		status.Tables.Operations+status.Tables.OverlayKeys == 0 && !slices.ContainsFunc(status.Partitions, isBusy)
 }

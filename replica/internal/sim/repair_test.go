@@ -215,7 +215,7 @@ func TestDivergedReplica_NeitherServesNorSpreadsWrongData(t *testing.T) {
 		record.value = bytes.Replace(record.value, []byte("value"), []byte("wrong"), 1)
 		s.machines[1].rotKey(1)
 		s.machines[1].compact()
-		m.process.input(func() { m.process.engine.Repairs().ReportDiverged(spanOfKey(record.key)) })
+		m.process.input(func() { m.process.engine.Replication.Repairs().ReportDiverged(spanOfKey(record.key)) })
 		s.requireRead(1, protocol.StatusOK)
 		s.awaitFlag(m)
 	})

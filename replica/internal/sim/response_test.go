@@ -10,7 +10,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 // The checks in this file run when an engine completes an operation. The interval from Submit until then
@@ -203,7 +205,7 @@ func (s *simulation) checkWaitingOperations(p *process) {
 		if s.now > x.deadline && request.Op != protocol.OpGetStale {
 			x.lateTicks++
 		}
-		if x.lateTicks > int(time.Second/engine.TickInterval) || x.canceled {
+		if x.lateTicks > int(time.Second/uptime.TickInterval) || x.canceled {
 			s.failf("%v is not complete after its timeout or its cancellation", x)
 		}
 		if (request.Op != protocol.OpWatchKey && request.Op != protocol.OpChanges) || p.lookups > 0 {
@@ -236,7 +238,7 @@ func (s *simulation) checkProgress(p *process) {
 			continue
 		}
 		x.idleTicks++
-		if time.Duration(x.idleTicks)*engine.TickInterval > limit {
+		if time.Duration(x.idleTicks)*uptime.TickInterval > limit {
 			s.failf("%v stays on %s for more than %v with nothing to wait for", x, p.id, limit)
 		}
 	}
@@ -245,7 +247,7 @@ func (s *simulation) checkProgress(p *process) {
 // idleLimit reports whether a request has nothing to wait for, and how long the engine may take to notice.
 func (s *simulation) idleLimit(p *process, x *exchange, status *engine.Status) (limit time.Duration, idle bool) {
 	request := &x.Request
-	isOpen := slices.ContainsFunc(status.Partitions, func(r engine.PartitionStatus) bool {
+	isOpen := slices.ContainsFunc(status.Partitions, func(r replication.PartitionStatus) bool {
 		return r.Index == request.Partition && r.Primary
 	})
 	if !isOpen || status.UnappliedBytes > 0 || p.lookups > 0 {
@@ -259,9 +261,9 @@ func (s *simulation) idleLimit(p *process, x *exchange, status *engine.Status) (
 	case request.Op == protocol.OpGetForUpdate:
 		return 0, false // The request may wait for the key lock of another client.
 	case slices.ContainsFunc(request.Write.Mutations, func(m protocol.Mutation) bool { return s.claimed.Has(m.Key) }):
-		return longestPriority + 2*engine.TickInterval, true // A series of locks must not prolong the delay.
+		return longestPriority + 2*uptime.TickInterval, true // A series of locks must not prolong the delay.
 	}
-	return engine.TickInterval, true
+	return uptime.TickInterval, true
 }
 
 // missesChange reports whether a watch has something to report once an entry is applied.
@@ -484,7 +486,7 @@ func (s *simulation) checkLossesAnnounced() {
 			continue
 		}
 		announced := slices.ContainsFunc(s.notices, func(n notice) bool {
-			return n.Kind == engine.NoticeUncleanFailover && n.epoch > a.Calls[0].Epoch &&
+			return n.Kind == replication.NoticeUncleanFailover && n.epoch > a.Calls[0].Epoch &&
 				n.Partition%len(a.view.Partitions) == s.partitionOf(s.keyIndexes[a.Scope], len(a.view.Partitions))
 		})
 		if !announced {

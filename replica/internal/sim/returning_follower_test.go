@@ -21,7 +21,7 @@ func (m *machine) finishHooks() {
 	m.runsHooks = false
 	m.process.after(0, func() {
 		for partition := range m.sim.partitions {
-			m.process.engine.CopyAllowed(partition)
+			m.process.engine.Replication.CopyAllowed(partition)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/repair"
 )
 
@@ -76,7 +77,7 @@ func (p *process) findRot(span kv.Span) (err error) {
 }
 
 // canRead reports whether a snapshot avoids all rot.
-func (p *process) canRead(snapshot *engine.SnapshotHeader) bool {
+func (p *process) canRead(snapshot *replication.SnapshotHeader) bool {
 	readable := machine{rot: []rot{{Span: snapshot.Span}}}
 	for _, span := range snapshot.Missing {
 		readable.clearRot(span)
@@ -98,7 +99,7 @@ func (p *process) updateDamage() {
 			spans = append(spans, r.Span)
 		}
 	}
-	p.engine.Repairs().SetDamage(spans)
+	p.engine.Replication.Repairs().SetDamage(spans)
 }
 
 // rottenReader fails the reads that pass over rot. Such a read finds no key, so ignoring its error loses data.
@@ -151,7 +152,7 @@ func (it *rottenIterator) Close() error { return errors.Join(it.err, it.Iterator
 
 func (p *process) saveCheckpoint() {
 	if p.sim.withCheckpoints {
-		p.checkpoint = p.engine.Checkpoint()
+		p.checkpoint = p.engine.Replication.Checkpoint()
 		p.unsavedKeys = slices.Clone(p.replacedKeys)
 		p.store.flush(p.acknowledgedBatches)
 	}
@@ -169,7 +170,7 @@ func (p *process) finishReplacing(key string) {
 
 // loadCheckpoint prepares a recovery. A store cannot be opened if an install or a split was replacing a damaged key
 // that recovery needs. A rebuild is outside the engine, so loadCheckpoint lifts the rot of those keys.
-func (p *process) loadCheckpoint(recovery *engine.Recovery) {
+func (p *process) loadCheckpoint(recovery *replication.Recovery) {
 	if p.checkpoint == nil {
 		return
 	}
@@ -186,7 +187,7 @@ func (p *process) startRepairWork(effects *engine.Effects) {
 		p.afterDisk(p.readsStuck, s.delay(ms, 300*ms), func() {
 			_ = p.findRot(span) // updateDamage reports it.
 			p.updateDamage()
-			p.engine.Repairs().Verified(span)
+			p.engine.Replication.Repairs().Verified(span)
 		})
 	}
 	if patch := effects.Patch; patch != nil {
@@ -197,7 +198,7 @@ func (p *process) startRepairWork(effects *engine.Effects) {
 func (p *process) installPatch(patch *repair.Patch) {
 	s := p.sim
 	if p.diskFull {
-		p.engine.PatchDone(false)
+		p.engine.Replication.PatchDone(false)
 		return
 	}
 	if patch.Discard {
@@ -214,7 +215,7 @@ func (p *process) installPatch(patch *repair.Patch) {
 	p.store.flush(p.acknowledgedBatches)
 	p.replaceSpan(patch.Span, content.image, holePatched)
 	p.crashSometimes()
-	p.after(s.delay(ms, 100*ms), func() { p.engine.PatchDone(true) })
+	p.after(s.delay(ms, 100*ms), func() { p.engine.Replication.PatchDone(true) })
 }
 
 // discard applies a patch with Discard. It verifies that an operator has allowed that, and that no other replica can
@@ -243,7 +244,7 @@ func (p *process) discard(patch *repair.Patch) {
 	p.store.images[0] = restored.image
 	p.discardDamage(patch.Span)
 	p.crashSometimes()
-	p.after(s.delay(ms, 100*ms), func() { p.engine.PatchDone(true) })
+	p.after(s.delay(ms, 100*ms), func() { p.engine.Replication.PatchDone(true) })
 }
 
 // checkPatch verifies that a patch has exactly the keys that the machine would have without damage. It can then
@@ -260,7 +261,7 @@ func (p *process) checkPatch(span kv.Span, content image) {
 }
 
 func (p *process) reportDamage() {
-	reports := p.engine.Repairs().Reports()
+	reports := p.engine.Replication.Repairs().Reports()
 	if len(reports) == 0 {
 		return
 	}

@@ -10,8 +10,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 // threeNodes returns a cluster with one partition, whose primary is n0.
@@ -112,7 +113,7 @@ func (s *simulation) isInSync(node string) bool {
 	return s.topology.Partitions[0].Replica(node).State == topology.ReplicaInSync
 }
 
-func (s *simulation) hasNotice(kind engine.NoticeKind, node string) bool {
+func (s *simulation) hasNotice(kind replication.NoticeKind, node string) bool {
 	return slices.ContainsFunc(s.notices, func(n notice) bool { return n.Kind == kind && n.Node == node })
 }
 
@@ -141,9 +142,9 @@ func TestFullFollower_DoesNotStopWrites(t *testing.T) {
 		s.machines[2].setDiskFull(true)
 		s.await("the eviction", 200*ms, func() bool { return !s.isInSync("n2") })
 		s.runFor(100 * ms)
-		before := s.machines[2].process.engine.Position(0)
+		before := s.machines[2].process.engine.Replication.Position(0)
 		s.requireFast(l, time.Second, 3*ms)
-		if after := s.machines[2].process.engine.Position(0); after != before {
+		if after := s.machines[2].process.engine.Replication.Position(0); after != before {
 			s.failf("the full node has received the entries from %v to %v", before, after)
 		}
 	})
@@ -245,7 +246,7 @@ func TestExpiry_KeepsUpWithWrites(t *testing.T) {
 		s.await("the writes", 5*time.Second, func() bool {
 			head := s.histories[0].head
 			for key, v := range head.state {
-				if v != nil && head.clock-v.deadline > 2*engine.TickInterval {
+				if v != nil && head.clock-v.deadline > 2*uptime.TickInterval {
 					s.failf("%v is overdue by %v", s.keys[key], head.clock-v.deadline)
 				}
 			}
@@ -297,7 +298,7 @@ func TestLostEntries_AreNoticed(t *testing.T) {
 		m := s.machines[2]
 		s.restart(m, 200*ms)
 		m.wipe()
-		s.await("the notice", time.Second, func() bool { return s.hasNotice(engine.NoticeLostEntries, "n2") })
+		s.await("the notice", time.Second, func() bool { return s.hasNotice(replication.NoticeLostEntries, "n2") })
 	})
 }
 
@@ -445,7 +446,7 @@ func TestUncleanFailover_IsNoticedAcrossMissedTopologies(t *testing.T) {
 		s.runFor(100 * ms)
 		s.transferRole(s.topology.Partitions[0], "n2")
 		s.machines[2].staleUntil = 0
-		s.await("the notice", time.Second, func() bool { return s.hasNotice(engine.NoticeUncleanFailover, "n0") })
+		s.await("the notice", time.Second, func() bool { return s.hasNotice(replication.NoticeUncleanFailover, "n0") })
 	})
 }
 
@@ -465,12 +466,14 @@ func TestUncleanFailover_IsNoticedAfterThePrimaryRecovers(t *testing.T) {
 				successor.staleUntil = s.now + delay
 				s.setImpairment(primary, topology.ImpairmentDiskSlow)
 				s.transferRole(s.topology.Partitions[0], "n1")
-				s.await("the drain timeout", 350*ms, func() bool { return primary.process.engine.Drained(0) })
+				s.await("the drain timeout", 350*ms, func() bool {
+					return primary.process.engine.Replication.Drained(0)
+				})
 				primary.process.report()
 				s.setImpairment(primary, topology.ImpairmentNone)
 				successor.staleUntil = 0
 				s.await("the notice", time.Second, func() bool {
-					return s.hasNotice(engine.NoticeUncleanFailover, "n0")
+					return s.hasNotice(replication.NoticeUncleanFailover, "n0")
 				})
 			})
 		})

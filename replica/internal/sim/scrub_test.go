@@ -20,7 +20,7 @@ func (p *process) startScrubWork(effects *engine.Effects) {
 			if err := checksum.Run(); err != nil {
 				s.logf("%s has no checksum: %v", p.id, err)
 			}
-			p.engine.ChecksumDone(checksum)
+			p.engine.Replication.ChecksumDone(checksum)
 		}
 		if !s.hold(p, run) {
 			p.afterDisk(p.readsStuck, s.delay(ms, 300*ms), run)
@@ -82,7 +82,7 @@ func (s *simulation) keepComparing(period time.Duration) {
 func (p *process) compare(c *compare.Comparison) {
 	p.after(0, func() {
 		p.comparisons = append(p.comparisons, c)
-		p.engine.Compare(c)
+		p.engine.Replication.Compare(c)
 		p.after(maxComparisonTime, func() {
 			if slices.Contains(p.comparisons, c) {
 				p.sim.failf("%s never completes a comparison of p%d", p.id, c.Partition)

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/compare"
 )
 
@@ -90,9 +90,9 @@ type simulation struct {
 	claimed protocol.ClaimSet
 }
 
-// notice is an engine.Notice with the epoch in which it was emitted.
+// notice is a replication.Notice with the epoch in which it was emitted.
 type notice struct {
-	engine.Notice
+	replication.Notice
 	epoch uint64
 }
 
@@ -238,7 +238,7 @@ func (s *simulation) logStatus() {
 	s.logf("%s", describeTopology(s.topology))
 	for _, m := range s.machines {
 		if p := m.process; p != nil {
-			s.logf("%s: version %d, %+v", m.id, p.engine.TopologyVersion(), p.engine.Status())
+			s.logf("%s: version %d, %+v", m.id, p.engine.Replication.TopologyVersion(), p.engine.Status())
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 )
 
 func TestSlowFollower_LeavesAndStaysOut(t *testing.T) {
@@ -19,7 +19,7 @@ func TestSlowFollower_LeavesAndStaysOut(t *testing.T) {
 				l := s.startLoad(s.plainKey(0))
 				s.machines[2].logDelay = func() time.Duration { return delay(s.now) }
 				s.await("the eviction", 60*ms, func() bool { return !s.isInSync("n2") })
-				if !s.hasNotice(engine.NoticeQuarantined, "n2") {
+				if !s.hasNotice(replication.NoticeQuarantined, "n2") {
 					s.failf("no notice names the slow node")
 				}
 				s.runFor(time.Second)

@@ -11,9 +11,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 // This file counts requests. Every request runs its code, so it neither allocates nor locks.
@@ -213,7 +213,7 @@ func (c *Counters) Start(m *Measurement, request *protocol.Request, now time.Dur
 }
 
 // Finish counts a started request that has its response.
-func (c *Counters) Finish(m *Measurement, op *engine.Operation, now time.Duration) {
+func (c *Counters) Finish(m *Measurement, op *tablestate.Operation, now time.Duration) {
 	if m.operation == operationWatch {
 		m.table.watchers.Add(-1)
 	}
@@ -264,7 +264,7 @@ func (t *tableCounters) count(op operation, status protocol.Status, failure fail
 }
 
 // countOtherTables counts a transaction once for each further table that it writes.
-func (c *Counters) countOtherTables(m *Measurement, op *engine.Operation, failure failure, latency time.Duration) {
+func (c *Counters) countOtherTables(m *Measurement, op *tablestate.Operation, failure failure, latency time.Duration) {
 	counted := append(make([]*tableCounters, 0, 8), m.table)
 	mutations := op.Request.Write.Mutations
 	for i := range mutations {

@@ -58,7 +58,7 @@ func (r *Reporter) collectTables(out metricWriter, status *engine.Status) {
 			"primary of.", float64(sizes[table.id].Bytes), label...)
 		out.gauge("table_watchers", "Watch requests that wait on this node.", float64(table.watchers.Load()), label...)
 		out.counter("table_expirations_total", "Keys that this node has expired as their primary.",
-			status.Expirations[tables.topology.Table(name).StorageName()], label...)
+			status.Tables.Expirations[tables.topology.Table(name).StorageName()], label...)
 		out.counter("table_conflicts_total", "Updates and transactions that had to run again, because their reads "+
 			"had changed.", table.conflicts.Load(), label...)
 		out.counter("table_failed_conditions_total", "Writes that were refused because of IfAbsent or IfRevision.",
@@ -113,19 +113,16 @@ func collectOperation(out metricWriter, table string, op operation, counters *op
 }
 
 func (r *Reporter) collectReplication(out metricWriter, status *engine.Status) {
-	operations := 0
-	for _, partition := range status.Partitions {
-		operations += partition.Operations
-	}
 	out.histogram("replica_fsync_duration_seconds", "Duration of a durable write to the log.", &r.counters.logWrites)
 	out.gauge("replica_lag_seconds", "Longest current wait of a primary on this node for an in-sync replica.",
 		replicationLag(status).Seconds())
 	out.gauge("replica_requests_in_flight", "Requests that the primaries on this node work on, including watches.",
-		float64(operations))
-	out.gauge("replica_queue_bytes", "Size of the writes that wait for admission.", float64(status.QueuedBytes))
+		float64(status.Tables.Operations))
+	out.gauge("replica_queue_bytes", "Size of the writes that wait for admission.", float64(status.Tables.QueuedBytes))
 	out.gauge("replica_unapplied_bytes", "Size of the log entries that wait for their commit or for storage.",
 		float64(status.UnappliedBytes))
-	out.gauge("replica_row_cache_bytes", "Size of the cached records and key ranges.", float64(status.CachedBytes))
+	out.gauge("replica_row_cache_bytes", "Size of the cached records and key ranges.",
+		float64(status.Tables.CachedBytes))
 	out.gauge("replica_log_bytes", "Size of the log entries in memory.",
 		float64(status.RetainedBytes+status.UnappliedBytes))
 	for _, node := range status.Quarantined {

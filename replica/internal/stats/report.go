@@ -18,9 +18,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 const (
@@ -224,7 +224,7 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 		Node: api.NodeStats{
 			FsyncP99Seconds:       recent.logWrites.quantile(0.99),
 			ReplicationLagSeconds: replicationLag(&status).Seconds(),
-			QueuedBytes:           int64(status.QueuedBytes),
+			QueuedBytes:           int64(status.Tables.QueuedBytes),
 			DiskBytes:             storage.DiskBytes,
 			DiskFreeBytes:         storage.FreeBytes,
 		},
@@ -253,7 +253,7 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 	return report
 }
 
-func (r *Reporter) tableReports(recent *load, sizes map[tableID]engine.Size) (reports []tableReport) {
+func (r *Reporter) tableReports(recent *load, sizes map[tableID]tablestate.Size) (reports []tableReport) {
 	counters := r.counters.latestTables()
 	for _, table := range counters.topology.Tables {
 		id := idOf(table)

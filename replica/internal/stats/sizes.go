@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
 const (
@@ -82,7 +83,7 @@ type partitionSize struct {
 	span    kv.Span
 	applied replog.Position
 	catalog []*topology.Table
-	tables  map[tableID]engine.Size
+	tables  map[tableID]tablestate.Size
 }
 
 // get returns the estimate for a partition, unless a split has changed its span.
@@ -118,7 +119,7 @@ func (r *Reporter) primaryPartitions() map[int]partitionSize {
 	t := r.host.Topology()
 	r.server.Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
-			if span, ok := e.Span(partition.Index); ok && partition.Primary {
+			if span, ok := e.Replication.Span(partition.Index); ok && partition.Primary {
 				catalog := measurableTables(e, t, partition.Index)
 				primaries[partition.Index] = partitionSize{span: span, applied: partition.Applied, catalog: catalog}
 			}
@@ -131,7 +132,7 @@ func (r *Reporter) primaryPartitions() map[int]partitionSize {
 func measurableTables(e *engine.Engine, t *topology.Topology, partition int) []*topology.Table {
 	tables := t.Tables
 	for _, dropped := range slices.Backward(t.DroppedTables) {
-		if !e.HasDroppedKeys(t, partition, dropped.Name) {
+		if !e.Tables.HasDroppedKeys(t, partition, dropped.Name) {
 			break // A partition applies the drops in order.
 		}
 		if successor := t.Table(dropped.Name); successor != nil && successor.Storage == "" {
@@ -143,7 +144,7 @@ func measurableTables(e *engine.Engine, t *topology.Topology, partition int) []*
 
 // partitionSizes returns the estimates for the partitions that this node is the primary of, by index and table.
 // A partition is missing until its first estimate is complete. The caller must not modify the inner maps.
-func (r *Reporter) partitionSizes() map[int]map[tableID]engine.Size {
+func (r *Reporter) partitionSizes() map[int]map[tableID]tablestate.Size {
 	primaries := r.primaryPartitions()
 	for index, current := range primaries {
 		if cached, ok := r.sizes.get(index, current.span); !ok || !slices.Equal(cached.catalog, current.catalog) {
@@ -155,7 +156,7 @@ func (r *Reporter) partitionSizes() map[int]map[tableID]engine.Size {
 	defer cancel()
 	r.sizes.refresher.await(ctx, r.tasks, func() time.Duration { return r.estimateSizes(primaries) })
 
-	sizes := make(map[int]map[tableID]engine.Size, len(primaries))
+	sizes := make(map[int]map[tableID]tablestate.Size, len(primaries))
 	for index, current := range primaries {
 		if size, ok := r.sizes.get(index, current.span); ok {
 			sizes[index] = size.tables
@@ -173,9 +174,9 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 		if ok && cached.applied == current.applied && slices.Equal(cached.catalog, current.catalog) {
 			continue
 		}
-		current.tables = make(map[tableID]engine.Size)
+		current.tables = make(map[tableID]tablestate.Size)
 		for _, table := range current.catalog {
-			size, err := engine.EstimateSize(r.server.Storage(), current.span, table.StorageName())
+			size, err := tablestate.EstimateSize(r.server.Storage(), current.span, table.StorageName())
 			if errors.Is(err, kv.ErrDamaged) {
 				continue // The other tables and partitions still get their estimates.
 			}
@@ -190,8 +191,8 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 }
 
 // sumByTable adds up a result of partitionSizes.
-func sumByTable(partitions map[int]map[tableID]engine.Size) map[tableID]engine.Size {
-	sums := make(map[tableID]engine.Size)
+func sumByTable(partitions map[int]map[tableID]tablestate.Size) map[tableID]tablestate.Size {
+	sums := make(map[tableID]tablestate.Size)
 	for _, tables := range partitions {
 		for id, size := range tables {
 			sums[id] = sums[id].Plus(size)

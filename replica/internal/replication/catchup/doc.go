@@ -6,8 +6,8 @@
 // node keeps 32 MB of entries in memory. Node-3 returns 200 MB behind, which the memory no longer has. A snapshot would
 // copy all 40 GB. The catch-up log lets the primary send only the 200 MB:
 //
-//  1. When the node trims its logs in memory, [Tail.Keep] takes the entries that an assigned replica may lack. A healthy
-//     cluster thus writes nothing. Followers keep them too, because they may become the primary.
+//  1. When the node trims its logs in memory, [Tail.Keep] takes the entries that an assigned replica may lack. A
+//     healthy cluster thus writes nothing. Followers keep them too, because they may become the primary.
 //  2. The entries of one trim form one file. A file consists of pieces, each with its own checksum.
 //  3. Node-3 returns. Its [Link] reads the pieces that it needs, and the primary sends them as ordinary Appends.
 //  4. Each tick releases the pieces that no replica needs. A file is deleted with its last piece.

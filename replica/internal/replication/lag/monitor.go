@@ -26,7 +26,8 @@ type Config struct {
 	NodeID string
 	// SlowThreshold is the shortest time for which a replica must be behind all others before it is late.
 	SlowThreshold time.Duration
-	// WindowBytes is the most that a primary sends without an acknowledgement. A follower that lacks more has a backlog.
+	// WindowBytes is the most that a primary sends without an acknowledgement. A follower that lacks more has a
+	// backlog.
 	WindowBytes int
 }
 

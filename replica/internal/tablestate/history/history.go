@@ -109,8 +109,8 @@ func (h *History) HasChangesAfter(log *replog.Log, table string, position replog
 	return false
 }
 
-// EntriesAfter returns at most MaxPageEntries entries up to the index applied. They have all changes to a table after the
-// index and up to the returned position. HasChangesAfter must be true for the index.
+// EntriesAfter returns at most MaxPageEntries entries up to the index applied. They have all changes to a table
+// after the index and up to the returned position. HasChangesAfter must be true for the index.
 func (h *History) EntriesAfter(
 	log *replog.Log, table string, index, applied uint64,
 ) (entries []replog.Entry, through replog.Position) {

@@ -1,0 +1,97 @@
+package replication
+
+import (
+	"math"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
+)
+
+// CopyReport asks the driver to set topology.Replica.FallingBehind. The driver may drop it; the engine repeats it.
+type CopyReport struct {
+	Partition      int
+	Epoch, Session uint64
+	Node           string
+	FallingBehind  bool
+}
+
+// CatchUpLog returns the node's catch-up log. The driver gives it its budget.
+func (n *Node) CatchUpLog() *catchup.Log { return n.catchUpLog }
+
+// HasCatchUpTasks reports whether the next Effects have CatchUpTasks. AppendMessages can start one.
+func (n *Node) HasCatchUpTasks() bool { return len(n.effects.CatchUpTasks) > 0 }
+
+// neededAfter returns the index after which another replica may lack committed entries, or math.MaxUint64.
+func (p *Partition) neededAfter() uint64 {
+	n := p.node
+	needed := uint64(math.MaxUint64)
+	if n.topology == nil || p.index >= len(n.topology.Partitions) || p.state != partitionActive {
+		return needed
+	}
+	for _, r := range n.topology.Partitions[p.index].Replicas {
+		if r.State == topology.ReplicaInSync || r.Node == n.config.NodeID {
+			continue
+		}
+		if p.primary == nil || p.primary.member(r.Node) == nil {
+			return 0 // This node does not know where the replica's log ends.
+		}
+		m := p.primary.member(r.Node)
+		needed = min(needed, m.copy.NeededAfter())
+	}
+	return needed
+}
+
+// learners yields the followers of the local primaries that are not in-sync.
+func (n *Node) learners(yield func(*Partition, *member) bool) {
+	for _, p := range n.partitions {
+		if p == nil || p.primary == nil {
+			continue
+		}
+		for _, m := range p.primary.followers {
+			if !m.follower.InSync && !yield(p, m) {
+				return
+			}
+		}
+	}
+}
+
+// measureCopies reports the learners that have started or stopped to fall behind.
+func (n *Node) measureCopies() {
+	copies := func(yield func(*catchup.Copy) bool) {
+		n.learners(func(_ *Partition, m *member) bool { return yield(m.copy) })
+	}
+	if !n.copies.Measure(copies) {
+		return
+	}
+	for p, m := range n.learners {
+		r := n.topology.Partitions[p.index].Replica(m.peer.id)
+		if behind := m.copy.IsFallingBehind(); r.FallingBehind != behind {
+			n.effects.CopyReports = append(n.effects.CopyReports, CopyReport{
+				Partition: p.index, Epoch: p.primary.epoch, Session: r.Session, Node: r.Node, FallingBehind: behind,
+			})
+		}
+	}
+}
+
+// appendCatchUpMessage appends at most one piece of the catch-up log to a packet.
+func (n *Node) appendCatchUpMessage(b []byte, peer *peer) []byte {
+	index, message, ok := peer.link.NextAppend()
+	if !ok {
+		return b
+	}
+	p := n.partitions[index]
+	m := p.primary.member(peer.id)
+	peer.sentCopyLast = peer.sentCopyLast || !m.follower.InSync
+	p.scheduleAppend(m)
+	return message.AppendTo(appendMessageHeader(b, p, messageAppend))
+}
+
+// delaysAck reports whether a learner applies its entries before it acknowledges them. A backlog can arrive faster
+// than storage takes it. Without this backpressure, the node would drop entries and receive them again.
+func (p *Partition) delaysAck() bool {
+	n := p.node
+	if n.usage.unapplied < n.config.maxProposedBytes() || p.follower.ackDue || p.applied.Index >= p.Applicable() {
+		return false
+	}
+	return n.isCatchingUp(n.topology.Partitions[p.index])
+}

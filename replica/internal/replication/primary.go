@@ -1,0 +1,178 @@
+package replication
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/rounds"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
+)
+
+// Primary is this node's role as the primary of a partition, for one epoch.
+//
+// Suppose the old primary fails with the entries 899 and 900 uncommitted, and this node has both. It appends an empty
+// entry 901, the epoch mark. When that is committed and applied, so is all that the node has inherited, and the primary
+// is open. Later, a move revokes it. It then takes no new entries, drains, and the epoch ends.
+type Primary struct {
+	partition *Partition
+	epoch     uint64
+	// open is true once the epoch mark is applied.
+	open bool
+	// revoked is true while a move or a split forbids new entries.
+	revoked   bool
+	revokedAt uptime.Time
+	// reservedBytes is the sum of the arguments of Reserve.
+	reservedBytes int
+
+	followers []*member
+	lag       *lag.Group
+	rounds    *rounds.Primary
+}
+
+// member is the primary's record of one follower.
+type member struct {
+	follower *replog.Follower
+	peer     *peer
+	lag      *lag.Follower
+
+	snapshot     *OutgoingSnapshot
+	nextSnapshot uptime.Time
+	copy         *catchup.Copy
+}
+
+// IsOpen reports whether the primary has applied its epoch mark, and with it all entries that it has inherited.
+func (pr *Primary) IsOpen() bool { return pr.open }
+
+// IsRevoked reports whether a move or a split forbids new entries.
+func (pr *Primary) IsRevoked() bool { return pr.revoked }
+
+// RevokedFor returns for how long IsRevoked has been true, or 0.
+func (pr *Primary) RevokedFor() time.Duration {
+	if !pr.revoked {
+		return 0
+	}
+	return pr.partition.node.clock.Since(pr.revokedAt)
+}
+
+// HasLease reports whether the node holds a lease for this epoch now.
+func (pr *Primary) HasLease() bool {
+	return pr.partition.node.config.HasLease(pr.partition.index, pr.epoch)
+}
+
+// Epoch returns the epoch of the role.
+func (pr *Primary) Epoch() uint64 { return pr.epoch }
+
+// Mark returns the index of the epoch mark.
+func (pr *Primary) Mark() uint64 { return pr.partition.replica.Mark() }
+
+// InSync returns the number of in-sync replicas, including this one.
+func (pr *Primary) InSync() int { return pr.partition.replica.InSync() }
+
+// CanCommit reports whether the primary may append entries, and has the replicas to commit them.
+func (pr *Primary) CanCommit() bool {
+	return pr.open && !pr.revoked && pr.InSync() >= pr.partition.node.topology.MinInSyncReplicas()
+}
+
+// CanPropose reports whether the primary may append a small entry for which it has not asked HasRoomFor.
+func (pr *Primary) CanPropose() bool { return pr.CanCommit() && pr.partition.node.hasLogRoom() }
+
+// Propose appends an entry, and returns its index. The log takes ownership of data, which format.Builder must have
+// encoded. If the role ends before the entry is committed, a successor may commit or discard it. The caller must call
+// Partition.ScheduleWork, unless it runs within an event of the Listener that is followed by one.
+func (pr *Primary) Propose(data []byte) uint64 {
+	p := pr.partition
+	index := p.replica.Propose(data).Index
+	p.node.lag.ObserveProposal(len(data))
+	p.updateUsage()
+	return index
+}
+
+// FullNode returns a node that must store the partition's entries and has no space for more data, or "".
+func (pr *Primary) FullNode() string { return pr.lag.FullNode() }
+
+// IsStuck reports whether entries have been unable to pass the log of a required replica, or this node's storage.
+func (pr *Primary) IsStuck() bool {
+	return pr.lag.IsBlocked() || pr.partition.node.lag.Disk().IsStorageStuck()
+}
+
+// member returns the record of the follower on a node, or nil.
+func (pr *Primary) member(node string) *member {
+	for _, m := range pr.followers {
+		if m.peer.id == node {
+			return m
+		}
+	}
+	return nil
+}
+
+// updateRole ends or starts this node's role as the primary, if the replica's role has changed.
+func (p *Partition) updateRole() {
+	n := p.node
+	if primary := p.primary; primary != nil && (!p.replica.IsPrimary() || primary.epoch != p.replica.Epoch()) {
+		n.listener.PrimaryGaveUp(p)
+		n.listener.PrimaryStopped(p)
+		primary.rounds.Remove()
+		primary.lag.Remove()
+		for _, m := range primary.followers {
+			m.copy.Remove()
+		}
+		p.primary = nil
+		p.compare.PrimaryStopped()
+	}
+	if p.primary == nil && p.replica.IsPrimary() {
+		p.primary = &Primary{partition: p, epoch: p.replica.Epoch()}
+		p.primary.rounds = n.rounds.AddPrimary(p.index, p.replica)
+		p.primary.lag = n.lag.AddGroup(p.index, p.replica, p.primary)
+		p.follower = followerRole{}
+		n.listener.PrimaryStarted(p)
+	}
+}
+
+// updatePrimary applies a change of the partition's assignment within the epoch.
+func (p *Partition) updatePrimary(assignment *topology.Partition) {
+	n := p.node
+	primary := p.primary
+	var members []*member
+	for i, timing := range primary.lag.SetFollowers() {
+		f := p.replica.Followers()[i]
+		m := primary.member(f.Node)
+		if m == nil || m.follower != f {
+			m = &member{follower: f, peer: n.peer(f.Node), lag: timing}
+			m.copy = m.peer.link.AddCopy(p.tail, f, timing)
+		}
+		members = append(members, m)
+	}
+	for _, old := range primary.followers {
+		if !slices.Contains(members, old) {
+			old.copy.Remove()
+		}
+	}
+	primary.followers = members
+
+	revoked := assignment.Serving() != n.config.NodeID
+	if revoked && !primary.revoked {
+		primary.revokedAt = n.clock.Now()
+	}
+	primary.revoked = revoked
+}
+
+// lastReleased returns the last entry that does not wait for a round.
+func (p *Partition) lastReleased() uint64 {
+	if p.primary == nil {
+		return p.LastIndex()
+	}
+	return p.primary.rounds.Released()
+}
+
+// openIfReady opens a primary that has applied its epoch mark.
+func (p *Partition) openIfReady() {
+	if p.primary != nil && !p.primary.open && p.applied.Index >= p.replica.Mark() {
+		p.primary.open = true
+		p.node.effects.StateChanged = true
+		p.node.listener.PrimaryOpened(p)
+	}
+}

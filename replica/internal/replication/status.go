@@ -1,0 +1,80 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+// Status is a summary of a node's state, for metrics and tests.
+type Status struct {
+	// RetainedBytes and UnappliedBytes are the sizes of the applied and unapplied entries in memory.
+	RetainedBytes, UnappliedBytes int
+	// ArchiveBytes is the size of the catch-up log.
+	ArchiveBytes int64
+	// Quarantined lists the other nodes that were late recently, and may not return to the in-sync sets yet.
+	Quarantined []string
+	// Partitions has the local replicas in index order.
+	Partitions []PartitionStatus
+}
+
+// PartitionStatus is the state of one local replica.
+type PartitionStatus struct {
+	Index         int
+	Applied, Last replog.Position
+	// Primary reports whether this node is the primary and its epoch is open. Followers is set only then.
+	Primary   bool
+	Followers []FollowerStatus
+}
+
+// FollowerStatus is the primary's view of another replica.
+type FollowerStatus struct {
+	Node   string
+	InSync bool
+	// Copying is true for a learner, and for a lagging replica that needs a snapshot or has a backlog.
+	Copying bool
+	// LagEntries is the number of entries that the follower has not acknowledged.
+	LagEntries uint64
+	// Lag is how long the primary has been waiting for the entry that it is timing, or 0.
+	Lag time.Duration
+	// Copy is set unless the follower is in-sync.
+	Copy catchup.Status
+}
+
+// Status returns a summary of the engine's state. The caller owns the result.
+func (n *Node) Status() Status {
+	status := Status{
+		RetainedBytes: n.usage.retained, UnappliedBytes: n.usage.unapplied,
+		ArchiveBytes: n.catchUpLog.Bytes(), Quarantined: n.lag.OnProbation(),
+	}
+	for _, p := range n.partitions {
+		if p != nil {
+			status.Partitions = append(status.Partitions, p.status())
+		}
+	}
+	return status
+}
+
+func (p *Partition) status() PartitionStatus {
+	status := PartitionStatus{Index: p.index, Applied: p.applied.Position, Last: p.Log().Last()}
+	if p.primary == nil || !p.primary.open {
+		return status
+	}
+	status.Primary = true
+	for _, m := range p.primary.followers {
+		follower := FollowerStatus{
+			Node: m.peer.id, InSync: m.follower.InSync, LagEntries: p.LastIndex() - m.follower.Match,
+			Lag: m.lag.Waited(),
+		}
+		isLagging := p.node.topology.Partitions[p.index].Replica(m.peer.id).State == topology.ReplicaLagging
+		followsLog := isLagging && m.follower.State == replog.Replicating && !m.lag.HasBacklog()
+		follower.Copying = !follower.InSync && !followsLog
+		if follower.Copying {
+			follower.Copy = m.copy.Status()
+		}
+		status.Followers = append(status.Followers, follower)
+	}
+	return status
+}

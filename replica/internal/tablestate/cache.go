@@ -1,0 +1,275 @@
+package tablestate
+
+import (
+	"math"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
+)
+
+// Row cache
+//
+// A lookup changes goroutines twice. A scan also seeks in every bucket, and steps over every deleted key. The row cache
+// avoids all that for recently read data. It holds records, absent keys, and the empty ranges between records, as the
+// cache of ScyllaDB does. It orders the names of a partition regardless of their buckets.
+//
+//  1. A read that finds all its rows completes within its input. Any other read starts a Lookup.
+//  2. LookupDone adds the result to the cache. Storage may have applied entries during the lookup, so the engine first
+//     compares the result with those entries.
+//  3. StorageWritten applies each entry to the cache, before it acknowledges a write.
+//
+// Invariant: the rows of a partition match storage at its applied index. They hold only committed data, so they remain
+// valid when the replica's role changes. The engine discards them whenever storage changes other than by a put or a
+// delete: by a snapshot, a patch, a split, a dropped table or a dropped replica. A lookup adds its result only to the
+// Set that the partition had when the lookup started.
+//
+// A storage batch in flight is visible to lookups before the cache has it. A linearizable read must not return an
+// older state than such a lookup. During the batch, the primary therefore looks up the changed keys. Once a lookup
+// may have responded with a part of the batch, the primary also looks up all scans.
+//
+// The cache never decides that a record has expired. A read of an overdue record waits for the entry that expires it.
+
+const (
+	// shortPageRecords is the highest limit of a short page. It equals router.FirstPageRecords.
+	shortPageRecords = 128
+	// shortPageBytes is the size of the largest short page.
+	shortPageBytes = 256 << 10
+	// maxComparedBytes limits the entries that step 2 reads for one key.
+	maxComparedBytes = 32 << 10
+	// inlineKeyBytes is the size up to which a cached read builds its key without an allocation.
+	inlineKeyBytes = 256
+)
+
+// CachedBytes returns the memory of the row cache. It is at most Config.CacheBytes.
+func (e *Evaluator) CachedBytes() int64 { return e.cache.Bytes() }
+
+// usableRows returns the cached rows of a partition, or nil while its storage may differ from the applied entries.
+func (p *partition) usableRows() *rowcache.Set {
+	if !p.IsActive() || p.Repair().IsPatching() || p.Applied().IsReplaying() || p.IsDamaged() {
+		return nil
+	}
+	if p.rows == nil {
+		p.rows = p.evaluator.cache.NewSet()
+	}
+	return p.rows
+}
+
+func (p *partition) discardRows() {
+	if p.rows != nil {
+		p.rows.Discard()
+		p.rows = nil
+	}
+}
+
+// applyToCache applies entries to the cached rows of a partition.
+func (p *partition) applyToCache(entries []replog.Entry) {
+	if p.rows == nil || p.rows.Len() == 0 {
+		return
+	}
+	first, last := p.evaluator.node.Layout().Ordinals(p.Index())
+	for c := range format.RecordChanges(entries) {
+		// An entry from before a split also has keys of the other child.
+		if ordinal := format.OrdinalOf(c.Key); first <= ordinal && ordinal <= last {
+			p.rows.Apply(c)
+		}
+	}
+	p.evaluator.cache.Evict()
+}
+
+// recentEntries returns the entries with indexes in (after, through]. It reports false if the log no longer has
+// all of them, or if they exceed maxBytes.
+func (p *partition) recentEntries(after, through uint64, maxBytes int) ([]replog.Entry, bool) {
+	if after >= through {
+		return nil, true
+	}
+	if after < p.Log().Base().Index || p.Log().Bytes(after, through) > maxBytes {
+		return nil, false
+	}
+	return p.Log().Entries(after, through, math.MaxInt), true
+}
+
+// mayHaveChanged reports false if no entry with an index in (after, through] changes a record that matches.
+func (p *partition) mayHaveChanged(after, through uint64, maxBytes int, matches func(name []byte) bool) bool {
+	entries, ok := p.recentEntries(after, through, maxBytes)
+	for c := range format.RecordChanges(entries) {
+		if matches(format.QualifiedNameOf(c.Key)) {
+			return true
+		}
+	}
+	return !ok
+}
+
+// cacheResult adds the result of a usable lookup to the cache.
+func (e *Evaluator) cacheResult(l *lookup) {
+	if l.rows == nil || l.skipped || l.rows != l.partition.usableRows() {
+		return
+	}
+	if l.scan != nil {
+		l.partition.cacheRange(l.scan)
+	} else if l.keys.tooLarge == 0 {
+		e.cacheKey(l)
+	}
+	e.cache.Evict()
+}
+
+// cacheKey adds the record of a lookup of one key. The lookup does not know which of the recent entries it has seen,
+// so none of them may change the key.
+func (e *Evaluator) cacheKey(l *lookup) {
+	p := l.partition
+	stored := l.keys.records[0]
+	name := string(format.QualifiedNameOf(l.keys.keys[0]))
+	lastVisible := p.Applied().Index
+	if p.IsApplying() {
+		lastVisible = p.Applicable()
+	}
+	isKey := func(changed []byte) bool { return string(changed) == name }
+	if e.cache.AcceptsValue(stored.Value) && !p.mayHaveChanged(l.index, lastVisible, maxComparedBytes, isKey) {
+		p.rows.Put(name, stored, false)
+	}
+}
+
+// mayRevealBatch reports whether the response to a lookup may show a change of the storage batch in flight. The
+// response to a write waits for the entries that it depends on.
+func (l *lookup) mayRevealBatch() bool {
+	if l.scan != nil {
+		return l.scan.state.Index > l.partition.Applied().Index
+	}
+	return l.partition.IsApplying() && l.op != nil && l.op.Request.Op != protocol.OpWrite
+}
+
+// isWorthCaching reports whether the page is short, or has more deleted keys than records. The large pages of a long
+// scan would evict the rows of other reads.
+func (s *scanLookup) isWorthCaching() bool {
+	size := 0
+	for i := range min(len(s.records), s.limit) {
+		size += s.records[i].Size()
+	}
+	return (s.limit <= shortPageRecords && size <= shortPageBytes) || s.wastedSteps > int64(len(s.records))
+}
+
+// cacheRange adds the records of a scan, and applies the entries that the scan has missed. Entries are blind writes, so
+// applying them again leaves the other rows as they are.
+func (p *partition) cacheRange(s *scanLookup) {
+	if !s.isWorthCaching() {
+		return
+	}
+	maxBytes := p.evaluator.node.Config().MaxBatchBytes()
+	missed, ok := p.recentEntries(s.state.Index, p.Applied().Index, maxBytes)
+	isAhead := p.mayHaveChanged(p.Applied().Index, s.state.Index, maxBytes, s.names.Contains)
+	if ok && !isAhead && s.names.Start < s.names.End {
+		p.rows.PutRange(s.names, s.records, s.keysOnly)
+		p.applyToCache(missed)
+	}
+}
+
+// ReadCached performs an OpGet or an OpGetStale of one key, if the cache has the answer. Otherwise it reports false,
+// and the driver submits an Operation. ReadCached has no Effects. The driver must not modify the value.
+func (e *Evaluator) ReadCached(read *protocol.CachedRead) (protocol.Record, bool) {
+	p := e.route(read.Partition, read.PartitionCount)
+	if p == nil || e.node.Topology().Version < read.TopologyVersion || p.Applied().ClearedDrop < e.drops.newest {
+		return protocol.Record{}, false
+	}
+	r := p.cachedRow(read.Key)
+	if r == nil || (read.ValueLimit > 0 && len(r.Value) > read.ValueLimit) {
+		return protocol.Record{}, false
+	}
+	if read.Stale {
+		serves := p.hasReached(read.After) && !p.isAheadOfCatalog() && !e.isPastWallDeadline(r.Record)
+		return r.Export(e.clocks(p.Applied().Clock)), serves
+	}
+	if p.primary == nil || !p.primary.IsOpen() || p.mayHaveRevealedChange(read) {
+		return protocol.Record{}, false
+	}
+	// The lease must be valid after the read. Otherwise a successor may have acknowledged newer writes.
+	if p.primary.IsRevoked() || !p.primary.HasLease() {
+		return protocol.Record{}, false
+	}
+	if r.Deadline != 0 {
+		p.advanceClock(true)
+	}
+	now := e.clocks(p.primary.clock)
+	return r.Export(now), !r.IsOverdue(now)
+}
+
+// cachedRow returns the row that has the whole record of a key, or nil.
+func (p *partition) cachedRow(key protocol.Key) *rowcache.Row {
+	rows := p.usableRows()
+	if rows == nil {
+		return nil
+	}
+	var buffer [inlineKeyBytes]byte
+	return rows.Get(format.AppendQualifiedName(buffer[:0], key.Table, key.Name))
+}
+
+// mayHaveRevealedChange reports whether a response may have shown a change of the key that the cache lacks.
+func (p *partition) mayHaveRevealedChange(read *protocol.CachedRead) bool {
+	if p.Applied().Index == p.LastIndex() || (!p.IsApplying() && !read.PrimaryOnly) {
+		return false
+	}
+	var buffer [inlineKeyBytes]byte
+	_, ordinal := p.evaluator.node.Layout().Locate(p.evaluator.hash, read.Key.Name)
+	prefix := format.AppendKeyPrefix(buffer[:0], ordinal, format.KindData)
+	key := format.AppendQualifiedName(prefix, read.Key.Table, read.Key.Name)
+	change, _ := p.primary.overlay.get(key)
+	return change.index > p.Applied().Index
+}
+
+// completeFromCache completes an OpGet or an OpGetStale of one key, and reports whether the cache had the answer.
+func (e *Evaluator) completeFromCache(op *Operation) bool {
+	p, request := op.partition, &op.Request
+	if op.PrimaryOnly && p.Applied().Index < p.LastIndex() {
+		return false // Response.ReadIndex must cover the writes to other keys that were acknowledged early.
+	}
+	read := protocol.CachedRead{
+		Key: request.Keys[0], Partition: request.Partition, PartitionCount: request.PartitionCount,
+		ValueLimit: request.ValueLimit, Stale: request.Op == protocol.OpGetStale, After: request.After,
+	}
+	cached, ok := e.ReadCached(&read)
+	if !ok {
+		return false
+	}
+	clock := p.Applied().Clock
+	if !read.Stale {
+		clock = p.primary.clock
+		op.Response.Revision = e.lastRevision(p.primary)
+	}
+	e.setReadPosition(op, p.Applied().Index, clock)
+	op.Response.Records = []protocol.Record{cached}
+	e.complete(op)
+	return true
+}
+
+// readCachedPage fills a scan from the cache, and reports whether the cache had the whole page. In any case it
+// removes the names from the start of the scan that are known to be absent.
+func (p *partition) readCachedPage(rows *rowcache.Set, s *scanLookup) bool {
+	r, emptyUntil := rows.FirstRecord(s.names)
+	s.skipped = rowcache.NameRange{Start: s.names.Start, End: emptyUntil}
+	s.names.Start = emptyUntil
+	if p.mayHaveRevealedBatch {
+		return false
+	}
+	records := make([]rowcache.NamedRecord, 0, min(s.limit, shortPageRecords))
+	size := 0
+	for r != nil && len(records) < s.limit && size < maxPageBytes {
+		next := rowcache.NamedRecord{Name: r.Name, Record: r.Record}
+		if s.keysOnly {
+			next.Value = nil
+		}
+		if r.ValueOmitted && !s.keysOnly {
+			return false
+		}
+		records = append(records, next)
+		size += next.Size()
+		r, emptyUntil = rows.FirstRecord(rowcache.NameRange{Start: r.End, End: s.names.End})
+	}
+	if r == nil && emptyUntil < s.names.End {
+		s.prefetchEnd = rows.EndOfUnknown(rowcache.NameRange{Start: emptyUntil, End: s.names.End})
+		return false
+	}
+	s.state = *p.Applied()
+	s.records = records
+	s.more = r != nil
+	return true
+}

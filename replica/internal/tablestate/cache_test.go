@@ -1,0 +1,313 @@
+package tablestate
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
+)
+
+// cachingNode is a primary without followers that has a row cache.
+type cachingNode struct {
+	*singleNode
+	calls uint64
+}
+
+func newCachingNode(t rapid.TB, cacheBytes int64) *cachingNode {
+	n := &cachingNode{singleNode: newSingleNode(t, "a", singleTopology("a"))}
+	n.cache = rowcache.New(cacheBytes)
+	return n
+}
+
+func tableKey(name string) protocol.Key { return protocol.Key{Table: "t", Name: name} }
+
+func getRequest(name string) protocol.Request {
+	return protocol.Request{Op: protocol.OpGet, PartitionCount: 1, Keys: []protocol.Key{tableKey(name)}}
+}
+
+func scanRequest(r protocol.Range) protocol.Request {
+	r.Table = "t"
+	return protocol.Request{Op: protocol.OpScan, PartitionCount: 1, Range: r}
+}
+
+// setRequest returns a write of one key. An empty value deletes the key.
+func (n *cachingNode) setRequest(name, value string) protocol.Request {
+	n.calls++
+	var call protocol.Call
+	binary.BigEndian.PutUint64(call.ID[:], n.calls)
+	mutation := protocol.Mutation{Key: tableKey(name), Value: []byte(value), Delete: value == "", TTL: protocol.NoTTL}
+	return writeRequest(call, mutation)
+}
+
+func (n *cachingNode) isCached(name string, primaryOnly bool) bool {
+	_, hit := n.ReadCached(&protocol.CachedRead{Key: tableKey(name), PartitionCount: 1, PrimaryOnly: primaryOnly})
+	return hit
+}
+
+// storedValues returns the values in storage by their qualified names.
+func (n *cachingNode) storedValues() map[string]string {
+	values := make(map[string]string)
+	for key, encoded := range n.store {
+		if name := format.QualifiedNameOf([]byte(key)); name != nil {
+			r, err := format.DecodeRecord(encoded)
+			n.must(err)
+			values[string(name)] = string(r.Value)
+		}
+	}
+	return values
+}
+
+// checkPage compares the response to a scan with the values at its position.
+func checkPage(t rapid.TB, op *Operation, values map[string]string) {
+	query := op.Request.Range
+	var got, want []string
+	for _, qualified := range slices.Sorted(maps.Keys(values)) {
+		name := strings.TrimPrefix(qualified, format.QualifiedName("t", ""))
+		switch {
+		case !strings.HasPrefix(name, query.Prefix) || name < query.Start:
+		case query.KeysOnly:
+			want = append(want, name+"=")
+		default:
+			want = append(want, name+"="+values[qualified])
+		}
+	}
+	for _, r := range op.Response.Records {
+		got = append(got, r.Name+"="+string(r.Value))
+	}
+	if !slices.Equal(got, want[:min(len(want), query.Limit)]) || op.Response.More != (len(want) > query.Limit) {
+		t.Fatalf("the scan %+v has %q and more=%v, want the start of %q", query, got, op.Response.More, want)
+	}
+}
+
+// cacheMachine runs the steps of lookups and storage batches in any order.
+type cacheMachine struct {
+	*cachingNode
+	// waiting have not read storage, and finished have not been reported.
+	waiting, finished []replication.Lookup
+	// isWriting means that a storage batch is written, and has not been reported.
+	isWriting bool
+	// states has the values in storage after each batch, by index.
+	states map[uint64]map[string]string
+}
+
+func drawName(t *rapid.T, label string) string {
+	return string(rapid.SliceOfN(rapid.SampledFrom([]byte("\x00a\xff")), 0, 2).Draw(t, label))
+}
+
+func (m *cacheMachine) write(t *rapid.T) {
+	value := strings.Repeat(fmt.Sprint(m.calls), rapid.SampledFrom([]int{0, 1, 1, 300}).Draw(t, "size"))
+	m.Submit(&Operation{Request: m.setRequest(drawName(t, "name"), value)})
+}
+
+func (m *cacheMachine) scan(t *rapid.T) {
+	m.Submit(&Operation{Request: scanRequest(protocol.Range{
+		Prefix: rapid.SampledFrom([]string{"", "", "a", "\xff"}).Draw(t, "prefix"), Start: drawName(t, "start"),
+		Limit: rapid.IntRange(1, 4).Draw(t, "limit"), KeysOnly: rapid.Bool().Draw(t, "keysOnly"),
+	})})
+}
+
+func (m *cacheMachine) get(t *rapid.T) {
+	m.Submit(&Operation{Request: getRequest(drawName(t, "name"))})
+}
+
+func (m *cacheMachine) runLookups(*rapid.T) {
+	for _, l := range m.waiting {
+		m.must(l.Run(m.store))
+	}
+	m.finished = append(m.finished, m.waiting...)
+	m.waiting = nil
+}
+
+func (m *cacheMachine) reportLookups(t *rapid.T) {
+	m.finished = slices.DeleteFunc(m.finished, func(l replication.Lookup) bool {
+		isReported := rapid.Bool().Draw(t, "report")
+		if isReported {
+			m.LookupDone(l)
+		}
+		return isReported
+	})
+}
+
+// stepStorage writes a batch, or reports the one that it has written.
+func (m *cacheMachine) stepStorage(*rapid.T) {
+	if m.NextLogBatch() != nil {
+		m.LogWritten(singleSegmentBytes)
+	}
+	if m.isWriting {
+		m.isWriting = false
+		m.StorageWritten()
+	} else if batch := m.NextStorageBatch(); batch != nil {
+		m.must(batch.WriteTo(m.store))
+		m.isWriting = true
+		m.states[m.partitions[0].Incoming().Index] = m.storedValues()
+	}
+}
+
+func TestRowCache_AgreesWithStorageInAnyOrderOfEvents(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		n := newCachingNode(t, rapid.SampledFrom([]int64{1 << 10, 2 << 10, 1 << 20}).Draw(t, "cacheBytes"))
+		m := &cacheMachine{cachingNode: n, states: make(map[uint64]map[string]string)}
+		steps := []func(*rapid.T){m.write, m.stepStorage, m.scan, m.get, m.runLookups, m.reportLookups}
+		for range 300 {
+			m.Advance(m.now() + time.Millisecond)
+			steps[rapid.IntRange(0, len(steps)-1).Draw(t, "step")](t)
+			effects := m.TakeEffects()
+			m.waiting = append(m.waiting, effects.Lookups...)
+			for _, op := range effects.Completed {
+				if op.Request.Op == protocol.OpScan {
+					checkPage(t, op, m.states[op.Response.ReadIndex])
+				}
+			}
+			m.checkRows(m.states[m.partitions[0].Applied().Index])
+		}
+	})
+}
+
+func TestRowCache_KeepsTheHeadOfAQueueInOneRow(t *testing.T) {
+	const length, jobs = 50, 300
+	n := newCachingNode(t, 1<<20)
+	job := func(i int) string { return fmt.Sprintf("{q}/%04d", i) }
+	for i := range length {
+		n.submit(n.setRequest(job(i), "job"))
+	}
+	head := scanRequest(protocol.Range{Prefix: "{q}/", Limit: 1})
+	n.submit(head)
+	for i := range jobs {
+		n.submit(n.setRequest(job(i+length), "job"))
+		n.submit(n.setRequest(job(i), ""))
+		op := &Operation{Request: head}
+		n.Submit(op)
+		for _, l := range n.TakeEffects().Lookups {
+			if start := l.(*lookup).scan.names.Start; start <= format.QualifiedName("t", job(i)) {
+				t.Fatalf("after job %d, a lookup starts among the deleted keys, at %q", i, start)
+			}
+			n.must(l.Run(n.store))
+			n.LookupDone(l)
+		}
+		n.must(n.settle())
+		checkPage(t, op, n.storedValues())
+	}
+	if rows := n.partitions[0].rows.Len(); rows > length+1 {
+		t.Errorf("the cache has %d rows for %d jobs", rows, length)
+	}
+}
+
+func TestReadCached_MissesWhileAnotherReadMaySeeANewerValue(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	n.submit(getRequest("changed"))
+	n.submit(getRequest("other"))
+	require := func(stage string, want, wantPrimaryOnly bool) {
+		t.Helper()
+		got, gotPrimaryOnly := n.isCached("changed", false), n.isCached("changed", true)
+		if got != want || gotPrimaryOnly != wantPrimaryOnly {
+			t.Errorf("%s: the hits are %v and %v, want %v and %v", stage, got, gotPrimaryOnly, want, wantPrimaryOnly)
+		}
+		if !n.isCached("other", false) || !n.isCached("other", true) {
+			t.Errorf("%s: another key misses", stage)
+		}
+	}
+	n.Submit(&Operation{Request: n.setRequest("changed", "new")})
+	n.TakeEffects()
+	n.NextLogBatch()
+	n.LogWritten(singleSegmentBytes)
+	require("logged", true, false)
+	n.must(n.NextStorageBatch().WriteTo(n.store))
+	require("in storage", false, false)
+	n.StorageWritten()
+	require("applied", true, true)
+}
+
+func TestRowCache_KeepsAUsedRowDuringOtherReads(t *testing.T) {
+	n := newCachingNode(t, 4<<10)
+	n.submit(getRequest("hot"))
+	for i := range 200 {
+		n.submit(getRequest(fmt.Sprint(i)))
+		if !n.isCached("hot", false) {
+			t.Fatalf("read %d has evicted the hot key", i)
+		}
+	}
+	if n.isCached("0", false) {
+		t.Error("the cache has evicted nothing")
+	}
+}
+
+func TestRowCache_AMissCanBeCanceledWhileHitsContinue(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	n.submit(getRequest("cached"))
+	miss, hit := &Operation{Request: getRequest("other")}, &Operation{Request: getRequest("cached")}
+	n.Submit(miss)
+	n.Submit(hit)
+	n.Cancel(miss)
+	effects := n.TakeEffects()
+	if !slices.Equal(effects.Completed, []*Operation{hit, miss}) || len(effects.Lookups) != 1 {
+		t.Fatalf("got %d responses and %d lookups, want 2 and 1", len(effects.Completed), len(effects.Lookups))
+	}
+	effects.Lookups[0].SkipIfAbandoned()
+	n.LookupDone(effects.Lookups[0])
+	if n.isCached("other", false) {
+		t.Error("the cache has the result of a lookup that has read nothing")
+	}
+}
+
+func TestReadCached_MissesOnADivergedReplica(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	n.submit(getRequest("a"))
+	n.Repairs().ReportDiverged(n.Layout().Span(0))
+	if n.isCached("a", false) {
+		t.Error("a diverged replica serves a cached key")
+	}
+}
+
+func TestRowCache_ServesAScanWhileABatchIsInFlight(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	scan := scanRequest(protocol.Range{Limit: 1})
+	n.submit(scan)
+	n.Submit(&Operation{Request: n.setRequest("job", "new")})
+	n.NextLogBatch()
+	n.LogWritten(singleSegmentBytes)
+	n.must(n.NextStorageBatch().WriteTo(n.store))
+	n.Submit(&Operation{Request: scan})
+	if len(n.TakeEffects().Lookups) > 0 {
+		t.Fatal("the scan reads storage, although no response has shown the batch")
+	}
+
+	runLookup := func(op *Operation) {
+		n.Submit(op)
+		for _, l := range n.TakeEffects().Lookups {
+			n.must(l.Run(n.store))
+			n.LookupDone(l)
+		}
+	}
+	runLookup(&Operation{Request: getRequest("job")})
+	later := &Operation{Request: scan}
+	runLookup(later)
+	n.StorageWritten()
+	checkPage(t, later, n.storedValues())
+}
+
+func TestRowCache_KeepsNeitherUnreadWritesNorRemoteReads(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	n.submit(scanRequest(protocol.Range{Limit: 1}))
+	for i := range 100 {
+		name := fmt.Sprintf("%03d", i)
+		n.submit(n.setRequest(name, "event"))
+		n.Submit(&Operation{Request: getRequest(name), Remote: true})
+	}
+	n.checkRows(n.storedValues())
+	if rows := n.partitions[0].rows.Len(); rows > rowcache.MaxUnreadSplits+1 {
+		t.Errorf("the cache has %d rows", rows)
+	}
+}
+
+// checkRows verifies the invariants of the cache against the applied values.
+func (n *cachingNode) checkRows(applied map[string]string) { n.must(n.cache.Check(applied)) }

@@ -1,0 +1,137 @@
+package tablestate
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+// sampleKey exists after sampleWrites.
+var sampleKey = protocol.Key{Table: "t", Name: "a"}
+
+// drop applies a topology in which one Raft entry has dropped the tables.
+func (n *singleNode) drop(tables ...string) {
+	next := *n.Topology()
+	next.Version++
+	for _, table := range tables {
+		next.DroppedTables = append(next.DroppedTables, topology.DroppedTable{Name: table, Index: next.Version})
+	}
+	n.must(n.SetTopology(&next))
+}
+
+func sampleRead(op protocol.Op) protocol.Request {
+	return protocol.Request{Op: op, PartitionCount: 1, Keys: []protocol.Key{sampleKey}}
+}
+
+func sampleChanges(after replog.Position) protocol.Request {
+	return protocol.Request{Op: protocol.OpChanges, PartitionCount: 1, Range: protocol.Range{Table: "t"}, After: after}
+}
+
+func TestDrop_FailsTheOperationsOnTheOldTable(t *testing.T) {
+	n := newSampleNode(t)
+	read := n.submit(sampleRead(protocol.OpGetForUpdate)).Response
+	keyWatch := sampleRead(protocol.OpWatchKey)
+	keyWatch.Revision = read.Records[0].Revision
+	operations := map[string]*Operation{
+		"a lock waiter":  n.submit(sampleRead(protocol.OpGetForUpdate)),
+		"a key watch":    n.submit(keyWatch),
+		"a prefix watch": n.submit(sampleChanges(read.Position)),
+	}
+	for name, request := range map[string]protocol.Request{
+		"a read": sampleRead(protocol.OpGet), "a stale read": sampleRead(protocol.OpGetStale),
+		"a write": sampleWrites()[1],
+	} {
+		operations[name] = &Operation{Request: request}
+		n.Submit(operations[name])
+	}
+	n.drop("t")
+
+	late := sampleWrites()[0]
+	late.CatalogVersion = 1
+	operations["a write that was checked before the drop"] = n.submit(late)
+	transaction := writeRequest(protocol.Call{}, protocol.Mutation{Key: protocol.Key{Table: "other", Name: "a"}})
+	transaction.Write.Reads = []protocol.Read{{Key: sampleKey, Index: read.ReadIndex}}
+	transaction.Write.ReadEpoch = read.Epoch
+	operations["a transaction"] = n.submit(transaction)
+	operations["a position in the log"] = n.submit(sampleChanges(read.Position))
+	p := n.partitions[0]
+	n.trimLog()
+	operations["a position in the history"] = n.submit(sampleChanges(read.Position))
+
+	for name, op := range operations {
+		if op.Response.Status != protocol.StatusTableDropped || n.completions[op] != 1 {
+			t.Errorf("%s completes %d times with %+v", name, n.completions[op], op.Response)
+		}
+	}
+	if p.history.Bytes() > 0 {
+		t.Error("the history keeps the dropped table")
+	}
+}
+
+func TestDrop_HidesTheOldKeysFromANewTable(t *testing.T) {
+	n := newSampleNode(t)
+	n.AdvanceClocks(time.Minute)
+	sweeps := n.TakeEffects().Lookups
+	for _, sweep := range sweeps {
+		n.must(sweep.Run(n.store))
+	}
+	n.drop("t")
+	if len(sweeps) == 0 || !n.HasDroppedKeys(n.Topology(), 0, "t") || n.HasDroppedKeys(n.Topology(), 0, "other") {
+		t.Fatal("want a sweep in flight, and dropped keys in one table")
+	}
+	stale := &Operation{Request: sampleRead(protocol.OpGetStale)}
+	n.Submit(stale)
+	read := n.submit(sampleRead(protocol.OpGet))
+	if stale.Response.Status != protocol.StatusRedirect || read.Response.Records[0].Exists {
+		t.Errorf("got %+v for a stale read, and %+v for a read", stale.Response, read.Response)
+	}
+	for _, sweep := range sweeps {
+		n.LookupDone(sweep)
+	}
+	if watch := n.submit(sampleChanges(protocol.RecentPosition())); n.completions[watch] > 0 {
+		t.Errorf("a watch of the new table gets %+v", watch.Response)
+	}
+	if write := n.submit(sampleWrites()[0]); write.Response.Status != protocol.StatusOK {
+		t.Errorf("a write with an idempotency key of the old table gets %+v", write.Response)
+	}
+}
+
+func TestDrop_LeavesOnlyTheAppliedState(t *testing.T) {
+	n := newSampleNode(t)
+	for _, table := range []string{"u", protocol.SuspectTable("t")} {
+		key := protocol.Key{Table: table, Name: "a"}
+		n.submit(writeRequest(protocol.Call{}, protocol.Mutation{Key: key, TTL: time.Hour, WallClock: true}))
+	}
+	n.batches = nil
+	n.drop("t", "u")
+	n.must(n.settle())
+	n.Tick()
+	n.must(n.settle())
+
+	state := n.store[string(n.Layout().StateKey(0))]
+	decoded, err := format.DecodeAppliedState(state)
+	if err != nil || decoded.ClearedDrop != 2 || decoded.PurgedDrop != 2 || len(n.store) != 2 {
+		t.Errorf("got the state %+v, %v in the store %q", decoded, err, n.store)
+	}
+	golden.Binary(t, "testdata/v1-drop.golden", append(slices.Clone(n.batches), state)...)
+}
+
+func TestDrop_DelaysAnExportUntilTheKeysAreDeleted(t *testing.T) {
+	n := newSampleNode(t)
+	n.drop("t")
+	export := &Operation{Request: protocol.Request{Op: protocol.OpExport, PartitionCount: 1}}
+	n.Submit(export)
+	if export.Export != nil {
+		t.Error("the export starts while storage has the dropped keys")
+	}
+	n.submit(sampleRead(protocol.OpGet))
+	if export.Export == nil {
+		t.Errorf("got %+v after the clear", export.Response)
+	}
+}

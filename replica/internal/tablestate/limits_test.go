@@ -1,0 +1,172 @@
+package tablestate
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/locks"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
+)
+
+// putRequest returns a write of a value with the given size.
+func putRequest(id, size int) protocol.Request {
+	key := protocol.Key{Table: "t", Name: fmt.Sprint("{a}", id)}
+	call := protocol.Call{ID: protocol.CallID{byte(id), 1}}
+	return writeRequest(call, protocol.Mutation{Key: key, Value: make([]byte, size)})
+}
+
+func TestPackets_FitTheConnectionWithTheLargestLog(t *testing.T) {
+	primary, _, _ := newSamplePair(t)
+	primary.Config().SegmentBytes = 1 << 30
+	for id := range 20 {
+		primary.submit(putRequest(id, protocol.MaxValueBytes))
+	}
+	if size := len(primary.AppendMessages("b", nil)); size == 0 || size > rpc.MaxPayload {
+		t.Errorf("the packet has %d bytes, want 1 to %d", size, rpc.MaxPayload)
+	}
+}
+
+func TestWritesBehindAKeyLock_CountAgainstTheQueue(t *testing.T) {
+	n := newSampleNode(t)
+	tag := protocol.Key{Name: "{a}"}
+	n.submit(priorityRequest(1, locks.KeyTimeout, "*"))
+	var waiting []*Operation
+	for id := range 20 {
+		request := putRequest(id, n.Evaluator.config.QueueBytes/5)
+		request.Write.Scope = tag
+		op := n.submit(request)
+		if n.completions[op] == 0 {
+			waiting = append(waiting, op)
+		} else if op.Response.Status != protocol.StatusOverloaded {
+			t.Fatalf("write %d has the response %+v", id, op.Response)
+		}
+	}
+	if len(waiting) != 4 {
+		t.Fatalf("%d writes wait, want 4", len(waiting))
+	}
+
+	n.Cancel(waiting[0])
+	if queued, want := n.Evaluator.Status().QueuedBytes, 3*waiting[1].Request.Write.Size(); queued != want {
+		t.Errorf("%d bytes wait for the lock after a cancellation, want the %d of three writes", queued, want)
+	}
+	for range locks.KeyTimeout / uptime.TickInterval {
+		n.Advance(n.now() + uptime.TickInterval)
+		n.Tick()
+	}
+	n.must(n.settle())
+	for _, op := range waiting[1:] {
+		if n.completions[op] != 1 || op.Response.Status != protocol.StatusOK {
+			t.Errorf("a write has the response %+v after the lock has expired", op.Response)
+		}
+	}
+	if queued := n.Evaluator.Status().QueuedBytes; queued != 0 {
+		t.Errorf("%d bytes remain queued", queued)
+	}
+}
+
+// The only partition has all of RetainBytes as its share, and the only table has all of HistoryBytes.
+func TestPrefixWatch_MayLagByTheLogAndTheHistory(t *testing.T) {
+	n := newSampleNode(t)
+	const entryOverhead = 256 // an upper bound
+	valueBytes := n.Config().RetainBytes/100 - entryOverhead
+	var positions []replog.Position
+	for id := range 200 {
+		request := putRequest(id, valueBytes)
+		request.Write.Calls[0].Since = n.partitions[0].Applied().Position
+		positions = append(positions, n.partitions[0].Applied().Position)
+		n.submit(request)
+
+		for lag, want := range map[int]protocol.Status{100: protocol.StatusOK, 128: protocol.StatusCompacted} {
+			if lag > len(positions) {
+				continue
+			}
+			poll := n.submit(protocol.Request{
+				Op: protocol.OpChanges, PartitionCount: 1, Range: protocol.Range{Table: "t"},
+				After: positions[len(positions)-lag], NoWait: true,
+			})
+			if got := poll.Response.Status; got != want {
+				t.Fatalf("after write %d, a lag of %d%% has status %d, want %d", id, lag, got, want)
+			}
+		}
+	}
+}
+
+// failingStore fails every scan.
+type failingStore struct{ kvtest.Store }
+
+func (failingStore) NewIterator(kv.Span) (kv.Iterator, error) {
+	return nil, errors.New("the lookup has read storage")
+}
+
+func TestCanceledScan_DoesNotReadStorage(t *testing.T) {
+	n := newSampleNode(t)
+	request := protocol.Request{Op: protocol.OpScan, PartitionCount: 1, Range: protocol.Range{Table: "t"}}
+	op := &Operation{Request: request}
+	n.Submit(op)
+	lookup := n.TakeEffects().Lookups[0]
+	n.Cancel(op)
+	lookup.SkipIfAbandoned()
+	n.must(lookup.Run(failingStore{}))
+	n.LookupDone(lookup)
+}
+
+func TestFullDisk_RemembersOnlyCallsThatDeleteAKey(t *testing.T) {
+	n := newSampleNode(t)
+	n.Lag().Disk().SetFull(true)
+	remove := protocol.Mutation{Key: protocol.Key{Table: "t", Name: "a"}, Delete: true}
+	for i, step := range []struct {
+		idempotencyKey string
+		want           protocol.Status
+	}{
+		{"first", protocol.StatusOK},
+		{"first", protocol.StatusDuplicate},
+		{"second", protocol.StatusFull},
+		{"", protocol.StatusOK},
+	} {
+		call := protocol.Call{ID: protocol.CallID{byte(i), 2}, IdempotencyKey: step.idempotencyKey}
+		if got := n.submit(writeRequest(call, remove)).Response.Status; got != step.want {
+			t.Errorf("delete %d has status %d, want %d", i, got, step.want)
+		}
+	}
+}
+
+func TestStarvedProcess_DoesNotBlameItsDisk(t *testing.T) {
+	for name, block := range map[string]func(primary, follower *singleNode){
+		"lookup": func(n, _ *singleNode) {
+			keys := []protocol.Key{{Table: "t", Name: "a"}}
+			n.Submit(&Operation{Request: protocol.Request{Op: protocol.OpGet, PartitionCount: 1, Keys: keys}})
+		},
+		"log": func(n, follower *singleNode) {
+			n.Submit(&Operation{Request: putRequest(1, 10)})
+			n.NextLogBatch()
+			n.must(follower.Receive("a", n.AppendMessages("b", nil)))
+			n.must(follower.settle())
+			n.must(n.Receive("b", follower.AppendMessages("a", nil)))
+		},
+	} {
+		n, follower, _ := newSamplePair(t)
+		block(n, follower)
+		tick := func(interval time.Duration) topology.Impairment {
+			for range 40 {
+				n.Advance(n.now() + interval)
+				n.Tick()
+				n.Lag().Check()
+			}
+			return n.Lag().Disk().Impairment()
+		}
+		if got := tick(3 * uptime.TickInterval); got != topology.ImpairmentNone {
+			t.Errorf("%s: the impairment is %v after late ticks", name, got)
+		}
+		if got := tick(uptime.TickInterval); got != topology.ImpairmentDiskStuck {
+			t.Errorf("%s: the impairment is %v after regular ticks", name, got)
+		}
+	}
+}

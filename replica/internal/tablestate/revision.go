@@ -1,0 +1,41 @@
+package tablestate
+
+import "github.com/skshohagmiah/clusterkit/internal/control/fsm"
+
+// A primary must stay within the revision range of its epoch, because a successor that has lost its entries starts at
+// the next range. Raising the cluster's offset moves both ranges up. The successor cannot miss that change, because
+// its epoch comes from a later topology.
+
+// lastRevision returns a revision that no earlier write of the partition exceeds, even a lost or restored one.
+func (e *Evaluator) lastRevision(primary *primary) uint64 {
+	first, _ := fsm.RevisionRange(e.node.Topology().Offsets, primary.Epoch())
+	return max(primary.revision, first)
+}
+
+// usedRevisions returns how much of its epoch's range a primary has issued, and the size of that range.
+func (e *Evaluator) usedRevisions(primary *primary) (used, size uint64) {
+	first, size := fsm.RevisionRange(e.node.Topology().Offsets, primary.Epoch())
+	return max(primary.revision, first) - first, size
+}
+
+// hasRevisions reports whether a primary may evaluate a write. The last quarter of the range is for expiries.
+func (e *Evaluator) hasRevisions(primary *primary) bool {
+	used, size := e.usedRevisions(primary)
+	return used < size-size/4
+}
+
+// requestRevisions asks for a new range when a primary has used half of its range.
+func (e *Evaluator) requestRevisions(primary *primary) {
+	if used, size := e.usedRevisions(primary); used >= size/2 && e.NeededRevisionOffset() == 0 {
+		e.neededOffset = e.node.Topology().Offsets.Revision + used
+		e.effects.NeedsRevisions = true
+	}
+}
+
+// NeededRevisionOffset returns the revision that the driver should commit with fsm.RaiseOffsets, or 0.
+func (e *Evaluator) NeededRevisionOffset() uint64 {
+	if e.neededOffset == 0 || e.neededOffset <= e.node.Topology().Offsets.Revision {
+		return 0
+	}
+	return e.neededOffset
+}

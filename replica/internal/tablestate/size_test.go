@@ -1,0 +1,75 @@
+package tablestate
+
+import (
+	"bytes"
+	"math"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/ring"
+)
+
+// sortedKeys is a kv.Reader and its only iterator. All keys have the same value.
+type sortedKeys struct {
+	kv.Reader
+	keys           [][]byte
+	value          []byte
+	position, read int
+}
+
+func (s *sortedKeys) NewIterator(kv.Span) (kv.Iterator, error) { return s, nil }
+func (s *sortedKeys) Key() []byte                              { return s.keys[s.position] }
+func (s *sortedKeys) Value() []byte                            { return s.value }
+func (s *sortedKeys) Close() error                             { return nil }
+
+func (s *sortedKeys) SeekGE(key []byte) bool {
+	s.position, _ = slices.BinarySearchFunc(s.keys, key, bytes.Compare)
+	return s.position < len(s.keys)
+}
+
+func (s *sortedKeys) Next() bool {
+	s.position++
+	s.read++
+	return s.position < len(s.keys)
+}
+
+func TestEstimateSize(t *testing.T) {
+	l := format.Layout{InitialPartitions: 1, Partitions: 1, Buckets: 64}
+	hash, err := ring.ParseHash("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, test := range map[string]struct {
+		keys, tags, maxRead int
+		maxError            float64
+	}{
+		"empty":           {},
+		"small":           {keys: 999, maxRead: 999},
+		"large":           {keys: 50_000, maxRead: 5000, maxError: 0.05},
+		"many small tags": {keys: 50_000, tags: 5000, maxRead: 20_000, maxError: 0.15},
+		"one large tag":   {keys: 50_000, tags: 1, maxRead: 50_000},
+		"few large tags":  {keys: 50_000, tags: 10, maxRead: 50_000},
+	} {
+		store := &sortedKeys{value: append(format.Record{Revision: 1}.AppendHeader(nil), "value"...)}
+		var want Size
+		for i := range test.keys {
+			key := strconv.Itoa(i)
+			if test.tags > 0 {
+				key = "{" + strconv.Itoa(i%test.tags) + "}" + key
+			}
+			_, ordinal := l.Locate(hash, key)
+			store.keys = append(store.keys, format.DataKey(ordinal, "a", key), format.DataKey(ordinal, "ab", key))
+			want = want.Plus(Size{Keys: 1, Bytes: int64(len(key) + len("value"))})
+		}
+		slices.SortFunc(store.keys, bytes.Compare)
+		got, err := EstimateSize(store, l.Span(0), "a")
+		isNear := func(got, want int64) bool { return math.Abs(float64(got-want)) <= test.maxError*float64(want) }
+		if err != nil || !isNear(got.Keys, want.Keys) || !isNear(got.Bytes, want.Bytes) || store.read > test.maxRead {
+			t.Errorf("%s: got %+v, %v after %d keys; want %+v after at most %d",
+				name, got, err, store.read, want, test.maxRead)
+		}
+	}
+}
