@@ -22,18 +22,18 @@ func Apply(t *topology.Topology, index uint64, e Entry) (*topology.Topology, []O
 	if receipt, ok := FindReceipt(t, e.ID); ok && e.ID != "" {
 		reason := fmt.Sprintf("the entry was already applied at index %d", receipt.Index)
 		for i := range outcomes {
-			outcomes[i] = Outcome{Kind: receipt.Failed, Reason: reason}
+			outcomes[i] = Outcome{Kind: OutcomeKind(receipt.Failed), Reason: reason}
 		}
 		return t, outcomes
 	}
 
 	d := newDraft(t, index, e.At)
-	receipt := Receipt{ID: e.ID, Index: index}
+	receipt := topology.Receipt{ID: e.ID, Index: index}
 	for i, c := range e.Commands {
 		outcome := d.applyCommand(c)
 		outcomes[i] = outcome
 		if receipt.Failed == "" && outcome.Kind.Err() != nil {
-			receipt.Failed = outcome.Kind
+			receipt.Failed = string(outcome.Kind)
 		}
 		receipt.Changed = receipt.Changed || outcome.Changed()
 	}

@@ -75,8 +75,8 @@ func checkShape(t *topology.Topology) error {
 		return fmt.Errorf("settings: MinInSyncReplicas is %d", t.Settings.MinInSyncReplicas)
 	case len(t.Nodes) > topology.MaxNodes:
 		return fmt.Errorf("%d nodes, at most %d", len(t.Nodes), topology.MaxNodes)
-	case len(receiptsOf(t)) > maxReceipts:
-		return fmt.Errorf("%d receipts, at most %d", len(receiptsOf(t)), maxReceipts)
+	case len(t.Receipts) > maxReceipts:
+		return fmt.Errorf("%d receipts, at most %d", len(t.Receipts), maxReceipts)
 	}
 	if i := slices.Index(t.Nodes, nil); i >= 0 {
 		return fmt.Errorf("node %d is missing", i)

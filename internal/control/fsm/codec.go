@@ -169,15 +169,9 @@ var kindsByType = func() map[reflect.Type]string {
 	return kindsByType
 }()
 
-// wireSnapshot is the JSON form of a snapshot: the fields of the topology, followed by its receipts.
-type wireSnapshot struct {
-	topology.Topology
-	Receipts []Receipt `json:"receipts"`
-}
-
 // EncodeSnapshot encodes t for a Raft snapshot, in the format of its cluster version.
 func EncodeSnapshot(t *topology.Topology) ([]byte, error) {
-	b, err := json.Marshal(wireSnapshot{*t, receiptsOf(t)})
+	b, err := json.Marshal(t)
 	if err != nil {
 		return nil, fmt.Errorf("fsm: encode snapshot: %w", err)
 	}
@@ -186,12 +180,10 @@ func EncodeSnapshot(t *topology.Topology) ([]byte, error) {
 
 // DecodeSnapshot is the inverse of EncodeSnapshot. It fails if the decoded topology does not pass Check.
 func DecodeSnapshot(b []byte) (*topology.Topology, error) {
-	var wire wireSnapshot
-	if err := decodeVersioned(b, "snapshot", &wire); err != nil {
+	t := new(topology.Topology)
+	if err := decodeVersioned(b, "snapshot", t); err != nil {
 		return nil, err
 	}
-	t := &wire.Topology
-	setReceipts(t, wire.Receipts)
 	if err := Check(t); err != nil {
 		return nil, fmt.Errorf("fsm: decode snapshot: %w", err)
 	}

@@ -225,7 +225,7 @@ func TestCodec_MatchesTheGoldenFiles(t *testing.T) {
 func TestCodec_HasOnlyTheReleasedFields(t *testing.T) {
 	t.Parallel()
 	fields := appendFields(nil, "entry", reflect.TypeFor[wireEntry]())
-	fields = appendFields(fields, "snapshot", reflect.TypeFor[wireSnapshot]())
+	fields = appendFields(fields, "snapshot", reflect.TypeFor[topology.Topology]())
 	for kind, command := range commandsByKind {
 		fields = appendFields(fields, kind, reflect.TypeOf(command))
 	}

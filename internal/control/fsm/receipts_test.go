@@ -25,7 +25,7 @@ func TestReceipts_KeepsOnlyMostRecent(t *testing.T) {
 	if r, ok := FindReceipt(topo, "e-11"); !ok || r.Index != 11 || r.Changed {
 		t.Errorf("got %+v, %v, want an unchanged receipt at index 11", r, ok)
 	}
-	if n := len(receiptsOf(topo)); n != maxReceipts {
+	if n := len(topo.Receipts); n != maxReceipts {
 		t.Errorf("got %d receipts, want %d", n, maxReceipts)
 	}
 	b, err := EncodeSnapshot(topo)
@@ -46,7 +46,7 @@ func TestReceipts_NotSharedBetweenBranches(t *testing.T) {
 	for i := uint64(1); i <= 2*maxReceipts; i++ {
 		after, _ := Apply(before, i, Entry{ID: fmt.Sprint("e-", i)})
 		other, _ := Apply(before, i, Entry{ID: "another"})
-		if _, ok := FindReceipt(after, "another"); ok || len(receiptsOf(other)) != len(receiptsOf(after)) {
+		if _, ok := FindReceipt(after, "another"); ok || len(other.Receipts) != len(after.Receipts) {
 			t.Errorf("entry %d: two branches of one topology share a receipt", i)
 		}
 		before = after

@@ -3,8 +3,6 @@ package topology
 import (
 	"slices"
 	"strings"
-
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm/opaque"
 )
 
 // MaxBuckets is the upper limit of Topology.Buckets.
@@ -75,15 +73,24 @@ type Topology struct {
 	PublishedRestore string   `json:"published_restore,omitempty"`
 	// Offsets records where the fencing tokens began, at the bootstrap or the last restore.
 	Offsets Offsets `json:"offsets,omitzero"`
+	// Receipts has the results of the latest entries, oldest first. They let package fsm recognize a retry.
+	Receipts []Receipt `json:"receipts"`
+}
 
-	privateState //nolint:unused // package opaque uses it through a promoted method
+// Receipt records the result of an applied Raft entry that has an ID.
+type Receipt struct {
+	// ID is the value of fsm.Entry.ID.
+	ID string
+	// Index is the Raft index at which the entry was applied.
+	Index uint64
+	// Changed reports whether any command changed the topology.
+	Changed bool
+	// Failed is the fsm.OutcomeKind of the first command that failed. It is empty if none failed.
+	Failed string `json:",omitempty"`
 }
 
 // NodeAddress is the ID of a node and the host:port of its cluster port.
 type NodeAddress struct{ ID, RaftAddr string }
-
-// privateState holds the state machine's receipts, which are not part of the public API.
-type privateState = opaque.Slot //nolint:unused // Topology embeds it
 
 // Bootstrapped reports whether the cluster has been bootstrapped.
 func (t *Topology) Bootstrapped() bool { return t.ClusterID != "" }
