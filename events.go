@@ -147,7 +147,7 @@ type Health struct {
 	// Partitions is the number of partitions in each state.
 	Partitions map[topology.PartitionState]int
 	// NodesDown is the number of members that are down. It omits those that hold nothing, such as nodes
-	// that an autoscaler has stopped; see Topology.RetiredNodes.
+	// that an autoscaler has stopped.
 	NodesDown int
 	// ReplicasInError is the number of replicas whose copy has failed, including those that are retrying.
 	ReplicasInError int
@@ -168,7 +168,7 @@ type Health struct {
 	// Impaired lists the active nodes that have reported an impairment, with the reasons.
 	Impaired []topology.ImpairedNode
 	// BelowMinInSync is the number of partitions that reject writes to tables, because they have fewer
-	// in-sync replicas than Topology.MinInSyncReplicas. It is 0 in a cluster without tables.
+	// in-sync replicas than Settings.MinInSyncReplicas. It is 0 in a cluster without tables.
 	BelowMinInSync int
 	// DataProblems lists damaged replicas, partitions without an intact replica or with a mismatch, and copies that are
 	// falling behind. The String method of each gives the next step.

@@ -58,7 +58,7 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // with the highest position becomes the primary. A node that was restored from an old backup therefore
 // cannot roll the data back. Without this function, the first in-sync replica that returns wins.
 // A replica whose hook has begun a copy and has not finished it wins only if no complete one runs.
-// One disk cannot show that it is older, so the election needs Topology.MinInSyncReplicas replicas, which is
+// One disk cannot show that it is older, so the election needs Settings.MinInSyncReplicas replicas, which is
 // usually two. It then waits 2 s for those that are still down, and 30 s for the function.
 //
 // A node calls the function for each of its replicas whose partition has no primary, or has elected

@@ -1,0 +1,62 @@
+package clusterkit_test
+
+import (
+	"os"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+func TestWatch_ChangesPointIntoBothVersions(t *testing.T) {
+	t.Parallel()
+	ck := newTestNode(t)
+	must(t, ck.Start())
+	must(t, ck.WaitReady(t.Context()))
+
+	var previous *clusterkit.Topology
+	for update, err := range ck.Watch(t.Context(), 0) {
+		must(t, err)
+		if previous != nil && update.Before != previous {
+			t.Errorf("the update starts at %+v, want the end of the previous one", update.Before)
+		}
+		for _, change := range update.Changes {
+			var want *clusterkit.Partition // Version 0 has no partitions.
+			if previous != nil {
+				want = previous.Partitions[change.After.Index]
+			}
+			if change.Before != want || change.After != update.After.Partitions[change.After.Index] {
+				t.Errorf("the change of %s has partitions of other versions", change.After.ID)
+			}
+		}
+		if now := ck.Snapshot(); now.Version == update.After.Version && !reflect.DeepEqual(now, update.After) {
+			t.Errorf("got %+v, want the snapshot %+v", update.After, now)
+		}
+		isFirst, isLast := previous == nil, update.After.Config.ReplicationFactor == 2
+		if (isFirst || isLast) && len(update.Changes) != len(update.After.Partitions) {
+			t.Errorf("%d of %d partitions have changed, want all", len(update.Changes), len(update.After.Partitions))
+		}
+		if isLast {
+			return
+		}
+		if isFirst { // A new factor gives every partition a new version.
+			must(t, ck.Admin().Configure(t.Context(), clusterkit.Settings{ReplicationFactor: 2}))
+		}
+		previous = update.After
+	}
+	t.Error("the watch has ended early")
+}
+
+// "make api" keeps the baseline true. It gives this prefix to a type that a program cannot name, such as the internal
+// topology.Node, which looks like the public one in the source.
+func TestAPI_NeedsNoInternalType(t *testing.T) {
+	t.Parallel()
+	baseline, err := os.ReadFile("api/clusterkit.txt")
+	must(t, err)
+	for line := range strings.Lines(string(baseline)) {
+		if strings.Contains(line, "hidden.") {
+			t.Errorf("the API has an internal type: %s", line)
+		}
+	}
+}
