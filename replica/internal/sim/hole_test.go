@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 	"time"
@@ -52,13 +51,6 @@ func (s *simulation) count(event holeEvent) {
 	s.holeEvents[event]++
 }
 
-// touch reports whether two spans overlap or are adjacent.
-func touch(a, b kv.Span) bool {
-	return bytes.Compare(a.Start, b.End) <= 0 && bytes.Compare(b.Start, a.End) <= 0
-}
-
-func covers(outer, inner kv.Span) bool { return len(inner.Subtract(outer)) == 0 }
-
 func (m *machine) hasHole(span kv.Span) bool {
 	return slices.ContainsFunc(m.rot, func(r rot) bool { return r.isHole && overlap(r.Span, span) })
 }
@@ -71,7 +63,7 @@ func (m *machine) hasLost(it *item) bool {
 // findObstacle returns the span of some rot that is not a hole yet, and that an excise of the span would have to cut.
 func (m *machine) findObstacle(span kv.Span) (obstacle kv.Span, found bool) {
 	for _, r := range m.rot {
-		if !r.isHole && touch(r.Span, span) && !covers(span, r.Span) {
+		if !r.isHole && r.Span.Touches(span) && !span.Covers(r.Span) {
 			return r.Span, true
 		}
 	}
@@ -82,8 +74,7 @@ func (m *machine) findObstacle(span kv.Span) (obstacle kv.Span, found bool) {
 func (m *machine) quarantine(span kv.Span) {
 	s := m.sim
 	for obstacle, found := m.findObstacle(span); found; obstacle, found = m.findObstacle(span) {
-		span.Start = slices.MinFunc([][]byte{span.Start, obstacle.Start}, bytes.Compare)
-		span.End = slices.MaxFunc([][]byte{span.End, obstacle.End}, bytes.Compare)
+		span = span.Enclose(obstacle)
 	}
 	m.store.flush(m.store.written())
 	for i, r := range m.rot {
@@ -101,7 +92,7 @@ func (m *machine) quarantine(span kv.Span) {
 				s.count(holeTakesState)
 			}
 		}
-		extends := func(old rot) bool { return old.isHole && touch(old.Span, r.Span) && !covers(old.Span, r.Span) }
+		extends := func(old rot) bool { return old.isHole && old.Span.Touches(r.Span) && !old.Span.Covers(r.Span) }
 		if slices.ContainsFunc(m.rot, extends) {
 			s.count(holeGrows)
 		}

@@ -31,7 +31,7 @@ func newDefect(t table, unreadable, extent kv.Span, cause error) defect {
 }
 
 func (d defect) isIn(t table) bool {
-	return t.path == d.File && (d.extent.IsEmpty() || overlaps(t.span, d.extent))
+	return t.path == d.File && (d.extent.IsEmpty() || t.span.Overlaps(d.extent))
 }
 
 // damageSet is an immutable description of all known damage.
@@ -45,7 +45,7 @@ type damageSet struct {
 // check returns the first damage that overlaps the span, or nil.
 func (s *damageSet) check(span kv.Span) error {
 	for i := range s.unreadable {
-		if overlaps(s.unreadable[i].Span, span) {
+		if s.unreadable[i].Span.Overlaps(span) {
 			return &s.unreadable[i]
 		}
 	}
@@ -62,7 +62,7 @@ func (s *damageSet) checkKey(key []byte) error {
 
 // defectsIn returns the defects that make keys of the span unreadable, ordered by their start.
 func (s *damageSet) defectsIn(span kv.Span) []defect {
-	defects := slices.DeleteFunc(slices.Clone(s.defects), func(d defect) bool { return !overlaps(d.Span, span) })
+	defects := slices.DeleteFunc(slices.Clone(s.defects), func(d defect) bool { return !d.Span.Overlaps(span) })
 	slices.SortFunc(defects, func(a, b defect) int { return compareDamage(a.DamageError, b.DamageError) })
 	return defects
 }
@@ -157,7 +157,7 @@ func (db *DB) diagnose(cause error, span kv.Span) error {
 		return db.fail(cause)
 	}
 	for _, d := range db.damage.current.Load().defects {
-		if d.File == path && overlaps(d.Span, span) {
+		if d.File == path && d.Span.Overlaps(span) {
 			return &d.DamageError
 		}
 	}

@@ -125,8 +125,8 @@ func (s *rotStore) checkReads() (failed int) {
 	rest := everything
 	for _, damage := range s.Damage() {
 		wantError(t, s.checkScan(damage.Span), kv.ErrDamaged)
-		check(t, s.checkScan(kv.Span{Start: rest.Start, End: maxKey(rest.Start, damage.Span.Start)}))
-		rest.Start = maxKey(rest.Start, damage.Span.End)
+		check(t, s.checkScan(kv.Span{Start: rest.Start, End: kv.MaxKey(rest.Start, damage.Span.Start)}))
+		rest.Start = kv.MaxKey(rest.Start, damage.Span.End)
 	}
 	check(t, s.checkScan(rest))
 	check(t, s.Err())

@@ -25,7 +25,7 @@ type exciseCheck struct {
 // mayRead reports whether the excise may depend on the block of an sstable at an offset. An sstable that a flush or a
 // compaction has added since the check may be read anywhere.
 func (c *exciseCheck) mayRead(t table, offset int64) bool {
-	if !overlaps(c.span, t.span) || covers(c.span, t.span) {
+	if !c.span.Overlaps(t.span) || c.span.Covers(t.span) {
 		return false
 	}
 	offsets, checked := c.blocks[t.number()]

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
 const (
@@ -160,7 +161,7 @@ func (db *DB) recheckDefects(rewritten map[string]bool) error {
 		}
 	}
 	for _, d := range db.damage.current.Load().defects {
-		if rewritten[d.File] || db.healer.isBlocked() || !d.Span.IsEmpty() && !covers(d.Span, d.tableSpan) {
+		if rewritten[d.File] || db.healer.isBlocked() || !d.Span.IsEmpty() && !d.Span.Covers(d.tableSpan) {
 			continue
 		}
 		rewritten[d.File] = true
@@ -233,7 +234,7 @@ func (db *DB) compactL0() error {
 			continue
 		}
 		// Pebble extends the compaction of one key to all tables of L0 that overlap each other.
-		if err := db.pebble.Compact(db.ctx, target.span.Start, successor(target.span.Start), false); err != nil {
+		if err := db.pebble.Compact(db.ctx, target.span.Start, kv.Successor(target.span.Start), false); err != nil {
 			return err
 		}
 	}

@@ -126,7 +126,7 @@ func (db *DB) syncDir() error {
 // clearDamage forgets the damage in a span that was replaced. It requires replaceLock.
 func (db *DB) clearDamage(replaced kv.Span) error {
 	holes := db.damage.current.Load().holes
-	if !slices.ContainsFunc(holes, func(h hole) bool { return overlaps(h.span(), replaced) }) {
+	if !slices.ContainsFunc(holes, func(h hole) bool { return h.span().Overlaps(replaced) }) {
 		return db.pruneDefects()
 	}
 	var remaining []hole

@@ -92,7 +92,7 @@ func (db *DB) openIgnoringHoles(span kv.Span, missing []kv.Span) (*iterator, []d
 	}
 	it := opened.(*iterator)
 	for _, damage := range it.damage.unreadable {
-		if overlaps(damage.Span, span) && len(subtractAll(damage.Span.Intersect(span), missing)) > 0 {
+		if damage.Span.Overlaps(span) && len(damage.Span.Intersect(span).SubtractAll(missing)) > 0 {
 			return nil, nil, errors.Join(&damage, it.Close())
 		}
 	}
@@ -170,7 +170,7 @@ func (it *partialIterator) checkDefects() error {
 	}
 	current := it.db.damage.current.Load().defectsIn(it.span)
 	for _, d := range it.source.defects {
-		isSame := func(other defect) bool { return other.File == d.File && overlaps(other.Span, d.Span) }
+		isSame := func(other defect) bool { return other.File == d.File && other.Span.Overlaps(d.Span) }
 		if !slices.ContainsFunc(current, isSame) {
 			return errDamageChanged
 		}
@@ -219,7 +219,7 @@ func (db *DB) addMissing(ctx context.Context, spans []kv.Span) error {
 		return err
 	}
 	tables, err := db.tables(func(t table) bool {
-		return slices.ContainsFunc(spans, func(span kv.Span) bool { return overlaps(t.span, span) })
+		return slices.ContainsFunc(spans, func(span kv.Span) bool { return t.span.Overlaps(span) })
 	})
 	if err != nil {
 		return err
@@ -249,7 +249,7 @@ func (db *DB) DiscardDamage(ctx context.Context, span kv.Span) error {
 	}
 	for {
 		defects := db.damage.current.Load().defects
-		index := slices.IndexFunc(defects, func(d defect) bool { return overlaps(d.Span, span) })
+		index := slices.IndexFunc(defects, func(d defect) bool { return d.Span.Overlaps(span) })
 		if index < 0 {
 			return db.clearDamage(span)
 		}

@@ -110,7 +110,7 @@ func TestSalvage_VisitsAKeyWithSeveralVersionsOnce(t *testing.T) {
 		missing := s.damagedSpans()
 		set := func(value string) {
 			batch := s.NewBatch()
-			batch.Set(successor(missing[0].Start), []byte(value)) // No other table has this key.
+			batch.Set(kv.Successor(missing[0].Start), []byte(value)) // No other table has this key.
 			check(t, batch.Commit())
 		}
 		set("older")

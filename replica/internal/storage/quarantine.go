@@ -45,7 +45,7 @@ func (db *DB) findObstacle(check *exciseCheck) (kv.Span, error) {
 		return kv.Span{}, err
 	}
 	for _, t := range tables {
-		if covers(span, t.span) {
+		if span.Covers(t.span) {
 			continue
 		}
 		err := db.readTable(t, func(reader *tableReader) error {
@@ -62,7 +62,7 @@ func (db *DB) findObstacle(check *exciseCheck) (kv.Span, error) {
 			return kv.Span{}, err
 		}
 		for _, d := range db.damage.current.Load().defects {
-			if d.isIn(t) && touches(span, d.extent) && !covers(span, d.extent) {
+			if d.isIn(t) && span.Touches(d.extent) && !span.Covers(d.extent) {
 				return d.extent, nil
 			}
 		}
@@ -87,7 +87,7 @@ func (db *DB) quarantine(ctx context.Context, span kv.Span) error {
 		obstacle, err := db.tryExcise(ctx, span, db.quarantineFenced)
 		switch {
 		case !obstacle.IsEmpty():
-			span = enclose(span, obstacle)
+			span = span.Enclose(obstacle)
 		case errors.Is(err, kv.ErrDamaged) && attempt < quarantineAttempts:
 			attempt++
 		default:
@@ -146,7 +146,7 @@ func (db *DB) addHoles(defects []defect, tables []table) error {
 	for _, d := range defects {
 		h := hole{Start: d.Span.Start, End: d.Span.End, File: fs.PathBase(d.File), Cause: d.Err.Error(), Kept: kept}
 		// An earlier attempt or an earlier snapshot may have recorded the hole. Its tables stay.
-		isReplaced := func(old hole) bool { return old.File == h.File && covers(d.Span, old.span()) }
+		isReplaced := func(old hole) bool { return old.File == h.File && d.Span.Covers(old.span()) }
 		for _, old := range holes {
 			if isReplaced(old) {
 				h.Kept = slices.Concat(h.Kept, old.Kept)
@@ -193,7 +193,7 @@ func (s *salvager) each(span kv.Span, visit visitor) error {
 		if err := s.lookUpEach(rest.Intersect(d.Span), visit); err != nil {
 			return err
 		}
-		rest.Start = maxKey(rest.Start, d.Span.End)
+		rest.Start = kv.MaxKey(rest.Start, d.Span.End)
 	}
 	return s.scan(rest, visit)
 }

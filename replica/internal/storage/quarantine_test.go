@@ -16,7 +16,7 @@ import (
 )
 
 // forceQuarantine repairs a span without keys in the middle of the store.
-func (s *rotStore) forceQuarantine() { s.repair(kv.KeySpan(successor(rotKey(2, 0)))) }
+func (s *rotStore) forceQuarantine() { s.repair(kv.KeySpan(kv.Successor(rotKey(2, 0)))) }
 
 func TestQuarantine_KeepsReadableValues(t *testing.T) {
 	for name, damage := range map[string]func(*rotStore){
@@ -62,7 +62,7 @@ func TestQuarantine_KeepsValuesWithoutFileDescriptors(t *testing.T) {
 				}
 				return nil
 			})
-			if err := s.Drop(t.Context(), kv.KeySpan(successor(rotKey(2, 0)))); err != nil {
+			if err := s.Drop(t.Context(), kv.KeySpan(kv.Successor(rotKey(2, 0)))); err != nil {
 				wantError(t, err, syscall.EMFILE)
 			}
 			disk.setFault(nil)
@@ -116,7 +116,7 @@ func TestGet_ReportsNoAbsenceAfterFailure(t *testing.T) {
 			_ = s.fail(os.ErrInvalid)
 			return nil
 		})
-		_, _, err := s.Get(successor(rotKey(2, 0)))
+		_, _, err := s.Get(kv.Successor(rotKey(2, 0)))
 		wantError(t, err, os.ErrInvalid)
 	})
 }

@@ -69,7 +69,7 @@ func (db *DB) lookup(key []byte) (value []byte, found bool, err error) {
 
 // lookupWithoutFilters succeeds if only a Bloom filter is bad.
 func (db *DB) lookupWithoutFilters(key []byte) (value []byte, found bool, err error) {
-	iter, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: key, UpperBound: successor(key)})
+	iter, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: key, UpperBound: kv.Successor(key)})
 	if err != nil {
 		return nil, false, err
 	}
@@ -175,9 +175,9 @@ func (it *iterator) move(from []byte, step func() bool) bool {
 
 // checkStep returns an error if the latest step has failed or has passed over damage.
 func (it *iterator) checkStep(from []byte, valid bool) error {
-	passed := kv.Span{Start: bytes.Clone(maxKey(from, it.span.Start)), End: it.span.End}
+	passed := kv.Span{Start: bytes.Clone(kv.MaxKey(from, it.span.Start)), End: it.span.End}
 	if valid {
-		passed.End = successor(it.iter.Key())
+		passed.End = kv.Successor(it.iter.Key())
 	} else if it.limit != nil && it.iter.Error() == nil {
 		passed.End = it.limit
 	}

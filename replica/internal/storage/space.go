@@ -318,7 +318,7 @@ func (db *DB) compactAll() error {
 	}
 	var all kv.Span
 	for _, t := range tables {
-		all.End = maxKey(all.End, t.span.End)
+		all.End = kv.MaxKey(all.End, t.span.End)
 	}
 	return db.compactSpan(all)
 }
@@ -347,8 +347,6 @@ func (db *DB) compactSpan(span kv.Span) error {
 	}
 	return db.pebble.Compact(db.ctx, span.Start, span.End, false)
 }
-
-func successor(key []byte) []byte { return append(bytes.Clone(key), 0) }
 
 // markTables makes the next compaction rewrite the tables that match.
 // Pebble rewrites a file only when newer data overlaps it. A range key deletion overlaps the

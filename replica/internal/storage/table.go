@@ -46,7 +46,7 @@ func (db *DB) tables(match func(table) bool) ([]table, error) {
 		for _, info := range infos {
 			span := kv.Span{Start: info.Smallest.UserKey, End: info.Largest.UserKey}
 			if !info.Largest.IsExclusiveSentinel() {
-				span.End = successor(span.End)
+				span.End = kv.Successor(span.End)
 			}
 			path := db.tablePath(info)
 			t := table{TableInfo: info.TableInfo, path: path, level: level, virtual: info.Virtual, span: span}
@@ -59,7 +59,7 @@ func (db *DB) tables(match func(table) bool) ([]table, error) {
 }
 
 func (db *DB) tablesIn(span kv.Span) ([]table, error) {
-	return db.tables(func(t table) bool { return overlaps(t.span, span) })
+	return db.tables(func(t table) bool { return t.span.Overlaps(span) })
 }
 
 // tableReader reads a table without the caches of pebble, which would hide damage.
@@ -223,7 +223,7 @@ func (r *tableReader) nextReadableKey(after []byte) []byte {
 	first, _ := slices.BinarySearchFunc(separators, after, bytes.Compare)
 	for _, separator := range separators[first:] {
 		next := end
-		err := r.scan(kv.Span{Start: successor(separator), End: end}, func(key []byte) bool {
+		err := r.scan(kv.Span{Start: kv.Successor(separator), End: end}, func(key []byte) bool {
 			next = bytes.Clone(key)
 			return false
 		})

@@ -211,7 +211,7 @@ func (f *fence) blocks(batch *pebble.Batch) bool {
 		if !ok || f.span.Contains(key) {
 			return ok
 		}
-		if kind == pebble.InternalKeyKindRangeDelete && overlaps(f.span, kv.Span{Start: key, End: value}) {
+		if kind == pebble.InternalKeyKindRangeDelete && f.span.Overlaps(kv.Span{Start: key, End: value}) {
 			return true
 		}
 	}
@@ -240,7 +240,7 @@ func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string, mis
 		if err := db.ingest(check, paths); err != nil {
 			return err
 		}
-		for _, complete := range subtractAll(span, missing) {
+		for _, complete := range span.SubtractAll(missing) {
 			if err := db.clearDamage(complete); err != nil {
 				return err
 			}
