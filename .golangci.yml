@@ -232,6 +232,8 @@ linters:
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
             - github.com/skshohagmiah/clusterkit/replica/internal/replog
+            - github.com/skshohagmiah/clusterkit/replica/internal/storage/salvage
+            - github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables
             - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
             - github.com/skshohagmiah/clusterkit/replica/internal/wire
           deny: *tables

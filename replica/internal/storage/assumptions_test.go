@@ -27,6 +27,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/salvage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 // assumption is a statement about pebble, and the test that checks it.
@@ -119,7 +121,7 @@ func compactPlain(t *testing.T, db *pebble.DB) error {
 // failReads returns a fault for the reads of all sstables.
 func failReads(err error) func(errorfs.Op) error {
 	return func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, tableSuffix) {
+		if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, sstables.Suffix) {
 			return err
 		}
 		return nil
@@ -139,7 +141,8 @@ func TestPebbleAssumption_FileNames(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "its files have the names that the store knows"}
 		patterns := []string{
-			"[0-9]*" + tableSuffix, manifestPrefix + "[0-9]*", manifestMarkerPrefix + "*." + manifestPrefix + "[0-9]*",
+			"[0-9]*" + sstables.Suffix, manifestPrefix + "[0-9]*",
+			manifestMarkerPrefix + "*." + manifestPrefix + "[0-9]*",
 			formatMarkerPrefix + "*", "*.dbtmp", "[0-9]*.log", snapshotPrefix + "*", reserveName,
 		}
 		disk := newDisk(unlimited)
@@ -164,7 +167,7 @@ func TestPebbleAssumption_SSTablesAreOnlyAppendedTo(t *testing.T) {
 		a := assumption{t, "it writes an sstable from start to end, and neither renames nor reuses it"}
 		forbidden := []errorfs.OpKind{errorfs.OpFileWriteAt, errorfs.OpRename, errorfs.OpReuseForWrite}
 		for _, op := range recordLifetime(t, newDisk(unlimited)) {
-			a.require(!strings.HasSuffix(op.Path, tableSuffix) || !slices.Contains(forbidden, op.Kind), "%+v", op)
+			a.require(!strings.HasSuffix(op.Path, sstables.Suffix) || !slices.Contains(forbidden, op.Kind), "%+v", op)
 		}
 	})
 }
@@ -228,7 +231,7 @@ func (f *meteredVFSFile) ReadAt(p []byte, offset int64) (int, error) {
 func (fs *observedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if strings.HasSuffix(name, tableSuffix) {
+	if strings.HasSuffix(name, sstables.Suffix) {
 		fs.categories = append(fs.categories, category)
 	}
 	return fs.FS.Create(name, category)
@@ -309,16 +312,11 @@ func TestPebbleAssumption_ReadsOneBlockAtATime(t *testing.T) {
 
 func TestPebbleAssumption_IndexBlocksAreColumnar(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		a := assumption{t, "package colblk decodes the index blocks, which have one separator for each data block"}
+		a := assumption{t, "package colblk decodes the index blocks, so that the store can skip a bad block"}
 		s := newRotStore(t, newDisk(unlimited).config(), 0)
-		tables, err := s.tables(func(t table) bool { return t.path == s.target })
-		check(t, err)
-		a.requireNoError(s.readTable(tables[0], func(reader *tableReader) error {
-			separators, err := reader.separators()
-			a.require(err != nil || len(separators) == len(s.layout.Data),
-				"%d separators for %d blocks", len(separators), len(s.layout.Data))
-			return err
-		}))
+		s.flip(s.dataBlock(20), s.dataBlock(80))
+		spans := s.damagedSpans()
+		a.require(len(spans) == 2, "two bad blocks are %d spans", len(spans))
 	})
 }
 
@@ -327,15 +325,15 @@ func TestPebbleAssumption_ErrorsOfTheFileSystemKeepTheirType(t *testing.T) {
 	disk := newDisk(unlimited)
 	db := openPlain(t, manualOptions(disk))
 	writeOverlapping(t, db, 2)
-	for _, cause := range []error{syscall.EIO, errBadBlock} {
-		injected := &tableReadError{path: "path", err: cause}
+	for _, cause := range []error{syscall.EIO, sstables.ErrBadBlock} {
+		injected := &sstables.ReadError{Path: "path", Err: cause}
 		disk.setFault(failReads(injected))
 		_, _, getErr := db.Get([]byte("a"))
 		iter, err := db.NewIter(nil)
 		check(t, err)
 		iter.First()
 		for _, err := range []error{getErr, iter.Close(), compactPlain(t, db)} {
-			found, _ := errors.AsType[*tableReadError](err)
+			found, _ := errors.AsType[*sstables.ReadError](err)
 			a.require(found == injected && errors.Is(err, cause), "%v has become %v", cause, err)
 		}
 	}
@@ -357,7 +355,7 @@ func TestPebbleAssumption_FailedSSTablesAreNotFatal(t *testing.T) {
 	db := openPlain(t, options)
 	failures := 0
 	disk.setFault(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, tableSuffix) && failures < 3 {
+		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, sstables.Suffix) && failures < 3 {
 			failures++
 			return syscall.ENOSPC
 		}
@@ -365,7 +363,7 @@ func TestPebbleAssumption_FailedSSTablesAreNotFatal(t *testing.T) {
 	})
 	writeOverlapping(t, db, 2)
 	for _, fault := range []func(errorfs.Op) error{
-		failReads(errBadBlock), failWrites(tableSuffix, syscall.ENOSPC, new(atomic.Int64)),
+		failReads(sstables.ErrBadBlock), failWrites(sstables.Suffix, syscall.ENOSPC, new(atomic.Int64)),
 	} {
 		disk.setFault(fault)
 		a.require(compactPlain(t, db) != nil, "the compaction reports no error")
@@ -411,6 +409,21 @@ func TestPebbleAssumption_ProbeNamesALostSSTable(t *testing.T) {
 	}
 }
 
+// checkExcise makes the reads that precede an excise of the span, and returns their offsets by file.
+func (s *rotStore) checkExcise(span kv.Span) map[string][]int64 {
+	infos, err := s.sstables.Overlapping(span)
+	check(s.t, err)
+	offsets := make(map[string][]int64)
+	for _, info := range infos {
+		check(s.t, s.sstables.Read(info, func(reader *sstables.Reader) error {
+			err := reader.CheckExcise(span)
+			offsets[info.Path] = append(offsets[info.Path], reader.Offsets()...)
+			return err
+		}))
+	}
+	return offsets
+}
+
 func TestPebbleAssumption_ExciseReadsOnlyCheckedBlocks(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "an excise reads only the blocks that the store has checked before it"}
@@ -422,15 +435,14 @@ func TestPebbleAssumption_ExciseReadsOnlyCheckedBlocks(t *testing.T) {
 			check(t, s.scheduler.pause(t.Context()))
 			synctest.Wait()
 			bucket := n % rotBuckets
-			prepared := s.prepareExcise(kv.Span{Start: rotKey(bucket, n), End: rotKey(bucket, n+1+n%5)})
-			tables, err := s.tables(func(table) bool { return true })
-			check(t, err)
+			span := kv.Span{Start: rotKey(bucket, n), End: rotKey(bucket, n+1+n%5)}
+			checked := s.checkExcise(span)
 			operations := recordOperations(disk)
-			check(t, s.ingest(prepared, nil))
+			_, err := s.pebble.IngestAndExcise(t.Context(), nil, nil, nil, pebble.KeyRange(span))
+			check(t, err)
 			for _, op := range operations() {
-				isExpected := func(t table) bool { return t.path == op.Path && prepared.mayRead(t, op.Offset) }
 				if op.Kind == errorfs.OpFileReadAt {
-					a.require(slices.ContainsFunc(tables, isExpected), "it reads %s at %d", op.Path, op.Offset)
+					a.require(slices.Contains(checked[op.Path], op.Offset), "it reads %s at %d", op.Path, op.Offset)
 					reads++
 				}
 			}
@@ -516,8 +528,8 @@ func TestPebbleAssumption_CompactionEndsBeforeItsErrorIsReported(t *testing.T) {
 	options.EventListener.BackgroundError = func(err error) { matched <- errors.Is(err, ended) }
 	db := openPlain(t, options)
 	writeOverlapping(t, db, 2)
-	disk.setFault(failReads(errBadBlock))
-	wantError(t, compactPlain(t, db), errBadBlock)
+	disk.setFault(failReads(sstables.ErrBadBlock))
+	wantError(t, compactPlain(t, db), sstables.ErrBadBlock)
 	var isSame bool
 	a.requireReturns(func() { isSame = <-matched })
 	a.require(isSame, "BackgroundError got an unknown error")
@@ -557,18 +569,18 @@ func TestPebbleAssumption_FailedCompactionsAreRetried(t *testing.T) {
 			s := newRotStore(t, disk.config(), 6)
 			s.reopen()
 			s.flip(s.dataBlock(50))
-			wantError(t, s.pebble.Compact(t.Context(), nil, everything.End, false), errBadBlock)
+			wantError(t, s.pebble.Compact(t.Context(), nil, everything.End, false), sstables.ErrBadBlock)
 			s.flip(s.dataBlock(50))
 			if manual {
 				a.requireNoError(s.compactL0())
 			} else {
-				time.Sleep(problemSpanLifetime + recheckInterval) // The healer has stopped helping.
+				time.Sleep(salvage.ProblemSpanLifetime + salvage.RecheckInterval) // The healer has stopped helping.
 				for range maxL0Sublevels / 2 {
 					s.overwrite(25)
 				}
 			}
 			synctest.Wait()
-			remaining, err := s.tables(func(t table) bool { return t.path == s.target })
+			remaining, err := s.sstables.List(func(t sstables.Info) bool { return t.Path == s.target })
 			check(t, err)
 			a.require(len(remaining) == 0, "%s is still in use (manual: %t)", s.target, manual)
 		})
@@ -581,10 +593,10 @@ func TestPebbleAssumption_RangeKeyDeletionForcesARewrite(t *testing.T) {
 		s := newRotStore(t, newDisk(unlimited).config(), 6)
 		check(t, s.compactAll())
 		s.selectTarget(6, 0)
-		isTarget := func(t table) bool { return t.path == s.target }
-		check(t, s.markTables(isTarget))
+		isTarget := func(t sstables.Info) bool { return t.Path == s.target }
+		check(t, s.markSSTables(isTarget))
 		check(t, s.compactSpan(everything))
-		remaining, err := s.tables(isTarget)
+		remaining, err := s.sstables.List(isTarget)
 		check(t, err)
 		a.require(len(remaining) == 0, "%s is still in use", s.target)
 		a.require(maps.Equal(contents(t, s.DB), s.model), "the keys have changed")

@@ -9,11 +9,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// fileBufferBytes is the size of the writes and sequential reads of a table. Pebble itself makes a system call for
+// fileBufferBytes is the size of the writes and sequential reads of an sstable. Pebble itself makes a system call for
 // every 4 KiB. In a profile, these calls took more than half of the CPU time of flushes and compactions.
 const fileBufferBytes = 256 << 10
 
-// bufferedWriteFile is a new table. Pebble only appends to it, and reads it after it has closed it.
+// bufferedWriteFile is a new sstable. Pebble only appends to it, and reads it after it has closed it.
 type bufferedWriteFile struct {
 	vfs.File
 	writer *bufio.Writer
@@ -51,7 +51,7 @@ func (f bufferedWriteFile) Close() error {
 	return cmp.Or(flushErr, f.File.Close())
 }
 
-// readAheadFile is a table that pebble has opened for sequential reads. Pebble opens such a file for one iterator,
+// readAheadFile is an sstable that pebble has opened for sequential reads. Pebble opens such a file for one iterator,
 // so the calls are not concurrent.
 type readAheadFile struct {
 	vfs.File

@@ -39,7 +39,7 @@ func (f *countingFile) ReadAt(p []byte, offset int64) (int, error) {
 // newCountingFile returns a file in memory with size random bytes, and those bytes.
 func newCountingFile(t *testing.T, size int) (*countingFile, []byte) {
 	t.Helper()
-	file, err := vfs.NewMem().Create("table", vfs.WriteCategoryUnspecified)
+	file, err := vfs.NewMem().Create("sstable", vfs.WriteCategoryUnspecified)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func (db *DB) DataCapacity(reclaimable int64) (int64, error) {
 // availableBytes returns the space that would be free if the store had no files except its reserve.
 func (db *DB) availableBytes() (int64, error) {
 	if db.config.Volatile {
-		return db.tableBudget(), nil
+		return db.sstableBudget(), nil
 	}
 	freeBefore := db.freeBytes()
 	names, err := db.config.FS.List(db.config.Dir)

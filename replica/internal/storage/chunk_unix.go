@@ -9,8 +9,9 @@ import (
 )
 
 const (
-	// chunkBytes is the unit in which a table in memory grows. At 4 MiB, the default vm.max_map_count of Linux allows
-	// 256 GiB of chunks. It is 128 KiB on 32-bit systems, where small tables would otherwise exhaust the address space.
+	// chunkBytes is the unit in which an sstable in memory grows. At 4 MiB, the default vm.max_map_count of Linux
+	// allows 256 GiB of chunks. It is 128 KiB on 32-bit systems, where small sstables would otherwise exhaust the
+	// address space.
 	chunkBytes = 128 << 10 << (bits.UintSize / 64 * 5)
 	// chunkCost is the resident memory for each byte of a page.
 	chunkCost = 1

@@ -14,6 +14,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/salvage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 func TestVerify_BypassesCacheAndReadsOnlyItsSpan(t *testing.T) {
@@ -42,7 +44,7 @@ func TestDamage_InFilterHealsLocally(t *testing.T) {
 		if failed := s.checkReads(); failed > 0 {
 			t.Errorf("%d reads fail", failed)
 		}
-		time.Sleep(recheckInterval)
+		time.Sleep(salvage.RecheckInterval)
 		s.waitUntilRemoved(s.target)
 		s.repairAll()
 	})
@@ -91,7 +93,7 @@ func TestOpen_NamesLostFile(t *testing.T) {
 				if loseHoles {
 					s.flip(s.layout.TopIndex)
 					s.repair(buckets(1, 2))
-					path = s.path(holesName)
+					path = s.path(salvage.HolesName)
 				}
 				check(t, errors.Join(s.Close(), lose(vfs.Default, path)))
 				_, err := Open(s.config)
@@ -124,7 +126,7 @@ func TestDamage_FromReadErrorEndsWithIt(t *testing.T) {
 			t.Errorf("%d failed reads of the file, %d damaged spans", count, len(s.Damage()))
 		}
 		disk.setFault(nil)
-		time.Sleep(recheckInterval)
+		time.Sleep(salvage.RecheckInterval)
 		eventually(t, "the damage ends", func() bool { return len(s.Damage()) == 0 })
 		s.repairAll()
 	})
@@ -134,11 +136,16 @@ func TestDrop_LosesNothingIfBlockGoesBadDuringExcise(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		disk := newDisk(unlimited)
 		s := newRotStore(t, disk.config(), 0)
+		// The first read of a block is the store's check, and the second is pebble's.
+		checked := make(map[int64]bool)
 		disk.setFault(func(op errorfs.Op) error {
-			isData := op.Path == s.target && op.Offset < int64(s.dataBlock(100).Offset)
-			if op.Kind == errorfs.OpFileReadAt && isData && s.excise.Load() != nil {
+			if op.Kind != errorfs.OpFileReadAt || op.Path != s.target || op.Offset >= int64(s.dataBlock(100).Offset) {
+				return nil
+			}
+			if checked[op.Offset] {
 				return syscall.EIO
 			}
+			checked[op.Offset] = true
 			return nil
 		})
 		wantError(t, s.Drop(t.Context(), buckets(1, 2)), syscall.EIO)
@@ -148,43 +155,6 @@ func TestDrop_LosesNothingIfBlockGoesBadDuringExcise(t *testing.T) {
 			t.Errorf("%d reads fail", failed)
 		}
 	})
-}
-
-// The reads of other goroutines look like those of the excise.
-func TestDrop_IgnoresOtherFailedReadsDuringExcise(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		disk := newDisk(unlimited)
-		s := newRotStore(t, disk.config(), 0)
-		s.flip(s.dataBlock(90))
-		s.excise.Store(s.prepareExcise(buckets(1, 2)))
-		if failed := s.checkReads(); failed == 0 {
-			t.Error("no read has failed")
-		}
-	})
-}
-
-func TestDrop_FailsTheStoreIfAnUncheckedSSTableIsBadDuringExcise(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRotStore(t, newDisk(unlimited).config(), 0)
-		prepared := s.prepareExcise(buckets(1, 2))
-		s.overwrite(25)
-		s.selectTarget(0, 2)
-		s.flip(s.dataBlock(0))
-		<-s.replaceLock // An ingest requires it.
-		wantError(t, s.ingest(prepared, nil), errBadBlock)
-		s.reopen()
-		if _, _, err := s.Get(rotKey(0, 0)); !errors.Is(err, kv.ErrDamaged) {
-			t.Errorf("a key in the bad block has the error %v", err)
-		}
-	})
-}
-
-// prepareExcise makes the reads that precede an excise of the span.
-func (s *rotStore) prepareExcise(span kv.Span) *exciseCheck {
-	prepared := &exciseCheck{span: span, blocks: make(map[tableNumber][]int64)}
-	_, err := s.findObstacle(prepared)
-	check(s.t, err)
-	return prepared
 }
 
 // Pebble's job that collects statistics never backs off by itself.
@@ -202,8 +172,8 @@ func TestOpen_DoesNotSpinOnAnUnreadableSSTable(t *testing.T) {
 		})
 		s.reopen()
 		time.Sleep(10 * idleInterval)
-		if count := attempts.Load(); count == 0 || count > 20*readAttempts {
-			t.Errorf("%d reads of the file in 10 s, want about %d per second", count, readAttempts)
+		if count := attempts.Load(); count == 0 || count > 20*sstables.ReadAttempts {
+			t.Errorf("%d reads of the file in 10 s, want about %d per second", count, sstables.ReadAttempts)
 		}
 	})
 }
@@ -233,7 +203,7 @@ func TestDamage_SurvivesRandomRepairsAndCrashes(t *testing.T) {
 				s.repair(kv.Span{Start: rotKey(bucket, start), End: rotKey(bucket, start+1+random.IntN(20))})
 			}
 			for range 3 {
-				repairRandomSpan() // makes the tables virtual
+				repairRandomSpan() // makes the sstables virtual
 			}
 			for range 15 {
 				s.flip(s.dataBlock(random.IntN(101)))

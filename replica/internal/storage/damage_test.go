@@ -15,6 +15,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/salvage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 const (
@@ -22,7 +24,7 @@ const (
 	rotKeysPerBucket = 100
 )
 
-// rotStore is a store with a model of its contents, and a table that the test damages.
+// rotStore is a store with a model of its contents, and an sstable that the test damages.
 type rotStore struct {
 	*DB
 	t      *testing.T
@@ -32,13 +34,13 @@ type rotStore struct {
 	layout *sstable.Layout
 }
 
-// rotKey returns a key that is long enough to give a small table several index blocks.
+// rotKey returns a key that is long enough to give a small sstable several index blocks.
 func rotKey(bucket, n int) []byte {
 	return slices.Concat(key(bucket, 0), make([]byte, 200), key(0, n))
 }
 
 // newRotStore writes all keys to the last level, overwrites them in L0, and overwrites a few again.
-// The target is the oldest table of the given level.
+// The target is the oldest sstable of the given level.
 func newRotStore(t *testing.T, config Config, level int) *rotStore {
 	s := &rotStore{DB: open(t, config), t: t, config: config, model: map[string]string{}}
 	s.overwrite(1)
@@ -49,15 +51,19 @@ func newRotStore(t *testing.T, config Config, level int) *rotStore {
 	return s
 }
 
-// selectTarget makes a table of the level the target. In L0, index 0 is the oldest.
+// selectTarget makes an sstable of the level the target. In L0, index 0 is the oldest.
 func (s *rotStore) selectTarget(level, index int) {
-	tables, err := s.tables(func(t table) bool { return t.level == level })
+	infos, err := s.sstables.List(func(t sstables.Info) bool { return t.Level == level })
 	check(s.t, err)
-	s.target = tables[index].path
-	check(s.t, s.readTable(tables[index], func(reader *tableReader) error {
-		s.layout, err = reader.Layout()
-		return err
-	}))
+	s.target = infos[index].Path
+	file, err := s.DB.config.FS.Open(s.target)
+	check(s.t, err)
+	readable, err := sstable.NewSimpleReadable(file)
+	check(s.t, err)
+	reader, err := sstable.NewReader(s.t.Context(), readable, s.options.MakeReaderOptions())
+	check(s.t, err)
+	s.layout, err = reader.Layout()
+	check(s.t, errors.Join(err, reader.Close()))
 }
 
 func realFiles(t *testing.T) Config { return Config{Dir: t.TempDir(), ReserveBytes: -1} }
@@ -112,7 +118,7 @@ func (s *rotStore) checkReads() (failed int) {
 		value, found, err := s.Get([]byte(k))
 		if err != nil {
 			wantError(t, err, kv.ErrDamaged)
-			wantError(t, s.damage.current.Load().checkKey([]byte(k)), kv.ErrDamaged)
+			wantError(t, s.damage.Current().CheckKey([]byte(k)), kv.ErrDamaged)
 			failed++
 		} else if string(value) != want {
 			t.Fatalf("Get(%x) returns a wrong value; found = %v", k, found)
@@ -173,10 +179,10 @@ func (s *rotStore) repairAll() {
 	if failed := s.checkReads(); failed > 0 || len(s.Damage()) > 0 {
 		t.Fatalf("after the repair, %d reads fail and the damage is %v", failed, s.Damage())
 	}
-	s.waitUntilRemoved(s.target, s.path(holesName), s.keptTarget())
+	s.waitUntilRemoved(s.target, s.path(salvage.HolesName), s.keptTarget())
 }
 
-func (s *rotStore) keptTarget() string { return s.path(keptPrefix + filepath.Base(s.target)) }
+func (s *rotStore) keptTarget() string { return s.path(salvage.KeptPrefix + filepath.Base(s.target)) }
 
 func (s *rotStore) waitUntilRemoved(paths ...string) {
 	for _, path := range paths {

@@ -5,11 +5,10 @@
 // Small batches reach pebble through a writeBuffer, which sorts them.
 //
 // Close interrupts every call that waits, and an I/O error stops only the store. Three guards provide
-// that: DB.admit applies backpressure, DB.replaceSpan orders ingests, and guardFS handles I/O errors.
+// that: DB.admit applies backpressure, DB.withFence orders ingests, and guardFS handles I/O errors.
 //
-// A table that cannot be read does not stop the store. DB.inspect narrows the error to defects, and reads of their
-// spans return a *kv.DamageError until Drop or Install replaces them. A defect stays in place for as long as
-// possible. If it obstructs an excise, or blocks compactions for too long, DB.quarantine turns it into a hole.
+// An sstable that cannot be read does not stop the store. Reads of its keys return a *kv.DamageError until Drop or
+// Install replaces them. Package salvage handles that.
 package storage
 
 import (
@@ -31,6 +30,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/salvage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 var (
@@ -83,8 +84,10 @@ type DB struct {
 	scheduler    scheduler
 	space        space
 	buffer       writeBuffer
-	damage       damageTracker
-	healer       healer
+	sstables     *sstables.Dir
+	damage       *salvage.Tracker
+	exciser      *salvage.Exciser
+	healer       *salvage.Healer
 	waste        wasteCounter
 	initialFiles []string // the names that Open found in the directory
 
@@ -101,11 +104,10 @@ type DB struct {
 	calls     sync.WaitGroup         // calls and goroutines that use pebble
 	resources map[io.Closer]struct{} // open iterators and snapshot writers
 
-	lastFlush   chan (<-chan struct{})      // a lock that holds the completion of the latest flush
-	replaceLock chan struct{}               // holds a value while it is free
-	commitMu    sync.RWMutex                // held for reading during a commit
-	fence       *fence                      // guarded by commitMu
-	excise      atomic.Pointer[exciseCheck] // nil unless an excise is running
+	lastFlush   chan (<-chan struct{}) // a lock that holds the completion of the latest flush
+	replaceLock chan struct{}          // holds a value while it is free
+	commitMu    sync.RWMutex           // held for reading during a commit
+	fence       *fence                 // guarded by commitMu
 
 	status        atomic.Pointer[status]
 	wake          chan struct{} // asks the monitor for a new status
@@ -133,9 +135,6 @@ func Open(config Config) (*DB, error) {
 	}
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
 	db.scheduler.db = db
-	db.damage.current.Store(&damageSet{})
-	db.damage.changed = make(chan struct{}, 1)
-	db.healer = healer{wake: make(chan struct{}, 1), suspects: map[string]bool{}, blockers: map[string]bool{}}
 	db.buffer.init()
 	db.lastFlush <- nil
 	db.replaceLock <- struct{}{}
@@ -149,7 +148,7 @@ func Open(config Config) (*DB, error) {
 	db.calls.Go(db.monitor)
 	db.calls.Go(db.drainLoop)
 	db.calls.Go(db.reclaimLoop)
-	db.calls.Go(db.healLoop)
+	db.calls.Go(func() { db.healer.Run(db.ctx) })
 	return db, nil
 }
 
@@ -180,7 +179,7 @@ func (db *DB) open() error {
 	if config.Volatile {
 		// Smaller memtables need less headroom, which leaves more of the budget for data.
 		db.memtableSize = min(16*mib, max(mib/4, capacity/128))
-		if db.tableBudget() < db.headroom(0)+4*db.memtableSize {
+		if db.sstableBudget() < db.headroom(0)+4*db.memtableSize {
 			return errors.New("MemoryBytes leaves no room for data; raise it, or lower CacheBytes or RetainBytes")
 		}
 	}
@@ -188,13 +187,12 @@ func (db *DB) open() error {
 	db.cache.Cache = pebble.NewCache(config.CacheBytes + 2*db.memtableSize)
 	defer db.cache.Unref() // Pebble takes its own reference.
 	db.options = db.pebbleOptions()
-	// These compactions would bypass the scheduler, so they could remove a table during a pause. Pebble has no
+	// These compactions would bypass the scheduler, so they could remove an sstable during a pause. Pebble has no
 	// field for the option.
 	if err := db.options.Parse("[Options]\ndisable_delete_only_compactions=true", nil); err != nil {
 		return err
 	}
-	holes, err := db.loadHoles()
-	if err != nil {
+	if err := db.startSalvage(); err != nil {
 		return err
 	}
 	store, err := pebble.Open(config.Dir, db.options)
@@ -203,7 +201,7 @@ func (db *DB) open() error {
 	}
 	db.pebble = store
 	db.refreshStatus()
-	return db.updateDamage(func(set *damageSet) { set.holes = holes })
+	return db.stopError()
 }
 
 func (db *DB) pebbleOptions() *pebble.Options {
@@ -213,8 +211,8 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		Logger:             pebbleLogger{db},
 		DisableWAL:         true,
 		FormatMajorVersion: pebble.FormatTableFormatV6, // A newer format would prevent a rollback.
-		// Without its marker file, pebble would create a new store and delete the tables.
-		ErrorIfNotExists:      db.hasFile("", tableSuffix),
+		// Without its marker file, pebble would create a new store and delete the sstables.
+		ErrorIfNotExists:      db.hasFile("", sstables.Suffix),
 		Cache:                 db.cache.Cache,
 		MemTableSize:          uint64(db.memtableSize), //#nosec G115 -- positive
 		LBaseMaxBytes:         4 * db.memtableSize,
@@ -225,7 +223,6 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		L0StopWritesThreshold:       math.MaxInt32,
 		EventListener: &pebble.EventListener{
 			BackgroundError: db.pebbleJobFailed,
-			CompactionEnd:   db.healer.compactionEnded,
 			// The default ends the process. The caller of the read gets the same error, and handles it.
 			DataCorruption: func(pebble.DataCorruptionInfo) {},
 		},
@@ -275,7 +272,7 @@ func (db *DB) Close() error {
 		err = db.pebble.Close()
 	}
 	if db.memory != nil {
-		err = errors.Join(err, db.memory.freeTables())
+		err = errors.Join(err, db.memory.freeSSTables())
 	}
 	if db.lock != nil {
 		err = errors.Join(err, db.lock.Close())
@@ -284,7 +281,7 @@ func (db *DB) Close() error {
 }
 
 // Failed returns a channel that is closed when an I/O error has made the store unusable.
-// A damaged table, a full disk and Close are not failures.
+// A damaged sstable, a full disk and Close are not failures.
 func (db *DB) Failed() <-chan struct{} { return db.failed }
 
 // Err returns the cause of the failure, or nil if the store has not failed.
@@ -320,15 +317,15 @@ func (db *DB) fail(cause error) error {
 // sstable.
 func (db *DB) pebbleJobFailed(err error) {
 	db.backgroundError(err)
-	if damagedTable(err) != "" && !db.healer.takeCompactionError(err) {
+	if sstables.DamagedPath(err) != "" && !db.healer.TakeCompactionError(err) {
 		_ = db.sleep(idleInterval) // An error means that the store has stopped.
 	}
 }
 
 // backgroundError handles an error of background work. Neither damage nor a full disk is a failure.
 func (db *DB) backgroundError(err error) {
-	if path := damagedTable(err); path != "" {
-		db.healer.suspect(path)
+	if path := sstables.DamagedPath(err); path != "" {
+		db.healer.Suspect(path)
 		return
 	}
 	if !fsutil.IsDiskFull(err) && !errors.Is(err, pebble.ErrCancelledCompaction) {

@@ -3,9 +3,8 @@ package storage
 import (
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/sstable"
-
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 // flushRangeDeletes flushes a burst of range deletes. The flush also helps reads, because an iterator has to step over
@@ -22,10 +21,10 @@ func (db *DB) flushRangeDeletes() error {
 }
 
 // compactRangeDeletesInL0 compacts L0 if it has range deletes, and then waits for a new status. Pebble's estimate of
-// the deleted bytes covers only the levels below a range delete, so it omits the other tables of L0.
+// the deleted bytes covers only the levels below a range delete, so it omits the other sstables of L0.
 func (db *DB) compactRangeDeletesInL0() error {
-	tables, err := db.tables(func(t table) bool { return t.level == 0 })
-	if err != nil || !slices.ContainsFunc(tables, db.hasRangeDeletes) {
+	infos, err := db.sstables.List(func(t sstables.Info) bool { return t.Level == 0 })
+	if err != nil || !slices.ContainsFunc(infos, db.hasRangeDeletes) {
 		return err
 	}
 	if err := db.compactL0(); err != nil {
@@ -41,10 +40,10 @@ func (db *DB) compactRangeDeletesInL0() error {
 	return err
 }
 
-func (db *DB) hasRangeDeletes(t table) (found bool) {
-	// After an error, the table is damaged or has been compacted. A compaction would not help in either case.
-	_ = db.readTable(t, func(reader *tableReader) error {
-		found = reader.Attributes.Has(sstable.AttributeRangeDels)
+func (db *DB) hasRangeDeletes(t sstables.Info) (found bool) {
+	// After an error, the sstable is damaged or has been compacted. A compaction would not help in either case.
+	_ = db.sstables.Read(t, func(reader *sstables.Reader) error {
+		found = reader.HasRangeDeletes()
 		return nil
 	})
 	return found

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"os"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
@@ -12,13 +11,4 @@ import (
 func TestOpen_KeepsThePebbleFormat(t *testing.T) {
 	db := open(t, Config{Dir: t.TempDir(), ReserveBytes: -1})
 	golden.Format(t, "testdata/v1-pebble-format.golden", []byte(db.pebble.FormatMajorVersion().String()+"\n"))
-}
-
-func TestHoles_KeepTheirFormat(t *testing.T) {
-	db := open(t, realFiles(t))
-	sample := hole{Start: []byte{1}, End: []byte{2}, File: "7.sst", Cause: "cause", Kept: []string{"damaged-7.sst"}}
-	check(t, db.writeHoles([]hole{sample}))
-	content, err := os.ReadFile(db.path(holesName))
-	check(t, err)
-	golden.Format(t, "testdata/v1-holes.golden", content)
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 const (
 	reserveName    = "RESERVE"
 	snapshotPrefix = "snapshot-"
-	tableSuffix    = ".sst"
 	// flushCategory is the category of the files that pebble creates in a flush.
 	flushCategory vfs.DiskWriteCategory = "pebble-memtable-flush"
 )
@@ -95,7 +95,7 @@ func (db *DB) create(path string, category vfs.DiskWriteCategory) (vfs.File, err
 
 // guardFS is the file system that pebble sees.
 //
-// A write to a table returns its error. Any other write waits for space, and reports all other errors
+// A write to an sstable returns its error. Any other write waits for space, and reports all other errors
 // through DB.Err instead of its result. That is safe because guardFS changes nothing once the store
 // has stopped. The directory then looks as if the process had crashed.
 type guardFS struct {
@@ -103,8 +103,8 @@ type guardFS struct {
 	db *DB
 }
 
-// writeTable runs a write unless the store has stopped, and records a full disk.
-func (db *DB) writeTable(write func() error) error {
+// tryWrite runs a write unless the store has stopped, and records a full disk.
+func (db *DB) tryWrite(write func() error) error {
 	if err := db.stopError(); err != nil {
 		return err
 	}
@@ -117,9 +117,9 @@ func (db *DB) writeTable(write func() error) error {
 
 // writeMetadata runs a write and repeats it on a full disk. Any other error fails the store.
 func (db *DB) writeMetadata(write func() error) {
-	err := db.writeTable(write)
+	err := db.tryWrite(write)
 	for fsutil.IsDiskFull(err) && db.opened.Load() && db.sleep(db.retryDelay()) == nil {
-		err = db.writeTable(write)
+		err = db.tryWrite(write)
 	}
 	if err != nil {
 		_ = db.fail(err)
@@ -146,9 +146,9 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	if strings.HasPrefix(fs.PathBase(name), manifestMarkerPrefix) {
 		// After a power failure, the marker must not name a manifest whose directory entry was lost
 		// (findings/pebble-marker-before-manifest.sh).
-		db.writeMetadata(db.syncDir)
+		db.writeMetadata(db.sstables.Sync)
 	}
-	if !strings.HasSuffix(name, tableSuffix) {
+	if !strings.HasSuffix(name, sstables.Suffix) {
 		db.writeMetadata(create)
 		if file == nil {
 			return vfs.NewMem().Create("discarded", category)
@@ -161,27 +161,27 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	if category == flushCategory {
 		// Flushes back off while the disk is full.
 		if delay := db.retryDelay(); delay > 0 {
-			_ = db.sleep(delay) // writeTable reports the error
+			_ = db.sleep(delay) // tryWrite reports the error
 		}
 		db.pauseIfStopped(time.Hour)
 	}
-	if err := db.writeTable(create); err != nil {
+	if err := db.tryWrite(create); err != nil {
 		return nil, err
 	}
 	if db.config.Volatile {
-		return tableFile{file, db}, nil // Buffers only save system calls.
+		return sstableFile{file, db}, nil // Buffers only save system calls.
 	}
-	return newBufferedWriteFile(tableFile{file, db}), nil
+	return newBufferedWriteFile(sstableFile{file, db}), nil
 }
 
 func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	fs.db.pauseRead()
-	file, err := guardRead(name, func() (vfs.File, error) { return fs.FS.Open(name, options...) })
+	if !strings.HasSuffix(name, sstables.Suffix) {
+		return fs.FS.Open(name, options...)
+	}
+	file, err := sstables.Retry(name, func() (vfs.File, error) { return fs.FS.Open(name, options...) })
 	if err != nil {
 		return nil, err
-	}
-	if !strings.HasSuffix(name, tableSuffix) {
-		return file, nil
 	}
 	if slices.Contains(options, vfs.SequentialReadsOption) && !fs.db.config.Volatile {
 		file = newReadAheadFile(file)
@@ -198,7 +198,7 @@ func (fs guardFS) OpenDir(name string) (vfs.File, error) {
 }
 
 func (fs guardFS) Link(from, to string) error {
-	return fs.db.writeTable(func() error { return fs.FS.Link(from, to) })
+	return fs.db.tryWrite(func() error { return fs.FS.Link(from, to) })
 }
 
 func (fs guardFS) Rename(from, to string) error {
@@ -213,31 +213,50 @@ func (fs guardFS) Remove(name string) error {
 	return fs.FS.Remove(name)
 }
 
-// pauseRead limits the rate of reads after a failure. It does not delay DB.replaceSpan, which must return promptly.
+// pauseRead limits the rate of reads after a failure. It does not delay a replacement, which must return promptly.
 func (db *DB) pauseRead() {
 	if db.Err() != nil && len(db.replaceLock) > 0 {
 		db.pauseIfStopped(10 * time.Millisecond)
 	}
 }
 
-// tableFile is an sstable that is open for writing.
-type tableFile struct {
+// sstableFile is an sstable that is open for writing.
+type sstableFile struct {
 	vfs.File
 	db *DB
 }
 
-func (f tableFile) Write(p []byte) (n int, err error) {
-	err = f.db.writeTable(func() error {
+func (f sstableFile) Write(p []byte) (n int, err error) {
+	err = f.db.tryWrite(func() error {
 		n, err = f.File.Write(p)
 		return err
 	})
 	return n, err
 }
 
-func (f tableFile) Sync() error     { return f.db.writeTable(f.File.Sync) }
-func (f tableFile) SyncData() error { return f.db.writeTable(f.File.SyncData) }
+func (f sstableFile) Sync() error     { return f.db.tryWrite(f.File.Sync) }
+func (f sstableFile) SyncData() error { return f.db.tryWrite(f.File.SyncData) }
 
-// metadataFile is a directory, or a file other than a table that is open for writing.
+// blockFile is an sstable that is open for reading. Each call of ReadAt must ask for one block with its trailer, or
+// for the footer.
+type blockFile struct {
+	vfs.File
+	db   *DB
+	path string
+}
+
+func (f blockFile) ReadAt(p []byte, offset int64) (int, error) {
+	f.db.pauseRead()
+	n, err := sstables.ReadBlock(f.File, f.path, p, offset)
+	if err != nil {
+		f.db.exciser.ReadFailed(f.path, offset, err)
+	}
+	return n, err
+}
+
+func (f blockFile) Stat() (vfs.FileInfo, error) { return sstables.Retry(f.path, f.File.Stat) }
+
+// metadataFile is a directory, or a file other than an sstable that is open for writing.
 type metadataFile struct {
 	vfs.File
 	db *DB

@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 const (
@@ -24,9 +26,9 @@ const (
 	valueCopies = 24
 )
 
-// tableBudget returns the part of MemoryBytes that is left for tables. Without cgo, the block cache and the memtables
-// are on the Go heap.
-func (db *DB) tableBudget() int64 {
+// sstableBudget returns the part of MemoryBytes that is left for sstables. Without cgo, the block cache and the
+// memtables are on the Go heap.
+func (db *DB) sstableBudget() int64 {
 	// The write buffer has two sets, and the batch of a drain.
 	memtables := (maxMemtables+1)*db.memtableSize + 3*db.writeBufferBytes()
 	buffers := min(db.config.MemoryBytes/16, 16*mib) // of requests, flushes and compactions
@@ -52,48 +54,48 @@ func (db *DB) backlogThreatensBudget(status *status, metrics *pebble.Metrics) bo
 	return hasBacklog && status.FreeBytes < db.headroom(status.DiskBytes)+status.unmerged
 }
 
-// memoryFS is the file system of a Volatile store. It keeps the contents of tables in chunks, which it counts and
-// frees explicitly. The embedded file system holds all other files, and an empty file for each table.
-// Tables are written sequentially and never renamed.
+// memoryFS is the file system of a Volatile store. It keeps the contents of sstables in chunks, which it counts and
+// frees explicitly. The embedded file system holds all other files, and an empty file for each sstable.
+// SSTables are written sequentially and never renamed.
 type memoryFS struct {
 	vfs.FS
-	// resident is the memory of all tables, including the removed ones that are still open.
+	// resident is the memory of all sstables, including the removed ones that are still open.
 	resident atomic.Int64
-	// allocated has those tables as keys.
+	// allocated has those sstables as keys.
 	allocated sync.Map
 	// largestValue is the size of the largest value that the store has received.
 	largestValue atomic.Int64
 
 	mu     sync.Mutex
-	tables map[string]*memoryTable
+	byName map[string]*memorySSTable
 }
 
 func newMemoryFS() *memoryFS {
-	return &memoryFS{FS: vfs.NewMem(), tables: make(map[string]*memoryTable)}
+	return &memoryFS{FS: vfs.NewMem(), byName: make(map[string]*memorySSTable)}
 }
 
 func (fs *memoryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	file, err := fs.FS.Create(name, category)
-	if err != nil || !strings.HasSuffix(name, tableSuffix) {
+	if err != nil || !strings.HasSuffix(name, sstables.Suffix) {
 		return file, err
 	}
 	if err := fs.unlink(name); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	table := &memoryTable{fs: fs}
-	fs.allocated.Store(table, nil)
-	fs.tables[name] = table.retain()
-	return &memoryFile{File: file, table: table.retain()}, nil
+	content := &memorySSTable{fs: fs}
+	fs.allocated.Store(content, nil)
+	fs.byName[name] = content.retain()
+	return &memoryFile{File: file, content: content.retain()}, nil
 }
 
 func (fs *memoryFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	file, err := fs.FS.Open(name, options...)
-	if table := fs.tables[name]; err == nil && table != nil {
-		return &memoryFile{File: file, table: table.retain()}, nil
+	if content := fs.byName[name]; err == nil && content != nil {
+		return &memoryFile{File: file, content: content.retain()}, nil
 	}
 	return file, err
 }
@@ -111,8 +113,8 @@ func (fs *memoryFS) Link(from, to string) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	err := fs.FS.Link(from, to)
-	if table := fs.tables[from]; err == nil && table != nil {
-		fs.tables[to] = table.retain()
+	if content := fs.byName[from]; err == nil && content != nil {
+		fs.byName[to] = content.retain()
 	}
 	return err
 }
@@ -126,30 +128,30 @@ func (fs *memoryFS) Remove(name string) error {
 	return fs.unlink(name)
 }
 
-// freeTables empties all tables, even open ones. An interrupted flush or compaction may leave its output open.
-func (fs *memoryFS) freeTables() error {
+// freeSSTables empties all sstables, even open ones. An interrupted flush or compaction may leave its output open.
+func (fs *memoryFS) freeSSTables() error {
 	var err error
 	for key := range fs.allocated.Range {
-		table := key.(*memoryTable)
-		table.mu.Lock()
-		err = errors.Join(err, table.free())
-		table.mu.Unlock()
+		content := key.(*memorySSTable)
+		content.mu.Lock()
+		err = errors.Join(err, content.free())
+		content.mu.Unlock()
 	}
 	return err
 }
 
 // unlink requires mu.
 func (fs *memoryFS) unlink(name string) error {
-	table := fs.tables[name]
-	if table == nil {
+	content := fs.byName[name]
+	if content == nil {
 		return nil
 	}
-	delete(fs.tables, name)
-	return table.release()
+	delete(fs.byName, name)
+	return content.release()
 }
 
-// memoryTable is the contents of a table. Chunks are only accessed under mu, so no access follows their release.
-type memoryTable struct {
+// memorySSTable is the contents of an sstable. Chunks are only accessed under mu, so no access follows their release.
+type memorySSTable struct {
 	fs *memoryFS
 
 	mu         sync.RWMutex
@@ -158,14 +160,14 @@ type memoryTable struct {
 	size       int64
 }
 
-func (t *memoryTable) retain() *memoryTable {
+func (t *memorySSTable) retain() *memorySSTable {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.references++
 	return t
 }
 
-func (t *memoryTable) release() error {
+func (t *memorySSTable) release() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.references--
@@ -176,7 +178,7 @@ func (t *memoryTable) release() error {
 }
 
 // free requires mu.
-func (t *memoryTable) free() error {
+func (t *memorySSTable) free() error {
 	t.fs.allocated.Delete(t)
 	var err error
 	for _, chunk := range t.chunks {
@@ -188,22 +190,22 @@ func (t *memoryTable) free() error {
 }
 
 // setSize requires mu.
-func (t *memoryTable) setSize(size int64) {
+func (t *memorySSTable) setSize(size int64) {
 	pages := func(size int64) int64 { return (size + pageBytes - 1) / pageBytes }
 	t.fs.resident.Add((pages(size) - pages(t.size)) * pageBytes * chunkCost)
 	t.size = size
 }
 
-// memoryFile is an open table.
+// memoryFile is an open sstable.
 type memoryFile struct {
 	vfs.File
-	table  *memoryTable
-	offset int64 // of the next Read
-	closed atomic.Bool
+	content *memorySSTable
+	offset  int64 // of the next Read
+	closed  atomic.Bool
 }
 
 func (f *memoryFile) Write(p []byte) (int, error) {
-	t := f.table
+	t := f.content
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	written := 0
@@ -225,7 +227,7 @@ func (f *memoryFile) Write(p []byte) (int, error) {
 func (f *memoryFile) WriteAt([]byte, int64) (int, error) { return 0, errors.ErrUnsupported }
 
 func (f *memoryFile) ReadAt(p []byte, offset int64) (int, error) {
-	t := f.table
+	t := f.content
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	read := 0
@@ -249,16 +251,16 @@ func (f *memoryFile) Read(p []byte) (int, error) {
 
 func (f *memoryFile) Stat() (vfs.FileInfo, error) {
 	info, err := f.File.Stat()
-	f.table.mu.RLock()
-	defer f.table.mu.RUnlock()
-	return memoryFileInfo{FileInfo: info, size: f.table.size}, err
+	f.content.mu.RLock()
+	defer f.content.mu.RUnlock()
+	return memoryFileInfo{FileInfo: info, size: f.content.size}, err
 }
 
 func (f *memoryFile) Close() error {
 	if f.closed.Swap(true) {
 		return os.ErrClosed
 	}
-	return errors.Join(f.File.Close(), f.table.release())
+	return errors.Join(f.File.Close(), f.content.release())
 }
 
 type memoryFileInfo struct {

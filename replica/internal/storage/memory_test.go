@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
-func TestMemoryFS_FreesTableAfterLastReference(t *testing.T) {
+func TestMemoryFS_FreesSSTableAfterLastReference(t *testing.T) {
 	fs, content := newMemoryFS(), noise(chunkBytes+100)
 	file, err := fs.Create("a.sst", "")
 	check(t, err)
@@ -21,7 +21,7 @@ func TestMemoryFS_FreesTableAfterLastReference(t *testing.T) {
 	got, err := io.ReadAll(file)
 	check(t, err)
 	if !bytes.Equal(got, content) || fs.resident.Load() < int64(len(content)) {
-		t.Errorf("an open table has %d bytes and counts as %d, want %d", len(got), fs.resident.Load(), len(content))
+		t.Errorf("an open sstable has %d bytes and counts as %d, want %d", len(got), fs.resident.Load(), len(content))
 	}
 	check(t, file.Close())
 	if resident := fs.resident.Load(); resident != 0 {

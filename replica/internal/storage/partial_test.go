@@ -3,9 +3,11 @@ package storage
 import (
 	"context"
 	"maps"
+	"os"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/salvage"
 )
 
 func (s *rotStore) damagedSpans() (spans []kv.Span) {
@@ -39,9 +41,9 @@ func TestPartialSnapshot_KeepsButHidesTheOlderCopy(t *testing.T) {
 		wantError(t, err, kv.ErrDamaged)
 
 		older := newRotStore(t, realFiles(t), 6)
-		tables, err := older.tablesIn(missing[0])
+		infos, err := older.sstables.Overlapping(missing[0])
 		check(t, err)
-		older.target = tables[0].path
+		older.target = infos[0].Path
 		older.copyFrom(source, missing)
 		older.copyFrom(source, missing)
 		older.reopen()
@@ -76,7 +78,7 @@ func TestPartialIterator_ReturnsWhatGetCouldReadWhenItWasOpened(t *testing.T) {
 		if !maps.Equal(got, want) {
 			t.Errorf("the %d values differ from the %d that were readable", len(got), len(want))
 		}
-		if len(s.damage.current.Load().holes) > 0 {
+		if _, err := os.Stat(s.path(salvage.HolesName)); err == nil {
 			t.Error("the iterator has made the damage permanent")
 		}
 	})
@@ -104,13 +106,13 @@ func TestPartialIterator_FailsAfterAQuarantineOrClose(t *testing.T) {
 	})
 }
 
-// While a partial iterator holds its snapshot, pebble writes several versions of a key to one table.
+// While a partial iterator holds its snapshot, pebble writes several versions of a key to one sstable.
 func TestSalvage_VisitsAKeyWithSeveralVersionsOnce(t *testing.T) {
 	forEachRot(t, func(t *testing.T, s *rotStore, _ int) {
 		missing := s.damagedSpans()
 		set := func(value string) {
 			batch := s.NewBatch()
-			batch.Set(kv.Successor(missing[0].Start), []byte(value)) // No other table has this key.
+			batch.Set(kv.Successor(missing[0].Start), []byte(value)) // No other sstable has this key.
 			check(t, batch.Commit())
 		}
 		set("older")
@@ -127,11 +129,13 @@ func TestPartialIterator_WaitsOnlyBrieflyAndOnlyForDefects(t *testing.T) {
 	forEachRot(t, func(t *testing.T, s *rotStore, _ int) {
 		missing := s.damagedSpans()
 		<-s.replaceLock // stands for a flush that waits for space
-		defer func() { s.replaceLock <- struct{}{} }()
 		_, err := s.NewPartialIterator(t.Context(), everything, missing)
 		wantError(t, err, context.DeadlineExceeded)
+		s.replaceLock <- struct{}{}
 
-		check(t, s.quarantine(t.Context(), everything))
+		s.copyFrom(s, missing) // turns the defects into holes
+		<-s.replaceLock
+		defer func() { s.replaceLock <- struct{}{} }()
 		iter, err := s.NewPartialIterator(t.Context(), everything, missing)
 		check(t, err)
 		check(t, iter.Close())

@@ -52,7 +52,7 @@ func has(t *testing.T, reader pebble.Reader, key string) bool {
 	return true
 }
 
-// holdFlushes returns a file system that creates no table until release is closed.
+// holdFlushes returns a file system that creates no sstable until release is closed.
 func holdFlushes(fs vfs.FS, release <-chan struct{}) vfs.FS {
 	return errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") {

@@ -20,12 +20,12 @@ func (s *rotStore) forceQuarantine() { s.repair(kv.KeySpan(kv.Successor(rotKey(2
 
 func TestQuarantine_KeepsReadableValues(t *testing.T) {
 	for name, damage := range map[string]func(*rotStore){
-		"after a bad block of a newer table": func(s *rotStore) {
+		"after a bad block of a newer sstable": func(s *rotStore) {
 			s.flip(s.layout.TopIndex)
 			s.selectTarget(0, 0)
 			s.flip(s.dataBlock(10))
 		},
-		"in older tables": func(s *rotStore) {
+		"in older sstables": func(s *rotStore) {
 			s.overwrite(rotKeysPerBucket)
 			s.selectTarget(0, 2)
 			s.flip(s.dataBlock(0))

@@ -10,6 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/salvage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 // Get implements kv.Reader. In a damaged span, it returns either the current value or a *kv.DamageError.
@@ -19,13 +21,13 @@ func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
 	}
 	defer db.calls.Done()
 	for {
-		damage := db.damage.current.Load()
+		damage := db.damage.Current()
 		value, found, buffered := db.buffer.get(key)
 		if !buffered {
 			value, found, err = db.lookup(key)
 		}
 		if err != nil {
-			return nil, false, db.diagnose(err, kv.KeySpan(key))
+			return nil, false, db.damage.Diagnose(err, kv.KeySpan(key))
 		}
 		if found {
 			return value, true, nil
@@ -34,8 +36,8 @@ func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
 			return nil, false, db.stopError() // An aborted excise may have hidden the key.
 		}
 		// The lookup is repeated if a hole may have been added or repaired during it.
-		if damage == db.damage.current.Load() {
-			return nil, false, damage.checkKey(key)
+		if damage == db.damage.Current() {
+			return nil, false, damage.CheckKey(key)
 		}
 	}
 }
@@ -59,11 +61,11 @@ func (db *DB) lookup(key []byte) (value []byte, found bool, err error) {
 	if err == nil {
 		return value, found, nil
 	}
-	path := damagedTable(err)
-	if path == "" || db.damage.current.Load().checkKey(key) != nil {
+	path := sstables.DamagedPath(err)
+	if path == "" || db.damage.Current().CheckKey(key) != nil {
 		return nil, false, err
 	}
-	db.healer.suspect(path)
+	db.healer.Suspect(path)
 	return db.lookupWithoutFilters(key)
 }
 
@@ -87,6 +89,14 @@ func (db *DB) lookupWithoutFilters(key []byte) (value []byte, found bool, err er
 // iterator keeps the disk space and the memtables that it reads. If the span has damage, the iterator
 // fails with a *kv.DamageError before it would enter or skip the damage.
 func (db *DB) NewIterator(span kv.Span) (kv.Iterator, error) {
+	it, err := db.newIterator(span)
+	if err != nil {
+		return nil, err
+	}
+	return it, nil
+}
+
+func (db *DB) newIterator(span kv.Span) (*iterator, error) {
 	if bytes.Compare(span.Start, span.End) > 0 {
 		return nil, invalidSpan(span)
 	}
@@ -99,12 +109,12 @@ func (db *DB) NewIterator(span kv.Span) (kv.Iterator, error) {
 		span = kv.Span{Start: []byte{0}, End: []byte{0}}
 	}
 	for {
-		damage := db.damage.current.Load()
+		damage := db.damage.Current()
 		iter, err := db.newMergedIter(span)
 		if err != nil {
 			return nil, db.fail(err)
 		}
-		if damage == db.damage.current.Load() {
+		if damage == db.damage.Current() {
 			db.trackResource(iter)
 			// One allocation holds both bounds.
 			bounds := slices.Concat(span.Start, span.End)
@@ -124,8 +134,8 @@ type iterator struct {
 	db         *DB
 	iter       *pebble.Iterator // nil after Close
 	span       kv.Span
-	limit      []byte     // nil without a limit
-	damage     *damageSet // as of the creation of iter
+	limit      []byte          // nil without a limit
+	damage     *salvage.Damage // as of the creation of iter
 	moves      int64
 	key, value []byte
 	err        error
@@ -147,6 +157,24 @@ func (it *iterator) SetLimit(limit []byte) { it.limit = limit }
 func (it *iterator) Key() []byte   { return it.key }
 func (it *iterator) Value() []byte { return it.value }
 
+// Scan implements salvage.Iterator.
+func (it *iterator) Scan(span kv.Span, visit salvage.Visitor) error {
+	if span.IsEmpty() {
+		return nil
+	}
+	it.span = span
+	seek := func() bool {
+		it.iter.SetBounds(span.Start, span.End)
+		return it.iter.First()
+	}
+	for valid := it.move(span.Start, seek); valid; valid = it.Next() {
+		if err := visit(it.key, it.value); err != nil {
+			return err
+		}
+	}
+	return it.err
+}
+
 // move runs a step that starts at the key from.
 func (it *iterator) move(from []byte, step func() bool) bool {
 	if it.err != nil || it.iter == nil {
@@ -159,7 +187,7 @@ func (it *iterator) move(from []byte, step func() bool) bool {
 	defer it.db.calls.Done()
 	it.moves++
 	valid := step()
-	if it.iter.Error() != nil || len(it.damage.unreadable) > 0 {
+	if it.iter.Error() != nil || !it.damage.IsEmpty() {
 		it.err = it.checkStep(from, valid)
 	}
 	if !valid || it.err != nil {
@@ -168,7 +196,7 @@ func (it *iterator) move(from []byte, step func() bool) bool {
 	it.key = append(it.key[:0], it.iter.Key()...)
 	it.value = append(it.value[:0], it.iter.Value()...)
 	if err := it.iter.Error(); err != nil {
-		it.err = it.db.diagnose(err, kv.KeySpan(it.key))
+		it.err = it.db.damage.Diagnose(err, kv.KeySpan(it.key))
 	}
 	return it.err == nil
 }
@@ -182,9 +210,9 @@ func (it *iterator) checkStep(from []byte, valid bool) error {
 		passed.End = it.limit
 	}
 	if err := it.iter.Error(); err != nil {
-		return it.db.diagnose(err, passed)
+		return it.db.damage.Diagnose(err, passed)
 	}
-	return it.damage.check(passed)
+	return it.damage.Check(passed)
 }
 
 func (it *iterator) Close() error {

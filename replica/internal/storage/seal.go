@@ -17,9 +17,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
-// Pebble's manifest lists the tables, and a marker file names the current manifest. Pebble takes a directory without
+// Pebble's manifest lists the sstables, and a marker file names the current manifest. Pebble takes a directory without
 // that marker for a new store, and a shortened manifest for an interrupted write. In both cases it opens the store
-// without an error, and deletes the tables that it does not know.
+// without an error, and deletes the sstables that it does not know.
 //
 // The store therefore keeps a seal: the length and the checksum of the durable part of the current manifest.
 // CheckFiles compares them before pebble sees the directory.

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 const (
@@ -107,7 +108,7 @@ func (db *DB) freeBytes() int64 {
 		}
 		return byteCount(usage.AvailBytes)
 	}
-	return max(0, db.tableBudget()-db.memory.resident.Load())
+	return max(0, db.sstableBudget()-db.memory.resident.Load())
 }
 
 // headroom returns the space that flushes and one compaction need.
@@ -163,7 +164,7 @@ func (db *DB) refreshStatus() {
 	// On a full disk, compactions may depend on the deletes that a stall would block.
 	// A stall cannot help compactions that damage blocks.
 	next.stalled = next.MemtableBytes > maxMemtables*db.memtableSize ||
-		next.L0Sublevels > maxL0Sublevels && !db.Full() && !db.healer.isBlocked()
+		next.L0Sublevels > maxL0Sublevels && !db.Full() && !db.healer.IsBlocked()
 	next.stalled = next.stalled || db.config.Volatile && db.backlogThreatensBudget(next, metrics)
 	previous := db.status.Swap(next)
 	db.uncounted.Add(-counted)
@@ -265,7 +266,7 @@ func (db *DB) reclaimLoop() {
 			changed = true
 			checkL0 = true
 		}
-		if checkL0 && !db.healer.isBlocked() {
+		if checkL0 && !db.healer.IsBlocked() {
 			err := db.compactRangeDeletesInL0()
 			if err != nil {
 				db.backgroundError(err)
@@ -292,7 +293,7 @@ func (db *DB) reclaimLoop() {
 		urgent := db.space.recentlyFull.Load() && (changed || status.garbage > db.memtableSize)
 		// The estimate omits overwritten values.
 		urgent = urgent || db.config.Volatile && db.Full() && status.unmerged > db.memtableSize
-		if !worthwhile && !urgent || db.healer.isBlocked() {
+		if !worthwhile && !urgent || db.healer.IsBlocked() {
 			continue
 		}
 		db.space.recentlyFull.Store(db.Full())
@@ -308,34 +309,34 @@ func (db *DB) reclaimLoop() {
 
 // compactAll moves all data to the last level.
 func (db *DB) compactAll() error {
-	// Drop and Install have removed parts of the files of virtual tables.
-	if err := db.markTables(func(t table) bool { return t.virtual }); err != nil {
+	// Drop and Install have removed parts of the files of virtual sstables.
+	if err := db.markSSTables(func(t sstables.Info) bool { return t.Virtual }); err != nil {
 		return err
 	}
-	tables, err := db.tables(func(table) bool { return true })
-	if err != nil || len(tables) == 0 {
+	infos, err := db.sstables.List(sstables.All)
+	if err != nil || len(infos) == 0 {
 		return err
 	}
 	var all kv.Span
-	for _, t := range tables {
-		all.End = kv.MaxKey(all.End, t.span.End)
+	for _, t := range infos {
+		all.End = kv.MaxKey(all.End, t.Span.End)
 	}
 	return db.compactSpan(all)
 }
 
-// compactSpan moves the tables of a span to the last level, in pieces that fit the headroom.
+// compactSpan moves the sstables of a span to the last level, in pieces that fit the headroom.
 func (db *DB) compactSpan(span kv.Span) error {
 	levels, err := db.pebble.SSTables()
 	if err != nil {
 		return err
 	}
 	var size int64
-	for _, table := range levels[len(levels)-1] {
-		last := table.Largest.UserKey
+	for _, info := range levels[len(levels)-1] {
+		last := info.Largest.UserKey
 		if !span.Contains(last) {
 			continue
 		}
-		size += byteCount(table.Size)
+		size += byteCount(info.Size)
 		if size < 2*db.memtableSize || bytes.Equal(span.Start, last) {
 			continue
 		}
@@ -348,19 +349,42 @@ func (db *DB) compactSpan(span kv.Span) error {
 	return db.pebble.Compact(db.ctx, span.Start, span.End, false)
 }
 
-// markTables makes the next compaction rewrite the tables that match.
+// compactL0 moves the current sstables of L0 down. Manual compactions ignore the problem spans of pebble.
+func (db *DB) compactL0() error {
+	infos, err := db.sstables.List(func(t sstables.Info) bool { return t.Level == 0 })
+	if err != nil {
+		return err
+	}
+	for _, target := range infos {
+		isTarget := func(t sstables.Info) bool { return t.Level == 0 && t.Number == target.Number }
+		remaining, err := db.sstables.List(isTarget)
+		if err != nil {
+			return err
+		}
+		if len(remaining) == 0 {
+			continue
+		}
+		// Pebble extends the compaction of one key to all sstables of L0 that overlap each other.
+		if err := db.pebble.Compact(db.ctx, target.Span.Start, kv.Successor(target.Span.Start), false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// markSSTables makes the next compaction rewrite the sstables that match.
 // Pebble rewrites a file only when newer data overlaps it. A range key deletion overlaps the
 // file and deletes nothing, because the store has no range keys.
-func (db *DB) markTables(match func(table) bool) error {
-	// The lock keeps the marks from entering a memtable between the flush and the ingest of replaceSpan.
+func (db *DB) markSSTables(match func(sstables.Info) bool) error {
+	// The lock keeps the marks from entering a memtable between the flush and the ingest of a replacement.
 	if _, err := receive(db.ctx, db, db.replaceLock); err != nil {
 		return err
 	}
-	tables, err := db.tables(match)
+	infos, err := db.sstables.List(match)
 	marks := db.pebble.NewBatch()
-	for _, t := range tables {
+	for _, t := range infos {
 		if err == nil {
-			err = marks.RangeKeyDelete(t.span.Start, t.span.End, nil)
+			err = marks.RangeKeyDelete(t.Span.Start, t.Span.End, nil)
 		}
 	}
 	if err == nil {
@@ -386,7 +410,7 @@ func (s *scheduler) acquire() bool {
 	if !s.db.opened.Load() {
 		return false // On a full disk, a compaction would make Open fail.
 	}
-	if s.db.stopError() != nil || s.db.retryDelay() >= -noSpaceHold || s.db.healer.isBackingOff() {
+	if s.db.stopError() != nil || s.db.retryDelay() >= -noSpaceHold || s.db.healer.IsBackingOff() {
 		return false
 	}
 	if !s.busy.CompareAndSwap(false, true) {

@@ -83,7 +83,7 @@ func (it *iterator) countWaste() {
 // compactForScans compacts one span in which scans have wasted enough steps. The cost includes a flush.
 func (db *DB) compactForScans() {
 	started := time.Now()
-	if started.Before(db.waste.nextCompaction) || db.Full() || db.healer.isBlocked() {
+	if started.Before(db.waste.nextCompaction) || db.Full() || db.healer.IsBlocked() {
 		return
 	}
 	for key, steps := range db.waste.candidates(db.memtableSize / compactedBytesPerStep) {

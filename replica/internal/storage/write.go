@@ -179,7 +179,7 @@ func (db *DB) Drop(ctx context.Context, span kv.Span) error {
 	if bytes.Compare(span.Start, span.End) >= 0 {
 		return invalidSpan(span)
 	}
-	return db.replaceSpan(ctx, span, nil, nil)
+	return db.exciser.Replace(ctx, span, nil, nil)
 }
 
 // Install replaces the span of a finished snapshot file with its contents, with the guarantees of
@@ -191,7 +191,7 @@ func (db *DB) Install(ctx context.Context, file *SnapshotFile) error {
 	if !errors.Is(file.err, errFinished) {
 		return file.err
 	}
-	if err := db.replaceSpan(ctx, file.span, file.paths, file.missing); err != nil {
+	if err := db.exciser.Replace(ctx, file.span, file.paths, file.missing); err != nil {
 		return err
 	}
 	file.paths, file.err = nil, errDiscarded
@@ -223,41 +223,6 @@ func (db *DB) setFence(f *fence) {
 	db.fence = f
 }
 
-// replaceSpan replaces a span with the given files. The missing parts become holes.
-func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string, missing []kv.Span) error {
-	if err := db.beginCall(); err != nil {
-		return err
-	}
-	defer db.calls.Done()
-	if _, err := receive(ctx, db, db.replaceLock); err != nil {
-		return err
-	}
-	defer func() { db.replaceLock <- struct{}{} }()
-	replace := func(check *exciseCheck) error {
-		if err := db.addMissing(ctx, missing); err != nil {
-			return err
-		}
-		if err := db.ingest(check, paths); err != nil {
-			return err
-		}
-		for _, complete := range span.SubtractAll(missing) {
-			if err := db.clearDamage(complete); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	for {
-		obstacle, err := db.tryExcise(ctx, span, replace)
-		if err != nil || obstacle.IsEmpty() {
-			return err
-		}
-		if err := db.quarantine(ctx, obstacle); err != nil {
-			return err
-		}
-	}
-}
-
 // withFence runs replace while the memtables have no key of the span. It requires replaceLock.
 //
 // It flushes first, so that earlier batches become durable before the ingest, and so that ctx can cancel
@@ -274,23 +239,6 @@ func (db *DB) withFence(ctx context.Context, span kv.Span, replace func() error)
 		return err
 	}
 	return replace()
-}
-
-// ingest excises the span of a check, and adds the files.
-func (db *DB) ingest(check *exciseCheck, paths []string) error {
-	db.excise.Store(check)
-	defer db.excise.Store(nil)
-	span := check.span
-	// Pebble may keep the bounds.
-	bounds := pebble.KeyRange{Start: bytes.Clone(span.Start), End: bytes.Clone(span.End)}
-	if bounds.Start == nil {
-		bounds.Start = []byte{} // pebble ignores a range with a nil bound
-	}
-	_, err := db.pebble.IngestAndExcise(context.Background(), paths, nil, nil, bounds)
-	if err != nil {
-		return db.writeError(err)
-	}
-	return db.stopError()
 }
 
 // writeError returns ErrFull if err reports a full disk. Any other error fails the store.
@@ -324,6 +272,10 @@ func (db *DB) NewSnapshotFile(span kv.Span) (*SnapshotFile, error) {
 	}
 	return &SnapshotFile{db: db, span: kv.Span{Start: bytes.Clone(span.Start), End: bytes.Clone(span.End)}}, nil
 }
+
+// SetMissing declares parts of the span in which the snapshot may lack keys. Install leaves them damaged, and keeps
+// the files with their previous contents until the damage is cleared. The file keeps the slice.
+func (f *SnapshotFile) SetMissing(spans []kv.Span) { f.missing = spans }
 
 // Add appends an entry, and copies its arguments. Keys must be inside the span and strictly
 // ascending. Add returns ErrFull while the store is Full. It may block like Batch.Commit.

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage/sstables"
 )
 
 // Pebble takes seconds to describe a large bad block, so no read may hand it one, not even the first read after Open.
@@ -36,7 +37,7 @@ func TestBadBlock_NeverReachesPebble(t *testing.T) {
 				s := newRotStore(t, realFiles(t), 0)
 				s.flip(s.dataBlock(90))
 				s.reopen()
-				if err := read(s); !errors.Is(err, errBadBlock) {
+				if err := read(s); !errors.Is(err, sstables.ErrBadBlock) {
 					t.Errorf("got the error %v, want the store's own error for a bad block", err)
 				}
 			})

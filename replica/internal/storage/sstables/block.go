@@ -1,4 +1,4 @@
-package storage
+package sstables
 
 import (
 	"encoding/binary"
@@ -19,29 +19,16 @@ import (
 // of 1 MiB thus costs 327,680 checksums of 1 MiB, on every read, and nothing can interrupt that. The store therefore
 // verifies each block first, and hands pebble an error instead of a bad block.
 
-// errBadBlock reports a block whose checksum is wrong.
-var errBadBlock = fmt.Errorf("%w: checksum mismatch", pebble.ErrCorruption)
+// ErrBadBlock reports a block whose checksum is wrong.
+var ErrBadBlock = fmt.Errorf("%w: checksum mismatch", pebble.ErrCorruption)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// blockFile is an sstable that is open for reading. Each call of ReadAt must ask for one block with its trailer, or
-// for the footer.
-type blockFile struct {
-	vfs.File
-	db   *DB
-	path string
+// ReadBlock is the ReadAt of an sstable at a path. It fills p with one block and its trailer, or with the footer. It
+// repeats a read that fails, as Retry does. The error wraps ErrBadBlock if the checksum is wrong.
+func ReadBlock(file vfs.File, path string, p []byte, offset int64) (int, error) {
+	return Retry(path, func() (int, error) { return readBlock(file, p, offset) })
 }
-
-func (f blockFile) ReadAt(p []byte, offset int64) (int, error) {
-	f.db.pauseRead()
-	n, err := guardRead(f.path, func() (int, error) { return readBlock(f.File, p, offset) })
-	if err != nil {
-		f.db.abortExcise(f.path, offset, err)
-	}
-	return n, err
-}
-
-func (f blockFile) Stat() (vfs.FileInfo, error) { return guardRead(f.path, f.File.Stat) }
 
 // readBlock fills p with a block whose checksum is right, or with the footer, which pebble checks cheaply.
 func readBlock(file vfs.File, p []byte, offset int64) (int, error) {
@@ -59,7 +46,7 @@ func readBlock(file vfs.File, p []byte, offset int64) (int, error) {
 	if isFooter := offset+int64(n) == info.Size(); isFooter {
 		return n, nil
 	}
-	return 0, fmt.Errorf("%w in the block at offset %d", errBadBlock, offset)
+	return 0, fmt.Errorf("%w in the block at offset %d", ErrBadBlock, offset)
 }
 
 // hasValidChecksum reports whether a block ends with the masked CRC-32C of its other bytes. The mask is part of the
