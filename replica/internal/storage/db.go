@@ -1,14 +1,23 @@
 // Package storage implements the interfaces of package kv with pebble.
 //
-// The write-ahead log of pebble is disabled, because the replication log takes its place. After a
-// crash the store holds a prefix of the committed batches that reaches at least to the last Flush.
-// Small batches reach pebble through a writeBuffer, which sorts them.
+// Suppose that the engine commits a batch that sets one key. The change is visible immediately, but only in memory: it
+// waits in a writeBuffer, which sorts it with a few thousand others, and then in one of pebble's memtables. When the
+// memtable has reached 16 MiB, or the engine calls Flush, pebble writes it to an sstable, and the change is durable.
+// Pebble's own write-ahead log is disabled, because the replication log takes its place. If batches 1 to 100 were
+// flushed and 101 to 130 were not, a crash leaves batches 1 to n for some n from 100 to 130, and the engine applies the
+// rest again.
 //
-// Close interrupts every call that waits, and an I/O error stops only the store. Three guards provide
-// that: DB.admit applies backpressure, DB.withFence orders ingests, and guardFS handles I/O errors.
+// Pebble would block or end the process in three situations that a node has to survive:
 //
-// An sstable that cannot be read does not stop the store. Reads of its keys return a *kv.DamageError until Drop or
-// Install replaces them. Package salvage handles that.
+//   - The disk is slow. With more than 48 MiB of memtables, or more than 16 sublevels in L0, Commit waits in DB.admit.
+//     Close interrupts that wait, as it does every other.
+//   - The disk is full. DB.Full asks the caller to stop adding data while deletes and compactions still fit. A write
+//     that meets a full disk waits for space, and any other write error stops only the store; see guardFS.
+//   - An sstable has a bad block. Reads of its keys return a *kv.DamageError until Drop or Install replaces them, and
+//     all other keys stay in use; see package salvage.
+//
+// The sizes are those for a disk of at least 1 GiB. They shrink with a smaller one. docs/dependencies.md lists what
+// the package assumes about pebble beyond its documentation.
 package storage
 
 import (

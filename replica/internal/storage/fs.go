@@ -95,9 +95,13 @@ func (db *DB) create(path string, category vfs.DiskWriteCategory) (vfs.File, err
 
 // guardFS is the file system that pebble sees.
 //
-// A write to an sstable returns its error. Any other write waits for space, and reports all other errors
-// through DB.Err instead of its result. That is safe because guardFS changes nothing once the store
-// has stopped. The directory then looks as if the process had crashed.
+// Pebble can repeat a failed write of an sstable, but ends the process if it cannot write its manifest. Suppose that
+// the disk is full when pebble appends to the manifest. guardFS tries again after 10 ms, then after 20 ms, and so on up
+// to once a second, and pebble sees only a slow write. If the error is EIO instead, guardFS stops the store, and tells
+// pebble that the write has succeeded. That is safe because guardFS changes nothing once the store has stopped. The
+// directory then looks as if the process had crashed, and DB.Err has the cause.
+//
+// A write to an sstable returns its error.
 type guardFS struct {
 	vfs.FS
 	db *DB

@@ -28,6 +28,9 @@ const (
 
 // sstableBudget returns the part of MemoryBytes that is left for sstables. Without cgo, the block cache and the
 // memtables are on the Go heap.
+//
+// With the default of 1 GiB, the cache takes 32 MiB, the memtables and the write buffer 33.5 MiB, and other buffers
+// 16 MiB. The garbage collector doubles those, which leaves 861 MiB, less twice the heap of the caller.
 func (db *DB) sstableBudget() int64 {
 	// The write buffer has two sets, and the batch of a drain.
 	memtables := (maxMemtables+1)*db.memtableSize + 3*db.writeBufferBytes()

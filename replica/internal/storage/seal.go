@@ -22,7 +22,9 @@ import (
 // without an error, and deletes the sstables that it does not know.
 //
 // The store therefore keeps a seal: the length and the checksum of the durable part of the current manifest.
-// CheckFiles compares them before pebble sees the directory.
+// CheckFiles compares them before pebble sees the directory. Suppose that the seal says "manifest 7 has 4,000 bytes",
+// and that a faulty copy has left 3,000. Pebble would delete the sstables that the last 1,000 bytes list. CheckFiles
+// refuses the directory instead. A manifest of 5,000 bytes is fine if its first 4,000 match: the seal is merely old.
 //
 // Invariant: the seal describes only what was durable when it was written. A lost, torn or outdated seal thus
 // weakens the check but never fails it, so the store neither syncs the seal nor fails if it cannot write it.

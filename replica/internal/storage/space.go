@@ -53,6 +53,11 @@ type status struct {
 }
 
 // space is the state of the disk.
+//
+// Only flushes and compactions can free space, and both need space first. Suppose that a store of 5 GiB has memtables
+// of 16 MiB. It becomes Full when less than 288 MiB are free: 96 MiB for flushes, and 192 MiB for a compaction. The
+// engine then refuses writes that add data, but deletes go on. Full ends at 320 MiB, so that it does not flap. If
+// another program fills the disk anyway, the store deletes its reserve file of 56 MiB, and continues in that space.
 type space struct {
 	full  atomic.Bool
 	spare atomic.Int64

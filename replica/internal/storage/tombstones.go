@@ -13,6 +13,10 @@ import (
 // take little space, so their compaction may be far off. The store therefore counts these steps for each scanned
 // span. It compacts a span when they have cost as much as the compaction will. Scans thus waste a bounded amount of
 // time on a deletion, and the compactions take about as much time as the scans have wasted.
+//
+// Suppose that a partition has 16 MiB on disk, and is used as a queue, so that each scan passes 10,000 deleted entries.
+// A compaction would write those 16 MiB and a memtable of 16 MiB. At 32 bytes for a step, that is worth about a million
+// steps, so the store compacts the partition after 105 scans.
 
 const (
 	// ordinarySteps is how many entries one move may pass without counting as waste.

@@ -17,6 +17,9 @@ import (
 // adds a small batch to a hash table instead. A drain later moves the whole table to pebble in key order, where each
 // insertion starts near the previous one. A key that has changed many times is inserted once.
 //
+// For example, with memtables of 16 MiB the buffer takes 1 MiB, and a drain starts at three quarters of that. A key of
+// 20 bytes with a value of 100 counts as 168 bytes, so one drain sorts about 4,700 such changes.
+//
 // Invariants:
 //
 //   - active is newer than draining, which is at least as new as pebble. Reads consult them in that order. They never

@@ -20,6 +20,11 @@ import (
 // The segments cannot reveal damage to their last batch, or that they are an older copy. The log therefore records
 // its end in a file next to its directory, and Open refuses segments that end earlier.
 //
+// Suppose that batches 1 to 50 are durable, and that batch 50 goes bad while the node is down. It looks like a write
+// that a crash has torn, so Open would drop it, although a client was told that it is safe. The file says that the log
+// had reached the end of batch 50, and Open returns ErrDamaged. The log writes the file at most every 100 ms, so it may
+// not cover the last batches before a crash.
+//
 // Invariant: the file holds only a position that was already durable. A lost, torn or outdated file thus weakens the
 // check but never fails it. The log writes the file in the background, never syncs it, and ignores errors.
 

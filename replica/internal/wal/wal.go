@@ -1,8 +1,13 @@
 // Package wal implements a node's write-ahead log of opaque batches.
 //
 // The log consists of two preallocated segment files that it uses alternately, so it never needs more disk space.
+// Suppose that it has 64 MiB, so that each segment has 32 MiB. Append writes batches to the first segment until one no
+// longer fits. The caller then passes that batch to Rotate, which continues in the second. The next Rotate overwrites
+// the first segment, so the caller must have made its contents durable elsewhere by then. Open replays both.
+//
 // A segment starts with a header sector. Batches follow, and each starts on a sector boundary, so a write never
-// touches a sector that holds an earlier batch. The log assumes that the disk writes a sector atomically.
+// touches a sector that holds an earlier batch. The log assumes that the disk writes a sector atomically. For
+// example, a first batch of 1,000 bytes and its header take two sectors of 512 bytes, from offset 512 to 1,536.
 //
 //	segment header: magic (8) | version (4) | size (8) | generation (8) | ID (8) | previous end (8) | CRC (4)
 //	batch:          segment ID (8) | length (4) | CRC (4) | data | padding

@@ -12,8 +12,12 @@ const (
 // zeroer writes zeros ahead of the batches during the first use of a segment.
 //
 // The first write to a preallocated block also has to sync the file system's metadata, which would slow down every
-// batch. Writing the whole log when it is created would delay the start of a node instead. The zero value of zeroer
-// does nothing. Only one goroutine may call its methods.
+// batch. Writing the whole log when it is created would delay the start of a node instead.
+//
+// A new segment therefore starts with only 512 KiB written. When the batches pass 256 KiB, the zeroer writes the range
+// from 512 to 768 KiB in the background, and so it stays one chunk ahead.
+//
+// The zero value of zeroer does nothing. Only one goroutine may call its methods.
 type zeroer struct {
 	write func(offset, length int64) error
 	// The range from next to end holds no batch, and is not known to be written.
