@@ -27,8 +27,8 @@ const (
 // Healer keeps compactions going while sstables are damaged.
 //
 // Suppose that a compaction meets a bad block, in a store whose writes stall above 16 sublevels of L0. The Healer
-// pauses compactions for 1 s, then for 2 s, and so on up to a minute, so that they do not fail in a loop. Each flush
-// meanwhile adds a sublevel. If no repair has come at 8 sublevels, the Healer quarantines the defect, and compactions
+// pauses compactions for 1 s, then for 2 s, and so on up to a minute, so that they do not fail in a loop. Each further
+// flush adds a sublevel. If no repair has come at 8 sublevels, the Healer quarantines the defect, and compactions
 // resume.
 //
 // An I/O error may end by itself, so the Healer waits for 64 sublevels in that case, and reads the file again every

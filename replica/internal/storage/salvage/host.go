@@ -25,7 +25,7 @@ type Store interface {
 	// Lock waits until no other replacement is running, and keeps pebble open until the call of unlock.
 	Lock(ctx context.Context) (unlock func(), err error)
 	// PauseCompactions waits for the running compaction, and starts no other until the call of resume. No sstable is
-	// deleted meanwhile, except by Ingest. It requires Lock.
+	// deleted until then, except by Ingest. It requires Lock.
 	PauseCompactions(ctx context.Context) (resume func(), err error)
 	// Fence makes all earlier writes durable, and calls run while writes to the span wait. All keys of the span are
 	// then in sstables. It requires Lock.
