@@ -11,9 +11,9 @@ import (
 
 // copySources are the ways in which node 3 gets the writes that it has missed.
 var copySources = map[string]apiConfig{
-	"snapshot": {options: NodeOptions{RetainBytes: 1 << 20, CatchUpBytes: -1}},
-	"archive":  {options: NodeOptions{RetainBytes: 1 << 20}},
-	"memory":   {},
+	"snapshot":     {options: NodeOptions{RetainBytes: 1 << 20, CatchUpBytes: -1}},
+	"catch-up log": {options: NodeOptions{RetainBytes: 1 << 20}},
+	"memory":       {},
 }
 
 // awaitCopy starts node 3, and returns the time until its replicas meet a condition. The node must stay up.

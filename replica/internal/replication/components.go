@@ -25,7 +25,7 @@ func (n *Node) newLagMonitor() *lag.Monitor {
 			n.effects.Memberships = append(n.effects.Memberships, change)
 		},
 		ProbationStarted: func(partition int, node string, duration time.Duration) {
-			n.notify(Notice{Kind: NoticeQuarantined, Partition: partition, Node: node, Duration: duration})
+			n.notify(Notice{Kind: NoticeProbation, Partition: partition, Node: node, Duration: duration})
 		},
 		ImpairmentChanged: func() { n.effects.StateChanged = true },
 	})

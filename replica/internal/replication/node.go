@@ -31,7 +31,7 @@ type Config struct {
 	// maxUnappliedBytes, the write that has crossed that limit, and the smaller entry that expires its old records.
 	SegmentBytes int
 	// RetainBytes is the memory for applied entries. They serve followers that catch up, prefix watches,
-	// retries and the validation of reads. Older entries go to the archive if a replica needs them.
+	// retries and the validation of reads. Older entries go to the catch-up log if a replica needs them.
 	RetainBytes int
 	// BusyCallers is the number of concurrent callers above which the node uses group commit. With 0, it never does.
 	BusyCallers int

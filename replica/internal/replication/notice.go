@@ -6,9 +6,9 @@ import "time"
 type NoticeKind uint8
 
 const (
-	// NoticeQuarantined means that Node is slow or does not respond. It leaves the in-sync sets in which it
+	// NoticeProbation means that Node is slow or does not respond. It leaves the in-sync sets in which it
 	// delays commits, for at least Duration. Partition is the one that detected it.
-	NoticeQuarantined NoticeKind = iota + 1
+	NoticeProbation NoticeKind = iota + 1
 	// NoticeLostEntries means that Node has returned without Entries entries that it had acknowledged.
 	NoticeLostEntries
 	// NoticeUncleanFailover means that this node has become the primary, and that its predecessor Node,

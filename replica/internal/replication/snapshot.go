@@ -9,19 +9,17 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
-// Catch-up and snapshots
+// Snapshots
 //
-// A new or returning replica must reach the end of the log while writes continue. It starts as a learner, which
-// commits do not wait for:
+// Suppose node-4 gets a new replica of a partition whose log is at entry 5,000,000. Writes must continue while it
+// copies, so it starts as a learner, which commits do not wait for:
 //
-//  1. The primary probes the learner. If the log or the archive has the missing entries, it sends them.
-//  2. Otherwise startSnapshot has the driver send the partition's span of storage. The span includes the
-//     AppliedState, so the snapshot carries its own position, and the primary need not pause. The archive keeps the
-//     later entries.
-//  3. The learner replaces its span atomically, and restarts its log at that position. Whether or not the transfer
-//     has succeeded, the primary returns to step 1.
-//  4. When the learner keeps up, promoteIfReady makes commits wait for it. Once it has all committed entries, the
-//     primary asks the cluster to add it to the in-sync set.
+//  1. The primary probes node-4, and finds its log empty. Neither memory nor the catch-up log reaches back to entry 1.
+//  2. startSnapshot has the driver send the partition's span of storage. The span includes the applied state, so the
+//     snapshot carries its own position, say 5,000,200, and the primary need not pause.
+//  3. Node-4 replaces its span atomically, and restarts its log at that position. Whether or not the transfer has
+//     succeeded, the primary returns to step 1. This time the catch-up log has the missing entries, and it sends them.
+//  4. When node-4 keeps up, package lag makes commits wait for it, and then has it added to the in-sync set.
 //
 // A lagging replica takes the same steps, and usually needs only the last one.
 //

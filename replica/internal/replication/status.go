@@ -12,10 +12,10 @@ import (
 type Status struct {
 	// RetainedBytes and UnappliedBytes are the sizes of the applied and unapplied entries in memory.
 	RetainedBytes, UnappliedBytes int
-	// ArchiveBytes is the size of the catch-up log.
-	ArchiveBytes int64
-	// Quarantined lists the other nodes that were late recently, and may not return to the in-sync sets yet.
-	Quarantined []string
+	// CatchUpLogBytes is the size of the catch-up log.
+	CatchUpLogBytes int64
+	// OnProbation lists the other nodes that were late recently, and may not return to the in-sync sets yet.
+	OnProbation []string
 	// Partitions has the local replicas in index order.
 	Partitions []PartitionStatus
 }
@@ -47,7 +47,7 @@ type FollowerStatus struct {
 func (n *Node) Status() Status {
 	status := Status{
 		RetainedBytes: n.usage.retained, UnappliedBytes: n.usage.unapplied,
-		ArchiveBytes: n.catchUpLog.Bytes(), Quarantined: n.lag.OnProbation(),
+		CatchUpLogBytes: n.catchUpLog.Bytes(), OnProbation: n.lag.OnProbation(),
 	}
 	for _, p := range n.partitions {
 		if p != nil {

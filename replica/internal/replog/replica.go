@@ -27,9 +27,9 @@ type Member struct {
 // Replica is one node's copy of a partition's log. On the primary it also tracks the followers.
 // A Replica is not safe for concurrent use.
 type Replica struct {
-	log     Log
-	archive archive
-	view    View
+	log        Log
+	catchUpLog catchUpLog
+	view       View
 	// epoch is the highest epoch seen in a view or in an Append.
 	epoch uint64
 
@@ -169,7 +169,7 @@ func (r *Replica) advanceCommit() {
 }
 
 // Trim discards the entries up to index, as far as they are committed and stored.
-// A follower that lacks them needs the archive or a snapshot.
+// A follower that lacks them needs the catch-up log or a snapshot.
 func (r *Replica) Trim(index uint64) { r.log.Trim(min(index, r.commit, r.stored)) }
 
 // AcceptsSnapshot reports whether a snapshot may replace the state of the replica with the given
@@ -184,7 +184,7 @@ func (r *Replica) AcceptsSnapshot(session uint64, position Position) bool {
 // deliver no views or messages between AcceptsSnapshot and Restore.
 func (r *Replica) Restore(position Position) {
 	r.log = NewLog(position)
-	r.archive = nil
+	r.catchUpLog = nil
 	r.written = position.Index
 	r.stored = position.Index
 	r.commit = position.Index

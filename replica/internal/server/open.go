@@ -121,7 +121,7 @@ func (s *Server) open() (err error) {
 		engineConfig.Replication.SegmentBytes = s.log.SegmentBytes()
 		remaining = s.log.Remaining()
 		s.loadCheckpoint(&recovery)
-		s.clearArchive()
+		s.clearCatchUpLog()
 	}
 
 	storageConfig := s.config.storageConfig()

@@ -91,7 +91,7 @@ type Config struct {
 	// RetainBytes and SlowThreshold are described in replication.Config.
 	RetainBytes   int
 	SlowThreshold time.Duration
-	// CatchUpBytes limits the engine's archive. With 0, only the free space does. A negative value disables it.
+	// CatchUpBytes limits the engine's catch-up log. With 0, only the free space does. A negative value disables it.
 	CatchUpBytes int64
 	// Admit, if set, receives each operation once the engine has the topology of its request. A result other than ""
 	// is the message of a StatusRedirect. The server holds its mutex, so the function must not block.
@@ -412,7 +412,7 @@ func (s *Server) tick() {
 		s.engine.Replication.Rounds().SetCPUUtilization(cpu.utilization)
 		measuresCPU := s.engine.Replication.Rounds().HasConcurrentWrites() && !s.config.IgnoreCPU
 		s.updateDamage()
-		s.updateArchiveSpace()
+		s.updateCatchUpLogSpace()
 		started := time.Now()
 		s.engine.Tick()
 		if time.Since(started) > uptime.TickInterval/2 {

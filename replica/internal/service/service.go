@@ -295,7 +295,7 @@ func (s *Service) accept(listener net.Listener, serve func(net.Conn)) {
 
 func (s *Service) handleNotice(notice replication.Notice) {
 	switch notice.Kind {
-	case replication.NoticeQuarantined:
+	case replication.NoticeProbation:
 		s.logger.Warn("a node is slow or unreachable and leaves the in-sync sets that can spare it",
 			"node", notice.Node, "partition", notice.Partition, "for_at_least", notice.Duration)
 	case replication.NoticeLostEntries:

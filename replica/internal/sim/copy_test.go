@@ -14,7 +14,7 @@ func (s *simulation) isFallingBehind() bool {
 	})
 }
 
-// missWrites restarts n2 after writes that exceed the memory of archivingNodes.
+// missWrites restarts n2 after writes that exceed the memory of nodesWithCatchUpLog.
 func (s *simulation) missWrites() {
 	s.keepRoles = true
 	s.crashAndFail(s.machines[2])
@@ -23,16 +23,16 @@ func (s *simulation) missWrites() {
 	s.machines[2].boot()
 }
 
-func nodesWithoutArchive() options {
-	o := archivingNodes()
-	o.archiveBytes = 0
+func nodesWithoutCatchUpLog() options {
+	o := nodesWithCatchUpLog()
+	o.catchUpLogBytes = 0
 	return o
 }
 
 func TestCopy_SnapshotReplacesBlockedRead(t *testing.T) {
-	scenario(t, archivingNodes(), func(s *simulation) {
+	scenario(t, nodesWithCatchUpLog(), func(s *simulation) {
 		s.missWrites()
-		disk := &s.machines[0].process.archive
+		disk := &s.machines[0].process.catchUpLog
 		disk.stuck = s.now + 20*time.Second
 		s.await("the replica to catch up", 15*time.Second, s.isHealthy)
 		s.runFor(disk.stuck - s.now)
@@ -40,7 +40,7 @@ func TestCopy_SnapshotReplacesBlockedRead(t *testing.T) {
 }
 
 func TestCopy_QueuedSnapshotIsNotFallingBehind(t *testing.T) {
-	scenario(t, nodesWithoutArchive(), func(s *simulation) {
+	scenario(t, nodesWithoutCatchUpLog(), func(s *simulation) {
 		s.snapshotQueueTime = 14 * time.Second
 		s.missWrites()
 		load := s.startLoad(s.plainKey(1))
@@ -54,7 +54,7 @@ func TestCopy_QueuedSnapshotIsNotFallingBehind(t *testing.T) {
 }
 
 func TestCopy_ReportsWastedSnapshots(t *testing.T) {
-	scenario(t, nodesWithoutArchive(), func(s *simulation) {
+	scenario(t, nodesWithoutCatchUpLog(), func(s *simulation) {
 		s.snapshotTransferTime = 600 * ms
 		s.missWrites()
 		load := s.startLoad(s.plainKey(1))
@@ -70,7 +70,7 @@ func TestCopy_ReportsWastedSnapshots(t *testing.T) {
 }
 
 func TestCopy_StartsIfTrimsOutpaceProbes(t *testing.T) {
-	scenario(t, nodesWithoutArchive(), func(s *simulation) {
+	scenario(t, nodesWithoutCatchUpLog(), func(s *simulation) {
 		acks := &s.machines[2].links[0]
 		acks.distance = 200 * ms
 		s.missWrites()

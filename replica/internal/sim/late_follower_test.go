@@ -164,7 +164,7 @@ func TestLastFollower_StaysDuringAPause(t *testing.T) {
 	})
 }
 
-// The survivors need the quarantined follower for MinInSyncReplicas.
+// The survivors need the follower on probation for MinInSyncReplicas.
 func TestEvictedFollower_ReturnsWhenAnotherReplicaFails(t *testing.T) {
 	for name, victim := range map[string]int{"primary": 0, "follower": 1} {
 		t.Run(name, func(t *testing.T) {

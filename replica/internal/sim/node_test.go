@@ -62,11 +62,11 @@ type machine struct {
 // process drives one engine, as package server does.
 type process struct {
 	*machine
-	engine  *engine.Engine
-	booted  time.Duration
-	archive archiveDisk
-	dead    bool
-	paused  bool
+	engine     *engine.Engine
+	booted     time.Duration
+	catchUpLog catchUpLogDisk
+	dead       bool
+	paused     bool
 	// backlog has the inputs that arrived during a pause.
 	backlog []func()
 
@@ -128,7 +128,7 @@ func (m *machine) boot() {
 		s.count(holeSurvivesRestart)
 	}
 	p := &process{machine: m, booted: s.now, acknowledgedBatches: m.store.written()}
-	p.archive = archiveDisk{sim: s, files: make(map[uint64][]byte)}
+	p.catchUpLog = catchUpLogDisk{sim: s, files: make(map[uint64][]byte)}
 	var recovery replication.Recovery
 	for _, batch := range slices.Concat(m.older, m.current) {
 		p.must(recovery.Replay(batch))
@@ -237,7 +237,7 @@ func (p *process) tick() {
 	p.sim.checkWaitingOperations(p)
 	p.sim.checkProgress(p)
 	p.updateDamage()
-	p.updateArchiveSpace()
+	p.updateCatchUpLogSpace()
 	p.engine.Replication.Rounds().SetCPUUtilization(1 - p.sim.idleCPU)
 	p.engine.Tick()
 	p.contactControl()

@@ -25,7 +25,7 @@ const (
 	faultPeriod = 6 * time.Second
 	// maxFault is the longest duration of a fault.
 	maxFault = 4 * time.Second
-	// maxHealing covers the longest quarantine.
+	// maxHealing covers the longest probation.
 	maxHealing = 75 * time.Second
 )
 
@@ -67,9 +67,9 @@ func (s *simulation) randomHistory() {
 		latency: pick(s, 50*us, 200*us, ms), minInSync: pick(s, 0, 0, 1, 2), lease: pick(s, 120*ms, 400*ms),
 	}
 	o.replicationFactor = min(pick(s, 1, 2, 2, 3, 3, 3, 3, 4), o.nodes)
-	o.archiveBytes = pick[int64](s, 0, 4<<10, 1<<20, 1<<20)
+	o.catchUpLogBytes = pick[int64](s, 0, 4<<10, 1<<20, 1<<20)
 	o.cacheBytes = s.randomCacheBytes()
-	o.archiveFaults = pick(s, 0, 0, 0.1)
+	o.catchUpLogFaults = pick(s, 0, 0, 0.1)
 	o.busyCallers = pick(s, 0, 1) // The few clients seldom reach the default.
 	s.start(o)
 	s.jitter = pick(s, 0, 0.005, 0.02, 0.05, 0.1)
@@ -304,7 +304,7 @@ func (s *simulation) finish() {
 			return slices.ContainsFunc(m.store.current(), isTemporary)
 		})
 	})
-	s.await("the archives to be deleted", maxFault, s.archivesAreEmpty)
+	s.await("the catch-up logs to be deleted", maxFault, s.catchUpLogsAreEmpty)
 	s.checkUncommittedReads()
 	s.checkLossesAnnounced()
 }

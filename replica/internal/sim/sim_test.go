@@ -26,9 +26,10 @@ type options struct {
 	segmentBytes, retainBytes, queueBytes           int
 	volatile                                        bool
 	cacheBytes                                      int64
-	// archiveBytes is the budget of each archive. archiveFaults is the probability that one of its files is bad.
-	archiveBytes  int64
-	archiveFaults float64
+	// catchUpLogBytes is the budget of each catch-up log.
+	// catchUpLogFaults is the probability that one of its files is bad.
+	catchUpLogBytes  int64
+	catchUpLogFaults float64
 	// plainKeys is the number of keys without a hash tag in the main table.
 	plainKeys int
 	// latency is the shortest delay of a packet.

@@ -19,7 +19,7 @@ func TestSlowFollower_LeavesAndStaysOut(t *testing.T) {
 				l := s.startLoad(s.plainKey(0))
 				s.machines[2].logDelay = func() time.Duration { return delay(s.now) }
 				s.await("the eviction", 60*ms, func() bool { return !s.isInSync("n2") })
-				if !s.hasNotice(replication.NoticeQuarantined, "n2") {
+				if !s.hasNotice(replication.NoticeProbation, "n2") {
 					s.failf("no notice names the slow node")
 				}
 				s.runFor(time.Second)
@@ -205,7 +205,7 @@ func TestImpairment_DoublesWithEachRelapse(t *testing.T) {
 	})
 }
 
-func TestQuarantine_EndsWhenTheNodeIsDown(t *testing.T) {
+func TestProbation_EndsWhenTheNodeIsDown(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		s.startLoad(s.plainKey(0))
 		for range 4 {

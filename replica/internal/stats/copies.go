@@ -46,7 +46,7 @@ func mergeCopies(t *topology.Topology, responses []reportResponse) []api.CopySta
 // collectCopies sends totals, because there may be thousands of learners.
 func collectCopies(out metricWriter, status *engine.Status) {
 	out.gauge("replica_catch_up_log_bytes", "Size of the older log entries that this node keeps for other replicas.",
-		float64(status.ArchiveBytes))
+		float64(status.CatchUpLogBytes))
 	var total api.CopyStats
 	for _, progress := range copiesOf(status) {
 		total.BytesLeft += progress.BytesLeft

@@ -44,10 +44,10 @@ func mergeReports(t *topology.Topology, responses []reportResponse) *clusterRepo
 		partition := api.PartitionStats{ID: p.ID, Index: index, Primary: p.Primary}
 		merged.Partitions = append(merged.Partitions, partition)
 	}
-	quarantinedBy := make(map[string][]string)
+	foundLateBy := make(map[string][]string)
 	for _, response := range responses {
-		for _, node := range response.report.Quarantined {
-			quarantinedBy[node] = append(quarantinedBy[node], response.node.ID)
+		for _, node := range response.report.OnProbation {
+			foundLateBy[node] = append(foundLateBy[node], response.node.ID)
 		}
 	}
 	figures := make(map[tableID]tableReport)
@@ -60,7 +60,7 @@ func mergeReports(t *topology.Topology, responses []reportResponse) *clusterRepo
 		merged.WindowSeconds = max(merged.WindowSeconds, report.WindowSeconds)
 		node := report.Node
 		node.ID = id
-		node.Condition, node.Reason = conditionOf(response.node, report, quarantinedBy[id])
+		node.Condition, node.Reason = conditionOf(response.node, report, foundLateBy[id])
 		merged.Nodes = append(merged.Nodes, node)
 		for _, table := range report.Tables {
 			key := tableID{name: table.Name, created: table.Created}
@@ -97,7 +97,7 @@ func addPartitions(sums, partitions []api.PartitionStats) {
 }
 
 // conditionOf returns the most serious condition of a node, and its reason.
-func conditionOf(node *topology.Node, report *nodeReport, quarantinedBy []string) (api.NodeCondition, string) {
+func conditionOf(node *topology.Node, report *nodeReport, foundLateBy []string) (api.NodeCondition, string) {
 	switch {
 	case report.Full || node.Impairment == topology.ImpairmentDiskFull:
 		return api.ConditionFull, "the storage is full, so the node refuses writes that add data"
@@ -105,8 +105,8 @@ func conditionOf(node *topology.Node, report *nodeReport, quarantinedBy []string
 		return api.ConditionSlow, "the disk does not complete its reads or writes"
 	case node.Impairment == topology.ImpairmentDiskSlow:
 		return api.ConditionSlow, "the disk is much slower than those of the other replicas"
-	case len(quarantinedBy) > 0:
-		return api.ConditionSlow, "the node has delayed the commits of " + strings.Join(quarantinedBy, ", ")
+	case len(foundLateBy) > 0:
+		return api.ConditionSlow, "the node has delayed the commits of " + strings.Join(foundLateBy, ", ")
 	case node.Unreachable:
 		return api.ConditionSlow, "most primaries cannot replicate their writes to the node"
 	case report.Stalled:

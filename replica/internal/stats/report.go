@@ -86,8 +86,8 @@ type nodeReport struct {
 	Partitions []api.PartitionStats `json:"partitions"`
 	// Copies has the learners of the node's primaries.
 	Copies []api.CopyStats `json:"copies,omitempty"`
-	// Quarantined lists the nodes that this one keeps out of its in-sync sets.
-	Quarantined []string `json:"quarantined"`
+	// OnProbation lists the nodes that this one keeps out of its in-sync sets.
+	OnProbation []string `json:"on_probation"`
 	Full        bool     `json:"full"`
 	// Stalled means that writes have recently waited for a flush or a compaction.
 	Stalled bool `json:"stalled"`
@@ -230,7 +230,7 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 		},
 		Tables:      r.tableReports(recent, sumByTable(sizes)),
 		Copies:      copiesOf(&status),
-		Quarantined: status.Quarantined,
+		OnProbation: status.OnProbation,
 		Full:        r.server.Storage().Full(),
 		Stalled:     recent.writeStalls > 0,
 		Differences: r.differences(request.Compare),

@@ -18,7 +18,7 @@ func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
 	request := reportRequest{MinVersion: 7, VersionOnly: true, Compare: "carts"}
 	golden.JSON(t, "testdata/v3-report.json", map[string]exchange{ReportProtocol: {request, nodeReport{
 		WindowSeconds: 10, Tables: []tableReport{{}}, Partitions: []api.PartitionStats{{}},
-		Quarantined: []string{"node-2"}, Full: true, Stalled: true, Differences: []string{"TTL"},
+		OnProbation: []string{"node-2"}, Full: true, Stalled: true, Differences: []string{"TTL"},
 	}}})
 }
 

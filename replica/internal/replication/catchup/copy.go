@@ -87,7 +87,7 @@ func (c *Copy) Window() int {
 // each change of the follower's progress.
 func (c *Copy) Schedule() {
 	l := c.link
-	if _, ok := c.tail.replica.NeedsArchive(c.follower); ok {
+	if _, ok := c.tail.replica.NeedsCatchUpLog(c.follower); ok {
 		l.waiting.Push(c.tail.partition)
 	}
 	if len(l.deliveries) > 0 || l.waiting.Len() > 0 {

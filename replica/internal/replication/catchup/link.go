@@ -109,7 +109,7 @@ func (l *Link) startDeliveries() {
 		if c == nil || c.isLoading || c.pace.IsPaused() {
 			continue
 		}
-		if index, ok := c.tail.replica.NeedsArchive(c.follower); ok {
+		if index, ok := c.tail.replica.NeedsCatchUpLog(c.follower); ok {
 			d := &delivery{copy: c, piece: c.tail.pieceWith(index), started: l.tracker.now()}
 			l.deliveries = append(l.deliveries, d)
 			room -= d.piece.bytes
@@ -162,7 +162,7 @@ func (l *Link) NextAppend() (partition int, message replog.Append, ok bool) {
 		if c.isRemoved {
 			continue
 		}
-		if message, ok := c.tail.replica.NextArchivedAppend(c.follower, entries); ok {
+		if message, ok := c.tail.replica.NextCatchUpAppend(c.follower, entries); ok {
 			d.state = deliverySent
 			d.round = message.Round
 			return c.tail.partition, message, true

@@ -175,7 +175,7 @@ func (t *Tail) Keep(through, neededAfter uint64) {
 		l.filling.pieces = append(l.filling.pieces, p)
 		l.filling.bytes += p.bytes
 		t.pieces = append(t.pieces, p)
-		t.replica.ExtendArchive(prev, last)
+		t.replica.ExtendCatchUpLog(prev, last)
 		prev = last
 	}
 }
@@ -187,7 +187,7 @@ func (t *Tail) Release(through uint64) {
 		p := t.pieces[0]
 		t.pieces[0] = nil
 		t.pieces = t.pieces[1:]
-		t.replica.TrimArchive(p.last)
+		t.replica.TrimCatchUpLog(p.last)
 		p.tail = nil
 		f := p.file
 		f.live--

@@ -10,10 +10,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 )
 
-var errArchiveFault = errors.New("injected fault of the archive")
+var errCatchUpLogFault = errors.New("injected fault of the catch-up log")
 
-// archiveDisk implements catchup.Files for one process.
-type archiveDisk struct {
+// catchUpLogDisk implements catchup.Files for one process.
+type catchUpLogDisk struct {
 	sim   *simulation
 	files map[uint64][]byte
 	// The disk blocks until the time stuck.
@@ -21,14 +21,14 @@ type archiveDisk struct {
 	writes, reads int
 }
 
-func (d *archiveDisk) Write(id uint64, data []byte) error {
+func (d *catchUpLogDisk) Write(id uint64, data []byte) error {
 	s := d.sim
 	if s.volatile {
 		s.failf("a Volatile node writes to disk")
 	}
 	d.writes++
 	d.files[id] = data
-	if !s.chance(s.archiveFaults) {
+	if !s.chance(s.catchUpLogFaults) {
 		return nil
 	}
 	switch s.random.IntN(3) {
@@ -38,44 +38,44 @@ func (d *archiveDisk) Write(id uint64, data []byte) error {
 		delete(d.files, id)
 	default:
 		d.files[id] = data[:len(data)/2]
-		return errArchiveFault
+		return errCatchUpLogFault
 	}
 	return nil
 }
 
-func (d *archiveDisk) ReadAt(id uint64, data []byte, offset int64) error {
+func (d *catchUpLogDisk) ReadAt(id uint64, data []byte, offset int64) error {
 	d.reads++
 	if int(offset)+len(data) > len(d.files[id]) {
-		return errArchiveFault
+		return errCatchUpLogFault
 	}
 	copy(data, d.files[id][offset:])
 	return nil
 }
 
-func (d *archiveDisk) Remove(id uint64) error {
+func (d *catchUpLogDisk) Remove(id uint64) error {
 	delete(d.files, id)
 	return nil
 }
 
-func (p *process) updateArchiveSpace() {
+func (p *process) updateCatchUpLogSpace() {
 	spare := int64(math.MaxInt32)
 	if p.diskFull {
 		spare = -spare
 	}
-	p.engine.Replication.CatchUpLog().SetSpace(p.sim.archiveBytes, spare)
+	p.engine.Replication.CatchUpLog().SetSpace(p.sim.catchUpLogBytes, spare)
 	if p.diskFull && p.engine.Replication.CatchUpLog().Bytes() > 0 {
-		p.sim.failf("%s keeps an archive on a full disk", p.id)
+		p.sim.failf("%s keeps a catch-up log on a full disk", p.id)
 	}
 }
 
 func (p *process) startCatchUpWork(effects *engine.Effects) {
 	s := p.sim
-	if size := p.engine.Replication.CatchUpLog().Bytes(); size > s.archiveBytes {
-		s.failf("the archive of %s has %d bytes, which exceeds its budget", p.id, size)
+	if size := p.engine.Replication.CatchUpLog().Bytes(); size > s.catchUpLogBytes {
+		s.failf("the catch-up log of %s has %d bytes, which exceeds its budget", p.id, size)
 	}
 	for _, task := range effects.CatchUpTasks {
-		p.afterDisk(max(p.writesStuck, p.archive.stuck), s.delay(100*us, 100*ms), func() {
-			err := task.Run(&p.archive, rottenReader{p.store.current(), p})
+		p.afterDisk(max(p.writesStuck, p.catchUpLog.stuck), s.delay(100*us, 100*ms), func() {
+			err := task.Run(&p.catchUpLog, rottenReader{p.store.current(), p})
 			p.after(s.delay(20*us, 10*ms), func() { task.Finish(err) })
 		})
 	}
@@ -90,19 +90,19 @@ func (p *process) startCatchUpWork(effects *engine.Effects) {
 	}
 }
 
-func (s *simulation) archivesAreEmpty() bool {
+func (s *simulation) catchUpLogsAreEmpty() bool {
 	for _, m := range s.machines {
-		if m.process.engine.Replication.CatchUpLog().Bytes() > 0 || len(m.process.archive.files) > 0 {
+		if m.process.engine.Replication.CatchUpLog().Bytes() > 0 || len(m.process.catchUpLog.files) > 0 {
 			return false
 		}
 	}
 	return true
 }
 
-func archivingNodes() options {
+func nodesWithCatchUpLog() options {
 	o := threeNodes()
 	o.retainBytes = 2 << 10
-	o.archiveBytes = 16 << 20
+	o.catchUpLogBytes = 16 << 20
 	return o
 }
 
@@ -115,7 +115,7 @@ func (s *simulation) writeTimes(count int) {
 	})
 }
 
-func TestArchive_ReturningReplica(t *testing.T) {
+func TestCatchUpLog_ReturningReplica(t *testing.T) {
 	tests := map[string]struct {
 		absent, writes int
 		before, after  func(*simulation)
@@ -129,19 +129,19 @@ func TestArchive_ReturningReplica(t *testing.T) {
 		}},
 		"the backlog exceeds the data": {absent: 2, writes: 1500, wantSnapshots: 1},
 		"damaged files": {
-			absent: 2, writes: 100, wantSnapshots: 1, before: func(s *simulation) { s.archiveFaults = 1 },
+			absent: 2, writes: 100, wantSnapshots: 1, before: func(s *simulation) { s.catchUpLogFaults = 1 },
 		},
 		"the disk fills up": {absent: 2, writes: 100, wantSnapshots: 1, after: func(s *simulation) {
-			s.machines[0].process.engine.Replication.CatchUpLog().SetSpace(s.archiveBytes, 0)
+			s.machines[0].process.engine.Replication.CatchUpLog().SetSpace(s.catchUpLogBytes, 0)
 		}},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			scenario(t, archivingNodes(), func(s *simulation) {
+			scenario(t, nodesWithCatchUpLog(), func(s *simulation) {
 				s.keepRoles = true
 				load := s.startLoad(s.plainKey(1))
 				s.writeTimes(50)
-				if writes := s.machines[0].process.archive.writes; writes > 0 {
+				if writes := s.machines[0].process.catchUpLog.writes; writes > 0 {
 					s.failf("a healthy node has written %d files", writes)
 				}
 				if test.before != nil {
@@ -163,16 +163,16 @@ func TestArchive_ReturningReplica(t *testing.T) {
 	}
 }
 
-func TestArchive_StuckDiskHoldsLimitedMemory(t *testing.T) {
-	o := archivingNodes()
+func TestCatchUpLog_StuckDiskHoldsLimitedMemory(t *testing.T) {
+	o := nodesWithCatchUpLog()
 	o.segmentBytes = 16 << 10
 	scenario(t, o, func(s *simulation) {
 		primary := s.machines[0].process
-		primary.archive.stuck = s.now + 2*time.Second
+		primary.catchUpLog.stuck = s.now + 2*time.Second
 		s.crashAndFail(s.machines[2])
 		s.writeTimes(400)
-		if size := primary.engine.Replication.CatchUpLog().Bytes(); primary.archive.writes > 0 || size > 20<<10 {
-			s.failf("the archive has %d bytes after %d writes to disk", size, primary.archive.writes)
+		if size := primary.engine.Replication.CatchUpLog().Bytes(); primary.catchUpLog.writes > 0 || size > 20<<10 {
+			s.failf("the catch-up log has %d bytes after %d writes to disk", size, primary.catchUpLog.writes)
 		}
 		s.machines[2].boot()
 	})

@@ -16,19 +16,19 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 )
 
-// archiveDir implements catchup.Files with a directory, which the first write creates.
-type archiveDir string
+// catchUpLogDir implements catchup.Files with a directory, which the first write creates.
+type catchUpLogDir string
 
-func (s *Server) archiveDir() archiveDir {
-	return archiveDir(filepath.Join(Dir(s.config.Options.DataDir), "catchup"))
+func (s *Server) catchUpLogDir() catchUpLogDir {
+	return catchUpLogDir(filepath.Join(Dir(s.config.Options.DataDir), "catchup"))
 }
 
-func (d archiveDir) path(id uint64) string {
+func (d catchUpLogDir) path(id uint64) string {
 	return filepath.Join(string(d), strconv.FormatUint(id, 10))
 }
 
 // Write implements catchup.Files.
-func (d archiveDir) Write(id uint64, data []byte) error {
+func (d catchUpLogDir) Write(id uint64, data []byte) error {
 	if err := os.Mkdir(string(d), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -36,7 +36,7 @@ func (d archiveDir) Write(id uint64, data []byte) error {
 }
 
 // ReadAt implements catchup.Files.
-func (d archiveDir) ReadAt(id uint64, data []byte, offset int64) error {
+func (d catchUpLogDir) ReadAt(id uint64, data []byte, offset int64) error {
 	file, err := os.Open(d.path(id))
 	if err != nil {
 		return err
@@ -46,17 +46,17 @@ func (d archiveDir) ReadAt(id uint64, data []byte, offset int64) error {
 }
 
 // Remove implements catchup.Files.
-func (d archiveDir) Remove(id uint64) error { return os.RemoveAll(d.path(id)) }
+func (d catchUpLogDir) Remove(id uint64) error { return os.RemoveAll(d.path(id)) }
 
-// clearArchive deletes the files of an earlier process. The caller must have locked the log.
-func (s *Server) clearArchive() {
-	if err := os.RemoveAll(string(s.archiveDir())); err != nil {
+// clearCatchUpLog deletes the files of an earlier process. The caller must have locked the log.
+func (s *Server) clearCatchUpLog() {
+	if err := os.RemoveAll(string(s.catchUpLogDir())); err != nil {
 		s.logger.Warn("deleting the old catch-up log failed", "error", err)
 	}
 }
 
-// updateArchiveSpace tells the engine how much space is left. The caller holds the mutex.
-func (s *Server) updateArchiveSpace() {
+// updateCatchUpLogSpace tells the engine how much space is left. The caller holds the mutex.
+func (s *Server) updateCatchUpLogSpace() {
 	s.engine.Replication.CatchUpLog().SetSpace(cmp.Or(s.config.CatchUpBytes, math.MaxInt64), s.storage.SpareBytes())
 }
 
@@ -71,7 +71,7 @@ func (s *Server) dispatchCatchUp(effects *engine.Effects) {
 }
 
 func (s *Server) runCatchUpTask(task catchup.Task) {
-	err := task.Run(s.archiveDir(), s.storage)
+	err := task.Run(s.catchUpLogDir(), s.storage)
 	if err != nil && s.ctx.Err() == nil {
 		s.logger.Warn("disk access for a catch-up failed; a replica may need a snapshot", "error", err)
 	}
