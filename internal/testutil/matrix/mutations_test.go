@@ -111,8 +111,8 @@ var mutations = []mutation{
 	{
 		defect: "an evicted follower becomes a learner",
 		edits: []edit{{
-			"replica/internal/replication/lag/membership.go",
-			"if f.progress.InSync && f.progress.State == replog.NeedsSnapshot {", "if true {",
+			"replica/internal/replication/lag/state.go",
+			"if facts.Recorded == InSync && facts.Progress == NeedsSnapshot {", "if true {",
 		}},
 		cell: "tables/distant-node/3-nodes", symptom: "FAILED: (split|drain|the verification)",
 	},

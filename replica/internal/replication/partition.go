@@ -142,7 +142,7 @@ func (p *Partition) ScheduleWork() {
 	p.primary.lag.Measure()
 	for _, m := range p.primary.followers {
 		p.scheduleAppend(m)
-		m.lag.PromoteIfReady()
+		m.lag.Update()
 	}
 	n.listener.PrimaryProgressed(p)
 	if p.primary.revoked && n.Drained(p.index) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
@@ -31,7 +32,9 @@ type PartitionStatus struct {
 
 // FollowerStatus is the primary's view of another replica.
 type FollowerStatus struct {
-	Node   string
+	Node string
+	// State says whether commits wait for the follower, and InSync whether the topology has it in the in-sync set.
+	State  lag.State
 	InSync bool
 	// Copying is true for a learner, and for a lagging replica that needs a snapshot or has a backlog.
 	Copying bool
@@ -65,8 +68,8 @@ func (p *Partition) status() PartitionStatus {
 	status.Primary = true
 	for _, m := range p.primary.followers {
 		follower := FollowerStatus{
-			Node: m.peer.id, InSync: m.follower.InSync, LagEntries: p.LastIndex() - m.follower.Match,
-			Lag: m.lag.Waited(),
+			Node: m.peer.id, State: m.lag.State(), InSync: m.follower.InSync,
+			LagEntries: p.LastIndex() - m.follower.Match, Lag: m.lag.Waited(),
 		}
 		isLagging := p.node.topology.Partitions[p.index].Replica(m.peer.id).State == topology.ReplicaLagging
 		followsLog := isLagging && m.follower.State == replog.Replicating && !m.lag.HasBacklog()

@@ -36,7 +36,7 @@ type Group struct {
 // The group changes log only by probing followers and by making commits wait for them.
 func (m *Monitor) AddGroup(partition int, log *replog.Replica, primary Primary) *Group {
 	g := &Group{monitor: m, partition: partition, epoch: log.Epoch(), primary: primary, log: log}
-	g.replicas = []*Follower{{group: g}}
+	g.replicas = []*Follower{{group: g, state: InSync, recorded: InSync}}
 	m.groups[partition] = g
 	return g
 }
@@ -55,16 +55,39 @@ func (g *Group) assignment() *topology.Partition { return g.monitor.topology.Par
 func (g *Group) SetFollowers() []*Follower {
 	replicas := []*Follower{g.own()}
 	for _, progress := range g.log.Followers() {
-		f := &Follower{group: g, progress: progress, node: g.monitor.node(progress.Node)}
+		recorded := recordedState(g.assignment().Replica(progress.Node))
+		f := &Follower{group: g, progress: progress, node: g.monitor.node(progress.Node), state: recorded}
 		if i := slices.IndexFunc(g.replicas, func(old *Follower) bool { return old.progress == progress }); i >= 0 {
 			f = g.replicas[i]
 		}
-		f.lagging = f.recorded().State == topology.ReplicaLagging
+		f.recorded = recorded
 		f.isAwaited = awaitsFollower(g.monitor.topology, g.assignment(), progress.Node)
 		replicas = append(replicas, f)
 	}
 	g.replicas = replicas
 	return g.followers()
+}
+
+func recordedState(replica *topology.Replica) State {
+	switch replica.State {
+	case topology.ReplicaInSync:
+		return InSync
+	case topology.ReplicaLagging:
+		return Lagging
+	}
+	return Learner
+}
+
+// stepFollowers applies the rule to all followers. Those that block commits go first, because the partition may be able
+// to spare only some of those that are late.
+func (g *Group) stepFollowers() {
+	for _, isBlocking := range []bool{true, false} {
+		for _, f := range g.followers() {
+			if f.isBlocking() == isBlocking {
+				f.step()
+			}
+		}
+	}
 }
 
 // Tick probes silent followers, and asks for the removal of those that have stopped. Call it every uptime.TickInterval.
@@ -73,7 +96,7 @@ func (g *Group) Tick() {
 	for _, f := range g.replicas {
 		f.tick(canJudge)
 	}
-	g.evictFollowers()
+	g.stepFollowers()
 }
 
 // IsBlocked reports whether commits have been waiting for a replica that makes no progress. It may be this node's.
@@ -90,34 +113,4 @@ func (g *Group) FullNode() string {
 		}
 	}
 	return ""
-}
-
-// needsReplica reports whether the partition lacks MinInSyncReplicas replicas that make progress.
-func (g *Group) needsReplica() bool {
-	working := 1
-	for _, f := range g.followers() {
-		if f.progress.InSync && !f.isBlocking() {
-			working++
-		}
-	}
-	return working < g.monitor.topology.MinInSyncReplicas()
-}
-
-// awaitsFollower reports whether a planned change of p may need the follower on a node to be in-sync. The primary then
-// accepts a slow follower, and writes wait for it until the change has ended.
-//
-// For example, a move releases its source only when the target is in-sync, so a move to a distant node would otherwise
-// never end. Likewise, a node that stops or drains without a replacement needs the other replicas to take over.
-func awaitsFollower(t *topology.Topology, p *topology.Partition, node string) bool {
-	if p.Move != nil && p.Move.To == node {
-		return true
-	}
-	goesWithoutReplacement := func(id string) bool {
-		n := t.Node(id)
-		return n.RestartTTL != 0 || (n.Draining() && t.InServiceCount() < t.Config.ReplicationFactor)
-	}
-	return !goesWithoutReplacement(node) && slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		isComplete := r.State == topology.ReplicaInSync || r.State == topology.ReplicaLeaving
-		return isComplete && goesWithoutReplacement(r.Node)
-	})
 }

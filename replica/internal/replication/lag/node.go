@@ -76,8 +76,8 @@ func (m *Monitor) isOutlier(n *node) bool {
 // record remembers how long a node has kept the primaries on this node waiting, in two sums:
 //
 //   - The probation is a leaky bucket, which the waits fill, and which drains at an eighth of real time. A node that
-//     pauses for 90 ms every 1.5 s starts each pause with an empty bucket, and returns about 160 ms after it. One that
-//     pauses for 90 ms every 300 ms fills the bucket, and stays out until it has been timely for maxProbation.
+//     pauses for 100 ms every 1.5 s starts each pause with an empty bucket, and returns about 50 ms after it. One that
+//     pauses for 100 ms every 300 ms returns once. It then fills the bucket, and stays out until the pauses end.
 //   - The lag decays over several seconds. It shows a node that is late most of the time; see Follower.isFaulty.
 //
 // Rare writes add little to either sum, so lateStreak also counts how many of them were late in a row.

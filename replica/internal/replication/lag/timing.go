@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
@@ -121,10 +120,11 @@ func (f *Follower) compareWithOthers() {
 		baseline = max(baseline, other.latency)
 		others++
 	}
+	isJoining := f.isRequired() && f.recorded != InSync
 	switch {
 	case others == 0:
 		return
-	case !g.primary.IsOpen() || g.primary.IsRevoked() || f.isJoining() || f.isAwaited:
+	case !g.primary.IsOpen() || g.primary.IsRevoked() || isJoining || f.isAwaited:
 		// The replica may have to finish a split or a backlog first, and its removal would abort a move or a split.
 		baseline = Timeout
 	case others == 1 && !f.isOwn():
@@ -174,7 +174,7 @@ func (g *Group) check() {
 		}
 		m.behind.Push(g.partition)
 	}
-	g.evictFollowers()
+	g.stepFollowers()
 }
 
 // canJudge reports whether the primary may blame a replica. Without a lease, it may be the one that is cut off.
@@ -208,7 +208,7 @@ func (f *Follower) tick(canJudge bool) {
 	if isWaiting && !f.caughtUp && !f.IsTimed() {
 		f.node.copyingUntil = m.now() + copyingGrace
 	}
-	if f.lagging && !f.IsTimed() {
+	if f.state == Lagging && !f.IsTimed() {
 		f.progressAt = m.now() // The primary sends it no entries, so it cannot stall.
 	}
 	if !canJudge {
@@ -217,9 +217,6 @@ func (f *Follower) tick(canJudge bool) {
 	// If two followers stop, neither is the only one that lacks an entry.
 	if f.sample.stage == storing && f.match < g.own().match && f.hasStoppedFor(m.config.timeout()) {
 		f.markBehind(0)
-	}
-	if f.lagging && f.hasStoppedFor(stallTimeout) {
-		f.requestMembership(topology.ReplicaLearner)
 	}
 }
 

@@ -1,0 +1,149 @@
+package lag
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+const (
+	// openTimeout is how long a follower may keep an epoch from opening or draining. It is then removed, even if
+	// that leaves fewer than MinInSyncReplicas. The partition can then serve reads again.
+	openTimeout = 3 * time.Second
+	// stallTimeout is how long a lagging replica may store nothing. It then becomes a learner again.
+	stallTimeout = time.Minute
+)
+
+// facts collects the inputs of Next for a follower.
+func (f *Follower) facts() Facts {
+	return Facts{
+		Recorded: f.recorded, Standing: f.standing(), Progress: f.logProgress(),
+		Needed: f.isNeeded(), Awaited: f.isAwaited, RemovalInFlight: f.isRemovalInFlight(),
+		Congested: !f.isRequired() && f.group.monitor.env.IsCongested(f.node.id),
+	}
+}
+
+// standing judges the follower's speed. The past of an awaited follower does not count.
+func (f *Follower) standing() Standing {
+	now, record := f.group.monitor.now(), &f.node.record
+	switch {
+	case f.isImpaired() || (f.isFaulty() && !f.isAwaited):
+		return Unfit
+	case f.sample.stage == late:
+		return Late
+	case (record.isOnProbation(now) || record.isAlwaysLate(now)) && !f.isAwaited:
+		return OnProbation
+	}
+	return Timely
+}
+
+func (f *Follower) logProgress() Progress {
+	g := f.group
+	switch {
+	case f.progress.State == replog.NeedsSnapshot:
+		return NeedsSnapshot
+	case f.hasStoppedFor(stallTimeout):
+		return Stalled
+	case !f.progress.InSync && f.awaitsRepair():
+		return CatchingUp
+	case g.log.CanPromote(f.progress):
+		return Complete
+	case f.caughtUp || f.match == g.lastIndex():
+		return CaughtUp
+	}
+	return CatchingUp
+}
+
+// isNeeded reports whether the partition cannot do without the follower.
+//
+// Suppose a partition has three replicas, MinInSyncReplicas is 2, and node-3 has left. If node-2 is late too, it is
+// needed, because slow writes are better than none. If node-2 then stops entirely, node-3 is needed, and joins however
+// slow it is. That frees node-2 to leave.
+func (f *Follower) isNeeded() bool {
+	g := f.group
+	if !f.progress.InSync {
+		return g.needsReplica() && !f.isBlocking()
+	}
+	remaining := 1 // the primary
+	for _, other := range g.followers() {
+		if other != f && other.progress.InSync && other.state != Leaving {
+			remaining++
+		}
+	}
+	// A partition cannot fail over without a follower, so the last one does not leave for a short pause.
+	if remaining == 1 && f.node.record.lag < Timeout && !f.isBlocking() && !f.isImpaired() {
+		return true
+	}
+	return remaining < g.monitor.topology.MinInSyncReplicas() && !f.blocksReads()
+}
+
+// isBlocking reports whether commits have been waiting for a replica that makes no progress.
+func (f *Follower) isBlocking() bool {
+	return f.isRequired() && f.hasStoppedFor(f.group.monitor.config.timeout())
+}
+
+// blocksReads reports whether the follower has kept the partition from serving for openTimeout.
+// A partition serves nothing until its epoch mark is committed, or while its revoked primary drains.
+func (f *Follower) blocksReads() bool {
+	g := f.group
+	isOpening := g.log.Commit() < g.log.Mark()
+	return (isOpening || g.primary.RevokedFor() >= openTimeout) && f.hasStoppedFor(openTimeout)
+}
+
+// isImpaired reports whether the follower's disk keeps it out of the in-sync sets. A full disk counts only if this
+// node's disk has space, because the partition cannot grow otherwise.
+func (f *Follower) isImpaired() bool {
+	if f.node.isFull() {
+		return !f.group.monitor.disk.isFull
+	}
+	return f.node.impairment != topology.ImpairmentNone
+}
+
+// isFaulty reports whether the follower's node is late so often that its removal counts against it. The cluster takes
+// the primary roles from a node that most primaries find faulty. Packet loss, or a fault of this node's own network,
+// makes all followers lag. A follower that makes progress is therefore faulty only if it is an outlier.
+func (f *Follower) isFaulty() bool {
+	if f.node.record.lag < faultyLag {
+		return false
+	}
+	return f.group.monitor.isOutlier(f.node) || (f.sample.stage == late && f.hasStoppedFor(lagDecayTime))
+}
+
+// awaitsRepair reports whether the follower must stay out of the in-sync set because it is damaged.
+func (f *Follower) awaitsRepair() bool {
+	r := f.replica()
+	return r != nil && fsm.AwaitsRepair(f.group.monitor.topology, f.group.assignment(), r)
+}
+
+// needsReplica reports whether the partition lacks MinInSyncReplicas replicas that make progress.
+func (g *Group) needsReplica() bool {
+	working := 1
+	for _, f := range g.followers() {
+		if f.progress.InSync && !f.isBlocking() {
+			working++
+		}
+	}
+	return working < g.monitor.topology.MinInSyncReplicas()
+}
+
+// awaitsFollower reports whether a planned change of p may need the follower on a node to be in-sync. The primary then
+// accepts a slow follower, and writes wait for it until the change has ended.
+//
+// For example, a move releases its source only when the target is in-sync, so a move to a distant node would otherwise
+// never end. Likewise, a node that stops or drains without a replacement needs the other replicas to take over.
+func awaitsFollower(t *topology.Topology, p *topology.Partition, node string) bool {
+	if p.Move != nil && p.Move.To == node {
+		return true
+	}
+	goesWithoutReplacement := func(id string) bool {
+		n := t.Node(id)
+		return n.RestartTTL != 0 || (n.Draining() && t.InServiceCount() < t.Config.ReplicationFactor)
+	}
+	return !goesWithoutReplacement(node) && slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+		isComplete := r.State == topology.ReplicaInSync || r.State == topology.ReplicaLeaving
+		return isComplete && goesWithoutReplacement(r.Node)
+	})
+}

@@ -1,0 +1,306 @@
+package lag
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
+)
+
+const ms = time.Millisecond
+
+// cluster is one partition whose primary is node-1. It plays the log, the followers and the control plane, in steps of
+// one millisecond. It implements Primary.
+type cluster struct {
+	clock     uptime.Clock
+	monitor   *Monitor
+	group     *Group
+	log       *replog.Replica
+	topology  *topology.Topology
+	followers map[string]*Follower
+
+	// latency is how long a node takes to store an entry. Until pausedUntil it stores nothing.
+	latency, pausedUntil map[string]time.Duration
+	// interval is the time between writes, or 0 without writes.
+	interval time.Duration
+	noLease  bool
+	// proposedAt has the time of each entry, by index.
+	proposedAt []time.Duration
+	checkAt    time.Duration
+	// changes wait for the control plane, which takes 3 ms.
+	changes map[time.Duration][]MembershipChange
+	// story has the changes of state, and origin is the time 0 of its lines.
+	story  []string
+	origin time.Duration
+	states map[string]State
+}
+
+func (*cluster) IsOpen() bool                      { return true }
+func (*cluster) IsRevoked() bool                   { return false }
+func (*cluster) RevokedFor() time.Duration         { return 0 }
+func (c *cluster) HasLease() bool                  { return !c.noLease }
+func (*cluster) SendLimit(*replog.Follower) uint64 { return math.MaxUint64 }
+
+// newCluster returns three in-sync replicas with MinInSyncReplicas 2, which have taken writes of 2 ms for a second.
+func newCluster() *cluster {
+	c := &cluster{
+		log: replog.New(replog.Log{}, 0), interval: 10 * ms, proposedAt: []time.Duration{0, 0},
+		latency: make(map[string]time.Duration), pausedUntil: make(map[string]time.Duration),
+		changes: make(map[time.Duration][]MembershipChange), states: make(map[string]State),
+	}
+	partition := &topology.Partition{Epoch: 1, Primary: "node-1"}
+	c.topology = &topology.Topology{Partitions: []*topology.Partition{partition}}
+	c.topology.Config.ReplicationFactor = 3
+	for _, id := range []string{"node-1", "node-2", "node-3"} {
+		node := &topology.Node{}
+		node.ID, node.State = id, topology.NodeActive
+		c.topology.Nodes = append(c.topology.Nodes, node)
+		replica := topology.Replica{Node: id, State: topology.ReplicaInSync, Session: 1}
+		partition.Replicas = append(partition.Replicas, replica)
+		c.latency[id] = 2 * ms
+	}
+	c.monitor = NewMonitor(Config{NodeID: "node-1", SlowThreshold: 40 * ms, WindowBytes: 1 << 20}, Env{
+		Clock:         &c.clock,
+		IsCongested:   func(string) bool { return false },
+		ScheduleCheck: func() { c.checkAt = c.clock.Now() + CheckInterval },
+		Request: func(change MembershipChange) {
+			c.changes[c.clock.Now()+3*ms] = append(c.changes[c.clock.Now()+3*ms], change)
+		},
+		ProbationStarted:  func(int, string, time.Duration) {},
+		ImpairmentChanged: func() {},
+	})
+	c.applyTopology()
+	c.run(time.Second - ms)
+	c.story, c.origin = nil, time.Second
+	return c
+}
+
+func (c *cluster) applyTopology() {
+	view := replog.View{Epoch: 1, Primary: true, Session: 1, MinInSync: c.topology.MinInSyncReplicas()}
+	for _, r := range c.topology.Partitions[0].Replicas[1:] {
+		inSync := r.State == topology.ReplicaInSync
+		view.Members = append(view.Members, replog.Member{Node: r.Node, Session: r.LogSession(), InSync: inSync})
+	}
+	c.log.SetView(view)
+	c.monitor.SetTopology(c.topology)
+	if c.group == nil {
+		c.group = c.monitor.AddGroup(0, c.log, c)
+	}
+	c.followers = make(map[string]*Follower)
+	for _, f := range c.group.SetFollowers() {
+		c.followers[f.node.id] = f
+	}
+}
+
+func (c *cluster) commit(change MembershipChange) {
+	r := c.topology.Partitions[0].Replica(change.Node)
+	if change.Session != r.LogSession() && change.State != topology.ReplicaLearner {
+		return
+	}
+	r.State = change.State
+	if change.State != topology.ReplicaInSync {
+		r.EvictedAt = r.LogSession() + 1
+		r.Missed = !change.Transient
+	}
+	c.applyTopology()
+}
+
+// stored returns the last entry that a node has had the time to store, or 0 while it is paused.
+func (c *cluster) stored(node string) (index uint64) {
+	for i, at := range c.proposedAt {
+		if now := c.clock.Now(); now >= at+c.latency[node] && now >= c.pausedUntil[node] {
+			index = uint64(i)
+		}
+	}
+	return index
+}
+
+func (c *cluster) run(d time.Duration) {
+	for range d / ms {
+		c.clock.Advance(c.clock.Now() + ms)
+		now := c.clock.Now()
+		if c.interval > 0 && now%c.interval == 0 {
+			c.log.Propose([]byte("write"))
+			c.proposedAt = append(c.proposedAt, now)
+		}
+		for _, change := range c.changes[now] {
+			c.commit(change)
+		}
+		c.log.MarkWritten(max(c.log.Stored(), c.stored("node-1")))
+		c.log.MarkStored()
+		for _, f := range c.log.Followers() {
+			c.log.HandleAck(f, &replog.Ack{Epoch: 1, Session: f.Session, Match: c.stored(f.Node)})
+		}
+		if now == c.checkAt {
+			c.monitor.Check()
+		}
+		if now%uptime.TickInterval == 0 {
+			c.monitor.Tick()
+			c.group.Tick()
+			c.monitor.Disk().Tick()
+		}
+		c.group.Measure()
+		for _, f := range c.group.followers() {
+			f.Update()
+			if c.states[f.node.id] != f.State() {
+				c.states[f.node.id] = f.State()
+				c.story = append(c.story, fmt.Sprintf("%v %s %v", now-c.origin, f.node.id, f.State()))
+			}
+		}
+	}
+}
+
+func (c *cluster) pause(node string, d time.Duration) { c.pausedUntil[node] = c.clock.Now() + ms + d }
+
+func (c *cluster) wantStory(t *testing.T, lines ...string) {
+	t.Helper()
+	if !slices.Equal(c.story, lines) {
+		t.Errorf("got the story\n%s\nwant\n%s", strings.Join(c.story, "\n"), strings.Join(lines, "\n"))
+	}
+	c.story = nil
+}
+
+// This is the case in the package comment.
+func TestFollower_LeavesForAPauseAndReturns(t *testing.T) {
+	c := newCluster()
+	c.pause("node-3", 100*ms)
+	c.run(54 * ms)
+	blocked := c.log.Commit()
+	c.run(10 * ms)
+	if c.log.Commit() <= blocked {
+		t.Error("commits still wait for node-3 after its removal")
+	}
+	c.run(time.Second)
+	c.wantStory(t, "52ms node-3 leaving", "55ms node-3 lagging", "152ms node-3 joining", "155ms node-3 in-sync")
+}
+
+func TestFollower_StaysForAShortPause(t *testing.T) {
+	c := newCluster()
+	c.pause("node-3", 45*ms)
+	c.run(time.Second)
+	c.wantStory(t)
+}
+
+func TestFollower_StaysWhileAllReplicasAreSlow(t *testing.T) {
+	c := newCluster()
+	c.latency = map[string]time.Duration{"node-1": 200 * ms, "node-2": 200 * ms, "node-3": 350 * ms}
+	c.run(3 * time.Second)
+	c.wantStory(t)
+}
+
+func TestFollower_IsNotBlamedByAPrimaryWithoutALease(t *testing.T) {
+	c := newCluster()
+	c.noLease = true
+	c.pause("node-3", 2*time.Second)
+	c.run(3 * time.Second)
+	c.wantStory(t)
+}
+
+func TestFollower_StaysOutWhileItIsAlwaysLate(t *testing.T) {
+	c := newCluster()
+	c.latency["node-3"] = 150 * ms
+	c.run(10 * time.Second)
+	c.wantStory(t, "52ms node-3 leaving", "55ms node-3 lagging")
+	if !c.topology.Partitions[0].Replica("node-3").Missed {
+		t.Error("the removal does not count against a node that has been late for 10 s")
+	}
+	c.latency["node-3"] = 2 * ms
+	c.run(5 * time.Second)
+	if state := c.followers["node-3"].State(); state != InSync {
+		t.Errorf("node-3 is %v after 5 timely seconds, want in-sync", state)
+	}
+}
+
+// This is the case in the comment of isNeeded.
+func TestFollower_ThatIsNeededStaysAndJoins(t *testing.T) {
+	c := newCluster()
+	c.latency["node-3"] = 150 * ms
+	c.run(time.Second)
+	c.story = nil
+	c.latency["node-2"] = 100 * ms
+	c.run(time.Second)
+	c.wantStory(t)
+
+	c.pause("node-2", time.Hour)
+	c.run(3 * time.Second)
+	if two, three := c.followers["node-2"].State(), c.followers["node-3"].State(); two != Lagging || three != InSync {
+		t.Errorf("node-2 is %v and node-3 is %v, want lagging and in-sync: %q", two, three, c.story)
+	}
+}
+
+func TestFollowers_ThatStopTogetherAreLateAfterTheTimeout(t *testing.T) {
+	c := newCluster()
+	c.pause("node-2", time.Hour)
+	c.pause("node-3", time.Hour)
+	c.run(5 * time.Second)
+	c.wantStory(t, "1.01s node-2 leaving", "1.013s node-2 lagging") // The partition needs the other one.
+}
+
+func TestFollower_WithAnImpairedDiskLeavesAnIdlePartition(t *testing.T) {
+	c := newCluster()
+	c.interval = 0
+	for _, impairment := range []topology.Impairment{topology.ImpairmentDiskSlow, topology.ImpairmentNone} {
+		c.topology.Node("node-3").Impairment = impairment
+		c.applyTopology()
+		c.run(time.Second)
+	}
+	c.wantStory(t, "0s node-3 leaving", "3ms node-3 lagging", "1s node-3 joining", "1.003s node-3 in-sync")
+}
+
+func TestFollower_ThatStoresNothingForAMinuteCopiesAgain(t *testing.T) {
+	c := newCluster()
+	c.interval = time.Second
+	c.pause("node-3", time.Hour)
+	c.run(stallTimeout)
+	c.wantStory(t, "52ms node-3 leaving", "55ms node-3 lagging")
+	c.run(5 * time.Second)
+	if state := c.followers["node-3"].State(); state != Learner {
+		t.Errorf("node-3 is %v, want a learner", state)
+	}
+}
+
+// This is the case in the comment of Disk.
+func TestDisk_IsSlowAfterThreeLateWrites(t *testing.T) {
+	c := newCluster()
+	c.interval = time.Second
+	c.latency["node-1"] = 200 * ms
+	disk := c.monitor.Disk()
+	for write, want := range []topology.Impairment{"", "", topology.ImpairmentDiskSlow} {
+		c.run(time.Second)
+		if got := disk.Impairment(); got != want {
+			t.Errorf("the impairment is %q after write %d, want %q", got, write+1, want)
+		}
+	}
+	c.latency["node-1"] = 2 * ms
+	c.run(minImpairment)
+	if got := disk.Impairment(); got != topology.ImpairmentNone {
+		t.Errorf("the impairment is %q after timely writes", got)
+	}
+	c.wantStory(t)
+}
+
+// These are the cases in the comment of record.
+func TestFollower_ThatPausesOftenStaysOut(t *testing.T) {
+	for period, wantReturns := range map[time.Duration]int{1500 * ms: 10, 300 * ms: 1} {
+		c := newCluster()
+		for range 10 {
+			c.pause("node-3", 100*ms)
+			c.run(period)
+		}
+		returns := 0
+		for _, line := range c.story {
+			if strings.HasSuffix(line, "in-sync") {
+				returns++
+			}
+		}
+		if returns != wantReturns {
+			t.Errorf("with a pause every %v, node-3 returns %d times, want %d: %q", period, returns, wantReturns, c.story)
+		}
+	}
+}
