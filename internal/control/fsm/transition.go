@@ -38,8 +38,8 @@ func (d *draft) advanceMove(p *topology.Partition, event topology.MoveEvent) {
 	}
 	switch stage {
 	case topology.StageNone:
-		// A source that is down goes immediately. One that the partition needs stays, for example because another replica
-		// was lost during the move. The planner removes it once it is surplus.
+		// A source that is down goes immediately. One that the partition needs stays, for example because another
+		// replica was lost during the move. The planner removes it once it is surplus.
 		if !move.RoleOnly {
 			d.unassignIfSpare(p, move.From)
 		}

@@ -27,7 +27,7 @@ func (m *Manager) Locate(key string) (*topology.Topology, *topology.Partition) {
 // It returns false if p was looked up before the latest split.
 func (m *Manager) IsPrimary(p *topology.Partition) bool {
 	v := m.view.Load()
-	return v != nil && p != nil && v.isPrimary(p.Index, p.Version)
+	return v != nil && p != nil && v.hasPrimaryRole(p.Index, p.Version) && v.hasLease()
 }
 
 // Lookups answers the application's questions about ownership, with the records of the public package topology.
@@ -58,7 +58,7 @@ func (l Lookups) GetPartition(key string) (*public.Partition, error) {
 // IsPrimary is [Manager.IsPrimary] for a public record.
 func (l Lookups) IsPrimary(p *public.Partition) bool {
 	v := l.m.view.Load()
-	return v != nil && p != nil && v.isPrimary(p.Index, p.Version)
+	return v != nil && p != nil && v.hasPrimaryRole(p.Index, p.Version) && v.hasLease()
 }
 
 // viewContaining returns the current view, or nil if p is not one of its partitions.

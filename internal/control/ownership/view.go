@@ -129,10 +129,10 @@ func (v *view) partitionOf(key string) *topology.Partition {
 // owns reports whether this node may start a read or a write in the partition now.
 func (v *view) owns(partition int) bool { return v.roles[partition] == rolePrimary && v.hasLease() }
 
-// isPrimary is like owns for a partition that may come from another topology. version is its Version.
-func (v *view) isPrimary(partition int, version uint64) bool {
-	return uint(partition) < uint(len(v.roles)) && v.roles[partition] == rolePrimary && !v.predatesSplit(version) &&
-		v.hasLease()
+// hasPrimaryRole reports whether the view gives this node the primary role of a partition that may come from another
+// topology. version is its Version. The callers check the lease, so that the compiler can inline this function.
+func (v *view) hasPrimaryRole(partition int, version uint64) bool {
+	return uint(partition) < uint(len(v.roles)) && v.roles[partition] == rolePrimary && !v.predatesSplit(version)
 }
 
 // ownsInEpoch reports whether this node owns the partition and the partition has the given epoch.

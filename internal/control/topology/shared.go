@@ -6,6 +6,8 @@ import public "github.com/skshohagmiah/clusterkit/topology"
 // them. They are repeated here so that the code of the library needs only one import.
 
 // The types that the two packages share.
+//
+//nolint:revive // the public package documents each of them
 type (
 	DataProblem        = public.DataProblem
 	DataProblemKind    = public.DataProblemKind
