@@ -12,16 +12,17 @@ import (
 
 // Checkpoints
 //
-// Recovery needs the layout and each AppliedState. Without them it could use none of the intact keys. The driver
-// therefore keeps a second copy outside storage, which Recovery reads only if the first is damaged. The copy may be
-// older than storage, because applying entries again leads to the same keys.
+// Recovery needs the layout and each applied state. Suppose a bad block holds the key that says "partition 3 has
+// applied entry 900". Without that position, the node could use none of the partition's intact keys. The driver
+// therefore keeps a second copy outside storage, which Recover reads only if the first is damaged. That copy may be
+// older, and say 700. The node then applies 701 to 900 again, which leads to the same keys.
 //
 // To save a checkpoint, the driver calls Checkpoint, flushes storage, and then stores the result durably. It saves one
 // at a time:
 //
 //   - before it calls Flushed, because the log then discards the entries that follow the previous checkpoint;
 //   - before and after each install, drop, and StorageBatch with Flush, because the log does not describe those;
-//   - when Divergence has changed, before it sends DamageReports;
+//   - when Divergence has changed, before it commits the Reports of Repairs;
 //   - before it starts a recovered engine, if Recovery.HasDropMarkers reports true.
 //
 // During a drop, the checkpoint has a drop marker instead of the replica's state. Recovery repeats the drop if it
@@ -80,7 +81,7 @@ func (n *Node) Checkpoint() []byte {
 	return b
 }
 
-// SetCheckpoint provides the last saved result of Node.Checkpoint. Without one, Finish fails with kv.ErrDamaged if
+// SetCheckpoint provides the last saved result of Node.Checkpoint. Without one, Recover fails with kv.ErrDamaged if
 // it needs a damaged key. The error is version.ErrIncompatible or wire.ErrMalformed; the call then has no effect.
 func (r *Recovery) SetCheckpoint(encoded []byte) error {
 	d := wire.NewDecoder(encoded)
@@ -107,7 +108,7 @@ func (r *Recovery) SetCheckpoint(encoded []byte) error {
 }
 
 // HasDropMarkers reports whether the checkpoint was saved during a drop. The driver must then replace the checkpoint
-// before it starts the engine, because Finish does not repeat the drop of a replica whose state is readable.
+// before it starts the engine, because Recover does not repeat the drop of a replica whose state is readable.
 func (r *Recovery) HasDropMarkers() bool {
 	for key := range r.checkpoint {
 		if strings.HasPrefix(key, dropMarkerPrefix) {
@@ -127,7 +128,7 @@ func (n *Node) dropSpan(index int) {
 	n.addEmptyPartition(index).startDrop()
 }
 
-// checkpointReader reads damaged keys from a checkpoint, and reports the damage to the engine.
+// checkpointReader reads damaged keys from a checkpoint, and reports the damage.
 type checkpointReader struct {
 	kv.Reader
 	repairs *repair.Repairer

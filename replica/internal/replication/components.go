@@ -77,7 +77,7 @@ func (n *Node) newComparer() *compare.Comparer {
 		Topology: n.Topology,
 		Layout:   n.Layout,
 		Pace: func(index int, node string) (bool, uptime.Time) {
-			timing := n.partitions[index].primary.member(node).lag
+			timing := n.partitions[index].primary.follower(node).lag
 			return timing.IsTimed(), timing.ProgressAt()
 		},
 		MessageReady:  func(index int, node string) { n.partitions[index].scheduleMessage(node) },

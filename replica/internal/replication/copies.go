@@ -7,7 +7,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 )
 
-// CopyReport asks the driver to set topology.Replica.FallingBehind. The driver may drop it; the engine repeats it.
+// CopyReport asks the driver to set topology.Replica.FallingBehind. The driver may drop it; the node repeats it.
 type CopyReport struct {
 	Partition      int
 	Epoch, Session uint64
@@ -32,23 +32,23 @@ func (p *Partition) neededAfter() uint64 {
 		if r.State == topology.ReplicaInSync || r.Node == n.config.NodeID {
 			continue
 		}
-		if p.primary == nil || p.primary.member(r.Node) == nil {
+		if p.primary == nil || p.primary.follower(r.Node) == nil {
 			return 0 // This node does not know where the replica's log ends.
 		}
-		m := p.primary.member(r.Node)
-		needed = min(needed, m.copy.NeededAfter())
+		f := p.primary.follower(r.Node)
+		needed = min(needed, f.copy.NeededAfter())
 	}
 	return needed
 }
 
 // learners yields the followers of the local primaries that are not in-sync.
-func (n *Node) learners(yield func(*Partition, *member) bool) {
+func (n *Node) learners(yield func(*Partition, *follower) bool) {
 	for _, p := range n.partitions {
 		if p == nil || p.primary == nil {
 			continue
 		}
-		for _, m := range p.primary.followers {
-			if !m.follower.InSync && !yield(p, m) {
+		for _, f := range p.primary.followers {
+			if !f.progress.InSync && !yield(p, f) {
 				return
 			}
 		}
@@ -58,14 +58,14 @@ func (n *Node) learners(yield func(*Partition, *member) bool) {
 // measureCopies reports the learners that have started or stopped to fall behind.
 func (n *Node) measureCopies() {
 	copies := func(yield func(*catchup.Copy) bool) {
-		n.learners(func(_ *Partition, m *member) bool { return yield(m.copy) })
+		n.learners(func(_ *Partition, f *follower) bool { return yield(f.copy) })
 	}
 	if !n.copies.Measure(copies) {
 		return
 	}
-	for p, m := range n.learners {
-		r := n.topology.Partitions[p.index].Replica(m.peer.id)
-		if behind := m.copy.IsFallingBehind(); r.FallingBehind != behind {
+	for p, f := range n.learners {
+		r := n.topology.Partitions[p.index].Replica(f.peer.id)
+		if behind := f.copy.IsFallingBehind(); r.FallingBehind != behind {
 			n.effects.CopyReports = append(n.effects.CopyReports, CopyReport{
 				Partition: p.index, Epoch: p.primary.epoch, Session: r.Session, Node: r.Node, FallingBehind: behind,
 			})
@@ -80,9 +80,9 @@ func (n *Node) appendCatchUpMessage(b []byte, peer *peer) []byte {
 		return b
 	}
 	p := n.partitions[index]
-	m := p.primary.member(peer.id)
-	peer.sentCopyLast = peer.sentCopyLast || !m.follower.InSync
-	p.scheduleAppend(m)
+	f := p.primary.follower(peer.id)
+	peer.sentCopyLast = peer.sentCopyLast || !f.progress.InSync
+	p.scheduleAppend(f)
 	return message.AppendTo(appendMessageHeader(b, p, messageAppend))
 }
 
@@ -90,7 +90,7 @@ func (n *Node) appendCatchUpMessage(b []byte, peer *peer) []byte {
 // than storage takes it. Without this backpressure, the node would drop entries and receive them again.
 func (p *Partition) delaysAck() bool {
 	n := p.node
-	if n.usage.unapplied < n.config.maxProposedBytes() || p.follower.ackDue || p.applied.Index >= p.Applicable() {
+	if n.usage.unapplied < n.config.maxProposedBytes() || p.following.ackDue || p.applied.Index >= p.Applicable() {
 		return false
 	}
 	return n.isCatchingUp(n.topology.Partitions[p.index])

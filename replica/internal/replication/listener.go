@@ -7,8 +7,12 @@ import (
 
 // Listener is what runs on top of replication. Package tablestate implements it.
 //
-// The node calls a Listener in the middle of an input. A method may read the node and its partitions. Those of a
-// primary, and RoomFreed, may also propose entries and start lookups. No method may deliver another input.
+// The node calls a Listener in the middle of an input. A method may read the node and its partitions, and must not
+// deliver another input. These may also propose entries and start lookups:
+//
+//   - EntriesApplied and PrimaryOpened, after which the node calls Partition.ScheduleWork;
+//   - RoomFreed and TopologyApplied, which must call it themselves;
+//   - PrimaryProgressed, which runs within it. Its entries wait for the next call.
 type Listener interface {
 	// ReplicaAdded reports a new or recovered replica. If it is the child of a split, it has a copy of the log of
 	// parent. Otherwise parent is nil.

@@ -82,8 +82,8 @@ func (n *Node) wakePeers() {
 	}
 }
 
-// followerRole is the state of a replica that is not the primary.
-type followerRole struct {
+// following is the state of a replica that is not the primary.
+type following struct {
 	// primary is the node that has sent the last current Append, or "".
 	primary string
 	// acknowledged is the last Ack.Match sent to it. ackDue forces an Ack even if that is unchanged.
@@ -97,20 +97,20 @@ type followerRole struct {
 }
 
 func (p *Partition) hasAck() bool {
-	f := &p.follower
+	f := &p.following
 	return f.primary != "" && (f.ackDue || p.replica.Ack().Match > f.acknowledged)
 }
 
 func (p *Partition) scheduleAck() {
 	if p.hasAck() && !p.delaysAck() {
-		p.scheduleMessage(p.follower.primary)
+		p.scheduleMessage(p.following.primary)
 	}
 }
 
 // requestProbe asks a primary to find out where this replica's log ends.
 func (p *Partition) requestProbe(node string) {
 	if node != "" && node != p.node.config.NodeID {
-		p.follower.probeFrom = node
+		p.following.probeFrom = node
 		p.scheduleMessage(node)
 	}
 }
@@ -134,25 +134,25 @@ func (pr *Primary) SendLimit(f *replog.Follower) uint64 {
 		return limit
 	}
 	for _, other := range pr.followers {
-		if other.follower.Required && other.peer.id < f.Node {
-			limit = min(limit, other.follower.Match)
+		if other.progress.Required && other.peer.id < f.Node {
+			limit = min(limit, other.progress.Match)
 		}
 	}
 	return max(limit, p.replica.Commit())
 }
 
-func (p *Partition) scheduleAppend(m *member) {
-	m.copy.Schedule()
-	m.copy.MeasureSize(p.node.layout)
+func (p *Partition) scheduleAppend(f *follower) {
+	f.copy.Schedule()
+	f.copy.MeasureSize(p.node.layout)
 	switch {
-	case m.lag.IsPaused():
-	case p.replica.HasEntriesFor(m.follower, p.primary.SendLimit(m.follower), m.copy.Window()):
-		m.peer.pending.Push(p.index)
-		p.node.wakePeer(m.peer)
-	case p.replica.HasCommitFor(m.follower):
-		m.peer.pending.Push(p.index) // The next packet or tick carries it.
-	case m.follower.State == replog.NeedsSnapshot:
-		p.startSnapshot(m)
+	case f.lag.IsPaused():
+	case p.replica.HasEntriesFor(f.progress, p.primary.SendLimit(f.progress), f.copy.Window()):
+		f.peer.pending.Push(p.index)
+		p.node.wakePeer(f.peer)
+	case p.replica.HasCommitFor(f.progress):
+		f.peer.pending.Push(p.index) // The next packet or tick carries it.
+	case f.progress.State == replog.NeedsSnapshot:
+		p.startSnapshot(f)
 	}
 }
 
@@ -203,26 +203,26 @@ func appendMessageHeader(b []byte, p *Partition, kind byte) []byte {
 }
 
 func (n *Node) appendPrimaryMessage(b []byte, p *Partition, peer *peer) []byte {
-	m := p.primary.member(peer.id)
-	if m == nil || m.lag.IsPaused() {
+	f := p.primary.follower(peer.id)
+	if f == nil || f.lag.IsPaused() {
 		return b
 	}
-	through, window := p.primary.SendLimit(m.follower), m.copy.Window()
-	message, ok := p.replica.NextAppend(m.follower, through, window, min(window, n.config.QuantumBytes()))
+	through, window := p.primary.SendLimit(f.progress), f.copy.Window()
+	message, ok := p.replica.NextAppend(f.progress, through, window, min(window, n.config.QuantumBytes()))
 	if !ok {
 		return b
 	}
-	if !m.follower.InSync && len(message.Entries) > 0 {
+	if !f.progress.InSync && len(message.Entries) > 0 {
 		peer.sentCopyLast = true
 	}
-	if p.replica.HasEntriesFor(m.follower, through, window) {
+	if p.replica.HasEntriesFor(f.progress, through, window) {
 		peer.pending.Push(p.index)
 	}
 	return message.AppendTo(appendMessageHeader(b, p, messageAppend))
 }
 
 func (n *Node) appendFollowerMessages(b []byte, p *Partition, node string) []byte {
-	f := &p.follower
+	f := &p.following
 	if f.primary == node && p.hasAck() {
 		ack := p.replica.Ack()
 		ack.Rejection = f.rejection
@@ -298,9 +298,9 @@ func (p *Partition) handleAppend(node string, message *replog.Append) {
 	if !p.replica.IsCurrent(message) {
 		return
 	}
-	f := &p.follower
+	f := &p.following
 	if f.primary != node || message.Epoch > p.replica.Epoch() {
-		*f = followerRole{primary: node}
+		*f = following{primary: node}
 	}
 	if p.repair.PrecedesDiscard(p.applied.Position) {
 		p.requestSnapshot(message)
@@ -338,9 +338,9 @@ func (p *Partition) handleAppend(node string, message *replog.Append) {
 // resumeStarved requests the entries that followers have dropped, once the node has room.
 func (n *Node) resumeStarved() {
 	for n.starved.Len() > 0 && n.hasLogRoom() {
-		if p := n.partition(n.starved.Pop()); p != nil && p.follower.starved {
-			p.follower.starved = false
-			p.requestProbe(p.follower.primary)
+		if p := n.partition(n.starved.Pop()); p != nil && p.following.starved {
+			p.following.starved = false
+			p.requestProbe(p.following.primary)
 		}
 	}
 }
@@ -350,11 +350,11 @@ func (p *Partition) handleAck(node string, ack *replog.Ack) {
 	if p.primary == nil {
 		return
 	}
-	m := p.primary.member(node)
-	if m == nil {
+	f := p.primary.follower(node)
+	if f == nil {
 		return
 	}
-	if !p.replica.HandleAck(m.follower, ack) {
+	if !p.replica.HandleAck(f.progress, ack) {
 		return
 	}
 	confirmed, known := p.confirmed[node]
@@ -374,8 +374,8 @@ func (p *Partition) probe(node string) {
 	if p.primary == nil {
 		return
 	}
-	if m := p.primary.member(node); m != nil && m.follower.State == replog.Replicating {
-		p.replica.Probe(m.follower)
+	if f := p.primary.follower(node); f != nil && f.progress.State == replog.Replicating {
+		p.replica.Probe(f.progress)
 	}
 }
 
@@ -390,7 +390,7 @@ func (n *Node) PeerReset(node string) {
 			continue
 		}
 		p.probe(node)
-		if p.follower.primary == node {
+		if p.following.primary == node {
 			p.requestProbe(node)
 		}
 		p.ScheduleWork()

@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/worklist"
 )
 
-// Config holds the parameters of an Node. All sizes and durations must be positive.
+// Config holds the parameters of a Node. All sizes and durations must be positive.
 type Config struct {
 	// NodeID is the ID of this node in the topology.
 	NodeID string
@@ -35,7 +35,7 @@ type Config struct {
 	RetainBytes int
 	// BusyCallers is the number of concurrent callers above which the node uses group commit. With 0, it never does.
 	BusyCallers int
-	// SlowThreshold is how long a replica may be behind all others; see health.go.
+	// SlowThreshold is how long a replica may be behind all others; see package lag.
 	SlowThreshold time.Duration
 }
 
@@ -73,23 +73,28 @@ type Effects struct {
 	LogReady, StorageReady bool
 	// Flush asks the driver to make all storage batches durable that it has reported as written.
 	Flush bool
-	// CheckLag asks the driver to call CheckLag after LagCheckInterval.
+	// CheckLag asks the driver to call Lag().Check after lag.CheckInterval.
 	CheckLag bool
 	// Patch replaces a damaged span, or is nil.
 	Patch *repair.Patch
 	// Verifications are spans that the driver must read from disk to find their damage.
 	Verifications []kv.Span
 
-	Snapshots   []*OutgoingSnapshot
-	Installs    []*IncomingSnapshot
-	Drops       []Drop
-	Memberships []lag.MembershipChange
-	Notices     []Notice
-
+	// Snapshots must be sent, and Installs must replace their spans. The spans of Drops must be deleted.
+	Snapshots []*OutgoingSnapshot
+	Installs  []*IncomingSnapshot
+	Drops     []Drop
+	// CatchUpTasks must be run. They may run concurrently with each other and with all other work.
 	CatchUpTasks []catchup.Task
-	CopyReports  []CopyReport
 
-	// StateChanged means that TopologyVersion, IsOpen, Drained, DamageReports or Impairment may have a new result.
+	// Memberships and CopyReports should be committed by the cluster. The node repeats those that the driver drops.
+	Memberships []lag.MembershipChange
+	CopyReports []CopyReport
+	// Notices are for the log and the metrics.
+	Notices []Notice
+
+	// StateChanged means that one of these may have a new result: TopologyVersion, IsOpen, Drained, Divergence,
+	// Repairs().Reports and Lag().Disk().Impairment.
 	StateChanged bool
 	// WakeAt is the time at which the driver must call Advance and TakeEffects even if it has no input, or 0.
 	// It replaces the previous value.
@@ -200,8 +205,7 @@ func (n *Node) Tick() {
 	n.wakePeers()
 }
 
-// Stop ends all primary roles, which completes their operations. A stale read completes when the driver
-// cancels it. The driver must not call SetTopology afterwards.
+// Stop ends all primary roles. The driver must not call SetTopology afterwards.
 func (n *Node) Stop() {
 	for _, p := range n.partitions {
 		if p != nil && p.primary != nil {

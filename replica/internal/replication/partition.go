@@ -20,28 +20,28 @@ const (
 	partitionDropping
 )
 
-// Partition is this node's replica of a partition.
+// Partition is this node's replica of a partition. A pointer to it stays valid after the replica is deleted.
 type Partition struct {
 	node    *Node
 	index   int
 	state   partitionState
 	replica *replog.Replica
-	// primary is nil unless this node is the primary. follower is used otherwise.
-	primary  *Primary
-	follower followerRole
-	compare  *compare.Partition
-	repair   *repair.Partition
+	// primary is nil unless this node is the primary. following is used otherwise.
+	primary   *Primary
+	following following
+	compare   *compare.Partition
+	repair    *repair.Partition
 
 	// tail has the entries before the log.
 	tail *catchup.Tail
 	// applied is the last entry that StorageWritten has reported, so a lookup may see later ones.
-	// Invariant: log().Base().Index <= applied.Index <= Applicable().
+	// Invariant: Log().Base().Index <= applied.Index <= Applicable().
 	applied format.AppliedState
 	// applying is true while the storage batch in flight has entries of this partition, and during its Patch.
 	applying bool
 	// incoming is the state in the last batch or snapshot that the node has passed to storage.
 	incoming format.AppliedState
-	// afterApply starts the install or the drop that waits for that batch.
+	// afterApply starts the install or the drop that waits for applying to end.
 	afterApply func()
 	// deleted is true between SpanDeleted and Dropped.
 	deleted bool
@@ -122,7 +122,8 @@ func (n *Node) addEmptyPartition(index int) *Partition {
 	return p
 }
 
-// ScheduleWork schedules the work that a change of the partition has made possible.
+// ScheduleWork derives the next work from the partition's state: log writes, messages, applies and changes of the
+// in-sync set. Call it after Primary.Propose. Node.Tick calls it for each primary too.
 func (p *Partition) ScheduleWork() {
 	n := p.node
 	p.updateRole()
@@ -140,9 +141,9 @@ func (p *Partition) ScheduleWork() {
 		return
 	}
 	p.primary.lag.Measure()
-	for _, m := range p.primary.followers {
-		p.scheduleAppend(m)
-		m.lag.Update()
+	for _, f := range p.primary.followers {
+		p.scheduleAppend(f)
+		f.lag.Update()
 	}
 	n.listener.PrimaryProgressed(p)
 	if p.primary.revoked && n.Drained(p.index) {

@@ -28,14 +28,14 @@ type Primary struct {
 	// reservedBytes is the sum of the arguments of Reserve.
 	reservedBytes int
 
-	followers []*member
+	followers []*follower
 	lag       *lag.Group
 	rounds    *rounds.Primary
 }
 
-// member is the primary's record of one follower.
-type member struct {
-	follower *replog.Follower
+// follower is the primary's record of one follower.
+type follower struct {
+	progress *replog.Follower
 	peer     *peer
 	lag      *lag.Follower
 
@@ -81,8 +81,8 @@ func (pr *Primary) CanCommit() bool {
 func (pr *Primary) CanPropose() bool { return pr.CanCommit() && pr.partition.node.hasLogRoom() }
 
 // Propose appends an entry, and returns its index. The log takes ownership of data, which format.Builder must have
-// encoded. If the role ends before the entry is committed, a successor may commit or discard it. The caller must call
-// Partition.ScheduleWork, unless it runs within an event of the Listener that is followed by one.
+// encoded. If the role ends before the entry is committed, a successor may commit or discard it. The entry waits in
+// memory until the next Partition.ScheduleWork, so that one call can send several.
 func (pr *Primary) Propose(data []byte) uint64 {
 	p := pr.partition
 	index := p.replica.Propose(data).Index
@@ -99,11 +99,11 @@ func (pr *Primary) IsStuck() bool {
 	return pr.lag.IsBlocked() || pr.partition.node.lag.Disk().IsStorageStuck()
 }
 
-// member returns the record of the follower on a node, or nil.
-func (pr *Primary) member(node string) *member {
-	for _, m := range pr.followers {
-		if m.peer.id == node {
-			return m
+// follower returns the record of the follower on a node, or nil.
+func (pr *Primary) follower(node string) *follower {
+	for _, f := range pr.followers {
+		if f.peer.id == node {
+			return f
 		}
 	}
 	return nil
@@ -117,8 +117,8 @@ func (p *Partition) updateRole() {
 		n.listener.PrimaryStopped(p)
 		primary.rounds.Remove()
 		primary.lag.Remove()
-		for _, m := range primary.followers {
-			m.copy.Remove()
+		for _, f := range primary.followers {
+			f.copy.Remove()
 		}
 		p.primary = nil
 		p.compare.PrimaryStopped()
@@ -127,7 +127,7 @@ func (p *Partition) updateRole() {
 		p.primary = &Primary{partition: p, epoch: p.replica.Epoch()}
 		p.primary.rounds = n.rounds.AddPrimary(p.index, p.replica)
 		p.primary.lag = n.lag.AddGroup(p.index, p.replica, p.primary)
-		p.follower = followerRole{}
+		p.following = following{}
 		n.listener.PrimaryStarted(p)
 	}
 }
@@ -136,22 +136,22 @@ func (p *Partition) updateRole() {
 func (p *Partition) updatePrimary(assignment *topology.Partition) {
 	n := p.node
 	primary := p.primary
-	var members []*member
+	var followers []*follower
 	for i, timing := range primary.lag.SetFollowers() {
-		f := p.replica.Followers()[i]
-		m := primary.member(f.Node)
-		if m == nil || m.follower != f {
-			m = &member{follower: f, peer: n.peer(f.Node), lag: timing}
-			m.copy = m.peer.link.AddCopy(p.tail, f, timing)
+		progress := p.replica.Followers()[i]
+		f := primary.follower(progress.Node)
+		if f == nil || f.progress != progress {
+			f = &follower{progress: progress, peer: n.peer(progress.Node), lag: timing}
+			f.copy = f.peer.link.AddCopy(p.tail, progress, timing)
 		}
-		members = append(members, m)
+		followers = append(followers, f)
 	}
 	for _, old := range primary.followers {
-		if !slices.Contains(members, old) {
+		if !slices.Contains(followers, old) {
 			old.copy.Remove()
 		}
 	}
-	primary.followers = members
+	primary.followers = followers
 
 	revoked := assignment.Serving() != n.config.NodeID
 	if revoked && !primary.revoked {

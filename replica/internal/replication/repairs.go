@@ -78,8 +78,8 @@ func (peer *peer) appendRepairMessage(b []byte) []byte {
 
 // requestSnapshot rejects an Append with a committed position that no log has.
 func (p *Partition) requestSnapshot(message *replog.Append) {
-	p.follower.ackDue = true
-	p.follower.rejection = &replog.Rejection{
+	p.following.ackDue = true
+	p.following.rejection = &replog.Rejection{
 		Round: message.Round, PrevIndex: message.Prev.Index,
 		Committed: replog.Position{Index: math.MaxUint64}, Last: p.Log().Last(),
 	}

@@ -43,7 +43,7 @@ type SnapshotHeader struct {
 	Session uint64
 	Span    kv.Span
 	// Missing are the parts of Span that the sender cannot read, in ascending order. The snapshot may lack any of
-	// their keys, so the receiver's storage must report them as damaged. See lost.go.
+	// their keys, so the receiver's storage must report them as damaged. See package repair.
 	Missing []kv.Span
 }
 
@@ -70,40 +70,40 @@ type OutgoingSnapshot struct {
 	SnapshotHeader
 	Node string
 
-	member *member
+	follower *follower
 }
 
-func (p *Partition) startSnapshot(m *member) {
+func (p *Partition) startSnapshot(f *follower) {
 	n := p.node
-	if m.snapshot != nil || !p.primary.open || n.clock.Now() < m.nextSnapshot || !p.repair.PrepareSnapshot() {
+	if f.snapshot != nil || !p.primary.open || n.clock.Now() < f.nextSnapshot || !p.repair.PrepareSnapshot() {
 		return
 	}
-	m.snapshot = &OutgoingSnapshot{
-		SnapshotHeader: p.snapshotHeader(m.follower.Session),
-		Node:           m.peer.id,
-		member:         m,
+	f.snapshot = &OutgoingSnapshot{
+		SnapshotHeader: p.snapshotHeader(f.progress.Session),
+		Node:           f.peer.id,
+		follower:       f,
 	}
-	m.copy.SnapshotQueued(p.applied.Index)
-	n.effects.Snapshots = append(n.effects.Snapshots, m.snapshot)
+	f.copy.SnapshotQueued(p.applied.Index)
+	n.effects.Snapshots = append(n.effects.Snapshots, f.snapshot)
 }
 
 // SnapshotWanted reports whether the transfer is still useful. The driver should abort it otherwise.
 func (n *Node) SnapshotWanted(s *OutgoingSnapshot) bool {
 	p := n.partition(s.Partition)
-	return p != nil && p.primary != nil && p.primary.member(s.Node) == s.member
+	return p != nil && p.primary != nil && p.primary.follower(s.Node) == s.follower
 }
 
 // SnapshotStarting reports that the driver has taken a snapshot from its queue, and has not opened its iterator yet.
 func (n *Node) SnapshotStarting(s *OutgoingSnapshot) {
 	if n.SnapshotWanted(s) {
-		s.member.copy.SnapshotStarting(n.partitions[s.Partition].applied.Index)
+		s.follower.copy.SnapshotStarting(n.partitions[s.Partition].applied.Index)
 	}
 }
 
 // SnapshotProgress reports that the driver has sent more bytes of a snapshot. The argument next is the first key
 // that it has not sent, or nil at the end.
 func (n *Node) SnapshotProgress(s *OutgoingSnapshot, bytes int, next []byte) {
-	s.member.copy.SnapshotProgress(s.Span, bytes, next)
+	s.follower.copy.SnapshotProgress(s.Span, bytes, next)
 }
 
 // SnapshotSent reports that the transfer has ended, successfully or not.
@@ -112,10 +112,10 @@ func (n *Node) SnapshotSent(s *OutgoingSnapshot) {
 		return
 	}
 	p := n.partition(s.Partition)
-	s.member.snapshot = nil
-	s.member.copy.SnapshotEnded()
-	s.member.nextSnapshot = n.clock.Now() + snapshotRetryInterval
-	p.replica.Probe(s.member.follower)
+	s.follower.snapshot = nil
+	s.follower.copy.SnapshotEnded()
+	s.follower.nextSnapshot = n.clock.Now() + snapshotRetryInterval
+	p.replica.Probe(s.follower.progress)
 	n.listener.SnapshotSent(p)
 	p.ScheduleWork()
 }
@@ -152,7 +152,7 @@ func (s *IncomingSnapshot) Observe(key, value []byte) (err error) {
 	return err
 }
 
-// OfferSnapshot reports whether the engine accepts a completely received snapshot. If so, the snapshot
+// OfferSnapshot reports whether the node accepts a completely received snapshot. If so, the snapshot
 // appears in Effects.Installs, now or later. The driver then replaces the span atomically and durably,
 // and calls SnapshotInstalled.
 func (n *Node) OfferSnapshot(s *IncomingSnapshot) bool {
@@ -186,7 +186,7 @@ func (n *Node) SnapshotInstalled(s *IncomingSnapshot) {
 	n.listener.LogRestarted(p)
 	n.repairs.Replaced(s.Span)
 	n.repairs.ReportDamage(s.Missing...)
-	p.requestProbe(p.follower.primary)
+	p.requestProbe(p.following.primary)
 	p.ScheduleWork()
 	n.applyAssignment(p.index)
 	n.resumeWaitingWork()

@@ -46,7 +46,7 @@ type FollowerStatus struct {
 	Copy catchup.Status
 }
 
-// Status returns a summary of the engine's state. The caller owns the result.
+// Status returns a summary of the node's state. The caller owns the result.
 func (n *Node) Status() Status {
 	status := Status{
 		RetainedBytes: n.usage.retained, UnappliedBytes: n.usage.unapplied,
@@ -66,18 +66,18 @@ func (p *Partition) status() PartitionStatus {
 		return status
 	}
 	status.Primary = true
-	for _, m := range p.primary.followers {
-		follower := FollowerStatus{
-			Node: m.peer.id, State: m.lag.State(), InSync: m.follower.InSync,
-			LagEntries: p.LastIndex() - m.follower.Match, Lag: m.lag.Waited(),
+	for _, f := range p.primary.followers {
+		record := FollowerStatus{
+			Node: f.peer.id, State: f.lag.State(), InSync: f.progress.InSync,
+			LagEntries: p.LastIndex() - f.progress.Match, Lag: f.lag.Waited(),
 		}
-		isLagging := p.node.topology.Partitions[p.index].Replica(m.peer.id).State == topology.ReplicaLagging
-		followsLog := isLagging && m.follower.State == replog.Replicating && !m.lag.HasBacklog()
-		follower.Copying = !follower.InSync && !followsLog
-		if follower.Copying {
-			follower.Copy = m.copy.Status()
+		isLagging := p.node.topology.Partitions[p.index].Replica(f.peer.id).State == topology.ReplicaLagging
+		followsLog := isLagging && f.progress.State == replog.Replicating && !f.lag.HasBacklog()
+		record.Copying = !record.InSync && !followsLog
+		if record.Copying {
+			record.Copy = f.copy.Status()
 		}
-		status.Followers = append(status.Followers, follower)
+		status.Followers = append(status.Followers, record)
 	}
 	return status
 }

@@ -14,7 +14,7 @@ import (
 // SetTopology applies a topology. The versions must increase, and may have gaps. Every topology must
 // include the registration of this process, because older ones describe the roles of an earlier process.
 //
-// If the number of partitions has changed, the engine first splits its replicas. TopologyVersion shows
+// If the number of partitions has changed, the node first splits its replicas. TopologyVersion shows
 // when it has finished. An error means that the topology does not fit the local data.
 func (n *Node) SetTopology(t *topology.Topology) error {
 	next := format.LayoutOf(t)
@@ -45,7 +45,7 @@ func (n *Node) Layout() format.Layout { return n.layout }
 // IsSplitting reports whether a later topology waits for a change of the layout.
 func (n *Node) IsSplitting() bool { return n.nextTopology != nil }
 
-// TopologyVersion returns the version of the last topology that the engine has applied, or 0.
+// TopologyVersion returns the version of the last topology that the node has applied, or 0.
 func (n *Node) TopologyVersion() uint64 {
 	if n.topology == nil {
 		return 0
@@ -54,7 +54,7 @@ func (n *Node) TopologyVersion() uint64 {
 }
 
 // Position returns the end of the local log of a partition. The partition may be the child of a split
-// that the engine has not applied yet.
+// that the node has not applied yet.
 func (n *Node) Position(index int) replog.Position {
 	if len(n.partitions) == 0 {
 		return replog.Position{}
@@ -85,13 +85,14 @@ func (n *Node) Span(index int) (kv.Span, bool) {
 
 // continueLayoutChange advances the split that nextTopology requires, if there is one.
 //
-// A split moves no data (see layout), but it turns one log into two. All replicas must do so at the same entry,
-// although they learn of the split at different times:
+// Suppose 16 partitions become 32, and the log of partition 3 ends at entry 900. The split moves no data (see
+// format.Layout), but the partitions 3 and 19 must each continue with their own entry 901. All replicas must divide the
+// log at that same entry, although they learn of the split at different times:
 //
 //  1. The cluster revokes all primaries. It commits the split only when every replica is in-sync or lagging, and every
 //     primary has drained; see fsm.Split and Drained. The replicas of a partition then have the same log, and all of it
 //     is committed.
-//  2. The engine suspends its replicas and applies their whole logs. Submit redirects all new requests.
+//  2. The node suspends its replicas and applies their whole logs. IsSplitting is true, so it serves no requests.
 //  3. One durable batch stores the new layout, and the parent's AppliedState for each child.
 //  4. finishLayoutChange creates the children and applies the topology, which starts a new epoch in each.
 //
@@ -100,7 +101,7 @@ func (n *Node) Span(index int) (kv.Span, bool) {
 //   - Storage has either the old layout, or the new one with all children. A restart continues from either.
 //   - A replica accepts no entry of a child before step 4, because the split changes all sessions.
 //
-// A failover during step 1 aborts the split, and no engine sees the new layout. A later one is an ordinary failover of
+// A failover during step 1 aborts the split, and no node sees the new layout. A later one is an ordinary failover of
 // the children. A replica that was removed before the split may apply uncommitted entries in step 2. If the node gets
 // that partition again, the primary does not have those entries and sends a snapshot.
 func (n *Node) continueLayoutChange() {
@@ -168,7 +169,7 @@ func (n *Node) finishLayoutChange(next format.Layout) {
 // suspend makes a replica ignore all messages until the next applyAssignment.
 func (p *Partition) suspend() {
 	p.replica.SetView(replog.View{})
-	p.follower = followerRole{}
+	p.following = following{}
 	p.updateRole()
 }
 
@@ -268,7 +269,7 @@ func (n *Node) applyAssignment(index int) {
 		p.updatePrimary(assignment)
 	} else if newSession {
 		// The replica may have ignored messages that arrived before this topology.
-		p.follower = followerRole{}
+		p.following = following{}
 		p.requestProbe(assignment.Primary)
 	}
 	p.ScheduleWork()
@@ -365,7 +366,7 @@ func (n *Node) IsOpen(index int) bool {
 }
 
 // Drained reports whether this node, whose primary role a move has revoked, may complete the move.
-// Call it only after the engine has applied the topology that revoked the role.
+// Call it only after the node has applied the topology that revoked the role.
 func (n *Node) Drained(index int) bool {
 	p := n.partition(index)
 	if p == nil || p.primary == nil || !p.primary.revoked {
@@ -373,7 +374,7 @@ func (n *Node) Drained(index int) bool {
 	}
 	if p.applied.Index == p.LastIndex() {
 		// Commits do not wait for a lagging replica, but it must split its log at the same entry as the others.
-		lacksEntries := func(m *member) bool { return m.follower.Match < p.LastIndex() }
+		lacksEntries := func(f *follower) bool { return f.progress.Match < p.LastIndex() }
 		return n.topology.Splitting == nil || !slices.ContainsFunc(p.primary.followers, lacksEntries)
 	}
 	// A transfer with writes in flight is as safe as a failover. A split is not.

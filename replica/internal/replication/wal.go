@@ -31,19 +31,22 @@ const (
 
 // walState is the state of the node's shared log.
 //
-// Storage has no log of its own, so a crash loses the batches since its last flush. Each batch includes the position
-// of its last entry, and Recovery continues from there with the shared log. That log has two segments. The engine must
-// reuse them without waiting for commits, because one partition may be unable to commit for a long time:
+// Storage has no log of its own, so a crash loses the batches since its last flush. Suppose a partition has applied
+// entry 900, and storage last flushed at entry 700. Each batch includes the position of its last entry, so after a
+// crash storage says 700, and Node.Recover applies 701 to 900 again from the shared log.
 //
-//  1. NextLogBatch appends to the current segment until the next entries do not fit.
-//  2. rotate overwrites the older segment. Its first batch repeats all unapplied entries, which admission keeps
-//     small enough to fit. It also asks storage to flush.
-//  3. Flushed frees the previous segment, because each of its entries is now repeated or durable in storage.
+// That log has two segments. The node must reuse them without waiting for commits, because one partition may be unable
+// to commit for a long time. Suppose the current segment is full, and the entries 901 and 902 are not applied yet:
+//
+//  1. NextLogBatch finds that the next entries do not fit.
+//  2. rotate overwrites the older segment. Its first batch repeats 901 and 902, and the unapplied entries of all other
+//     partitions, which backpressure keeps small enough to fit. It also asks storage to flush.
+//  3. Flushed frees the previous segment: storage now has everything up to 900 durably, and the rest is repeated.
 //     If the new segment fills up first, log writes wait.
 //
 // Invariant: a stored entry that a replica still needs is durable in storage, or is in a segment that is not free.
 //
-// After a restart, the engine does not know whether the last flush has finished. It applies the recovered commits and
+// After a restart, the node does not know whether the last flush has finished. It applies the recovered commits and
 // flushes again before it frees the older segment. A failover rewrites nothing on disk. A follower that truncates its
 // log appends a logRecord with an earlier prev, and Replay repeats the truncation.
 type walState struct {

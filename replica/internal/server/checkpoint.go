@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 )
 
-// checkpointPath returns the file that holds the result of Engine.Checkpoint, followed by its CRC-32.
+// checkpointPath returns the file that holds the result of Node.Checkpoint, followed by its CRC-32.
 func (s *Server) checkpointPath() string {
 	return filepath.Join(Dir(s.config.Options.DataDir), "checkpoint")
 }

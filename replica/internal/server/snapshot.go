@@ -118,7 +118,7 @@ func (s *Server) writeSnapshot(ctx context.Context, conn net.Conn, snapshot *rep
 	return writeChunk(conn, nil)
 }
 
-// writeKeys sends the keys from start on. It calls onChunk with the arguments of Engine.SnapshotProgress.
+// writeKeys sends the keys from start on. It calls onChunk with the arguments of Node.SnapshotProgress.
 func writeKeys(conn net.Conn, iterator kv.Iterator, start []byte, onChunk func(bytes int, next []byte)) error {
 	var chunk []byte
 	for valid := iterator.SeekGE(start); valid; {

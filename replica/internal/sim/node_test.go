@@ -44,7 +44,7 @@ type machine struct {
 	runsHooks bool
 	// diverged means that a test has made the stored keys wrong.
 	diverged bool
-	// checkpoint is the last saved result of Engine.Checkpoint. rewound means that a recovery may have used one.
+	// checkpoint is the last saved result of Node.Checkpoint. rewound means that a recovery may have used one.
 	checkpoint []byte
 	rewound    bool
 	// unsavedKeys is the value of process.replacedKeys at the last checkpoint.

@@ -55,7 +55,7 @@ type simulation struct {
 	options
 	random *rand.Rand
 	trace  io.Writer
-	// cacheHits counts the successful calls of Engine.ReadCached.
+	// cacheHits counts the successful calls of Evaluator.ReadCached.
 	cacheHits int
 	now       time.Duration
 	events    eventQueue

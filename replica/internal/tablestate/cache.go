@@ -12,13 +12,13 @@ import (
 // Row cache
 //
 // A lookup changes goroutines twice. A scan also seeks in every bucket, and steps over every deleted key. The row cache
-// avoids all that for recently read data. It holds records, absent keys, and the empty ranges between records, as the
-// cache of ScyllaDB does. It orders the names of a partition regardless of their buckets.
+// avoids all that for recently read data. Package rowcache has its data structure, and this file keeps it correct.
+// Suppose a caller reads "alice" again and again:
 //
-//  1. A read that finds all its rows completes within its input. Any other read starts a Lookup.
-//  2. LookupDone adds the result to the cache. Storage may have applied entries during the lookup, so the engine first
-//     compares the result with those entries.
-//  3. StorageWritten applies each entry to the cache, before it acknowledges a write.
+//  1. The first read finds no row, and starts a lookup when storage has applied entry 900.
+//  2. The lookup ends at entry 903. It does not know which of 901 to 903 it has seen, so cacheKey adds the row only if
+//     none of them changes "alice". The next reads complete within their input.
+//  3. Entry 950 changes "alice". applyToCache updates the row before the write is acknowledged.
 //
 // Invariant: the rows of a partition match storage at its applied index. They hold only committed data, so they remain
 // valid when the replica's role changes. The engine discards them whenever storage changes other than by a put or a

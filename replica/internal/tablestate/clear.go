@@ -15,11 +15,12 @@ import (
 //
 // A drop commits in Raft, and the nodes learn of it at different times. The replicas of a partition must still be
 // equal at each log position, so they delete the keys through the log. Storage keys have only the table's name, which
-// a new table may use immediately. One entry, the clear, separates the two tables:
+// a new table may use immediately. Suppose "users" is dropped at Raft index 70, and created again at 71. One entry, the
+// clear, separates the two tables:
 //
 //  1. When the primary sees the drop, it fails the operations on the old table that it has not evaluated.
-//  2. continueClears appends the clear, which has the name and the Raft index of the drop.
-//  3. Each replica applies it as range deletes, and stores that index as AppliedState.ClearedDrop.
+//  2. continueClears appends the clear, which has the name "users" and the index 70.
+//  3. Each replica applies it as range deletes, and stores 70 as AppliedState.ClearedDrop.
 //  4. The primary starts the operations on the new table, and removes the old keys from the expiry index; see purge.go.
 //
 // Invariants:
@@ -31,7 +32,7 @@ import (
 //   - No operation on the new table reads storage before the clear is applied.
 //
 // Request.CatalogVersion says which of the two tables an operation means. A watch or a read from before the clear
-// also shows that by its position; see history.clearedAt.
+// also shows that by its position; see History.ClearedAt.
 
 // dropSet indexes Topology.DroppedTables. The zero value has no drops.
 type dropSet struct {

@@ -10,8 +10,11 @@ import (
 // Wall-clock deadlines
 //
 // A login token needs the opposite of a lock: it must expire on time, even during an outage or in a backup. Its
-// deadline is therefore a time of the wall clock. Each deadline names its clock, so the engine needs no table options,
-// and a change of the option leaves existing records alone. Both kinds share the expiry index and the sweep.
+// deadline is therefore a time of the wall clock. Suppose a token is written at 12:00 with a TTL of an hour, and the
+// cluster is down from 12:30 to 14:00. The first read after that logs the expiry, and finds no token.
+//
+// Each deadline names its clock, so the engine needs no table options, and a change of the option leaves existing
+// records alone. Both kinds share the expiry index and the sweep.
 //
 // Wall clocks differ between nodes, and jump in both directions. Invariants:
 //

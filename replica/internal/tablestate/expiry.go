@@ -15,7 +15,9 @@ import (
 // Expiry
 //
 // A key with a TTL may be a lock. It must not expire early, must not expire while its holder cannot renew it, and must
-// not reappear. Wall clocks guarantee none of that, so a deadline is a value of the partition's own clock:
+// not reappear. Wall clocks guarantee none of that, so a deadline is a value of the partition's own clock. Suppose a
+// key is written at 100 s on that clock, with a TTL of 10 s, and 4 s later the partition cannot commit for a minute.
+// The clock stands at 104 s during the outage, so the holder still has 6 s afterwards to renew the key.
 //
 //  1. advanceClock adds the primary's uptime to the clock, but only while the partition accepts writes. Every entry
 //     except an epoch mark records the clock. For a full disk, see clockPause.

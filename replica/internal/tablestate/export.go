@@ -13,11 +13,11 @@ import (
 //
 // Storage applies each entry atomically, together with the partition's position. One iterator therefore shows all
 // tables at one log index, and later writes do not wait for it. A pebble snapshot would not do, because the removal of
-// the replica would empty it. The driver takes these steps:
+// the replica would empty it. Suppose the last acknowledged write is entry 900, in epoch 7:
 //
-//  1. It submits an OpExport. The engine completes it when storage has every acknowledged write.
-//  2. It calls Open on Operation.Export, outside the engine.
-//  3. It submits another OpExport. If that has the same epoch, the node was the primary all the time, so the iterator
+//  1. The driver submits an OpExport. The engine completes it when storage has applied entry 900.
+//  2. It calls Open on Operation.Export, outside the engine. The iterator may show entry 903 by then.
+//  3. It submits another OpExport. If that has epoch 7 too, the node was the primary all the time, so the iterator
 //     shows a complete replica.
 //
 // From then on the export does not depend on the engine.

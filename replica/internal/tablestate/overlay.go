@@ -8,19 +8,18 @@ import (
 
 // overlay holds the newest state of each key that a recent entry has changed. The zero value is empty.
 //
-// The result of a lookup can be stale for two reasons: storage lacks the unapplied entries, and it may apply further
-// entries between the read and LookupDone. A lookup that starts at the applied index i returns, for each key, its
-// state at i or later. The overlay supplies the rest:
+// Suppose a lookup of "alice" starts when storage has applied entry 900, and reads the value 1. Entry 901 sets it to 2,
+// and is applied before the lookup reports its result. That result is stale, and the overlay corrects it:
 //
-//  1. propose puts the records of each new entry. A delete puts the zero record, which hides the stored one.
-//  2. startLookup pins i, and LookupDone unpins it after it has used the result.
-//  3. prune removes the changes that are applied and that no pin needs.
+//  1. propose has put the record of entry 901. A delete would put the zero record, which hides the stored one.
+//  2. startLookup has pinned 900, so the record stays although it is applied. The lookup's operation sees the value 2.
+//  3. finishLookup unpins 900, and prune removes the changes that are applied and that no other pin needs.
 //
 // Invariant: the overlay has every record that changed after the lowest pin, or after the applied index if there is
 // no pin. So the current state of a key is in the overlay, or else it is the result of the lookup.
 //
 // After a failover the overlay is empty. That is correct, because the new primary applies its whole log before it
-// serves requests. LookupDone ignores the lookups of an earlier epoch.
+// serves requests. finishLookup ignores the lookups of an earlier epoch.
 type overlay struct {
 	records map[string]overlayRecord
 	// changes lists the keys in the order of their entries.

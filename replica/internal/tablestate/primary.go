@@ -15,8 +15,8 @@ import (
 
 // primary is the state of a partition during one epoch in which this node is its primary. It runs the write pipeline.
 //
-// Each write must see all earlier writes. Waiting for their commits would limit a partition to one write per round
-// trip. The primary therefore evaluates a write against uncommitted state, and delays only the response:
+// Each write must see all earlier writes. If a commit takes 1 ms, waiting for it would limit a partition to 1,000
+// writes per second. The primary therefore evaluates a write against uncommitted state, and delays only the response:
 //
 //  1. enqueueWrite holds the write until the log has room for it.
 //  2. admit looks up the records that the write depends on. Lookups finish in any order.

@@ -11,8 +11,9 @@ import (
 // Purging the expiry index
 //
 // The expiry index sorts the keys of all tables by deadline, so a clear cannot delete one table's keys as a range.
-// They are harmless, but a sweep would remove them only at their deadlines, which may be years away. After a clear,
-// the primary therefore reads the whole index in pages, and logs a delete for each obsolete key of a dropped table.
+// Suppose a dropped table had a million keys with a TTL of a year. Their keys in the index are harmless, but a sweep
+// would remove them only after that year. After a clear, the primary therefore reads the whole index in pages, and logs
+// a delete for each obsolete key of a dropped table: about 1,000 entries with 1,024 deletes each.
 // A final entry sets AppliedState.PurgedDrop. Until then, each new primary starts the purge again.
 
 const (

@@ -12,14 +12,15 @@ import (
 
 // Retry receipts
 //
-// A sender that gets no response cannot tell whether its write has taken effect, so it sends another attempt. The
-// earlier attempt may be in the log, lost, or still in flight. checkAttempt lets at most one of them take effect:
+// Suppose a sender adds 1 to a counter, and the connection breaks before the response. The attempt may be in the log,
+// lost, or still in flight. The sender tries again, and checkAttempt lets at most one of the two take effect:
 //
-//  1. An entry has a receipt for each of its calls. The receipt is committed or discarded with the changes.
-//  2. A first attempt needs no search. Its Call.Since must be recent, so that a retry can search from there.
-//  3. A retry searches the receipts after Call.Since. If it finds its own, it gets the recorded result.
+//  1. Both attempts name a recent position that the sender knew before the first, say entry 900, in Call.Since.
+//  2. The first attempt needs no search. If it arrives, it becomes entry 905, with a receipt for its call. The receipt
+//     is committed or discarded with the changes.
+//  3. The retry searches the receipts after entry 900. If it finds its own in 905, it gets the recorded result.
 //  4. Otherwise the primary evaluates the retry, and notes its number in primary.retries. From then on it refuses
-//     the earlier attempts, which may still arrive.
+//     the first attempt, which may still arrive.
 //
 // Invariant: the primary evaluates a retry only if it has all receipts after Call.Since, and has forgotten no attempt
 // since then. Both memories are bounded. Beyond them the response is StatusForgotten, and the outcome stays unknown.

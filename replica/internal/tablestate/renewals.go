@@ -17,9 +17,11 @@ const (
 
 // clockPause is the state of a primary whose full disk refuses to renew keys.
 //
-// Such a key must not expire, because it may be a lock that its holder still uses. The primary therefore pauses the
-// partition's clock, which protects the key on a later primary too. But expiry is also how a full cache frees its
-// space. Sweeps therefore add the length of the pause to the clock, for all keys that no client tries to renew.
+// Suppose a lock and a cached page each have 10 s left when the disk fills up. The holder of the lock renews it every
+// 3 s, and is refused. The lock must not expire for that, so the primary pauses the partition's clock, which protects
+// the key on a later primary too. But expiry is also how a full cache frees its space. Sweeps therefore add the length
+// of the pause to the clock, for all keys that no client tries to renew. The page is gone after 10 s, and the lock
+// stays.
 //
 // Invariant: the partition stores no value during a pause. Every record has thus existed for all of elapsed, and
 // none expires before its TTL has passed. A failover forgets the pause, which only delays expiry.

@@ -2,9 +2,15 @@ package tablestate
 
 import "github.com/skshohagmiah/clusterkit/internal/control/fsm"
 
-// A primary must stay within the revision range of its epoch, because a successor that has lost its entries starts at
-// the next range. Raising the cluster's offset moves both ranges up. The successor cannot miss that change, because
-// its epoch comes from a later topology.
+// Revisions
+//
+// Suppose each epoch had 1,000 revisions, and epoch 7 started at 7,000. Its primary issues 7,001 and fails before any
+// follower has that entry. The successor starts at 8,000, so it never issues 7,001 again. A primary must therefore stay
+// within the range of its epoch. At 7,500 it asks the cluster to raise its offset, and at 7,750 it refuses writes until
+// that has happened. The real ranges are far larger; see fsm.RevisionRange.
+//
+// Raising the cluster's offset moves both ranges up. The successor cannot miss that change, because its
+// epoch comes from a later topology.
 
 // lastRevision returns a revision that no earlier write of the partition exceeds, even a lost or restored one.
 func (e *Evaluator) lastRevision(primary *primary) uint64 {

@@ -27,7 +27,7 @@ func (s Size) Plus(other Size) Size {
 	return Size{Keys: s.Keys + other.Keys, Bytes: s.Bytes + other.Bytes}
 }
 
-// EstimateSize estimates the size of a table in a result of Evaluator.Span. It is exact below 1,000 keys.
+// EstimateSize estimates the size of a table in a partition's span. It is exact below 1,000 keys.
 // It includes expired records that the primary has not removed yet.
 //
 // The hash spreads keys evenly over the buckets, so the first buckets are a random sample. Large hash tags
@@ -89,7 +89,7 @@ func (s *bucketSample) isSufficient() bool {
 	return math.Sqrt(variance/n) <= maxSampleError*mean
 }
 
-// CountKeys returns the number of records that a table has in a result of Evaluator.Span.
+// CountKeys returns the number of records that a table has in a partition's span.
 // It includes expired records that the primary has not removed yet.
 // It calls interrupted before each bucket, and returns the first error from it.
 func CountKeys(store kv.Reader, span kv.Span, table string, interrupted func() error) (int, error) {

@@ -16,13 +16,16 @@ import (
 // Watches
 //
 // A watcher must not miss a change, and a slow one must not use the primary's memory. A watch is therefore a long
-// poll whose request says what the watcher has seen. OpWatchKey has a revision, and reads the key's latest state from
-// storage. OpChanges has a log position, and reads every later change under a prefix from the retained log.
+// poll whose request says what the watcher has seen. Suppose an OpChanges asks for the prefix "orders/" after entry
+// 900, and the primary has applied entry 950:
 //
-//  1. If there is something new, the primary responds immediately. Otherwise it parks the operation in watchers.
-//  2. wakeWatchers starts the operation again when storage has applied a matching change.
-//  3. Shortly before the timeout, endIdleWatch responds with the applied position. The position of an idle watch
-//     thus follows the log while other keys change.
+//  1. The primary reads the entries 901 to 950 from its log. If one changes an order, it responds immediately.
+//     Otherwise it parks the operation in watchers.
+//  2. If entry 970 changes an order, wakeWatchers starts the operation again when storage has applied it.
+//  3. If none does, endIdleWatch responds shortly before the timeout with the applied position, say 1,200. The next
+//     poll starts there, so the position of an idle watch follows the log while other keys change.
+//
+// An OpWatchKey has a revision instead of a position, and reads the key's latest state from storage.
 //
 // Invariants:
 //
@@ -32,7 +35,7 @@ import (
 //
 // A failover redirects the parked operations. Revisions and positions are the same on all replicas, so the watcher
 // repeats its request at the new primary. A position before the log continues in the table's history; see
-// history.go. If that lacks a change, OpChanges fails with StatusCompacted.
+// package history. If that lacks a change, OpChanges fails with StatusCompacted.
 
 // maxClientChanges limits the changes that one Effects holds for the watches of clients. One entry can wake all
 // watches, and the driver applies the limits of their clients only when it takes the responses. The watches beyond

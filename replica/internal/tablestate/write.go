@@ -214,9 +214,9 @@ func (v *evaluation) checkFence(fence protocol.Fence) bool {
 // The function of an update or a transaction runs outside the engine, while other writes continue. The engine uses
 // optimistic concurrency control, and keeps no record of the reads:
 //
-//  1. Each read returns a Response.ReadIndex. Its result includes all entries up to that index.
-//  2. The write lists the keys and ranges that the function has read, each with its index.
-//  3. checkReads searches the later entries, including uncommitted ones, for a change to any of them.
+//  1. The function reads "alice". Response.ReadIndex says that the result includes all entries up to, say, 900.
+//  2. Its write lists the keys and ranges that it has read, each with its index. The log ends at 904 by then.
+//  3. checkReads searches 901 to 904, even if they are uncommitted. If one changes "alice", the function runs again.
 //
 // Invariant: if the check succeeds, all reads would have the same results at the end of the log, where the write's
 // entry goes. The log order is thus a serial order of the transactions. The check may report a needless conflict: a

@@ -98,8 +98,8 @@ func (f *Follower) Update() {
 	}
 }
 
-// step applies Next until the state stays the same. That takes at most three calls, such as Lagging to Joining, and then
-// the request for InSync.
+// step applies Next until the state stays the same. A follower that is up to date thus changes from Lagging to
+// Joining, and asks to be added, within one input.
 func (f *Follower) step() {
 	for {
 		previous := f.state

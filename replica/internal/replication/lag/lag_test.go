@@ -300,7 +300,8 @@ func TestFollower_ThatPausesOftenStaysOut(t *testing.T) {
 			}
 		}
 		if returns != wantReturns {
-			t.Errorf("with a pause every %v, node-3 returns %d times, want %d: %q", period, returns, wantReturns, c.story)
+			t.Errorf("with a pause every %v, node-3 returns %d times, want %d: %q",
+				period, returns, wantReturns, c.story)
 		}
 	}
 }

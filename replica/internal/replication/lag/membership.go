@@ -11,7 +11,7 @@ import (
 const membershipRetryInterval = 500 * time.Millisecond
 
 // MembershipChange asks the driver to commit its Command, which changes the state of a follower. The driver may drop
-// it; the engine repeats it.
+// it; the monitor repeats it.
 type MembershipChange struct {
 	Partition      int
 	Epoch, Session uint64

@@ -76,7 +76,7 @@ func (p *Partition) VerifyBeforeDiscard(previous *topology.Topology) {
 	}
 }
 
-// isDiscardDue reports whether the replica has found all its damage, and has failed once more to repair it.
+// isDiscardDue reports whether the replica has found all its damage, and has failed again to repair it.
 func (p *Partition) isDiscardDue() bool {
 	return p.hasLostSpans() && p.replica.IsOpenPrimary() && p.IsDiscarding() && !p.overlaps(p.repairer.unverified)
 }

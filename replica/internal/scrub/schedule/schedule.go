@@ -155,7 +155,7 @@ func (s *Schedule) Save(now time.Duration) (saved []SavedTask) {
 	return saved
 }
 
-// Piece divides a result of Engine.Span into about that many pieces of whole buckets. It returns the one that
+// Piece divides the span of a partition into about that many pieces of whole buckets. It returns the one that
 // starts at from, or the first one if from is outside the span. next is the start of the following piece, or nil.
 func Piece(span kv.Span, from []byte, pieces int) (piece kv.Span, next []byte) {
 	if len(from) < format.OrdinalBytes || !span.Contains(from) {
