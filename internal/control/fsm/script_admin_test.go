@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 )
 
 // parseAdminCommand parses the following commands. It returns false for any other line. number returns the value of a
@@ -27,7 +28,7 @@ import (
 //	split 4 [except=a]     every node except a can split its data
 func (s *script) parseAdminCommand(line string, number func(string, uint64) uint64) (Command, bool) {
 	s.t.Helper()
-	words, opts := splitArguments(line)
+	words, opts := golden.SplitCommand(line)
 	word := func(i int) string {
 		if i < len(words) {
 			return words[i]

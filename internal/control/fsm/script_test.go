@@ -63,27 +63,10 @@ func TestScripts(t *testing.T) {
 func runScript(t *testing.T, text string) string {
 	t.Helper()
 	s := &script{t: t, topo: &topology.Topology{}}
-	var out strings.Builder
-	inExpectedOutput := false
-	for line := range strings.Lines(text) {
-		line = strings.TrimSuffix(line, "\n")
-		switch {
-		case line == "":
-			inExpectedOutput = false
-			out.WriteString("\n")
-		case inExpectedOutput:
-		case line == "----":
-			out.WriteString("----\n" + s.rejections.String() + formatTopology(s.topo))
-			s.rejections.Reset()
-			inExpectedOutput = true
-		case strings.HasPrefix(line, "#"):
-			out.WriteString(line + "\n")
-		default:
-			out.WriteString(line + "\n")
-			s.run(line)
-		}
-	}
-	return out.String()
+	return golden.RunScript(text, s.run, func() string {
+		defer s.rejections.Reset()
+		return s.rejections.String() + formatTopology(s.topo)
+	})
 }
 
 // script holds the state of a running script.
@@ -114,22 +97,9 @@ func (s *script) run(line string) {
 	s.topo = after
 }
 
-// splitArguments splits a line into its words and its key=value options.
-func splitArguments(line string) (words []string, opts map[string]string) {
-	opts = map[string]string{}
-	for _, f := range strings.Fields(line) {
-		if k, v, ok := strings.Cut(f, "="); ok {
-			opts[k] = v
-			continue
-		}
-		words = append(words, f)
-	}
-	return words, opts
-}
-
 func (s *script) parse(line string) []Command {
 	s.t.Helper()
-	words, opts := splitArguments(line)
+	words, opts := golden.SplitCommand(line)
 	number := func(key string, fallback uint64) uint64 {
 		v, ok := opts[key]
 		if !ok {
