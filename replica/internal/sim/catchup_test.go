@@ -76,6 +76,7 @@ func (p *process) startCatchUpWork(effects *engine.Effects) {
 	for _, task := range effects.CatchUpTasks {
 		p.afterDisk(max(p.writesStuck, p.catchUpLog.stuck), s.delay(100*us, 100*ms), func() {
 			err := task.Run(&p.catchUpLog, rottenReader{p.store.current(), p})
+			s.story.tellCatchUpLog(p)
 			p.after(s.delay(20*us, 10*ms), func() { task.Finish(err) })
 		})
 	}

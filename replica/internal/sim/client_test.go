@@ -140,6 +140,8 @@ type client struct {
 	distance time.Duration
 	// positions has the last Response.Position of each partition.
 	positions map[int]replog.Position
+	// onResponse, unless it is nil, sees the outcome of each attempt of read and write.
+	onResponse func(*protocol.Request, protocol.Response)
 }
 
 // errStopped is the panic value that unwinds a client when the history ends.
@@ -247,6 +249,14 @@ func (c *client) send(request *protocol.Request, x *exchange) protocol.Response 
 	return *response
 }
 
+func (c *client) sendAttempt(request *protocol.Request, x *exchange) protocol.Response {
+	response := c.send(request, x)
+	if c.onResponse != nil {
+		c.onResponse(request, response)
+	}
+	return response
+}
+
 func (p *process) cancel(x *exchange) {
 	x.canceled = true
 	if x.submitted {
@@ -254,12 +264,19 @@ func (p *process) cancel(x *exchange) {
 	}
 }
 
+// steadyBackoff is the time between two attempts of a call in a steady simulation.
+const steadyBackoff = 20 * ms
+
 // backOff reports whether a status calls for a retry. If so, it waits and usually refreshes the routing.
 func (c *client) backOff(status protocol.Status) bool {
 	switch status {
 	case protocol.StatusUnknown, protocol.StatusRedirect, protocol.StatusNoLease, protocol.StatusOverloaded,
 		protocol.StatusTooFewReplicas:
-		c.sleep(c.between(0, 40*ms) >> c.random.IntN(8))
+		if c.steady {
+			c.sleep(steadyBackoff)
+		} else {
+			c.sleep(c.between(0, 40*ms) >> c.random.IntN(8))
+		}
 		if !c.chance(4 * c.jitter) {
 			c.view = c.topology
 		}
@@ -275,7 +292,7 @@ func (c *client) read(key int, request protocol.Request) (response protocol.Resp
 		x := &exchange{}
 		x.PrimaryOnly = c.keys[key].Table == primaryOnlyTable &&
 			!slices.ContainsFunc(request.Keys, func(k protocol.Key) bool { return k.Table != primaryOnlyTable })
-		response = c.send(&request, x)
+		response = c.sendAttempt(&request, x)
 		if !c.backOff(response.Status) {
 			break
 		}
@@ -329,7 +346,7 @@ func (c *client) write(w *call, template attempt) (response protocol.Response) {
 		}
 		x := &exchange{attempt: a}
 		x.PrimaryOnly = a.isPrimaryOnly()
-		response = c.send(&request, x)
+		response = c.sendAttempt(&request, x)
 		if response.Status == protocol.StatusUnknown {
 			w.unknown++
 		}

@@ -72,6 +72,7 @@ func (s *simulation) commit(commands ...fsm.Command) bool {
 	s.topology = next
 	s.topologies = append(s.topologies, next)
 	s.observeTopology(previous)
+	s.story.tellTopology(previous, next)
 	s.releaseHeld()
 	for _, m := range s.machines {
 		if p := m.process; p != nil {
@@ -264,17 +265,25 @@ func (s *simulation) planPartition(p *topology.Partition) {
 			s.commit(fsm.MoveSettle{Partition: p.Index, Session: p.Move.Session})
 		}
 	case p.Replica(p.Primary).Damaged() && !p.NoIntactReplica():
-		if to := pick(s, p.Replicas...); fsm.CanServeAllKeys(t, &to) {
-			s.transferRole(p, to.Node)
-		}
+		s.findSuccessor(p, func(r topology.Replica) bool { return fsm.CanServeAllKeys(t, &r) })
 	case !fsm.CanStayPrimary(t.Node(p.Primary)) && !s.keepRoles:
-		if to := pick(s, p.Replicas...).Node; fsm.CanBecomePrimary(t.Node(to)) {
-			s.transferRole(p, to)
-		}
+		s.findSuccessor(p, func(r topology.Replica) bool { return fsm.CanBecomePrimary(t.Node(r.Node)) })
 	case len(p.Replicas) < s.replicationFactor:
 		s.moveReplica(p, "", pick(s, s.machines...).id)
 	case len(p.Replicas) > s.replicationFactor:
 		s.moveReplica(p, pick(s, p.Replicas...).Node, "")
+	}
+}
+
+// findSuccessor offers the primary role to a random replica, if that one fits. A steady planner takes the first that
+// fits.
+func (s *simulation) findSuccessor(p *topology.Partition, fits func(topology.Replica) bool) {
+	candidates := p.Replicas
+	if !s.steady {
+		candidates = []topology.Replica{pick(s, p.Replicas...)}
+	}
+	if i := slices.IndexFunc(candidates, fits); i >= 0 {
+		s.transferRole(p, candidates[i].Node)
 	}
 }
 

@@ -9,6 +9,15 @@
 // The simulated store loses unflushed batches in a crash, and has bad blocks that it may quarantine. One test makes the
 // same calls on it and on a real store, and compares the results.
 //
+// # Stories
+//
+// The scripts in testdata/scripts tell what the engine does in one situation each, such as a failover with a write in
+// flight, event by event and with the reasons. They are the easiest way into the engine: start with write.txt.
+// TestScripts describes their commands. A script has fixed latencies, so it tells the same story with every seed.
+// After a deliberate change of behavior, rewrite the events, and check that the comments are still true:
+//
+//	go test ./replica/internal/sim -run TestScripts -update
+//
 // # Checks
 //
 // The simulator records every entry that any replica applies, and decodes it with its own decoder. This

@@ -149,23 +149,6 @@ func expiryKey(key []byte, deadline time.Duration) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{key[0], key[1], kindExpiry}, uint64(deadline)), key[2:]...)
 }
 
-// skipRepairMessage reads the body of a request for a copy, or of its response.
-func skipRepairMessage(d *wire.Decoder, kind byte) {
-	const messageCopyRequest, messageCopy = 4, 5
-	switch kind {
-	case messageCopyRequest:
-		for range 2 * d.Int() {
-			d.Bytes()
-		}
-	case messageCopy:
-		d.Bytes()
-		d.Bytes()
-		replog.DecodePosition(d)
-		replog.DecodePosition(d)
-		d.Bytes()
-	}
-}
-
 // isReplaying reports whether the state in the keys of one partition says that they may be ahead of its position.
 func (m image) isReplaying() bool {
 	if len(m) == 0 || m[0].key[2] != kindState {

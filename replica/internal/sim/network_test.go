@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"iter"
 	"slices"
 	"time"
 
@@ -87,6 +88,7 @@ func (p *process) sendPackets(to *machine) {
 
 // receive delivers a packet, and verifies that acknowledgements of earlier epochs and sessions have no effect.
 func (p *process) receive(from string, packet []byte) {
+	p.sim.story.tellPacket(from, p, packet)
 	obsolete := p.obsoleteAcks(from, packet)
 	before := p.matches(from, obsolete)
 	p.must(p.engine.Replication.Receive(from, packet))
@@ -98,26 +100,63 @@ func (p *process) receive(from string, packet []byte) {
 	}
 }
 
+// The kinds of messages between nodes.
+const (
+	messageAppend = iota + 1
+	messageAck
+	messageProbeRequest
+	messageCopyRequest
+	messageCopy
+	messageCompare
+)
+
+// message is one part of a packet. Only the bodies of messageAppend, messageAck and messageCopy are decoded.
+type message struct {
+	partition int
+	kind      byte
+	append    replog.Append
+	ack       replog.Ack
+	// hasKeys means that a messageCopy is not empty.
+	hasKeys bool
+}
+
+func decodePacket(packet []byte) iter.Seq[message] {
+	return func(yield func(message) bool) {
+		for d := wire.NewDecoder(packet[1:]); d.More(); {
+			m := message{partition: d.Int(), kind: d.Byte()}
+			switch m.kind {
+			case messageAppend:
+				m.append = replog.DecodeAppend(&d)
+			case messageAck:
+				m.ack = replog.DecodeAck(&d)
+			case messageCopyRequest:
+				for range 2 * d.Int() { // the bounds of the spans
+					d.Bytes()
+				}
+			case messageCopy:
+				d.Bytes()
+				d.Bytes()
+				replog.DecodePosition(&d)
+				replog.DecodePosition(&d)
+				m.hasKeys = len(d.Bytes()) > 0
+			case messageCompare:
+				d.Bytes()
+			}
+			if !yield(m) {
+				return
+			}
+		}
+	}
+}
+
 // obsoleteAcks returns the partitions for which a packet has an acknowledgement that does not fit the topology.
 func (p *process) obsoleteAcks(from string, packet []byte) (partitions []int) {
-	const messageAppend, messageAck, messageCompare = 1, 2, 6
 	if p.view == nil {
 		return nil
 	}
-	for d := wire.NewDecoder(packet[1:]); d.More(); {
-		partition, kind := d.Int(), d.Byte()
-		skipRepairMessage(&d, kind)
-		if kind == messageCompare {
-			d.Bytes()
-		}
-		if kind == messageAppend {
-			replog.DecodeAppend(&d)
-		}
-		if kind != messageAck {
-			continue
-		}
-		ack := replog.DecodeAck(&d)
-		if partition >= len(p.view.Partitions) {
+	for m := range decodePacket(packet) {
+		partition, ack := m.partition, m.ack
+		if m.kind != messageAck || partition >= len(p.view.Partitions) {
 			continue
 		}
 		assignment := p.view.Partitions[partition]
@@ -213,6 +252,7 @@ func (p *process) install(snapshot *replication.IncomingSnapshot) {
 		p.saveCheckpoint()
 		p.installSnapshot(snapshot.Span, t.items, snapshot.Missing, t.lost)
 		s.observeSnapshot(p.machine, snapshot.Partition)
+		s.story.tellInstall(p, snapshot)
 		p.crashSometimes()
 		p.after(s.delay(ms, 100*ms), func() {
 			p.engine.Replication.SnapshotInstalled(snapshot)

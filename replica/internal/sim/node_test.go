@@ -246,6 +246,7 @@ func (p *process) tick() {
 func (p *process) startEffects() {
 	s := p.sim
 	effects := p.engine.TakeEffects()
+	s.story.tellEffects(p, &effects)
 	p.setWakeTimer(effects.WakeAt)
 	if effects.StateChanged {
 		p.updateView()
@@ -394,6 +395,7 @@ func (p *process) writeLog() {
 		p.current = append(p.current, data)
 		p.remaining = max(p.remaining-len(data)-logFrameBytes, 0)
 		s.observeLogBatch(p.machine, data)
+		s.story.tellLogBatch(p, data)
 		p.after(s.delay(20*us, 10*ms), func() { p.engine.Replication.LogWritten(p.remaining) })
 	})
 }

@@ -48,6 +48,9 @@ type options struct {
 	busyCallers int
 	// idleCPU is the unused share of the CPU that the nodes report. The simulator itself charges no CPU time.
 	idleCPU float64
+	// steady takes chance out of the timing and out of the planner, for scripts: every step takes its shortest time,
+	// whatever may happen does happen, and every choice is the first.
+	steady bool
 }
 
 // simulation is one history.
@@ -55,6 +58,8 @@ type simulation struct {
 	options
 	random *rand.Rand
 	trace  io.Writer
+	// story is nil unless a script is running.
+	story *story
 	// cacheHits counts the successful calls of Evaluator.ReadCached.
 	cacheHits int
 	now       time.Duration
@@ -154,9 +159,17 @@ func (s *simulation) mix(data []byte) {
 	}
 }
 
-func (s *simulation) chance(probability float64) bool { return s.random.Float64() < probability }
+func (s *simulation) chance(probability float64) bool {
+	if s.steady {
+		return probability > 0
+	}
+	return s.random.Float64() < probability
+}
 
 func (s *simulation) between(low, high time.Duration) time.Duration {
+	if s.steady {
+		return low
+	}
 	return low + time.Duration(s.random.Int64N(int64(high-low)+1))
 }
 
@@ -169,7 +182,12 @@ func (s *simulation) delay(usual, worst time.Duration) time.Duration {
 	return d
 }
 
-func pick[T any](s *simulation, choices ...T) T { return choices[s.random.IntN(len(choices))] }
+func pick[T any](s *simulation, choices ...T) T {
+	if s.steady {
+		return choices[0]
+	}
+	return choices[s.random.IntN(len(choices))]
+}
 
 // after schedules an event. Events with the same time run in the order of these calls.
 func (s *simulation) after(d time.Duration, run func()) { s.schedule(d, nil, run) }

@@ -17,6 +17,8 @@
 //	152 ms   The probation is over. Node-3 is Joining: commits wait for it again. It has all committed entries, so
 //	         node-1 asks the cluster to add it. When the topology shows that, it is InSync.
 //
+// The scripts follower-*.txt in replica/internal/sim/testdata/scripts run this story and others on real engines.
+//
 // # The rule
 //
 // A follower leaves the in-sync set when it is late, or when its node is unfit. It joins when it has caught up, and its
