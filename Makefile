@@ -13,7 +13,7 @@ SCREENSHOT ?= docs/dashboard.png
 MODULES := . adapters examples bench
 # The pure packages have no I/O and no goroutines. .golangci.yml enforces this.
 PURE := topology internal/control/topology internal/control/fsm internal/control/quiesce internal/version ring ring/hashring rebalance/placement \
-	$(addprefix replica/internal/,diskspace engine format protocol replication replog scrub/schedule tablestate wire) \
+	$(addprefix replica/internal/,diskspace engine format protocol replication replog scrub/schedule tablestate uptime wire worklist) \
 	$(addprefix replica/internal/replication/,catchup compare lag repair rounds) \
 	$(addprefix replica/internal/tablestate/,history locks rowcache) replica/lock/internal/queue
 MATRIX := internal/testutil/matrix
