@@ -14,6 +14,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
 )
 
@@ -24,7 +26,7 @@ type cachingNode struct {
 }
 
 func newCachingNode(t rapid.TB, cacheBytes int64) *cachingNode {
-	n := &cachingNode{singleNode: newSingleNode(t, "a", singleTopology("a"))}
+	n := &cachingNode{singleNode: newSingleNode(t, "a", replogtest.Topology("a"))}
 	n.cache = rowcache.New(cacheBytes)
 	return n
 }
@@ -57,7 +59,7 @@ func (n *cachingNode) isCached(name string, primaryOnly bool) bool {
 // storedValues returns the values in storage by their qualified names.
 func (n *cachingNode) storedValues() map[string]string {
 	values := make(map[string]string)
-	for key, encoded := range n.store {
+	for key, encoded := range n.disk.Store {
 		if name := format.QualifiedNameOf([]byte(key)); name != nil {
 			r, err := format.DecodeRecord(encoded)
 			n.must(err)
@@ -122,7 +124,7 @@ func (m *cacheMachine) get(t *rapid.T) {
 
 func (m *cacheMachine) runLookups(*rapid.T) {
 	for _, l := range m.waiting {
-		m.must(l.Run(m.store))
+		m.must(l.Run(m.disk.Store))
 	}
 	m.finished = append(m.finished, m.waiting...)
 	m.waiting = nil
@@ -141,13 +143,13 @@ func (m *cacheMachine) reportLookups(t *rapid.T) {
 // stepStorage writes a batch, or reports the one that it has written.
 func (m *cacheMachine) stepStorage(*rapid.T) {
 	if m.NextLogBatch() != nil {
-		m.LogWritten(singleSegmentBytes)
+		m.LogWritten(replicationtest.SegmentBytes)
 	}
 	if m.isWriting {
 		m.isWriting = false
 		m.StorageWritten()
 	} else if batch := m.NextStorageBatch(); batch != nil {
-		m.must(batch.WriteTo(m.store))
+		m.must(batch.WriteTo(m.disk.Store))
 		m.isWriting = true
 		m.states[m.partitions[0].Incoming().Index] = m.storedValues()
 	}
@@ -191,7 +193,7 @@ func TestRowCache_KeepsTheHeadOfAQueueInOneRow(t *testing.T) {
 			if start := l.(*lookup).scan.names.Start; start <= format.QualifiedName("t", job(i)) {
 				t.Fatalf("after job %d, a lookup starts among the deleted keys, at %q", i, start)
 			}
-			n.must(l.Run(n.store))
+			n.must(l.Run(n.disk.Store))
 			n.LookupDone(l)
 		}
 		n.must(n.settle())
@@ -219,9 +221,9 @@ func TestReadCached_MissesWhileAnotherReadMaySeeANewerValue(t *testing.T) {
 	n.Submit(&Operation{Request: n.setRequest("changed", "new")})
 	n.TakeEffects()
 	n.NextLogBatch()
-	n.LogWritten(singleSegmentBytes)
+	n.LogWritten(replicationtest.SegmentBytes)
 	require("logged", true, false)
-	n.must(n.NextStorageBatch().WriteTo(n.store))
+	n.must(n.NextStorageBatch().WriteTo(n.disk.Store))
 	require("in storage", false, false)
 	n.StorageWritten()
 	require("applied", true, true)
@@ -274,8 +276,8 @@ func TestRowCache_ServesAScanWhileABatchIsInFlight(t *testing.T) {
 	n.submit(scan)
 	n.Submit(&Operation{Request: n.setRequest("job", "new")})
 	n.NextLogBatch()
-	n.LogWritten(singleSegmentBytes)
-	n.must(n.NextStorageBatch().WriteTo(n.store))
+	n.LogWritten(replicationtest.SegmentBytes)
+	n.must(n.NextStorageBatch().WriteTo(n.disk.Store))
 	n.Submit(&Operation{Request: scan})
 	if len(n.TakeEffects().Lookups) > 0 {
 		t.Fatal("the scan reads storage, although no response has shown the batch")
@@ -284,7 +286,7 @@ func TestRowCache_ServesAScanWhileABatchIsInFlight(t *testing.T) {
 	runLookup := func(op *Operation) {
 		n.Submit(op)
 		for _, l := range n.TakeEffects().Lookups {
-			n.must(l.Run(n.store))
+			n.must(l.Run(n.disk.Store))
 			n.LookupDone(l)
 		}
 	}

@@ -79,7 +79,7 @@ func TestDrop_HidesTheOldKeysFromANewTable(t *testing.T) {
 	n.AdvanceClocks(time.Minute)
 	sweeps := n.TakeEffects().Lookups
 	for _, sweep := range sweeps {
-		n.must(sweep.Run(n.store))
+		n.must(sweep.Run(n.disk.Store))
 	}
 	n.drop("t")
 	if len(sweeps) == 0 || !n.HasDroppedKeys(n.Topology(), 0, "t") || n.HasDroppedKeys(n.Topology(), 0, "other") {
@@ -108,18 +108,18 @@ func TestDrop_LeavesOnlyTheAppliedState(t *testing.T) {
 		key := protocol.Key{Table: table, Name: "a"}
 		n.submit(writeRequest(protocol.Call{}, protocol.Mutation{Key: key, TTL: time.Hour, WallClock: true}))
 	}
-	n.batches = nil
+	n.disk.Log = nil
 	n.drop("t", "u")
 	n.must(n.settle())
 	n.Tick()
 	n.must(n.settle())
 
-	state := n.store[string(n.Layout().StateKey(0))]
+	state := n.disk.Store[string(n.Layout().StateKey(0))]
 	decoded, err := format.DecodeAppliedState(state)
-	if err != nil || decoded.ClearedDrop != 2 || decoded.PurgedDrop != 2 || len(n.store) != 2 {
-		t.Errorf("got the state %+v, %v in the store %q", decoded, err, n.store)
+	if err != nil || decoded.ClearedDrop != 2 || decoded.PurgedDrop != 2 || len(n.disk.Store) != 2 {
+		t.Errorf("got the state %+v, %v in the store %q", decoded, err, n.disk.Store)
 	}
-	golden.Binary(t, "testdata/v1-drop.golden", append(slices.Clone(n.batches), state)...)
+	golden.Binary(t, "testdata/v1-drop.golden", append(slices.Clone(n.disk.Log), state)...)
 }
 
 func TestDrop_DelaysAnExportUntilTheKeysAreDeleted(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -101,13 +102,13 @@ func TestClock_StopsWhileWritesAreStuck(t *testing.T) {
 			n.Submit(&Operation{Request: putRequest(1, 10)})
 			return n, func() {
 				if n.NextLogBatch() != nil {
-					n.LogWritten(singleSegmentBytes)
+					n.LogWritten(replicationtest.SegmentBytes)
 				}
 				n.NextStorageBatch()
 			}
 		},
 		"follower that is not evicted": func() (*singleNode, func()) {
-			n, _, _ := newSamplePair(t)
+			n := newCutOffPrimary(t)
 			n.submit(putRequest(1, 10))
 			return n, func() { n.must(n.settle()) }
 		},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -23,7 +24,7 @@ var (
 
 // newTokenNode returns a primary without followers that has applied putToken.
 func newTokenNode(t *testing.T) *singleNode {
-	n := newSingleNode(t, "a", singleTopology("a"))
+	n := newSingleNode(t, "a", replogtest.Topology("a"))
 	n.SetWallTime(loginTime)
 	n.submit(writeRequest(protocol.Call{}, putToken))
 	return n
@@ -181,9 +182,9 @@ func TestWallDeadline_PassesOnAFullDisk(t *testing.T) {
 func TestWallDeadline_IdlePartitionLogsNothing(t *testing.T) {
 	n := newTokenNode(t)
 	n.tickFor(100*time.Millisecond, func() { n.must(n.settle()) }) // It stores the last commit index.
-	before := len(n.batches)
+	before := len(n.disk.Log)
 	n.tickFor(2*time.Minute, func() { n.must(n.settle()) })
-	if written := len(n.batches) - before; written > 0 {
+	if written := len(n.disk.Log) - before; written > 0 {
 		t.Errorf("the partition has written %d log batches", written)
 	}
 }

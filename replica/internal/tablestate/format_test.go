@@ -1,10 +1,8 @@
 package tablestate
 
 import (
-	"errors"
 	"maps"
 	"math"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,28 +12,18 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
-	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/replica/internal/format"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 )
 
-func sampleSnapshotHeader() *replication.SnapshotHeader {
-	layout := format.Layout{InitialPartitions: 3, Partitions: 6, Buckets: 768}
-	return &replication.SnapshotHeader{Partition: 5, Session: 300, Span: layout.Span(5)}
-}
-
-func TestFormats_MatchTheGoldenFiles(t *testing.T) {
+func TestEntriesAndStorage_MatchTheGoldenFiles(t *testing.T) {
 	n := newSampleNode(t)
 	var keysAndValues [][]byte
-	for _, key := range slices.Sorted(maps.Keys(n.store)) {
-		keysAndValues = append(keysAndValues, []byte(key), n.store[key])
+	for _, key := range slices.Sorted(maps.Keys(n.disk.Store)) {
+		keysAndValues = append(keysAndValues, []byte(key), n.disk.Store[key])
 	}
 	golden.Binary(t, "testdata/v1-storage.golden", keysAndValues...)
-	golden.Binary(t, "testdata/v1-log-batches.golden", n.batches...)
 
 	// The last entry expires a record.
 	n.AdvanceClocks(2 * time.Second)
@@ -45,74 +33,6 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 		entries = append(entries, entry.Data)
 	}
 	golden.Binary(t, "testdata/v1-log-entries.golden", entries...)
-
-	_, follower, packets := newSamplePair(t)
-	gap := replog.Append{Epoch: 1, Session: 1, Round: 4, Prev: replog.Position{Epoch: 1, Index: 9}}
-	follower.must(follower.Receive("a", gap.AppendTo([]byte{format.Version, 0, 1})))
-	rejection := follower.AppendMessages("a", nil)
-	golden.Binary(t, "testdata/v1-packets.golden", append(packets, rejection)...)
-
-	golden.Binary(t, "testdata/v1-snapshot-header.golden", sampleSnapshotHeader().AppendTo(nil))
-
-	golden.Constants(t, "testdata/v1-key-kinds.golden", "../format/layout.go", "Kind")
-	golden.Constants(t, "testdata/v1-change-kinds.golden", "../format/entry.go", "Change")
-	golden.Constants(t, "testdata/v1-message-kinds.golden", "../replication/messages.go", "message")
-}
-
-func TestFormats_RefuseUnknownVersions(t *testing.T) {
-	n := newSampleNode(t)
-	_, follower, packets := newSamplePair(t)
-	for name, test := range map[string]struct {
-		encoded []byte
-		decode  func([]byte) error
-	}{
-		"log batch": {n.batches[0], new(replication.Recovery).Replay},
-		"packet":    {packets[0], func(b []byte) error { return follower.Receive("a", b) }},
-		"snapshot header": {sampleSnapshotHeader().AppendTo(nil), func(b []byte) error {
-			_, err := replication.NewIncomingSnapshot(b)
-			return err
-		}},
-		"storage": {n.store[string(format.LayoutKey)], func(b []byte) error {
-			_, err := recoverNode(t, "a", new(replication.Recovery), kvtest.Store{string(format.LayoutKey): b})
-			return err
-		}},
-	} {
-		for found, want := range map[byte]error{
-			0: version.ErrIncompatible, format.Version: nil, format.Version + 1: version.ErrIncompatible,
-		} {
-			if err := test.decode(append([]byte{found}, test.encoded[1:]...)); !errors.Is(err, want) {
-				t.Errorf("%s of version %d: got %v, want %v", name, found, err, want)
-			}
-		}
-		for _, truncated := range [][]byte{{}, test.encoded[:len(test.encoded)-1]} {
-			if err := test.decode(truncated); !errors.Is(err, wire.ErrMalformed) {
-				t.Errorf("%s truncated to %d bytes: got %v, want ErrMalformed", name, len(truncated), err)
-			}
-		}
-	}
-}
-
-func TestSnapshotHeader_SurvivesARoundTrip(t *testing.T) {
-	want := sampleSnapshotHeader()
-	got, err := replication.NewIncomingSnapshot(want.AppendTo(nil))
-	if err != nil || !reflect.DeepEqual(&got.SnapshotHeader, want) {
-		t.Errorf("got %+v, %v, want %+v", got, err, want)
-	}
-}
-
-func TestRecovery_RestoresTheLogAndTheAppliedState(t *testing.T) {
-	n := newSampleNode(t)
-	var recovery replication.Recovery
-	for _, batch := range n.batches {
-		n.must(recovery.Replay(batch))
-	}
-	e, err := recoverNode(t, "a", &recovery, n.store)
-	n.must(err)
-	got, want := e.Node.Status(), n.Node.Status()
-	sameUsage := got.RetainedBytes == want.RetainedBytes && got.UnappliedBytes == want.UnappliedBytes
-	if *e.partitions[0].Applied() != *n.partitions[0].Applied() || !sameUsage {
-		t.Errorf("recovered %+v, want %+v", got, want)
-	}
 }
 
 // The test uses the longest numbers, and replaces records that are in the expiry index.
@@ -150,7 +70,7 @@ func TestWriteSize_BoundsTheEntry(t *testing.T) {
 			w.Mutations = append(w.Mutations, m)
 		}
 
-		cluster := singleTopology("a")
+		cluster := replogtest.Topology("a")
 		cluster.Offsets.Revision = 1 << 63
 		n := newSingleNode(t, "a", cluster)
 		n.AdvanceClocks(1 << 62)

@@ -1,81 +1,11 @@
 package tablestate
 
 import (
-	"errors"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/replica/internal/format"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
-	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
-
-// requireFormatError fails the test unless err is nil or reports malformed input.
-func requireFormatError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil && !errors.Is(err, wire.ErrMalformed) && !errors.Is(err, version.ErrIncompatible) {
-		t.Fatalf("got %v, want ErrMalformed or version.ErrIncompatible", err)
-	}
-}
-
-// runFor lets time pass. It returns the first error of storage.
-func (n *singleNode) runFor(d time.Duration) error {
-	for range d / uptime.MaxStep {
-		n.Advance(n.now() + uptime.MaxStep)
-		n.Tick()
-		if err := n.settle(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func FuzzReceive(f *testing.F) {
-	_, _, packets := newSamplePair(f)
-	for _, packet := range packets {
-		f.Add(packet, packets[0])
-	}
-	rejection := replog.Ack{Epoch: 1, Session: 1, Rejection: &replog.Rejection{Round: 1, PrevIndex: 2}}
-	f.Add(rejection.AppendTo([]byte{format.Version, 0, 2}), packets[1])
-	f.Fuzz(func(t *testing.T, first, second []byte) {
-		primary, follower, _ := newSamplePair(t)
-		receive := func(n *singleNode, from string) error {
-			for _, packet := range [][]byte{first, second} {
-				requireFormatError(t, n.Receive(from, packet))
-				if err := n.runFor(uptime.MaxStep); err != nil {
-					return err
-				}
-				n.AppendMessages(from, nil)
-			}
-			return nil
-		}
-		requireFormatError(t, receive(primary, "b"))
-		requireFormatError(t, receive(follower, "a"))
-	})
-}
-
-func FuzzReplay(f *testing.F) {
-	sample := newSampleNode(f)
-	for i := 1; i < len(sample.batches); i++ {
-		f.Add(sample.batches[i-1], sample.batches[i])
-	}
-	f.Fuzz(func(t *testing.T, first, second []byte) {
-		var recovery replication.Recovery
-		if err := errors.Join(recovery.Replay(first), recovery.Replay(second)); err != nil {
-			requireFormatError(t, err)
-			return
-		}
-		n, err := recoverNode(t, "b", &recovery, kvtest.Store{string(format.LayoutKey): sample.Layout().Encode()})
-		n.must(err)
-		n.must(n.SetTopology(singleTopology("a", "b")))
-		requireFormatError(t, n.settle())
-	})
-}
 
 // FuzzSubmit checks that valid requests complete exactly once and release all that they hold.
 func FuzzSubmit(f *testing.F) {
@@ -108,7 +38,7 @@ func FuzzSubmit(f *testing.F) {
 				n.must(n.settle())
 			}
 		}
-		n.must(n.runFor(2 * time.Second))
+		n.tickFor(2*time.Second, func() { n.must(n.settle()) })
 		for _, op := range operations {
 			if n.completions[op] != 1 {
 				t.Fatalf("%+v completed %d times", op.Request, n.completions[op])

@@ -6,6 +6,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -28,7 +29,7 @@ func TestChanges_AfterRecentPositionOmitOlderOnes(t *testing.T) {
 func TestPrefixWatch_StartsOverAfterAnAcceptedLoss(t *testing.T) {
 	n := newSampleNode(t)
 	setDiscarding := func(discarding bool) {
-		next := singleTopology("a")
+		next := replogtest.Topology("a")
 		next.Version = n.Topology().Version + 1
 		next.Partitions[0].Epoch = 2
 		next.Partitions[0].DiscardEpoch = 2

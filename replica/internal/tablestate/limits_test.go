@@ -4,10 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -21,17 +18,6 @@ func putRequest(id, size int) protocol.Request {
 	key := protocol.Key{Table: "t", Name: fmt.Sprint("{a}", id)}
 	call := protocol.Call{ID: protocol.CallID{byte(id), 1}}
 	return writeRequest(call, protocol.Mutation{Key: key, Value: make([]byte, size)})
-}
-
-func TestPackets_FitTheConnectionWithTheLargestLog(t *testing.T) {
-	primary, _, _ := newSamplePair(t)
-	primary.Config().SegmentBytes = 1 << 30
-	for id := range 20 {
-		primary.submit(putRequest(id, protocol.MaxValueBytes))
-	}
-	if size := len(primary.AppendMessages("b", nil)); size == 0 || size > rpc.MaxPayload {
-		t.Errorf("the packet has %d bytes, want 1 to %d", size, rpc.MaxPayload)
-	}
 }
 
 func TestWritesBehindAKeyLock_CountAgainstTheQueue(t *testing.T) {
@@ -134,39 +120,6 @@ func TestFullDisk_RemembersOnlyCallsThatDeleteAKey(t *testing.T) {
 		call := protocol.Call{ID: protocol.CallID{byte(i), 2}, IdempotencyKey: step.idempotencyKey}
 		if got := n.submit(writeRequest(call, remove)).Response.Status; got != step.want {
 			t.Errorf("delete %d has status %d, want %d", i, got, step.want)
-		}
-	}
-}
-
-func TestStarvedProcess_DoesNotBlameItsDisk(t *testing.T) {
-	for name, block := range map[string]func(primary, follower *singleNode){
-		"lookup": func(n, _ *singleNode) {
-			keys := []protocol.Key{{Table: "t", Name: "a"}}
-			n.Submit(&Operation{Request: protocol.Request{Op: protocol.OpGet, PartitionCount: 1, Keys: keys}})
-		},
-		"log": func(n, follower *singleNode) {
-			n.Submit(&Operation{Request: putRequest(1, 10)})
-			n.NextLogBatch()
-			n.must(follower.Receive("a", n.AppendMessages("b", nil)))
-			n.must(follower.settle())
-			n.must(n.Receive("b", follower.AppendMessages("a", nil)))
-		},
-	} {
-		n, follower, _ := newSamplePair(t)
-		block(n, follower)
-		tick := func(interval time.Duration) topology.Impairment {
-			for range 40 {
-				n.Advance(n.now() + interval)
-				n.Tick()
-				n.Lag().Check()
-			}
-			return n.Lag().Disk().Impairment()
-		}
-		if got := tick(3 * uptime.TickInterval); got != topology.ImpairmentNone {
-			t.Errorf("%s: the impairment is %v after late ticks", name, got)
-		}
-		if got := tick(uptime.TickInterval); got != topology.ImpairmentDiskStuck {
-			t.Errorf("%s: the impairment is %v after regular ticks", name, got)
 		}
 	}
 }

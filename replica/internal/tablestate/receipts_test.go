@@ -5,10 +5,11 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 )
 
 func TestRetry_IsRecognizedAfterLargeEntriesAreTrimmed(t *testing.T) {
-	n := newSingleNode(t, "a", singleTopology("a"))
+	n := newSingleNode(t, "a", replogtest.Topology("a"))
 	since := n.Node.Status().Partitions[0].Applied
 	write := func(id byte, attempt int, result string) protocol.Response {
 		call := protocol.Call{ID: protocol.CallID{id}, Attempt: attempt, Result: []byte(result)}
@@ -37,7 +38,7 @@ func TestRetry_IsRecognizedAfterLargeEntriesAreTrimmed(t *testing.T) {
 }
 
 func TestRetries_WorkAgainAfterTooManyHadNoEffect(t *testing.T) {
-	n := newSingleNode(t, "a", singleTopology("a"))
+	n := newSingleNode(t, "a", replogtest.Topology("a"))
 	applied := func() replog.Position { return n.Node.Status().Partitions[0].Applied }
 	callID := func(i int) protocol.CallID { return protocol.CallID{byte(i), byte(i >> 8), byte(i >> 16)} }
 	put := func(id, attempt int, since replog.Position) protocol.Status {
@@ -68,7 +69,7 @@ func TestRetries_WorkAgainAfterTooManyHadNoEffect(t *testing.T) {
 
 // The repetition may use only PrimaryOnly tables, although the first call has written an ordinary one.
 func TestRepeatedTransaction_WaitsForTheCommit(t *testing.T) {
-	primary, _, _ := newSamplePair(t) // The follower receives nothing from now on.
+	primary := newCutOffPrimary(t)
 	since := primary.Node.Status().Partitions[0].Applied
 	transaction := func(id byte, mutations ...protocol.Mutation) protocol.Request {
 		request := writeRequest(protocol.Call{ID: protocol.CallID{id}, Since: since, IdempotencyKey: "k"}, mutations...)
@@ -85,7 +86,7 @@ func TestRepeatedTransaction_WaitsForTheCommit(t *testing.T) {
 }
 
 func TestMixedTransaction_IsNotVisibleBeforeItIsApplied(t *testing.T) {
-	primary, _, _ := newSamplePair(t) // The follower receives nothing from now on.
+	primary := newCutOffPrimary(t)
 	key := protocol.Key{Table: "fast", Name: "{tag}a"}
 	call := protocol.Call{ID: protocol.CallID{7}, Since: primary.Node.Status().Partitions[0].Applied}
 	other := protocol.Key{Table: "t", Name: "{tag}b"}

@@ -6,10 +6,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 )
 
 func TestRevisions_StayBelowTheNextEpoch(t *testing.T) {
-	cluster := singleTopology("a")
+	cluster := replogtest.Topology("a")
 	cluster.Offsets = topology.Offsets{Epoch: 1, Revision: 1 << 60}
 	n := newSingleNode(t, "a", cluster)
 	limit, _ := fsm.RevisionRange(cluster.Offsets, 2)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
 )
 
 func TestChanges_ContinueAScanThatIsAheadOfTheEngine(t *testing.T) {
@@ -12,12 +13,12 @@ func TestChanges_ContinueAScanThatIsAheadOfTheEngine(t *testing.T) {
 	put := protocol.Mutation{Key: protocol.Key{Table: "t", Name: "a"}, Value: []byte("new")}
 	n.Submit(&Operation{Request: writeRequest(protocol.Call{ID: protocol.CallID{3}}, put), Timeout: time.Second})
 	for _, lookup := range n.TakeEffects().Lookups {
-		n.must(lookup.Run(n.store))
+		n.must(lookup.Run(n.disk.Store))
 		n.LookupDone(lookup)
 	}
 	n.NextLogBatch()
-	n.LogWritten(singleSegmentBytes)
-	n.must(n.NextStorageBatch().WriteTo(n.store))
+	n.LogWritten(replicationtest.SegmentBytes)
+	n.must(n.NextStorageBatch().WriteTo(n.disk.Store))
 
 	keys := protocol.Range{Table: "t"}
 	scan := n.submit(protocol.Request{Op: protocol.OpScan, PartitionCount: 1, Range: keys}).Response

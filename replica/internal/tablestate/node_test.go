@@ -7,57 +7,23 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
-
-const singleSegmentBytes = 16 << 20
-
-func singleConfig(node string) replication.Config {
-	return replication.Config{
-		NodeID: node, HasLease: func(int, uint64) bool { return true }, SegmentBytes: singleSegmentBytes,
-		RetainBytes: 1 << 20, SlowThreshold: 40 * time.Millisecond,
-	}
-}
 
 // singleNode drives one engine, whose cluster has one partition with four buckets.
 type singleNode struct {
 	*Evaluator
 	*replication.Node
-	t     rapid.TB
-	store kvtest.Store
-	// batches is the encoded log.
-	batches [][]byte
+	t    rapid.TB
+	disk replicationtest.Disk
 	// completions counts how often each operation has completed.
 	completions map[*Operation]int
-}
-
-// singleTopology returns a topology whose first node is the primary. The nodes must be sorted.
-func singleTopology(nodes ...string) *topology.Topology {
-	p := &topology.Partition{Epoch: 1, Primary: nodes[0]}
-	t := &topology.Topology{
-		Version: 1, Hash: ring.XXHash64.String(), InitialPartitions: 1, Buckets: 4,
-		Partitions: []*topology.Partition{p},
-	}
-	for _, id := range nodes {
-		t.Nodes = append(t.Nodes, &topology.Node{ID: id, State: topology.NodeActive})
-		p.Replicas = append(p.Replicas, topology.Replica{Node: id, State: topology.ReplicaInSync, Session: 1})
-	}
-	return t
-}
-
-// recoverNode connects the two halves as package engine does, which these tests cannot import.
-func recoverNode(t rapid.TB, id string, recovery *replication.Recovery, store kv.Reader) (*singleNode, error) {
-	clock := new(uptime.Clock)
-	n := &singleNode{t: t, Node: replication.New(singleConfig(id), clock), completions: make(map[*Operation]int)}
-	n.store, _ = store.(kvtest.Store)
-	n.Evaluator = New(Config{QueueBytes: 1 << 20}, n.Node, clock)
-	n.SetHash(ring.XXHash64)
-	return n, n.Recover(recovery, store, singleSegmentBytes)
 }
 
 func (n *singleNode) Advance(now time.Duration) {
@@ -80,9 +46,14 @@ func (n *singleNode) TakeEffects() effects {
 	return effects{Effects: n.Node.TakeEffects(), Completed: n.Evaluator.TakeEffects().Completed}
 }
 
+// newSingleNode connects the two halves as package engine does, which these tests cannot import.
 func newSingleNode(t rapid.TB, id string, cluster *topology.Topology) *singleNode {
-	n, err := recoverNode(t, id, new(replication.Recovery), kvtest.Store{})
-	n.must(err)
+	clock := new(uptime.Clock)
+	n := &singleNode{t: t, disk: replicationtest.Disk{Store: kvtest.Store{}}, completions: make(map[*Operation]int)}
+	n.Node = replication.New(replicationtest.Config(id), clock)
+	n.Evaluator = New(Config{QueueBytes: 1 << 20}, n.Node, clock)
+	n.SetHash(ring.XXHash64)
+	n.must(n.Recover(new(replication.Recovery), n.disk.Store, replicationtest.SegmentBytes))
 	n.must(n.SetTopology(cluster))
 	n.must(n.settle())
 	return n
@@ -102,26 +73,8 @@ func (n *singleNode) settle() error {
 		for _, op := range effects.Completed {
 			n.completions[op]++
 		}
-		for _, lookup := range effects.Lookups {
-			if err := lookup.Run(n.store); err != nil {
-				return err
-			}
-			n.LookupDone(lookup)
-		}
-		logBatch := n.NextLogBatch()
-		if logBatch != nil {
-			n.batches = append(n.batches, logBatch.AppendTo(nil))
-			n.LogWritten(singleSegmentBytes)
-		}
-		storageBatch := n.NextStorageBatch()
-		if storageBatch != nil {
-			if err := storageBatch.WriteTo(n.store); err != nil {
-				return err
-			}
-			n.StorageWritten()
-		}
-		if len(effects.Lookups) == 0 && logBatch == nil && storageBatch == nil {
-			return nil
+		if worked, err := n.disk.Work(n.Node, effects.Lookups); !worked {
+			return err
 		}
 	}
 	n.t.Fatal("the engine does not become idle")
@@ -161,7 +114,7 @@ func sampleWrites() []protocol.Request {
 
 // newSampleNode returns a primary without followers that has applied sampleWrites.
 func newSampleNode(t testing.TB) *singleNode {
-	n := newSingleNode(t, "a", singleTopology("a"))
+	n := newSingleNode(t, "a", replogtest.Topology("a"))
 	n.Advance(time.Millisecond)
 	for _, request := range sampleWrites() {
 		if op := n.submit(request); n.completions[op] != 1 || op.Response.Status != protocol.StatusOK {
@@ -171,15 +124,14 @@ func newSampleNode(t testing.TB) *singleNode {
 	return n
 }
 
-// newSamplePair returns a primary "a" and a follower "b", and the packets with which they have
-// replicated the first of sampleWrites.
-func newSamplePair(t testing.TB) (primary, follower *singleNode, packets [][]byte) {
-	cluster := singleTopology("a", "b")
-	primary = newSingleNode(t, "a", cluster)
-	follower = newSingleNode(t, "b", cluster)
+// newCutOffPrimary returns a primary that has replicated the first of sampleWrites to a follower. The follower receives
+// nothing from then on.
+func newCutOffPrimary(t testing.TB) *singleNode {
+	cluster := replogtest.Topology("a", "b")
+	primary := newSingleNode(t, "a", cluster)
+	follower := newSingleNode(t, "b", cluster)
 	send := func(from, to *singleNode) {
 		if packet := from.AppendMessages(to.nodeID, nil); len(packet) > 0 {
-			packets = append(packets, packet)
 			to.must(to.Receive(from.nodeID, packet))
 			to.must(to.settle())
 		}
@@ -192,11 +144,11 @@ func newSamplePair(t testing.TB) (primary, follower *singleNode, packets [][]byt
 	if primary.completions[op] != 1 || op.Response.Status != protocol.StatusOK {
 		t.Fatalf("the sample write failed: %+v", op.Response)
 	}
-	return primary, follower, packets
+	return primary
 }
 
 // fillLog leaves the node no room for entries.
-func (n *singleNode) fillLog() { n.partitions[0].primary.Reserve(singleSegmentBytes / 2) }
+func (n *singleNode) fillLog() { n.partitions[0].primary.Reserve(replicationtest.SegmentBytes / 2) }
 
 // trimLog writes to another table until the log in memory has none of its present entries.
 func (n *singleNode) trimLog() {

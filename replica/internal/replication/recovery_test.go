@@ -1,14 +1,15 @@
-package tablestate
+package replication_test
 
 import (
 	"bytes"
 	"errors"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 )
 
 // damagedKeyStore cannot read one key.
@@ -24,34 +25,25 @@ func (s damagedKeyStore) Get(key []byte) ([]byte, bool, error) {
 	return s.Reader.Get(key)
 }
 
+type unreadableStore struct{ kv.Reader }
+
+func (unreadableStore) Get(key []byte) ([]byte, bool, error) {
+	return nil, false, &kv.DamageError{Span: kv.KeySpan(key)}
+}
+
 // recoverFrom recovers a node from a checkpoint, the node's log and the given store.
-func (n *singleNode) recoverFrom(checkpoint []byte, store kv.Reader) (*singleNode, error) {
+func (n *node) recoverFrom(checkpoint []byte, store kv.Reader) (*node, error) {
 	var recovery replication.Recovery
-	for _, batch := range n.batches {
+	for _, batch := range n.Log {
 		n.must(recovery.Replay(batch))
 	}
 	n.must(recovery.SetCheckpoint(checkpoint))
-	return recoverNode(n.t, n.nodeID, &recovery, store)
-}
-
-// startDrop takes the replica from the node.
-func (n *singleNode) startDrop() {
-	without := singleTopology("a")
-	without.Version++
-	without.Partitions[0] = &topology.Partition{Epoch: 1}
-	n.must(n.SetTopology(without))
-}
-
-func (n *singleNode) startSplit() {
-	split := singleTopology("a")
-	split.Version += 2
-	split.Partitions = append(split.Partitions, split.Partitions[0])
-	n.must(n.SetTopology(split))
+	return recoverNode(n.t, n.Config().NodeID, &recovery, store)
 }
 
 func TestRecovery_RepeatsADropIfTheStateIsDamaged(t *testing.T) {
 	for _, splitWaits := range []bool{false, true} {
-		n := newSingleNode(t, "a", singleTopology("a"))
+		n := newNode(t, "a", replogtest.Topology("a"))
 		n.startDrop()
 		if splitWaits {
 			n.startSplit()
@@ -68,10 +60,10 @@ func TestRecovery_RepeatsADropIfTheStateIsDamaged(t *testing.T) {
 }
 
 func TestRecovery_DoesNotRepeatADropIfTheStateIsReadable(t *testing.T) {
-	n := newSingleNode(t, "a", singleTopology("a"))
+	n := newNode(t, "a", replogtest.Topology("a"))
 	want := n.Position(0)
 	n.startDrop()
-	recovered, err := n.recoverFrom(n.Checkpoint(), n.store)
+	recovered, err := n.recoverFrom(n.Checkpoint(), n.Store)
 	n.must(err)
 	if got := recovered.Position(0); got != want {
 		t.Errorf("got the position %v, want %v", got, want)
@@ -79,10 +71,10 @@ func TestRecovery_DoesNotRepeatADropIfTheStateIsReadable(t *testing.T) {
 }
 
 func TestRecovery_KeepsTheReplicaThatFollowsADrop(t *testing.T) {
-	n := newSingleNode(t, "a", singleTopology("a"))
+	n := newNode(t, "a", replogtest.Topology("a"))
 	n.startDrop()
 	drop := n.TakeEffects().Drops[0]
-	again := singleTopology("a")
+	again := replogtest.Topology("a")
 	again.Version += 2
 	n.must(n.SetTopology(again))
 	n.SpanDeleted(drop)
@@ -97,25 +89,58 @@ func TestRecovery_KeepsTheReplicaThatFollowsADrop(t *testing.T) {
 }
 
 func TestRecovery_NeedsOnlyTheLayoutDuringASplit(t *testing.T) {
-	n := newSingleNode(t, "a", singleTopology("a"))
+	n := newNode(t, "a", replogtest.Topology("a"))
 	want := n.Position(0)
 	n.startSplit()
 	batch := n.NextStorageBatch()
 	checkpoint := n.Checkpoint()
 	check := func(stored format.Layout) {
 		for index := range stored.Partitions {
-			recovered, err := n.recoverFrom(checkpoint, damagedKeyStore{n.store, stored.StateKey(index)})
+			recovered, err := n.recoverFrom(checkpoint, damagedKeyStore{n.Store, stored.StateKey(index)})
 			n.must(err)
 			if got := recovered.Position(index); got != want || recovered.Layout() != stored {
 				t.Errorf("partition %d: got %v in %+v, want %v in %+v", index, got, recovered.Layout(), want, stored)
 			}
 		}
-		_, err := n.recoverFrom(checkpoint, damagedKeyStore{n.store, format.LayoutKey})
+		_, err := n.recoverFrom(checkpoint, damagedKeyStore{n.Store, format.LayoutKey})
 		if !errors.Is(err, kv.ErrDamaged) {
 			t.Errorf("got %v for a damaged layout, want kv.ErrDamaged", err)
 		}
 	}
 	check(n.Layout())
-	n.must(batch.WriteTo(n.store))
+	n.must(batch.WriteTo(n.Store))
 	check(format.Layout{InitialPartitions: 1, Partitions: 2, Buckets: 4})
+}
+
+func TestRecovery_DoesNotGuessADamagedPosition(t *testing.T) {
+	_, n, _ := newSamplePair(t)
+	header := replication.SnapshotHeader{Session: 1, Span: n.Layout().Span(0)}
+	snapshot, err := replication.NewIncomingSnapshot(header.AppendTo(nil))
+	n.must(err)
+	state := format.AppliedState{Position: replog.Position{Epoch: 1, Index: 100}}
+	n.must(snapshot.Observe(n.Layout().StateKey(0), state.Encode()))
+	if !n.OfferSnapshot(snapshot) {
+		t.Fatal("the follower refuses the snapshot")
+	}
+	var recovery replication.Recovery
+	n.must(recovery.SetCheckpoint(n.Checkpoint()))
+	_, err = recoverNode(t, "b", &recovery, unreadableStore{})
+	if !errors.Is(err, kv.ErrDamaged) {
+		t.Errorf("got %v, want kv.ErrDamaged", err)
+	}
+}
+
+func TestRecovery_RestoresTheLogAndTheAppliedState(t *testing.T) {
+	n := newSampleNode(t)
+	var recovery replication.Recovery
+	for _, batch := range n.Log {
+		n.must(recovery.Replay(batch))
+	}
+	e, err := recoverNode(t, "a", &recovery, n.Store)
+	n.must(err)
+	got, want := e.Status(), n.Status()
+	sameUsage := got.RetainedBytes == want.RetainedBytes && got.UnappliedBytes == want.UnappliedBytes
+	if *e.partition().Applied() != *n.partition().Applied() || !sameUsage {
+		t.Errorf("recovered %+v, want %+v", got, want)
+	}
 }

@@ -1,0 +1,53 @@
+package replication_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
+)
+
+func TestPackets_FitTheConnectionWithTheLargestLog(t *testing.T) {
+	primary, _, _ := newSamplePair(t)
+	primary.Config().SegmentBytes = 1 << 30
+	for range 20 {
+		primary.propose(putEntry(protocol.MaxValueBytes))
+	}
+	if size := len(primary.AppendMessages("b", nil)); size < protocol.MaxValueBytes || size > rpc.MaxPayload {
+		t.Errorf("the packet has %d bytes, want %d to %d", size, protocol.MaxValueBytes, rpc.MaxPayload)
+	}
+}
+
+// stuckLookup is a lookup that the test never runs.
+type stuckLookup struct{ replication.Lookup }
+
+func TestStarvedProcess_DoesNotBlameItsDisk(t *testing.T) {
+	for name, block := range map[string]func(primary, follower *node){
+		"lookup": func(n, _ *node) { n.StartLookup(stuckLookup{}) },
+		"log": func(n, follower *node) {
+			n.propose(putEntry(10))
+			n.NextLogBatch()
+			exchange(n, follower)
+		},
+	} {
+		n, follower, _ := newSamplePair(t)
+		block(n, follower)
+		tick := func(interval time.Duration) topology.Impairment {
+			for range 40 {
+				n.tick(interval)
+				n.Lag().Check()
+			}
+			return n.Lag().Disk().Impairment()
+		}
+		if got := tick(3 * uptime.TickInterval); got != topology.ImpairmentNone {
+			t.Errorf("%s: the impairment is %v after late ticks", name, got)
+		}
+		if got := tick(uptime.TickInterval); got != topology.ImpairmentDiskStuck {
+			t.Errorf("%s: the impairment is %v after regular ticks", name, got)
+		}
+	}
+}
