@@ -11,9 +11,9 @@ import (
 func TestMeasureSize_PrefersAMuchSmallerSnapshot(t *testing.T) {
 	for name, test := range map[string]struct {
 		storedBytes int
-		// meanwhile runs during the measurement.
-		meanwhile func(*cluster)
-		want      bool
+		// during runs while the measurement is in flight.
+		during func(*cluster)
+		want   bool
 	}{
 		"small partition":           {10 * kB, func(*cluster) {}, true},
 		"a third of the backlog":    {67 * kB, func(*cluster) {}, false},
@@ -31,13 +31,13 @@ func TestMeasureSize_PrefersAMuchSmallerSnapshot(t *testing.T) {
 			}
 			c.stayAway(10)
 			c.copy.MeasureSize(layout)
-			test.meanwhile(c)
+			test.during(c)
 			c.runTasks()
 			if (c.follower.State == replog.NeedsSnapshot) != test.want || (c.snapshotsPreferred == 1) != test.want {
 				t.Errorf("got the follower %+v, want a snapshot: %t", *c.follower, test.want)
 			}
 			if c.copy.MeasureSize(layout); len(c.tasks) != 0 || c.tracker.isMeasuringSize {
-				t.Error("the measurement has not ended for good")
+				t.Error("the measurement has not ended permanently")
 			}
 		})
 	}

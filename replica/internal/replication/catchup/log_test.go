@@ -149,10 +149,11 @@ func (c *cluster) checkInvariants(t *rapid.T) {
 func TestLog_HasNoGapsAndLeavesNothingBehind(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(t)
+		waits := []time.Duration{uptime.TickInterval, time.Second, readTimeout}
 		t.Repeat(map[string]func(*rapid.T){
 			"write":  func(t *rapid.T) { c.write(rapid.IntRange(1, 40).Draw(t, "entries")) },
 			"send":   func(t *rapid.T) { c.send(rapid.IntRange(1, 5).Draw(t, "messages")) },
-			"wait":   func(t *rapid.T) { c.pass(time.Duration(rapid.IntRange(1, 10).Draw(t, "seconds")) * time.Second) },
+			"wait":   func(t *rapid.T) { c.pass(rapid.SampledFrom(waits).Draw(t, "duration")) },
 			"block":  func(t *rapid.T) { c.isDiskBlocked = rapid.Bool().Draw(t, "blocked") },
 			"fail":   func(t *rapid.T) { c.disk.isFailing = rapid.Bool().Draw(t, "failing") },
 			"budget": func(t *rapid.T) { c.log.SetSpace(rapid.Int64Range(0, 300).Draw(t, "kB")*kB, 1<<30) },

@@ -97,7 +97,7 @@ func TestComparison_ReplacesOnlyTheWrongRange(t *testing.T) {
 	}
 }
 
-func TestComparison_BlamesNobodyWithoutATrustedMajority(t *testing.T) {
+func TestComparison_BlamesNoReplicaWithoutATrustedMajority(t *testing.T) {
 	for name, prepare := range map[string]func(*cluster){
 		"all differ":        func(c *cluster) { c.node2.store.Delete(key("b")) },
 		"recorded mismatch": func(c *cluster) { c.topology.Partitions[0].Mismatch = true },
@@ -214,10 +214,10 @@ func TestHandle_IgnoresObsoleteMessages(t *testing.T) {
 
 	current := c.start(nil, wholePartition)
 	c.node1.Handle("node-2", Message{step: stepRefusal, request: old.request})
-	c.node1.Handle("stranger", Message{step: stepRefusal, request: current.request})
+	c.node1.Handle("node-4", Message{step: stepRefusal, request: current.request})
 	c.node2.Handle("node-1", Message{step: stepRequest}) // from an earlier epoch
 	c.node2.Handle("node-1", Message{step: stepOutvoted, request: old.request})
-	c.node2.Handle("stranger", Message{step: stepOutvoted, request: current.request})
+	c.node2.Handle("node-4", Message{step: stepOutvoted, request: current.request})
 	c.hash()
 	c.node2.log.SetView(replog.View{Epoch: 2, Session: 1})
 	c.node2.Handle("node-1", Message{step: stepOutvoted, request: current.request})

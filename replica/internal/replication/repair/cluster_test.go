@@ -34,6 +34,7 @@ type cluster struct {
 	t                   rapid.TB
 	clock               uptime.Clock
 	topology            *topology.Topology
+	layout              format.Layout
 	isSplitting         bool
 	node1, node2, node3 *node
 	// inFlight has one function for each message, which delivers it. requests lists all sources that were asked.
@@ -42,7 +43,7 @@ type cluster struct {
 }
 
 func (c *cluster) Topology() *topology.Topology { return c.topology }
-func (*cluster) Layout() format.Layout          { return layout }
+func (c *cluster) Layout() format.Layout        { return c.layout }
 func (c *cluster) IsSplitting() bool            { return c.isSplitting }
 
 // node implements Replica.
@@ -92,7 +93,7 @@ const firstIndex = 860
 
 // newCluster returns three replicas that have applied entry 890.
 func newCluster(t rapid.TB) *cluster {
-	c := &cluster{t: t, topology: replogtest.Topology("node-1", "node-2", "node-3")}
+	c := &cluster{t: t, layout: layout, topology: replogtest.Topology("node-1", "node-2", "node-3")}
 	c.node1, c.node2, c.node3 = c.newNode("node-1"), c.newNode("node-2"), c.newNode("node-3")
 	return c
 }
@@ -169,7 +170,7 @@ func (n *node) apply(through uint64) {
 	n.Continue()
 }
 
-// rot destroys a span, and nobody notices.
+// rot destroys a span, and does not report that.
 func (n *node) rot(span kv.Span) {
 	n.store.DeleteRange(span)
 	n.badBlocks = n.badBlocks.With(span)

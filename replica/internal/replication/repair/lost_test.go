@@ -65,7 +65,7 @@ func TestPrepareSnapshot_SpreadsNoWrongValues(t *testing.T) {
 	c := newLostCluster(t)
 	c.node1.repairer.ReportDiverged(keys("c", "f"))
 	if c.run(time.Second); c.node1.MayRecover() || c.node1.PrepareSnapshot() {
-		t.Error("a diverged replica that nobody can repair sends a snapshot")
+		t.Error("a diverged replica without a source sends a snapshot")
 	}
 }
 
@@ -82,7 +82,7 @@ func TestPrepareSnapshot_RestoresALostAppliedState(t *testing.T) {
 }
 
 // This is the case under "Lost spans" in the package comment.
-func TestDiscard_DeletesOnlyWhatNobodyCanRepair(t *testing.T) {
+func TestDiscard_DeletesOnlyWhatNoReplicaCanRepair(t *testing.T) {
 	c := newLostCluster(t)
 	n := c.node1
 	c.acceptLoss()

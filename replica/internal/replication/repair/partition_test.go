@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"math"
 	"reflect"
 	"slices"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
@@ -100,12 +102,15 @@ func TestRepair_TurnsToTheNextSource(t *testing.T) {
 		before, during func(source *node)
 		takes          time.Duration
 	}{
-		"no response":       {before: func(n *node) { n.isCutOff = true }, takes: pieceTimeout},
-		"unknown damage":    {before: func(n *node) { n.rot(span) }},
-		"replaying":         {before: func(n *node) { n.applied.ReplayUntil = replog.Position{Epoch: 2} }},
-		"far ahead":         {before: func(n *node) { n.apply(950) }, takes: pieceTimeout},
-		"behind the log":    {before: func(n *node) { n.applied.Index = firstIndex - 1 }},
-		"another history":   {before: func(n *node) { n.applied.Epoch = 2 }},
+		"no response":     {before: func(n *node) { n.isCutOff = true }, takes: pieceTimeout},
+		"unknown damage":  {before: func(n *node) { n.rot(span) }},
+		"replaying":       {before: func(n *node) { n.applied.ReplayUntil = replog.Position{Epoch: 2} }},
+		"far ahead":       {before: func(n *node) { n.apply(950) }, takes: pieceTimeout},
+		"behind the log":  {before: func(n *node) { n.applied.Index = firstIndex - 1 }},
+		"another history": {before: func(n *node) { n.applied.Epoch = 2 }},
+		"another suffix": {during: func(n *node) {
+			n.log.Replace(n.log.At(889), []replog.Entry{{Position: replog.Position{Epoch: 2, Index: 890}}})
+		}, before: func(n *node) { n.applied.Index = 889 }},
 		"found to be wrong": {during: func(n *node) { n.repairer.ReportDiverged(span) }},
 		"install in flight": {during: func(n *node) { n.isInstalling = true }},
 		"install is done":   {during: func(n *node) { n.installs++ }},
@@ -142,6 +147,34 @@ func TestRepair_DropsAPieceThatItNoLongerNeeds(t *testing.T) {
 	c.node2.repairer.Replaced(layout.Span(0))
 	if c.deliver(); c.node2.patch != nil || c.node2.NeedsLog() {
 		t.Error("node-2 uses a piece after a snapshot has ended its damage")
+	}
+}
+
+func TestRead_SendsNoKeysOfTheOtherChildOfASplit(t *testing.T) {
+	c := newCluster(t)
+	c.node1.HandleRequest("node-2", format.SpanSet{layout.Span(0)})
+	read := c.node1.reads[0]
+	read.maxBytes = math.MaxInt
+	c.layout.Partitions = 2
+	var sent *Piece
+	c.node1.repairer.env.SendPiece = func(_ int, _ string, piece *Piece) { sent = piece }
+	if c.node1.runReads(); !sent.span.IsEmpty() {
+		t.Errorf("node-1 sends %x, of which the partition has only half", sent.span)
+	}
+}
+
+func TestContinue_LimitsTheRepairsInFlight(t *testing.T) {
+	c := newCluster(t)
+	n := c.node2
+	c.layout = format.Layout{InitialPartitions: 1, Partitions: 2 * maxRepairs, Buckets: 2 * maxRepairs}
+	c.topology.Partitions = slices.Repeat(c.topology.Partitions, c.layout.Partitions)
+	for index := range c.layout.Partitions {
+		n.repairer.Add(index, n)
+		n.damage(c.layout.Span(index))
+	}
+	c.tick()
+	if c.tick(); len(c.requests) != maxRepairs {
+		t.Errorf("%d requests are in flight, want %d", len(c.requests), maxRepairs)
 	}
 }
 

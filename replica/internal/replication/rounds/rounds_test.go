@@ -185,6 +185,16 @@ func TestRound_WaitsForThePreviousOne(t *testing.T) {
 	}
 }
 
+func TestRound_DoesNotWaitForALearner(t *testing.T) {
+	n := newPendingNode(t)
+	replogtest.Store(n.partitions[0].replica)
+	view := replogtest.View("node-2") // Node-2 has not stored the round of partition 0.
+	view.Members[0].InSync = false
+	n.partitions[1].replica.SetView(view)
+	n.propose(1, 20)
+	n.wantWait(0)
+}
+
 func TestRound_StartsWithoutThePreviousOne(t *testing.T) {
 	for name, event := range map[string]func(*node){
 		"after 5 ms":        func(n *node) { n.pass(5 * ms) },

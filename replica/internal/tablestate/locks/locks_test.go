@@ -190,7 +190,7 @@ func (p *primary) want(names ...string) {
 	p.continued = nil
 }
 
-// wantAfter checks that nobody continues for some time, and then the named callers do.
+// wantAfter checks that no caller continues for some time, and then the named callers do.
 func (p *primary) wantAfter(d time.Duration, names ...string) {
 	p.t.Helper()
 	p.pass(d - uptime.TickInterval)
@@ -243,7 +243,7 @@ func TestKeyLock_SkipsCallersThatHaveFailed(t *testing.T) {
 	p.want("C")
 }
 
-func TestClear_ContinuesNobody(t *testing.T) {
+func TestClear_ContinuesNoCaller(t *testing.T) {
 	p := newPrimary(t)
 	p.lockKey("A")
 	p.begin("B", "y")

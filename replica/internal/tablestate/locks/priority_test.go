@@ -28,7 +28,7 @@ func TestPriority_LetsASlowCallerFinish(t *testing.T) {
 		t.Error("WasDelayed does not tell the two writes apart")
 	}
 
-	// B needs more keys this time. It gets them at once, although D has claimed one.
+	// B needs more keys this time. It gets them immediately, although D has claimed one.
 	p.submit("B claims", lockRequest(transaction, 'B', 0, "y*", "other"), 0)
 	p.write("in the range", "y1")
 	p.want("B claims")
@@ -36,12 +36,14 @@ func TestPriority_LetsASlowCallerFinish(t *testing.T) {
 	// The delayed writes precede the next grant, even if their evaluation takes time.
 	p.isCongested = true
 	p.commit("B", "x")
+	p.begin("E", "y1")
 	p.want("B writes")
 	p.drain()
-	p.want("delayed", "in the range", "C")
+	p.want("delayed", "in the range", "C", "E")
 
 	p.commit("C")
 	p.commit("D")
+	p.commit("E")
 	p.wantEmpty()
 }
 
