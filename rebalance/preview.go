@@ -37,12 +37,16 @@ func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settin
 	for range maxPreviewRounds {
 		before := run.topo
 		for _, m := range run.planAndApply() {
-			out.Moves = append(out.Moves, m)
-			if m.RoleOnly || m.To == "" {
+			out.Moves = append(out.Moves, topology.PlannedMove{
+				Partition: topology.PartitionID(m.Partition), From: m.From, To: m.To,
+				RoleOnly: m.RoleOnly, Reason: m.Reason,
+			})
+			switch {
+			case m.To != "" && !m.RoleOnly:
+				out.Copies++
+			case m.From == before.Partitions[m.Partition].Primary:
 				out.RoleMoves++
-				continue
 			}
-			out.Copies++
 		}
 		run.acknowledge()
 		if run.topo == before {
@@ -117,15 +121,12 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 }
 
 // planAndApply runs the planner once, applies its commands and returns the moves that it started.
-func (d *dryRun) planAndApply() []topology.PlannedMove {
+func (d *dryRun) planAndApply() []fsm.MoveStart {
 	out := Plan(d.input())
-	var moves []topology.PlannedMove
+	var moves []fsm.MoveStart
 	for _, c := range out.Commands {
 		if m, ok := c.(fsm.MoveStart); ok {
-			moves = append(moves, topology.PlannedMove{
-				Partition: topology.PartitionID(m.Partition), From: m.From, To: m.To,
-				RoleOnly: m.RoleOnly, Reason: m.Reason,
-			})
+			moves = append(moves, m)
 		}
 	}
 	d.apply(out.Commands...)

@@ -66,9 +66,18 @@ func TestPreview_MatchesRealRebalance(t *testing.T) {
 				t.Errorf("seed %d: %+v: %s leads %+v, predicted %+v", seed, scenario, node, got, predicted)
 			}
 		}
-		if want.Copies+want.RoleMoves != len(want.Moves) {
-			t.Errorf("seed %d: Copies = %d and RoleMoves = %d, want a sum of len(Moves) = %d",
-				seed, want.Copies, want.RoleMoves, len(want.Moves))
+		transfers, deletions := 0, 0
+		for _, m := range want.Moves {
+			if m.RoleOnly {
+				transfers++
+			} else if m.To == "" {
+				deletions++ // It moves a role only if it deletes the primary's replica.
+			}
+		}
+		isInRange := transfers <= want.RoleMoves && want.RoleMoves <= transfers+deletions
+		if !isInRange || want.Copies != len(want.Moves)-transfers-deletions {
+			t.Errorf("seed %d: Copies = %d and RoleMoves = %d for %d moves with %d transfers and %d deletions",
+				seed, want.Copies, want.RoleMoves, len(want.Moves), transfers, deletions)
 		}
 	}
 }
@@ -204,5 +213,30 @@ func TestConflicts_NamesOverweightNode(t *testing.T) {
 	sim.apply(fsm.SetWeight{Node: nodeID(1), Weight: 100})
 	if got := Conflicts(sim.topo); len(got) != 1 || !strings.Contains(got[0], nodeID(1)) {
 		t.Errorf("got conflicts %q, want one that names the heavy node", got)
+	}
+}
+
+// A lower replication factor deletes one replica of each partition, and that is usually not the primary's.
+func TestPreview_CountsOnlyTheRolesThatChange(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 16, 3, 3)
+	preview, err := Preview(sim.topo, topology.Scenario{ReplicationFactor: 2}, sim.settings)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := sim.topo
+	sim.apply(fsm.Configure{Settings: topology.Settings{ReplicationFactor: 2}})
+	sim.converge()
+	changed := 0
+	for i, p := range sim.topo.Partitions {
+		if len(p.Replicas) != 2 {
+			t.Fatalf("%s has %d replicas, want 2", p.ID, len(p.Replicas))
+		}
+		if p.Primary != before.Partitions[i].Primary {
+			changed++
+		}
+	}
+	if preview.RoleMoves != changed || preview.Copies != 0 {
+		t.Errorf("got %d role moves and %d copies, want %d and 0", preview.RoleMoves, preview.Copies, changed)
 	}
 }

@@ -24,7 +24,8 @@ type PlannedMove struct {
 type Preview struct {
 	// Moves lists all moves that the planner would make.
 	Moves []PlannedMove
-	// Copies counts the moves that copy data, and RoleMoves counts those that only transfer the primary role.
+	// Copies counts the moves that copy data, and RoleMoves those that transfer the primary role without a copy.
+	// A move that only deletes the replica of a follower is in neither count.
 	Copies, RoleMoves int
 	// Before and After map the ID of each node that can hold replicas to its load.
 	Before, After map[string]Load
