@@ -41,15 +41,15 @@ func (s *Store) campaign(ctx context.Context) error {
 	return nil
 }
 
-// placeholderAddress is the candidate address in the request that enterTerm injects. It is not a real address.
-const placeholderAddress = "placeholder"
+// injectedAddress is the candidate address in the request that enterTerm injects. It is not a real address.
+const injectedAddress = "injected"
 
 // enterTerm makes this node a follower in a later term. It injects a vote request for that term with an empty
 // log, which Raft answers by adopting the term.
 func (s *Store) enterTerm(ctx context.Context, term uint64) error {
 	req := &raft.RequestVoteRequest{
 		RPCHeader: raft.RPCHeader{
-			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id), Addr: []byte(placeholderAddress),
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id), Addr: []byte(injectedAddress),
 		},
 		Term:               term,
 		LeadershipTransfer: true, // makes Raft process the request even if it knows a leader

@@ -149,7 +149,11 @@ type restoration struct {
 func (r *restoration) isFull() bool { return len(r.Table) == 0 }
 
 func (r *restoration) describe() string {
-	tables := fmt.Sprintf("%d tables from cluster %s", len(r.plan.Tables), r.backup.header.ClusterID)
+	noun := "tables"
+	if len(r.plan.Tables) == 1 {
+		noun = "table"
+	}
+	tables := fmt.Sprintf("%d %s from cluster %s", len(r.plan.Tables), noun, r.backup.header.ClusterID)
 	if !r.isFull() {
 		return tables
 	}

@@ -110,7 +110,7 @@ type Modification struct {
 	changesKey, addsData bool
 	// screened means that the primary has found no reason to refuse the call.
 	screened bool
-	// spared means that a write has failed because of other members. Such modifications form their own round,
+	// spared means that a write has failed because of other participants. Such modifications form their own round,
 	// so that new arrivals cannot fail them again and again.
 	spared bool
 	// conflicts counts the rounds that have had a conflict. priority, without claims, is what the next one needs.
@@ -146,8 +146,8 @@ type Outcome struct {
 
 // round is one read and one write.
 type round struct {
-	members []*Modification
-	// active counts the members that are not done.
+	participants []*Modification
+	// active counts the participants that are not done.
 	active int
 	// sending is true while the round waits for the primary. Canceling the round ends that promptly.
 	sending bool
@@ -221,8 +221,8 @@ func (c *Combiner) Finish(m *Modification, outcome Outcome) {
 	}
 }
 
-func (c *Combiner) finishAll(members []*Modification, outcome Outcome) {
-	for _, m := range members {
+func (c *Combiner) finishAll(participants []*Modification, outcome Outcome) {
+	for _, m := range participants {
 		c.Finish(m, outcome)
 	}
 }
@@ -257,61 +257,64 @@ func (c *Combiner) startRound(key protocol.Key) (*round, context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := &round{}
-	r.members, c.queues[key] = selectMembers(c.queues[key])
-	if len(r.members) == 0 {
+	r.participants, c.queues[key] = selectParticipants(c.queues[key])
+	if len(r.participants) == 0 {
 		delete(c.queues, key)
 		if len(c.queues) == 0 {
 			wakeup.Signal(c.idle)
 		}
 		return nil, nil
 	}
-	for _, m := range r.members {
+	for _, m := range r.participants {
 		m.round = r
 	}
-	r.active = len(r.members)
+	r.active = len(r.participants)
 	ctx, cancel := context.WithCancelCause(context.Background())
 	r.cancel = cancel
-	if !slices.ContainsFunc(r.members, func(m *Modification) bool { return !m.ForClient }) {
+	if !slices.ContainsFunc(r.participants, func(m *Modification) bool { return !m.ForClient }) {
 		ctx = policy.MarkForClient(ctx)
 	}
 	return r, roundContext{Context: ctx, deadline: r.lastDeadline()}
 }
 
-// selectMembers divides a queue into the members of the next round and the rest. It drops those that are done.
-// A repetition of a member waits, because the primary must see the member's outcome before it evaluates that.
-// The calls of the members fit in one write, which screen relies on.
-func selectMembers(queue []*Modification) (members, rest []*Modification) {
+// selectParticipants divides a queue into the participants of the next round and the rest. It drops those that are
+// done. A repetition of a participant waits, because the primary must see the participant's outcome before it evaluates
+// that. The calls of the participants fit in one write, which screen relies on.
+func selectParticipants(queue []*Modification) (participants, rest []*Modification) {
 	idempotencyKeys := make(map[string]bool)
 	hasRetry := false
 	size := 0
-	for ; len(queue) > 0 && len(members)+len(rest) < protocol.MaxItems && size <= maxRoundBytes; queue = queue[1:] {
+	for ; len(queue) > 0; queue = queue[1:] {
+		if len(participants)+len(rest) >= protocol.MaxItems || size > maxRoundBytes {
+			break
+		}
 		m := queue[0]
 		if m.stage == stageDone {
 			continue
 		}
-		if len(members) > 0 && m.spared != members[0].spared {
+		if len(participants) > 0 && m.spared != participants[0].spared {
 			break
 		}
 		hasRetry = hasRetry || m.Call.Attempt > 0
 		hasSameID := func(other *Modification) bool { return other.Call.ID == m.Call.ID }
-		if idempotencyKeys[m.Call.IdempotencyKey] || (hasRetry && slices.ContainsFunc(members, hasSameID)) {
+		if idempotencyKeys[m.Call.IdempotencyKey] || (hasRetry && slices.ContainsFunc(participants, hasSameID)) {
 			rest = append(rest, m)
 			continue
 		}
 		if m.Call.IdempotencyKey != "" {
 			idempotencyKeys[m.Call.IdempotencyKey] = true
 		}
-		members = append(members, m)
+		participants = append(participants, m)
 		size += m.Call.Size(m.Key)
 	}
 	if len(rest) == 0 {
-		return members, queue
+		return participants, queue
 	}
-	return members, append(rest, queue...)
+	return participants, append(rest, queue...)
 }
 
 func (r *round) lastDeadline() (last time.Time) {
-	for _, m := range r.members {
+	for _, m := range r.participants {
 		if m.Deadline.IsZero() {
 			return time.Time{}
 		}
@@ -322,7 +325,7 @@ func (r *round) lastDeadline() (last time.Time) {
 	return last
 }
 
-// roundContext tells the primary how long the last member waits. It needs no timer, because that member
+// roundContext tells the primary how long the last participant waits. It needs no timer, because that participant
 // cancels the round when it leaves.
 type roundContext struct {
 	context.Context
@@ -331,11 +334,11 @@ type roundContext struct {
 
 func (c roundContext) Deadline() (time.Time, bool) { return c.deadline, !c.deadline.IsZero() }
 
-// endRound puts the members that are not done back at the front of the queue.
+// endRound puts the participants that are not done back at the front of the queue.
 func (c *Combiner) endRound(key protocol.Key, r *round) {
 	var again, left []*Modification
 	c.mu.Lock()
-	for _, m := range r.members {
+	for _, m := range r.participants {
 		m.round = nil
 		if m.stage == stageDone {
 			continue
@@ -366,10 +369,10 @@ func (c *Combiner) setStage(m *Modification, next stage) bool {
 	return true
 }
 
-// withSpan returns the context for the requests of a round. They continue the trace of the first sampled member.
+// withSpan returns the context for the requests of a round. They continue the trace of the first sampled participant.
 func (r *round) withSpan(ctx context.Context) context.Context {
 	var parent trace.Span
-	for _, m := range r.members {
+	for _, m := range r.participants {
 		parent = tracing.Join(parent, m.Span)
 	}
 	if parent == nil {

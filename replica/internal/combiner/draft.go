@@ -18,7 +18,7 @@ const (
 	// maxRoundBytes limits the values and results in one write. With one more of each, it fits in
 	// protocol.MaxWriteBytes.
 	maxRoundBytes = 512 << 10
-	// maxSlotWait is how long a round waits for a slot before it sheds its members. Their callers retry.
+	// maxSlotWait is how long a round waits for a slot before it sheds its participants. Their callers retry.
 	maxSlotWait = 5 * time.Second
 )
 
@@ -29,13 +29,13 @@ type draft struct {
 	write protocol.Write
 	// size is write.Size().
 	size int
-	// applied has the member of each call in write. pending are the members whose functions may still run.
+	// applied has the participant of each call in write. pending are the participants whose functions may still run.
 	applied, pending []*Modification
 }
 
-func newDraft(key protocol.Key, members []*Modification, read *protocol.Response) *draft {
+func newDraft(key protocol.Key, participants []*Modification, read *protocol.Response) *draft {
 	record := read.Records[0]
-	d := &draft{pending: members}
+	d := &draft{pending: participants}
 	d.state = State{
 		Exists: record.Exists, Value: record.Value, Revision: record.Revision, TTL: record.TTLSetting(),
 		Seq: read.Revision + 1, Clock: read.Clock,
@@ -44,15 +44,15 @@ func newDraft(key protocol.Key, members []*Modification, read *protocol.Response
 		Scope: key, LockID: read.LockID, ReadEpoch: read.Epoch,
 		Reads: []protocol.Read{{Key: key, Index: read.ReadIndex}},
 	}
-	if !members[0].NeedsRevision {
-		expected := min(len(members), 1+maxRoundBytes/(1+len(record.Value)))
+	if !participants[0].NeedsRevision {
+		expected := min(len(participants), 1+maxRoundBytes/(1+len(record.Value)))
 		d.write.Calls = make([]protocol.Call, 0, expected)
 		d.write.Mutations = make([]protocol.Mutation, 0, expected)
 	}
 	return d
 }
 
-// add adds the call of a member whose function has produced next and result, or err.
+// add adds the call of a participant whose function has produced next and result, or err.
 func (d *draft) add(m *Modification, next *State, result []byte, err error) {
 	key := d.write.Scope
 	call := m.Call
@@ -77,9 +77,9 @@ func (d *draft) add(m *Modification, next *State, result []byte, err error) {
 	}
 }
 
-// applyMembers runs the pending functions until the draft is complete. A member stays at the front of d.pending
-// while its function runs.
-func (c *Combiner) applyMembers(d *draft) {
+// applyParticipants runs the pending functions until the draft is complete. A participant stays at the front of
+// d.pending while its function runs.
+func (c *Combiner) applyParticipants(d *draft) {
 	started := time.Now()
 	for len(d.pending) > 0 && (len(d.applied) == 0 || time.Since(started) <= maxRoundTime) {
 		m := d.pending[0]
@@ -92,7 +92,7 @@ func (c *Combiner) applyMembers(d *draft) {
 		d.pending = d.pending[1:]
 		changesNothing := err == nil && !d.state.Exists && !next.Exists
 		if changesNothing && m.NeedsRevision && len(d.write.Mutations) > 0 {
-			// A repetition would report the revision of the other members' changes, so m starts the next round.
+			// A repetition would report the revision of the other participants' changes, so m starts the next round.
 			d.pending = nil
 			return
 		}
@@ -102,7 +102,7 @@ func (c *Combiner) applyMembers(d *draft) {
 	}
 }
 
-// applyInSlot is applyMembers for functions that have no goroutine of their own. One guard for the round
+// applyInSlot is applyParticipants for functions that have no goroutine of their own. One guard for the round
 // costs less than one for each function.
 func (c *Combiner) applyInSlot(ctx context.Context, d *draft) {
 	slots := c.config.Slots(d.write.Scope.Table, policy.IsForClient(ctx))
@@ -114,7 +114,7 @@ func (c *Combiner) applyInSlot(ctx context.Context, d *draft) {
 	}
 	defer func() { <-slots }()
 	for len(d.pending) > 0 {
-		err := guard.Run(func() { c.applyMembers(d) })
+		err := guard.Run(func() { c.applyParticipants(d) })
 		if err == nil {
 			return
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// This file sends the requests of a round, and gives each member its outcome.
+// This file sends the requests of a round, and gives each participant its outcome.
 
 // releaseTimeout limits the attempt to release an unused key lock. It is the engine's lock timeout.
 const releaseTimeout = 250 * time.Millisecond
@@ -36,7 +36,7 @@ func (c *Combiner) setSending(r *round, sending bool) {
 }
 
 func (c *Combiner) runRound(ctx context.Context, key protocol.Key, r *round) {
-	newest := slices.MaxFunc(r.members, func(a, b *Modification) int {
+	newest := slices.MaxFunc(r.participants, func(a, b *Modification) int {
 		return cmp.Compare(a.Routing.TopologyVersion, b.Routing.TopologyVersion)
 	})
 	if !c.screen(ctx, key, r, newest.Routing) {
@@ -54,17 +54,17 @@ func mayBeRefused(call *protocol.Call) bool {
 	return call.Epoch != 0 || call.IdempotencyKey != "" || call.Fence.Epoch != 0
 }
 
-// screen asks the primary which members it would refuse, and finishes those. It reports whether the round
+// screen asks the primary which participants it would refuse, and finishes those. It reports whether the round
 // should continue. Correctness does not depend on it, because the primary checks the write too.
 func (c *Combiner) screen(ctx context.Context, key protocol.Key, r *round, route Routing) bool {
-	if len(r.members) == 1 {
+	if len(r.participants) == 1 {
 		return true
 	}
 	request := route.request()
 	request.Op = protocol.OpWrite
 	request.Write.Scope = key
 	var checked []*Modification
-	for _, m := range r.members {
+	for _, m := range r.participants {
 		if !m.screened && mayBeRefused(&m.Call) {
 			checked = append(checked, m)
 		}
@@ -116,7 +116,7 @@ func (c *Combiner) readAndWrite(
 		_, read.SendErr = read.Response.OnlyRecord()
 	}
 	if read.SendErr != nil || read.Response.Status != protocol.StatusOK {
-		c.finishAll(r.members, read)
+		c.finishAll(r.participants, read)
 		return read.SendErr == nil
 	}
 
@@ -128,9 +128,9 @@ func (c *Combiner) readAndWrite(
 	defer charged.Release(access.Bytes, valueBytes)
 
 	started := time.Now()
-	d := newDraft(key, r.members, &read.Response)
+	d := newDraft(key, r.participants, &read.Response)
 	if c.config.Slots == nil {
-		c.applyMembers(d)
+		c.applyParticipants(d)
 	} else {
 		c.applyInSlot(ctx, d)
 	}
@@ -145,7 +145,7 @@ func (c *Combiner) readAndWrite(
 	request.Write = d.write
 	written := c.exchange(ctx, r, key.Name, &request)
 	if written.Response.Status.ConcernsCall() {
-		for _, m := range r.members {
+		for _, m := range r.participants {
 			m.screened = false // The primary reports only the first refused call, and there may be others.
 		}
 	}
@@ -161,9 +161,9 @@ func (c *Combiner) readAndWrite(
 	return written.SendErr == nil && !keepsPriority
 }
 
-// priority returns the longest priority that a member needs.
+// priority returns the longest priority that a participant needs.
 func (r *round) priority(key protocol.Key) (longest protocol.Priority) {
-	for _, m := range r.members {
+	for _, m := range r.participants {
 		if m.priority.Duration > longest.Duration {
 			longest = m.priority
 		}
@@ -174,10 +174,10 @@ func (r *round) priority(key protocol.Key) (longest protocol.Priority) {
 	return longest
 }
 
-// reserveValue counts the value that a round has read toward the limit of the first member whose client has room,
-// and returns that client. It refuses the members before that one, and reports false if none is left.
+// reserveValue counts the value that a round has read toward the limit of the first participant whose client has room,
+// and returns that client. It refuses the participants before that one, and reports false if none is left.
 func (c *Combiner) reserveValue(r *round, bytes int64) (*access.Client, bool) {
-	for _, m := range r.members {
+	for _, m := range r.participants {
 		err := m.Client.Reserve(access.Bytes, bytes)
 		if err == nil {
 			return m.Client, true
@@ -216,7 +216,7 @@ func (c *Combiner) releaseKeyLock(key protocol.Key, route Routing, lockID uint64
 	})
 }
 
-// distribute finishes the members that the outcome of a write decides. The others run again.
+// distribute finishes the participants that the outcome of a write decides. The others run again.
 func (c *Combiner) distribute(applied []*Modification, calls []protocol.Call, write Outcome) {
 	response := &write.Response
 	status := response.Status
@@ -243,8 +243,8 @@ func (c *Combiner) distribute(applied []*Modification, calls []protocol.Call, wr
 	}
 }
 
-// distributeFailure finishes the members that a failed write concerns. The others run again. That is safe for
-// a member whose function has failed, because it has no effect even if the write has one. It is also safe for
+// distributeFailure finishes the participants that a failed write concerns. The others run again. That is safe for
+// a participant whose function has failed, because it has no effect even if the write has one. It is also safe for
 // a delete after ErrFull, unless an earlier attempt may have succeeded.
 func (c *Combiner) distributeFailure(applied []*Modification, write Outcome) {
 	err := cmp.Or(write.SendErr, tableerr.FromResponse(&write.Response))
