@@ -20,15 +20,15 @@ const (
 // Disk is what this node knows about its own disk.
 //
 // A primary cannot remove its own replica from the in-sync set. Suppose each of its syncs takes 200 ms, and those of
-// its followers take 2 ms. Its own replica is then late for every write, and after three of them the node reports a
-// slow disk. The cluster moves its primary roles, and the new primaries remove it from their in-sync sets. The report
-// ends 4 s after the last slow sync.
+// its followers take 2 ms. Its own replica is then late for every write. The node reports a slow disk after three
+// separate late writes, or under steady load after about a second. The cluster moves its primary roles, and the new
+// primaries remove it from their in-sync sets. The report ends 4 s after the last slow sync.
 type Disk struct {
 	monitor *Monitor
-	// record is that of the replicas that this node is the primary of. limit is the last one that they exceeded.
-	record record
-	limit  time.Duration
-	isFull bool
+	// history is that of the replicas that this node is the primary of. limit is the last one that they exceeded.
+	history history
+	limit   time.Duration
+	isFull  bool
 
 	// logWrite and storageWrite are the writes in flight.
 	logWrite, storageWrite diskWork
@@ -67,8 +67,8 @@ func (d *Disk) LogWriteFinished() {
 	elapsed := d.elapsed(d.logWrite)
 	d.logWrite = diskWork{}
 	if d.impairment == topology.ImpairmentDiskSlow && 2*elapsed > d.limit {
-		d.record.lag += elapsed
-		d.checkLag(d.limit)
+		d.history.lateness += elapsed
+		d.checkLateness(d.limit)
 	}
 }
 
@@ -130,7 +130,7 @@ func (d *Disk) Impairment() topology.Impairment {
 // Tick detects a stuck disk, and ends the report of an impairment. Call it every uptime.TickInterval.
 func (d *Disk) Tick() {
 	switch {
-	case d.IsStorageStuck() || (d.elapsed(d.logWrite) >= Timeout && d.isBehindOtherNodes()):
+	case d.IsStorageStuck() || (d.elapsed(d.logWrite) >= Timeout && d.isSuspected()):
 		d.impair(topology.ImpairmentDiskStuck)
 	case d.impairment != topology.ImpairmentNone && d.monitor.now() >= d.impairedUntil:
 		d.impairment = topology.ImpairmentNone
@@ -138,10 +138,10 @@ func (d *Disk) Tick() {
 	}
 }
 
-// checkLag reports a slow disk if this node's lag is high. A local replica has just exceeded limit.
-func (d *Disk) checkLag(limit time.Duration) {
+// checkLateness reports a slow disk if this node's lateness is high. A local replica has just exceeded limit.
+func (d *Disk) checkLateness(limit time.Duration) {
 	d.limit = limit
-	if d.record.lag >= Timeout || d.record.isAlwaysLate(d.monitor.now()) {
+	if d.history.lateness >= Timeout || d.history.isAlwaysLate(d.monitor.now()) {
 		d.impair(topology.ImpairmentDiskSlow)
 	}
 }
@@ -162,11 +162,11 @@ func (d *Disk) impair(reason topology.Impairment) {
 	}
 }
 
-// isBehindOtherNodes reports whether this node is impaired, was late as a primary, or is out of an in-sync set.
+// isSuspected reports whether this node is impaired, was late as a primary, or is out of an in-sync set.
 // A disk that all nodes share can block every log, so a node blames its own log only then.
-func (d *Disk) isBehindOtherNodes() bool {
+func (d *Disk) isSuspected() bool {
 	m := d.monitor
-	if d.impairment != topology.ImpairmentNone || d.record.isOnProbation(m.now()) {
+	if d.impairment != topology.ImpairmentNone || d.history.isOnProbation(m.now()) {
 		return true
 	}
 	isOut := func(p *topology.Partition) bool {

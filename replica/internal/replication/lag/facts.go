@@ -22,19 +22,19 @@ func (f *Follower) facts() Facts {
 	return Facts{
 		Recorded: f.recorded, Standing: f.standing(), Progress: f.logProgress(),
 		Needed: f.isNeeded(), Awaited: f.isAwaited, RemovalInFlight: f.isRemovalInFlight(),
-		Congested: !f.isRequired() && f.group.monitor.env.IsCongested(f.node.id),
+		Congested: !f.commitsWait() && f.group.monitor.env.IsCongested(f.node.id),
 	}
 }
 
 // standing judges the follower's speed. The past of an awaited follower does not count.
 func (f *Follower) standing() Standing {
-	now, record := f.group.monitor.now(), &f.node.record
+	now, past := f.group.monitor.now(), &f.node.history
 	switch {
 	case f.isImpaired() || (f.isFaulty() && !f.isAwaited):
 		return Unfit
 	case f.sample.stage == late:
 		return Late
-	case (record.isOnProbation(now) || record.isAlwaysLate(now)) && !f.isAwaited:
+	case (past.isOnProbation(now) || past.isAlwaysLate(now)) && !f.isAwaited:
 		return OnProbation
 	}
 	return Timely
@@ -73,8 +73,8 @@ func (f *Follower) isNeeded() bool {
 			remaining++
 		}
 	}
-	// A partition cannot fail over without a follower, so the last one does not leave for a short pause.
-	if remaining == 1 && f.node.record.lag < Timeout && !f.isBlocking() && !f.isImpaired() {
+	// A partition cannot fail over without a follower, so the last one does not leave for a short delay.
+	if remaining == 1 && f.node.history.lateness < Timeout && !f.isBlocking() && !f.isImpaired() {
 		return true
 	}
 	return remaining < g.monitor.topology.MinInSyncReplicas() && !f.blocksReads()
@@ -82,7 +82,7 @@ func (f *Follower) isNeeded() bool {
 
 // isBlocking reports whether commits have been waiting for a replica that makes no progress.
 func (f *Follower) isBlocking() bool {
-	return f.isRequired() && f.hasStoppedFor(f.group.monitor.config.timeout())
+	return f.commitsWait() && f.hasStoppedFor(f.group.monitor.config.timeout())
 }
 
 // blocksReads reports whether the follower has kept the partition from serving for openTimeout.
@@ -104,12 +104,12 @@ func (f *Follower) isImpaired() bool {
 
 // isFaulty reports whether the follower's node is late so often that its removal counts against it. The cluster takes
 // the primary roles from a node that most primaries find faulty. Packet loss, or a fault of this node's own network,
-// makes all followers lag. A follower that makes progress is therefore faulty only if it is an outlier.
+// makes all followers late. A follower that makes progress is therefore faulty only if it is an outlier.
 func (f *Follower) isFaulty() bool {
-	if f.node.record.lag < faultyLag {
+	if f.node.history.lateness < faultyLateness {
 		return false
 	}
-	return f.group.monitor.isOutlier(f.node) || (f.sample.stage == late && f.hasStoppedFor(lagDecayTime))
+	return f.group.monitor.isOutlier(f.node) || (f.sample.stage == late && f.hasStoppedFor(latenessDecayTime))
 }
 
 // awaitsRepair reports whether the follower must stay out of the in-sync set because it is damaged.

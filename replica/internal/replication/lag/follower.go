@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
-// Follower is the primary's record of one replica. The primary times its own replica with such a record too.
+// Follower is what the primary knows about one replica in one session. It times its own replica with a Follower too.
 type Follower struct {
 	group *Group
 	// progress and node are nil for the primary's own replica.
@@ -42,17 +42,17 @@ func (f *Follower) State() State { return f.state }
 
 func (f *Follower) isOwn() bool { return f.progress == nil }
 
-// isRequired reports whether commits wait for the replica, which they do from Joining to Leaving.
-func (f *Follower) isRequired() bool { return f.isOwn() || f.progress.Required }
+// commitsWait reports whether commits wait for the replica, which they do from Joining to Leaving.
+func (f *Follower) commitsWait() bool { return f.isOwn() || f.progress.Required }
 
 // replica returns the follower's replica in the topology.
 func (f *Follower) replica() *topology.Replica { return f.group.assignment().Replica(f.node.id) }
 
-func (f *Follower) record() *record {
+func (f *Follower) history() *history {
 	if f.isOwn() {
-		return &f.group.monitor.disk.record
+		return &f.group.monitor.disk.history
 	}
-	return &f.node.record
+	return &f.node.history
 }
 
 // IsCaughtUp reports whether the follower stores new entries within half of the timeout.
@@ -72,12 +72,12 @@ func (f *Follower) Waited() time.Duration {
 // IsTimed reports whether the follower can be late. A learner cannot, and a lagging replica only while it follows
 // the log.
 func (f *Follower) IsTimed() bool {
-	return f.isRequired() || (f.state == Lagging && f.progress.State == replog.Replicating && !f.IsPaused())
+	return f.commitsWait() || (f.state == Lagging && f.progress.State == replog.Replicating && !f.IsPaused())
 }
 
 // HasBacklog reports whether commits do not wait for the follower, and it lacks more than Config.WindowBytes.
 func (f *Follower) HasBacklog() bool {
-	if f.isRequired() {
+	if f.commitsWait() {
 		return false
 	}
 	log := f.group.log.Log()
@@ -87,7 +87,7 @@ func (f *Follower) HasBacklog() bool {
 // IsPaused reports whether the primary must withhold entries from the follower, because its disk is full. It does not
 // if the partition needs that replica or refuses to grow anyway, because deletes must reach the replica.
 func (f *Follower) IsPaused() bool {
-	return f.node.isFull() && !f.isRequired() && !f.group.monitor.disk.isFull && !f.group.needsReplica()
+	return f.node.isFull() && !f.commitsWait() && !f.group.monitor.disk.isFull && !f.group.needsReplica()
 }
 
 // Update lets a follower join that has become ready. Call it after each Group.Measure. Only time makes an in-sync
@@ -105,7 +105,7 @@ func (f *Follower) step() {
 		previous := f.state
 		var request Request
 		f.state, request = Next(previous, f.facts())
-		if f.state == Joining && !f.isRequired() {
+		if f.state == Joining && !f.commitsWait() {
 			f.group.log.Require(f.progress)
 			f.restartSample()
 		}

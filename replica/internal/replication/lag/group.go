@@ -108,7 +108,7 @@ func (g *Group) FullNode() string {
 		return g.monitor.config.NodeID
 	}
 	for _, f := range g.followers() {
-		if f.isRequired() && f.node.isFull() {
+		if f.commitsWait() && f.node.isFull() {
 			return f.node.id
 		}
 	}

@@ -180,6 +180,14 @@ func TestFollower_LeavesForAPauseAndReturns(t *testing.T) {
 	c.wantStory(t, "52ms node-3 leaving", "55ms node-3 lagging", "152ms node-3 joining", "155ms node-3 in-sync")
 }
 
+// So is this one.
+func TestFollower_EarnsMoreProbationWhileItIsLagging(t *testing.T) {
+	c := newCluster()
+	c.pause("node-3", 300*ms)
+	c.run(2 * time.Second)
+	c.wantStory(t, "52ms node-3 leaving", "55ms node-3 lagging", "822ms node-3 joining", "825ms node-3 in-sync")
+}
+
 func TestFollower_StaysForAShortPause(t *testing.T) {
 	c := newCluster()
 	c.pause("node-3", 45*ms)
@@ -285,7 +293,7 @@ func TestDisk_IsSlowAfterThreeLateWrites(t *testing.T) {
 	c.wantStory(t)
 }
 
-// These are the cases in the comment of record.
+// These are the cases in the comment of history.
 func TestFollower_ThatPausesOftenStaysOut(t *testing.T) {
 	for period, wantReturns := range map[time.Duration]int{1500 * ms: 10, 300 * ms: 1} {
 		c := newCluster()

@@ -63,7 +63,7 @@ func (f *Follower) isRemovalInFlight() bool {
 	return (f.request == AskLagging || f.request == AskLearner) && f.group.monitor.now() < f.repeatAt
 }
 
-// needsBlame reports whether a lagging follower was removed for what looked like a short pause, and its node has turned
+// needsBlame reports whether a lagging follower was removed for what looked like a short delay, and its node has turned
 // out to be faulty. The primary then repeats the removal, so that it counts against the node.
 func (f *Follower) needsBlame() bool {
 	if f.state != Lagging || f.sample.stage != late || !f.isFaulty() {

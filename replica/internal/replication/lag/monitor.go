@@ -45,7 +45,7 @@ type Env struct {
 	IsCongested func(node string) bool
 	// ScheduleCheck asks for one call of Monitor.Check after CheckInterval.
 	ScheduleCheck func()
-	// Request asks the cluster for a change. The monitor repeats it until the topology shows the result.
+	// Request asks the cluster for a change. It may be lost. The monitor repeats it while it still wants the change.
 	Request func(MembershipChange)
 	// ProbationStarted reports that a partition has found a node late, which now joins no in-sync set for a while.
 	ProbationStarted func(partition int, node string, duration time.Duration)
@@ -63,8 +63,8 @@ type Monitor struct {
 	groups   map[int]*Group
 	disk     Disk
 
-	// behind are the partitions that may have a replica that is behind. Unless it is empty, a check is scheduled.
-	behind worklist.Queue
+	// toCheck are the partitions that may have a replica that is behind. Unless it is empty, a check is scheduled.
+	toCheck worklist.Queue
 	// checkTime advances by CheckInterval with each check. It leaves out the time in which this process gets no CPU,
 	// because an acknowledgement may be waiting in a socket then.
 	checkTime time.Duration
@@ -95,7 +95,7 @@ func (m *Monitor) node(id string) *node {
 }
 
 // SetTopology copies the state of the nodes, and forgets those that have left. The caller then calls
-// Group.SetFollowers for each partition that has changed.
+// Group.SetFollowers for each partition that has changed, and for all of them if a node has changed.
 func (m *Monitor) SetTopology(t *topology.Topology) {
 	m.topology = t
 	maps.DeleteFunc(m.nodes, func(id string, _ *node) bool { return t.Node(id) == nil })
@@ -117,33 +117,34 @@ func (m *Monitor) ObserveProposal(bytes int) {
 	m.catchUpTime += time.Duration(bytes) * catchUpTimePerByte
 }
 
-// Tick ages the records of all nodes. Call it every uptime.TickInterval, before Group.Tick.
+// Tick ages the histories of all nodes. Call it every uptime.TickInterval, before Group.Tick.
 func (m *Monitor) Tick() {
 	m.catchUpTime -= m.catchUpTime / (time.Second / uptime.TickInterval)
-	m.disk.record.decay()
+	m.disk.history.decay()
 	for _, n := range m.nodes {
-		n.record.decay()
+		n.history.decay()
 	}
 }
 
 // Check finds the late replicas, and asks for their removal. Call it once for each call of Env.ScheduleCheck.
 func (m *Monitor) Check() {
 	m.checkTime += CheckInterval
-	for range m.behind.Len() {
-		if g := m.groups[m.behind.Pop()]; g != nil {
+	for range m.toCheck.Len() {
+		if g := m.groups[m.toCheck.Pop()]; g != nil {
 			g.check()
 		}
 	}
-	if m.behind.Len() > 0 {
+	if m.toCheck.Len() > 0 {
 		m.env.ScheduleCheck()
 	}
 }
 
-// OnProbation returns the sorted IDs of the nodes that were late recently, and may not join an in-sync set yet.
+// OnProbation returns the sorted IDs of the nodes that are serving a probation. It leaves out a node that has served
+// it, and only lacks a timely write.
 func (m *Monitor) OnProbation() []string {
 	var ids []string
 	for id, n := range m.nodes {
-		if n.record.isOnProbation(m.now()) {
+		if n.history.isOnProbation(m.now()) {
 			ids = append(ids, id)
 		}
 	}

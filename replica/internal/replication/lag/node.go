@@ -8,12 +8,12 @@ import (
 )
 
 const (
-	// lagDecayTime is the time constant with which the lag of a node decays. It is also the lag of a node that is
-	// always late.
-	lagDecayTime = 5 * time.Second
-	// faultyLag is the lag of a node that is late half of the time, or for 3.5 s in a row.
-	faultyLag = lagDecayTime / 2
-	// outlierRatio is how many times the lag of a faulty node exceeds that of other followers.
+	// latenessDecayTime is the time constant with which the lateness of a node decays. It is also the lateness of a
+	// node that is always late.
+	latenessDecayTime = 5 * time.Second
+	// faultyLateness is the lateness of a node that is late half of the time, or for 3.5 s in a row.
+	faultyLateness = latenessDecayTime / 2
+	// outlierRatio is how many times the lateness of a faulty node exceeds that of other followers.
 	outlierRatio = 16
 
 	// Each wait for a node adds probationFactor times its duration to the node's probation, up to maxProbation.
@@ -26,20 +26,20 @@ const (
 	// latency is close to the threshold is late only briefly, but often, and would otherwise flap.
 	relapseWindow  = 500 * time.Millisecond
 	relapsePenalty = 400 * time.Millisecond
-	// From maxLateStreak on, a follower returns only after a timely write, or after lagDecayTime without a write.
+	// From maxLateStreak on, a follower returns only after a timely write, or after latenessDecayTime without a write.
 	maxLateStreak = 3
 )
 
 // node is what the monitor knows about another node, from all partitions together.
 type node struct {
 	id string
-	// incarnation identifies the process that record and lowestLatency are about.
+	// incarnation identifies the process that history and lowestLatency are about.
 	incarnation uint64
 	// impairment is what the node reports about its own disk.
 	impairment topology.Impairment
 	// isFollower means that the node has a replica of a partition that this node is the primary of.
 	isFollower bool
-	record     record
+	history    history
 	// lowestLatency is the shortest time in which the process has stored a new entry, or 0 if it is unknown.
 	lowestLatency time.Duration
 	// copyingUntil is in the future while the node receives a snapshot or a backlog.
@@ -52,20 +52,21 @@ func (n *node) update(recorded *topology.Node) {
 	// The control plane handles a node that is down. Its silence must not delay its return.
 	if n.incarnation != recorded.Incarnation || recorded.State == topology.NodeDown {
 		n.incarnation = recorded.Incarnation
-		n.record = record{}
+		n.history = history{}
 		n.lowestLatency = 0
 	}
 }
 
 func (n *node) isFull() bool { return n.impairment == topology.ImpairmentDiskFull }
 
-// isOutlier reports whether at least half of the other followers' nodes lag much less than a node.
+// isOutlier reports whether at least half of the other followers' nodes are late much less than a node. That
+// is true if there are no others, because nothing then suggests a fault on this side.
 func (m *Monitor) isOutlier(n *node) bool {
 	var others, better int
 	for _, other := range m.nodes {
 		if other != n && other.isFollower {
 			others++
-			if outlierRatio*other.record.lag <= n.record.lag {
+			if outlierRatio*other.history.lateness <= n.history.lateness {
 				better++
 			}
 		}
@@ -73,16 +74,16 @@ func (m *Monitor) isOutlier(n *node) bool {
 	return 2*better >= others
 }
 
-// record remembers how long a node has kept the primaries on this node waiting, in two sums:
+// history remembers how long a node has kept the primaries on this node waiting, in two sums:
 //
 //   - The probation is a leaky bucket, which the waits fill, and which drains at an eighth of real time. A node that
-//     pauses for 100 ms every 1.5 s starts each pause with an empty bucket, and returns about 50 ms after it. One that
-//     pauses for 100 ms every 300 ms returns once. It then fills the bucket, and stays out until the pauses end.
-//   - The lag decays over several seconds. It shows a node that is late most of the time; see Follower.isFaulty.
+//     freezes for 100 ms every 1.5 s starts each freeze with an empty bucket, and returns about 50 ms after it. One
+//     that freezes every 300 ms returns once. It then fills the bucket, and stays out until the freezes end.
+//   - The lateness decays over several seconds. It shows a node that is late most of the time; see Follower.isFaulty.
 //
 // Rare writes add little to either sum, so lateStreak also counts how many of them were late in a row.
-type record struct {
-	lag time.Duration
+type history struct {
+	lateness time.Duration
 	// countedUntil is a value of Monitor.checkTime. It keeps a wait in several partitions from counting twice.
 	countedUntil time.Duration
 	// probation is the level of the leaky bucket: how long the node stays out after it was last late.
@@ -94,22 +95,22 @@ type record struct {
 	lateStreak int
 }
 
-func (r *record) isOnProbation(now uptime.Time) bool { return now < r.probationEnd }
+func (r *history) isOnProbation(now uptime.Time) bool { return now < r.probationEnd }
 
 // isAlwaysLate reports whether the node has been late for each of its recent writes.
-func (r *record) isAlwaysLate(now uptime.Time) bool {
-	return r.lateStreak >= maxLateStreak && now < r.probationEnd+lagDecayTime
+func (r *history) isAlwaysLate(now uptime.Time) bool {
+	return r.lateStreak >= maxLateStreak && now < r.probationEnd+latenessDecayTime
 }
 
 // addWait records that a check has found a sample late. It starts or extends the probation.
-func (r *record) addWait(s *sample, checkTime time.Duration, now uptime.Time) {
+func (r *history) addWait(s *sample, checkTime time.Duration, now uptime.Time) {
 	// A starved process checks so rarely that a probation can end during one write. That write counts only once.
 	if !r.isOnProbation(now) && r.lateAt <= s.started {
 		r.lateStreak++
 	}
 	waited := checkTime - max(s.since, r.countedUntil)
 	r.countedUntil = checkTime
-	r.lag += waited
+	r.lateness += waited
 
 	earned := probationFactor * waited
 	// Many checks find a node late during one delay. A new delay follows progress, and a gap in the lateness.
@@ -124,7 +125,7 @@ func (r *record) addWait(s *sample, checkTime time.Duration, now uptime.Time) {
 }
 
 // observeStored records that the node has stored the entry of a sample.
-func (r *record) observeStored(s *sample, now uptime.Time) {
+func (r *history) observeStored(s *sample, now uptime.Time) {
 	r.storedAt = now
 	// During a probation, a sample may cover only the end of a slow write.
 	if !r.isOnProbation(s.started) {
@@ -132,8 +133,8 @@ func (r *record) observeStored(s *sample, now uptime.Time) {
 	}
 }
 
-// decay ages the record by one tick.
-func (r *record) decay() {
-	r.lag -= r.lag / (lagDecayTime / uptime.TickInterval)
+// decay ages the history by one tick.
+func (r *history) decay() {
+	r.lateness -= r.lateness / (latenessDecayTime / uptime.TickInterval)
 	r.probation = max(r.probation-probationLeak, 0)
 }

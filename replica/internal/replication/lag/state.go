@@ -15,7 +15,8 @@ const (
 	InSync
 	// Leaving is a follower whose removal the primary has asked for. Commits still wait for it. The request may commit
 	// at any time, so the primary no longer counts on the follower, and never takes the request back for one that is in
-	// the set. The removal starts a new session, in which the follower is Lagging or a Learner.
+	// the set. If the request is lost and the follower has become needed, it stays Leaving until the partition can
+	// spare it, and then leaves and joins again.
 	Leaving
 )
 
@@ -33,9 +34,10 @@ type Standing uint8
 const (
 	// Timely means that none of the following applies.
 	Timely Standing = iota
-	// OnProbation means that the follower's node was late recently, in any partition.
+	// OnProbation means that the follower's node was late recently, in any partition; see history.
 	OnProbation
-	// Late means that the follower has been the only replica without an entry for longer than its limit, and still is.
+	// Late means that the follower has been behind for longer than its limit, and still is. It is behind while it is
+	// the only replica without an entry, or when it has stored nothing for Timeout.
 	Late
 	// Unfit means that the follower's node reports an impaired disk, or is late so often that it counts as faulty.
 	Unfit

@@ -85,7 +85,7 @@ func (f *Follower) isWithheld() bool {
 
 func (f *Follower) finishSample() {
 	m := f.group.monitor
-	f.record().observeStored(&f.sample, m.now())
+	f.history().observeStored(&f.sample, m.now())
 	latency := max(m.now()-f.sample.started, 1)
 	f.caughtUp = latency <= m.config.catchUpLatency()
 	f.latency += (latency - f.latency) / 4
@@ -110,7 +110,7 @@ func (f *Follower) compareWithOthers() {
 	baseline := m.now() - f.sample.started
 	others := 0
 	for _, other := range g.replicas {
-		if other == f || !other.isRequired() {
+		if other == f || !other.commitsWait() {
 			continue
 		}
 		if other.match < f.sample.index {
@@ -120,7 +120,7 @@ func (f *Follower) compareWithOthers() {
 		baseline = max(baseline, other.latency)
 		others++
 	}
-	isJoining := f.isRequired() && f.recorded != InSync
+	isJoining := f.commitsWait() && f.recorded != InSync
 	switch {
 	case others == 0:
 		return
@@ -135,7 +135,7 @@ func (f *Follower) compareWithOthers() {
 		baseline = max(baseline, copyLatency)
 	}
 	limit := max(m.config.SlowThreshold, 2*baseline)
-	if f.isRequired() {
+	if f.commitsWait() {
 		limit = max(limit, m.catchUpTime)
 	}
 	f.markBehind(min(limit, m.config.timeout()))
@@ -150,10 +150,10 @@ func (f *Follower) markBehind(limit time.Duration) {
 	f.sample.stage = behind
 	f.sample.since = m.checkTime
 	f.sample.limit = limit
-	if m.behind.Len() == 0 {
+	if m.toCheck.Len() == 0 {
 		m.env.ScheduleCheck()
 	}
-	m.behind.Push(f.group.partition)
+	m.toCheck.Push(f.group.partition)
 }
 
 // check updates the samples of the replicas that are behind.
@@ -172,21 +172,22 @@ func (g *Group) check() {
 		default:
 			f.sample.stage = behind
 		}
-		m.behind.Push(g.partition)
+		m.toCheck.Push(g.partition)
 	}
 	g.stepFollowers()
 }
 
-// canJudge reports whether the primary may blame a replica. Without a lease, it may be the one that is cut off.
+// canJudge reports whether the primary may find a replica late. Without a lease, it may be the one that is cut off.
+// A revoked primary has no lease by design, and must still remove a follower that keeps it from draining.
 func (g *Group) canJudge() bool { return g.primary.IsRevoked() || g.primary.HasLease() }
 
 // recordWait charges the wait for a late replica to its node.
 func (f *Follower) recordWait() {
-	m, r := f.group.monitor, f.record()
+	m, r := f.group.monitor, f.history()
 	wasOnProbation := r.isOnProbation(m.now())
 	r.addWait(&f.sample, m.checkTime, m.now())
 	if f.isOwn() {
-		m.disk.checkLag(f.sample.limit)
+		m.disk.checkLateness(f.sample.limit)
 	} else if !wasOnProbation {
 		m.env.ProbationStarted(f.group.partition, f.node.id, r.probationEnd-m.now())
 	}
