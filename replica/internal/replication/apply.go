@@ -201,7 +201,7 @@ func (n *Node) trimLogs() {
 	n.listener.LogsResized()
 	n.trimThreshold = budget
 	if n.usage.retained > target {
-		n.trimThreshold = n.usage.retained + budget/4 // Repairs retain the excess.
+		n.trimThreshold = n.usage.retained + budget/4 // Repairs, or single large entries, retain the excess.
 	}
 }
 

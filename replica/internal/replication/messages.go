@@ -145,7 +145,7 @@ func (p *Partition) scheduleAppend(f *follower) {
 	f.copy.Schedule()
 	f.copy.MeasureSize(p.node.layout)
 	switch {
-	case f.lag.IsPaused():
+	case f.lag.IsOutOfSpace():
 	case p.replica.HasEntriesFor(f.progress, p.primary.SendLimit(f.progress), f.copy.Window()):
 		f.peer.pending.Push(p.index)
 		p.node.wakePeer(f.peer)
@@ -204,7 +204,7 @@ func appendMessageHeader(b []byte, p *Partition, kind byte) []byte {
 
 func (n *Node) appendPrimaryMessage(b []byte, p *Partition, peer *peer) []byte {
 	f := p.primary.follower(peer.id)
-	if f == nil || f.lag.IsPaused() {
+	if f == nil || f.lag.IsOutOfSpace() {
 		return b
 	}
 	through, window := p.primary.SendLimit(f.progress), f.copy.Window()

@@ -80,8 +80,8 @@ type cluster struct {
 	piecesReady, snapshotsPreferred int
 }
 
-func (c *cluster) IsPaused() bool { return c.isPaused }
-func (*cluster) IsCaughtUp() bool { return false }
+func (c *cluster) IsOutOfSpace() bool { return c.isPaused }
+func (*cluster) IsPrompt() bool       { return false }
 
 // newCluster returns a cluster in which node-3 has all entries, and the log in memory is full.
 func newCluster(t rapid.TB) *cluster {

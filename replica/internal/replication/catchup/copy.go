@@ -18,10 +18,10 @@ const (
 
 // Pace is what a Copy needs to know about the speed of its follower. lag.Follower implements it.
 type Pace interface {
-	// IsPaused reports whether the primary must send the follower no entries.
-	IsPaused() bool
-	// IsCaughtUp reports whether the follower stores new entries promptly.
-	IsCaughtUp() bool
+	// IsOutOfSpace reports whether the primary must send the follower no entries.
+	IsOutOfSpace() bool
+	// IsPrompt reports whether the follower stores new entries promptly.
+	IsPrompt() bool
 }
 
 // Copy is a primary's record of how one follower catches up. It does nothing while the follower is in-sync.

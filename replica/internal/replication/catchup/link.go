@@ -106,7 +106,7 @@ func (l *Link) startDeliveries() {
 	}
 	for room > 0 && len(l.deliveries) < maxDeliveries && l.waiting.Len() > 0 {
 		c := l.copies[l.waiting.Pop()]
-		if c == nil || c.isLoading || c.pace.IsPaused() {
+		if c == nil || c.isLoading || c.pace.IsOutOfSpace() {
 			continue
 		}
 		if index, ok := c.tail.replica.NeedsCatchUpLog(c.follower); ok {

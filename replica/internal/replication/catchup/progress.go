@@ -72,7 +72,7 @@ func (t *Tracker) Measure(copies iter.Seq[*Copy]) bool {
 	}
 	for c := range copies {
 		c.sample(elapsed)
-		if left := c.bytesLeft(); left > 0 && !c.pace.IsCaughtUp() && !c.pace.IsPaused() {
+		if left := c.bytesLeft(); left > 0 && !c.pace.IsPrompt() && !c.pace.IsOutOfSpace() {
 			c.link.totals.add(c, left)
 		}
 	}

@@ -51,7 +51,7 @@ func (f *Follower) logProgress() Progress {
 		return CatchingUp
 	case g.log.CanPromote(f.progress):
 		return Complete
-	case f.caughtUp || f.match == g.lastIndex():
+	case f.isPrompt || f.match == g.lastIndex():
 		return CaughtUp
 	}
 	return CatchingUp

@@ -33,8 +33,8 @@ type Follower struct {
 	sample     sample
 	// latency is a moving average of the samples.
 	latency time.Duration
-	// caughtUp reports whether the last sample took at most Config.catchUpLatency.
-	caughtUp bool
+	// isPrompt reports whether the last sample took at most Config.catchUpLatency.
+	isPrompt bool
 }
 
 // State returns what the primary does with the follower.
@@ -55,8 +55,8 @@ func (f *Follower) history() *history {
 	return &f.node.history
 }
 
-// IsCaughtUp reports whether the follower stores new entries within half of the timeout.
-func (f *Follower) IsCaughtUp() bool { return f.caughtUp }
+// IsPrompt reports whether the follower stores new entries within half of the timeout.
+func (f *Follower) IsPrompt() bool { return f.isPrompt }
 
 // ProgressAt returns when the follower last stored an entry, or had nothing to store.
 func (f *Follower) ProgressAt() uptime.Time { return f.progressAt }
@@ -72,7 +72,7 @@ func (f *Follower) Waited() time.Duration {
 // IsTimed reports whether the follower can be late. A learner cannot, and a lagging replica only while it follows
 // the log.
 func (f *Follower) IsTimed() bool {
-	return f.commitsWait() || (f.state == Lagging && f.progress.State == replog.Replicating && !f.IsPaused())
+	return f.commitsWait() || (f.state == Lagging && f.progress.State == replog.Replicating && !f.IsOutOfSpace())
 }
 
 // HasBacklog reports whether commits do not wait for the follower, and it lacks more than Config.WindowBytes.
@@ -84,9 +84,9 @@ func (f *Follower) HasBacklog() bool {
 	return f.match < log.Base().Index || log.Bytes(f.match, log.Last().Index) > f.group.monitor.config.WindowBytes
 }
 
-// IsPaused reports whether the primary must withhold entries from the follower, because its disk is full. It does not
-// if the partition needs that replica or refuses to grow anyway, because deletes must reach the replica.
-func (f *Follower) IsPaused() bool {
+// IsOutOfSpace reports whether the primary must withhold entries from the follower, because its disk is full. It does
+// not if the partition needs that replica or refuses to grow anyway, because deletes must reach the replica.
+func (f *Follower) IsOutOfSpace() bool {
 	return f.node.isFull() && !f.commitsWait() && !f.group.monitor.disk.isFull && !f.group.needsReplica()
 }
 

@@ -87,7 +87,7 @@ func (f *Follower) finishSample() {
 	m := f.group.monitor
 	f.history().observeStored(&f.sample, m.now())
 	latency := max(m.now()-f.sample.started, 1)
-	f.caughtUp = latency <= m.config.catchUpLatency()
+	f.isPrompt = latency <= m.config.catchUpLatency()
 	f.latency += (latency - f.latency) / 4
 	if !f.isOwn() && f.sample.isRoundTrip {
 		f.node.lowestLatency = min(cmp.Or(f.node.lowestLatency, latency), latency)
@@ -204,9 +204,9 @@ func (f *Follower) tick(canJudge bool) {
 		}
 	}
 	if f.Waited() > m.config.catchUpLatency() {
-		f.caughtUp = false
+		f.isPrompt = false
 	}
-	if isWaiting && !f.caughtUp && !f.IsTimed() {
+	if isWaiting && !f.isPrompt && !f.IsTimed() {
 		f.node.copyingUntil = m.now() + copyingGrace
 	}
 	if f.state == Lagging && !f.IsTimed() {
