@@ -54,7 +54,7 @@ type walState struct {
 	// which is written together with entries, or when the log is idle.
 	unwritten, committed worklist.Queue
 	inFlight             *LogBatch
-	// idleTicks counts the ticks since the last batch started, up to commitDelayTicks.
+	// idleTicks counts the ticks since the last batch ended, up to commitDelayTicks.
 	idleTicks int
 	// remaining is the free space in the current segment.
 	remaining    int
@@ -63,7 +63,13 @@ type walState struct {
 	isDelayed bool
 }
 
-func (w *walState) tick() { w.idleTicks = min(w.idleTicks+1, commitDelayTicks) }
+// tick counts the idle time. A slow sync is not idle time: a batch of commit indexes would follow immediately, and the
+// next write would have to wait for two syncs.
+func (w *walState) tick() {
+	if w.inFlight == nil {
+		w.idleTicks = min(w.idleTicks+1, commitDelayTicks)
+	}
+}
 
 // areCommitsDue reports whether commit indexes have waited long enough for entries to share a batch with.
 //
