@@ -26,7 +26,8 @@ type LocalStats struct {
 type FollowerStats struct {
 	Node   string
 	InSync bool
-	// LagEntries is the number of log entries that the replica has not acknowledged.
+	// LagEntries is the number of log entries that the replica has not acknowledged to this primary. After
+	// a restart of the replica or a change of the primary, that is the whole log until the replica responds.
 	// An entry holds one write, or one partition's share of a SetMany.
 	LagEntries uint64
 	// Lag is how long the primary has been waiting for a sampled entry, or 0.

@@ -38,10 +38,21 @@ type follower struct {
 	progress *replog.Follower
 	peer     *peer
 	lag      *lag.Follower
+	// earlierMatch is what a lagging replica had acknowledged before its removal started a new session, or 0. Only
+	// Status uses it. Commits must not rely on an acknowledgement from another session.
+	earlierMatch uint64
 
 	snapshot     *OutgoingSnapshot
 	nextSnapshot uptime.Time
 	copy         *catchup.Copy
+}
+
+// acknowledged returns the last index that the follower is known to have stored, for Status.
+func (f *follower) acknowledged() uint64 {
+	if f.progress.State == replog.NeedsSnapshot {
+		return f.progress.Match
+	}
+	return max(f.progress.Match, f.earlierMatch)
 }
 
 // IsOpen reports whether the primary has applied its epoch mark, and with it all entries that it has inherited.
@@ -141,7 +152,11 @@ func (p *Partition) updatePrimary(assignment *topology.Partition) {
 		progress := p.replica.Followers()[i]
 		f := primary.follower(progress.Node)
 		if f == nil || f.progress != progress {
+			old := f
 			f = &follower{progress: progress, peer: n.peer(progress.Node), lag: timing}
+			if old != nil && timing.State() == lag.Lagging {
+				f.earlierMatch = old.acknowledged()
+			}
 			f.copy = f.peer.link.AddCopy(p.tail, progress, timing)
 		}
 		followers = append(followers, f)

@@ -38,7 +38,8 @@ type FollowerStatus struct {
 	InSync bool
 	// Copying is true for a learner, and for a lagging replica that needs a snapshot or has a backlog.
 	Copying bool
-	// LagEntries is the number of entries that the follower has not acknowledged.
+	// LagEntries is the number of entries that the follower has not acknowledged to this primary. For a new learner,
+	// and after a change of the primary, that is the whole log until the follower responds.
 	LagEntries uint64
 	// Lag is how long the primary has been waiting for the entry that it is timing, or 0.
 	Lag time.Duration
@@ -69,7 +70,7 @@ func (p *Partition) status() PartitionStatus {
 	for _, f := range p.primary.followers {
 		record := FollowerStatus{
 			Node: f.peer.id, State: f.lag.State(), InSync: f.progress.InSync,
-			LagEntries: p.LastIndex() - f.progress.Match, Lag: f.lag.Waited(),
+			LagEntries: p.LastIndex() - f.acknowledged(), Lag: f.lag.Waited(),
 		}
 		isLagging := p.node.topology.Partitions[p.index].Replica(f.peer.id).State == topology.ReplicaLagging
 		followsLog := isLagging && f.progress.State == replog.Replicating && !f.lag.HasBacklog()
