@@ -9,7 +9,7 @@
 //  3. When all three disks have entry 900, package replog commits it. Commits wait for every in-sync replica, so any of
 //     them can take over.
 //  4. The driver applies it to storage ([Node.NextStorageBatch]), and the listener hears EntriesApplied. The followers
-//     apply it when a later message tells them of the commit.
+//     learn of the commit from a later message, and apply it with their next batch.
 //
 // The topology says who the primary is and which replicas are in-sync. [Node.SetTopology] creates, splits and deletes
 // the local replicas to match it. Every input ends in [Partition.ScheduleWork], which derives the next steps from the

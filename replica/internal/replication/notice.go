@@ -12,7 +12,7 @@ const (
 	// NoticeLostEntries means that Node has returned without Entries entries that it had acknowledged.
 	NoticeLostEntries
 	// NoticeUncleanFailover means that this node has become the primary, and that its predecessor Node,
-	// which may be unknown, did not drain. Writes that only the primary had acknowledged may be lost.
+	// which may be unknown, may not have drained. Writes that only the primary had acknowledged may be lost.
 	NoticeUncleanFailover
 )
 

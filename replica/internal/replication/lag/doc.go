@@ -13,8 +13,9 @@
 //	 52 ms   A check finds that node-3 has been behind for more than 40 ms, so it is late. It changes from InSync to
 //	         Leaving, and node-1 asks the cluster to remove it. Commits still wait for it. Its node earns a probation
 //	         of 100 ms, twice the time for which it has been behind.
-//	 55 ms   The topology shows the removal. Node-3 is Lagging, and writes commit on two replicas.
-//	100 ms   Node-3 wakes and catches up, because node-1 has kept sending. It stays out, because of the probation.
+//	 55 ms   The topology shows the removal. Node-3 is Lagging, and writes commit on two replicas. Node-1 probes
+//	         it, and restarts its timer. A longer pause would make it late again, and extend the probation.
+//	100 ms   Node-3 wakes, responds and catches up. It stays out, because of the probation.
 //	152 ms   The probation is over. Node-3 is Joining: commits wait for it again. It has all committed entries, so
 //	         node-1 asks the cluster to add it. When the topology shows that, it is InSync.
 //
