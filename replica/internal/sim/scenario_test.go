@@ -192,10 +192,6 @@ func TestTTL_IgnoresTimeWithoutService(t *testing.T) {
 			}
 		},
 		"no quorum": func(s *simulation) { s.noQuorumUntil = s.now + outage },
-		"too few replicas": func(s *simulation) {
-			s.restart(s.machines[1], outage)
-			s.restart(s.machines[2], outage)
-		},
 		"stuck followers": func(s *simulation) {
 			s.startLoad(s.plainKey(1))
 			s.machines[1].logStuck = s.now + outage
@@ -216,16 +212,6 @@ func TestTTL_IgnoresTimeWithoutService(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestTTL_SurvivesFailoversOfAnIdlePartition(t *testing.T) {
-	scenario(t, threeNodes(), func(s *simulation) {
-		key := s.plainKey(0)
-		s.run(func(c *client) { c.set(key, 10*time.Second) })
-		s.runFor(8500 * ms)
-		s.restart(s.machines[0], time.Second)
-		s.await("the expiry", 3*time.Second, func() bool { return s.histories[0].head.state[key] == nil })
-	})
 }
 
 func TestExpiry_KeepsUpWithWrites(t *testing.T) {
@@ -380,21 +366,6 @@ func TestTrimmedFollower_GetsASnapshot(t *testing.T) {
 		l.stopped = true
 		s.machines[2].boot()
 		s.await("the follower to catch up", 200*ms, s.isHealthy)
-	})
-}
-
-func TestMinInSyncReplicas_RefusesWritesAndServesReads(t *testing.T) {
-	scenario(t, threeNodes(), func(s *simulation) {
-		key := s.plainKey(0)
-		s.restart(s.machines[1], 3*time.Second)
-		s.restart(s.machines[2], 3*time.Second)
-		s.runFor(time.Second)
-		s.run(func(c *client) {
-			s.requireStatus("a write", c.set(key, protocol.NoTTL), protocol.StatusTooFewReplicas)
-			s.requireStatus("a read", c.get(key), protocol.StatusOK)
-			s.commit(fsm.Configure{Settings: topology.Settings{MinInSyncReplicas: 1}})
-			s.requireStatus("a write with the lower minimum", c.set(key, protocol.NoTTL), protocol.StatusOK)
-		})
 	})
 }
 

@@ -8,26 +8,19 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 )
 
-func TestSlowFollower_LeavesAndStaysOut(t *testing.T) {
-	disks := map[string]func(now time.Duration) time.Duration{
-		"100 ms per write":            func(time.Duration) time.Duration { return 100 * ms },
-		"stalled 100 ms in every 300": func(now time.Duration) time.Duration { return max(100*ms-now%(300*ms), 0) },
-	}
-	for name, delay := range disks {
-		t.Run(name, func(t *testing.T) {
-			scenario(t, threeNodes(), func(s *simulation) {
-				l := s.startLoad(s.plainKey(0))
-				s.machines[2].logDelay = func() time.Duration { return delay(s.now) }
-				s.await("the eviction", 60*ms, func() bool { return !s.isInSync("n2") })
-				if !s.hasNotice(replication.NoticeProbation, "n2") {
-					s.failf("no notice names the slow node")
-				}
-				s.runFor(time.Second)
-				s.requireFast(l, 5*time.Second, 3*ms)
-				s.requireUnchanged(20 * time.Second)
-			})
-		})
-	}
+// The disk stalls for 100 ms in every 300. The script follower-always-late has a disk that is always slow.
+func TestStallingFollower_LeavesAndStaysOut(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		l := s.startLoad(s.plainKey(0))
+		s.machines[2].logDelay = func() time.Duration { return max(100*ms-s.now%(300*ms), 0) }
+		s.await("the eviction", 60*ms, func() bool { return !s.isInSync("n2") })
+		if !s.hasNotice(replication.NoticeProbation, "n2") {
+			s.failf("no notice names the slow node")
+		}
+		s.runFor(time.Second)
+		s.requireFast(l, 5*time.Second, 3*ms)
+		s.requireUnchanged(20 * time.Second)
+	})
 }
 
 // The latency of the other replicas includes the network. It must not hide a disk that is still slow.
@@ -102,6 +95,7 @@ func TestEqualReplicas_StayInSync(t *testing.T) {
 	})
 }
 
+// The script primary-slow-disk has a disk that is only slow.
 func TestSickPrimary_TransfersItsRole(t *testing.T) {
 	const long = 6 * time.Second
 	cases := []struct {
@@ -110,7 +104,6 @@ func TestSickPrimary_TransfersItsRole(t *testing.T) {
 		start func(*machine)
 	}{
 		{"full", topology.ImpairmentDiskFull, func(m *machine) { m.setDiskFull(true) }},
-		{"slow", topology.ImpairmentDiskSlow, func(m *machine) { m.logDelay = constant(100 * ms) }},
 		{"stuck log", topology.ImpairmentDiskStuck, func(m *machine) { m.logStuck = m.sim.now + long }},
 		{"stuck storage", topology.ImpairmentDiskStuck, func(m *machine) { m.writesStuck = m.sim.now + long }},
 		{"stuck reads", topology.ImpairmentDiskStuck, func(m *machine) { m.readsStuck = m.sim.now + long }},
