@@ -70,7 +70,8 @@ func (s *simulation) randomHistory() {
 	o.catchUpLogBytes = pick[int64](s, 0, 4<<10, 1<<20, 1<<20)
 	o.cacheBytes = s.randomCacheBytes()
 	o.catchUpLogFaults = pick(s, 0, 0, 0.1)
-	o.busyCallers = pick(s, 0, 1) // The few clients seldom reach the default.
+	// The few clients seldom reach the default. Even with 1, only about two histories in five use group commit.
+	o.busyCallers = pick(s, 0, 1, 1, 1)
 	s.start(o)
 	s.jitter = pick(s, 0, 0.005, 0.02, 0.05, 0.1)
 	s.aimedCrashes = pick(s, 0, 0, 0.02, 0.2)
