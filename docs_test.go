@@ -139,6 +139,7 @@ func TestDocs_PagesStartWithCode(t *testing.T) {
 		openingLines = 20 // about one screen
 		lastSection  = "\n## Limits and exceptions\n"
 	)
+	describeNoFeature := []string{"README.md", "getting-started.md", "benchmarks.md", "dependencies.md"}
 	for _, page := range markdownPages(t) {
 		if path.Dir(page) != "docs" {
 			continue
@@ -148,7 +149,11 @@ func TestDocs_PagesStartWithCode(t *testing.T) {
 		if start == nil || strings.Count(text[:start[1]], "\n") >= openingLines {
 			t.Errorf("%s has no code block in its first %d lines; start with the usual case", page, openingLines)
 		}
-		if _, rest, _ := strings.Cut(text, lastSection); strings.Contains(rest, "\n## ") {
+		_, rest, found := strings.Cut(text, lastSection)
+		if !found && !slices.Contains(describeNoFeature, path.Base(page)) {
+			t.Errorf("%s does not end with %q", page, strings.TrimSpace(lastSection))
+		}
+		if strings.Contains(rest, "\n## ") {
 			t.Errorf("%s has a section after %q; move it up", page, strings.TrimSpace(lastSection))
 		}
 	}
