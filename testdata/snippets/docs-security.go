@@ -2,11 +2,13 @@
 package snippets
 
 import (
+	"encoding/base64"
+	"os"
+
 	"github.com/skshohagmiah/clusterkit"
 )
 
 var (
 	options   clusterkit.Options
-	key       []byte
 	shopToken string
 )

@@ -213,7 +213,7 @@ func (c Change) Record() Record {
 	if c.Kind != ChangePut {
 		return Record{}
 	}
-	r, _ := DecodeRecord(c.value) // Builder.put has encoded it, and checksums protect the log
+	r, _ := DecodeRecord(c.value) // Builder.Put has encoded it, and checksums protect the log
 	return r
 }
 

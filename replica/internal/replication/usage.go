@@ -3,11 +3,11 @@ package replication
 // Backpressure
 //
 // An entry stays in memory until it is applied, and a log rotation must fit all such entries in one segment. The node
-// therefore limits the unapplied bytes at three levels. With a segment of 64 MB, they are:
+// therefore limits the unapplied bytes at three levels. With the default segment of 32 MiB, they are:
 //
-//	maxPartitionBytes    2 MB   one partition, so that a busy or stalled one leaves room for the others
-//	maxProposedBytes     8 MB   all primaries of the node, so that they leave room for its followers
-//	maxUnappliedBytes   32 MB   all replicas of the node
+//	maxPartitionBytes    1 MiB   one partition, so that a busy or stalled one leaves room for the others
+//	maxProposedBytes     4 MiB   all primaries of the node, so that they leave room for its followers
+//	maxUnappliedBytes   16 MiB   all replicas of the node
 //
 // Without the second limit, nodes whose logs are full of their own entries would wait for each other forever.
 //

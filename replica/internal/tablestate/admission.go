@@ -5,7 +5,7 @@ import "github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 // Admission
 //
 // The log has limited room for entries that are not applied yet; see replication/usage.go. Suppose a follower's disk
-// stalls, and a partition has used its 2 MB. The next write waits in primary.queue. When storage has made progress,
+// stalls, and a partition has used its 1 MiB. The next write waits in primary.queue. When storage has made progress,
 // admitBlocked serves the queues of all partitions in round-robin order. If the caller allows 5 s and the write is
 // still queued after 2.5 s, it fails with StatusOverloaded. So does a write that finds the node's queues full.
 //

@@ -129,7 +129,7 @@ func (c *Cache) AcceptsValue(value []byte) bool {
 	return int64(len(value)) <= min(maxCachedValueBytes, c.limit/8)
 }
 
-// Set holds the cached rows of one partition. After a change, the caller must call Cache.evict.
+// Set holds the cached rows of one partition. After a change, the caller must call Cache.Evict.
 //
 // A row with an end describes the range from its name to its end. Invariants:
 //
