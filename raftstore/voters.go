@@ -65,7 +65,11 @@ const minResilientVoters = 3
 
 // PlanVoters returns the next change to the Raft configuration, or false if none is needed. It is a pure
 // function, and applying its changes one by one always converges. Every change leaves a quorum of live voters
-// in the new configuration. The first rule that applies wins:
+// in the new configuration.
+//
+// Suppose that three of four nodes vote, and that one of those voters fails. The first call promotes the fourth node
+// (rule 3), and the second demotes the failed one (rule 4). The cluster can then survive another failure.
+// The first rule that applies wins:
 //
 //  1. Remove a server that is no longer in the topology. A wiped node returns with a new UUID, often at the
 //     same address.

@@ -1,7 +1,9 @@
 // Package version names this release, and the cluster versions that it supports.
 //
 // A cluster version is a number that stands for a set of stored and transmitted formats. It changes only when a format
-// changes, so many releases can share one. The package is pure.
+// changes, so many releases can share one. For example, a release that supports 3 to 4 can join a cluster of version 3,
+// and writes the formats of 3 until an operator raises the version. A release that supports only 3 is refused after
+// that. The package is pure.
 package version
 
 import "fmt"

@@ -5,6 +5,10 @@
 //	<id>.node.<domain>  restricts a node certificate to this NodeID
 //	client.<domain>     a client of the HTTP API
 //
+// Suppose that the certificate of node-1 has the names node.clusterkit and node-1.node.clusterkit. Its
+// holder can open a stream on the cluster port from any address, but only as node-1. A certificate of
+// the same CA with the name client.clusterkit can call the HTTP API, and the cluster port refuses it.
+//
 // The default domain is "clusterkit". Clusters that share a CA use different domains.
 // A certificate may also list host names and IP addresses for browsers. Nodes ignore them and
 // verify only the role, because the address of a node can change.

@@ -10,11 +10,13 @@ import (
 // Damaged replicas
 //
 // A damaged replica cannot read some of its stored keys. It still stores new writes, and its other keys are valid.
+// Suppose that node-1 is the primary of three in-sync replicas, and finds a bad block:
 //
-//  1. Its node reports the damage with ReportDamage.
-//  2. If it is the primary, the planner moves the role to an intact replica with an ordinary move.
-//  3. Once the primary is intact, the damaged replica becomes a learner. It keeps its data.
-//  4. Its node repairs it and reports that. The primary then adds it to the in-sync set.
+//  1. It reports the damage with ReportDamage.
+//  2. The planner moves the primary role to an intact replica, say node-2, with an ordinary move. A replica that is
+//     not the primary skips this step.
+//  3. Once the primary is intact, the replica of node-1 becomes a learner. It keeps its data.
+//  4. Node-1 repairs it and reports that. Node-2 then adds it to the in-sync set.
 //
 // A repair does not depend on step 3. A damaged replica therefore stays in the in-sync set, and may rejoin it, while
 // the primary is damaged too or while writes need the replica for MinInSyncReplicas. Damage never stops all writes.

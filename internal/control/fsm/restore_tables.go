@@ -18,9 +18,10 @@ import (
 //	  +--- DiscardRestore --+   +------------------------+
 //	                      UnsealRestore, or a failure of the sealing node
 //
-// While a restore is loading, it writes only to hidden tables. Raft cannot see whether an application has written to
-// a table that the restore would replace. A node therefore seals those tables, which stops their calls, checks on every
-// primary that they are empty, and then publishes the hidden ones. Invariants:
+// Suppose that an operator restores 1,000 keys into the empty table "stock". They load into a hidden table. If the
+// application sets a key of "stock" in the meantime, publishing the hidden table would lose that write, and Raft cannot
+// see it. A node therefore seals "stock", which stops its calls, checks on every primary that it is still empty, and
+// only then publishes the hidden table under that name. Invariants:
 //
 //   - Only PublishRestore changes the catalog, and it changes all tables or none.
 //   - It succeeds only if the seal under which the node has checked the tables has lasted without a gap.

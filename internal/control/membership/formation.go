@@ -76,6 +76,8 @@ type FormationObservation struct {
 // Formation chooses the InitialMembers of a new cluster among nodes that know only how many they must be.
 //
 // Every node starts as a candidate, and moves its vote to the candidate with the lowest ID that it reaches.
+// Suppose that Expect is 3, and that node-1 and node-2 each reach node-3 and node-4, but not each other. Both have the
+// lowest ID that they know. But node-3 and node-4 have one vote each, so if they vote for node-1, node-2 cannot win.
 // Two rules prevent a second cluster:
 //
 //  1. A candidate wins only if it reaches Expect nodes, including itself, and every node that it reaches votes for it.

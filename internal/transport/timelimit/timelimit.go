@@ -1,5 +1,6 @@
 // Package timelimit computes timeouts for calls between nodes. A timeout grows with the size of the
-// payload, so that a large transfer over a slow link can finish.
+// payload, so that a large transfer over a slow link can finish. For example, a call that may take
+// 2 s when it is empty may take 18 s with 1 MiB.
 package timelimit
 
 import (

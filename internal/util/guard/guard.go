@@ -1,5 +1,8 @@
 // Package guard catches the faults of application code, so that they fail one call and not the process.
 //
+// Suppose that a job writes to a nil map. On a goroutine of the library, that panic would end the process, and then
+// the process of each node that takes the job over. Under [Isolate] it becomes an error, and the node retries the job.
+//
 // Application code can panic, and it can end its goroutine with runtime.Goexit, as testing.T.FailNow does.
 // The error that it returns and the value that it panics with have methods, and those are application code too.
 // The usual example is a nil pointer in an error that is not nil.

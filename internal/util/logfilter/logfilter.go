@@ -1,4 +1,8 @@
 // Package logfilter protects an application's logger from repeated lines, and from lines after a node has stopped.
+//
+// Suppose that a peer is down, and that Raft logs the same failed dial twice a second. The filter writes the first
+// line, and drops its duplicates for a minute. It then writes one with their number, and waits twice as long for the
+// next, up to an hour.
 package logfilter
 
 import (
