@@ -1010,7 +1010,7 @@ components:
                 to: {type: string}
                 role: {type: boolean}
                 stage: {enum: [prepare, revoke, settle]}
-                reason: {enum: [heal, balance, drain, disk, manual]}
+                reason: {enum: [heal, balance, drain, stop, disk, manual, split]}
     Ready:
       type: object
       required: [ready, node_id, checks]

@@ -2,6 +2,7 @@ package http
 
 import (
 	"net/http"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -45,6 +46,23 @@ func TestDashboard_IsSelfContained(t *testing.T) {
 
 // TestOpenAPI_MatchesRoutes checks that openapi.yaml describes exactly the served paths, and that its
 // references resolve.
+// A generated client rejects a response whose value is not in the enum.
+func TestOpenAPI_ListsEveryMoveReason(t *testing.T) {
+	t.Parallel()
+	source, err := os.ReadFile("../topology/move.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var reasons []string
+	for _, m := range regexp.MustCompile(`MoveReason = "(\w+)"`).FindAllSubmatch(source, -1) {
+		reasons = append(reasons, string(m[1]))
+	}
+	want := " reason: {enum: [" + strings.Join(reasons, ", ") + "]}"
+	if !strings.Contains(get(newTestHandler(newFakeNode()), "/openapi.yaml").Body.String(), want) {
+		t.Errorf("openapi.yaml lacks %q", want)
+	}
+}
+
 func TestOpenAPI_MatchesRoutes(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
