@@ -270,3 +270,29 @@ func TestStuckLearner_StaysOutOfAnIdlePartitionThatNeedsIt(t *testing.T) {
 		s.await("the return, before the impairment ends", time.Second, func() bool { return inSync() == 2 })
 	})
 }
+
+// An unfit follower joins because the only other one has stopped. It must then stay, so that the stopped one can leave.
+func TestUnfitFollower_ReplacesOneThatHasStopped(t *testing.T) {
+	for name, makeUnfit := range map[string]func(*machine){
+		"full disk": func(m *machine) { m.setDiskFull(true) },
+		"slow disk": func(m *machine) { m.logDelay = constant(100 * ms) },
+		"far node":  func(m *machine) { m.setDistance(80 * ms) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, threeNodes(), func(s *simulation) {
+				s.startLoad(s.plainKey(0))
+				makeUnfit(s.machines[2])
+				s.runFor(5 * time.Second)
+				s.await("the eviction", 0, func() bool { return !s.isInSync("n2") })
+
+				before := s.topology.Version
+				s.machines[0].cut(s.machines[1], 4*time.Second)
+				s.runFor(2 * time.Second)
+				if changes := s.topology.Version - before; s.isInSync("n1") || !s.isInSync("n2") || changes > 5 {
+					s.failf("%d changes have led to %s", changes, describeTopology(s.topology))
+				}
+				s.machines[2].setDistance(0)
+			})
+		})
+	}
+}

@@ -69,7 +69,7 @@ func (f *Follower) isNeeded() bool {
 	}
 	remaining := 1 // the primary
 	for _, other := range g.followers() {
-		if other != f && other.progress.InSync && other.state != Leaving {
+		if other != f && other.canStandInFor(f) {
 			remaining++
 		}
 	}
@@ -78,6 +78,18 @@ func (f *Follower) isNeeded() bool {
 		return true
 	}
 	return remaining < g.monitor.topology.MinInSyncReplicas() && !f.blocksReads()
+}
+
+// canStandInFor reports whether the follower counts toward MinInSyncReplicas when another one would leave.
+//
+// One that has stopped is no substitute for one that works. Otherwise an unfit follower would join because the stopped
+// one is useless, leave because that one is still in the set, and so on. A follower that is already Leaving has to
+// finish that, because the primary counts on it again only in a new session.
+func (f *Follower) canStandInFor(other *Follower) bool {
+	if !f.progress.InSync || f.state == Leaving {
+		return false
+	}
+	return !f.isBlocking() || other.isBlocking() || other.state == Leaving
 }
 
 // isBlocking reports whether commits have been waiting for a replica that makes no progress.

@@ -78,15 +78,10 @@ func recordedState(replica *topology.Replica) State {
 	return Learner
 }
 
-// stepFollowers applies the rule to all followers. Those that block commits go first, because the partition may be able
-// to spare only some of those that are late.
+// stepFollowers applies the rule to all followers.
 func (g *Group) stepFollowers() {
-	for _, isBlocking := range []bool{true, false} {
-		for _, f := range g.followers() {
-			if f.isBlocking() == isBlocking {
-				f.step()
-			}
-		}
+	for _, f := range g.followers() {
+		f.step()
 	}
 }
 
