@@ -125,7 +125,7 @@ func publicUpdate(before, after *Topology, changes []topology.Change) TopologyUp
 // versions of a small cluster. Take a new Snapshot and watch from its Version.
 func (c *ClusterKit) Watch(ctx context.Context, from uint64) iter.Seq2[TopologyUpdate, error] {
 	return func(yield func(TopologyUpdate, error) bool) {
-		var latest topology.Projection
+		latest := c.node.Ownership.Lookups().Projection() // Its records spare each watcher a copy of them all.
 		for update, err := range c.node.Watch(ctx, from) {
 			if err != nil {
 				yield(TopologyUpdate{}, err)

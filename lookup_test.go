@@ -3,10 +3,13 @@ package clusterkit_test
 import (
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 func TestWatch_ChangesPointIntoBothVersions(t *testing.T) {
@@ -46,6 +49,29 @@ func TestWatch_ChangesPointIntoBothVersions(t *testing.T) {
 		previous = update.After
 	}
 	t.Error("the watch has ended early")
+}
+
+// A program may call Watch for each long poll of a client. Such a call must not build every record again.
+func TestWatch_SharesUnchangedRecordsWithSnapshot(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ck, _ := newLoneNode(t, nil)
+		must(t, ck.Start())
+		must(t, ck.WaitReady(t.Context()))
+		synctest.Wait()
+		snapshot := ck.Snapshot()
+		must(t, ck.SetCustomData(t.Context(), "color", []byte("blue")))
+
+		for update, err := range ck.Watch(t.Context(), snapshot.Version) {
+			must(t, err)
+			for _, version := range []*clusterkit.Topology{update.Before, update.After} {
+				if !slices.Equal(version.Partitions, snapshot.Partitions) {
+					t.Errorf("version %d has its own records of unchanged partitions", version.Version)
+				}
+			}
+			return
+		}
+		t.Error("the watch has ended early")
+	})
 }
 
 // "make api" keeps the baseline true. It gives this prefix to a type that a program cannot name, such as the internal
