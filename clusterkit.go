@@ -64,8 +64,9 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 // Run also ends if the node or the server does. In every case, it stops both before it returns. The error is nil
 // after ctx is done, even if the node was not ready yet, and after Stop, Leave or server.Shutdown. Run only logs an
 // ErrShutdownIncomplete, because the other nodes take over regardless. Otherwise the error is that of Start, of the
-// failed node (see Err) or of the server. It is ErrInvalid if server.TLSConfig is set, which Serve would ignore,
-// and ErrStopped if the node had stopped before the call.
+// failed node (see Err) or of the server. It is ErrStopped if the node had stopped before the call. It is ErrInvalid
+// if Options.Withdraw is not shorter than ShutdownTimeout, if the server has been passed to Run or Serve before, or if
+// server.TLSConfig is set, which Serve would ignore.
 func (c *ClusterKit) Run(ctx context.Context, server *http.Server, options ...WorkloadOption) error {
 	return c.runner.Run(ctx, server, resolveOptions("Run", options, optionHashTags).Grace)
 }
@@ -241,7 +242,8 @@ func (c *ClusterKit) Handler() http.Handler {
 // You may call it before Start.
 //
 // Serve blocks and closes l before it returns. The error is http.ErrServerClosed once the node or the application
-// has shut the server down. Any other error reports unusable certificate files or a failed listener.
+// has shut the server down, and ErrInvalid for a server that has been passed to Serve or Run before. Any other error
+// reports unusable certificate files or a failed listener.
 func (c *ClusterKit) Serve(server *http.Server, l net.Listener, options ...WorkloadOption) error {
 	return c.node.Serve(server, l, resolveOptions("Serve", options, optionHashTags).Grace)
 }

@@ -94,7 +94,7 @@ type Options struct {
 	Withdraw time.Duration
 	// ShutdownTimeout is the time that [ClusterKit.Run] allows for a graceful stop: for Withdraw, the handover and
 	// the requests in flight. The node may need five more seconds afterwards. Stop and Shutdown do not use it.
-	// Default: 25 s, which fits into the 30 s that Kubernetes gives a pod.
+	// Run requires it to be longer than Withdraw. Default: 25 s, which fits into the 30 s that Kubernetes gives a pod.
 	ShutdownTimeout time.Duration
 	// Failover tunes failure detection, and selects what the node does without a quorum.
 	Failover Failover

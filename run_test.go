@@ -333,6 +333,57 @@ func TestRun_ReportsWhatKeepsItFromServing(t *testing.T) {
 	}
 }
 
+// The node would close its address after ShutdownTimeout, while the load balancer still sends requests.
+func TestRun_RefusesAWithdrawThatDoesNotFitIntoTheStop(t *testing.T) {
+	for name, tc := range map[string]struct {
+		withdraw, timeout time.Duration
+		want              error
+	}{
+		"longer than the default": {30 * time.Second, 0, clusterkit.ErrInvalid},
+		"equal":                   {time.Minute, time.Minute, clusterkit.ErrInvalid},
+		"shorter":                 {30 * time.Second, time.Minute, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				ck, _ := newLoneNode(t, func(o *clusterkit.Options) {
+					o.Withdraw, o.ShutdownTimeout = tc.withdraw, tc.timeout
+				})
+				p := startProgram(ck, nil)
+				p.signal()
+				p.wantExit(t, tc.want)
+				wantStopped(t, ck)
+			})
+		})
+	}
+}
+
+// A program that restarts its node needs a new server too. The old one is shut down, and leads to the old node.
+func TestRun_RefusesAServerThatHasServed(t *testing.T) {
+	var onlyHTTP1 http.Protocols
+	onlyHTTP1.SetHTTP1(true)
+	// net/http gives a server a TLSConfig when it sets up HTTP/2.
+	for name, protocols := range map[string]*http.Protocols{"HTTP/2": nil, "HTTP/1.1": &onlyHTTP1} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				server := &http.Server{Addr: "127.0.0.1:9080", Protocols: protocols}
+				first, _ := newLoneNode(t, nil)
+				p := startProgram(first, server)
+				p.signal()
+				p.wantExit(t, nil)
+
+				second, network := newLoneNode(t, nil)
+				listener, err := network.Listen("127.0.0.1:9081")
+				must(t, err)
+				for _, err := range []error{second.Serve(server, listener), second.Run(t.Context(), server)} {
+					if !errors.Is(err, clusterkit.ErrInvalid) || !strings.Contains(err.Error(), "a new http.Server") {
+						t.Errorf("got %v, want an ErrInvalid that asks for a new server", err)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestRun_StopsTheNodeIfTheListenerFails(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ck, _ := newLoneNode(t, nil)

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/workload/serve"
 )
 
 // progressInterval is how often a Runner logs why its node is not ready.
@@ -40,6 +41,9 @@ func New(n *node.Node, c *config.Config) *Runner {
 func (r *Runner) Run(ctx context.Context, server *http.Server, grace inflight.Grace) error {
 	if r.hasStopped() {
 		return cmp.Or(r.node.Err(), node.ErrStopped)
+	}
+	if err := r.check(server); err != nil {
+		return errors.Join(err, r.shutDown())
 	}
 	ctx, end := context.WithCancel(ctx)
 	defer end()
@@ -90,12 +94,27 @@ func (r *Runner) hasStopped() bool {
 	}
 }
 
-// listen opens the address of server. It refuses a server that expects a TLS configuration of its own.
-func (r *Runner) listen(server *http.Server) (listener net.Listener, err error) {
+// check refuses the settings that Run could not honor. server may be nil.
+func (r *Runner) check(server *http.Server) error {
+	if r.config.Withdraw >= r.config.ShutdownTimeout {
+		return fmt.Errorf("%w: Withdraw %v does not fit into ShutdownTimeout %v: set ShutdownTimeout to Withdraw "+
+			"plus the time of your longest request", topology.ErrInvalid, r.config.Withdraw, r.config.ShutdownTimeout)
+	}
+	if server == nil {
+		return nil
+	}
+	if err := serve.CheckUnused(server); err != nil {
+		return err // This check comes first, because net/http gives a TLSConfig to a server that serves.
+	}
 	if server.TLSConfig != nil {
-		return nil, fmt.Errorf("%w: Run would ignore server.TLSConfig: set Security.TLS instead, "+
+		return fmt.Errorf("%w: Run would ignore server.TLSConfig: set Security.TLS instead, "+
 			"or run this server yourself and pass nil", topology.ErrInvalid)
 	}
+	return nil
+}
+
+// listen opens the address of server.
+func (r *Runner) listen(server *http.Server) (listener net.Listener, err error) {
 	addr := cmp.Or(server.Addr, ":80") // as in net/http
 	if r.config.Network != nil {
 		listener, err = r.config.Network.Listen(addr)

@@ -8,9 +8,12 @@ package serve
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"sync"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // Servers is the set of the application's servers on one node. The zero value is empty. It is safe for concurrent use.
@@ -22,9 +25,22 @@ type Servers struct {
 	shutdowns sync.WaitGroup
 }
 
-// Serve runs httpServer on l, until it fails or is shut down. It wraps httpServer.ConnState. After CloseListeners, it
-// closes l and returns http.ErrServerClosed.
+// servedHandler marks the handler of a server that belongs to a node.
+type servedHandler struct{ http.Handler }
+
+// CheckUnused returns topology.ErrInvalid if httpServer has been passed to [Servers.Serve] on any node.
+func CheckUnused(httpServer *http.Server) error {
+	if _, isServed := httpServer.Handler.(servedHandler); isServed {
+		return fmt.Errorf("%w: the server has been passed to Run or Serve before: create a new http.Server",
+			topology.ErrInvalid)
+	}
+	return nil
+}
+
+// Serve runs httpServer on l, until it fails or is shut down. It wraps httpServer.ConnState and httpServer.Handler,
+// which must not be nil. After CloseListeners, it closes l and returns http.ErrServerClosed.
 func (s *Servers) Serve(httpServer *http.Server, l net.Listener) error {
+	httpServer.Handler = servedHandler{httpServer.Handler}
 	if !s.add(newServer(httpServer)) {
 		_ = l.Close()
 		return http.ErrServerClosed
