@@ -53,13 +53,17 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 // The server accepts requests before the node is ready, so point the load balancer's probe at GET /ready of
 // Options.HTTPAddr. Until the node is ready, Run logs the reason every ten seconds.
 //
+// If plain HTTP requests arrive for a name such as shop.example.com, add it to Security.HTTPNames, or they get status
+// 421. Do not return ctx from server.BaseContext: the signal would then cancel the requests that Run waits for.
+//
 // When ctx is done, Run calls [ClusterKit.Shutdown] with Options.ShutdownTimeout. Suppose that Options.Withdraw is
 // 4 s. The node fails its probe and hands over its partitions, and the server accepts requests for another 4 s.
 // The server then closes its address. The requests in flight keep their tables and locks, and have until 24 s after
 // the signal, or 23 s inside a route. Streams get only 200 ms; see [WithStreamGracePeriod].
 //
 // Pass a nil server if the program has none, or uses only [ClusterKit.Mount] or Serve. A *grpc.Server can be the
-// server's Handler. If you run a server yourself instead, stop it first, and then cancel ctx.
+// server's Handler; without Security.TLS, it needs server.Protocols with SetUnencryptedHTTP2. If you run a server
+// yourself instead, stop it first, and then cancel ctx.
 //
 // Run also ends if the node or the server does. In every case, it stops both before it returns. The error is nil
 // after ctx is done, even if the node was not ready yet, and after Stop, Leave or server.Shutdown. Run only logs an
@@ -178,7 +182,8 @@ func (c *ClusterKit) PrepareRestart(ctx context.Context, ttl time.Duration) erro
 
 // Leave removes this node from the cluster permanently. The node moves its roles and replicas to
 // other nodes, transfers the Raft leadership, deletes its record and stops. Before it stops, GET
-// /ready fails for Options.Withdraw. Leave returns nil when the node has stopped.
+// /ready fails for Options.Withdraw. Leave returns nil when the node has stopped. The node first
+// waits for the requests of Route, Mount and Serve, so their handlers call Leave in a new goroutine.
 //
 // If ctx is done first, the error reports what remains, and the node continues to leave.
 // Admin.Uncordon cancels that. The error is ErrConflict if no node would remain in the cluster;
@@ -236,6 +241,8 @@ func (c *ClusterKit) Handler() http.Handler {
 // The node shuts the server down as a part of its own stop, exactly as it does with a mounted handler; see
 // [ClusterKit.Mount]. The options set the grace periods of the requests. If the node fails, they get one second.
 // Use [ClusterKit.Done] to wait for all that, because Serve returns as soon as l is closed, like http.Server.Serve.
+// As with http.Server.Shutdown, a handler must not wait for the stop: call Stop or Leave in a new goroutine. A handler
+// that has hijacked its connection closes it when the request's context ends.
 //
 // Serve does not check Security.AuthToken, sets no timeouts, and ignores server.TLSConfig. It wraps server.Handler,
 // server.ConnContext and server.ConnState, and may set server.Protocols, so call it only once for each server.
