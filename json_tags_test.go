@@ -18,11 +18,6 @@ var unrelatedTags = map[string]string{
 	"NodeID n": "memberlist limits a node's metadata to 512 bytes",
 	"Raft r":   "the same",
 	"HTTP h":   "the same",
-
-	"AwaitedNodes for":   "the HTTP API is stable",
-	"Candidates copies":  "the same",
-	"MissedFrom by":      "the same",
-	"Abandoned given_up": "the same",
 }
 
 // A tag keeps a format stable when its field is renamed, and then misleads the reader of a log or a file. So a key

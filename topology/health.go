@@ -14,13 +14,13 @@ type OfflineGroup struct {
 	// AwaitedNodes lists the nodes that the partitions wait for: those that are down and have a replica that the
 	// election needs, or else those that have not reported their positions yet. It is empty if every in-sync replica
 	// is lost, and the partitions wait for an operator.
-	AwaitedNodes []string `json:"for"`
+	AwaitedNodes []string `json:"awaited_nodes"`
 	// Since is the time at which the last of those nodes went down, in Unix milliseconds by the leader's wall clock.
 	// It is 0 if unknown.
 	Since int64 `json:"since_unix_ms,omitempty"`
 	// Candidates lists the active nodes that have a replica. An operator can promote one of them, at the risk of losing
 	// acknowledged writes.
-	Candidates []string `json:"copies"`
+	Candidates []string `json:"candidates"`
 	// Partitions lists the IDs of the partitions, in index order.
 	Partitions []string `json:"partitions"`
 }
@@ -69,7 +69,7 @@ type UnreachableNode struct {
 	// Node is the node's ID.
 	Node string `json:"node"`
 	// MissedFrom lists the IDs of the primaries whose writes the node has missed, in sorted order.
-	MissedFrom []string `json:"by"`
+	MissedFrom []string `json:"missed_from"`
 }
 
 // String describes the problem and its fix to an operator.
