@@ -52,6 +52,9 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 	return e, errors.Join(r.errs...)
 }
 
+// timeAfterWithdraw is the time for the last requests of a stop. With the default WITHDRAW, a stop takes at most 25 s.
+const timeAfterWithdraw = 21 * time.Second
+
 // envReader parses environment variables and collects their errors.
 type envReader struct {
 	lookup func(string) (string, bool)
@@ -78,6 +81,7 @@ func (r *envReader) options() clusterkit.Options {
 		Zone:            r.get("ZONE"),
 		Weight:          r.number("WEIGHT"),
 		Withdraw:        withdraw,
+		ShutdownTimeout: withdraw + timeAfterWithdraw,
 		Security:        r.security(),
 		Config: &clusterkit.Config{
 			PartitionCount:    r.number("PARTITION_COUNT"),

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
@@ -34,7 +35,7 @@ func TestReadEnv_ParsesAndValidates(t *testing.T) {
 		"REPLICATION_FACTOR=2", "HASH=fnv1a", "ZONE=z", "WEIGHT=3", "ON_QUORUM_LOSS=serve", "LOG_LEVEL=warn",
 		"TLS_CA=ca.pem", "TLS_CERT=n.pem", "TLS_KEY=n-key.pem", "TLS_HTTP=mutual",
 		"INSECURE=true", "GOSSIP_KEYS=MDEyMzQ1Njc4OWFiY2RlZg==, ZmVkY2JhOTg3NjU0MzIxMA==",
-		"AUTH_TOKEN=0123456789abcdef", "AUTH_READS=true", "PROFILING=true", "CACHE_BYTES=4096"))
+		"AUTH_TOKEN=0123456789abcdef", "AUTH_READS=true", "PROFILING=true", "CACHE_BYTES=4096", "WITHDRAW=1m"))
 	o := e.Options
 	if err != nil || o.NodeID != "node-2" || o.NodeName != "two" || o.HTTPAddr != ":8081" ||
 		o.RaftAddr != "127.0.0.1:9002" ||
@@ -48,6 +49,7 @@ func TestReadEnv_ParsesAndValidates(t *testing.T) {
 		!o.Security.Insecure || len(o.Security.GossipKeys) != 2 ||
 		string(o.Security.GossipKeys[1]) != "fedcba9876543210" ||
 		o.Security.AuthToken != "0123456789abcdef" || !o.Security.AuthReads || !o.Security.Profiling ||
+		o.Withdraw != time.Minute || o.ShutdownTimeout <= o.Withdraw ||
 		e.KVAddr != ":8181" || e.Level != slog.LevelWarn || e.CacheBytes != 4096 {
 		t.Errorf("got %+v, %v", e, err)
 	}
