@@ -210,6 +210,7 @@ func (p *process) reportPosition(assignment *topology.Partition) {
 func (p *process) requestMembership(change lag.MembershipChange) {
 	s := p.sim
 	s.logf("%s requests %+v", p.id, change)
+	p.checkFlapping(change)
 	if !p.reachesControl() || s.chance(s.jitter) {
 		return
 	}
@@ -217,6 +218,33 @@ func (p *process) requestMembership(change lag.MembershipChange) {
 	if !s.hold(nil, apply) {
 		s.after(s.delay(ms, time.Second), apply)
 	}
+}
+
+// maxJoinsPerSecond limits how often a primary may ask to add one follower. A probation and the interval between
+// repeated requests each allow only a few, so more mean that the rules for joining and for leaving contradict each
+// other.
+const maxJoinsPerSecond = 20
+
+// checkFlapping fails the history if the primary adds and removes a follower in a loop.
+func (p *process) checkFlapping(change lag.MembershipChange) {
+	if change.State != topology.ReplicaInSync {
+		return
+	}
+	if p.joins == nil {
+		p.joins = make(map[joinWindow]int)
+	}
+	window := joinWindow{change.Partition, change.Node, p.sim.now.Truncate(time.Second)}
+	p.joins[window]++
+	if p.joins[window] > maxJoinsPerSecond {
+		p.sim.failf("%s has asked %d times in a second to add %s to p%d",
+			p.id, p.joins[window], change.Node, change.Partition)
+	}
+}
+
+type joinWindow struct {
+	partition int
+	node      string
+	second    time.Duration
 }
 
 func (s *simulation) plan() {

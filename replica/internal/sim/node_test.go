@@ -94,6 +94,8 @@ type process struct {
 	waiting, inFlight []*exchange
 	// lookups is the number of lookups in flight.
 	lookups int
+	// joins counts the requests to add a follower to the in-sync set.
+	joins map[joinWindow]int
 	// comparisons are those that the engine has not completed.
 	comparisons []*compare.Comparison
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 )
 
 var (
@@ -200,6 +201,14 @@ func (s *simulation) faults() []func(*machine, time.Duration) {
 				s.split()
 				fillDisk(m, d)
 			})
+		},
+		// One follower is unfit while another stops for longer than lag.Timeout, so the partition needs the first.
+		func(m *machine, d time.Duration) {
+			d = max(d, 2*lag.Timeout)
+			fillDisk(m, d)
+			if primary := anyPartition().Primary; primary != "" {
+				s.after(d/8, func() { s.machine(primary).cut(pick(s, s.machines...), d-d/8) })
+			}
 		},
 		func(m *machine, d time.Duration) { m.cut(pick(s, s.machines...), d) },
 		func(m *machine, d time.Duration) {
