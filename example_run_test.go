@@ -36,8 +36,8 @@ func ExampleClusterKit_Run() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	greet := func(w http.ResponseWriter, _ *http.Request) {
-		stop() // This has the same effect as a signal.
-		time.Sleep(100 * time.Millisecond)
+		stop()                             // This has the same effect as a signal.
+		time.Sleep(100 * time.Millisecond) // The request is still working while the node stops.
 		fmt.Fprint(w, "hello from ", ck.GetMyNodeID())
 	}
 	server := &http.Server{Addr: "127.0.0.1:9080", Handler: http.HandlerFunc(greet), ReadHeaderTimeout: 5 * time.Second}

@@ -83,6 +83,7 @@ func TestHistories_KeepAllGuaranteesWithDrops(t *testing.T) {
 			case s.stopping:
 				s.endHopelessRot()
 			case len(s.clients) == 0:
+			case len(s.topology.Nodes) == 0: // The operator is replacing all nodes, so no cluster could take a drop.
 			case s.withCheckpoints && s.chance(0.4):
 				s.rotBucket(pick(s, s.machines...), s.between(0, time.Second))
 			default:
