@@ -129,6 +129,7 @@ func startCrashCluster(t *testing.T, size int, volatile bool) *crashCluster {
 	if c.jobs, err = Dial[string](c.client, "jobs", Options{Timeout: time.Second}); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(c.logStateIfFailed)
 	pollUntil(t, "all replicas are in sync", func() bool {
 		if _, err := c.jobs.Parked(t.Context()); err != nil {
 			return false
@@ -139,6 +140,19 @@ func startCrashCluster(t *testing.T, size int, volatile bool) *crashCluster {
 		return !slices.ContainsFunc([]int{0, 1, 2}, isIncomplete)
 	})
 	return c
+}
+
+// logStateIfFailed shows whether a key that did not run was parked, or its partition was unavailable.
+func (c *crashCluster) logStateIfFailed() {
+	if !c.t.Failed() {
+		return
+	}
+	ctx := context.WithoutCancel(c.t.Context())
+	parked, err := c.jobs.Parked(ctx)
+	c.t.Logf("the parked keys are %q (error: %v), and a write returns %v", parked, err, c.jobs.Set(ctx, "{a}probe", ""))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.t.Logf("the nodes have printed %v", c.calls)
 }
 
 // restartDead starts the nodes that do not run.
