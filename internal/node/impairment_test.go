@@ -73,23 +73,45 @@ func testReportImpairment(t *testing.T, sim *simulation, leader bool) {
 // A node whose Raft log is stuck cannot apply a handover. It must fail over quickly instead, stay down without
 // flapping, and return when the disk recovers.
 func TestReportImpairment_StuckRaftLogFailsOver(t *testing.T) {
-	for name, tc := range map[string]struct{ leader, writing bool }{
-		"idle follower": {}, "writing follower": {writing: true},
-		"idle leader": {leader: true}, "writing leader": {leader: true, writing: true},
+	for name, scenario := range map[string]stuckLogScenario{
+		"idle follower":         {},
+		"writing follower":      {writing: true},
+		"idle first leader":     {leader: true},
+		"writing first leader":  {leader: true, writing: true},
+		"idle second leader":    {leader: true, afterTransfer: true},
+		"writing second leader": {leader: true, afterTransfer: true, writing: true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T, sim *simulation) { testStuckRaftLog(t, sim, tc.leader, tc.writing) })
-		})
+		t.Run(name, func(t *testing.T) { simulate(t, scenario.run) })
 	}
 }
 
-func testStuckRaftLog(t *testing.T, sim *simulation, leader, writing bool) {
-	victim, observer := pickVictim(t, sim.cluster(t, 3), leader)
+// stuckLogScenario describes the node whose Raft log gets stuck.
+type stuckLogScenario struct {
+	leader bool
+	// afterTransfer makes a former follower the leader. Once deposed, it finds its last contact with a leader too old,
+	// and requests no lease from its successor. The first leader of a cluster has had no such contact.
+	afterTransfer bool
+	// writing puts an entry into the log before the node reports the disk.
+	writing bool
+}
+
+func (s stuckLogScenario) run(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
+	if s.afterTransfer {
+		first, _ := pickVictim(t, nodes, true)
+		if err := first.member.Load().store.TransferToUnimpaired(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		awaitCondition(t, "another node to lead", func() bool {
+			return slices.ContainsFunc(nodes, func(n *Node) bool { return n != first && n.member.Load().isLeader() })
+		})
+	}
+	victim, observer := pickVictim(t, nodes, s.leader)
 	time.Sleep(30 * time.Second) // In a cluster that has just started, a new leader waits for the longest lease.
 	stuck, repair := context.WithCancel(t.Context())
 	defer repair()
 	victim.member.Load().store.StallWrites(stuck.Done())
-	if writing {
+	if s.writing {
 		go func() { _ = observer.Operator.Operate(t.Context(), fsm.PutData{Key: "k", Value: []byte("v")}) }()
 		time.Sleep(20 * time.Millisecond) // The entry reaches the victim's log.
 	}

@@ -87,6 +87,7 @@ type holderState struct {
 	waiting      bool                      // the node is in granter.waiting
 	expiry       time.Duration             // earliest time at which this term's lease may be reported as ended
 	priorExpiry  time.Duration             // when any lease from an earlier term has certainly expired
+	inGrace      bool                      // the node was active at the election, and has not responded since
 	connected    bool                      // a stream to the node has been opened
 	connectedAt  time.Duration             // when a stream to the node was last opened
 	ended        bool                      // the lease was reported as ended, so no more are granted
@@ -146,6 +147,7 @@ func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration)
 		if h == nil || h.registration != n.Registration {
 			h = &holderState{registration: n.Registration, expiry: now + expiryBound(MaxDuration)}
 			if !g.initialized {
+				h.inGrace = true
 				h.expiry = now + gracePeriod
 				h.priorExpiry = now + expiryBound(MaxDuration)
 			}
@@ -167,7 +169,7 @@ func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration)
 	})
 }
 
-// gracePeriod is how long a new leader waits for a node's first request, even if the node certainly
+// gracePeriod is how long a new leader waits for a node's first response, even if the node certainly
 // holds no lease.
 const gracePeriod = MaxDuration * 2 / 3
 
@@ -216,7 +218,23 @@ func (g *granter) HandlePong(from Incarnation, term, round, number uint64, prior
 		g.maxLatency = max(g.maxLatency, h.estimateLatency(now-max(h.connectedAt, g.roundStart(round))))
 		h.ackedRound = max(h.ackedRound, min(round, g.round))
 	}
+	g.endGrace(from, now)
 	g.HandleRequest(from, number, now)
+}
+
+// endGrace ends the grace period of a node that has responded. A node that cannot serve responds without a request,
+// for example a deposed leader whose disk is stuck. It gets one expiry bound to recover, as it would after a request.
+//
+// A node without a request has no lease of this term, so it is safe to shorten the wait.
+func (g *granter) endGrace(id Incarnation, now time.Duration) {
+	h := g.holders[id]
+	if h == nil || !h.inGrace {
+		return
+	}
+	h.inGrace = false
+	if h.lastRequest.number == 0 {
+		h.expiry = min(h.expiry, now+expiryBound(g.duration))
+	}
 }
 
 // HandleReport records that a node is in the given Raft term, and that leases of earlier terms may last

@@ -100,6 +100,52 @@ func TestGranter_BoundsPriorLeases(t *testing.T) {
 	}
 }
 
+// The grace period is for a node that has not responded yet. A pong without a request is a response too.
+func TestGranter_ResponseEndsGracePeriod(t *testing.T) {
+	t.Parallel()
+	const start, ms = 10 * time.Second, time.Millisecond
+	for _, tc := range []struct {
+		what            string
+		priorRemaining  time.Duration   // how long a lease of an earlier term may last
+		registeredLater bool            // the node has registered in this term
+		pongs           []time.Duration // when pongs without a request arrive, counted from the election
+		want            time.Duration   // when the lease ends, counted from the election
+	}{
+		{what: "no response", want: gracePeriod},
+		{what: "one response", pongs: []time.Duration{3 * ms}, want: 3*ms + expiryBound(DefaultDuration)},
+		{
+			what: "later responses add no time", pongs: []time.Duration{3 * ms, 203 * ms, 403 * ms},
+			want: 3*ms + expiryBound(DefaultDuration),
+		},
+		{what: "a late response adds no time", pongs: []time.Duration{900 * ms}, want: gracePeriod},
+		{what: "an earlier lease still runs", priorRemaining: 800 * ms, pongs: []time.Duration{3 * ms}, want: 800 * ms},
+		{
+			what: "a returning node keeps its time to catch up", registeredLater: true,
+			pongs: []time.Duration{3 * ms}, want: expiryBound(MaxDuration),
+		},
+	} {
+		g := newGranter(7, DefaultDuration)
+		nodes := registeredNodes(1)
+		g.SetNodes(nodes, "", start)
+		g.StartRound(start)
+		g.Confirm(voterState{
+			Voters: []string{uuidOf(1)}, Since: start - time.Hour, Self: uuidOf(1), OwnTerm: 7,
+			PriorRemaining: tc.priorRemaining,
+		}, start)
+		if tc.registeredLater {
+			nodes = registeredNodes(9)
+			g.SetNodes(nodes, "", start)
+		}
+		elapsed := time.Duration(0)
+		for _, elapsed = range tc.pongs {
+			g.HandlePong(nodes[0].Incarnation, 7, 1, 0, 0, start+elapsed)
+		}
+		if got := elapsed + g.State(nodes[0], start+elapsed).Remaining; got != tc.want {
+			t.Errorf("%s: the lease ends after %v, want %v", tc.what, got, tc.want)
+		}
+	}
+}
+
 // A new leader learns from the voters when a silent leader's lease expires. It waits neither for a full
 // lease from its own election nor for the grace period.
 func TestLeader_EndsSilentPredecessorsLeaseEarly(t *testing.T) {
