@@ -22,7 +22,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // crashNodeEnv holds the arguments of runCrashNode in a child process.
@@ -163,7 +165,8 @@ func (c *crashCluster) restartDead() {
 		if c.running[i] != nil {
 			continue
 		}
-		cmd := exec.CommandContext(c.t.Context(), os.Args[0], "-test.run=^"+c.t.Name()+"$")
+		// The test's context ends before logStateIfFailed asks the nodes. killAll ends them afterwards.
+		cmd := exec.CommandContext(context.WithoutCancel(c.t.Context()), os.Args[0], "-test.run=^"+c.t.Name()+"$")
 		cmd.Env = append(os.Environ(), crashNodeEnv+"="+strings.Join(args, "\n"))
 		cmd.Stderr = os.Stderr
 		_, stdinErr := cmd.StdinPipe()
@@ -294,4 +297,52 @@ func TestReconcile_DoesNotParkKeyAfterUnrelatedKills(t *testing.T) {
 		c.supervise("the key runs again", func() bool { return c.count("innocent=busy") >= before+3 })
 	}
 	c.waitParked()
+}
+
+// After a move, the new primary can read the crash record before the old one has noted that its call was canceled.
+// The key is one death short of being parked, so the test fails if any of these calls counts.
+func TestReconcile_DoesNotParkKeyAfterMoves(t *testing.T) {
+	var latestCall atomic.Pointer[context.Context]
+	declare := reconciledBy(func(ctx context.Context, _ string, _ int) (time.Duration, error) {
+		latestCall.Store(&ctx)
+		<-ctx.Done()
+		return 0, nil
+	})
+	runLab(t, 3, false, declare, func(l *lab[*Table[int]]) {
+		ctx, node := l.T.Context(), l.Running()[1]
+		setOrFail(l.T, node.App, "key", 1)
+		storeCrashRecord(l.T, node.App, "key", reconcile.MaxIsolatedAttempts-1)
+		l.Net.SetDelay(5*time.Millisecond, 0)
+		var previousCall *context.Context
+		for moves := range 40 {
+			l.Await(time.Second, fmt.Sprintf("the function runs after %d moves", moves), func() bool {
+				return latestCall.Load() != previousCall && (*latestCall.Load()).Err() == nil
+			})
+			previousCall = latestCall.Load()
+			l.Await(time.Second, "a move starts", func() bool {
+				p, err := node.Kit.GetPartition("key")
+				must(l.T, err)
+				target := p.Replicas[0].Node
+				if target == p.Primary {
+					target = p.Replicas[1].Node
+				}
+				return node.Kit.Admin().MovePartition(ctx, p.ID, "", target) == nil
+			})
+		}
+	})
+}
+
+// storeCrashRecord makes a key of the table "jobs" a suspect, with the given number of deaths in isolated calls.
+func storeCrashRecord(t *testing.T, table *Table[int], key string, attempts int) {
+	t.Helper()
+	record := protocol.Key{Table: protocol.SuspectTable("jobs"), Name: key}
+	value := fmt.Appendf(nil, `{"attempts":%d}`, attempts)
+	router := table.raw.DB().Router()
+	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+		Calls: []protocol.Call{router.NewCall(t.Context(), "", 0)},
+		Scope: record, Mutations: []protocol.Mutation{{Key: record, Value: value}},
+	}}
+	var response protocol.Response
+	must(t, router.SendByKey(t.Context(), key, &request, &response))
+	must(t, tableerr.FromResponse(&response))
 }

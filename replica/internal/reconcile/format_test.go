@@ -15,6 +15,9 @@ func TestCrashRecord_MatchesTheGoldenFile(t *testing.T) {
 	golden.JSON(t, "testdata/v4-suspicion.json", map[string]crashRecord{
 		protocol.SuspectTable("notes"): {Attempts: 3, Revision: 9, Parked: true},
 	})
+	golden.JSON(t, "testdata/v4-open-call.json", crashRecord{
+		Attempts: 1, Revision: 9, Open: &isolatedCall{Node: "node-2", Incarnation: 5, Revision: 11},
+	})
 }
 
 func TestCallJournal_MatchesTheGoldenFile(t *testing.T) {

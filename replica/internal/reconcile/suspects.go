@@ -26,12 +26,10 @@ import (
 // the call returns, which deletes the record. The last one crashes the process again, and is parked after three such
 // calls.
 //
-// A node counts an isolated call in the replicated crashRecord before it starts. The next primary therefore sees the
-// count even if the crashed node never returns.
+// A node notes an isolated call in the replicated crashRecord before it starts. The next primary can therefore count
+// the crash even if the crashed node never returns.
 
 const (
-	// MaxIsolatedAttempts is the number of unfinished isolated calls after which a key is parked.
-	MaxIsolatedAttempts = 3
 	// isolationTime is how long the process must survive an isolated call that does not return.
 	isolationTime = 10 * time.Second
 	// writeTimeout limits the write of a crash record.
@@ -40,15 +38,6 @@ const (
 
 var errParked = errors.New("the key is parked")
 
-// crashRecord counts the crashes of a suspect. It has the same key, so it is in the same partition.
-type crashRecord struct {
-	// Attempts counts the isolated calls that have started and not finished.
-	Attempts int `json:"attempts"`
-	// Revision is that of the value in the last isolated call, or of the parked value.
-	Revision uint64 `json:"revision"`
-	Parked   bool   `json:"parked"`
-}
-
 // Parked returns the sorted parked keys of a table in the whole cluster. The timeout applies to each page.
 func Parked(ctx context.Context, r *router.Router, table string, timeout time.Duration) ([]string, error) {
 	var keys []string
@@ -56,15 +45,26 @@ func Parked(ctx context.Context, r *router.Router, table string, timeout time.Du
 		if err != nil {
 			return nil, fmt.Errorf("replica: list the parked keys of table %q: %w", table, err)
 		}
-		var crashes crashRecord
-		if err := json.Unmarshal(record.Value, &crashes); err != nil {
-			return nil, fmt.Errorf("replica: read the crash record of key %q: %w", record.Name, err)
+		crashes, err := decodeCrashRecord(record)
+		if err != nil {
+			return nil, err
 		}
 		if crashes.Parked {
 			keys = append(keys, record.Name)
 		}
 	}
 	return keys, nil
+}
+
+// decodeCrashRecord returns the zero crashRecord for a record that does not exist.
+func decodeCrashRecord(stored *protocol.Record) (crashes crashRecord, err error) {
+	if !stored.Exists {
+		return crashes, nil
+	}
+	if err := json.Unmarshal(stored.Value, &crashes); err != nil {
+		return crashes, fmt.Errorf("replica: read the crash record of key %q: %w", stored.Name, err)
+	}
+	return crashes, nil
 }
 
 // openJournal reads the keys that were running when the last process died.
@@ -80,7 +80,7 @@ func (r *reconciler) reportSuspects(ctx context.Context) {
 	for _, key := range r.journal.interruptedKeys() {
 		reports.Go(func() {
 			for failures := 1; ; failures++ {
-				err := r.writeCrashRecord(ctx, key, &crashRecord{}, protocol.IfAbsent)
+				err := r.writeCrashRecord(ctx, key, &crashRecord{}, ifAbsent)
 				if err == nil || errors.Is(err, tableerr.ErrConditionFailed) {
 					r.journal.forgetInterrupted(key)
 					return
@@ -94,14 +94,24 @@ func (r *reconciler) reportSuspects(ctx context.Context) {
 	reports.Wait()
 }
 
+// precondition is what the write of a crash record requires of the stored one.
+type precondition struct {
+	condition protocol.Condition
+	revision  uint64
+}
+
+var (
+	always   = precondition{condition: protocol.Always}
+	ifAbsent = precondition{condition: protocol.IfAbsent}
+)
+
 // writeCrashRecord stores the crash record of a key, or deletes it if crashes is nil.
-func (r *reconciler) writeCrashRecord(
-	ctx context.Context, key string, crashes *crashRecord, condition protocol.Condition,
-) error {
+func (r *reconciler) writeCrashRecord(ctx context.Context, key string, crashes *crashRecord, when precondition) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	mutation := protocol.Mutation{
-		Key: protocol.Key{Table: r.suspects, Name: key}, Delete: crashes == nil, Condition: condition,
+		Key: protocol.Key{Table: r.suspects, Name: key}, Delete: crashes == nil,
+		Condition: when.condition, Revision: when.revision,
 	}
 	if crashes != nil {
 		mutation.Value, _ = json.Marshal(crashes) // The type always has a JSON form.
@@ -137,7 +147,7 @@ func (r *reconciler) reconcileKey(term *primaryTerm, key string) (again time.Dur
 	stored, record := &response.Records[0], &response.Records[1]
 	switch {
 	case !record.Exists && stored.Exists:
-		return 0, r.writeCrashRecord(term.ctx, key, nil, protocol.Always)
+		return 0, r.writeCrashRecord(term.ctx, key, nil, always)
 	case !record.Exists:
 		return 0, nil
 	case !stored.Exists && !wasInterrupted:
@@ -148,33 +158,28 @@ func (r *reconciler) reconcileKey(term *primaryTerm, key string) (again time.Dur
 		defer r.journal.end(slot)
 		return r.call(term.ctx, key, record)
 	}
-	var crashes crashRecord
-	if stored.Exists {
-		if err := json.Unmarshal(stored.Value, &crashes); err != nil {
-			return 0, fmt.Errorf("replica: read the crash record: %w", err)
-		}
+	crashes, err := decodeCrashRecord(stored)
+	if err != nil {
+		return 0, err
 	}
-	return r.reconcileSuspect(term.ctx, key, record, crashes)
+	return r.reconcileSuspect(term.ctx, key, record, crashes.settle(r.runner.host.Topology()))
 }
 
 func (r *reconciler) reconcileSuspect(
 	ctx context.Context, key string, record *protocol.Record, crashes crashRecord,
 ) (again time.Duration, err error) {
-	unchanged := crashes.Revision == record.Revision
 	switch {
-	case crashes.Parked && unchanged:
+	case crashes.Parked && crashes.Revision == record.Revision:
 		return 0, errParked
 	case crashes.Parked:
 		crashes = crashRecord{}
-		if err := r.writeCrashRecord(ctx, key, &crashes, protocol.Always); err != nil {
+		if err := r.writeCrashRecord(ctx, key, &crashes, always); err != nil {
 			return 0, err
 		}
-	// A new value gets further attempts, because it may be the fix. Their number is limited, because the
-	// function itself may write the key before it crashes.
-	case crashes.Attempts >= MaxIsolatedAttempts && unchanged, crashes.Attempts >= 2*MaxIsolatedAttempts:
+	case crashes.mustPark(record.Revision):
 		crashes.Parked = true
 		crashes.Revision = record.Revision
-		if err := r.writeCrashRecord(ctx, key, &crashes, protocol.Always); err != nil {
+		if err := r.writeCrashRecord(ctx, key, &crashes, always); err != nil {
 			return 0, err
 		}
 		r.logger.Error("parked a key whose Reconcile function crashes the process; write or delete it to unpark it",
@@ -189,25 +194,61 @@ func (r *reconciler) reconcileSuspect(
 
 // runIsolated calls the function for a suspect. The caller has set runner.isolatedCallRunning.
 func (r *reconciler) runIsolated(
-	ctx context.Context, key string, record *protocol.Record, before crashRecord,
+	ctx context.Context, key string, record *protocol.Record, crashes crashRecord,
 ) (again time.Duration, err error) {
-	during := crashRecord{Attempts: before.Attempts + 1, Revision: record.Revision}
-	if err := r.writeCrashRecord(ctx, key, &during, protocol.Always); err != nil {
-		r.runner.isolatedCallRunning.Store(false)
+	host := r.runner.host
+	crashes.Open = &isolatedCall{Node: host.ID(), Incarnation: host.Incarnation(), Revision: record.Revision}
+	if err := r.writeCrashRecord(ctx, key, &crashes, always); err != nil {
+		r.endIsolation(key, false) // The write may have taken effect despite the error.
 		return 0, err
 	}
-	endIsolation := sync.OnceFunc(func() {
-		defer r.runner.isolatedCallRunning.Store(false)
-		var after *crashRecord
-		if ctx.Err() != nil {
-			after = &before // A canceled call proves nothing.
-		}
-		// The write has no fence, because the call must not count if the node has merely lost the partition.
-		// After an error the key gets another isolated call.
-		_ = r.writeCrashRecord(r.runner.router.Tasks().Context(), key, after, protocol.Always)
+
+	// The isolation ends when the call returns, is canceled, or has run for isolationTime.
+	isolation, cancel := context.WithTimeout(ctx, isolationTime)
+	var ending sync.WaitGroup
+	defer ending.Wait()
+	defer cancel()
+	ending.Go(func() {
+		<-isolation.Done()
+		isHarmless := ctx.Err() == nil // A canceled call proves nothing.
+		r.endIsolation(key, isHarmless)
 	})
-	defer endIsolation()
-	defer time.AfterFunc(isolationTime, endIsolation).Stop()
-	defer context.AfterFunc(ctx, endIsolation)()
 	return r.call(ctx, key, record)
+}
+
+// endIsolation records the end of this node's isolated call, and then lets the next one start.
+func (r *reconciler) endIsolation(key string, isHarmless bool) {
+	defer r.runner.isolatedCallRunning.Store(false)
+	// The context has no fence, because the node may have lost the partition.
+	ctx, cancel := context.WithTimeout(r.runner.router.Tasks().Context(), writeTimeout)
+	defer cancel()
+	if err := r.closeIsolatedCall(ctx, key, isHarmless); err != nil {
+		// The key stays a suspect. The open call counts only if this process ends before the key's next call.
+		r.logger.Debug("recording the end of an isolated call failed", "key", key, "error", err)
+	}
+}
+
+// closeIsolatedCall removes this process's open call from a crash record, so that a later death does not count for it.
+// If the call was harmless, it deletes the whole record. It leaves a record alone that the next primary has replaced.
+func (r *reconciler) closeIsolatedCall(ctx context.Context, key string, isHarmless bool) error {
+	request := protocol.Request{Op: protocol.OpGet, Keys: []protocol.Key{{Table: r.suspects, Name: key}}}
+	var response protocol.Response
+	err := r.runner.router.SendByKey(ctx, key, &request, &response)
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
+		return err
+	}
+	if len(response.Records) != 1 {
+		return fmt.Errorf("replica: the response has %d records instead of 1", len(response.Records))
+	}
+	stored := &response.Records[0]
+	crashes, err := decodeCrashRecord(stored)
+	if err != nil || !crashes.Open.runsIn(r.runner.host.ID(), r.runner.host.Incarnation()) {
+		return err
+	}
+	ifUnchanged := precondition{condition: protocol.IfRevision, revision: stored.Revision}
+	if isHarmless {
+		return r.writeCrashRecord(ctx, key, nil, ifUnchanged)
+	}
+	crashes.Open = nil
+	return r.writeCrashRecord(ctx, key, &crashes, ifUnchanged)
 }
