@@ -402,6 +402,10 @@ linters:
       - linters: [forbidigo]
         text: "wall-clock:"
         path: ^(http/status|internal/auth/certs/issue|internal/node/committer|raftstore/(internal/disk/backup|recover)|rebalance/loop)\.go
+      # The Date field of an HTTP response, which net/http would take from the same clock.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^internal/workload/route/response\.go
       # The first fencing tokens of a cluster. Only the time orders it after an earlier cluster.
       - linters: [forbidigo]
         text: "wall-clock:"

@@ -101,6 +101,11 @@ func (r *response) begin(status int) bool {
 	isOwner := r.confirmOwner()
 	header := r.Header()
 	r.status = status
+	if len(header) == 0 && r.request.ProtoMajor == 2 {
+		// The HTTP/2 server's Flush waits for the status only if the response has a header field. Without one, the
+		// reset of breakConnection can overtake the status. The server would add this field itself.
+		header.Set("Date", time.Now().UTC().Format(http.TimeFormat))
+	}
 	if length := header.Get("Content-Length"); length != "" {
 		r.length, _ = strconv.ParseInt(length, 10, 64) // The server reports an invalid length.
 	}

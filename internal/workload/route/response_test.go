@@ -178,6 +178,27 @@ func TestResponse_PartNeverLooksComplete(t *testing.T) {
 	}
 }
 
+// The HTTP/2 server sends the status and the reset from a goroutine of its own, so the test repeats the request.
+func TestResponse_StatusPrecedesTheResetOfAStream(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer func() { _ = recover() }()
+		respond(w, r, nil, func(w http.ResponseWriter, _ func()) {
+			w.WriteHeader(http.StatusCreated)
+			panic("the handler has a bug")
+		})
+	}))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	defer server.Close()
+	for i := range 2000 {
+		response, err := server.Client().Get(server.URL)
+		if err != nil {
+			t.Fatalf("request %d got no status: %v", i, err)
+		}
+		_ = response.Body.Close()
+	}
+}
+
 func TestFrameWriter_PassesOnlyWholeFrames(t *testing.T) {
 	formats := []struct {
 		parse func([]byte) (int64, bool)
