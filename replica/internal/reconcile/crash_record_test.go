@@ -30,7 +30,7 @@ func TestCrashRecord_CountsOnlyCallsWhoseProcessHasDied(t *testing.T) {
 	}
 }
 
-func TestCrashRecord_GivesANewValueFurtherAttempts(t *testing.T) {
+func TestCrashRecord_GivesChangedValueFurtherAttempts(t *testing.T) {
 	t.Parallel()
 	const crashedRevision, newRevision = 8, 9
 	for _, tc := range []struct {
