@@ -139,7 +139,7 @@ else ifneq ($(SEED),)
 	@$(GO) test -count=1 -timeout 10m -v -run '^(TestSimulation|TestLossyNetworks)$$' ./internal/testutil/sim -args -seed $(SEED)
 else
 	@$(GO) test -count=1 -timeout 15m ./internal/control/lease $(addprefix ./,$(PURE))
-	@cd examples && $(GO) test -count=1 -timeout 15m -run TestPlannedMoves ./own-storage
+	@$(GO) test -count=1 -timeout 15m -run TestPlannedMoves ./$(MATRIX)
 	@$(GO) test -count=1 -timeout 30m -run 'TestSimulation|TestLossyNetworks|TestScripts' ./internal/testutil/sim -args -seeds $(SEEDS)
 	@$(GO) test -count=1 -timeout 15m -run TestRandomFaults ./replica/internal/combiner -args -seeds $(ENGINE_SEEDS)
 	@$(GO) test -count=1 -timeout 60m ./replica/internal/sim -args -seeds $(ENGINE_SEEDS)

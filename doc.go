@@ -69,7 +69,7 @@
 // and [ClusterKit.Read] close that gap: they succeed only if the node owned the key
 // for the whole call, and a planned move waits for Write. [ClusterKit.OnTransition]
 // is the hook for a copy that can fail, and for deleting a partition that has left.
-// [Bring your own storage] walks through a complete store.
+// [Bring your own storage] has the rules for a store that replicates itself.
 //
 // # If code must run on one node
 //

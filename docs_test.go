@@ -172,10 +172,6 @@ func TestDocs_SnippetsCompile(t *testing.T) {
 		}
 		t.Run(page, func(t *testing.T) {
 			checker := &snippetChecker{module: moduleOf(page), fset: token.NewFileSet()}
-			if file, ok := listings[page]; ok {
-				checkListing(t, checker, page, file)
-				return
-			}
 			preamble := readPreamble(t, page)
 			for _, block := range blocks {
 				code := text[block[2]:block[3]]
@@ -186,25 +182,6 @@ func TestDocs_SnippetsCompile(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// listings maps each page whose Go blocks together are one program to the file of that program.
-var listings = map[string]string{"docs/own-storage.md": "examples/own-storage/main.go"}
-
-// checkListing checks that the blocks of a page compile as one file, and equal file without its package comment.
-func checkListing(t *testing.T, checker *snippetChecker, page, file string) {
-	t.Helper()
-	var blocks []string
-	for _, block := range goBlock.FindAllStringSubmatch(readText(t, page), -1) {
-		blocks = append(blocks, block[1])
-	}
-	program := strings.Join(blocks, "\n")
-	if err := checker.check(t, program); err != nil {
-		t.Error(err)
-	}
-	if !strings.HasSuffix(readText(t, file), program) {
-		t.Errorf("the Go blocks of %s differ from %s; make the same change in both", page, file)
 	}
 }
 

@@ -31,8 +31,8 @@ type Transition struct {
 	// together make an idempotency key.
 	Session uint64
 	// Version is the topology version that caused the transition. A learner sends it to its
-	// source, which passes it to ServeCopy or WaitVersion before it reads. From that version
-	// on, the primary also sends new writes to the learner.
+	// source, which passes it to WaitVersion before it reads. From that version on, GetReplicas
+	// includes the learner, so that the primary also sends new writes to it.
 	Version uint64
 	// Before is the role in the previous transition, even if that call failed. It is empty
 	// after a restart, when the previous role is unknown. After is the new role.

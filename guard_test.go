@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -135,28 +134,4 @@ func TestApplicationFault_FailsAtMostOneRequest(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestReplicate_RetriesASendAfterAFault(t *testing.T) {
-	runFaultyApp(t, "send", func(t *testing.T, a *faultyApp) {
-		nodes := []*clusterkit.ClusterKit{a.newNode(1), a.newNode(2)}
-		startTestNode(t, nodes[0])
-		startTestNode(t, nodes[1])
-		var sends atomic.Int64
-		send := func(context.Context, clusterkit.Node) error {
-			if sends.Add(1) == 1 {
-				return (*fs.PathError)(nil)
-			}
-			return a.enter("send")
-		}
-		write := func(ctx context.Context, o clusterkit.Ownership) error { return o.Replicate(ctx, send) }
-		var err error
-		for i := 0; i < 60 && sends.Load() == 0; i++ { // The key needs a replica first.
-			time.Sleep(time.Second)
-			err = nodes[i%2].Write(t.Context(), "key", write)
-		}
-		if err != nil || sends.Load() != 3 {
-			t.Errorf("Write returned %v after %d sends, want nil after 3", err, sends.Load())
-		}
-	})
 }

@@ -17,6 +17,9 @@ import (
 // A change that a newer one has superseded may be skipped. After a restart or a late registration,
 // the hook is called for the transfers that are still pending.
 //
+// A node that restarts may have missed writes, so the hook is called for each of its partitions that
+// another node has kept serving. The hook cannot report an error; use OnTransition if a copy can fail.
+//
 // Register the hook before Start. Without a hook, a new replica becomes in-sync immediately.
 func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node, copyTo *Node)) {
 	c.node.OnPartitionChange(f)

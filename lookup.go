@@ -64,9 +64,8 @@ func (c *ClusterKit) GetNodes(p *Partition) []Node {
 // of the node is the committed primary, that no move has revoked the role, and that the node holds
 // a lease. IsPrimary is true on at most one node, unless Failover.OnQuorumLoss is Serve.
 //
-// The process may be paused right after the call and lose the partition. To be safe, use Write and
-// ApplyReplicated, or send a FencingToken with each write. IsPrimary takes no lock and does not
-// allocate.
+// The process may be paused right after the call and lose the partition. To be safe, use Write, and
+// send its FencingToken with each write. IsPrimary takes no lock and does not allocate.
 func (c *ClusterKit) IsPrimary(p *Partition) bool {
 	return c.node.Ownership.Lookups().IsPrimary(p)
 }

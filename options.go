@@ -211,8 +211,8 @@ const (
 	// partition, two nodes may act as the primary of one partition, with different epochs.
 	//
 	// Reads continue, and may be stale. A write that waits for an unreachable replica still fails,
-	// because only a quorum can remove that replica from the in-sync set. That includes table
-	// writes and Ownership.Replicate. Use Serve for caches that do not wait for replicas.
+	// because only a quorum can remove that replica from the in-sync set. Table writes and
+	// MarkOutOfSync therefore fail. Use Serve for caches that do not wait for replicas.
 	// docs/guarantees.md has the details.
 	Serve QuorumLoss = "serve"
 )

@@ -58,7 +58,7 @@ func TestRoute_RollingRestartAndSplitFailNoRequest(t *testing.T) {
 				handled.Add(1)
 				body, readErr := io.ReadAll(r.Body)
 				time.Sleep(rand.N(200 * time.Millisecond))
-				writeErr := ck.Write(ctx, key, func(context.Context, clusterkit.Ownership) error { return nil })
+				writeErr := ck.Write(ctx, key, func(context.Context, clusterkit.FencingToken) error { return nil })
 				if err := errors.Join(readErr, writeErr, table.Set(ctx, key, string(body)), ctx.Err()); err != nil {
 					http.Error(w, err.Error(), http.StatusInternalServerError)
 				}

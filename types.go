@@ -150,16 +150,6 @@ type Settings = topology.Settings
 // ResetToDefault is the value of Settings.MinInSyncReplicas that restores the default.
 const ResetToDefault = topology.ResetToDefault
 
-// Stamp orders the writes of a key. Send it with each write and store it with the value.
-// If a.After(b) is true, the value with stamp a is the newer one on every node.
-//
-// Fields:
-//   - Partition int: the index of the key's partition.
-//   - Epoch uint64: the epoch of the primary that accepted the write.
-//   - Sequence uint64: the write's number within that epoch.
-//   - Version uint64: the Partition.Version when the write started.
-type Stamp = topology.Stamp
-
 // NotPrimaryError reports that this node does not own a partition. The request had no effect, so
 // the caller may forward or retry it. It matches ErrNotPrimary; extract a *NotPrimaryError with
 // errors.As.

@@ -11,7 +11,7 @@ import (
 //
 // Send the token with each write or side effect. The receiver must persist the highest epoch that
 // it has seen and reject lower ones. This blocks a primary that was replaced while it was paused
-// or partitioned, and it does not depend on clocks. ApplyReplicated performs this check for you.
+// or partitioned, and it does not depend on clocks.
 type FencingToken struct {
 	// PartitionID is "partition-" followed by Partition.
 	PartitionID string
@@ -21,43 +21,17 @@ type FencingToken struct {
 	Epoch uint64
 }
 
-// Ownership represents this node's ownership of a partition during one call of [ClusterKit.Write].
-type Ownership struct {
-	// Stamp orders this write among the writes of its key. Send it to the replicas and store it
-	// with the value.
-	Stamp Stamp
-	// Replicas are the other nodes that must receive the write: the in-sync replicas and the
-	// learners. The slice is shared: do not modify it.
-	Replicas []Node
-
-	owned node.Owned
-}
-
-// Replicate calls send concurrently for each of o.Replicas. It returns nil once every replica
-// that could become the primary has the write.
-//
-// Replicate retries a failed send, so send must be idempotent. If a replica does not accept the
-// write within one second, Replicate removes it from the in-sync set, and the replica has to copy
-// the partition again. The retries continue in the background, even after Replicate returns.
-// Until one succeeds, ServeCopy rejects that replica and later writes do not wait for it.
-// A node that most primaries cannot reach loses its primary roles; see Health.Unreached.
-//
-// The send function should return when its context is done. If it keeps running, Replicate
-// does not wait for it.
-//
-// The error is ErrNotPrimary, ErrUnavailable, ErrUnknown or ctx.Err(). After an error a replica
-// may be missing the write, so do not acknowledge it.
-func (o Ownership) Replicate(ctx context.Context, send func(context.Context, Node) error) error {
-	return o.owned.Replicate(ctx, send)
-}
-
 // Write calls write while this node owns the key's partition. It returns nil only if the node was
-// the owner for the whole call. The write function stores the value with Ownership.Stamp and calls
-// Ownership.Replicate, in either order. Its context is canceled when ctx is done or when the node
+// the owner for the whole call. The write function passes the token to the storage that it changes,
+// which rejects a former primary by it. Its context is canceled when ctx is done or when the node
 // loses the partition.
 //
+// Write does not store or replicate anything, and Settings.MinInSyncReplicas does not apply to it.
+// If the data is on the nodes, the write function must bring it to each node of GetReplicas, or
+// call MarkOutOfSync for that node. docs/own-storage.md has the rules.
+//
 // Writes of the same key run one at a time, and writes of different keys run concurrently.
-// A planned move waits up to three seconds for the writes in flight. ServeCopy also waits for them.
+// A planned move waits up to three seconds for the writes in flight.
 //
 // Errors:
 //   - A *NotPrimaryError if another node owns the partition, or if it has no owner for five
@@ -65,9 +39,9 @@ func (o Ownership) Replicate(ctx context.Context, send func(context.Context, Nod
 //   - ErrUnknown if the node lost the partition during the call. The value may or may not be
 //     stored, so retry the write.
 //   - ErrNotReady, the error of write, or ctx.Err() while waiting.
-func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.Context, Ownership) error) error {
-	return c.node.Ownership.Write(ctx, key, func(ctx context.Context, o node.Owned) error {
-		return write(ctx, Ownership{Stamp: o.Stamp, Replicas: o.Replicas, owned: o})
+func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.Context, FencingToken) error) error {
+	return c.node.Ownership.Write(ctx, key, func(ctx context.Context, token node.Token) error {
+		return write(ctx, FencingToken(token))
 	})
 }
 
@@ -79,32 +53,6 @@ func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.C
 // The errors are those of Write, except for ErrUnknown.
 func (c *ClusterKit) Read(ctx context.Context, key string, read func(*Partition) error) error {
 	return c.node.Ownership.Read(ctx, key, read)
-}
-
-// ApplyReplicated handles a write that the primary has sent to this node. It calls store if this
-// node is a replica of the partition and the stamp's epoch is current. Writes can arrive late or
-// twice, so store must keep the value with the newest stamp.
-//
-// Errors:
-//   - ErrNotPrimary if the sender no longer owns the partition.
-//   - ErrConflict if this node is not a replica of the partition.
-//   - ErrInvalid if the stamp refers to an unknown partition.
-//   - The error of store, or ctx.Err() while waiting for the sender's topology version.
-func (c *ClusterKit) ApplyReplicated(ctx context.Context, stamp Stamp, store func() error) error {
-	return c.node.Ownership.Apply(ctx, stamp, store)
-}
-
-// ServeCopy runs on the primary when a learner requests a partition's data. The learner sends the
-// Partition and Version of its Transition to Transition.Primary, which passes them to ServeCopy.
-//
-// ServeCopy waits for the writes that started before the learner was added, and then calls read.
-// Later writes reach the learner through ApplyReplicated, so they may arrive before the copied
-// data. The learner must compare stamps and keep the newer value.
-//
-// The error is a *NotPrimaryError, ErrInvalid, the error of read, or ctx.Err(). It is
-// ErrUnavailable while the learner does not accept this node's writes; see Ownership.Replicate.
-func (c *ClusterKit) ServeCopy(ctx context.Context, partition int, version uint64, read func() error) error {
-	return c.node.Ownership.ServeCopy(ctx, partition, version, read)
 }
 
 // Token returns the fencing token of a partition that this node owns. If the node does not own
@@ -141,7 +89,7 @@ func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (FencingToken, c
 // because the data that it has copied may be missing the write.
 //
 // The error is ErrNotPrimary if the token's epoch has ended, ErrInvalid, ErrUnavailable or
-// ErrUnknown. The call is idempotent.
+// ErrUnknown. It is safe to repeat the call, and concurrent writes may all make it for one replica.
 func (c *ClusterKit) MarkOutOfSync(ctx context.Context, token FencingToken, nodeID string) error {
 	return c.node.Ownership.Mark(ctx, node.Token(token), nodeID, 0, false)
 }

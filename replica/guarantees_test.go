@@ -282,13 +282,15 @@ func checkServeMode(l *apiLab, views *Table[string], replicated bool) {
 	_, err := isolated.numbers.Get(l.timeout(time.Second), foreign)
 	wantError(l.T, err, ErrUnavailable)
 	must(l.T, l.kit(3).Read(l.ctx, own, func(*clusterkit.Partition) error { return nil }))
-	must(l.T, l.kit(3).Write(l.ctx, own, func(context.Context, clusterkit.Ownership) error { return nil }))
-	replicate := func(ctx context.Context, o clusterkit.Ownership) error {
-		return o.Replicate(ctx, func(context.Context, clusterkit.Node) error { return errRefusedByTest })
+	must(l.T, l.kit(3).Write(l.ctx, own, func(context.Context, clusterkit.FencingToken) error { return nil }))
+	dropReplicas := func(ctx context.Context, token clusterkit.FencingToken) (err error) {
+		for _, replica := range l.kit(3).GetReplicas(l.kit(3).Snapshot().Partitions[token.Partition]) {
+			err = errors.Join(err, l.kit(3).MarkOutOfSync(ctx, token, replica.ID))
+		}
+		return err
 	}
-	replicateErr := l.kit(3).Write(l.timeout(2*time.Second), own, replicate)
-	if (replicateErr != nil) != replicated {
-		l.T.Errorf("Replicate returned %v", replicateErr)
+	if err := l.kit(3).Write(l.timeout(2*time.Second), own, dropReplicas); (err != nil) != replicated {
+		l.T.Errorf("a Write that calls MarkOutOfSync for each replica returned %v", err)
 	}
 	setErr := isolated.numbers.Set(l.timeout(time.Second), own, 2)
 	must(l.T, views.Set(l.ctx, own, padded("", 900<<10)))

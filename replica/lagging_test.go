@@ -3,6 +3,7 @@ package replica_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -108,13 +109,12 @@ func TestLaggingReplica_StillNeedsTheWritesOfTheApplication(t *testing.T) {
 				continue
 			}
 			primary := c.Node(int(p.Primary[len(p.Primary)-1] - '0'))
-			c.must(primary.Write(c.t.Context(), key, func(ctx context.Context, o clusterkit.Ownership) error {
-				return o.Replicate(ctx, func(_ context.Context, to clusterkit.Node) error {
-					if to.ID == farNodeID {
-						return context.DeadlineExceeded
-					}
-					return nil
-				})
+			isFar := func(n clusterkit.Node) bool { return n.ID == farNodeID }
+			if !slices.ContainsFunc(primary.GetReplicas(p), isFar) {
+				c.t.Error("GetReplicas omits the lagging replica")
+			}
+			c.must(primary.Write(c.t.Context(), key, func(ctx context.Context, token clusterkit.FencingToken) error {
+				return primary.MarkOutOfSync(ctx, token, farNodeID)
 			}))
 			if after := primary.Snapshot().Partitions[p.Index].Replica(farNodeID); after.Session == before.Session {
 				c.t.Errorf("the replica is %+v after it has missed a write, want a new session", after)

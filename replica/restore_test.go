@@ -88,7 +88,7 @@ func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
 		}
 		l.Await(time.Second, "the hook for the old epoch", func() bool { return hookEpoch.Load() == before.Epoch })
 
-		err = node.Kit.Write(ctx, "k", func(context.Context, clusterkit.Ownership) error {
+		err = node.Kit.Write(ctx, "k", func(context.Context, clusterkit.FencingToken) error {
 			return restoreEmptyCluster(t, node.App)
 		})
 		if !errors.Is(err, clusterkit.ErrUnknown) {

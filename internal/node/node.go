@@ -34,12 +34,8 @@ var (
 	ErrShutdownIncomplete = errors.New("clusterkit: the shutdown was cut short")
 )
 
-type (
-	// Owned describes this node's ownership of a partition during one write.
-	Owned = ownership.Owned
-	// Token is the fencing token of a partition's primary.
-	Token = ownership.Token
-)
+// Token is the fencing token of a partition's primary.
+type Token = ownership.Token
 
 // Node is one process in one cluster. Its methods are safe for concurrent use, including from hooks.
 // Package clusterkit documents their guarantees.

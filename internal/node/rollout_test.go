@@ -77,7 +77,7 @@ func keepWriting(t *testing.T, what string, entryNode *Node, byID *sync.Map) (st
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond) // less than a failover by lease
 		defer cancel()
 		for n := entryNode; ; {
-			err := n.Ownership.Write(ctx, key, func(context.Context, Owned) error { return nil })
+			err := n.Ownership.Write(ctx, key, func(context.Context, Token) error { return nil })
 			redirect, ok := errors.AsType[*topology.NotPrimaryError](err)
 			if !ok || redirect.Primary == nil || ctx.Err() != nil {
 				return err

@@ -28,7 +28,7 @@ const (
 
 // splitter calls the application's OnSplit hooks when the partition count doubles. The node
 // publishes the new topology only after the hooks have returned. Until then it does not write to the
-// child partitions, and replicated writes for them wait for the new version.
+// child partitions.
 type splitter struct {
 	mu         sync.Mutex
 	splitHooks []func(context.Context, hooks.Split) error

@@ -95,9 +95,9 @@ func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, sim *simulation) {
 	}
 	time.AfterFunc(time.Second, func() { close(release) })
 	began := time.Now()
-	err = node.Ownership.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
-		if now, _ := node.Ownership.GetPartition("k"); o.Stamp.Partition != now.Index || o.Stamp.Epoch <= p.Epoch {
-			t.Errorf("written to %+v, and the key belongs to %+v", o.Stamp, now)
+	err = node.Ownership.Write(t.Context(), "k", func(_ context.Context, token Token) error {
+		if now, _ := node.Ownership.GetPartition("k"); token.Partition != now.Index || token.Epoch <= p.Epoch {
+			t.Errorf("written to %+v, and the key belongs to %+v", token, now)
 		}
 		return nil
 	})
@@ -136,7 +136,7 @@ func testSplitAbortedBySlowWrite(t *testing.T, sim *simulation) {
 	}
 	for _, key := range []string{"a", "b", "c", "d"} {
 		primary, _, _ := ownerOf(t, nodes, key)
-		write := func(context.Context, Owned) error { return nil }
+		write := func(context.Context, Token) error { return nil }
 		if err := primary.Ownership.Write(t.Context(), key, write); err != nil {
 			t.Errorf("a write to %s: %v", key, err)
 		}

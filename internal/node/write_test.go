@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -40,7 +40,7 @@ func startBlockedWrite(t *testing.T, node *Node, key string) (release func() err
 	released, result := make(chan struct{}), make(chan error, 1)
 	var writing sync.WaitGroup
 	writing.Go(func() {
-		result <- node.Ownership.Write(t.Context(), key, func(context.Context, Owned) error { <-released; return nil })
+		result <- node.Ownership.Write(t.Context(), key, func(context.Context, Token) error { <-released; return nil })
 	})
 	synctest.Wait()
 	return func() error { close(released); writing.Wait(); return <-result }
@@ -67,7 +67,7 @@ func testWriteDelaysHandover(t *testing.T, sim *simulation) {
 		t.Error("the old primary is still reported as primary during the handover")
 	}
 	for _, handedOver := range []bool{false, true} { // during the handover, writes wait at the new primary
-		err := owner.Ownership.Write(t.Context(), "k", func(context.Context, Owned) error {
+		err := owner.Ownership.Write(t.Context(), "k", func(context.Context, Token) error {
 			t.Error("two owners")
 			return nil
 		})
@@ -86,7 +86,7 @@ func testWriteDelaysHandover(t *testing.T, sim *simulation) {
 				}
 			})
 		}
-		write := func(context.Context, Owned) error { return nil }
+		write := func(context.Context, Token) error { return nil }
 		if err := other.Ownership.Write(t.Context(), "k", write); err != nil {
 			t.Errorf("Write on the new primary: %v", err)
 		}
@@ -114,34 +114,30 @@ func testWriteUnknownOutcomeAfterHandoverTimeout(t *testing.T, sim *simulation) 
 	}
 }
 
-// TestReplicate_EvictsUnresponsiveReplica checks that an unresponsive replica leaves the in-sync set
-// before the write is acknowledged, and then copies the partition again.
-func TestReplicate_EvictsUnresponsiveReplica(t *testing.T) {
-	simulate(t, testReplicateEvictsUnresponsiveReplica)
+// TestMark_RemovesAReplicaOnceForConcurrentWrites checks that a replica that has missed writes leaves the in-sync
+// set before they are acknowledged, and then copies the partition again. Only one of the removals can take effect,
+// and the others must not fail their writes.
+func TestMark_RemovesAReplicaOnceForConcurrentWrites(t *testing.T) {
+	simulate(t, testMarkRemovesAReplicaOnceForConcurrentWrites)
 }
 
-func testReplicateEvictsUnresponsiveReplica(t *testing.T, sim *simulation) {
+func testMarkRemovesAReplicaOnceForConcurrentWrites(t *testing.T, sim *simulation) {
 	nodes := sim.cluster(t, 3)
-	owner, _, p := ownerOf(t, nodes, "k")
-	var unresponsiveID string
-	began := time.Now()
-	err := owner.Ownership.Write(t.Context(), "k", func(ctx context.Context, o Owned) error {
-		unresponsiveID = o.Replicas[0].ID
-		return o.Replicate(ctx, func(ctx context.Context, n public.Node) error {
-			if n.ID == unresponsiveID {
-				<-ctx.Done()
-				return ctx.Err()
+	owner, other, p := ownerOf(t, nodes, "k")
+	token := tokenOfWrite(t, owner, "k")
+	var removals sync.WaitGroup
+	for range 8 {
+		removals.Go(func() {
+			if err := owner.Ownership.Mark(t.Context(), token, other.ID(), 0, false); err != nil {
+				t.Errorf("Mark = %v, want nil", err)
 			}
-			return nil
+			after := owner.Topology().Partitions[p.Index].Replica(other.ID())
+			if after.Session == p.Replica(other.ID()).Session {
+				t.Errorf("Mark has returned, and %s can become primary without the write: %+v", other.ID(), after)
+			}
 		})
-	})
-	if err != nil || time.Since(began) < ownership.ReplicaTimeout {
-		t.Errorf("Write = %v after %v, want nil after at least ReplicaTimeout", err, time.Since(began))
 	}
-	before, after := p.Replica(unresponsiveID), owner.Topology().Partitions[p.Index].Replica(unresponsiveID)
-	if after.Session == before.Session {
-		t.Errorf("the write was acknowledged, and %s can become primary without it: %+v", unresponsiveID, after)
-	}
+	removals.Wait()
 	awaitTopology(t, owner, "the replica to have copied again", func(topo *topology.Topology) bool {
 		return healthy(topo, 3)
 	})
@@ -159,7 +155,7 @@ func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
 	result := make(chan error, 1)
 	var writing sync.WaitGroup
 	writing.Go(func() {
-		result <- owner.Ownership.Write(t.Context(), "k", func(ctx context.Context, _ Owned) error {
+		result <- owner.Ownership.Write(t.Context(), "k", func(ctx context.Context, _ Token) error {
 			<-ctx.Done()
 			return nil
 		})
@@ -174,7 +170,7 @@ func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
 	if n := owner.Ownership.Lookups().GetPrimary(p.Public()); n != nil {
 		t.Errorf("GetPrimary without a lease = %s, want nil", n.ID)
 	}
-	err := owner.Ownership.Write(t.Context(), "k", func(context.Context, Owned) error {
+	err := owner.Ownership.Write(t.Context(), "k", func(context.Context, Token) error {
 		t.Error("written without a lease")
 		return nil
 	})
@@ -191,91 +187,48 @@ func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
 	sim.network.Heal()
 }
 
-func TestApply_AcceptsOnlyCurrentPrimary(t *testing.T) {
-	simulate(t, testApplyAcceptsOnlyCurrentPrimary)
+// tokenOfWrite returns the fencing token that a write of the key gets.
+func tokenOfWrite(t *testing.T, node *Node, key string) (token Token) {
+	t.Helper()
+	err := node.Ownership.Write(t.Context(), key, func(_ context.Context, current Token) error {
+		token = current
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token
 }
 
-func testApplyAcceptsOnlyCurrentPrimary(t *testing.T, sim *simulation) {
+// TestWrite_TokenRisesWithEachPrimary moves a partition to another node and back, twice.
+func TestWrite_TokenRisesWithEachPrimary(t *testing.T) {
+	simulate(t, testWriteTokenRisesWithEachPrimary)
+}
+
+func testWriteTokenRisesWithEachPrimary(t *testing.T, sim *simulation) {
 	nodes := sim.cluster(t, 3)
 	owner, other, p := ownerOf(t, nodes, "k")
-	var stamp topology.Stamp
-	if err := owner.Ownership.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
-		stamp = o.Stamp
-		return nil
-	}); err != nil {
+	before := tokenOfWrite(t, owner, "k")
+	if want := (Token{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch}); before != want {
+		t.Fatalf("the token is %+v, want %+v", before, want)
+	}
+	pause := fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}} // Only the test moves partitions.
+	if err := owner.Operator.Operate(t.Context(), pause); err != nil {
 		t.Fatal(err)
 	}
-	stored := 0
-	store := func() error { stored++; return nil }
-	if err := other.Ownership.Apply(t.Context(), stamp, store); err != nil || stored != 1 {
-		t.Errorf("a replica refuses its owner's write: %v", err)
-	}
-	if err := owner.Ownership.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrConflict) {
-		t.Errorf("Apply on the primary = %v, want ErrConflict", err)
-	}
-	err := other.Ownership.Apply(t.Context(), topology.Stamp{Partition: 1 << 20}, store)
-	if !errors.Is(err, topology.ErrInvalid) {
-		t.Errorf("Apply to an unknown partition = %v, want ErrInvalid", err)
-	}
-	if err := other.Operator.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
-		t.Fatal(err)
-	}
-	for _, node := range nodes {
-		awaitTopology(t, node, "the new owner", func(topo *topology.Topology) bool {
-			return topo.Partitions[p.Index].Epoch > stamp.Epoch
-		})
-		if err := node.Ownership.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrNotPrimary) {
-			t.Errorf("%s: Apply with an old epoch = %v, want ErrNotPrimary", node.ID(), err)
+	for _, next := range []*Node{other, owner, other, owner} {
+		if err := next.Operator.MovePartition(t.Context(), p.ID, "", next.ID()); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if stored != 1 {
-		t.Errorf("stored %d times, want 1", stored)
-	}
-	if next := (topology.Stamp{Epoch: stamp.Epoch + 1}); !next.After(stamp) || stamp.After(next) ||
-		stamp.After(stamp) {
-		t.Error("Stamp.After must compare epochs before sequence numbers")
-	}
-}
-
-// TestServeCopy_WaitsForWritesInFlight checks that only the primary serves a copy, and only after
-// earlier writes have finished. Those writes are not replicated to the learner, so the copy must
-// include them.
-func TestServeCopy_WaitsForWritesInFlight(t *testing.T) {
-	simulate(t, testServeCopyWaitsForWritesInFlight)
-}
-
-func testServeCopyWaitsForWritesInFlight(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
-	owner, other, p := ownerOf(t, nodes, "k")
-	err := other.Ownership.ServeCopy(t.Context(), p.Index, p.Version, func() error {
-		t.Error("the copy function ran on a replica")
-		return nil
-	})
-	if !errors.Is(err, topology.ErrNotPrimary) {
-		t.Errorf("ServeCopy on a replica = %v, want ErrNotPrimary", err)
-	}
-	err = owner.Ownership.ServeCopy(t.Context(), -1, 0, func() error { return nil })
-	if !errors.Is(err, topology.ErrInvalid) {
-		t.Errorf("ServeCopy of an unknown partition = %v, want ErrInvalid", err)
-	}
-	release := startBlockedWrite(t, owner, "k")
-	written, served := false, make(chan error, 1)
-	var serving sync.WaitGroup
-	serving.Go(func() {
-		served <- owner.Ownership.ServeCopy(t.Context(), p.Index, p.Version, func() error {
-			if !written {
-				t.Error("the copy started before a write in flight finished")
-			}
-			return nil
-		})
-	})
-	time.Sleep(time.Second)
-	written = true
-	if err := release(); err != nil {
-		t.Error(err)
-	}
-	serving.Wait()
-	if err := <-served; err != nil {
-		t.Error(err)
+		for _, node := range nodes {
+			awaitTopology(t, node, "the end of the move", func(topo *topology.Topology) bool {
+				return topo.Partitions[p.Index].Primary == next.ID() && topo.Partitions[p.Index].Move == nil
+			})
+		}
+		after := tokenOfWrite(t, next, "k")
+		if after.Epoch <= before.Epoch {
+			t.Errorf("%s writes in epoch %d, want more than %d", next.ID(), after.Epoch, before.Epoch)
+		}
+		before = after
 	}
 }

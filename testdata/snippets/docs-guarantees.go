@@ -8,8 +8,8 @@ import (
 )
 
 var (
-	ck            *clusterkit.ClusterKit
-	key, value    string
-	store         func(key, value string, stamp clusterkit.Stamp)
-	sendToReplica func(ctx context.Context, replica clusterkit.Node) error
+	ck         *clusterkit.ClusterKit
+	key, value string
+	store      func(key, value string, epoch uint64)
+	replicate  func(ctx context.Context, key, value string, token clusterkit.FencingToken) error
 )

@@ -22,7 +22,6 @@ type program struct {
 
 var programs = []program{
 	{"sessions", "-site", "POST", "/login?user=ann"},
-	{"own-storage", "-kv", "POST", "/set/color/blue"},
 	{"grpc-routing", "-grpc", "", ""},
 	{"locks", "-locks", "POST", "/locks/report?hold=30s"},
 	{"queue", "-queue", "POST", "/mail?work=a"},

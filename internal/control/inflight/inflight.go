@@ -1,10 +1,9 @@
 // Package inflight tracks the work that a node has to wait for.
 //
-// [Writes] has the writes that the node is executing as the primary of its partitions. Suppose that writes 41 and 42 of
-// partition-3 are running when a learner asks for a copy. They began before the learner was added, so they will never
-// be sent to it. The node therefore waits for these two before it serves the copy. It does not wait for write 43, which
-// begins later and does reach the learner. A handover waits in the same way. Writes to one key run one at a time, so
-// their sequence numbers have the order in which they took effect.
+// [Writes] has the writes that the node is executing as the primary of its partitions. Suppose that 2 writes of
+// partition-3 are running when a planned move revokes the primary role. The node admits no new ones, and waits for
+// these two before it hands the partition over. If they take too long, it abandons them, and neither can succeed.
+// Writes to one key run one at a time.
 //
 // [Requests] has the application's HTTP requests. Before a node stops, it waits for them with a [Drain]. For example,
 // an upload may take another 30 s by default, but a stream, which rarely ends by itself, is canceled after 200 ms.
@@ -19,10 +18,9 @@ import (
 
 // Writes tracks the in-flight writes of one node. The zero value is empty. It is safe for concurrent use.
 type Writes struct {
-	mu           sync.Mutex
-	lastSequence uint64
-	keyLocks     map[string]*keyLock
-	running      map[int]map[*Write]struct{} // by partition
+	mu       sync.Mutex
+	keyLocks map[string]*keyLock
+	running  map[int]map[*Write]struct{} // by partition
 }
 
 // keyLock is a cancelable FIFO lock that serializes the writes to one key.
@@ -33,9 +31,6 @@ type keyLock struct {
 
 // Write is one in-flight write.
 type Write struct {
-	// Sequence is higher than that of every write that began before.
-	Sequence uint64
-
 	partition int
 	key       string
 	cancel    context.CancelCauseFunc
@@ -71,8 +66,6 @@ func (ws *Writes) Begin(ctx context.Context, partition int, key string) (context
 	ctx, w.cancel = context.WithCancelCause(ctx)
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	ws.lastSequence++
-	w.Sequence = ws.lastSequence
 	if ws.running[partition] == nil {
 		ws.running[partition] = make(map[*Write]struct{})
 	}
@@ -89,7 +82,7 @@ func (ws *Writes) unrefLocked(key string, lock *keyLock) {
 }
 
 // End finishes a write and unlocks its key. It returns false if the write was abandoned, which means
-// that a handover or copy of the partition proceeded without waiting for it.
+// that a handover of the partition proceeded without waiting for it.
 func (ws *Writes) End(w *Write) bool {
 	w.cancel(nil)
 	ws.mu.Lock()

@@ -17,7 +17,7 @@ func TestBegin_SerializesWritesPerKey(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var writes inflight.Writes
 		var wg sync.WaitGroup
-		lastSequence := uint64(0)
+		started := 0
 		for i := range 10 {
 			wg.Go(func() {
 				_, w, err := writes.Begin(t.Context(), 1, "key")
@@ -25,10 +25,10 @@ func TestBegin_SerializesWritesPerKey(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				if w.Sequence <= lastSequence {
-					t.Errorf("sequence = %d, want more than %d", w.Sequence, lastSequence)
+				if started != i {
+					t.Errorf("write %d has started after %d others, want the order of arrival", i, started)
 				}
-				lastSequence = w.Sequence // the race detector reports concurrent writes here
+				started++ // the race detector reports concurrent writes here
 				time.Sleep(time.Second)
 				writes.End(w)
 			})

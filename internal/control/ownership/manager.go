@@ -2,10 +2,10 @@
 // reads and writes so that they succeed only while this node is the partition's primary.
 //
 // Suppose that node-1 is the primary of partition-3 in epoch 7, and that the application writes a key
-// of it. [Manager.Write] checks that node-1 owns the partition, and runs the write with a stamp of
-// epoch 7. Now the process pauses for a second, and node-2 becomes the primary in epoch 8. A replica
-// that has seen epoch 8 refuses the stamp in [Manager.Apply]. Write also checks the ownership again at
-// the end, so the caller gets an error, and does not acknowledge the write.
+// of it. [Manager.Write] checks that node-1 owns the partition, and runs the write with a [Token] of
+// epoch 7. Now the process pauses for a second, and node-2 becomes the primary in epoch 8. A store
+// that has seen epoch 8 refuses the token. Write also checks the ownership again at the end, so the
+// caller gets an error, and does not acknowledge the write.
 //
 // A node owns a partition when two conditions hold: the topology names the node as the primary,
 // and the node holds a valid lease for the registration that this topology records. The node
@@ -39,9 +39,9 @@ type Config struct {
 	// Commit commits commands through the Raft leader and waits until this node has applied them.
 	Commit func(context.Context, ...fsm.Command) error
 	// Go runs a function in a new goroutine. The Manager uses it for work that can outlive the call
-	// that started it, such as a send that hangs.
+	// that started it, such as the watch over the context of Acquire.
 	Go func(func())
-	// Logger receives warnings about slow writes and unreachable replicas.
+	// Logger receives warnings about work that delays a move.
 	Logger *slog.Logger
 }
 
@@ -50,11 +50,9 @@ type Config struct {
 type Manager struct {
 	view        atomic.Pointer[view] // nil until the first Publish
 	subscribers wakeup.Set
-	deliveries  wakeup.Set      // the writes that wait for a replica; see deliver
 	writes      inflight.Writes // the writes that this node is executing as a primary
 	holds       holdSet         // the jobs and routed requests that this node is running
 	leaseHolds  leaseHoldSet    // the locks that this node holds
-	unreachable unreachableReplicas
 
 	config   Config
 	lifetime context.Context // canceled when the node stops
@@ -93,10 +91,7 @@ func (m *Manager) Publish(t *topology.Topology, process Process) error {
 }
 
 // NotifySubscribers wakes all subscribers. Call it after the topology or the lease has changed.
-func (m *Manager) NotifySubscribers() {
-	m.subscribers.Wake()
-	m.deliveries.Wake()
-}
+func (m *Manager) NotifySubscribers() { m.subscribers.Wake() }
 
 // Subscribe returns a channel that receives a signal after the topology or this node's lease has
 // changed. Signals are coalesced. The returned function cancels the subscription.

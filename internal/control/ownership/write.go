@@ -21,7 +21,7 @@ const (
 // Write returns nil only if write succeeded and no other node could own the partition during the
 // call. It returns a *topology.NotPrimaryError if it did not call write because this node is not
 // the primary, and topology.ErrUnknown if the node lost the partition during the call.
-func (m *Manager) Write(ctx context.Context, key string, write func(context.Context, Owned) error) error {
+func (m *Manager) Write(ctx context.Context, key string, write func(context.Context, Token) error) error {
 	for {
 		p, err := m.awaitOwnership(ctx, key)
 		if err != nil {
@@ -37,7 +37,7 @@ func (m *Manager) Write(ctx context.Context, key string, write func(context.Cont
 // tryWrite waits for earlier writes of the key and then calls write. It returns false and no error
 // if the node lost the partition, or a split moved the key, during that wait.
 func (m *Manager) tryWrite(
-	ctx context.Context, partition int, key string, write func(context.Context, Owned) error,
+	ctx context.Context, partition int, key string, write func(context.Context, Token) error,
 ) (started bool, err error) {
 	writeCtx, inFlight, err := m.writes.Begin(ctx, partition, key)
 	if err != nil {
@@ -57,12 +57,7 @@ func (m *Manager) tryWrite(
 		return false, nil
 	}
 	p := before.topology.Partitions[partition]
-	err = write(writeCtx, Owned{
-		Stamp:     topology.Stamp{Partition: p.Index, Epoch: p.Epoch, Sequence: inFlight.Sequence, Version: p.Version},
-		Replicas:  before.partitionNodes(p.Index)[1:], // The first node is the primary.
-		manager:   m,
-		partition: p,
-	})
+	err = write(writeCtx, Token{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch})
 
 	after := m.view.Load()
 	stillPrimary := after.mayFinishWrites(partition) && after.topology.Partitions[partition].Epoch == p.Epoch
@@ -87,54 +82,6 @@ func (m *Manager) Read(ctx context.Context, key string, read func(*public.Partit
 			return err
 		}
 	}
-}
-
-// Apply calls store for a write that a primary replicated to this node. The stamp's epoch acts as
-// a fencing token: Apply returns topology.ErrNotPrimary if the partition has a newer epoch.
-// It returns topology.ErrConflict if this node is not a replica of the partition.
-func (m *Manager) Apply(ctx context.Context, stamp topology.Stamp, store func() error) error {
-	if err := m.WaitVersion(ctx, stamp.Version); err != nil {
-		return err
-	}
-	v := m.view.Load()
-	if stamp.Partition < 0 || stamp.Partition >= len(v.roles) {
-		return fmt.Errorf("%w: the stamp names partition %d of %d: send the Stamp that Write provides",
-			topology.ErrInvalid, stamp.Partition, len(v.roles))
-	}
-	p := v.topology.Partitions[stamp.Partition]
-	if p.Epoch != stamp.Epoch {
-		return fmt.Errorf("%w: epoch %d of %s is over", topology.ErrNotPrimary, stamp.Epoch, p.ID)
-	}
-	if v.roles[stamp.Partition] != roleReplica {
-		return fmt.Errorf("%w: this node is not a replica of %s", topology.ErrConflict, p.ID)
-	}
-	return store()
-}
-
-// ServeCopy calls read on the primary to take a snapshot for a learner. The version is that of the
-// topology in which the learner was added. Every write is then either visible to read or
-// replicated to the learner.
-func (m *Manager) ServeCopy(ctx context.Context, partition int, version uint64, read func() error) error {
-	if err := m.WaitVersion(ctx, version); err != nil {
-		return err
-	}
-	v := m.view.Load()
-	if partition < 0 || partition >= len(v.roles) {
-		return fmt.Errorf("%w: there is no partition %d: pass Transition.Partition", topology.ErrInvalid, partition)
-	}
-	if !v.owns(partition) {
-		return v.notPrimaryError(partition)
-	}
-	if err := m.unreachable.admitSnapshot(v.topology, v.topology.Partitions[partition]); err != nil {
-		m.deliveries.Wake() // The refused learners no longer need the writes in flight.
-		return err
-	}
-	// The snapshot must include the writes in flight. Those that began before this version are not
-	// sent to the learner, and later ones may have reached it before it was ready.
-	if err := m.writes.Wait(ctx, partition); err != nil {
-		return fmt.Errorf("clusterkit: in-flight writes are blocking the snapshot: %w", err)
-	}
-	return read()
 }
 
 // awaitOwnership returns the key's partition if this node owns it, and a *topology.NotPrimaryError

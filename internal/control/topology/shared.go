@@ -28,7 +28,6 @@ type (
 	ServiceProblem     = public.ServiceProblem
 	ServiceProblemKind = public.ServiceProblemKind
 	Settings           = public.Settings
-	Stamp              = public.Stamp
 	Storage            = public.Storage
 	UnreachableNode    = public.UnreachableNode
 	Workload           = public.Workload

@@ -9,7 +9,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -21,36 +23,58 @@ const (
 	recordsDir = "records"
 	// storeProtocol names the streams between the stores.
 	storeProtocol = "records"
-	// copyDuration is how long the copy of a partition takes, so that events can happen in the middle of one.
-	copyDuration = 100 * time.Millisecond
+	// slowCopy is how long the copy of a partition takes, so that events can happen in the middle of one.
+	slowCopy = 100 * time.Millisecond
+	// replicaLimit is how long a primary tries to send a write before it marks the replica out of sync.
+	replicaLimit = time.Second
 	// attemptLimit is how long a caller waits for one node, and retryPause how long it waits before the next attempt.
 	attemptLimit = 2 * time.Second
 	retryPause   = 50 * time.Millisecond
 )
 
-// hookStore is a set of keys that uses only hooks. It follows docs/own-storage.md literally: a learner replaces
-// its data with that of the primary, and a node without a role deletes the partition.
+// hookStore is a key-value store that replicates itself by the rules of docs/own-storage.md. The primary stores a
+// write, and sends it to each replica or marks that replica out of sync. A replica rejects former primaries by their
+// epochs. A learner replaces its data with that of the primary, and a node without a role deletes the partition.
 type hookStore struct {
 	node *clusterkit.ClusterKit
 	// dir is "" if the store is volatile.
 	dir string
+	// copyDuration is the least time that the copy of a partition takes.
+	copyDuration time.Duration
+	// lastSequence counts the writes of this process. A restarted primary has a new epoch, so it may start at 0.
+	lastSequence atomic.Uint64
 
-	mu sync.Mutex
-	// records has the stamp of each key. Stamp.Partition is the key's current partition.
-	records map[string]clusterkit.Stamp
+	mu      sync.Mutex
+	records map[string]record
+	// highestEpochs has the highest epoch that this node has stored for each partition.
+	highestEpochs map[int]uint64
 }
 
-func declareVolatileStore(p process) app { return newHookStore(p, "") }
+// record is the value of a key. Partition is the key's current partition. Epoch and Sequence order the writes.
+type record struct {
+	Value           string
+	Partition       int
+	Epoch, Sequence uint64
+}
+
+func (r record) isNewerThan(other record) bool {
+	return r.Epoch > other.Epoch || (r.Epoch == other.Epoch && r.Sequence > other.Sequence)
+}
+
+func declareVolatileStore(p process) app { return newHookStore(p, "", slowCopy) }
 
 func declareDurableStore(p process) app {
-	s := newHookStore(p, filepath.Join(p.dataDir, recordsDir))
+	s := newHookStore(p, filepath.Join(p.dataDir, recordsDir), slowCopy)
 	s.load()
 	p.node.OnPosition(s.position)
 	return s
 }
 
-func newHookStore(p process, dir string) *hookStore {
-	s := &hookStore{node: p.node, dir: dir, records: make(map[string]clusterkit.Stamp)}
+func newHookStore(p process, dir string, copyDuration time.Duration) *hookStore {
+	s := &hookStore{
+		node: p.node, dir: dir, copyDuration: copyDuration,
+		records: make(map[string]record), highestEpochs: make(map[int]uint64),
+	}
 	p.node.OnTransition(s.transition)
 	if p.release != smallerRelease {
 		p.node.OnSplit(s.split)
@@ -78,7 +102,7 @@ func panicOn(err error) {
 type request struct {
 	Op        string
 	Key       string
-	Stamp     clusterkit.Stamp
+	Record    record
 	Partition int
 	Version   uint64
 }
@@ -86,7 +110,8 @@ type request struct {
 type response struct {
 	Err     string
 	Found   bool
-	Records map[string]clusterkit.Stamp
+	Value   string
+	Records map[string]record
 }
 
 func (s *hookStore) call(ctx context.Context, key string) error {
@@ -158,30 +183,76 @@ func (s *hookStore) serve(listener net.Listener) {
 func (s *hookStore) handle(ctx context.Context, r request) (result response, err error) {
 	switch r.Op {
 	case "write":
-		err = s.node.Write(ctx, r.Key, func(ctx context.Context, o clusterkit.Ownership) error {
-			s.put(r.Key, o.Stamp)
-			return o.Replicate(ctx, func(ctx context.Context, n clusterkit.Node) error {
-				_, err := s.send(ctx, n.ID, request{Op: "replicate", Key: r.Key, Stamp: o.Stamp})
-				return err
-			})
+		err = s.node.Write(ctx, r.Key, func(ctx context.Context, token clusterkit.FencingToken) error {
+			return s.write(ctx, token, r.Key, r.Record.Value)
 		})
 	case "read":
 		err = s.node.Read(ctx, r.Key, func(*clusterkit.Partition) error {
-			result.Found = s.contains(r.Key)
+			result.Value, result.Found = s.get(r.Key)
 			return nil
 		})
 	case "replicate":
-		err = s.node.ApplyReplicated(ctx, r.Stamp, func() error {
-			s.put(r.Key, r.Stamp)
-			return nil
-		})
+		// After a split, the wait lets OnSplit run before the first write of a new partition.
+		if err = s.node.WaitVersion(ctx, r.Version); err == nil {
+			err = s.putFenced(r.Key, r.Record)
+		}
 	case "copy":
-		err = s.node.ServeCopy(ctx, r.Partition, r.Version, func() error {
-			result.Records = s.partition(r.Partition)
-			return nil
-		})
+		result.Records, err = s.serveCopy(ctx, r.Partition, r.Version)
 	}
 	return result, err
+}
+
+// write runs on the primary. It stores the value before it looks up the replicas. A learner that the lookup omits is
+// added later, so its copy has the value.
+func (s *hookStore) write(ctx context.Context, token clusterkit.FencingToken, key, value string) error {
+	written := record{Value: value, Partition: token.Partition, Epoch: token.Epoch, Sequence: s.lastSequence.Add(1)}
+	if err := s.putFenced(key, written); err != nil {
+		return err
+	}
+	p := s.node.Snapshot().Partitions[token.Partition]
+	message := request{Op: "replicate", Key: key, Record: written, Version: p.Version}
+	replicas := s.node.GetReplicas(p)
+	errs := make([]error, len(replicas))
+	var sends sync.WaitGroup
+	for i, replica := range replicas {
+		sends.Go(func() {
+			if !s.deliver(ctx, replica.ID, p, message) {
+				errs[i] = s.node.MarkOutOfSync(ctx, token, replica.ID)
+			}
+		})
+	}
+	sends.Wait()
+	return errors.Join(errs...)
+}
+
+// deliver sends a write to a replica of p. It returns false if the replica still needs it after replicaLimit.
+func (s *hookStore) deliver(ctx context.Context, nodeID string, p *clusterkit.Partition, message request) bool {
+	ctx, cancel := context.WithTimeout(ctx, replicaLimit)
+	defer cancel()
+	isReceiver := func(n clusterkit.Node) bool { return n.ID == nodeID }
+	for {
+		if _, err := s.send(ctx, nodeID, message); err == nil {
+			return true
+		}
+		if !slices.ContainsFunc(s.node.GetReplicas(p), isReceiver) {
+			return true // The node is down, or its replica has moved.
+		}
+		if !wakeup.Sleep(ctx, retryPause) {
+			return false
+		}
+	}
+}
+
+// serveCopy returns the records of a partition to the learner that was added in the given topology version.
+// Once the primary has that version, it sends all later writes to the learner.
+func (s *hookStore) serveCopy(ctx context.Context, partition int, version uint64) (map[string]record, error) {
+	if err := s.node.WaitVersion(ctx, version); err != nil {
+		return nil, err
+	}
+	if !s.node.IsPrimary(s.node.Snapshot().Partitions[partition]) {
+		return nil, clusterkit.ErrNotPrimary
+	}
+	return s.partition(partition), nil
 }
 
 // transition is the OnTransition hook.
@@ -208,28 +279,28 @@ func (s *hookStore) copyPartition(ctx context.Context, t clusterkit.Transition) 
 	if err != nil {
 		return err
 	}
-	if !wakeup.Sleep(ctx, copyDuration) {
+	if !wakeup.Sleep(ctx, s.copyDuration) {
 		return ctx.Err()
 	}
-	for key, stamp := range s.partition(t.Partition) {
+	for key, r := range s.partition(t.Partition) {
 		// A record of the current epoch has come from this primary, perhaps after the copy.
-		if _, kept := copied.Records[key]; !kept && stamp.Epoch < t.Epoch {
+		if _, kept := copied.Records[key]; !kept && r.Epoch < t.Epoch {
 			s.remove(key)
 		}
 	}
-	for key, stamp := range copied.Records {
-		s.put(key, stamp)
+	for key, r := range copied.Records {
+		s.put(key, r)
 	}
 	return nil
 }
 
 // split is the OnSplit hook.
 func (s *hookStore) split(_ context.Context, split clusterkit.Split) error {
-	for key, stamp := range s.partition(split.From) {
+	for key, r := range s.partition(split.From) {
 		if split.Moves(key) {
-			stamp.Partition = split.Into
+			r.Partition = split.Into
 			s.remove(key)
-			s.put(key, stamp)
+			s.put(key, r)
 		}
 	}
 	return nil
@@ -237,41 +308,57 @@ func (s *hookStore) split(_ context.Context, split clusterkit.Split) error {
 
 // position is the OnPosition hook.
 func (s *hookStore) position(partition int) (epoch, sequence uint64) {
-	var last clusterkit.Stamp
-	for _, stamp := range s.partition(partition) {
-		if stamp.After(last) {
-			last = stamp
+	var last record
+	for _, r := range s.partition(partition) {
+		if r.isNewerThan(last) {
+			last = r
 		}
 	}
 	return last.Epoch, last.Sequence
 }
 
-func (s *hookStore) contains(key string) bool {
+func (s *hookStore) get(key string) (value string, found bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, found := s.records[key]
-	return found
+	r, found := s.records[key]
+	return r.Value, found
 }
 
 // partition returns a copy of the records of a partition.
-func (s *hookStore) partition(index int) map[string]clusterkit.Stamp {
+func (s *hookStore) partition(index int) map[string]record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	records := maps.Clone(s.records)
-	maps.DeleteFunc(records, func(_ string, stamp clusterkit.Stamp) bool { return stamp.Partition != index })
+	maps.DeleteFunc(records, func(_ string, r record) bool { return r.Partition != index })
 	return records
 }
 
-// put stores a record, unless the store has the same or a newer one.
-func (s *hookStore) put(key string, stamp clusterkit.Stamp) {
+// putFenced stores a new write, unless it comes from a former primary.
+func (s *hookStore) putFenced(key string, r record) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if old, found := s.records[key]; found && !stamp.After(old) {
+	if r.Epoch < s.highestEpochs[r.Partition] {
+		return clusterkit.ErrNotPrimary
+	}
+	s.putLocked(key, r)
+	return nil
+}
+
+// put stores a record, unless the store has the same or a newer one.
+func (s *hookStore) put(key string, r record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.putLocked(key, r)
+}
+
+func (s *hookStore) putLocked(key string, r record) {
+	s.highestEpochs[r.Partition] = max(s.highestEpochs[r.Partition], r.Epoch)
+	if old, found := s.records[key]; found && !r.isNewerThan(old) {
 		return
 	}
-	s.records[key] = stamp
+	s.records[key] = r
 	if s.writesFiles() {
-		data, err := json.Marshal(stamp)
+		data, err := json.Marshal(r)
 		panicOn(errors.Join(err, os.WriteFile(filepath.Join(s.dir, key), data, 0o600)))
 	}
 }
@@ -302,10 +389,11 @@ func (s *hookStore) load() {
 	files, err := fs.ReadDir(dir, ".")
 	panicOn(err)
 	for _, file := range files {
-		var stamp clusterkit.Stamp
+		var r record
 		data, err := fs.ReadFile(dir, file.Name())
-		panicOn(errors.Join(err, json.Unmarshal(data, &stamp)))
-		s.records[file.Name()] = stamp
+		panicOn(errors.Join(err, json.Unmarshal(data, &r)))
+		s.records[file.Name()] = r
+		s.highestEpochs[r.Partition] = max(s.highestEpochs[r.Partition], r.Epoch)
 	}
 }
 
@@ -317,7 +405,7 @@ func compareStores(w *world) {
 		p, err := node.GetPartition(key)
 		w.must("find a partition", err)
 		for _, i := range w.cluster.Running() {
-			if p.Replica(nodeID(i)) != nil && !w.cluster.App(i).(*hookStore).contains(key) {
+			if _, found := w.cluster.App(i).(*hookStore).get(key); !found && p.Replica(nodeID(i)) != nil {
 				w.fatalf("the replica of %s on %s lacks the acknowledged key %s", p.ID, nodeID(i), key)
 			}
 		}

@@ -1,0 +1,21 @@
+// This file declares the names that the snippets of docs/own-storage.md use without introducing them.
+package snippets
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+var (
+	ck         *clusterkit.ClusterKit
+	key, value string
+	store      interface {
+		CopyFrom(ctx context.Context, primary clusterkit.Node, partition int, version uint64) error
+		Delete(partition int) error
+		Put(token clusterkit.FencingToken, key, value string) (change []byte, err error)
+		Send(ctx context.Context, replica clusterkit.Node, token clusterkit.FencingToken, change []byte) error
+	}
+)
