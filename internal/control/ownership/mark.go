@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
+
+// removalTimeout limits the wait for a committed removal, which a node that has lost the quorum never applies.
+const removalTimeout = 5 * time.Second
 
 // Mark adds a replica to the in-sync set of the token's partition, or removes it. It returns
 // topology.ErrNotPrimary if the token is stale. A nonzero session must match the replica's current
@@ -53,7 +57,23 @@ func (m *Manager) markReplica(ctx context.Context, token Token, command fsm.Mark
 	err := m.config.Commit(ctx, command)
 	if !command.InSync && errors.Is(err, topology.ErrConflict) {
 		// A concurrent removal came first, or the replica has left. Any new copy begins after the missed write.
-		return nil
+		return m.awaitRemoval(ctx, command)
 	}
 	return err
+}
+
+// awaitRemoval waits until this node has applied the change that made a removal unnecessary. The caller of Mark can
+// then count the in-sync replicas, as it can after its own removal.
+func (m *Manager) awaitRemoval(ctx context.Context, removal fsm.MarkReplica) error {
+	ctx, cancel := context.WithTimeout(ctx, removalTimeout)
+	defer cancel()
+	err := m.WaitUntil(ctx, func() (bool, error) {
+		replica := m.Topology().Partitions[removal.Partition].Replica(removal.Node)
+		return replica == nil || replica.Session != removal.Session || !replica.TakesWrites(), nil
+	})
+	if err != nil {
+		return fmt.Errorf("%w: this node has not applied the removal of %s yet: %w",
+			topology.ErrUnavailable, removal.Node, err)
+	}
+	return nil
 }
