@@ -157,6 +157,29 @@ func (t *Typed[V]) Decode(data []byte) (v V, err error) {
 	return v, err
 }
 
+// DecodeAll is Decode for a value of which no part may be ignored. It returns ErrTypeMismatch if a field that V lacks
+// is set, which means that it is not null, false, zero or an empty string. A custom codec has to refuse unknown
+// fields itself.
+func (t *Typed[V]) DecodeAll(data []byte) (_ V, err error) {
+	defer classify(&err, ErrTypeMismatch)
+	v, known, err := t.decode(data)
+	hasUnknown := false
+	switch {
+	case err != nil:
+	case t.codec == (protoCodec{}):
+		hasUnknown = hasUnknownFields(any(v).(proto.Message).ProtoReflect())
+	case t.shape != nil && !bytes.Equal(data, known):
+		lenient := *t.format
+		lenient.acceptsUnset = true
+		hasUnknown = lenient.hasUnknown(t.shape, data, known)
+	}
+	if hasUnknown {
+		var zero V
+		return zero, fmt.Errorf("it sets a field that %T lacks: upgrade the program", v)
+	}
+	return v, err
+}
+
 // decode returns the value and, for CBOR and JSON, the encoding of the part of it that V holds.
 // Both libraries convert between types silently, so decode compares that encoding with data.
 func (t *Typed[V]) decode(data []byte) (v V, known []byte, err error) {

@@ -89,6 +89,8 @@ type format struct {
 	tag        string      // key of the struct tag
 	marshalers []marshaler // in the codec's order of preference
 	empty      []string    // encodings of the values that omitempty omits
+	// acceptsUnset makes compare ignore an unknown field for which isUnset is true.
+	acceptsUnset bool
 }
 
 // A marshaler is a pair of interfaces by which a type encodes and decodes itself.

@@ -76,7 +76,7 @@ func (f *format) compareEntries(s *shape, stored, known map[rawKey]rawValue) (un
 		inEntry := false
 		switch {
 		case !declared:
-			inEntry = true
+			inEntry = !f.acceptsUnset || !f.isUnset(value)
 		case present:
 			inEntry, err = f.compare(entry.shape, value, knownValue)
 		case s.kind == kindStruct && slices.Contains(f.empty, string(value)):
@@ -95,6 +95,12 @@ func (f *format) compareEntries(s *shape, stored, known map[rawKey]rawValue) (un
 		unknown = unknown || inEntry
 	}
 	return unknown, nil
+}
+
+// isUnset reports whether a value is null, false, zero or an empty string. An empty list or map is not, because it may
+// be what a pointer has selected.
+func (f *format) isUnset(value []byte) bool {
+	return slices.Contains(f.empty, string(value)) && f.splitMap(value) == nil && f.splitList(value) == nil
 }
 
 // entry describes the value under a key of a struct or a map.

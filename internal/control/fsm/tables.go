@@ -100,7 +100,13 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 	if recorded == nil {
 		return nil
 	}
-	if err := recorded.Format.CheckReader(c.Format); err != nil {
+	if recorded.Options.StateMachine != c.Options.StateMachine {
+		return fmt.Errorf("%q is a %s in the cluster, but a %s in this program: use another name",
+			c.Name, recorded.Options.Kind(), c.Options.Kind())
+	}
+	if err := recorded.Format.CheckReader(c.Format); err != nil && c.Options.StateMachine {
+		return fmt.Errorf("the commands of state machine %q: %w: keep the old fields, and add new ones", c.Name, err)
+	} else if err != nil {
 		return fmt.Errorf("table %q: %w: %s", c.Name, err, advice)
 	}
 	return nil
@@ -109,6 +115,9 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 func validateTable(name string, options topology.TableOptions) error {
 	if name == "" || !textcheck.IsPrintable(name, maxTableNameBytes) {
 		return fmt.Errorf("the table name is %.130q: use 1 to %d printable bytes of UTF-8", name, maxTableNameBytes)
+	}
+	if options.StateMachine && options != (topology.TableOptions{StateMachine: true}) {
+		return fmt.Errorf("%q is a state machine, which has none of the options of a table", name)
 	}
 	if options.TTL < 0 || options.TTL > topology.MaxTableTTL {
 		return fmt.Errorf("the TTL of table %q is %v: use 0 to 100 years", name, options.TTL)
@@ -134,6 +143,9 @@ func (d *draft) recordDeclarations(declarations []TableDeclaration) {
 // recordTable creates a record, or adds the new positions of a compatible format.
 func (d *draft) recordTable(name string, format topology.TableFormat, options topology.TableOptions) {
 	table := topology.Table{Name: name, Format: format, FormatID: formatID(format), Options: options, Created: d.index}
+	if options.StateMachine {
+		table.Partitions = len(d.next.Partitions)
+	}
 	old := d.next.Table(name)
 	if old != nil {
 		table = *old

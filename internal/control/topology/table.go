@@ -40,6 +40,14 @@ type Table struct {
 	// ClockOffset is added to the partition clocks that this table reports, so that they continue from the values in
 	// a backup. It never decreases.
 	ClockOffset time.Duration `json:"clock_offset,omitempty"`
+	// Partitions is set for a state machine. It is the number of partitions when the machine was created or last
+	// restored, or 0 before the bootstrap. Any other partition gets its first state from a split.
+	Partitions int `json:"partitions,omitempty"`
+}
+
+// HasMachines reports whether the catalog has a state machine. It takes O(tables) time.
+func (t *Topology) HasMachines() bool {
+	return slices.ContainsFunc(t.Tables, func(table *Table) bool { return table.Options.StateMachine })
 }
 
 // StorageName returns the name under which the nodes store the keys of the table.
@@ -50,6 +58,17 @@ type TableOptions struct {
 	TTL          time.Duration `json:"ttl,omitempty"`
 	PrimaryOnly  bool          `json:"primary_only,omitempty"`
 	WallClockTTL bool          `json:"wall_clock_ttl,omitempty"`
+	// StateMachine means that the table has no keys, and holds the log of a state machine. Its Format is that of the
+	// commands. The option never changes, and excludes the others.
+	StateMachine bool `json:"state_machine,omitempty"`
+}
+
+// Kind returns "state machine" or "table", for messages.
+func (o TableOptions) Kind() string {
+	if o.StateMachine {
+		return "state machine"
+	}
+	return "table"
 }
 
 // TableFormat describes how the values of a table are stored.

@@ -72,6 +72,8 @@ type Effects struct {
 	replication.Effects
 	// Completed are the operations that have their Response.
 	Completed []*tablestate.Operation
+	// LogEvents must reach the state machines before the driver delivers the next input, or completes an operation.
+	LogEvents []tablestate.LogEvent
 }
 
 // TakeEffects returns the work that the inputs since the last call have caused.
@@ -81,6 +83,7 @@ func (e *Engine) TakeEffects() Effects {
 	effects := Effects{Effects: e.Replication.TakeEffects()}
 	tables := e.Tables.TakeEffects()
 	effects.Completed = tables.Completed
+	effects.LogEvents = tables.LogEvents
 	effects.StateChanged = effects.StateChanged || tables.NeedsRevisions
 	return effects
 }

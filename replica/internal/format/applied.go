@@ -86,6 +86,10 @@ func ApplyEntry(w kv.Writer, span kv.Span, data []byte) error {
 			clearTable(w, span, c.Drop().Name)
 		case c.Kind == ChangePurged:
 			// It changes only the AppliedState.
+		case c.Kind == ChangeDeleteRange:
+			if keys := span.Intersect(kv.Span{Start: c.Key, End: c.value}); !keys.IsEmpty() {
+				kv.DeleteRangeLazily(w, keys)
+			}
 		case !span.Contains(c.Key):
 			// The entry precedes a split, and the key belongs to the other child.
 		case c.Kind == ChangePut:
@@ -97,11 +101,11 @@ func ApplyEntry(w kv.Writer, span kv.Span, data []byte) error {
 	return r.Err()
 }
 
-// clearTable deletes the records and the remembered calls that a table has in a span.
+// clearTable deletes the records, the remembered calls and the CommandLog that a table has in a span.
 func clearTable(w kv.Writer, span kv.Span, table string) {
 	first, last := OrdinalsOf(span)
 	for ordinal := first; ordinal <= last; ordinal++ {
-		for _, kind := range []byte{KindData, KindIdempotency} {
+		for _, kind := range []byte{KindData, KindIdempotency, KindCommandLog} {
 			name := append(AppendKeyPrefix(nil, ordinal, kind), table...)
 			keys := span.Intersect(kv.Span{Start: append(bytes.Clone(name), 0), End: append(name, 1)})
 			if !keys.IsEmpty() {

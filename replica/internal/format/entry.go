@@ -17,7 +17,7 @@ import (
 //
 //	the partition's clock and the entry's revision
 //	the number of receipts, and for each a call's ID and result
-//	changes until the end: a ChangeKind, a storage key and, for a put, the stored bytes
+//	changes until the end: a ChangeKind, a storage key and, for a put or a range, more bytes
 //
 // The changes have the entry's revision, with one exception. An entry that combines several calls may change
 // their key repeatedly. Each of those changes has the revision before that of the next one.
@@ -36,6 +36,8 @@ const (
 	ChangeClear
 	// ChangePurged ends the purge of dropped tables from the expiry index. It has a DropKey too.
 	ChangePurged
+	// ChangeDeleteRange removes a part of a CommandLog. The end of the range takes the place of the stored bytes.
+	ChangeDeleteRange
 )
 
 // Change is one blind write to storage. Its slices point into the entry.
@@ -180,14 +182,14 @@ func (r *Reader) NextChange() (c Change, ok bool) {
 	}
 	c.Kind = ChangeKind(r.Byte())
 	c.Key = r.Bytes()
-	if c.Kind == ChangePut {
+	if c.Kind == ChangePut || c.Kind == ChangeDeleteRange {
 		c.value = r.Bytes()
 	}
 	minKeyBytes := KeyPrefixBytes
 	if c.ConcernsDrop() {
 		minKeyBytes += dropIndexBytes
 	}
-	if c.Kind < ChangePut || c.Kind > ChangePurged || len(c.Key) < minKeyBytes {
+	if c.Kind < ChangePut || c.Kind > ChangeDeleteRange || len(c.Key) < minKeyBytes {
 		r.Fail()
 	}
 	return c, r.Err() == nil

@@ -32,6 +32,7 @@ const (
 	KindData        = 2    // table, NUL, name
 	KindIdempotency = 3    // table, NUL, length of the name, name, idempotency key
 	KindExpiry      = 4    // eight-byte deadline, and the key of the record without its ordinal
+	KindCommandLog  = 5    // table, NUL, and a key of its CommandLog
 	KindEnd         = 0xff // no key has this kind; it ends the span of a bucket
 )
 
@@ -197,7 +198,7 @@ func TableOf(key []byte) []byte {
 	return nil
 }
 
-// OwnerOf returns the table in the storage key of a record or of a remembered call.
+// OwnerOf returns the table in the storage key of a record, of a remembered call or of a CommandLog.
 func OwnerOf(key []byte) []byte {
 	table, _, _ := bytes.Cut(key[KeyPrefixBytes:], []byte{0})
 	return table
@@ -211,7 +212,7 @@ func IsReplicated(key []byte) bool {
 		return false
 	}
 	kind := key[OrdinalBytes]
-	return kind == KindData || kind == KindIdempotency || kind == KindExpiry
+	return kind == KindData || kind == KindIdempotency || kind == KindExpiry || kind == KindCommandLog
 }
 
 // NextKind returns the smallest key that follows all keys with the same bucket and kind.

@@ -90,3 +90,10 @@ type Writer interface {
 	// DeleteRange removes all keys of a span, which must not be empty.
 	DeleteRange(span Span)
 }
+
+// LazyWriter is a Writer of a store in which it costs time to free the space of a range immediately.
+type LazyWriter interface {
+	Writer
+	// DeleteRangeLazily is DeleteRange for ranges that are deleted all the time, such as the start of a log.
+	DeleteRangeLazily(span Span)
+}

@@ -23,6 +23,15 @@ func SetLimit(iterator Iterator, limit []byte) {
 	}
 }
 
+// DeleteRangeLazily calls LazyWriter.DeleteRangeLazily if the writer has it, and otherwise DeleteRange.
+func DeleteRangeLazily(w Writer, span Span) {
+	if lazy, ok := w.(LazyWriter); ok {
+		lazy.DeleteRangeLazily(span)
+	} else {
+		w.DeleteRange(span)
+	}
+}
+
 // SeekExact returns the value of a key. The value is valid until the iterator moves.
 func SeekExact(iterator Iterator, key []byte) (value []byte, found bool) {
 	SetLimit(iterator, append(slices.Clip(key), 0))

@@ -65,6 +65,12 @@ func writeDenial(c *access.Client, request *protocol.Request) (denial string) {
 			return keyDenial(c, "write", key)
 		}
 	}
+	if write.ChangesLog() && write.Log.Kind != protocol.LogCommand {
+		return c.Denial("maintain the log of a state machine, which only nodes do")
+	}
+	if write.ChangesLog() && !c.CanWrite(write.Scope.Table, write.Scope.Name) {
+		return keyDenial(c, "write", write.Scope)
+	}
 	// An idempotency record holds the result of an earlier call, and suppresses a later one.
 	usesScope := write.LockID != 0
 	for i := range write.Calls {

@@ -9,7 +9,7 @@ import (
 )
 
 // Version is the first byte of every request and response.
-const Version = 4
+const Version = 5
 
 // forClientFlag encodes Request.ForClient in the byte of the operation.
 const forClientFlag = 0x80
@@ -158,7 +158,8 @@ func (w *Write) appendTo(b []byte) []byte {
 	b = wire.AppendUint(b, w.LockID)
 	b = appendList(b, w.Calls, (*Call).appendTo)
 	b = appendList(b, w.Reads, (*Read).appendTo)
-	return appendList(b, w.Mutations, (*Mutation).appendTo)
+	b = appendList(b, w.Mutations, (*Mutation).appendTo)
+	return w.Log.appendTo(b)
 }
 
 func (w *Write) decode(d *wire.Decoder) {
@@ -177,6 +178,7 @@ func (w *Write) decode(d *wire.Decoder) {
 	for i := range w.Mutations {
 		w.Mutations[i].decode(d)
 	}
+	w.Log.decode(d)
 }
 
 func (c *Call) appendTo(b []byte) []byte {

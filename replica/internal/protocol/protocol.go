@@ -183,6 +183,9 @@ type Write struct {
 	Mutations []Mutation
 	// LockID is the Response.LockID of an OpGetForUpdate on Scope, or 0. The write releases that lock.
 	LockID uint64
+	// Log changes the command log of the state machine Scope.Table. Such a write has one call, and neither reads nor
+	// mutations.
+	Log LogChange
 }
 
 // Superseded returns how many of the first mutations a later one replaces. It is 0 unless the write combines
@@ -198,7 +201,7 @@ func (w *Write) Superseded() int {
 // IsCheck reports whether the write only asks which of its calls on a key the primary would refuse.
 // The response has Refusals.
 func (w *Write) IsCheck() bool {
-	if len(w.Mutations) > 0 || len(w.Reads) > 0 || w.Scope.Table == "" {
+	if len(w.Mutations) > 0 || len(w.Reads) > 0 || w.ChangesLog() || w.Scope.Table == "" {
 		return false
 	}
 	return !slices.ContainsFunc(w.Calls, func(call Call) bool { return !call.Failed })
@@ -425,6 +428,10 @@ const (
 	StatusDamaged
 	// StatusTableDropped means that an operator has dropped the table.
 	StatusTableDropped
+	// StatusUndecodable means that the primary's state machine would misread the command.
+	StatusUndecodable
+	// StatusDiscarded means that an operator has removed the command from the log of its state machine.
+	StatusDiscarded
 
 	statusCount
 )

@@ -11,7 +11,7 @@ func (r *Request) Tables(yield func(name string) bool) {
 	if (r.Op == OpScan || r.Op == OpChanges) && !yield(r.Range.Table) {
 		return
 	}
-	if r.Write.IsCheck() && !yield(r.Write.Scope.Table) {
+	if (r.Write.IsCheck() || r.Write.ChangesLog()) && !yield(r.Write.Scope.Table) {
 		return
 	}
 	for i := range r.Write.Reads {

@@ -59,7 +59,7 @@ func (c *Call) Size(scope Key) int {
 
 // Size returns an upper bound of the size of the write's log entry.
 func (w *Write) Size() int {
-	size := 0
+	size := w.Log.size(w.Scope)
 	for i := range w.Mutations {
 		size += w.Mutations[i].Size()
 	}
@@ -102,7 +102,7 @@ func (r *Request) Validate() *Error {
 	case OpWrite:
 		return r.Write.validate()
 	case OpMethod:
-		if len(r.Write.Calls) != 1 || len(r.Write.Mutations) > 0 || len(r.Write.Reads) > 0 {
+		if len(r.Write.Calls) != 1 || len(r.Write.Mutations) > 0 || len(r.Write.Reads) > 0 || r.Write.ChangesLog() {
 			return invalid("a method request needs exactly one call, and no mutations or reads")
 		}
 		return firstError(
@@ -143,6 +143,7 @@ func (w *Write) validate() *Error {
 		w.validateCalls(),
 		validateReads(w.Reads),
 		w.validateMutations(),
+		w.validateLog(),
 	); err != nil {
 		return err
 	}

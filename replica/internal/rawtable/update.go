@@ -125,3 +125,36 @@ func (t *Table) Call(
 	}
 	return nil
 }
+
+// Propose appends a command to the log of a state machine, and waits until its primary has applied it. encode returns
+// the command, and decode receives the result. Of the options, only the idempotency key and the codec apply.
+func (t *Table) Propose(
+	ctx context.Context, key string, o WriteOptions, encode func() ([]byte, error), decode func([]byte) error,
+) (err error) {
+	ctx, span := t.router.Tracer().StartCall(ctx, "Propose", t.name)
+	defer span.End(&err)
+	if err := cmp.Or(t.err, o.Err); err != nil {
+		return err
+	}
+	command, err := encode()
+	if err != nil {
+		return fmt.Errorf("statemachine: encode the command: %w", err)
+	}
+	ctx, cancel, err := t.begin(ctx, key)
+	defer cancel()
+	if err != nil {
+		return err
+	}
+	response, err := t.Send(ctx, key, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+		Scope: t.Key(key),
+		Calls: []protocol.Call{t.router.NewCall(ctx, o.idempotencyKey, o.fingerprint("command", command))},
+		Log:   protocol.LogChange{Kind: protocol.LogCommand, Data: command},
+	}})
+	if err != nil {
+		return err
+	}
+	if err := decode(response.Result); err != nil {
+		return fmt.Errorf("%w: the result cannot be read: %s", tableerr.ErrAlreadyApplied, err.Error())
+	}
+	return nil
+}

@@ -20,6 +20,7 @@ func (n *Node) newLagMonitor() *lag.Monitor {
 	return lag.NewMonitor(config, lag.Env{
 		Clock:         n.clock,
 		IsCongested:   func(node string) bool { return n.copies.Link(node).IsCongested() },
+		MayJoin:       n.config.MayJoin,
 		ScheduleCheck: func() { n.effects.CheckLag = true },
 		Request: func(change lag.MembershipChange) {
 			n.effects.Memberships = append(n.effects.Memberships, change)

@@ -24,6 +24,9 @@ type Config struct {
 	// MayCopy, if set, reports whether the local learner with that session may replicate. Until then it cannot
 	// become in-sync. The driver calls CopyAllowed when the result becomes true.
 	MayCopy func(partition int, session uint64) bool
+	// MayJoin, if set, reports whether the replica on another node has the state that it keeps outside the engine.
+	// Until then the local primary does not let it join the in-sync set. The node asks again in each Tick.
+	MayJoin func(partition int, node string) bool
 	// Volatile means that there is no log on disk. Entries count as stored immediately.
 	Volatile bool
 	// SegmentBytes is the capacity of one log segment. The limits of the replication queues are fractions

@@ -210,7 +210,7 @@ func (x *Exchange) handleResponse() Step {
 		x.markUnknown()
 		next = StepGiveUp
 	case protocol.StatusInvalid, protocol.StatusTooLarge, protocol.StatusUnknownTable, protocol.StatusUnknownMethod,
-		protocol.StatusDenied, protocol.StatusTableDropped:
+		protocol.StatusDenied, protocol.StatusTableDropped, protocol.StatusUndecodable:
 		// The node has not looked for an earlier attempt.
 		if !x.mayHaveApplied() {
 			return StepDone
@@ -236,7 +236,8 @@ func (x *Exchange) mayHaveApplied() bool {
 		return false
 	}
 	isRemembered := func(call protocol.Call) bool { return call.IdempotencyKey != "" && !call.Failed }
-	return x.request.Op == protocol.OpMethod || len(w.Mutations) > 0 || slices.ContainsFunc(w.Calls, isRemembered)
+	changesData := x.request.Op == protocol.OpMethod || len(w.Mutations) > 0 || w.ChangesLog()
+	return changesData || slices.ContainsFunc(w.Calls, isRemembered)
 }
 
 // GiveUp returns the error of the exchange, which matches either ErrUnknown or ErrUnavailable, and reports it to

@@ -105,6 +105,7 @@ func (s *Server) open() (err error) {
 			NodeID:        s.config.Host.ID(),
 			HasLease:      s.hasLease,
 			MayCopy:       s.mayCopy,
+			MayJoin:       s.mayJoin,
 			Volatile:      options.Volatile,
 			SegmentBytes:  int(s.config.LogBytes / 2),
 			RetainBytes:   s.config.RetainBytes,

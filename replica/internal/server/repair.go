@@ -84,13 +84,15 @@ func (s *Server) installPatch(patch *repair.Patch) error {
 	return s.storage.Install(s.ctx, file)
 }
 
-// reportDamage keeps the flags of this node's replicas in the topology equal to the engine's IsDamaged. It first
-// saves each change of the diverged spans, so that a restart does not forget the reason for a flag.
+// reportDamage keeps the flags of this node's replicas in the topology equal to the engine's IsDamaged, and to
+// the health of the state machines. It first saves each change of the diverged spans, so that a restart does not forget
+// the reason for a flag.
 func (s *Server) reportDamage() {
 	var reports map[int]bool
 	var divergence, savedDivergence string
 	differs := func() bool {
 		reports = s.engine.Replication.Repairs().Reports()
+		s.addMachineDamage(reports)
 		divergence = s.engine.Replication.Divergence()
 		return divergence != savedDivergence || (len(reports) > 0 && s.topology.Active(s.config.Host.ID()))
 	}

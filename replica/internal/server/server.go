@@ -110,6 +110,8 @@ type Config struct {
 	WrapLog func(Log) Log
 	// VerifyPrimary returns nil if the primary of a partition can read all of it from disk. A rebuild requires it.
 	VerifyPrimary func(ctx context.Context, partition int) error
+	// Machines, if set, are the node's state machines.
+	Machines Machines
 }
 
 // Completer receives the result of an operation. Every operation has one as its Context.
@@ -163,6 +165,8 @@ type Server struct {
 	memberships map[lag.MembershipChange]bool
 	// copySessions maps a partition to the last session that FinishCopy was called with.
 	copySessions map[int]uint64
+	// machineHealth is the last argument of SetMachineHealth, or nil.
+	machineHealth map[int]MachineHealth
 }
 
 type earlyOperation struct {
@@ -203,6 +207,9 @@ func (s *Server) unlock() {
 // dispatch hands effects to other goroutines. The caller holds the mutex.
 func (s *Server) dispatch(effects *engine.Effects) {
 	s.setWakeTimer(effects.WakeAt)
+	if len(effects.LogEvents) > 0 && s.config.Machines != nil {
+		s.config.Machines.Deliver(effects.LogEvents)
+	}
 	if effects.LogReady {
 		wakeup.Signal(s.logReady)
 	}

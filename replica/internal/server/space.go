@@ -54,6 +54,10 @@ func (s *Server) measureSpace() (diskspace.Measurement, error) {
 	if s.log != nil {
 		reclaimable += setAsideBytes(s.config.Options.DataDir)
 	}
+	machineBytes := s.machineBytes()
+	for _, bytes := range machineBytes {
+		reclaimable += bytes // Like the files of the store, these hold data, and so count as available for data.
+	}
 	capacity, err := s.storage.DataCapacity(reclaimable)
 	if err != nil {
 		return diskspace.Measurement{}, err
@@ -63,7 +67,7 @@ func (s *Server) measureSpace() (diskspace.Measurement, error) {
 	for i, span := range s.primarySpans() {
 		// A partition with an unreadable file keeps its last size.
 		if size, err := s.storage.SpanBytes(span); err == nil {
-			space.PartitionBytes[i] = min(size, topology.MaxPartitionBytes)
+			space.PartitionBytes[i] = min(size+machineBytes[i], topology.MaxPartitionBytes)
 		}
 	}
 	return space, nil

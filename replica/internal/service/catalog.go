@@ -44,7 +44,10 @@ func indexTables(t *topology.Topology) map[string]*catalogTable {
 	}
 	for _, hidden := range t.Restore.Tables {
 		tables[hidden.Storage] = &catalogTable{
-			Table: topology.Table{Created: hidden.Created}, restoredRevision: t.Restore.Revision,
+			Table: topology.Table{
+				Created: hidden.Created, Options: topology.TableOptions{StateMachine: hidden.Options.StateMachine},
+			},
+			restoredRevision: t.Restore.Revision,
 		}
 		if replaced := tables[hidden.Name]; replaced != nil {
 			replaced.isReplaced = true
@@ -106,6 +109,9 @@ func (c *catalog) apply(in *incoming) (protocol.Status, string) {
 		}
 		if c.isSealed(table) && request.Op != protocol.OpDescribe {
 			return protocol.StatusOverloaded, protocol.SealedMessage
+		}
+		if misuse := table.checkKind(request); misuse != "" {
+			return protocol.StatusInvalid, misuse
 		}
 		first = cmp.Or(first, table)
 		hasStorageNames = hasStorageNames || table.Storage != ""

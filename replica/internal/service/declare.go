@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
@@ -23,6 +24,8 @@ type Declaration struct {
 	HTTP *tablehttp.Table
 	// OnPossibleLoss is as in replica.Options.
 	OnPossibleLoss func(partition int)
+	// Machine is set instead of HTTP and OnPossibleLoss if Options.StateMachine is.
+	Machine *machine.Declaration
 }
 
 // declaredTable is a declaration with its methods.
@@ -33,7 +36,8 @@ type declaredTable struct {
 	methodSlots, clientMethodSlots chan struct{}
 }
 
-var errDeclaredLate = fmt.Errorf("%w: declare tables, methods and reconcilers before Start", tablehost.ErrStarted)
+var errDeclaredLate = fmt.Errorf("%w: declare tables, state machines, methods and reconcilers before Start",
+	tablehost.ErrStarted)
 
 // declare calls add, which changes the declarations, unless the node has started. It returns the error of
 // add, which also makes Start fail.
@@ -61,7 +65,8 @@ func (s *Service) DeclareTable(table Declaration) error {
 	name := table.Name
 	return s.declare(func() error {
 		if s.declared[name] != nil {
-			return fmt.Errorf("%w: table %q is declared twice: share one Table", tableerr.ErrInvalid, name)
+			return fmt.Errorf("%w: %s %q is declared twice: share one, or use another name",
+				tableerr.ErrInvalid, table.Options.Kind(), name)
 		}
 		slots := MaxRunningMethods()
 		s.declared[name] = &declaredTable{

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
@@ -38,6 +39,8 @@ type incoming struct {
 	service *Service
 	// method is set while the request is a call of a method.
 	method *combiner.Modification
+	// proposal is set if the request is a command of a state machine.
+	proposal *machine.Proposal
 	// cancelExport is set while the service reads the page of an OpExport.
 	cancelExport context.CancelFunc
 	// awaitsCatalog means that the sender has a later topology, whose catalog applies when it arrives.
@@ -61,6 +64,15 @@ type incoming struct {
 
 // Complete implements server.Completer.
 func (in *incoming) Complete() {
+	if in.proposal != nil {
+		in.proposal.Appended(in.Response)
+	} else {
+		in.respond()
+	}
+}
+
+// respond sends the response.
+func (in *incoming) respond() {
 	if in.table != nil {
 		in.Response.Clock += in.table.ClockOffset
 		in.Response.RestoredAt = in.table.RestoredAt
@@ -128,6 +140,9 @@ func (in *incoming) cancel() {
 		return
 	}
 	in.service.server.Cancel(&in.Operation)
+	if in.proposal != nil {
+		in.proposal.Cancel()
+	}
 }
 
 // disposition is the result of prepare.
@@ -154,7 +169,8 @@ func (s *Service) prepare(in *incoming) disposition {
 	}
 	c := s.latestCatalog()
 	isBehind := c.topology.Version < in.Request.TopologyVersion
-	if isBehind && in.Request.Op != protocol.OpDescribe && in.Request.Op != protocol.OpMethod {
+	isCommand := in.Request.Write.Log.Kind == protocol.LogCommand
+	if isBehind && in.Request.Op != protocol.OpDescribe && in.Request.Op != protocol.OpMethod && !isCommand {
 		in.awaitsCatalog = true
 		return forEngine
 	}
@@ -172,6 +188,9 @@ func (s *Service) prepare(in *incoming) disposition {
 		return completed
 	case protocol.OpMethod:
 		return s.startMethod(in)
+	}
+	if isCommand {
+		return s.admitCommand(in)
 	}
 	return forEngine
 }

@@ -13,7 +13,8 @@ import (
 
 // startMeasurement makes Complete count a valid request.
 func (s *Service) startMeasurement(in *incoming) {
-	if s.running.Load() && in.Request.Op != protocol.OpDescribe {
+	isMaintenance := in.Request.Write.Log.Kind > protocol.LogCommand
+	if s.running.Load() && in.Request.Op != protocol.OpDescribe && !isMaintenance {
 		s.counters.Start(&in.measurement, &in.Request, s.server.Now())
 	}
 }

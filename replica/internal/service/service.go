@@ -36,6 +36,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
@@ -83,17 +84,19 @@ type Service struct {
 	serverAdjustments []func(*server.Config)
 
 	// Open sets these fields. A method that may run earlier must check running before it uses them.
-	logger         *slog.Logger
-	serverConfig   server.Config
-	server         *server.Server
-	listeners      []net.Listener
-	reportListener net.Listener
-	scrubListener  net.Listener
-	scrubber       *scrub.Scrubber
-	reconcilers    *reconcile.Runner
-	counters       *stats.Counters
-	reporter       *stats.Reporter
-	backups        *backup.Manager
+	logger          *slog.Logger
+	serverConfig    server.Config
+	server          *server.Server
+	listeners       []net.Listener
+	reportListener  net.Listener
+	scrubListener   net.Listener
+	machineListener net.Listener
+	machines        *machine.Manager
+	scrubber        *scrub.Scrubber
+	reconcilers     *reconcile.Runner
+	counters        *stats.Counters
+	reporter        *stats.Reporter
+	backups         *backup.Manager
 }
 
 func newService(node tablehost.Host) tablehost.Service {
@@ -190,6 +193,9 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 	if s.scrubListener, err = s.node.ListenStream(scrub.Protocol); err != nil {
 		return err
 	}
+	if err := s.openMachines(nodeOptions); err != nil {
+		return err
+	}
 	s.counters = stats.NewCounters(s.node)
 	s.backups = backup.NewManager(s.node, s.router)
 	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
@@ -209,6 +215,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		Admit:         s.applyAwaitedCatalog,
 		OnNotice:      s.handleNotice,
 		OnLogWrite:    s.observeLogWrite,
+		Machines:      s.machines,
 	}
 	for _, adjust := range slices.Backward(s.serverAdjustments) {
 		adjust(&config)
@@ -226,6 +233,7 @@ func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (
 	if err != nil {
 		return err
 	}
+	s.machines.SetServer(s.server)
 	declared := make(map[string]topology.Table, len(s.declared))
 	for name, table := range s.declared {
 		declared[name] = table.Table
@@ -247,14 +255,10 @@ func (s *Service) newScrubber(options Options, nodeOptions tablehost.Config) *sc
 }
 
 func (s *Service) closeListeners() {
-	for _, listener := range s.listeners {
-		_ = listener.Close() // It fails only if the node has closed it already.
-	}
-	if s.scrubListener != nil {
-		_ = s.scrubListener.Close() // As above.
-	}
-	if s.reportListener != nil {
-		_ = s.reportListener.Close() // As above.
+	for _, listener := range append([]net.Listener{s.scrubListener, s.reportListener, s.machineListener}, s.listeners...) {
+		if listener != nil {
+			_ = listener.Close() // It fails only if the node has closed it already.
+		}
 	}
 }
 
@@ -273,9 +277,12 @@ func (s *Service) Run(ctx context.Context) error {
 	defer stop()
 	var reconcileErr error
 	s.tasks.Go(func() { reconcileErr = s.reconcilers.Run(s.tasks.Context(), stop) })
+	s.tasks.Go(func() { s.accept(s.machineListener, s.machines.Serve) })
+	s.tasks.Go(func() { s.machines.Run(ctx) })
 	err := s.server.Run(ctx)
+	stop()
 	s.closeListeners()
-	s.tasks.Close() // It waits for the reconcilers.
+	s.tasks.Close() // It waits for the reconcilers and the state machines.
 	s.awaitMethods()
 	return errors.Join(err, reconcileErr)
 }

@@ -31,6 +31,7 @@ const (
 	operationDelete
 	operationUpdate
 	operationMethod
+	operationPropose
 	operationTransact
 	operationWatch
 	operationCount
@@ -39,7 +40,7 @@ const (
 var operationNames = [operationCount]string{
 	operationGet: "get", operationGetStale: "get_stale", operationGetForUpdate: "get_for_update",
 	operationScan: "scan", operationSet: "set", operationDelete: "delete", operationUpdate: "update",
-	operationMethod: "method", operationTransact: "transact", operationWatch: "watch",
+	operationMethod: "method", operationPropose: "propose", operationTransact: "transact", operationWatch: "watch",
 }
 
 func (o operation) isWrite() bool { return o >= operationSet && o <= operationTransact }
@@ -71,6 +72,8 @@ func classify(request *protocol.Request) (_ operation, table string) {
 
 func classifyWrite(w *protocol.Write) (_ operation, table string) {
 	switch {
+	case w.Log.Kind == protocol.LogCommand:
+		return operationPropose, w.Scope.Table
 	case w.Scope.IsTagScope() && len(w.Mutations) > 0:
 		return operationTransact, w.Mutations[0].Key.Table
 	case w.Scope.IsTagScope() && len(w.Reads) > 0:

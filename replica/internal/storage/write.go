@@ -34,10 +34,12 @@ type Batch struct {
 	batch           *pebble.Batch
 	deletes         int64
 	hasRangeDeletes bool
-	err             error
+	// freesSpace means that Commit wakes the reclaimer.
+	freesSpace bool
+	err        error
 }
 
-var _ kv.Writer = (*Batch)(nil)
+var _ kv.LazyWriter = (*Batch)(nil)
 
 // NewBatch returns an empty batch.
 func (db *DB) NewBatch() *Batch { return &Batch{db: db, batch: db.pebble.NewBatch()} }
@@ -60,6 +62,17 @@ func (b *Batch) Delete(key []byte) {
 
 // DeleteRange implements kv.Writer. A background task frees the space. Unlike DB.Drop, it clears no damage.
 func (b *Batch) DeleteRange(span kv.Span) {
+	b.addRangeDelete(span)
+	b.freesSpace = true
+}
+
+// DeleteRangeLazily implements kv.LazyWriter. The store frees the space like that of a deleted key.
+func (b *Batch) DeleteRangeLazily(span kv.Span) {
+	b.addRangeDelete(span)
+	b.deletes++
+}
+
+func (b *Batch) addRangeDelete(span kv.Span) {
 	if b.err == nil {
 		b.err = b.batch.DeleteRange(span.Start, span.End, nil)
 		b.hasRangeDeletes = true
@@ -97,7 +110,7 @@ func (b *Batch) Commit() error {
 		return db.fail(err)
 	}
 	db.deletes.Add(b.deletes)
-	if b.hasRangeDeletes {
+	if b.freesSpace {
 		wakeup.Signal(db.rangeDeleted)
 	}
 	return errors.Join(b.batch.Close(), db.stopError())

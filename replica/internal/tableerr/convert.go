@@ -30,6 +30,8 @@ var statusErrors = map[protocol.Status]error{
 	protocol.StatusDenied:                 ErrDenied,
 	protocol.StatusTooManyWatches:         ErrTooManyWatches,
 	protocol.StatusTooManyBytes:           ErrTooManyBytes,
+	protocol.StatusUndecodable:            ErrTypeMismatch,
+	protocol.StatusDiscarded:              ErrDiscarded,
 }
 
 // FromResponse returns the error that a response reports. It is nil if the call has taken effect,

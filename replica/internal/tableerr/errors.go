@@ -51,6 +51,7 @@ const (
 	ErrOverloaded      = Error("replica: the primary is overloaded")
 	ErrTooManyBytes    = Error("replica: too many bytes in flight")
 	ErrCrossPartition  = Error("replica: the key is outside the transaction's hash tag")
+	ErrDiscarded       = Error("replica: an operator has discarded the command")
 	ErrTooManyWatches  = Error("replica: too many watches")
 )
 

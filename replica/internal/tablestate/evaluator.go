@@ -30,6 +30,8 @@ type Effects struct {
 	Completed []*Operation
 	// NeedsRevisions means that NeededRevisionOffset has a new result.
 	NeedsRevisions bool
+	// LogEvents are for the state machines, in the order in which they have happened.
+	LogEvents []LogEvent
 
 	// reads counts the operations in Completed that are an OpGet.
 	reads int
@@ -53,6 +55,8 @@ type Evaluator struct {
 	hash   ring.Hash
 	drops  dropSet
 	sealed sealedTables
+	// hasMachines means that the catalog has a state machine.
+	hasMachines bool
 	// neededOffset is the highest Offsets.Revision that a primary has asked for.
 	neededOffset uint64
 	// partitions has the local replicas by index. It may be shorter than the layout.

@@ -43,6 +43,7 @@ func (l listener) DataReplaced(replica *replication.Partition) {
 	p := l.of(replica)
 	p.discardRows()
 	p.mayHaveRevealedBatch = false
+	p.reportReplacedLogs()
 }
 
 func (l listener) EntriesApplied(replica *replication.Partition, entries []replog.Entry, before format.AppliedState) {
@@ -50,8 +51,10 @@ func (l listener) EntriesApplied(replica *replication.Partition, entries []replo
 	if p.Applied().ClearedDrop != before.ClearedDrop {
 		p.history.ObserveClears(entries)
 		p.discardRows()
+		p.reportReplacedLogs()
 	}
 	p.applyToCache(entries)
+	p.reportLogChanges(entries)
 	p.mayHaveRevealedBatch = false
 	if p.IsOpenPrimary() {
 		p.handleApplied(entries)
@@ -62,6 +65,7 @@ func (l listener) LogRestarted(replica *replication.Partition) {
 	p := l.of(replica)
 	p.trimmed = trimmedReceipts{}
 	p.history = history.History{}
+	p.reportReplacedLogs()
 }
 
 func (l listener) Trimming(replica *replication.Partition, through uint64) {
@@ -75,7 +79,11 @@ func (l listener) LogsResized() { l.evaluator.limitHistories() }
 
 func (l listener) RoomFreed() { l.evaluator.admitBlocked() }
 
-func (l listener) TopologyApplied() { l.evaluator.applyDrops() }
+func (l listener) TopologyApplied() {
+	e := l.evaluator
+	e.hasMachines = e.node.Topology().HasMachines()
+	e.applyDrops()
+}
 
 func (l listener) PrimaryStarted(replica *replication.Partition) {
 	table := locks.NewTable(&l.evaluator.lockEnv, replica.Log())

@@ -151,6 +151,9 @@ func (e *Evaluator) locateKeys(op *Operation) bool {
 	for i := range w.Reads {
 		locate(w.Reads[i].Key.Name)
 	}
+	if w.Log.Kind == protocol.LogCommand {
+		locate(w.Scope.Name)
+	}
 	return belong
 }
 

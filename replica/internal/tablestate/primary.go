@@ -121,7 +121,7 @@ func (p *partition) propose(b *format.Builder) uint64 {
 
 	r := format.ReadEntry(data)
 	for c, ok := r.NextEffectiveChange(); ok; c, ok = r.NextEffectiveChange() {
-		if c.Key[format.OrdinalBytes] != format.KindExpiry && !c.ConcernsDrop() {
+		if c.Key[format.OrdinalBytes] != format.KindExpiry && !c.ConcernsDrop() && !c.ConcernsCommandLog() {
 			record := c.Record()
 			primary.overlay.put(c.Key, record, index)
 			primary.locks.ObserveChange(c.Key, index)

@@ -57,7 +57,7 @@ type receipt struct {
 func reportedRevision(data []byte) uint64 {
 	r := format.ReadEntry(data)
 	for c, ok := r.NextChange(); ok; c, ok = r.NextChange() {
-		if format.QualifiedNameOf(c.Key) != nil {
+		if format.QualifiedNameOf(c.Key) != nil || c.ConcernsCommandLog() {
 			return r.Revision
 		}
 	}

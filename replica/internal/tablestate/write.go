@@ -30,7 +30,7 @@ func (e *Evaluator) requireWritable(op *Operation) bool {
 	mayRepeat := slices.ContainsFunc(w.Calls, func(c protocol.Call) bool {
 		return c.Attempt > 0 || c.IdempotencyKey != ""
 	})
-	if (len(w.Mutations) > 0 || mayRepeat) && !p.primary.CanCommit() {
+	if (len(w.Mutations) > 0 || w.ChangesLog() || mayRepeat) && !p.primary.CanCommit() {
 		e.fail(op, protocol.StatusTooFewReplicas, p.describeTooFewReplicas())
 		return false
 	}
@@ -352,6 +352,9 @@ func (v *evaluation) checkSpace() bool {
 
 // addsData reports whether the write stores a value, or remembers a call without deleting a key.
 func (v *evaluation) addsData() bool {
+	if v.write.ChangesLog() {
+		return len(v.write.Log.Data) > 0 || v.write.Log.Kind == protocol.LogCommand
+	}
 	deletes := false
 	for i := range v.write.Mutations {
 		if !v.write.Mutations[i].Delete {
@@ -380,6 +383,9 @@ func (v *evaluation) buildEntry() *format.Builder {
 		case old.Exists() || superseded > 0:
 			entry.Remove(format.ChangeDelete, v.op.keys[i], old)
 		}
+	}
+	if w.ChangesLog() {
+		v.partition.commandLog(w.Scope.Table).AddChange(entry, w.Scope.Name, &w.Log)
 	}
 	v.changesKeys = entry.Changes > 0
 	for i := range w.Calls {

@@ -47,7 +47,7 @@ func (f *Follower) logProgress() Progress {
 		return NeedsSnapshot
 	case f.hasStoppedFor(stallTimeout):
 		return Stalled
-	case !f.progress.InSync && f.awaitsRepair():
+	case !f.progress.InSync && (f.awaitsRepair() || f.awaitsMachines()):
 		return CatchingUp
 	case g.log.CanPromote(f.progress):
 		return Complete
@@ -128,6 +128,12 @@ func (f *Follower) isFaulty() bool {
 func (f *Follower) awaitsRepair() bool {
 	r := f.replica()
 	return r != nil && fsm.AwaitsRepair(f.group.monitor.topology, f.group.assignment(), r)
+}
+
+// awaitsMachines reports whether the follower must not start to join, because its state machines are not ready.
+func (f *Follower) awaitsMachines() bool {
+	mayJoin := f.group.monitor.env.MayJoin
+	return mayJoin != nil && !f.commitsWait() && !mayJoin(f.group.partition, f.node.id)
 }
 
 // needsReplica reports whether the partition lacks MinInSyncReplicas replicas that make progress.

@@ -43,6 +43,8 @@ type Env struct {
 	Clock *uptime.Clock
 	// IsCongested reports whether new entries for a node would wait behind those of a catch-up.
 	IsCongested func(node string) bool
+	// MayJoin, if set, reports whether a follower that has caught up with the log is ready in every other way.
+	MayJoin func(partition int, node string) bool
 	// ScheduleCheck asks for one call of Monitor.Check after CheckInterval.
 	ScheduleCheck func()
 	// Request asks the cluster for a change. It may be lost. The monitor repeats it while it still wants the change.

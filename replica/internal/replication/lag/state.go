@@ -51,7 +51,7 @@ const (
 	NeedsSnapshot Progress = iota
 	// Stalled means that the follower lacks entries, and has stored none for a minute.
 	Stalled
-	// CatchingUp means that the follower has a backlog, or waits for the repair of damaged keys.
+	// CatchingUp means that the follower has a backlog, or waits for a repair or for its state machines.
 	CatchingUp
 	// CaughtUp means that the follower has the whole log, or stores new entries within half of Timeout.
 	CaughtUp

@@ -1,0 +1,534 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+)
+
+const (
+	// A batch ends after maxBatchCommands, or when it has taken maxBatchTime. Its results wait for that.
+	maxBatchCommands = 1024
+	maxBatchTime     = 20 * time.Millisecond
+	// slowStepFactor times the ApplyTimeout limits a call whose time depends on the size of the state, such as open.
+	slowStepFactor = 60
+	// The pause after a fault grows from minFaultPause to maxFaultPause. It starts again after faultMemory.
+	minFaultPause = time.Second
+	maxFaultPause = time.Minute
+	faultMemory   = 5 * time.Minute
+	// faultsBeforeCopy is how often a replica fails before it asks for the snapshot of one that has got further.
+	faultsBeforeCopy = 2
+)
+
+// errUnfit means that the log does not continue the state of the open instance.
+var errUnfit = errors.New("the state does not fit the log")
+
+// applier is the goroutine that owns the directory and the instance of a replica.
+//
+// Suppose that Apply fails at command 900, because the disk is full. The applier closes the instance, and the monitor
+// reports the replica as damaged. A second later, the applier opens the directory again, asks the machine for its last
+// command, and continues from there. It never skips a command, and never uses an instance after an error, because that
+// may be in the middle of a change. If 900 fails again, the applier asks the other replicas for a snapshot that has it.
+type applier struct {
+	*replica
+	dir *statedir.Dir
+
+	// open is nil between two sessions. replica.instance is the same, but only while reads may use it.
+	open Instance
+	// workPath is the copy of a saved snapshot in which open runs, or "".
+	workPath string
+	// last is the instance's last command. seen is the last element of the log that the applier has handled.
+	last, seen uint64
+	// needsPrune means that the instance may have the keys of other partitions.
+	needsPrune bool
+	// hasFit means that the log has continued the instance at some time.
+	hasFit bool
+	// snapshots counts the running save functions of the instance.
+	snapshots   sync.WaitGroup
+	checkpoints checkpoints
+
+	// needsCopy means that the directory must be replaced, although its manifest may fit the log.
+	needsCopy bool
+	// faults counts the recent faults. faultAt is the time of the last one, and failedCommand its command or 0.
+	faults        int
+	faultAt       time.Time
+	failedCommand uint64
+	ahead         aheadTimer
+
+	// These buffers serve one batch after the other.
+	batchResults []Result
+	released     []waiter
+}
+
+// run keeps the replica up to date until its context is done.
+func (a *applier) run() {
+	defer close(a.done)
+	for a.ctx.Err() == nil {
+		a.mu.Lock()
+		rewrites := a.log.rewrites
+		a.mu.Unlock()
+
+		err := guard.Isolate(a.runSession)
+		switch {
+		case a.ctx.Err() != nil || err == nil:
+			a.close()
+		case errors.Is(err, errUnfit):
+			// A machine without Sync restarts from its snapshot, which may be from before the lost commands.
+			a.needsCopy = a.machine.Syncs || !a.hasFit
+			a.update(func() { a.results = recentResults{} })
+			a.close()
+		default:
+			a.recordFault(err)
+			a.close()
+			a.pauseAfterFault(err, rewrites)
+		}
+	}
+}
+
+// runSession finds a state that fits the log, and applies commands to it until something goes wrong.
+func (a *applier) runSession() error {
+	a.setPhase(PhaseWaiting)
+	if err := a.findState(); err != nil {
+		return err
+	}
+	if !a.machine.isDeclared() {
+		return a.keepFiles()
+	}
+	a.setPhase(PhaseOpening)
+	if err := a.openInstance(); err != nil {
+		return err
+	}
+	if err := a.pruneIfNeeded(); err != nil {
+		return err
+	}
+	a.update(func() { a.phase, a.instance = PhaseApplying, a.open })
+	return a.follow()
+}
+
+// keepFiles serves the directory of an undeclared machine to other replicas, until it may no longer fit the log.
+func (a *applier) keepFiles() error {
+	a.update(func() { a.phase, a.fault = PhaseUndeclared, nil })
+	for {
+		a.mu.Lock()
+		fits := a.log.fits && a.log.floor <= a.state.Index
+		a.mu.Unlock()
+		if !fits {
+			return nil
+		}
+		if err := a.wait(nil); err != nil {
+			return err
+		}
+	}
+}
+
+// wait returns when anything may have changed, or timeout fires. It serves the other goroutines in the meantime.
+func (a *applier) wait(timeout <-chan time.Time) error {
+	select {
+	case <-a.wake:
+	case <-timeout:
+	case request := <-a.exports:
+		return a.export(request)
+	case saved := <-a.checkpoints.saving:
+		return a.commitSnapshot(saved)
+	case <-a.ctx.Done():
+	}
+	return a.ctx.Err()
+}
+
+// awaitLog is wait for an applier that has found its log not ready. The engine does not announce every change of that.
+func (a *applier) awaitLog() error {
+	set := func(awaitsLog bool) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.awaitsLog = awaitsLog
+	}
+	set(true)
+	defer set(false)
+	return a.wait(nil)
+}
+
+// serveOthers is wait for an applier that has work of its own.
+func (a *applier) serveOthers() error {
+	select {
+	case request := <-a.exports:
+		return a.export(request)
+	case saved := <-a.checkpoints.saving:
+		return a.commitSnapshot(saved)
+	default:
+		return a.checkpointIfDue()
+	}
+}
+
+// beginStep tells the monitor that the applier calls the application. It ends the previous step.
+func (a *applier) beginStep(name string, index uint64, limit time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.step = step{name: name, index: index, limit: limit}
+}
+
+func (a *applier) endStep() { a.beginStep("", 0, 0) }
+
+// call runs application code whose time may depend on the size of the state. It also fails if the replica has ended
+// in the meantime, because another process may own the directory by then.
+func (a *applier) call(name string, f func() error) error {
+	a.beginStep(name, 0, slowStepFactor*a.machine.ApplyTimeout)
+	if err := f(); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	a.endStep()
+	return a.ctx.Err()
+}
+
+// exclusively calls f while no read uses the instance. If f fails, none uses it afterwards either.
+func (a *applier) exclusively(f func() error) error {
+	if !a.access.TryAcquire(exclusive) {
+		a.beginStep("a function passed to Read", 0, a.machine.ApplyTimeout)
+		if err := a.access.Acquire(a.ctx, exclusive); err != nil {
+			return err
+		}
+	}
+	succeeded := false
+	defer func() {
+		if !succeeded {
+			a.withdrawInstance()
+		}
+		a.access.Release(exclusive)
+	}()
+	err := f()
+	succeeded = err == nil
+	return err
+}
+
+// withdrawInstance keeps new reads from using the instance.
+func (a *applier) withdrawInstance() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.instance = nil
+	a.feed = feed{}
+}
+
+// openInstance opens the current state of the directory.
+func (a *applier) openInstance() error {
+	manifest := a.dir.Manifest()
+	path := a.dir.StatePath()
+	var err error
+	if !a.machine.Syncs {
+		// A machine that never syncs may leave anything behind, so it never runs in the only copy.
+		path, err = a.copyState(path, manifest.Header)
+		a.workPath = path
+	} else if manifest.Files != nil {
+		err = a.updateState(statedir.Header{State: manifest.State})
+	}
+	if err != nil {
+		return err
+	}
+	err = a.call("open", func() error {
+		opened, err := a.machine.Open(path)
+		if err == nil {
+			a.open = opened
+			a.last, err = opened.Applied()
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	a.seen, a.hasFit, a.needsPrune = a.last, false, manifest.NeedsPrune
+	a.update(func() {
+		a.applied, a.hasCaughtUp = a.last, false
+		a.log.fits = a.log.fits && a.last == manifest.Index // Otherwise only the manifest is known to fit.
+		a.results.forgetAfter(a.last)
+	})
+	a.checkpoints.reset(a.last > manifest.Index)
+	if a.last >= manifest.Index {
+		return nil
+	}
+	a.manager.logger.Warn("a state machine has lost commands that were durable; check its Sync, Snapshot and Applied",
+		a.logAttrs("durable", manifest.Index, "applied", a.last)...)
+	header := a.dir.Manifest().Header
+	header.Index = a.last
+	return a.updateState(header)
+}
+
+// close ends the instance, if there is one. It waits for reads and snapshots, which use it.
+func (a *applier) close() {
+	a.withdrawInstance()
+	if a.open != nil {
+		a.beginStep("Close, or a Read or a snapshot before it,", 0, slowStepFactor*a.machine.ApplyTimeout)
+		if err := a.closeInstance(); err != nil {
+			a.manager.logger.Warn("closing a state machine failed", a.logAttrs("error", guard.WithStack(err))...)
+		}
+		a.open = nil
+	}
+	a.endStep()
+	a.checkpoints.abandon(a.removeTemp)
+	a.removeTemp(a.workPath)
+	a.workPath = ""
+}
+
+func (a *applier) closeInstance() error {
+	ctx := context.WithoutCancel(a.ctx)
+	if err := a.access.Acquire(ctx, exclusive); err != nil {
+		return err
+	}
+	a.access.Release(exclusive)
+	a.snapshots.Wait()
+	return guard.Isolate(a.open.Close)
+}
+
+// removeTemp deletes a result of statedir.Dir.NewTemp, or does nothing for "". Its name is unique, so that is safe even
+// after the replica has ended.
+func (r *replica) removeTemp(path string) {
+	if path == "" {
+		return
+	}
+	if err := os.RemoveAll(path); err != nil {
+		r.manager.logger.Warn("deleting a temporary directory failed", r.logAttrs("error", err)...)
+	}
+}
+
+// recordFault publishes why a session has failed.
+func (a *applier) recordFault(err error) {
+	if time.Since(a.faultAt) > faultMemory {
+		a.faults = 0
+	}
+	a.faults++
+	a.faultAt = time.Now()
+	a.update(func() {
+		a.failedCommand = a.step.index
+		a.fault = &fault{index: a.step.index, text: err.Error()}
+		if a.step.name != "" && guard.FaultOf(err) != nil {
+			a.fault.text = a.step.name + ": " + a.fault.text
+		}
+		if a.step.index != 0 {
+			a.fault.text = fmt.Sprintf("command %d: %s", a.step.index, a.fault.text)
+		}
+		a.phase = PhaseStopped
+	})
+	a.failWaiters()
+	a.manager.logger.Error("a state machine has stopped",
+		a.logAttrs("command", a.failedCommand, "error", guard.WithStack(err))...)
+}
+
+// pauseAfterFault waits until it is worth trying again. rewrites is logFacts.rewrites at the start of the session.
+func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
+	// Another replica's snapshot would only hide that this build is too old.
+	needsOtherBuild := errors.Is(cause, ErrUndecodable) || errors.Is(cause, version.ErrIncompatible)
+	var retry <-chan time.Time
+	if !needsOtherBuild {
+		timer := time.NewTimer(wakeup.Backoff(a.faults, minFaultPause, maxFaultPause))
+		defer timer.Stop()
+		retry = timer.C
+	}
+	for isDue := false; !isDue; {
+		a.mu.Lock()
+		isRewritten := a.log.rewrites != rewrites
+		a.mu.Unlock()
+		if isRewritten {
+			return // An operator may have discarded the command.
+		}
+		select {
+		case <-retry:
+			isDue = true
+		case <-a.wake:
+		case request := <-a.exports:
+			_ = a.export(request) // Without an instance, only the request can fail.
+		case <-a.ctx.Done():
+			return
+		}
+	}
+	if a.faults >= faultsBeforeCopy && a.dir != nil && a.dir.Manifest() != nil {
+		// The failure is expected if every replica has this fault. The next session then tries the old state again.
+		_ = guard.Isolate(func() error { return a.copyFromPeer(max(a.failedCommand, a.dir.Manifest().Index)) })
+		a.endStep()
+	}
+}
+
+// follow applies the log until an error.
+func (a *applier) follow() error {
+	var spare []format.Command
+	for {
+		a.mu.Lock()
+		isComplete := a.feed.isComplete
+		var commands []format.Command
+		if isComplete {
+			commands = a.feed.take(spare)
+			a.noteProgressLocked(len(commands) == 0)
+		} else {
+			a.feed.restart()
+		}
+		a.mu.Unlock()
+		a.releaseWaiters()
+
+		var err error
+		switch {
+		case !isComplete:
+			err = a.replay()
+		case len(commands) > 0:
+			err = a.applyAll(commands, true)
+		default:
+			if err = a.checkpointIfDue(); err == nil {
+				err = a.wait(a.checkpoints.alarm())
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if isComplete {
+			clear(commands)
+			spare = commands[:0]
+		}
+	}
+}
+
+// noteProgressLocked records that the applier has reached the feed. If that is empty, it has applied the whole log.
+func (a *applier) noteProgressLocked(isDrained bool) {
+	if isDrained {
+		a.released = a.takeWaitersLocked(a.released, math.MaxUint64)
+	}
+	isRepaired := a.fault != nil && (isDrained || a.last >= a.fault.index)
+	if isRepaired {
+		a.fault = nil
+	}
+	if isRepaired || !a.hasCaughtUp {
+		a.hasCaughtUp = true
+		a.manager.wakeMonitor()
+	}
+}
+
+func (a *applier) releaseWaiters() {
+	for _, w := range a.released {
+		w.done(true)
+	}
+	clear(a.released)
+	a.released = a.released[:0]
+}
+
+// replay applies the commands that storage has, and follows the splits up to the present.
+func (a *applier) replay() error {
+	for {
+		p, err := a.awaitFit(a.last, a.seen, pageBytes)
+		if err != nil {
+			return err
+		}
+		a.hasFit = true
+		if err := a.applyAll(p.commands, false); err != nil {
+			return err
+		}
+		if !p.more {
+			return a.splitUpTo(p.layout.Partitions)
+		}
+	}
+}
+
+// applyAll applies consecutive elements of the log. isLive means that they come from the feed.
+func (a *applier) applyAll(commands []format.Command, isLive bool) error {
+	for len(commands) > 0 {
+		first := &commands[0]
+		count := 1
+		var err error
+		switch {
+		case first.Index <= a.seen:
+		case first.Partitions > a.dir.Manifest().Partitions:
+			count, err = 0, a.splitUpTo(first.Partitions)
+		case first.IsChecksum && isLive:
+			err = a.computeChecksum(first.Index)
+		case first.IsChecksum: // Nobody waits for an old request.
+		default:
+			count, err = a.applyBatch(commands)
+		}
+		if err != nil {
+			return err
+		}
+		if count > 0 {
+			a.seen = max(a.seen, commands[count-1].Index)
+		}
+		commands = commands[count:]
+		if err := a.serveOthers(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// applyBatch applies the first command, and some that follow it. It returns their number.
+func (a *applier) applyBatch(commands []format.Command) (int, error) {
+	started := time.Now()
+	err := a.exclusively(func() error {
+		applyErr := errors.New("the function that Batch was given has not been called: call it")
+		a.beginStep("Batch", commands[0].Index, a.machine.ApplyTimeout)
+		err := a.open.Batch(func() error {
+			applyErr = errors.New("Apply has panicked, and Batch has recovered") //nolint:staticcheck // It is a name.
+			applyErr = a.applyEach(commands)
+			if applyErr == nil {
+				a.beginStep("Batch", commands[0].Index, a.machine.ApplyTimeout)
+			}
+			return applyErr
+		})
+		if err == nil {
+			err = applyErr
+		}
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	a.finishBatch(commands[:len(a.batchResults)], time.Since(started))
+	return len(a.batchResults), a.ctx.Err()
+}
+
+// applyEach sets batchResults. It starts again if Batch repeats its transaction.
+func (a *applier) applyEach(commands []format.Command) error {
+	started := time.Now()
+	a.batchResults = a.batchResults[:0]
+	for i, command := range commands[:min(len(commands), maxBatchCommands)] {
+		// A command that has failed starts a batch of its own, so that it does not roll the earlier ones back again.
+		startsBatch := command.IsChecksum || command.Partitions != commands[0].Partitions ||
+			command.Index == a.failedCommand
+		if i > 0 && (startsBatch || time.Since(started) >= maxBatchTime) {
+			break
+		}
+		a.beginStep("Apply", command.Index, a.machine.ApplyTimeout)
+		result, err := a.open.Apply(command)
+		if err != nil {
+			return fmt.Errorf("Apply: %w", err) //nolint:staticcheck // It is a name.
+		}
+		a.batchResults = append(a.batchResults, result)
+	}
+	return nil
+}
+
+// finishBatch publishes the results of a batch.
+func (a *applier) finishBatch(commands []format.Command, took time.Duration) {
+	a.last = commands[len(commands)-1].Index
+	now := time.Now()
+	bytes := 0
+
+	a.mu.Lock()
+	a.step = step{}
+	for i := range commands {
+		a.results.add(commands[i].Index, a.batchResults[i], now)
+		a.log.volume.Add(commands[i].Index, commands[i].Size(), a.machine.checkpointBytes()/4)
+		bytes += commands[i].Size()
+	}
+	a.results.prune(now)
+	a.applied = a.last
+	a.commands += uint64(len(commands))
+	a.feed.taken = max(0, a.feed.taken-len(commands))
+	a.commandTime += (took/time.Duration(len(commands)) - a.commandTime) / 4
+	a.released = a.takeWaitersLocked(a.released, a.last)
+	a.mu.Unlock()
+
+	a.releaseWaiters()
+	a.checkpoints.count(bytes, took)
+}

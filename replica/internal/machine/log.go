@@ -1,0 +1,187 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+)
+
+// pageBytes is how much of the log an applier reads from storage at a time.
+const pageBytes = 1 << 20
+
+// errLogUnreadable means that the engine is replacing, splitting or repairing the log. It ends by itself.
+var errLogUnreadable = errors.New("the log cannot be read at the moment")
+
+// logView describes the local log at one moment.
+type logView struct {
+	tablestate.LogStatus
+	layout format.Layout
+	// epoch is that of the partition.
+	epoch uint64
+	// rewrites is logFacts.rewrites.
+	rewrites uint64
+}
+
+// readLog calls read with the local log. What it has read is valid only if the error is nil.
+func (r *replica) readLog(read func(format.CommandLog, kv.Iterator) error) (view logView, err error) {
+	rewrites := func() uint64 {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.log.rewrites
+	}
+	server := r.manager.server
+	view.rewrites = rewrites()
+	server.Inspect(func(e *engine.Engine) {
+		view.LogStatus = e.Tables.LogStatus(r.partition, r.machine.record)
+		view.layout = e.Replication.Layout()
+		// The log of a dropped machine is empty, and later belongs to another.
+		view.IsReadable = view.IsReadable && e.Tables.LastDrop(r.machine.storage) == r.machine.droppedAt
+		if view.IsReadable {
+			view.epoch = e.Replication.Topology().Partitions[r.partition].Epoch
+		}
+	})
+	if !view.IsReadable {
+		return view, errLogUnreadable
+	}
+	log := view.layout.CommandLog(r.partition, r.machine.storage)
+	err = kv.WithIterator(server.Storage(), log.Span(), func(iterator kv.Iterator) error { return read(log, iterator) })
+	if damage, _ := kv.SplitDamage(err); damage != nil {
+		server.Inspect(func(e *engine.Engine) { e.Replication.Repairs().ReportDamage(damage.Span) })
+		return view, errLogUnreadable
+	}
+	if rewrites() != view.rewrites || r.ctx.Err() != nil {
+		return view, errLogUnreadable
+	}
+	return view, err
+}
+
+// fit is how a state relates to a log.
+type fit uint8
+
+const (
+	// fitUnknown means that the local log is not ready to decide.
+	fitUnknown fit = iota
+	// fitContinues means that the log has all commands after the state, and the same history before.
+	fitContinues
+	// fitAhead means that the state has commands which the local log has not received yet, or has lost.
+	fitAhead
+	// fitNever means that the log starts after the state, or has lost some of its commands.
+	fitNever
+)
+
+// compare decides how the state with the last command applied relates to a log. isInLog says whether the log has that
+// command. origin is statedir.State.Origin.
+func compare(status tablestate.LogStatus, floor format.Floor, applied, origin uint64, isInLog bool) fit {
+	start := origin
+	if floor.IsSet() {
+		start = floor.Index
+	}
+	switch {
+	case applied > status.Revision && !isInLog && applied != floor.Index && status.IsOpenPrimary:
+		return fitNever
+	case isInLog || (applied == start && (floor.IsSet() || applied <= status.Revision)):
+		return fitContinues
+	case !status.IsCurrent:
+		return fitUnknown
+	case applied > status.Revision:
+		return fitAhead
+	}
+	return fitNever
+}
+
+// page is the result of one comparison of a state with the log.
+type page struct {
+	logView
+	fit   fit
+	floor format.Floor
+	// commands follow the state, if it fits. more means that they are not the last ones.
+	commands []format.Command
+	more     bool
+}
+
+// readPage compares the state whose last command is applied with the log. If it fits, readPage records that, and reads
+// up to maxBytes of the commands after the index after.
+func (r *replica) readPage(state statedir.State, applied, after uint64, maxBytes int) (p page, err error) {
+	isInLog := false
+	p.logView, err = r.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+		if p.floor, err = log.ReadFloor(iterator); err != nil {
+			return err
+		}
+		isInLog = log.Has(iterator, applied)
+		p.commands, p.more, err = log.ReadCommands(iterator, after, maxBytes)
+		return err
+	})
+	if errors.Is(err, errLogUnreadable) {
+		return page{}, nil
+	} else if err != nil {
+		return page{}, err
+	}
+	p.fit = compare(p.LogStatus, p.floor, applied, state.Origin, isInLog)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.log.rewrites != p.rewrites {
+		return page{}, nil
+	}
+	if fits := p.fit == fitContinues; fits != r.log.fits {
+		r.log.fits = fits
+		r.manager.wakeMonitor()
+	}
+	r.raiseFloorLocked(p.floor.Index)
+	return p, nil
+}
+
+// baseReader reads the snapshot that a restore has stored in the log.
+type baseReader struct {
+	replica *replica
+	offset  uint64
+	unread  []byte
+}
+
+// Read implements io.Reader.
+func (b *baseReader) Read(buffer []byte) (int, error) {
+	if len(b.unread) == 0 {
+		_, err := b.replica.readLog(func(log format.CommandLog, iterator kv.Iterator) error {
+			b.unread = log.ReadBase(iterator, b.offset)
+			return nil
+		})
+		if err != nil {
+			return 0, err
+		}
+		if len(b.unread) == 0 {
+			return 0, io.EOF
+		}
+		b.offset += uint64(len(b.unread))
+	}
+	n := copy(buffer, b.unread)
+	b.unread = b.unread[n:]
+	return n, nil
+}
+
+// logTimeout is how long a follower may need to receive a committed entry.
+const logTimeout = 10 * time.Second
+
+// awaitLogged waits until the engine has applied the entry with a revision. It reports false if ctx is done first, or
+// after logTimeout.
+func (r *replica) awaitLogged(ctx context.Context, revision uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, logTimeout)
+	defer cancel()
+	for attempt := 1; ; attempt++ {
+		var status tablestate.LogStatus
+		r.manager.server.Inspect(func(e *engine.Engine) { status = e.Tables.LogStatus(r.partition, r.machine.record) })
+		if status.Revision >= revision {
+			return true
+		}
+		if !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minReadPause, maxReadPause)) {
+			return false
+		}
+	}
+}

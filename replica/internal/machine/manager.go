@@ -1,0 +1,286 @@
+package machine
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+)
+
+const (
+	// closeTimeout is how long the node waits for a machine to close, when it stops or deletes the replica.
+	closeTimeout = 5 * time.Second
+	// changeTimeout limits a write that the node makes for itself, such as a trim.
+	changeTimeout = 5 * time.Second
+	// concurrentSaves limits the snapshots that a node writes for its checkpoints, and concurrentSends those that it
+	// sends to other nodes.
+	concurrentSaves, concurrentSends = 2, 2
+)
+
+// Dir returns the directory that holds the state machines of a node.
+func Dir(dataDir string) string { return filepath.Join(dataDir, "machines") }
+
+// Config holds the dependencies of a Manager. All fields are required, but Declared may be empty.
+type Config struct {
+	Host    tablehost.Host
+	Options tablehost.Config
+	Router  *router.Router
+	// Declared has the program's machines by name. The manager keeps the map.
+	Declared map[string]*Declaration
+}
+
+// Manager runs all state machines of the catalog on one node, including those that the program does not declare.
+// It implements server.Machines. Its methods may be called concurrently.
+type Manager struct {
+	config  Config
+	host    tablehost.Host
+	logger  *slog.Logger
+	started time.Time
+	// server is set before Run, and so before the first replica exists.
+	server *server.Server
+
+	// registry is never nil. Only the monitor replaces it.
+	registry atomic.Pointer[registry]
+	// changed wakes the monitor, and untidy wakes the janitor.
+	changed, untidy chan struct{}
+	claims          pathClaims
+	reports         *reportExchange
+	saves, sends    slots
+}
+
+// registry has the running replicas, by the name of their machine in storage. It is immutable.
+type registry map[string]*group
+
+// group is a machine and its local replicas.
+type group struct {
+	*machine
+	// replicas has the replicas by partition.
+	replicas map[int]*replica
+}
+
+// NewManager returns a manager that does nothing until Run. The node must have locked its DataDir.
+func NewManager(config Config) (*Manager, error) {
+	m := &Manager{
+		config: config, host: config.Host, logger: config.Options.Logger, started: time.Now(),
+		changed: make(chan struct{}, 1), untidy: make(chan struct{}, 1),
+		saves: make(slots, concurrentSaves), sends: make(slots, concurrentSends),
+	}
+	m.registry.Store(&registry{})
+	m.reports = newReportExchange(m)
+	if config.Options.Volatile { // The logs are gone, so the states fit none.
+		if err := statedir.Remove(Dir(config.Options.DataDir)); err != nil {
+			return nil, fmt.Errorf("delete the state machines of a Volatile node: %w", err)
+		}
+	}
+	return m, nil
+}
+
+// SetServer gives the manager the engine that holds the logs. Call it before Run.
+func (m *Manager) SetServer(s *server.Server) { m.server = s }
+
+// Run supervises the machines until ctx is done, and then closes them. It waits for the application's code for at most
+// closeTimeout. A goroutine that returns later changes no file.
+func (m *Manager) Run(ctx context.Context) {
+	var janitor sync.WaitGroup
+	janitor.Go(func() { m.runJanitor(ctx) })
+	(&monitor{Manager: m}).run(ctx)
+	janitor.Wait()
+
+	deadline, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	for r := range m.allReplicas {
+		r.awaitEnd(deadline)
+	}
+}
+
+// spawn starts a goroutine that runs no application code, and that the node waits for. It reports false if the node
+// has stopped.
+func (m *Manager) spawn(task func()) bool { return m.config.Router.Tasks().Go(task) }
+
+// detach starts a goroutine that runs application code. The node cannot wait for it, because it may never return.
+func detach(task func()) {
+	var running sync.WaitGroup
+	running.Go(task)
+}
+
+// allReplicas yields the local replicas, in no particular order.
+func (m *Manager) allReplicas(yield func(*replica) bool) {
+	for _, g := range *m.registry.Load() {
+		for _, r := range g.replicas {
+			if !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+// replica returns the local replica of the machine with a name in storage, or nil.
+func (m *Manager) replica(storage string, partition int) *replica {
+	if g := (*m.registry.Load())[storage]; g != nil {
+		return g.replicas[partition]
+	}
+	return nil
+}
+
+// replicaOf returns the local replica of the machine that a record of the catalog describes, or nil.
+func (m *Manager) replicaOf(record *topology.Table, partition int) *replica {
+	if r := m.replica(record.StorageName(), partition); r != nil && r.machine.isFor(record) {
+		return r
+	}
+	return nil
+}
+
+// Deliver implements server.Machines.
+func (m *Manager) Deliver(events []tablestate.LogEvent) {
+	groups := *m.registry.Load()
+	for _, event := range events {
+		if event.Replaced {
+			for _, g := range groups {
+				if r := g.replicas[event.Partition]; r != nil {
+					r.logReplaced()
+				}
+			}
+		} else if g := groups[string(format.OwnerOf(event.Change.Key))]; g != nil {
+			if r := g.replicas[event.Partition]; r != nil {
+				r.logChanged(event.Change)
+			}
+		}
+	}
+}
+
+// MayJoin implements server.Machines.
+func (m *Manager) MayJoin(t *topology.Topology, partition int, node string) bool {
+	p := t.Partitions[partition]
+	candidate := p.Replica(node)
+	for _, record := range t.Tables {
+		if !record.Options.StateMachine {
+			continue
+		}
+		if r := m.replicaOf(record, partition); r == nil || candidate == nil || !r.mayJoin(p.Epoch, candidate) {
+			return false
+		}
+	}
+	return true
+}
+
+// PartitionBytes implements server.Machines.
+func (m *Manager) PartitionBytes() map[int]int64 {
+	sizes := make(map[int]int64)
+	for r := range m.allReplicas {
+		sizes[r.partition] += r.bytes.Load()
+	}
+	return sizes
+}
+
+// SplitObstacle returns why this node could not split the machines of the catalog, or "".
+func (m *Manager) SplitObstacle() string {
+	for _, record := range m.host.Topology().Tables {
+		switch declared := m.config.Declared[record.Name]; {
+		case !record.Options.StateMachine:
+		case declared == nil:
+			return fmt.Sprintf("its program does not declare the state machine %q: deploy or drop it", record.Name)
+		case !declared.Prunes:
+			return fmt.Sprintf("the state machine %q cannot drop the keys of other partitions: give it a Prune method",
+				record.Name)
+		}
+	}
+	return ""
+}
+
+// changeLog commits a change of a machine's log, and returns its revision. With an epoch other than 0, the change
+// happens only in that epoch.
+func (m *Manager) changeLog(
+	ctx context.Context, name string, shard router.Shard, epoch uint64, change protocol.LogChange,
+) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	call := protocol.Call{ID: m.config.Router.NewCallID()}
+	if epoch != 0 {
+		call.Fence = protocol.Fence{Partition: shard.Partition, Epoch: epoch}
+	}
+	write := protocol.Write{Scope: protocol.Key{Table: name}, Calls: []protocol.Call{call}, Log: change}
+	var response protocol.Response
+	err := m.config.Router.SendToShard(ctx, shard, &protocol.Request{Op: protocol.OpWrite, Write: write}, &response)
+	return response.Revision, cmp.Or(err, tableerr.FromResponse(&response))
+}
+
+// Serve handles a stream with the protocol Protocol, and closes it.
+func (m *Manager) Serve(conn net.Conn) {
+	ctx := m.config.Router.Tasks().Context()
+	defer closeWith(ctx, conn)()
+	var request peerRequest
+	if err := readMessage(conn, &request); err != nil {
+		return // The other node reports its own error.
+	}
+	node := conn.(tablehost.Stream).NodeID()
+	switch request.Kind {
+	case requestReports:
+		m.reports.receive(conn, node)
+	case requestSnapshot:
+		m.sendSnapshot(ctx, conn, node, request)
+	case requestChecksum:
+		_ = writeMessage(conn, m.localChecksum(ctx, request)) // As above.
+	}
+}
+
+// Statuses returns the condition of the local replicas, sorted by machine and partition.
+func (m *Manager) Statuses() []Status {
+	var statuses []Status
+	groups := *m.registry.Load()
+	for _, g := range groups {
+		for _, partition := range slices.Sorted(maps.Keys(g.replicas)) {
+			statuses = append(statuses, g.replicas[partition].status())
+		}
+	}
+	slices.SortStableFunc(statuses, func(a, b Status) int { return cmp.Compare(a.Machine, b.Machine) })
+	return statuses
+}
+
+func (m *Manager) wakeMonitor() { wakeup.Signal(m.changed) }
+
+// maxSlotTime is how long one piece of work may keep others waiting for its slot.
+const maxSlotTime = 30 * time.Second
+
+// slots is a semaphore for work that runs application code. A slot frees itself after maxSlotTime, so that a machine
+// which hangs does not stop the other partitions.
+type slots chan struct{}
+
+// releaser returns the function that frees a slot which the caller has just taken. It may be called more than once.
+func (s slots) releaser() (release func()) {
+	free := sync.OnceFunc(func() { <-s })
+	timer := time.AfterFunc(maxSlotTime, free)
+	return func() {
+		timer.Stop()
+		free()
+	}
+}
+
+// pathClaims has the directories that are being deleted. No replica starts in one of them. The zero value is empty,
+// and the methods may be called concurrently.
+type pathClaims struct{ paths sync.Map }
+
+// claim reports false if the path is already claimed.
+func (c *pathClaims) claim(path string) bool {
+	_, taken := c.paths.LoadOrStore(path, true)
+	return !taken
+}
+
+func (c *pathClaims) release(path string) { c.paths.Delete(path) }

@@ -1,0 +1,220 @@
+// Package progress has the decisions that the primary of a state machine derives from the reports of its replicas:
+// how far to trim the log, who may join the in-sync set, and when to slow down. It is deterministic: it has no I/O,
+// goroutines or clock of its own. It is not safe for concurrent use.
+//
+// Suppose that node-1 is the primary, and has made its state durable up to command 900. Node-2 reports 880, and node-3
+// reports 700. A power failure could take node-3 back to 700, so the log is trimmed only through 700.
+//
+// Node-3 now restarts, and leaves the in-sync set. The primary keeps the log for it, so that it can replay what it has
+// missed. When that exceeds the limit of 64 MiB, the primary keeps only the last 64 MiB, and node-3 has to copy a
+// snapshot. In both cases it joins again when it reports a durable state at or above the floor, and keeps up.
+//
+// Invariant: the floor is at most the Synced of every replica that is in the in-sync set, or may be on its way there.
+// One type makes both decisions for that reason. MayJoin refuses a replica that a trim has passed, even if that trim
+// is still in flight, and NextTrim never passes a replica that MayJoin has accepted.
+package progress
+
+import (
+	"maps"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+)
+
+const (
+	// maxExtraLag is by how much the Lag of a follower that keeps up may exceed the primary's.
+	maxExtraLag = 250 * time.Millisecond
+	// sampleInterval is the time between two samples of the primary's Applied. A follower joins when it has reached
+	// the older one. That leaves time for its report, which describes the past.
+	sampleInterval = 500 * time.Millisecond
+	// The primary admits three commands for each four that a slow follower applies, so that it catches up.
+	creditPerApplied, creditPerAdmitted = 3, 4
+)
+
+// Activity is what a replica does with its log.
+type Activity uint8
+
+const (
+	// Missing means that the replica has no state, or does not know yet whether its state fits the primary's log.
+	Missing Activity = iota
+	// Paused means that the replica has a state, and is opening it or has failed.
+	Paused
+	// Applying is the usual case.
+	Applying
+	// Undeclared means that the replica has a state, and that its program lacks the machine.
+	Undeclared
+)
+
+// Report is what a replica tells its primary. Unless Activity is Missing, its indexes are in the primary's history.
+type Report struct {
+	// Epoch is the partition's, and Session is the replica's. The primary ignores a report with earlier ones.
+	Epoch, Session uint64
+	Activity       Activity
+	// Synced is the command up to which the state survives a power failure. Applied is the last command.
+	Synced, Applied uint64
+	// Commands counts the commands that the replica has applied in this process.
+	Commands uint64
+	// Lag is how long the oldest unapplied command has been on the node.
+	Lag time.Duration
+}
+
+// Tracker is the primary's view of the replicas of one machine in one partition, during one epoch.
+type Tracker struct {
+	// patience is how long a follower may be behind before it slows the primary.
+	patience  time.Duration
+	partition *topology.Partition
+	own       Report
+	// floor includes the trims in flight.
+	floor     uint64
+	followers map[string]*follower
+
+	// recent and latest are samples of own.Applied, the latter from the time sampledAt.
+	recent, latest uint64
+	sampledAt      time.Duration
+}
+
+type follower struct {
+	report Report
+	// joining is the last topology.Replica.LogSession for which MayJoin was true, or 0.
+	joining uint64
+	// keptUpAt is the last time at which the follower was not behind.
+	keptUpAt time.Duration
+	// credit limits the new commands while isSlow is true.
+	isSlow bool
+	credit uint64
+}
+
+// NewTracker returns a tracker that knows no replica. Call Update before any other method.
+func NewTracker(patience time.Duration) *Tracker {
+	return &Tracker{patience: patience, followers: make(map[string]*follower)}
+}
+
+// Update gives the tracker the latest facts. now is monotonic, and floor is that of the primary's log. reportOf returns
+// the last report of another node, or the zero Report.
+func (t *Tracker) Update(
+	now time.Duration, p *topology.Partition, floor uint64, own Report, reportOf func(node string) Report,
+) {
+	if t.partition == nil {
+		t.recent, t.latest, t.sampledAt = own.Applied, own.Applied, now
+	} else if now-t.sampledAt >= sampleInterval {
+		t.recent, t.latest, t.sampledAt = t.latest, own.Applied, now
+	}
+	t.partition = p
+	t.own = own
+	t.floor = max(t.floor, floor)
+	maps.DeleteFunc(t.followers, func(node string, _ *follower) bool { return p.Replica(node) == nil })
+	for _, r := range p.Replicas {
+		if r.Node == p.Primary {
+			continue
+		}
+		report := reportOf(r.Node)
+		if report.Epoch != p.Epoch || report.Session != r.Session {
+			report = Report{}
+		}
+		if t.followers[r.Node] == nil {
+			t.followers[r.Node] = &follower{keptUpAt: now}
+		}
+		t.observe(now, t.followers[r.Node], report)
+	}
+}
+
+func (t *Tracker) observe(now time.Duration, f *follower, report Report) {
+	earned := creditPerApplied * (report.Commands - min(report.Commands, f.report.Commands))
+	f.report = report
+	if !t.isBehind(report) {
+		f.keptUpAt = now
+	}
+	wasSlow := f.isSlow
+	f.isSlow = now-f.keptUpAt > t.patience
+	switch {
+	case !wasSlow:
+		f.credit = earned
+	case earned > 0:
+		f.credit = min(f.credit, creditPerAdmitted) + earned // An idle period must not save up for a burst.
+	}
+}
+
+func (t *Tracker) isBehind(report Report) bool {
+	return report.Activity == Applying && report.Lag > t.own.Lag+maxExtraLag
+}
+
+// Restart makes the tracker forget the floor, because the log has started again from an earlier state.
+func (t *Tracker) Restart() { t.floor, t.recent, t.latest = 0, 0, 0 }
+
+// MayJoin reports whether a replica may join the in-sync set. From then on, trims wait for it.
+//
+// A damaged replica may always join, because the cluster adds it only if writes need it or no replica is intact. The
+// partition's tables must not stop for a machine.
+func (t *Tracker) MayJoin(r *topology.Replica) bool {
+	f := t.followers[r.Node]
+	if f == nil {
+		return false
+	}
+	report := f.report
+	hasState := report.Activity != Missing && report.Session == r.Session && report.Synced >= t.floor
+	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report)
+	if !r.Damaged() && !(hasState && (keepsUp || report.Activity == Undeclared)) {
+		return false
+	}
+	f.joining = r.LogSession()
+	return true
+}
+
+// Laggard returns the replica that limits the trims, and its report. It may be the primary.
+func (t *Tracker) Laggard() (node string, report Report) {
+	node, report = t.partition.Primary, t.own
+	for _, r := range t.partition.Replicas {
+		f := t.followers[r.Node]
+		if r.Node == t.partition.Primary || !mustRebuild(&r, f) {
+			continue
+		}
+		if durableIndex(f.report) < durableIndex(report) {
+			node, report = r.Node, f.report
+		}
+	}
+	return node, report
+}
+
+// mustRebuild reports whether a follower has to be able to rebuild its state from its own log.
+func mustRebuild(r *topology.Replica, f *follower) bool {
+	return r.State == topology.ReplicaInSync || (f.joining != 0 && f.joining >= r.LogSession())
+}
+
+func durableIndex(report Report) uint64 {
+	if report.Activity == Missing {
+		return 0
+	}
+	return report.Synced
+}
+
+// NextTrim returns the command through which the primary may trim a log with the given floor, or false. The log keeps
+// the commands that a replica outside the in-sync set may lack, except for those up to the index expendable.
+func (t *Tracker) NextTrim(floor, expendable uint64) (through uint64, ok bool) {
+	_, laggard := t.Laggard()
+	through = durableIndex(laggard)
+	for _, r := range t.partition.Replicas {
+		if r.Node != t.partition.Primary && r.State != topology.ReplicaLeaving {
+			through = min(through, max(durableIndex(t.followers[r.Node].report), expendable))
+		}
+	}
+	if through <= floor {
+		return 0, false
+	}
+	t.floor = max(t.floor, through)
+	return through, true
+}
+
+// Admit counts a new command. It returns "", or the node of a slow follower for which the command has to wait.
+func (t *Tracker) Admit() (slowNode string) {
+	for _, r := range t.partition.Replicas {
+		if f := t.followers[r.Node]; f != nil && f.isSlow && f.credit < creditPerAdmitted {
+			return r.Node
+		}
+	}
+	for _, r := range t.partition.Replicas {
+		if f := t.followers[r.Node]; f != nil && f.isSlow {
+			f.credit -= creditPerAdmitted
+		}
+	}
+	return ""
+}

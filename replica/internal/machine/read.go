@@ -1,0 +1,166 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+)
+
+// Reads
+//
+// Suppose that node-2 has just become the primary, and that its predecessor has acknowledged command 900:
+//
+//  1. CatchUp waits until the engine has applied everything that it has inherited, and then until the applier has.
+//  2. The caller checks that node-2 still has its lease in that epoch. No other node has then acknowledged anything.
+//  3. View.Use runs the application's function between two batches.
+//
+// The function sees 900, and perhaps later commands. All of them are committed, so the read is linearizable.
+
+// The pause between two checks of a primary that is not ready grows from minReadPause to maxReadPause.
+const (
+	minReadPause = 500 * time.Microsecond
+	maxReadPause = 50 * time.Millisecond
+)
+
+// ErrChanged means that a read has to start again, because the primary or its instance has changed.
+var ErrChanged = errors.New("the replica has changed")
+
+// View is the instance of a primary that has caught up with its log.
+type View struct {
+	replica    *replica
+	instance   Instance
+	partitions int
+}
+
+// CatchUp waits until the local machine has applied every command that was acknowledged before the call, if this node
+// is the partition's primary in the given epoch. The error is ErrChanged, ErrUnknownTable or ErrUnavailable.
+func (m *Manager) CatchUp(ctx context.Context, name string, partition int, epoch uint64) (View, error) {
+	for attempt := 1; ; attempt++ {
+		t := m.host.Topology()
+		if p := t.Partitions[partition]; p.Epoch != epoch || p.Primary != m.host.ID() {
+			return View{}, ErrChanged
+		}
+		view, response := m.tryCatchUp(ctx, t, name, partition)
+		err := tableerr.FromResponse(&response)
+		switch response.Status {
+		case protocol.StatusOK:
+			return view, nil
+		case protocol.StatusUnknownTable:
+			return View{}, err
+		case protocol.StatusDamaged:
+			return View{}, tableerr.Outcome(false, err)
+		}
+		if stopped := m.config.Router.Tasks().Err(); stopped != nil {
+			return View{}, tableerr.Outcome(false, stopped)
+		}
+		if !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minReadPause, maxReadPause)) {
+			return View{}, tableerr.Outcome(false, fmt.Errorf("%w: %w", err, tableerr.Cause(ctx)))
+		}
+	}
+}
+
+func (m *Manager) tryCatchUp(
+	ctx context.Context, t *topology.Topology, name string, partition int,
+) (View, protocol.Response) {
+	notReady := func() (View, protocol.Response) {
+		return View{}, refusal(protocol.StatusOverloaded,
+			"the state machine %q on node %s has not caught up with its log", name, m.host.ID())
+	}
+	record := t.Table(name)
+	if record == nil || !record.Options.StateMachine || m.config.Declared[name] == nil {
+		return View{}, refusal(protocol.StatusUnknownTable,
+			"node %s does not declare the state machine %q: deploy it on all nodes, or drop it", m.host.ID(), name)
+	}
+	r := m.replicaOf(record, partition)
+	if r == nil {
+		return notReady()
+	}
+	if t.IsSealed() && t.Restore.Table(name) != nil {
+		return View{}, refusal(protocol.StatusOverloaded, protocol.SealedMessage)
+	}
+	var log tablestate.LogStatus
+	m.server.Inspect(func(e *engine.Engine) {
+		if e.Replication.TopologyVersion() >= t.Version {
+			log = e.Tables.LogStatus(partition, record)
+		}
+	})
+	r.mu.Lock()
+	response := r.unavailableLocked(t)
+	view := View{replica: r, instance: r.instance, partitions: len(t.Partitions)}
+	r.mu.Unlock()
+	if response.Status != protocol.StatusOK {
+		return View{}, response
+	}
+	if !log.IsOpenPrimary || view.instance == nil || !r.awaitApplied(ctx, log.Revision) {
+		return notReady()
+	}
+	return view, protocol.Response{}
+}
+
+// awaitApplied is await for a caller that can block. It reports false if the replica stops or ctx is done first.
+func (r *replica) awaitApplied(ctx context.Context, index uint64) bool {
+	result := make(chan bool, 1)
+	r.await(index, func(applied bool) { result <- applied })
+	select {
+	case applied := <-result:
+		return applied
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Use calls read with the instance, while no command changes it. Other reads may run at the same time. If it has not
+// called read, the error is ErrChanged or ErrUnavailable.
+func (v View) Use(ctx context.Context, read func(Instance)) error {
+	r := v.replica
+	if !r.access.TryAcquire(1) {
+		// An applier that hangs keeps the semaphore, and the next primary would serve this read.
+		waitCtx, cancel := context.WithTimeout(ctx, monitorInterval+maxBatchTime)
+		defer cancel()
+		if r.access.Acquire(waitCtx, 1) != nil {
+			if ctx.Err() != nil {
+				return tableerr.Outcome(false, fmt.Errorf("the %v is busy: %w", r, tableerr.Cause(ctx)))
+			}
+			return ErrChanged
+		}
+	}
+	defer r.access.Release(1)
+	r.mu.Lock()
+	isCurrent := r.instance == v.instance && r.state.Partitions == v.partitions && !r.state.NeedsPrune
+	r.mu.Unlock()
+	if !isCurrent {
+		return ErrChanged
+	}
+	read(v.instance)
+	return nil
+}
+
+// Export returns a snapshot of a machine for a backup. This node must be the partition's primary in the given epoch, as
+// for CatchUp, and the caller must check afterwards that it still is. The snapshot has every command that was
+// acknowledged before the call, and the Index of its header is exactly its last one.
+func (m *Manager) Export(ctx context.Context, name string, partition int, epoch uint64) (*Export, error) {
+	view, err := m.CatchUp(ctx, name, partition, epoch)
+	if err != nil {
+		return nil, err
+	}
+	r := view.replica
+	r.mu.Lock()
+	applied, isCurrent := r.applied, r.instance == view.instance
+	r.mu.Unlock()
+	if !isCurrent {
+		return nil, ErrChanged
+	}
+	export, err := r.takeExport(ctx, exportRequest{minIndex: applied, isExact: true})
+	if err != nil {
+		return nil, fmt.Errorf("take a snapshot of the %v: %w", r, err)
+	}
+	return export, nil
+}

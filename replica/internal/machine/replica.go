@@ -1,0 +1,300 @@
+package machine
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+)
+
+// Phase is what a replica is doing. The package comment has the transitions.
+type Phase string
+
+// The phases.
+const (
+	// PhaseWaiting waits for the log, or for the split that gives the replica its first state.
+	PhaseWaiting Phase = "waiting"
+	// PhaseCopying has no state that fits the log, and asks the other replicas for a snapshot.
+	PhaseCopying Phase = "copying"
+	// PhaseOpening opens, splits or prunes its state.
+	PhaseOpening Phase = "opening"
+	// PhaseApplying is the usual case.
+	PhaseApplying Phase = "applying"
+	// PhaseStopped has failed. A replica whose application hangs shows this phase too.
+	PhaseStopped Phase = "stopped"
+	// PhaseUndeclared keeps the files of a machine that the program does not declare.
+	PhaseUndeclared Phase = "undeclared"
+)
+
+// exclusive is the weight with which the applier takes replica.access. A read has the weight 1.
+const exclusive = math.MaxInt32
+
+// replica is one machine in one partition on this node. It holds what the applier shares with the other goroutines.
+type replica struct {
+	manager   *Manager
+	machine   *machine
+	partition int
+
+	// ctx ends when the node stops or deletes the replica. done is closed when the applier has returned.
+	ctx    context.Context
+	cancel context.CancelFunc
+	done   chan struct{}
+	// wake tells the applier that anything may have changed.
+	wake    chan struct{}
+	exports chan exportRequest
+	// access keeps reads from seeing the instance while the applier changes it.
+	access *semaphore.Weighted
+	// bytes is the size of the directory. The janitor measures it.
+	bytes atomic.Int64
+	// copied and copyTotal are the progress of the current snapshot in bytes. copies counts the installed ones.
+	copied, copyTotal, copies atomic.Int64
+
+	mu    sync.Mutex
+	phase Phase
+	// instance is nil unless reads may use it.
+	instance Instance
+	// state is the durable one. Its Partitions are 0 if the replica has none.
+	state statedir.State
+	// applied is the last command of the instance. commands counts those of all instances.
+	applied, commands uint64
+	// fault is why the replica has stopped, until it has got past that. copyProblem is why the last copy has failed.
+	fault       *fault
+	copyProblem string
+	// failedCopies counts the rounds of requests in a row in which no replica has offered a snapshot.
+	failedCopies int
+	step         step
+	// awaitsLog makes each round of the monitor wake the applier.
+	awaitsLog bool
+	// awaitedParent is the replica whose split this one waits for, or nil.
+	awaitedParent *replica
+	// hasCaughtUp means that the instance has reached the end of the log at least once.
+	hasCaughtUp bool
+
+	log     logFacts
+	feed    feed
+	waiters []waiter
+	results recentResults
+	// checksum is the last one that the log has asked for.
+	checksum Checksum
+	// primary is nil unless this node is the primary.
+	primary *primary
+	// admitted counts the commands between Admit and Appended.
+	admitted int
+	// commandTime is a moving average of the time that the application needs for one command.
+	commandTime time.Duration
+}
+
+// logFacts is what a replica knows about its log.
+type logFacts struct {
+	// rewrites counts the changes other than appends and trims. Each makes the other fields unknown.
+	rewrites uint64
+	// fits means that the log continues the replica's state.
+	fits   bool
+	floor  uint64
+	volume progress.Volume
+}
+
+// fault is why a replica does not apply its log.
+type fault struct {
+	// index is the first command that the replica cannot apply, or 0 if no command is the cause.
+	index uint64
+	text  string
+}
+
+// step is a call of the application. The monitor finds one that does not return.
+type step struct {
+	// name is "" between two calls.
+	name string
+	// index is as in fault.
+	index uint64
+	// age is how long the monitor has seen the step, and limit the age at which it hangs.
+	age, limit time.Duration
+	isObserved bool
+}
+
+func (s *step) hangs() bool { return s.name != "" && s.age >= s.limit }
+
+// waiter waits until a replica has applied its log up to an index, or to the end. done must not block. Its argument is
+// false if the replica has stopped instead.
+type waiter struct {
+	index uint64
+	done  func(applied bool)
+}
+
+func newReplica(ctx context.Context, manager *Manager, m *machine, partition int) *replica {
+	r := &replica{
+		manager: manager, machine: m, partition: partition, phase: PhaseWaiting,
+		done: make(chan struct{}), wake: make(chan struct{}, 1), exports: make(chan exportRequest),
+		access: semaphore.NewWeighted(exclusive),
+	}
+	r.ctx, r.cancel = context.WithCancel(ctx)
+	return r
+}
+
+// String names the replica in messages.
+func (r *replica) String() string {
+	return fmt.Sprintf("state machine %q of %s on node %s",
+		r.machine.record.Name, topology.PartitionID(r.partition), r.manager.host.ID())
+}
+
+// logAttrs returns the attributes of a log record about the replica.
+func (r *replica) logAttrs(others ...any) []any {
+	return append([]any{"machine", r.machine.record.Name, "partition", r.partition}, others...)
+}
+
+// awaitEnd waits until the applier has returned, or ctx is done. The replica's context must be done.
+func (r *replica) awaitEnd(ctx context.Context) {
+	r.failWaiters()
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		select {
+		case <-r.done:
+		default:
+			r.manager.logger.Warn("a state machine has not closed in time; its methods should not block", r.logAttrs()...)
+		}
+	}
+}
+
+// update changes the shared state in a way that the monitor must notice.
+func (r *replica) update(change func()) {
+	r.mu.Lock()
+	change()
+	r.mu.Unlock()
+	r.manager.wakeMonitor()
+}
+
+func (r *replica) setPhase(phase Phase) { r.update(func() { r.phase = phase }) }
+
+// logReplaced makes the applier compare its state with the log again.
+func (r *replica) logReplaced() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.log.rewrites++
+	r.log.fits = false
+	r.log.floor = 0
+	r.feed.interrupt()
+	wakeup.Signal(r.wake)
+}
+
+func (r *replica) logChanged(change format.Change) {
+	if change.IsDiscard() {
+		r.logReplaced()
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if command, ok := change.Command(); ok {
+		if r.feed.add(command) {
+			wakeup.Signal(r.wake)
+		}
+	} else if floor, ok := change.Floor(); ok {
+		r.raiseFloorLocked(floor.Index)
+		if floor.Index > r.state.Index {
+			wakeup.Signal(r.wake)
+		}
+	}
+}
+
+func (r *replica) raiseFloorLocked(floor uint64) {
+	r.log.floor = max(r.log.floor, floor)
+	r.log.volume.Trim(floor)
+}
+
+// faultLocked returns why the replica does not apply its log, or nil. A replica that only waits has no fault.
+func (r *replica) faultLocked() *fault {
+	if r.step.hangs() {
+		name := r.step.name
+		if r.step.index != 0 {
+			name = fmt.Sprintf("%s, at command %d,", name, r.step.index)
+		}
+		return &fault{index: r.step.index, text: fmt.Sprintf("%s has not returned for %v", name, r.step.limit)}
+	}
+	return r.fault
+}
+
+// await calls done when the replica has applied the log up to an index, which the engine has applied. It may do that
+// before it returns.
+func (r *replica) await(index uint64, done func(applied bool)) {
+	r.mu.Lock()
+	isApplied := r.feed.isDrained || (r.log.fits && r.instance != nil && r.applied >= index)
+	hasStopped := r.ctx.Err() != nil || r.faultLocked() != nil || r.phase == PhaseCopying
+	if !isApplied && !hasStopped {
+		r.waiters = append(r.waiters, waiter{index: index, done: done})
+		r.mu.Unlock()
+		return
+	}
+	r.mu.Unlock()
+	done(isApplied)
+}
+
+// takeWaitersLocked appends the waiters up to an index to taken, and removes them.
+func (r *replica) takeWaitersLocked(taken []waiter, through uint64) []waiter {
+	r.waiters = slices.DeleteFunc(r.waiters, func(w waiter) bool {
+		if w.index <= through {
+			taken = append(taken, w)
+		}
+		return w.index <= through
+	})
+	return taken
+}
+
+func (r *replica) failWaiters() {
+	r.mu.Lock()
+	waiters := r.waiters
+	r.waiters = nil
+	r.mu.Unlock()
+	for _, w := range waiters {
+		w.done(false)
+	}
+}
+
+// Status describes the replica of a machine on one node.
+type Status struct {
+	Machine   string
+	Partition int
+	Phase     Phase
+	// Applied is the last command, and Synced the last one that is known to survive a power failure. The log has the
+	// commands after Floor.
+	Applied, Synced, Floor uint64
+	// Commands counts the commands that this process has applied, including replays.
+	Commands uint64
+	// Lag is how long the oldest unapplied command has been on the node.
+	Lag time.Duration
+	// Bytes is the size of the directory, as of a few seconds ago. LogBytes is an estimate; see progress.Volume.
+	Bytes, LogBytes int64
+	// CopiedBytes and CopyBytes are the progress of a snapshot in PhaseCopying. Copies counts the snapshots that this
+	// process has received and installed.
+	CopiedBytes, CopyBytes, Copies int64
+	// Problem is why the replica has stopped, or why its last attempt to copy has failed. FailedCommand is the command
+	// that it cannot apply, or 0.
+	Problem       string
+	FailedCommand uint64
+}
+
+func (r *replica) status() Status {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := Status{
+		Machine: r.machine.record.Name, Partition: r.partition, Phase: r.phase,
+		Applied: r.applied, Synced: r.state.Index, Floor: r.log.floor, Commands: r.commands, Lag: r.feed.lag(),
+		Bytes: r.bytes.Load(), LogBytes: r.log.volume.Bytes(), Copies: r.copies.Load(),
+	}
+	if r.phase == PhaseCopying {
+		s.CopiedBytes, s.CopyBytes, s.Problem = r.copied.Load(), r.copyTotal.Load(), r.copyProblem
+	} else if f := r.faultLocked(); f != nil {
+		s.Phase, s.Problem, s.FailedCommand = PhaseStopped, f.text, f.index
+	}
+	return s
+}

@@ -1,0 +1,166 @@
+package machine
+
+import (
+	"context"
+	"maps"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
+)
+
+const (
+	// After a list, a sender pauses for minReportPause, and for reportPausePerReplica for each element.
+	minReportPause        = 20 * time.Millisecond
+	reportPausePerReplica = 100 * time.Microsecond
+	// reportRefreshInterval is the time after which a sender repeats a list, in case its stream has broken unnoticed.
+	reportRefreshInterval = 5 * time.Second
+	// reportRetryInterval is the pause after a failure of the stream.
+	reportRetryInterval = 200 * time.Millisecond
+)
+
+// replicaID identifies the replicas of one machine in one partition.
+type replicaID struct {
+	Storage   string
+	Created   uint64
+	Partition int
+}
+
+func (r *replica) id() replicaID {
+	return replicaID{Storage: r.machine.storage, Created: r.machine.record.Created, Partition: r.partition}
+}
+
+// replicaReport is the form of a report on a stream.
+type replicaReport struct {
+	ID     replicaID
+	Report progress.Report
+}
+
+// reportSet has the reports of one node for another. It is immutable.
+type reportSet map[replicaID]progress.Report
+
+// reportExchange carries the reports of followers to their primaries.
+//
+// Suppose that node-2 follows node-1 in five partitions. Whenever one of its reports changes, it sends all five, and
+// node-1 replaces what it had. A lost message or a new stream therefore needs no special handling.
+type reportExchange struct {
+	manager *Manager
+	// senders has one for each primary of a local follower. Only the monitor uses the map.
+	senders map[string]*reportSender
+
+	mu sync.Mutex
+	// received has the last list of each node, and streams the stream on which it has arrived.
+	received map[string]reportSet
+	streams  map[string]net.Conn
+}
+
+// reportSender sends the latest reports to one node.
+type reportSender struct {
+	latest  atomic.Pointer[reportSet]
+	changed chan struct{}
+	stop    context.CancelFunc
+}
+
+func newReportExchange(manager *Manager) *reportExchange {
+	return &reportExchange{
+		manager: manager, senders: make(map[string]*reportSender),
+		received: make(map[string]reportSet), streams: make(map[string]net.Conn),
+	}
+}
+
+// publish replaces the reports for all nodes. It takes ownership of the sets, and does not block.
+func (x *reportExchange) publish(ctx context.Context, byPrimary map[string]reportSet) {
+	for node, sender := range x.senders {
+		if byPrimary[node] == nil {
+			sender.stop()
+			delete(x.senders, node)
+		}
+	}
+	for node, reports := range byPrimary {
+		sender := x.senders[node]
+		if sender == nil {
+			senderCtx, stop := context.WithCancel(ctx)
+			sender = &reportSender{changed: make(chan struct{}, 1), stop: stop}
+			sender.latest.Store(&reports)
+			x.senders[node] = sender
+			x.manager.spawn(func() { x.send(senderCtx, node, sender) })
+		} else if !maps.Equal(*sender.latest.Load(), reports) {
+			sender.latest.Store(&reports)
+			wakeup.Signal(sender.changed)
+		}
+	}
+}
+
+func (x *reportExchange) send(ctx context.Context, node string, sender *reportSender) {
+	for {
+		// A failure needs no message: the engine has its own streams to that node, and reports those.
+		conn, closeConn, err := x.manager.request(ctx, node, peerRequest{Kind: requestReports})
+		if err == nil {
+			sender.stream(ctx, conn)
+			closeConn()
+		}
+		if !wakeup.Sleep(ctx, reportRetryInterval) {
+			return
+		}
+	}
+}
+
+// stream returns when conn has failed, or ctx is done.
+func (s *reportSender) stream(ctx context.Context, conn net.Conn) {
+	for {
+		var list []replicaReport
+		for id, report := range *s.latest.Load() {
+			list = append(list, replicaReport{ID: id, Report: report})
+		}
+		pause := minReportPause + time.Duration(len(list))*reportPausePerReplica
+		if writeMessage(conn, list) != nil || !wakeup.Sleep(ctx, pause) {
+			return
+		}
+		select {
+		case <-s.changed:
+		case <-time.After(reportRefreshInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// receive stores the lists of a node until its stream ends. It then forgets them, so that a node which has gone silent
+// slows no primary.
+func (x *reportExchange) receive(conn net.Conn, node string) {
+	x.mu.Lock()
+	x.streams[node] = conn
+	x.mu.Unlock()
+	for isCurrent := true; isCurrent; {
+		var list []replicaReport
+		err := readMessage(conn, &list)
+		reports := make(reportSet, len(list))
+		for _, element := range list {
+			reports[element.ID] = element.Report
+		}
+
+		x.mu.Lock()
+		switch {
+		case x.streams[node] != conn: // A delayed list must not replace a later one.
+			isCurrent = false
+		case err != nil:
+			isCurrent = false
+			delete(x.streams, node)
+			delete(x.received, node)
+		default:
+			x.received[node] = reports
+		}
+		x.mu.Unlock()
+		x.manager.wakeMonitor()
+	}
+}
+
+// latest returns the last list of each node. The caller owns the outer map.
+func (x *reportExchange) latest() map[string]reportSet {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return maps.Clone(x.received)
+}

@@ -1,0 +1,197 @@
+package machine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/ring"
+)
+
+// Splits
+//
+// Suppose that 16 partitions become 32, and that the last command of partition 3 was 900. The engine leaves the log to
+// partition 3, and gives partition 19 an empty one. Each replica then divides its own state, and no data crosses the
+// network:
+//
+//  1. The applier of partition 3 applies the log up to 900. Each command has the number of partitions, so it finds that
+//     place even in a replay.
+//  2. It saves a snapshot into the directory split-19, which the applier of partition 19 takes over.
+//  3. It makes its own state durable, and records in its manifest that there are 32 partitions.
+//  4. Both call Prune, and make the result durable.
+//
+// A crash repeats steps 2 or 4, which does no harm. The cluster does not wait for any of this; only the calls of the
+// machine do. The primary cannot trim the log past 900 before every in-sync replica has finished step 3.
+
+// splitUpTo divides the state until it has the given number of partitions. The instance must have applied every command
+// of the smaller numbers.
+func (a *applier) splitUpTo(partitions int) error {
+	for a.dir.Manifest().Partitions < partitions {
+		if !a.machine.Prunes {
+			return errNoPrune
+		}
+		// A log that the partition has abandoned may end differently, and the child's log could never show that.
+		for {
+			p, err := a.awaitFit(a.last, a.last, 0)
+			if err != nil {
+				return err
+			}
+			if p.IsCurrent {
+				break
+			}
+			if err := a.awaitLog(); err != nil {
+				return err
+			}
+		}
+		a.setPhase(PhaseOpening)
+		if err := a.splitOnce(); err != nil {
+			return fmt.Errorf("split: %w", err)
+		}
+		a.setPhase(PhaseApplying)
+	}
+	return nil
+}
+
+var errNoPrune = errors.New("the state has the keys of other partitions: give the machine a Prune method")
+
+func (a *applier) splitOnce() error {
+	// A snapshot that is still being saved could include some of what follows.
+	if err := a.awaitSnapshots(); err != nil {
+		return err
+	}
+	count := a.dir.Manifest().Partitions
+	child := a.partition + count
+	if err := a.handOver(child, statedir.State{
+		Index: a.last, Origin: a.last, Partitions: 2 * count, NeedsPrune: true,
+	}); err != nil {
+		return err
+	}
+	if a.last > a.dir.Manifest().Index {
+		if err := a.checkpointNow(); err != nil {
+			return err
+		}
+	}
+	header := a.dir.Manifest().Header
+	header.Partitions, header.NeedsPrune = 2*count, true
+	if err := a.updateState(header); err != nil {
+		return err
+	}
+	a.needsPrune = true
+	return a.pruneIfNeeded()
+}
+
+// handOver saves the first state of a child, unless the child has one.
+func (a *applier) handOver(child int, state statedir.State) error {
+	path := a.machine.handoffPath(child)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if r := a.manager.replicaOf(a.machine.record, child); r != nil && r.partitions() != 0 {
+		return nil
+	}
+	saving := make(chan savedSnapshot, 1)
+	if err := a.snapshot(func(saved savedSnapshot) { saving <- saved }); err != nil {
+		return err
+	}
+	var saved savedSnapshot
+	err := a.call("a snapshot's save function", func() error {
+		saved = <-saving
+		return saved.err
+	})
+	defer a.removeTemp(saved.path)
+	if err != nil {
+		return err
+	}
+
+	wrapper, err := a.newTemp()
+	if err != nil {
+		return err
+	}
+	defer a.removeTemp(wrapper)
+	dir, err := statedir.Open(wrapper)
+	if err == nil {
+		err = statedir.Sync(saved.path)
+	}
+	if err == nil {
+		err = dir.Commit(saved.path, statedir.Header{State: state, Files: saved.header.Files}, a.machine.record.Created)
+	}
+	if err != nil {
+		return err
+	}
+	return fsutil.Rename(wrapper, path)
+}
+
+// adoptHandoff takes over the state that the parent has left, and reports whether there was one.
+func (a *applier) adoptHandoff() (bool, error) {
+	path := a.machine.handoffPath(a.partition)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err := statedir.Remove(a.dir.Path()); err != nil {
+		return false, err
+	}
+	if err := fsutil.Rename(path, a.dir.Path()); err != nil {
+		return false, err
+	}
+	a.dir = nil
+	return true, a.loadDir()
+}
+
+// partitions returns statedir.State.Partitions, or 0 if the replica has no state.
+func (r *replica) partitions() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state.Partitions
+}
+
+// splittingParent returns the local replica that is going to hand this one its first state, or nil.
+func (r *replica) splittingParent() *replica {
+	if r.partition < r.machine.roots || !r.machine.isDeclared() {
+		return nil
+	}
+	count := r.machine.roots
+	for 2*count <= r.partition {
+		count *= 2
+	}
+	parent := r.manager.replicaOf(r.machine.record, r.partition-count)
+	if parent == nil {
+		return nil
+	}
+	parent.mu.Lock()
+	defer parent.mu.Unlock()
+	if parent.state.Partitions > count || parent.phase == PhaseCopying {
+		return nil
+	}
+	return parent
+}
+
+// pruneIfNeeded removes the keys of other partitions from the instance, and makes that durable.
+func (a *applier) pruneIfNeeded() error {
+	if !a.needsPrune {
+		return nil
+	}
+	if !a.machine.Prunes {
+		return errNoPrune
+	}
+	t := a.manager.host.Topology()
+	hash, err := ring.ParseHash(t.Hash)
+	if err != nil {
+		return err
+	}
+	layout := format.LayoutOf(t)
+	layout.Partitions = a.dir.Manifest().Partitions
+	keep := func(key string) bool {
+		partition, _ := layout.Locate(hash, key)
+		return partition == a.partition
+	}
+	err = a.exclusively(func() error { return a.call("Prune", func() error { return a.open.Prune(keep) }) })
+	if err != nil {
+		return err
+	}
+	a.needsPrune = false
+	return a.checkpointNow()
+}

@@ -1,0 +1,302 @@
+package machine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+)
+
+// Snapshots
+//
+// Suppose that node-4 gets a replica whose log starts after command 700:
+//
+//  1. It asks an in-sync follower for a state that has at least that command. The primary comes last among those,
+//     because callers wait for it.
+//  2. The source calls Snapshot between two commands, and saves it into a temporary directory while it continues.
+//  3. It sends the directory as an archive. Node-4 writes it to disk piece by piece, and checks each file's checksum.
+//  4. Node-4 makes it the current state, and replays the log from there.
+//
+// The primary keeps the log for node-4 in the meantime; see package progress. A source whose machine is closed sends
+// its directory as it is, because the application can open that just as well.
+
+// exportTimeout is how long a request for a snapshot waits for the source's applier to take it.
+const exportTimeout = 2 * time.Second
+
+// exportRequest asks an applier for a snapshot. It sends exactly one reply, unless ctx is done first.
+type exportRequest struct {
+	ctx context.Context
+	// minIndex is a command that the snapshot must have.
+	minIndex uint64
+	// isExact asks for a header whose Index is the last command in the snapshot.
+	isExact bool
+	reply   chan savedSnapshot
+}
+
+// Export is a snapshot of one replica in a temporary directory. The caller must call Close.
+type Export struct {
+	*statedir.Archive
+	// Close deletes the directory.
+	Close func()
+}
+
+// takeExport returns a snapshot of a replica whose state fits the partition's current log.
+func (r *replica) takeExport(ctx context.Context, request exportRequest) (*Export, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.ctx, cancel)()
+	request.ctx, request.reply = ctx, make(chan savedSnapshot)
+	select {
+	case r.exports <- request:
+	case <-time.After(exportTimeout):
+		return nil, errors.New("its machine is busy")
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	select {
+	case saved := <-request.reply:
+		if saved.err != nil {
+			r.removeTemp(saved.path)
+			return nil, saved.err
+		}
+		archive := statedir.NewArchive(saved.path, saved.header)
+		return &Export{Archive: archive, Close: func() { r.removeTemp(saved.path) }}, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// export serves a request. It returns an error only if the instance has failed.
+func (a *applier) export(request exportRequest) error {
+	reply := func(saved savedSnapshot) {
+		if saved.err == nil && request.isExact {
+			saved.err = a.makeExact(&saved)
+		}
+		select {
+		case request.reply <- saved:
+		case <-request.ctx.Done():
+			a.removeTemp(saved.path)
+		}
+	}
+	if err := a.checkExport(request.minIndex); err != nil {
+		reply(savedSnapshot{err: err})
+		return nil
+	}
+	if a.open != nil {
+		hasStarted := false
+		defer func() {
+			if !hasStarted {
+				reply(savedSnapshot{err: errors.New("its Snapshot has failed")})
+			}
+		}()
+		err := a.snapshot(reply)
+		hasStarted = err == nil
+		return err
+	}
+	saved := savedSnapshot{header: a.dir.Manifest().Header}
+	if saved.header.Files == nil {
+		saved.header.Files, saved.err = statedir.Scan(a.dir.StatePath())
+	}
+	if saved.err == nil {
+		saved.path, saved.err = a.copyState(a.dir.StatePath(), saved.header)
+	}
+	detach(func() { reply(saved) })
+	return nil
+}
+
+// checkExport returns an error unless the state is one that another replica may continue from.
+func (a *applier) checkExport(minIndex uint64) error {
+	a.mu.Lock()
+	fits := a.log.fits
+	a.mu.Unlock()
+	if !fits || a.dir == nil || a.dir.Manifest() == nil {
+		return errors.New("it has no state that fits the log")
+	}
+	state := a.dir.Manifest().State
+	if a.open != nil {
+		state.Index = a.last
+	}
+	p, err := a.readPage(state, state.Index, state.Index, 0)
+	switch {
+	case err != nil:
+		return err
+	case p.fit != fitContinues || !p.IsCurrent:
+		return errors.New("its log is not current")
+	case state.Partitions < p.layout.Partitions:
+		// The parent could otherwise move away before any node has derived the child.
+		return errors.New("it has not finished a split")
+	case state.Index < minIndex:
+		return fmt.Errorf("it has not reached command %d", minIndex)
+	}
+	return nil
+}
+
+// makeExact opens a snapshot to find its last command. It may be called concurrently with the applier.
+func (a *applier) makeExact(saved *savedSnapshot) (err error) {
+	if !a.machine.isDeclared() {
+		return errors.New("its program does not declare the machine: deploy the machine there, or drop it")
+	}
+	if saved.header.Index, err = a.tryOpen(saved.path, &saved.header); err != nil || saved.header.Files != nil {
+		return err
+	}
+	saved.header.Files, err = statedir.Scan(saved.path)
+	return err
+}
+
+// sendSnapshot serves a requestSnapshot. It first sends a peerResponse, and then the archive.
+func (m *Manager) sendSnapshot(ctx context.Context, conn net.Conn, node string, request peerRequest) {
+	r := m.replica(request.Storage, request.Partition)
+	if r == nil || r.machine.record.Created != request.Created {
+		_ = writeMessage(conn, peerResponse{Error: "it has no replica"}) // The receiver reports its own error.
+		return
+	}
+	select {
+	case m.sends <- struct{}{}:
+		defer m.sends.releaser()()
+	case <-ctx.Done():
+		return
+	}
+	export, err := r.takeExport(ctx, exportRequest{minIndex: request.Index})
+	if err != nil {
+		_ = writeMessage(conn, peerResponse{Error: err.Error()}) // As above.
+		return
+	}
+	defer export.Close()
+	if err = writeMessage(conn, peerResponse{}); err == nil {
+		err = m.server.SendPaced(conn, node, export.Reader())
+	}
+	if err != nil && ctx.Err() == nil {
+		m.logger.Warn("sending the snapshot of a state machine failed", r.logAttrs("node", node, "error", err)...)
+	}
+}
+
+// sources returns the other running replicas of a partition, from the best source of a snapshot to the worst.
+func sources(t *topology.Topology, partition int, self string) []string {
+	p := t.Partitions[partition]
+	rank := func(r topology.Replica) int {
+		switch {
+		case !r.Intact():
+			return 2
+		case r.Node == p.Primary:
+			return 1
+		}
+		return 0
+	}
+	var nodes []string
+	byRank := func(a, b topology.Replica) int { return cmp.Compare(rank(a), rank(b)) }
+	for _, r := range slices.SortedStableFunc(slices.Values(p.Replicas), byRank) {
+		if r.Node != self && t.Active(r.Node) {
+			nodes = append(nodes, r.Node)
+		}
+	}
+	return nodes
+}
+
+// copyFromPeer replaces the state by the snapshot of any replica that has reached a command. No instance may be open.
+func (a *applier) copyFromPeer(minIndex uint64) error {
+	t := a.manager.host.Topology()
+	problems := "no other replica has a usable state"
+	for _, node := range sources(t, a.partition, a.manager.host.ID()) {
+		err := a.copyFrom(node, minIndex)
+		if err != nil {
+			problems += fmt.Sprintf("; node %s: %v", node, err)
+			continue
+		}
+		a.needsCopy = false
+		a.ahead.copiedIn = t.Partitions[a.partition].Epoch
+		a.copies.Add(1)
+		a.update(func() { a.copyProblem, a.failedCopies, a.log.fits = "", 0, false })
+		wakeup.Signal(a.manager.untidy)
+		a.manager.logger.Info("copied a state machine",
+			a.logAttrs("from", node, "bytes", a.copied.Load(), "command", a.dir.Manifest().Index)...)
+		return nil
+	}
+	return errors.New(problems)
+}
+
+func (a *applier) copyFrom(node string, minIndex uint64) error {
+	conn, closeConn, err := a.manager.request(a.ctx, node, peerRequest{
+		Kind: requestSnapshot, Storage: a.machine.storage, Created: a.machine.record.Created,
+		Partition: a.partition, Index: minIndex,
+	})
+	if err != nil {
+		return err
+	}
+	defer closeConn()
+	var response peerResponse
+	if err := readMessage(conn, &response); err != nil {
+		return err
+	} else if response.Error != "" {
+		return errors.New(response.Error)
+	}
+	a.update(func() { a.failedCopies = 0 })
+	var temp string
+	var header statedir.Header
+	err = server.ReceivePaced(conn, func(r io.Reader) (err error) {
+		temp, header, err = a.extract(r)
+		return err
+	})
+	defer a.removeTemp(temp)
+	if err != nil {
+		return err
+	}
+	if a.dir.Manifest() != nil && a.machine.isDeclared() {
+		// The old state goes only for one that is known to open.
+		defer a.endStep()
+		err := a.call("open", func() error {
+			_, err := a.tryOpen(temp, &header)
+			return err
+		})
+		if err := cmp.Or(err, statedir.Sync(temp)); err != nil {
+			return err
+		}
+	}
+	return a.commitState(temp, header)
+}
+
+// extract writes an archive durably into a temporary directory. The caller owns that even after an error.
+func (a *applier) extract(r io.Reader) (temp string, header statedir.Header, err error) {
+	if header, err = statedir.ReadHeader(r); err != nil {
+		return "", header, err
+	}
+	a.copied.Store(0)
+	a.copyTotal.Store(header.Bytes())
+	needed := header.Bytes()
+	if !a.machine.Syncs && a.machine.isDeclared() {
+		needed *= 2 // The machine runs in a copy.
+	}
+	if spare := a.manager.server.Storage().SpareBytes(); needed > spare && !a.manager.config.Options.Volatile {
+		return "", header, fmt.Errorf("the snapshot needs %d bytes, and the disk can spare %d: free some space",
+			needed, max(spare, 0))
+	}
+	if temp, err = a.newTemp(); err != nil {
+		return "", header, err
+	}
+	if err := statedir.Extract(countingReader{Reader: r, count: &a.copied}, header.Files, temp); err != nil {
+		return temp, header, err
+	}
+	return temp, header, statedir.Sync(temp)
+}
+
+// countingReader adds the bytes that it reads to count.
+type countingReader struct {
+	io.Reader
+	count *atomic.Int64
+}
+
+// Read implements io.Reader.
+func (r countingReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	r.count.Add(int64(n))
+	return n, err
+}

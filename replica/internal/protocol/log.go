@@ -1,0 +1,69 @@
+package protocol
+
+import "github.com/skshohagmiah/clusterkit/replica/internal/wire"
+
+// LogChangeKind says what a write does to the command log of a state machine.
+type LogChangeKind uint8
+
+// The kinds. Only LogCommand is for clients.
+const (
+	// LogCommand appends the command Data for the key Write.Scope.Name. Its index is the revision of the write.
+	// Package service responds when the primary's machine has applied it, and sets Response.Result.
+	LogCommand LogChangeKind = iota + 1
+	// LogChecksum appends a request that every replica compute the checksum of its state.
+	LogChecksum
+	// LogTrim deletes the start of the log, up to and including the command Index.
+	LogTrim
+	// LogDiscard deletes the commands after Index.
+	LogDiscard
+	// LogRestart deletes all commands. The log then continues from the state whose last command is Index.
+	LogRestart
+	// LogBase stores Data at the offset Index of the snapshot from which a restored machine starts.
+	LogBase
+)
+
+// LogChange is a change to the command log of a state machine in one partition. The zero value changes nothing.
+type LogChange struct {
+	Kind  LogChangeKind
+	Index uint64
+	// Data has at most MaxValueBytes.
+	Data []byte
+}
+
+// ChangesLog reports whether Log is set.
+func (w *Write) ChangesLog() bool { return w.Log.Kind != 0 }
+
+// size returns an upper bound of the bytes that the change adds to the log entry of a write with that scope.
+func (c *LogChange) size(scope Key) int {
+	if c.Kind == 0 {
+		return 0
+	}
+	// A restart names the table most often: in both ends of a range, and in two keys.
+	return itemOverhead + 4*len(scope.Table) + len(scope.Name) + len(c.Data)
+}
+
+func (w *Write) validateLog() *Error {
+	switch {
+	case !w.ChangesLog():
+		return nil
+	case w.Log.Kind > LogBase:
+		return invalid("unknown change %d of a command log: upgrade this node", w.Log.Kind)
+	case w.Scope.Table == "" || len(w.Calls) != 1 || w.Calls[0].Failed || len(w.Mutations)+len(w.Reads) > 0:
+		return invalid("a change of a command log needs a table and exactly one call, and no mutations or reads")
+	}
+	return checkLimit("the size of the command in bytes", len(w.Log.Data), MaxValueBytes)
+}
+
+func (c *LogChange) appendTo(b []byte) []byte {
+	b = append(b, byte(c.Kind))
+	if c.Kind == 0 {
+		return b
+	}
+	return wire.AppendBytes(wire.AppendUint(b, c.Index), c.Data)
+}
+
+func (c *LogChange) decode(d *wire.Decoder) {
+	if kind := LogChangeKind(d.Byte()); kind != 0 {
+		*c = LogChange{Kind: kind, Index: d.Uint(), Data: d.Bytes()}
+	}
+}

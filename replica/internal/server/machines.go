@@ -1,0 +1,106 @@
+package server
+
+import (
+	"io"
+	"maps"
+	"net"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+)
+
+// Machines is what a Server needs from the state machines of its node. The server holds its mutex while it calls
+// Deliver and MayJoin, so they must neither block nor call the server.
+type Machines interface {
+	// Deliver receives the changes of the command logs, in order.
+	Deliver([]tablestate.LogEvent)
+	// MayJoin reports whether the machines let the replica on a node join the in-sync set of a local primary.
+	MayJoin(t *topology.Topology, partition int, node string) bool
+	// PartitionBytes returns the size of the machines' directories, by partition. The caller owns the result.
+	PartitionBytes() map[int]int64
+}
+
+// MachineHealth is the condition of the state machines in a local replica, from best to worst.
+type MachineHealth uint8
+
+const (
+	// MachinesSound means that every machine keeps up with its log.
+	MachinesSound MachineHealth = iota
+	// MachinesUnproven means that a machine has not caught up yet. A replica that is marked as damaged stays so.
+	MachinesUnproven
+	// MachinesDamaged means that a machine cannot apply its log.
+	MachinesDamaged
+)
+
+// SetMachineHealth reports the partitions that are not MachinesSound. The server takes ownership of the map, which
+// must not be nil.
+func (s *Server) SetMachineHealth(health map[int]MachineHealth) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.machineHealth == nil || !maps.Equal(s.machineHealth, health) {
+		s.machineHealth = health
+		s.stateChanged.Wake()
+	}
+}
+
+// addMachineDamage amends the engine's reports of damage. The caller holds the mutex.
+func (s *Server) addMachineDamage(reports map[int]bool) {
+	t := s.engine.Replication.Topology()
+	if s.config.Machines == nil || t == nil || s.engine.Replication.IsSplitting() {
+		return
+	}
+	if s.machineHealth == nil {
+		// After a restart, the machines have yet to show whether they are the reason for a mark.
+		maps.DeleteFunc(reports, func(_ int, damaged bool) bool { return !damaged })
+		return
+	}
+	for index, health := range s.machineHealth {
+		own := t.Partitions[index].Replica(s.config.Host.ID())
+		switch {
+		case own == nil:
+		case own.Discarding():
+			// The other replicas wait for the end of this state, and a machine needs them to discard its commands.
+		case own.Damaged():
+			delete(reports, index)
+		case health == MachinesDamaged:
+			reports[index] = true
+		}
+	}
+}
+
+// mayJoin implements replication.Config.MayJoin. The caller holds the mutex.
+func (s *Server) mayJoin(partition int, node string) bool {
+	return s.config.Machines == nil || s.config.Machines.MayJoin(s.engine.Replication.Topology(), partition, node)
+}
+
+func (s *Server) machineBytes() map[int]int64 {
+	if s.config.Machines == nil || s.config.Options.Volatile { // The capacity of a Volatile node is its memory.
+		return nil
+	}
+	return s.config.Machines.PartitionBytes()
+}
+
+// SubscribeToState returns a channel that signals when the engine has applied a topology, or a primary has opened, and
+// a function that ends the subscription. The channel may also signal at other times.
+func (s *Server) SubscribeToState() (<-chan struct{}, func()) { return s.stateChanged.Subscribe() }
+
+// SendPaced copies data to a node that calls ReceivePaced, and returns that node's error. The copy yields to
+// replication as a snapshot does. SendPaced closes conn.
+func (s *Server) SendPaced(conn net.Conn, node string, data io.Reader) error {
+	return exchangeSnapshot(conn, s.pacerFor(node), func(paced net.Conn) error {
+		_, err := io.CopyBuffer(paced, data, make([]byte, snapshotChunkBytes))
+		return err
+	})
+}
+
+// ReceivePaced calls store with the data of SendPaced, and tells the sender the result. The function must know where
+// the data ends.
+func ReceivePaced(conn net.Conn, store func(io.Reader) error) error {
+	err := store(&ackingConn{Conn: conn})
+	var reason []byte
+	if err != nil {
+		reason = []byte(err.Error())
+	}
+	_ = writeChunk(conn, reason) // The sender only logs the result.
+	return err
+}

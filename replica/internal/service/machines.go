@@ -1,0 +1,60 @@
+package service
+
+import (
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+func (s *Service) openMachines(nodeOptions tablehost.Config) (err error) {
+	declared := make(map[string]*machine.Declaration)
+	for name, table := range s.declared {
+		if table.Machine != nil {
+			declared[name] = table.Machine
+		}
+	}
+	if s.machineListener, err = s.node.ListenStream(machine.Protocol); err != nil {
+		return err
+	}
+	config := machine.Config{Host: s.node, Options: nodeOptions, Router: s.router, Declared: declared}
+	s.machines, err = machine.NewManager(config)
+	return err
+}
+
+// Machines returns the node's state machines, or nil until the cluster has registered this process.
+func (s *Service) Machines() *machine.Manager {
+	if !s.running.Load() || !s.isAccepted() {
+		return nil
+	}
+	return s.machines
+}
+
+// admitCommand lets a state machine decide whether the engine gets a command, and makes the response wait for it.
+func (s *Service) admitCommand(in *incoming) disposition {
+	var refusal protocol.Response
+	in.proposal, refusal = s.machines.Admit(&in.Request, func(response protocol.Response) {
+		in.Response = response
+		in.respond()
+	})
+	if in.proposal == nil {
+		in.refuse(refusal.Status, refusal.Message)
+		return completed
+	}
+	return forEngine
+}
+
+// checkKind returns why a request does not suit a table or a state machine, or "".
+func (t *catalogTable) checkKind(request *protocol.Request) string {
+	write := &request.Write
+	switch {
+	case !t.Options.StateMachine && write.ChangesLog():
+		return fmt.Sprintf("%q is a table, and takes no commands: use package replica", t.Name)
+	case !t.Options.StateMachine || request.Op == protocol.OpDescribe || write.ChangesLog():
+		return ""
+	case write.IsCheck() && !request.ForClient: // A machine looks for a stored result.
+		return ""
+	}
+	return fmt.Sprintf("%q is a state machine, and has no keys: use package statemachine", t.Name)
+}

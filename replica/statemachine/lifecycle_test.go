@@ -1,0 +1,143 @@
+package statemachine_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+)
+
+func TestFailover_AppliesEachCommandOnce(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		c.Delay(1, 5*time.Millisecond) // Commands are in flight at each kill.
+		c.Delay(2, 5*time.Millisecond)
+		stop := c.startLoad(0)
+		for _, victim := range []int{1, 2, 1} {
+			time.Sleep(333 * time.Millisecond)
+			c.Kill(victim)
+			c.WaitHealthy()
+			c.Restart(victim)
+			c.WaitHealthy()
+		}
+		stop()
+		c.check()
+	})
+}
+
+func TestRestart_ReplaysTheLogAndCopiesNothing(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		c.addToAll(50)
+		for node := range 3 {
+			if c.status(node, 0).Floor == 0 {
+				t.Fatal("the log was never trimmed")
+			}
+			if err := c.Stop(node); err != nil {
+				t.Fatal(err)
+			}
+			c.addToAll(8)
+			time.Sleep(5 * time.Second) // The primaries have many chances to trim.
+			c.Restart(node)
+			c.check()
+			if copies := c.copies(node); copies != 0 {
+				t.Errorf("node %d has copied %d snapshots", node, copies)
+			}
+		}
+	})
+}
+
+func TestLongAbsence_BoundsTheLogAndCopiesASnapshot(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		c.addToAll(10)
+		c.Kill(2)
+		c.addToAll(200)
+		for partition := range 4 {
+			c.await("the log is trimmed", func() bool { return c.status(0, partition).LogBytes < 16<<10 })
+		}
+		c.Restart(2)
+		c.check()
+		if copies := c.copies(2); copies != 4 {
+			t.Errorf("the node has copied %d snapshots, want 4", copies)
+		}
+	})
+}
+
+func TestPowerFailure_EachReplicaRebuildsFromItsOwnDisk(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		for range 3 {
+			c.addToAll(37)
+			c.Kill(0, 1, 2)
+			c.Restart(0, 1, 2)
+			c.check()
+			if copies := c.copies(0) + c.copies(1) + c.copies(2); copies != 0 {
+				t.Errorf("the nodes have copied %d snapshots", copies)
+			}
+		}
+	})
+}
+
+func TestReplacement_MovesTheStateAndDeletesTheDirectories(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		c.addToAll(50)
+		if err := c.Start(3, 4, 5); err != nil {
+			t.Fatal(err)
+		}
+		stop := c.startLoad(3)
+		for node := range 3 {
+			if err := c.Node(3).Admin().Drain(t.Context(), nodeID(node), nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for node := range 3 {
+			c.await("the old node has no directory", func() bool {
+				return len(must(filepath.Glob(filepath.Join(machine.Dir(c.DataDir(node)), "*", "*")))) == 0
+			})
+		}
+		stop()
+		c.check()
+	})
+}
+
+func TestLostDirectory_IsCopiedAgain(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		c.addToAll(50)
+		c.Kill(0, 1, 2)
+		for _, node := range []int{0, 1} { // One of them wins an election, because their logs are complete.
+			if err := os.RemoveAll(machine.Dir(c.DataDir(node))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Restart(0, 1, 2)
+		c.addToAll(1)
+		c.check()
+	})
+}
+
+func TestSplit_DividesTheStateWithoutCopies(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		stop := c.startLoad(0)
+		for _, count := range []int{8, 16} {
+			time.Sleep(time.Second)
+			if err := c.Node(0).Admin().SplitPartitions(t.Context(), count); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Second)
+		stop()
+		c.check()
+		c.Kill(0, 1, 2)
+		c.Restart(0, 1, 2)
+		c.check()
+		if copies := c.copies(0) + c.copies(1) + c.copies(2); copies != 0 {
+			t.Errorf("the nodes have copied %d snapshots", copies)
+		}
+	})
+}

@@ -1,0 +1,78 @@
+package statemachine
+
+import "time"
+
+// Command is one element of a partition's log.
+type Command[C any] struct {
+	// Index is higher than that of every earlier command of the partition, and is never 0. Indexes have gaps, and need
+	// 63 bits.
+	Index uint64
+	// Time is the wall clock of the primary that has accepted the command, in UTC. It is the same on all replicas and in
+	// a replay. Like any wall clock it can go back, for example after a failover.
+	Time time.Time
+	// Key and Value are the arguments of Propose. The machine owns Value.
+	Key   string
+	Value C
+}
+
+// Machine is the state of one partition on one node. C is the type of its commands, and R that of their results.
+// It may also implement [Syncer], [Batcher], [Pruner] and [Checksummer].
+//
+// ClusterKit calls the methods one at a time, and never while a function of Read runs. A machine therefore needs no
+// lock, except for what the save function of Snapshot uses. After an error or a panic, ClusterKit calls only Close.
+type Machine[C, R any] interface {
+	// Applied returns the Index of the last command in the state, or 0 for a new one. ClusterKit calls it after open, and
+	// continues with the next command.
+	Applied() (uint64, error)
+	// Apply changes the state, and records the command's Index in it. A machine with Sync must store the two atomically,
+	// for example in one transaction. ClusterKit encodes the result before it calls another method.
+	//
+	// A rejected command is a result. Return an error only if this replica cannot apply the command, because its
+	// storage has failed or its build does not know the command.
+	Apply(Command[C]) (R, error)
+	// Snapshot returns a function that writes the state into the empty directory dir, so that the open function of New
+	// can open it there. The files must be regular ones, and nothing may change them later. ClusterKit syncs them.
+	//
+	// Commands wait for Snapshot, but not for save, which runs once on another goroutine. A map therefore clones itself
+	// in Snapshot, and a database starts its own backup in save. The snapshot may include later commands, as long as
+	// Applied finds the last of them. Several save functions may run at a time. Close waits for all.
+	Snapshot() (save func(dir string) error)
+	// Close releases the machine's files and goroutines. It need not sync.
+	Close() error
+}
+
+// Syncer is a Machine that keeps its state in its directory, and recovers from a crash by itself, as a database does.
+// ClusterKit opens the same directory after a restart, and takes a snapshot only for another node or a backup.
+//
+// Without Sync, a machine counts as living in memory. ClusterKit then saves a snapshot whenever the log has grown as
+// large as the last one, and opens a copy of that after a restart.
+type Syncer interface {
+	// Sync makes every applied command survive a power failure. ClusterKit calls it after each MiB of commands, and at
+	// most a minute after a command. A power failure may undo later commands, but only whole ones, and from the end.
+	Sync() error
+}
+
+// Batcher is a Machine that applies several commands in one transaction, which is often ten times faster.
+type Batcher interface {
+	// Batch begins a transaction, calls apply, and commits. apply calls Apply for the commands that are waiting: at
+	// least one, and then more for up to 20 ms. If it returns an error or panics, Batch must roll back. Batch may call
+	// apply again after a rollback.
+	//
+	// The replicas form different batches, so neither a result nor the state may depend on them.
+	Batch(apply func() error) error
+}
+
+// Pruner is a Machine that can be split. Without it, "clusterkit split" is refused.
+type Pruner interface {
+	// Prune deletes the data of each key for which keep is false. After a split, both halves start as copies of the whole
+	// state, and call it. It must be deterministic, must not change Applied, and may be repeated after a crash.
+	Prune(keep func(key string) bool) error
+}
+
+// Checksummer is a Machine whose replicas "clusterkit verify" can compare. That finds an Apply which is not
+// deterministic.
+type Checksummer interface {
+	// Checksum returns a hash of the logical state, such as the sorted rows. It must not depend on the layout of files.
+	// The partition's commands and reads wait for it.
+	Checksum() (uint64, error)
+}

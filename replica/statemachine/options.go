@@ -1,0 +1,75 @@
+package statemachine
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+)
+
+// minRetainBytes is the lower limit of WithRetainBytes.
+const minRetainBytes = 1 << 10
+
+// Option changes a machine of New or Dial. The zero value changes nothing.
+type Option struct{ apply func(*options) }
+
+type options struct {
+	codec                 replica.Codec
+	timeout, applyTimeout time.Duration
+	retainBytes           int64
+}
+
+func collectOptions(list []Option) (options, error) {
+	o := options{applyTimeout: machine.DefaultApplyTimeout, retainBytes: machine.DefaultRetainBytes}
+	for _, option := range list {
+		if option.apply != nil {
+			option.apply(&o)
+		}
+	}
+	switch {
+	case o.timeout < 0:
+		return o, fmt.Errorf("%w: the timeout is %v: use a positive one, or 0 for 10 s", replica.ErrInvalid, o.timeout)
+	case o.applyTimeout < time.Second || o.applyTimeout > 24*time.Hour:
+		return o, fmt.Errorf("%w: the apply timeout is %v: use 1 s to 24 h", replica.ErrInvalid, o.applyTimeout)
+	case o.retainBytes < minRetainBytes || o.retainBytes > 1<<50:
+		return o, fmt.Errorf("%w: the retained log has %d bytes: use 1 KiB to 1 PiB", replica.ErrInvalid, o.retainBytes)
+	}
+	return o, nil
+}
+
+// WithCodec sets the encoding of commands, which must be the same in all programs. The default is that of a table: bytes
+// and strings as they are, protobuf for its messages, and CBOR for the rest. Results always use the default.
+//
+// The built-in codecs refuse a command that sets a field which this build lacks. Your own has to do that itself.
+func WithCodec(codec replica.Codec) Option { return Option{func(o *options) { o.codec = codec }} }
+
+// WithTimeout limits a call whose context has no deadline. It does not limit the function of Read. The default is 10 s.
+func WithTimeout(d time.Duration) Option { return Option{func(o *options) { o.timeout = d }} }
+
+// WithApplyTimeout sets how long one command may take, from 1 s to 24 h. The default is 5 s. Dial ignores it.
+//
+// After that time the replica counts as hanging, and another one takes over. It returns to service if the call ends.
+// The limit also applies to Sync, to Snapshot without its save function, and to a Read for which a command waits.
+// Opening, Prune and Checksum may take 60 times as long.
+func WithApplyTimeout(d time.Duration) Option { return Option{func(o *options) { o.applyTimeout = d }} }
+
+// WithRetainBytes sets how much of each partition's log is kept for a replica that is down or behind, from 1 KiB on.
+// The default is 64 MiB, and the size of the partition's directory applies if that is larger. A replica that has missed
+// more copies a snapshot. Below 4 MiB, the option also makes syncs and snapshots more frequent. Dial ignores it.
+func WithRetainBytes(bytes int64) Option { return Option{func(o *options) { o.retainBytes = bytes }} }
+
+// ProposeOption changes one call of Propose. The zero value changes nothing.
+type ProposeOption struct{ apply func(*rawtable.WriteOptions) }
+
+// WithIdempotencyKey makes a command take effect once, however often the application proposes it within 10 minutes. Use
+// it to repeat a call after replica.ErrUnknown. The idempotency key has 1 to 256 bytes, and belongs to the command's key.
+// Such a call needs a second write, which stores its result.
+//
+// A repetition returns the first result. It fails with replica.ErrKeyReused if its command is another one, and with
+// replica.ErrAlreadyApplied if the result is gone. That happens to a result above 4 KiB, and to one that was not stored
+// because the first call has failed, once the replicas have restarted or have applied thousands of other commands.
+func WithIdempotencyKey(key string) ProposeOption {
+	return ProposeOption{func(o *rawtable.WriteOptions) { o.SetIdempotencyKey(key) }}
+}

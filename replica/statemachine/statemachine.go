@@ -1,0 +1,267 @@
+package statemachine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/codec"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/ring"
+)
+
+// ErrDiscarded means that an operator has removed the command from the log with "clusterkit promote". It has no effect.
+// A repetition with the same idempotency key gets this error too.
+const ErrDiscarded = tableerr.ErrDiscarded
+
+// Proposer sends commands to a state machine. Create it with [Dial]; a [Set] has one too. Its methods may be called
+// concurrently.
+type Proposer[C, R any] struct {
+	raw      *rawtable.Table
+	commands *codec.Typed[C]
+	results  *codec.Typed[R]
+}
+
+// Set is a state machine in all partitions. Create it with [New]. Its methods may be called concurrently.
+type Set[M Machine[C, R], C, R any] struct {
+	Proposer[C, R]
+	node    *clusterkit.ClusterKit
+	service *service.Service
+}
+
+// New declares a state machine on a node. Call it before Start, on every node. The name has 1 to 128 printable bytes of
+// UTF-8, and no table may have it.
+//
+// open returns the machine for a directory. That is empty for a new partition, and otherwise has what the machine or its
+// Snapshot has written. ClusterKit creates, copies and deletes the directories, which are in DataDir. It calls open
+// concurrently, and also to check a snapshot, so open must have no effect outside its directory.
+//
+// If the declaration is invalid, Start returns the error, and so does every call. That includes replica.ErrType if
+// values of C or R would not come back equal from their encoding. The cluster refuses a node whose C has changed the
+// type of a field. Adding a field is safe, but a build that lacks it stops at the first command that sets it.
+func New[M Machine[C, R], C, R any](
+	node *clusterkit.ClusterKit, name string, open func(dir string) (M, error), options ...Option,
+) *Set[M, C, R] {
+	set := &Set[M, C, R]{node: node}
+	if err := set.declare(name, open, options); err != nil {
+		set.Proposer = Proposer[C, R]{raw: rawtable.Invalid(name, err)}
+	}
+	return set
+}
+
+func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list []Option) (err error) {
+	if s.service, err = service.Attach(tablehost.Of(s.node)); err != nil {
+		return err
+	}
+	o, err := s.configure(name, list)
+	if err == nil && open == nil {
+		err = fmt.Errorf("statemachine: %q: %w: the open function is nil", name, replica.ErrInvalid)
+	}
+	if err != nil {
+		return s.service.Reject(err)
+	}
+	s.raw = s.service.DB().LocalTable(name, o.timeout)
+	declaration := &machine.Declaration{
+		Open: func(dir string) (machine.Instance, error) {
+			opened, err := open(dir)
+			return &instance[M, C, R]{Proposer: &s.Proposer, machine: opened}, err
+		},
+		Check: func(command []byte) error {
+			_, err := s.commands.DecodeAll(command)
+			return err
+		},
+		Syncs: implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: implements[M, Checksummer](),
+		ApplyTimeout: o.applyTimeout, RetainBytes: o.retainBytes,
+	}
+	record := topology.Table{Name: name, Format: s.commands.Format(), Options: topology.TableOptions{StateMachine: true}}
+	return s.service.DeclareTable(service.Declaration{Table: record, Machine: declaration})
+}
+
+func implements[M, I any]() bool { return reflect.TypeFor[M]().Implements(reflect.TypeFor[I]()) }
+
+// configure checks a declaration, and sets the codecs.
+func (p *Proposer[C, R]) configure(name string, list []Option) (options, error) {
+	o, err := collectOptions(list)
+	if name == "" || !textcheck.IsPrintable(name, protocol.MaxTableBytes) {
+		err = fmt.Errorf("%w: the name is invalid: use 1 to %d printable bytes of UTF-8",
+			replica.ErrInvalid, protocol.MaxTableBytes)
+	}
+	err = cmp.Or(err, tableerr.FromFault(guard.Call(func() (err error) {
+		if p.commands, err = codec.For[C](o.codec); err != nil {
+			return fmt.Errorf("the commands: %w", err)
+		}
+		if p.results, err = codec.For[R](nil); err != nil {
+			return fmt.Errorf("the results: %w", err)
+		}
+		return nil
+	})))
+	if err != nil {
+		return o, fmt.Errorf("statemachine: %q: %w", name, err)
+	}
+	return o, nil
+}
+
+// Dial returns a Proposer for a state machine of the cluster that c is connected to. It does not use the network, and
+// the result is usable until c is closed. The error reports an invalid name, option or type.
+//
+// The first call compares C with the cluster's record, and fails with replica.ErrTypeMismatch if they conflict. The
+// client's role must allow it to write the command's key, in a table with the machine's name.
+func Dial[C, R any](c *client.Client, name string, options ...Option) (*Proposer[C, R], error) {
+	p := &Proposer[C, R]{}
+	o, err := p.configure(name, options)
+	if err != nil {
+		return nil, err
+	}
+	p.raw = rawtable.ClientDB(c).RemoteTable(name, o.timeout, p.commands.Compatible)
+	return p, nil
+}
+
+// Propose applies a command to the machine of the key's partition, and returns the result of Apply. The key has at most
+// 4 KiB, and may have a hash tag as in a table. The command and the result each have at most 1 MiB when encoded.
+//
+// Propose returns when the command is in the log of every in-sync replica, and the primary has applied it. It retries
+// through a failover, and the command still takes effect once. It gives up when ctx is done, or after the time of
+// WithTimeout if ctx has no deadline. The errors are those of package replica:
+//
+//   - ErrUnavailable means that the command has no effect. It may come with ErrOverloaded if Apply is too slow, or with
+//     ErrDamaged if the machine has stopped on all replicas.
+//   - ErrUnknown means that the command may take effect, now or later. See WithIdempotencyKey.
+//   - ErrAlreadyApplied means that it has taken effect, and that its result is gone or cannot be encoded.
+//   - ErrTypeMismatch and ErrUnknownTable mean that the primary runs a build without this command or this machine.
+func (p *Proposer[C, R]) Propose(ctx context.Context, key string, command C, options ...ProposeOption) (R, error) {
+	o := rawtable.WriteOptions{Codec: p.commands}
+	if len(options) > 0 {
+		o = collectProposeOptions(o, options)
+	}
+	var result, zero R
+	encode := func() ([]byte, error) { return p.commands.Encode(command) }
+	decode := func(encoded []byte) (err error) {
+		result, err = p.results.Decode(encoded)
+		return err
+	}
+	if err := p.raw.Propose(ctx, key, o, encode, decode); err != nil {
+		return zero, err
+	}
+	return result, nil
+}
+
+func collectProposeOptions(o rawtable.WriteOptions, options []ProposeOption) rawtable.WriteOptions {
+	for _, option := range options {
+		if option.apply != nil {
+			option.apply(&o)
+		}
+	}
+	return o
+}
+
+// Read calls read once with the machine of the key's partition, and returns its error. The machine has every command
+// that was acknowledged before the call, so the read is linearizable.
+//
+// Only the key's owner can read. Call Read in a handler of clusterkit.ClusterKit.Route, with clusterkit.WithHashTags if
+// keys have tags. On another node the error is a *clusterkit.NotPrimaryError. Read waits for a machine that is catching
+// up, and otherwise fails with replica.ErrUnavailable, as Propose does.
+//
+// read runs on the calling goroutine, and concurrently with other reads. It must not change the machine, keep it, or
+// call Propose or Read. The partition's commands wait for it, so it should not wait for a client. A panic becomes
+// replica.ErrPanicked.
+func (s *Set[M, C, R]) Read(ctx context.Context, key string, read func(M) error) error {
+	if err := cmp.Or(s.raw.Err(), policy.Authorize(ctx, protocol.OpGet, s.raw.Key(key))); err != nil {
+		return err
+	}
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, s.raw.Timeout())
+		defer cancel()
+	}
+	for {
+		view, err := s.catchUp(ctx, key)
+		if err == nil {
+			var readErr error
+			err = view.Use(ctx, func(opened machine.Instance) {
+				readErr = guard.Call(func() error { return read(opened.(*instance[M, C, R]).machine) })
+			})
+			if err == nil {
+				return tableerr.FromFault(readErr)
+			}
+		}
+		if !errors.Is(err, machine.ErrChanged) {
+			return err
+		}
+		if ctx.Err() != nil {
+			return tableerr.Outcome(false, tableerr.Cause(ctx))
+		}
+	}
+}
+
+// catchUp returns the local machine of a key, if this node was its owner while the machine caught up.
+func (s *Set[M, C, R]) catchUp(ctx context.Context, key string) (view machine.View, err error) {
+	hashed, _ := ring.HashTag(key)
+	err = s.node.Read(ctx, hashed, func(p *clusterkit.Partition) (err error) {
+		machines := s.service.Machines()
+		if machines == nil {
+			return clusterkit.ErrNotReady
+		}
+		view, err = machines.CatchUp(ctx, s.raw.Name(), p.Index, p.Epoch)
+		return err
+	})
+	return view, err
+}
+
+// instance adapts a Machine to encoded values. It implements machine.Instance.
+type instance[M Machine[C, R], C, R any] struct {
+	*Proposer[C, R]
+	machine M
+}
+
+func (i *instance[M, C, R]) Applied() (uint64, error)         { return i.machine.Applied() }
+func (i *instance[M, C, R]) Snapshot() func(dir string) error { return i.machine.Snapshot() }
+func (i *instance[M, C, R]) Close() error                     { return i.machine.Close() }
+func (i *instance[M, C, R]) Sync() error                      { return any(i.machine).(Syncer).Sync() }
+func (i *instance[M, C, R]) Checksum() (uint64, error) {
+	return any(i.machine).(Checksummer).Checksum()
+}
+
+func (i *instance[M, C, R]) Prune(keep func(key string) bool) error {
+	return any(i.machine).(Pruner).Prune(keep)
+}
+
+func (i *instance[M, C, R]) Batch(apply func() error) error {
+	if batcher, ok := any(i.machine).(Batcher); ok {
+		return batcher.Batch(apply)
+	}
+	return apply()
+}
+
+func (i *instance[M, C, R]) Apply(command format.Command) (machine.Result, error) {
+	value, err := i.commands.DecodeAll(command.Value)
+	if err != nil {
+		return machine.Result{}, fmt.Errorf("%w: %w", machine.ErrUndecodable, err)
+	}
+	result, err := i.machine.Apply(Command[C]{
+		Index: command.Index, Time: time.Unix(0, int64(command.Time)).UTC(), Key: string(command.Key), Value: value,
+	})
+	if err != nil {
+		return machine.Result{}, err
+	}
+	encoded, err := i.results.Encode(result)
+	if err := cmp.Or(err, tableerr.CheckSize("result", encoded)); err != nil {
+		return machine.Result{Problem: err.Error()}, nil
+	}
+	return machine.Result{Value: encoded}, nil
+}
