@@ -13,7 +13,7 @@ SCREENSHOT ?= docs/dashboard.png
 MODULES := . adapters examples bench
 # The pure packages have no I/O and no goroutines. .golangci.yml enforces this.
 PURE := topology internal/control/topology internal/control/fsm internal/control/quiesce internal/version ring ring/hashring rebalance/placement \
-	$(addprefix replica/internal/,diskspace engine format protocol replication replog scrub/schedule tablestate uptime wire worklist) \
+	$(addprefix replica/internal/,diskspace engine format machine/progress protocol replication replog scrub/schedule tablestate uptime wire worklist) \
 	$(addprefix replica/internal/replication/,catchup compare lag repair rounds) \
 	$(addprefix replica/internal/tablestate/,history locks rowcache) replica/lock/internal/queue
 MATRIX := internal/testutil/matrix
@@ -121,7 +121,7 @@ test-wine: ## run the Windows builds of the tests under Wine (WINE_PACKAGES=patt
 	@GO=$(GO) tools/test-wine.sh $(WINE_PACKAGES)
 
 api: ## check that no exported name was removed or changed since the baselines in api/ were recorded
-	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) api/clusterkit.txt . ./cache ./client ./http/api ./replica ./replica/lock ./replica/replicatest ./ring ./topology
+	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) api/clusterkit.txt . ./cache ./client ./http/api ./replica ./replica/lock ./replica/replicatest ./replica/statemachine ./ring ./topology
 	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) -C adapters api/adapters.txt ./...
 
 api-record: ## record the exported API in api/; review the difference before you commit it

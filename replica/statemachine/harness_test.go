@@ -125,10 +125,14 @@ func (c durableCounters) Batch(apply func() error) error {
 // faults lets a test change what the machines of a cluster do.
 type faults struct {
 	beforeApply atomic.Pointer[func(node string, command *statemachine.Command[add]) error]
-	beforeSave  atomic.Pointer[func(node string, state *counterState) error]
+	// openTime is a time.Duration. A slow open makes a restarted machine read its log from storage, after the trims that
+	// its node has missed. A fast one may get all commands while they arrive.
+	openTime   atomic.Int64
+	beforeSave atomic.Pointer[func(node string, state *counterState) error]
 }
 
 func (f *faults) open(node, dir string) (*counters, error) {
+	time.Sleep(time.Duration(f.openTime.Load()))
 	c := &counters{dir: dir, node: node, faults: f}
 	c.counterState = counterState{Totals: make(map[string]int64), Histories: make(map[string]uint64)}
 	encoded, err := os.ReadFile(filepath.Join(dir, stateFile))

@@ -31,6 +31,7 @@ func TestRestart_ReplaysTheLogAndCopiesNothing(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
 		c.addToAll(50)
+		c.openTime.Store(int64(2 * time.Second))
 		for node := range 3 {
 			if c.status(node, 0).Floor == 0 {
 				t.Fatal("the log was never trimmed")
@@ -58,6 +59,7 @@ func TestLongAbsence_BoundsTheLogAndCopiesASnapshot(t *testing.T) {
 		for partition := range 4 {
 			c.await("the log is trimmed", func() bool { return c.status(0, partition).LogBytes < 16<<10 })
 		}
+		c.openTime.Store(int64(2 * time.Second))
 		c.Restart(2)
 		c.check()
 		if copies := c.copies(2); copies != 4 {
