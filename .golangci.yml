@@ -286,10 +286,12 @@ linters:
             - "!${base-path}/{bench,examples,internal/lab}/**"
             - "!${base-path}/internal/testutil/**"
             - "!${base-path}/replica/replicatest/**"
+            - "!${base-path}/replica/statemachine/machinetest/**"
           deny:
             - {pkg: github.com/skshohagmiah/clusterkit/internal/testutil, desc: &support the library does not import test support}
             - {pkg: github.com/skshohagmiah/clusterkit/internal/lab, desc: *support}
             - {pkg: github.com/skshohagmiah/clusterkit/replica/replicatest, desc: *support}
+            - {pkg: github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest, desc: *support}
             - {pkg: testing, desc: *support}
 
         no-debug-handlers:
@@ -384,7 +386,7 @@ linters:
         path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce|topology)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(diskspace|engine|format|kv|protocol|replication|replog|scrub/schedule|tablestate|uptime|wire|worklist))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
-        path: ^(cmd|internal/lab|internal/testutil)/ # No node runs this code.
+        path: ^(cmd|internal/lab|internal/testutil|replica/statemachine/machinetest)/ # No node runs this code.
       - linters: [forbidigo]
         text: "portable:"
         path: _(test|linux|unix)\.go$|^(bench|examples|internal/lab|internal/testutil)/

@@ -121,7 +121,7 @@ test-wine: ## run the Windows builds of the tests under Wine (WINE_PACKAGES=patt
 	@GO=$(GO) tools/test-wine.sh $(WINE_PACKAGES)
 
 api: ## check that no exported name was removed or changed since the baselines in api/ were recorded
-	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) api/clusterkit.txt . ./cache ./client ./http/api ./replica ./replica/lock ./replica/replicatest ./replica/statemachine ./ring ./topology
+	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) api/clusterkit.txt . ./cache ./client ./http/api ./replica ./replica/lock ./replica/replicatest ./replica/statemachine ./replica/statemachine/machinetest ./ring ./topology
 	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) -C adapters api/adapters.txt ./...
 
 api-record: ## record the exported API in api/; review the difference before you commit it

@@ -1,0 +1,224 @@
+package machinetest
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"reflect"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+)
+
+// instance is an open machine, which has applied checker.log[:position].
+type instance[M statemachine.Machine[C, R], C, R any] struct {
+	checker  *checker[M, C, R]
+	machine  M
+	dir      string
+	position int
+}
+
+func implements[M, I any]() bool { return reflect.TypeFor[M]().Implements(reflect.TypeFor[I]()) }
+
+// withNew calls use with a new machine that has advanced to a position, and then closes it.
+func (c *checker[M, C, R]) withNew(position int, use func(*instance[M, C, R]) error) error {
+	dir, err := os.MkdirTemp(c.root, "")
+	if err != nil {
+		return err
+	}
+	return c.with(dir, 0, 0, func(m *instance[M, C, R]) error {
+		if err := m.advance(position); err != nil {
+			return err
+		}
+		return use(m)
+	})
+}
+
+// with opens a directory whose position must be between lowest and highest, calls use, and closes the machine.
+func (c *checker[M, C, R]) with(dir string, lowest, highest int, use func(*instance[M, C, R]) error) (err error) {
+	machine, err := c.open(dir)
+	if err != nil {
+		return fmt.Errorf("open: %w", err)
+	}
+	defer func() {
+		if closeErr := machine.Close(); err == nil && closeErr != nil {
+			err = fmt.Errorf("the call of Close: %w", closeErr)
+		}
+	}()
+	applied, err := machine.Applied()
+	if err != nil {
+		return fmt.Errorf("the call of Applied: %w", err)
+	}
+	for position := lowest; position <= highest; position++ {
+		if c.indexAt(position) == applied {
+			return use(&instance[M, C, R]{checker: c, machine: machine, dir: dir, position: position})
+		}
+	}
+	want := c.describeIndex(c.indexAt(lowest))
+	if highest > lowest {
+		want += " or a later one, up to " + c.describeIndex(c.indexAt(highest))
+	}
+	return fmt.Errorf("after open, Applied returns %s, want %s\nStore all 63 bits of the Index together with the state",
+		c.describeIndex(applied), want)
+}
+
+// indexAt returns what Applied must return at a position.
+func (c *checker[M, C, R]) indexAt(position int) uint64 {
+	if position == 0 {
+		return 0
+	}
+	return c.log[position-1].Index
+}
+
+func (c *checker[M, C, R]) describeIndex(index uint64) string {
+	hasIndex := func(command statemachine.Command[[]byte]) bool { return command.Index == index }
+	if i := slices.IndexFunc(c.log, hasIndex); i >= 0 {
+		return fmt.Sprintf("%d (the Index of %s)", index, c.describeCommand(i))
+	}
+	return fmt.Sprint(index)
+}
+
+func (c *checker[M, C, R]) describeCommand(i int) string {
+	return fmt.Sprintf("commands[%d] for the key %q", i, c.log[i].Key)
+}
+
+// recordRest applies the remaining commands one by one. Their results and the states become what the checker wants.
+func (m *instance[M, C, R]) recordRest() error {
+	c := m.checker
+	for {
+		state, err := m.state()
+		if err = cmp.Or(err, m.checkApplied()); err != nil {
+			return err
+		}
+		c.wantStates = append(c.wantStates, state)
+		if m.position == len(c.log) {
+			return nil
+		}
+		results, err := m.applyBatch(m.position+1, nil)
+		if err != nil {
+			return err
+		}
+		c.wantResults = append(c.wantResults, results...)
+	}
+}
+
+// advance applies the commands up to a position in one batch, and compares the machine with the first run.
+func (m *instance[M, C, R]) advance(to int) error {
+	c, from := m.checker, m.position
+	if from == to {
+		return nil
+	}
+	results, err := m.applyBatch(to, nil)
+	if err != nil {
+		return err
+	}
+	for i, encoded := range results {
+		if bytes.Equal(encoded, c.wantResults[from+i]) {
+			continue
+		}
+		// Equal values need not have the same encoding.
+		got, gotErr := c.results.Decode(encoded)
+		want, wantErr := c.results.Decode(c.wantResults[from+i])
+		if err := cmp.Or(gotErr, wantErr); err != nil {
+			return fmt.Errorf("decode the result of %s: %w", c.describeCommand(from+i), err)
+		}
+		if !reflect.DeepEqual(got, want) {
+			return fmt.Errorf("the result of %s differs:\n      now: %+v\nfirst run: %+v",
+				c.describeCommand(from+i), got, want)
+		}
+	}
+	return cmp.Or(m.checkApplied(), m.checkState())
+}
+
+// applyBatch applies the commands up to a position, and returns their encoded results. If last is not nil, the function
+// that Batch gets ends with it.
+func (m *instance[M, C, R]) applyBatch(to int, last func() error) (results [][]byte, err error) {
+	applyErr := errors.New("the function that Batch was given has not returned: call it, and do not recover its panic")
+	apply := func() error {
+		if results, applyErr = m.applyEach(to); applyErr == nil && last != nil {
+			applyErr = last()
+		}
+		return applyErr
+	}
+	err = guard.WithStack(guard.Call(func() error {
+		if batcher, ok := any(m.machine).(statemachine.Batcher); ok {
+			return batcher.Batch(apply)
+		}
+		return apply()
+	}))
+	m.position = to
+	return results, cmp.Or(err, applyErr)
+}
+
+func (m *instance[M, C, R]) applyEach(to int) (results [][]byte, err error) {
+	c := m.checker
+	for i := m.position; i < to; i++ {
+		command := c.log[i]
+		value, err := c.commands.DecodeAll(command.Value)
+		if err != nil {
+			return nil, fmt.Errorf("decode %s: %w", c.describeCommand(i), err)
+		}
+		result, err := m.machine.Apply(statemachine.Command[C]{
+			Index: command.Index, Time: command.Time, Key: command.Key, Value: value,
+		})
+		if err != nil {
+			return nil, fmt.Errorf("applying %s has failed: %w\nAn error stops the replica: return a rejection as a result",
+				c.describeCommand(i), err)
+		}
+		encoded, err := c.results.Encode(result)
+		if err = cmp.Or(err, tableerr.CheckSize("result", encoded)); err != nil {
+			return nil, fmt.Errorf("encode the result of %s: %w", c.describeCommand(i), err)
+		}
+		results = append(results, encoded)
+	}
+	return results, nil
+}
+
+func (m *instance[M, C, R]) prune(keep func(key string) bool) error {
+	if err := any(m.machine).(statemachine.Pruner).Prune(keep); err != nil {
+		return fmt.Errorf("the call of Prune: %w", err)
+	}
+	return m.checkApplied()
+}
+
+func (m *instance[M, C, R]) checkApplied() error {
+	applied, err := m.machine.Applied()
+	if err != nil {
+		return fmt.Errorf("the call of Applied: %w", err)
+	}
+	if c := m.checker; applied != c.indexAt(m.position) {
+		return fmt.Errorf("the call of Applied returns %s, want %s\n"+
+			"Store the Index of each command, also of a rejected one. Indexes have gaps, and need 63 bits",
+			c.describeIndex(applied), c.describeIndex(c.indexAt(m.position)))
+	}
+	return nil
+}
+
+// state returns all that the machine shows of its state, which may be nothing.
+func (m *instance[M, C, R]) state() (state string, err error) {
+	if m.checker.describe != nil {
+		if state, err = m.checker.describe(m.machine); err != nil {
+			return "", fmt.Errorf("the function of WithState: %w", err)
+		}
+	}
+	if checksummer, ok := any(m.machine).(statemachine.Checksummer); ok {
+		sum, err := checksummer.Checksum()
+		if err != nil {
+			return "", fmt.Errorf("the call of Checksum: %w", err)
+		}
+		state = fmt.Sprintf("checksum %016x %s", sum, state)
+	}
+	return state, nil
+}
+
+func (m *instance[M, C, R]) checkState() error {
+	got, err := m.state()
+	if want := m.checker.wantStates[m.position]; err == nil && got != want {
+		return fmt.Errorf("the state after %d commands differs:\n      now: %s\nfirst run: %s", m.position, got, want)
+	}
+	return err
+}
