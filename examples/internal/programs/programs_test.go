@@ -29,6 +29,7 @@ var programs = []program{
 	{"limiter", "-limiter", "POST", "/ann"},
 	{"shop", "-shop", "PUT", "/acme/stock/anvil/5"},
 	{"chat", "-chat", "", ""},
+	{"kv", "-kv", "PUT", "/color"},
 }
 
 // A command without a README is a small program. It must be in the list above, and need no other file of the examples.

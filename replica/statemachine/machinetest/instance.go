@@ -218,7 +218,11 @@ func (m *instance[M, C, R]) state() (state string, err error) {
 func (m *instance[M, C, R]) checkState() error {
 	got, err := m.state()
 	if want := m.checker.wantStates[m.position]; err == nil && got != want {
-		return fmt.Errorf("the state after %d commands differs:\n      now: %s\nfirst run: %s", m.position, got, want)
+		when := "of a new machine"
+		if m.position > 0 {
+			when = fmt.Sprintf("after commands[%d]", m.position-1)
+		}
+		return fmt.Errorf("the state %s differs:\n      now: %s\nfirst run: %s", when, got, want)
 	}
 	return err
 }

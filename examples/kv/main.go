@@ -1,0 +1,188 @@
+// Command kv is a sharded, replicated key-value store whose storage engine is a Go map.
+// It keeps every acknowledged write through joins, restarts and crashes, and has no replication code.
+//
+// It shows package statemachine, and Read inside a Route. docs/own-storage.md explains it. To run it:
+//
+//	go build
+//	./kv -id node-1 -http 127.0.0.1:8080 -kv 127.0.0.1:9080 &
+//	./kv -id node-2 -http 127.0.0.1:8081 -kv 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	curl -X PUT -d blue localhost:9080/color
+//	curl localhost:9081/color # blue
+//	curl -X DELETE localhost:9081/color
+package main
+
+import (
+	"context"
+	"encoding/gob"
+	"errors"
+	"flag"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"io/fs"
+	"log"
+	"maps"
+	"net/http"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+)
+
+// DistributedKV is one partition of the store. It needs no lock, because ClusterKit calls one method at a time.
+type DistributedKV struct {
+	Store map[string]string
+	Last  uint64 // the index of the last command
+}
+
+// Change is a command. It sets or deletes a key.
+type Change struct {
+	Value  []byte
+	Delete bool
+}
+
+// Apply runs on every replica, with the same commands in the same order. Its result says whether the key existed.
+func (kv *DistributedKV) Apply(command statemachine.Command[Change]) (existed bool, err error) {
+	_, existed = kv.Store[command.Key]
+	if command.Value.Delete {
+		delete(kv.Store, command.Key)
+	} else {
+		kv.Store[command.Key] = string(command.Value.Value)
+	}
+	kv.Last = command.Index
+	return existed, nil
+}
+
+func (kv *DistributedKV) Applied() (uint64, error) { return kv.Last, nil }
+func (kv *DistributedKV) Close() error             { return nil }
+
+// Snapshot clones the state while commands wait. The function that it returns writes the clone while they continue.
+func (kv *DistributedKV) Snapshot() func(dir string) error {
+	clone := DistributedKV{Store: maps.Clone(kv.Store), Last: kv.Last}
+	return func(dir string) error {
+		file, err := os.Create(filepath.Join(dir, "kv.gob"))
+		if err != nil {
+			return err
+		}
+		return errors.Join(gob.NewEncoder(file).Encode(clone), file.Close())
+	}
+}
+
+// openKV loads a snapshot. The directory of a new partition is empty.
+func openKV(dir string) (*DistributedKV, error) {
+	kv := &DistributedKV{Store: map[string]string{}}
+	file, err := os.Open(filepath.Join(dir, "kv.gob"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return kv, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return kv, errors.Join(gob.NewDecoder(file).Decode(kv), file.Close())
+}
+
+// Prune is optional. It lets "clusterkit split" divide a partition.
+func (kv *DistributedKV) Prune(keep func(key string) bool) error {
+	maps.DeleteFunc(kv.Store, func(key, _ string) bool { return !keep(key) })
+	return nil
+}
+
+// Checksum is optional. It lets "clusterkit verify" compare the replicas.
+func (kv *DistributedKV) Checksum() (uint64, error) {
+	hash := fnv.New64a()
+	_, err := fmt.Fprintf(hash, "%q", kv.Store) // Package fmt sorts the keys.
+	return hash.Sum64(), err
+}
+
+func main() {
+	id := flag.String("id", "node-1", "unique ID of this node")
+	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
+	addr := flag.String("kv", "127.0.0.1:9080", "address of the key-value store")
+	join := flag.String("join", "", "-http address of any member; empty for the first node")
+	flag.Parse()
+
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	server := &http.Server{Addr: *addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := ck.Run(ctx, server); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// maxValueBytes keeps a command well below its limit of 1 MiB.
+const maxValueBytes = 512 << 10
+
+// service serves the store over HTTP.
+type service struct {
+	stores *statemachine.Set[*DistributedKV, Change, bool]
+}
+
+// newHandler declares the state machine. Call it before the node starts.
+func newHandler(ck *clusterkit.ClusterKit) http.Handler {
+	s := service{stores: statemachine.New(ck, "kv", openKV)}
+	keyOf := func(r *http.Request) string { return r.PathValue("key") }
+	mux := http.NewServeMux()
+	mux.HandleFunc("PUT /{key}", s.put)
+	mux.HandleFunc("DELETE /{key}", s.delete)
+	mux.Handle("GET /{key}", ck.Route("kv", keyOf, http.HandlerFunc(s.get), clusterkit.WithHashTags()))
+	return mux
+}
+
+// put runs on any node, because Propose finds the primary by itself.
+func (s service) put(w http.ResponseWriter, r *http.Request) {
+	value, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxValueBytes))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	if _, err := s.stores.Propose(r.Context(), r.PathValue("key"), Change{Value: value}); err != nil {
+		fail(w, err)
+	}
+}
+
+func (s service) delete(w http.ResponseWriter, r *http.Request) {
+	existed, err := s.stores.Propose(r.Context(), r.PathValue("key"), Change{Delete: true})
+	if err != nil {
+		fail(w, err)
+	} else if !existed {
+		http.NotFound(w, r)
+	}
+}
+
+// get runs on the key's owner, where Route has brought the request.
+func (s service) get(w http.ResponseWriter, r *http.Request) {
+	key, value, exists := r.PathValue("key"), "", false
+	err := s.stores.Read(r.Context(), key, func(kv *DistributedKV) error {
+		value, exists = kv.Store[key] // Commands wait for this function, so respond after it.
+		return nil
+	})
+	switch {
+	case err != nil:
+		fail(w, err)
+	case !exists:
+		http.NotFound(w, r)
+	default:
+		w.Header().Set("Content-Type", "application/octet-stream")
+		_, _ = io.WriteString(w, value) // The client may be gone.
+	}
+}
+
+// fail tells the client whether its request was wrong, or whether it can try again.
+func fail(w http.ResponseWriter, err error) {
+	status := http.StatusServiceUnavailable
+	if errors.Is(err, replica.ErrInvalid) || errors.Is(err, replica.ErrTooLarge) {
+		status = http.StatusBadRequest
+	}
+	http.Error(w, err.Error(), status)
+}

@@ -1,0 +1,108 @@
+package statemachine_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+)
+
+// Deposit is a command. A negative amount is a withdrawal.
+type Deposit struct{ Amount int }
+
+// Receipt is the result of a Deposit. A refusal is a result too, because all replicas agree on it.
+type Receipt struct {
+	Balance int
+	Refused bool
+}
+
+// Ledger has the accounts of one partition, in memory.
+type Ledger struct {
+	Balances map[string]int
+	Last     uint64
+}
+
+func openLedger(dir string) (*Ledger, error) {
+	ledger := &Ledger{Balances: map[string]int{}}
+	saved, err := os.ReadFile(filepath.Join(dir, "ledger.gob"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return ledger, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return ledger, gob.NewDecoder(bytes.NewReader(saved)).Decode(ledger)
+}
+
+func (l *Ledger) Applied() (uint64, error) { return l.Last, nil }
+func (l *Ledger) Close() error             { return nil }
+
+func (l *Ledger) Apply(command statemachine.Command[Deposit]) (Receipt, error) {
+	l.Last = command.Index
+	balance := l.Balances[command.Key]
+	if balance+command.Value.Amount < 0 {
+		return Receipt{Balance: balance, Refused: true}, nil
+	}
+	l.Balances[command.Key] += command.Value.Amount
+	return Receipt{Balance: l.Balances[command.Key]}, nil
+}
+
+func (l *Ledger) Snapshot() func(dir string) error {
+	clone := Ledger{Balances: maps.Clone(l.Balances), Last: l.Last}
+	return func(dir string) error {
+		file, err := os.Create(filepath.Join(dir, "ledger.gob"))
+		if err != nil {
+			return err
+		}
+		return errors.Join(gob.NewEncoder(file).Encode(clone), file.Close())
+	}
+}
+
+func Example() {
+	dir, err := os.MkdirTemp("", "statemachine-example")
+	exitOnError(err)
+	defer func() { exitOnError(os.RemoveAll(dir)) }()
+	node, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Logger: slog.New(slog.DiscardHandler),
+	})
+	exitOnError(err)
+	ledgers := statemachine.New(node, "ledger", openLedger)
+	exitOnError(node.Start())
+	defer func() { exitOnError(node.Stop()) }()
+	ctx := context.Background()
+	exitOnError(node.WaitReady(ctx))
+
+	// The repetition returns the first result, and deposits nothing.
+	for range 2 {
+		receipt, err := ledgers.Propose(ctx, "alice", Deposit{Amount: 100}, statemachine.WithIdempotencyKey("payment-7"))
+		fmt.Printf("%+v %v\n", receipt, err)
+	}
+	receipt, err := ledgers.Propose(ctx, "alice", Deposit{Amount: -500})
+	fmt.Printf("%+v %v\n", receipt, err)
+
+	// The only node owns every key. In a cluster, call Read in a handler of Route.
+	exitOnError(ledgers.Read(ctx, "alice", func(l *Ledger) error {
+		fmt.Println("alice has", l.Balances["alice"])
+		return nil
+	}))
+	// Output:
+	// {Balance:100 Refused:false} <nil>
+	// {Balance:100 Refused:false} <nil>
+	// {Balance:100 Refused:true} <nil>
+	// alice has 100
+}
+
+func exitOnError(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
