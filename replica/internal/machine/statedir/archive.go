@@ -113,14 +113,15 @@ func Sync(dir string) error {
 	})
 }
 
-// Size returns the bytes of the files below dir, which may be changing. It skips what it cannot read.
+// Size returns the bytes of the files below dir, which may be changing. It skips what it cannot read, and the holes of
+// sparse files, which engines that map their files create far ahead of their data.
 func Size(dir string) (total int64) {
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return nil
 		}
 		if info, err := entry.Info(); err == nil {
-			total += info.Size()
+			total += fsutil.StoredBytes(info)
 		}
 		return nil
 	})
