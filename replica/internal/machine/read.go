@@ -95,11 +95,12 @@ func (m *Manager) tryCatchUp(
 	r.mu.Lock()
 	response := r.unavailableLocked(t)
 	view := View{replica: r, instance: r.instance, partitions: len(t.Partitions)}
+	isUsable := view.isUsableLocked()
 	r.mu.Unlock()
 	if response.Status != protocol.StatusOK {
 		return View{}, response
 	}
-	if !log.IsOpenPrimary || view.instance == nil || !r.awaitApplied(ctx, log.Revision) {
+	if !log.IsOpenPrimary || !isUsable || !r.awaitApplied(ctx, log.Revision) {
 		return notReady()
 	}
 	return view, protocol.Response{}
@@ -134,13 +135,19 @@ func (v View) Use(ctx context.Context, read func(Instance)) error {
 	}
 	defer r.access.Release(1)
 	r.mu.Lock()
-	isCurrent := r.instance == v.instance && r.state.Partitions == v.partitions && !r.state.NeedsPrune
+	isUsable := v.isUsableLocked()
 	r.mu.Unlock()
-	if !isCurrent {
+	if !isUsable {
 		return ErrChanged
 	}
 	read(v.instance)
 	return nil
+}
+
+// isUsableLocked reports whether the instance is open, and has exactly the keys of its partition.
+func (v View) isUsableLocked() bool {
+	r := v.replica
+	return v.instance != nil && r.instance == v.instance && r.state.Partitions == v.partitions && !r.state.NeedsPrune
 }
 
 // Export returns a snapshot of a machine for a backup. This node must be the partition's primary in the given epoch, as
