@@ -28,7 +28,8 @@ type Store interface {
 type StoreConfig struct {
 	// NodeID is Options.NodeID.
 	NodeID string
-	// DataDir is the node's directory, which exists and is locked. The subdirectory "replica" belongs to tables.
+	// DataDir is the node's directory, which exists and is locked. ClusterKit uses the subdirectories
+	// "replica" for tables and "machines" for state machines.
 	DataDir string
 	// Volatile is Options.Volatile. If it is set, the cluster assumes that the store starts empty.
 	Volatile bool

@@ -1,8 +1,15 @@
 package statemachine_test
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -103,14 +110,8 @@ func TestPromote_DiscardsTheCommandThatNoReplicaCanApply(t *testing.T) {
 		c := newCluster(t, k, 3, smallLog)
 		c.addToAll(20)
 		key := keyName(0)
-		partition := c.poison(key)
-		time.Sleep(time.Second)
-		if err := c.Node(0).Admin().PromoteReplica(t.Context(), nodeID(c.ownerOf(key)), c.partitionOf(key).ID); err != nil {
-			t.Fatal(err)
-		}
-		c.await("the primary has recovered", func() bool {
-			return c.status(c.ownerOf(key), partition).Phase == machine.PhaseApplying
-		})
+		c.poison(key)
+		c.promote(key)
 		c.addToAll(1)
 		c.check()
 		_, err := c.App(0).Propose(t.Context(), key, add{Amount: 1000, Note: "poison"}, statemachine.WithIdempotencyKey("p"))
@@ -141,4 +142,144 @@ func TestHang_MovesThePrimaryRoleAndEndsByItself(t *testing.T) {
 		close(resume)
 		c.check()
 	})
+}
+
+func TestGoexit_InApplyStopsOnlyThatReplica(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3)
+		victim := c.ownerOf("alice")
+		c.onApply(func(node string, _ *command) error {
+			if node == nodeID(victim) {
+				runtime.Goexit()
+			}
+			return nil
+		})
+		c.add(0, "alice", 1)
+		c.beforeApply.Store(nil)
+		c.check()
+	})
+}
+
+func TestPromote_DiscardsACommandThatHangsOnEveryReplica(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		c.addToAll(20)
+		key := keyName(0)
+		testEnded := make(chan struct{})
+		defer close(testEnded)
+		c.onApply(func(_ string, command *command) error {
+			if command.Value.Note == "endless" {
+				<-testEnded
+			}
+			return nil
+		})
+		if _, err := c.App(0).Propose(t.Context(), key, add{Amount: 1000, Note: "endless"}); !errors.Is(err, replica.ErrUnknown) {
+			t.Fatalf("the command returned %v, want ErrUnknown", err)
+		}
+		c.add(0, c.otherPartitionKey(key), 1)
+		c.promote(key)
+		time.Sleep(5 * time.Second) // The operator types the next command.
+		for node := range 3 {
+			if err := c.Stop(node); err != nil {
+				t.Log(err)
+			}
+			c.Restart(node)
+			c.await("the replica applies", func() bool {
+				return c.status(node, c.partitionOf(key).Index).Phase == machine.PhaseApplying && c.isInSync(node, key)
+			})
+		}
+		c.addToAll(1)
+		c.check()
+	})
+}
+
+// promote accepts a loss in the partition of a key, as soon as the cluster allows that.
+func (c *cluster) promote(key string) {
+	c.t.Helper()
+	c.await("the promotion is accepted", func() bool {
+		p := c.partitionOf(key)
+		return c.Node(c.anyNode()).Admin().PromoteReplica(c.t.Context(), p.Primary, p.ID) == nil
+	})
+}
+
+func TestPromote_StartsAgainIfEveryDirectoryIsLost(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		c.addToAll(50)
+		key := keyName(0)
+		partition := c.partitionOf(key).Index
+		c.Kill(0, 1, 2)
+		for node := range 3 {
+			paths := must(filepath.Glob(filepath.Join(machine.Dir(c.DataDir(node)), "*", fmt.Sprint(partition))))
+			if err := os.RemoveAll(paths[0]); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Restart(0, 1, 2)
+		if _, err := c.App(0).Propose(t.Context(), key, add{}); !errors.Is(err, replica.ErrDamaged) {
+			t.Errorf("a command returned %v, want ErrDamaged", err)
+		}
+		c.promote(key)
+		maps.DeleteFunc(c.totals, func(key string, _ int64) bool { return c.partitionOf(key).Index == partition })
+		c.addToAll(50)
+		c.check()
+	})
+}
+
+func TestSnapshot_ThatOmitsItsIndexIsNeverTrusted(t *testing.T) {
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		forget := func(_ string, state *counterState) error {
+			state.Last = 0
+			return nil
+		}
+		c.beforeSave.Store(&forget)
+		key := keyName(0)
+		partition := c.partitionOf(key).Index
+		c.await("the mistake shows", func() bool {
+			_, err := c.App(0).Propose(t.Context(), key, add{})
+			if status := c.status(0, partition); status.Floor != 0 {
+				t.Fatalf("the log was trimmed: %+v", status)
+			}
+			return err != nil && strings.Contains(err.Error(), "it must include what Applied returns")
+		})
+	}, smallLog)
+}
+
+func TestSnapshot_DoesNotDelayCommands(t *testing.T) {
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		var saves atomic.Int64
+		slow := func(string, *counterState) error {
+			saves.Add(1)
+			time.Sleep(20 * time.Second)
+			return nil
+		}
+		c.beforeSave.Store(&slow)
+		started := time.Now()
+		c.addToAll(100)
+		if took := time.Since(started); took > 2*time.Second || saves.Load() == 0 {
+			t.Errorf("the commands took %v, with %d snapshots", took, saves.Load())
+		}
+		c.beforeSave.Store(nil)
+		c.await("the log is trimmed", func() bool { return c.status(0, 0).Floor != 0 })
+		time.Sleep(time.Minute) // The slow snapshots end.
+		c.check()
+	}, smallLog)
+}
+
+func TestSavedSnapshot_WithAChangedByteIsReplaced(t *testing.T) {
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		c.addToAll(50)
+		c.Kill(2)
+		for _, path := range must(filepath.Glob(filepath.Join(machine.Dir(c.DataDir(2)), "*", "*", "state-*", stateFile))) {
+			changed := bytes.Replace(must(os.ReadFile(path)), []byte("key-"), []byte("kez-"), 1)
+			if err := os.WriteFile(path, changed, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Restart(2)
+		c.check()
+		if copies := c.copies(2); copies != 4 {
+			t.Errorf("the node has copied %d snapshots, want 4", copies)
+		}
+	}, smallLog)
 }

@@ -80,18 +80,13 @@ const (
 // compare decides how the state with the last command applied relates to a log. isInLog says whether the log has that
 // command. origin is statedir.State.Origin.
 func compare(status tablestate.LogStatus, floor format.Floor, applied, origin uint64, isInLog bool) fit {
-	start := origin
-	if floor.IsSet() {
-		start = floor.Index
-	}
+	isAhead := applied > status.Revision
 	switch {
-	case applied > status.Revision && !isInLog && applied != floor.Index && status.IsOpenPrimary:
-		return fitNever
-	case isInLog || (applied == start && (floor.IsSet() || applied <= status.Revision)):
+	case isInLog || (floor.IsSet() && applied == floor.Index) || (!floor.IsSet() && applied == origin && !isAhead):
 		return fitContinues
 	case !status.IsCurrent:
 		return fitUnknown
-	case applied > status.Revision:
+	case isAhead && !status.IsOpenPrimary:
 		return fitAhead
 	}
 	return fitNever

@@ -101,6 +101,11 @@ func (r *replica) newPermitLocked(shard router.Shard, epoch uint64) *discardPerm
 	return nil
 }
 
+// mayDiscardLocked reports whether an operator has allowed a discard that may still happen.
+func (r *replica) mayDiscardLocked(p *topology.Partition) bool {
+	return p.DiscardEpoch == p.Epoch && (r.primary == nil || r.primary.epoch != p.Epoch || r.primary.permit != nil)
+}
+
 // permittedDiscard returns the permit for applier.restartLog, or nil.
 func (r *replica) permittedDiscard() *discardPermit {
 	r.mu.Lock()
@@ -124,6 +129,11 @@ func (r *replica) discard(permit *discardPermit, change protocol.LogChange) bool
 	if r.primary != nil && r.primary.permit == permit {
 		r.primary.permit = nil
 		r.primary.tracker.Restart()
+		// Calls wait for the applier's next attempt, and do not fail with its last one.
+		r.failedCopies = 0
+		if r.fault != nil && r.fault.index == permit.index {
+			r.fault = nil
+		}
 	}
 	return true
 }

@@ -137,7 +137,8 @@ func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
 	}
 	p := t.Partitions[r.partition]
 	isIntactPeer := func(other topology.Replica) bool { return other.Node != p.Primary && other.Intact() }
-	if slices.ContainsFunc(p.Replicas, isIntactPeer) || (r.phase == PhaseCopying && r.failedCopies < conclusiveCopies) {
+	mayCopy := r.phase == PhaseCopying && r.failedCopies < conclusiveCopies
+	if slices.ContainsFunc(p.Replicas, isIntactPeer) || mayCopy || r.mayDiscardLocked(p) {
 		return refusal(protocol.StatusRedirect, "the %v %s", r, problem)
 	}
 	return refusal(protocol.StatusDamaged, "the %v %s, and no other replica can take over: repair the cause, "+
@@ -235,8 +236,8 @@ func (p *Proposal) finishFromStorage(result Result, isKnown bool) {
 		p.finish(protocol.StatusUnknown, Result{Problem: "looking for the result failed: " + err.Error()})
 	case wasDiscarded:
 		p.finish(protocol.StatusDiscarded, Result{})
-	case stored.Status == protocol.StatusDuplicate:
-		p.finishWith(Result{Value: stored.Result})
+	case stored.Status == protocol.StatusDuplicate && len(stored.Refusals) == 1:
+		p.finishWith(Result{Value: stored.Refusals[0].Result})
 	default:
 		p.finish(protocol.StatusDuplicateWithoutResult, Result{})
 	}
