@@ -39,7 +39,7 @@ linters:
             - ${base-path}/{topology,http/api,internal/control/fsm,internal/control/topology,internal/version,ring,rebalance/placement}/**
             - ${base-path}/replica/lock/internal/queue/**
             - ${base-path}/internal/control/{admission,membership,quiesce}/**
-            - ${base-path}/replica/internal/{diskspace,engine,format,kv,protocol,replication,replog,scrub/schedule,tablestate,uptime,wire,worklist}/**
+            - ${base-path}/replica/internal/{diskspace,engine,format,kv,machine/progress,protocol,replication,replog,scrub/schedule,tablestate,uptime,wire,worklist}/**
             - "!$test"
           allow:
             - github.com/skshohagmiah/clusterkit/internal/control/fsm
@@ -136,6 +136,20 @@ linters:
             - github.com/skshohagmiah/clusterkit/replica/internal/service
             - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
             - github.com/skshohagmiah/clusterkit/replica/lock/internal/queue
+          deny: *tables
+        tables-machines:
+          list-mode: lax
+          files: ["${base-path}/replica/internal/machine/**", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/engine
+            - github.com/skshohagmiah/clusterkit/replica/internal/format
+            - github.com/skshohagmiah/clusterkit/replica/internal/kv
+            - github.com/skshohagmiah/clusterkit/replica/internal/machine/
+            - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/router
+            - github.com/skshohagmiah/clusterkit/replica/internal/server
+            - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/internal/tablestate
           deny: *tables
         tables-stats:
           list-mode: lax
@@ -383,7 +397,7 @@ linters:
         path: _test\.go$|^(bench|examples)/
       - linters: [forbidigo]
         text: "pure-clock:"
-        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce|topology)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(diskspace|engine|format|kv|protocol|replication|replog|scrub/schedule|tablestate|uptime|wire|worklist))/
+        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce|topology)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(diskspace|engine|format|kv|machine/progress|protocol|replication|replog|scrub/schedule|tablestate|uptime|wire|worklist))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
         path: ^(cmd|internal/lab|internal/testutil|replica/statemachine/machinetest)/ # No node runs this code.
@@ -416,6 +430,10 @@ linters:
       - linters: [forbidigo]
         text: "wall-clock:"
         path: ^replica/internal/(backup/restore|server/wallclock)\.go
+      # The time of a command is a number in the log, and the same on every replica.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^replica/statemachine/statemachine\.go
       # A difference between the wall clock and the monotonic clock reveals a suspended machine.
       - linters: [forbidigo]
         text: "wall-clock:"

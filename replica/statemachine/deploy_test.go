@@ -104,14 +104,7 @@ func TestUndeclaredMachine_KeepsItsStateThroughAReplacementOfAllNodes(t *testing
 func TestLog_StaysBoundedForAnInSyncReplicaThatCannotApply(t *testing.T) {
 	runInMemory(t, func(t *testing.T, c *cluster) {
 		key := "alice"
-		follower := (c.ownerOf(key) + 1) % 3
-		c.undeclared.Store(nodeID(follower), true)
-		c.Restart(follower)
-		c.WaitHealthy()
-		if c.ownerOf(key) == follower {
-			t.Fatal("the node without the machine has become the primary")
-		}
-
+		follower := (c.restartFollowerWithoutMachine(key) + 1) % 3
 		large := add{Amount: 1, Note: strings.Repeat("x", 512<<10)}
 		var err error
 		for err == nil && c.totals[key] < 40 {
@@ -128,4 +121,34 @@ func TestLog_StaysBoundedForAnInSyncReplicaThatCannotApply(t *testing.T) {
 		c.add(0, key, 1)
 		c.check()
 	}, smallLog)
+}
+
+func TestUndeclaredMachine_LeavesTheInSyncSetBeforeTheLogIsFull(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it proposes 300 MB of commands")
+	}
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		owner := c.restartFollowerWithoutMachine("alice")
+		large := add{Amount: 1, Note: strings.Repeat("x", 1_000_000)}
+		for c.totals["alice"] < 300 {
+			c.totals["alice"] = must(c.App(owner).Propose(t.Context(), "alice", large))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if c.copies((owner+1)%3) == 0 {
+			t.Error("the node without the machine has not renewed its files")
+		}
+	})
+}
+
+// restartFollowerWithoutMachine restarts the node after the owner of a key, and returns the owner.
+func (c *cluster) restartFollowerWithoutMachine(key string) (owner int) {
+	owner = c.ownerOf(key)
+	follower := (owner + 1) % 3
+	if err := c.Node(owner).Admin().Cordon(c.t.Context(), nodeID(follower)); err != nil { // It gets no primary role.
+		c.t.Fatal(err)
+	}
+	c.undeclared.Store(nodeID(follower), true)
+	c.Restart(follower)
+	c.WaitHealthy()
+	return owner
 }

@@ -196,6 +196,9 @@ func (r *replica) logChanged(change format.Change) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if command, ok := change.Command(); ok {
+		if !r.machine.isDeclared() {
+			r.log.volume.Add(command.Index, command.Size(), r.machine.checkpointBytes())
+		}
 		if r.feed.add(command) {
 			wakeup.Signal(r.wake)
 		}
@@ -220,6 +223,11 @@ func (r *replica) faultLocked() *fault {
 			name = fmt.Sprintf("%s, at command %d,", name, r.step.index)
 		}
 		return &fault{index: r.step.index, text: fmt.Sprintf("%s has not returned for %v", name, r.step.limit)}
+	}
+	// Files that never advance keep the primary from trimming, so the replica has to leave the in-sync set at some
+	// point. Doing that at the first command would stall a rolling deployment that adds or removes the machine.
+	if r.phase == PhaseUndeclared && r.log.volume.Bytes() > 2*r.retainBytes() {
+		return &fault{text: "the program does not declare the machine, and its log keeps growing: deploy the machine"}
 	}
 	return r.fault
 }
