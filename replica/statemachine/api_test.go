@@ -27,8 +27,9 @@ func runInMemory(t *testing.T, test func(*testing.T, *cluster), options ...state
 func TestIdempotencyKey_ReturnsTheFirstResultAfterEveryNodeHasRestarted(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
+		once := statemachine.WithIdempotencyKey("order-1")
 		propose := func(amount int64) (int64, error) {
-			return c.App(0).Propose(t.Context(), "alice", add{Amount: amount}, statemachine.WithIdempotencyKey("order-1"))
+			return c.App(0).Propose(t.Context(), "alice", add{Amount: amount}, once)
 		}
 		c.totals["alice"] = must(propose(100))
 		for range 100 {
@@ -121,7 +122,8 @@ func TestRead_RunsOnlyOnTheOwner(t *testing.T) {
 			t.Errorf("the owner read %d, %v", total, err)
 		}
 		err := c.App((owner+1)%3).read(t.Context(), "{alice}/savings", read)
-		if redirect, ok := errors.AsType[*clusterkit.NotPrimaryError](err); !ok || redirect.Primary.ID != nodeID(owner) {
+		redirect, ok := errors.AsType[*clusterkit.NotPrimaryError](err)
+		if !ok || redirect.Primary.ID != nodeID(owner) {
 			t.Errorf("a follower returned %v", err)
 		}
 		err = c.App(owner).read(t.Context(), "alice", func(*counters) error { panic("a bug") })
@@ -190,8 +192,8 @@ func TestDial_ProposesFromOutsideTheCluster(t *testing.T) {
 		_, tooLarge := counters.Propose(t.Context(), "alice", add{Note: strings.Repeat("x", 1<<20)})
 		asTable := must(replica.Dial[add](client, machineName, replica.Options{})).Set(t.Context(), "alice", add{})
 		for _, tc := range []struct{ got, want error }{
-			{withField, replica.ErrTypeMismatch}, {otherType, replica.ErrTypeMismatch}, {unknown, replica.ErrUnknownTable},
-			{tooLarge, replica.ErrTooLarge}, {asTable, replica.ErrInvalid},
+			{withField, replica.ErrTypeMismatch}, {otherType, replica.ErrTypeMismatch},
+			{unknown, replica.ErrUnknownTable}, {tooLarge, replica.ErrTooLarge}, {asTable, replica.ErrInvalid},
 		} {
 			if !errors.Is(tc.got, tc.want) {
 				t.Errorf("got %v, want %v", tc.got, tc.want)
@@ -242,7 +244,8 @@ func (c *cluster) flood(d, interval time.Duration, command add) int64 {
 		callers.Go(func() {
 			ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Millisecond)
 			defer cancel()
-			if _, err := c.App(c.ownerOf("alice")).Propose(ctx, "alice", command); !errors.Is(err, replica.ErrUnavailable) {
+			_, err := c.App(c.ownerOf("alice")).Propose(ctx, "alice", command)
+			if !errors.Is(err, replica.ErrUnavailable) {
 				accepted.Add(1)
 			}
 		})

@@ -22,7 +22,8 @@ type oldAdd struct{ Amount int64 }
 type oldCounters struct{ *counters }
 
 func (c oldCounters) Apply(old statemachine.Command[oldAdd]) (int64, error) {
-	return c.counters.Apply(command{Index: old.Index, Time: old.Time, Key: old.Key, Value: add{Amount: old.Value.Amount}})
+	value := add{Amount: old.Value.Amount}
+	return c.counters.Apply(command{Index: old.Index, Time: old.Time, Key: old.Key, Value: value})
 }
 
 func TestOlderBuild_StopsAtACommandThatItCannotDecode(t *testing.T) {
@@ -45,7 +46,8 @@ func TestOlderBuild_StopsAtACommandThatItCannotDecode(t *testing.T) {
 		for i := range keyCount {
 			keyOn[c.ownerOf(keyName(i)) == 2] = keyName(i)
 		}
-		if _, err := c.App(0).Propose(t.Context(), keyOn[true], add{Note: "new"}); !errors.Is(err, replica.ErrTypeMismatch) {
+		_, err := c.App(0).Propose(t.Context(), keyOn[true], add{Note: "new"})
+		if !errors.Is(err, replica.ErrTypeMismatch) {
 			t.Errorf("the old primary returned %v, want ErrTypeMismatch", err)
 		}
 

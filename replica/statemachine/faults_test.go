@@ -60,6 +60,12 @@ func TestStorageError_TakesOnlyThatReplicaOutOfService(t *testing.T) {
 	})
 }
 
+func (c *cluster) proposePoison(key string) error {
+	once := statemachine.WithIdempotencyKey("poison")
+	_, err := c.App(0).Propose(c.t.Context(), key, add{Amount: 1000, Note: "poison"}, once)
+	return err
+}
+
 // poison makes every replica panic at a command for key, and returns the key's partition once all have stopped.
 func (c *cluster) poison(key string) int {
 	c.t.Helper()
@@ -69,7 +75,7 @@ func (c *cluster) poison(key string) int {
 		}
 		return nil
 	})
-	_, err := c.App(0).Propose(c.t.Context(), key, add{Amount: 1000, Note: "poison"}, statemachine.WithIdempotencyKey("p"))
+	err := c.proposePoison(key)
 	if !errors.Is(err, replica.ErrUnknown) || !errors.Is(err, replica.ErrDamaged) {
 		c.t.Fatalf("the command returned %v, want ErrUnknown and ErrDamaged", err)
 	}
@@ -114,7 +120,7 @@ func TestPromote_DiscardsTheCommandThatNoReplicaCanApply(t *testing.T) {
 		c.promote(key)
 		c.addToAll(1)
 		c.check()
-		_, err := c.App(0).Propose(t.Context(), key, add{Amount: 1000, Note: "poison"}, statemachine.WithIdempotencyKey("p"))
+		err := c.proposePoison(key)
 		if !errors.Is(err, statemachine.ErrDiscarded) {
 			t.Errorf("a repetition returned %v, want ErrDiscarded", err)
 		}
@@ -173,7 +179,8 @@ func TestPromote_DiscardsACommandThatHangsOnEveryReplica(t *testing.T) {
 			}
 			return nil
 		})
-		if _, err := c.App(0).Propose(t.Context(), key, add{Amount: 1000, Note: "endless"}); !errors.Is(err, replica.ErrUnknown) {
+		_, err := c.App(0).Propose(t.Context(), key, add{Amount: 1000, Note: "endless"})
+		if !errors.Is(err, replica.ErrUnknown) {
 			t.Fatalf("the command returned %v, want ErrUnknown", err)
 		}
 		c.add(0, c.otherPartitionKey(key), 1)
@@ -270,7 +277,8 @@ func TestSavedSnapshot_WithAChangedByteIsReplaced(t *testing.T) {
 	runInMemory(t, func(t *testing.T, c *cluster) {
 		c.addToAll(50)
 		c.Kill(2)
-		for _, path := range must(filepath.Glob(filepath.Join(machine.Dir(c.DataDir(2)), "*", "*", "state-*", stateFile))) {
+		snapshots := filepath.Join(machine.Dir(c.DataDir(2)), "*", "*", "state-*", stateFile)
+		for _, path := range must(filepath.Glob(snapshots)) {
 			changed := bytes.Replace(must(os.ReadFile(path)), []byte("key-"), []byte("kez-"), 1)
 			if err := os.WriteFile(path, changed, 0o600); err != nil {
 				t.Fatal(err)

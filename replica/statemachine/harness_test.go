@@ -125,8 +125,8 @@ func (c durableCounters) Batch(apply func() error) error {
 // faults lets a test change what the machines of a cluster do.
 type faults struct {
 	beforeApply atomic.Pointer[func(node string, command *statemachine.Command[add]) error]
-	// openTime is a time.Duration. A slow open makes a restarted machine read its log from storage, after the trims that
-	// its node has missed. A fast one may get all commands while they arrive.
+	// openTime is a time.Duration. A slow open makes a restarted machine read its log from storage, after the trims
+	// that its node has missed. A fast one may get all commands while they arrive.
 	openTime   atomic.Int64
 	beforeSave atomic.Pointer[func(node string, state *counterState) error]
 }

@@ -7,8 +7,8 @@ type Command[C any] struct {
 	// Index is higher than that of every earlier command of the partition, and is never 0. Indexes have gaps, and need
 	// 63 bits.
 	Index uint64
-	// Time is the wall clock of the primary that has accepted the command, in UTC. It is the same on all replicas and in
-	// a replay. Like any wall clock it can go back, for example after a failover.
+	// Time is the wall clock of the primary that has accepted the command, in UTC. It is the same on all replicas and
+	// in a replay. Like any wall clock it can go back, for example after a failover.
 	Time time.Time
 	// Key and Value are the arguments of Propose. The machine owns Value.
 	Key   string
@@ -21,11 +21,11 @@ type Command[C any] struct {
 // ClusterKit calls the methods one at a time, and never while a function of Read runs. A machine therefore needs no
 // lock, except for what the save function of Snapshot uses. After an error or a panic, ClusterKit calls only Close.
 type Machine[C, R any] interface {
-	// Applied returns the Index of the last command in the state, or 0 for a new one. ClusterKit calls it after open, and
-	// continues with the next command.
+	// Applied returns the Index of the last command in the state, or 0 for a new one. ClusterKit calls it after open,
+	// and continues with the next command.
 	Applied() (uint64, error)
-	// Apply changes the state, and records the command's Index in it. A machine with Sync must store the two atomically,
-	// for example in one transaction. ClusterKit encodes the result before it calls another method.
+	// Apply changes the state, and records the command's Index in it. A machine with Sync must store the two
+	// atomically, for example in one transaction. ClusterKit encodes the result before it calls another method.
 	//
 	// A rejected command is a result. Return an error only if this replica cannot apply the command, because its
 	// storage has failed or its build does not know the command.
@@ -64,8 +64,8 @@ type Batcher interface {
 
 // Pruner is a Machine that can be split. Without it, "clusterkit split" is refused.
 type Pruner interface {
-	// Prune deletes the data of each key for which keep is false. After a split, both halves start as copies of the whole
-	// state, and call it. It must be deterministic, must not change Applied, and may be repeated after a crash.
+	// Prune deletes the data of each key for which keep is false. After a split, both halves start as copies of the
+	// whole state, and call it. It must be deterministic, must not change Applied, and may be repeated after a crash.
 	Prune(keep func(key string) bool) error
 }
 

@@ -39,8 +39,8 @@ func collectOptions(list []Option) (options, error) {
 	return o, nil
 }
 
-// WithCodec sets the encoding of commands, which must be the same in all programs. The default is that of a table: bytes
-// and strings as they are, protobuf for its messages, and CBOR for the rest. Results always use the default.
+// WithCodec sets the encoding of commands, which must be the same in all programs. The default is that of a table:
+// bytes and strings as they are, protobuf for its messages, and CBOR for the rest. Results always use the default.
 //
 // The built-in codecs refuse a command that sets a field which this build lacks. Your own has to do that itself.
 func WithCodec(codec replica.Codec) Option { return Option{func(o *options) { o.codec = codec }} }
@@ -64,8 +64,8 @@ func WithRetainBytes(bytes int64) Option { return Option{func(o *options) { o.re
 type ProposeOption struct{ apply func(*rawtable.WriteOptions) }
 
 // WithIdempotencyKey makes a command take effect once, however often the application proposes it within 10 minutes. Use
-// it to repeat a call after replica.ErrUnknown. The idempotency key has 1 to 256 bytes, and belongs to the command's key.
-// Such a call needs a second write, which stores its result.
+// it to repeat a call after replica.ErrUnknown. The idempotency key has 1 to 256 bytes, and belongs to the command's
+// key. Such a call needs a second write, which stores its result.
 //
 // A repetition returns the first result. It fails with replica.ErrKeyReused if its command is another one, and with
 // replica.ErrAlreadyApplied if the result is gone. That happens to a result above 4 KiB, and to one that was not stored

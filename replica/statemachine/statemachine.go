@@ -48,8 +48,8 @@ type Set[M Machine[C, R], C, R any] struct {
 // New declares a state machine on a node. Call it before Start, on every node. The name has 1 to 128 printable bytes of
 // UTF-8, and no table may have it.
 //
-// open returns the machine for a directory. That is empty for a new partition, and otherwise has what the machine or its
-// Snapshot has written. ClusterKit creates, copies and deletes the directories, which are in DataDir. It calls open
+// open returns the machine for a directory. That is empty for a new partition, and otherwise has what the machine or
+// its Snapshot has written. ClusterKit creates, copies and deletes the directories, which are in DataDir. It calls open
 // concurrently, and also to check a snapshot, so open must have no effect outside its directory.
 //
 // If the declaration is invalid, Start returns the error, and so does every call. That includes replica.ErrType if
@@ -89,7 +89,8 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 		Syncs: implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: implements[M, Checksummer](),
 		ApplyTimeout: o.applyTimeout, RetainBytes: o.retainBytes,
 	}
-	record := topology.Table{Name: name, Format: s.commands.Format(), Options: topology.TableOptions{StateMachine: true}}
+	record := topology.Table{Name: name, Format: s.commands.Format()}
+	record.Options.StateMachine = true
 	return s.service.DeclareTable(service.Declaration{Table: record, Machine: declaration})
 }
 

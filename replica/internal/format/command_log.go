@@ -99,7 +99,8 @@ func decodeFloor(b []byte) (Floor, error) {
 // AddChange adds the effects of a valid change to an entry. key is that of a command.
 func (l CommandLog) AddChange(entry *Builder, key string, change *protocol.LogChange) {
 	setFloor := func() {
-		entry.addBytes(ChangePut, l.key(sectionFloor, 0), wire.AppendInt(wire.AppendUint(nil, change.Index), l.partitions))
+		floor := wire.AppendInt(wire.AppendUint(nil, change.Index), l.partitions)
+		entry.addBytes(ChangePut, l.key(sectionFloor, 0), floor)
 	}
 	recordDiscard := func() {
 		entry.addBytes(ChangePut, l.key(sectionDiscarded, entry.Revision), wire.AppendUint(nil, change.Index))

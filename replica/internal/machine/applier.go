@@ -443,7 +443,7 @@ func (a *applier) applyAll(commands []format.Command, isLive bool) error {
 			count, err = 0, a.splitUpTo(first.Partitions)
 		case first.IsChecksum && isLive:
 			err = a.computeChecksum(first.Index)
-		case first.IsChecksum: // Nobody waits for an old request.
+		case first.IsChecksum: // The comparison that has asked for it is over.
 		default:
 			count, err = a.applyBatch(commands)
 		}

@@ -281,8 +281,8 @@ func (a *applier) tryOpen(path string, header *statedir.Header) (last uint64, er
 		return 0, fmt.Errorf("open the snapshot: %w", guard.WithStack(err))
 	}
 	if last < header.Index {
-		return 0, fmt.Errorf("the snapshot was taken at command %d, but opens at %d: it must include what Applied returns",
-			header.Index, last)
+		return 0, fmt.Errorf("the snapshot was taken at command %d, but opens at %d: "+
+			"it must include what Applied returns", header.Index, last)
 	}
 	return last, nil
 }

@@ -15,7 +15,8 @@ type Checksum struct {
 	// Index is that of the request.
 	Index uint64
 	Sum   uint64
-	// IsUnsupported means that the node's machine has no Checksum method. Problem is any other reason for a missing Sum.
+	// IsUnsupported means that the node's machine has no Checksum method. Problem is any other reason for a missing
+	// Sum.
 	IsUnsupported bool   `json:",omitempty"`
 	Problem       string `json:",omitempty"`
 }
@@ -34,7 +35,8 @@ func (m *Manager) Checksums(
 		return nil, err
 	}
 	request := peerRequest{
-		Kind: requestChecksum, Storage: record.StorageName(), Created: record.Created, Partition: partition, Index: index,
+		Kind: requestChecksum, Storage: record.StorageName(), Created: record.Created,
+		Partition: partition, Index: index,
 	}
 	checksums := make(map[string]Checksum)
 	var mu sync.Mutex

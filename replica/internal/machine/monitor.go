@@ -28,7 +28,7 @@ const (
 //
 // Each round derives everything from the present. Suppose that the engine has just created a replica of partition 7.
 // The next round starts an applier for each machine in it. Later rounds send the applier's progress to the primary,
-// tell the server whether it is damaged, and run the duties of a primary if this node becomes one.
+// tell the server whether it is damaged, and do the work of a primary if this node becomes one.
 type monitor struct {
 	*Manager
 	lastRound time.Time
@@ -109,7 +109,8 @@ func (m *monitor) updateRegistry(ctx context.Context, s survey) {
 		}
 		if !hasSameKeys(g.replicas, surveyed.logs) {
 			g = &group{machine: g.machine, replicas: maps.Clone(g.replicas)}
-			maps.DeleteFunc(g.replicas, func(partition int, _ *replica) bool { return !surveyed.logs[partition].Exists })
+			isGone := func(partition int, _ *replica) bool { return !surveyed.logs[partition].Exists }
+			maps.DeleteFunc(g.replicas, isGone)
 		}
 		next[g.storage] = g
 	}

@@ -101,10 +101,11 @@ func (r *replica) admit(t *topology.Topology) protocol.Response {
 	}
 	if r.primary != nil {
 		if r.log.volume.Bytes() > logLimitFactor*r.retainBytes()+logLimitMargin {
-			return refusal(protocol.StatusOverloaded, "the log of the %v is full: %s", r, explainLaggard(r.primary.tracker))
+			reason := explainLaggard(r.primary.tracker)
+			return refusal(protocol.StatusOverloaded, "the log of the %v is full: %s", r, reason)
 		}
 		if slow := r.primary.tracker.Admit(); slow != "" {
-			return refusal(protocol.StatusOverloaded, "the %v waits for node %s, which applies commands slowly", r, slow)
+			return refusal(protocol.StatusOverloaded, "the %v waits for node %s, which is slower", r, slow)
 		}
 	}
 	r.admitted++
@@ -253,7 +254,8 @@ func (p *Proposal) exchangeResult(call protocol.Call) (response protocol.Respons
 	call.ID = router.NewCallID()
 	call.IdempotencyKey = fmt.Sprint("\x00result of ", p.committed.Revision)
 	call.Fingerprint = p.committed.Revision
-	write := protocol.Write{Scope: protocol.Key{Table: r.machine.record.Name, Name: p.key}, Calls: []protocol.Call{call}}
+	scope := protocol.Key{Table: r.machine.record.Name, Name: p.key}
+	write := protocol.Write{Scope: scope, Calls: []protocol.Call{call}}
 	err = router.SendByKey(ctx, p.key, &protocol.Request{Op: protocol.OpWrite, Write: write}, &response)
 	return response, err
 }

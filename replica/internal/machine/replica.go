@@ -162,7 +162,8 @@ func (r *replica) awaitEnd(ctx context.Context) {
 		select {
 		case <-r.done:
 		default:
-			r.manager.logger.Warn("a state machine has not closed in time; its methods should not block", r.logAttrs()...)
+			r.manager.logger.Warn("a state machine has not closed in time; its methods should not block",
+				r.logAttrs()...)
 		}
 	}
 }

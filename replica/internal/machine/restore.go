@@ -36,7 +36,8 @@ const (
 	// The pause between two rounds of requests for a snapshot grows from minCopyPause to maxCopyPause.
 	minCopyPause = 100 * time.Millisecond
 	maxCopyPause = 5 * time.Second
-	// conclusiveCopies is the number of failed rounds, about two seconds, after which calls stop waiting for a snapshot.
+	// conclusiveCopies is the number of failed rounds, about two seconds, after which calls stop waiting for a
+	// snapshot.
 	conclusiveCopies = 6
 )
 

@@ -255,7 +255,8 @@ func (s *Service) newScrubber(options Options, nodeOptions tablehost.Config) *sc
 }
 
 func (s *Service) closeListeners() {
-	for _, listener := range append([]net.Listener{s.scrubListener, s.reportListener, s.machineListener}, s.listeners...) {
+	others := []net.Listener{s.scrubListener, s.reportListener, s.machineListener}
+	for _, listener := range slices.Concat(s.listeners, others) {
 		if listener != nil {
 			_ = listener.Close() // It fails only if the node has closed it already.
 		}

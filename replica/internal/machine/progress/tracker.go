@@ -60,10 +60,10 @@ type Report struct {
 
 // Tracker is the primary's view of the replicas of one machine in one partition, during one epoch.
 type Tracker struct {
-	// patience is how long a follower may be behind before it slows the primary.
-	patience  time.Duration
-	partition *topology.Partition
-	own       Report
+	// slowTimeout is how long a follower may be behind before it slows the primary.
+	slowTimeout time.Duration
+	partition   *topology.Partition
+	own         Report
 	// floor includes the trims in flight.
 	floor     uint64
 	followers map[string]*follower
@@ -85,8 +85,8 @@ type follower struct {
 }
 
 // NewTracker returns a tracker that knows no replica. Call Update before any other method.
-func NewTracker(patience time.Duration) *Tracker {
-	return &Tracker{patience: patience, followers: make(map[string]*follower)}
+func NewTracker(slowTimeout time.Duration) *Tracker {
+	return &Tracker{slowTimeout: slowTimeout, followers: make(map[string]*follower)}
 }
 
 // Update gives the tracker the latest facts. now is monotonic, and floor is that of the primary's log. reportOf returns
@@ -125,7 +125,7 @@ func (t *Tracker) observe(now time.Duration, f *follower, report Report) {
 		f.keptUpAt = now
 	}
 	wasSlow := f.isSlow
-	f.isSlow = now-f.keptUpAt > t.patience
+	f.isSlow = now-f.keptUpAt > t.slowTimeout
 	switch {
 	case !wasSlow:
 		f.credit = earned

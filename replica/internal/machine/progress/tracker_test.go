@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	epoch    = 7
-	session  = 12
-	patience = 5 * time.Second
+	epoch       = 7
+	session     = 12
+	slowTimeout = 5 * time.Second
 )
 
 // scene is a primary "a" with the followers "b" and "c".
@@ -26,7 +26,7 @@ type scene struct {
 }
 
 func newScene(b, c topology.ReplicaState) *scene {
-	s := &scene{Tracker: NewTracker(patience), reports: make(map[string]Report)}
+	s := &scene{Tracker: NewTracker(slowTimeout), reports: make(map[string]Report)}
 	s.partition = &topology.Partition{Primary: "a", Epoch: epoch, Replicas: []topology.Replica{
 		{Node: "a", State: topology.ReplicaInSync, Session: session},
 		{Node: "b", State: b, Session: session},
@@ -41,6 +41,11 @@ func applying(synced, applied uint64) Report {
 
 func with(r Report, change func(*Report)) Report {
 	change(&r)
+	return r
+}
+
+func doing(activity Activity, r Report) Report {
+	r.Activity = activity
 	return r
 }
 
@@ -63,7 +68,7 @@ func TestNextTrim(t *testing.T) {
 		{"an in-sync replica has not reported", inSync, Report{}, 850, 0},
 		{"a report of an earlier epoch", inSync, with(applying(700, 950), func(r *Report) { r.Epoch-- }), 850, 0},
 		{"a report of an earlier session", inSync, with(applying(700, 950), func(r *Report) { r.Session-- }), 850, 0},
-		{"a stopped replica keeps its state", inSync, with(applying(700, 700), func(r *Report) { r.Activity = Paused }), 850, 700},
+		{"a stopped replica keeps its state", inSync, doing(Paused, applying(700, 700)), 850, 700},
 		{"a learner that is down", learner, Report{}, 0, 0},
 		{"a learner that has been down for too long", learner, Report{}, 650, 650},
 		{"a learner that catches up", learner, applying(700, 750), 650, 700},
@@ -91,10 +96,10 @@ func TestMayJoin(t *testing.T) {
 		{"not durable up to the floor", applying(599, 950), false, false},
 		{"has not received the backlog", applying(600, 700), false, false},
 		{"is behind", with(applying(600, 950), func(r *Report) { r.Lag = time.Second }), false, false},
-		{"has stopped", with(applying(600, 950), func(r *Report) { r.Activity = Paused }), false, false},
+		{"has stopped", doing(Paused, applying(600, 950)), false, false},
 		{"has stopped, and the cluster knows", Report{}, true, true},
-		{"lacks the machine", with(applying(600, 0), func(r *Report) { r.Activity = Undeclared }), false, true},
-		{"lacks the machine and the files", with(applying(0, 0), func(r *Report) { r.Activity = Undeclared }), false, false},
+		{"lacks the machine", doing(Undeclared, applying(600, 0)), false, true},
+		{"lacks the machine and the files", doing(Undeclared, applying(0, 0)), false, false},
 	} {
 		s := newScene(topology.ReplicaInSync, topology.ReplicaLearner)
 		s.floor = 600
@@ -117,7 +122,9 @@ func TestTracker_NeverTrimsPastAnInSyncReplica(t *testing.T) {
 		synced := make(map[string]uint64)
 		joins := make(map[string]uint64) // the LogSession of each join in flight
 		var trimInFlight, raftIndex uint64 = 0, session
-		follower := func(t *rapid.T) *topology.Replica { return &s.partition.Replicas[rapid.IntRange(1, 2).Draw(t, "r")] }
+		follower := func(t *rapid.T) *topology.Replica {
+			return &s.partition.Replicas[rapid.IntRange(1, 2).Draw(t, "follower")]
+		}
 		s.update()
 		t.Repeat(map[string]func(*rapid.T){
 			"sync": func(t *rapid.T) {

@@ -151,7 +151,7 @@ func TestOpen_DeletesNoStateWithoutAUsableManifest(t *testing.T) {
 		}
 		reopened, err := Open(path)
 		if !errors.Is(err, want) || (reopened != nil && reopened.Manifest() != nil) || Size(d.StatePath()) != 5 {
-			t.Errorf("manifest %q: got %v and %d bytes, want %v and the old state", manifest, err, Size(d.StatePath()), want)
+			t.Errorf("manifest %q: got %v and %d bytes, want %v and 5", manifest, err, Size(d.StatePath()), want)
 		}
 	}
 }
