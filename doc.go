@@ -62,14 +62,21 @@
 // Package [github.com/skshohagmiah/clusterkit/cache] caches the values of a
 // database on their owners.
 //
-// # If your own store must not lose a write
+// # If you bring a storage engine
+//
+// Package [github.com/skshohagmiah/clusterkit/replica/statemachine] shards and
+// replicates SQLite, a search index or a map. You write how one partition applies
+// a command and saves a snapshot. ClusterKit gives all its replicas the same
+// commands in the same order, and moves their files when nodes join or fail.
+//
+// # If your store replicates itself
 //
 // Suppose that IsPrimary returns true, and the partition moves before your code
 // has stored the value. The new primary then lacks the write. [ClusterKit.Write]
 // and [ClusterKit.Read] close that gap: they succeed only if the node owned the key
 // for the whole call, and a planned move waits for Write. [ClusterKit.OnTransition]
 // is the hook for a copy that can fail, and for deleting a partition that has left.
-// [Bring your own storage] has the rules for a store that replicates itself.
+// [Bring your own storage] has the rules, and compares this way with the two above.
 //
 // # If code must run on one node
 //

@@ -32,6 +32,8 @@ var (
 	importBlock = regexp.MustCompile(`(?ms)^import \(.*?\)$`)
 	// A code block is fenced or indented.
 	codeBlockStart = regexp.MustCompile("\n\n(```|    )")
+	excerptHeader  = regexp.MustCompile(`^// From (\S+\.go):\n\n`)
+	indentation    = regexp.MustCompile(`(?m)^\t+`)
 	// A snippet may end before it uses a name.
 	unusedName = regexp.MustCompile(`(declared|imported|imported as \w+) and not used`)
 )
@@ -162,6 +164,8 @@ func TestDocs_PagesStartWithCode(t *testing.T) {
 // TestDocs_SnippetsCompile type-checks every Go block against the packages of this checkout. A block is a whole file,
 // declarations, or statements that may use ctx and err. The file testdata/snippets/docs-NAME.go has the imports and
 // the other names that the blocks of docs/NAME.md use without introducing them.
+//
+// A block that starts with "// From FILE:" is instead compared with that file, which the tests of its package compile.
 func TestDocs_SnippetsCompile(t *testing.T) {
 	t.Parallel()
 	for _, page := range markdownPages(t) {
@@ -176,12 +180,46 @@ func TestDocs_SnippetsCompile(t *testing.T) {
 			for _, block := range blocks {
 				code := text[block[2]:block[3]]
 				line := strings.Count(text[:block[2]], "\n") + 1
+				if match := excerptHeader.FindStringSubmatch(code); match != nil {
+					if missing := missingParagraph(readText(t, match[1]), code[len(match[0]):]); missing != "" {
+						t.Errorf("%s:%d: %s lacks this code; make the same change in both:\n%s", page, line, match[1], missing)
+					}
+					continue
+				}
 				source := completeSnippet(preamble, code, fmt.Sprintf("%s:%d", page, line))
 				if err := checker.check(t, source); err != nil {
 					t.Error(err)
 				}
 			}
 		})
+	}
+}
+
+// missingParagraph returns the first paragraph of an excerpt that is not in source, or "". It ignores indentation.
+func missingParagraph(source, excerpt string) string {
+	asLines := func(code string) string {
+		return "\n" + indentation.ReplaceAllString(strings.TrimSpace(code), "") + "\n"
+	}
+	for paragraph := range strings.SplitSeq(excerpt, "\n\n") {
+		if !strings.Contains(asLines(source), asLines(paragraph)) {
+			return paragraph
+		}
+	}
+	return ""
+}
+
+func TestDocs_ExcerptCheckFindsDifferences(t *testing.T) {
+	t.Parallel()
+	const source = "func f() {\n\ta()\n\tb()\n\tc()\n}\n"
+	for excerpt, want := range map[string]string{
+		"a()\nb()\n":   "",
+		"a()\n\nc()\n": "",
+		"a()\nc()\n":   "a()\nc()\n",
+		"a()\n\nf()\n": "f()\n",
+	} {
+		if got := missingParagraph(source, excerpt); got != want {
+			t.Errorf("missingParagraph(%q) = %q, want %q", excerpt, got, want)
+		}
 	}
 }
 

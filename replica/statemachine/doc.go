@@ -30,5 +30,7 @@
 //
 // If a command fails on every replica, the machine of that partition stops, and its calls fail with replica.ErrDamaged.
 // Deploy a build that can apply the command, which loses nothing. Or run "clusterkit promote", which discards the
-// command and those behind it. docs/own-storage.md has the steps and the limits.
+// command and those behind it. docs/state-machines.md has the steps and the limits.
+//
+// Package [github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest] checks a machine in an ordinary test.
 package statemachine

@@ -1,0 +1,31 @@
+// This file declares the names that the snippets of docs/state-machines.md use without introducing them.
+package snippets
+
+import (
+	"database/sql"
+	"path/filepath"
+
+	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+)
+
+type Deposit struct{ Amount int }
+
+type Receipt struct {
+	Balance int
+	Refused bool
+}
+
+type Ledger struct {
+	Balances map[string]int
+	Last     uint64
+}
+
+type Database struct {
+	db *sql.DB
+	tx *sql.Tx
+}
+
+var (
+	ledgers   *statemachine.Proposer[Deposit, Receipt]
+	paymentID string
+)
