@@ -104,7 +104,7 @@ func (c *checker[M, C, R]) checkDeterminism() error {
 }
 
 // snapshotCase says when a snapshot is taken. Snapshot is called at the position from. The machine then advances to the
-// position to: before save, or beside it.
+// position to: before save, or while it runs.
 type snapshotCase struct {
 	name         string
 	from, to     int

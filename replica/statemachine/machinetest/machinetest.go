@@ -8,8 +8,8 @@
 //	})
 //
 // Suppose that the ledger's Snapshot forgets to clone its map. A cluster would run for weeks, until a node restarts from
-// a snapshot that was saved under load, and applies 3 deposits twice. [Check] finds that at once, because it applies
-// commands between Snapshot and save, opens the snapshot, and compares it with a machine that was never interrupted.
+// a snapshot that was saved under load, and applies 3 deposits twice. [Check] finds that in a second, because it
+// applies commands between Snapshot and save, opens the snapshot, and compares it with the state that it should have.
 //
 // Check sees only what your commands reach. Include every kind of command, some that the machine rejects, and several
 // keys. Run the test with -race too, which finds a save function that shares memory with Apply.
@@ -83,7 +83,7 @@ func Check[M statemachine.Machine[C, R], C, R any](
 }
 
 const (
-	// minCommands gives a snapshot one command before it, one beside it, and one after it.
+	// minCommands gives a snapshot one command before it, one during it, and one after it.
 	minCommands = 3
 	// firstIndex fits neither 32 bits nor a float64.
 	firstIndex = 1<<62 + 1<<40 + 1
