@@ -4,13 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/gob"
-	"encoding/json"
-	"errors"
 	"io"
-	"net"
-	"net/rpc"
-	"os"
-	"slices"
 	"time"
 
 	"github.com/lni/dragonboat/v4"
@@ -32,36 +26,20 @@ var dragonboatSystems = []cluster.System{
 // several, because its batches are larger.
 const dragonboatGroup = 1
 
-// dragonboatConfig is the only argument of a node, in JSON. Index is its position in Raft.
-type dragonboatConfig struct {
-	Index    int
-	Dir, RPC string
-	Raft     []string
-}
-
 // dragonboatSystem has three nodes that run this binary, and the values in memory. An election takes at least ten
 // ticks. With a nil log, the Raft log is stored in pebble.
 func dragonboatSystem(name string, tickMilliseconds uint64, log config.LogDBFactory) cluster.System {
-	configure := func(n *cluster.Node, all nodeSet) error {
-		program, programErr := os.Executable()
-		argument, err := json.Marshal(dragonboatConfig{
-			Index: slices.Index(all, n), Dir: n.DataPath(),
-			RPC: n.Addr(cluster.KV), Raft: cluster.Addrs(all, cluster.Raft),
-		})
-		n.Args = []string{program, string(argument)}
-		n.Setenv(cluster.ServeVariable, name)
-		return errors.Join(programErr, err)
-	}
+	nodes := launcher{3, configureRPCNode(name), connectRPC}
 	return cluster.System{
-		Name: name, Durability: "2 of 3 disks", Linearizable: true, Start: launcher{3, configure, connectRPC}.start,
+		Name: name, Durability: "2 of 3 disks", Linearizable: true, Start: nodes.start,
 		Serve: func(ctx context.Context) error { return serveDragonboat(ctx, tickMilliseconds, log) },
 	}
 }
 
-// serveDragonboat serves until ctx ends. Connections stay open until the process exits.
+// serveDragonboat serves until ctx ends.
 func serveDragonboat(ctx context.Context, tickMilliseconds uint64, log config.LogDBFactory) error {
-	var node dragonboatConfig
-	if err := json.Unmarshal([]byte(os.Args[len(os.Args)-1]), &node); err != nil {
+	node, err := readRPCNodeConfig()
+	if err != nil {
 		return err
 	}
 	for _, name := range []string{"dragonboat", "raft", "rsm", "transport", "logdb", "tan", "grpc", "config"} {
@@ -79,17 +57,17 @@ func serveDragonboat(ctx context.Context, tickMilliseconds uint64, log config.Lo
 	for i, addr := range node.Raft {
 		members[dragonboatID(i)] = addr
 	}
-	startErr := host.StartReplica(members, false, newShardState, config.Config{
+	err = host.StartReplica(members, false, newShardState, config.Config{
 		ReplicaID: dragonboatID(node.Index), ShardID: dragonboatGroup,
 		ElectionRTT: 10, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true,
 	})
-	n := dragonboatNode{host}
-	listener, listenErr := net.Listen("tcp", node.RPC)
-	if err := errors.Join(startErr, listenErr, rpc.RegisterName("Node", n)); err != nil {
+	if err != nil {
 		return err
 	}
-	context.AfterFunc(ctx, func() { _ = listener.Close() })
-	rpc.Accept(listener)
+	n := dragonboatNode{host}
+	if err := serveRPC(ctx, node.RPC, n); err != nil {
+		return err
+	}
 	n.transferLeadership(dragonboatID(node.Index), dragonboatID((node.Index+1)%len(members)))
 	return nil
 }

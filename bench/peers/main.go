@@ -21,7 +21,7 @@ func main() {
 	if config := os.Getenv(cacheNodeVariable); config != "" {
 		log.Fatal(serveCacheNode(config))
 	}
-	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, natsSystems, redisSystems)
+	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, ledgerSystems, natsSystems, redisSystems)
 	peers := scenario.Peers{
 		Kinds:  ycsbKinds(),
 		Loads:  []string{"etcd", "etcd-batched", "dragonboat"},

@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net"
 	"net/rpc"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,7 +17,44 @@ import (
 
 // dragonboat is a library, whose users write their own server and client. This file provides the client with net/rpc,
 // which multiplexes concurrent calls on one connection. Like the client of a table, it sends concurrent requests
-// together. It calls the methods of dragonboatNode.
+// together. It calls the methods of dragonboatNode. The same holds for hashicorp/raft and raftNode.
+
+// rpcNodeConfig is the only argument of a node, in JSON. Index is its position in Raft.
+type rpcNodeConfig struct {
+	Index    int
+	Dir, RPC string
+	Raft     []string
+}
+
+// configureRPCNode returns a launcher.configure for nodes that run the Serve function of the named system.
+func configureRPCNode(system string) func(n *cluster.Node, all nodeSet) error {
+	return func(n *cluster.Node, all nodeSet) error {
+		program, programErr := os.Executable()
+		argument, err := json.Marshal(rpcNodeConfig{
+			Index: slices.Index(all, n), Dir: n.DataPath(),
+			RPC: n.Addr(cluster.KV), Raft: cluster.Addrs(all, cluster.Raft),
+		})
+		n.Args = []string{program, string(argument)}
+		n.Setenv(cluster.ServeVariable, system)
+		return errors.Join(programErr, err)
+	}
+}
+
+func readRPCNodeConfig() (node rpcNodeConfig, err error) {
+	err = json.Unmarshal([]byte(os.Args[len(os.Args)-1]), &node)
+	return node, err
+}
+
+// serveRPC serves the methods of node until ctx ends. Connections stay open until the process exits.
+func serveRPC(ctx context.Context, addr string, node any) error {
+	listener, listenErr := net.Listen("tcp", addr)
+	if err := errors.Join(listenErr, rpc.RegisterName("Node", node)); err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { _ = listener.Close() })
+	rpc.Accept(listener)
+	return nil
+}
 
 // rpcPool holds one connection per node, and replaces it when it breaks.
 type rpcPool struct {
@@ -54,9 +93,13 @@ type rpcCluster struct {
 	pool rpcPool
 }
 
-func connectRPC(_ context.Context, nodes nodeSet) (cluster.Deployment, error) {
+func newRPCCluster(nodes nodeSet) rpcCluster {
 	pool := rpcPool{cluster.Addrs(nodes, cluster.KV), make([]atomic.Pointer[rpc.Client], len(nodes))}
-	return rpcCluster{nodes, pool}, nil
+	return rpcCluster{nodes, pool}
+}
+
+func connectRPC(_ context.Context, nodes nodeSet) (cluster.Deployment, error) {
+	return newRPCCluster(nodes), nil
 }
 
 func (c rpcCluster) Owners(ctx context.Context) (func(string) *cluster.Node, error) {
@@ -77,11 +120,13 @@ func (c rpcCluster) WaitSettled(ctx context.Context) error {
 	})
 }
 
-func (c rpcCluster) NewClient(context.Context) (cluster.Client, error) {
+func (c rpcCluster) NewClient(context.Context) (cluster.Client, error) { return newRPCClient(c.pool), nil }
+
+func newRPCClient(pool rpcPool) *rpcClient {
 	ctx, stop := context.WithCancel(context.Background())
-	client := &rpcClient{pool: c.pool, stop: stop}
+	client := &rpcClient{pool: pool, stop: stop}
 	client.poller.Go(func() { client.pollLeader(ctx) })
-	return client, nil
+	return client
 }
 
 // rpcClient sends each request to the leader, and retries until the context ends.

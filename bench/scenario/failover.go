@@ -101,6 +101,10 @@ func (o *failoverOptions) run(ctx context.Context, env *command.Env) error {
 	for _, peer := range []string{"etcd-fast", "etcd-fastest"} {
 		env.Report.AddAdvantage(system.TableNoUring.Name, peer, "outage, kill-leader", 2)
 	}
+	for _, metric := range []string{"outage, kill-follower", "outage, kill-leader"} {
+		const maxSlowdown = 1.5
+		env.Report.AddAdvantage(system.MapMachine.Name, system.TableNoUring.Name, metric, 1/maxSlowdown)
+	}
 	return nil
 }
 

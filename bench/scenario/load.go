@@ -92,7 +92,17 @@ func (l load) measure(ctx context.Context, t *command.Trial) (summary workload.S
 		t.AddCost(l.name+": peak memory per node", "MB", after.PeakResident/count/1e6)
 		t.AddCost(l.name+": files per node", "MB", after.Stored/count/1e6)
 	}
+	if l.plan.Acknowledged != nil && summary.Failed == 0 {
+		t.Check(l.name+": no lost writes", verifyAcknowledged(ctx, t, l.plan.Acknowledged))
+	}
 	return summary, nil
+}
+
+// verifyAcknowledged reads every key, and compares it with its last acknowledged write.
+func verifyAcknowledged(ctx context.Context, t *command.Trial, writes *check.Acknowledged) error {
+	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
+	defer cancel()
+	return writes.Verify(ctx, t.Client)
 }
 
 func (l load) runInClient(ctx context.Context, t *command.Trial) (workload.Summary, error) {

@@ -43,6 +43,10 @@ var runTargets = []struct {
 	{"table-no-uring", "etcd-batched", "ycsb-f, 64 callers", 0, 2},
 	{"table-forwarded", "table-no-uring", "write, 64 callers", 0, 0.5},
 	{"table-forwarded", "table-no-uring", "read, 64 callers", 0, 0.5},
+	{"statemachine", "dragonboat", "overwrite, 64 callers", 0, 1},
+	{"statemachine", "table-no-uring", "overwrite, 64 callers", 0, 0.8},
+	{"ledger", "raft-ledger", "deposit, 64 callers", 0, 2},
+	{"ledger", "raft-ledger-batched", "deposit, 64 callers", 0, 2},
 }
 
 type runOptions struct {
@@ -202,9 +206,14 @@ func (o *runOptions) loads(kind workload.Kind, seed uint64) (loads []load) {
 			Config: config, Kind: kind.Name,
 			Prefix: o.prefix, KeyCount: cmp.Or(o.keys, kind.Keys), ValueSize: o.valueSize,
 		}
+		if kind.Recorded || kind.Verified {
+			plan.Prefix += rand.Text()[:8] + "-" // The checks assume that the keys start absent.
+		}
 		if kind.Recorded {
-			plan.Prefix += rand.Text()[:8] + "-" // A history starts with absent keys.
 			plan.History = check.NewHistory()
+		}
+		if kind.Verified {
+			plan.Acknowledged = new(check.Acknowledged)
 		}
 		loads = append(loads, load{runOptions: o, name: kind.Name + ", " + level, kind: kind, plan: plan})
 	}

@@ -17,6 +17,7 @@ func All(peers Peers) []command.Group {
 			lookupCommand, formCommand, routeCommand, scaleCommand,
 		}},
 		{Title: "Tables", Commands: []command.Command{tables.Scan, tables.Watchers, tables.Backup, groupCommitCommand}},
+		{Title: "State machines", Commands: []command.Command{catchUpCommand}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
 			faults.Command, faults.SoakCommand, jepsenCommand, lossCommand, bystandersCommand, upgradeCommand,
 			kubernetes.Command,

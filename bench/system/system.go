@@ -32,6 +32,7 @@ func All() []cluster.System {
 		TableVolatile,
 		TableShortLease,
 		TableLocks,
+		MapMachine,
 		ServerSide,
 		ServerSideHTTP,
 		Plain,

@@ -14,7 +14,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Acknowledged holds acknowledged writes of keys that are each written with one value only.
+// Acknowledged holds acknowledged writes. If a key gets several values, each write must be acknowledged before the
+// next one starts, and the last one counts.
 // The zero value is ready for use. It is safe for concurrent use.
 type Acknowledged struct {
 	mu     sync.Mutex

@@ -22,6 +22,12 @@ type Expirer interface {
 	SetWithTTL(ctx context.Context, key, value string, ttl time.Duration) error
 }
 
+// Depositor keeps accounts. Its Client.Get returns the sum of an account's entries as a decimal number, or "".
+type Depositor interface {
+	// Deposit adds an entry with the amount 1 and a new ID to an account, and returns the new balance.
+	Deposit(ctx context.Context, account, id string) (balance int64, err error)
+}
+
 // Counter increments counters atomically.
 type Counter interface {
 	// Increment adds 1. The argument by is ByUpdate, ByMethod or BySlowMethod.

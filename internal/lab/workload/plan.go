@@ -20,6 +20,8 @@ type Kind struct {
 	Data *Data
 	// Recorded is true if the keys must be new, and the load is slow enough for a check of its history.
 	Recorded bool
+	// Verified is true if the keys must be new, and the operation records in Plan.Acknowledged what they must contain.
+	Verified bool
 	// Distribution chooses Op.Key. Default: Uniform.
 	Distribution func(prefix string, count int) Keys
 	// Operation fails if the client lacks a feature that the workload needs.
@@ -53,6 +55,8 @@ func Kinds() []Kind {
 		{Name: "set-many", Keys: 10_000, Workers: 64, Data: numberedKeys, Operation: setMany},
 		{Name: "transact", Keys: 1, Workers: 64, Operation: transact},
 		{Name: "register", Keys: 5, Workers: 5, Recorded: true, Operation: register.operation},
+		{Name: "overwrite", Keys: 10_000, Workers: 64, Verified: true, Operation: overwrite},
+		{Name: "deposit", Keys: 10_000, Workers: 64, Verified: true, Operation: deposit},
 		{Name: cluster.ByUpdate, Keys: 1, Workers: 64, Distribution: Zipf, Operation: increment},
 		{Name: cluster.ByMethod, Keys: 1, Workers: 64, Distribution: Zipf, Operation: increment},
 		{Name: cluster.BySlowMethod, Keys: 1, Workers: 64, Distribution: Zipf, Operation: increment},
@@ -69,6 +73,8 @@ type Plan struct {
 	KeyCount, ValueSize int
 	// History must be set if the kind is Recorded.
 	History *check.History `json:"-"`
+	// Acknowledged must be set if the kind is Verified. It is exact only if no operation has failed.
+	Acknowledged *check.Acknowledged `json:"-"`
 }
 
 // Prepare returns the arguments for Run or Start. It fails if the client lacks a feature that the kind needs.
@@ -77,6 +83,15 @@ func (k Kind) Prepare(p Plan, client cluster.Client) (Config, Func, error) {
 		p.Pause = 10 * time.Millisecond
 	}
 	p.Keys = Uniform(p.Prefix, p.KeyCount)
+	if k.Verified {
+		if p.Acknowledged == nil {
+			return p.Config, nil, errors.New("only a client can verify the workload: choose another system")
+		}
+		if p.KeyCount < p.Workers {
+			return p.Config, nil, fmt.Errorf("each caller needs its own keys: use at least %d", p.Workers)
+		}
+		p.Keys = ownKeys(p.Prefix, p.KeyCount, max(p.Workers, 1))
+	}
 	if k.Distribution != nil {
 		p.Keys = k.Distribution(p.Prefix, p.KeyCount)
 	}
