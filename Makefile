@@ -39,7 +39,7 @@ except = grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(1))"
 
 .PHONY: help demo test test-long lint sim matrix mutations fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
 	compose-up compose-down clean vet unit race test-portable test-peers test-gin cross test-wine image bin/bench bin/server-side \
-	bin/peers/bench api api-record check race-short
+	bin/publish bin/peers/bench api api-record check race-short
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -172,7 +172,7 @@ bench: bin/bench ## measure this machine in two minutes, and write bin/report.ht
 bench-peers: bin/peers/bench ## like bench, with etcd, dragonboat and Redis in the same report
 	@bin/peers/bench $(ARGS)
 
-bench-report: bin/bench bin/peers/bench ## measure the results of docs/benchmarks.md into bench/results; takes an hour (ONLY=steps)
+bench-report: bin/bench bin/publish bin/peers/bench ## measure the results of docs/benchmarks.md into bench/results; takes an hour (ONLY=steps)
 	@bench/report.sh $(ONLY)
 
 faults: bin/bench ## inject process, network and disk faults; needs root (ONLY=names, SEED=n, ARGS=-all)
@@ -256,6 +256,9 @@ image:
 
 bin/bench:
 	@$(GO) build -C bench -o $(CURDIR)/$@ .
+
+bin/publish:
+	@$(GO) build -C bench -o $(CURDIR)/$@ ./publish
 
 bin/server-side:
 	@$(GO) build -C examples -o $(CURDIR)/$@ ./server-side

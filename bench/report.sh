@@ -4,8 +4,8 @@
 #   make bench-report                      # all steps
 #   make bench-report ONLY='loads ycsb'    # some steps
 #
-# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The step failover and those with a round-trip time
-# need root.
+# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The steps failover and machine-catch-up, and those
+# with a round-trip time, need root.
 # A step that fails does not stop the others, but makes the exit status 1. The step plots also updates the README's plot.
 set -u
 cd "$(dirname "$0")/.." || exit
@@ -81,6 +81,17 @@ step form-1 bin/bench form -nodes 1 -joins 4
 step form-30 bin/bench form -nodes 30 -partitions 256 -joins 0
 step scale bin/bench scale -nodes 10,30 -kills 4 -idle 5s
 step scale-100 bin/bench scale -nodes 100 -kills 4 -idle 5s
+
+# State machines. These steps also rewrite their tables in docs/benchmarks.md. The step publish does only that.
+step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,$table,dragonboat
+step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger,raft-ledger,raft-ledger-batched
+# More trials in a round would make a node fail three times in a minute, and wait for the end of its probation.
+step machine-failover bin/bench failover -kinds kill-follower,kill-leader -trials 2 -rounds 3 -system statemachine,$table
+step machine-catch-up bin/bench catch-up
+known+="publish "
+if [[ $selected == "  " || $selected == *" machine-"* || $selected == *" publish "* ]]; then
+	bin/publish || failed+=(publish)
+fi
 
 # The nightly build compares its results with these.
 step nightly-loads $peers run -system table,etcd -workload write,read -rounds 3 -duration 2s

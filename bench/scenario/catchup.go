@@ -95,11 +95,31 @@ func (o *catchUpOptions) restart(
 	}
 	t.Logf("%s: starting %s", t.System.Name, n.ID)
 	before, beforeErr := n.Host.ReceivedBytes()
-	if err := errors.Join(beforeErr, start(ctx), t.Settle(ctx)); err != nil {
+	if err := errors.Join(beforeErr, start(ctx), waitForReturn(ctx, t.Cluster, n)); err != nil {
 		return 0, 0, err
 	}
 	after, err := n.Host.ReceivedBytes()
-	return float64(missedBytes), float64(after - before), err
+	return float64(missedBytes), float64(after - before), errors.Join(err, t.Settle(ctx))
+}
+
+// waitForReturn waits until a node is in sync everywhere, and has its share of the primaries again. It asks only the
+// other nodes, because the polls would count as traffic.
+func waitForReturn(ctx context.Context, c *cluster.Cluster, n *cluster.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
+	defer cancel()
+	watcher := cluster.Watch(ctx, c.Running(n))
+	defer watcher.Stop()
+	return watcher.Wait(ctx, "the return of "+n.ID, func(views cluster.Views) bool {
+		for _, doc := range views {
+			if doc == nil {
+				return false
+			}
+			if _, copies := cluster.Loads(doc); copies[n.ID] < c.Spec.Partitions {
+				return false
+			}
+		}
+		return views.Settled()
+	})
 }
 
 // stopUnderLoad stops a node gracefully, and ends the load when the node has missed enough. A command counts as missed

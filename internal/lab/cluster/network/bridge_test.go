@@ -12,7 +12,9 @@ import (
 	"time"
 )
 
-func TestDisconnect_HidesClosedSocketsUntilReconnect(t *testing.T) {
+// bridgedHosts returns two hosts on a bridge, with the addresses addrA and addrB.
+func bridgedHosts(t *testing.T) (client, server *Host) {
+	t.Helper()
 	_, toolErr := exec.LookPath("ip")
 	if err := errors.Join(Supported(), toolErr); err != nil {
 		t.Skipf("this machine lacks network namespaces or the program ip: %v", err)
@@ -20,10 +22,41 @@ func TestDisconnect_HidesClosedSocketsUntilReconnect(t *testing.T) {
 	n, err := NewBridged()
 	must(t, err)
 	t.Cleanup(func() { must(t, n.Close()) })
-	client, err := n.Add(addrA)
+	client, err = n.Add(addrA)
 	must(t, err)
-	server, err := n.Add(addrB)
+	server, err = n.Add(addrB)
 	must(t, err)
+	return client, server
+}
+
+func TestReceivedBytes_CountsOneDirection(t *testing.T) {
+	client, server := bridgedHosts(t)
+	addr := netip.AddrPortFrom(addrB, 5000).String()
+	listener, err := server.Listen(t.Context(), "tcp", addr)
+	must(t, err)
+	defer func() { _ = listener.Close() }()
+	conn, err := client.Dial(t.Context(), "tcp", addr)
+	must(t, err)
+	defer func() { _ = conn.Close() }()
+	accepted, err := listener.Accept()
+	must(t, err)
+	defer func() { _ = accepted.Close() }()
+
+	const size = 10_000 // It fits in the socket's buffer.
+	_, err = conn.Write(make([]byte, size))
+	must(t, err)
+	_, err = io.ReadFull(accepted, make([]byte, size))
+	must(t, err)
+	atServer, serverErr := server.ReceivedBytes()
+	atClient, clientErr := client.ReceivedBytes()
+	must(t, errors.Join(serverErr, clientErr))
+	if atServer < size || atClient >= size {
+		t.Errorf("after %d bytes to the server, it has received %d and the client %d", size, atServer, atClient)
+	}
+}
+
+func TestDisconnect_HidesClosedSocketsUntilReconnect(t *testing.T) {
+	client, server := bridgedHosts(t)
 	addr := netip.AddrPortFrom(addrB, 5000).String()
 	listener, err := server.Listen(t.Context(), "tcp", addr)
 	must(t, err)
