@@ -120,7 +120,9 @@ func (c rpcCluster) WaitSettled(ctx context.Context) error {
 	})
 }
 
-func (c rpcCluster) NewClient(context.Context) (cluster.Client, error) { return newRPCClient(c.pool), nil }
+func (c rpcCluster) NewClient(context.Context) (cluster.Client, error) {
+	return newRPCClient(c.pool), nil
+}
 
 func newRPCClient(pool rpcPool) *rpcClient {
 	ctx, stop := context.WithCancel(context.Background())
