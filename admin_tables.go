@@ -8,8 +8,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
-// Tables returns all tables in the catalog, sorted by name, including those that no node declares.
-// The caller owns the result.
+// Tables returns all tables and state machines in the catalog, sorted by name, including those that
+// no node declares. The caller owns the result.
 //
 // The sizes and the rates are recent estimates. They omit the share of a node that does not respond
 // within 2 s.
@@ -19,7 +19,8 @@ func (a Admin) Tables(ctx context.Context) ([]api.TableStats, error) {
 
 // DescribeTable returns a table's record and size, and how the declarations of the running nodes
 // differ from the record. It waits up to 2 s for the other nodes. The caller owns the result.
-// The error is ErrNotFound if the catalog has no such table.
+// For a state machine, it also describes each replica. The error is ErrNotFound if the catalog has
+// no such name.
 func (a Admin) DescribeTable(ctx context.Context, name string) (api.TableDescription, error) {
 	return a.operator.DescribeTable(ctx, name)
 }
@@ -53,7 +54,8 @@ func (a Admin) AlterTable(ctx context.Context, name string, change TableChange) 
 
 // DropTable deletes a table and all its keys. Only a backup can undo that. Like AlterTable, it returns
 // when every active node has applied the change. Calls and watches of the table then fail with
-// replica.ErrTableDropped. The replicas free the disk space in the background.
+// replica.ErrTableDropped. The replicas free the disk space in the background. For a state
+// machine, they delete its log and its directories.
 //
 // The error is ErrConflict if a node declares the table, even a node that is down. It is ErrNotFound
 // if the catalog has no such table, as when an earlier attempt with an unknown outcome has dropped it.

@@ -173,7 +173,7 @@ type Health struct {
 	// DataProblems lists damaged replicas, partitions without an intact replica or with a mismatch, and copies that are
 	// falling behind. The String method of each gives the next step.
 	DataProblems []topology.DataProblem
-	// ServiceProblems lists the routes and jobs that no node serves, and the jobs and forwards that keep failing on
+	// ServiceProblems lists the routes, jobs and state machines that no node serves, and those that keep failing on
 	// any node. The String method of each describes it.
 	ServiceProblems []topology.ServiceProblem
 }

@@ -87,7 +87,7 @@ func damagedOnlyIn(t, other *topology.Topology, nodeID string) string {
 // each new rebuild, and for each copy that now falls behind.
 func addDataProblems(oldPart, newPart *topology.Partition, add func(verb, why, from, to, severity string)) {
 	if newPart.NoIntactReplica() && !oldPart.NoIntactReplica() {
-		add("had no intact replica", "reads of damaged keys fail", "", "", "bad")
+		add("had no intact replica", "reads of damaged keys and calls of stopped state machines fail", "", "", "bad")
 	}
 	if newPart.Mismatch && !oldPart.Mismatch {
 		add("had replicas that differ", "no majority agrees", "", "", "bad")

@@ -40,6 +40,11 @@ func (h *Handler) serveTable(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if !access.FromContext(r.Context()).CanOperate() {
+		for i := range description.Replicas {
+			description.Replicas[i].Problem = "" // An application's error may quote any key or command.
+		}
+	}
 	return writeOK(w, description)
 }
 

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"slices"
@@ -46,11 +47,12 @@ func (s scrape) collectServiceProblems(t *topology.Topology) {
 	type labels struct{ kind, name string }
 	counts := map[labels]int{{kind: string(topology.ServiceDisconnected)}: 0} // A healthy cluster has the metric too.
 	for _, p := range t.ServiceProblems() {
-		counts[labels{string(p.Kind), p.Workload.Name}]++
+		counts[labels{string(p.Kind), cmp.Or(p.Machine, p.Workload.Name)}]++
 	}
 	for l, count := range counts {
-		s.send(prometheus.GaugeValue, "service_problems", "Problems of the whole cluster, by the name of the route or "+
-			"job, and by kind: undeclared, job_failing, disconnected or forwards_failing.",
+		s.send(prometheus.GaugeValue, "service_problems", "Problems of the whole cluster, by the name of the route, "+
+			"job or state machine, and by kind: undeclared, job_failing, disconnected, forwards_failing, "+
+			"machine_stopped or machine_undeclared.",
 			float64(count), []string{"kind", "name"}, []string{l.kind, l.name})
 	}
 }
@@ -64,8 +66,9 @@ func describeServiceProblems(t *topology.Topology, r *http.Request) []httpjson.S
 			p.Error = "" // Reads are public by default, and an application's error may contain a password.
 		}
 		problem := httpjson.ServiceProblem{
-			Kind: p.Kind, Node: p.Node, WorkloadKind: p.Workload.Kind, Name: p.Workload.Name, Peer: p.Peer,
-			Partitions: p.Partitions, Failures: p.Failures, Error: p.Error, Text: p.String(),
+			Kind: p.Kind, Node: p.Node, WorkloadKind: p.Workload.Kind, Name: cmp.Or(p.Machine, p.Workload.Name),
+			Command: p.Command, Peer: p.Peer, Partitions: p.Partitions, Failures: p.Failures, Error: p.Error,
+			Text: p.String(),
 		}
 		if p.Partitions > 0 {
 			problem.Partition = topology.PartitionID(p.Partition)

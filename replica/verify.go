@@ -13,6 +13,9 @@ import (
 // disk, and the replicas of each partition compare their checksums. Damaged replicas repair themselves. The data was
 // intact if the report has no findings. The caller owns the report.
 //
+// Verify also compares the states of the state machines that have a Checksum method, and names the others in the
+// report. A state that differs does not repair itself.
+//
 // Unless progress is nil, Verify calls it about once per second, on the caller's goroutine. The error is that of ctx,
 // clusterkit.ErrNotReady, clusterkit.ErrStopped, or ErrInvalid if the node declares no table.
 func Verify(

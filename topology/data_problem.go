@@ -21,11 +21,13 @@ type DataProblem struct {
 type DataProblemKind string
 
 const (
-	// ProblemNoIntactReplica means that every in-sync replica is damaged, so some keys may be unreadable.
+	// ProblemNoIntactReplica means that every in-sync replica is damaged, so some keys may be unreadable, or a
+	// state machine serves no calls.
 	ProblemNoIntactReplica DataProblemKind = "no_intact_replica"
 	// ProblemMismatch means that replicas differ without a majority.
 	ProblemMismatch DataProblemKind = "mismatch"
-	// ProblemDamaged means that a node has damaged replicas.
+	// ProblemDamaged means that a node has damaged replicas. That includes those whose state machine has stopped,
+	// for which a ServiceProblem gives the cause.
 	ProblemDamaged DataProblemKind = "damaged"
 	// ProblemRebuilding means that a node refills a table store that it could not open.
 	ProblemRebuilding DataProblemKind = "rebuilding"
@@ -55,16 +57,17 @@ func (d DataProblem) String() string {
 			"if it was interrupted, run its command again, or run clusterkit restore --discard",
 			strings.Join(d.Tables, ", "))
 	case ProblemNoIntactReplica:
-		return "no in-sync replica of " + partitions + " is intact, so reads of damaged keys fail: " +
-			"start any node that is down, and delete no data; if this lasts, " +
-			"accept the loss with clusterkit promote PRIMARY PARTITION, and restore a backup"
+		return "no in-sync replica of " + partitions + " is intact, so reads of damaged keys fail, " +
+			"as do calls of a stopped state machine: start any node that is down, fix the machine, and delete no data; " +
+			"if this lasts, accept the loss with clusterkit promote PRIMARY PARTITION, and restore lost data from a backup"
 	case ProblemMismatch:
 		return "the replicas of " + partitions + " have different data, and no majority agrees: " +
 			"replace the node with the wrong data, or restore a backup; " +
 			"then start or remove any node that is down, and run clusterkit verify"
 	case ProblemDamaged:
 		return d.Node + " has damaged data in " + partitions +
-			": keep it running so that the other replicas repair it, and check its disk"
+			": keep it running so that the other replicas repair it, and check its disk, " +
+			"or the error of a state machine that has stopped there"
 	case ProblemRebuilding:
 		return d.Node + " could not open its damaged table store, and is rebuilding " + partitions +
 			": keep the other replicas running, and check its disk for errors and free space"

@@ -2,17 +2,22 @@ package topology
 
 import "fmt"
 
-// ServiceProblem describes requests or jobs that fail although their partitions have a primary.
+// ServiceProblem describes requests, jobs or state machines that fail although their partitions have a primary.
 type ServiceProblem struct {
 	// Kind says what is wrong.
 	Kind ServiceProblemKind
-	// Node is the ID of the node that has the problem. For ServiceUndeclared, it is the primary of Partition.
+	// Node is the ID of the node that has the problem. For ServiceUndeclared and ServiceMachineUndeclared, it is
+	// the primary of Partition.
 	Node string
-	// Workload is the route, job or singleton. It is zero for ServiceDisconnected.
+	// Workload is the route, job or singleton. It is zero for ServiceDisconnected and for a state machine.
 	Workload Workload `json:",omitzero"`
+	// Machine is the name of the state machine, for ServiceMachineStopped and ServiceMachineUndeclared.
+	Machine string `json:",omitempty"`
+	// Command is the index of the command that the machine of Partition cannot apply, or 0 if no command is the cause.
+	Command uint64 `json:",omitempty"`
 	// Peer is the ID of the node that is called, for ServiceDisconnected and ServiceForwardsFailing.
 	Peer string `json:",omitempty"`
-	// Partitions counts the affected partitions, for ServiceUndeclared and ServiceJobFailing.
+	// Partitions counts the affected partitions, for the kinds that have no Peer.
 	Partitions int `json:",omitempty"`
 	// Partition is the index of the first of those partitions.
 	Partition int `json:",omitempty"`
@@ -36,6 +41,12 @@ const (
 	ServiceDisconnected ServiceProblemKind = "disconnected"
 	// ServiceForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
 	ServiceForwardsFailing ServiceProblemKind = "forwards_failing"
+	// ServiceMachineStopped means that replicas of a state machine do not apply their logs: the machine has returned an
+	// error, panics, hangs, or has lost its state. Those replicas also count as damaged.
+	ServiceMachineStopped ServiceProblemKind = "machine_stopped"
+	// ServiceMachineUndeclared means that primaries do not declare a state machine that other active nodes declare, so
+	// its calls fail in their partitions. That is normal while a rollout adds or removes it.
+	ServiceMachineUndeclared ServiceProblemKind = "machine_undeclared"
 )
 
 // String describes the problem, and gives its last error or the next step.
@@ -52,6 +63,16 @@ func (p ServiceProblem) String() string {
 	case ServiceUndeclared:
 		return fmt.Sprintf("no node serves %v in %s: declare it on every node, such as %s, or finish the rollout",
 			p.Workload, where, p.Node)
+	case ServiceMachineUndeclared:
+		return fmt.Sprintf("no node serves state machine %q in %s: declare it on every node, such as %s, "+
+			"or finish the rollout", p.Machine, where, p.Node)
+	case ServiceMachineStopped:
+		if p.Error == "" && p.Command != 0 { // Error names the command too.
+			cause = fmt.Sprintf("it cannot apply command %d: %s", p.Command, cause)
+		}
+		return fmt.Sprintf("state machine %q has stopped on %s, in %s: %s; fix the build or the disk; "+
+			"if no replica is intact, clusterkit promote PRIMARY %s discards what cannot be applied; "+
+			"after a hang, also restart %[2]s", p.Machine, p.Node, where, cause, PartitionID(p.Partition))
 	case ServiceJobFailing:
 		return fmt.Sprintf("%v has failed %d times on %s, in %s: %s", p.Workload, p.Failures, p.Node, where, cause)
 	case ServiceDisconnected:

@@ -45,7 +45,7 @@ type statusJSON struct {
 	Waiting []httpjson.Waiting `json:"waiting,omitempty"`
 	// DataProblems lists damaged replicas and other problems of the stored data.
 	DataProblems []httpjson.DataProblem `json:"data_problems,omitempty"`
-	// ServiceProblems lists the routes and jobs that no node serves, and the jobs and forwards that keep failing.
+	// ServiceProblems lists the routes, jobs and state machines that no node serves, and those that keep failing.
 	ServiceProblems []httpjson.ServiceProblem `json:"service_problems,omitempty"`
 	// Singletons says where each singleton job runs.
 	Singletons []httpjson.Singleton `json:"singletons,omitempty"`
@@ -169,8 +169,8 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Partitions: stats.States, Primaries: stats.Primaries, Replicas: stats.Replicas, Moves: stats.Moves,
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
 		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, Upgrade: upgrade,
-		DataProblems: stats.Problems, Singletons: stats.Singletons, copyStatus: c.fetchCopies(ctx, nodes.Nodes),
-		RefusingWrites: stats.Refusing, ServiceProblems: stats.Service,
+		DataProblems: stats.Problems, Singletons: stats.Singletons, RefusingWrites: stats.Refusing,
+		ServiceProblems: stats.Service, copyStatus: c.fetchCopies(ctx, nodes.Nodes, stats.Service),
 	}, nil
 }
 

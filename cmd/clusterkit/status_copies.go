@@ -2,18 +2,20 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 )
 
 // maxListedCopies limits how many copies status prints as text.
 const maxListedCopies = 20
 
-// copyStatus is the progress of the running copies of table data.
+// copyStatus is the progress of the running copies of tables and state machines.
 type copyStatus struct {
 	Copies []api.CopyStats `json:"copies,omitempty"`
 	// CopiesError says why the progress is unknown.
@@ -21,10 +23,13 @@ type copyStatus struct {
 }
 
 // fetchCopies returns the progress of the copies. GET /tables queries every node, so fetchCopies skips the request
-// if no active node has a learner.
-func (c *statusCmd) fetchCopies(ctx context.Context, nodes []statusNode) copyStatus {
+// if no active node has a learner or a state machine that has stopped.
+func (c *statusCmd) fetchCopies(
+	ctx context.Context, nodes []statusNode, problems []httpjson.ServiceProblem,
+) copyStatus {
+	isStopped := func(p httpjson.ServiceProblem) bool { return p.Kind == topology.ServiceMachineStopped }
 	isCopying := func(n statusNode) bool { return n.Learners > 0 && n.Status == topology.NodeActive.String() }
-	if !slices.ContainsFunc(nodes, isCopying) {
+	if !slices.ContainsFunc(nodes, isCopying) && !slices.ContainsFunc(problems, isStopped) {
 		return copyStatus{}
 	}
 	report, err := c.getTableReport(ctx)
@@ -43,9 +48,20 @@ func (s copyStatus) print(out io.Writer) {
 			safePrintf(out, "copying     %d more replicas: use --json to list all\n", len(s.Copies)-i)
 			break
 		}
-		safePrintf(out, "copying     %s to %s: %s left, %s\n",
-			c.Partition, c.Node, formatBytes(c.BytesLeft), formatTimeLeft(c))
+		subject := c.Partition
+		if c.Machine != "" {
+			subject = fmt.Sprintf("state machine %q of %s", c.Machine, c.Partition)
+		}
+		safePrintf(out, "copying     %s to %s: %s\n", subject, c.Node, formatCopyProgress(c))
 	}
+}
+
+func formatCopyProgress(c api.CopyStats) string {
+	left := formatBytes(c.BytesLeft)
+	if c.Machine != "" {
+		left += " of " + formatBytes(c.Bytes)
+	}
+	return left + " left, " + formatTimeLeft(c)
 }
 
 func formatTimeLeft(c api.CopyStats) string {

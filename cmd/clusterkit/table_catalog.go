@@ -56,8 +56,7 @@ func (c *tableDescribeCmd) Run(e *env) error {
 	return printTableDescription(e.stdout, table)
 }
 
-func printTableDescription(out io.Writer, table api.TableDescription) error {
-	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
+func printTableFigures(w io.Writer, table api.TableStats) {
 	safePrintf(w, "table\t%s\n", table.Name)
 	safePrintf(w, "codec\t%s\n", formatCodec(table.Codec))
 	safePrintf(w, "ttl\t%s\n", formatDefaultTTL(table.TTLSeconds))
@@ -65,6 +64,15 @@ func printTableDescription(out io.Writer, table api.TableDescription) error {
 	safePrintf(w, "primary-only\t%t\n", table.PrimaryOnly)
 	safePrintf(w, "keys\t%s\n", formatCount(table.Keys))
 	safePrintf(w, "size\t%s\n", formatBytes(table.Bytes))
+}
+
+func printTableDescription(out io.Writer, table api.TableDescription) error {
+	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
+	if table.Kind == api.KindStateMachine {
+		printMachineFigures(w, table.TableStats)
+	} else {
+		printTableFigures(w, table.TableStats)
+	}
 	if table.Restoring {
 		safePrintf(w, "restore\tunfinished; the table does not have the keys of the backup yet\n")
 	}
@@ -77,6 +85,7 @@ func printTableDescription(out io.Writer, table api.TableDescription) error {
 	for _, path := range sortedKeys(table.Type) {
 		safePrintf(w, "%s\t%s\n", path, table.Type[path])
 	}
+	printMachineReplicas(w, table.Replicas)
 
 	nodesByDifference := make(map[string][]string)
 	for _, node := range sortedKeys(table.Differences) {
@@ -106,7 +115,8 @@ type tableAlterCmd struct {
 // Help implements kong.HelpProvider.
 func (*tableAlterCmd) Help() string {
 	return "The recorded options override those that programs declare. The command returns when every active node " +
-		"has applied the change, so all later writes get the new options. Existing keys keep their deadlines."
+		"has applied the change, so all later writes get the new options. Existing keys keep their deadlines. " +
+		"A state machine has no options, and accepts only --reset-format."
 }
 
 // Validate implements kong.Validatable.
@@ -145,7 +155,8 @@ type tableDropCmd struct {
 // Help implements kong.HelpProvider.
 func (*tableDropCmd) Help() string {
 	return "Only a backup can undo a drop. The cluster refuses it while a node declares the table, even a node that " +
-		"is down. Calls and watches of the table then fail, and the replicas free the disk space in the background."
+		"is down. Calls and watches of the table then fail, and the replicas free the disk space in the background. " +
+		"For a state machine, they delete its log and its directories."
 }
 
 // Run drops the table that it has shown, and not a later one with the same name.
@@ -170,12 +181,17 @@ func (c *tableDropCmd) Run(e *env) error {
 // confirmDrop shows what a drop would delete. It returns an error unless the user then types the table's name.
 func confirmDrop(e *env, table api.TableDescription) error {
 	if len(table.DeclaredBy) > 0 {
-		return fmt.Errorf("table %q is declared by %q: restart those nodes with a program that does not declare it, "+
-			"or remove them from the cluster", table.Name, table.DeclaredBy)
+		return fmt.Errorf("%s %q is declared by %q: restart those nodes with a program that does not declare it, "+
+			"or remove them from the cluster", kindOf(table.TableStats), table.Name, table.DeclaredBy)
 	}
 	warnOfMissingNodes(e.stderr, table.Unreachable)
-	safePrintf(e.stderr, "Table %q has about %s (%s) and %s requests per second. Only a backup can undo a drop.\n",
-		table.Name, formatKeyCount(int(table.Keys)), formatBytes(table.Bytes), formatRate(table.RequestsPerSecond))
+	contents := fmt.Sprintf("Table %q has about %s (%s)",
+		table.Name, formatKeyCount(int(table.Keys)), formatBytes(table.Bytes))
+	if table.Kind == api.KindStateMachine {
+		contents = fmt.Sprintf("State machine %q has about %s of state", table.Name, formatBytes(table.Bytes))
+	}
+	safePrintf(e.stderr, "%s and %s requests per second. Only a backup can undo a drop.\n",
+		contents, formatRate(table.RequestsPerSecond))
 	if !e.interactive {
 		return errors.New("a drop needs confirmation, and standard input is not a terminal: pass --yes")
 	}

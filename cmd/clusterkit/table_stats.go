@@ -65,11 +65,11 @@ func (c *tableListCmd) Run(e *env) error {
 		return nil
 	}
 	w := tabwriter.NewWriter(e.stdout, 0, 0, columnGap, ' ', 0)
-	safePrintf(w, "TABLE\tCODEC\tTTL\tKEYS\tSIZE\tREQUESTS/S\tP99\tDECLARED BY\n")
+	safePrintf(w, "TABLE\tKIND\tCODEC\tTTL\tKEYS\tSIZE\tREQUESTS/S\tP99\tDECLARED BY\n")
 	for _, t := range report.Tables {
-		safePrintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", t.Name, formatCodec(t.Codec), formatDefaultTTL(t.TTLSeconds),
-			formatCount(t.Keys), formatBytes(t.Bytes), formatRate(t.RequestsPerSecond), formatLatency(t.P99Seconds),
-			formatNodeCount(len(t.DeclaredBy)))
+		safePrintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", t.Name, kindOf(t), formatCodec(t.Codec),
+			formatDefaultTTL(t.TTLSeconds), formatKeys(t), formatBytes(t.Bytes), formatRate(t.RequestsPerSecond),
+			formatLatency(t.P99Seconds), formatNodeCount(len(t.DeclaredBy)))
 	}
 	return w.Flush()
 }
@@ -189,7 +189,7 @@ func printTopTables(w io.Writer, report api.TableReport) {
 	for _, t := range tables[:min(len(tables), topRows)] {
 		safePrintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\n", t.Name, formatRate(t.ReadsPerSecond),
 			formatRate(t.WritesPerSecond), formatRate(t.ErrorsPerSecond), formatLatency(t.P99Seconds),
-			formatCount(t.Keys), formatBytes(t.Bytes), t.Watchers)
+			formatKeys(t), formatBytes(t.Bytes), t.Watchers)
 	}
 }
 

@@ -23,7 +23,9 @@ type verifyCmd struct {
 func (c *verifyCmd) Help() string {
 	return "Every node reads its replicas from disk, and the replicas of each partition compare their checksums. " +
 		"The tables keep serving, and damaged replicas repair themselves. The exit status is 1 if the command " +
-		"found damage, even if that is repaired now, or if it could not check everything."
+		"found damage, even if that is repaired now, or if it could not check everything.\n\n" +
+		"The replicas of a state machine compare their states if it has a Checksum method. A difference does not " +
+		"repair itself, and also sets the exit status to 1. The command names the machines that it cannot compare."
 }
 
 // Run verifies the tables of the whole cluster, and prints the findings.
@@ -45,7 +47,15 @@ func (c *verifyCmd) Run(e *env) error {
 	}
 	safePrintf(e.stdout, "Read %s of %d partitions in %s.\n",
 		formatBytes(report.Bytes), report.Partitions, e.now().Sub(started).Round(time.Millisecond))
-	if len(report.Findings) == 0 {
+	for _, name := range report.UncomparedMachines {
+		safePrintf(e.stdout, "The states of state machine %q were not compared: it has no Checksum method, "+
+			"or no running node declares it.\n", name)
+	}
+	switch {
+	case len(report.Findings) > 0:
+	case len(report.UncomparedMachines) > 0:
+		safePrintf(e.stdout, "Everything else is intact and equal.\n")
+	default:
 		safePrintf(e.stdout, "All replicas are intact and equal.\n")
 	}
 	return findingsError(report.Findings)
@@ -85,6 +95,9 @@ func printFinding(out io.Writer, finding api.Finding) {
 	if finding.Node != "" {
 		subject += " on " + finding.Node
 	}
+	if finding.Machine != "" {
+		subject = fmt.Sprintf("state machine %q of %s", finding.Machine, subject)
+	}
 	state := string(finding.Kind)
 	if finding.Repaired {
 		state += ", now repaired"
@@ -103,6 +116,8 @@ func findingsError(findings []api.Finding) error {
 	switch {
 	case open[api.FindingMismatch]:
 		return errors.New(`some replicas differ without a majority: see "Scrubbing" in docs/repair.md`)
+	case open[api.FindingDiverged]:
+		return errors.New(`the replicas of a state machine differ: see "State machines" in docs/repair.md`)
 	case open[api.FindingDamaged] || open[api.FindingOutvoted]:
 		return errors.New(`found damage whose repair is not confirmed: follow it with "clusterkit status"`)
 	case len(open) > 0:

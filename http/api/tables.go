@@ -15,13 +15,25 @@ type TableReport struct {
 	Nodes []NodeStats `json:"nodes"`
 	// Unreachable has the other nodes, sorted by ID.
 	Unreachable []MissingNode `json:"unreachable"`
-	// Copies has the learners that are catching up, in the order of their partitions.
+	// Copies has the learners that are catching up and the snapshots of state machines that are on their way, in the
+	// order of their partitions.
 	Copies []CopyStats `json:"copies"`
 }
 
-// TableStats describes one table in the whole cluster.
+// TableKind says what a name in the catalog stands for.
+type TableKind string
+
+const (
+	// KindTable is a table of package replica, which has keys.
+	KindTable TableKind = "table"
+	// KindStateMachine is a state machine of package statemachine. It has no keys, and its writes are commands.
+	KindStateMachine TableKind = "state_machine"
+)
+
+// TableStats describes one table or state machine in the whole cluster.
 type TableStats struct {
-	Name string `json:"name"`
+	Name string    `json:"name"`
+	Kind TableKind `json:"kind"`
 	// Created is the Raft index at which the table was recorded. It distinguishes tables that have had the same name.
 	Created uint64 `json:"created"`
 	// DeclaredBy has the sorted IDs of the nodes that declare the table, including those that are down.
@@ -37,9 +49,11 @@ type TableStats struct {
 	// Restoring means that an unfinished restore is to replace the table. The figures are those of the current table.
 	Restoring bool `json:"restoring,omitempty"`
 	// Keys and Bytes are estimates that count each key once, not once per replica. Bytes is the size of the
-	// keys and the encoded values before compression.
+	// keys and the encoded values before compression. For a state machine, it is the size of the primaries' directories.
 	Keys  int64 `json:"keys"`
 	Bytes int64 `json:"bytes"`
+	// LogBytes estimates the size of the commands that a state machine's primaries keep in their logs.
+	LogBytes int64 `json:"log_bytes,omitempty"`
 	// Watchers is the number of watch requests that wait for a change. A prefix watch has one for each
 	// partition that it covers.
 	Watchers int64 `json:"watchers"`
@@ -54,7 +68,8 @@ type TableStats struct {
 	P99Seconds float64 `json:"p99_seconds"`
 }
 
-// TableDescription is the response of GET /tables/{table}. Its slices and maps are never nil.
+// TableDescription is the response of GET /tables/{table}. Its slices and maps, except Replicas, are
+// never nil.
 type TableDescription struct {
 	TableStats
 	// Type maps each recorded position in a value, such as "value.Items[].Price", to its kind, such as "int64".
@@ -65,6 +80,35 @@ type TableDescription struct {
 	Differences map[string][]string `json:"differences"`
 	// Unreachable has the nodes whose figures and differences are missing, sorted by ID.
 	Unreachable []MissingNode `json:"unreachable"`
+	// Replicas has the replicas of a state machine, sorted by partition and node. It is nil for a table.
+	Replicas []MachineReplica `json:"replicas,omitempty"`
+}
+
+// MachineReplica describes a state machine in one partition on one node. The indexes of commands need 63 bits, which
+// a number of JavaScript does not have, so their JSON form is a string.
+type MachineReplica struct {
+	// Partition is the index of the partition, and Node is the ID of the node.
+	Partition int    `json:"partition"`
+	Node      string `json:"node"`
+	Primary   bool   `json:"primary"`
+	// Phase is "applying" in the usual case, and otherwise "waiting", "copying", "opening", "stopped" or "undeclared".
+	Phase string `json:"phase"`
+	// Applied is the index of the last command, and Synced that of the last one that the directory is known to keep
+	// through a power failure. Indexes increase, but not by one, so their difference is no count of commands.
+	Applied uint64 `json:"applied,string"`
+	Synced  uint64 `json:"synced,string"`
+	// LagSeconds is how long the oldest unapplied command has been on the node.
+	LagSeconds float64 `json:"lag_seconds"`
+	// Bytes is the size of the directory, as of a few seconds ago. LogBytes estimates the size of the log.
+	Bytes    int64 `json:"bytes"`
+	LogBytes int64 `json:"log_bytes"`
+	// Copy is the progress of a snapshot that the replica receives, or nil.
+	Copy *CopyStats `json:"copy,omitempty"`
+	// Problem is why the replica has stopped, or why its last copy has failed. It may contain the application's
+	// secrets, so the HTTP API shows it only to an operator.
+	Problem string `json:"problem,omitempty"`
+	// FailedCommand is the index of the command that the replica cannot apply, or 0.
+	FailedCommand uint64 `json:"failed_command,omitempty,string"`
 }
 
 // PartitionStats describes the part of all tables that is in one partition.
@@ -80,11 +124,15 @@ type PartitionStats struct {
 	Bytes int64 `json:"bytes"`
 }
 
-// CopyStats describes the progress of one learner, as its primary measures it.
+// CopyStats describes the progress of one learner, as its primary measures it. With a Machine, it describes the
+// snapshot of a state machine, as its receiver measures it.
 type CopyStats struct {
 	// Partition is the ID of the partition, and Node is the ID of the learner's node.
 	Partition string `json:"partition"`
 	Node      string `json:"node"`
+	// Machine is the name of the state machine, and Bytes is the size of its snapshot. Both are zero for the tables.
+	Machine string `json:"machine,omitempty"`
+	Bytes   int64  `json:"bytes,omitempty"`
 	// BytesLeft estimates the data and the log that the learner still needs.
 	BytesLeft int64 `json:"bytes_left"`
 	// BytesPerSecond is the recent rate of the copy.

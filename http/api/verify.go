@@ -1,6 +1,7 @@
 package api
 
-// VerifyReport is the progress or the result of POST /verify, which checks all replicas of all tables.
+// VerifyReport is the progress or the result of POST /verify, which checks all replicas of all tables and
+// state machines.
 type VerifyReport struct {
 	// Done is true in the last report.
 	Done bool `json:"done"`
@@ -11,6 +12,9 @@ type VerifyReport struct {
 	Bytes int64 `json:"bytes"`
 	// Findings is sorted by partition. Only the last report has any. If that has none, all data is intact.
 	Findings []Finding `json:"findings"`
+	// UncomparedMachines has the sorted names of the state machines whose states were not compared, because they have
+	// no Checksum method or no running node declares them. Their logs were checked. Only the last report has any.
+	UncomparedMachines []string `json:"uncompared_machines,omitempty"`
 }
 
 // Finding is a problem that a verification has found.
@@ -20,6 +24,8 @@ type Finding struct {
 	Partition int `json:"partition"`
 	// Node is the ID of the replica's node, or "" if the finding is about the whole partition.
 	Node string `json:"node,omitempty"`
+	// Machine is the name of the state machine, if the finding is about its state.
+	Machine string `json:"machine,omitempty"`
 	// Detail describes the problem for an operator.
 	Detail string `json:"detail"`
 	// Repaired means that all replicas were undamaged and equal afterwards.
@@ -36,6 +42,9 @@ const (
 	FindingOutvoted FindingKind = "outvoted"
 	// FindingMismatch means that the replicas differ and no majority agrees. An operator must act.
 	FindingMismatch FindingKind = "mismatch"
+	// FindingDiverged means that the state of a state machine differs from that of the majority after the same commands,
+	// or from that of the primary if there is no majority. Its Apply is probably not deterministic. An operator must act.
+	FindingDiverged FindingKind = "diverged"
 	// FindingUnchecked means that a replica could not be read, or that the replicas could not be compared.
 	FindingUnchecked FindingKind = "unchecked"
 )

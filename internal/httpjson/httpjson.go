@@ -192,11 +192,13 @@ type Singleton struct {
 }
 
 // ServiceProblem is a topology.ServiceProblem. Only an operator gets Error, also as a part of Text.
+// Name is that of the workload or of the state machine.
 type ServiceProblem struct {
 	Kind         topology.ServiceProblemKind `json:"kind"`
 	Node         string                      `json:"node"`
 	WorkloadKind topology.WorkloadKind       `json:"workload_kind,omitempty"`
 	Name         string                      `json:"name,omitempty"`
+	Command      uint64                      `json:"command,omitempty,string"`
 	Peer         string                      `json:"peer,omitempty"`
 	Partitions   int                         `json:"partitions,omitempty"`
 	Partition    string                      `json:"partition,omitempty"`

@@ -43,6 +43,8 @@ type member struct {
 	program   *program
 	positions *positionSource
 	tables    tablehost.Replicas // nil if the program declares no tables
+	// tableService is nil if tables is.
+	tableService tablehost.Service
 	// declarations are the tables that this node registers.
 	declarations []fsm.TableDeclaration
 
@@ -167,13 +169,15 @@ func (m *member) WaitVersion(ctx context.Context, version uint64) error {
 
 // Identity implements peer.Handler.
 func (m *member) Identity() peer.Identity {
+	vote := m.ownSplitVote()
 	return peer.Identity{
-		NodeID:      m.record.ID,
-		UUID:        m.record.UUID,
-		Incarnation: m.record.Incarnation,
-		GossipAddr:  m.record.GossipAddr,
-		Splits:      m.prepareForSplit(),
-		MinLease:    cmp.Or(m.config.MinLease, lease.DefaultDuration),
-		Stopping:    m.isStopping.Load(),
+		NodeID:        m.record.ID,
+		UUID:          m.record.UUID,
+		Incarnation:   m.record.Incarnation,
+		GossipAddr:    m.record.GossipAddr,
+		Splits:        vote.CanSplit,
+		SplitObstacle: vote.Obstacle,
+		MinLease:      cmp.Or(m.config.MinLease, lease.DefaultDuration),
+		Stopping:      m.isStopping.Load(),
 	}
 }

@@ -157,7 +157,8 @@ func (o *Operator) ResetReplica(ctx context.Context, partitionID, nodeID string)
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are missing
 // writes (an unclean election). Without partitionIDs, it selects every offline partition that has a
 // replica on the node or no replica at all. For a listed partition that is online and has no intact
-// replica, it accepts the loss of the damaged keys. A running replica that is newer wins instead of the node.
+// replica, it accepts the loss of the damaged keys, and of the commands that a state machine cannot apply.
+// A running replica that is newer wins instead of the node.
 func (o *Operator) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	o.awaitPositions(ctx)
 	var cmds []fsm.Command

@@ -41,6 +41,12 @@ func (n *Node) reportProblems(ctx context.Context, m *member) error {
 
 // ownProblems returns what keeps failing on this node, as far as it fits into Node.Problems.
 func (n *Node) ownProblems(t *topology.Topology) (problems []topology.ServiceProblem) {
+	if tables := n.Stores.attachedTables(); tables != nil {
+		for _, problem := range tables.StoppedMachines() {
+			problem.Error = failures.PrintableError(problem.Error)
+			problems = append(problems, problem)
+		}
+	}
 	for _, job := range n.workloads.allJobs() {
 		if problem, isFailing := job.Problem(); isFailing {
 			problems = append(problems, problem)

@@ -170,8 +170,21 @@ func (m *member) collectSplitVotes(ctx context.Context) []admission.SplitVote {
 // requestSplitVote asks one node whether it can split its data.
 func (m *member) requestSplitVote(ctx context.Context, n *topology.Node) admission.SplitVote {
 	if n.UUID == m.record.UUID {
-		return admission.SplitVote{NodeID: n.ID, Incarnation: m.record.Incarnation, CanSplit: m.prepareForSplit()}
+		return m.ownSplitVote()
 	}
 	response, err := m.client.Identity(ctx, n.RaftAddr)
-	return admission.SplitVote{NodeID: n.ID, Incarnation: response.Incarnation, CanSplit: response.Splits, Err: err}
+	return admission.SplitVote{
+		NodeID: n.ID, Incarnation: response.Incarnation, CanSplit: response.Splits, Obstacle: response.SplitObstacle,
+		Err: err,
+	}
+}
+
+// ownSplitVote returns whether this node can split its state machines and the application's data.
+func (m *member) ownSplitVote() admission.SplitVote {
+	vote := admission.SplitVote{NodeID: m.record.ID, Incarnation: m.record.Incarnation}
+	if m.tableService != nil {
+		vote.Obstacle = m.tableService.SplitObstacle()
+	}
+	vote.CanSplit = vote.Obstacle == "" && m.prepareForSplit()
+	return vote
 }

@@ -134,7 +134,7 @@ func (s *Stores) readMarkers() error {
 		if !slices.Contains(s.names, name) {
 			return fmt.Errorf("clusterkit: DataDir %s has the store %q, which the program lacks: declare its tables "+
 				"before Start; to discard it, stop all nodes and delete %[2]s and stores/%[2]s in each "+
-				"DataDir", s.config.DataDir, name)
+				"DataDir, and the directory machines if it has one", s.config.DataDir, name)
 		}
 		s.onDisk = append(s.onDisk, name)
 	}

@@ -152,6 +152,7 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		program:      &n.program,
 		positions:    &n.positions,
 		tables:       n.Stores.tableReplicas,
+		tableService: n.Stores.attachedTables(),
 		declarations: n.Stores.declarations,
 		record:       n.newRecord(port.Addr()),
 		port:         port,

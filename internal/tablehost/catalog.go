@@ -41,8 +41,13 @@ func DescribeTable(t *topology.Topology, name string) (api.TableDescription, err
 }
 
 func summarize(t *topology.Topology, table *topology.Table, declaredBy []string) api.TableStats {
+	kind := api.KindTable
+	if table.Options.StateMachine {
+		kind = api.KindStateMachine
+	}
 	return api.TableStats{
 		Name:         table.Name,
+		Kind:         kind,
 		Created:      table.Created,
 		Codec:        table.Format.Codec,
 		TTLSeconds:   table.Options.TTL.Seconds(),

@@ -173,6 +173,8 @@ type SplitVote struct {
 	NodeID      string
 	Incarnation uint64
 	CanSplit    bool
+	// Obstacle says why the node cannot split, if a state machine is the reason.
+	Obstacle string
 	// Err is not nil if the node did not respond.
 	Err error
 }
@@ -186,6 +188,8 @@ func CheckSplit(votes []SplitVote) (incarnations map[string]uint64, err error) {
 		switch {
 		case vote.Err != nil:
 			problems = append(problems, fmt.Sprintf("%s does not respond (%v)", vote.NodeID, vote.Err))
+		case vote.Obstacle != "":
+			problems = append(problems, vote.NodeID+" cannot split: "+vote.Obstacle)
 		case !vote.CanSplit:
 			problems = append(problems, vote.NodeID+" keeps data that its program cannot split: it needs an OnSplit "+
 				"for each OnTransition and OnPartitionChange, and this version of ClusterKit")

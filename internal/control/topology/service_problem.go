@@ -17,10 +17,11 @@ const (
 	MaxProblemErrorBytes = 256
 )
 
-// ServiceProblems returns the workloads that primaries do not declare, and then the problems that the active nodes
-// have reported, sorted by node. It omits failing calls to nodes that are down, because a failover ends those.
+// ServiceProblems returns the workloads and state machines that primaries do not declare, and then the problems that
+// the active nodes have reported, sorted by node. It omits failing calls to nodes that are down, because a failover
+// ends those.
 func (t *Topology) ServiceProblems() []ServiceProblem {
-	problems := t.undeclaredWorkloads()
+	problems := append(t.undeclaredWorkloads(), t.undeclaredMachines()...)
 	for _, n := range t.Nodes {
 		for _, p := range n.Problems {
 			if n.State == NodeActive && (p.Peer == "" || t.Active(p.Peer)) {
@@ -60,8 +61,38 @@ func (t *Topology) undeclared(w Workload) ServiceProblem {
 	for _, n := range t.Nodes {
 		lacks[n.ID] = !n.Declares(w)
 	}
-	problem := ServiceProblem{Kind: ServiceUndeclared, Workload: w}
-	for _, p := range t.partitionsOf(w) {
+	return countPrimaries(ServiceProblem{Kind: ServiceUndeclared, Workload: w}, t.partitionsOf(w), lacks)
+}
+
+// undeclaredMachines returns the problems of the kind ServiceMachineUndeclared. A machine that no active node declares
+// is no problem, because that is the step before its drop.
+func (t *Topology) undeclaredMachines() (problems []ServiceProblem) {
+	for _, table := range t.Tables {
+		if !table.Options.StateMachine {
+			continue
+		}
+		isDeclared, lacks := false, make(map[string]bool)
+		for _, n := range t.Nodes {
+			if !slices.Contains(n.Tables, table.Name) {
+				lacks[n.ID] = true
+			} else if n.State == NodeActive {
+				isDeclared = true
+			}
+		}
+		if !isDeclared || len(lacks) == 0 {
+			continue
+		}
+		problem := ServiceProblem{Kind: ServiceMachineUndeclared, Machine: table.Name}
+		if problem = countPrimaries(problem, t.Partitions, lacks); problem.Partitions > 0 {
+			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
+
+// countPrimaries returns a problem with the partitions whose primaries are in lacks.
+func countPrimaries(problem ServiceProblem, partitions []*Partition, lacks map[string]bool) ServiceProblem {
+	for _, p := range partitions {
 		if !lacks[p.Primary] {
 			continue
 		}
@@ -96,6 +127,10 @@ func ValidateProblems(nodeID string, problems []ServiceProblem) error {
 		fitsKind := (p.Kind == ServiceJobFailing && hasWorkload && p.Peer == "") ||
 			(p.Kind == ServiceDisconnected && p.Workload == Workload{} && hasPeer) ||
 			(p.Kind == ServiceForwardsFailing && hasWorkload && hasPeer)
+		if p.Kind == ServiceMachineStopped || p.Machine != "" || p.Command != 0 {
+			hasMachine := p.Machine != "" && textcheck.IsPrintable(p.Machine, MaxTableNameBytes)
+			fitsKind = p.Kind == ServiceMachineStopped && hasMachine && p.Workload == Workload{} && p.Peer == ""
+		}
 		switch {
 		case p.Node != nodeID:
 			return fmt.Errorf("problem of node %.80q: a node reports only its own problems", p.Node)

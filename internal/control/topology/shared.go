@@ -101,10 +101,12 @@ const (
 	ProblemLowSpace          = public.ProblemLowSpace
 	ProblemUnfinishedRestore = public.ProblemUnfinishedRestore
 
-	ServiceUndeclared      = public.ServiceUndeclared
-	ServiceJobFailing      = public.ServiceJobFailing
-	ServiceDisconnected    = public.ServiceDisconnected
-	ServiceForwardsFailing = public.ServiceForwardsFailing
+	ServiceUndeclared        = public.ServiceUndeclared
+	ServiceJobFailing        = public.ServiceJobFailing
+	ServiceDisconnected      = public.ServiceDisconnected
+	ServiceForwardsFailing   = public.ServiceForwardsFailing
+	ServiceMachineStopped    = public.ServiceMachineStopped
+	ServiceMachineUndeclared = public.ServiceMachineUndeclared
 
 	WorkloadRoute     = public.WorkloadRoute
 	WorkloadJob       = public.WorkloadJob

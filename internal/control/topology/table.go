@@ -13,6 +13,8 @@ import (
 const (
 	// MaxTables is the maximum length of Topology.Tables.
 	MaxTables = 4096
+	// MaxTableNameBytes is the maximum length of Table.Name.
+	MaxTableNameBytes = 128
 	// MaxDroppedTables is the maximum length of Topology.DroppedTables.
 	MaxDroppedTables = 4096
 	// MaxTableTTL is the upper limit of TableOptions.TTL: 100 years.

@@ -19,6 +19,8 @@ type Identity struct {
 	GossipAddr string `json:"gossip_addr"`
 	// Splits reports whether the node can split its data when a partition splits.
 	Splits bool `json:"splits,omitempty"`
+	// SplitObstacle says why it cannot, if a state machine is the reason.
+	SplitObstacle string `json:"split_obstacle,omitempty"`
 	// MinLease is the base duration of the leases that the node grants while it is the leader.
 	MinLease time.Duration `json:"min_lease,omitempty"`
 	// Stopping reports whether the node has begun to stop. Without a quorum, the topology cannot show that.

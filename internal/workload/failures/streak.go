@@ -44,9 +44,12 @@ func (s *streak) add(now time.Time, errorText string) {
 func (s *streak) isProblem() bool { return s.count >= minFailures && s.last.Sub(s.first) >= minSpan }
 
 // printableError returns the last error in the form of ServiceProblem.Error.
-func (s *streak) printableError() string {
+func (s *streak) printableError() string { return PrintableError(s.lastError) }
+
+// PrintableError returns the beginning of an error's text in the form of ServiceProblem.Error.
+func PrintableError(errorText string) string {
 	shorten := func(text string) string { return text[:min(len(text), topology.MaxProblemErrorBytes)] }
-	return strings.ToValidUTF8(shorten(sanitize.Text(shorten(s.lastError))), "")
+	return strings.ToValidUTF8(shorten(sanitize.Text(shorten(errorText))), "")
 }
 
 // NeedsReport reports whether a node should commit its current problems, given those that it committed age ago.

@@ -190,16 +190,17 @@ func (m *Manager) PartitionBytes() map[int]int64 {
 	return sizes
 }
 
-// SplitObstacle returns why this node could not split the machines of the catalog, or "".
+// SplitObstacle returns why this node could not split its machines and those of the catalog, or "".
 func (m *Manager) SplitObstacle() string {
+	// The node's copy of the catalog may not have its own declarations yet.
+	for _, name := range slices.Sorted(maps.Keys(m.config.Declared)) {
+		if !m.config.Declared[name].Prunes {
+			return fmt.Sprintf("the state machine %q cannot drop the keys of other partitions: give it a Prune method", name)
+		}
+	}
 	for _, record := range m.host.Topology().Tables {
-		switch declared := m.config.Declared[record.Name]; {
-		case !record.Options.StateMachine:
-		case declared == nil:
+		if record.Options.StateMachine && m.config.Declared[record.Name] == nil {
 			return fmt.Sprintf("its program does not declare the state machine %q: deploy or drop it", record.Name)
-		case !declared.Prunes:
-			return fmt.Sprintf("the state machine %q cannot drop the keys of other partitions: give it a Prune method",
-				record.Name)
 		}
 	}
 	return ""

@@ -59,6 +59,8 @@ type replica struct {
 	bytes atomic.Int64
 	// copied and copyTotal are the progress of the current snapshot in bytes. copies counts the installed ones.
 	copied, copyTotal, copies atomic.Int64
+	// copyStart is when the current snapshot began to arrive, or nil if none does.
+	copyStart atomic.Pointer[time.Time]
 
 	mu    sync.Mutex
 	phase Phase
@@ -286,6 +288,8 @@ type Status struct {
 	// CopiedBytes and CopyBytes are the progress of a snapshot in PhaseCopying. Copies counts the snapshots that this
 	// process has received and installed.
 	CopiedBytes, CopyBytes, Copies int64
+	// CopyTime is how long the snapshot has been arriving, or 0 if none is.
+	CopyTime time.Duration
 	// Problem is why the replica has stopped, or why its last attempt to copy has failed. FailedCommand is the command
 	// that it cannot apply, or 0.
 	Problem       string
@@ -302,6 +306,9 @@ func (r *replica) status() Status {
 	}
 	if r.phase == PhaseCopying {
 		s.CopiedBytes, s.CopyBytes, s.Problem = r.copied.Load(), r.copyTotal.Load(), r.copyProblem
+		if start := r.copyStart.Load(); start != nil {
+			s.CopyTime = time.Since(*start)
+		}
 	} else if f := r.faultLocked(); f != nil {
 		s.Phase, s.Problem, s.FailedCommand = PhaseStopped, f.text, f.index
 	}

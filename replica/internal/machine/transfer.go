@@ -271,6 +271,8 @@ func (a *applier) extract(r io.Reader) (temp string, header statedir.Header, err
 	}
 	a.copied.Store(0)
 	a.copyTotal.Store(header.Bytes())
+	a.copyStart.Store(new(time.Now()))
+	defer a.copyStart.Store(nil)
 	needed := header.Bytes()
 	if !a.machine.Syncs && a.machine.isDeclared() {
 		needed *= 2 // The machine runs in a copy.

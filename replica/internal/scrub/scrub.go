@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
@@ -50,6 +51,9 @@ type Config struct {
 	BytesPerSecond int64
 	// ProgressFile keeps the progress of an unfinished round. It is "" on a Volatile node.
 	ProgressFile string
+	// CompareMachines compares the state machines of a partition, and also returns the names of those that offer no
+	// checksum. Only Verify calls it, because a machine applies no command while it computes one.
+	CompareMachines func(ctx context.Context, partition int) (findings []api.Finding, uncompared []string)
 }
 
 // Scrubber checks the replicas of one node. Its methods may be called concurrently.

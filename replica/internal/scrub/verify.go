@@ -37,6 +37,8 @@ type verification struct {
 	resultMu          sync.Mutex
 	started, finished int // numbers of partitions
 	findings          []api.Finding
+	// uncompared has the names of the state machines that offer no checksum, once for each partition.
+	uncompared []string
 }
 
 // Verify checks all replicas of the cluster. It calls progress on the caller's goroutine, at the start and then once
@@ -70,6 +72,8 @@ func (s *Scrubber) Verify(ctx context.Context, progress func(api.VerifyReport)) 
 	report.Done = true
 	report.Partitions = report.Finished
 	report.Findings = append(report.Findings, v.findings...)
+	slices.Sort(v.uncompared)
+	report.UncomparedMachines = slices.Compact(v.uncompared)
 	slices.SortStableFunc(report.Findings, func(a, b api.Finding) int { return cmp.Compare(a.Partition, b.Partition) })
 	return report, nil
 }
@@ -117,7 +121,8 @@ func (v *verification) run(ctx context.Context, workers int) {
 			for index, ok := v.startPartition(); ok && ctx.Err() == nil; index, ok = v.startPartition() {
 				check := partitionCheck{verification: v, index: index}
 				check.run(ctx)
-				v.finishPartition(check.found)
+				ofMachines, uncompared := v.config.CompareMachines(ctx, index)
+				v.finishPartition(append(check.found, ofMachines...), uncompared)
 			}
 		})
 	}
@@ -135,11 +140,12 @@ func (v *verification) startPartition() (index int, ok bool) {
 	return v.started - 1, true
 }
 
-func (v *verification) finishPartition(findings []api.Finding) {
+func (v *verification) finishPartition(findings []api.Finding, uncompared []string) {
 	v.resultMu.Lock()
 	defer v.resultMu.Unlock()
 	v.finished++
 	v.findings = append(v.findings, findings...)
+	v.uncompared = append(v.uncompared, uncompared...)
 }
 
 // partitionCheck is the verification of one partition.

@@ -3,6 +3,7 @@ package service
 import (
 	"fmt"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -29,6 +30,25 @@ func (s *Service) Machines() *machine.Manager {
 		return nil
 	}
 	return s.machines
+}
+
+// StoppedMachines implements tablehost.Service.
+func (s *Service) StoppedMachines() []topology.ServiceProblem {
+	if !s.running.Load() {
+		return nil
+	}
+	return s.machines.Problems()
+}
+
+// SplitObstacle implements tablehost.Service.
+func (s *Service) SplitObstacle() string {
+	switch {
+	case s.running.Load():
+		return s.machines.SplitObstacle()
+	case s.node.Topology().HasMachines():
+		return "it has not opened its state machines: wait until it is ready"
+	}
+	return ""
 }
 
 // admitCommand lets a state machine decide whether the engine gets a command, and makes the response wait for it.

@@ -238,7 +238,7 @@ func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (
 	for name, table := range s.declared {
 		declared[name] = table.Table
 	}
-	s.reporter = stats.NewReporter(s.node, s.server, s.counters, s.tasks, declared)
+	s.reporter = stats.NewReporter(s.node, s.server, s.machines, s.counters, s.tasks, declared)
 	s.scrubber = s.newScrubber(s.options, s.serverConfig.Options)
 	return nil
 }
@@ -246,7 +246,7 @@ func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (
 func (s *Service) newScrubber(options Options, nodeOptions tablehost.Config) *scrub.Scrubber {
 	config := scrub.Config{
 		Host: s.node, Server: s.server, Tasks: s.tasks, Logger: s.logger,
-		Interval: options.ScrubInterval, BytesPerSecond: options.ScrubBytesPerSecond,
+		Interval: options.ScrubInterval, BytesPerSecond: options.ScrubBytesPerSecond, CompareMachines: s.machines.Compare,
 	}
 	if !nodeOptions.Volatile {
 		config.ProgressFile = filepath.Join(server.Dir(nodeOptions.DataDir), "scrub.json")

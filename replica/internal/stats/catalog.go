@@ -76,6 +76,7 @@ func (r *Reporter) DescribeTable(ctx context.Context, name string) (api.TableDes
 	merged := mergeReports(t, responses)
 	merged.setFigures(&description.TableStats)
 	description.Unreachable = merged.Unreachable
+	description.Replicas = mergeReplicas(responses)
 	for _, response := range responses {
 		if len(response.report.Differences) > 0 {
 			description.Differences[response.node.ID] = response.report.Differences

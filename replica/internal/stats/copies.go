@@ -26,12 +26,18 @@ func copiesOf(status *engine.Status) (copies []api.CopyStats) {
 	return copies
 }
 
-// mergeCopies returns the copies that the current primaries report, in the order of the partitions.
+// mergeCopies returns the copies that the current primaries report, and the snapshots of state machines, in the order
+// of the partitions.
 func mergeCopies(t *topology.Topology, responses []reportResponse) []api.CopyStats {
 	type source struct{ node, partition string }
 	reported := make(map[source][]api.CopyStats)
+	snapshots := make(map[string][]api.CopyStats)
 	for _, response := range responses {
 		for _, progress := range response.report.Copies {
+			if progress.Machine != "" {
+				snapshots[progress.Partition] = append(snapshots[progress.Partition], progress)
+				continue
+			}
 			key := source{node: response.node.ID, partition: progress.Partition}
 			reported[key] = append(reported[key], progress)
 		}
@@ -39,6 +45,7 @@ func mergeCopies(t *topology.Topology, responses []reportResponse) []api.CopySta
 	copies := []api.CopyStats{}
 	for _, p := range t.Partitions {
 		copies = append(copies, reported[source{node: p.Primary, partition: p.ID}]...)
+		copies = append(copies, snapshots[p.ID]...)
 	}
 	return copies
 }

@@ -28,6 +28,7 @@ func (c *clusterReport) setFigures(table *api.TableStats) {
 	sum := c.figures[tableID{name: table.Name, created: table.Created}]
 	table.Keys = sum.Keys
 	table.Bytes = sum.Bytes
+	table.LogBytes = sum.LogBytes
 	table.Watchers = sum.Watchers
 	table.RequestsPerSecond = sum.ReadsPerSecond + sum.WritesPerSecond
 	table.ReadsPerSecond = sum.ReadsPerSecond
@@ -75,6 +76,7 @@ func mergeReports(t *topology.Topology, responses []reportResponse) *clusterRepo
 func (t *tableReport) add(other tableReport) {
 	t.Keys += other.Keys
 	t.Bytes += other.Bytes
+	t.LogBytes += other.LogBytes
 	t.Watchers += other.Watchers
 	t.ReadsPerSecond += other.ReadsPerSecond
 	t.WritesPerSecond += other.WritesPerSecond

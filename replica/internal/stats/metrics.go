@@ -20,6 +20,7 @@ func (r *Reporter) Collect(out chan<- prometheus.Metric) {
 	r.collectTables(out, &status)
 	r.collectReplication(out, &status)
 	collectCopies(out, &status)
+	r.localMachines().collect(out)
 	r.collectStorage(out)
 	r.collectHotPartitions(out)
 }

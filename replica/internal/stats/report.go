@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
@@ -27,7 +28,7 @@ const (
 	// ReportProtocol is the stream protocol between nodes for GET /tables. The dialing node sends one
 	// reportRequest. The accepting node responds with one nodeReport and closes the stream. Package jsonstream
 	// frames the messages.
-	ReportProtocol = "replica/report/3"
+	ReportProtocol = "replica/report/4"
 	// reportTimeout is how long a node waits for the reports of the others.
 	reportTimeout = 2 * time.Second
 	// reportMaxAge is how long a node reuses the report of the cluster.
@@ -48,6 +49,7 @@ type Host interface {
 type Reporter struct {
 	host     Host
 	server   *server.Server
+	machines *machine.Manager
 	counters *Counters
 	tasks    *tasks.Group
 	declared map[string]topology.Table
@@ -60,9 +62,10 @@ type Reporter struct {
 // NewReporter returns a reporter that works until the group is closed. The caller runs SampleLoad.
 // declared has the node's declarations by name, and must not change.
 func NewReporter(
-	host Host, server *server.Server, counters *Counters, group *tasks.Group, declared map[string]topology.Table,
+	host Host, server *server.Server, machines *machine.Manager, counters *Counters, group *tasks.Group,
+	declared map[string]topology.Table,
 ) *Reporter {
-	return &Reporter{host: host, server: server, counters: counters, tasks: group, declared: declared}
+	return &Reporter{host: host, server: server, machines: machines, counters: counters, tasks: group, declared: declared}
 }
 
 // reportRequest asks a node for a nodeReport.
@@ -71,7 +74,7 @@ type reportRequest struct {
 	MinVersion uint64 `json:"min_version,omitempty"`
 	// VersionOnly asks for a report that has only its Version.
 	VersionOnly bool `json:"version_only,omitempty"`
-	// Compare names the table for nodeReport.Differences.
+	// Compare names the table for nodeReport.Differences and nodeReport.Replicas.
 	Compare string `json:"compare,omitempty"`
 }
 
@@ -84,7 +87,7 @@ type nodeReport struct {
 	Tables        []tableReport `json:"tables"`
 	// Partitions has those that the node is the primary of, or has served requests for.
 	Partitions []api.PartitionStats `json:"partitions"`
-	// Copies has the learners of the node's primaries.
+	// Copies has the learners of the node's primaries, and the snapshots of state machines that it receives.
 	Copies []api.CopyStats `json:"copies,omitempty"`
 	// OnProbation lists the nodes that this one keeps out of its in-sync sets.
 	OnProbation []string `json:"on_probation"`
@@ -93,6 +96,8 @@ type nodeReport struct {
 	Stalled bool `json:"stalled"`
 	// Differences says how the node's declaration of the requested table differs from the record.
 	Differences []string `json:"differences,omitempty"`
+	// Replicas has the local replicas of the requested table, if that is a state machine.
+	Replicas []api.MachineReplica `json:"replicas,omitempty"`
 }
 
 // tableReport has the figures of an api.TableStats. It has a histogram in the place of P99Seconds, because
@@ -102,6 +107,7 @@ type tableReport struct {
 	Created         uint64       `json:"created"`
 	Keys            int64        `json:"keys"`
 	Bytes           int64        `json:"bytes"`
+	LogBytes        int64        `json:"log_bytes,omitempty"`
 	Watchers        int64        `json:"watchers"`
 	ReadsPerSecond  float64      `json:"reads_per_second"`
 	WritesPerSecond float64      `json:"writes_per_second"`
@@ -235,6 +241,9 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 		Stalled:     recent.writeStalls > 0,
 		Differences: r.differences(request.Compare),
 	}
+	machines := r.localMachines()
+	report.Replicas = machines[request.Compare]
+	machineBytes := machines.addTo(&report)
 	for index, requests := range recent.partitions {
 		if requests > 0 {
 			partition := api.PartitionStats{Index: index, RequestsPerSecond: recent.perSecond(requests)}
@@ -243,7 +252,7 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 		}
 	}
 	for index, tables := range sizes {
-		partition := api.PartitionStats{Index: index}
+		partition := api.PartitionStats{Index: index, Bytes: machineBytes[index]}
 		for _, size := range tables {
 			partition.Keys += size.Keys
 			partition.Bytes += size.Bytes
