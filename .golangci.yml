@@ -157,6 +157,7 @@ linters:
           allow:
             - github.com/skshohagmiah/clusterkit/replica/internal/engine
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
+            - github.com/skshohagmiah/clusterkit/replica/internal/machine
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
             - github.com/skshohagmiah/clusterkit/replica/internal/replication
             - github.com/skshohagmiah/clusterkit/replica/internal/replog

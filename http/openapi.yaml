@@ -603,13 +603,15 @@ paths:
                   partitions: {type: integer}
                   finished: {type: integer, description: The partitions whose check has ended}
                   bytes: {type: integer, description: How much all nodes have read}
+                  uncompared_machines: {type: array, items: {type: string}, description: The state machines that offer no checksum}
                   findings:
                     type: array
                     items:
                       type: object
                       required: [kind, partition, detail, repaired]
                       properties:
-                        kind: {type: string, enum: [damaged, outvoted, mismatch, unchecked]}
+                        kind: {type: string, enum: [damaged, outvoted, mismatch, diverged, unchecked]}
+                        machine: {type: string, description: The state machine whose state the finding is about}
                         partition: {type: integer}
                         node: {type: string}
                         detail: {type: string}
@@ -818,6 +820,7 @@ components:
       type: object
       properties:
         name: {type: string}
+        kind: {type: string, enum: [table, state_machine]}
         created: {type: integer, description: Distinguishes tables that have had the same name}
         declared_by: {type: array, items: {type: string}, description: The IDs of the nodes that declare the table}
         codec: {type: string, description: Empty if unknown}
@@ -825,7 +828,8 @@ components:
         ttl_seconds: {type: number, description: The default TTL; 0 if keys do not expire}
         primary_only: {type: boolean}
         keys: {type: integer, description: An estimate that counts each key once}
-        bytes: {type: integer, description: An estimate of the size of the keys and the encoded values}
+        bytes: {type: integer, description: An estimate of the size of the keys and the encoded values; for a state machine the size of its primaries' directories}
+        log_bytes: {type: integer, description: An estimate of the size of a state machine's logs}
         watchers: {type: integer, description: Waiting watch requests; a prefix watch has one per partition}
         requests_per_second: {type: number, description: The sum of reads and writes}
         reads_per_second: {type: number}
@@ -840,6 +844,23 @@ components:
             type: {type: object, additionalProperties: {type: string}, description: The kind of each position in a value}
             differences: {type: object, additionalProperties: {type: array, items: {type: string}}, description: By node ID}
             unreachable: {type: array, items: {type: object, properties: {id: {type: string}, error: {type: string}}}}
+            replicas: {type: array, items: {$ref: "#/components/schemas/MachineReplica"}, description: Only for a state machine}
+    MachineReplica:
+      type: object
+      description: A state machine in one partition on one node. The indexes of commands need 63 bits, so they are decimal strings.
+      properties:
+        partition: {type: integer}
+        node: {type: string}
+        primary: {type: boolean}
+        phase: {type: string, enum: [waiting, copying, opening, applying, stopped, undeclared]}
+        applied: {type: string, description: The index of the last command}
+        synced: {type: string, description: The index of the last command that the directory keeps through a power failure}
+        lag_seconds: {type: number, description: How long the oldest unapplied command has been on the node}
+        bytes: {type: integer, description: The size of the directory}
+        log_bytes: {type: integer}
+        copy: {type: object, description: The progress of a snapshot. It has the form of the copies of a TableReport.}
+        problem: {type: string, description: Why the replica has stopped or cannot copy. Only an operator gets it.}
+        failed_command: {type: string, description: The index of the command that the replica cannot apply}
     TableReport:
       type: object
       required: [window_seconds, tables, partitions, nodes, unreachable]
@@ -878,6 +899,8 @@ components:
             properties:
               partition: {type: string}
               node: {type: string}
+              machine: {type: string, description: The state machine whose snapshot is copied}
+              bytes: {type: integer, description: The size of that snapshot}
               bytes_left: {type: integer}
               bytes_per_second: {type: number}
               seconds_left: {type: number, description: -1 if there is no estimate}
@@ -1060,13 +1083,14 @@ components:
               new_primary: {type: string, description: Empty while the partition is offline}
     ServiceProblem:
       type: object
-      description: A route or job that no node serves, or a job or forward that keeps failing.
+      description: A route, job or state machine that no node serves, or a job, forward or state machine that keeps failing.
       required: [kind, node, text]
       properties:
-        kind: {type: string, enum: [undeclared, job_failing, disconnected, forwards_failing]}
+        kind: {type: string, enum: [undeclared, job_failing, disconnected, forwards_failing, machine_stopped, machine_undeclared]}
         node: {type: string, description: The node that has the problem}
         workload_kind: {type: string, enum: [route, job, singleton]}
-        name: {type: string, description: The name of the route or job}
+        name: {type: string, description: The name of the route or job or state machine}
+        command: {type: string, description: The decimal index of the command that a state machine cannot apply}
         peer: {type: string, description: The node that is called}
         partitions: {type: integer, description: The number of affected partitions}
         partition: {type: string, description: The first of them}

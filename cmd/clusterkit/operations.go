@@ -272,8 +272,14 @@ func (c *promoteCmd) Run(e *env) error {
 	isAffected := func(p httpjson.Partition) bool {
 		return slices.Contains(c.Partitions, p.ID) || (len(c.Partitions) == 0 && isOfflineOn(p, c.Node))
 	}
-	if err := showPositions(e.ctx, &c.apiClient, e.stdout, isAffected); err != nil || c.DryRun {
+	if err := showPositions(e.ctx, &c.apiClient, e.stdout, isAffected); err != nil {
 		return err
+	}
+	if err := c.showStoppedMachines(e); err != nil {
+		safePrintf(e.stderr, "warning: the effect on state machines is unknown: %v\n", err)
+	}
+	if c.DryRun {
+		return nil
 	}
 	var result operationResult
 	request := map[string]any{"node": c.Node, "partitions": c.Partitions}

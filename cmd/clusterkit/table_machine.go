@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 )
 
 // kindOf returns "table" or "state machine".
@@ -53,4 +55,47 @@ func formatPhase(r api.MachineReplica) string {
 		return r.Phase + ": " + cmp.Or(r.Problem, fmt.Sprint("command ", r.FailedCommand))
 	}
 	return r.Phase
+}
+
+// showStoppedMachines prints what a promotion does to the state machines that have stopped on the node, in the listed
+// partitions that it leads.
+func (c *promoteCmd) showStoppedMachines(e *env) error {
+	if len(c.Partitions) == 0 {
+		return nil // Only a listed partition discards anything.
+	}
+	var stats struct {
+		Problems []httpjson.ServiceProblem `json:"service_problems"`
+	}
+	if err := c.get(e.ctx, "partitions/stats", nil, &stats); err != nil {
+		return err
+	}
+	for _, problem := range stats.Problems {
+		if problem.Kind != topology.ServiceMachineStopped || problem.Node != c.Node {
+			continue
+		}
+		var machine api.TableDescription
+		if err := c.get(e.ctx, tablePath(problem.Name), nil, &machine); err != nil {
+			return err
+		}
+		for _, r := range machine.Replicas {
+			id, effect := topology.PartitionID(r.Partition), describeDiscard(r)
+			if r.Node == c.Node && r.Primary && slices.Contains(c.Partitions, id) && effect != "" {
+				safePrintf(e.stdout, "State machine %q of %s %s.\n", problem.Name, id, effect)
+			}
+		}
+	}
+	return nil
+}
+
+// describeDiscard says what a promotion does to a primary's state machine. It returns "" for one that works.
+func describeDiscard(r api.MachineReplica) string {
+	switch {
+	case r.FailedCommand != 0:
+		return fmt.Sprintf("cannot apply command %d: a promotion discards it and all later ones", r.FailedCommand)
+	case r.Phase == "copying":
+		return "has no state that fits its log: a promotion discards the log, and keeps only what the directory holds"
+	case r.Phase == "stopped":
+		return "has stopped, and no command is the cause: a promotion does not start it, so fix the build or the disk"
+	}
+	return ""
 }

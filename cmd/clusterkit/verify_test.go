@@ -35,6 +35,8 @@ func TestVerify_ExitStatusAndSummary(t *testing.T) {
 		{done(`{"kind":"damaged","partition":2,"node":"a","detail":"why","repaired":true}`), exitFailed,
 			[]string{"partition-2 on a: damaged, now repaired: why", "found and repaired damage"}},
 		{done(`{"kind":"outvoted"}`), exitFailed, []string{"repair is not confirmed"}},
+		{done(`{"kind":"diverged","partition":2,"node":"a","machine":"m","detail":"why"}`), exitFailed,
+			[]string{`state machine "m" of partition-2 on a: diverged: why`, "replicas of a state machine differ"}},
 		{done(`{"kind":"unchecked"}`), exitFailed, []string{"was not checked"}},
 		{done(`{"kind":"unchecked"},{"kind":"mismatch"}`), exitFailed, []string{"without a majority"}},
 	} {

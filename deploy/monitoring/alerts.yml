@@ -52,6 +52,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.name }} keeps failing"
           description: "clusterkit status names the nodes and the partitions. The log of each node has the errors."
+      - alert: ClusterKitMachineStopped
+        expr: max by (job, name) (clusterkit_service_problems{kind="machine_stopped"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the state machine {{ $labels.name }} has stopped on {{ $value }} nodes"
+          description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit promote discards the command. After a hang, also restart the nodes."
       - alert: ClusterKitForwardsFailing
         expr: max by (job) (clusterkit_service_problems{kind=~"disconnected|forwards_failing"}) > 0
         for: 1m
@@ -60,7 +67,7 @@ groups:
           summary: "{{ $labels.job }}: calls between running nodes fail"
           description: "clusterkit status names the nodes. Check the network between them, and their logs."
       - alert: ClusterKitWorkloadNotServed
-        expr: max by (job, name) (clusterkit_service_problems{kind="undeclared"}) > 0
+        expr: max by (job, name) (clusterkit_service_problems{kind=~"undeclared|machine_undeclared"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -79,7 +86,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} partitions have no intact replica"
-          description: "Reads of damaged keys fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
+          description: "Reads of damaged keys and calls of stopped state machines fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
       - alert: ClusterKitReplicaMismatch
         expr: max by (job) (clusterkit_data_problems{kind="mismatch"}) > 0
         for: 1m

@@ -61,3 +61,25 @@ tests:
               summary: "kv: no node serves rooms in some partitions"
               description: "Their primaries do not declare it. Finish the rollout, or declare it on every node."
       - {eval_time: 37m, alertname: ClusterKitWorkloadNotServed}
+  - name: a state machine has stopped, and some primaries lack another
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="machine_stopped", name="ledger"}', values: '_x5 3x30 stale'}
+      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="machine_undeclared", name="search"}', values: '_x5 1x30 stale'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ClusterKitMachineStopped}
+      - eval_time: 7m
+        alertname: ClusterKitMachineStopped
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kv, name: ledger}
+            exp_annotations:
+              summary: "kv: the state machine ledger has stopped on 3 nodes"
+              description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit promote discards the command. After a hang, also restart the nodes."
+      - eval_time: 20m
+        alertname: ClusterKitWorkloadNotServed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kv, name: search}
+            exp_annotations:
+              summary: "kv: no node serves search in some partitions"
+              description: "Their primaries do not declare it. Finish the rollout, or declare it on every node."
+      - {eval_time: 37m, alertname: ClusterKitMachineStopped}

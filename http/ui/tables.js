@@ -54,16 +54,21 @@ async function fetchReport() {
   return "";
 }
 
+function isMachine(table) {
+  return table.kind === "state_machine";
+}
+
 function drawTables(windowSeconds) {
   const names = stats.tables.map(t => t.name);
   document.body.classList.toggle("has-tables", names.length > 0);
   $("tables-note").textContent = `last ${Math.round(windowSeconds)} s`;
-  if (names.length !== rows.size || names.some(name => !rows.has(name))) {
-    const kept = names.map(name => [name, rows.get(name) || newRow(name)]);
+  const hasRow = table => rows.has(table.name) && rows.get(table.name).kind === table.kind;
+  if (names.length !== rows.size || !stats.tables.every(hasRow)) {
+    const kept = stats.tables.map(table => [table.name, hasRow(table) ? rows.get(table.name) : newRow(table)]);
     rows.clear();
     for (const [name, row] of kept) rows.set(name, row);
     $("tables").replaceChildren(...[...rows.values()].map(row => row.element));
-    setTableNames(names);
+    setTableNames(stats.tables.filter(table => !isMachine(table)).map(table => table.name));
   }
   for (const table of stats.tables) drawRow(rows.get(table.name), table);
 }
@@ -71,7 +76,7 @@ function drawTables(windowSeconds) {
 function drawCopies(copies) {
   $("copies-section").hidden = copies.length === 0;
   $("copies").replaceChildren(...copies.map(copy => el("tr", "",
-    el("td", "", copy.partition),
+    el("td", "", copy.machine ? `${copy.partition}, state machine ${copy.machine}` : copy.partition),
     el("td", "", copy.node),
     el("td", "num", formatBytes(copy.bytes_left)),
     el("td", "num", `${formatBytes(Math.round(copy.bytes_per_second))}/s`),
@@ -85,18 +90,25 @@ function formatTimeLeft(seconds) {
   return `about ${Math.max(1, Math.round(seconds / length))} ${unit}`;
 }
 
-function newRow(name) {
+// newRow returns an empty row. A state machine has no keys to browse, so its name is no button.
+function newRow(table) {
+  const name = isMachine(table) ? el("span", "", table.name) : browseButton(table.name);
+  const traits = el("span", "dim traits");
+  return {element: el("tr", "", el("td", "", name, " ", traits)), kind: table.kind, traits, history: []};
+}
+
+function browseButton(name) {
   const button = el("button", "name", name);
   button.type = "button";
   button.title = "Browse the keys";
   button.addEventListener("click", () => browse(name));
-  const traits = el("span", "dim traits");
-  return {element: el("tr", "", el("td", "", button, " ", traits)), traits, history: []};
+  return button;
 }
 
 function drawRow(row, table) {
   row.history = [...row.history, table.requests_per_second].slice(-historyLength);
   row.traits.textContent = [
+    isMachine(table) && `state machine · log ${formatBytes(table.log_bytes || 0)}`,
     table.codec || "unknown codec",
     table.ttl_seconds > 0 && `TTL ${formatTTL(table.ttl_seconds)}`,
     table.primary_only && "primary only",
@@ -105,7 +117,7 @@ function drawRow(row, table) {
   ].filter(Boolean).join(" · ");
   while (row.element.children.length > 1) row.element.lastChild.remove();
   row.element.append(
-    el("td", "num", formatCount(table.keys)),
+    el("td", "num", isMachine(table) ? "–" : formatCount(table.keys)),
     el("td", "num", formatBytes(table.bytes)),
     el("td", "num", formatRate(table.reads_per_second)),
     el("td", "num", formatRate(table.writes_per_second)),

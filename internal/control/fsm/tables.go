@@ -23,8 +23,6 @@ import (
 //   - The codec of a table never changes.
 //   - A declaration only adds positions to a recorded format. It changes no recorded option.
 
-const maxTableNameBytes = 128
-
 // TableDeclaration is a table of a registering node.
 type TableDeclaration struct {
 	Name    string
@@ -113,8 +111,9 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 }
 
 func validateTable(name string, options topology.TableOptions) error {
-	if name == "" || !textcheck.IsPrintable(name, maxTableNameBytes) {
-		return fmt.Errorf("the table name is %.130q: use 1 to %d printable bytes of UTF-8", name, maxTableNameBytes)
+	if name == "" || !textcheck.IsPrintable(name, topology.MaxTableNameBytes) {
+		return fmt.Errorf("the table name is %.130q: use 1 to %d printable bytes of UTF-8",
+			name, topology.MaxTableNameBytes)
 	}
 	if options.StateMachine && options != (topology.TableOptions{StateMachine: true}) {
 		return fmt.Errorf("%q is a state machine, which has none of the options of a table", name)

@@ -1,0 +1,451 @@
+package statemachine_test
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// inBubble runs a test in virtual time. What an operator sees does not depend on the kind of machine.
+func inBubble(t *testing.T, test func(*testing.T)) {
+	t.Parallel()
+	bubble.Test(t, test)
+}
+
+const (
+	operatorToken = "the-token-of-the-operator"
+	tenantToken   = "the-token-of-the-tenant-a"
+	readerToken   = "the-token-of-the-reader-1"
+)
+
+// newClusterWithRoles returns three nodes whose clients need one of the tokens.
+func newClusterWithRoles(t *testing.T) *cluster {
+	c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
+	setup := func(node *clusterkit.ClusterKit) app { return onDisk.declare(node, c.faults, smallLog) }
+	c.Cluster = replicatest.NewCluster(t, 3, setup, func(_ int, o *clusterkit.Options) {
+		o.Config.PartitionCount = 4
+		o.Security.AuthToken = operatorToken
+		o.Security.Roles = []clusterkit.ClientRole{
+			{Name: "tenant", Tokens: []string{tenantToken}, Grants: []clusterkit.Grant{
+				{Table: machineName, Prefix: "own/", Write: true}, {Table: machineName, Prefix: "shared/"},
+			}},
+			{Name: "reader", Tokens: []string{readerToken}, Grants: []clusterkit.Grant{{Table: "*"}}},
+		}
+	})
+	return c
+}
+
+// fetch returns the status and the body of a GET request to node 0.
+func (c *cluster) fetch(path, token string) (int, string) {
+	conn := must(c.Network(1).DialContext(c.t.Context(), "10.0.0.1:8080"))
+	defer conn.Close()
+	request := must(http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://10.0.0.1:8080"+path, nil))
+	request.Header.Set("Authorization", "Bearer "+token)
+	if err := request.Write(conn); err != nil {
+		c.t.Fatal(err)
+	}
+	response := must(http.ReadResponse(bufio.NewReader(conn), request))
+	defer response.Body.Close()
+	return response.StatusCode, string(must(io.ReadAll(response.Body)))
+}
+
+func (c *cluster) wantText(what, text string, parts ...string) {
+	c.t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			c.t.Errorf("%s lacks %q: %.2000s", what, part, text)
+		}
+	}
+}
+
+// awaitProblems waits until every running node shows count problems, all of one kind, and returns them.
+func (c *cluster) awaitProblems(kind topology.ServiceProblemKind, count int) (problems []topology.ServiceProblem) {
+	c.t.Helper()
+	isOther := func(p topology.ServiceProblem) bool { return p.Kind != kind || p.Machine != machineName }
+	for _, node := range c.Running() {
+		c.await(fmt.Sprintf("node %d shows %d problems", node, count), func() bool {
+			health := c.Node(node).Health()
+			problems = health.ServiceProblems
+			isHealthy := health.Status == clusterkit.HealthHealthy
+			return len(problems) == count && !slices.ContainsFunc(problems, isOther) && isHealthy == (count == 0)
+		})
+	}
+	return problems
+}
+
+func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newClusterWithRoles(t)
+		c.addToAll(2)
+		c.awaitProblems("", 0)
+		key := keyName(0)
+		partition := c.poison(key)
+		problems := c.awaitProblems(topology.ServiceMachineStopped, 3)
+		index := c.status(0, partition).FailedCommand
+		for _, p := range problems {
+			if p.Partitions != 1 || p.Partition != partition || p.Command != index || index == 0 {
+				t.Errorf("got %#v, want command %d of partition %d", p, index, partition)
+			}
+			c.wantText("the problem", p.String(), "a bug", fmt.Sprint(index), "promote PRIMARY "+c.partitionOf(key).ID)
+		}
+		for _, path := range []string{"/partitions/stats", "/health/detailed", "/tables/" + machineName} {
+			_, body := c.fetch(path, operatorToken)
+			c.wantText(path, body, "a bug", fmt.Sprintf(`"%d"`, index))
+			if _, body = c.fetch(path, readerToken); strings.Contains(body, "a bug") {
+				t.Errorf("%s shows the application's error to a client that is no operator", path)
+			}
+			c.wantText(path, body, fmt.Sprintf(`"%d"`, index))
+		}
+		_, metrics := c.fetch("/metrics", operatorToken)
+		c.wantText("the metrics", metrics, `service_problems{kind="machine_stopped",name="counters"} 3`,
+			`machine_replicas{machine="counters",phase="stopped"} 1`, `machine_disk_bytes{machine="counters"}`)
+
+		if err := c.Node(0).Admin().PromoteReplica(t.Context(), nodeID(c.ownerOf(key)), c.partitionOf(key).ID); err != nil {
+			t.Fatal(err)
+		}
+		c.awaitProblems("", 0)
+	})
+}
+
+func TestHealth_SaysThatAMachineHangs(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, onDisk, 3, statemachine.WithApplyTimeout(time.Second))
+		resume := make(chan struct{})
+		victim := nodeID((c.ownerOf("k") + 1) % 3)
+		c.onApply(func(node string, _ *command) error {
+			if node == victim {
+				<-resume
+			}
+			return nil
+		})
+		c.add(0, "k", 1)
+		problem := c.awaitProblems(topology.ServiceMachineStopped, 1)[0]
+		c.wantText("the problem", problem.String(), "has not returned", "restart "+victim)
+		close(resume)
+		c.awaitProblems("", 0)
+	})
+}
+
+// machineDirs returns the directories of a node's replicas.
+func (c *cluster) machineDirs(node int) []string {
+	return must(filepath.Glob(filepath.Join(machine.Dir(c.DataDir(node)), "*", "*")))
+}
+
+func (c *cluster) deleteTree(path string) {
+	if err := os.RemoveAll(path); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// awaitTrims proposes commands until no log has its first command, so that a replica without a state needs a snapshot.
+func (c *cluster) awaitTrims() {
+	c.await("all logs are trimmed", func() bool {
+		c.addToAll(10)
+		return !slices.ContainsFunc(c.Running(), func(node int) bool {
+			return slices.ContainsFunc(c.manager(node).Statuses(), func(s machine.Status) bool { return s.Floor == 0 })
+		})
+	})
+}
+
+func TestHealth_SaysThatAMachineHasLostItsState(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, onDisk, 1, smallLog)
+		c.awaitTrims()
+		c.Kill(0)
+		c.deleteTree(machine.Dir(c.DataDir(0)))
+		c.Restart(0)
+		c.await("the node reports all partitions", func() bool {
+			return c.awaitProblems(topology.ServiceMachineStopped, 1)[0].Partitions == 4
+		})
+		c.wantText("the problem", c.Node(0).Health().ServiceProblems[0].Error, "does not fit its log")
+	})
+}
+
+// redeploy restarts nodes one by one with a program that declares the machine, or lacks it.
+func (c *cluster) redeploy(declares bool, nodes ...int) {
+	for _, node := range nodes {
+		c.Kill(node)
+		c.undeclared.Delete(nodeID(node))
+		if !declares {
+			c.undeclared.Store(nodeID(node), true)
+		}
+		c.Restart(node)
+		c.WaitHealthy()
+	}
+}
+
+func TestUndeclaredMachine_ShowsInHealthAndPreventsASplit(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, onDisk, 3)
+		c.redeploy(false, 2)
+		if p := c.awaitProblems(topology.ServiceMachineUndeclared, 1)[0]; p.Node != nodeID(2) || p.Partitions == 0 {
+			t.Errorf("got %#v", p)
+		}
+		err := c.Node(0).Admin().SplitPartitions(t.Context(), 8)
+		if !errors.Is(err, clusterkit.ErrConflict) {
+			t.Fatalf("the split returned %v, want ErrConflict", err)
+		}
+		c.wantText("the refusal", err.Error(), `node-2 cannot split: its program does not declare the state machine`)
+
+		c.redeploy(true, 2)
+		c.awaitProblems("", 0)
+		if err := c.Node(0).Admin().SplitPartitions(t.Context(), 8); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+// basicCounters has none of the optional methods.
+type basicCounters struct {
+	statemachine.Machine[add, int64]
+}
+
+func TestBasicMachine_PreventsASplitAndIsNotCompared(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := replicatest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) any {
+			return statemachine.New(node, "basic", func(dir string) (basicCounters, error) {
+				opened, err := new(faults).open(node.GetMyNodeID(), dir)
+				return basicCounters{opened}, err
+			})
+		})
+		err := c.Node(0).Admin().SplitPartitions(t.Context(), 12)
+		if !errors.Is(err, clusterkit.ErrConflict) || strings.Count(err.Error(), `"basic" cannot drop the keys`) != 2 {
+			t.Errorf("the split returned %v, want ErrConflict with the reason of both nodes", err)
+		}
+		report := must(replica.Verify(t.Context(), c.Node(0), nil))
+		if len(report.Findings) != 0 || !slices.Equal(report.UncomparedMachines, []string{"basic"}) || report.Partitions != 6 {
+			t.Errorf("got %+v", report)
+		}
+	})
+}
+
+func TestVerify_FindsAnApplyThatIsNotDeterministic(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		wantEqualReplicas := func() {
+			t.Helper()
+			if report := must(replica.Verify(t.Context(), c.Node(0), nil)); len(report.Findings)+len(report.UncomparedMachines) > 0 {
+				t.Fatalf("got %+v, want no findings", report)
+			}
+		}
+		stop := c.startLoad(0)
+		time.Sleep(200 * time.Millisecond)
+		wantEqualReplicas()
+		stop()
+
+		key := keyName(0)
+		victim := (c.ownerOf(key) + 1) % 3
+		c.onApply(func(node string, command *command) error {
+			if node == nodeID(victim) {
+				command.Value.Amount++
+			}
+			return nil
+		})
+		c.add(0, key, 1)
+		findings := must(replica.Verify(t.Context(), c.Node(0), nil)).Findings
+		if len(findings) != 1 {
+			t.Fatalf("got %+v, want one finding", findings)
+		}
+		want := api.Finding{
+			Kind: api.FindingDiverged, Partition: c.partitionOf(key).Index, Node: nodeID(victim), Machine: machineName,
+			Detail: findings[0].Detail,
+		}
+		if findings[0] != want {
+			t.Fatalf("got %+v, want %+v", findings[0], want)
+		}
+
+		// Follow the advice.
+		c.beforeApply.Store(nil)
+		c.Kill(victim)
+		c.deleteTree(filepath.Join(c.DataDir(victim), regexp.MustCompile(`delete DataDir(\S+),`).FindStringSubmatch(want.Detail)[1]))
+		c.Restart(victim)
+		c.check()
+		wantEqualReplicas()
+	})
+}
+
+func (c *cluster) describe() api.TableDescription {
+	return must(c.Node(0).Admin().DescribeTable(c.t.Context(), machineName))
+}
+
+func TestCatalog_DescribesAMachine(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newClusterWithRoles(t)
+		stop := c.startLoad(0)
+		c.await("the catalog has the figures", func() bool {
+			listed := must(c.Node(1).Admin().Tables(t.Context()))[0]
+			return listed.Kind == api.KindStateMachine && listed.Keys == 0 && listed.Bytes > 0 && listed.LogBytes > 0 &&
+				listed.WritesPerSecond > 0
+		})
+		stop()
+		c.awaitTrims()
+		c.check()
+		replicas := c.describe().Replicas
+		if len(replicas) != 12 {
+			t.Fatalf("got %+v, want 3 replicas of 4 partitions", replicas)
+		}
+		for i, r := range replicas {
+			isPrimary := c.Node(0).Snapshot().Partitions[i/3].Primary == r.Node
+			if r.Partition != i/3 || r.Node != nodeID(i%3) || r.Primary != isPrimary || r.Phase != "applying" ||
+				r.Applied < r.Synced || r.Synced == 0 || r.Copy != nil {
+				t.Errorf("replica %d is %+v", i, r)
+			}
+		}
+
+		for _, query := range []string{"", "?key=k"} {
+			status, body := c.fetch("/tables/counters/keys"+query, operatorToken)
+			if status != http.StatusBadRequest || !strings.Contains(body, "is a state machine, and has no keys") {
+				t.Errorf("keys%s: got %d %s", query, status, body)
+			}
+		}
+		err := c.Node(0).Admin().AlterTable(t.Context(), machineName, clusterkit.TableChange{TTL: new(time.Hour)})
+		if !errors.Is(err, clusterkit.ErrInvalid) || !strings.Contains(err.Error(), "is a state machine") {
+			t.Errorf("a TTL for a machine: got %v", err)
+		}
+	})
+}
+
+func TestCatalog_ShowsTheProgressOfASnapshot(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const size = 2 << 20
+		c := newCluster(t, onDisk, 3, smallLog)
+		c.awaitTrims()
+		c.Kill(2)
+		c.deleteTree(c.machineDirs(2)[0])
+		c.beforeSave.Store(new(func(_ string, state *counterState) error {
+			state.Totals[strings.Repeat("x", size)] = 1
+			return nil
+		}))
+		c.Delay(2, 20*time.Millisecond) // It delays the acknowledgments, which pace the copy.
+		c.Restart(2)
+		var progress *api.CopyStats
+		c.await("a snapshot is on its way", func() bool {
+			progress = c.describe().Replicas[2].Copy
+			return progress != nil && progress.BytesLeft < progress.Bytes
+		})
+		if progress.Machine != machineName || progress.Node != nodeID(2) || progress.Bytes < size || progress.SecondsLeft < 0 {
+			t.Errorf("got %+v", progress)
+		}
+		c.await("the snapshot has arrived", func() bool { return c.copies(2) > 0 && c.describe().Replicas[2].Copy == nil })
+	})
+}
+
+func TestDrop_DeletesTheDirectoriesAndFreesTheName(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3, smallLog)
+		c.addToAll(20)
+		drop := func() error { return c.Node(0).Admin().DropTable(t.Context(), machineName) }
+		if err := drop(); !errors.Is(err, clusterkit.ErrConflict) {
+			t.Fatalf("the drop of a declared machine returned %v, want ErrConflict", err)
+		}
+		c.redeploy(false, 0, 1, 2)
+		c.awaitProblems("", 0)
+		c.Kill(2) // It misses both the drop and the new machine's first commands.
+		c.WaitHealthy()
+		if err := drop(); err != nil {
+			t.Fatal(err)
+		}
+		for node := range 2 {
+			c.await("the directories are gone", func() bool {
+				return len(must(os.ReadDir(machine.Dir(c.DataDir(node))))) == 0
+			})
+		}
+		if len(c.machineDirs(2)) == 0 {
+			t.Fatal("the node that is down has no old state, so the test would prove nothing")
+		}
+
+		c.redeploy(true, 0, 1)
+		clear(c.totals)
+		c.addToAll(2)
+		c.redeploy(true, 2)
+		c.addToAll(2)
+		c.check()
+	})
+}
+
+func TestDial_ObeysTheRoleOfTheClient(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newClusterWithRoles(t)
+		connect := func(token string) *client.Client {
+			return c.Client(client.WithAuthToken(token), client.WithInsecureToken())
+		}
+		for token, writable := range map[string]string{tenantToken: "own/a", readerToken: ""} {
+			proposer := must(statemachine.Dial[add, int64](connect(token), machineName))
+			for _, key := range []string{"own/a", "shared/a", "other/a"} {
+				var want error = replica.ErrDenied
+				c.totals[key] += 0
+				if key == writable {
+					want = nil
+					c.totals[key]++
+				}
+				if _, err := proposer.Propose(t.Context(), key, add{Amount: 1}); !errors.Is(err, want) {
+					t.Errorf("%s, key %s: got %v, want %v", token, key, err, want)
+				}
+			}
+		}
+
+		// Not even the operator's token reaches the log.
+		for _, token := range []string{tenantToken, operatorToken} {
+			table := rawtable.ClientDB(connect(token)).RemoteTable(machineName, time.Second, func([]byte) error { return nil })
+			key := table.Key("own/a")
+			requests := []*protocol.Request{
+				{Op: protocol.OpGet, Keys: []protocol.Key{key}},
+				{Op: protocol.OpScan, Range: protocol.Range{Table: machineName, Prefix: "own/"}},
+			}
+			for kind := protocol.LogChecksum; kind <= protocol.LogBase; kind++ {
+				calls := []protocol.Call{{ID: table.DB().Router().NewCallID()}}
+				write := protocol.Write{Scope: key, Calls: calls, Log: protocol.LogChange{Kind: kind}}
+				requests = append(requests, &protocol.Request{Op: protocol.OpWrite, Write: write})
+			}
+			for _, request := range requests {
+				_, err := table.Send(t.Context(), key.Name, request)
+				if !regexp.MustCompile("has no keys|maintain the log").MatchString(fmt.Sprint(err)) {
+					t.Errorf("%s, operation %d, change %d: got %v", token, request.Op, request.Write.Log.Kind, err)
+				}
+			}
+		}
+		c.check()
+	})
+}
+
+func TestDirectories_CountForTheDiskWatermarks(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const size = 1 << 30
+		c := newCluster(t, onDisk, 1)
+		c.addToAll(1)
+		recorded := func() int64 {
+			current := tablehost.Of(c.Node(0)).Topology()
+			return current.SizeOf(current.Partitions[0])
+		}
+		if recorded() >= size {
+			t.Fatalf("the empty partition has %d bytes", recorded())
+		}
+		sparse := must(os.Create(filepath.Join(c.machineDirs(0)[0], "sparse")))
+		if err := errors.Join(sparse.Truncate(size), sparse.Close()); err != nil {
+			t.Fatal(err)
+		}
+		c.await("the planner knows the size", func() bool { return recorded() >= size })
+	})
+}
