@@ -88,7 +88,7 @@ func (c *cluster) awaitProblems(kind topology.ServiceProblemKind, count int) (pr
 		c.await(fmt.Sprintf("node %d shows %d problems", node, count), func() bool {
 			health := c.Node(node).Health()
 			problems = health.ServiceProblems
-			isHealthy := health.Status == clusterkit.HealthHealthy
+			isHealthy := health.Status == clusterkit.Healthy
 			return len(problems) == count && !slices.ContainsFunc(problems, isOther) && isHealthy == (count == 0)
 		})
 	}
@@ -246,7 +246,8 @@ func TestVerify_FindsAnApplyThatIsNotDeterministic(t *testing.T) {
 		c := newCluster(t, k, 3, smallLog)
 		wantEqualReplicas := func() {
 			t.Helper()
-			if report := must(replica.Verify(t.Context(), c.Node(0), nil)); len(report.Findings)+len(report.UncomparedMachines) > 0 {
+			report := must(replica.Verify(t.Context(), c.Node(0), nil))
+			if len(report.Findings)+len(report.UncomparedMachines) > 0 {
 				t.Fatalf("got %+v, want no findings", report)
 			}
 		}
@@ -279,7 +280,8 @@ func TestVerify_FindsAnApplyThatIsNotDeterministic(t *testing.T) {
 		// Follow the advice.
 		c.beforeApply.Store(nil)
 		c.Kill(victim)
-		c.deleteTree(filepath.Join(c.DataDir(victim), regexp.MustCompile(`delete DataDir(\S+),`).FindStringSubmatch(want.Detail)[1]))
+		dir := regexp.MustCompile(`delete DataDir(\S+),`).FindStringSubmatch(want.Detail)[1]
+		c.deleteTree(filepath.Join(c.DataDir(victim), dir))
 		c.Restart(victim)
 		c.check()
 		wantEqualReplicas()
@@ -432,7 +434,7 @@ func TestDial_ObeysTheRoleOfTheClient(t *testing.T) {
 
 func TestDirectories_CountForTheDiskWatermarks(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		const size = 1 << 30
+		const size = 17 << 20 // A node with plenty of room reports no smaller growth.
 		c := newCluster(t, onDisk, 1)
 		c.addToAll(1)
 		recorded := func() int64 {
@@ -442,8 +444,7 @@ func TestDirectories_CountForTheDiskWatermarks(t *testing.T) {
 		if recorded() >= size {
 			t.Fatalf("the empty partition has %d bytes", recorded())
 		}
-		sparse := must(os.Create(filepath.Join(c.machineDirs(0)[0], "sparse")))
-		if err := errors.Join(sparse.Truncate(size), sparse.Close()); err != nil {
+		if err := os.WriteFile(filepath.Join(c.machineDirs(0)[0], "large"), make([]byte, size), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		c.await("the planner knows the size", func() bool { return recorded() >= size })

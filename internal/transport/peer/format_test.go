@@ -33,28 +33,28 @@ func TestPreamble_MatchesTheGoldenFiles(t *testing.T) {
 			messages = append(messages, port.preamble(Kind(kind)))
 		}
 	}
-	golden.Binary(t, "testdata/v10-preambles.golden", messages...)
+	golden.Binary(t, "testdata/v11-preambles.golden", messages...)
 }
 
 func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	t.Parallel()
-	golden.Constants(t, "testdata/v10-paths.golden", "server.go", "path")
-	golden.Constants(t, "testdata/v10-outcomes.golden", "../../control/fsm/outcome.go", "Outcome")
-	golden.JSON(t, "testdata/v10-identity.json", Identity{
+	golden.Constants(t, "testdata/v11-paths.golden", "server.go", "path")
+	golden.Constants(t, "testdata/v11-outcomes.golden", "../../control/fsm/outcome.go", "Outcome")
+	golden.JSON(t, "testdata/v11-identity.json", Identity{
 		NodeID: "node-1", UUID: "u-1", Incarnation: 7, GossipAddr: "10.0.0.1:10001",
-		Splits: true, MinLease: time.Second, Stopping: true,
+		Splits: true, SplitObstacle: "no Prune", MinLease: time.Second, Stopping: true,
 	})
-	golden.JSON(t, "testdata/v10-crash.json", fsm.CrashReport{UUID: "u-1", Incarnation: 7, Witness: "u-2", Link: 3})
-	golden.JSON(t, "testdata/v10-result.json", fsm.Result{
+	golden.JSON(t, "testdata/v11-crash.json", fsm.CrashReport{UUID: "u-1", Incarnation: 7, Witness: "u-2", Link: 3})
+	golden.JSON(t, "testdata/v11-result.json", fsm.Result{
 		Index: 9, Outcomes: []fsm.Outcome{{}, {Kind: fsm.OutcomeInvalid, Reason: "no such node"}},
 	})
-	golden.JSON(t, "testdata/v10-serving.json", ServingRequest{Version: 9, Partitions: []int{0, 5}})
-	golden.JSON(t, "testdata/v10-failover.json", failover.ID{Node: "node-3", Version: 9})
-	golden.Constants(t, "testdata/v10-origins.golden", "../../control/failover/failover.go", "Origin")
-	golden.JSON(t, "testdata/v10-timing.json", failover.Timing{
+	golden.JSON(t, "testdata/v11-serving.json", ServingRequest{Version: 9, Partitions: []int{0, 5}})
+	golden.JSON(t, "testdata/v11-failover.json", failover.ID{Node: "node-3", Version: 9})
+	golden.Constants(t, "testdata/v11-origins.golden", "../../control/failover/failover.go", "Origin")
+	golden.JSON(t, "testdata/v11-timing.json", failover.Timing{
 		MeasuredBy: "node-1", Origin: failover.OriginLastContact, Detected: 1, Committed: 2, Served: 3, IsServed: true,
 	})
-	golden.JSON(t, "testdata/v10-error.json", wireError{
+	golden.JSON(t, "testdata/v11-error.json", wireError{
 		Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2",
 	})
 }
@@ -125,7 +125,7 @@ func TestPort_RefusesAnotherVersion(t *testing.T) {
 		defer func() { _ = raw.Close() }()
 		_, _ = raw.Write(port.preamble(Raft)) // A failure leaves the refusal empty.
 		refusal, _ := io.ReadAll(raw)
-		golden.Binary(t, "testdata/v10-refusal.golden", refusal)
+		golden.Binary(t, "testdata/v11-refusal.golden", refusal)
 	})
 }
 
@@ -140,8 +140,8 @@ func (c readerConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 func TestDialedStream_ReportsBothVersions(t *testing.T) {
 	t.Parallel()
 	const refusal = "\xff\x0b\x0c"
-	const want = "version 11 to 12 of the cluster protocol, but ClusterKit " + version.Release +
-		" supports 10; upgrade this"
+	const want = "version 12 to 13 of the cluster protocol, but ClusterKit " + version.Release +
+		" supports 11; upgrade this"
 	for _, reader := range []io.Reader{strings.NewReader(refusal), iotest.OneByteReader(strings.NewReader(refusal))} {
 		stream := &dialedStream{Conn: readerConn{reader: reader}}
 		for range 2 {

@@ -25,7 +25,7 @@ import (
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 4 // Only unreleased builds wrote formats 1 to 3.
+	identityFormat = 5 // Only unreleased builds wrote formats 1 to 4.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"

@@ -20,8 +20,8 @@ const (
 	formatFile = "format"
 	// dirFormat is the version of everything in Dir: the log and its batches, pebble's files, the keys and the values.
 	// A release must raise the number in formatFile before it writes a newer format of any of them.
-	// Only unreleased builds wrote versions 1 to 3.
-	dirFormat = 4
+	// Only unreleased builds wrote versions 1 to 4.
+	dirFormat = 5
 )
 
 // checkFormat returns version.ErrIncompatible if the tables in dir have a format that this release cannot read.

@@ -22,7 +22,7 @@ func TestFormatFile_MatchesTheGoldenFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	golden.Format(t, "testdata/v4-format.golden", content)
+	golden.Format(t, "testdata/v5-format.golden", content)
 }
 
 // oneKey is an iterator over a single key.
