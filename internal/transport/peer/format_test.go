@@ -139,7 +139,7 @@ func (c readerConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
 func TestDialedStream_ReportsBothVersions(t *testing.T) {
 	t.Parallel()
-	const refusal = "\xff\x0b\x0c"
+	const refusal = "\xff\x0c\x0d"
 	const want = "version 12 to 13 of the cluster protocol, but ClusterKit " + version.Release +
 		" supports 11; upgrade this"
 	for _, reader := range []io.Reader{strings.NewReader(refusal), iotest.OneByteReader(strings.NewReader(refusal))} {

@@ -174,7 +174,7 @@ func TestIdentity_BindsToOneCluster(t *testing.T) {
 	}
 }
 
-func TestReadIdentity_ReadsFormat4(t *testing.T) {
+func TestReadIdentity_ReadsFormat5(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	copyFile(t, filepath.Join("testdata", "identity-5.json"), filepath.Join(dir, identityFile))

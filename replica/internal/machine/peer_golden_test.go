@@ -1,0 +1,30 @@
+package machine
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
+)
+
+func TestMessages_MatchTheGoldenFiles(t *testing.T) {
+	t.Parallel()
+	const index = 1<<62 + 1
+	report := progress.Report{Epoch: 2, Session: 3, Activity: progress.Applying, Synced: 4, Applied: index, Commands: 5, Lag: 6}
+	var messages [][]byte
+	for _, message := range []any{
+		peerRequest{Kind: requestSnapshot, Storage: "ledger", Created: 7, Partition: 3, Index: index},
+		peerResponse{Error: "it has no replica"},
+		Checksum{Index: index, Sum: 9, IsUnsupported: true, Problem: "why"},
+		[]replicaReport{{ID: replicaID{Storage: "ledger", Created: 7, Partition: 3}, Report: report}},
+	} {
+		var encoded bytes.Buffer
+		if err := writeMessage(&encoded, message); err != nil {
+			t.Fatal(err)
+		}
+		messages = append(messages, encoded.Bytes())
+	}
+	golden.Binary(t, "testdata/v1-messages.golden", messages...)
+	golden.Constants(t, "testdata/v1-requests.golden", "peer.go", "Protocol", "request")
+}
