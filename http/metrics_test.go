@@ -87,14 +87,15 @@ func TestMetrics_CoverMonitoringRules(t *testing.T) {
 	if err != nil || len(files) < 4 {
 		t.Fatalf("got files %v, error %v; want at least 4 files", files, err)
 	}
+	elsewhere := regexp.MustCompile(`^clusterkit_(table|replica|machine)_`)
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, metric := range name.FindAllString(string(b), -1) {
-			if strings.HasPrefix(metric, "clusterkit_table_") || strings.HasPrefix(metric, "clusterkit_replica_") {
-				continue // Package replica exports these, and has the same test.
+			if elsewhere.MatchString(metric) {
+				continue // Packages replica and statemachine export these, and have the same test.
 			}
 			if !strings.Contains(metric, ":") && !strings.Contains(exported, "\n"+metric) {
 				t.Errorf("%s uses %s, which /metrics does not export", file, metric)

@@ -95,6 +95,20 @@ func (c *cluster) awaitProblems(kind topology.ServiceProblemKind, count int) (pr
 	return problems
 }
 
+// checkMetricNames checks that the documentation and the Grafana dashboard have exactly the exported metrics of machines.
+func (c *cluster) checkMetricNames(metrics string) {
+	namesIn := func(text string) []string {
+		names := regexp.MustCompile(`clusterkit_machine_\w+`).FindAllString(text, -1)
+		slices.Sort(names)
+		return slices.Compact(names)
+	}
+	for _, file := range []string{"../../docs/alerts.md", "../../deploy/monitoring/dashboard.json"} {
+		if got, want := namesIn(string(must(os.ReadFile(file)))), namesIn(metrics); !slices.Equal(got, want) {
+			c.t.Errorf("%s has %q, and the node exports %q", file, got, want)
+		}
+	}
+}
+
 func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newClusterWithRoles(t)
@@ -120,7 +134,8 @@ func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
 		}
 		_, metrics := c.fetch("/metrics", operatorToken)
 		c.wantText("the metrics", metrics, `service_problems{kind="machine_stopped",name="counters"} 3`,
-			`machine_replicas{machine="counters",phase="stopped"} 1`, `machine_disk_bytes{machine="counters"}`)
+			`machine_replicas{machine="counters",phase="stopped"} 1`)
+		c.checkMetricNames(metrics)
 
 		if err := c.Node(0).Admin().PromoteReplica(t.Context(), nodeID(c.ownerOf(key)), c.partitionOf(key).ID); err != nil {
 			t.Fatal(err)
