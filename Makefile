@@ -38,8 +38,8 @@ PACKAGES = $(GO) list ./... | sort -r
 except = grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(1))"
 
 .PHONY: help demo test test-long lint sim matrix mutations fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
-	compose-up compose-down clean vet unit race test-portable test-peers test-gin cross test-wine image bin/bench bin/server-side \
-	bin/publish bin/peers/bench api api-record check race-short
+	compose-up compose-down clean vet unit race test-portable test-peers test-gin test-sqlite cross test-wine image bin/bench \
+	bin/server-side bin/publish bin/peers/bench api api-record check race-short
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -67,7 +67,7 @@ unit:
 # Several of these suites measure time, CPU or memory, so they run one at a time. A failure does not stop the others.
 test-long: ## run the long suites, and those that need an idle machine; faults and attack need root
 	@$(MAKE) --no-print-directory -j1 --keep-going SCREENSHOT=bin/dashboard.png \
-		race test-portable test-peers test-gin cross release-check sim matrix mutations faults upgrade monitoring attack page
+		race test-portable test-peers test-gin test-sqlite cross release-check sim matrix mutations faults upgrade monitoring attack page
 
 # With cgo, pebble includes zstd. No test uses it, and optimizing it takes almost a minute.
 race race-short: export CGO_ENABLED := 1
@@ -112,6 +112,11 @@ test-gin:
 	@echo "tests: examples/interop/gin"
 	@$(GO) test -C examples/interop/gin -tags nomsgpack -count=1 ./...
 
+# SQLite and badger are slow to compile, so make test leaves their module out. The script runs real processes.
+test-sqlite:
+	@echo "vet and tests: examples/sqlite"
+	@cd examples/sqlite && $(GO) vet ./... && $(GO) test -vet=off -count=1 -timeout 15m ./... && ./run.sh
+
 # The compiled code never runs, so the compiler skips optimization and debug information.
 cross: ## compile and vet everything for macOS, Windows, and Linux on arm64 and 386
 	@for platform in $(PLATFORMS); do for module in $(MODULES); do echo "vet for $$platform: $$module"; \
@@ -128,7 +133,7 @@ api-record: ## record the exported API in api/; review the difference before you
 	@$(MAKE) --no-print-directory api API_FLAGS=-record
 
 lint: api bin/golangci-lint ## check the exported API, and run the linters of .golangci.yml on every module
-	@status=0; for module in $(MODULES) bench/peers; do \
+	@status=0; for module in $(MODULES) bench/peers examples/sqlite; do \
 		echo "lint: $$module"; (cd $$module && $(BIN)/golangci-lint run --allow-parallel-runners ./...) || status=1; \
 	done; exit $$status
 

@@ -29,6 +29,7 @@ jobs:
       - run: make race-short
       - run: make test-peers
       - run: make test-gin
+      - run: make test-sqlite
       - run: make upgrade TIMING=false
       - run: make cross
       - run: make release-check

@@ -1,0 +1,140 @@
+// Command sqlite is a ledger for many tenants over HTTP. Each partition is a SQLite database, which ClusterKit
+// replicates as a state machine. README.md explains it. To run it:
+//
+//	go build
+//	./sqlite -id node-1 -http 127.0.0.1:8080 -ledger 127.0.0.1:9080 &
+//	./sqlite -id node-2 -http 127.0.0.1:8081 -ledger 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	curl -X PUT 'localhost:9080/acme/entries/sale?amount=100'  # {"outcome":"accepted","balance":100}
+//	curl -X PUT 'localhost:9081/acme/entries/rent?amount=-130' # {"outcome":"overdraft","balance":100}
+//	curl localhost:9081/acme                                   # the balance and the entries
+//	curl -X DELETE localhost:9080/acme/entries/sale            # {"outcome":"accepted","balance":0}
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+	"unicode/utf8"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/examples/sqlite/ledger"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+)
+
+type service struct {
+	ledgers *statemachine.Set[*ledger.Ledger, ledger.Change, ledger.Result]
+}
+
+func main() {
+	id := flag.String("id", "node-1", "unique ID of this node")
+	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
+	addr := flag.String("ledger", "127.0.0.1:9080", "address of the ledger service")
+	join := flag.String("join", "", "-http address of any member; empty for the first node")
+	flag.Parse()
+
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	server := &http.Server{Addr: *addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := ck.Run(ctx, server); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// newHandler declares the state machine. Call it before the node starts.
+func newHandler(ck *clusterkit.ClusterKit) http.Handler {
+	s := service{ledgers: statemachine.New(ck, "ledger", ledger.Open)}
+	mux := http.NewServeMux()
+	// Propose works on any node. Read works only on the tenant's primary, so a route takes the request there.
+	mux.HandleFunc("PUT /{tenant}/entries/{id}", s.addEntry)
+	mux.HandleFunc("DELETE /{tenant}/entries/{id}", s.deleteEntry)
+	mux.Handle("GET /{tenant}", ck.Route("accounts", tenantOf, http.HandlerFunc(s.account), clusterkit.WithHashTags()))
+	return mux
+}
+
+func tenantOf(r *http.Request) string { return r.PathValue("tenant") }
+
+func (s service) addEntry(w http.ResponseWriter, r *http.Request) {
+	amount, err := strconv.ParseInt(r.FormValue("amount"), 10, 64)
+	if err != nil {
+		http.Error(w, "invalid amount: use a whole number of cents, such as amount=-250", http.StatusBadRequest)
+		return
+	}
+	s.propose(w, r, ledger.Change{ID: r.PathValue("id"), Amount: amount})
+}
+
+func (s service) deleteEntry(w http.ResponseWriter, r *http.Request) {
+	s.propose(w, r, ledger.Change{ID: r.PathValue("id"), Delete: true})
+}
+
+// propose replicates a change, and responds with its result. A client that gets no response repeats the request with
+// the same Idempotency-Key header. It then receives the first result, and the change takes effect only once.
+func (s service) propose(w http.ResponseWriter, r *http.Request, change ledger.Change) {
+	if !utf8.ValidString(change.ID) {
+		http.Error(w, "invalid entry ID: use UTF-8", http.StatusBadRequest)
+		return
+	}
+	var options []statemachine.ProposeOption
+	if key := r.Header.Get("Idempotency-Key"); key != "" {
+		options = append(options, statemachine.WithIdempotencyKey(key))
+	}
+	result, err := s.ledgers.Propose(r.Context(), tenantOf(r), change, options...)
+	switch {
+	case err != nil:
+		respondWithError(w, err)
+	case result.Outcome == ledger.Accepted:
+		respond(w, http.StatusOK, result)
+	case result.Outcome == ledger.UnknownEntry:
+		respond(w, http.StatusNotFound, result)
+	default:
+		respond(w, http.StatusConflict, result)
+	}
+}
+
+// account responds with a tenant's balance and entries, including every change that any node has acknowledged.
+func (s service) account(w http.ResponseWriter, r *http.Request) {
+	var account ledger.Account
+	err := s.ledgers.Read(r.Context(), tenantOf(r), func(l *ledger.Ledger) (err error) {
+		account, err = l.Account(r.Context(), tenantOf(r))
+		return err
+	})
+	if err != nil {
+		respondWithError(w, err)
+		return
+	}
+	respond(w, http.StatusOK, account)
+}
+
+func respond(w http.ResponseWriter, status int, document any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(document) // It fails only if the client has left.
+}
+
+func respondWithError(w http.ResponseWriter, err error) {
+	switch {
+	case errors.Is(err, replica.ErrAlreadyApplied): // Repeating the request would not bring the result back.
+		http.Error(w, err.Error(), http.StatusGone)
+	case errors.Is(err, replica.ErrKeyReused), errors.Is(err, statemachine.ErrDiscarded):
+		http.Error(w, err.Error(), http.StatusUnprocessableEntity)
+	case errors.Is(err, replica.ErrInvalid), errors.Is(err, replica.ErrTooLarge):
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	default:
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	}
+}
