@@ -75,7 +75,8 @@ func TestApply_FollowsTheRules(t *testing.T) {
 		{"", Change{}, Result{Accepted, 0}},
 	} {
 		index += 3
-		got, err := ledger.Apply(statemachine.Command[Change]{Index: index, Time: noon, Key: step.tenant, Value: step.change})
+		command := statemachine.Command[Change]{Index: index, Time: noon, Key: step.tenant, Value: step.change}
+		got, err := ledger.Apply(command)
 		if err != nil || got != step.want {
 			t.Errorf("%s %+v: got %v, %v; want %v", step.tenant, step.change, got, err, step.want)
 		}
@@ -171,7 +172,7 @@ func TestSync_SyncsTheWALBesideAReader(t *testing.T) {
 	if err := exec.Command("strace", "true").Run(); err != nil {
 		t.Skipf("only strace can show the system calls: %v", err)
 	}
-	command := exec.Command("strace", "-f", "-y", "-e", "trace=fsync,fdatasync,write", os.Args[0], "-test.run", t.Name())
+	command := exec.Command("strace", "-fy", "-e", "trace=fsync,fdatasync,write", os.Args[0], "-test.run", t.Name())
 	command.Env = append(os.Environ(), traced+"=1")
 	trace, err := command.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`(?s)BEGIN SYNC.*sync\(\d+<[^>]*-wal>.*END SYNC`).Match(trace) {

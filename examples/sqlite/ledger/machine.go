@@ -18,7 +18,8 @@ const FileName = "ledger.db"
 
 // In WAL mode, reads and snapshots do not block commands. With synchronous=NORMAL, a commit does not wait for the disk.
 // A power failure can then undo the commands since the last Sync, and ClusterKit applies them again from its log.
-const options = "?_journal_mode=WAL&_synchronous=NORMAL&_busy_timeout=10000&_txlock=immediate&_pragma=temp_store(MEMORY)"
+const options = "?_journal_mode=WAL&_synchronous=NORMAL&_busy_timeout=10000" +
+	"&_txlock=immediate&_pragma=temp_store(MEMORY)"
 
 //go:embed schema.sql
 var schemaSQL string
@@ -29,7 +30,7 @@ var applySQL string
 // Ledger holds the tenants of one partition. The embedded database provides Close. Use it only to read, because a
 // write that is not a command would reach only one replica.
 //
-// Call the methods of the state machine one at a time, as ClusterKit does. Queries and saves may run beside them.
+// Call the methods of the state machine one at a time, as ClusterKit does. Queries and saves may run concurrently.
 type Ledger struct {
 	*sql.DB
 	apply *sql.Stmt // During a batch, it belongs to the batch's transaction.
@@ -55,7 +56,7 @@ func (l *Ledger) Applied() (index uint64, err error) {
 	return index, err
 }
 
-// Apply carries out or rejects a change, and stores the command's index in the same statement.
+// Apply executes or rejects a change, and stores the command's index in the same statement.
 func (l *Ledger) Apply(c statemachine.Command[Change]) (result Result, err error) {
 	row := l.apply.QueryRow(c.Index, c.Time.UnixMilli(), c.Key, c.Value.ID, c.Value.Amount, c.Value.Delete)
 	err = row.Scan(&result.Outcome, &result.Balance)

@@ -13,7 +13,7 @@ CREATE TABLE IF NOT EXISTS balances (
 ) STRICT, WITHOUT ROWID;
 
 -- This table has one row: the last command, its index in the log, and its outcome. apply.sql overwrites the row, and
--- the triggers below carry out an accepted command. The index and the effect therefore change in one statement.
+-- the triggers below execute an accepted command. The index and the effect therefore change in one statement.
 -- PRAGMA user_version cannot hold the index, because it has only 32 bits.
 CREATE TABLE IF NOT EXISTS last_command (
     log_index INTEGER NOT NULL,

@@ -60,7 +60,8 @@ func changeAccount(account *ledger.Account, c statemachine.Command[ledger.Change
 		return ledger.UnknownEntry
 	case !change.Delete && exists:
 		return ledger.DuplicateEntry
-	case change.Delete && account.Entries[i].Amount > account.Balance, !change.Delete && -change.Amount > account.Balance:
+	case change.Delete && account.Entries[i].Amount > account.Balance,
+		!change.Delete && -change.Amount > account.Balance:
 		return ledger.Overdraft
 	case change.Delete:
 		account.Balance -= account.Entries[i].Amount
@@ -74,8 +75,8 @@ func changeAccount(account *ledger.Account, c statemachine.Command[ledger.Change
 }
 
 // Snapshot copies all keys in one read transaction into a new database. It avoids DB.Backup, which reads in several
-// transactions, so its index would not match its accounts; see findings/badger-backup-splits-transaction.sh. The copy is
-// never incremental, which loses keys, and never goes into a used database, whose old values can win.
+// transactions, so its index would not match its accounts; see findings/badger-backup-splits-transaction.sh.
+// The copy is never incremental, which loses keys, and never goes into a used database, whose old values can win.
 func (b *badgerLedger) Snapshot() func(dir string) error {
 	return func(dir string) error {
 		target, err := openBadger(dir)

@@ -23,7 +23,8 @@ type (
 )
 
 func TestSQLite_KeepsReplicasEqual(t *testing.T) {
-	testLifecycle(t, ledger.Open, func(l *ledger.Ledger) (workload.Accounts, error) { return workload.ReadAccounts(l.DB) })
+	read := func(l *ledger.Ledger) (workload.Accounts, error) { return workload.ReadAccounts(l.DB) }
+	testLifecycle(t, ledger.Open, read)
 }
 
 func TestBadger_KeepsReplicasEqual(t *testing.T) {
@@ -151,7 +152,9 @@ func (o *openMachines[M]) readReplica(dataDir string, partition int) (workload.A
 }
 
 // compare checks that all three replicas of each partition have exactly its acknowledged entries.
-func (o *openMachines[M]) compare(cluster *replicatest.Cluster[proposer], acknowledged map[string]workload.Amounts) error {
+func (o *openMachines[M]) compare(
+	cluster *replicatest.Cluster[proposer], acknowledged map[string]workload.Amounts,
+) error {
 	for _, p := range cluster.Node(0).Snapshot().Partitions {
 		tenants := make(map[string]workload.Amounts)
 		for tenant, amounts := range acknowledged {

@@ -126,7 +126,9 @@ func (c *cluster) get(n *node, path string, document any) error {
 }
 
 // send passes a change to a random node, which may be stopped.
-func (c *cluster) send(ctx context.Context, tenant, key string, change ledger.Change) (result ledger.Result, err error) {
+func (c *cluster) send(
+	ctx context.Context, tenant, idempotencyKey string, change ledger.Change,
+) (result ledger.Result, err error) {
 	nodes := c.members()
 	address := loopback(nodes[rand.IntN(len(nodes))].port + ledgerOffset) //#nosec G404 -- any node will do
 	method := http.MethodPut
@@ -138,7 +140,7 @@ func (c *cluster) send(ctx context.Context, tenant, key string, change ledger.Ch
 	if err != nil {
 		return result, err
 	}
-	request.Header.Set("Idempotency-Key", key)
+	request.Header.Set("Idempotency-Key", idempotencyKey)
 	response, err := c.http.Do(request)
 	if err != nil {
 		return result, err

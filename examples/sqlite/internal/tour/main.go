@@ -57,7 +57,7 @@ func tour(c *cluster, nodes, changes int) error {
 		{"2 nodes have joined", func() error { return c.add(2) }},
 		{"each node has restarted", func() error { return restartEach(c, syscall.SIGTERM, load, changes) }},
 		{"each node was killed in turn", func() error { return restartEach(c, syscall.SIGKILL, load, changes) }},
-		{"all nodes were killed at once", c.killAndRestartAll},
+		{"all nodes were killed together", c.killAndRestartAll},
 	} {
 		if err := step.run(); err != nil {
 			return err

@@ -82,7 +82,7 @@ func (n *node) stop(signal syscall.Signal) error {
 	return nil
 }
 
-// close kills the process for good.
+// close kills the process permanently.
 func (n *node) close() {
 	n.mu.Lock()
 	n.closed = true

@@ -81,7 +81,8 @@ func Compare(acknowledged map[string]Amounts, replicas map[string]Accounts) erro
 			case !maps.Equal(got, want):
 				return fmt.Errorf("%s has the entries %v for %s, but %v were acknowledged", node, got, tenant, want)
 			case account.Balance != want.Balance():
-				return fmt.Errorf("%s has the balance %d for %s, want %d", node, account.Balance, tenant, want.Balance())
+				return fmt.Errorf("%s has the balance %d for %s, want %d",
+					node, account.Balance, tenant, want.Balance())
 			case !slices.EqualFunc(account.Entries, first.Entries, haveSameTime):
 				return fmt.Errorf("%s and %s have different times for the entries of %s", nodes[0], node, tenant)
 			}

@@ -23,8 +23,8 @@ const (
 	tenantsPerClient = 6
 	// With few IDs, many deletes find their entry, and many IDs return after a delete.
 	idsPerTenant = 40
-	// patience limits every wait. A failover takes less than a few seconds, even on a busy machine.
-	patience = 2 * time.Minute
+	// timeout limits every wait. A failover takes less than a few seconds, even on a busy machine.
+	timeout = 2 * time.Minute
 )
 
 // Amounts holds the amounts of a tenant's entries by ID.
@@ -114,7 +114,7 @@ func (l *Load) Stop() (map[string]Amounts, error) {
 
 // Retry calls attempt until it returns nil. After two minutes it returns the last error.
 func Retry(attempt func() error) error {
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	for {
 		err := attempt()
 		if err == nil || time.Now().After(deadline) {
