@@ -82,8 +82,9 @@ func Example() {
 	exitOnError(node.WaitReady(ctx))
 
 	// The repetition returns the first result, and deposits nothing.
+	once := statemachine.WithIdempotencyKey("payment-7")
 	for range 2 {
-		receipt, err := ledgers.Propose(ctx, "alice", Deposit{Amount: 100}, statemachine.WithIdempotencyKey("payment-7"))
+		receipt, err := ledgers.Propose(ctx, "alice", Deposit{Amount: 100}, once)
 		fmt.Printf("%+v %v\n", receipt, err)
 	}
 	receipt, err := ledgers.Propose(ctx, "alice", Deposit{Amount: -500})

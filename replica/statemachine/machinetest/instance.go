@@ -166,8 +166,8 @@ func (m *instance[M, C, R]) applyEach(to int) (results [][]byte, err error) {
 			Index: command.Index, Time: command.Time, Key: command.Key, Value: value,
 		})
 		if err != nil {
-			return nil, fmt.Errorf("applying %s has failed: %w\nAn error stops the replica: return a rejection as a result",
-				c.describeCommand(i), err)
+			return nil, fmt.Errorf("applying %s has failed: %w\n"+
+				"An error stops the replica: return a rejection as a result", c.describeCommand(i), err)
 		}
 		encoded, err := c.results.Encode(result)
 		if err = cmp.Or(err, tableerr.CheckSize("result", encoded)); err != nil {

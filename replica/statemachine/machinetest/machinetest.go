@@ -7,7 +7,7 @@
 //		{Key: "alice", Value: Deposit{Amount: -30}},
 //	})
 //
-// Suppose that the ledger's Snapshot forgets to clone its map. A cluster would run for weeks, until a node restarts from
+// Suppose that the ledger's Snapshot forgets to clone its map. A cluster could run for weeks, until a node opens
 // a snapshot that was saved under load, and applies 3 deposits twice. [Check] finds that in a second, because it
 // applies commands between Snapshot and save, opens the snapshot, and compares it with the state that it should have.
 //
@@ -67,7 +67,7 @@ func WithPause(d time.Duration) Option { return Option{func(o *options) { o.paus
 //   - A Syncer that is closed and opened again, also after a Batch whose function has failed or panicked.
 //   - A Pruner, for which a second Prune must change nothing, and none may change Applied.
 //
-// Check opens about 70 machines, and takes the state after each command, so tens or hundreds of commands are a good size.
+// Check opens about 70 machines, and takes the state after each command, so pass tens or hundreds of commands.
 // It cannot cut the power, so it does not find a Sync that makes nothing durable.
 func Check[M statemachine.Machine[C, R], C, R any](
 	t testing.TB, open func(dir string) (M, error), commands []statemachine.Command[C], options ...Option,
@@ -122,7 +122,9 @@ func newChecker[M statemachine.Machine[C, R], C, R any](
 			return nil, fmt.Errorf("encode commands[%d]: %w", i, err)
 		}
 		at := cmp.Or(command.Time, now.Add(time.Duration(i)*time.Microsecond))
-		c.log = append(c.log, statemachine.Command[[]byte]{Index: index, Time: at.UTC(), Key: command.Key, Value: value})
+		c.log = append(c.log, statemachine.Command[[]byte]{
+			Index: index, Time: at.UTC(), Key: command.Key, Value: value,
+		})
 		index += 2 + uint64(i%3)*1000
 	}
 	return c, nil

@@ -321,7 +321,7 @@ func TestCheck_LongPauseFindsADeadline(t *testing.T) {
 	}, "determinism")
 }
 
-// tornLedger saves the index and the balances at two times. That is correct unless commands are applied while save runs.
+// tornLedger saves the index and the balances at two times. That is wrong if commands are applied while save runs.
 type tornLedger struct {
 	*ledger
 	state sync.Mutex
