@@ -213,6 +213,24 @@ func TestPage_KeyLookup(t *testing.T) {
 	page.await(shows("#detail", `Key "tea": partition-3 is`))
 }
 
+func TestPage_ShowsAStateMachine(t *testing.T) {
+	browser := newChromium(t)
+	f := newPlacedCluster(3, 16)
+	f.tables = api.NewTableReport()
+	f.tables.Tables = []api.TableStats{
+		{Name: "carts", Kind: api.KindTable},
+		{Name: "ledger", Kind: api.KindStateMachine, Codec: "cbor", Bytes: 3 << 20, LogBytes: 2 << 10},
+	}
+	f.tables.Copies = []api.CopyStats{{Partition: "partition-3", Node: "node-2", Machine: "ledger", BytesLeft: 1 << 20}}
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL)
+	page.await(shows("#tables", "ledger state machine · log 2.0 KiB · cbor – 3.0 MiB"))
+	page.await(shows("#copies", "partition-3, state machine ledger node-2 1.0 MiB"))
+	const browsable = `[...document.querySelectorAll("#tables button, #keys-table option")]
+		.map(element => element.textContent).join()`
+	page.await(browsable + ` === "carts,carts"`)
+}
+
 // TestPage_Tables also writes the screenshot for the documentation.
 func TestPage_Tables(t *testing.T) {
 	page := openShop(t)

@@ -58,8 +58,9 @@ func (d DataProblem) String() string {
 			strings.Join(d.Tables, ", "))
 	case ProblemNoIntactReplica:
 		return "no in-sync replica of " + partitions + " is intact, so reads of damaged keys fail, " +
-			"as do calls of a stopped state machine: start any node that is down, fix the machine, and delete no data; " +
-			"if this lasts, accept the loss with clusterkit promote PRIMARY PARTITION, and restore lost data from a backup"
+			"as do calls of a stopped state machine: start any node that is down, fix the machine, " +
+			"and delete no data; if this lasts, accept the loss with clusterkit promote PRIMARY PARTITION, " +
+			"and restore lost data from a backup"
 	case ProblemMismatch:
 		return "the replicas of " + partitions + " have different data, and no majority agrees: " +
 			"replace the node with the wrong data, or restore a backup; " +

@@ -131,6 +131,9 @@ func printMinInSync(out io.Writer, t *topology.Topology) {
 		minimum)
 	safePrintf(out, "  one replica, run \"clusterkit settings --min-in-sync-replicas=1\" after the start.\n")
 	safePrintf(out, "  When the cluster has healed, restore the default with --min-in-sync-replicas=-1.\n")
+	if t.HasMachines() {
+		safePrintf(out, "  The same minimum applies to the commands of state machines.\n")
+	}
 }
 
 // countKeptVoters returns how many of the current voters the recovery keeps, and their total number.

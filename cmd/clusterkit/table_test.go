@@ -284,7 +284,7 @@ func TestTableListAndTop_ShowTheReport(t *testing.T) {
 	})}
 	compact := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	wantContains(t, "list", compact(n.run(exitOK, "do not include b", "list")),
-		"users cbor 1m30s 1,200 96.0 KiB 1,951 2.10 ms")
+		"users table cbor 1m30s 1,200 96.0 KiB 1,951 2.10 ms")
 	wantContains(t, "top", compact(n.run(exitOK, "", "top")), "WATCHERS users 1,900 51 0 2.10 ms",
 		"full: the disk has no space", "missing: the node is down", "REQUESTS/S partition-1 a 0 0 B 8.0 ###")
 	n.run(exitOK, `"keys": 1200`, "list -o json")

@@ -49,7 +49,8 @@ type TableStats struct {
 	// Restoring means that an unfinished restore is to replace the table. The figures are those of the current table.
 	Restoring bool `json:"restoring,omitempty"`
 	// Keys and Bytes are estimates that count each key once, not once per replica. Bytes is the size of the
-	// keys and the encoded values before compression. For a state machine, it is the size of the primaries' directories.
+	// keys and the encoded values before compression. For a state machine, it is the size of the primaries'
+	// directories.
 	Keys  int64 `json:"keys"`
 	Bytes int64 `json:"bytes"`
 	// LogBytes estimates the size of the commands that a state machine's primaries keep in their logs.

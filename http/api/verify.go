@@ -42,8 +42,9 @@ const (
 	FindingOutvoted FindingKind = "outvoted"
 	// FindingMismatch means that the replicas differ and no majority agrees. An operator must act.
 	FindingMismatch FindingKind = "mismatch"
-	// FindingDiverged means that the state of a state machine differs from that of the majority after the same commands,
-	// or from that of the primary if there is no majority. Its Apply is probably not deterministic. An operator must act.
+	// FindingDiverged means that the state of a state machine differs from that of the majority after the same
+	// commands, or from that of the primary if there is no majority. Its Apply is probably not deterministic.
+	// An operator must act.
 	FindingDiverged FindingKind = "diverged"
 	// FindingUnchecked means that a replica could not be read, or that the replicas could not be compared.
 	FindingUnchecked FindingKind = "unchecked"

@@ -251,7 +251,8 @@ func (l *lifecycleLog) logProblems(before, after *topology.Topology) {
 	}
 	has := func(n *topology.Node, p topology.ServiceProblem) bool {
 		return slices.ContainsFunc(n.Problems, func(other topology.ServiceProblem) bool {
-			return other.Kind == p.Kind && other.Workload == p.Workload && other.Machine == p.Machine && other.Peer == p.Peer
+			return other.Kind == p.Kind && other.Workload == p.Workload && other.Machine == p.Machine &&
+				other.Peer == p.Peer
 		})
 	}
 	for _, p := range current.Problems {

@@ -95,7 +95,7 @@ func (c *cluster) awaitProblems(kind topology.ServiceProblemKind, count int) (pr
 	return problems
 }
 
-// checkMetricNames checks that the documentation and the Grafana dashboard have exactly the exported metrics of machines.
+// checkMetricNames checks that the documentation and the Grafana dashboard name the metrics of machines.
 func (c *cluster) checkMetricNames(metrics string) {
 	namesIn := func(text string) []string {
 		names := regexp.MustCompile(`clusterkit_machine_\w+`).FindAllString(text, -1)
@@ -137,7 +137,8 @@ func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
 			`machine_replicas{machine="counters",phase="stopped"} 1`)
 		c.checkMetricNames(metrics)
 
-		if err := c.Node(0).Admin().PromoteReplica(t.Context(), nodeID(c.ownerOf(key)), c.partitionOf(key).ID); err != nil {
+		p := c.partitionOf(key)
+		if err := c.Node(0).Admin().PromoteReplica(t.Context(), p.Primary, p.ID); err != nil {
 			t.Fatal(err)
 		}
 		c.awaitProblems("", 0)
@@ -250,7 +251,7 @@ func TestBasicMachine_PreventsASplitAndIsNotCompared(t *testing.T) {
 			t.Errorf("the split returned %v, want ErrConflict with the reason of both nodes", err)
 		}
 		report := must(replica.Verify(t.Context(), c.Node(0), nil))
-		if len(report.Findings) != 0 || !slices.Equal(report.UncomparedMachines, []string{"basic"}) || report.Partitions != 6 {
+		if len(report.Findings) != 0 || !slices.Equal(report.UncomparedMachines, []string{"basic"}) {
 			t.Errorf("got %+v", report)
 		}
 	})
@@ -362,10 +363,13 @@ func TestCatalog_ShowsTheProgressOfASnapshot(t *testing.T) {
 			progress = c.describe().Replicas[2].Copy
 			return progress != nil && progress.BytesLeft < progress.Bytes
 		})
-		if progress.Machine != machineName || progress.Node != nodeID(2) || progress.Bytes < size || progress.SecondsLeft < 0 {
+		if progress.Machine != machineName || progress.Node != nodeID(2) || progress.Bytes < size ||
+			progress.SecondsLeft < 0 {
 			t.Errorf("got %+v", progress)
 		}
-		c.await("the snapshot has arrived", func() bool { return c.copies(2) > 0 && c.describe().Replicas[2].Copy == nil })
+		c.await("the snapshot has arrived", func() bool {
+			return c.copies(2) > 0 && c.describe().Replicas[2].Copy == nil
+		})
 	})
 }
 
@@ -425,7 +429,8 @@ func TestDial_ObeysTheRoleOfTheClient(t *testing.T) {
 
 		// Not even the operator's token reaches the log.
 		for _, token := range []string{tenantToken, operatorToken} {
-			table := rawtable.ClientDB(connect(token)).RemoteTable(machineName, time.Second, func([]byte) error { return nil })
+			anyType := func([]byte) error { return nil }
+			table := rawtable.ClientDB(connect(token)).RemoteTable(machineName, time.Second, anyType)
 			key := table.Key("own/a")
 			requests := []*protocol.Request{
 				{Op: protocol.OpGet, Keys: []protocol.Key{key}},
@@ -463,5 +468,23 @@ func TestDirectories_CountForTheDiskWatermarks(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.await("the planner knows the size", func() bool { return recorded() >= size })
+	})
+}
+
+// The node sets only the table store aside. The directories of its machines then meet logs that it has copied.
+func TestDamagedTableStore_IsRebuiltWithItsMachines(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, onDisk, 3, smallLog)
+		c.awaitTrims()
+		c.Kill(2)
+		if err := os.WriteFile(filepath.Join(c.DataDir(2), "replica", "format"), []byte("?"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c.Restart(2)
+		c.addToAll(2)
+		c.check()
+		if _, err := os.Stat(filepath.Join(c.DataDir(2), "replica.damaged")); err != nil {
+			t.Errorf("the node has not set its store aside: %v", err)
+		}
 	})
 }

@@ -1,7 +1,9 @@
 package machine
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -21,6 +23,8 @@ const (
 	// compareTimeout limits one attempt, in which each replica catches up and reads its whole state.
 	compareTimeout = 10 * time.Minute
 )
+
+var errNoRunningReplica = errors.New("no running replica has a complete copy")
 
 // Compare compares the replicas of every machine in one partition, for "clusterkit verify". It also returns the names
 // of the machines that offer no checksum. Any node may call it.
@@ -56,13 +60,14 @@ func (m *Manager) compareWithRetries(
 		attemptCtx, cancel := context.WithTimeout(ctx, compareTimeout)
 		checksums, err := m.Checksums(attemptCtx, t, record, partition)
 		cancel()
-		if len(checksums) == 0 && err != nil {
-			findings = []api.Finding{{Kind: api.FindingUnchecked, Detail: "cannot compare the replicas: " + err.Error()}}
-		} else if findings, isSupported = judgeChecksums(checksums, t.Partitions[partition].Primary, dir); !isSupported {
-			return nil, false
+		findings, isSupported = judgeChecksums(checksums, t.Partitions[partition].Primary, dir)
+		if len(checksums) == 0 {
+			cause := cmp.Or(err, errNoRunningReplica)
+			findings = []api.Finding{{Kind: api.FindingUnchecked, Detail: "cannot compare: " + cause.Error()}}
 		}
-		if !slices.ContainsFunc(findings, isUnchecked) || attempt == compareAttempts || !wakeup.Sleep(ctx, comparePause) {
-			return findings, true
+		isFinal := attempt == compareAttempts || !slices.ContainsFunc(findings, isUnchecked)
+		if isFinal || !wakeup.Sleep(ctx, comparePause) {
+			return findings, isSupported
 		}
 	}
 }
@@ -98,7 +103,8 @@ func judgeChecksums(checksums map[string]Checksum, primary, dir string) (finding
 		case !slices.Contains(reference, node):
 			finding.Kind = api.FindingDiverged
 			finding.Detail = fmt.Sprintf("its state differs from that on %s after the same commands: make Apply and "+
-				"Checksum deterministic; to replace this state, stop the node, delete %s, and start it", reference[0], dir)
+				"Checksum deterministic; to replace this state, stop the node, delete %s, and start it",
+				reference[0], dir)
 		default:
 			continue
 		}

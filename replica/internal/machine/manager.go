@@ -195,7 +195,8 @@ func (m *Manager) SplitObstacle() string {
 	// The node's copy of the catalog may not have its own declarations yet.
 	for _, name := range slices.Sorted(maps.Keys(m.config.Declared)) {
 		if !m.config.Declared[name].Prunes {
-			return fmt.Sprintf("the state machine %q cannot drop the keys of other partitions: give it a Prune method", name)
+			return fmt.Sprintf("the state machine %q cannot drop the keys of other partitions: give it a Prune method",
+				name)
 		}
 	}
 	for _, record := range m.host.Topology().Tables {

@@ -11,7 +11,9 @@ import (
 func TestMessages_MatchTheGoldenFiles(t *testing.T) {
 	t.Parallel()
 	const index = 1<<62 + 1
-	report := progress.Report{Epoch: 2, Session: 3, Activity: progress.Applying, Synced: 4, Applied: index, Commands: 5, Lag: 6}
+	report := progress.Report{
+		Epoch: 2, Session: 3, Activity: progress.Applying, Synced: 4, Applied: index, Commands: 5, Lag: 6,
+	}
 	var messages [][]byte
 	for _, message := range []any{
 		peerRequest{Kind: requestSnapshot, Storage: "ledger", Created: 7, Partition: 3, Index: index},

@@ -14,7 +14,9 @@ import (
 func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 	t := m.host.Topology()
 	for _, g := range *m.registry.Load() {
-		problem := topology.ServiceProblem{Kind: topology.ServiceMachineStopped, Node: m.host.ID(), Machine: g.record.Name}
+		problem := topology.ServiceProblem{
+			Kind: topology.ServiceMachineStopped, Node: m.host.ID(), Machine: g.record.Name,
+		}
 		for _, partition := range slices.Sorted(maps.Keys(g.replicas)) {
 			if partition >= len(t.Partitions) {
 				continue // The engine has split before the node has published the topology.

@@ -137,8 +137,9 @@ func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string)
 	case declared != nil && declared.HTTP != nil:
 		declared.HTTP.ServeNodeAPI(w, r)
 	case record != nil && record.Options.StateMachine:
-		tablehttp.WriteAPIError(w, fmt.Errorf("%w: %q is a state machine, and has no keys: read it through its program, "+
-			`or see its replicas with "clusterkit table describe"`, tableerr.ErrInvalid, name))
+		tablehttp.WriteAPIError(w, fmt.Errorf("%w: %q is a state machine, and has no keys: "+
+			`read it through its program, or see its replicas with "clusterkit table describe"`,
+			tableerr.ErrInvalid, name))
 	case record != nil:
 		tablehttp.NewRecordedTable(s.undeclaredDB, record, t.DeclaringNodes(name)).ServeNodeAPI(w, r)
 	case !s.isAccepted():

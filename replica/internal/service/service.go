@@ -246,7 +246,8 @@ func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (
 func (s *Service) newScrubber(options Options, nodeOptions tablehost.Config) *scrub.Scrubber {
 	config := scrub.Config{
 		Host: s.node, Server: s.server, Tasks: s.tasks, Logger: s.logger,
-		Interval: options.ScrubInterval, BytesPerSecond: options.ScrubBytesPerSecond, CompareMachines: s.machines.Compare,
+		Interval: options.ScrubInterval, BytesPerSecond: options.ScrubBytesPerSecond,
+		CompareMachines: s.machines.Compare,
 	}
 	if !nodeOptions.Volatile {
 		config.ProgressFile = filepath.Join(server.Dir(nodeOptions.DataDir), "scrub.json")

@@ -65,7 +65,9 @@ func NewReporter(
 	host Host, server *server.Server, machines *machine.Manager, counters *Counters, group *tasks.Group,
 	declared map[string]topology.Table,
 ) *Reporter {
-	return &Reporter{host: host, server: server, machines: machines, counters: counters, tasks: group, declared: declared}
+	return &Reporter{
+		host: host, server: server, machines: machines, counters: counters, tasks: group, declared: declared,
+	}
 }
 
 // reportRequest asks a node for a nodeReport.

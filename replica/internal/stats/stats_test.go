@@ -20,7 +20,8 @@ func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
 		WindowSeconds: 10, Tables: []tableReport{{LogBytes: 9}}, Partitions: []api.PartitionStats{{}},
 		OnProbation: []string{"node-2"}, Full: true, Stalled: true, Differences: []string{"TTL"},
 		Replicas: []api.MachineReplica{{
-			Applied: 1<<62 + 1, Problem: "a bug", FailedCommand: 1<<62 + 2, Copy: &api.CopyStats{Machine: "ledger", Bytes: 5},
+			Applied: 1<<62 + 1, Problem: "a bug", FailedCommand: 1<<62 + 2,
+			Copy: &api.CopyStats{Machine: "ledger", Bytes: 5},
 		}},
 	}}})
 }
