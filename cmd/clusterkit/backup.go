@@ -20,6 +20,7 @@ func (*backupCmd) Help() string {
 	return "The backup contains the cluster settings, a consistent snapshot of the replicated metadata " +
 		"(SetCustomData), and the tables of package replica with their catalog. It has each partition at one moment, " +
 		"across all tables, so it holds whole transactions. Different partitions are from different moments. " +
+		"It also has a snapshot of each state machine in each partition, with every command from before the backup. " +
 		"Data in your own store is included only if the store implements clusterkit.BackupStore. " +
 		`See also "clusterkit verify-backup" and "clusterkit restore".`
 }

@@ -26,7 +26,8 @@ type backupDocument struct {
 	SHA256         string    `json:"sha256"`
 	CustomDataKeys int       `json:"custom_data_keys"`
 	// Stores has the number of chunks of each of the application's own stores.
-	Stores map[string]int             `json:"stores"`
+	Stores map[string]int `json:"stores"`
+	// Tables includes the state machines.
 	Tables []tablebackup.TableSummary `json:"tables"`
 	// Restoring has the tables whose restore was unfinished when the backup ended.
 	Restoring []string `json:"restoring,omitempty"`
@@ -78,15 +79,33 @@ func describeRestoring(tables []string) string {
 		"before that restore.", tables)
 }
 
-func printBackupTables(out io.Writer, tables []tablebackup.TableSummary) error {
-	if len(tables) == 0 {
-		return nil
+// separateMachines divides the contents of a backup into the tables and the state machines.
+func separateMachines(all []tablebackup.TableSummary) (tables, machines []tablebackup.TableSummary) {
+	for _, t := range all {
+		if t.Options.StateMachine {
+			machines = append(machines, t)
+		} else {
+			tables = append(tables, t)
+		}
 	}
+	return tables, machines
+}
+
+func printBackupTables(out io.Writer, all []tablebackup.TableSummary) error {
+	tables, machines := separateMachines(all)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	safePrintf(w, "\nTABLE\tCODEC\tKEYS\tSIZE\tTTL\tWALL CLOCK\tPRIMARY ONLY\n")
+	if len(tables) > 0 {
+		safePrintf(w, "\nTABLE\tCODEC\tKEYS\tSIZE\tTTL\tWALL CLOCK\tPRIMARY ONLY\n")
+	}
 	for _, t := range tables {
 		safePrintf(w, "%s\t%s\t%d\t%s\t%v\t%t\t%t\n", t.Name, t.Format.Codec, t.Keys,
 			formatBytes(t.Bytes), t.Options.TTL, t.Options.WallClockTTL, t.Options.PrimaryOnly)
+	}
+	if len(machines) > 0 {
+		safePrintf(w, "\nSTATE MACHINE\tCODEC\tPARTITIONS\tSIZE\n")
+	}
+	for _, m := range machines {
+		safePrintf(w, "%s\t%s\t%d\t%s\n", m.Name, m.Format.Codec, m.Partitions, formatBytes(m.Bytes))
 	}
 	return w.Flush()
 }
@@ -102,7 +121,8 @@ type verifiedBackup struct {
 	storeChunks map[string]int
 }
 
-// verifyBackup reads a whole file. It checks the checksum, and decodes every entry of the tables.
+// verifyBackup reads a whole file. It checks the checksum, decodes every entry of the tables, and checks that the state
+// machines have all their snapshots.
 func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
 	backup := &verifiedBackup{tables: tablebackup.NewSummary(), storeChunks: make(map[string]int)}
 	progress := e.startProgress()
@@ -113,7 +133,7 @@ func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
 		chunkErr = cmp.Or(chunkErr, backup.add(chunk)) // A wrong checksum would explain that error better.
 		return e.ctx.Err()
 	})
-	if err == nil && chunkErr != nil {
+	if chunkErr = cmp.Or(chunkErr, backup.tables.CheckComplete()); err == nil && chunkErr != nil {
 		err = fmt.Errorf("%w: %w", backupfile.ErrUnsupported, chunkErr)
 	}
 	return backup, err

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/http/api"
@@ -22,10 +23,10 @@ type restoreCmd struct {
 	batchClient
 	File string `arg:"" optional:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
 
-	Table     []string `sep:"none" placeholder:"NAME" help:"Restore only this table, and no settings or other data. May be repeated."`
+	Table     []string `sep:"none" placeholder:"NAME" help:"Restore only this table or state machine, and no settings or other data. May be repeated."`
 	As        string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
 	DryRun    bool     `help:"Make all checks and show what would be restored, but change nothing."`
-	Overwrite bool     `help:"Replace tables that have keys, and overwrite custom data. The tables lose the keys that are not in the backup."`
+	Overwrite bool     `help:"Replace tables that have keys and state machines that have had commands, and overwrite custom data. They lose what is not in the backup."`
 	Discard   bool     `help:"Give up an interrupted restore, and free its space. Takes no file."`
 }
 
@@ -33,7 +34,9 @@ type restoreCmd struct {
 func (*restoreCmd) Help() string {
 	return "The command verifies the whole backup, including its stores, tables and types, " +
 		"before it writes anything. It loads the tables in hiding, and then publishes them together. " +
-		"It creates missing tables, and refuses to replace one that has keys. Without --table, " +
+		"It creates missing tables, and refuses to replace one that has keys. The same holds for a state machine " +
+		"that has had commands. A machine needs the backup's number of partitions, or a multiple of it if it has " +
+		"a Prune method. Without --table, " +
 		"it raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
 		"If it is interrupted, run the same command again, or pass --discard."
 }
@@ -149,16 +152,29 @@ type restoration struct {
 func (r *restoration) isFull() bool { return len(r.Table) == 0 }
 
 func (r *restoration) describe() string {
-	noun := "tables"
-	if len(r.plan.Tables) == 1 {
-		noun = "table"
+	var items []string
+	if r.isFull() {
+		items = append(items, "the settings", fmt.Sprintf("%d keys of custom data", len(r.metadataKeys)),
+			fmt.Sprintf("%d other stores", len(r.backup.storeChunks)))
 	}
-	tables := fmt.Sprintf("%d %s from cluster %s", len(r.plan.Tables), noun, r.backup.header.ClusterID)
-	if !r.isFull() {
-		return tables
+	add := func(count int, noun string) {
+		if count != 1 {
+			noun += "s"
+		}
+		items = append(items, fmt.Sprint(count, " ", noun))
 	}
-	return fmt.Sprintf("the settings, %d keys of custom data, %d other stores and %s",
-		len(r.metadataKeys), len(r.backup.storeChunks), tables)
+	tables, machines := separateMachines(r.plan.Tables)
+	if len(tables) > 0 || len(machines) == 0 {
+		add(len(tables), "table")
+	}
+	if len(machines) > 0 {
+		add(len(machines), "state machine")
+	}
+	list := items[len(items)-1]
+	if len(items) > 1 {
+		list = strings.Join(items[:len(items)-1], ", ") + " and " + list
+	}
+	return list + " from cluster " + r.backup.header.ClusterID
 }
 
 // check asks the cluster whether it can take the backup. It writes nothing.
@@ -352,8 +368,8 @@ func (r *restoration) writeChunk(ctx context.Context, chunk backupfile.Chunk) er
 	if err != nil {
 		return err
 	}
-	request, keys, err := r.plan.Convert(exported)
-	if err != nil || keys == 0 {
+	request, items, err := r.plan.Convert(exported)
+	if err != nil || items == 0 {
 		return err
 	}
 	return r.postTables(ctx, request)

@@ -8,6 +8,9 @@
 // partition again, in five parts, but it cannot take back what it has written to a pipe. A restore therefore first
 // reads all chunks into a [Summary], and then skips the two parts of the incomplete snapshot. A move or a split can end
 // a snapshot too.
+//
+// The state machines follow the tables, one after the other. A machine has one snapshot for each partition too, whose
+// parts are the consecutive pieces of an archive. This package does not look into an archive.
 package tablebackup
 
 import (
@@ -38,27 +41,44 @@ type Chunk struct {
 
 // Catalog describes the tables of a backup.
 type Catalog struct {
+	// Tables includes the state machines.
 	Tables []topology.Table `json:"tables"`
+	// Hash is the cluster's topology.Topology.Hash.
+	Hash string `json:"hash,omitempty"`
 	// Dropped has the tables that were dropped during the export.
 	Dropped []topology.DroppedTable `json:"dropped,omitempty"`
 	// Restoring has the tables of an unfinished restore. The backup lacks the keys that this restore would publish.
 	Restoring []string `json:"restoring,omitempty"`
 }
 
-// Snapshot identifies the state of all tables in one partition.
+// Machine identifies a state machine. One that was dropped and created again is another one.
+type Machine struct {
+	// Name and Created are as in topology.Table.
+	Name    string `json:"name"`
+	Created uint64 `json:"created,omitempty"`
+}
+
+// MachineOf returns the identity of the state machine with a record in the catalog.
+func MachineOf(record *topology.Table) Machine {
+	return Machine{Name: record.Name, Created: record.Created}
+}
+
+// Snapshot identifies the state of all tables, or that of one state machine, in one partition.
 type Snapshot struct {
 	// ID is random.
 	ID uint64 `json:"id"`
 	// Partition is an index below Count, the number of partitions at that time.
 	Partition int `json:"partition"`
 	Count     int `json:"count"`
-	// Index is the last log entry that the snapshot includes.
+	// Machine is zero in a snapshot of the tables.
+	Machine Machine `json:"machine,omitzero"`
+	// Index is the last log entry, or the last command of a machine, that the snapshot includes.
 	Index uint64 `json:"index"`
 	// Version is a topology version. The snapshot reflects exactly the drops up to it.
 	Version uint64 `json:"version"`
 }
 
-// Part holds some keys of a snapshot.
+// Part holds some keys of a snapshot, or some bytes of a state machine's archive.
 type Part struct {
 	Snapshot Snapshot `json:"snapshot,omitzero"`
 	// Repeats means that the snapshot replaces an incomplete one.
@@ -67,6 +87,9 @@ type Part struct {
 	Last bool `json:"last,omitempty"`
 	// Entries is the result of a Packer.
 	Entries []byte `json:"entries,omitempty"`
+	// Archive has the bytes from Offset on. It is empty while the node is still taking the snapshot.
+	Archive []byte `json:"archive,omitempty"`
+	Offset  uint64 `json:"offset,omitempty"`
 }
 
 // Step is the purpose of a request of a restore. Each request may be repeated.
@@ -93,6 +116,8 @@ type Restore struct {
 	Overwrite bool   `json:"overwrite,omitempty"`
 	// Tables has the restored tables under their new names, for StepCheck and StepBegin.
 	Tables []TableSummary `json:"tables,omitempty"`
+	// Hash is Catalog.Hash, for the same steps.
+	Hash string `json:"hash,omitempty"`
 	// RaisesTokens means that the restore is that of a whole cluster, which starts new epochs.
 	RaisesTokens bool `json:"raises_tokens,omitempty"`
 	// BackupTime is when the export began, or zero. In a table with WallClockTTL, Entry.Remaining counts from it.

@@ -38,7 +38,8 @@ type Plan struct {
 	id string
 }
 
-// Plan returns the plan of a restore. It returns an error if the options name a table that the backup lacks.
+// Plan returns the plan of a restore. It returns an error if the options name a table that the backup lacks,
+// or if CheckComplete fails.
 func (s *Summary) Plan(options Options) (*Plan, error) {
 	if options.As != "" && len(options.Tables) != 1 {
 		return nil, errors.New("--as renames one table: select exactly one with --table")
@@ -47,6 +48,9 @@ func (s *Summary) Plan(options Options) (*Plan, error) {
 		if _, found := s.tables[name]; !found {
 			return nil, fmt.Errorf(`the backup has no table %q: "clusterkit verify-backup" lists its tables`, name)
 		}
+	}
+	if err := s.CheckComplete(); err != nil {
+		return nil, err
 	}
 	p := &Plan{summary: s, options: options, newNames: make(map[string]string), id: rand.Text()}
 	for _, table := range s.Tables() {
@@ -75,23 +79,34 @@ func (p *Plan) Begin() *Chunk {
 		Format: Version, Revision: p.summary.revision, Clock: p.summary.clock,
 		Restore: Restore{
 			Step: StepBegin, ID: p.id, Source: hex.EncodeToString(source[:]), Overwrite: p.options.Overwrite,
-			Tables: p.Tables, RaisesTokens: len(p.options.Tables) == 0,
+			Tables: p.Tables, Hash: p.summary.hash, RaisesTokens: len(p.options.Tables) == 0,
 		},
 	}
 }
 
-// Convert returns the request that writes the selected keys of an exported chunk, and their number, which may be 0.
-func (p *Plan) Convert(exported *Chunk) (request *Chunk, keys int64, err error) {
+// Convert returns the request that writes the selected keys and pieces of archives in an exported chunk, and their
+// number, which may be 0.
+func (p *Plan) Convert(exported *Chunk) (request *Chunk, items int64, err error) {
 	var packer Packer
+	var pieces []Part
 	for _, part := range exported.Parts {
 		if !p.summary.complete[part.Snapshot.ID] {
+			continue
+		}
+		if machine := part.Snapshot.Machine; len(part.Archive) > 0 {
+			name, selected := p.newNames[machine.Name]
+			if selected && p.summary.tables[machine.Name].Created == machine.Created {
+				part.Snapshot.Machine = Machine{Name: name}
+				pieces = append(pieces, part)
+				items++
+			}
 			continue
 		}
 		err := Unpack(part.Entries, func(e Entry) {
 			if name, selected := p.newNames[e.Table]; selected && p.summary.isCurrent(e.Table, part.Snapshot.Version) {
 				e.Table = name
 				packer.Add(e)
-				keys++
+				items++
 			}
 		})
 		if err != nil {
@@ -99,9 +114,9 @@ func (p *Plan) Convert(exported *Chunk) (request *Chunk, keys int64, err error) 
 		}
 	}
 	return &Chunk{
-		Format: Version, Parts: []Part{{Entries: packer.Bytes()}},
+		Format: Version, Parts: append([]Part{{Entries: packer.Bytes()}}, pieces...),
 		Restore: Restore{Step: StepWrite, ID: p.id, BackupTime: p.options.BackupTime},
-	}, keys, nil
+	}, items, nil
 }
 
 // Publish returns the request that completes the restore.

@@ -42,7 +42,8 @@ type BeginRestore struct {
 	// ID, Source and Overwrite are as in topology.Restore. ID and Source have 1 to 128 printable bytes.
 	ID, Source string
 	Overwrite  bool `json:",omitempty"`
-	// Tables is sorted by name. Only Name, Format, Options and ClockOffset count.
+	// Tables is sorted by name. Only Name, Format, Options, ClockOffset and Partitions count. The Partitions of a state
+	// machine must be those of the cluster, against which the sender has checked the backup.
 	Tables []topology.Table `json:",omitempty"`
 	// Revision is the highest revision in the backup.
 	Revision uint64
@@ -121,9 +122,17 @@ func checkFit(t *topology.Topology, tables []topology.Table) error {
 		recorded := t.Table(table.Name)
 		if recorded == nil {
 			total++
+		} else if recorded.Options.StateMachine != table.Options.StateMachine {
+			return fmt.Errorf("%q is a %s in the cluster, but a %s in the backup: restore it under another name",
+				table.Name, recorded.Options.Kind(), table.Options.Kind())
 		} else if err := table.Format.CheckReader(recorded.Format); err != nil {
-			return fmt.Errorf("the backup has another type or codec for table %q: %w: restore it under another name",
-				table.Name, err)
+			return fmt.Errorf("the backup has another type or codec for %s %q: %w: restore it under another name",
+				table.Options.Kind(), table.Name, err)
+		}
+		// A split leaves a log to one child, so the other would lack its snapshot.
+		if table.Options.StateMachine && table.Partitions != len(t.Partitions) {
+			return fmt.Errorf("the partitions were split during the restore of state machine %q: restore again",
+				table.Name)
 		}
 	}
 	return checkTableCount(total)
@@ -159,7 +168,7 @@ func (c BeginRestore) apply(d *draft) Outcome {
 	for i, table := range c.Tables {
 		hidden := topology.HiddenTable{Table: topology.Table{
 			Name: table.Name, Format: table.Format, Options: table.Options, ClockOffset: table.ClockOffset,
-			Created: d.index,
+			Partitions: table.Partitions, Created: d.index,
 			// No application can declare a name with a control character.
 			Storage: fmt.Sprintf("\x02%d.%d", d.index, i),
 		}}
@@ -227,6 +236,10 @@ func CheckPublication(t *topology.Topology) error {
 			return fmt.Errorf("table %q was dropped or created during the restore: check it, and restore again",
 				hidden.Name)
 		}
+		// The nodes have agreed to the split without knowing whether this machine can be split.
+		if hidden.Options.StateMachine && t.Splitting != nil {
+			return fmt.Errorf("a split has begun during the restore of state machine %q: restore again", hidden.Name)
+		}
 		tables = append(tables, hidden.Table)
 	}
 	for i, p := range t.Partitions {
@@ -260,6 +273,7 @@ func (c PublishRestore) apply(d *draft) Outcome {
 		d.recordDrop(topology.DroppedTable{Name: table.StorageName(), Index: d.index, Successor: hidden.Storage})
 		table.Storage = hidden.Storage
 		table.RestoredAt = d.index
+		table.Partitions = hidden.Partitions
 		table.ClockOffset = max(table.ClockOffset, hidden.ClockOffset)
 		d.putTable(&table)
 	}

@@ -7,6 +7,8 @@
 //
 // A restore writes the entries to hidden tables as ordinary writes, so the target may have any number of partitions.
 // It then publishes all of them in one commit. Package fsm describes the states of a restore.
+//
+// State machines take the same path, as archives in the place of entries; see machines.go.
 package backup
 
 import (
@@ -45,10 +47,15 @@ type Host interface {
 type Manager struct {
 	host   Host
 	router *router.Router
+	// lacksPrune is the argument of NewManager.
+	lacksPrune func(name string) bool
 }
 
-// NewManager returns a Manager that sends its requests through r.
-func NewManager(host Host, r *router.Router) *Manager { return &Manager{host: host, router: r} }
+// NewManager returns a Manager that sends its requests through r. lacksPrune reports whether the node's program
+// declares a state machine with that name which cannot drop the keys of other partitions.
+func NewManager(host Host, r *router.Router, lacksPrune func(name string) bool) *Manager {
+	return &Manager{host: host, router: r, lacksPrune: lacksPrune}
+}
 
 // Export returns the chunk at a cursor, and the next cursor. The first cursor and the one after the last chunk
 // are empty. A call may be repeated. The error is ErrInvalid if the cursor is malformed.
@@ -62,10 +69,20 @@ func (m *Manager) Export(ctx context.Context, cursor string) (data json.RawMessa
 	chunk := tablebackup.Chunk{Format: tablebackup.Version}
 	started := time.Now()
 	for size := 0; size < chunkBytes && !w.done() && time.Since(started) < chunkFillTime; {
-		if err := w.addPart(ctx, m.router, &chunk); err != nil {
+		if err := w.addPart(ctx, m.router, &chunk); err == nil {
+			part := chunk.Parts[len(chunk.Parts)-1]
+			size += partOverhead + len(part.Entries) + len(part.Archive)
+		} else if !m.hasLostMachine(ctx, &w) {
 			return nil, "", err
+		} else {
+			w.endPass()
 		}
-		size += partOverhead + len(chunk.Parts[len(chunk.Parts)-1].Entries)
+		if w.done() {
+			if err := m.host.WaitVersion(ctx, w.Version); err != nil {
+				return nil, "", tableerr.Outcome(false, err)
+			}
+			w.startNextMachine(m.host.Topology())
+		}
 	}
 	if cursor == "" || w.done() {
 		if chunk.Catalog, err = m.catalog(ctx, &w); err != nil {
@@ -83,12 +100,15 @@ func (m *Manager) catalog(ctx context.Context, w *walk) (*tablebackup.Catalog, e
 	}
 	t := m.host.Topology()
 	w.Version = t.Version
-	catalog := &tablebackup.Catalog{Restoring: t.Restore.TableNames()}
+	catalog := &tablebackup.Catalog{Hash: t.Hash, Restoring: t.Restore.TableNames()}
 	for _, table := range t.Tables {
 		if table.RestoredAt > w.FirstVersion {
 			// The partitions so far have the old keys, and the others the restored ones.
-			return nil, fmt.Errorf("%w: a restore has replaced table %q during the backup: make the backup again",
-				topology.ErrConflict, table.Name)
+			return nil, fmt.Errorf("%w: a restore has replaced %s %q during the backup: make the backup again",
+				topology.ErrConflict, table.Options.Kind(), table.Name)
+		}
+		if w.done() && w.isAhead(table) {
+			continue // The machine was created a moment ago.
 		}
 		catalog.Tables = append(catalog.Tables, *table)
 	}

@@ -112,7 +112,7 @@ func (m *Manager) sealAndPublish(ctx context.Context, id string, attempt uint64)
 	return m.host.Operate(ctx, fsm.PublishRestore{ID: id, SealedAt: restore.SealedAt})
 }
 
-// checkReplacedTables returns a refusal if one of the sealed tables that the hidden ones replace has a key.
+// checkReplacedTables returns a refusal if one of the sealed tables that the hidden ones replace is used.
 func (m *Manager) checkReplacedTables(ctx context.Context, tables []topology.HiddenTable) error {
 	for group := range slices.Chunk(tables, concurrentTableChecks) {
 		errs := make([]error, len(group))
@@ -131,9 +131,10 @@ func (m *Manager) checkReplacedTables(ctx context.Context, tables []topology.Hid
 }
 
 func (m *Manager) checkReplacedTable(ctx context.Context, hidden topology.HiddenTable) error {
-	hasKeys, err := m.hasKeys(ctx, protocol.ReplacedTable(hidden.Storage), sealTimeout)
-	if hasKeys {
-		return refusal{fmt.Errorf("table %q was written to during the restore: %s", hidden.Name, overwriteAdvice)}
+	isUsed, err := m.isUsed(ctx, protocol.ReplacedTable(hidden.Storage), hidden.Options, sealTimeout)
+	if isUsed {
+		return refusal{fmt.Errorf("%s %q was written to during the restore: %s",
+			hidden.Options.Kind(), hidden.Name, overwriteAdvice)}
 	}
 	return err
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// overwriteAdvice ends the error of a restore that would replace keys without permission.
-const overwriteAdvice = "pass --overwrite to replace all its keys, or restore under another name with --table and --as"
+// overwriteAdvice ends the error of a restore that would replace data without permission.
+const overwriteAdvice = "pass --overwrite to replace all its data, or restore under another name with --table and --as"
 
 // Import performs one step of a restore, and may be repeated. It checks the whole chunk before it writes anything.
 // The error is ErrInvalid if the chunk is malformed or has another format than a table, and topology.ErrConflict if it
@@ -58,8 +58,16 @@ func (m *Manager) begin(ctx context.Context, chunk *tablebackup.Chunk) error {
 	}
 	for _, table := range restore.Tables {
 		// Nothing needs to replace a table that is empty in the backup. It may be in use, as a table of locks is.
-		if table.Keys == 0 && !restore.Overwrite && t.Table(table.Name) != nil {
+		existing := t.Table(table.Name)
+		areTables := existing != nil && !existing.Options.StateMachine && !table.Options.StateMachine
+		if areTables && table.Keys == 0 && !restore.Overwrite {
 			continue
+		}
+		if table.Options.StateMachine {
+			if err := checkLayout(t, table, restore.Hash, m.lacksPrune(table.Name)); err != nil {
+				return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
+			}
+			table.Partitions = len(t.Partitions)
 		}
 		// A key may have been in any partition of the source, so all partitions continue from the highest clock.
 		table.ClockOffset += chunk.Clock
@@ -75,11 +83,14 @@ func (m *Manager) begin(ctx context.Context, chunk *tablebackup.Chunk) error {
 		if restore.Overwrite || t.Table(table.Name) == nil {
 			continue
 		}
-		hasKeys, err := m.hasKeys(ctx, table.Name, chunkTimeout)
-		if err != nil {
-			return fmt.Errorf("check whether table %q is empty: %w", table.Name, err)
-		}
-		if hasKeys {
+		isUsed, err := m.isUsed(ctx, table.Name, table.Options, chunkTimeout)
+		switch {
+		case err != nil:
+			return fmt.Errorf("check whether %s %q is empty: %w", table.Options.Kind(), table.Name, err)
+		case isUsed && table.Options.StateMachine:
+			return fsm.OutcomeConflict.Errorf("state machine %q has already had commands or a restore: %s",
+				table.Name, overwriteAdvice)
+		case isUsed:
 			return fsm.OutcomeConflict.Errorf("table %q already has keys: %s", table.Name, overwriteAdvice)
 		}
 	}
@@ -104,7 +115,7 @@ func (m *Manager) topologyWithRestore(ctx context.Context, id string) (*topology
 	return nil, fsm.OutcomeConflict.Errorf("the restore was discarded, or another run of it has begun")
 }
 
-// write stores the entries of a chunk in the hidden tables.
+// write stores the entries and the archives of a chunk in the hidden tables.
 func (m *Manager) write(ctx context.Context, chunk *tablebackup.Chunk) error {
 	mutations, err := mutationsOf(chunk)
 	if err != nil {
@@ -117,7 +128,7 @@ func (m *Manager) write(ctx context.Context, chunk *tablebackup.Chunk) error {
 	for i := range mutations {
 		mutation := &mutations[i]
 		hidden := t.Restore.Table(mutation.Key.Table)
-		if hidden == nil {
+		if hidden == nil || hidden.Options.StateMachine {
 			return fmt.Errorf("%w: the restore has no table %.130q", tableerr.ErrInvalid, mutation.Key.Table)
 		}
 		// An existing table keeps its options.
@@ -126,14 +137,21 @@ func (m *Manager) write(ctx context.Context, chunk *tablebackup.Chunk) error {
 		}
 		mutation.Key.Table = hidden.Storage
 	}
+	if err := m.writeArchives(ctx, t.Restore, chunk.Parts); err != nil {
+		return err
+	}
 	now := time.Now().UnixNano()
 	hasExpired := func(m protocol.Mutation) bool { return m.Deadline != 0 && m.Deadline <= now }
 	return m.writeInSteps(ctx, slices.DeleteFunc(mutations, hasExpired))
 }
 
-// hasKeys reports whether any partition has a key of the table. The timeout applies to each partition.
-func (m *Manager) hasKeys(ctx context.Context, table string, timeout time.Duration) (bool, error) {
-	for _, err := range m.router.Scan(ctx, protocol.Range{Table: table, Limit: 1, KeysOnly: true}, timeout) {
+// isUsed reports whether any partition has a key of a table, or has had a command or a restore of a state machine.
+// The timeout applies to each partition.
+func (m *Manager) isUsed(
+	ctx context.Context, name string, options topology.TableOptions, timeout time.Duration,
+) (bool, error) {
+	first := protocol.Range{Table: name, Limit: 1, KeysOnly: true, OfLog: options.StateMachine}
+	for _, err := range m.router.Scan(ctx, first, timeout) {
 		return err == nil, err
 	}
 	return false, nil

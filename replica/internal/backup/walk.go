@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -20,8 +21,12 @@ const maxLostSnapshots = 20
 
 // walk reads one partition after another. Each key is in exactly one complete snapshot, even across failovers and
 // splits. Its JSON form is the cursor of a backup, so any node can continue it. The zero value starts a walk.
+//
+// The first pass over the partitions reads the tables. Each state machine then has a pass of its own.
 type walk struct {
-	// Count is the number of partitions at the start, and Next is the first of them that is still unread.
+	// Machine is the one that the current pass reads. It is zero in the first pass.
+	Machine tablebackup.Machine `json:"machine,omitzero"`
+	// Count is the number of partitions at the start of the pass, and Next is the first one that is still unread.
 	Count int `json:"count"`
 	Next  int `json:"next"`
 	// Pending is a stack of the unread rest of partition Next-1. It has several elements only after a split.
@@ -57,6 +62,9 @@ func (w *walk) cursor() string {
 
 func (w *walk) done() bool { return w.Count > 0 && w.Next >= w.Count && len(w.Pending) == 0 }
 
+// endPass skips the rest of the current pass.
+func (w *walk) endPass() { w.Next, w.Pending, w.Position, w.Lost = w.Count, nil, protocol.Export{}, 0 }
+
 // addPart appends the next part to a chunk. The walk must not be done.
 func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup.Chunk) error {
 	for {
@@ -65,7 +73,9 @@ func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup
 			return err
 		}
 		var page protocol.Response
+		w.Position.Machine = w.Machine.Name
 		err = r.SendToShard(ctx, shard, &protocol.Request{Op: protocol.OpExport, Export: w.Position}, &page)
+		w.Version = max(w.Version, page.TopologyVersion)
 		switch {
 		case errors.Is(err, tableerr.ErrSplit):
 			w.splitShard()
@@ -74,6 +84,8 @@ func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup
 			chunk.Clock = max(chunk.Clock, page.Clock)
 			chunk.Parts = append(chunk.Parts, w.advance(shard, &page))
 			return nil
+		case err == nil && page.Status == protocol.StatusConflict:
+			return fsm.OutcomeConflict.Errorf("the backup cannot include state machine %q: %s", w.Machine.Name, page.Message)
 		case err != nil || page.Status != protocol.StatusCompacted:
 			err = cmp.Or(err, tableerr.FromResponse(&page))
 			return fmt.Errorf("export %s: %w", topology.PartitionID(shard.Partition), err)
@@ -126,14 +138,18 @@ func (w *walk) splitShard() {
 func (w *walk) advance(shard router.Shard, page *protocol.Response) tablebackup.Part {
 	part := tablebackup.Part{
 		Snapshot: tablebackup.Snapshot{
-			ID: page.LockID, Partition: shard.Partition, Count: shard.Count,
+			ID: page.LockID, Partition: shard.Partition, Count: shard.Count, Machine: w.Machine,
 			Index: page.ReadIndex, Version: page.TopologyVersion,
 		},
 		Repeats: w.Lost > 0, Last: len(page.Records) == 0, Entries: page.Result,
 	}
-	w.Version = max(w.Version, page.TopologyVersion)
+	if w.Machine.Name != "" {
+		part.Entries, part.Archive, part.Offset = nil, page.Result, w.Position.Offset
+	}
 	if !part.Last {
-		w.Position = protocol.Export{Snapshot: page.LockID, From: page.Records[0].Value}
+		w.Position = protocol.Export{
+			Snapshot: page.LockID, From: page.Records[0].Value, Offset: part.Offset + uint64(len(part.Archive)),
+		}
 		return part
 	}
 	w.Pending = w.Pending[:len(w.Pending)-1]

@@ -219,6 +219,30 @@ func (l CommandLog) ReadBase(iterator kv.Iterator, offset uint64) []byte {
 	return bytes.Clone(iterator.Value())
 }
 
+// IsUsed reports whether the machine may differ from a new one: the log has a restored snapshot or a command, or has
+// been trimmed. A request for a checksum does not count.
+func (l CommandLog) IsUsed(iterator kv.Iterator) (bool, error) {
+	for _, section := range []byte{sectionBase, sectionFloor} {
+		if _, found := l.seek(iterator, section, 0); found {
+			return true, nil
+		}
+	}
+	return l.HasCommandAfter(iterator, 0)
+}
+
+// HasCommandAfter reports whether a command follows an index. A request for a checksum does not count.
+func (l CommandLog) HasCommandAfter(iterator kv.Iterator, index uint64) (bool, error) {
+	for {
+		var found bool
+		if index, found = l.seek(iterator, sectionCommands, index+1); !found {
+			return false, nil
+		}
+		if command, err := decodeCommand(index, iterator.Value()); err != nil || !command.IsChecksum {
+			return err == nil, err
+		}
+	}
+}
+
 // WasDiscarded reports whether a LogDiscard or a LogRestart has removed the command with an index.
 func (l CommandLog) WasDiscarded(iterator kv.Iterator, index uint64) (bool, error) {
 	_, found := l.seek(iterator, sectionDiscarded, index)

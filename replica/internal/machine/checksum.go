@@ -30,7 +30,7 @@ func (m *Manager) Checksums(
 	ctx context.Context, t *topology.Topology, record *topology.Table, partition int,
 ) (map[string]Checksum, error) {
 	shard := router.Shard{Partition: partition, Count: len(t.Partitions)}
-	index, err := m.changeLog(ctx, record.Name, shard, 0, protocol.LogChange{Kind: protocol.LogChecksum})
+	index, err := m.changeLog(ctx, record, shard, 0, protocol.LogChange{Kind: protocol.LogChecksum})
 	if err != nil {
 		return nil, err
 	}

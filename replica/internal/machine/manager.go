@@ -208,9 +208,9 @@ func (m *Manager) SplitObstacle() string {
 }
 
 // changeLog commits a change of a machine's log, and returns its revision. With an epoch other than 0, the change
-// happens only in that epoch.
+// happens only in that epoch. It never reaches a machine that has replaced the one with this record.
 func (m *Manager) changeLog(
-	ctx context.Context, name string, shard router.Shard, epoch uint64, change protocol.LogChange,
+	ctx context.Context, record *topology.Table, shard router.Shard, epoch uint64, change protocol.LogChange,
 ) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -218,9 +218,12 @@ func (m *Manager) changeLog(
 	if epoch != 0 {
 		call.Fence = protocol.Fence{Partition: shard.Partition, Epoch: epoch}
 	}
-	write := protocol.Write{Scope: protocol.Key{Table: name}, Calls: []protocol.Call{call}, Log: change}
+	request := protocol.Request{
+		Op: protocol.OpWrite, CatalogVersion: max(record.Created, record.RestoredAt),
+		Write: protocol.Write{Scope: protocol.Key{Table: record.Name}, Calls: []protocol.Call{call}, Log: change},
+	}
 	var response protocol.Response
-	err := m.config.Router.SendToShard(ctx, shard, &protocol.Request{Op: protocol.OpWrite, Write: write}, &response)
+	err := m.config.Router.SendToShard(ctx, shard, &request, &response)
 	return response.Revision, cmp.Or(err, tableerr.FromResponse(&response))
 }
 

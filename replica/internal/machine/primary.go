@@ -73,7 +73,7 @@ func (r *replica) lead(
 		change = func() {
 			// After a failure, a later round tries again.
 			trim := protocol.LogChange{Kind: protocol.LogTrim, Index: through}
-			_, _ = r.manager.changeLog(r.ctx, r.machine.record.Name, shard, role.epoch, trim)
+			_, _ = r.manager.changeLog(r.ctx, r.machine.record, shard, role.epoch, trim)
 		}
 	} else {
 		return
@@ -119,7 +119,7 @@ func (r *replica) permittedDiscard() *discardPermit {
 // discard makes one attempt to commit a permitted change, and reports whether it has succeeded.
 func (r *replica) discard(permit *discardPermit, change protocol.LogChange) bool {
 	// The other replicas are learners at first, so the partition may need a while until it can commit.
-	if _, err := r.manager.changeLog(r.ctx, r.machine.record.Name, permit.shard, permit.epoch, change); err != nil {
+	if _, err := r.manager.changeLog(r.ctx, r.machine.record, permit.shard, permit.epoch, change); err != nil {
 		return false
 	}
 	r.manager.logger.Warn("discarded commands of a state machine, as an operator has allowed",

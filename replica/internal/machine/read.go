@@ -149,25 +149,3 @@ func (v View) isUsableLocked() bool {
 	r := v.replica
 	return v.instance != nil && r.instance == v.instance && r.state.Partitions == v.partitions && !r.state.NeedsPrune
 }
-
-// Export returns a snapshot of a machine for a backup. This node must be the partition's primary in the given epoch, as
-// for CatchUp, and the caller must check afterwards that it still is. The snapshot has every command that was
-// acknowledged before the call, and the Index of its header is exactly its last one.
-func (m *Manager) Export(ctx context.Context, name string, partition int, epoch uint64) (*Export, error) {
-	view, err := m.CatchUp(ctx, name, partition, epoch)
-	if err != nil {
-		return nil, err
-	}
-	r := view.replica
-	r.mu.Lock()
-	applied, isCurrent := r.applied, r.instance == view.instance
-	r.mu.Unlock()
-	if !isCurrent {
-		return nil, ErrChanged
-	}
-	export, err := r.takeExport(ctx, exportRequest{minIndex: applied, isExact: true})
-	if err != nil {
-		return nil, fmt.Errorf("take a snapshot of the %v: %w", r, err)
-	}
-	return export, nil
-}

@@ -59,7 +59,7 @@ func (r *replica) takeExport(ctx context.Context, request exportRequest) (*Expor
 	select {
 	case r.exports <- request:
 	case <-time.After(exportTimeout):
-		return nil, errors.New("its machine is busy")
+		return nil, notReadyError{errors.New("its machine is busy")}
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -89,7 +89,7 @@ func (a *applier) export(request exportRequest) error {
 		}
 	}
 	if err := a.checkExport(request.minIndex); err != nil {
-		reply(savedSnapshot{err: err})
+		reply(savedSnapshot{err: notReadyError{err}})
 		return nil
 	}
 	if a.open != nil {
@@ -144,7 +144,7 @@ func (a *applier) checkExport(minIndex uint64) error {
 // makeExact opens a snapshot to find its last command. It may be called concurrently with the applier.
 func (a *applier) makeExact(saved *savedSnapshot) (err error) {
 	if !a.machine.isDeclared() {
-		return errors.New("its program does not declare the machine: deploy the machine there, or drop it")
+		return a.requireWholeLog(saved.header.Index)
 	}
 	if saved.header.Index, err = a.tryOpen(saved.path, &saved.header); err != nil || saved.header.Files != nil {
 		return err

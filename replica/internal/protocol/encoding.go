@@ -58,6 +58,8 @@ func (r *Request) AppendTo(b []byte) []byte {
 	case OpExport:
 		b = wire.AppendUint(b, r.Export.Snapshot)
 		b = wire.AppendBytes(b, r.Export.From)
+		b = wire.AppendBytes(b, r.Export.Machine)
+		b = wire.AppendUint(b, r.Export.Offset)
 	case OpWrite:
 		b = r.Write.appendTo(b)
 	case OpMethod:
@@ -101,14 +103,16 @@ func (r *Request) Decode(b []byte) error {
 		r.After = replog.DecodePosition(&d)
 		r.NoWait = d.Bool()
 	case OpScan, OpChanges:
-		r.Range = Range{Table: d.Text(), Prefix: d.Text(), Start: d.Text(), Limit: d.Int(), KeysOnly: d.Bool()}
+		r.Range = Range{
+			Table: d.Text(), Prefix: d.Text(), Start: d.Text(), Limit: d.Int(), KeysOnly: d.Bool(), OfLog: d.Bool(),
+		}
 		r.After = replog.DecodePosition(&d)
 		r.NoWait = d.Bool()
 		if r.Op == OpChanges {
 			r.Filter.decode(&d)
 		}
 	case OpExport:
-		r.Export = Export{Snapshot: d.Uint(), From: d.Bytes()}
+		r.Export = Export{Snapshot: d.Uint(), From: d.Bytes(), Machine: d.Text(), Offset: d.Uint()}
 	case OpWrite:
 		r.Write.decode(&d)
 	case OpMethod:
@@ -149,7 +153,8 @@ func (r *Range) appendTo(b []byte) []byte {
 	b = wire.AppendBytes(b, r.Prefix)
 	b = wire.AppendBytes(b, r.Start)
 	b = wire.AppendInt(b, r.Limit)
-	return wire.AppendBool(b, r.KeysOnly)
+	b = wire.AppendBool(b, r.KeysOnly)
+	return wire.AppendBool(b, r.OfLog)
 }
 
 func (w *Write) appendTo(b []byte) []byte {

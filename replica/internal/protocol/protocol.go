@@ -92,6 +92,9 @@ const (
 	// tablebackup. LockID identifies the snapshot, which ReadIndex, Revision, Clock and TopologyVersion describe.
 	// Unless the page is the last, Records[0].Value is the next Export.From. The response is StatusCompacted if the
 	// node does not have the snapshot.
+	//
+	// With Export.Machine, Result is a piece of an archive, and is empty while the node is still taking the snapshot.
+	// The response is StatusConflict if the machine cannot be exported.
 	OpExport
 )
 
@@ -156,6 +159,9 @@ type Range struct {
 	Limit int
 	// KeysOnly omits the values.
 	KeysOnly bool
+	// OfLog makes an OpScan ask whether the state machine Table has been used. The page has one empty record if the
+	// partition's log has had a command or a restored snapshot. Only nodes may ask.
+	OfLog bool
 }
 
 // Method names a function that is registered on the nodes, and holds its encoded argument.

@@ -36,5 +36,9 @@ func (s FormatSum) Plus(formatID uint32) FormatSum { return 31*s + FormatSum(for
 // Export is a position in the snapshot of a partition. The zero value opens a new snapshot.
 type Export struct {
 	Snapshot uint64
-	From     []byte
+	// From is the position in a snapshot of all tables.
+	From []byte
+	// Machine, unless it is empty, selects the archive of that state machine instead. Offset is the position in it.
+	Machine string
+	Offset  uint64
 }

@@ -52,7 +52,10 @@ func indexTables(t *topology.Topology) map[string]*catalogTable {
 		if replaced := tables[hidden.Name]; replaced != nil {
 			replaced.isReplaced = true
 			tables[protocol.ReplacedTable(hidden.Storage)] = &catalogTable{
-				Table: topology.Table{Created: t.Restore.SealedAt, Storage: replaced.StorageName()},
+				Table: topology.Table{
+					Created: t.Restore.SealedAt, Storage: replaced.StorageName(),
+					Options: topology.TableOptions{StateMachine: replaced.Options.StateMachine},
+				},
 			}
 		}
 	}
@@ -106,6 +109,11 @@ func (c *catalog) apply(in *incoming) (protocol.Status, string) {
 		if table.RestoredAt != 0 && request.CatalogVersion != 0 && request.CatalogVersion < table.Created {
 			// The engine does not connect the drop of this name with the table's name in storage.
 			return protocol.StatusTableDropped, fmt.Sprintf("the call or the watch began before the drop of %q", name)
+		}
+		isMaintenance := request.Write.Log.Kind > protocol.LogCommand
+		if isMaintenance && request.CatalogVersion < table.RestoredAt {
+			// A trim that has waited for the seal would otherwise delete the restored snapshot.
+			return protocol.StatusTableDropped, fmt.Sprintf("a restore has replaced the state machine %q", name)
 		}
 		if c.isSealed(table) && request.Op != protocol.OpDescribe {
 			return protocol.StatusOverloaded, protocol.SealedMessage

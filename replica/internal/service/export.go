@@ -35,13 +35,49 @@ const (
 
 // exportSnapshot is an open export of one partition.
 type exportSnapshot struct {
-	*tablestate.Export
-	id uint64
-	// header has the fields that all responses share.
-	header    protocol.Response
+	pager
+	id        uint64
 	idleSince time.Time
+}
+
+// pager reads a snapshot of all tables, or one of a state machine. One goroutine uses it at a time.
+type pager interface {
+	// readPage returns the response for a position, which has Records only if more pages follow.
+	readPage(context.Context, protocol.Export) (protocol.Response, error)
+	// Close releases the snapshot. After an error, the last page may be incomplete.
+	Close() error
+}
+
+// tablePager is the pager of all tables.
+type tablePager struct {
+	*tablestate.Export
+	// header has the fields that all responses share.
+	header protocol.Response
 	// restored maps the storage name of each restored table to its name.
 	restored map[string]string
+}
+
+func (p *tablePager) readPage(_ context.Context, position protocol.Export) (protocol.Response, error) {
+	var packer tablebackup.Packer
+	var stored, table string
+	next, err := p.Read(position.From, exportPageBytes, func(tableName, key []byte, r protocol.Record) {
+		if stored != string(tableName) {
+			stored = string(tableName)
+			table = cmp.Or(p.restored[stored], stored)
+		}
+		if !isInternalTable(table) {
+			packer.Add(tablebackup.Entry{
+				Table: table, Key: key, Value: r.Value,
+				TTL: r.TTL, InheritsTTL: r.InheritsTTL, Remaining: r.Remaining, Deadline: r.Deadline,
+			})
+		}
+	})
+	page := p.header
+	page.Result = packer.Bytes()
+	if next != nil {
+		page.Records = []protocol.Record{{Value: next}}
+	}
+	return page, err
 }
 
 // idleSnapshots holds the snapshots between two requests. A request takes its snapshot out, so nothing else uses or
@@ -123,31 +159,22 @@ func (s *Service) exportPage(ctx context.Context, request *protocol.Request) pro
 		return protocol.Response{Status: protocol.StatusCompacted, Message: "the primary does not have the snapshot"}
 	}
 	if snapshot == nil {
-		var refusal protocol.Response
-		if snapshot, refusal = s.openSnapshot(ctx, request); snapshot == nil {
+		open := s.openTables
+		if request.Export.Machine != "" {
+			open = s.openMachine
+		}
+		opened, refusal := open(ctx, request)
+		if opened == nil {
 			return refusal
 		}
+		id := max(rand.Uint64(), 1) //#nosec G404 -- every sender may read all snapshots
+		snapshot = &exportSnapshot{pager: opened, id: id}
 	}
 
 	defer s.yieldToWrites(ctx, time.Now())
-	var packer tablebackup.Packer
-	var stored, table string
-	next, err := snapshot.Read(request.Export.From, exportPageBytes, func(tableName, key []byte, r protocol.Record) {
-		if stored != string(tableName) {
-			stored = string(tableName)
-			table = cmp.Or(snapshot.restored[stored], stored)
-		}
-		if !isInternalTable(table) {
-			packer.Add(tablebackup.Entry{
-				Table: table, Key: key, Value: r.Value,
-				TTL: r.TTL, InheritsTTL: r.InheritsTTL, Remaining: r.Remaining, Deadline: r.Deadline,
-			})
-		}
-	})
-	response := snapshot.header
-	response.Result = packer.Bytes()
-	if next != nil {
-		response.Records = []protocol.Record{{Value: next}}
+	response, err := snapshot.readPage(ctx, request.Export)
+	response.LockID = snapshot.id
+	if len(response.Records) > 0 {
 		s.snapshots.put(snapshot)
 	} else if err := errors.Join(err, snapshot.Close()); err != nil {
 		return s.handleExportError(err)
@@ -171,8 +198,8 @@ func (s *Service) observeLogWrite(took time.Duration) {
 // isInternalTable reports whether the library owns a table. Its name starts with a control character.
 func isInternalTable(name string) bool { return name < " " }
 
-// openSnapshot takes the steps that tablestate/export.go describes. It returns a snapshot, or nil and the refusal.
-func (s *Service) openSnapshot(ctx context.Context, request *protocol.Request) (*exportSnapshot, protocol.Response) {
+// openTables takes the steps that tablestate/export.go describes. It returns a pager, or nil and the refusal.
+func (s *Service) openTables(ctx context.Context, request *protocol.Request) (pager, protocol.Response) {
 	before := s.submitExport(ctx, request)
 	if before.Response.Status != protocol.StatusOK {
 		return nil, before.Response
@@ -193,9 +220,7 @@ func (s *Service) openSnapshot(ctx context.Context, request *protocol.Request) (
 		return nil, header
 	}
 	header.ReadIndex = index
-	header.LockID = max(rand.Uint64(), 1) //#nosec G404 -- every sender may read all snapshots
-	snapshot := &exportSnapshot{Export: before.Export, id: header.LockID, header: header}
-	snapshot.restored = make(map[string]string)
+	snapshot := &tablePager{Export: before.Export, header: header, restored: make(map[string]string)}
 	for _, table := range t.Tables {
 		if table.Storage != "" {
 			snapshot.restored[table.Storage] = table.Name

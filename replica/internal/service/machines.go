@@ -69,12 +69,20 @@ func (s *Service) admitCommand(in *incoming) disposition {
 func (t *catalogTable) checkKind(request *protocol.Request) string {
 	write := &request.Write
 	switch {
-	case !t.Options.StateMachine && write.ChangesLog():
+	case !t.Options.StateMachine && (write.ChangesLog() || request.Range.OfLog):
 		return fmt.Sprintf("%q is a table, and takes no commands: use package replica", t.Name)
 	case !t.Options.StateMachine || request.Op == protocol.OpDescribe || write.ChangesLog():
 		return ""
 	case write.IsCheck() && !request.ForClient: // A machine looks for a stored result.
 		return ""
+	case request.Op == protocol.OpScan && request.Range.OfLog && !request.ForClient: // A restore checks its target.
+		return ""
 	}
 	return fmt.Sprintf("%q is a state machine, and has no keys: use package statemachine", t.Name)
+}
+
+// lacksPrune reports whether the program declares a state machine with that name which has no Prune method.
+func (s *Service) lacksPrune(name string) bool {
+	table := s.declared[name]
+	return table != nil && table.Machine != nil && !table.Machine.Prunes
 }

@@ -47,7 +47,7 @@ func writesToSealed(w *protocol.Write, sealed map[string]bool) bool {
 			return true
 		}
 	}
-	return false
+	return w.ChangesLog() && sealed[w.Scope.Table]
 }
 
 // publishedAt returns the position at which a restored table has replaced another one in a partition. It is zero for

@@ -56,6 +56,9 @@ func (e *Evaluator) startScan(op *Operation) {
 		s.lastOrdinal = ordinal
 	}
 	rows := p.usableRows()
+	if op.Request.Range.OfLog {
+		s.log, rows = new(p.commandLog(op.Request.Range.Table)), nil
+	}
 	if rows != nil && op.scanRestarts < maxScanRestarts && p.readCachedPage(rows, s) {
 		e.finishPage(op, s)
 		return
@@ -131,6 +134,8 @@ type scanLookup struct {
 	span                      kv.Span
 	stateKey                  []byte
 	firstOrdinal, lastOrdinal int
+	// log is nil unless the scan has protocol.Range.OfLog.
+	log *format.CommandLog
 	// seekKey and endKey are buffers of refill.
 	seekKey, endKey []byte
 
@@ -196,6 +201,13 @@ func (s *scanLookup) run(iterator kv.Iterator) (err error) {
 	if s.state, err = format.DecodeAppliedState(encodedState); err != nil {
 		if encodedState == nil {
 			return nil // The replica was dropped, so the primary's role has ended and the result is unused.
+		}
+		return err
+	}
+	if s.log != nil {
+		isUsed, err := s.log.IsUsed(iterator)
+		if isUsed {
+			s.records = []rowcache.NamedRecord{{Name: s.names.Start}}
 		}
 		return err
 	}

@@ -1,0 +1,126 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+)
+
+// State machines
+//
+// Suppose that a backup has the machine "ledger" in 4 archives, and that the target has 8 partitions. A restore cannot
+// sort the keys into partitions, because only the application can read an archive. It writes archive 1 into the hidden
+// logs of partitions 1 and 5 instead, as ordinary replicated writes. After the publication, each replica extracts the
+// archive from its own log, and calls Prune to drop the other partition's keys.
+//
+// Two archives cannot be merged, so the number of partitions must be a multiple of that in the backup.
+
+// compareMachines gives the order of the passes. A machine that is created during the backup comes last, so the walk
+// does not miss it.
+func compareMachines(a, b tablebackup.Machine) int {
+	return cmp.Or(cmp.Compare(a.Created, b.Created), cmp.Compare(a.Name, b.Name))
+}
+
+// isAhead reports whether a record belongs to a state machine that the walk has not reached.
+func (w *walk) isAhead(record *topology.Table) bool {
+	return record.Options.StateMachine && compareMachines(tablebackup.MachineOf(record), w.Machine) > 0
+}
+
+// startNextMachine begins the next pass of a walk that has finished one. The walk stays done if no machine is left.
+func (w *walk) startNextMachine(t *topology.Topology) {
+	var next tablebackup.Machine
+	for _, record := range t.Tables {
+		machine := tablebackup.MachineOf(record)
+		if w.isAhead(record) && (next.Name == "" || compareMachines(machine, next) < 0) {
+			next = machine
+		}
+	}
+	if next.Name != "" {
+		w.Machine, w.Count, w.Next, w.Version = next, len(t.Partitions), 0, t.Version
+	}
+}
+
+// hasLostMachine reports whether the machine of the current pass has been dropped.
+func (m *Manager) hasLostMachine(ctx context.Context, w *walk) bool {
+	if w.Machine.Name == "" || m.host.WaitVersion(ctx, w.Version) != nil {
+		return false
+	}
+	t := m.host.Topology()
+	w.Version = t.Version
+	record := t.Table(w.Machine.Name)
+	return record == nil || tablebackup.MachineOf(record) != w.Machine
+}
+
+// checkLayout returns an error unless every partition of t finds all its keys in one archive of a machine, and can drop
+// the others. hash is that of the backup.
+func checkLayout(t *topology.Topology, machine tablebackup.TableSummary, hash string, lacksPrune bool) error {
+	const orSkip = "or select the other tables with --table"
+	count := len(t.Partitions)
+	switch {
+	case hash != t.Hash:
+		return fmt.Errorf("the backup has placed the keys of state machine %q with the hash %q, and this cluster "+
+			"uses %q: restore into a cluster with the same hash, %s", machine.Name, hash, t.Hash, orSkip)
+	case machine.Partitions <= 0 || count%machine.Partitions != 0:
+		return fmt.Errorf("state machine %q has %d partitions in the backup, and this cluster has %d: its states "+
+			"cannot be merged, so restore into a cluster with %[2]d partitions or a multiple of that, %[4]s",
+			machine.Name, machine.Partitions, count, orSkip)
+	case lacksPrune && count != machine.FirstPartitions:
+		return fmt.Errorf("state machine %q has %d partitions in the backup, and this cluster has %d: give it a Prune "+
+			"method, restore into a cluster with %[2]d partitions, %[4]s",
+			machine.Name, machine.FirstPartitions, count, orSkip)
+	}
+	return nil
+}
+
+// writeArchives stores the pieces of archives among the parts in the hidden logs. It first checks all of them.
+func (m *Manager) writeArchives(ctx context.Context, restore *topology.Restore, parts []tablebackup.Part) error {
+	var pieces []tablebackup.Part
+	for _, part := range parts {
+		if len(part.Archive) == 0 {
+			continue
+		}
+		snapshot := part.Snapshot
+		hidden := restore.Table(snapshot.Machine.Name)
+		if hidden == nil || !hidden.Options.StateMachine {
+			return fmt.Errorf("%w: the restore has no state machine %.130q", tableerr.ErrInvalid, snapshot.Machine.Name)
+		}
+		isInRange := 0 <= snapshot.Partition && snapshot.Partition < snapshot.Count
+		if !isInRange || hidden.Partitions%snapshot.Count != 0 || len(part.Archive) > protocol.MaxValueBytes {
+			return fmt.Errorf("%w: a piece of state machine %q is malformed: restore another copy",
+				tableerr.ErrInvalid, hidden.Name)
+		}
+		pieces = append(pieces, part)
+	}
+	for _, piece := range pieces {
+		if err := m.writePiece(ctx, restore.Table(piece.Snapshot.Machine.Name), piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writePiece stores a piece in each partition that starts from its archive.
+func (m *Manager) writePiece(ctx context.Context, hidden *topology.HiddenTable, piece tablebackup.Part) error {
+	for partition := piece.Snapshot.Partition; partition < hidden.Partitions; partition += piece.Snapshot.Count {
+		request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+			Scope: protocol.Key{Table: hidden.Storage}, Calls: []protocol.Call{{ID: m.router.NewCallID()}},
+			Log: protocol.LogChange{Kind: protocol.LogBase, Index: piece.Offset, Data: piece.Archive},
+		}}
+		_, err := m.send(ctx, router.Shard{Partition: partition, Count: hidden.Partitions}, &request)
+		if errors.Is(err, tableerr.ErrSplit) {
+			return fsm.OutcomeConflict.Errorf("the partitions were split during the restore of state machine %q: "+
+				"restore again", hidden.Name)
+		} else if err != nil {
+			return fmt.Errorf("restore state machine %q in %s: %w", hidden.Name, topology.PartitionID(partition), err)
+		}
+	}
+	return nil
+}
