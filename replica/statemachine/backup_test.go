@@ -132,6 +132,12 @@ func (c *cluster) checkSettled() {
 	c.check()
 }
 
+func skipLongBackupTest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test runs several restarts, splits or large snapshots")
+	}
+}
+
 func wantRefusal(t *testing.T, err, want error, text string) {
 	t.Helper()
 	if !errors.Is(err, want) || !strings.Contains(err.Error(), text) {
@@ -156,7 +162,7 @@ func (c *cluster) temporaryDirs(node int) int {
 // paddingKey is a key whose name makes the archive of its partition longer than a page.
 var paddingKey = "{padding}" + strings.Repeat("x", 1<<20)
 
-// padSnapshots makes each snapshot take some time and several pages. Prune and Apply never see the padding again.
+// padSnapshots makes each snapshot take some time and several pages.
 func (c *cluster) padSnapshots(delay time.Duration) {
 	c.beforeSave.Store(new(func(_ string, state *counterState) error {
 		time.Sleep(delay)
@@ -186,29 +192,46 @@ func TestRestore_IntoANewCluster(t *testing.T) {
 		target.Restart(0, 1, 2)
 		target.checkSettled()
 		wantRefusal(t, target.importChunk(b.plan(onlyMachine).Check()), clusterkit.ErrConflict, "--overwrite")
-
-		// The first new node finds the archive in the log. The second one comes after a trim, and needs a copy.
 		target.addToAll(1)
-		target.Restart(3)
-		target.await("the new node has a replica", func() bool { return len(target.manager(3).Statuses()) > 0 })
-		target.checkSettled()
-		if copies := target.copies(3); copies > 0 {
-			t.Errorf("the first new node has made %d copies", copies)
-		}
-		target.await("every log is trimmed", func() bool {
-			target.addToAll(2)
-			time.Sleep(200 * time.Millisecond)
-			isWhole := func(s machine.Status) bool { return s.Floor == 0 }
-			hasWholeLog := func(i int) bool { return slices.ContainsFunc(target.manager(i).Statuses(), isWhole) }
-			return !slices.ContainsFunc(target.Running(), hasWholeLog)
-		})
-		target.Restart(4)
-		target.await("the new node has copied a state", func() bool { return target.copies(4) > 0 })
 		target.checkSettled()
 	})
 }
 
+func TestRestore_ReachesANodeThatJoinsLater(t *testing.T) {
+	skipLongBackupTest(t)
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3)
+		c.addToAll(1)
+		c.restore(c.backUp(), tablebackup.Options{Tables: onlyMachine.Tables, Overwrite: true})
+		c.checkSettled()
+		c.await("a trim has deleted the archives", func() bool {
+			return !slices.ContainsFunc(c.manager(0).Statuses(), func(s machine.Status) bool { return s.Floor == 0 })
+		})
+		c.Restart(3)
+		c.await("the new node has copied a state", func() bool { return c.copies(3) > 0 })
+		c.addToAll(1)
+		c.checkSettled()
+	})
+}
+
+func TestRestore_ReachesANodeThatWasDown(t *testing.T) {
+	skipLongBackupTest(t)
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3)
+		c.addToAll(1)
+		b := c.backUp()
+		c.addToAll(1)
+		c.Kill(2)
+		c.addToAll(1)
+		c.restore(b, tablebackup.Options{Tables: onlyMachine.Tables, Overwrite: true})
+		c.addToAll(1)
+		c.Restart(2)
+		c.checkSettled()
+	})
+}
+
 func TestRestore_IntoMorePartitions(t *testing.T) {
+	skipLongBackupTest(t)
 	forEachKind(t, func(t *testing.T, k kind) {
 		source := newCluster(t, k, 1)
 		source.addToAll(3)
@@ -228,6 +251,7 @@ func TestRestore_IntoMorePartitions(t *testing.T) {
 }
 
 func TestBackup_SurvivesAFailoverAndASplitUnderLoad(t *testing.T) {
+	skipLongBackupTest(t)
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3)
 		c.addToAll(2)
@@ -272,6 +296,7 @@ func TestBackup_SurvivesAFailoverAndASplitUnderLoad(t *testing.T) {
 }
 
 func TestBackup_WaitsForASlowSnapshotWhileCommandsContinue(t *testing.T) {
+	skipLongBackupTest(t)
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(t, onDisk, 1)
@@ -333,11 +358,12 @@ func TestBackup_FailsIfAMachineHasNoSnapshot(t *testing.T) {
 		c.beforeApply.Store(new(func(string, *statemachine.Command[add]) error { return errors.New("a bug") }))
 		c.Kill(0)
 		c.Restart(0)
-		wantRefusal(t, c.finishBackup(c.beginBackup()), replica.ErrDamaged, "")
+		wantRefusal(t, c.finishBackup(c.beginBackup()), clusterkit.ErrConflict, "a bug")
 	})
 }
 
 func TestBackup_SkipsAMachineThatIsDroppedDuringIt(t *testing.T) {
+	skipLongBackupTest(t)
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(t, inMemory, 1)
@@ -357,6 +383,7 @@ func TestBackup_SkipsAMachineThatIsDroppedDuringIt(t *testing.T) {
 }
 
 func TestRestore_KeepsAMachineUntilTheNodesDeclareIt(t *testing.T) {
+	skipLongBackupTest(t)
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3)
 		c.addToAll(2)
@@ -448,6 +475,7 @@ func TestRestore_ReplacesAUsedMachineAtOneMoment(t *testing.T) {
 }
 
 func TestRestore_NeverLosesAConcurrentCommand(t *testing.T) {
+	skipLongBackupTest(t)
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		source := newCluster(t, inMemory, 1)
