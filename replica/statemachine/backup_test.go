@@ -177,6 +177,7 @@ var tinyLog = statemachine.WithRetainBytes(1 << 10)
 var onlyMachine = tablebackup.Options{Tables: []string{machineName}}
 
 func TestRestore_IntoANewCluster(t *testing.T) {
+	skipLongBackupTest(t)
 	forEachKind(t, func(t *testing.T, k kind) {
 		// The target is the older cluster, so the indexes in the backup are above its revisions.
 		target := newCluster(t, k, 3, tinyLog)
