@@ -1,31 +1,11 @@
 package ledger
 
 import (
-	"cmp"
 	"database/sql"
-	_ "embed" // for the SQL files
-	"errors"
-	"net/url"
 	"path/filepath"
-
-	_ "modernc.org/sqlite" // registers the driver "sqlite"
 
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
-
-// FileName is the name of the database in a ledger's directory.
-const FileName = "ledger.db"
-
-// In WAL mode, reads and snapshots do not block commands. With synchronous=NORMAL, a commit does not wait for the disk.
-// A power failure can then undo the commands since the last Sync, and ClusterKit applies them again from its log.
-const options = "?_journal_mode=WAL&_synchronous=NORMAL&_busy_timeout=10000" +
-	"&_txlock=immediate&_pragma=temp_store(MEMORY)"
-
-//go:embed schema.sql
-var schemaSQL string
-
-//go:embed apply.sql
-var applySQL string
 
 // Ledger holds the tenants of one partition. The embedded database provides Close. Use it only to read, because a
 // write that is not a command would reach only one replica.
@@ -34,20 +14,6 @@ var applySQL string
 type Ledger struct {
 	*sql.DB
 	apply *sql.Stmt // During a batch, it belongs to the batch's transaction.
-}
-
-// Open opens the ledger in dir. The directory is empty, or holds an earlier ledger or a snapshot.
-func Open(dir string) (*Ledger, error) {
-	db, err := sql.Open("sqlite", "file:"+url.PathEscape(filepath.Join(dir, FileName))+options)
-	if err != nil {
-		return nil, err
-	}
-	_, schemaErr := db.Exec(schemaSQL)
-	apply, prepareErr := db.Prepare(applySQL)
-	if err := cmp.Or(schemaErr, prepareErr); err != nil {
-		return nil, errors.Join(err, db.Close())
-	}
-	return &Ledger{DB: db, apply: apply}, nil
 }
 
 // Applied returns the index of the last command in the database, or 0 if it is new.
@@ -74,18 +40,11 @@ func (l *Ledger) Snapshot() (save func(dir string) error) {
 
 // Batch puts the calls of Apply that apply makes into one transaction, so that they share the cost of its commit.
 func (l *Ledger) Batch(apply func() error) error {
-	tx, err := l.Begin()
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback()
-	outsideBatch := l.apply
-	defer func() { l.apply = outsideBatch }()
-	l.apply = tx.Stmt(outsideBatch)
-	if err := apply(); err != nil {
-		return err
-	}
-	return tx.Commit()
+	defer func(outsideBatch *sql.Stmt) { l.apply = outsideBatch }(l.apply)
+	return l.transact(func(tx *sql.Tx) error {
+		l.apply = tx.Stmt(l.apply)
+		return apply()
+	})
 }
 
 // Sync makes all applied commands durable. A commit with synchronous=FULL syncs the whole WAL, provided that it writes

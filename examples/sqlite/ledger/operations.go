@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"database/sql"
 	"fmt"
 	"hash/fnv"
 )
@@ -17,18 +18,15 @@ func (l *Ledger) Prune(keep func(tenant string) bool) error {
 	if err != nil {
 		return err
 	}
-	tx, err := l.Begin()
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback()
-	for _, tenant := range foreign {
-		_, err := tx.Exec(`DELETE FROM entries WHERE tenant = ?1; DELETE FROM balances WHERE tenant = ?1`, tenant)
-		if err != nil {
-			return err
+	return l.transact(func(tx *sql.Tx) error {
+		for _, tenant := range foreign {
+			_, err := tx.Exec(`DELETE FROM entries WHERE tenant = ?1; DELETE FROM balances WHERE tenant = ?1`, tenant)
+			if err != nil {
+				return err
+			}
 		}
-	}
-	return tx.Commit()
+		return nil
+	})
 }
 
 // Checksum hashes all entries and balances, so that "clusterkit verify" can compare the replicas. It hashes the rows
