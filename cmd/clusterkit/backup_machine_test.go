@@ -104,7 +104,8 @@ func (n *journalNode) append(size int64) (sum uint32) {
 func (n *journalNode) restore(wantCode int, want, file, flags string) {
 	n.t.Helper()
 	args := append([]string{"restore", file, "--addr", n.addr}, strings.Fields(flags)...)
-	if code, stdout, stderr := runCLI(n.t.Context(), args...); code != wantCode || !strings.Contains(stdout+stderr, want) {
+	code, stdout, stderr := runCLI(n.t.Context(), args...)
+	if code != wantCode || !strings.Contains(stdout+stderr, want) {
 		n.t.Fatalf("%q: got exit %d and %q, want exit %d and %q", args, code, stdout+stderr, wantCode, want)
 	}
 }

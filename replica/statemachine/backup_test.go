@@ -154,7 +154,7 @@ func (c *cluster) splitTo(count int) {
 	c.WaitHealthy()
 }
 
-// temporaryDirs counts the directories that a node has beside those of its states.
+// temporaryDirs counts the directories of a node that hold no current state.
 func (c *cluster) temporaryDirs(node int) int {
 	return len(must(filepath.Glob(filepath.Join(machine.Dir(c.DataDir(node)), "*", "*", "tmp-*"))))
 }
@@ -176,7 +176,7 @@ var tinyLog = statemachine.WithRetainBytes(1 << 10)
 
 var onlyMachine = tablebackup.Options{Tables: []string{machineName}}
 
-func TestRestore_IntoANewCluster(t *testing.T) {
+func TestRestore_IntoAnotherCluster(t *testing.T) {
 	skipLongBackupTest(t)
 	forEachKind(t, func(t *testing.T, k kind) {
 		// The target is the older cluster, so the indexes in the backup are above its revisions.
@@ -546,11 +546,12 @@ func TestRestore_RefusesWhatCannotWork(t *testing.T) {
 			host := tablehost.Of(target.Node(0))
 			request := b.plan(tablebackup.Options{Tables: onlyMachine.Tables, As: test.as, Overwrite: true}).Begin()
 			request.Restore.Hash += test.hash
-			wantRefusal(t, service.Of(host).Import(t.Context(), must(json.Marshal(request))), replica.ErrInvalid, test.want)
+			err := service.Of(host).Import(t.Context(), must(json.Marshal(request)))
+			wantRefusal(t, err, replica.ErrInvalid, test.want)
 
 			request.Restore.Tables = []tablebackup.TableSummary{{Table: topology.Table{Name: machineName}}}
 			request.Restore.Overwrite = false
-			err := service.Of(host).Import(t.Context(), must(json.Marshal(request)))
+			err = service.Of(host).Import(t.Context(), must(json.Marshal(request)))
 			wantRefusal(t, err, replica.ErrInvalid, "is a state machine in the cluster, but a table in the backup")
 			if host.Topology().Restore != nil {
 				t.Error("a refused restore has begun")

@@ -85,7 +85,8 @@ func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup
 			chunk.Parts = append(chunk.Parts, w.advance(shard, &page))
 			return nil
 		case err == nil && page.Status == protocol.StatusConflict:
-			return fsm.OutcomeConflict.Errorf("the backup cannot include state machine %q: %s", w.Machine.Name, page.Message)
+			return fsm.OutcomeConflict.Errorf("the backup cannot include state machine %q: %s",
+				w.Machine.Name, page.Message)
 		case err != nil || page.Status != protocol.StatusCompacted:
 			err = cmp.Or(err, tableerr.FromResponse(&page))
 			return fmt.Errorf("export %s: %w", topology.PartitionID(shard.Partition), err)
