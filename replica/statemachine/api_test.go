@@ -350,3 +350,46 @@ func TestPropose_ReportsAResultThatIsTooLarge(t *testing.T) {
 		}
 	})
 }
+
+func TestKeyIn_StaysInItsPartition(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := replicatest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *statemachine.Set[*counters, add, int64] {
+			return statemachine.New(node, machineName, func(dir string) (*counters, error) {
+				return new(faults).open("", dir)
+			})
+		})
+		var keys []string
+		for partition := range 6 {
+			keys = append(keys, must(c.App(0).KeyIn(partition)))
+		}
+		if _, err := c.App(0).KeyIn(6); !errors.Is(err, replica.ErrInvalid) {
+			t.Errorf("an unknown partition returned %v", err)
+		}
+		if err := c.Node(0).Admin().SplitPartitions(t.Context(), 12); err != nil {
+			t.Fatal(err)
+		}
+		for partition, key := range keys {
+			if got := must(c.Node(0).GetPartition(key)).Index; got != partition {
+				t.Errorf("%q is in partition %d, want %d", key, got, partition)
+			}
+		}
+	})
+}
+
+// syncsThroughPointer is a Machine, but only a pointer to it is a Syncer.
+type syncsThroughPointer struct{ *counters }
+
+func (*syncsThroughPointer) Sync() error { return nil }
+
+func TestNew_RefusesASyncThatItCouldNotCall(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := replicatest.NewCluster(t, 0, func(node *clusterkit.ClusterKit) any {
+			return statemachine.New(node, "a", func(string) (m syncsThroughPointer, _ error) { return m, nil })
+		})
+		if err := c.Start(0); !errors.Is(err, replica.ErrInvalid) {
+			t.Errorf("got %v, want ErrInvalid", err)
+		}
+	})
+}

@@ -26,21 +26,51 @@ func (c oldCounters) Apply(old statemachine.Command[oldAdd]) (int64, error) {
 	return c.counters.Apply(command{Index: old.Index, Time: old.Time, Key: old.Key, Value: value})
 }
 
+// newMixedCluster starts three nodes. Each start asks isOld whether the node runs oldCounters.
+func newMixedCluster(t *testing.T, isOld func(node string) bool) *cluster {
+	c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
+	c.Cluster = replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) app {
+		if !isOld(node.GetMyNodeID()) {
+			return inMemory.declare(node, c.faults, smallLog)
+		}
+		statemachine.New(node, machineName, func(dir string) (oldCounters, error) {
+			opened, err := c.open(node.GetMyNodeID(), dir)
+			return oldCounters{opened}, err
+		}, smallLog)
+		return app{}
+	})
+	return c
+}
+
+func TestRollback_CannotDiscardWhatTheNewerBuildHasAcknowledged(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		var isRolledBack atomic.Bool
+		c := newMixedCluster(t, func(string) bool { return isRolledBack.Load() })
+		c.totals["alice"] = must(c.App(0).Propose(t.Context(), "alice", add{Amount: 5, Note: "new"}))
+		isRolledBack.Store(true)
+		c.Restart(0, 1, 2)
+		_, err := must(statemachine.Dial[add, int64](c.Client(), machineName)).Propose(t.Context(), "alice", add{})
+		if !errors.Is(err, replica.ErrDamaged) || strings.Contains(err.Error(), "promote") {
+			t.Errorf("got %v, want ErrDamaged without an offer to discard", err)
+		}
+		c.await("the promotion is accepted", func() bool {
+			p := must(c.Node(0).GetPartition("alice"))
+			return c.Node(0).Admin().PromoteReplica(t.Context(), p.Primary, p.ID) == nil
+		})
+		time.Sleep(10 * time.Second) // A discard would take far less.
+
+		isRolledBack.Store(false)
+		c.Restart(0, 1, 2)
+		c.check()
+	})
+}
+
 func TestOlderBuild_StopsAtACommandThatItCannotDecode(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		var isUpgraded atomic.Bool
-		c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
-		c.Cluster = replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) app {
-			if node.GetMyNodeID() != nodeID(2) || isUpgraded.Load() {
-				return inMemory.declare(node, c.faults, smallLog)
-			}
-			statemachine.New(node, machineName, func(dir string) (oldCounters, error) {
-				opened, err := c.open(nodeID(2), dir)
-				return oldCounters{opened}, err
-			}, smallLog)
-			return app{}
-		})
+		c := newMixedCluster(t, func(node string) bool { return node == nodeID(2) && !isUpgraded.Load() })
 		c.addToAll(1)
 		keyOn := make(map[bool]string)
 		for i := range keyCount {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strconv"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -72,6 +73,12 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 	o, err := s.configure(name, list)
 	if err == nil && open == nil {
 		err = fmt.Errorf("statemachine: %q: %w: the open function is nil", name, replica.ErrInvalid)
+	}
+	hasPointerMethod := implements[*M, Syncer]() != implements[M, Syncer]() ||
+		implements[*M, Batcher]() != implements[M, Batcher]()
+	if kind := reflect.TypeFor[M]().Kind(); err == nil && hasPointerMethod && kind == reflect.Struct {
+		err = fmt.Errorf("statemachine: %q: %w: Sync or Batch has a pointer receiver: return a pointer from open",
+			name, replica.ErrInvalid)
 	}
 	if err != nil {
 		return s.service.Reject(err)
@@ -169,6 +176,35 @@ func collectProposeOptions(o rawtable.WriteOptions, options []ProposeOption) raw
 		}
 	}
 	return o
+}
+
+// KeyIn returns a key that belongs to a partition, for a command or a read that concerns all of it. A job of
+// RunOnPrimary can use it to delete old rows, for example. The key is a small decimal number, and stays in that
+// partition through all splits. KeyIn tries about 256 keys, or as many as the cluster has buckets.
+//
+// The error is clusterkit.ErrNotReady until the node has joined, and replica.ErrInvalid for an unknown partition.
+func (s *Set[M, C, R]) KeyIn(partition int) (string, error) {
+	if err := s.raw.Err(); err != nil {
+		return "", err
+	}
+	t := tablehost.Of(s.node).Topology()
+	hash, err := ring.ParseHash(t.Hash)
+	if err != nil || len(t.Partitions) == 0 {
+		return "", clusterkit.ErrNotReady
+	}
+	if partition < 0 || partition >= len(t.Partitions) {
+		return "", fmt.Errorf("%w: partition %d: use 0 to %d", replica.ErrInvalid, partition, len(t.Partitions)-1)
+	}
+	// The bucket with the partition's number never leaves it.
+	buckets, err := ring.NewLocator(hash, t.Buckets)
+	if err != nil {
+		return "", err
+	}
+	for n := 0; ; n++ {
+		if key := strconv.Itoa(n); buckets.Locate(key) == partition {
+			return key, nil
+		}
+	}
 }
 
 // Read calls read once with the machine of the key's partition, and returns its error. The machine has every command

@@ -313,6 +313,9 @@ func (a *applier) recordFault(err error) {
 		if a.step.index != 0 {
 			a.fault.text = fmt.Sprintf("command %d: %s", a.step.index, a.fault.text)
 		}
+		if errors.Is(err, ErrUndecodable) {
+			a.fault.index = 0 // The primary that has accepted the command could decode it, and has acknowledged it.
+		}
 		a.phase = PhaseStopped
 	})
 	a.failWaiters()

@@ -125,10 +125,12 @@ func explainLaggard(tracker *progress.Tracker) string {
 
 // unavailableLocked returns why the primary's machine serves no calls, or the zero Response.
 func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
-	var problem string
+	var problem, loss string
 	switch f := r.faultLocked(); {
 	case r.phase == PhaseCopying:
-		problem = "has no state that fits its log"
+		problem, loss = "has no state that fits its log", "continue from what its directory has"
+	case f != nil && f.index != 0:
+		problem, loss = "has stopped ("+f.text+")", "discard that command and all later ones"
 	case f != nil:
 		problem = "has stopped (" + f.text + ")"
 	case r.phase != PhaseApplying:
@@ -142,8 +144,11 @@ func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
 	if slices.ContainsFunc(p.Replicas, isIntactPeer) || mayCopy || r.mayDiscardLocked(p) {
 		return refusal(protocol.StatusRedirect, "the %v %s", r, problem)
 	}
-	return refusal(protocol.StatusDamaged, "the %v %s, and no other replica can take over: repair the cause, "+
-		`or give up what it cannot apply with "clusterkit promote %s %s"`, r, problem, p.Primary, p.ID)
+	advice := "repair the cause"
+	if loss != "" {
+		advice += fmt.Sprintf(`, or %s with "clusterkit promote %s %s"`, loss, p.Primary, p.ID)
+	}
+	return refusal(protocol.StatusDamaged, "the %v %s, and no other replica can take over: %s", r, problem, advice)
 }
 
 // Appended continues with the engine's response. It does not block.

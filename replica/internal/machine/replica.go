@@ -109,7 +109,7 @@ type logFacts struct {
 
 // fault is why a replica does not apply its log.
 type fault struct {
-	// index is the first command that the replica cannot apply, or 0 if no command is the cause.
+	// index is the first command that the replica cannot apply. It is 0 unless an operator may discard that command.
 	index uint64
 	text  string
 }
