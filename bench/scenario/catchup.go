@@ -20,6 +20,7 @@ const (
 	maxCatchUpRatio = 1.5
 	// The initial state has large values, so that it loads in seconds. The load does not change them.
 	stateValueBytes = 10_000
+	stateWriters    = 64
 	// stateSampleInterval selects the initial values that are read again at the end.
 	stateSampleInterval = 25
 )
@@ -58,15 +59,9 @@ func (o *catchUpOptions) measure(ctx context.Context, t *command.Trial) error {
 	if t.Cluster == nil || len(t.Nodes()) != t.Cluster.Spec.Replicas {
 		return errors.New("a node must miss every command: use a ClusterKit system with 3 nodes")
 	}
-	t.Logf("%s: writing %d MB", t.System.Name, o.stateMB)
-	count := o.stateMB * 1_000_000 / stateValueBytes
-	key := func(i int) string { return "state-" + strconv.Itoa(i) }
-	if err := errors.Join(workload.Preload(ctx, t.Client, count, stateValueBytes, key), t.Settle(ctx)); err != nil {
-		return err
-	}
 	writes := new(check.Acknowledged)
-	for i := 0; i < count; i += stateSampleInterval {
-		writes.Add(key(i), workload.Value(i, stateValueBytes))
+	if err := o.loadState(ctx, t, writes); err != nil {
+		return err
 	}
 	var totalMissed, totalReceived float64
 	for _, n := range t.Nodes() {
@@ -83,6 +78,23 @@ func (o *catchUpOptions) measure(ctx context.Context, t *command.Trial) error {
 	t.AddCost("received by all nodes", "MB", totalReceived/1e6)
 	t.AddLimited("received / missed", "×", maxCatchUpRatio, totalReceived/totalMissed)
 	return nil
+}
+
+// loadState writes the initial values, adds a sample of them to writes, and waits until the cluster has settled.
+func (o *catchUpOptions) loadState(ctx context.Context, t *command.Trial, writes *check.Acknowledged) error {
+	t.Logf("%s: writing %d MB", t.System.Name, o.stateMB)
+	count := o.stateMB * 1_000_000 / stateValueBytes
+	err := workload.ForEach(ctx, stateWriters, count, func(ctx context.Context, i int) error {
+		key, value := "state-"+strconv.Itoa(i), workload.Value(i, stateValueBytes)
+		if i%stateSampleInterval == 0 {
+			writes.Add(key, value)
+		}
+		return workload.SetAll(ctx, t.Client, map[string]string{key: value})
+	})
+	if err != nil {
+		return err
+	}
+	return t.Settle(ctx)
 }
 
 // restart returns the bytes of the commands that a node has missed, and the bytes that it has received to catch up.
