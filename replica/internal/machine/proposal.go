@@ -289,6 +289,10 @@ type recentResult struct {
 
 // add keeps the result of a command that follows all others.
 func (r *recentResults) add(index uint64, result Result, now time.Time) {
+	if len(r.results) == cap(r.results) {
+		// prune gives up the front of the array. With the 25 % that append adds, each result would move four times.
+		r.results = slices.Grow(r.results, len(r.results))
+	}
 	r.results = append(r.results, recentResult{Result: result, index: index, at: now})
 	r.bytes += resultOverhead + len(result.Value)
 }
