@@ -75,7 +75,8 @@ func startRaft(node rpcNodeConfig, state raft.BatchingFSM, store *raftboltdb.Bol
 	config.MaxAppendEntries = raftBatchEntries
 	log, logErr := raft.NewLogCache(raftCachedEntries, store)
 	snapshots, snapshotsErr := raft.NewFileSnapshotStore(node.Dir, raftSnapshots, os.Stderr)
-	transport, transportErr := raft.NewTCPTransport(node.Raft[node.Index], nil, raftConnections, attemptTimeout, os.Stderr)
+	ownAddr := node.Raft[node.Index]
+	transport, transportErr := raft.NewTCPTransport(ownAddr, nil, raftConnections, attemptTimeout, os.Stderr)
 	if err := errors.Join(logErr, snapshotsErr, transportErr); err != nil {
 		return nil, err
 	}

@@ -94,8 +94,8 @@ func (l *raftLedger) applyEntry(entry *raft.Log) (results []ledger.Result, err e
 	return results, nil
 }
 
-// Snapshot leaves the work to Persist, which runs alongside later entries. The copy may include some, and a replay skips
-// them.
+// Snapshot leaves the work to Persist, which runs alongside later entries. The copy may include some, and a replay
+// skips them.
 func (l *raftLedger) Snapshot() (raft.FSMSnapshot, error) { return l, nil }
 
 // Persist implements raft.FSMSnapshot. Raft closes or cancels the sink.

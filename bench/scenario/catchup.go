@@ -33,9 +33,9 @@ type catchUpOptions struct {
 // catchUpCommand measures the network traffic of a rolling restart.
 //
 // Suppose that node-1 stops while 64 callers write, and they complete 100,000 more commands of 108 bytes, counting key
-// and value. The callers then pause, and node-1 starts. Everything that it receives until the cluster has settled counts
-// as catch-up, including headers, Raft and gossip. If that is 13.5 MB, the ratio is 13.5 / 10.8 = 1.25. Without the
-// pause, the count would include the ordinary replication of new commands.
+// and value. The callers then pause, and node-1 starts. Everything that it receives until the cluster has settled
+// counts as catch-up, including headers, Raft and gossip. If that is 13.5 MB, the ratio is 13.5 / 10.8 = 1.25. Without
+// the pause, the count would include the ordinary replication of new commands.
 var catchUpCommand = command.Command{
 	Name:    "catch-up",
 	Summary: "count the bytes that the nodes receive in a rolling restart under load; needs root",
