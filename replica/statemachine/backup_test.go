@@ -114,24 +114,6 @@ func (c *cluster) succeed(errs ...error) {
 	}
 }
 
-// checkSettled is check for replicas that may still be opening their states, and could not compute a checksum yet.
-func (c *cluster) checkSettled() {
-	c.t.Helper()
-	c.WaitHealthy()
-	c.await("all replicas apply their logs", func() bool {
-		isBusy := func(s machine.Status) bool { return s.Phase != machine.PhaseApplying || s.Lag > 0 }
-		for _, i := range c.Running() {
-			for _, p := range tablehost.Of(c.Node(i)).Topology().Partitions {
-				if p.Replica(nodeID(i)) != nil && isBusy(c.status(i, p.Index)) {
-					return false
-				}
-			}
-		}
-		return true
-	})
-	c.check()
-}
-
 func skipLongBackupTest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the test runs several restarts, splits or large snapshots")
@@ -186,15 +168,15 @@ func TestRestore_IntoAnotherCluster(t *testing.T) {
 		source.addToAll(5)
 		b := source.backUp()
 		source.Kill(0)
-		target.checkSettled() // Comparing the replicas does not count as a use.
+		target.check() // Comparing the replicas does not count as a use.
 
 		target.restore(b, onlyMachine)
 		target.Kill(0, 1, 2)
 		target.Restart(0, 1, 2)
-		target.checkSettled()
+		target.check()
 		wantRefusal(t, target.importChunk(b.plan(onlyMachine).Check()), clusterkit.ErrConflict, "--overwrite")
 		target.addToAll(1)
-		target.checkSettled()
+		target.check()
 	})
 }
 
@@ -204,14 +186,14 @@ func TestRestore_ReachesANodeThatJoinsLater(t *testing.T) {
 		c := newCluster(t, k, 3)
 		c.addToAll(1)
 		c.restore(c.backUp(), tablebackup.Options{Tables: onlyMachine.Tables, Overwrite: true})
-		c.checkSettled()
+		c.check()
 		c.await("a trim has deleted the archives", func() bool {
 			return !slices.ContainsFunc(c.manager(0).Statuses(), func(s machine.Status) bool { return s.Floor == 0 })
 		})
 		c.Restart(3)
 		c.await("the new node has copied a state", func() bool { return c.copies(3) > 0 })
 		c.addToAll(1)
-		c.checkSettled()
+		c.check()
 	})
 }
 
@@ -227,7 +209,7 @@ func TestRestore_ReachesANodeThatWasDown(t *testing.T) {
 		c.restore(b, tablebackup.Options{Tables: onlyMachine.Tables, Overwrite: true})
 		c.addToAll(1)
 		c.Restart(2)
-		c.checkSettled()
+		c.check()
 	})
 }
 
@@ -244,10 +226,10 @@ func TestRestore_IntoMorePartitions(t *testing.T) {
 		target.splitTo(8)
 		wantRefusal(t, publish(), clusterkit.ErrConflict, "were split during the restore")
 		target.restore(b, tablebackup.Options{})
-		target.checkSettled()
+		target.check()
 		target.addToAll(1)
 		target.splitTo(16)
-		target.checkSettled()
+		target.check()
 	})
 }
 
@@ -292,7 +274,7 @@ func TestBackup_SurvivesAFailoverAndASplitUnderLoad(t *testing.T) {
 			c.totals[key] = got
 		}
 		c.addToAll(1)
-		c.checkSettled()
+		c.check()
 	})
 }
 
@@ -316,7 +298,7 @@ func TestBackup_WaitsForASlowSnapshotWhileCommandsContinue(t *testing.T) {
 			t.Errorf("the backup has left %d snapshots", count)
 		}
 		c.restore(b, tablebackup.Options{Overwrite: true})
-		c.checkSettled()
+		c.check()
 	})
 }
 
@@ -404,7 +386,7 @@ func TestRestore_KeepsAMachineUntilTheNodesDeclareIt(t *testing.T) {
 		c.restore(c.backUp(), tablebackup.Options{Overwrite: true})
 		c.undeclared.Clear()
 		restartAll()
-		c.checkSettled()
+		c.check()
 		c.addToAll(1)
 	})
 }
@@ -468,7 +450,7 @@ func TestRestore_ReplacesAUsedMachineAtOneMoment(t *testing.T) {
 		for key := range c.totals {
 			c.totals[key] = inBackup + 5
 		}
-		c.checkSettled()
+		c.check()
 		c.await("the old directories are gone", func() bool {
 			return len(must(filepath.Glob(filepath.Join(machine.Dir(c.DataDir(0)), "*")))) == 1
 		})
@@ -506,7 +488,7 @@ func TestRestore_NeverLosesAConcurrentCommand(t *testing.T) {
 			}
 			caller.Wait()
 			c.totals[keyName(0)] += 100
-			c.checkSettled()
+			c.check()
 			c.Kill(0, 1, 2)
 		}
 		if refused == 0 || published == 0 {

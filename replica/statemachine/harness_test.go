@@ -354,6 +354,16 @@ func (c *cluster) total(key string) (total int64, err error) {
 func (c *cluster) check() {
 	c.t.Helper()
 	c.WaitHealthy()
+	c.await("every replica is open", func() bool {
+		for _, i := range c.Running() {
+			for _, p := range c.Node(i).Snapshot().Partitions {
+				if p.Replica(nodeID(i)) != nil && c.status(i, p.Index).Phase != machine.PhaseApplying {
+					return false
+				}
+			}
+		}
+		return true
+	})
 	for key, want := range c.totals {
 		if got, err := c.total(key); got != want || err != nil {
 			c.t.Errorf("%s has the total %d, %v; want %d", key, got, err, want)

@@ -64,6 +64,8 @@ type applier struct {
 	faultAt       time.Time
 	failedCommand uint64
 	ahead         aheadTimer
+	// checksumsAfter keeps a replay from serving the requests of comparisons that are over.
+	checksumsAfter uint64
 
 	// These buffers serve one batch after the other.
 	batchResults []Result
@@ -378,7 +380,7 @@ func (a *applier) follow() error {
 		case !isComplete:
 			err = a.replay()
 		case len(commands) > 0:
-			err = a.applyAll(commands, true)
+			err = a.applyAll(commands)
 		default:
 			if err = a.checkpointIfDue(); err == nil {
 				err = a.wait(a.checkpoints.alarm())
@@ -425,7 +427,7 @@ func (a *applier) replay() error {
 			return err
 		}
 		a.hasFit = true
-		if err := a.applyAll(p.commands, false); err != nil {
+		if err := a.applyAll(p.commands); err != nil {
 			return err
 		}
 		if !p.more {
@@ -434,8 +436,8 @@ func (a *applier) replay() error {
 	}
 }
 
-// applyAll applies consecutive elements of the log. isLive means that they come from the feed.
-func (a *applier) applyAll(commands []format.Command, isLive bool) error {
+// applyAll applies consecutive elements of the log.
+func (a *applier) applyAll(commands []format.Command) error {
 	for len(commands) > 0 {
 		first := &commands[0]
 		count := 1
@@ -444,9 +446,8 @@ func (a *applier) applyAll(commands []format.Command, isLive bool) error {
 		case first.Index <= a.seen:
 		case first.Partitions > a.dir.Manifest().Partitions:
 			count, err = 0, a.splitUpTo(first.Partitions)
-		case first.IsChecksum && isLive:
+		case first.IsChecksum:
 			err = a.computeChecksum(first.Index)
-		case first.IsChecksum: // The comparison that has asked for it is over.
 		default:
 			count, err = a.applyBatch(commands)
 		}

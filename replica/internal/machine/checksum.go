@@ -84,16 +84,17 @@ func (m *Manager) localChecksum(ctx context.Context, request peerRequest) Checks
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.checksum.Index != request.Index {
-		return Checksum{Problem: "it was replaying its log, or has served another comparison"}
+		return Checksum{Problem: "it has just started, or has served another comparison"}
 	}
 	return r.checksum
 }
 
 // computeChecksum serves the request with an index. A failure leaves the replica in service, because it has only read.
 func (a *applier) computeChecksum(index uint64) error {
-	if !a.machine.Checksums {
+	if !a.machine.Checksums || index <= a.checksumsAfter {
 		return nil
 	}
+	a.checksumsAfter = index
 	checksum := Checksum{Index: index}
 	err := a.exclusively(func() error {
 		return a.call("Checksum", func() error {

@@ -101,7 +101,7 @@ func (m *monitor) survey() (s survey) {
 func (m *monitor) updateRegistry(ctx context.Context, s survey) {
 	previous := *m.registry.Load()
 	next := make(registry, len(s.machines))
-	var added []*replica
+	var added []*applier
 	for _, surveyed := range s.machines {
 		g := previous[surveyed.record.StorageName()]
 		if g == nil || !g.isFor(surveyed.record) {
@@ -127,9 +127,9 @@ func (m *monitor) updateRegistry(ctx context.Context, s survey) {
 		wakeup.Signal(m.untidy)
 	}
 	// An applier starts only when the engine can reach its feed.
-	for _, r := range added {
-		m.claims.release(r.machine.replicaPath(r.partition))
-		detach((&applier{replica: r}).run)
+	for _, a := range added {
+		m.claims.release(a.machine.replicaPath(a.partition))
+		detach(a.run)
 	}
 }
 
@@ -150,8 +150,8 @@ func (m *monitor) newMachine(t *topology.Topology, surveyed surveyedMachine) *ma
 
 // addReplicas creates the missing replicas of a group that is not in the registry yet, and claims their directories.
 // It leaves out those whose directories are still being deleted.
-func (m *monitor) addReplicas(ctx context.Context, g *group, surveyed surveyedMachine) (added []*replica) {
-	for partition := range surveyed.logs {
+func (m *monitor) addReplicas(ctx context.Context, g *group, surveyed surveyedMachine) (added []*applier) {
+	for partition, log := range surveyed.logs {
 		if g.replicas[partition] != nil || !m.claims.claim(g.replicaPath(partition)) {
 			continue
 		}
@@ -159,7 +159,7 @@ func (m *monitor) addReplicas(ctx context.Context, g *group, surveyed surveyedMa
 			g.replicas = make(map[int]*replica)
 		}
 		g.replicas[partition] = newReplica(ctx, m.Manager, g.machine, partition)
-		added = append(added, g.replicas[partition])
+		added = append(added, &applier{replica: g.replicas[partition], checksumsAfter: log.Revision})
 	}
 	return added
 }
