@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing/synctest"
 	"time"
 
@@ -43,6 +44,8 @@ func (w *world) kill(nodes ...int) {
 	w.begin("kill %v", nodes)
 	for _, i := range nodes {
 		w.load.withdraw(i)
+		isKilled, _ := w.killed.Load(i)
+		isKilled.(*atomic.Bool).Store(true)
 	}
 	w.cluster.Kill(nodes...)
 	if w.feature.volatile {
@@ -139,20 +142,25 @@ func (w *world) wipe(node int) {
 	w.giveUp(node)
 }
 
-// snapshot copies a subdirectory of a running node's DataDir, as a snapshot of its volume would. The result puts
+// snapshot copies subdirectories of a running node's DataDir, as a snapshot of its volume would. The result puts
 // that copy back while the node is stopped.
-func (w *world) snapshot(node int, subdirectory string) (rollBack func()) {
+func (w *world) snapshot(node int, subdirectories ...string) (rollBack func()) {
 	w.t.Helper()
-	w.begin("take a snapshot of %s", filepath.Join(nodeID(node), subdirectory))
+	w.begin("take a snapshot of %q on %s", subdirectories, nodeID(node))
 	synctest.Wait() // No goroutine writes a file until virtual time advances.
-	dir := filepath.Join(w.cluster.DataDir(node), subdirectory)
-	saved := w.cluster.DataDir(node) + ".snapshot"
-	w.must("copy the files", copySparse(saved, dir))
+	copies := make(map[string]string)
+	for _, name := range subdirectories {
+		dir := filepath.Join(w.cluster.DataDir(node), name)
+		copies[dir] = w.cluster.DataDir(node) + ".snapshot-" + name
+		w.must("copy the files", copySparse(copies[dir], dir))
+	}
 	kept := w.ledger.heldBy(node)
 	return func() {
 		w.t.Helper()
 		w.begin("%s gets its snapshot back", nodeID(node))
-		w.must("replace the files", errors.Join(os.RemoveAll(dir), os.Rename(saved, dir)))
+		for dir, saved := range copies {
+			w.must("replace the files", errors.Join(os.RemoveAll(dir), os.Rename(saved, dir)))
+		}
 		w.ledger.destroy(node, kept, w.locator())
 	}
 }

@@ -49,8 +49,22 @@ func tables(f feature, _ int) string {
 	return ""
 }
 
+func machines(f feature, _ int) string {
+	if !f.hasMachines {
+		return "the feature has no state machines"
+	}
+	return ""
+}
+
+func tablesOrMachines(f feature, _ int) string {
+	if !f.hasTables && !f.hasMachines {
+		return "the command works on tables and state machines, and the feature has neither"
+	}
+	return ""
+}
+
 func dataOnDisk(f feature, _ int) string {
-	if f.dataDir == "" {
+	if len(f.dataDirs) == 0 {
 		return "the feature keeps no data on disk"
 	}
 	return ""

@@ -2,6 +2,8 @@ package matrix
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +23,9 @@ var failures = []event{
 	{name: "lost-quorum", shortSize: 3, play: lostQuorum},
 	{name: "power-failure", shortSize: 3, play: powerFailure},
 	{name: "forgetful-disk", shortSize: 3, needs: []requirement{dataOnDisk}, play: forgetfulDisk},
+	{name: "forgetful-log", shortSize: 3, needs: []requirement{machines}, play: forgetfulLog},
+	{name: "forgetful-machine", shortSize: 3, needs: []requirement{machines}, play: forgetfulMachine},
+	{name: "last-state-unsynced", shortSize: 3, needs: []requirement{machines, allOnAll}, play: lastStateUnsynced},
 	{name: "older-than-learner", shortSize: 3, needs: []requirement{dataOnDisk, threeNodes}, play: olderThanLearner},
 	{name: "slow-node", shortSize: 3, play: slowNode},
 	{name: "distant-node", shortSize: 3, play: distantNode},
@@ -135,10 +140,18 @@ func powerFailure(w *world) {
 
 // forgetfulDisk is a power failure after which one disk lacks writes that it had confirmed. That replica still
 // counts as in sync. If the quorum allows, the former primary returns last, so the election has to choose.
-func forgetfulDisk(w *world) {
+func forgetfulDisk(w *world) { forgetAfterPowerFailure(w, w.feature.dataDirs...) }
+
+// forgetfulLog leaves the states of the machines ahead of their logs.
+func forgetfulLog(w *world) { forgetAfterPowerFailure(w, tablesDir) }
+
+// forgetfulMachine leaves the states of the machines behind the start of their logs.
+func forgetfulMachine(w *world) { forgetAfterPowerFailure(w, machinesDir) }
+
+func forgetAfterPowerFailure(w *world, dirs ...string) {
 	replicas := w.replicasOfAPartition()
 	primary, forgetful := replicas[0], replicas[1]
-	forget := w.snapshot(forgetful, w.feature.dataDir)
+	forget := w.snapshot(forgetful, dirs...)
 	for range 3 {
 		w.expectService()
 	}
@@ -171,7 +184,7 @@ var threeNodes = nodes(3, 3, "the stale replica is replaced, or no third one exi
 func olderThanLearner(w *world) {
 	replicas := w.replicasOfAPartition()
 	complete, forgetful, stale := replicas[0], replicas[1], replicas[2]
-	forget := w.snapshot(forgetful, w.feature.dataDir)
+	forget := w.snapshot(forgetful, w.feature.dataDirs...)
 	for range 3 {
 		w.expectService()
 	}
@@ -182,6 +195,25 @@ func olderThanLearner(w *world) {
 	w.start(stale, forgetful)
 	w.pass(10 * time.Second)
 	w.start(complete)
+}
+
+var allOnAll = nodes(2, defaultReplicationFactor, "no node has a replica of every partition")
+
+// lastStateUnsynced is a power failure that only one node's machines survive, and those have been unable to sync for a
+// while. The others have synced, but the logs must still have all that this node needs.
+func lastStateUnsynced(w *world) {
+	all, survivor := w.cluster.Running(), w.anyNode()
+	w.load.interval.Store(int64(busyInterval))
+	w.begin("the machines of %s cannot sync", nodeID(survivor))
+	w.machines(survivor).isStalled.Store(true)
+	w.pass(3 * time.Second) // After 5 s they would count as hanging, and leave the in-sync sets.
+	w.load.interval.Store(int64(usualInterval))
+	w.kill(all...)
+	for _, i := range except(all, survivor) {
+		w.must("delete the states", os.RemoveAll(filepath.Join(w.cluster.DataDir(i), machinesDir)))
+	}
+	w.start(all...)
+	w.expectService()
 }
 
 // busyInterval is the time between calls that keeps a slow follower behind in all partitions.
@@ -212,7 +244,7 @@ func distantNode(w *world) {
 	w.begin("%s is 80 ms away", nodeID(distant))
 	w.cluster.Delay(distant, 80*time.Millisecond)
 	w.pass(4 * time.Second)
-	if w.feature.hasTables {
+	if w.feature.hasTables || w.feature.hasMachines {
 		verifyTables(w)
 		// A hookStore would abort the split, as the manual says: its writes wait more than 150 ms for that node.
 		w.split()

@@ -3,6 +3,7 @@ package matrix
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -12,11 +13,22 @@ import (
 
 // features are the rows of the matrix.
 var features = []feature{
-	{name: "tables", dataDir: "replica", hasTables: true, declare: declareTables, check: verifyTables},
-	{name: "durable-hooks", dataDir: recordsDir, hasHooks: true, declare: declareDurableStore, check: compareStores},
+	{name: "tables", dataDirs: []string{tablesDir}, hasTables: true, declare: declareTables, check: verifyTables},
+	{
+		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
+		declare: declareMemoryMachines, check: compareMachines,
+	},
+	{
+		name: "synced-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
+		declare: declareSyncedMachines, check: compareMachines,
+	},
+	{
+		name: "durable-hooks", dataDirs: []string{recordsDir}, hasHooks: true,
+		declare: declareDurableStore, check: compareStores,
+	},
 	{name: "volatile-hooks", volatile: true, hasHooks: true, declare: declareVolatileStore, check: compareStores},
 	{name: "jobs", hasHolders: true, declare: declareJobs, check: expectNoLoss},
-	{name: "locks", dataDir: "replica", hasHolders: true, declare: declareLocks, check: verifyTables},
+	{name: "locks", dataDirs: []string{tablesDir}, hasHolders: true, declare: declareLocks, check: verifyTables},
 	{name: "cache", declare: declareCache, check: checkCache},
 	{name: "routes", declare: declareRoutes, check: expectNoLoss},
 }
@@ -26,10 +38,12 @@ type feature struct {
 	name string
 	// volatile is the value of Options.Volatile.
 	volatile bool
-	// dataDir is the subdirectory of DataDir that has the feature's data, or "" if it keeps none on disk.
-	dataDir string
+	// dataDirs are the subdirectories of DataDir that have the feature's data, if it keeps any on disk.
+	dataDirs []string
 	// hasTables means that declare returns a *tablesApp, which the events for tables need.
 	hasTables bool
+	// hasMachines means that declare returns a *machinesApp.
+	hasMachines bool
 	// hasHooks means that hooks keep the feature's data, and that the smaller release omits OnSplit.
 	hasHooks bool
 	// hasHolders means that calls need a job or a lock, which resumes up to successorDelay after its partition.
@@ -46,6 +60,8 @@ type process struct {
 	node    *clusterkit.ClusterKit
 	dataDir string
 	release release
+	// isKilled becomes true just before the test kills the process.
+	isKilled *atomic.Bool
 	// database is shared by all processes of a world.
 	database *database
 	// holders is shared too.
@@ -76,6 +92,9 @@ type store interface {
 	// has reads a key from its primary.
 	has(ctx context.Context, key string) (bool, error)
 }
+
+// extensible is an app whose larger release has another table or machine, with the name "extra".
+type extensible interface{ extraStore() store }
 
 // tablesApp is the feature "tables". Its calls write to entries. The other tables serve the operators' events.
 type tablesApp struct {
@@ -108,6 +127,8 @@ func (a *tablesApp) has(ctx context.Context, key string) (bool, error) {
 	}
 	return value == key, err
 }
+
+func (a *tablesApp) extraStore() store { return &tablesApp{entries: a.extra} }
 
 func (w *world) tables(node int) *tablesApp { return w.cluster.App(node).(*tablesApp) }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
-	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -31,7 +30,7 @@ var operations = []event{
 	{name: "split", shortSize: 3, play: split},
 	{name: "replication-factor", shortSize: 3, play: changeReplicationFactor},
 	{name: "alter", shortSize: 2, needs: []requirement{tables}, play: alter},
-	{name: "drop", shortSize: 3, needs: []requirement{tables}, play: drop},
+	{name: "drop", shortSize: 3, needs: []requirement{tablesOrMachines}, play: drop},
 	{name: "restore", shortSize: 3, needs: []requirement{tables}, play: restore},
 }
 
@@ -147,7 +146,7 @@ func loseOnlyReplica(w *world) {
 	w.wipe(lost)
 	w.awaitDown(lost)
 	w.pass(callLimit)
-	if w.feature.dataDir != "" {
+	if len(w.feature.dataDirs) > 0 {
 		waiting := w.cluster.Node(w.anyNode()).Health().Waiting
 		if len(waiting) == 0 {
 			w.fatalf("no partition waits for the disk of %s", nodeID(lost))
@@ -220,18 +219,32 @@ func alter(w *world) {
 	w.expectNoFailedCall()
 }
 
-// drop removes the table of a canary after its rollback. A table of the same name must then start empty.
+// drop removes the table or the machine of a release after its rollback. One of the same name must then start empty.
 func drop(w *world) {
-	node := w.anyNode()
-	w.deploy(node, largerRelease)
-	w.must("write", w.tables(node).extra.Set(w.within(callLimit), "key", "value"))
-	w.deploy(node, usualRelease)
-	w.operate("table drop extra", func() error { return w.admin().DropTable(w.within(operationLimit), "extra") })
-	w.deploy(node, largerRelease)
-	if value, err := w.tables(node).extra.Get(w.within(callLimit), "key"); !errors.Is(err, replica.ErrNotFound) {
-		w.fatalf("the new table has the key of the dropped one: %q, %v", value, err)
+	nodes := []int{w.anyNode()}
+	if w.feature.hasMachines {
+		nodes = w.cluster.Running() // A machine works only if its primary declares it.
 	}
-	w.deploy(node, usualRelease)
+	deploy := func(r release) store {
+		for _, i := range nodes {
+			w.deploy(i, r)
+		}
+		return w.cluster.App(nodes[0]).(extensible).extraStore()
+	}
+	keys := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
+	extra := deploy(largerRelease)
+	for _, key := range keys {
+		w.must("write", extra.call(w.within(callLimit), key))
+	}
+	deploy(usualRelease)
+	w.operate("table drop extra", func() error { return w.admin().DropTable(w.within(operationLimit), "extra") })
+	extra = deploy(largerRelease)
+	for _, key := range keys {
+		if found, err := extra.has(w.within(callLimit), key); found || err != nil {
+			w.fatalf("the new table has the key %s of the dropped one: %t, %v", key, found, err)
+		}
+	}
+	deploy(usualRelease)
 	w.expectNoFailedCall()
 }
 

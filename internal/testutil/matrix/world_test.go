@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,6 +48,8 @@ type world struct {
 	zones    map[int]string
 	// hung has the nodes that exchange no messages.
 	hung map[int]bool
+	// killed has the process.isKilled of each node.
+	killed sync.Map
 	// database is the source of the cache.
 	database database
 	// holders has the jobs and the locks.
@@ -73,9 +76,11 @@ func newWorld(t *testing.T, f feature, size int, seed uint64) *world {
 
 func (w *world) declare(node *clusterkit.ClusterKit) app {
 	i := nodeNumber(node.GetMyNodeID())
+	isKilled := new(atomic.Bool)
+	w.killed.Store(i, isKilled)
 	return w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
-		holders: w.holders,
+		holders: w.holders, isKilled: isKilled,
 	})
 }
 
