@@ -13,6 +13,7 @@ var deployments = []event{
 	{name: "rolling-restart", shortSize: 3, play: rollingRestart},
 	{name: "surge", shortSize: 3, play: surge},
 	{name: "blue-green", shortSize: 3, play: blueGreen},
+	{name: "slow-snapshots", shortSize: 3, needs: []requirement{machines}, play: slowSnapshots},
 	{name: "scale-out", shortSize: 2, play: scaleOut},
 	{name: "most-stop-together", shortSize: 5, needs: []requirement{aMinority}, play: mostStopTogether},
 	{name: "all-stop-together", shortSize: 3, play: allStopTogether},
@@ -64,6 +65,18 @@ func blueGreen(w *world) {
 	}
 	w.expectService()
 	w.retire(blue)
+}
+
+// slowSnapshots is a blue/green deployment in which the logs arrive long before the states. The old nodes must not
+// mistake a replica that has only the log for a complete one.
+func slowSnapshots(w *world) {
+	for range 3 {
+		w.expectService() // Most logs are trimmed after these calls.
+	}
+	for _, i := range w.cluster.Running() {
+		w.machines(i).saveTime.Store(int64(time.Second))
+	}
+	blueGreen(w)
 }
 
 // retire waits until the cluster has replaced nodes that will never return. A cluster with fewer nodes than

@@ -28,10 +28,7 @@ const (
 	// retainBytes is the lowest limit that a log may have. One command in four is that large, so a partition syncs and
 	// trims every few calls, and a node that has missed a dozen copies a snapshot.
 	retainBytes = 1 << 10
-	// saveTime is how long a snapshot takes. It is longer than a move of a partition's log, so that a replica which
-	// has only the log is not mistaken for a complete one.
-	saveTime  = time.Second
-	tallyFile = "tally.json"
+	tallyFile   = "tally.json"
 )
 
 // mark is what a tally knows about a key.
@@ -78,7 +75,7 @@ func (m *tally) Apply(command statemachine.Command[[]byte]) (int, error) {
 
 func (m *tally) Snapshot() func(dir string) error {
 	state := tallyState{Last: m.state.Last, Marks: maps.Clone(m.state.Marks)}
-	return func(dir string) error { return m.app.store(state, dir, saveTime) }
+	return func(dir string) error { return m.app.store(state, dir, time.Duration(m.app.saveTime.Load())) }
 }
 
 func (m *tally) Prune(keep func(key string) bool) error {
@@ -113,6 +110,8 @@ type machinesApp struct {
 	entries *machineStore
 	// archive is nil in the smaller release, and extra is nil except in the larger one.
 	archive, extra *machineStore
+	// saveTime is how long a snapshot takes, as a time.Duration.
+	saveTime atomic.Int64
 	// isStalled makes Sync and the save functions wait.
 	isStalled atomic.Bool
 
@@ -136,6 +135,7 @@ type anyTally interface {
 
 func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 	a := &machinesApp{process: p, open: make(map[*tally]bool)}
+	a.saveTime.Store(int64(slowCopy))
 	declare := func(name string) *machineStore {
 		set := statemachine.New(p.node, name, func(dir string) (M, error) {
 			m, err := a.openTally(name, dir)
@@ -180,8 +180,8 @@ func (a *machinesApp) openTally(name, dir string) (*tally, error) {
 
 // store writes a state after a delay, and after the stall of the disk. It writes nothing if the node dies before that.
 func (a *machinesApp) store(state tallyState, dir string, delay time.Duration) error {
-	for ; delay > 0 || a.isStalled.Load(); delay -= pollInterval {
-		time.Sleep(pollInterval)
+	for ; delay > 0 || a.isStalled.Load(); delay -= slowCopy {
+		time.Sleep(slowCopy)
 		if a.isKilled.Load() {
 			return errors.New("the process was killed")
 		}

@@ -148,6 +148,28 @@ var mutations = []mutation{
 		edits:  []edit{{"internal/node/status.go", "len(health.Disconnected) > 0", "false"}},
 		cell:   "tables/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",
 	},
+	{
+		defect: "a trim ignores what a follower has synced",
+		edits: []edit{{
+			"replica/internal/machine/progress/tracker.go", "	if through <= floor {",
+			"	through = durableIndex(t.own)\n	if through <= floor {",
+		}},
+		cell: "synced-machines/last-state-unsynced/3-nodes", symptom: "until all partitions accept calls",
+	},
+	{
+		defect: "a replica joins the in-sync set without the state of its machine",
+		edits: []edit{{
+			"replica/internal/machine/primary.go", "return r.primary.awaitsClear ||", "return true ||",
+		}},
+		cell: "memory-machines/slow-snapshots/3-nodes", symptom: "until all partitions accept calls",
+	},
+	{
+		defect: "a checkpoint does not call Sync",
+		edits: []edit{{
+			"replica/internal/machine/checkpoint.go", `a.callWithin("Sync", a.open.Sync)`, "nil",
+		}},
+		cell: "synced-machines/power-failure/3-nodes", symptom: "until all partitions accept calls",
+	},
 }
 
 // TestMutations shows that the checks of the matrix can fail. For each defect, it compiles the library with a fix
