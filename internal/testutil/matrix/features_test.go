@@ -3,6 +3,7 @@ package matrix
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -17,10 +18,14 @@ var features = []feature{
 	{
 		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
 		declare: declareMemoryMachines, check: compareMachines,
+		shortEvents: []string{"kill-leader", "forgetful-disk", "slow-snapshots", "promote", "split"},
 	},
 	{
 		name: "synced-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
 		declare: declareSyncedMachines, check: compareMachines,
+		shortEvents: []string{
+			"power-failure", "forgetful-log", "forgetful-machine", "last-state-unsynced", "canary-declares-less", "drop",
+		},
 	},
 	{
 		name: "durable-hooks", dataDirs: []string{recordsDir}, hasHooks: true,
@@ -48,10 +53,16 @@ type feature struct {
 	hasHooks bool
 	// hasHolders means that calls need a job or a lock, which resumes up to successorDelay after its partition.
 	hasHolders bool
+	// shortEvents, unless it is nil, has the only events of the short run. It is for rows whose cells are expensive.
+	shortEvents []string
 	// declare sets up a node before each of its starts.
 	declare func(process) app
 	// check tests the feature's own rules after each event, when the cluster has settled and no call is in flight.
 	check func(*world)
+}
+
+func (f feature) isInShortRun(e event) bool {
+	return f.shortEvents == nil || slices.Contains(f.shortEvents, e.name)
 }
 
 // process is one run of a node.

@@ -34,6 +34,9 @@ func TestMatrix(t *testing.T) {
 					if reason := e.whyNot(f, size); reason != "" {
 						t.Skip("does not apply: " + reason)
 					}
+					if testing.Short() && !f.isInShortRun(e) {
+						t.Skip("make matrix plays the other events of this row")
+					}
 					t.Parallel()
 					bubble.Test(t, func(t *testing.T) { newWorld(t, f, size, 1).play(e) })
 				})
@@ -45,8 +48,16 @@ func TestMatrix(t *testing.T) {
 // TestMatrix_ShortRunPlaysEveryEvent catches a shortSize for which all cells of an event are skipped.
 func TestMatrix_ShortRunPlaysEveryEvent(t *testing.T) {
 	for _, e := range events {
-		if !slices.ContainsFunc(features, func(f feature) bool { return e.whyNot(f, e.shortSize) == "" }) {
+		plays := func(f feature) bool { return f.isInShortRun(e) && e.whyNot(f, e.shortSize) == "" }
+		if !slices.ContainsFunc(features, plays) {
 			t.Errorf("%s applies to no feature on %d nodes", e.name, e.shortSize)
+		}
+	}
+	for _, f := range features {
+		for _, name := range f.shortEvents {
+			if !slices.ContainsFunc(events, func(e event) bool { return e.name == name }) {
+				t.Errorf("%s lists the unknown event %s", f.name, name)
+			}
 		}
 	}
 }
