@@ -34,7 +34,7 @@ var jepsenCommand = command.Command{
 	Setup: func(flags command.Flags) command.Run {
 		const faults = "none,kill,pause,partition,drop-outbound,power-failure,blackout,mixed,split,join,drain,wipe"
 		j := &jepsen{nemesis: newNemesis(flags, faults)}
-		flags.System(&j.system, "", "a system to check (default: 3/4 table, 1/8 server-side, 1/8 sync)")
+		flags.System(&j.system, "", "a system to check (default: 1/2 table, 1/4 state machines, 1/4 examples)")
 		flags.IntVar(&j.histories, "histories", 200, "number of histories")
 		flags.IntVar(&j.broken, "broken", 8, "histories within which a broken client must be caught; 0 skips them")
 		flags.IntVar(&j.clusters, "clusters", 3, "number of clusters that run at the same time")
@@ -60,10 +60,12 @@ func (j *jepsen) plan() ([]jepsenBatch, error) {
 		batches = append(batches, jepsenBatch{system.SyncBroken, 0, j.broken})
 	}
 	if j.system.Name == "" {
-		share := (j.histories + 5) / 8
-		add(system.Table, j.histories-2*share)
-		add(system.ServerSide, share)
-		add(system.Sync, share)
+		share := (j.histories + 3) / 8
+		others := []cluster.System{system.SnapshotMachine, system.JournalMachine, system.ServerSide, system.Sync}
+		add(system.Table, j.histories-len(others)*share)
+		for _, s := range others {
+			add(s, share)
+		}
 		return batches, nil
 	}
 	if !j.system.Linearizable {
@@ -155,7 +157,7 @@ func (j *jepsen) runBatch(ctx context.Context, t *command.Trial, batch jepsenBat
 }
 
 // record runs one round on five new keys. Each worker has its own client. If the clients support it,
-// record also runs and verifies a multiKeyLoad.
+// record also runs and verifies a multiKeyLoad or a commandLoad.
 func (j *jepsen) record(ctx context.Context, t *command.Trial, number int) (*check.History, error) {
 	clients := make([]cluster.Client, j.clients)
 	var multiKeyClients []multiKeyClient
@@ -176,6 +178,18 @@ func (j *jepsen) record(ctx context.Context, t *command.Trial, number int) (*che
 	}
 	mix := workload.Mix{Reads: 5, Writes: 4, Deletes: 1, History: check.NewHistory()}
 	load := workload.Config{Keys: workload.Uniform(fmt.Sprintf("h%d-k", number), 5), Pause: 10 * time.Millisecond}
+	if client, ok := clients[0].(machineClient); ok {
+		commands := startCommandLoad(ctx, client, number)
+		defer commands.load.Stop()
+		if err := j.round(ctx, t, number, load, mix.Func(clients...)); err != nil {
+			return nil, err
+		}
+		err := commands.verify(ctx, t)
+		if err != nil {
+			t.Check(fmt.Sprint("commands and replicas of history ", number), err)
+		}
+		return mix.History, err
+	}
 	if len(multiKeyClients) == 0 {
 		return mix.History, j.round(ctx, t, number, load, mix.Func(clients...))
 	}

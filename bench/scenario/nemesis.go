@@ -58,7 +58,12 @@ func (n *nemesis) prepare(ctx context.Context, env *command.Env, programs ...str
 // canLosePower reports whether the nodes of a system get their own disks. Emulated hosts come with
 // the private mount namespace that this needs.
 func (n *nemesis) canLosePower(s cluster.System) bool {
-	return s.Name == system.Table.Name && n.spec.Network != nil && fault.PowerFailure.Available() == nil
+	return isBuiltIn(s) && n.spec.Network != nil && fault.PowerFailure.Available() == nil
+}
+
+// isBuiltIn reports whether a system is one of those that test the library's own storage, with splits and power failures.
+func isBuiltIn(s cluster.System) bool {
+	return slices.Contains([]string{system.Table.Name, system.SnapshotMachine.Name, system.JournalMachine.Name}, s.Name)
 }
 
 func (n *nemesis) faultName(round int) string { return n.faults[round%len(n.faults)] }
@@ -76,7 +81,7 @@ func (n *nemesis) choose(t *command.Trial, round int) []fault.Fault {
 		case f.NeedsNetwork && n.spec.Network == nil:
 			chosen = append(chosen, longPause)
 		case (f.Name == fault.PowerFailure.Name || f.Name == blackout.Name) && !n.canLosePower(t.System),
-			f.Name == splitAndKill.Name && t.System.Name != system.Table.Name,
+			f.Name == splitAndKill.Name && !isBuiltIn(t.System),
 			t.Cluster == nil && slices.Contains([]string{"join", "drain", "wipe"}, f.Name):
 			chosen = append(chosen, fault.Kill)
 		case f.Name == "wipe" && slices.Equal(t.System.Programs, system.Sync.Programs):

@@ -31,7 +31,7 @@ func TestStoreCommands_Pass(t *testing.T) {
 		"tour -system sync -nodes 4 -keys 150":                                   "150 keys read back: 0 missing",
 		"tour -system server-side -nodes 4 -keys 150":                            "150 keys read back: 0 missing",
 		"tour -system async -nodes 4 -keys 150":                                  "reported failovers allow",
-		"jepsen -histories 3 -broken 0 -duration 4s -fault mixed":                "linearizability",
+		"jepsen -histories 5 -broken 0 -duration 4s -fault mixed":                "linearizability",
 		"jepsen -system sync -histories 1 -broken 0 -duration 4s -fault wipe":    "linearizability",
 		"jepsen -histories 0 -broken 8 -duration 6s -fault pause,partition,kill": "stale reads are caught",
 		"loss -rounds 3 -duration 3s":                                            "every loss was reported",
@@ -77,7 +77,9 @@ func TestJepsenPlan_FavorsTable(t *testing.T) {
 	for _, batch := range batches {
 		got[batch.system.Name] += batch.end - batch.first
 	}
-	want := map[string]int{"table": 150, "server-side": 25, "sync": 25, "sync-broken": 8}
+	want := map[string]int{
+		"table": 100, "machine-snapshot": 25, "machine-journal": 25, "server-side": 25, "sync": 25, "sync-broken": 8,
+	}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}

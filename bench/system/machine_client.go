@@ -15,17 +15,18 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
-// OfMachine returns a system whose nodes run a state machine with default options, and without io_uring.
+// OfMachine returns a system whose nodes run a state machine with the options, and without io_uring.
 // get reads a key for cluster.Client.Get. newClient adds the writes, which differ between machines.
 func OfMachine[M statemachine.Machine[C, R], C, R any](
 	name string,
 	open func(dir string) (M, error),
 	get func(ctx context.Context, machine M, key string) (string, error),
 	newClient func(MachineClient[C, R]) cluster.Client,
+	options ...statemachine.Option,
 ) cluster.System {
 	keyOf := func(r *http.Request) string { return r.URL.Query().Get("key") }
 	declare := func(ck *clusterkit.ClusterKit) http.Handler {
-		machines := statemachine.New(ck, name, open)
+		machines := statemachine.New(ck, name, open, options...)
 		return ck.Route(name, keyOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var value string
 			err := machines.Read(r.Context(), keyOf(r), func(machine M) (err error) {

@@ -42,6 +42,8 @@ func All() []cluster.System {
 		SyncBroken,
 		Async,
 		AsyncBatched,
+		SnapshotMachine,
+		JournalMachine,
 	}
 }
 

@@ -42,6 +42,12 @@ const (
 	BySlowMethod = "slow-method"
 )
 
+// Appender extends values. Unlike a write, an append shows if it takes effect twice.
+type Appender interface {
+	// Append adds a suffix to the value of a key. An absent key has the value "".
+	Append(ctx context.Context, key, suffix string) error
+}
+
 // KeyWatcher watches single keys.
 type KeyWatcher interface {
 	// WatchKey is like WatchPrefix, but it may skip writes. It reports the current value only as EventSynced.
