@@ -146,7 +146,7 @@ func canary(r release) func(*world) {
 		w.deploy(node, r)
 		w.settle()
 		w.expectService()
-		if r == smallerRelease && w.feature.hasHooks {
+		if r == smallerRelease && (w.feature.hasHooks || w.feature.hasMachines) {
 			w.expectRefusedSplit()
 		}
 		w.deploy(node, usualRelease)
@@ -165,6 +165,6 @@ func (w *world) expectRefusedSplit() {
 	w.begin("operator: split")
 	err := w.admin().SplitPartitions(w.within(operationLimit), 2*len(w.topology().Partitions))
 	if !errors.Is(err, clusterkit.ErrConflict) {
-		w.fatalf("a split without OnSplit on one node returned %v, want ErrConflict", err)
+		w.fatalf("a split that one node cannot follow returned %v, want ErrConflict", err)
 	}
 }

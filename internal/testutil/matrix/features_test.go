@@ -24,7 +24,7 @@ var features = []feature{
 		name: "synced-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
 		declare: declareSyncedMachines, check: compareMachines,
 		shortEvents: []string{
-			"power-failure", "forgetful-log", "forgetful-machine", "last-state-unsynced", "canary-declares-less", "drop",
+			"power-failure", "forgetful-log", "forgetful-machine", "last-state-unsynced", "canary-declares-less",
 		},
 	},
 	{
