@@ -1,10 +1,12 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -53,7 +55,7 @@ func (c *commandLoad) verify(ctx context.Context, t *command.Trial) error {
 	t.AddCost("commands per history", "ops", float64(c.written.Len()))
 	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
 	defer cancel()
-	errs := []error{c.written.Verify(ctx, c.client), t.Cluster.Running()[0].RunCLI(ctx, nil, "verify")}
+	errs := []error{c.written.Verify(ctx, c.client), compareReplicas(ctx, t.Cluster.Running()[0])}
 	for _, n := range t.Nodes() {
 		if line := brokenMachine.FindString(n.Output()); line != "" {
 			errs = append(errs, fmt.Errorf("the log of %s has %s", n.ID, line))
@@ -66,3 +68,15 @@ func (c *commandLoad) verify(ctx context.Context, t *command.Trial) error {
 // another, so its clients would notice a missing fsync only if all replicas missed the same one.
 var brokenMachine = regexp.MustCompile(
 	`msg="a state machine(?: has lost commands|'s directory is unusable| has stopped).*`)
+
+// compareReplicas runs "clusterkit verify" until that has reached all replicas. It does not try again after a difference.
+func compareReplicas(ctx context.Context, n *cluster.Node) (verdict error) {
+	err := cluster.Poll(ctx, "a complete verification", func() error {
+		verdict = n.RunCLI(ctx, nil, "verify")
+		if verdict != nil && strings.Contains(verdict.Error(), "some data was not checked") {
+			return verdict
+		}
+		return nil
+	})
+	return cmp.Or(err, verdict)
+}
