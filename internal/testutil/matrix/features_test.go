@@ -18,7 +18,7 @@ var features = []feature{
 	{
 		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
 		declare: declareMemoryMachines, check: compareMachines,
-		shortEvents: []string{"kill-leader", "forgetful-disk", "slow-snapshots", "promote", "split"},
+		shortEvents: []string{"kill-leader", "forgetful-disk", "slow-snapshots", "split", "restore-machine"},
 	},
 	{
 		name: "synced-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,

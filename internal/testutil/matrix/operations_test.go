@@ -32,6 +32,7 @@ var operations = []event{
 	{name: "alter", shortSize: 2, needs: []requirement{tables}, play: alter},
 	{name: "drop", shortSize: 3, needs: []requirement{tablesOrMachines}, play: drop},
 	{name: "restore", shortSize: 3, needs: []requirement{tables}, play: restore},
+	{name: "restore-machine", shortSize: 3, needs: []requirement{machines}, play: restoreMachine},
 }
 
 var threeReplicas = nodes(3, 5, "there are no two other replicas to choose from")
@@ -278,6 +279,35 @@ func restore(w *world) {
 		w.must("read a restored key", err)
 	}
 	w.expectNoFailedCall()
+}
+
+// restoreMachine takes one of the two machines under load back to a backup. The other must not notice. A power failure
+// follows, which must not bring the replaced state back.
+func restoreMachine(w *world) {
+	const count = 12
+	archive := func() store { return w.machines(w.anyNode()).archive }
+	write := func() (keys []string) {
+		for range count {
+			keys = append(keys, w.load.newKey())
+			w.must("write", archive().call(w.within(callLimit), keys[len(keys)-1]))
+		}
+		return keys
+	}
+	earlier := write()
+	backup := w.backUp()
+	later := write()
+
+	w.operate("restore --table archive", func() error { return w.restoreTable(backup, "archive") })
+
+	w.expectService()
+	w.expectNoFailedCall()
+	powerFailure(w)
+	for _, key := range slices.Concat(earlier, later) {
+		found, err := archive().has(w.within(callLimit), key)
+		if want := slices.Contains(earlier, key); found != want || err != nil {
+			w.fatalf("the restored machine has the key %s: %t, %v; want %t", key, found, err, want)
+		}
+	}
 }
 
 // backUp exports the tables over HTTP, like "clusterkit backup".
