@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -306,6 +307,23 @@ func TestVerify_FindsAnApplyThatIsNotDeterministic(t *testing.T) {
 
 func (c *cluster) describe() api.TableDescription {
 	return must(c.Node(0).Admin().DescribeTable(c.t.Context(), machineName))
+}
+
+func TestVerify_ComparesMachinesForAnOperatorWithAToken(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newClusterWithRoles(t)
+		c.addToAll(1)
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://localhost/verify", nil)
+		request.Header.Set("Authorization", "Bearer "+operatorToken)
+		request.Header.Set("Content-Type", "application/json")
+		response := httptest.NewRecorder()
+
+		c.Node(0).Handler().ServeHTTP(response, request)
+
+		if response.Code != http.StatusOK || strings.Contains(response.Body.String(), "unchecked") {
+			t.Errorf("got the status %d and %s", response.Code, response.Body)
+		}
+	})
 }
 
 func TestCatalog_DescribesAMachine(t *testing.T) {

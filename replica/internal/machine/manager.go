@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -212,7 +213,8 @@ func (m *Manager) SplitObstacle() string {
 func (m *Manager) changeLog(
 	ctx context.Context, record *topology.Table, shard router.Shard, epoch uint64, change protocol.LogChange,
 ) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	// The change is the node's own, even if it serves an operator's request. No client may make one.
+	ctx, cancel := context.WithTimeout(access.NewContext(ctx, nil), changeTimeout)
 	defer cancel()
 	call := protocol.Call{ID: m.config.Router.NewCallID()}
 	if epoch != 0 {
