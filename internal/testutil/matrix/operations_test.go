@@ -297,7 +297,7 @@ func restoreMachine(w *world) {
 	backup := w.backUp()
 	later := write()
 
-	w.operate("restore --table archive", func() error { return w.restoreTable(backup, "archive") })
+	w.operate("restore --table archive --overwrite", func() error { return w.restoreTable(backup, "archive") })
 
 	w.expectService()
 	w.expectNoFailedCall()
@@ -334,7 +334,9 @@ func (w *world) restoreTable(backup []*tablebackup.Chunk, name string) error {
 	for _, chunk := range backup {
 		w.must("read the backup", summary.Add(chunk))
 	}
-	plan, err := summary.Plan(tablebackup.Options{BackupID: w.now().String(), Tables: []string{name}})
+	plan, err := summary.Plan(tablebackup.Options{
+		BackupID: w.now().String(), Tables: []string{name}, Overwrite: w.feature.hasMachines,
+	})
 	w.must("plan the restore", err)
 	requests := []*tablebackup.Chunk{plan.Begin()}
 	for _, chunk := range backup {
