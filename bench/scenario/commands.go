@@ -69,7 +69,7 @@ func (c *commandLoad) verify(ctx context.Context, t *command.Trial) error {
 var brokenMachine = regexp.MustCompile(
 	`msg="a state machine(?: has lost commands|'s directory is unusable| has stopped).*`)
 
-// compareReplicas runs "clusterkit verify" until that has reached all replicas. It does not try again after a difference.
+// compareReplicas runs "clusterkit verify" until that has reached all replicas, or has found a difference.
 func compareReplicas(ctx context.Context, n *cluster.Node) (verdict error) {
 	err := cluster.Poll(ctx, "a complete verification", func() error {
 		verdict = n.RunCLI(ctx, nil, "verify")

@@ -61,7 +61,7 @@ func (n *nemesis) canLosePower(s cluster.System) bool {
 	return isBuiltIn(s) && n.spec.Network != nil && fault.PowerFailure.Available() == nil
 }
 
-// isBuiltIn reports whether a system is one of those that test the library's own storage, with splits and power failures.
+// isBuiltIn reports whether a system tests the library's own storage, with splits and power failures.
 func isBuiltIn(s cluster.System) bool {
 	return slices.Contains([]string{system.Table.Name, system.SnapshotMachine.Name, system.JournalMachine.Name}, s.Name)
 }

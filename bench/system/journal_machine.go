@@ -117,8 +117,8 @@ func (m *editedMap) Checksum() (uint64, error) {
 
 func (*editedMap) Close() error { return nil }
 
-// journal is an editedMap with Sync. Like a database that does not sync its commits, it finds all commands again after a
-// kill, and loses the last ones in a power failure.
+// journal is an editedMap with Sync. Like a database that does not sync its commits, it finds all commands again after
+// a kill, and loses the last ones in a power failure.
 type journal struct {
 	*editedMap
 	dir  string
