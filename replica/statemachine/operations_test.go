@@ -276,12 +276,12 @@ func TestVerify_FindsAnApplyThatIsNotDeterministic(t *testing.T) {
 		key := keyName(0)
 		victim := (c.ownerOf(key) + 1) % 3
 		c.onApply(func(node string, command *command) error {
-			if node == nodeID(victim) {
+			if node == nodeID(victim) && command.Value.Amount == 7 { // It may still be applying the load.
 				command.Value.Amount++
 			}
 			return nil
 		})
-		c.add(0, key, 1)
+		c.add(0, key, 7)
 		findings := must(replica.Verify(t.Context(), c.Node(0), nil)).Findings
 		if len(findings) != 1 {
 			t.Fatalf("got %+v, want one finding", findings)

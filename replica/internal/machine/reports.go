@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// After a list, a sender pauses for minReportPause, and for reportPausePerReplica for each element.
-	minReportPause        = 20 * time.Millisecond
+	// progressInterval is how often a sender looks for progress. It sends any other change immediately.
+	progressInterval = 200 * time.Millisecond
+	// reportPausePerReplica is the pause after a list, for each of its elements.
 	reportPausePerReplica = 100 * time.Microsecond
 	// reportRefreshInterval is the time after which a sender repeats a list, in case its stream has broken unnoticed.
 	reportRefreshInterval = 5 * time.Second
@@ -87,11 +88,18 @@ func (x *reportExchange) publish(ctx context.Context, byPrimary map[string]repor
 			sender.latest.Store(&reports)
 			x.senders[node] = sender
 			x.manager.spawn(func() { x.send(senderCtx, node, sender) })
-		} else if !maps.Equal(*sender.latest.Load(), reports) {
+		} else if previous := sender.latest.Load(); !maps.Equal(*previous, reports) {
 			sender.latest.Store(&reports)
-			wakeup.Signal(sender.changed)
+			if !maps.EqualFunc(*previous, reports, hasSameStanding) {
+				wakeup.Signal(sender.changed)
+			}
 		}
 	}
+}
+
+// hasSameStanding reports whether two reports differ only in the progress that every command makes.
+func hasSameStanding(a, b progress.Report) bool {
+	return a.Epoch == b.Epoch && a.Session == b.Session && a.Activity == b.Activity
 }
 
 func (x *reportExchange) send(ctx context.Context, node string, sender *reportSender) {
@@ -110,18 +118,24 @@ func (x *reportExchange) send(ctx context.Context, node string, sender *reportSe
 
 // stream returns when conn has failed, or ctx is done.
 func (s *reportSender) stream(ctx context.Context, conn net.Conn) {
+	ticker := time.NewTicker(progressInterval)
+	defer ticker.Stop()
+	var sent *reportSet
+	var sentAt time.Time
 	for {
-		var list []replicaReport
-		for id, report := range *s.latest.Load() {
-			list = append(list, replicaReport{ID: id, Report: report})
-		}
-		pause := minReportPause + time.Duration(len(list))*reportPausePerReplica
-		if writeMessage(conn, list) != nil || !wakeup.Sleep(ctx, pause) {
-			return
+		if latest := s.latest.Load(); latest != sent || time.Since(sentAt) >= reportRefreshInterval {
+			var list []replicaReport
+			for id, report := range *latest {
+				list = append(list, replicaReport{ID: id, Report: report})
+			}
+			sent, sentAt = latest, time.Now()
+			if writeMessage(conn, list) != nil || !wakeup.Sleep(ctx, time.Duration(len(list))*reportPausePerReplica) {
+				return
+			}
 		}
 		select {
 		case <-s.changed:
-		case <-time.After(reportRefreshInterval):
+		case <-ticker.C:
 		case <-ctx.Done():
 			return
 		}

@@ -89,7 +89,10 @@ func (s *Server) runLink(ctx context.Context, node string, l *link) {
 		} else {
 			s.mu.Unlock()
 		}
-		return buffer, bulk
+		if bulk {
+			return compressPacket(buffer), true
+		}
+		return buffer, false
 	}
 	for failures := 1; ; failures++ {
 		conn, err := s.config.Host.DialStream(ctx, node, replicationProtocol)
@@ -146,6 +149,10 @@ func (s *Server) receivePackets(stream tablehost.Stream) {
 	s.unlock()
 
 	err := rpc.Receive(ctx, stream, func(packet []byte) error {
+		packet, err := decompressPacket(packet)
+		if err != nil {
+			return err
+		}
 		s.lock()
 		defer s.unlock()
 		if s.incoming[node] != l || s.stopped {
