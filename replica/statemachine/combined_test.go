@@ -1,0 +1,235 @@
+package statemachine_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+)
+
+// These tests combine a fault of the application with an operation of the cluster.
+
+// runCustom runs a test in virtual time, on a cluster with one partition and a declaration of its own.
+func runCustom(
+	t *testing.T, nodes, factor int, declare func(*clusterkit.ClusterKit, *faults) app, test func(*testing.T, *cluster),
+) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
+		setup := func(node *clusterkit.ClusterKit) app { return declare(node, c.faults) }
+		c.Cluster = replicatest.NewCluster(t, nodes, setup, func(i int, o *clusterkit.Options) {
+			o.Config.PartitionCount, o.Config.ReplicationFactor = 1, factor
+			if *logNodes {
+				o.Logger = slog.New(slog.NewTextHandler(t.Output(), nil)).With("self", i)
+			}
+		})
+		test(t, c)
+	})
+}
+
+func (k kind) with(options ...statemachine.Option) func(*clusterkit.ClusterKit, *faults) app {
+	return func(node *clusterkit.ClusterKit, f *faults) app { return k.declare(node, f, options...) }
+}
+
+func (f *faults) onSave(hook func(node string) error) {
+	withState := func(node string, _ *counterState) error { return hook(node) }
+	f.beforeSave.Store(&withState)
+}
+
+// The target of a move can replay a log that was never trimmed, and could split the result. It would keep only the
+// parent's half, and the source would then give up the only state that has the other one.
+func TestSplit_ThatFailsKeepsTheChildThroughAMoveOfItsParent(t *testing.T) {
+	runCustom(t, 1, 1, onDisk.with(), func(t *testing.T, c *cluster) {
+		c.addToAll(2)
+		c.onSave(func(node string) error {
+			if node == nodeID(0) {
+				return errors.New("the disk is full")
+			}
+			return nil
+		})
+		admin := c.Node(0).Admin()
+		if err := errors.Join(admin.SplitPartitions(t.Context(), 2), c.Start(1)); err != nil {
+			t.Fatal(err)
+		}
+		t.Log(admin.MovePartition(t.Context(), c.Node(0).Snapshot().Partitions[0].ID, nodeID(0), nodeID(1)))
+		time.Sleep(20 * time.Second) // The move has every chance to finish.
+		c.beforeSave.Store(nil)
+		c.awaitAllApplying()
+		c.check()
+	})
+}
+
+// strictCounters is like a database with a deferred constraint: the commit fails if a total is negative.
+type strictCounters struct{ durableCounters }
+
+func (c strictCounters) Batch(apply func() error) error {
+	return c.durableCounters.Batch(func() error {
+		err := apply()
+		for _, total := range c.Totals {
+			if total < 0 {
+				return errors.New("a total is negative")
+			}
+		}
+		return err
+	})
+}
+
+func declareStrict(node *clusterkit.ClusterKit, f *faults) app {
+	set := statemachine.New(node, machineName, func(dir string) (strictCounters, error) {
+		c, err := f.open(node.GetMyNodeID(), dir)
+		return strictCounters{durableCounters{c}}, err
+	})
+	read := func(ctx context.Context, key string, read func(*counters) error) error {
+		return set.Read(ctx, key, func(c strictCounters) error { return read(c.counters) })
+	}
+	return app{Proposer: &set.Proposer, read: read}
+}
+
+// A replay puts the acknowledged commands into one batch with the bad one.
+func TestPromote_KeepsTheCommandsBeforeOneThatFailsTheCommit(t *testing.T) {
+	runCustom(t, 3, 3, declareStrict, func(t *testing.T, c *cluster) {
+		c.addToAll(2)
+		if _, err := c.App(0).Propose(t.Context(), "alice", add{Amount: -1}); !errors.Is(err, replica.ErrUnknown) {
+			t.Fatalf("the command returned %v, want ErrUnknown", err)
+		}
+		c.Restart(0, 1, 2)
+		time.Sleep(5 * time.Second) // The replicas replay their logs.
+		c.promote("alice")
+		c.awaitAllApplying()
+		c.check()
+	})
+}
+
+// The discard has to wait for a follower, and the fault ends in the meantime.
+func TestPromote_NeverDiscardsWhatThePrimaryShowsAfterIt(t *testing.T) {
+	runCustom(t, 3, 3, inMemory.with(), func(t *testing.T, c *cluster) {
+		c.add(0, "alice", 1)
+		c.poison("alice")
+		time.Sleep(5 * time.Second) // The replicas try again.
+		primary := c.ownerOf("alice")
+		admin := c.Node(primary).Admin()
+		if err := admin.Configure(t.Context(), clusterkit.Settings{MinInSyncReplicas: 3}); err != nil {
+			t.Fatal(err)
+		}
+		absent := (primary + 1) % 3
+		c.Kill(absent)
+		c.promote("alice")
+		time.Sleep(time.Second) // The primary learns of the promotion.
+		c.beforeApply.Store(nil)
+		time.Sleep(20 * time.Second) // The replicas try again.
+		shown, err := c.total("alice")
+		if err == nil {
+			c.totals["alice"] = shown
+		}
+		c.Restart(absent)
+		c.awaitAllApplying()
+		c.check()
+	})
+}
+
+func TestSave_ThatHangsOnAFollowerDoesNotStopThePartition(t *testing.T) {
+	fast := statemachine.WithApplyTimeout(time.Second)
+	runCustom(t, 3, 3, inMemory.with(smallLog, fast), func(t *testing.T, c *cluster) {
+		victim, resume := (c.ownerOf("alice")+1)%3, make(chan struct{})
+		c.onSave(func(node string) error {
+			if node == nodeID(victim) {
+				<-resume
+			}
+			return nil
+		})
+		large := add{Amount: 1, Note: strings.Repeat("x", 512<<10)}
+		ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+		defer cancel()
+		for range 20 { // The log has room for 8 MiB.
+			total, err := c.App(0).Propose(ctx, "alice", large)
+			if err != nil {
+				t.Error(err)
+				break
+			}
+			c.totals["alice"] = total
+			time.Sleep(time.Second)
+		}
+		close(resume)
+		c.awaitAllApplying()
+		c.check()
+	})
+}
+
+func TestCopy_TriesAnotherSourceIfASaveHangs(t *testing.T) {
+	fast := statemachine.WithApplyTimeout(time.Second)
+	runCustom(t, 3, 3, onDisk.with(smallLog, fast), func(t *testing.T, c *cluster) {
+		primary := c.ownerOf("alice")
+		source, absent := (primary+1)%3, (primary+2)%3
+		c.Kill(absent)
+		c.addToAll(20)
+		testEnded := make(chan struct{})
+		defer close(testEnded)
+		c.onSave(func(node string) error {
+			if node == nodeID(source) {
+				<-testEnded
+			}
+			return nil
+		})
+		c.openTime.Store(int64(time.Second))
+		c.Restart(absent)
+		c.await("the replica has a copy", func() bool { return c.copies(absent) == 1 })
+		c.check()
+	})
+}
+
+func TestSlowOpen_DoesNotStopTheTablesOfItsPartition(t *testing.T) {
+	var table atomic.Pointer[replica.Table[string]]
+	declare := func(node *clusterkit.ClusterKit, f *faults) app {
+		declared := replica.New[string](node, "names", replica.Options{})
+		if node.GetMyNodeID() == nodeID(0) {
+			table.Store(declared)
+		}
+		return onDisk.declare(node, f, smallLog)
+	}
+	runCustom(t, 3, 3, declare, func(t *testing.T, c *cluster) {
+		c.addToAll(10)
+		c.Kill(1)
+		c.addToAll(1)
+		c.Kill(2)
+		c.openTime.Store(int64(time.Minute))
+		c.Restart(1, 2)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		if err := table.Load().Set(ctx, "alice", "Alice"); err != nil {
+			t.Error(err)
+		}
+		c.awaitAllApplying()
+		c.check()
+	})
+}
+
+func TestDrain_KeepsTheStateOfAMachineThatHasStoppedEverywhere(t *testing.T) {
+	runCustom(t, 3, 3, onDisk.with(smallLog), func(t *testing.T, c *cluster) {
+		c.addToAll(10)
+		c.poison("alice")
+		if err := c.Start(3, 4, 5); err != nil {
+			t.Fatal(err)
+		}
+		for node := range 3 {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			t.Log(c.Node(3).Admin().Drain(ctx, nodeID(node), nil))
+			cancel()
+		}
+		c.beforeApply.Store(nil)
+		c.totals["alice"] += 1000
+		c.await("the old nodes have no replica", func() bool {
+			return c.status(0, 0).Phase == "" && c.status(1, 0).Phase == "" && c.status(2, 0).Phase == ""
+		})
+		c.awaitAllApplying()
+		c.check()
+	})
+}
