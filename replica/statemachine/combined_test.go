@@ -60,7 +60,10 @@ func TestSplit_ThatFailsKeepsTheChildThroughAMoveOfItsParent(t *testing.T) {
 		if err := errors.Join(admin.SplitPartitions(t.Context(), 2), c.Start(1)); err != nil {
 			t.Fatal(err)
 		}
-		t.Log(admin.MovePartition(t.Context(), c.Node(0).Snapshot().Partitions[0].ID, nodeID(0), nodeID(1)))
+		parent := c.Node(0).Snapshot().Partitions[0].ID
+		if err := admin.MovePartition(t.Context(), parent, nodeID(0), nodeID(1)); err != nil {
+			t.Fatal(err)
+		}
 		time.Sleep(20 * time.Second) // The move has every chance to finish.
 		c.beforeSave.Store(nil)
 		c.awaitAllApplying()
@@ -137,6 +140,9 @@ func TestPromote_NeverDiscardsWhatThePrimaryShowsAfterIt(t *testing.T) {
 }
 
 func TestSave_ThatHangsOnAFollowerDoesNotStopThePartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it simulates a minute")
+	}
 	fast := statemachine.WithApplyTimeout(time.Second)
 	runCustom(t, 3, 3, inMemory.with(smallLog, fast), func(t *testing.T, c *cluster) {
 		victim, resume := (c.ownerOf("alice")+1)%3, make(chan struct{})
@@ -213,6 +219,9 @@ func TestSlowOpen_DoesNotStopTheTablesOfItsPartition(t *testing.T) {
 }
 
 func TestDrain_KeepsTheStateOfAMachineThatHasStoppedEverywhere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it simulates a minute")
+	}
 	runCustom(t, 3, 3, onDisk.with(smallLog), func(t *testing.T, c *cluster) {
 		c.addToAll(10)
 		c.poison("alice")
@@ -221,7 +230,7 @@ func TestDrain_KeepsTheStateOfAMachineThatHasStoppedEverywhere(t *testing.T) {
 		}
 		for node := range 3 {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			t.Log(c.Node(3).Admin().Drain(ctx, nodeID(node), nil))
+			_ = c.Node(3).Admin().Drain(ctx, nodeID(node), nil) // It continues after the deadline.
 			cancel()
 		}
 		c.beforeApply.Store(nil)

@@ -59,11 +59,15 @@ type applier struct {
 
 	// needsCopy means that the directory must be replaced, although its manifest may fit the log.
 	needsCopy bool
+	// extraPatience is how much longer than usual the replica waits for a source to save a snapshot.
+	extraPatience time.Duration
 	// faults counts the recent faults. faultAt is the time of the last one, and failedCommand its command or 0.
 	faults        int
 	faultAt       time.Time
 	failedCommand uint64
-	ahead         aheadTimer
+	// suspectsEnd is the last command of a batch that has failed as a whole. Up to it, each command is its own batch.
+	suspectsEnd uint64
+	ahead       aheadTimer
 	// checksumsAfter keeps a replay from serving the requests of comparisons that are over.
 	checksumsAfter uint64
 
@@ -183,7 +187,7 @@ func (a *applier) endStep() { a.beginStep("", 0, 0) }
 // call runs application code whose time may depend on the size of the state. It also fails if the replica has ended
 // in the meantime, because another process may own the directory by then.
 func (a *applier) call(name string, f func() error) error {
-	a.beginStep(name, 0, slowStepFactor*a.machine.ApplyTimeout)
+	a.beginStep(name, 0, a.machine.slowStepTimeout())
 	if err := f(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -266,7 +270,7 @@ func (a *applier) openInstance() error {
 func (a *applier) close() {
 	a.withdrawInstance()
 	if a.open != nil {
-		a.beginStep("Close, or a Read or a snapshot before it,", 0, slowStepFactor*a.machine.ApplyTimeout)
+		a.beginStep("Close, or a Read or a snapshot before it,", 0, a.machine.slowStepTimeout())
 		if err := a.closeInstance(); err != nil {
 			a.manager.logger.Warn("closing a state machine failed", a.logAttrs("error", guard.WithStack(err))...)
 		}
@@ -335,12 +339,17 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 		defer timer.Stop()
 		retry = timer.C
 	}
-	for isDue := false; !isDue; {
+	for isDue := false; ; {
 		a.mu.Lock()
 		isRewritten := a.log.rewrites != rewrites
+		// If the command succeeded now, its discard would leave a state that does not fit the log.
+		awaitsDiscard := a.primary != nil && a.primary.permit != nil && a.primary.permit.index != 0
 		a.mu.Unlock()
 		if isRewritten {
 			return // An operator may have discarded the command.
+		}
+		if isDue && !awaitsDiscard {
+			break
 		}
 		select {
 		case <-retry:
@@ -466,16 +475,24 @@ func (a *applier) applyAll(commands []format.Command) error {
 }
 
 // applyBatch applies the first command, and some that follow it. It returns their number.
+//
+// Suppose that a replay applies 700 to 900 in one batch, and that the commit fails. Any of them may be the reason. The
+// fault names 900, so that an operator cannot discard a good command, and the next attempt applies them one by one.
 func (a *applier) applyBatch(commands []format.Command) (int, error) {
-	started := time.Now()
+	started, suspectsEnd := time.Now(), a.suspectsEnd
+	if commands[0].Index <= suspectsEnd {
+		commands = commands[:1]
+	}
 	err := a.exclusively(func() error {
 		applyErr := errors.New("the function that Batch was given has not been called: call it")
-		a.beginStep("Batch", commands[0].Index, a.machine.ApplyTimeout)
+		a.beginStep("Batch", 0, a.machine.ApplyTimeout)
 		err := a.open.Batch(func() error {
 			applyErr = errors.New("Apply has panicked, and Batch has recovered") //nolint:staticcheck // It is a name.
 			applyErr = a.applyEach(commands)
 			if applyErr == nil {
-				a.beginStep("Batch", commands[0].Index, a.machine.ApplyTimeout)
+				last := commands[len(a.batchResults)-1].Index
+				a.suspectsEnd = max(suspectsEnd, last) // It stays unless the commit succeeds.
+				a.beginStep("Batch", last, a.machine.ApplyTimeout)
 			}
 			return applyErr
 		})
@@ -487,6 +504,7 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	a.suspectsEnd = suspectsEnd
 	a.finishBatch(commands[:len(a.batchResults)], time.Since(started))
 	return len(a.batchResults), a.ctx.Err()
 }

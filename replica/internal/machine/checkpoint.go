@@ -171,6 +171,15 @@ func (a *applier) awaitSnapshots() error {
 // startSnapshot begins the checkpoint of a machine without Sync. It calls release when that has ended.
 func (a *applier) startSnapshot(release func()) error {
 	saving := make(chan savedSnapshot, 1)
+	setSavingSince := func(since time.Time) { a.update(func() { a.savingSince = since }) }
+	setSavingSince(time.Now())
+	hasStarted := false
+	defer func() {
+		if !hasStarted { // Snapshot may also have panicked.
+			setSavingSince(time.Time{})
+			release()
+		}
+	}()
 	err := a.snapshot(func(saved savedSnapshot) {
 		defer release()
 		if saved.err == nil && !a.machine.hasOpenedSnapshot.Load() {
@@ -181,12 +190,13 @@ func (a *applier) startSnapshot(release func()) error {
 		if saved.err == nil {
 			saved.err = statedir.Sync(saved.path)
 		}
+		setSavingSince(time.Time{})
 		saving <- saved
 	})
 	if err != nil {
-		release()
 		return err
 	}
+	hasStarted = true
 	a.checkpoints.saving = saving
 	a.checkpoints.reset(false)
 	return nil

@@ -80,6 +80,9 @@ func (m *machine) isFor(record *topology.Table) bool {
 	return m.record.Created == record.Created && m.storage == record.StorageName()
 }
 
+// slowStepTimeout limits a call whose time depends on the size of the state, such as open.
+func (m *machine) slowStepTimeout() time.Duration { return slowStepFactor * m.ApplyTimeout }
+
 // checkpointBytes is the least amount of commands after which a replica makes its state durable.
 func (m *machine) checkpointBytes() int64 { return min(1<<20, m.RetainBytes/4) }
 

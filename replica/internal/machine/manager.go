@@ -170,12 +170,13 @@ func (m *Manager) Deliver(events []tablestate.LogEvent) {
 // MayJoin implements server.Machines.
 func (m *Manager) MayJoin(t *topology.Topology, partition int, node string) bool {
 	p := t.Partitions[partition]
-	candidate := p.Replica(node)
+	candidate, isNeeded := p.Replica(node), p.InSync() < t.MinInSyncReplicas()
 	for _, record := range t.Tables {
 		if !record.Options.StateMachine {
 			continue
 		}
-		if r := m.replicaOf(record, partition); r == nil || candidate == nil || !r.mayJoin(p.Epoch, candidate) {
+		r := m.replicaOf(record, partition)
+		if r == nil || candidate == nil || !r.mayJoin(p.Epoch, candidate, isNeeded) {
 			return false
 		}
 	}

@@ -13,8 +13,8 @@ import (
 // Protocol names the streams between the machines of two nodes. The dialing node sends a peerRequest. Each message is
 // JSON after its length in four big-endian bytes, so that a snapshot can follow it on the same stream.
 //
-// No read has a deadline, because a snapshot takes as long as the application needs. The stream fails when its peer
-// is gone.
+// No read has a deadline, because a snapshot takes as long as the application needs; but see applier.awaitOffer. The
+// stream fails when its peer is gone.
 const Protocol = "replica/machines/1"
 
 // maxMessageBytes has room for the reports of all replicas that two nodes can share.

@@ -29,7 +29,8 @@ type primary struct {
 // partition's DiscardEpoch. The primary then deletes 900 and all later commands from the log. It has acknowledged none
 // of them, unless it was replaying. A replica that has applied one finds that its state no longer fits, and copies.
 //
-// The permit covers only the fault that the replica had when the epoch began.
+// The permit covers only the fault that the replica had when the epoch began. The primary serves no call until it has
+// used the permit, even if that fault ends, because the discard would take back what the call has seen or written.
 type discardPermit struct {
 	shard router.Shard
 	epoch uint64
@@ -45,6 +46,9 @@ func (r *replica) lead(
 	shard := router.Shard{Partition: r.partition, Count: len(t.Partitions)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.primary != nil && r.primary.epoch != p.Epoch {
+		wakeup.Signal(r.wake) // The applier may be waiting for the end of a permit.
+	}
 	if p.Primary != r.manager.host.ID() {
 		r.primary = nil
 		return
@@ -58,6 +62,9 @@ func (r *replica) lead(
 	}
 	role := r.primary
 	role.awaitsClear = log.AwaitsClear
+	if role.permit != nil && role.permit.index == 0 && r.log.fits {
+		role.permit = nil // The replica has got a state after all.
+	}
 	reportOf := func(node string) progress.Report { return received[node][r.id()] }
 	role.tracker.Update(time.Since(r.manager.started), p, r.log.floor, own, reportOf)
 	if role.isChanging || !log.IsOpenPrimary {
@@ -129,6 +136,7 @@ func (r *replica) discard(permit *discardPermit, change protocol.LogChange) bool
 	if r.primary != nil && r.primary.permit == permit {
 		r.primary.permit = nil
 		r.primary.tracker.Restart()
+		wakeup.Signal(r.wake)
 		// Calls wait for the applier's next attempt, and do not fail with its last one.
 		r.failedCopies = 0
 		if r.fault != nil && r.fault.index == permit.index {
@@ -139,7 +147,7 @@ func (r *replica) discard(permit *discardPermit, change protocol.LogChange) bool
 }
 
 // mayJoin implements server.Machines.MayJoin for one machine.
-func (r *replica) mayJoin(epoch uint64, candidate *topology.Replica) bool {
+func (r *replica) mayJoin(epoch uint64, candidate *topology.Replica, isNeeded bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.primary == nil || r.primary.epoch != epoch {
@@ -147,5 +155,5 @@ func (r *replica) mayJoin(epoch uint64, candidate *topology.Replica) bool {
 	}
 	// A machine that was just created or restored starts from its log alone, and no replica can read that before the
 	// partition has enough in-sync replicas to commit.
-	return r.primary.awaitsClear || r.primary.tracker.MayJoin(candidate)
+	return r.primary.awaitsClear || r.primary.tracker.MayJoin(candidate, isNeeded)
 }

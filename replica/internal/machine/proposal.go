@@ -133,6 +133,8 @@ func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
 		problem, loss = "has stopped ("+f.text+")", "discard that command and all later ones"
 	case f != nil:
 		problem = "has stopped (" + f.text + ")"
+	case r.mayDiscardLocked(t.Partitions[r.partition]):
+		problem = "is about to discard commands"
 	case r.phase != PhaseApplying:
 		return refusal(protocol.StatusOverloaded, "the %v is %s", r, r.phase)
 	default:

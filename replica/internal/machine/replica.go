@@ -76,6 +76,8 @@ type replica struct {
 	// failedCopies counts the rounds of requests in a row in which no replica has offered a snapshot.
 	failedCopies int
 	step         step
+	// savingSince is when the snapshot for a checkpoint has begun, or zero if none is being saved.
+	savingSince time.Time
 	// awaitsLog makes each round of the monitor wake the applier.
 	awaitsLog bool
 	// awaitedParent is the replica whose split this one waits for, or nil.
@@ -231,6 +233,12 @@ func (r *replica) faultLocked() *fault {
 	// point. Doing that at the first command would stall a rolling deployment that adds or removes the machine.
 	if r.phase == PhaseUndeclared && r.log.volume.Bytes() > 2*r.retainBytes() {
 		return &fault{text: "the program does not declare the machine, and its log keeps growing: deploy the machine"}
+	}
+	// The same holds for a save function that hangs. One that is only slow does no harm while the log is small.
+	if !r.savingSince.IsZero() && r.log.volume.Bytes() > 2*r.retainBytes() {
+		if limit := r.machine.slowStepTimeout(); time.Since(r.savingSince) >= limit {
+			return &fault{text: fmt.Sprintf("a snapshot's save function has not returned for %v", limit)}
+		}
 	}
 	return r.fault
 }

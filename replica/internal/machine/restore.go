@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -25,6 +26,7 @@ import (
 //	was never trimmed, after a restore        is the snapshot that the restore has stored in the log
 //	was never trimmed, in a split's child     comes from the parent on this node; see split.go
 //	was trimmed                               is a snapshot of another replica; see transfer.go
+//	has a split, and the child is elsewhere   is such a snapshot too; see replica.maySplitFrom
 //
 // A directory that does not fit the log is replaced only by such a snapshot, never by an empty state. If no replica
 // has one, it may be the best copy that is left, and an operator decides.
@@ -239,6 +241,8 @@ func (a *applier) createFirstState() error {
 		case errors.Is(err, errLogUnreadable) || !view.IsCurrent: // An empty log may still be on its way.
 		case err != nil:
 			return err
+		case (isRoot || floor.IsSet()) && !a.maySplitFrom(cmp.Or(floor.Partitions, a.machine.roots)):
+			return errUnfit
 		case floor.IsSet() && floor.Index == 0:
 			return a.createEmptyState(floor.Partitions)
 		case floor.IsSet() || (!isRoot && parent == nil):

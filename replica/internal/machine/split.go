@@ -56,6 +56,21 @@ func (a *applier) splitUpTo(partitions int) error {
 	return nil
 }
 
+// maySplitFrom reports whether the replica may start from a state with the given number of partitions. If there has
+// been a split since, the node must be one that keeps the child.
+//
+// Suppose that node-1 cannot save the first state of partition 19, and that partition 3 moves to node-2. Node-2 could
+// replay the log and split the result, but would keep only its own half. Node-1 would then delete the only state that
+// has the other one. Node-2 therefore waits for a snapshot, which node-1 offers only after its own split.
+func (r *replica) maySplitFrom(partitions int) bool {
+	t, self := r.manager.host.Topology(), r.manager.host.ID()
+	if r.partition+partitions >= len(t.Partitions) {
+		return true
+	}
+	child := t.Partitions[r.partition+partitions]
+	return child.Replica(self) != nil && (child.Move == nil || child.Move.To != self || child.Move.RoleOnly)
+}
+
 var errNoPrune = errors.New("the state has the keys of other partitions: give the machine a Prune method")
 
 func (a *applier) splitOnce() error {

@@ -233,11 +233,8 @@ func (a *applier) copyFrom(node string, minIndex uint64) error {
 		return err
 	}
 	defer closeConn()
-	var response peerResponse
-	if err := readMessage(conn, &response); err != nil {
+	if err := a.awaitOffer(conn); err != nil {
 		return err
-	} else if response.Error != "" {
-		return errors.New(response.Error)
 	}
 	a.update(func() { a.failedCopies = 0 })
 	var temp string
@@ -262,6 +259,23 @@ func (a *applier) copyFrom(node string, minIndex uint64) error {
 		}
 	}
 	return a.commitState(temp, header)
+}
+
+// awaitOffer waits until a source has saved its snapshot. A save function may hang, so the replica gives up at some
+// point. It may also just be slow, so the next source gets twice the time.
+func (a *applier) awaitOffer(conn net.Conn) error {
+	patience := a.machine.slowStepTimeout() + a.extraPatience
+	timer := time.AfterFunc(patience, func() { _ = conn.Close() })
+	var response peerResponse
+	err := readMessage(conn, &response)
+	if !timer.Stop() {
+		a.extraPatience += patience
+		return fmt.Errorf("it has not saved a snapshot within %v", patience)
+	}
+	if err == nil && response.Error != "" {
+		return errors.New(response.Error)
+	}
+	return err
 }
 
 // extract writes an archive durably into a temporary directory. The caller owns that even after an error.

@@ -144,8 +144,9 @@ func (t *Tracker) Restart() { t.floor, t.recent, t.latest = 0, 0, 0 }
 // MayJoin reports whether a replica may join the in-sync set. From then on, trims wait for it.
 //
 // A damaged replica may always join, because the cluster adds it only if writes need it or no replica is intact. The
-// partition's tables must not stop for a machine.
-func (t *Tracker) MayJoin(r *topology.Replica) bool {
+// partition's tables must not stop for a machine. For the same reason, a replica with a state need not keep up, or even
+// have opened it, if isNeeded says that the partition lacks MinInSyncReplicas.
+func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 	f := t.followers[r.Node]
 	if f == nil {
 		return false
@@ -153,7 +154,7 @@ func (t *Tracker) MayJoin(r *topology.Replica) bool {
 	report := f.report
 	hasState := report.Activity != Missing && report.Session == r.Session && report.Synced >= t.floor
 	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report)
-	if !r.Damaged() && !(hasState && (keepsUp || report.Activity == Undeclared)) {
+	if !r.Damaged() && !(hasState && (keepsUp || isNeeded || report.Activity == Undeclared)) {
 		return false
 	}
 	f.joining = r.LogSession()

@@ -108,8 +108,12 @@ func TestMayJoin(t *testing.T) {
 			s.partition.Replica("c").Integrity = topology.IntegrityDamaged
 		}
 		s.update()
-		if got := s.MayJoin(s.partition.Replica("c")); got != tc.want {
+		if got := s.MayJoin(s.partition.Replica("c"), false); got != tc.want {
 			t.Errorf("%s: got %v", tc.name, got)
+		}
+		hasState := tc.report.Synced >= s.floor
+		if got := s.MayJoin(s.partition.Replica("c"), true); got != (hasState || tc.damaged) {
+			t.Errorf("%s, and writes need it: got %v", tc.name, got)
 		}
 	}
 }
@@ -140,7 +144,8 @@ func TestTracker_NeverTrimsPastAnInSyncReplica(t *testing.T) {
 			},
 			"commit the trim": func(*rapid.T) { s.floor, trimInFlight = max(s.floor, trimInFlight), 0 },
 			"propose a join": func(t *rapid.T) {
-				if r := follower(t); r.State != topology.ReplicaInSync && s.MayJoin(r) {
+				isNeeded := rapid.Bool().Draw(t, "needed")
+				if r := follower(t); r.State != topology.ReplicaInSync && s.MayJoin(r, isNeeded) {
 					joins[r.Node] = r.LogSession()
 				}
 			},
