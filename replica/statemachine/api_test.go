@@ -75,7 +75,9 @@ func TestPropose_NeedsMinInSyncReplicas(t *testing.T) {
 		c.add(0, "alice", 1)
 		owner := c.ownerOf("alice")
 		c.WaitHealthy()
-		c.openTime.Store(int64(4 * time.Second)) // Their replacements need that long.
+		if err := c.Node(owner).Admin().Configure(t.Context(), clusterkit.Settings{HealAfter: -1}); err != nil {
+			t.Fatal(err)
+		}
 		for _, r := range c.partitionOf("alice").Replicas {
 			if r.Node != nodeID(owner) {
 				c.Kill(nodeNumber(r.Node))
