@@ -59,10 +59,13 @@ func newClusterWithRoles(t *testing.T) *cluster {
 }
 
 // fetch returns the status and the body of a GET request to node 0.
-func (c *cluster) fetch(path, token string) (int, string) {
+func (c *cluster) fetch(path, token string) (int, string) { return c.send(http.MethodGet, path, token) }
+
+// send returns the status and the body of a request to node 0.
+func (c *cluster) send(method, path, token string) (int, string) {
 	conn := must(c.Network(1).DialContext(c.t.Context(), "10.0.0.1:8080"))
 	defer conn.Close()
-	request := must(http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://10.0.0.1:8080"+path, nil))
+	request := must(http.NewRequestWithContext(c.t.Context(), method, "http://10.0.0.1:8080"+path, nil))
 	request.Header.Set("Authorization", "Bearer "+token)
 	if err := request.Write(conn); err != nil {
 		c.t.Fatal(err)
@@ -302,6 +305,22 @@ func TestVerify_FindsAnApplyThatIsNotDeterministic(t *testing.T) {
 		c.Restart(victim)
 		c.check()
 		wantEqualReplicas()
+	})
+}
+
+// A request over HTTP runs in the role of its client, and no role may add a request for checksums to the log.
+func TestVerify_ComparesMachinesForAnOperator(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newClusterWithRoles(t)
+		c.addToAll(1)
+		c.awaitProblems("", 0)
+		status, body := c.send(http.MethodPost, "/verify", operatorToken)
+		if status != http.StatusOK || !strings.Contains(body, `"done":true`) || strings.Contains(body, machineName) {
+			t.Errorf("got status %d and %s, want a report without findings", status, body)
+		}
+		if status, _ := c.send(http.MethodPost, "/verify", readerToken); status != http.StatusForbidden {
+			t.Errorf("a reader gets status %d", status)
+		}
 	})
 }
 
