@@ -98,8 +98,8 @@ groups:
         expr: max by (job, node) (increase(clusterkit_damage_found_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.node }} has found damaged data"
-          description: "The repair is automatic. Check the disk, and replace it if damage returns."
+          summary: "{{ $labels.job }}: {{ $labels.node }} has found damaged data, or a state machine has stopped there"
+          description: "Its log says which. After damage, the repair is automatic: check the disk, and replace it if damage returns. For a state machine, the log has the error: fix its cause."
       - alert: ClusterKitDamageNotRepaired
         expr: max by (job) (clusterkit_data_problems{kind=~"damaged|rebuilding"}) > 0
         for: 15m

@@ -27,8 +27,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kv, node: n2}
             exp_annotations:
-              summary: "kv: n2 has found damaged data"
-              description: "The repair is automatic. Check the disk, and replace it if damage returns."
+              summary: "kv: n2 has found damaged data, or a state machine has stopped there"
+              description: "Its log says which. After damage, the repair is automatic: check the disk, and replace it if damage returns. For a state machine, the log has the error: fix its cause."
       - {eval_time: 70m, alertname: ClusterKitDamageFound}
   - name: 2 replicas are still damaged
     interval: 1m

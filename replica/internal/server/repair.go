@@ -88,10 +88,11 @@ func (s *Server) installPatch(patch *repair.Patch) error {
 // the health of the state machines. It first saves each change of the diverged spans, so that a restart does not forget
 // the reason for a flag.
 func (s *Server) reportDamage() {
-	var reports map[int]bool
+	var ofTables, reports map[int]bool
 	var divergence, savedDivergence string
 	differs := func() bool {
-		reports = s.engine.Replication.Repairs().Reports()
+		ofTables = s.engine.Replication.Repairs().Reports()
+		reports = maps.Clone(ofTables)
 		s.addMachineDamage(reports)
 		divergence = s.engine.Replication.Divergence()
 		return divergence != savedDivergence || (len(reports) > 0 && s.topology.Active(s.config.Host.ID()))
@@ -108,7 +109,7 @@ func (s *Server) reportDamage() {
 		err := s.config.Host.ReportDamage(ctx, reports)
 		cancel()
 		if err == nil {
-			s.logDamageReports(reports)
+			s.logDamageReports(reports, ofTables)
 		} else if s.ctx.Err() == nil {
 			s.logger.Warn("reporting damaged replicas failed", "error", err)
 		}
@@ -118,14 +119,22 @@ func (s *Server) reportDamage() {
 	}
 }
 
-func (s *Server) logDamageReports(reports map[int]bool) {
-	var damaged, repaired []int
+// logDamageReports logs the committed reports. Damage that is not in ofTables is that of a state machine.
+func (s *Server) logDamageReports(reports, ofTables map[int]bool) {
+	var damaged, stopped, repaired []int
 	for _, partition := range slices.Sorted(maps.Keys(reports)) {
-		if reports[partition] {
-			damaged = append(damaged, partition)
-		} else {
+		switch {
+		case !reports[partition]:
 			repaired = append(repaired, partition)
+		case ofTables[partition]:
+			damaged = append(damaged, partition)
+		default:
+			stopped = append(stopped, partition)
 		}
+	}
+	if len(stopped) > 0 {
+		s.logger.Warn("local replicas count as damaged, because a state machine does not apply its log",
+			"partitions", stopped)
 	}
 	if len(damaged) > 0 {
 		s.logger.Warn("local replicas are damaged, and the node repairs them", "partitions", damaged)
