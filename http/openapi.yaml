@@ -62,6 +62,7 @@ paths:
                 required: [count, replication_factor, version, states, moves, nodes, primaries, replicas]
                 properties:
                   refusing_writes: {$ref: "#/components/schemas/RefusingWrites"}
+                  has_state_machines: {type: boolean, description: Absent if false. GET /tables has their sizes.}
                   count: {type: integer}
                   replication_factor: {type: integer}
                   version: {type: integer}
@@ -1086,7 +1087,7 @@ components:
       description: A route, job or state machine that no node serves, or a job, forward or state machine that keeps failing.
       required: [kind, node, text]
       properties:
-        kind: {type: string, enum: [undeclared, job_failing, disconnected, forwards_failing, machine_stopped, machine_undeclared]}
+        kind: {type: string, enum: [undeclared, job_failing, disconnected, forwards_failing, machine_stopped, machine_copy_failing, machine_undeclared]}
         node: {type: string, description: The node that has the problem}
         workload_kind: {type: string, enum: [route, job, singleton]}
         name: {type: string, description: The name of the route or job or state machine}

@@ -181,6 +181,9 @@ func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request) er
 	if refusing := describeRefusingWrites(t); refusing != nil {
 		stats["refusing_writes"] = refusing
 	}
+	if t.HasMachines() {
+		stats["has_state_machines"] = true
+	}
 	return writeOK(w, stats)
 }
 

@@ -11,7 +11,7 @@ type ServiceProblem struct {
 	Node string
 	// Workload is the route, job or singleton. It is zero for ServiceDisconnected and for a state machine.
 	Workload Workload `json:",omitzero"`
-	// Machine is the name of the state machine, for ServiceMachineStopped and ServiceMachineUndeclared.
+	// Machine is the name of the state machine, for the kinds that begin with ServiceMachine.
 	Machine string `json:",omitempty"`
 	// Command is the index of the command that the machine of Partition cannot apply, or 0 if no command is the cause.
 	Command uint64 `json:",omitempty"`
@@ -21,7 +21,7 @@ type ServiceProblem struct {
 	Partitions int `json:",omitempty"`
 	// Partition is the index of the first of those partitions.
 	Partition int `json:",omitempty"`
-	// Failures counts the failed calls or forwards since the problem began. It may be a minute old.
+	// Failures counts the failed calls, forwards or copies since the problem began. It may be a minute old.
 	Failures uint64 `json:",omitempty"`
 	// Error is the printable beginning of the last error, and as old as Failures. It may contain the application's
 	// secrets.
@@ -44,6 +44,9 @@ const (
 	// ServiceMachineStopped means that replicas of a state machine do not apply their logs: the machine has returned an
 	// error, panics, hangs, or has lost its state. Those replicas also count as damaged.
 	ServiceMachineStopped ServiceProblemKind = "machine_stopped"
+	// ServiceMachineCopyFailing means that new or returning replicas of a state machine keep failing to get a snapshot,
+	// so they cannot join the in-sync set.
+	ServiceMachineCopyFailing ServiceProblemKind = "machine_copy_failing"
 	// ServiceMachineUndeclared means that primaries do not declare a state machine that other active nodes declare, so
 	// its calls fail in their partitions. That is normal while a rollout adds or removes it.
 	ServiceMachineUndeclared ServiceProblemKind = "machine_undeclared"
@@ -73,6 +76,9 @@ func (p ServiceProblem) String() string {
 		return fmt.Sprintf("state machine %q has stopped on %s, in %s: %s; fix the build or the disk; "+
 			"if no replica is intact, clusterkit promote PRIMARY %s discards what cannot be applied; "+
 			"after a hang, also restart %[2]s", p.Machine, p.Node, where, cause, PartitionID(p.Partition))
+	case ServiceMachineCopyFailing:
+		return fmt.Sprintf("%s has failed %d times to copy state machine %q in %s, and keeps trying: %s",
+			p.Node, p.Failures, p.Machine, where, cause)
 	case ServiceJobFailing:
 		return fmt.Sprintf("%v has failed %d times on %s, in %s: %s", p.Workload, p.Failures, p.Node, where, cause)
 	case ServiceDisconnected:

@@ -52,7 +52,7 @@ type statusJSON struct {
 	// NotReady explains why the queried node has no leader. It is empty if there is a leader.
 	NotReady string `json:"not_ready,omitempty"`
 	rebalanceStatus
-	copyStatus
+	storageStatus
 	httpjson.Upgrade
 }
 
@@ -100,15 +100,16 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Nodes []statusNode `json:"nodes"`
 	}
 	var stats struct {
-		States     map[topology.PartitionState]int `json:"states"`
-		Moves      int                             `json:"moves"`
-		Primaries  httpjson.Spread                 `json:"primaries"`
-		Replicas   httpjson.Spread                 `json:"replicas"`
-		Waiting    []httpjson.Waiting              `json:"waiting"`
-		Refusing   *httpjson.RefusingWrites        `json:"refusing_writes"`
-		Problems   []httpjson.DataProblem          `json:"data_problems"`
-		Singletons []httpjson.Singleton            `json:"singletons"`
-		Service    []httpjson.ServiceProblem       `json:"service_problems"`
+		States      map[topology.PartitionState]int `json:"states"`
+		Moves       int                             `json:"moves"`
+		Primaries   httpjson.Spread                 `json:"primaries"`
+		Replicas    httpjson.Spread                 `json:"replicas"`
+		Waiting     []httpjson.Waiting              `json:"waiting"`
+		Refusing    *httpjson.RefusingWrites        `json:"refusing_writes"`
+		Problems    []httpjson.DataProblem          `json:"data_problems"`
+		Singletons  []httpjson.Singleton            `json:"singletons"`
+		Service     []httpjson.ServiceProblem       `json:"service_problems"`
+		HasMachines bool                            `json:"has_state_machines"`
 	}
 	var leader struct {
 		ID string `json:"leader_id"`
@@ -170,7 +171,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
 		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, Upgrade: upgrade,
 		DataProblems: stats.Problems, Singletons: stats.Singletons, RefusingWrites: stats.Refusing,
-		ServiceProblems: stats.Service, copyStatus: c.fetchCopies(ctx, nodes.Nodes, stats.Service),
+		ServiceProblems: stats.Service, storageStatus: c.fetchStorage(ctx, nodes.Nodes, stats.HasMachines),
 	}, nil
 }
 
@@ -248,7 +249,7 @@ func printStatus(out io.Writer, s statusJSON) {
 		}
 	}
 	printSingletons(out, s.Singletons)
-	s.copyStatus.print(out)
+	s.storageStatus.print(out)
 	s.rebalanceStatus.print(out)
 	safePrintf(out, "\n")
 	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)

@@ -9,39 +9,59 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 )
 
 // maxListedCopies limits how many copies status prints as text.
 const maxListedCopies = 20
 
-// copyStatus is the progress of the running copies of tables and state machines.
-type copyStatus struct {
-	Copies []api.CopyStats `json:"copies,omitempty"`
-	// CopiesError says why the progress is unknown.
-	CopiesError string `json:"copies_error,omitempty"`
+// storageStatus has the sizes of the state machines, and the progress of the running copies.
+type storageStatus struct {
+	Machines []machineSize `json:"state_machines,omitempty"`
+	// Unreachable has the nodes that are missing from those sizes.
+	Unreachable []api.MissingNode `json:"state_machines_unreachable,omitempty"`
+	Copies      []api.CopyStats   `json:"copies,omitempty"`
+	// StorageError says why the sizes and the progress are unknown.
+	StorageError string `json:"storage_error,omitempty"`
 }
 
-// fetchCopies returns the progress of the copies. GET /tables queries every node, so fetchCopies skips the request
-// if no active node has a learner or a state machine that has stopped.
-func (c *statusCmd) fetchCopies(
-	ctx context.Context, nodes []statusNode, problems []httpjson.ServiceProblem,
-) copyStatus {
-	isStopped := func(p httpjson.ServiceProblem) bool { return p.Kind == topology.ServiceMachineStopped }
+// machineSize is the size of a state machine's directories and logs on its primaries.
+type machineSize struct {
+	Name     string `json:"name"`
+	Bytes    int64  `json:"bytes"`
+	LogBytes int64  `json:"log_bytes"`
+}
+
+// fetchStorage returns the sizes and the progress. GET /tables queries every node, so fetchStorage skips the request
+// if the cluster has no state machine, and no active node has a learner.
+func (c *statusCmd) fetchStorage(ctx context.Context, nodes []statusNode, hasMachines bool) storageStatus {
 	isCopying := func(n statusNode) bool { return n.Learners > 0 && n.Status == topology.NodeActive.String() }
-	if !slices.ContainsFunc(nodes, isCopying) && !slices.ContainsFunc(problems, isStopped) {
-		return copyStatus{}
+	if !hasMachines && !slices.ContainsFunc(nodes, isCopying) {
+		return storageStatus{}
 	}
 	report, err := c.getTableReport(ctx)
 	if err != nil {
-		return copyStatus{CopiesError: err.Error()}
+		return storageStatus{StorageError: err.Error()}
 	}
-	return copyStatus{Copies: report.Copies}
+	status := storageStatus{Copies: report.Copies}
+	for _, table := range report.Tables {
+		if table.Kind == api.KindStateMachine {
+			size := machineSize{Name: table.Name, Bytes: table.Bytes, LogBytes: table.LogBytes}
+			status.Machines, status.Unreachable = append(status.Machines, size), report.Unreachable
+		}
+	}
+	return status
 }
 
-func (s copyStatus) print(out io.Writer) {
-	if s.CopiesError != "" {
-		safePrintf(out, "copying     the progress is unknown: %s\n", s.CopiesError)
+func (s storageStatus) print(out io.Writer) {
+	if s.StorageError != "" {
+		safePrintf(out, "storage     the sizes and the progress of copies are unknown: %s\n", s.StorageError)
+	}
+	for _, m := range s.Machines {
+		safePrintf(out, "machine     %s: %s of state, %s of log", m.Name, formatBytes(m.Bytes), formatBytes(m.LogBytes))
+		if len(s.Unreachable) > 0 {
+			safePrintf(out, ", on the nodes that have responded")
+		}
+		safePrintf(out, "\n")
 	}
 	for i, c := range s.Copies {
 		if i == maxListedCopies {

@@ -33,7 +33,7 @@ func TestStatus_SucceedsWithoutCopyProgress(t *testing.T) {
 	t.Parallel()
 	addr := startFakeNode(t, map[string]http.HandlerFunc{"/tables": http.NotFound})
 	_, out, _ := runCLI(t.Context(), "status", "--addr", addr)
-	wantContains(t, "status", out, "the progress is unknown", "NODE")
+	wantContains(t, "status", out, "the progress of copies are unknown", "NODE")
 }
 
 func TestStatus_ShowsLaggingReplicas(t *testing.T) {

@@ -23,7 +23,7 @@ func startMachineNode(t *testing.T) (addr string) {
 			`"failed_command":"4611686018427387907","problem":"a bug"},` +
 			`{"partition":3,"node":"node-2","phase":"copying","copy":` + snapshot + `}]}`),
 		"/partitions": respond(`{"count":1,"partitions":[{"id":"partition-3"}]}`),
-		"/partitions/stats": respond(`{"states":{},"service_problems":[` +
+		"/partitions/stats": respond(`{"states":{},"has_state_machines":true,"service_problems":[` +
 			`{"kind":"machine_stopped","node":"node-1","name":"ledger","text":"ledger has stopped"}]}`),
 		"/verify": respondWith(http.StatusOK, "application/x-ndjson", `{"done":true,"uncompared_machines":["ledger"]}`),
 	})
@@ -33,7 +33,10 @@ func TestCommands_ShowStateMachines(t *testing.T) {
 	t.Parallel()
 	addr := startMachineNode(t)
 	for command, want := range map[string][]string{
-		"status":     {"ledger has stopped", `"ledger" of partition-3 to node-2: 1.0 KiB of 4.0 KiB left, about 2s`},
+		"status": {
+			"ledger has stopped", "machine     ledger: 3.0 KiB of state, 2.0 KiB of log\n",
+			`"ledger" of partition-3 to node-2: 1.0 KiB of 4.0 KiB left, about 2s`,
+		},
 		"table list": {"state machine", "3.0 KiB"},
 		"table describe ledger": {
 			"commands/s", "2.0 KiB", "node-1 (primary)", "4611686018427387905", "stopped: a bug", "copying: 1.0 KiB of",

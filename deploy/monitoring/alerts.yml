@@ -59,6 +59,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the state machine {{ $labels.name }} has stopped on {{ $value }} nodes"
           description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit promote discards the command. After a hang, also restart the nodes."
+      - alert: ClusterKitMachineCopyFailing
+        expr: max by (job, name) (clusterkit_service_problems{kind="machine_copy_failing"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} nodes cannot copy the state machine {{ $labels.name }}"
+          description: "clusterkit status names the nodes and the error. Check the free space of the receiver and of the sources."
       - alert: ClusterKitForwardsFailing
         expr: max by (job) (clusterkit_service_problems{kind=~"disconnected|forwards_failing"}) > 0
         for: 1m

@@ -61,6 +61,20 @@ tests:
               summary: "kv: no node serves rooms in some partitions"
               description: "Their primaries do not declare it. Finish the rollout, or declare it on every node."
       - {eval_time: 37m, alertname: ClusterKitWorkloadNotServed}
+  - name: 2 nodes cannot copy a state machine
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="machine_copy_failing", name="ledger"}', values: '_x5 2x30 stale'}
+    alert_rule_test:
+      - {eval_time: 19m, alertname: ClusterKitMachineCopyFailing}
+      - eval_time: 20m
+        alertname: ClusterKitMachineCopyFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kv, name: ledger}
+            exp_annotations:
+              summary: "kv: 2 nodes cannot copy the state machine ledger"
+              description: "clusterkit status names the nodes and the error. Check the free space of the receiver and of the sources."
+      - {eval_time: 70m, alertname: ClusterKitMachineCopyFailing}
   - name: a state machine has stopped, and some primaries lack another
     interval: 1m
     input_series:

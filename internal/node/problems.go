@@ -42,7 +42,7 @@ func (n *Node) reportProblems(ctx context.Context, m *member) error {
 // ownProblems returns what keeps failing on this node, as far as it fits into Node.Problems.
 func (n *Node) ownProblems(t *topology.Topology) (problems []topology.ServiceProblem) {
 	if tables := n.Stores.attachedTables(); tables != nil {
-		for _, problem := range tables.StoppedMachines() {
+		for _, problem := range tables.MachineProblems() {
 			problem.Error = failures.PrintableError(problem.Error)
 			problems = append(problems, problem)
 		}

@@ -66,9 +66,9 @@ type Service interface {
 	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
 	// Verify checks all replicas of the cluster. It calls progress on the caller's goroutine.
 	Verify(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error)
-	// StoppedMachines returns a problem for each state machine whose local replicas do not all apply their logs, sorted
-	// by name. Its Error may have any length and content. The caller owns the result.
-	StoppedMachines() []topology.ServiceProblem
+	// MachineProblems returns the problems of the local replicas that have stopped or fail to copy a snapshot, sorted
+	// by name. An Error may have any length and content. The caller owns the result.
+	MachineProblems() []topology.ServiceProblem
 	// SplitObstacle returns why this node could not split its state machines and what to do about it, or "".
 	SplitObstacle() string
 	// Collect sends the current metrics.

@@ -136,6 +136,8 @@ func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
 			}
 			c.wantText(path, body, fmt.Sprintf(`"%d"`, index))
 		}
+		_, stats := c.fetch("/partitions/stats", readerToken)
+		c.wantText("the statistics", stats, `"has_state_machines"`)
 		_, metrics := c.fetch("/metrics", operatorToken)
 		c.wantText("the metrics", metrics, `service_problems{kind="machine_stopped",name="counters"} 3`,
 			`machine_replicas{machine="counters",phase="stopped"} 1`)
@@ -186,6 +188,24 @@ func (c *cluster) awaitTrims() {
 		return !slices.ContainsFunc(c.Running(), func(node int) bool {
 			return slices.ContainsFunc(c.manager(node).Statuses(), func(s machine.Status) bool { return s.Floor == 0 })
 		})
+	})
+}
+
+func TestHealth_SaysWhyALearnerCannotCopy(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, onDisk, 3, smallLog)
+		c.awaitTrims()
+		c.Kill(2)
+		c.addToAll(1) // The replicas of node 2 leave the in-sync sets.
+		c.deleteTree(machine.Dir(c.DataDir(2)))
+		c.beforeSave.Store(new(func(string, *counterState) error { return errors.New("the disk is full") }))
+		c.Restart(2)
+		problem := c.awaitProblems(topology.ServiceMachineCopyFailing, 1)[0]
+		c.wantText("the problem", problem.String(), nodeID(2)+" has failed", "the disk is full")
+
+		c.beforeSave.Store(nil)
+		c.awaitProblems("", 0)
+		c.check()
 	})
 }
 

@@ -127,9 +127,10 @@ func ValidateProblems(nodeID string, problems []ServiceProblem) error {
 		fitsKind := (p.Kind == ServiceJobFailing && hasWorkload && p.Peer == "") ||
 			(p.Kind == ServiceDisconnected && p.Workload == Workload{} && hasPeer) ||
 			(p.Kind == ServiceForwardsFailing && hasWorkload && hasPeer)
-		if p.Kind == ServiceMachineStopped || p.Machine != "" || p.Command != 0 {
+		isOfMachine := p.Kind == ServiceMachineStopped || p.Kind == ServiceMachineCopyFailing
+		if isOfMachine || p.Machine != "" || p.Command != 0 {
 			hasMachine := p.Machine != "" && textcheck.IsPrintable(p.Machine, MaxTableNameBytes)
-			fitsKind = p.Kind == ServiceMachineStopped && hasMachine && p.Workload == Workload{} && p.Peer == ""
+			fitsKind = isOfMachine && hasMachine && p.Workload == Workload{} && p.Peer == ""
 		}
 		switch {
 		case p.Node != nodeID:

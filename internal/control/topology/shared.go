@@ -101,12 +101,13 @@ const (
 	ProblemLowSpace          = public.ProblemLowSpace
 	ProblemUnfinishedRestore = public.ProblemUnfinishedRestore
 
-	ServiceUndeclared        = public.ServiceUndeclared
-	ServiceJobFailing        = public.ServiceJobFailing
-	ServiceDisconnected      = public.ServiceDisconnected
-	ServiceForwardsFailing   = public.ServiceForwardsFailing
-	ServiceMachineStopped    = public.ServiceMachineStopped
-	ServiceMachineUndeclared = public.ServiceMachineUndeclared
+	ServiceUndeclared         = public.ServiceUndeclared
+	ServiceJobFailing         = public.ServiceJobFailing
+	ServiceDisconnected       = public.ServiceDisconnected
+	ServiceForwardsFailing    = public.ServiceForwardsFailing
+	ServiceMachineStopped     = public.ServiceMachineStopped
+	ServiceMachineCopyFailing = public.ServiceMachineCopyFailing
+	ServiceMachineUndeclared  = public.ServiceMachineUndeclared
 
 	WorkloadRoute     = public.WorkloadRoute
 	WorkloadJob       = public.WorkloadJob

@@ -9,34 +9,48 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
-// Problems explains the damage that the monitor reports. It returns one problem for each machine that has damaged
-// replicas on this node, with the cause in the first of them. The result is sorted by name.
+// Problems explains the damage that the monitor reports, and names the learners whose copies keep failing. It returns
+// one problem for each machine and kind, with the cause in the first of its replicas. The result is sorted by name.
 func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 	t := m.host.Topology()
 	for _, g := range *m.registry.Load() {
-		problem := topology.ServiceProblem{
-			Kind: topology.ServiceMachineStopped, Node: m.host.ID(), Machine: g.record.Name,
-		}
+		byKind := make(map[topology.ServiceProblemKind]topology.ServiceProblem)
 		for _, partition := range slices.Sorted(maps.Keys(g.replicas)) {
 			if partition >= len(t.Partitions) {
 				continue // The engine has split before the node has published the topology.
 			}
-			r, p := g.replicas[partition], t.Partitions[partition]
-			if own := p.Replica(problem.Node); own == nil || r.health(p, own) != server.MachinesDamaged {
+			problem, exists := g.replicas[partition].problem(t.Partitions[partition])
+			if !exists {
 				continue
 			}
-			if problem.Partitions == 0 {
-				cause := r.causeOfDamage()
-				problem.Partition, problem.Command, problem.Error = partition, cause.index, cause.text
-			}
+			problem = cmp.Or(byKind[problem.Kind], problem)
 			problem.Partitions++
+			byKind[problem.Kind] = problem
 		}
-		if problem.Partitions > 0 {
-			problems = append(problems, problem)
-		}
+		problems = slices.AppendSeq(problems, maps.Values(byKind))
 	}
-	slices.SortFunc(problems, func(a, b topology.ServiceProblem) int { return cmp.Compare(a.Machine, b.Machine) })
+	slices.SortFunc(problems, func(a, b topology.ServiceProblem) int {
+		return cmp.Or(cmp.Compare(a.Machine, b.Machine), cmp.Compare(a.Kind, b.Kind))
+	})
 	return problems
+}
+
+// problem returns what is wrong with the replica in its partition p, without the count of partitions.
+func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProblem, exists bool) {
+	own := p.Replica(r.manager.host.ID())
+	if own == nil {
+		return problem, false
+	}
+	problem = topology.ServiceProblem{Node: own.Node, Machine: r.machine.record.Name, Partition: r.partition}
+	if r.health(p, own) == server.MachinesDamaged {
+		cause := r.causeOfDamage()
+		problem.Kind, problem.Command, problem.Error = topology.ServiceMachineStopped, cause.index, cause.text
+		return problem, true
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	problem.Kind, problem.Failures, problem.Error = topology.ServiceMachineCopyFailing, r.copyAttempts, r.copyProblem
+	return problem, r.phase == PhaseCopying && r.copyAttempts >= conclusiveCopies
 }
 
 // causeOfDamage returns why a replica is damaged. It is empty if the replica has just recovered.

@@ -75,6 +75,8 @@ type replica struct {
 	copyProblem string
 	// failedCopies counts the rounds of requests in a row in which no replica has offered a snapshot.
 	failedCopies int
+	// copyAttempts counts the failed rounds since the last copy, whatever their reason.
+	copyAttempts uint64
 	step         step
 	// savingSince is when the snapshot for a checkpoint has begun, or zero if none is being saved.
 	savingSince time.Time

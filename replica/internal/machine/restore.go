@@ -136,6 +136,7 @@ func (a *applier) replaceState() error {
 	isNew := a.copyProblem != err.Error()
 	a.copyProblem = err.Error()
 	a.failedCopies++
+	a.copyAttempts++
 	a.mu.Unlock()
 	if isNew {
 		a.manager.logger.Warn("copying a state machine failed", a.logAttrs("error", err)...)

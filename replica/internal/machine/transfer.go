@@ -215,7 +215,7 @@ func (a *applier) copyFromPeer(minIndex uint64) error {
 		a.needsCopy = false
 		a.ahead.copiedIn = t.Partitions[a.partition].Epoch
 		a.copies.Add(1)
-		a.update(func() { a.copyProblem, a.failedCopies, a.log.fits = "", 0, false })
+		a.update(func() { a.copyProblem, a.failedCopies, a.copyAttempts, a.log.fits = "", 0, 0, false })
 		wakeup.Signal(a.manager.untidy)
 		a.manager.logger.Info("copied a state machine",
 			a.logAttrs("from", node, "bytes", a.copied.Load(), "command", a.dir.Manifest().Index)...)

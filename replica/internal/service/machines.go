@@ -32,8 +32,8 @@ func (s *Service) Machines() *machine.Manager {
 	return s.machines
 }
 
-// StoppedMachines implements tablehost.Service.
-func (s *Service) StoppedMachines() []topology.ServiceProblem {
+// MachineProblems implements tablehost.Service.
+func (s *Service) MachineProblems() []topology.ServiceProblem {
 	if !s.running.Load() {
 		return nil
 	}
