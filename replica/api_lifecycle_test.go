@@ -359,8 +359,10 @@ func (l *apiLab) writeBlobs(a *apiTables, keys, count int) (check func(*apiTable
 	l.T.Helper()
 	blob := make([]byte, 256<<10)
 	last := make(map[string]byte)
+	random := rand.NewChaCha8([32]byte{})
 	for i := range count {
 		key := fmt.Sprint("blob-", i%keys)
+		_, _ = random.Read(blob) // A catch-up would compress anything else. It never fails.
 		blob[0] = byte(i)
 		last[key] = blob[0]
 		must(l.T, a.blobs.Set(l.ctx, key, blob))

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -87,7 +88,9 @@ func (l *apiLab) keepWriting(key string, bytes int, interval time.Duration) (sto
 	var written atomic.Int64
 	writer.Go(func() {
 		value := make([]byte, bytes)
+		random := rand.NewChaCha8([32]byte{})
 		for ticks := time.Tick(interval); ctx.Err() == nil; <-ticks {
+			_, _ = random.Read(value) // As in writeBlobs.
 			if l.on(1).blobs.Set(ctx, key, value) == nil {
 				written.Add(int64(len(value)))
 			}
