@@ -15,6 +15,7 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -83,6 +84,9 @@ type apiClient struct {
 
 	// clusterID, if set, makes a node of another cluster reject the requests.
 	clusterID string
+	// offersCredentials repeats even a successful request with the user's credentials, for a public document that
+	// tells an operator more.
+	offersCredentials bool
 
 	dial func(ctx context.Context, network, addr string) (net.Conn, error) // set by tests; nil uses net.Dialer
 	// headerTimeout limits the wait for the header of a response. Default: responseTimeout.
@@ -247,7 +251,7 @@ func (a apiClient) doAuthenticated(client *http.Client, req *http.Request, token
 	switch {
 	case token == "" && a.Cert == "":
 		retried, err = a.retryAsLocalUser(client, req, resp.StatusCode)
-	case token != "" && mayBeRateLimited(resp):
+	case token != "" && (a.offersCredentials || mayBeRateLimited(resp)):
 		retried, _ = httpauth.RetryWithToken(client, req, token, a.TokenInClear) // resp explains a failure better.
 	}
 	if retried == nil && err == nil {
@@ -270,9 +274,8 @@ func isFromTable(resp *http.Response) bool { return valueTypeOf(resp.Header) != 
 // that it can read the node's data directory. It returns nil, nil if the status does not call for
 // a retry, or if local authentication fails.
 func (a apiClient) retryAsLocalUser(client *http.Client, req *http.Request, status int) (*http.Response, error) {
-	switch status {
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusServiceUnavailable:
-	default:
+	rejections := []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusServiceUnavailable}
+	if !a.offersCredentials && !slices.Contains(rejections, status) {
 		return nil, nil
 	}
 	authenticated := false

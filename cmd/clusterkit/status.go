@@ -160,6 +160,9 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		stats.Service = nil
 		rebalance.Conflicts = nil
 	}
+	if len(stats.Service) > 0 {
+		stats.Service = c.withErrors(ctx, stats.Service)
+	}
 	notReady := ""
 	if leader.ID == "" {
 		notReady = c.notReadyReason(ctx)
@@ -173,6 +176,20 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		DataProblems: stats.Problems, Singletons: stats.Singletons, RefusingWrites: stats.Refusing,
 		ServiceProblems: stats.Service, storageStatus: c.fetchStorage(ctx, nodes.Nodes, stats.HasMachines),
 	}, nil
+}
+
+// withErrors asks for the problems again, now with the user's credentials, because only an operator gets their errors.
+// It returns the given problems on any failure.
+func (c *statusCmd) withErrors(ctx context.Context, problems []httpjson.ServiceProblem) []httpjson.ServiceProblem {
+	client := c.apiClient
+	client.offersCredentials = true
+	var stats struct {
+		Problems []httpjson.ServiceProblem `json:"service_problems"`
+	}
+	if err := client.get(ctx, "partitions/stats", nil, &stats); err != nil {
+		return problems
+	}
+	return stats.Problems
 }
 
 // notReadyReason returns the node's explanation of why it has no cluster or no leader.
@@ -238,10 +255,10 @@ func printStatus(out io.Writer, s statusJSON) {
 	for _, w := range s.Waiting {
 		safePrintf(out, "waiting     %s\n", w.Text)
 	}
+	printServiceProblems(out, s.ServiceProblems) // A state machine that has stopped is the cause of data problems.
 	for _, problem := range s.DataProblems {
 		safePrintf(out, "problem     %s\n", problem.Text)
 	}
-	printServiceProblems(out, s.ServiceProblems)
 	for _, n := range s.Nodes {
 		if n.Lagging > 0 {
 			safePrintf(out, "lagging     %s is behind in %d of its replicas, and writes do not wait for it: "+

@@ -36,6 +36,24 @@ func TestStatus_SucceedsWithoutCopyProgress(t *testing.T) {
 	wantContains(t, "status", out, "the progress of copies are unknown", "NODE")
 }
 
+// A node answers this read without credentials, and then omits the application's errors.
+func TestStatus_ShowsTheErrorsOfProblemsToAnOperator(t *testing.T) {
+	t.Parallel()
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/partitions/stats": func(w http.ResponseWriter, r *http.Request) {
+			text := "see the log"
+			if r.Header.Get("Authorization") == "Bearer operator" {
+				text = "last error: a bug"
+			}
+			respondWith(http.StatusOK, "application/json", `{"states":{},"service_problems":[{"text":"`+text+`"}]}`)(w, r)
+		},
+	})
+	for token, want := range map[string]string{"operator": "a bug", "reader": "see the log", "": "see the log"} {
+		_, out, _ := runCLI(t.Context(), "status", "--addr", addr, "--token", token)
+		wantContains(t, "status", out, want)
+	}
+}
+
 func TestStatus_ShowsLaggingReplicas(t *testing.T) {
 	t.Parallel()
 	addr := startFakeNode(t, map[string]http.HandlerFunc{
