@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
@@ -239,6 +240,70 @@ func TestDrain_KeepsTheStateOfAMachineThatHasStoppedEverywhere(t *testing.T) {
 			return c.status(0, 0).Phase == "" && c.status(1, 0).Phase == "" && c.status(2, 0).Phase == ""
 		})
 		c.awaitAllApplying()
+		c.check()
+	})
+}
+
+// pausingCounters has a Checksum that first calls pause.
+type pausingCounters struct {
+	*counters
+	pause func()
+}
+
+func (c pausingCounters) Checksum() (uint64, error) {
+	c.pause()
+	return c.counters.Checksum()
+}
+
+func TestChecksum_ThatHangsOnAFollowerDoesNotStopThePartition(t *testing.T) {
+	var victim atomic.Value
+	declare := func(node *clusterkit.ClusterKit, f *faults) app {
+		set := statemachine.New(node, machineName, func(dir string) (pausingCounters, error) {
+			c, err := f.open(node.GetMyNodeID(), dir)
+			return pausingCounters{counters: c, pause: func() {
+				for victim.Load() == node.GetMyNodeID() {
+					time.Sleep(time.Second)
+				}
+			}}, err
+		})
+		return app{Proposer: &set.Proposer}
+	}
+	runCustom(t, 3, 3, declare, func(t *testing.T, c *cluster) {
+		c.add(0, "alice", 1)
+		victim.Store(nodeID((c.ownerOf("alice") + 1) % 3))
+		defer victim.Store("")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		topology := tablehost.Of(c.Node(0)).Topology()
+		if _, err := c.manager(0).Checksums(ctx, topology, topology.Table(machineName), 0); err == nil {
+			t.Error("the comparison has not waited for the follower")
+		}
+		for range 8 {
+			c.add(0, "alice", 1)
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+func TestPromote_RollsBackAHangingCommandThatReturnsAfterItsDiscard(t *testing.T) {
+	runCustom(t, 3, 3, onDisk.with(smallLog), func(t *testing.T, c *cluster) {
+		c.add(0, "alice", 1)
+		resume := make(chan struct{})
+		c.onApply(func(_ string, command *command) error {
+			if command.Value.Note != "" {
+				<-resume
+			}
+			return nil
+		})
+		synced := add{Amount: 1000, Note: strings.Repeat("x", 4<<10)} // It is large enough for a Sync.
+		if _, err := c.App(0).Propose(t.Context(), "alice", synced); !errors.Is(err, replica.ErrUnknown) {
+			t.Errorf("the command returned %v, want ErrUnknown", err)
+		}
+		c.promote("alice")
+		time.Sleep(5 * time.Second) // The discard reaches all replicas.
+		close(resume)
+		c.awaitAllApplying()
+		c.add(0, "alice", 1)
 		c.check()
 	})
 }

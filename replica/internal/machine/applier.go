@@ -80,10 +80,7 @@ type applier struct {
 func (a *applier) run() {
 	defer close(a.done)
 	for a.ctx.Err() == nil {
-		a.mu.Lock()
-		rewrites := a.log.rewrites
-		a.mu.Unlock()
-
+		rewrites := a.logRewrites()
 		err := guard.Isolate(a.runSession)
 		switch {
 		case a.ctx.Err() != nil || err == nil:
@@ -511,7 +508,7 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 
 // applyEach sets batchResults. It starts again if Batch repeats its transaction.
 func (a *applier) applyEach(commands []format.Command) error {
-	started := time.Now()
+	started, rewrites := time.Now(), a.logRewrites()
 	a.batchResults = a.batchResults[:0]
 	for i, command := range commands[:min(len(commands), maxBatchCommands)] {
 		// A command that has failed starts a batch of its own, so that it does not roll the earlier ones back again.
@@ -526,6 +523,10 @@ func (a *applier) applyEach(commands []format.Command) error {
 			return fmt.Errorf("Apply: %w", err) //nolint:staticcheck // It is a name.
 		}
 		a.batchResults = append(a.batchResults, result)
+	}
+	// An operator may have discarded a command that hung. If every replica committed it now, no state would fit the log.
+	if time.Since(started) >= a.machine.ApplyTimeout && a.logRewrites() != rewrites {
+		return errors.New("the log has changed while the command was running")
 	}
 	return nil
 }

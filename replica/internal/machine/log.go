@@ -30,15 +30,17 @@ type logView struct {
 	rewrites uint64
 }
 
+// logRewrites returns logFacts.rewrites.
+func (r *replica) logRewrites() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.log.rewrites
+}
+
 // readLog calls read with the local log. What it has read is valid only if the error is nil.
 func (r *replica) readLog(read func(format.CommandLog, kv.Iterator) error) (view logView, err error) {
-	rewrites := func() uint64 {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.log.rewrites
-	}
 	server := r.manager.server
-	view.rewrites = rewrites()
+	view.rewrites = r.logRewrites()
 	server.Inspect(func(e *engine.Engine) {
 		view.LogStatus = e.Tables.LogStatus(r.partition, r.machine.record)
 		view.layout = e.Replication.Layout()
@@ -57,7 +59,7 @@ func (r *replica) readLog(read func(format.CommandLog, kv.Iterator) error) (view
 		server.Inspect(func(e *engine.Engine) { e.Replication.Repairs().ReportDamage(damage.Span) })
 		return view, errLogUnreadable
 	}
-	if rewrites() != view.rewrites || r.ctx.Err() != nil {
+	if r.logRewrites() != view.rewrites || r.ctx.Err() != nil {
 		return view, errLogUnreadable
 	}
 	return view, err

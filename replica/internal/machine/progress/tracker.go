@@ -77,8 +77,9 @@ type follower struct {
 	report Report
 	// joining is the last topology.Replica.LogSession for which MayJoin was true, or 0.
 	joining uint64
-	// keptUpAt is the last time at which the follower was not behind.
-	keptUpAt time.Duration
+	// keptUpAt is the last time at which the follower was not behind, and advancedAt the last at which it had applied
+	// another command.
+	keptUpAt, advancedAt time.Duration
 	// credit limits the new commands while isSlow is true.
 	isSlow bool
 	credit uint64
@@ -124,8 +125,12 @@ func (t *Tracker) observe(now time.Duration, f *follower, report Report) {
 	if !t.isBehind(report) {
 		f.keptUpAt = now
 	}
+	if earned > 0 {
+		f.advancedAt = now
+	}
 	wasSlow := f.isSlow
-	f.isSlow = now-f.keptUpAt > t.slowTimeout
+	// A follower that applies nothing, for example because its Checksum hangs, would stop the whole partition.
+	f.isSlow = now-f.keptUpAt > t.slowTimeout && now-f.advancedAt <= t.slowTimeout
 	switch {
 	case !wasSlow:
 		f.credit = earned

@@ -198,6 +198,19 @@ func TestAdmit_FollowsASlowFollowerAfterAWhile(t *testing.T) {
 	}
 }
 
+func TestAdmit_DoesNotWaitForAFollowerThatAppliesNothing(t *testing.T) {
+	t.Parallel()
+	s := newScene(topology.ReplicaInSync, topology.ReplicaInSync)
+	stuck := with(applying(0, 0), func(r *Report) { r.Lag, r.Commands = time.Second, 40 })
+	s.reports = map[string]Report{"a": applying(0, 0), "b": applying(0, 0), "c": stuck}
+	for ; s.now < 3*slowTimeout; s.now += time.Second {
+		s.update()
+		if node := s.Admit(); node != "" {
+			t.Fatalf("a command waits for %s after %v", node, s.now)
+		}
+	}
+}
+
 func TestVolume(t *testing.T) {
 	t.Parallel()
 	var v Volume
