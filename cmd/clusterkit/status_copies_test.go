@@ -45,7 +45,8 @@ func TestStatus_ShowsTheErrorsOfProblemsToAnOperator(t *testing.T) {
 			if r.Header.Get("Authorization") == "Bearer operator" {
 				text = "last error: a bug"
 			}
-			respondWith(http.StatusOK, "application/json", `{"states":{},"service_problems":[{"text":"`+text+`"}]}`)(w, r)
+			body := `{"states":{},"service_problems":[{"text":"` + text + `"}]}`
+			respondWith(http.StatusOK, "application/json", body)(w, r)
 		},
 	})
 	for token, want := range map[string]string{"operator": "a bug", "reader": "see the log", "": "see the log"} {
