@@ -59,8 +59,8 @@ type applier struct {
 
 	// needsCopy means that the directory must be replaced, although its manifest may fit the log.
 	needsCopy bool
-	// extraPatience is how much longer than usual the replica waits for a source to save a snapshot.
-	extraPatience time.Duration
+	// extraOfferTimeout is how much longer than usual the replica waits for a source to save a snapshot.
+	extraOfferTimeout time.Duration
 	// faults counts the recent faults. faultAt is the time of the last one, and failedCommand its command or 0.
 	faults        int
 	faultAt       time.Time

@@ -264,13 +264,13 @@ func (a *applier) copyFrom(node string, minIndex uint64) error {
 // awaitOffer waits until a source has saved its snapshot. A save function may hang, so the replica gives up at some
 // point. It may also just be slow, so the next source gets twice the time.
 func (a *applier) awaitOffer(conn net.Conn) error {
-	patience := a.machine.slowStepTimeout() + a.extraPatience
-	timer := time.AfterFunc(patience, func() { _ = conn.Close() })
+	timeout := a.machine.slowStepTimeout() + a.extraOfferTimeout
+	timer := time.AfterFunc(timeout, func() { _ = conn.Close() })
 	var response peerResponse
 	err := readMessage(conn, &response)
 	if !timer.Stop() {
-		a.extraPatience += patience
-		return fmt.Errorf("it has not saved a snapshot within %v", patience)
+		a.extraOfferTimeout += timeout
+		return fmt.Errorf("it has not saved a snapshot within %v", timeout)
 	}
 	if err == nil && response.Error != "" {
 		return errors.New(response.Error)
