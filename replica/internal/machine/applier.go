@@ -524,7 +524,7 @@ func (a *applier) applyEach(commands []format.Command) error {
 		}
 		a.batchResults = append(a.batchResults, result)
 	}
-	// An operator may have discarded a command that hung. If every replica committed it now, no state would fit the log.
+	// An operator may have discarded a command that hung. If all replicas committed it now, none would fit the log.
 	if time.Since(started) >= a.machine.ApplyTimeout && a.logRewrites() != rewrites {
 		return errors.New("the log has changed while the command was running")
 	}
