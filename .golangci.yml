@@ -386,10 +386,10 @@ linters:
     rules:
       - linters: [gosec]
         path: _test\.go$
-      # ClusterKit chooses the directories of a state machine. The manual shows this code, so it has no annotations.
+      # ClusterKit chooses the directories of a state machine. The manual shows the example, so it has no annotations.
       - linters: [gosec]
         text: G304
-        path: ^examples/kv/
+        path: ^examples/kv/|^bench/system/\w+_machine\.go
       # Raw strings, struct tags and the output of examples cannot be wrapped.
       - linters: [lll]
         source: "`|// Output:"

@@ -182,7 +182,8 @@ func TestDocs_SnippetsCompile(t *testing.T) {
 				line := strings.Count(text[:block[2]], "\n") + 1
 				if match := excerptHeader.FindStringSubmatch(code); match != nil {
 					if missing := missingParagraph(readText(t, match[1]), code[len(match[0]):]); missing != "" {
-						t.Errorf("%s:%d: %s lacks this code; make the same change in both:\n%s", page, line, match[1], missing)
+						t.Errorf("%s:%d: %s lacks this code; make the same change in both:\n%s",
+							page, line, match[1], missing)
 					}
 					continue
 				}

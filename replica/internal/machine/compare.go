@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -30,7 +29,6 @@ var errNoRunningReplica = errors.New("no running replica has a complete copy")
 // Compare compares the replicas of every machine in one partition, for "clusterkit verify". It also returns the names
 // of the machines that offer no checksum. Any node may call it, once it has authorized the client of ctx.
 func (m *Manager) Compare(ctx context.Context, partition int) (findings []api.Finding, uncompared []string) {
-	ctx = access.NewContext(ctx, nil) // No client may add a request for checksums to a log, so the node does.
 	t := m.host.Topology()
 	for _, record := range t.Tables {
 		if !record.Options.StateMachine {
