@@ -58,3 +58,15 @@ func TestDamagedLog_IsRepairedBeforeTheReplay(t *testing.T) {
 		c.check()
 	})
 }
+
+func TestPromote_NeverReplaysALogWithAHole(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newCluster(t, k, 3)
+		c.damageLog(0, 1, 2)
+		c.promote("alice")
+		// No command was synced, so the only consistent state that is left is the empty one.
+		c.totals["alice"] = 0
+		c.add(0, "alice", 1)
+		c.check()
+	})
+}

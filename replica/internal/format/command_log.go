@@ -3,6 +3,7 @@ package format
 import (
 	"bytes"
 	"encoding/binary"
+	"math"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -90,6 +91,22 @@ type Floor struct {
 // IsSet reports whether the log has been trimmed or restarted.
 func (f Floor) IsSet() bool { return f.Partitions != 0 }
 
+// IsBroken reports whether the log may have lost any of its keys; see MarkBroken.
+func (f Floor) IsBroken() bool { return f.Index == BrokenFloor }
+
+// BrokenFloor is the Floor.Index of a broken log. No state reaches it.
+const BrokenFloor = math.MaxUint64
+
+// MarkBroken records that keys of the log were discarded with a damaged file. Indexes have gaps, so a replay could not
+// notice the missing commands. Only a LogRestart makes the log usable again.
+func (l CommandLog) MarkBroken(w kv.Writer) {
+	w.Set(l.key(sectionFloor, 0), l.encodeFloor(BrokenFloor))
+}
+
+func (l CommandLog) encodeFloor(index uint64) []byte {
+	return wire.AppendInt(wire.AppendUint(nil, index), l.partitions)
+}
+
 func decodeFloor(b []byte) (Floor, error) {
 	d := wire.NewDecoder(b)
 	floor := Floor{Index: d.Uint(), Partitions: d.Int()}
@@ -98,10 +115,7 @@ func decodeFloor(b []byte) (Floor, error) {
 
 // AddChange adds the effects of a valid change to an entry. key is that of a command.
 func (l CommandLog) AddChange(entry *Builder, key string, change *protocol.LogChange) {
-	setFloor := func() {
-		floor := wire.AppendInt(wire.AppendUint(nil, change.Index), l.partitions)
-		entry.addBytes(ChangePut, l.key(sectionFloor, 0), floor)
-	}
+	setFloor := func() { entry.addBytes(ChangePut, l.key(sectionFloor, 0), l.encodeFloor(change.Index)) }
 	recordDiscard := func() {
 		entry.addBytes(ChangePut, l.key(sectionDiscarded, entry.Revision), wire.AppendUint(nil, change.Index))
 	}

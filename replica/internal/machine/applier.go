@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -429,6 +430,10 @@ func (a *applier) releaseWaiters() {
 func (a *applier) replay() error {
 	for {
 		p, err := a.awaitFit(a.last, a.seen, pageBytes)
+		if p.floor.IsBroken() && a.hasFit {
+			// The log is going to restart from a directory, so that must have all that the instance has.
+			err = cmp.Or(a.checkpointNow(), err)
+		}
 		if err != nil {
 			return err
 		}

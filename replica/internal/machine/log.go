@@ -83,6 +83,9 @@ const (
 // command. origin is statedir.State.Origin.
 func compare(status tablestate.LogStatus, floor format.Floor, applied, origin uint64, isInLog bool) fit {
 	isAhead := applied > status.Revision
+	if floor.IsBroken() {
+		isInLog = false
+	}
 	switch {
 	case isInLog || (floor.IsSet() && applied == floor.Index) || (!floor.IsSet() && applied == origin && !isAhead):
 		return fitContinues

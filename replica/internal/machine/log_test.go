@@ -14,6 +14,7 @@ func TestCompare(t *testing.T) {
 	follower := tablestate.LogStatus{Revision: 900, IsCurrent: true}
 	primary := tablestate.LogStatus{Revision: 900, IsCurrent: true, IsOpenPrimary: true}
 	trimmed := format.Floor{Index: 700, Partitions: 16}
+	broken := format.Floor{Index: format.BrokenFloor, Partitions: 16}
 	for _, tc := range []struct {
 		name            string
 		log             tablestate.LogStatus
@@ -33,6 +34,7 @@ func TestCompare(t *testing.T) {
 		{"before the floor", follower, trimmed, 699, 0, false, fitNever},
 		{"with a lost command", follower, trimmed, 800, 0, false, fitNever},
 		{"with a command that only a stale log lacks", stale, trimmed, 800, 0, false, fitUnknown},
+		{"within a broken log", follower, broken, 800, 0, true, fitNever},
 		{"ahead of a follower's log", follower, trimmed, 950, 0, false, fitAhead},
 		{"ahead of the primary's log", primary, trimmed, 950, 0, false, fitNever},
 		{"in an entry that storage has not reported yet", primary, trimmed, 901, 0, true, fitContinues},

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
@@ -64,6 +65,11 @@ func (r *replica) lead(
 	role.awaitsClear = log.AwaitsClear
 	if role.permit != nil && role.permit.index == 0 && r.log.fits {
 		role.permit = nil // The replica has got a state after all.
+	}
+	if role.permit == nil && p.DiscardEpoch == p.Epoch && r.log.floor == format.BrokenFloor {
+		// The engine has used the operator's permission on this log, and no state can continue from it.
+		role.permit = &discardPermit{shard: shard, epoch: p.Epoch}
+		wakeup.Signal(r.wake)
 	}
 	reportOf := func(node string) progress.Report { return received[node][r.id()] }
 	role.tracker.Update(time.Since(r.manager.started), p, r.log.floor, own, reportOf)

@@ -22,6 +22,8 @@ type Patch struct {
 	partition *Partition
 	state     format.AppliedState
 	layout    format.Layout
+	// machineLogs are the command logs of the partition, if Discard is set.
+	machineLogs []format.CommandLog
 	// items are those of a Piece, and entries bring them to the position of state.
 	items   []byte
 	entries []replog.Entry
@@ -65,10 +67,15 @@ func (patch *Patch) Buckets() kv.Span {
 }
 
 // WriteDerivedKeys writes what a patch with Discard must not lose: the AppliedState, and the expiry index of the
-// remaining records. The iterator yields the readable keys of Buckets. The method may be called concurrently with the
-// engine's methods. The error is wire.ErrMalformed.
+// remaining records. It also marks the command logs that lose keys. The iterator yields the readable keys of Buckets.
+// The method may be called concurrently with the engine's methods. The error is wire.ErrMalformed.
 func (patch *Patch) WriteDerivedKeys(w kv.Writer, readable kv.Iterator) error {
 	w.Set(patch.layout.StateKey(patch.partition.index), patch.state.Encode())
+	for _, log := range patch.machineLogs {
+		if !log.Span().Intersect(patch.Span).IsEmpty() {
+			log.MarkBroken(w)
+		}
+	}
 	for valid := readable.SeekGE(patch.Buckets().Start); valid; valid = readable.Next() {
 		key := readable.Key()
 		if kind := key[format.OrdinalBytes]; kind != format.KindData && kind != format.KindIdempotency {
@@ -105,6 +112,14 @@ func (r *Repairer) startPatch(patch *Patch) {
 	patch.layout = r.env.Layout()
 	if p := patch.partition; p != nil {
 		patch.state = *p.replica.Applied()
+	}
+	if patch.Discard {
+		for _, table := range r.env.Topology().Tables {
+			if table.Options.StateMachine {
+				log := patch.layout.CommandLog(patch.partition.index, table.StorageName())
+				patch.machineLogs = append(patch.machineLogs, log)
+			}
+		}
 	}
 	r.patch = patch
 	r.env.StartPatch(patch)
