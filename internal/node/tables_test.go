@@ -29,6 +29,8 @@ type fakeTables struct {
 func (f *fakeTables) Open(tablehost.Config) (tablehost.Replicas, error) { return f, nil }
 func (f *fakeTables) Declarations() []fsm.TableDeclaration              { return nil }
 func (f *fakeTables) Run(context.Context) error                         { return nil }
+func (f *fakeTables) MachineProblems() []topology.ServiceProblem        { return nil }
+func (f *fakeTables) SplitObstacle() string                             { return "" }
 
 func (f *fakeTables) Position(context.Context, int, uint64) (last, committed topology.Position, err error) {
 	return topology.Position{Known: true}, topology.Position{}, nil
