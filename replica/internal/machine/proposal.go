@@ -74,6 +74,9 @@ func (m *Manager) Admit(request *protocol.Request, respond func(protocol.Respons
 		return nil, refusal(protocol.StatusUndecodable, "node %s cannot decode the command: %v", m.host.ID(), err)
 	}
 	if response := r.admit(t); response.Status != protocol.StatusOK {
+		if t.Version < request.TopologyVersion { // The caller may know of a promotion or a repair.
+			response.Status = protocol.StatusRedirect
+		}
 		return nil, response
 	}
 	return &Proposal{

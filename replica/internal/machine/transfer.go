@@ -114,13 +114,18 @@ func (a *applier) export(request exportRequest) error {
 	return nil
 }
 
+var errNoFittingState = errors.New("it has no state that fits the log")
+
+func (r *replica) fitsLog() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.log.fits
+}
+
 // checkExport returns an error unless the state is one that another replica may continue from.
 func (a *applier) checkExport(minIndex uint64) error {
-	a.mu.Lock()
-	fits := a.log.fits
-	a.mu.Unlock()
-	if !fits || a.dir == nil || a.dir.Manifest() == nil {
-		return errors.New("it has no state that fits the log")
+	if !a.fitsLog() || a.dir == nil || a.dir.Manifest() == nil {
+		return errNoFittingState
 	}
 	state := a.dir.Manifest().State
 	if a.open != nil {
@@ -158,6 +163,10 @@ func (m *Manager) sendSnapshot(ctx context.Context, conn net.Conn, node string, 
 	r := m.replica(request.Storage, request.Partition)
 	if r == nil || r.machine.record.Created != request.Created {
 		_ = writeMessage(conn, peerResponse{Error: "it has no replica"}) // The receiver reports its own error.
+		return
+	}
+	if !r.fitsLog() { // Its applier may be waiting for a snapshot of the receiver.
+		_ = writeMessage(conn, peerResponse{Error: errNoFittingState.Error()}) // As above.
 		return
 	}
 	select {
