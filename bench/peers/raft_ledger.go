@@ -110,7 +110,7 @@ func (l *raftLedger) Persist(sink raft.SnapshotSink) (err error) {
 	if err := l.ledger.Snapshot()(temp); err != nil {
 		return err
 	}
-	file, err := os.Open(filepath.Join(temp, ledger.FileName))
+	file, err := os.Open(filepath.Join(temp, ledger.FileName)) //#nosec G304 -- the directory is our own
 	if err != nil {
 		return err
 	}
