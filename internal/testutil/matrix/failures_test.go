@@ -247,7 +247,7 @@ func distantNode(w *world) {
 	if w.feature.hasTables || w.feature.hasMachines {
 		verifyTables(w)
 		// A hookStore would abort the split, as the manual says: its writes wait more than 150 ms for that node.
-		w.split()
+		w.splitAfterMoves()
 	}
 	added := w.newNodes(1)
 	w.start(added...)

@@ -189,6 +189,23 @@ func (w *world) split() {
 	})
 }
 
+// splitAfterMoves is split for an event in which the planner may start a move at any time, for example to take the
+// primary roles from a distant node. The operator then waits, as the refusal advises. Any other error is a failure.
+func (w *world) splitAfterMoves() {
+	w.t.Helper()
+	count := 2 * len(w.topology().Partitions)
+	w.operate(fmt.Sprint("split ", count), func() (err error) {
+		w.await("the moves have finished", recoveryLimit, func() error {
+			err = w.admin().SplitPartitions(w.within(operationLimit), count)
+			if err != nil && strings.Contains(err.Error(), "wait for the move to finish") {
+				return err
+			}
+			return nil
+		})
+		return err
+	})
+}
+
 func split(w *world) {
 	w.split()
 	w.expectService()
