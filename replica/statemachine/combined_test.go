@@ -131,11 +131,17 @@ func TestPromote_NeverDiscardsWhatThePrimaryShowsAfterIt(t *testing.T) {
 		c.beforeApply.Store(nil)
 		time.Sleep(20 * time.Second) // The replicas try again.
 		shown, err := c.total("alice")
-		if err == nil {
-			c.totals["alice"] = shown
-		}
 		c.Restart(absent)
 		c.awaitAllApplying()
+		if err != nil {
+			// No read has decided the command's unknown outcome. It takes effect if a repaired follower becomes the
+			// primary before the discard commits.
+			c.WaitHealthy()
+			if shown, err = c.total("alice"); err != nil || (shown != 1 && shown != 1001) {
+				t.Fatalf("alice has the total %d, %v; want 1 or 1001", shown, err)
+			}
+		}
+		c.totals["alice"] = shown
 		c.check()
 	})
 }
