@@ -70,3 +70,15 @@ func TestPromote_NeverReplaysALogWithAHole(t *testing.T) {
 		c.check()
 	})
 }
+
+// A single node can commit while its machine is still waiting for the damaged log. The restart of the log would discard
+// such a command, although the caller has proposed it after the promotion.
+func TestPromote_KeepsACommandThatIsProposedRightAfterIt(t *testing.T) {
+	runCustom(t, 1, 1, onDisk.with(), func(t *testing.T, c *cluster) {
+		c.damageLog(0)
+		c.promote("alice")
+		c.totals["alice"] = 0
+		c.add(0, "alice", 1)
+		c.check()
+	})
+}

@@ -140,6 +140,9 @@ func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
 		problem = "is about to discard commands"
 	case r.phase != PhaseApplying:
 		return refusal(protocol.StatusOverloaded, "the %v is %s", r, r.phase)
+	case !r.hasCaughtUp:
+		// A replay may still find that the log has lost commands. A new one would then be discarded with the rest.
+		return refusal(protocol.StatusOverloaded, "the %v is replaying its log", r)
 	default:
 		return protocol.Response{}
 	}
