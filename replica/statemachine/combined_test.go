@@ -183,7 +183,7 @@ func TestCopy_TriesAnotherSourceIfASaveHangs(t *testing.T) {
 		primary := c.ownerOf("alice")
 		source, absent := (primary+1)%3, (primary+2)%3
 		c.Kill(absent)
-		c.addToAll(20)
+		c.awaitTrims()
 		testEnded := make(chan struct{})
 		defer close(testEnded)
 		c.onSave(func(node string) error {

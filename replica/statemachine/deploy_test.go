@@ -104,7 +104,7 @@ func TestOlderBuild_StopsAtACommandThatItCannotDecode(t *testing.T) {
 func TestUndeclaredMachine_KeepsItsStateThroughAReplacementOfAllNodes(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
-		c.addToAll(50)
+		c.awaitTrims()
 		for node := 3; node < 6; node++ {
 			c.undeclared.Store(nodeID(node), true)
 		}

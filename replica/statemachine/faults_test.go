@@ -212,7 +212,7 @@ func (c *cluster) promote(key string) {
 func TestPromote_StartsAgainIfEveryDirectoryIsLost(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
-		c.addToAll(50)
+		c.awaitTrims() // Otherwise the replicas would rebuild the state from their logs.
 		key := keyName(0)
 		partition := c.partitionOf(key).Index
 		c.Kill(0, 1, 2)
@@ -224,7 +224,7 @@ func TestPromote_StartsAgainIfEveryDirectoryIsLost(t *testing.T) {
 		}
 		c.Restart(0, 1, 2)
 		if _, err := c.App(0).Propose(t.Context(), key, add{}); !errors.Is(err, replica.ErrDamaged) {
-			t.Errorf("a command returned %v, want ErrDamaged", err)
+			t.Fatalf("a command returned %v, want ErrDamaged", err)
 		}
 		c.promote(key)
 		maps.DeleteFunc(c.totals, func(key string, _ int64) bool { return c.partitionOf(key).Index == partition })
@@ -275,7 +275,7 @@ func TestSnapshot_DoesNotDelayCommands(t *testing.T) {
 
 func TestSavedSnapshot_WithAChangedByteIsReplaced(t *testing.T) {
 	runInMemory(t, func(t *testing.T, c *cluster) {
-		c.addToAll(50)
+		c.awaitTrims()
 		c.Kill(2)
 		snapshots := filepath.Join(machine.Dir(c.DataDir(2)), "*", "*", "state-*", stateFile)
 		for _, path := range must(filepath.Glob(snapshots)) {

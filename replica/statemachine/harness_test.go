@@ -12,6 +12,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -334,6 +335,31 @@ func (c *cluster) await(what string, condition func() bool) {
 			c.t.Fatalf("timed out waiting until %s", what)
 		}
 	}
+}
+
+// awaitTrims proposes commands until every running node has trimmed a command that is newer than the call, in each of
+// its partitions. Each replica then has a durable state, and one that is down or loses its directory needs a snapshot.
+//
+// No fixed number of commands ensures that, because a trim follows a checkpoint and a report, which run on timers.
+func (c *cluster) awaitTrims() {
+	c.t.Helper()
+	applied := make(map[int]uint64)
+	for _, status := range c.allStatuses() {
+		applied[status.Partition] = max(applied[status.Partition], status.Applied)
+	}
+	isUntrimmed := func(status machine.Status) bool { return status.Floor <= applied[status.Partition] }
+	c.await("all logs are trimmed", func() bool {
+		c.addToAll(10)
+		return c.t.Failed() || !slices.ContainsFunc(c.allStatuses(), isUntrimmed)
+	})
+}
+
+// allStatuses returns the replicas on all running nodes.
+func (c *cluster) allStatuses() (statuses []machine.Status) {
+	for _, node := range c.Running() {
+		statuses = append(statuses, c.manager(node).Statuses()...)
+	}
+	return statuses
 }
 
 // total reads a key on its owner.

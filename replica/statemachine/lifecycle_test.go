@@ -30,12 +30,9 @@ func TestFailover_AppliesEachCommandOnce(t *testing.T) {
 func TestRestart_ReplaysTheLogAndCopiesNothing(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
-		c.addToAll(50)
+		c.awaitTrims()
 		c.openTime.Store(int64(2 * time.Second))
 		for node := range 3 {
-			if c.status(node, 0).Floor == 0 {
-				t.Fatal("the log was never trimmed")
-			}
 			if err := c.Stop(node); err != nil {
 				t.Fatal(err)
 			}
@@ -56,6 +53,7 @@ func TestLongAbsence_BoundsTheLogAndCopiesASnapshot(t *testing.T) {
 		c.addToAll(10)
 		c.Kill(2)
 		c.addToAll(200)
+		c.awaitTrims()
 		for partition := range 4 {
 			c.await("the log is trimmed", func() bool { return c.status(0, partition).LogBytes < 16<<10 })
 		}
@@ -71,6 +69,7 @@ func TestLongAbsence_BoundsTheLogAndCopiesASnapshot(t *testing.T) {
 func TestPowerFailure_EachReplicaRebuildsFromItsOwnDisk(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
+		c.awaitTrims()
 		for range 3 {
 			c.addToAll(37)
 			c.Kill(0, 1, 2)
@@ -86,7 +85,7 @@ func TestPowerFailure_EachReplicaRebuildsFromItsOwnDisk(t *testing.T) {
 func TestReplacement_MovesTheStateAndDeletesTheDirectories(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
-		c.addToAll(50)
+		c.awaitTrims()
 		if err := c.Start(3, 4, 5); err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +108,7 @@ func TestReplacement_MovesTheStateAndDeletesTheDirectories(t *testing.T) {
 func TestLostDirectory_IsCopiedAgain(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
-		c.addToAll(50)
+		c.awaitTrims()
 		c.Kill(0, 1, 2)
 		for _, node := range []int{0, 1} { // One of them wins an election, because their logs are complete.
 			if err := os.RemoveAll(machine.Dir(c.DataDir(node))); err != nil {

@@ -181,16 +181,6 @@ func (c *cluster) deleteTree(path string) {
 	}
 }
 
-// awaitTrims proposes commands until no log has its first command, so that a replica without a state needs a snapshot.
-func (c *cluster) awaitTrims() {
-	c.await("all logs are trimmed", func() bool {
-		c.addToAll(10)
-		return !slices.ContainsFunc(c.Running(), func(node int) bool {
-			return slices.ContainsFunc(c.manager(node).Statuses(), func(s machine.Status) bool { return s.Floor == 0 })
-		})
-	})
-}
-
 func TestHealth_SaysWhyALearnerCannotCopy(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, onDisk, 3, smallLog)
