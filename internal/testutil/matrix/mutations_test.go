@@ -43,7 +43,10 @@ var mutations = []mutation{
 		edits: []edit{{
 			"internal/control/fsm/election.go",
 			"d.resume(p, d.newestReplica(p))",
-			"for i := range p.Replicas { clearPositions(&p.Replicas[i]) }; d.resume(p, d.newestReplica(p))",
+			`for i := range p.Replicas {
+				p.Replicas[i].Position, p.Replicas[i].Committed = topology.Position{}, topology.Position{}
+			}
+			d.resume(p, d.newestReplica(p))`,
 		}},
 		cell: "tables/remove-last-in-sync/3-nodes", symptom: lostWrites,
 	},
@@ -145,8 +148,12 @@ var mutations = []mutation{
 	},
 	{
 		defect: "health ignores a node that cannot be dialed",
-		edits:  []edit{{"internal/node/status.go", "len(health.Disconnected) > 0", "false"}},
-		cell:   "tables/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",
+		// The node knows that itself, and also reports it to the cluster as a problem.
+		edits: []edit{
+			{"internal/node/status.go", "len(health.Disconnected) > 0", "false"},
+			{"hooks/events.go", "len(h.ServiceProblems) > 0:", "false:"},
+		},
+		cell: "tables/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",
 	},
 	{
 		defect: "a trim ignores what a follower has synced",
