@@ -36,7 +36,7 @@ linters:
         pure:
           list-mode: lax
           files:
-            - ${base-path}/{topology,http/api,internal/control/fsm,internal/control/topology,internal/version,ring,rebalance/placement}/**
+            - ${base-path}/{topology,http/api,internal/control/fsm,internal/control/topology,internal/version,ring,rebalance/placement,rebalance/primaries}/**
             - ${base-path}/replica/lock/internal/queue/**
             - ${base-path}/internal/control/{admission,membership,quiesce}/**
             - ${base-path}/replica/internal/{diskspace,engine,format,kv,machine/progress,protocol,replication,replog,scrub/schedule,tablestate,uptime,wire,worklist}/**
@@ -402,7 +402,7 @@ linters:
         path: _test\.go$|^(bench|examples)/
       - linters: [forbidigo]
         text: "pure-clock:"
-        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce|topology)|ring|rebalance/placement|replica/lock/internal/queue|replica/internal/(diskspace|engine|format|kv|machine/progress|protocol|replication|replog|scrub/schedule|tablestate|uptime|wire|worklist))/
+        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership|quiesce|topology)|ring|rebalance/(placement|primaries)|replica/lock/internal/queue|replica/internal/(diskspace|engine|format|kv|machine/progress|protocol|replication|replog|scrub/schedule|tablestate|uptime|wire|worklist))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
         path: ^(cmd|internal/lab|internal/testutil|replica/statemachine/machinetest)/ # No node runs this code.

@@ -12,7 +12,7 @@ SCREENSHOT ?= docs/dashboard.png
 
 MODULES := . adapters examples bench
 # The pure packages have no I/O and no goroutines. .golangci.yml enforces this.
-PURE := topology internal/control/topology internal/control/fsm internal/control/quiesce internal/version ring ring/hashring rebalance/placement \
+PURE := topology internal/control/topology internal/control/fsm internal/control/quiesce internal/version ring ring/hashring rebalance/placement rebalance/primaries \
 	$(addprefix replica/internal/,diskspace engine format machine/progress protocol replication replog scrub/schedule tablestate uptime wire worklist) \
 	$(addprefix replica/internal/replication/,catchup compare lag repair rounds) \
 	$(addprefix replica/internal/tablestate/,history locks rowcache) replica/lock/internal/queue

@@ -151,6 +151,9 @@ type Config struct {
 	// MaxVoters is the maximum number of Raft voters. It must be odd and at most 9. Like HealAfter,
 	// it only initializes the cluster-wide setting. Default: 5.
 	MaxVoters int
+	// BalanceBy is what the planner evens out when it moves primary roles. BalanceByCount turns balancing by load
+	// off. Like HealAfter, it only initializes the cluster-wide setting. Default: BalanceByLoad.
+	BalanceBy BalanceBy
 }
 
 // Bind holds the host:port addresses that a node listens on. Set them behind published ports or 1:1 NAT.
@@ -424,6 +427,7 @@ func internalOptions(o Options) config.Options {
 		converted.Hash = c.Hash
 		converted.HealAfter = c.HealAfter
 		converted.MaxVoters = c.MaxVoters
+		converted.BalanceBy = c.BalanceBy
 	}
 	if t := o.Security.TLS; t != nil {
 		converted.TLS = &config.TLS{

@@ -145,7 +145,19 @@ type NodeIntent = topology.NodeIntent
 //   - MinInSyncReplicas int: the in-sync replicas, including the primary, that a partition needs to
 //     accept writes to tables. It is capped at the replication factor. ResetToDefault removes the
 //     setting. Default: 2 if the replication factor and the member count are at least 3, otherwise 1.
+//   - BalanceBy BalanceBy: what the planner evens out when it moves primary roles. Default: BalanceByLoad.
 type Settings = topology.Settings
+
+// BalanceBy says what the planner evens out when it moves primary roles. See docs/placement.md.
+type BalanceBy = topology.BalanceBy
+
+// The values of [BalanceBy].
+const (
+	// BalanceByLoad moves roles away from a node that keeps getting more than its share of the requests.
+	BalanceByLoad = topology.BalanceByLoad
+	// BalanceByCount gives each node its share of the roles, however busy they are.
+	BalanceByCount = topology.BalanceByCount
+)
 
 // ResetToDefault is the value of Settings.MinInSyncReplicas that restores the default.
 const ResetToDefault = topology.ResetToDefault

@@ -52,6 +52,7 @@ func (s *service) handleGet(call *rpc.Request, req request, caller string) {
 		respond(call, to.refusal())
 		return
 	}
+	s.host.Meter().Count(to.term.partition, req.key)
 	if r, found := s.shard.lookup(req.entryID(), to.term); found {
 		respond(call, r)
 		return
@@ -117,6 +118,7 @@ func (s *service) invalidateLocal(key string, to route) error {
 	if to.owner != s.host.ID() {
 		return errNoOwner
 	}
+	s.host.Meter().Count(to.term.partition, key)
 	s.inbox.invalidate(key, to.term)
 	s.shard.invalidate(key)
 	if s.locate(key) != to {

@@ -247,6 +247,7 @@ func (s *service) fetch(from route) []item {
 }
 
 func (s *service) getLocal(ctx context.Context, req request, t term) response {
+	s.host.Meter().Count(t.partition, req.key)
 	if r, found := s.shard.lookup(req.entryID(), t); found {
 		return r
 	}

@@ -923,6 +923,7 @@ components:
         copy_timeout_seconds: {type: number, description: The timeout for copying one partition}
         node_copies: {type: integer, description: "The limit on concurrent copies to a node, and on those from a node"}
         cluster_copies: {type: integer, description: Percentage of the partitions that may be copying concurrently}
+        balance_by: {type: string, enum: [load, count], description: What the planner evens out when it moves primary roles}
         max_voters: {type: integer, description: The maximum number of Raft voters; must be odd}
         replication_factor: {type: integer, description: "How many replicas each partition should have, 1 to 16"}
         min_in_sync_replicas: {type: integer, description: "The in-sync replicas that a partition needs to accept writes to tables, 1 to 16; -1 restores the default"}

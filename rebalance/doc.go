@@ -16,8 +16,8 @@
 // moves and the missing replicas in the topology, and continues.
 //
 // [Plan] makes the decisions. It is a pure function from the committed topology, the observed gossip
-// and lease state, and the age of each observation (a [Memory]) to a list of commands. It reads no
-// clock, so the same input always produces the same plan.
+// and lease state, the load, and the age of each observation (a [Memory]) to a list of commands. It reads
+// no clock, so the same input always produces the same plan.
 //
 // [Loop] calls Plan on the Raft leader and commits the result. It is a level-triggered reconciliation
 // loop: a lost event delays work until the next poll, and a new leader needs only the topology.
@@ -35,7 +35,7 @@
 //	healing       restore the replica count, least replicated partition first; throttled
 //	drain         move replicas off draining nodes; throttled
 //	balance       even out replicas; throttled, and delayed to batch joins
-//	primaries     even out primaries; copies no data
+//	primaries     even out the load of the primaries, or their counts in an idle cluster; copies no data
 //
 // # Failures
 //

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
@@ -54,6 +55,8 @@ type Input struct {
 	Memory Memory
 	// Leases is the leader's view of each active node's lease.
 	Leases map[Incarnation]Lease
+	// Load is the measured load of the partitions, or nil until the leader has a first estimate.
+	Load *load.Estimate
 	// SkipJoinDelay disables the wait for more nodes to join.
 	SkipJoinDelay bool
 	// Applied is a version that every active node is known to have applied.
@@ -145,6 +148,8 @@ const (
 	factOffline
 	// factStraggler: the topology lists the incarnation as a straggler. Session is its registration.
 	factStraggler
+	// factCooldown: the primary role of the partition has recently moved because of its load.
+	factCooldown
 )
 
 // fact is a condition whose age the planner needs to know. Facts are map keys, so a change to any field
@@ -238,6 +243,7 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		}
 	}
 	recordFlaps(m, next, t, now)
+	recordCooldowns(m, next, t, now)
 	return next
 }
 

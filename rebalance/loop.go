@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 	"github.com/skshohagmiah/clusterkit/ring/hashring"
@@ -58,7 +59,7 @@ type Loop struct {
 	advanced      atomic.Int64  // the sum of the arguments of Advance
 }
 
-// LoopConfig holds the dependencies of a Loop. All fields except Settings are required.
+// LoopConfig holds the dependencies of a Loop. All fields except Load and Settings are required.
 type LoopConfig struct {
 	Store Store
 	// Members returns the gossip membership list.
@@ -68,6 +69,8 @@ type LoopConfig struct {
 	Lease func(n *topology.Node) Lease
 	// WaitVersion returns nil once the node at a RaftAddr has applied the version.
 	WaitVersion func(ctx context.Context, addr string, version uint64) error
+	// Load returns the value of Input.Load. Call [Loop.Replan] when it changes.
+	Load func() *load.Estimate
 	// Self is this node's UUID.
 	Self string
 	// Settings come from this node's options. They apply where the topology records no value.
@@ -137,6 +140,9 @@ func (l *Loop) reconcile(ctx context.Context) time.Duration {
 			Applied:       l.applied.Load(),
 			Settings:      t.Settings.Or(l.config.Settings),
 			Ideal:         l.owners.get,
+		}
+		if l.config.Load != nil {
+			in.Load = l.config.Load()
 		}
 		if in.Settings != t.Settings {
 			in.Adopt = in.Settings
@@ -262,6 +268,9 @@ func (l *Loop) PlanNow() {
 	l.skipJoinDelay.Store(true)
 	wakeup.Signal(l.replan)
 }
+
+// Replan triggers a reconciliation. It does not block and is safe for concurrent use.
+func (l *Loop) Replan() { wakeup.Signal(l.replan) }
 
 // Advance adds d to the planner's clock, so that a test need not wait for timers of hours. It may be called
 // concurrently, and does not block.

@@ -26,7 +26,7 @@ func (c *planCache) plan(in Input) Output {
 
 // isValid reports whether the cached plan can be reused for in. That requires all of the following:
 //   - The plan has no commands and no deadline, and is younger than planCacheTTL.
-//   - The input is unchanged, except for the clock and the time left on the leases.
+//   - The input is unchanged, except for the clock, the time left on the leases, and the load of an idle cluster.
 //   - No failure or move is in progress.
 //   - Every node was renewing its lease then, and still is.
 func (c *planCache) isValid(in *Input) bool {
@@ -34,15 +34,19 @@ func (c *planCache) isValid(in *Input) bool {
 	return len(c.out.Commands) == 0 && c.out.Wait == 0 && in.Now-cached.Now < planCacheTTL &&
 		in.Topology == cached.Topology && in.Applied == cached.Applied && in.SkipJoinDelay == cached.SkipJoinDelay &&
 		slices.Equal(in.Members, cached.Members) && maps.Equal(in.Memory, cached.Memory) && isSteadyState(in.Memory) &&
+		(in.Load == cached.Load || !in.dependsOnLoad()) &&
 		maps.EqualFunc(in.Leases, cached.Leases, func(a, b Lease) bool {
 			return a.Renewing && b.Renewing
 		})
 }
 
+// dependsOnLoad reports whether a new estimate of the load can change the plan.
+func (in *Input) dependsOnLoad() bool { return in.Topology.PrimariesFollowLoad || in.isBusy() }
+
 // isSteadyState reports whether m has no fact that indicates a failure or work in progress.
 func isSteadyState(m Memory) bool {
 	for f := range m {
-		if f.Kind != factLeading && f.Kind != factActive && f.Kind != factFastCopies {
+		if f.Kind != factLeading && f.Kind != factActive && f.Kind != factFastCopies && f.Kind != factCooldown {
 			return false
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
@@ -18,14 +19,14 @@ const maxPreviewRounds = 64
 
 // Preview simulates the scenario s until the planner has nothing left to do, and returns the moves and
 // the resulting loads. It assumes that every hook succeeds immediately, and ignores pauses and copy
-// limits. It returns an error if the scenario is invalid. Preview is pure and does not modify its
-// arguments.
+// limits. It knows no loads, so it has no moves because of load. It returns an error if the scenario is invalid.
+// Preview is pure and does not modify its arguments.
 func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settings) (topology.Preview, error) {
 	out := topology.Preview{Before: t.Public().Loads()}
 	settings = t.Settings.Or(settings)
 	settings.NodeCopies = len(t.Partitions)
 	settings.ClusterCopies = 100 // percent
-	run := &dryRun{topo: t, index: t.Version, settings: settings, memory: Memory{}}
+	run := &dryRun{topo: t, index: t.Version, settings: settings, memory: Memory{}, load: assumedLoad(t)}
 	for _, n := range t.Nodes {
 		if n.State != topology.NodeActive {
 			run.memory[downFact(n)] = 0 // The node has been down for all of dryRunTime.
@@ -68,6 +69,7 @@ type dryRun struct {
 	index    uint64 // the simulated Raft log index
 	settings topology.Settings
 	memory   Memory
+	load     *load.Estimate
 	owners   ownerCache
 }
 
@@ -136,7 +138,7 @@ func (d *dryRun) planAndApply() []fsm.MoveStart {
 func (d *dryRun) input() Input {
 	return Input{
 		Topology: d.topo, Now: dryRunTime, Memory: d.memory, Settings: d.settings,
-		Applied: d.topo.Version, SkipJoinDelay: true, Ideal: d.owners.get,
+		Applied: d.topo.Version, SkipJoinDelay: true, Ideal: d.owners.get, Load: d.load,
 	}
 }
 
@@ -204,7 +206,7 @@ func describeConflicts(in *Input) []string {
 	if len(model.nodes) == 0 {
 		return []string{"no node may hold replicas: " + shortageAdvice(in.Topology)}
 	}
-	target := placement.Place(model.problem)
+	target := placement.Replicas(model.problem)
 	out := make([]string, 0, len(target.Conflicts))
 	for _, c := range target.Conflicts {
 		text := c.String()

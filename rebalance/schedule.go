@@ -6,7 +6,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
 // scheduler turns the difference between the current and the target placement into moves, within the
@@ -137,38 +136,6 @@ func (s *scheduler) addCopy(p *topology.Partition, from, to string, reason topol
 	s.cmds = append(s.cmds, replicaMove(p, from, to, reason))
 	s.allCopies.add(p, to)
 	s.recentCopies.add(p, to)
-}
-
-// balancePrimaries evens out primaries among in-sync replicas. The caller ensures that no copy or move
-// is in flight.
-func (s *scheduler) balancePrimaries() {
-	problem := s.model.problem
-	problem.Replicas = make([][]int32, len(s.topo.Partitions))
-	for i, part := range s.topo.Partitions {
-		candidates := make([]int32, 0, len(part.Replicas))
-		for _, r := range part.Replicas {
-			nodeIndex, ok := s.model.index[r.Node]
-			if !ok || r.State != topology.ReplicaInSync {
-				continue
-			}
-			n := s.model.nodes[nodeIndex]
-			if r.Node == part.Primary || (fsm.CanBecomePrimary(n) && !s.in.onProbation(n) && !r.Damaged()) {
-				candidates = append(candidates, nodeIndex)
-			}
-		}
-		problem.Replicas[i] = candidates
-	}
-	target := placement.Primaries(problem)
-	for i, part := range s.topo.Partitions {
-		nodeIndex := target.Primary[i]
-		if part.Primary == "" || nodeIndex < 0 || nodeIndex == problem.Primary[i] {
-			continue
-		}
-		if len(s.cmds) == s.in.limits.cluster {
-			return
-		}
-		s.cmds = append(s.cmds, primaryMove(part, s.model.nodes[nodeIndex].ID, topology.ReasonBalance))
-	}
 }
 
 // drain moves replicas off draining nodes, or drops them if they have no other target. It reports

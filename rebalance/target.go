@@ -162,13 +162,14 @@ func planInitialPlacement(in *Input) []fsm.Command {
 		return nil
 	}
 	model.setIdealOwners(in)
-	placed := placement.Place(model.problem)
+	placed := placement.Replicas(model.problem)
+	primaries := model.firstPrimaries(placed.Replicas)
 	var cmds []fsm.Command
 	for i, p := range t.Partitions {
-		if !placeable(p) || placed.Primary[i] < 0 {
+		if !placeable(p) || primaries[i] < 0 {
 			continue
 		}
-		primary := model.nodes[placed.Primary[i]].ID
+		primary := model.nodes[primaries[i]].ID
 		ids := []string{primary}
 		for _, k := range placed.Replicas[i] {
 			if id := model.nodes[k].ID; id != primary {
@@ -244,9 +245,9 @@ func (s *scheduler) planByPriority(out *Output) []fsm.Command {
 		return s.cmds
 	}
 	if !s.in.isQuietAfterFailure(out) {
-		s.balancePrimaries()
+		s.cmds, pending = newPrimaryBalancer(s.in, s.model).plan()
 	}
-	if len(s.cmds) == 0 {
+	if len(s.cmds) == 0 && !pending {
 		return finishRebalance(s.topo)
 	}
 	return s.cmds

@@ -53,6 +53,8 @@ const (
 	ReasonHeal MoveReason = "heal"
 	// ReasonBalance evens out replicas or primaries after a node joins, leaves, or changes its weight or zone.
 	ReasonBalance MoveReason = "balance"
+	// ReasonLoad moves a primary role to relieve a node that has more than its share of the requests.
+	ReasonLoad MoveReason = "load"
 	// ReasonDrain moves load off a node that is draining, about to restart, or flapping.
 	ReasonDrain MoveReason = "drain"
 	// ReasonStop moves a replica off a stopping node, because no other replica would keep the partition online.

@@ -34,8 +34,9 @@ type Config struct {
 	Buckets int `json:",omitempty"`
 }
 
-// Settings control healing, copying, Raft voters and the replication factor. They are stored in the topology, so they
-// do not depend on which node is the leader. In a request to change them, a zero field keeps its value.
+// Settings control healing, copying, balancing, Raft voters and the replication factor. They are stored in the
+// topology, so they do not depend on which node is the leader. In a request to change them, a zero field keeps its
+// value.
 type Settings struct {
 	// HealAfter is how long a node can be down before its replicas are reassigned to other nodes. The default is 60 s.
 	// A negative value disables healing.
@@ -58,7 +59,21 @@ type Settings struct {
 	// writes to tables. It is at most 16, and is capped at the replication factor. The default is 2 if the replication
 	// factor and the number of members are both at least 3, and otherwise 1. [ResetToDefault] restores the default.
 	MinInSyncReplicas int `json:",omitempty"`
+	// BalanceBy is what the planner evens out when it moves primary roles. The default is BalanceByLoad.
+	BalanceBy BalanceBy `json:",omitempty"`
 }
+
+// BalanceBy is a value of Settings.BalanceBy.
+type BalanceBy string
+
+const (
+	// BalanceByLoad moves primary roles away from a node that keeps getting more than its share of the requests.
+	// As long as no node does, and in an idle cluster, it has the same effect as BalanceByCount.
+	BalanceByLoad BalanceBy = "load"
+	// BalanceByCount gives each node its share of the primary roles, however busy they are. The nodes still measure
+	// their load, so that operators can see it.
+	BalanceByCount BalanceBy = "count"
+)
 
 // ResetToDefault is the value of Settings.MinInSyncReplicas that removes the setting, so that the default applies.
 const ResetToDefault = -1
@@ -73,6 +88,7 @@ func (s Settings) Or(other Settings) Settings {
 		MaxVoters:         cmp.Or(s.MaxVoters, other.MaxVoters),
 		ReplicationFactor: cmp.Or(s.ReplicationFactor, other.ReplicationFactor),
 		MinInSyncReplicas: cmp.Or(s.MinInSyncReplicas, other.MinInSyncReplicas),
+		BalanceBy:         cmp.Or(s.BalanceBy, other.BalanceBy),
 	}
 }
 
@@ -80,6 +96,7 @@ func (s Settings) Or(other Settings) Settings {
 func (s Settings) WithDefaults() Settings {
 	return s.Or(Settings{
 		HealAfter: time.Minute, CopyTimeout: 2 * time.Hour, NodeCopies: 2, ClusterCopies: 10, MaxVoters: 5,
+		BalanceBy: BalanceByLoad,
 	})
 }
 
@@ -104,6 +121,9 @@ func (s Settings) Validate() error {
 	if s.MinInSyncReplicas < ResetToDefault || s.MinInSyncReplicas > MaxReplicationFactor {
 		errs = append(errs, fmt.Errorf("MinInSyncReplicas %d: use 1 to %d, or %d for the default",
 			s.MinInSyncReplicas, MaxReplicationFactor, ResetToDefault))
+	}
+	if s.BalanceBy != "" && s.BalanceBy != BalanceByLoad && s.BalanceBy != BalanceByCount {
+		errs = append(errs, fmt.Errorf("BalanceBy %.40q: use %q or %q", s.BalanceBy, BalanceByLoad, BalanceByCount))
 	}
 	return errors.Join(errs...)
 }

@@ -21,6 +21,7 @@ type settingsCmd struct {
 	NodeCopies    int           `placeholder:"2" help:"Number of partition copies that a node may receive, and may serve, concurrently."`
 	ClusterCopies int           `placeholder:"10" help:"Percentage of all partitions that may be copied concurrently."`
 	MaxVoters     int           `placeholder:"5" help:"Maximum number of Raft voters. Must be odd."`
+	BalanceBy     string        `placeholder:"load" help:"What to even out when primary roles move: load or count."`
 
 	ReplicationFactor int `placeholder:"3" help:"Number of replicas per partition. The cluster adds or removes replicas to match."`
 	MinInSyncReplicas int `placeholder:"2" help:"Number of in-sync replicas that a partition needs to accept writes to tables. -1 restores the default."`
@@ -33,6 +34,7 @@ func (c *settingsCmd) Run(e *env) error {
 		MaxVoters:         c.MaxVoters,
 		ReplicationFactor: c.ReplicationFactor,
 		MinInSyncReplicas: c.MinInSyncReplicas,
+		BalanceBy:         topology.BalanceBy(c.BalanceBy),
 	}
 	if change != (topology.Settings{}) {
 		var ignored struct{}
@@ -70,6 +72,7 @@ func (c *settingsCmd) Run(e *env) error {
 	safePrintf(w, "max-voters\t%d\n", settings.MaxVoters)
 	safePrintf(w, "replication-factor\t%d\n", settings.ReplicationFactor)
 	safePrintf(w, "min-in-sync-replicas\t%d\n", settings.MinInSyncReplicas)
+	safePrintf(w, "balance-by\t%s\n", settings.BalanceBy)
 	return w.Flush()
 }
 

@@ -16,6 +16,7 @@ type SettingsDocument struct {
 	MaxVoters         int     `json:"max_voters,omitempty"`
 	ReplicationFactor int     `json:"replication_factor,omitempty"`
 	MinInSyncReplicas int     `json:"min_in_sync_replicas,omitempty"`
+	BalanceBy         string  `json:"balance_by,omitempty"`
 }
 
 // NewSettingsDocument returns the JSON form of the settings.
@@ -28,6 +29,7 @@ func NewSettingsDocument(s topology.Settings) SettingsDocument {
 		MaxVoters:         s.MaxVoters,
 		ReplicationFactor: s.ReplicationFactor,
 		MinInSyncReplicas: s.MinInSyncReplicas,
+		BalanceBy:         string(s.BalanceBy),
 	}
 }
 
@@ -48,5 +50,6 @@ func (d SettingsDocument) Settings() topology.Settings {
 		MaxVoters:         d.MaxVoters,
 		ReplicationFactor: d.ReplicationFactor,
 		MinInSyncReplicas: d.MinInSyncReplicas,
+		BalanceBy:         topology.BalanceBy(d.BalanceBy),
 	}
 }

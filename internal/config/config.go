@@ -104,7 +104,7 @@ func New(o Options) (*Config, error) {
 		c.Clock = lease.BootClock()
 	}
 	c.Logger = cmp.Or(c.Logger, slog.Default())
-	c.Settings = topology.Settings{HealAfter: o.HealAfter, MaxVoters: o.MaxVoters}
+	c.Settings = topology.Settings{HealAfter: o.HealAfter, MaxVoters: o.MaxVoters, BalanceBy: o.BalanceBy}
 	if err := c.Settings.Validate(); err != nil {
 		reject("Config.%w", err)
 	}

@@ -49,6 +49,7 @@ func (c *Config) IgnoredOptions(t *topology.Topology, leader Leader) []IgnoredOp
 	settings = settings.WithDefaults()
 	addIfIgnored(&list, "Config.HealAfter", c.HealAfter, settings.HealAfter, setting)
 	addIfIgnored(&list, "Config.MaxVoters", c.MaxVoters, settings.MaxVoters, setting)
+	addIfIgnored(&list, "Config.BalanceBy", c.BalanceBy, settings.BalanceBy, setting)
 
 	if leader.MinLease != 0 {
 		addIfIgnored(&list, "Failover.MinLease", c.MinLease, leader.MinLease,

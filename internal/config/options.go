@@ -40,6 +40,7 @@ type Options struct {
 	Volatile        bool
 	HealAfter       time.Duration
 	MaxVoters       int
+	BalanceBy       topology.BalanceBy
 	Withdraw        time.Duration
 	ShutdownTimeout time.Duration
 	MinLease        time.Duration

@@ -54,6 +54,7 @@ type member struct {
 	gossip     *gossip.Gossip
 	store      *raftstore.Store
 	leases     *lease.Leases
+	loads      *loadMonitor
 	rebalancer *rebalance.Loop
 
 	peers        *directory

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 )
@@ -54,6 +55,9 @@ func (h tableHost) Operate(ctx context.Context, commands ...fsm.Command) error {
 
 // HasQuorum implements tablehost.Host.
 func (h tableHost) HasQuorum() bool { return h.member.hasLease() }
+
+// Meter implements tablehost.Host.
+func (h tableHost) Meter() *load.Meter { return h.Ownership.Meter() }
 
 // HoldLease implements tablehost.Node.
 func (h tableHost) HoldLease(cancel context.CancelCauseFunc) (end func(), err error) {

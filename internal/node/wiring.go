@@ -46,6 +46,7 @@ func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 		return err
 	}
 	m.leases = m.newLeases()
+	m.loads = m.newLoadMonitor()
 	m.rebalancer = m.newRebalancer()
 	m.committer = m.newCommitter(n.ctx)
 	m.lifecycleLog = &lifecycleLog{
@@ -90,6 +91,7 @@ func (n *Node) startMemberTasks(m *member) {
 
 	// The planner on the leader turns failures into commands. Each node proposes its own registration and departure.
 	n.startTask("rebalance", m.rebalancer.Run)
+	n.startTask("load", m.loads.Run)
 	n.startTask("register", func(ctx context.Context) error {
 		if !n.Stores.awaitOpen(ctx) {
 			return nil
@@ -280,6 +282,14 @@ func (m *member) newLeases() *lease.Leases {
 	})
 }
 
+// newLoadMonitor connects the meters of the nodes to the planner.
+func (m *member) newLoadMonitor() *loadMonitor {
+	return &loadMonitor{
+		self: m.record.ID, meter: m.ownership.Meter(), store: m.store, client: m.client,
+		clusterChanged: &m.clusterChanged, updated: func() { m.rebalancer.Replan() },
+	}
+}
+
 // newRebalancer connects the planner to the failure detectors and Raft.
 func (m *member) newRebalancer() *rebalance.Loop {
 	rebalancerWake, _ := m.clusterChanged.Subscribe()
@@ -288,6 +298,7 @@ func (m *member) newRebalancer() *rebalance.Loop {
 		Members:     m.gossip.Members,
 		Lease:       m.leases.StateOf,
 		WaitVersion: m.client.WaitVersion,
+		Load:        m.loads.Estimate,
 		Self:        m.record.UUID,
 		Settings:    m.config.Settings,
 		Wake:        rebalancerWake,

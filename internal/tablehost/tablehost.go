@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 )
 
@@ -118,6 +119,8 @@ type View interface {
 	WaitVersion(ctx context.Context, version uint64) error
 	// HasQuorum reports whether a quorum has recently confirmed the node.
 	HasQuorum() bool
+	// Meter returns the meter that counts the requests that the node serves as a primary.
+	Meter() *load.Meter
 }
 
 // Leases tells which partitions a node owns.

@@ -137,6 +137,7 @@ var commandsByKind = map[string]Command{
 	"delete_data":      DeleteData{},
 	"promote_replica":  PromoteReplica{},
 
+	"set_follow_load":       SetFollowLoad{},
 	"report_problems":       ReportProblems{},
 	"report_impairment":     ReportImpairment{},
 	"raise_cluster_version": RaiseClusterVersion{},

@@ -15,6 +15,7 @@ func RestoreSettings(t *topology.Topology, backup topology.Settings) Configure {
 		CopyTimeout:   ifDifferent(backup.CopyTimeout, current.CopyTimeout),
 		NodeCopies:    ifDifferent(backup.NodeCopies, current.NodeCopies),
 		ClusterCopies: ifDifferent(backup.ClusterCopies, current.ClusterCopies),
+		BalanceBy:     ifDifferent(backup.BalanceBy, current.BalanceBy),
 	}
 	if backup.HealAfter > 0 && (t.Settings.HealAfter == 0 || backup.HealAfter < current.HealAfter) {
 		restored.HealAfter = ifDifferent(backup.HealAfter, current.HealAfter)

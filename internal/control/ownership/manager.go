@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -53,6 +54,7 @@ type Manager struct {
 	writes      inflight.Writes // the writes that this node is executing as a primary
 	holds       holdSet         // the jobs and routed requests that this node is running
 	leaseHolds  leaseHoldSet    // the locks that this node holds
+	meter       load.Meter
 
 	config   Config
 	lifetime context.Context // canceled when the node stops
@@ -86,9 +88,14 @@ func (m *Manager) Publish(t *topology.Topology, process Process) error {
 	if err != nil {
 		return err
 	}
+	m.meter.Resize(len(t.Partitions))
 	m.view.Store(v)
 	return nil
 }
+
+// Meter returns the meter of the work that this node does as a primary. It has the partitions of the published
+// topology.
+func (m *Manager) Meter() *load.Meter { return &m.meter }
 
 // NotifySubscribers wakes all subscribers. Call it after the topology or the lease has changed.
 func (m *Manager) NotifySubscribers() { m.subscribers.Wake() }

@@ -77,7 +77,8 @@ func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits fun
 
 	isPatient := func() bool {
 		self := m.Topology().Node(m.config.NodeID)
-		return p.Move.Reason == topology.ReasonBalance && self != nil && fsm.CanStayPrimary(self)
+		isOptional := p.Move.Reason == topology.ReasonBalance || p.Move.Reason == topology.ReasonLoad
+		return isOptional && self != nil && fsm.CanStayPrimary(self)
 	}
 	limits = m.shortenIfUnwritable(limits)
 	(&release{manager: m, gate: g, limits: limits, isPatient: isPatient, began: time.Now()}).run(ctx)

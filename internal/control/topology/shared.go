@@ -9,6 +9,7 @@ import public "github.com/skshohagmiah/clusterkit/topology"
 //
 //nolint:revive // the public package documents each of them
 type (
+	BalanceBy          = public.BalanceBy
 	DataProblem        = public.DataProblem
 	DataProblemKind    = public.DataProblemKind
 	Datum              = public.Datum
@@ -83,11 +84,15 @@ const (
 
 	ReasonHeal    = public.ReasonHeal
 	ReasonBalance = public.ReasonBalance
+	ReasonLoad    = public.ReasonLoad
 	ReasonDrain   = public.ReasonDrain
 	ReasonStop    = public.ReasonStop
 	ReasonDisk    = public.ReasonDisk
 	ReasonManual  = public.ReasonManual
 	ReasonSplit   = public.ReasonSplit
+
+	BalanceByLoad  = public.BalanceByLoad
+	BalanceByCount = public.BalanceByCount
 
 	PauseOperator    = public.PauseOperator
 	PauseMassFailure = public.PauseMassFailure

@@ -62,6 +62,9 @@ type Topology struct {
 	SplitAt uint64 `json:"split_at,omitempty"`
 	// Rebalance is the current or most recent rebalance. It is nil until the first move.
 	Rebalance *Rebalance `json:"rebalance,omitempty"`
+	// PrimariesFollowLoad reports whether the planner has moved primary roles because of their load, so that their
+	// counts are uneven on purpose. The loads themselves are soft state on the leader.
+	PrimariesFollowLoad bool `json:"primaries_follow_load,omitempty"`
 	// Data is the application's custom data, sorted by key.
 	Data []*Datum `json:"data,omitempty"`
 	// Tables is the catalog of package replica, sorted by name.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
@@ -77,6 +78,13 @@ func (c *Client) FailoverTiming(ctx context.Context, addr string, id failover.ID
 	var timing failover.Timing
 	err := c.post(ctx, addr, pathFailover, id, &timing)
 	return timing, err
+}
+
+// TakeLoad returns the load that the node at addr has counted since the previous call by any node.
+func (c *Client) TakeLoad(ctx context.Context, addr string) (load.Sample, error) {
+	var sample load.Sample
+	err := c.call(ctx, http.MethodPost, addr, pathLoad, nil, &sample)
+	return sample, err
 }
 
 // WaitVersion returns nil once the node at addr has applied the version.

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 )
 
@@ -56,6 +57,10 @@ func (h *fakeHandler) WaitServing(ctx context.Context, request peer.ServingReque
 func (h *fakeHandler) FailoverTiming(context.Context, failover.ID) (failover.Timing, error) {
 	return failover.Timing{}, topology.ErrNotFound
 }
+func (h *fakeHandler) TakeLoad() load.Sample {
+	return load.Sample{Period: time.Second, PartitionCount: 16, Costs: map[int]float64{3: 40}}
+}
+
 func (h *fakeHandler) Identity() peer.Identity {
 	return peer.Identity{NodeID: "node-1", Incarnation: 3}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 )
 
 // Identity is how a node identifies itself on the cluster port.
@@ -50,6 +51,8 @@ type Handler interface {
 	// FailoverTiming returns the durations of a failover that this node knows so far. It returns
 	// topology.ErrNotFound if the node has no record of the failover.
 	FailoverTiming(ctx context.Context, id failover.ID) (failover.Timing, error)
+	// TakeLoad returns the load that this node has counted since the previous call.
+	TakeLoad() load.Sample
 	// Identity returns this node's identity.
 	Identity() Identity
 }

@@ -24,6 +24,7 @@ const (
 	pathIdentity = "/identity"
 	pathServing  = "/serving"
 	pathFailover = "/failover"
+	pathLoad     = "/load"
 
 	// maxBody limits the body of a request or response. Other nodes propose single commands, never
 	// rebalancing plans. The largest command holds one value of the replicated metadata in base64, which
@@ -48,6 +49,7 @@ func NewServer(p *Port, h Handler, logger *slog.Logger) *Server {
 	mux.HandleFunc("POST "+pathIdentity, jsonHandler(s.identity))
 	mux.HandleFunc("POST "+pathServing, jsonHandler(s.serving))
 	mux.HandleFunc("POST "+pathFailover, jsonHandler(s.failover))
+	mux.HandleFunc("POST "+pathLoad, jsonHandler(s.takeLoad))
 	s.http = &http.Server{
 		Handler:           mux,
 		ConnContext:       p.withCaller,
@@ -107,6 +109,10 @@ func (s *Server) failover(w http.ResponseWriter, r *http.Request) (any, error) {
 		return nil, err
 	}
 	return s.handler.FailoverTiming(r.Context(), id)
+}
+
+func (s *Server) takeLoad(http.ResponseWriter, *http.Request) (any, error) {
+	return s.handler.TakeLoad(), nil
 }
 
 // decodeRequest decodes a JSON body into v. It reads the whole body, because the HTTP server notices only after that

@@ -212,6 +212,7 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 	if to.isReturnable && !expectsContinue(r) {
 		w.(*linkWriter).askForBody()
 	}
+	manager.Meter().Count(hold.Token.Partition, to.key)
 	rt.serveLocally(w, r, hold)
 	return nil
 }

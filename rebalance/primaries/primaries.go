@@ -1,0 +1,124 @@
+package primaries
+
+import "math"
+
+// Problem describes the nodes and partitions, which it identifies by index.
+type Problem struct {
+	// Weights has the relative capacity of each node, which is at least 1.
+	Weights []int
+	// Partitions has the partitions, in any order.
+	Partitions []Partition
+}
+
+// Partition is one primary role.
+type Partition struct {
+	// Primary is the node that has the role, or -1 if the partition is offline. An offline partition is ignored.
+	Primary int32
+	// Candidates lists the nodes that may take the role, without duplicates. It may include Primary. A partition
+	// without another candidate stays, and still counts toward the load of its node.
+	Candidates []int32
+	// Load is the work that goes with the role, in any unit. It is finite and not negative.
+	Load float64
+}
+
+// Move gives the primary role of a partition to another node. No result has two moves of one partition.
+type Move struct {
+	// Partition is an index into Problem.Partitions.
+	Partition int
+	// To is an index into Problem.Weights.
+	To int32
+}
+
+const (
+	// Tolerance is how far a node may be above its share of the load before [Relieve] acts.
+	Tolerance = 0.1
+	// bottleneckRange is how far a node may be below the busiest one, and still be worth relieving. If one partition
+	// gives its node three times its share, that node limits the cluster, and other moves only disturb.
+	bottleneckRange = 1 + 3*Tolerance
+	// A move must lower the level of a node by minGainOfNode of the mean level, or by minGainOfPartition of the mean
+	// partition if that is less. A fixed part of the node would forbid every move of many small partitions.
+	minGainOfNode      = 0.03
+	minGainOfPartition = 1.0 / 3
+	// maxOffers is how many partitions a node is offered, heaviest first, in the search for a second move. It bounds
+	// the search, which would otherwise try all pairs of partitions.
+	maxOffers = 16
+)
+
+// Even returns moves that make the levels more equal, until no chain does. The loads must be whole numbers. If all are
+// 1, and maxMoves does not end the search, each node gets its share of the partitions as far as the candidates allow.
+// Shares are rounded as in the Sainte-Laguë method, which favors neither large nor small weights.
+//
+// A partition moves at most once, so the caller repeats Even after the moves, until it returns none. The result may
+// exceed maxMoves by the rest of one chain.
+func Even(p Problem, maxMoves int) []Move {
+	b := newBalancer(p)
+	b.rounding = 0.5
+	exact := goal{maxChain: math.MaxInt, maxOffers: 1, maxMoves: maxMoves, mayGive: anyNode, mayTake: anyLevel}
+	// Start with the nodes that keep what they get. Any other node would have to pass it on, which costs another move.
+	withinShare := exact
+	withinShare.mayTake = func(_ int32, level float64) bool { return level <= b.meanLevel }
+	b.pursue(withinShare)
+	b.pursue(exact)
+	return b.moves
+}
+
+// Relieve returns moves that lower the nodes that are more than [Tolerance] above their share of the load, the busiest
+// first. It lowers only the nodes for which mayGive returns true. Each move has a minimum gain, so small changes of the
+// loads cause none. The result may exceed maxMoves by one.
+func Relieve(p Problem, mayGive func(node int32) bool, maxMoves int) []Move {
+	b := newBalancer(p)
+	isOverloaded := func(node int32) bool {
+		level := b.level(node, 0)
+		return level > (1+Tolerance)*b.meanLevel && level*bottleneckRange >= b.peakLevel && mayGive(node)
+	}
+	b.pursue(goal{
+		maxChain: 2, maxOffers: maxOffers, maxMoves: maxMoves, minGain: b.minGain(),
+		mayGive: isOverloaded, mayTake: anyLevel,
+	})
+	return b.moves
+}
+
+// Fill returns at most maxMoves moves for the nodes that have less than the given fraction of their share, both of the
+// load and of the partitions. It fills them from the busiest nodes, until they are within [Tolerance] of their share.
+//
+// [Relieve] would not do that in a large cluster. If one of twenty nodes has nothing, the others are only 5 % above
+// their share.
+func Fill(p Problem, fraction float64, maxMoves int) []Move {
+	b := newBalancer(p)
+	isStarved := make([]bool, len(p.Weights))
+	hasStarved := false
+	for node := range b.nodes() {
+		shareOfRoles := float64(b.roles) * b.weight[node] / b.totalWeight
+		isStarved[node] = b.level(node, 0) < fraction*b.meanLevel &&
+			float64(len(b.partitionsOn[node])) < fraction*shareOfRoles
+		hasStarved = hasStarved || isStarved[node]
+	}
+	if !hasStarved {
+		return nil
+	}
+	b.pursue(goal{
+		maxChain: 1, maxMoves: maxMoves, minGain: b.minGain(),
+		mayGive: func(node int32) bool { return b.level(node, 0) > (1-Tolerance)*b.meanLevel },
+		mayTake: func(node int32, _ float64) bool {
+			return isStarved[node] && b.level(node, 0) < (1-Tolerance)*b.meanLevel
+		},
+	})
+	return b.moves
+}
+
+// Shares returns the load of each node divided by its share of the whole load: 1 for a node that has exactly its share.
+// A node that has no role and can take none has no share, and its result is 0. So is every result without any load.
+func Shares(p Problem) []float64 {
+	b := newBalancer(p)
+	shares := make([]float64, len(p.Weights))
+	for node := range b.nodes() {
+		if b.meanLevel > 0 {
+			shares[node] = b.level(node, 0) / b.meanLevel
+		}
+	}
+	return shares
+}
+
+func anyNode(int32) bool { return true }
+
+func anyLevel(int32, float64) bool { return true }
