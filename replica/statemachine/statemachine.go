@@ -234,6 +234,8 @@ func (s *Set[M, C, R]) Read(ctx context.Context, key string, read func(M) error)
 				readErr = guard.Call(func() error { return read(opened.(*instance[M, C, R]).machine) })
 			})
 			if err == nil {
+				hashed, _ := ring.HashTag(key)
+				s.node.ReportLoad(hashed, 1) // A read sends no request that the service could count.
 				return tableerr.FromFault(readErr)
 			}
 		}

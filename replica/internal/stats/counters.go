@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -142,6 +143,9 @@ func failureOf(status protocol.Status) failure {
 // Counters holds the statistics of a node's requests since its start. Its methods may be called concurrently.
 type Counters struct {
 	view tablehost.View
+	// self and meter cache view.ID and view.Meter.
+	self  string
+	meter *load.Meter
 	// tables caches the result of latestTables. tablesMu serializes its replacement.
 	tables   atomic.Pointer[counterSet]
 	tablesMu sync.Mutex
@@ -169,7 +173,7 @@ type operationCounters struct {
 
 // NewCounters returns zero counters, which follow the tables in the catalog of a node.
 func NewCounters(view tablehost.View) *Counters {
-	c := &Counters{view: view}
+	c := &Counters{view: view, self: view.ID(), meter: view.Meter()}
 	c.tables.Store(&counterSet{topology: &topology.Topology{}, byName: map[string]*tableCounters{"": {}}})
 	c.partitions.Store(new([]atomic.Int64))
 	return c
@@ -236,6 +240,9 @@ func (c *Counters) Finish(m *Measurement, op *tablestate.Operation, now time.Dur
 	if m.operation != operationWatch {
 		c.countPartition(op.Request.Partition, op.Request.PartitionCount)
 	}
+	if m.isLoad(op.Request.Op, failure) {
+		c.countLoad(op.Request.Partition, op.Request.PartitionCount, loadKey(&op.Request))
+	}
 }
 
 // CountCachedRead counts a hit of the row cache as a request.
@@ -246,6 +253,10 @@ func (c *Counters) CountCachedRead(read *protocol.CachedRead, latency time.Durat
 	}
 	c.table(read.Key.Table).count(operation, protocol.StatusOK, failureNone, latency)
 	c.countPartition(read.Partition, read.PartitionCount)
+	if !read.Stale {
+		key, _ := protocol.HashTag(read.Key.Name)
+		c.countLoad(read.Partition, read.PartitionCount, key)
+	}
 }
 
 // hasTimedOut reports whether the likely reason for a cancellation is the caller's deadline. The protocol does

@@ -264,21 +264,21 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 	return report
 }
 
-func (r *Reporter) tableReports(recent *load, sizes map[tableID]tablestate.Size) (reports []tableReport) {
+func (r *Reporter) tableReports(recent *activity, sizes map[tableID]tablestate.Size) (reports []tableReport) {
 	counters := r.counters.latestTables()
 	for _, table := range counters.topology.Tables {
 		id := idOf(table)
-		load := recent.tables[id]
+		counts := recent.tables[id]
 		reports = append(reports, tableReport{
 			Name:            table.Name,
 			Created:         table.Created,
 			Keys:            sizes[id].Keys,
 			Bytes:           sizes[id].Bytes,
 			Watchers:        counters.byName[table.Name].watchers.Load(),
-			ReadsPerSecond:  recent.perSecond(load.reads),
-			WritesPerSecond: recent.perSecond(load.writes),
-			ErrorsPerSecond: recent.perSecond(load.failures),
-			Latency:         load.latency,
+			ReadsPerSecond:  recent.perSecond(counts.reads),
+			WritesPerSecond: recent.perSecond(counts.writes),
+			ErrorsPerSecond: recent.perSecond(counts.failures),
+			Latency:         counts.latency,
 		})
 	}
 	return reports

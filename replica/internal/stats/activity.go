@@ -14,8 +14,8 @@ const (
 	maxSamples     = 5
 )
 
-// load is the work that a node has done during a period.
-type load struct {
+// activity is the work that a node has done during a period.
+type activity struct {
 	period time.Duration
 	tables map[tableID]tableLoad
 	// partitions has the number of requests by partition index.
@@ -31,7 +31,7 @@ type tableLoad struct {
 }
 
 // perSecond returns the rate of events that were counted during the period.
-func (l *load) perSecond(count int64) float64 {
+func (l *activity) perSecond(count int64) float64 {
 	if l.period <= 0 {
 		return 0
 	}
@@ -39,7 +39,7 @@ func (l *load) perSecond(count int64) float64 {
 }
 
 // subtract removes the load of an earlier period with the same start.
-func (l *load) subtract(earlier *load) {
+func (l *activity) subtract(earlier *activity) {
 	l.period -= earlier.period
 	for id, table := range l.tables {
 		before := earlier.tables[id]
@@ -59,11 +59,11 @@ func (l *load) subtract(earlier *load) {
 }
 
 // totalLoad returns the load since the node has started.
-func (r *Reporter) totalLoad() *load {
+func (r *Reporter) totalLoad() *activity {
 	c := r.counters
 	partitions := *c.partitions.Load()
 	tables := c.latestTables().byName
-	total := &load{
+	total := &activity{
 		period:      r.server.Now(),
 		tables:      make(map[tableID]tableLoad, len(tables)),
 		partitions:  make([]int64, len(partitions)),
@@ -102,7 +102,7 @@ func (t *tableCounters) load() (l tableLoad) {
 // loadSamples holds recent results of totalLoad, oldest first. They are immutable.
 type loadSamples struct {
 	mu      sync.Mutex
-	samples []*load
+	samples []*activity
 }
 
 // SampleLoad takes samples until the tasks are closed.
@@ -120,9 +120,9 @@ func (r *Reporter) SampleLoad() {
 }
 
 // recentLoad returns the load since the oldest sample. The caller owns the result.
-func (r *Reporter) recentLoad() *load {
+func (r *Reporter) recentLoad() *activity {
 	h := &r.loadSamples
-	oldest := &load{}
+	oldest := &activity{}
 	h.mu.Lock()
 	if len(h.samples) > 0 {
 		oldest = h.samples[0]
