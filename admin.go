@@ -83,9 +83,18 @@ func (a Admin) SplitPartitions(ctx context.Context, count int) error {
 // An empty from means the primary. If the target is already an in-sync replica, it takes over the
 // primary role without copying data. MovePartition returns when the move has started.
 //
-// If the move leaves the cluster unbalanced, the planner makes further moves to correct that.
+// The move pins its target: the planner leaves the replica there, with the primary role if that has
+// moved too, and balances the cluster with other partitions. The pin lasts until UnpinPartition, or
+// until the target fails or drains. See [Pin].
 func (a Admin) MovePartition(ctx context.Context, partitionID, from, to string) error {
 	return a.operator.MovePartition(ctx, partitionID, from, to)
+}
+
+// UnpinPartition releases the pins that MovePartition has set on a partition, so that the planner
+// may move it again. It does nothing if the partition has no pin. The error is ErrConflict while a
+// manual move of the partition has yet to take effect, and ErrNotFound for an unknown partition.
+func (a Admin) UnpinPartition(ctx context.Context, partitionID string) error {
+	return a.operator.UnpinPartition(ctx, partitionID)
 }
 
 // ResetReplica lets a replica in the state ReplicaError try to copy its partition again.

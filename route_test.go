@@ -75,7 +75,7 @@ func (c ownerCluster) keyOn(i int) string {
 	return ""
 }
 
-// move starts to move the primary role of a key to node i, and keeps the planner from moving it back.
+// move starts to move the primary role of a key to node i, and keeps the planner from moving other keys.
 func (c ownerCluster) move(key string, i int) {
 	c.t.Helper()
 	admin := c.Node(0).Admin()

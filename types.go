@@ -80,6 +80,7 @@ type Partition = topology.Partition
 //   - State ReplicaState: whether the replica is copying, in-sync, lagging, leaving or failed.
 //   - Session uint64: identifies the current attempt to copy the partition or to leave it.
 //   - Problem string: the error that last put the replica into ReplicaError, until it has a complete copy.
+//   - Pin Pin: what a manual move has fixed on the node, or PinNone.
 type Replica = topology.Replica
 
 // ReplicaState is the state of a replica: ReplicaLearner, ReplicaInSync, ReplicaLagging,
@@ -99,6 +100,20 @@ const (
 	ReplicaLeaving = topology.ReplicaLeaving
 	// ReplicaError failed to copy too many times. The leader restarts the copy after five seconds.
 	ReplicaError = topology.ReplicaError
+)
+
+// Pin is what [Admin.MovePartition] has fixed on a replica's node: PinNone, PinReplica or PinPrimary.
+// [topology.Pin] says when it ends.
+type Pin = topology.Pin
+
+// The values of Pin.
+const (
+	// PinNone lets the planner move the replica.
+	PinNone = topology.PinNone
+	// PinReplica keeps the replica on its node.
+	PinReplica = topology.PinReplica
+	// PinPrimary keeps the replica and the primary role on the node.
+	PinPrimary = topology.PinPrimary
 )
 
 // Role is the function of a node in a partition. [Transition] lists what the application must do

@@ -93,6 +93,8 @@ type Operator interface {
 	SplitPartitions(ctx context.Context, count int) error
 	// MovePartition starts moving a replica. An empty from selects the primary.
 	MovePartition(ctx context.Context, partition, from, to string) error
+	// UnpinPartition releases the pins that manual moves have set on a partition.
+	UnpinPartition(ctx context.Context, partition string) error
 	// ResetReplica retries the data copy of a replica that is in the error state.
 	ResetReplica(ctx context.Context, partition, node string) error
 	// PromoteReplica makes node the primary of offline partitions, even though its data may be stale.

@@ -84,6 +84,8 @@ type rebalanceJSON struct {
 	Moves     []httpjson.PlannedMove `json:"moves"`
 	// InError lists the replicas whose data copy has failed, and has not succeeded since.
 	InError []replicaErrorJSON `json:"replicas_in_error"`
+	// Pins lists the replicas that manual moves have pinned.
+	Pins []httpjson.Pin `json:"pins"`
 	// Conflicts describes the placement rules that cannot be satisfied.
 	Conflicts []string `json:"conflicts"`
 }
@@ -114,7 +116,7 @@ type replicaErrorJSON struct {
 func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 	out := rebalanceJSON{
 		Version: t.Version, Moves: []httpjson.PlannedMove{}, InError: []replicaErrorJSON{},
-		Conflicts: orEmpty(h.node.Conflicts()),
+		Pins: []httpjson.Pin{}, Conflicts: orEmpty(h.node.Conflicts()),
 	}
 	if p := t.Pause; p != nil {
 		out.Pause = &pauseJSON{string(p.Reason), p.Note, p.TTL.Seconds()}
@@ -135,6 +137,9 @@ func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 		for _, r := range p.Replicas {
 			if r.CopyFailed() {
 				out.InError = append(out.InError, replicaErrorJSON{p.ID, r.Node, r.Problem})
+			}
+			if r.Pin != topology.PinNone {
+				out.Pins = append(out.Pins, httpjson.Pin{Partition: p.ID, Node: r.Node, Pin: r.Pin.String()})
 			}
 		}
 	}

@@ -296,9 +296,21 @@ paths:
   /partitions/{id}/move:
     post:
       security: [{token: []}]
-      summary: Start a move; a target that is already in sync becomes primary without copying data
+      summary: Start a move that pins its target; a target that is already in sync becomes primary without copying data
       parameters: [{$ref: "#/components/parameters/id"}]
       requestBody: {content: {application/json: {schema: {type: object, properties: {from: {type: string, description: "Defaults to the primary"}, to: {type: string}}}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+        "504": {$ref: "#/components/responses/Error"}
+  /partitions/{id}/unpin:
+    post:
+      security: [{token: []}]
+      summary: Release the pins that manual moves have set, so that the planner may move the partition again
+      parameters: [{$ref: "#/components/parameters/id"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Error"}
@@ -346,7 +358,7 @@ paths:
         "504": {$ref: "#/components/responses/Error"}
   /rebalance:
     get:
-      summary: The pause state, the latest rebalance, moves in flight and replicas in the error state
+      summary: The pause state, the latest rebalance, moves in flight, pins and replicas in the error state
       responses:
         "200": {description: The rebalance status, content: {application/json: {}}}
         "404": {$ref: "#/components/responses/Error"}
@@ -1020,6 +1032,7 @@ components:
                 properties:
                   node: {type: string}
                   state: {enum: [learner, in_sync, lagging, leaving, error]}
+                  pin: {type: string, enum: [replica, primary], description: What a manual move has pinned on this node.}
                   damaged: {type: boolean, description: The replica has data that is unreadable or wrong.}
                   falling_behind: {type: boolean, description: The copy is slower than the writes.}
                   position:
@@ -1035,7 +1048,7 @@ components:
                 to: {type: string}
                 role: {type: boolean}
                 stage: {enum: [prepare, revoke, settle]}
-                reason: {enum: [heal, balance, drain, stop, disk, manual, split]}
+                reason: {enum: [heal, balance, drain, stop, disk, manual, pin, split]}
     Ready:
       type: object
       required: [ready, node_id, checks]

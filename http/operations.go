@@ -34,6 +34,7 @@ func (h *Handler) operationRoutes() []route {
 		{"/nodes/{id}/restart-intent", operationEndpoint(h, h.restartIntent), nil},
 		{"/nodes/{id}/weight", operationEndpoint(h, h.setWeight), nil},
 		{"/partitions/{id}/move", operationEndpoint(h, h.movePartition), nil},
+		{"/partitions/{id}/unpin", operationEndpoint(h, h.unpinPartition), nil},
 		{"/partitions/{id}/reset", operationEndpoint(h, h.resetReplica), nil},
 		{"/partitions/promote", operationEndpoint(h, h.promoteReplica), nil},
 		{"/partitions/split", operationEndpoint(h, h.splitPartitions), nil},
@@ -189,6 +190,10 @@ func (h *Handler) movePartition(r *http.Request, in struct {
 			`the field to is required: {"from":"node-1","to":"node-2"}; from defaults to the primary`)
 	}
 	return h.node.MovePartition(r.Context(), r.PathValue("id"), in.From, in.To)
+}
+
+func (h *Handler) unpinPartition(r *http.Request, _ noBody) error {
+	return h.node.UnpinPartition(r.Context(), r.PathValue("id"))
 }
 
 func (h *Handler) resetReplica(r *http.Request, in struct {

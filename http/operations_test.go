@@ -60,6 +60,9 @@ func (o *recordingOperator) SplitPartitions(_ context.Context, n int) error {
 func (o *recordingOperator) MovePartition(_ context.Context, p, from, to string) error {
 	return o.record("move %s %q %s", p, from, to)
 }
+func (o *recordingOperator) UnpinPartition(_ context.Context, p string) error {
+	return o.record("unpin %s", p)
+}
 func (o *recordingOperator) ResetReplica(_ context.Context, p, node string) error {
 	return o.record("reset %s %s", p, node)
 }
@@ -116,6 +119,7 @@ func TestOperations_CallOperator(t *testing.T) {
 		{"/settings", `{"replication_factor":5}`, "configure 0s 0 5"},
 		{"/partitions/partition-0/move", `{"to":"node-2"}`, `move partition-0 "" node-2`},
 		{"/partitions/partition-0/move", `{"from":"node-1","to":"node-2"}`, `move partition-0 "node-1" node-2`},
+		{"/partitions/partition-0/unpin", ``, "unpin partition-0"},
 		{"/partitions/partition-0/reset", `{"node":"node-2"}`, "reset partition-0 node-2"},
 		{"/partitions/promote", `{"node":"node-2"}`, "promote node-2 []"},
 		{"/partitions/promote", `{"node":"node-2","partitions":["partition-0"]}`, "promote node-2 [partition-0]"},

@@ -19,6 +19,9 @@ func describePartition(t *topology.Topology, p *topology.Partition) httpjson.Par
 		out.Replicas[i] = httpjson.Replica{
 			Node: r.Node, State: r.State.String(), Damaged: r.Damaged(), FallingBehind: r.FallingBehind,
 		}
+		if r.Pin != topology.PinNone {
+			out.Replicas[i].Pin = r.Pin.String()
+		}
 		if r.Position.Known {
 			out.Replicas[i].Position = &httpjson.Position{Epoch: r.Position.Epoch, Sequence: r.Position.Sequence}
 			out.Replicas[i].Incomplete = !r.MayBeComplete()

@@ -212,6 +212,8 @@ func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 		return m.From + " is stopping"
 	case topology.ReasonManual:
 		return "operator request"
+	case topology.ReasonPin:
+		return "an operator has pinned it on " + m.To
 	case topology.ReasonDrain:
 		if n := t.Node(m.From); n != nil && nodeCondition(n) != "" {
 			return n.ID + " " + nodeCondition(n)
@@ -243,6 +245,7 @@ func partitionEntries(before, after *topology.Topology) []timelineEntry {
 		if newPart.Losses > oldPart.Losses {
 			add("may have lost writes", "its election lacked a replica with all writes", "", newPart.Primary, "bad")
 		}
+		addReleasedPins(before, after, oldPart, newPart, add)
 		if m := oldPart.Move; m != nil && !m.RoleOnly && (newPart.Move == nil || newPart.Move.Session != m.Session) {
 			target := newPart.Replica(m.To)
 			switch {
@@ -260,6 +263,27 @@ func partitionEntries(before, after *topology.Topology) []timelineEntry {
 		}
 	}
 	return out
+}
+
+// addReleasedPins calls add for each pin that has ended, unless a move has taken its replica or its role elsewhere.
+func addReleasedPins(
+	before, after *topology.Topology, oldPart, newPart *topology.Partition,
+	add func(verb, why, from, to, severity string),
+) {
+	for _, old := range oldPart.Replicas {
+		r := newPart.Replica(old.Node)
+		if old.Pin == topology.PinNone || r == nil || r.Pin != topology.PinNone || r.State == topology.ReplicaLeaving {
+			continue
+		}
+		switch n := after.Node(r.Node); {
+		case n.Draining():
+			add("became unpinned", n.ID+" is draining", n.ID, "", "")
+		case n.StateIndex != before.Node(n.ID).StateIndex:
+			add("became unpinned", n.ID+" failed", n.ID, "", "")
+		case newPart.PinnedPrimary() == nil:
+			add("became unpinned", "operator request", n.ID, "", "")
+		}
+	}
 }
 
 // addPrimaryChange calls add with the cause of a partition's change of primary.

@@ -35,6 +35,7 @@
 //	healing       restore the replica count, least replicated partition first; throttled
 //	drain         move replicas off draining nodes; throttled
 //	balance       even out replicas; throttled, and delayed to batch joins
+//	pins          return primary roles to the nodes on which an operator has pinned them
 //	primaries     even out the load of the primaries, or their counts in an idle cluster; copies no data
 //
 // # Failures

@@ -10,8 +10,8 @@ import (
 
 // ManualMove validates an operator's request to move a partition's replica between two nodes, and returns
 // the command that starts the move. An empty from selects the primary. If the target already holds an
-// in-sync replica, only the primary role moves. Errors wrap [topology.ErrInvalid] or
-// [topology.ErrNotFound]. The function is pure.
+// in-sync replica, only the primary role moves. The move pins its target when it takes effect.
+// Errors wrap [topology.ErrInvalid] or [topology.ErrNotFound]. The function is pure.
 func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart, error) {
 	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == partition })
 	if i < 0 {

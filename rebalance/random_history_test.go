@@ -197,6 +197,13 @@ func (h *randomHistory) recoverAndCheck() {
 		h.advance(2 * time.Minute)
 	}
 	h.convergeWithFaults()
+	for i, p := range h.topo.Partitions {
+		if r := p.PinnedPrimary(); r != nil && r.Node != p.Primary {
+			h.t.Errorf("%s is pinned on %s, but its primary is %q", p.ID, r.Node, p.Primary)
+		}
+		h.apply(fsm.Unpin{Partition: i})
+	}
+	h.convergeWithFaults()
 	h.checkHealthy(h.t, "final state")
 	if out := h.plan(); len(out.Commands) != 0 {
 		h.t.Errorf("got %+v after convergence, want no commands", out.Commands)

@@ -24,6 +24,7 @@ import (
 //   - A node gets a replica only if it then stays within its low watermark. If no node can take a missing replica
 //     that way, the high watermark applies.
 //   - A node above its high watermark gives up its largest replicas, until the rest is within that watermark.
+//     Pinned replicas go last.
 //   - A full node also gives up the replicas that are out of sync, if it has not recovered within HealAfter.
 //
 // No move takes its target above the high watermark, so no move makes another node give up a replica. A replica
@@ -178,7 +179,8 @@ func (s *scheduler) relieveNode(n *topology.Node, staying []*topology.Partition,
 		stayingBytes += s.topo.SizeOf(p)
 	}
 	slices.SortStableFunc(staying, func(a, b *topology.Partition) int {
-		return cmp.Compare(s.topo.SizeOf(b), s.topo.SizeOf(a))
+		pinnedLast := cmp.Compare(a.Replica(n.ID).Pin, b.Replica(n.ID).Pin)
+		return cmp.Or(pinnedLast, cmp.Compare(s.topo.SizeOf(b), s.topo.SizeOf(a)))
 	})
 	for _, p := range staying {
 		watermark := topology.WatermarkHigh

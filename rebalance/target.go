@@ -55,6 +55,7 @@ func newPlacementModel(in *Input) *placementModel {
 		m.problem.Replicas[i] = m.replicas(t, p, in.outages.has(p) || in.isAtRisk(p))
 		m.problem.Primary[i] = -1
 		m.barFailedNodes(p)
+		m.pinReplicas(p)
 		if k, ok := m.index[p.Primary]; ok {
 			m.problem.Primary[i] = k
 		}
@@ -243,6 +244,9 @@ func (s *scheduler) planByPriority(out *Output) []fsm.Command {
 	// Balance primaries only after all replicas are in place, or they might have to move twice.
 	if pending || s.allCopies.total > 0 || slices.ContainsFunc(s.topo.Partitions, hasMove) {
 		return s.cmds
+	}
+	if returns := planPinReturns(s.in); len(returns) > 0 {
+		return returns
 	}
 	if !s.in.isQuietAfterFailure(out) {
 		s.cmds, pending = newPrimaryBalancer(s.in, s.model).plan()

@@ -63,6 +63,8 @@ const (
 	ReasonDisk MoveReason = "disk"
 	// ReasonManual is a move that an operator requested.
 	ReasonManual MoveReason = "manual"
+	// ReasonPin returns the primary role to the node on which an operator has pinned it. See [PinPrimary].
+	ReasonPin MoveReason = "pin"
 	// ReasonSplit stops writes to a partition so that it can be split.
 	ReasonSplit MoveReason = "split"
 )

@@ -71,6 +71,8 @@ type Replica struct {
 	Session uint64
 	// Problem is the error that last put the replica into ReplicaError. It stays set while the copy is retried.
 	Problem string
+	// Pin is what a manual move has fixed on this node, or PinNone.
+	Pin Pin
 }
 
 // TakesWrites reports whether the replica is in-sync, lagging or a learner. Such a replica must receive every write
@@ -107,6 +109,31 @@ const (
 // String returns "learner", "in_sync", "leaving", "error" or "lagging", as in the JSON documents.
 func (s ReplicaState) String() string {
 	return enumName("ReplicaState", s, "learner", "in_sync", "leaving", "error", "lagging")
+}
+
+// Pin records that an operator has moved a replica or the primary role to a node, so that balancing leaves it there.
+//
+// A pin ends when Admin.UnpinPartition releases it, when a later manual move takes the same replica or role elsewhere,
+// and when its node fails, drains or leaves. It outlasts a graceful or announced restart. It belongs to the replica,
+// so it also ends if the cluster has to replace that replica, for example because its disk is full.
+type Pin uint8
+
+const (
+	// PinNone means that balancing may move the replica.
+	PinNone Pin = iota
+	// PinReplica keeps the replica on its node. Balancing still chooses the partition's primary.
+	PinReplica
+	// PinPrimary keeps the replica and the primary role on the node. While the node cannot serve, for example during
+	// a restart, another replica is the primary. A partition has at most one such pin.
+	PinPrimary
+)
+
+// String returns "none", "replica" or "primary". The JSON documents omit PinNone.
+func (p Pin) String() string {
+	if p == PinNone {
+		return "none"
+	}
+	return enumName("Pin", p, "replica", "primary")
 }
 
 // Role is a node's role in one partition.

@@ -130,6 +130,17 @@ func (c *moveCmd) waitForMove(e *env) error {
 	return nil
 }
 
+// unpinCmd releases the pins of a partition.
+type unpinCmd struct {
+	operationFlags
+	Partition string `arg:"" help:"Partition ID, such as partition-5."`
+}
+
+// Run requests the release.
+func (c *unpinCmd) Run(e *env) error {
+	return c.runOperation(e, escapePath("partitions", c.Partition, "unpin"), nil)
+}
+
 // splitCmd doubles the number of partitions.
 type splitCmd struct {
 	operationFlags

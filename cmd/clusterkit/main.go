@@ -52,7 +52,8 @@ type cli struct {
 	Weight   weightCmd  `cmd:"" help:"Set a node's share of replicas and primaries."`
 
 	Plan      planCmd      `cmd:"" help:"Preview the moves after a change of nodes, weights or replication factor."`
-	Move      moveCmd      `cmd:"" help:"Move a partition from one node to another."`
+	Move      moveCmd      `cmd:"" help:"Move a partition from one node to another, and pin it there."`
+	Unpin     unpinCmd     `cmd:"" help:"Let the planner move a pinned partition again."`
 	Split     splitCmd     `cmd:"" help:"Split every partition in two, without moving data."`
 	Reset     resetCmd     `cmd:"" help:"Retry the failed data copy of a replica."`
 	Rebalance rebalanceCmd `cmd:"" help:"Start rebalancing now."`

@@ -114,6 +114,12 @@ func TestCommands_AdministerRealCluster(t *testing.T) {
 	for _, p := range first.Snapshot().Partitions {
 		if p.Primary != "node-4" {
 			mustRun("move " + p.ID + " node-4 --wait --timeout=1m")
+			mustRun("status", "pinned      primary of "+p.ID+" on node-4")
+			mustRun("unpin "+p.ID, "Done")
+			if pinned := raftState(first).Partitions[p.Index].PinnedPrimary(); pinned != nil {
+				t.Errorf("%s is still pinned on %s", p.ID, pinned.Node)
+			}
+			mustRun("settings --wait --timeout=1m") // The planner may now move the partition again.
 			break
 		}
 	}

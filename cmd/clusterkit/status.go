@@ -17,6 +17,9 @@ import (
 // maxListedErrors limits how many failed replicas status lists. Thousands may fail for the same reason.
 const maxListedErrors = 5
 
+// maxListedPins limits how many pins status lists, so that the nodes stay on the screen.
+const maxListedPins = 10
+
 // maxListedProblems limits how many problems of the service status lists.
 const maxListedProblems = 10
 
@@ -56,7 +59,7 @@ type statusJSON struct {
 	httpjson.Upgrade
 }
 
-// rebalanceStatus is the part of GET /rebalance that explains why replicas are not being created.
+// rebalanceStatus is the part of GET /rebalance that explains why replicas are not being created or moved.
 type rebalanceStatus struct {
 	Pause *struct {
 		Reason string  `json:"reason"`
@@ -68,7 +71,8 @@ type rebalanceStatus struct {
 		Node      string `json:"node"`
 		Problem   string `json:"problem"`
 	} `json:"replicas_in_error,omitempty"`
-	Conflicts []string `json:"conflicts,omitempty"`
+	Pins      []httpjson.Pin `json:"pins,omitempty"`
+	Conflicts []string       `json:"conflicts,omitempty"`
 }
 
 // statusNode is a node as returned by GET /nodes.
@@ -311,7 +315,7 @@ func printSingletons(out io.Writer, singletons []httpjson.Singleton) {
 	}
 }
 
-// print prints the pause, the failed replicas and the placement conflicts.
+// print prints the pause, the failed replicas, the pins and the placement conflicts.
 func (s rebalanceStatus) print(out io.Writer) {
 	if p := s.Pause; p != nil {
 		cause := "by an operator"
@@ -333,6 +337,13 @@ func (s rebalanceStatus) print(out io.Writer) {
 			break
 		}
 		safePrintf(out, "failed      copying %s to %s: %s\n", r.Partition, r.Node, r.Problem)
+	}
+	for i, pin := range s.Pins {
+		if i == maxListedPins {
+			safePrintf(out, "pinned      %d more: see clusterkit status --json\n", len(s.Pins)-i)
+			break
+		}
+		safePrintf(out, "pinned      %s of %s on %s\n", pin.Pin, pin.Partition, pin.Node)
 	}
 	for _, conflict := range s.Conflicts {
 		safePrintf(out, "conflict    %s\n", conflict)

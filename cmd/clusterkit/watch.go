@@ -257,13 +257,16 @@ func orNone(v any) string {
 	return "none"
 }
 
-// formatReplicas formats replicas as "a b(learner)". It omits the state of in-sync replicas.
+// formatReplicas formats replicas as "a(pinned primary) b(learner)". It omits the state of in-sync replicas.
 func formatReplicas(replicas []httpjson.Replica) string {
 	out := make([]string, len(replicas))
 	for i, r := range replicas {
 		out[i] = r.Node
 		if r.State != "in_sync" {
 			out[i] += "(" + r.State + ")"
+		}
+		if r.Pin != "" {
+			out[i] += "(pinned " + r.Pin + ")"
 		}
 	}
 	return strings.Join(out, " ")

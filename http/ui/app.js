@@ -689,11 +689,14 @@ function drawGrid() {
 }
 
 const otherReplicas = p => p.replicas.filter(r => r.node !== p.primary_node);
+const pinNote = p => p.replicas.filter(r => r.node === p.primary_node && r.pin).map(describePin).join("");
+const describePin = r => r.pin ? ` (pinned ${r.pin})` : "";
 const replicaLabels = {in_sync: "in sync", learner: "copying"};
 
 function describeReplica(r) {
   const label = isActive(r.node) ? replicaLabels[r.state] || r.state : "offline";
-  return [r.node, label, r.damaged && "(damaged)", r.falling_behind && "(falling behind)"].filter(Boolean).join(" ");
+  const notes = [r.damaged && "(damaged)", r.falling_behind && "(falling behind)"];
+  return [r.node, label, ...notes].filter(Boolean).join(" ") + describePin(r);
 }
 
 function replicaMarker(replica) {
@@ -708,13 +711,13 @@ function drawCell(cell, p, flash) {
   cell.className = "p " + p.state + (cell.classList.contains("fresh") ? " fresh" : "");
   cell.ariaPressed = String(p.id === selectedID);
   const others = otherReplicas(p);
-  const primaryLabel = p.primary_node ? "primary " + p.primary_node : "no primary";
+  const primaryLabel = p.primary_node ? "primary " + p.primary_node + pinNote(p) : "no primary";
   const replicaList = others.map(describeReplica).join(", ");
   const replicasLabel = others.length ? "replicas " + replicaList : "no other replica";
   cell.ariaLabel = `${p.id}, ${p.state}, ${primaryLabel}, ${replicasLabel}. ${describeLoad(p)}`;
   cell.title = [
     `${p.id} · ${p.state} · epoch ${p.epoch}`,
-    `primary ${p.primary_node || "none"}`,
+    `primary ${p.primary_node || "none"}${pinNote(p)}`,
     ...others.map(describeReplica),
     describeLoad(p),
   ].join("\n").trim();
@@ -769,7 +772,7 @@ function showDetail(p) {
   if (!p) return;
   const bold = text => el("b", "", text);
   const parts = [detailPrefix, bold(p.id), ` is ${p.state}, epoch `, bold(String(p.epoch))];
-  parts.push(", primary ", bold(p.primary_node || "none"));
+  parts.push(", primary ", bold(p.primary_node || "none"), pinNote(p));
   const others = otherReplicas(p);
   if (others.length) parts.push("; ", others.map(describeReplica).join(", "));
   if (p.move) {

@@ -126,9 +126,18 @@ type Replica struct {
 	State         string `json:"state"`
 	Damaged       bool   `json:"damaged,omitempty"`
 	FallingBehind bool   `json:"falling_behind,omitempty"`
+	// Pin is "replica" or "primary" if a manual move has pinned the replica, and otherwise empty.
+	Pin string `json:"pin,omitempty"`
 	// Position and Incomplete are set only while the partition is offline, once the replica has reported.
 	Position   *Position `json:"position,omitempty"`
 	Incomplete bool      `json:"incomplete,omitempty"`
+}
+
+// Pin is one pinned replica in GET /rebalance.
+type Pin struct {
+	Partition string `json:"partition"`
+	Node      string `json:"node"`
+	Pin       string `json:"pin"` // as in Replica
 }
 
 // Position is the last write of a Replica.

@@ -141,17 +141,35 @@ func (o *Operator) MovePartition(ctx context.Context, partitionID, from, to stri
 	return o.Operate(ctx, move)
 }
 
+// UnpinPartition releases the pins of a partition.
+func (o *Operator) UnpinPartition(ctx context.Context, partitionID string) error {
+	i, err := o.partitionIndex(partitionID)
+	if err != nil {
+		return err
+	}
+	return o.Operate(ctx, fsm.Unpin{Partition: i})
+}
+
 // ResetReplica clears the error of a failed replica, so that it copies the partition again.
 func (o *Operator) ResetReplica(ctx context.Context, partitionID, nodeID string) error {
+	i, err := o.partitionIndex(partitionID)
+	if err != nil {
+		return err
+	}
+	return o.Operate(ctx, fsm.ResetReplica{Partition: i, Node: nodeID})
+}
+
+// partitionIndex returns the index of the partition with the given ID.
+func (o *Operator) partitionIndex(partitionID string) (int, error) {
 	t := o.ownership.Topology()
 	if !t.Bootstrapped() {
-		return ErrNotReady
+		return 0, ErrNotReady
 	}
 	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == partitionID })
 	if i < 0 {
-		return fmt.Errorf("%w: there is no partition %q", topology.ErrNotFound, partitionID)
+		return 0, fmt.Errorf("%w: there is no partition %q", topology.ErrNotFound, partitionID)
 	}
-	return o.Operate(ctx, fsm.ResetReplica{Partition: i, Node: nodeID})
+	return i, nil
 }
 
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are missing

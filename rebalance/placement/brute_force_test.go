@@ -11,11 +11,14 @@ import (
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
+// noPlacement is the result of bruteForceCopies if no placement satisfies the rules.
+const noPlacement = math.MaxInt
+
 // bruteForceCopies returns the fewest copies over all valid placements whose loads are within [lo, hi].
 // limit is the zone cap.
 func bruteForceCopies(p placement.Problem, lo, hi []int, limit int) int {
 	n := len(p.Nodes)
-	best := math.MaxInt
+	best := noPlacement
 	load := make([]int, n)
 	var try func(part, copies int)
 	try = func(part, copies int) {
@@ -57,10 +60,16 @@ func validNodeSets(p placement.Problem, part, limit int) []uint {
 			barred |= 1 << b
 		}
 	}
+	var pinned uint
+	if p.Pinned != nil {
+		for _, holder := range p.Pinned[part] {
+			pinned |= 1 << holder
+		}
+	}
 	want := min(p.ReplicationFactor, n-bits.OnesCount(barred))
 	var sets []uint
 	for set := range uint(1) << n {
-		if bits.OnesCount(set) != want || set&barred != 0 {
+		if bits.OnesCount(set) != want || set&barred != 0 || set&pinned != pinned {
 			continue
 		}
 		perZone := map[string]int{}

@@ -18,6 +18,9 @@ const (
 	// NodeOutweighed means that the node's weight calls for more than one replica of each partition. Want and
 	// Got are replicas on the node.
 	NodeOutweighed ConflictKind = "node_outweighed"
+	// PinsShareZone means that a partition has more pinned replicas in the zone than the zone cap allows. Want and
+	// Got are the replicas of that partition in the zone.
+	PinsShareZone ConflictKind = "pins_share_zone"
 	// ReplicasUneven means that no sequence of moves gives the node its share of replicas. Want and Got are
 	// replicas on the node.
 	ReplicasUneven ConflictKind = "replicas_uneven"
@@ -50,6 +53,9 @@ func (c Conflict) String() string {
 	case NodeOutweighed:
 		return fmt.Sprintf("node %q should hold %d replicas by weight, one per partition allows %d",
 			c.Node, c.Want, c.Got)
+	case PinsShareZone:
+		return fmt.Sprintf("zone %q should hold at most %d replicas of a partition, but %d are pinned there: "+
+			"unpin that partition", c.Zone, c.Want, c.Got)
 	case ReplicasUneven:
 		return fmt.Sprintf("node %q should hold %d replicas, it holds %d", c.Node, c.Want, c.Got)
 	case PrimariesUneven:

@@ -16,6 +16,8 @@
 // Each node has a share of all replicas in proportion to its weight. Its quota is that share, rounded
 // down or up. A partition has at most one replica on a node, and none on a barred node. It has at most
 // ceil(ReplicationFactor/zones) replicas in a zone, unless the other zones have too few allowed nodes.
+// A pinned replica never moves. It counts toward its node's quota and its zone's cap, so the other
+// replicas make room for it.
 //
 // Among the placements that satisfy these rules, [Replicas] looks for one with the fewest copies. A
 // copy is a replica on a node that did not hold it before. [Primaries] likewise looks for the fewest

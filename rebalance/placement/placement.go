@@ -43,6 +43,9 @@ type Problem struct {
 	// Barred lists, for each partition, nodes that do not hold it and must not
 	// get it. A list has no duplicates. Nil means that there are none.
 	Barred [][]int32
+	// Pinned lists, for each partition, holders that must keep it, even above their quota or a zone cap. A list has no
+	// duplicates, and at most ReplicationFactor nodes. Nil means that there are none.
+	Pinned [][]int32
 	// Ideal is the node that the consistent hash ring prefers for each partition, or -1. The solver tries
 	// that node first when it assigns a missing replica or primary. Nil means no preference.
 	Ideal []int32

@@ -16,6 +16,7 @@ func newReplicaSolver(c *cluster) *solver {
 	s.setReplicaCounts()
 	s.applyBarred()
 	s.reportWeightConflicts()
+	s.reportPinConflicts()
 	s.calculateQuotas = s.replicaQuotas
 	return s
 }
@@ -145,6 +146,26 @@ func (s *solver) reportWeightConflicts() {
 				Conflict{Kind: NodeOutweighed, Node: s.node(int32(n)).Key, Want: int(share), Got: int(partitions)})
 		}
 	}
+}
+
+// reportPinConflicts records a conflict for each zone in which the pins of some partition exceed the zone cap.
+func (s *solver) reportPinConflicts() {
+	worst := make([]Conflict, len(s.zones))
+	for p, inputNodes := range s.Pinned {
+		limit := int(s.zoneCapOf(toInt32(p)))
+		if len(inputNodes) <= limit {
+			continue
+		}
+		perZone := make([]int, len(s.zones))
+		for _, inputIdx := range inputNodes {
+			z := s.zone[s.rank[inputIdx]]
+			perZone[z]++
+			if s.isNamedZone(z) && perZone[z] > max(limit, worst[z].Got) {
+				worst[z] = Conflict{Kind: PinsShareZone, Zone: s.zones[z], Want: limit, Got: perZone[z]}
+			}
+		}
+	}
+	s.conflicts = append(s.conflicts, slices.DeleteFunc(worst, func(c Conflict) bool { return c.Got == 0 })...)
 }
 
 func ceilDiv(a, b int64) int64 { return (a + b - 1) / b }

@@ -38,6 +38,11 @@ func (s *solver) isBarred(p, n int32) bool {
 	return bits != nil && bits[n/64]&(1<<(n%64)) != 0
 }
 
+// isPinned reports whether Problem.Pinned lists n for p. n may be -1, which is never pinned.
+func (s *solver) isPinned(p, n int32) bool {
+	return s.Pinned != nil && n >= 0 && slices.Contains(s.Pinned[p], s.inputIndex[n])
+}
+
 // countInZone counts the slots of p in a zone, excluding the slot on node except.
 func (s *solver) countInZone(p, zone, except int32) int32 {
 	count := int32(0)
@@ -55,7 +60,7 @@ func (s *solver) countInZone(p, zone, except int32) int32 {
 // fits reports whether a slot of p may move to n from node from, which is -1 for an unassigned slot. It
 // ignores loads.
 func (s *solver) fits(p, n, from int32) bool {
-	return !s.holds(p, n) && s.mayHold(p, n) && s.zoneHasCapacity(s.zone[n], p, from)
+	return !s.holds(p, n) && s.mayHold(p, n) && s.zoneHasCapacity(s.zone[n], p, from) && !s.isPinned(p, from)
 }
 
 // zoneHasCapacity reports whether the zone can take another slot of p after node from releases its slot.

@@ -142,13 +142,13 @@ func (s *solver) indexHolders() {
 	}
 }
 
-// trim removes the replicas that exceed a zone cap or the partition's replica count.
+// trim removes the replicas that exceed a zone cap or the partition's replica count, except pinned ones.
 func (s *solver) trim() {
 	for p := range toInt32(len(s.want)) {
 		limit := s.zoneCapOf(p)
 		for i := int32(0); limit < s.count[p] && i < s.count[p]; {
-			if z := s.zone[s.holders(p)[i]]; s.countInZone(p, z, -1) > limit {
-				s.dropReplica(p, z)
+			if n := s.holders(p)[i]; s.countInZone(p, s.zone[n], -1) > limit && !s.isPinned(p, n) {
+				s.dropReplica(p, s.zone[n])
 				i = 0
 				continue
 			}
@@ -161,12 +161,12 @@ func (s *solver) trim() {
 }
 
 // dropReplica removes the replica of p on the node that is furthest above its quota, and avoids the
-// primary. If zone is not negative, it considers only that zone.
+// primary. If zone is not negative, it considers only that zone. At least one candidate must not be pinned.
 func (s *solver) dropReplica(p, zone int32) {
 	primary := s.rankForPartition(s.Primary, p)
 	worst := int32(-1)
 	for _, n := range s.holders(p) {
-		if zone >= 0 && s.zone[n] != zone {
+		if (zone >= 0 && s.zone[n] != zone) || s.isPinned(p, n) {
 			continue
 		}
 		if worst < 0 {

@@ -105,7 +105,7 @@ func isProposable(cmd fsm.Command) bool {
 		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves, fsm.RaiseTokens, fsm.RaiseOffsets,
 		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion,
 		fsm.RebuildTables, fsm.ReportDamage, fsm.ReportSpace, fsm.MarkMismatch, fsm.MarkFallingBehind,
-		fsm.ReportProblems, fsm.MarkLagging, fsm.AlterTable, fsm.DropTable,
+		fsm.ReportProblems, fsm.MarkLagging, fsm.AlterTable, fsm.DropTable, fsm.Unpin,
 		fsm.BeginRestore, fsm.SealRestore, fsm.UnsealRestore, fsm.PublishRestore, fsm.DiscardRestore:
 		return true
 	case fsm.PromoteReplica:

@@ -55,6 +55,8 @@ func TestCheck_RestrictsSendersAndPlannerCommands(t *testing.T) {
 		{"follower evicts a follower", b, fsm.MarkLagging{Epoch: 2, Node: "b"}, errWrongNode},
 		{"primary marks a mismatch", a, fsm.MarkMismatch{Epoch: 2}, nil},
 		{"follower marks a mismatch", b, fsm.MarkMismatch{Epoch: 2}, errWrongNode},
+		{"release of a pin", b, fsm.Unpin{}, nil},
+		{"return of a pinned role", b, fsm.MoveStart{Reason: topology.ReasonPin}, topology.ErrInvalid},
 		{"manual move", b, fsm.MoveStart{Reason: topology.ReasonManual}, nil},
 		{"planned move", b, fsm.MoveStart{}, topology.ErrInvalid},
 		{"operator pause", b, fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}}, nil},

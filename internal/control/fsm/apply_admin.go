@@ -34,6 +34,9 @@ func (c SetIntent) apply(d *draft) Outcome {
 		return conflict("there is no other node that could take over its replicas")
 	}
 	d.mutableNode(n).Intent = c.Intent
+	if isDrainIntent(c.Intent) {
+		d.unpinNode(n.ID)
+	}
 	return changed()
 }
 

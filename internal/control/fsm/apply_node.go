@@ -246,6 +246,9 @@ func (d *draft) failNodes(failures []FailNode) {
 		n.StateIndex = d.index
 		n.Since = d.timestamp
 		failed[failure.Node] = true
+		if !keepsPins(n) {
+			d.unpinNode(n.ID)
+		}
 	}
 	for i, p := range d.next.Partitions {
 		if !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool { return failed[r.Node] }) {

@@ -150,6 +150,7 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 	checkElection(t, p, report)
 	checkMove(t, p, report)
 	checkDamage(t, p, report)
+	checkPins(t, p, report)
 }
 
 func checkPrimary(t *topology.Topology, p *topology.Partition, report reportFunc) {

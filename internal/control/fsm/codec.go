@@ -130,6 +130,7 @@ var commandsByKind = map[string]Command{
 	"resume_moves":     ResumeMoves{},
 	"reset_replica":    ResetReplica{},
 	"mark_replica":     MarkReplica{},
+	"unpin":            Unpin{},
 	"end_rebalance":    EndRebalance{},
 	"configure":        Configure{},
 	"split":            Split{},

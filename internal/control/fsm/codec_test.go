@@ -59,6 +59,7 @@ func sampleCommands() []Command {
 		PromoteReplica{Partition: 1, Version: 7, Node: "node-1"},
 		EndRebalance{Session: 4},
 		SetFollowLoad{Follow: true},
+		Unpin{Partition: 1},
 		Configure{topology.Settings{HealAfter: 90 * time.Second, MaxVoters: 3}},
 		Split{Count: 32, CapableNodes: map[string]uint64{"node-1": 4, "node-2": 1}},
 		PutData{Key: "flags/dark", Value: []byte("on")},

@@ -365,6 +365,9 @@ func (h *history) randomPositionReport(id string) Command {
 
 func (h *history) randomMoveStart(p *topology.Partition, to string) Command {
 	c := MoveStart{Partition: p.Index, Version: p.Version, To: to, Reason: topology.ReasonHeal}
+	if h.pick(3) == 0 {
+		c.Reason = topology.ReasonManual
+	}
 	if len(p.Replicas) > 0 && h.pick(6) != 0 {
 		c.From = p.Replicas[h.pick(len(p.Replicas))].Node
 	}

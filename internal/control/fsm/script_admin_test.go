@@ -96,6 +96,7 @@ func (s *script) parseAdminCommand(line string, number func(string, uint64) uint
 // parseReplicaCommand parses the following commands for partition p. It returns false for any other line.
 //
 //	reset 0 b
+//	unpin 0
 //	promote 0 [b]
 //	mark 0 b in|out [epoch=2] [session=5]
 //	lag 0 b [epoch=2] [session=5]
@@ -103,6 +104,8 @@ func parseReplicaCommand(p *topology.Partition, words []string, number func(stri
 	switch words[0] {
 	case "reset":
 		return ResetReplica{Partition: p.Index, Node: words[2]}, true
+	case "unpin":
+		return Unpin{Partition: p.Index}, true
 	case "promote":
 		return PromoteReplica{Partition: p.Index, Node: strings.Join(words[2:], "")}, true
 	case "lag":

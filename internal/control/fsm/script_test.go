@@ -254,6 +254,9 @@ func formatTopology(t *topology.Topology) string {
 			case r.State != topology.ReplicaInSync:
 				fmt.Fprintf(&b, "(%s %d)", r.State, r.Session)
 			}
+			if isPinned(r) {
+				fmt.Fprintf(&b, "(pinned %s)", r.Pin)
+			}
 			if r.Position.Known {
 				fmt.Fprintf(&b, "(at %d)", r.Position.Sequence)
 			}

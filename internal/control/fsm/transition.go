@@ -36,6 +36,11 @@ func (d *draft) advanceMove(p *topology.Partition, event topology.MoveEvent) {
 	if !ok {
 		return
 	}
+	// The target has everything once the source has at most its replica left.
+	takesEffect := event != topology.MoveSettled && (stage == topology.StageSettle || stage == topology.StageNone)
+	if takesEffect && move.Reason == topology.ReasonManual {
+		d.pinTarget(p, event == topology.MoveRevoked)
+	}
 	switch stage {
 	case topology.StageNone:
 		// A source that is down goes immediately. One that the partition needs stays, for example because another

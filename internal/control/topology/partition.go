@@ -55,6 +55,17 @@ func (p *Partition) Replica(nodeID string) *Replica {
 	return nil
 }
 
+// PinnedPrimary returns the replica that has PinPrimary, or nil if there is none. It need not be the primary now.
+// The result points into p.Replicas.
+func (p *Partition) PinnedPrimary() *Replica {
+	for i := range p.Replicas {
+		if p.Replicas[i].Pin == PinPrimary {
+			return &p.Replicas[i]
+		}
+	}
+	return nil
+}
+
 // InSync returns the number of in-sync replicas, including those on nodes that are down.
 func (p *Partition) InSync() int {
 	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync })

@@ -103,7 +103,9 @@ func (p *Partition) Public() *public.Partition {
 	}
 	for i := range p.Replicas {
 		r := &p.Replicas[i]
-		result.Replicas[i] = public.Replica{Node: r.Node, State: r.State, Session: r.Session, Problem: r.Problem}
+		result.Replicas[i] = public.Replica{
+			Node: r.Node, State: r.State, Session: r.Session, Problem: r.Problem, Pin: r.Pin,
+		}
 	}
 	if m := p.Move; m != nil {
 		result.Move = &public.Move{From: m.From, To: m.To, RoleOnly: m.RoleOnly, Stage: m.Stage, Reason: m.Reason}

@@ -44,6 +44,8 @@ type Replica struct {
 	State ReplicaState
 	// Integrity is the condition of the stored data. It survives a restart.
 	Integrity Integrity `json:",omitempty"`
+	// Pin is what a manual move has fixed on this node. Package fsm sets it, and has the rules in pin.go.
+	Pin Pin `json:",omitempty"`
 	// Session is the Raft index at which the replica last started to copy or to leave. It does not change when the
 	// replica catches up or starts lagging. The cluster rejects an acknowledgement that carries an earlier session.
 	Session uint64
@@ -137,6 +139,10 @@ func (r *Replica) Validate() error {
 		return errors.New("has " + r.State.String())
 	case r.Integrity > IntegrityRebuildDamaged:
 		return errors.New("has an unknown integrity")
+	case r.Pin > PinPrimary:
+		return errors.New("has an unknown pin")
+	case r.Pin != PinNone && r.State == ReplicaLeaving:
+		return errors.New("is leaving, but is pinned")
 	case (isInSync || r.State == ReplicaLagging) && (r.Rebuilding() || r.Partial):
 		return errors.New("is in-sync or lagging, but is being rebuilt or is partly copied")
 	case isInSync && (r.Missed || r.UpToDate):

@@ -85,7 +85,7 @@ func (r Replica) Next(event ReplicaEvent, index uint64) (Replica, bool) {
 		r.restart(index)
 	case EventReplaced:
 		r.enter(ReplicaLeaving)
-		r.Session, r.Problem = index, ""
+		r.Session, r.Problem, r.Pin = index, "", PinNone
 	case EventElected:
 		if r.State != ReplicaInSync {
 			r.restart(index)
@@ -109,7 +109,7 @@ func (r Replica) Next(event ReplicaEvent, index uint64) (Replica, bool) {
 	case EventDiscardAllowed:
 		r.Integrity = IntegrityDiscarding
 	case EventStoreReplaced:
-		r = Replica{Node: r.Node, State: ReplicaLearner, Integrity: IntegrityRebuilding, Session: index}
+		r = Replica{Node: r.Node, State: ReplicaLearner, Integrity: IntegrityRebuilding, Pin: r.Pin, Session: index}
 	}
 	return r, true
 }

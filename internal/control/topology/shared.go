@@ -25,6 +25,7 @@ type (
 	PartitionState     = public.PartitionState
 	PauseReason        = public.PauseReason
 	ReplicaState       = public.ReplicaState
+	Pin                = public.Pin
 	Role               = public.Role
 	ServiceProblem     = public.ServiceProblem
 	ServiceProblemKind = public.ServiceProblemKind
@@ -61,6 +62,10 @@ const (
 	ReplicaError   = public.ReplicaError
 	ReplicaLagging = public.ReplicaLagging
 
+	PinNone    = public.PinNone
+	PinReplica = public.PinReplica
+	PinPrimary = public.PinPrimary
+
 	RoleNone    = public.RoleNone
 	RoleLearner = public.RoleLearner
 	RoleReplica = public.RoleReplica
@@ -89,6 +94,7 @@ const (
 	ReasonStop    = public.ReasonStop
 	ReasonDisk    = public.ReasonDisk
 	ReasonManual  = public.ReasonManual
+	ReasonPin     = public.ReasonPin
 	ReasonSplit   = public.ReasonSplit
 
 	BalanceByLoad  = public.BalanceByLoad

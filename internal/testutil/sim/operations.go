@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -70,8 +71,8 @@ func (w *World) runRandomOperation(i int, rng *rand.Rand) {
 	w.tracef("operation on %s: %s (target %s): %v", NodeID(i), operation, target, err)
 }
 
-// undoOperations resumes rebalancing, uncordons every node and resets the weights, so that the cluster
-// can become fully replicated and balanced again.
+// undoOperations resumes rebalancing, uncordons every node, resets the weights and releases the pins, so that the
+// cluster can become fully replicated and balanced again.
 func (w *World) undoOperations() error {
 	_, kit := w.runningNode(w.Running()[0])
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -86,6 +87,21 @@ func (w *World) undoOperations() error {
 		}
 		if err := kit.Admin().SetWeight(ctx, NodeID(i), 1); err != nil {
 			return fmt.Errorf("sim: weight of %s: %w", NodeID(i), err)
+		}
+	}
+	return releasePins(ctx, kit)
+}
+
+// releasePins unpins every partition. It waits for the manual moves in progress, which would pin theirs again.
+func releasePins(ctx context.Context, kit *clusterkit.ClusterKit) error {
+	for _, p := range kit.Snapshot().Partitions {
+		err := kit.Admin().UnpinPartition(ctx, p.ID)
+		for errors.Is(err, clusterkit.ErrConflict) && ctx.Err() == nil {
+			time.Sleep(time.Second)
+			err = kit.Admin().UnpinPartition(ctx, p.ID)
+		}
+		if err != nil {
+			return fmt.Errorf("sim: unpin %s: %w", p.ID, err)
 		}
 	}
 	return nil
