@@ -38,13 +38,14 @@ func startTwoExampleNodes() (*clusterkit.ClusterKit, func()) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	network := simnet.New(1)
+	host := simnet.New(1).Host("127.0.0.1")
 	var nodes []*clusterkit.ClusterKit
-	for i, joinAddr := range []string{"", "10.0.0.1:8080"} {
-		id, ip := fmt.Sprint("node-", i+1), fmt.Sprint("10.0.0.", i+1)
+	for i, joinAddr := range []string{"", "127.0.0.1:8080"} {
+		id, addr := fmt.Sprint("node-", i+1), fmt.Sprint("127.0.0.1:", 8080+i)
 		ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-			NodeID: id, HTTPAddr: ip + ":8080", JoinAddr: joinAddr, DataDir: dir + "/" + id, PartitionCount: 1,
-			Network: network.Host(ip), Logger: slog.New(slog.DiscardHandler),
+			NodeID: id, HTTPAddr: addr, JoinAddr: joinAddr, DataDir: dir + "/" + id,
+			Config:  &clusterkit.Config{PartitionCount: 1},
+			Network: host, Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
 			log.Fatal(err)

@@ -38,7 +38,8 @@ func TestMovePartition_StaysThroughARollingRestartUntilItsNodeCrashes(t *testing
 		must(t, c.Start(2))
 		check("after a crash", clusterkit.PinNone)
 
-		if err := c.Node(1).Admin().UnpinPartition(t.Context(), "partition-99"); !errors.Is(err, clusterkit.ErrNotFound) {
+		err := c.Node(1).Admin().UnpinPartition(t.Context(), "partition-99")
+		if !errors.Is(err, clusterkit.ErrNotFound) {
 			t.Errorf("UnpinPartition of an unknown partition = %v, want ErrNotFound", err)
 		}
 	})

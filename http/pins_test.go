@@ -40,7 +40,8 @@ func TestTimeline_ExplainsWhyAPinEnded(t *testing.T) {
 	} {
 		f := newNodeWithPin()
 		f.commit(command)
-		if got, want := timelineLines(t, f), "partition-0 became unpinned | "+why+" | node-2"; !slices.Contains(got, want) {
+		want := "partition-0 became unpinned | " + why + " | node-2"
+		if got := timelineLines(t, f); !slices.Contains(got, want) {
 			t.Errorf("got %q, want it to contain %q", got, want)
 		}
 	}

@@ -38,7 +38,8 @@ func (sim *simCluster) moveFollower(partition int) string {
 	from := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool {
 		return r.Node != p.Primary && r.Pin == topology.PinNone
 	})
-	to := sim.topo.Nodes[slices.IndexFunc(sim.topo.Nodes, func(n *topology.Node) bool { return p.Replica(n.ID) == nil })]
+	lacksReplica := func(n *topology.Node) bool { return p.Replica(n.ID) == nil }
+	to := sim.topo.Nodes[slices.IndexFunc(sim.topo.Nodes, lacksReplica)]
 	sim.moveByHand(partition, p.Replicas[from].Node, to.ID)
 	return to.ID
 }

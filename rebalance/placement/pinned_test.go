@@ -53,7 +53,8 @@ func TestPinned_MinimalCopiesByBruteForce(t *testing.T) {
 		p := withRandomPins(t, drawSmallProblem(t, 1))
 		lo, hi := evenQuotas(p)
 		want := bruteForceCopies(p, lo, hi, len(p.Nodes))
-		if got := placement.Replicas(p); want != noPlacement && (got.Copies != want || spread(replicaLoads(p, got)) > 1) {
+		got := placement.Replicas(p)
+		if want != noPlacement && (got.Copies != want || spread(replicaLoads(p, got)) > 1) {
 			t.Fatalf("got %d copies, want even loads with %d: %+v\n%+v", got.Copies, want, p, got)
 		}
 	})

@@ -26,7 +26,9 @@ func projectionSample() *Topology {
 			{ID: "partition-0"},
 			{
 				ID: "partition-1", Index: 1, Epoch: 7, Primary: "a", Losses: 1, Version: 8,
-				Replicas: []Replica{{Node: "a", State: ReplicaInSync, Session: 5, Problem: "no space"}},
+				Replicas: []Replica{
+					{Node: "a", State: ReplicaInSync, Session: 5, Problem: "no space", Pin: PinReplica},
+				},
 				Move: &Move{
 					From: "a", To: "c", RoleOnly: true, Stage: StageRevoke, Reason: ReasonDrain,
 				},
