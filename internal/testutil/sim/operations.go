@@ -3,7 +3,6 @@ package sim
 import (
 	"context"
 	"errors"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
