@@ -40,12 +40,10 @@ func newPlacementModel(in *Input) *placementModel {
 			continue
 		}
 		down := n.State != topology.NodeActive
-		debounced, _ := in.debounceUnreachable(n)
 		m.index[n.ID] = int32(len(m.nodes)) //#nosec G115 -- at most topology.MaxNodes
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
 			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: down || slow[n.ID] || !fsm.AcceptsReplicas(n),
-			NoPrimary: down || !fsm.CanBecomePrimary(&debounced),
 		})
 	}
 	m.problem.ReplicationFactor = t.Config.ReplicationFactor

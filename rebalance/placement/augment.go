@@ -6,9 +6,9 @@ import (
 )
 
 // This file finds augmenting paths, which fix imbalances that no single move can. Suppose that node A
-// has one primary role too many, that B has its quota, and that C has one too few. None of A's
-// partitions has a replica on C, so no single move helps. But partition p can move from A to B, if
-// partition q moves from B to C. That is a path of two moves.
+// has one replica too many, that B has its quota, and that C has one too few. C is barred from all of
+// A's partitions, so no single move helps. But partition p can move from A to B, if partition q moves
+// from B to C. That is a path of two moves.
 //
 // The cost of a path is the number of changes that it adds. A move costs 1 if its target did not hold
 // the partition before the plan, and saves 1 if it undoes such a move.
@@ -215,12 +215,6 @@ func (s *solver) relaxMoves(search *pathSearch, p, holder, cost int32) {
 	cost++ // Any other target needs a new copy.
 	if cost > search.bound+1 {
 		search.pruned = true
-		return
-	}
-	if s.allowed != nil {
-		for _, n := range s.allowed[p] {
-			s.relax(search, p, holder, n, cost)
-		}
 		return
 	}
 	// The total cost of a path is never negative, but the cost of a prefix can be.

@@ -46,9 +46,9 @@ func TestBarred_MinimalCopiesByBruteForce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		p := withRandomBars(t, drawSmallProblem(t, 1))
-		got := place(t, p)
+		got := placement.Replicas(p)
 		checkBarred(t, p, got)
-		load, _ := loads(len(p.Nodes), got)
+		load := loads(len(p.Nodes), got)
 		if want := bruteForceCopies(p, load, load, len(p.Nodes)); got.Copies != want {
 			t.Fatalf("got %d copies, want the minimum of %d: %+v\n%+v", got.Copies, want, p, got)
 		}
@@ -71,19 +71,19 @@ func TestBarred_KeepsBalance(t *testing.T) {
 				s.Barred[i] = append(s.Barred[i], n)
 			}
 		}
-		got := place(t, s.Problem)
+		got := placement.Replicas(s.Problem)
 		checkBarred(t, s.Problem, got)
-		held, _ := loads(len(s.Nodes), got)
+		held := loads(len(s.Nodes), got)
 		unbarred := s.Problem
 		unbarred.Barred = nil
 		// Zones of unequal size make the loads uneven even without bars, so compare with that placement.
-		unbarredLoads, _ := loads(len(s.Nodes), place(t, unbarred))
+		unbarredLoads := loads(len(s.Nodes), placement.Replicas(unbarred))
 		if spread(held) > max(1, spread(unbarredLoads)) {
 			t.Errorf("seed %d: replicas differ by %d: %v; without bars: %v",
 				seed, spread(held), held, unbarredLoads)
 		}
 		again := s.withPlacement(got)
-		if next := place(t, again.Problem); next.Copies != 0 {
+		if next := placement.Replicas(again.Problem); next.Copies != 0 {
 			t.Errorf("seed %d: second run made %d copies, want 0", seed, next.Copies)
 		}
 	}
@@ -97,7 +97,7 @@ func TestBarred_FullyBarredNodeHasNoShare(t *testing.T) {
 	for i := range s.Barred {
 		s.Barred[i] = []int32{4}
 	}
-	got := place(t, s.Problem)
+	got := placement.Replicas(s.Problem)
 	if got.Copies != 0 || len(got.Conflicts) != 0 {
 		t.Errorf("got %d copies and conflicts %v, want none", got.Copies, got.Conflicts)
 	}
@@ -115,7 +115,7 @@ func TestBarred_RaisesZoneCap(t *testing.T) {
 	for i, zone := range []string{"x", "x", "y", "z"} {
 		p.Nodes = append(p.Nodes, placement.Node{Key: fmt.Sprint("n", i), Zone: zone, Weight: 1})
 	}
-	got := place(t, p)
+	got := placement.Replicas(p)
 	if !slices.Equal(got.Replicas[0], []int32{0, 2, 1}) || got.Copies != 1 {
 		t.Fatalf("got %+v, want partition 0 on [0 2 1] with 1 copy", got)
 	}
@@ -123,7 +123,7 @@ func TestBarred_RaisesZoneCap(t *testing.T) {
 		t.Errorf("conflicts = %v, want a zone conflict", got.Conflicts)
 	}
 	p.Replicas = got.Replicas
-	if again := place(t, p); again.Copies != 0 || !slices.Equal(again.Replicas[0], got.Replicas[0]) {
+	if again := placement.Replicas(p); again.Copies != 0 || !slices.Equal(again.Replicas[0], got.Replicas[0]) {
 		t.Errorf("second run changed the placement: %+v", again)
 	}
 }
@@ -136,7 +136,7 @@ func TestBarred_ReportsTooFewNodesOnce(t *testing.T) {
 		s.Barred[i] = []int32{int32(i % 3)}
 	}
 	s.Barred[7] = []int32{0, 1}
-	got := place(t, s.Problem)
+	got := placement.Replicas(s.Problem)
 	want := placement.Conflict{Kind: placement.TooFewNodes, Want: 3, Got: 1}
 	if !slices.Contains(got.Conflicts, want) || len(got.Conflicts) > 4 {
 		t.Errorf("conflicts %v, want one %v", got.Conflicts, want)

@@ -7,7 +7,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
-// BenchmarkPlace runs the whole planner, replicas and primaries.
 func BenchmarkPlace(b *testing.B) {
 	for _, size := range []struct{ partitions, nodes int }{{1024, 10}, {4096, 100}, {65536, 1000}} {
 		for _, zones := range []int{1, 3} {
@@ -30,7 +29,7 @@ func BenchmarkPlace(b *testing.B) {
 					func(b *testing.B) {
 						b.ReportAllocs()
 						for b.Loop() {
-							placement.Place(c.problem)
+							placement.Replicas(c.problem)
 						}
 					})
 			}

@@ -88,39 +88,6 @@ func validNodeSets(p placement.Problem, part, limit int) []uint {
 	return sets
 }
 
-// bruteForceMoves tries every choice of primaries and returns the fewest changes
-// among those whose loads are within [lo, hi], or math.MaxInt.
-func bruteForceMoves(p placement.Problem, lo, hi []int) int {
-	best := math.MaxInt
-	load := make([]int, len(p.Nodes))
-	var try func(part, moves int)
-	try = func(part, moves int) {
-		if moves >= best {
-			return
-		}
-		if part == len(p.Replicas) {
-			for i := range load {
-				if load[i] < lo[i] || load[i] > hi[i] {
-					return
-				}
-			}
-			best = moves
-			return
-		}
-		for _, n := range p.Replicas[part] {
-			cost := 0
-			if p.Primary[part] >= 0 && p.Primary[part] != n {
-				cost = 1
-			}
-			load[n]++
-			try(part+1, moves+cost)
-			load[n]--
-		}
-	}
-	try(0, 0)
-	return best
-}
-
 // drawSmallProblem draws an arbitrary problem that is small enough for exhaustive search.
 func drawSmallProblem(t *rapid.T, zones int) placement.Problem {
 	nodes := rapid.IntRange(1, 4).Draw(t, "nodes")
@@ -157,7 +124,7 @@ func TestPlace_MinimalCopiesByBruteForce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawSmallProblem(t, 1)
 		lo, hi := evenQuotas(p)
-		got := place(t, p)
+		got := placement.Replicas(p)
 		checkValid(t, p, got)
 		if want := bruteForceCopies(p, lo, hi, len(p.Nodes)); got.Copies != want {
 			t.Fatalf("got %d copies, want the minimum of %d: %+v\n%+v", got.Copies, want, p, got)
@@ -171,47 +138,16 @@ func TestZones_MinimalCopiesByBruteForce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawSmallProblem(t, 4)
-		got := place(t, p)
+		got := placement.Replicas(p)
 		checkValid(t, p, got)
 		zones := map[string]int{}
 		for _, n := range p.Nodes {
 			zones[n.Zone]++
 		}
-		load, _ := loads(len(p.Nodes), got)
+		load := loads(len(p.Nodes), got)
 		limit := zoneLimit(zones, min(p.ReplicationFactor, len(p.Nodes)))
 		if want := bruteForceCopies(p, load, load, limit); got.Copies != want {
 			t.Fatalf("got %d copies, want the minimum of %d: %+v\n%+v", got.Copies, want, p, got)
-		}
-	})
-}
-
-func TestPrimaries_MinimalMovesByBruteForce(t *testing.T) {
-	t.Parallel()
-	rapid.Check(t, func(t *rapid.T) {
-		p := drawSmallProblem(t, 1)
-		for i, row := range p.Replicas {
-			if len(row) == 0 {
-				p.Replicas[i] = []int32{0}
-			}
-		}
-		got := placement.Primaries(p)
-		load := make([]int, len(p.Nodes))
-		for _, n := range got.Primary {
-			load[n]++
-		}
-		if want := bruteForceMoves(p, load, load); got.PrimaryMoves != want {
-			t.Fatalf("got %d changes of primary, want the minimum of %d: %+v\n%v",
-				got.PrimaryMoves, want, p, got.Primary)
-		}
-		// If an even split exists, the solver must find it.
-		n := len(p.Nodes)
-		lo, hi := make([]int, n), make([]int, n)
-		for i := range n {
-			lo[i], hi[i] = len(p.Primary)/n, (len(p.Primary)+n-1)/n
-		}
-		if want := bruteForceMoves(p, lo, hi); want != math.MaxInt && (got.PrimaryMoves > want || spread(load) > 1) {
-			t.Fatalf("got %d changes of primary and loads %v, want even loads with %d changes: %+v",
-				got.PrimaryMoves, load, want, p)
 		}
 	})
 }

@@ -24,9 +24,6 @@ const (
 	// ReplicasUneven means that no sequence of moves gives the node its share of replicas. Want and Got are
 	// replicas on the node.
 	ReplicasUneven ConflictKind = "replicas_uneven"
-	// PrimariesUneven means that the replica placement cannot give the node its share of primaries. Want and
-	// Got are primaries on the node.
-	PrimariesUneven ConflictKind = "primaries_uneven"
 )
 
 // Conflict describes a rule that a Placement violates.
@@ -58,8 +55,6 @@ func (c Conflict) String() string {
 			"unpin that partition", c.Zone, c.Want, c.Got)
 	case ReplicasUneven:
 		return fmt.Sprintf("node %q should hold %d replicas, it holds %d", c.Node, c.Want, c.Got)
-	case PrimariesUneven:
-		return fmt.Sprintf("node %q should lead %d partitions, it leads %d", c.Node, c.Want, c.Got)
 	}
 	return string(c.Kind)
 }

@@ -1,5 +1,5 @@
-// Package placement assigns replicas and primaries to nodes while moving as little data as possible.
-// It is internal to ClusterKit and may change in any release.
+// Package placement assigns replicas to nodes while moving as little data as possible. Package primaries
+// then chooses the primaries among them. Both are internal to ClusterKit and may change in any release.
 //
 // Suppose that three nodes each hold all of 16 partitions, and that a fourth joins. The fair share of
 // each node is now 12 of the 48 replicas. The solver takes 4 replicas from each old node, all of
@@ -20,20 +20,19 @@
 // replicas make room for it.
 //
 // Among the placements that satisfy these rules, [Replicas] looks for one with the fewest copies. A
-// copy is a replica on a node that did not hold it before. [Primaries] likewise looks for the fewest
-// changes of primary.
+// copy is a replica on a node that did not hold it before.
 //
 // # Algorithm
 //
-// The solver assigns slots to nodes. To place replicas, a partition has one slot per replica. To choose
-// primaries, it has a single slot that must go to one of its replicas. The steps are:
+// The solver assigns slots to nodes. A partition has one slot for each replica that it should have.
+// The steps are:
 //
 //  1. computeQuotas converts weights to quotas, respecting the capacity of each node and zone.
 //  2. trim removes the replicas that violate a rule. All others stay.
 //  3. fill assigns missing slots, starting with the partitions that miss the most. It prefers the
 //     ideal owner, and otherwise takes the least loaded node that fits.
 //  4. shed moves slots off nodes above their quota, and pull moves slots to nodes below it. Both move
-//     primaries last.
+//     the replicas of primaries last.
 //  5. augment applies a sequence of moves (an augmenting path) where no single move fits.
 //  6. reduceImbalance moves the remaining nodes as close to their quota as possible.
 //

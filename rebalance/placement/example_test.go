@@ -7,8 +7,8 @@ import (
 )
 
 // Two nodes hold six partitions, and a third node joins.
-func ExamplePlace() {
-	got := placement.Place(placement.Problem{
+func ExampleReplicas() {
+	got := placement.Replicas(placement.Problem{
 		ReplicationFactor: 2,
 		Nodes: []placement.Node{
 			{Key: "node-1", Weight: 1},
@@ -25,22 +25,10 @@ func ExamplePlace() {
 		}
 	}
 	fmt.Println("replicas per node:", load)
-	fmt.Println("copies:", got.Copies, "changes of primary:", got.PrimaryMoves)
+	fmt.Println("copies:", got.Copies)
 	// Output:
 	// replicas per node: [4 4 4]
-	// copies: 4 changes of primary: 2
-}
-
-// Two partitions have lost their primary. The node without primaries takes both.
-func ExamplePrimaries() {
-	got := placement.Primaries(placement.Problem{
-		ReplicationFactor: 3,
-		Nodes:             []placement.Node{{Key: "node-1", Weight: 1}, {Key: "node-2", Weight: 1}},
-		Replicas:          [][]int32{{0, 1}, {0, 1}, {0, 1}, {0, 1}},
-		Primary:           []int32{0, 0, -1, -1},
-	})
-	fmt.Println(got.Primary)
-	// Output: [0 0 1 1]
+	// copies: 4
 }
 
 func ExampleReplicas_degraded() {

@@ -68,18 +68,24 @@ func idealOwners(t tester, partitions int, nodes []placement.Node) []int32 {
 // solved returns the cluster with the solver's placement applied.
 func (s testCluster) solved(t tester) testCluster {
 	t.Helper()
-	return s.withPlacement(place(t, s.Problem))
+	return s.withPlacement(placement.Replicas(s.Problem))
 }
 
+// withPlacement applies p. A partition keeps its primary if that node keeps its replica.
 func (s testCluster) withPlacement(p placement.Placement) testCluster {
-	s.Replicas, s.Primary = p.Replicas, p.Primary
+	primaries := make([]int32, len(p.Replicas))
+	for i, row := range p.Replicas {
+		switch {
+		case len(row) == 0:
+			primaries[i] = -1
+		case s.Primary != nil && slices.Contains(row, s.Primary[i]):
+			primaries[i] = s.Primary[i]
+		default:
+			primaries[i] = row[i%len(row)]
+		}
+	}
+	s.Replicas, s.Primary = p.Replicas, primaries
 	return s
-}
-
-func place(t tester, p placement.Problem) placement.Placement {
-	t.Helper()
-	got := placement.Place(p)
-	return got
 }
 
 func (s testCluster) join(n placement.Node) testCluster {
@@ -171,26 +177,21 @@ func renumber(list, index []int32) []int32 {
 	return out
 }
 
-// loads counts the replicas and the primaries of each node.
-func loads(nodes int, p placement.Placement) (replicas, primaries []int) {
-	replicas, primaries = make([]int, nodes), make([]int, nodes)
+// loads counts the replicas of each node.
+func loads(nodes int, p placement.Placement) []int {
+	replicas := make([]int, nodes)
 	for _, row := range p.Replicas {
 		for _, n := range row {
 			replicas[n]++
 		}
 	}
-	for _, n := range p.Primary {
-		if n >= 0 {
-			primaries[n]++
-		}
-	}
-	return replicas, primaries
+	return replicas
 }
 
 func spread(load []int) int { return slices.Max(load) - slices.Min(load) }
 
-// checkValid fails if got has two replicas on one node, exceeds a zone cap, has too few replicas, has a
-// primary that is not a replica, or reports wrong counts.
+// checkValid fails if got has two replicas on one node, exceeds a zone cap, has too few replicas, or
+// reports a wrong number of copies.
 func checkValid(t tester, p placement.Problem, got placement.Placement) {
 	t.Helper()
 	zones := map[string]int{}
@@ -202,7 +203,7 @@ func checkValid(t tester, p placement.Problem, got placement.Placement) {
 	if want > 0 {
 		limit = zoneLimit(zones, want)
 	}
-	copies, moves := 0, 0
+	copies := 0
 	for i, row := range got.Replicas {
 		if len(row) != want {
 			t.Fatalf("partition %d has %d replicas, want %d", i, len(row), want)
@@ -223,16 +224,9 @@ func checkValid(t tester, p placement.Problem, got placement.Placement) {
 				copies++
 			}
 		}
-		primary := got.Primary[i]
-		if len(row) > 0 && !seen[primary] {
-			t.Fatalf("partition %d is led by %d, which holds no replica of it", i, primary)
-		}
-		if p.Primary != nil && p.Primary[i] >= 0 && p.Primary[i] != primary {
-			moves++
-		}
 	}
-	if copies != got.Copies || moves != got.PrimaryMoves {
-		t.Fatalf("Copies, PrimaryMoves = %d, %d; counted %d, %d", got.Copies, got.PrimaryMoves, copies, moves)
+	if copies != got.Copies {
+		t.Fatalf("Copies = %d, but counted %d", got.Copies, copies)
 	}
 }
 

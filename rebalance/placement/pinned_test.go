@@ -54,15 +54,10 @@ func TestPinned_MinimalCopiesByBruteForce(t *testing.T) {
 		lo, hi := evenQuotas(p)
 		want := bruteForceCopies(p, lo, hi, len(p.Nodes))
 		got := placement.Replicas(p)
-		if want != noPlacement && (got.Copies != want || spread(replicaLoads(p, got)) > 1) {
+		if want != noPlacement && (got.Copies != want || spread(loads(len(p.Nodes), got)) > 1) {
 			t.Fatalf("got %d copies, want even loads with %d: %+v\n%+v", got.Copies, want, p, got)
 		}
 	})
-}
-
-func replicaLoads(p placement.Problem, got placement.Placement) []int {
-	replicas, _ := loads(len(p.Nodes), got)
-	return replicas
 }
 
 // A node whose pins exceed its share keeps only those, and the other nodes share the rest evenly.
@@ -76,7 +71,7 @@ func TestPinned_AboveTheShare(t *testing.T) {
 			p.Pinned[i] = []int32{0}
 		}
 	}
-	if got, want := replicaLoads(p, placement.Replicas(p)), []int{19, 7, 7, 7}; !slices.Equal(got, want) {
+	if got, want := loads(len(p.Nodes), placement.Replicas(p)), []int{19, 7, 7, 7}; !slices.Equal(got, want) {
 		t.Errorf("replicas by node = %v, want %v", got, want)
 	}
 }

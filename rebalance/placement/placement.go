@@ -19,9 +19,6 @@ type Node struct {
 	Weight int
 	// Cordoned nodes keep their replicas, up to their share, but receive no new ones.
 	Cordoned bool
-	// NoPrimary nodes keep their primary roles, up to their share. They become the primary of another
-	// partition only if it has no other candidate.
-	NoPrimary bool
 }
 
 // Problem is the solver's input. The solver neither modifies nor validates it.
@@ -35,10 +32,10 @@ type Problem struct {
 	ReplicationFactor int
 	// Nodes are the nodes that may hold replicas.
 	Nodes []Node
-	// Replicas lists the current holders of each partition, as indexes into Nodes. For [Primaries] it lists
-	// the candidates, which are the in-sync replicas.
+	// Replicas lists the current holders of each partition, as indexes into Nodes.
 	Replicas [][]int32
-	// Primary is the current primary of each partition, or -1. Nil means that no partition has one.
+	// Primary is the current primary of each partition, or -1. The solver moves its replica last.
+	// Nil means that no partition has one.
 	Primary []int32
 	// Barred lists, for each partition, nodes that do not hold it and must not
 	// get it. A list has no duplicates. Nil means that there are none.
@@ -47,7 +44,7 @@ type Problem struct {
 	// duplicates, and at most ReplicationFactor nodes. Nil means that there are none.
 	Pinned [][]int32
 	// Ideal is the node that the consistent hash ring prefers for each partition, or -1. The solver tries
-	// that node first when it assigns a missing replica or primary. Nil means no preference.
+	// that node first when it assigns a missing replica. Nil means no preference.
 	Ideal []int32
 }
 
@@ -56,42 +53,18 @@ type Placement struct {
 	// Replicas lists the nodes of each partition: first the retained ones in their input order, then the new
 	// ones.
 	Replicas [][]int32
-	// Primary is the primary of each partition, or -1 if it has no candidate.
-	Primary []int32
 	// Copies counts the replicas on nodes that did not hold them.
 	Copies int
-	// PrimaryMoves counts the partitions whose existing primary is replaced.
-	PrimaryMoves int
 	// Conflicts lists the rules that could not be satisfied, in a deterministic order.
 	Conflicts []Conflict
 }
 
-// Place returns the target state of the cluster. It calls [Replicas], and then calls [Primaries] as if
-// all the resulting replicas were in sync.
-func Place(p Problem) Placement {
-	placed := Replicas(p)
-	p.Replicas = placed.Replicas
-	primaries := Primaries(p)
-	placed.Primary, placed.PrimaryMoves = primaries.Primary, primaries.PrimaryMoves
-	placed.Conflicts = append(placed.Conflicts, primaries.Conflicts...)
-	return placed
-}
-
-// Replicas returns the target nodes of each partition and leaves Placement.Primary nil. When it must
-// remove a replica, it prefers one that is not the primary.
+// Replicas returns the target nodes of each partition. When it must remove a replica, it prefers one
+// that is not the primary.
 func Replicas(p Problem) Placement {
-	s := newReplicaSolver(newCluster(p))
+	s := newSolver(newCluster(p))
 	s.solve()
-	return s.replicaResult()
-}
-
-// Primaries chooses each partition's primary among its current replicas and leaves Placement.Replicas
-// nil. It first assigns a primary where the current one is -1 or not a replica. It then balances the
-// roles by weight, as far as the replicas allow, with the fewest changes.
-func Primaries(p Problem) Placement {
-	s := newPrimarySolver(newCluster(p))
-	s.solve()
-	return s.primaryResult()
+	return s.result()
 }
 
 // cluster is a Problem whose nodes are sorted by zone and key. The solver identifies a node by its rank

@@ -18,11 +18,10 @@ func TestPlace_InitialPlacementIsBalanced(t *testing.T) {
 		for nodes := 1; nodes <= 30; nodes++ {
 			for _, rf := range []int{1, 2, 3, 5} {
 				s := newTestCluster(t, partitions, nodes, 1, rf)
-				got := place(t, s.Problem)
+				got := placement.Replicas(s.Problem)
 				checkValid(t, s.Problem, got)
-				replicas, primaries := loads(nodes, got)
-				if spread(replicas) > 1 || spread(primaries) > 1 {
-					t.Fatalf("P=%d N=%d RF=%d: replicas %v, primaries %v", partitions, nodes, rf, replicas, primaries)
+				if replicas := loads(nodes, got); spread(replicas) > 1 {
+					t.Fatalf("P=%d N=%d RF=%d: replicas %v", partitions, nodes, rf, replicas)
 				}
 				if wantConflict := rf > nodes; wantConflict != (len(got.Conflicts) > 0) {
 					t.Fatalf("P=%d N=%d RF=%d: conflicts %v", partitions, nodes, rf, got.Conflicts)
@@ -35,15 +34,15 @@ func TestPlace_InitialPlacementIsBalanced(t *testing.T) {
 func TestPlace_InitialPlacementPrefersIdealOwners(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t, 1024, 8, 1, 3)
-	got := place(t, s.Problem)
+	got := placement.Replicas(s.Problem)
 	onIdealOwner := 0
-	for p, n := range got.Primary {
-		if n == s.Ideal[p] {
+	for p, row := range got.Replicas {
+		if slices.Contains(row, s.Ideal[p]) {
 			onIdealOwner++
 		}
 	}
 	if onIdealOwner < 1000 {
-		t.Fatalf("only %d of 1024 partitions are led by their ideal owner", onIdealOwner)
+		t.Fatalf("only %d of 1024 partitions have a replica on their ideal owner", onIdealOwner)
 	}
 }
 
@@ -62,19 +61,15 @@ func runChurn(t *testing.T, seed uint64, zones, steps int) (copies, bound int) {
 		} else {
 			s = s.leave(rng.IntN(n))
 		}
-		got := place(t, s.Problem)
+		got := placement.Replicas(s.Problem)
 		checkValid(t, s.Problem, got)
-		replicas, primaries := loads(len(s.Nodes), got)
+		replicas := loads(len(s.Nodes), got)
 		lo, hi := evenQuotas(s.Problem)
 		if len(got.Conflicts) > 0 || zones > 1 {
 			// Zones constrain the loads, so use the final loads as the targets.
 			lo, hi = replicas, replicas
 		} else if spread(replicas) > 1 {
 			t.Fatalf("step %d: replicas = %v, want a difference of at most 1", step, replicas)
-		}
-		if spread(primaries) > 1 {
-			t.Fatalf("step %d: primaries = %v, want a difference of at most 1; conflicts: %v",
-				step, primaries, got.Conflicts)
 		}
 		minCopies := copiesLowerBound(s.Problem, lo, hi)
 		copies += got.Copies
@@ -83,10 +78,9 @@ func runChurn(t *testing.T, seed uint64, zones, steps int) (copies, bound int) {
 			t.Fatalf("step %d: got %d copies, want %d", step, got.Copies, minCopies)
 		}
 		s = s.withPlacement(got)
-		again := place(t, s.Problem)
-		if again.Copies != 0 || again.PrimaryMoves != 0 {
-			t.Fatalf("step %d: second run made %d copies and %d changes of primary, want none",
-				step, again.Copies, again.PrimaryMoves)
+		again := placement.Replicas(s.Problem)
+		if again.Copies != 0 {
+			t.Fatalf("step %d: second run made %d copies, want none", step, again.Copies)
 		}
 	}
 	return copies, bound
@@ -119,15 +113,14 @@ func TestWeights_MinimalCopiesAfterChange(t *testing.T) {
 	for step := range 150 {
 		s.Nodes = slices.Clone(s.Nodes)
 		s.Nodes[rng.IntN(len(s.Nodes))].Weight = 1 + rng.IntN(4)
-		before, _ := loads(len(s.Nodes), placement.Placement{Replicas: s.Replicas})
-		got := place(t, s.Problem)
+		before := loads(len(s.Nodes), placement.Placement{Replicas: s.Replicas})
+		got := placement.Replicas(s.Problem)
 		checkValid(t, s.Problem, got)
-		after, primaries := loads(len(s.Nodes), got)
+		after := loads(len(s.Nodes), got)
 		if len(got.Conflicts) > 0 {
 			t.Fatalf("step %d: conflicts = %v, want none", step, got.Conflicts)
 		}
 		checkWithinShare(t, s.Nodes, 1024*3, after)
-		checkWithinShare(t, s.Nodes, 1024, primaries)
 		gained := 0
 		for n := range after {
 			gained += max(0, after[n]-before[n])
@@ -158,39 +151,26 @@ func checkWithinShare(t tester, nodes []placement.Node, total int, load []int) {
 func TestPlace_JoinCopiesOnlyToNewNode(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t, 1024, 10, 1, 3).solved(t).join(newNode("joiner", 1))
-	got := place(t, s.Problem)
-	replicas, primaries := loads(11, got)
+	got := placement.Replicas(s.Problem)
+	replicas := loads(11, got)
 	if got.Copies != replicas[10] || got.Copies != 1024*3/11 {
 		t.Errorf("%d copies for a joiner with %d replicas, want %d", got.Copies, replicas[10], 1024*3/11)
 	}
-	if got.PrimaryMoves != primaries[10] || got.PrimaryMoves != 1024/11 {
-		t.Errorf("%d changes of primary for a joiner that leads %d, want %d", got.PrimaryMoves, primaries[10], 1024/11)
+	for p, row := range got.Replicas {
+		if !slices.Contains(row, s.Primary[p]) {
+			t.Errorf("the primary of partition %d lost its replica, although others could move", p)
+		}
 	}
 }
 
-// The primaries of a failed node must spread over all other nodes, and healing must copy only its
-// replicas.
-func TestPlace_FailoverSpreadsOverAllNodes(t *testing.T) {
+func TestPlace_HealingCopiesOnlyTheLostReplicas(t *testing.T) {
 	t.Parallel()
 	const nodes = 10
 	s := newTestCluster(t, 1024, nodes, 1, 3).solved(t)
 	for dead := range nodes {
 		survivors := s.leave(dead)
-		_, before := loads(nodes-1, placement.Placement{Primary: survivors.Primary})
-		got := placement.Primaries(survivors.Problem)
-		_, after := loads(nodes-1, got)
-		gainers := 0
-		for n := range after {
-			if after[n] > before[n] {
-				gainers++
-			}
-		}
-		if gainers != nodes-1 || spread(after) > 1 || got.PrimaryMoves != 0 {
-			t.Errorf("node %d failed: %d of %d peers gained primaries, loads are %v, and %d other primaries moved",
-				dead, gainers, nodes-1, after, got.PrimaryMoves)
-		}
-		healed := place(t, survivors.Problem)
-		held, _ := loads(nodes, placement.Placement{Replicas: s.Replicas})
+		healed := placement.Replicas(survivors.Problem)
+		held := loads(nodes, placement.Placement{Replicas: s.Replicas})
 		if healed.Copies != held[dead] {
 			t.Errorf("healing after the loss of node %d made %d copies, want %d", dead, healed.Copies, held[dead])
 		}
@@ -201,7 +181,7 @@ func TestPlace_FailoverSpreadsOverAllNodes(t *testing.T) {
 func TestPlace_AllNodePairsSharePartitions(t *testing.T) {
 	t.Parallel()
 	const nodes = 20
-	got := place(t, newTestCluster(t, 1024, nodes, 1, 3).Problem)
+	got := placement.Replicas(newTestCluster(t, 1024, nodes, 1, 3).Problem)
 	var together [nodes][nodes]int
 	for _, row := range got.Replicas {
 		for _, a := range row {
@@ -219,7 +199,7 @@ func TestPlace_AllNodePairsSharePartitions(t *testing.T) {
 	}
 }
 
-// drawProblem draws an arbitrary problem with zones, weights, and Cordoned and NoPrimary flags.
+// drawProblem draws an arbitrary problem with zones, weights and cordons.
 func drawProblem(t *rapid.T) placement.Problem {
 	nodes := rapid.IntRange(1, 14).Draw(t, "nodes")
 	partitions := rapid.IntRange(1, 60).Draw(t, "partitions")
@@ -235,11 +215,10 @@ func drawProblem(t *rapid.T) placement.Problem {
 	rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
 	for i := range nodes {
 		p.Nodes = append(p.Nodes, placement.Node{
-			Key:       fmt.Sprintf("n%d", i),
-			Zone:      []string{"", "z1", "z2", "z3"}[rng.IntN(zones)],
-			Weight:    1 + rng.IntN(maxWeight),
-			Cordoned:  flags && rng.IntN(4) == 0,
-			NoPrimary: flags && rng.IntN(4) == 0,
+			Key:      fmt.Sprintf("n%d", i),
+			Zone:     []string{"", "z1", "z2", "z3"}[rng.IntN(zones)],
+			Weight:   1 + rng.IntN(maxWeight),
+			Cordoned: flags && rng.IntN(4) == 0,
 		})
 	}
 	maxHolders := min(nodes, rapid.IntRange(0, 6).Draw(t, "most"))
@@ -257,7 +236,7 @@ func TestPlace_ResultIsValid(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawProblem(t)
-		checkValidWithCordons(t, p, place(t, p))
+		checkValidWithCordons(t, p, placement.Replicas(p))
 	})
 }
 
@@ -285,9 +264,6 @@ func checkValidWithCordons(t tester, p placement.Problem, got placement.Placemen
 		if sorted := slices.Compact(slices.Sorted(slices.Values(row))); len(sorted) != len(row) {
 			t.Fatalf("partition %d is on a node twice: %v", i, row)
 		}
-		if len(row) > 0 && !slices.Contains(row, got.Primary[i]) {
-			t.Fatalf("partition %d is led by %d, which does not hold it: %v", i, got.Primary[i], row)
-		}
 	}
 }
 
@@ -296,11 +272,9 @@ func TestPlace_IsIdempotent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawProblem(t)
 		s := testCluster{p}.solved(t)
-		again := place(t, s.Problem)
-		if again.Copies != 0 || again.PrimaryMoves != 0 ||
-			!slices.EqualFunc(again.Replicas, s.Replicas, slices.Equal) {
-			t.Fatalf("%d copies, %d changes of primary on the second run: %+v\n%v",
-				again.Copies, again.PrimaryMoves, p, again.Conflicts)
+		again := placement.Replicas(s.Problem)
+		if again.Copies != 0 || !slices.EqualFunc(again.Replicas, s.Replicas, slices.Equal) {
+			t.Fatalf("%d copies on the second run: %+v\n%v", again.Copies, p, again.Conflicts)
 		}
 	})
 }
@@ -315,7 +289,7 @@ func TestPlace_IndependentOfNodeOrder(t *testing.T) {
 		}
 		order = rapid.Permutation(order).Draw(t, "order")
 		q := testCluster{p}.reorder(order).Problem
-		if a, b := formatByKey(p, place(t, p)), formatByKey(q, place(t, q)); a != b {
+		if a, b := formatByKey(p, placement.Replicas(p)), formatByKey(q, placement.Replicas(q)); a != b {
 			t.Fatalf("the order of nodes changed the plan:\n%s\n%s", a, b)
 		}
 	})
@@ -329,13 +303,9 @@ func formatByKey(p placement.Problem, got placement.Placement) string {
 		for k, n := range row {
 			keys[k] = p.Nodes[n].Key
 		}
-		primary := "none"
-		if n := got.Primary[i]; n >= 0 {
-			primary = p.Nodes[n].Key
-		}
-		fmt.Fprintln(&b, i, primary, keys)
+		fmt.Fprintln(&b, i, keys)
 	}
-	fmt.Fprintln(&b, got.Copies, got.PrimaryMoves, got.Conflicts)
+	fmt.Fprintln(&b, got.Copies, got.Conflicts)
 	return b.String()
 }
 
@@ -344,7 +314,7 @@ func TestPlace_DoesNotModifyInput(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawProblem(t)
 		before := fmt.Sprintf("%+v", p)
-		place(t, p)
+		placement.Replicas(p)
 		if after := fmt.Sprintf("%+v", p); after != before {
 			t.Fatalf("the problem changed:\n%s\n%s", before, after)
 		}

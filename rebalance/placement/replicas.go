@@ -4,23 +4,6 @@ import (
 	"slices"
 )
 
-// newReplicaSolver returns a solver that assigns replicas to nodes.
-func newReplicaSolver(c *cluster) *solver {
-	s := newSolver(c)
-	s.unevenKind = ReplicasUneven
-	s.canReceive = make([]bool, len(c.Nodes))
-	for i := range s.canReceive {
-		s.canReceive[i] = !c.node(int32(i)).Cordoned
-	}
-	s.readHolders()
-	s.setReplicaCounts()
-	s.applyBarred()
-	s.reportWeightConflicts()
-	s.reportPinConflicts()
-	s.calculateQuotas = s.replicaQuotas
-	return s
-}
-
 // readHolders initializes the slots from Problem.Replicas.
 func (s *solver) readHolders() {
 	total := 0
@@ -97,9 +80,9 @@ func (s *solver) setReplicaCounts() {
 	}
 }
 
-// replicaQuotas returns the replica quota of each node. A cordoned node's quota is at most its current
+// currentQuotas returns the quota of each node. A cordoned node's quota is at most its current
 // load.
-func (s *solver) replicaQuotas() []quota {
+func (s *solver) currentQuotas() []quota {
 	claims := make([]claim, len(s.Nodes))
 	for n := range claims {
 		claims[n] = claim{weight: s.weight[n], limit: int64(len(s.want)) - s.barredCount[n], zone: s.zone[n]}
@@ -170,8 +153,8 @@ func (s *solver) reportPinConflicts() {
 
 func ceilDiv(a, b int64) int64 { return (a + b - 1) / b }
 
-// replicaResult converts the slots to a Placement, with nodes as indexes into Problem.Nodes.
-func (s *solver) replicaResult() Placement {
+// result converts the slots to a Placement, with nodes as indexes into Problem.Nodes.
+func (s *solver) result() Placement {
 	out := Placement{Replicas: make([][]int32, len(s.want)), Conflicts: s.conflicts}
 	flat := make([]int32, 0, s.totalSlots())
 	for p := range toInt32(len(s.want)) {

@@ -15,14 +15,13 @@ func TestWeights_LoadsAreProportional(t *testing.T) {
 		for i, w := range weights {
 			s.Nodes[i].Weight = w
 		}
-		got := place(t, s.Problem)
+		got := placement.Replicas(s.Problem)
 		checkValid(t, s.Problem, got)
-		replicas, primaries := loads(len(weights), got)
+		replicas := loads(len(weights), got)
 		for _, c := range got.Conflicts {
 			t.Errorf("weights %v: unexpected conflict: %v", weights, c)
 		}
 		checkWithinShare(t, s.Nodes, 271*2, replicas)
-		checkWithinShare(t, s.Nodes, 271, primaries)
 	}
 }
 
@@ -32,9 +31,9 @@ func TestWeights_CappedAtOneReplicaPerPartition(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t, 120, 4, 1, 2)
 	s.Nodes[0].Weight = 100
-	got := place(t, s.Problem)
+	got := placement.Replicas(s.Problem)
 	checkValid(t, s.Problem, got)
-	replicas, _ := loads(4, got)
+	replicas := loads(4, got)
 	if !slices.Equal(replicas, []int{120, 40, 40, 40}) {
 		t.Errorf("replicas = %v, want [120 40 40 40]", replicas)
 	}
@@ -69,9 +68,9 @@ func TestZones_ReportsConflicts(t *testing.T) {
 			for i := range c.zones {
 				s.Nodes[i].Zone = c.zones[i : i+1]
 			}
-			got := place(t, s.Problem)
+			got := placement.Replicas(s.Problem)
 			checkValid(t, s.Problem, got)
-			replicas, _ := loads(len(c.zones), got)
+			replicas := loads(len(c.zones), got)
 			if !slices.Equal(got.Conflicts, c.want) || !slices.Equal(replicas, c.loads) {
 				t.Errorf("replicas %v, want %v; conflicts %v, want %v", replicas, c.loads, got.Conflicts, c.want)
 			}
@@ -83,7 +82,7 @@ func TestZones_ReportsConflicts(t *testing.T) {
 func TestZones_AssignedToAllNodes(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t, 300, 6, 1, 3).solved(t).rezone(3)
-	got := place(t, s.Problem)
+	got := placement.Replicas(s.Problem)
 	checkValid(t, s.Problem, got)
 	minCopies := 0
 	for _, row := range s.Replicas {
@@ -106,9 +105,9 @@ func TestZones_AssignedNodeByNode(t *testing.T) {
 	for n := range s.Nodes {
 		s.Nodes = slices.Clone(s.Nodes)
 		s.Nodes[n].Zone = fmt.Sprint("zone-", n%3)
-		got := place(t, s.Problem)
+		got := placement.Replicas(s.Problem)
 		checkValid(t, s.Problem, got)
-		if replicas, _ := loads(len(s.Nodes), got); spread(replicas) > 1 || (n < 3 && got.Copies > 0) {
+		if replicas := loads(len(s.Nodes), got); spread(replicas) > 1 || (n < 3 && got.Copies > 0) {
 			t.Errorf("with zones on %d of 6 nodes: %d copies, replicas by node %v", n+1, got.Copies, replicas)
 		}
 		s = s.withPlacement(got)
@@ -120,14 +119,14 @@ func TestCordon_NodeReceivesNoReplicas(t *testing.T) {
 	s := newTestCluster(t, 256, 8, 1, 3).solved(t)
 	s.Nodes = slices.Clone(s.Nodes)
 	s.Nodes[2].Cordoned = true
-	if got := place(t, s.Problem); got.Copies != 0 {
+	if got := placement.Replicas(s.Problem); got.Copies != 0 {
 		t.Errorf("cordoning made %d copies, want 0", got.Copies)
 	}
-	before, _ := loads(8, placement.Placement{Replicas: s.Replicas})
+	before := loads(8, placement.Placement{Replicas: s.Replicas})
 	survivors := s.leave(5)
-	got := place(t, survivors.Problem)
+	got := placement.Replicas(survivors.Problem)
 	checkValidWithCordons(t, survivors.Problem, got)
-	after, _ := loads(7, got)
+	after := loads(7, got)
 	if after[2] != before[2] || got.Copies != before[5] {
 		t.Errorf("the cordoned node held %d and holds %d; %d copies, want %d",
 			before[2], after[2], got.Copies, before[5])
@@ -141,107 +140,21 @@ func TestCordon_NewNodeStaysEmpty(t *testing.T) {
 	t.Parallel()
 	n := newNode("joiner", 1)
 	n.Cordoned = true
-	got := place(t, newTestCluster(t, 64, 4, 1, 2).solved(t).join(n).Problem)
-	if got.Copies != 0 || got.PrimaryMoves != 0 || len(got.Conflicts) > 0 {
-		t.Errorf("got %d copies, %d changes of primary and conflicts %v, want none",
-			got.Copies, got.PrimaryMoves, got.Conflicts)
-	}
-}
-
-func TestPrimaries_AvoidsNoPrimaryNodes(t *testing.T) {
-	t.Parallel()
-	s := newTestCluster(t, 128, 5, 1, 3)
-	s.Nodes[1].NoPrimary = true
-	got := place(t, s.Problem)
-	_, primaries := loads(5, got)
-	if primaries[1] != 0 {
-		t.Errorf("a node marked NoPrimary leads %d partitions", primaries[1])
-	}
-	if rest := slices.Delete(slices.Clone(primaries), 1, 2); spread(rest) > 1 {
-		t.Errorf("primaries = %v, want the other nodes to differ by at most 1", primaries)
-	}
-	// The node keeps its existing primaries, and becomes primary if there is no other candidate.
-	s = newTestCluster(t, 128, 5, 1, 3).solved(t)
-	s.Nodes = slices.Clone(s.Nodes)
-	s.Nodes[1].NoPrimary = true
-	if got := place(t, s.Problem); got.PrimaryMoves != 0 {
-		t.Errorf("setting NoPrimary changed %d primaries, want 0", got.PrimaryMoves)
-	}
-	alone := placement.Problem{
-		ReplicationFactor: 1,
-		Nodes:             []placement.Node{{Key: "a", Weight: 1, NoPrimary: true}},
-		Replicas:          make([][]int32, 4),
-	}
-	if got := place(t, alone); slices.Contains(got.Primary, -1) {
-		t.Errorf("primaries = %v, want the only node to lead every partition", got.Primary)
-	}
-}
-
-// Only in-sync replicas are candidates. A new node receives primary roles only as its replicas catch up.
-func TestPrimaries_OnlyInSyncReplicas(t *testing.T) {
-	t.Parallel()
-	s := newTestCluster(t, 200, 4, 1, 3).solved(t).join(newNode("joiner", 1))
-	got := placement.Primaries(s.Problem)
-	if got.PrimaryMoves != 0 || slices.Contains(got.Primary, 4) || len(got.Conflicts) > 0 {
-		t.Errorf("got %d changes of primary and conflicts %v, want none", got.PrimaryMoves, got.Conflicts)
-	}
-	// With ten in-sync replicas, the new node can lead those ten partitions.
-	s.Replicas = slices.Clone(s.Replicas)
-	for p := range 10 {
-		s.Replicas[p] = append(slices.Clone(s.Replicas[p]), 4)
-	}
-	got = placement.Primaries(s.Problem)
-	if _, primaries := loads(5, got); primaries[4] != 10 || spread(primaries[:4]) > 1 || got.PrimaryMoves > 15 {
-		t.Errorf("primaries %v after %d changes; the joiner can lead 10", primaries, got.PrimaryMoves)
-	}
-}
-
-func TestPrimaries_NoneWithoutCandidate(t *testing.T) {
-	t.Parallel()
-	got := placement.Primaries(placement.Problem{
-		ReplicationFactor: 2,
-		Nodes:             []placement.Node{{Key: "a", Weight: 1}, {Key: "b", Weight: 1}},
-		Replicas:          [][]int32{{0, 1}, {}, {1}},
-		Primary:           []int32{0, 0, 0},
-	})
-	if want := []int32{0, -1, 1}; !slices.Equal(got.Primary, want) || got.PrimaryMoves != 2 {
-		t.Errorf("primaries %v with %d changes, want %v with 2", got.Primary, got.PrimaryMoves, want)
-	}
-}
-
-// If the replicas do not allow equal primary counts, the solver gets as close as they allow.
-func TestPrimaries_BestEffortBalance(t *testing.T) {
-	t.Parallel()
-	p := placement.Problem{ReplicationFactor: 2, Nodes: make([]placement.Node, 4)}
-	for i := range p.Nodes {
-		p.Nodes[i] = placement.Node{Key: fmt.Sprint("n", i), Weight: 1}
-	}
-	for range 12 { // twelve partitions on nodes 0 and 1, all with node 0 as primary
-		p.Replicas = append(p.Replicas, []int32{0, 1})
-		p.Primary = append(p.Primary, 0)
-	}
-	for range 4 {
-		p.Replicas = append(p.Replicas, []int32{2, 3})
-		p.Primary = append(p.Primary, 2)
-	}
-	got := placement.Primaries(p)
-	if _, load := loads(4, got); !slices.Equal(load, []int{6, 6, 2, 2}) || got.PrimaryMoves != 8 {
-		t.Errorf("primaries %v with %d changes, want [6 6 2 2] with 8", load, got.PrimaryMoves)
+	got := placement.Replicas(newTestCluster(t, 64, 4, 1, 2).solved(t).join(n).Problem)
+	if got.Copies != 0 || len(got.Conflicts) > 0 {
+		t.Errorf("got %d copies and conflicts %v, want none", got.Copies, got.Conflicts)
 	}
 }
 
 func TestPlace_EmptyProblem(t *testing.T) {
 	t.Parallel()
-	if got := place(t, placement.Problem{ReplicationFactor: 3}); len(got.Replicas) != 0 || got.Copies != 0 {
+	if got := placement.Replicas(placement.Problem{ReplicationFactor: 3}); len(got.Replicas) != 0 || got.Copies != 0 {
 		t.Errorf("without partitions: got %+v, want an empty placement", got)
 	}
-	got := place(t, placement.Problem{ReplicationFactor: 3, Replicas: make([][]int32, 4)})
+	got := placement.Replicas(placement.Problem{ReplicationFactor: 3, Replicas: make([][]int32, 4)})
 	if want := (placement.Conflict{Kind: placement.TooFewNodes, Want: 3}); !slices.Equal(got.Conflicts,
 		[]placement.Conflict{want}) {
 		t.Errorf("without nodes: conflicts %v, want %v", got.Conflicts, want)
-	}
-	if !slices.Equal(got.Primary, []int32{-1, -1, -1, -1}) {
-		t.Errorf("without nodes: primaries = %v, want all -1", got.Primary)
 	}
 }
 
@@ -254,8 +167,9 @@ func TestConflict_String(t *testing.T) {
 		placement.ZoneOutweighed: `zone_outweighed: zone "z" should hold 5 replicas by weight, its cap allows 4`,
 		placement.NodeOutweighed: `node_outweighed: node "n" should hold 5 replicas by weight, ` +
 			"one per partition allows 4",
-		placement.ReplicasUneven:      `replicas_uneven: node "n" should hold 5 replicas, it holds 4`,
-		placement.PrimariesUneven:     `primaries_uneven: node "n" should lead 5 partitions, it leads 4`,
+		placement.ReplicasUneven: `replicas_uneven: node "n" should hold 5 replicas, it holds 4`,
+		placement.PinsShareZone: `pins_share_zone: zone "z" should hold at most 5 replicas of a partition, ` +
+			"but 4 are pinned there: unpin that partition",
 		placement.ConflictKind("new"): "new: new",
 	} {
 		c := placement.Conflict{Kind: kind, Node: "n", Zone: "z", Want: 5, Got: 4}
@@ -287,7 +201,6 @@ func FuzzPlace(f *testing.F) {
 			b := next()
 			p.Nodes = append(p.Nodes, placement.Node{
 				Key: fmt.Sprint("n", i), Zone: fmt.Sprint(b % 3), Weight: 1 + b/4%8, Cordoned: b > 240,
-				NoPrimary: b%50 == 49,
 			})
 		}
 		for i := range p.Replicas {
@@ -299,11 +212,11 @@ func FuzzPlace(f *testing.F) {
 				}
 			}
 		}
-		got := place(t, p)
+		got := placement.Replicas(p)
 		checkValidWithCordons(t, p, got)
-		again := place(t, testCluster{p}.withPlacement(got).Problem)
-		if again.Copies != 0 || again.PrimaryMoves != 0 {
-			t.Fatalf("second run made %d copies and %d changes of primary, want none", again.Copies, again.PrimaryMoves)
+		again := placement.Replicas(testCluster{p}.withPlacement(got).Problem)
+		if again.Copies != 0 {
+			t.Fatalf("second run made %d copies, want none", again.Copies)
 		}
 	})
 }

@@ -10,8 +10,7 @@ func (s *solver) holders(p int32) []int32 {
 	return s.held[p*s.stride:][:s.count[p]]
 }
 
-// holdersBefore returns the nodes on which a slot of p has zero cost. These are normally its holders
-// before the plan.
+// holdersBefore returns the holders of p before the plan. A slot of p has zero cost on them.
 func (s *solver) holdersBefore(p int32) []int32 {
 	return s.before[s.beforeOffset[p]:s.beforeOffset[p+1]]
 }
@@ -23,9 +22,6 @@ func (s *solver) heldBefore(p, n int32) bool { return slices.Contains(s.holdersB
 
 // mayHold reports whether n is an allowed node for p. It ignores zones, loads and the other slots of p.
 func (s *solver) mayHold(p, n int32) bool {
-	if s.allowed != nil {
-		return slices.Contains(s.allowed[p], n)
-	}
 	if !s.canReceive[n] && !s.heldBefore(p, n) {
 		return false
 	}
@@ -141,7 +137,7 @@ const sortKeyRankMask = 0xffff
 //	bits 0-15   the node's rank
 func (s *solver) updateSortKey(n int32) {
 	key, q := uint64(noSortKey), &s.quota[n]
-	if s.load[n] < q.hi && (s.allowed != nil || s.canReceive[n]) {
+	if s.load[n] < q.hi && s.canReceive[n] {
 		const (
 			levelBits  = 31
 			levelScale = 1 << 16 // the fixed-point representation of 1
@@ -155,8 +151,8 @@ func (s *solver) updateSortKey(n int32) {
 	}
 	old := s.sortKey[n]
 	s.sortKey[n] = key
-	if s.allowed != nil || old == key {
-		return // With explicit candidates, leastLoaded does not use the order.
+	if old == key {
+		return
 	}
 	order := &s.order[s.zone[n]]
 	if old != noSortKey {
@@ -173,14 +169,6 @@ func (s *solver) updateSortKey(n int32) {
 // from node from (-1 for an unassigned slot). It returns -1 if there is none.
 func (s *solver) leastLoaded(p, from int32) int32 {
 	best, bestKey := int32(-1), uint64(noSortKey)
-	if s.allowed != nil {
-		for _, n := range s.allowed[p] {
-			if s.sortKey[n] < bestKey && s.fits(p, n, from) {
-				best, bestKey = n, s.sortKey[n]
-			}
-		}
-		return best
-	}
 	for z, order := range s.order {
 		if !s.zoneHasCapacity(toInt32(z), p, from) {
 			continue

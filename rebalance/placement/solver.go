@@ -6,15 +6,12 @@ import (
 )
 
 // solver assigns the slots of partitions to nodes, keeping each node within its quota with as few
-// changes as possible. A slot is a replica or a primary role; see the package documentation. Throughout,
+// changes as possible. A slot is one of the replicas that a partition should have. Throughout,
 // p is a partition index and n is a node rank.
 type solver struct {
 	*cluster
-	want            []int32        // by partition: the number of slots to assign
-	allowed         [][]int32      // by partition: the allowed nodes; nil when placing replicas
-	calculateQuotas func() []quota // computes the quotas for the current assignment
-	quota           []quota        // by node
-	unevenKind      ConflictKind   // reported for a node that misses its quota
+	want  []int32 // by partition: the number of slots to assign
+	quota []quota // by node
 
 	canReceive  []bool     // by node: not cordoned
 	barredBits  [][]uint64 // by partition: a bit set of the barred nodes, or nil
@@ -22,7 +19,7 @@ type solver struct {
 	zoneCap     int32      // the maximum number of slots of one partition in one zone
 	zoneCaps    []int32    // by partition: overrides zoneCap; nil without barred nodes
 
-	// A slot of p has zero cost on the nodes before[beforeOffset[p]:beforeOffset[p+1]].
+	// The holders of p before the plan are before[beforeOffset[p]:beforeOffset[p+1]].
 	beforeOffset, before []int32
 	stride               int32   // the capacity of each partition's row in held
 	held                 []int32 // the current holders of p are held[p*stride:][:count[p]]
@@ -44,9 +41,10 @@ type solver struct {
 	conflicts    []Conflict
 }
 
+// newSolver returns a solver whose slots are on the current holders.
 func newSolver(c *cluster) *solver {
 	nodes, partitions := len(c.Nodes), len(c.Replicas)
-	return &solver{
+	s := &solver{
 		cluster:      c,
 		want:         make([]int32, partitions),
 		beforeOffset: make([]int32, partitions+1),
@@ -55,7 +53,17 @@ func newSolver(c *cluster) *solver {
 		partitionsOn: make([][]int32, nodes),
 		order:        make([][]uint64, len(c.zones)),
 		sortKey:      slices.Repeat([]uint64{noSortKey}, nodes),
+		canReceive:   make([]bool, nodes),
 	}
+	for n := range s.canReceive {
+		s.canReceive[n] = !c.node(int32(n)).Cordoned
+	}
+	s.readHolders()
+	s.setReplicaCounts()
+	s.applyBarred()
+	s.reportWeightConflicts()
+	s.reportPinConflicts()
+	return s
 }
 
 // maxRounds limits how often solve repeats its steps. A second round rarely changes anything. It does so
@@ -64,7 +72,7 @@ const maxRounds = 8
 
 // solve runs the steps listed in the package documentation.
 func (s *solver) solve() {
-	s.quota = s.calculateQuotas()
+	s.quota = s.currentQuotas()
 	for p, w := range s.want {
 		s.missing += w - s.count[p]
 	}
@@ -82,7 +90,7 @@ func (s *solver) solve() {
 		want := min(max(s.load[n], q.lo), q.hi)
 		if s.load[n] != want {
 			s.conflicts = append(s.conflicts,
-				Conflict{Kind: s.unevenKind, Node: s.node(int32(n)).Key, Want: int(want), Got: int(s.load[n])})
+				Conflict{Kind: ReplicasUneven, Node: s.node(int32(n)).Key, Want: int(want), Got: int(s.load[n])})
 		}
 	}
 }
@@ -108,7 +116,7 @@ func (s *solver) balance() {
 // refreshQuotas recomputes the quotas and reports whether they changed. A cordoned node's quota depends
 // on its current load. Without this step, solving the result again could move more slots.
 func (s *solver) refreshQuotas() bool {
-	current := s.calculateQuotas()
+	current := s.currentQuotas()
 	if slices.Equal(current, s.quota) {
 		return false
 	}

@@ -127,7 +127,7 @@ func (s *solver) pullFrom(from, to int32) (moved bool) {
 }
 
 // overfill assigns the remaining slots to the least loaded nodes, ignoring quotas. An overloaded node is
-// better than a missing replica or primary.
+// better than a missing replica.
 func (s *solver) overfill() {
 	for p := range toInt32(len(s.want)) {
 		for s.count[p] < s.want[p] {
