@@ -1048,7 +1048,7 @@ components:
                 to: {type: string}
                 role: {type: boolean}
                 stage: {enum: [prepare, revoke, settle]}
-                reason: {enum: [heal, balance, drain, stop, disk, manual, pin, split]}
+                reason: {enum: [heal, balance, drain, stop, disk, manual, pin, singleton, split]}
     Ready:
       type: object
       required: [ready, node_id, checks]

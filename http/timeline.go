@@ -206,6 +206,8 @@ func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 		return "too few replicas"
 	case topology.ReasonBalance:
 		return "load balancing"
+	case topology.ReasonSingleton:
+		return "spreading the singletons"
 	case topology.ReasonDisk:
 		return m.From + " is short of disk space"
 	case topology.ReasonStop:

@@ -2,7 +2,6 @@ package http
 
 import (
 	"cmp"
-	"maps"
 	"net/http"
 	"slices"
 
@@ -80,27 +79,20 @@ func describeServiceProblems(t *topology.Topology, r *http.Request) []httpjson.S
 
 // describeSingletons returns the singletons that the active nodes declare, sorted by name.
 func (h *Handler) describeSingletons(t *topology.Topology) []httpjson.Singleton {
-	declared := make(map[string]topology.Workload)
-	for _, n := range t.Nodes {
-		for _, w := range n.Workloads {
-			if w.Kind == topology.WorkloadSingleton && n.State == topology.NodeActive {
-				declared[w.Name] = w
-			}
-		}
-	}
 	singletons := []httpjson.Singleton{}
-	for _, name := range slices.Sorted(maps.Keys(declared)) {
-		p, err := h.locate(t, name)
-		if err != nil {
-			continue // The node has no topology.
+	for _, s := range t.Singletons {
+		declares := func(n *topology.Node) bool { return n.State == topology.NodeActive && n.Declares(s.Workload()) }
+		if !slices.ContainsFunc(t.Nodes, declares) {
+			continue
 		}
-		singleton := httpjson.Singleton{Name: name, Partition: p.ID, Epoch: p.Epoch}
+		p := t.Partitions[s.Home]
+		singleton := httpjson.Singleton{Name: s.Name, Partition: p.ID, Epoch: p.Epoch}
 		switch {
 		case !h.hasLease():
 			singleton.Problem = "its node is unknown, because the queried node has no quorum"
 		case p.Primary == "":
 			singleton.Problem = "not running: " + p.ID + " has no primary"
-		case !t.Node(p.Primary).Declares(declared[name]):
+		case !t.Node(p.Primary).Declares(s.Workload()):
 			singleton.Problem = "not running: declare it on " + p.Primary + ", the primary of " + p.ID
 		case t.JobsWaitFor(p.Index) != "":
 			singleton.Problem = "starts on " + p.Primary + " once it has certainly ended on " + t.JobsWaitFor(p.Index)

@@ -55,6 +55,8 @@ const (
 	ReasonBalance MoveReason = "balance"
 	// ReasonLoad moves a primary role to relieve a node that has more than its share of the requests.
 	ReasonLoad MoveReason = "load"
+	// ReasonSingleton moves a primary role, and with it a singleton, to a node that runs fewer singletons.
+	ReasonSingleton MoveReason = "singleton"
 	// ReasonDrain moves load off a node that is draining, about to restart, or flapping.
 	ReasonDrain MoveReason = "drain"
 	// ReasonStop moves a replica off a stopping node, because no other replica would keep the partition online.

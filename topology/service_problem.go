@@ -105,7 +105,7 @@ const (
 	WorkloadRoute WorkloadKind = "route"
 	// WorkloadJob is a function that runs once for each partition, on its primary.
 	WorkloadJob WorkloadKind = "job"
-	// WorkloadSingleton is a function that runs on the primary of the key that equals its name.
+	// WorkloadSingleton is a function that runs on one node: the primary of the partition that is its home.
 	WorkloadSingleton WorkloadKind = "singleton"
 )
 

@@ -82,6 +82,7 @@ func (d *draft) applyCommand(c Command) Outcome {
 func (d *draft) completeEntry() {
 	d.clearUnreachableIfCaughtUp()
 	d.completeEnabledStores()
+	d.forgetUndeclaredSingletons()
 	d.completePartitions()
 	d.next.Version = d.index
 }

@@ -21,6 +21,9 @@ func (c RegisterNode) apply(d *draft) Outcome {
 	if outcome.Changed() && !isRepeated {
 		d.recordDeclarations(c.Tables)
 	}
+	if outcome.Changed() {
+		d.addSingletons(c.Node.Workloads)
+	}
 	return outcome
 }
 
@@ -138,6 +141,9 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	// A process only adds workloads, so a shorter list belongs to a delayed registration.
 	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.Program == old.Program {
 		return unchanged("already registered")
+	}
+	if len(n.Workloads) < len(old.Workloads) {
+		n.Workloads = old.Workloads
 	}
 	n.StateIndex = old.StateIndex
 	n.Since = old.Since

@@ -31,6 +31,7 @@ func Check(t *topology.Topology) error {
 	checkSpace(t, report)
 	checkFormerReplicas(t, report)
 	checkStragglers(t, report)
+	checkSingletons(t, report)
 	checkSplit(t, report)
 	checkBuckets(t, report)
 	if p := t.Pause; p != nil && (p.Session == 0 || p.Session > t.Version || p.TTL < 0) {

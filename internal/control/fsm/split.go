@@ -118,6 +118,7 @@ func (d *draft) completeSplit() {
 	d.next.PartitionBytes = splitSizes(d.next.PartitionBytes)
 	d.splitFormerReplicas(count)
 	d.splitStragglers(count)
+	d.splitSingletons(count)
 	d.next.Config.PartitionCount = 2 * count
 	d.next.Buckets = max(d.next.Buckets, 2*count) // Only a cluster without tables can outgrow its buckets.
 	d.next.Splitting = nil

@@ -167,14 +167,14 @@ func (m *Manager) HoldRequest(
 	return m.beginHold(ctx, &Hold{workload: route, key: key, request: request})
 }
 
-// HoldKey is like HoldRequest for a job, and returns nil instead of an error. grace is how long a planned move waits
-// for the canceled job, or 0 for the default.
-func (m *Manager) HoldKey(ctx context.Context, job topology.Workload, key string, grace time.Duration) *Hold {
-	h, _ := m.beginHold(ctx, &Hold{workload: job, key: key, jobGrace: grace})
+// HoldSingleton is like HoldRequest for a singleton and its home partition, and returns nil instead of an error. grace
+// is how long a planned move waits for the canceled job, or 0 for the default.
+func (m *Manager) HoldSingleton(ctx context.Context, singleton topology.Workload, grace time.Duration) *Hold {
+	h, _ := m.beginHold(ctx, &Hold{workload: singleton, jobGrace: grace})
 	return h
 }
 
-// HoldPartition is like HoldKey for the partition with the given index, which must exist.
+// HoldPartition is like HoldSingleton for a job and the partition with the given index, which must exist.
 func (m *Manager) HoldPartition(ctx context.Context, job topology.Workload, partition int, grace time.Duration) *Hold {
 	h, _ := m.beginHold(ctx, &Hold{workload: job, Token: Token{Partition: partition}, jobGrace: grace})
 	return h
@@ -187,6 +187,9 @@ func (m *Manager) beginHold(ctx context.Context, h *Hold) (*Hold, error) {
 	// A move enters StageRelease only if the node's record has a workload.
 	if v == nil || m.lifetime.Err() != nil || !v.topology.Node(v.nodeID).Declares(h.workload) {
 		return nil, errNotOwner
+	}
+	if h.workload.Kind == topology.WorkloadSingleton {
+		h.Token.Partition = v.topology.SingletonHome(h.workload.Name).Index
 	}
 	p := h.partitionIn(v)
 	if v.roles[p.Index] != rolePrimary || !v.mayBegin(h.workload, p.Index) {

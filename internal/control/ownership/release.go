@@ -77,7 +77,8 @@ func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits fun
 
 	isPatient := func() bool {
 		self := m.Topology().Node(m.config.NodeID)
-		isOptional := p.Move.Reason == topology.ReasonBalance || p.Move.Reason == topology.ReasonLoad
+		isOptional := p.Move.Reason == topology.ReasonBalance || p.Move.Reason == topology.ReasonLoad ||
+			p.Move.Reason == topology.ReasonSingleton
 		return isOptional && self != nil && fsm.CanStayPrimary(self)
 	}
 	limits = m.shortenIfUnwritable(limits)

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
-	"github.com/skshohagmiah/clusterkit/ring"
 )
 
 const (
@@ -109,12 +108,10 @@ func (t *Topology) partitionsOf(w Workload) []*Partition {
 	if w.Kind != WorkloadSingleton {
 		return t.Partitions
 	}
-	hash, hashErr := ring.ParseHash(t.Hash)
-	locator, err := ring.NewLocator(hash, len(t.Partitions))
-	if hashErr != nil || err != nil {
-		return nil // The cluster is not bootstrapped.
+	if home := t.SingletonHome(w.Name); home != nil {
+		return []*Partition{home}
 	}
-	return t.Partitions[locator.Locate(w.Name):][:1]
+	return nil
 }
 
 // ValidateProblems checks the value of Node.Problems for the node with the given ID.

@@ -97,6 +97,8 @@ const (
 	ReasonPin     = public.ReasonPin
 	ReasonSplit   = public.ReasonSplit
 
+	ReasonSingleton = public.ReasonSingleton
+
 	BalanceByLoad  = public.BalanceByLoad
 	BalanceByCount = public.BalanceByCount
 

@@ -50,6 +50,10 @@ type Topology struct {
 	AbsentDisks []AbsentDisk `json:"absent_disks,omitempty"`
 	// Stragglers lists the failed processes whose jobs and locks may still be running, oldest first.
 	Stragglers []Straggler `json:"stragglers,omitempty"`
+	// Singletons has the home of each singleton that a node declares or a straggler may run, sorted by name.
+	Singletons []Singleton `json:"singletons,omitempty"`
+	// ForgottenSingletonEpoch is at least the highest token of every singleton that Singletons no longer lists.
+	ForgottenSingletonEpoch uint64 `json:"forgotten_singleton_epoch,omitempty"`
 	// Pause is non-nil while healing and balancing are paused.
 	Pause *Pause `json:"pause,omitempty"`
 	// ResumedAt is the Raft index at which the last pause ended. Node failures before this index cannot trigger

@@ -35,6 +35,8 @@ type tenure struct {
 	name  string
 	node  *clusterkit.ClusterKit
 	token uint64
+	// partition is the partition of a job.
+	partition int
 	// mayRepeatToken allows the token of the previous tenure in the same process. A job restarts with its token after
 	// an aborted move.
 	mayRepeatToken bool
@@ -92,10 +94,18 @@ func (h *holders) interrupt(t *tenure) {
 
 // holderOf returns the process that works on a resource, or nil.
 func (h *holders) holderOf(resource string) *clusterkit.ClusterKit {
+	if t := h.tenureOf(resource); t != nil {
+		return t.node
+	}
+	return nil
+}
+
+// tenureOf returns the running tenure of a resource, or nil.
+func (h *holders) tenureOf(resource string) *tenure {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if t := h.latest[resource]; t != nil && t.isRunning() {
-		return t.node
+		return t
 	}
 	return nil
 }

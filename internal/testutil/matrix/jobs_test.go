@@ -28,7 +28,7 @@ func slot(number int) string { return fmt.Sprint("slot-", number) }
 
 func declareJobs(p process) app {
 	run := func(ctx context.Context, name string, token clusterkit.FencingToken, resources ...string) error {
-		t := &tenure{name: name, node: p.node, token: token.Epoch, mayRepeatToken: true}
+		t := &tenure{name: name, node: p.node, token: token.Epoch, partition: token.Partition, mayRepeatToken: true}
 		p.holders.begin(t, resources...)
 		<-ctx.Done()
 		p.holders.interrupt(t)
@@ -55,11 +55,16 @@ func declareJobs(p process) app {
 func (a jobsApp) call(ctx context.Context, key string) error {
 	for pause := leaseTime; wakeup.Sleep(ctx, pause); pause = retryPause {
 		p, err := a.node.GetPartition(key)
-		if err == nil && a.runsOnOwner(slot(p.Index), key) && a.runsOnOwner(singletonName, singletonName) {
+		if err == nil && a.runsOnOwner(slot(p.Index), key) && a.singletonRunsOnOwner() {
 			return nil
 		}
 	}
 	return fmt.Errorf("the job of the key or the singleton runs on no owner: %w", ctx.Err())
+}
+
+func (a jobsApp) singletonRunsOnOwner() bool {
+	t := a.holders.tenureOf(singletonName)
+	return t != nil && t.node.IsPrimary(t.node.Snapshot().Partitions[t.partition])
 }
 
 func (a jobsApp) runsOnOwner(resource, key string) bool {

@@ -6,7 +6,7 @@
 // further error, up to 30 s. If the function returns nil, it is not called again while node-1 keeps the partition. When
 // the partition moves to node-2, the run's context ends, and node-2 starts a new run with a higher epoch.
 //
-// A singleton has one run in the whole cluster, on the primary of the partition that its name hashes to.
+// A singleton has one run in the whole cluster, on the primary of its home partition, which package fsm chooses.
 package jobs
 
 import (
@@ -93,7 +93,7 @@ func (j *Job) StartRuns(ctx context.Context, returned chan<- struct{}) {
 	manager, workload := j.config.Ownership, j.config.Workload
 	if workload.Kind == topology.WorkloadSingleton {
 		if len(j.runs) == 0 {
-			j.startLocked(manager.HoldKey(ctx, workload, workload.Name, j.config.Grace), returned)
+			j.startLocked(manager.HoldSingleton(ctx, workload, j.config.Grace), returned)
 		}
 		return
 	}
