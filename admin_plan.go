@@ -7,7 +7,7 @@ import (
 
 // Scenario is a hypothetical change to the cluster. See [Admin.Plan].
 type Scenario struct {
-	// Add lists the nodes that would join. Only ID, Zone and Weight are used.
+	// Add lists the nodes that would join. Only ID, Zone, Weight and ForwardOnly are used.
 	Add []Node
 	// Remove lists the IDs of the nodes that would leave.
 	Remove []string
@@ -53,7 +53,7 @@ type StopCheck struct {
 func (a Admin) Plan(change Scenario) (Preview, error) {
 	preview, err := a.operator.Preview(raftstate.Scenario{
 		Add: convertEach(change.Add, func(n Node) raftstate.Node {
-			return raftstate.Node{ID: n.ID, Zone: n.Zone, Weight: n.Weight}
+			return raftstate.Node{ID: n.ID, Zone: n.Zone, Weight: n.Weight, ForwardOnly: n.ForwardOnly}
 		}),
 		Remove: change.Remove, Weights: change.Weights, ReplicationFactor: change.ReplicationFactor,
 	})

@@ -137,6 +137,7 @@ const (
 	Degraded HealthStatus = "degraded"
 	// Critical means that a partition refuses writes or has no intact replica, or that this node cannot
 	// reach a quorum. A partition refuses writes if it is offline, or counts in Health.BelowMinInSync.
+	// A new cluster is also critical while all its nodes have Options.ForwardOnly.
 	Critical HealthStatus = "critical"
 )
 
@@ -176,6 +177,10 @@ type Health struct {
 	// ServiceProblems lists the routes, jobs and state machines that no node serves, and those that keep failing on
 	// any node. The String method of each describes it.
 	ServiceProblems []topology.ServiceProblem
+	// Warnings describes what the cluster cannot do because too many nodes have Options.ForwardOnly or
+	// Options.NonVoter, such as surviving the loss of a voter. Each is a sentence for an operator, with the fix.
+	// A warning alone does not change Status, because the set-up may be deliberate.
+	Warnings []string
 }
 
 // publicHealth converts the internal form of Health.
@@ -194,5 +199,6 @@ func publicHealth(h hooks.Health) Health {
 		BelowMinInSync:  h.BelowMinInSync,
 		DataProblems:    h.DataProblems,
 		ServiceProblems: h.ServiceProblems,
+		Warnings:        h.Warnings,
 	}
 }

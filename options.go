@@ -76,6 +76,20 @@ type Options struct {
 	Zone string
 	// Weight is the node's share of replicas and primaries, relative to other nodes. Default: 1.
 	Weight int
+	// ForwardOnly makes this a node that owns no partitions, such as a web pod in front of workers. It forwards
+	// routes, looks up keys, and calls tables, state machines, caches and locks. It declares only what it calls,
+	// and may pass a nil handler to [ClusterKit.Route]. It does not count toward the replication factor, and
+	// starting or stopping it moves nothing. It excludes Weight.
+	//
+	// A node that restarts with this option is drained, so its program must keep its stores and hooks until it
+	// holds no replicas. The node may still vote; see NonVoter and docs/placement.md. Default: false.
+	ForwardOnly bool
+	// NonVoter keeps the node from becoming a Raft voter. Set it on machines that may vanish together, such as
+	// spot instances, and leave it off on at least three nodes. Health.Warnings reports if there are fewer.
+	//
+	// A node that has a vote, because it has bootstrapped or recovered the cluster or has restarted with this
+	// option, gives it up as soon as the other voters can do without it. Default: false.
+	NonVoter bool
 	// Config holds the parameters for bootstrapping the cluster. A joining node adopts the
 	// cluster's values. If it sets ClusterName, PartitionCount or Hash, they must match the cluster.
 	Config *Config
@@ -393,6 +407,8 @@ func internalOptions(o Options) config.Options {
 		ForwardServices: o.Security.ForwardServices,
 		Zone:            o.Zone,
 		Weight:          o.Weight,
+		ForwardOnly:     o.ForwardOnly,
+		NonVoter:        o.NonVoter,
 		Volatile:        o.Volatile,
 		Withdraw:        o.Withdraw,
 		ShutdownTimeout: o.ShutdownTimeout,

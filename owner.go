@@ -33,7 +33,8 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 
 // Route returns a handler that runs handler on the primary of each request's key. It works in any server.
 // Other nodes forward the request over the cluster port, including streamed bodies, HTTP/2 and WebSockets.
-// Every node must declare the route under the same name, before or after Start.
+// Every node must declare the route under the same name, before or after Start. A node with Options.ForwardOnly
+// declares only the routes that it receives requests for, and may pass a nil handler.
 //
 // The node that receives a request calls keyOf once. That function may read up to 1 MiB of the body, and
 // handler still gets all of it. Both functions are called concurrently.
@@ -64,12 +65,12 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 // error, and the route then panics with http.ErrAbortHandler.
 //
 // The name has 1 to 64 characters from A-Z, a-z, 0-9, ".", "_" and "-". A node may declare 256 routes and jobs.
-// Like http.Handle, Route panics if the name is invalid or taken, or if an argument is nil.
+// Like http.Handle, Route panics if the name is invalid or taken, or if another argument is nil.
 func (c *ClusterKit) Route(
 	name string, keyOf func(*http.Request) string, handler http.Handler, options ...WorkloadOption,
 ) http.Handler {
-	if keyOf == nil || handler == nil {
-		panic(fmt.Errorf("%w: route %q has a nil argument: pass a key function and a handler", ErrInvalid, name))
+	if keyOf == nil {
+		panic(fmt.Errorf("%w: route %q has a nil key function: pass one", ErrInvalid, name))
 	}
 	routed, err := c.node.AddRoute(name, keyOf, handler, resolveOptions("Route", options))
 	mustDeclare(err)

@@ -36,6 +36,8 @@ type Topology = topology.Topology
 //   - GossipAddr string: the host:port for gossip.
 //   - Zone string: the failure domain, or "".
 //   - Weight int: the node's relative share of replicas and primaries; at least 1.
+//   - ForwardOnly bool: the node's Options.ForwardOnly.
+//   - NonVoter bool: the node's Options.NonVoter.
 //   - Services map[string]string: the node's service addresses, by service name.
 //   - Storage topology.Storage: whether the node has no data, volatile data or durable data.
 //   - State topology.NodeState: whether the node is active or down.

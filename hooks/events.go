@@ -114,6 +114,8 @@ type Health struct {
 	// ServiceProblems lists the routes, jobs and state machines that no node serves, and those that keep failing on
 	// any node. The String method of each describes it.
 	ServiceProblems []topology.ServiceProblem
+	// Warnings describes what the cluster cannot do because too many nodes only forward or do not vote.
+	Warnings []string
 }
 
 // HealthChange reports a change of the health status.
@@ -134,6 +136,7 @@ func HealthOf(t *topology.Topology) Health {
 	h.BelowMinInSync = t.BelowMinInSync()
 	h.DataProblems = t.DataProblems()
 	h.ServiceProblems = t.ServiceProblems()
+	h.Warnings = t.Warnings()
 	underReplicated := 0 // counted separately, because the state "moving" can hide a missing replica
 
 	// Count runs of partitions in the same state. One map update per partition would be too slow for
@@ -158,7 +161,7 @@ func HealthOf(t *topology.Topology) Health {
 	}
 	h.addPartitions(runState, runLength)
 	switch {
-	case t.WriteRefusal(t.Partitions...).Count() > 0:
+	case t.WriteRefusal(t.Partitions...).Count() > 0, h.Partitions[topology.StateUnplaced] > 0 && t.OnlyForwards():
 		h.Status = Critical
 		h.Waiting = t.OfflinePartitions()
 	case len(h.DataProblems) > 0:

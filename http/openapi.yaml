@@ -69,6 +69,10 @@ paths:
                   moves: {type: integer}
                   states: {type: object, additionalProperties: {type: integer}}
                   service_problems: {type: array, items: {$ref: "#/components/schemas/ServiceProblem"}}
+                  warnings:
+                    type: array
+                    description: What the cluster cannot do because too many nodes only forward or do not vote
+                    items: {type: string}
                   singletons:
                     type: array
                     description: The singleton jobs. Each has either the node that runs it, or a problem.
@@ -711,6 +715,7 @@ paths:
       description: >
         The field status is ok, service_problems, refusing_writes, no_quorum or recovering.
         The field refusing_writes is a RefusingWrites, and service_problems is a list of ServiceProblem.
+        The field warnings says what the cluster cannot do because too many nodes only forward or do not vote.
         The field disconnected lists the IDs of the active nodes to which this node cannot connect.
       responses:
         "200": {description: Details, content: {application/json: {}}}
@@ -974,6 +979,8 @@ components:
             raft_addr: {type: string}
             gossip_addr: {type: string}
             down_reason: {enum: [crash, silence, stopped, restarted]}
+            forward_only: {type: boolean, description: The node has asked to own no partitions; absent if false}
+            non_voter: {type: boolean, description: The node has asked not to vote; absent if false}
             release: {type: string, description: The ClusterKit release with which the node last registered}
             min_cluster_version: {type: integer, description: The lowest cluster version that this release supports}
             max_cluster_version: {type: integer, description: The highest cluster version that this release supports}
@@ -988,8 +995,8 @@ components:
             suffrage: {enum: [voter, nonvoter]}
             marks:
               type: array
-              description: Why a live node receives no new partitions or is losing its partitions; absent if none applies
-              items: {enum: [cordoned, draining, drained, leaves, may restart, flaps, slow or unreachable, disk full, disk slow, disk stuck]}
+              description: Why a live node receives no new partitions or no vote, or is losing its partitions; absent if none applies
+              items: {enum: [forwards only, declines to vote, cordoned, draining, drained, leaves, may restart, flaps, slow or unreachable, disk full, disk slow, disk stuck]}
     Load:
       type: object
       required: [primaries, replicas, learners]

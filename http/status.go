@@ -69,6 +69,7 @@ func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
 	return httpjson.NodeRecord{
 		NodeDocument: httpjson.NewNodeDocument(n), UUID: n.UUID, Incarnation: n.Incarnation,
 		RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr, DownReason: string(n.Reason),
+		ForwardOnly: n.ForwardOnly, NonVoter: n.NonVoter,
 		Release: n.Release, MinClusterVersion: n.MinClusterVersion, MaxClusterVersion: n.MaxClusterVersion,
 	}
 }
@@ -80,7 +81,7 @@ type nodeJSON struct {
 	// Suffrage is "voter" or "nonvoter". It is absent if the node is not in the Raft configuration.
 	Suffrage string `json:"suffrage,omitempty"`
 	Leader   bool   `json:"leader"`
-	// Marks explain why a live node receives no new partitions, or is losing its partitions.
+	// Marks explain why a live node receives no new partitions or no vote, or is losing its partitions.
 	Marks []string `json:"marks,omitempty"`
 }
 
@@ -91,6 +92,7 @@ func nodeMarks(n *topology.Node, load nodeLoad) (marks []string) {
 		applies bool
 		text    string
 	}{
+		{n.ForwardOnly, "forwards only"}, {n.NonVoter, "declines to vote"},
 		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentLeave, "leaves"},
 		{drains && !isEmpty, "draining"}, {drains && isEmpty, "drained"},
 		{n.RestartTTL > 0, "may restart"}, {n.Flapping, "flaps"}, {n.Unreachable, "slow or unreachable"},
@@ -164,7 +166,7 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 		"rebalance": h.describeRebalance(t), "waiting": describeWaiting(t), "unreached": describeUnreachable(t),
 		"lease": h.node.Lease(), "impaired": orEmpty(t.ImpairedNodes()), "below_min_in_sync": t.BelowMinInSync(),
 		"data_problems": describeDataProblems(t), "disconnected": orEmpty(h.node.Disconnected()),
-		"service_problems": problems,
+		"service_problems": problems, "warnings": orEmpty(t.Warnings()),
 	}
 	if len(problems) > 0 {
 		detail["status"] = "service_problems"

@@ -23,7 +23,7 @@ const (
 )
 
 // ReconcileVoters moves the Raft configuration towards the nodes in the topology. It commits the changes that
-// PlanVoters returns, one at a time. If no change remains and this leader is about to stop, it
+// PlanVoters returns, one at a time. If no change remains and this leader should give up its vote, it
 // transfers leadership. On a follower it does nothing.
 //
 // live reports whether gossip considers a node alive, and must not block. Call ReconcileVoters from one
@@ -50,7 +50,7 @@ func (s *Store) ReconcileVoters(ctx context.Context, live func(uuid string) bool
 	return nil
 }
 
-// transferIfStopping transfers leadership to a voter that is staying, if this node is about to stop.
+// transferIfStopping transfers leadership to a voter that is staying, if this node is VoterNode.Stopping.
 // PlanVoters never demotes the leader, so the node must step down before it can give up its vote.
 func (s *Store) transferIfStopping(ctx context.Context, state VoterState) error {
 	stopping := make(map[raft.ServerID]bool)
@@ -81,13 +81,15 @@ func (s *Store) voterState(live func(uuid string) bool) VoterState {
 		}
 		caughtUp := alive && isResponsive(progress) && progress.Match+maxCaughtUpLag >= lastIndex
 		restartAnnounced := n.RestartTTL != 0
-		drained := !n.InService() && !t.HasReplicas(n.ID) // a drain can still be canceled while the node holds replicas
+		drained := n.DrainRequested() && !t.HasReplicas(n.ID) // a drain can be canceled while the node holds replicas
+		resigns := drained || n.NonVoter
 		state.Nodes = append(state.Nodes, VoterNode{
 			UUID: n.UUID, Address: n.RaftAddr, Zone: n.Zone, Live: alive, CaughtUp: caughtUp,
+			ForwardOnly: n.ForwardOnly, JoinIndex: n.JoinIndex,
 			Flapping: n.Flapping,
 			Failed:   !alive && silence >= voterFailureTimeout,
-			Stopping: alive && (restartAnnounced || drained),
-			Drained:  alive && drained,
+			Stopping: alive && (restartAnnounced || resigns),
+			Resigns:  alive && resigns,
 		})
 	}
 	return state

@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 )
 
@@ -32,10 +31,27 @@ type VoterNode struct {
 	Flapping bool
 	// Failed is true if the node has been down for long enough to be replaced.
 	Failed bool
-	// Stopping is true if the node has announced a restart or is Drained.
+	// Stopping is true if the node should stop voting, because it has announced a restart or Resigns.
 	Stopping bool
-	// Drained is true if the node is leaving permanently and holds no replicas, so it may exit at any moment.
-	Drained bool
+	// Resigns is true if the node gives up its vote for good. Either it has asked not to vote, or it is drained and
+	// so may exit at any moment.
+	Resigns bool
+	// ForwardOnly is true if the node owns no partitions. Such nodes tend to come and go with the traffic.
+	ForwardOnly bool
+	// JoinIndex is lower for nodes that have been members for longer.
+	JoinIndex uint64
+}
+
+// compareStanding orders nodes by their claim to a vote, the strongest first: those that own partitions, and among
+// equals the longest-standing members. A restart changes neither, so a rollout ends with the voters that it began with.
+func compareStanding(a, b VoterNode) int {
+	switch {
+	case a.ForwardOnly == b.ForwardOnly:
+		return cmp.Compare(a.JoinIndex, b.JoinIndex)
+	case a.ForwardOnly:
+		return 1
+	}
+	return -1
 }
 
 // VoterAction is a kind of change to the Raft configuration.
@@ -74,14 +90,16 @@ const minResilientVoters = 3
 //  1. Remove a server that is no longer in the topology. A wiped node returns with a new UUID, often at the
 //     same address.
 //  2. Add a live node as a non-voter.
-//  3. Promote a server that has caught up, preferring the zone with the fewest voters. There is no waiting
-//     period, because nodes that start together may also fail together. The target is the largest odd number
-//     of voters that the eligible servers and MaxVoters allow, or two if there are only two.
+//  3. Promote a server that has caught up, preferring the zone with the fewest voters, and then the best standing;
+//     see compareStanding. There is no waiting period, because nodes that start together may also fail together.
+//     The target is the largest odd number of voters that the eligible servers and MaxVoters allow, or two if there
+//     are only two.
 //  4. Demote a failed voter once it has been replaced, or if two have failed. Otherwise it keeps its vote,
 //     because it may return and demoting it would not improve fault tolerance.
-//  5. Demote a stopping voter once it has been replaced, or before it exits permanently.
+//  5. Demote a stopping voter once it has been replaced, or at once if it resigns.
 //  6. Demote a surplus voter.
-//  7. Move a vote from a crowded zone to a zone with at least two fewer voters.
+//  7. Move a vote from a crowded zone to a zone with at least two fewer voters, or to a node of better standing
+//     if that leaves the zones as even. A voter that has restarted gets its vote back in this way.
 //
 // Any number of voters can therefore leave at the same time. Each is demoted before it exits, so the remaining
 // voters keep their quorum.
@@ -94,7 +112,7 @@ func PlanVoters(s VoterState) (VoterChange, bool) {
 		p.demoteFailed(),
 		p.demoteStopping(),
 		p.demoteExcess(),
-		p.swapZones(),
+		p.swap(),
 	)
 	return change, change != VoterChange{}
 }
@@ -109,7 +127,7 @@ type voterPlan struct {
 	voters   int
 	live     int            // live voters
 	failed   []string       // UUIDs of voters that have failed or left the topology
-	stopping []string       // UUIDs of live voters that are about to stop
+	stopping []string       // UUIDs of live voters that should stop voting
 	staying  []string       // UUIDs of all other voters
 	zones    map[string]int // number of staying voters in each zone
 	eligible []VoterNode    // non-voters that may be promoted, best first
@@ -157,7 +175,9 @@ func newVoterPlan(s VoterState) *voterPlan {
 			p.eligible = append(p.eligible, n)
 		}
 	}
-	slices.SortStableFunc(p.eligible, func(a, b VoterNode) int { return cmp.Compare(p.zones[a.Zone], p.zones[b.Zone]) })
+	slices.SortStableFunc(p.eligible, func(a, b VoterNode) int {
+		return cmp.Or(cmp.Compare(p.zones[a.Zone], p.zones[b.Zone]), compareStanding(a, b))
+	})
 	return p
 }
 
@@ -212,15 +232,15 @@ func (p *voterPlan) promote() VoterChange {
 	if len(p.staying) >= p.targetVoters() || p.voters > p.state.MaxVoters {
 		return VoterChange{}
 	}
-	return p.promoteBest()
+	return p.promoteFirst(p.eligible)
 }
 
-// promoteBest promotes the best eligible server, if the live voters form a quorum afterwards.
-func (p *voterPlan) promoteBest() VoterChange {
-	if len(p.eligible) == 0 || p.live+1 < quorum(p.voters+1) {
+// promoteFirst promotes the first of the candidates, if the live voters form a quorum afterwards.
+func (p *voterPlan) promoteFirst(candidates []VoterNode) VoterChange {
+	if len(candidates) == 0 || p.live+1 < quorum(p.voters+1) {
 		return VoterChange{}
 	}
-	i := slices.IndexFunc(p.servers, func(server Server) bool { return server.UUID == p.eligible[0].UUID })
+	i := slices.IndexFunc(p.servers, func(server Server) bool { return server.UUID == candidates[0].UUID })
 	return VoterChange{Action: Promote, UUID: p.servers[i].UUID, Address: p.servers[i].Address}
 }
 
@@ -241,32 +261,33 @@ func (p *voterPlan) demoteFailed() VoterChange {
 	return p.demoteFirst(p.failed)
 }
 
-// demoteStopping demotes a voter when some voter is about to stop.
+// demoteStopping demotes a voter when some voter should stop voting.
 //
 // With an even number of voters, one vote adds no fault tolerance. It then demotes a failed voter, or else a
-// drained one, or else a restarting one.
+// resigning one, or else a restarting one.
 //
-// With an odd number, a restarting voter keeps its vote, because it will be back soon. A drained voter is
+// With an odd number, a restarting voter keeps its vote, because it will be back soon. A resigning voter is
 // demoted. If the quorum still needs that voter, a failed voter is demoted first, which shrinks the quorum.
 func (p *voterPlan) demoteStopping() VoterChange {
-	var drained, restarting []string
+	var resigning, restarting []string
 	for _, uuid := range p.stopping {
-		if p.nodes[uuid].Drained {
-			drained = append(drained, uuid)
+		if p.nodes[uuid].Resigns {
+			resigning = append(resigning, uuid)
 		} else {
 			restarting = append(restarting, uuid)
 		}
 	}
 	switch {
 	case len(p.stopping) != 0 && p.voters%2 == 0:
-		return p.demoteFirst(slices.Concat(p.failed, drained, restarting))
-	case len(drained) != 0:
-		return p.demoteFirst(slices.Concat(drained, p.failed))
+		return p.demoteFirst(slices.Concat(p.failed, resigning, restarting))
+	case len(resigning) != 0:
+		return p.demoteFirst(slices.Concat(resigning, p.failed))
 	}
 	return VoterChange{}
 }
 
-// demoteExcess demotes a surplus voter. It prefers voters that are down, and then those in crowded zones.
+// demoteExcess demotes a surplus voter. It prefers voters that are down, then those in crowded zones, and then those
+// of the lowest standing.
 func (p *voterPlan) demoteExcess() VoterChange {
 	replacing := len(p.failed)+len(p.stopping) != 0
 	if (replacing && len(p.staying) <= p.state.MaxVoters) || len(p.staying) <= p.targetVoters() {
@@ -280,20 +301,28 @@ func (p *voterPlan) demoteExcess() VoterChange {
 		return p.zones[n.Zone]
 	}
 	return p.demoteFirst(slices.SortedStableFunc(slices.Values(p.staying), func(a, b string) int {
-		return cmp.Compare(priority(b), priority(a))
+		return cmp.Or(cmp.Compare(priority(b), priority(a)), compareStanding(p.nodes[b], p.nodes[a]))
 	}))
 }
 
-// swapZones starts moving a vote to a less crowded zone by promoting a server there. A later demoteExcess
+// swap starts moving a vote by promoting a server that deserves it more than a voter does. A later demoteExcess
 // completes the move.
-func (p *voterPlan) swapZones() VoterChange {
+func (p *voterPlan) swap() VoterChange {
 	settled := len(p.failed)+len(p.stopping) == 0 && len(p.staying) == p.targetVoters()
-	if !settled || len(p.eligible) == 0 || len(p.staying) < minResilientVoters {
+	if !settled || len(p.staying) < minResilientVoters {
 		return VoterChange{}
 	}
-	// A move evens out the zones only if the most crowded one has at least two more voters.
-	if p.zones[p.eligible[0].Zone]+2 > slices.Max(slices.Collect(maps.Values(p.zones))) {
-		return VoterChange{}
+	return p.promoteFirst(slices.DeleteFunc(slices.Clone(p.eligible), func(candidate VoterNode) bool {
+		return !slices.ContainsFunc(p.staying, func(uuid string) bool { return p.displaces(candidate, p.nodes[uuid]) })
+	}))
+}
+
+// displaces reports whether demoteExcess would rather demote the voter than the candidate, if both voted. Each swap
+// therefore evens out the zones, or keeps them and improves the standing of the voters, and swaps come to an end.
+func (p *voterPlan) displaces(candidate, voter VoterNode) bool {
+	crowding := 0
+	if candidate.Zone != voter.Zone {
+		crowding = cmp.Compare(p.zones[candidate.Zone]+1, p.zones[voter.Zone])
 	}
-	return p.promoteBest()
+	return voter.UUID != p.state.Self && cmp.Or(crowding, compareStanding(candidate, voter)) < 0
 }

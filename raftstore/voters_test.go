@@ -44,7 +44,7 @@ func TestPlanVoters(t *testing.T) {
 	}
 	drained := func(uuid string) VoterNode {
 		n := restarting(uuid)
-		n.Drained = true
+		n.Resigns = true
 		return n
 	}
 	tests := []struct {
@@ -298,7 +298,9 @@ func TestPlanVoters_Converges(t *testing.T) {
 			node.Flapping = rapid.IntRange(0, 3).Draw(t, "flapping") == 0
 			node.Failed = !node.Live && rapid.Bool().Draw(t, "failed")
 			node.Stopping = node.Live && rapid.IntRange(0, 3).Draw(t, "stopping") == 0
-			node.Drained = node.Stopping && rapid.Bool().Draw(t, "drained")
+			node.Resigns = node.Stopping && rapid.Bool().Draw(t, "drained")
+			node.ForwardOnly = rapid.IntRange(0, 3).Draw(t, "forward only") == 0
+			node.JoinIndex = rapid.Uint64Range(0, 12).Draw(t, "join index")
 			member := i == 0 || rapid.Bool().Draw(t, "member")
 			if member {
 				vote := i == 0 || rapid.Bool().Draw(t, "vote")
@@ -379,7 +381,7 @@ func checkSettled(t *rapid.T, s VoterState) {
 		t.Fatalf("%d voters although %d are possible: %+v", len(p.staying), want, s)
 	}
 	for _, uuid := range p.stopping {
-		if (p.nodes[uuid].Drained || p.voters%2 == 0) && p.canLose(uuid) {
+		if (p.nodes[uuid].Resigns || p.voters%2 == 0) && p.canLose(uuid) {
 			t.Fatalf("%s is stopping, but keeps a vote that the quorum does not need: %+v", uuid, s)
 		}
 	}
@@ -387,5 +389,70 @@ func checkSettled(t *rapid.T, s VoterState) {
 	surplus := len(p.staying) > s.MaxVoters || (len(p.staying) > 2 && len(p.staying)%2 == 0)
 	if stable && surplus {
 		t.Fatalf("settled with %d live voters, which includes a surplus; MaxVoters is %d", len(p.staying), s.MaxVoters)
+	}
+}
+
+// settleVoters applies the planned changes to s, and returns them as text.
+func settleVoters(t *testing.T, s *VoterState) (changes []string) {
+	t.Helper()
+	for change, ok := PlanVoters(*s); ok; change, ok = PlanVoters(*s) {
+		var err error
+		if s.Servers, err = applyChange(s.Servers, change); err != nil || len(changes) > 20 {
+			t.Fatalf("after %q: %+v: %v", changes, change, err)
+		}
+		changes = append(changes, string(change.Action)+" "+change.UUID)
+	}
+	return changes
+}
+
+func TestPlanVoters_FollowsStanding(t *testing.T) {
+	t.Parallel()
+	// The leader a and the nodes b and c vote, and d does not. They have joined in that order.
+	tests := []struct {
+		name   string
+		change func(a, b, c, d *VoterNode)
+		want   []string
+	}{
+		{"the oldest members keep their votes", func(_, _, _, _ *VoterNode) {}, nil},
+		{
+			"an older member displaces the newest voter",
+			func(_, _, _, d *VoterNode) { d.JoinIndex = 0 },
+			[]string{"promote d", "demote c"},
+		},
+		{"the leader is not displaced", func(a, _, _, _ *VoterNode) { a.JoinIndex = 9 }, nil},
+		{
+			"an owner displaces an older node that only forwards",
+			func(_, b, _, _ *VoterNode) { b.ForwardOnly = true },
+			[]string{"promote d", "demote b"},
+		},
+		{
+			"even zones matter more than standing",
+			func(a, b, c, d *VoterNode) { a.Zone, b.Zone, c.Zone, d.Zone, d.JoinIndex = "x", "y", "z", "x", 2 },
+			nil,
+		},
+		{
+			"a vote moves within its zone",
+			func(a, b, c, d *VoterNode) { a.Zone, b.Zone, c.Zone, d.Zone, d.JoinIndex = "x", "y", "z", "y", 0 },
+			[]string{"promote d", "demote b"},
+		},
+		{
+			"a flapping node displaces no voter",
+			func(_, _, _, d *VoterNode) { d.JoinIndex, d.Flapping = 0, true },
+			nil,
+		},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			s := VoterState{Self: "a", MaxVoters: 3, Servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")}}
+			for i, uuid := range []string{"a", "b", "c", "d"} {
+				s.Nodes = append(s.Nodes, healthy(uuid, ""))
+				s.Nodes[i].JoinIndex = uint64(i + 1)
+			}
+			tt.change(&s.Nodes[0], &s.Nodes[1], &s.Nodes[2], &s.Nodes[3])
+			if got := settleVoters(t, &s); !slices.Equal(got, tt.want) {
+				t.Errorf("got %q, want %q", got, tt.want)
+			}
+		})
 	}
 }

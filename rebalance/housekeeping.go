@@ -40,10 +40,13 @@ func planHousekeeping(in *Input, out *Output) []fsm.Command {
 
 // cancelLeavesIfAllLeaving cancels every leave intent if all nodes are leaving or draining. In that case
 // the whole cluster is shutting down. If the intents stayed, the next node to join would receive every
-// partition.
+// partition. It ignores the nodes that only forward, because they cannot take a partition.
 func cancelLeavesIfAllLeaving(in *Input) []fsm.Command {
 	var cmds []fsm.Command
 	for _, n := range in.Topology.Nodes {
+		if n.ForwardOnly {
+			continue
+		}
 		switch n.Intent {
 		case topology.IntentLeave:
 			cmds = append(cmds, fsm.SetIntent{Node: n.ID, UUID: n.UUID})
@@ -81,6 +84,7 @@ func countLostNodes(in *Input) (total int, lost []*topology.Node, recent int) {
 	latestFailureMillis := int64(0)
 	for _, n := range t.Nodes {
 		switch {
+		case n.ForwardOnly: // Its loss needs no healing, and its survival does not help with any.
 		case n.State == topology.NodeActive:
 			total++
 		case (n.Reason == topology.DownCrash || n.Reason == topology.DownSilence) && n.StateIndex > t.ResumedAt:
@@ -162,12 +166,13 @@ func planNodeRemovals(in *Input, out *Output) []fsm.Command {
 // can rejoin without the record, so the record stays only while it has an effect.
 func recordRetention(in *Input, n *topology.Node, retired bool) time.Duration {
 	t := in.Topology
+	isMissedAsReplica := !n.ForwardOnly && t.InServiceCount() < t.Config.ReplicationFactor
 	switch {
 	case n.Intent == topology.IntentLeave:
 		return 0
 	case n.Intent != topology.IntentNone || n.WeightSet:
 		return markedNodeRetention // The operator's decision still applies if the node returns.
-	case !retired || n.Flapping || t.Pause != nil || t.InServiceCount() < t.Config.ReplicationFactor:
+	case !retired || n.Flapping || t.Pause != nil || isMissedAsReplica:
 		// The record counts toward the quorum, flap damping or a mass failure.
 		return downNodeRetention
 	case in.Settings.HealAfter < 0:

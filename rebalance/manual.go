@@ -37,6 +37,8 @@ func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart
 		return invalidMove("to: %q is also the source of the move", to)
 	case target.Impairment == topology.ImpairmentDiskFull:
 		return invalidMove("to: the disk of node %q is full: free some space first", to)
+	case target.ForwardOnly:
+		return invalidMove("to: node %q has ForwardOnly, so it owns no partitions: choose another node", to)
 	case !target.Eligible():
 		return invalidMove("to: node %q is %s, with intent %q: it accepts no new replicas",
 			to, target.State, target.Intent)

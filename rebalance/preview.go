@@ -91,9 +91,7 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 			return fmt.Errorf("add: node %q already exists", n.ID)
 		}
 		n.UUID, n.Incarnation = "preview-"+n.ID, 1
-		if len(d.topo.Nodes) > 0 {
-			n.Stores = d.topo.Nodes[0].Stores // Any registered node has all the enabled stores.
-		}
+		n.Stores = fsm.EnabledStores(d.topo)
 		if err := n.Validate(); err != nil {
 			return fmt.Errorf("add: %w", err)
 		}
@@ -226,7 +224,7 @@ func shortageAdvice(t *topology.Topology) string {
 	}
 	var down, cordoned []string
 	for _, n := range t.Nodes {
-		if n.Intent == topology.IntentLeave {
+		if n.Intent == topology.IntentLeave || n.ForwardOnly {
 			continue
 		}
 		if n.State != topology.NodeActive {

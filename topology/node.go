@@ -23,6 +23,10 @@ type Node struct {
 	Zone string
 	// Weight determines the node's share of replicas and primaries, relative to other nodes. It is at least 1.
 	Weight int
+	// ForwardOnly reports whether the node has asked to own no partitions.
+	ForwardOnly bool
+	// NonVoter reports whether the node has asked not to vote in Raft. If it is false, the node may or may not vote.
+	NonVoter bool
 	// Services maps the name of each service that the node offers to its address.
 	Services map[string]string
 	// Storage says what becomes of the node's replicas when its process exits.

@@ -50,6 +50,8 @@ type statusJSON struct {
 	DataProblems []httpjson.DataProblem `json:"data_problems,omitempty"`
 	// ServiceProblems lists the routes, jobs and state machines that no node serves, and those that keep failing.
 	ServiceProblems []httpjson.ServiceProblem `json:"service_problems,omitempty"`
+	// Warnings says what the cluster cannot do because too many nodes only forward or do not vote.
+	Warnings []string `json:"warnings,omitempty"`
 	// Singletons says where each singleton job runs.
 	Singletons []httpjson.Singleton `json:"singletons,omitempty"`
 	// NotReady explains why the queried node has no leader. It is empty if there is a leader.
@@ -113,6 +115,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Problems    []httpjson.DataProblem          `json:"data_problems"`
 		Singletons  []httpjson.Singleton            `json:"singletons"`
 		Service     []httpjson.ServiceProblem       `json:"service_problems"`
+		Warnings    []string                        `json:"warnings"`
 		HasMachines bool                            `json:"has_state_machines"`
 	}
 	var leader struct {
@@ -162,6 +165,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		stats.Waiting = nil
 		stats.Problems = nil
 		stats.Service = nil
+		stats.Warnings = nil
 		rebalance.Conflicts = nil
 	}
 	if len(stats.Service) > 0 {
@@ -178,6 +182,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
 		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, Upgrade: upgrade,
 		DataProblems: stats.Problems, Singletons: stats.Singletons, RefusingWrites: stats.Refusing,
+		Warnings:        stats.Warnings,
 		ServiceProblems: stats.Service, storageStatus: c.fetchStorage(ctx, nodes.Nodes, stats.HasMachines),
 	}, nil
 }
@@ -262,6 +267,9 @@ func printStatus(out io.Writer, s statusJSON) {
 	printServiceProblems(out, s.ServiceProblems) // A state machine that has stopped is the cause of data problems.
 	for _, problem := range s.DataProblems {
 		safePrintf(out, "problem     %s\n", problem.Text)
+	}
+	for _, warning := range s.Warnings {
+		safePrintf(out, "warning     %s\n", warning)
 	}
 	for _, n := range s.Nodes {
 		if n.Lagging > 0 {

@@ -117,7 +117,8 @@ function refreshDetails() {
         state.me = timeline.node;
         drawTimeline(timeline);
         drawClusterVersion(upgrade);
-        drawProblems([...summary.data_problems, ...summary.service_problems]);
+        const warnings = summary.warnings.map(text => ({text, mild: true}));
+        drawProblems([...summary.data_problems, ...summary.service_problems, ...warnings]);
         draw();
       }
     } catch { /* checkConnection reports an unreachable node */ }
@@ -132,7 +133,7 @@ function drawClusterVersion({cluster_version: current, highest_cluster_version: 
 const maxProblems = 5;
 // drawProblems shows the most severe problems. It keeps unchanged text, which a screen reader would repeat.
 function drawProblems(problems) {
-  const lines = problems.slice(0, maxProblems).map(p => el("p", p.node ? "alert mild" : "alert", p.text));
+  const lines = problems.slice(0, maxProblems).map(p => el("p", p.node || p.mild ? "alert mild" : "alert", p.text));
   const more = problems.length - lines.length;
   if (more) lines.push(el("p", "alert mild", `${plural(more, "more problem")}: see clusterkit status`));
   if ($("problems").textContent !== lines.map(line => line.textContent).join("")) $("problems").replaceChildren(...lines);

@@ -183,6 +183,9 @@ func (c *Config) setIdentity(reject rejectFunc) {
 		}
 	}
 	c.Weight = cmp.Or(c.Weight, defaultWeight)
+	if c.ForwardOnly && c.Weight != defaultWeight {
+		reject("ForwardOnly and Weight exclude each other: a node without partitions has no share, so remove one")
+	}
 	c.DataDir = cmp.Or(c.DataDir, defaultDataDir)
 	c.Services = maps.Clone(c.Services)
 	c.ForwardServices = slices.Clone(c.ForwardServices)

@@ -35,6 +35,8 @@ type Options struct {
 	ForwardServices []string
 	Zone            string
 	Weight          int
+	ForwardOnly     bool
+	NonVoter        bool
 	Hash            string
 	Config          *topology.Config
 	Volatile        bool

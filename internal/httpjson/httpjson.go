@@ -85,6 +85,9 @@ type NodeRecord struct {
 	RaftAddr    string `json:"raft_addr"`
 	GossipAddr  string `json:"gossip_addr"`
 	DownReason  string `json:"down_reason,omitempty"`
+	// ForwardOnly and NonVoter are the node's options of the same names.
+	ForwardOnly bool `json:"forward_only,omitempty"`
+	NonVoter    bool `json:"non_voter,omitempty"`
 
 	Release           string `json:"release"`
 	MinClusterVersion int    `json:"min_cluster_version"`

@@ -15,7 +15,8 @@ import (
 
 // errStillVoter explains why a drained node has not left. The leader demotes a leaving voter only
 // when the remaining voters have a quorum.
-var errStillVoter = errors.New("its vote is still needed: fewer than a majority of the other voters can be reached")
+var errStillVoter = errors.New("its vote is still needed: no other node may vote, " +
+	"or fewer than a majority of the other voters can be reached")
 
 // Leave drains this node, removes it from the cluster permanently, and waits for it to terminate.
 // It returns topology.ErrConflict if the request is canceled.

@@ -132,9 +132,11 @@ func (r *Readiness) replicasCheck(m *member, t *topology.Topology) ckhttp.Check 
 	case !t.Bootstrapped():
 		check.Detail = "the node has not loaded the partition map yet"
 	default:
+		// A new node may replace another one, but only in the roles that it accepts.
 		isNewNode := m != nil && m.identity.Incarnation() == 1
-		check.Detail = pendingReplicaWork(t, r.config.NodeID, isNewNode)
-		if check.Detail == "" && isNewNode && mustWaitForVote(t, r.config.NodeID, m.store.Consensus().Voters) {
+		isNewOwner, isNewVoter := isNewNode && !r.config.ForwardOnly, isNewNode && !r.config.NonVoter
+		check.Detail = pendingReplicaWork(t, r.config.NodeID, isNewOwner)
+		if check.Detail == "" && isNewVoter && mustWaitForVote(t, r.config.NodeID, m.store.Consensus().Voters) {
 			check.Detail = "the node has no vote yet, and the quorum cannot survive the loss of another voter"
 		}
 	}

@@ -178,6 +178,10 @@ func (s *Stores) inBackups() []Store {
 // Export returns the chunk of a backup that starts at cursor. The cursor is "" for the first
 // chunk. Otherwise it is the name of a store, a slash, and that store's own cursor.
 func (s *Stores) Export(ctx context.Context, cursor string) (ckhttp.BackupChunk, error) {
+	if s.config.ForwardOnly { // Its program need not declare every store, so the backup could lack some.
+		return ckhttp.BackupChunk{}, fmt.Errorf("%w: node %s has ForwardOnly: back up through a node that owns "+
+			"partitions", topology.ErrInvalid, s.config.NodeID)
+	}
 	name, storeCursor, _ := strings.Cut(cursor, "/")
 	stores := s.inBackups()
 	if name == "" {

@@ -181,6 +181,8 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		GossipAddr:    n.config.GossipAddr,
 		Zone:          n.config.Zone,
 		Weight:        n.config.Weight,
+		ForwardOnly:   n.config.ForwardOnly,
+		NonVoter:      n.config.NonVoter,
 		Services:      n.config.Services,
 		Stores:        n.Stores.names,
 		EnabledStores: n.Stores.onDisk,

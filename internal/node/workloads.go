@@ -35,6 +35,7 @@ type workloads struct {
 
 	mu       sync.Mutex
 	declared []topology.Workload // only grows
+	relayed  []topology.Workload // the routes without a handler, which the node's record must not list
 	jobs     []*jobs.Job
 }
 
@@ -78,11 +79,12 @@ func (w *workloads) unfinishedJobError() error {
 }
 
 // declare validates a workload, calls install with workloads.mu held, and makes the node update its record.
-func (n *Node) declare(workload topology.Workload, install func()) error {
+// The record lists the workload only if runsHere is true.
+func (n *Node) declare(workload topology.Workload, runsHere bool, install func()) error {
 	w := &n.workloads
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if slices.Contains(w.declared, workload) {
+	if slices.Contains(w.declared, workload) || slices.Contains(w.relayed, workload) {
 		return fmt.Errorf("%w: %v is already declared: use another name", topology.ErrConflict, workload)
 	}
 	declared := append(slices.Clone(w.declared), workload)
@@ -92,7 +94,11 @@ func (n *Node) declare(workload topology.Workload, install func()) error {
 		return fmt.Errorf("%w: %w", topology.ErrInvalid, err)
 	}
 	install()
-	w.declared = declared
+	if runsHere {
+		w.declared = declared
+	} else {
+		w.relayed = append(w.relayed, workload)
+	}
 	n.program.declare(topology.ProgramStateless)
 	n.Ownership.NotifySubscribers()
 	return nil
@@ -102,7 +108,11 @@ func (n *Node) declare(workload topology.Workload, install func()) error {
 func (n *Node) AddRoute(
 	name string, keyOf func(*http.Request) string, handler http.Handler, options route.Options,
 ) (routed http.Handler, err error) {
-	err = n.declare(topology.Workload{Kind: topology.WorkloadRoute, Name: name}, func() {
+	if handler == nil && !n.config.ForwardOnly {
+		return nil, fmt.Errorf("%w: route %q has a nil handler: pass one, or set Options.ForwardOnly",
+			topology.ErrInvalid, name)
+	}
+	err = n.declare(topology.Workload{Kind: topology.WorkloadRoute, Name: name}, handler != nil, func() {
 		routed = n.workloads.router.Add(name, keyOf, handler, options)
 	})
 	return routed, err
@@ -114,7 +124,7 @@ func (n *Node) AddJob(workload topology.Workload, f func(context.Context, Token)
 		Workload: workload, Func: f, Grace: grace,
 		NodeID: n.config.NodeID, Ownership: &n.Ownership, Go: goDetached, Logger: n.logger,
 	})
-	return n.declare(workload, func() { n.workloads.jobs = append(n.workloads.jobs, job) })
+	return n.declare(workload, true, func() { n.workloads.jobs = append(n.workloads.jobs, job) })
 }
 
 // WorkloadStats returns the counters of this node's routes and jobs.

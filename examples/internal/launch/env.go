@@ -80,6 +80,8 @@ func (r *envReader) options() clusterkit.Options {
 		DataDir:         cmp.Or(r.get("DATA_DIR"), filepath.Join("clusterkit-data", nodeID)),
 		Zone:            r.get("ZONE"),
 		Weight:          r.number("WEIGHT"),
+		ForwardOnly:     r.boolean("FORWARD_ONLY"),
+		NonVoter:        r.boolean("NON_VOTER"),
 		Withdraw:        withdraw,
 		ShutdownTimeout: withdraw + timeAfterWithdraw,
 		Security:        r.security(),

@@ -12,6 +12,7 @@ package admission
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -134,6 +135,11 @@ func CheckRestart(t *topology.Topology, voters []string, cmd fsm.ExpectRestart) 
 	if reason := quorumLossReason(t, voters, cmd.Node, quorum); reason != "" {
 		reasons = append(reasons, reason)
 	}
+	// Waiting helps the only voter if another node that may vote is expected back.
+	mayReturn := func(n *topology.Node) bool { return n.ID != cmd.Node && !n.NonVoter && !n.DrainRequested() }
+	if isIrreplaceableVoter(t, voters, cmd.Node) && slices.ContainsFunc(t.Nodes, mayReturn) {
+		reasons = append(reasons, reasonIrreplaceableVoter)
+	}
 	if len(reasons) == 0 {
 		return nil
 	}
@@ -143,7 +149,22 @@ func CheckRestart(t *topology.Topology, voters []string, cmd fsm.ExpectRestart) 
 // StopQuorumRisk explains how stopping the node without a handover would break the Raft quorum.
 // It returns "" if the quorum would survive. voters lists the UUIDs of the Raft voters.
 func StopQuorumRisk(t *topology.Topology, voters []string, nodeID string) string {
+	if isIrreplaceableVoter(t, voters, nodeID) {
+		return reasonIrreplaceableVoter
+	}
 	return quorumLossReason(t, voters, nodeID, len(voters)/2+1)
+}
+
+const reasonIrreplaceableVoter = "it is the only Raft voter, and the nodes with NonVoter would have no quorum"
+
+// isIrreplaceableVoter reports whether the node is the only voter, and would leave behind nodes that run but refuse
+// its vote.
+func isIrreplaceableVoter(t *topology.Topology, voters []string, nodeID string) bool {
+	self := t.Node(nodeID)
+	canTakeVote := func(n *topology.Node) bool { return n != self && n.CanVote() }
+	refusesVote := func(n *topology.Node) bool { return n != self && n.State == topology.NodeActive && n.NonVoter }
+	return self != nil && slices.Equal(voters, []string{self.UUID}) &&
+		slices.ContainsFunc(t.Nodes, refusesVote) && !slices.ContainsFunc(t.Nodes, canTakeVote)
 }
 
 // quorumLossReason returns an explanation if the node is one of several voters and fewer than

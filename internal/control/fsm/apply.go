@@ -210,6 +210,9 @@ func (c Place) apply(d *draft) Outcome {
 		if !d.next.Active(id) {
 			return conflict("node " + id + " is not active")
 		}
+		if d.next.Node(id).ForwardOnly {
+			return conflict(reasonForwardOnly(id))
+		}
 		if slices.Contains(c.Replicas[:i], id) {
 			return invalid("node " + id + " is listed twice")
 		}

@@ -30,8 +30,10 @@ func (c SetIntent) apply(d *draft) Outcome {
 		return invalid(`Intent: use "", cordon, drain or leave`)
 	case n.Intent == c.Intent:
 		return unchanged("the node already has this intent")
-	case isDrainIntent(c.Intent) && !d.hasDrainTarget(n.ID, c.Intent):
+	case isDrainIntent(c.Intent) && !d.next.DatalessNodes()[n.ID] && !d.hasDrainTarget(n.ID, c.Intent):
 		return conflict("there is no other node that could take over its replicas")
+	case c.Intent == topology.IntentLeave && d.isLastThatMayVote(n):
+		return conflict("there is no other node that could take over its vote: start a node without NonVoter first")
 	}
 	d.mutableNode(n).Intent = c.Intent
 	if isDrainIntent(c.Intent) {
@@ -54,10 +56,18 @@ func isValidIntent(intent topology.NodeIntent) bool {
 // is shutting down, and no node is actually removed.
 func (d *draft) hasDrainTarget(nodeID string, intent topology.NodeIntent) bool {
 	return slices.ContainsFunc(d.next.Nodes, func(other *topology.Node) bool {
-		if other.ID == nodeID {
+		if other.ID == nodeID || other.ForwardOnly {
 			return false
 		}
 		return other.InService() || (intent == topology.IntentLeave && other.State == topology.NodeActive)
+	})
+}
+
+// isLastThatMayVote reports whether n is active, and every other active node is NonVoter. A node that is NonVoter
+// itself qualifies only if it is alone.
+func (d *draft) isLastThatMayVote(n *topology.Node) bool {
+	return n.State == topology.NodeActive && !slices.ContainsFunc(d.next.Nodes, func(other *topology.Node) bool {
+		return other.ID != n.ID && other.State == topology.NodeActive && (!other.NonVoter || n.NonVoter)
 	})
 }
 
@@ -119,7 +129,7 @@ func (c RemoveNode) apply(d *draft) Outcome {
 	}
 	hasReplicas := d.next.HasReplicas(c.Node)
 	switch {
-	case n.InService():
+	case n.State == topology.NodeActive && !n.DrainRequested():
 		return invalid("the node is active: drain it first")
 	case hasReplicas && !c.Force:
 		return invalid("the node holds replicas: drain it first, or use Force on a node that will not come back")
@@ -260,6 +270,8 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return invalid("node " + c.Node + " is down: start it, or choose another node")
 	case c.Node != "" && p.Replica(c.Node) == nil && len(p.Replicas) > 0:
 		return invalid("node " + c.Node + " holds no replica of the partition")
+	case c.Node != "" && p.Replica(c.Node) == nil && d.next.Node(c.Node).ForwardOnly:
+		return invalid(reasonForwardOnly(c.Node))
 	case c.Node == "" && !CanElect(&d.next, p):
 		return conflict("too few replicas are running to elect one")
 	}

@@ -59,6 +59,8 @@ func (c MoveStart) checkSourceAndTarget(d *draft, p *topology.Partition) Outcome
 		return invalid("the target already holds a replica")
 	case !d.next.Active(c.To):
 		return conflict("the target is not active")
+	case !c.RoleOnly && d.next.Node(c.To).ForwardOnly:
+		return conflict(reasonForwardOnly(c.To))
 	}
 	return changed()
 }

@@ -41,6 +41,9 @@ func (c RegisterNode) register(d *draft) Outcome {
 	}
 
 	old := d.next.Node(n.ID)
+	if old != nil {
+		n.JoinIndex = old.JoinIndex
+	}
 	sameDataDir := old != nil && old.UUID == n.UUID
 	if sameDataDir {
 		inheritOverrides(n, old)
@@ -104,6 +107,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.EnabledStores = nil
 	n.State = topology.NodeActive
 	n.Reason = ""
+	n.JoinIndex = d.index
 	n.StateIndex = d.index
 	n.Since = d.timestamp
 	n.Abandoned = false
@@ -320,6 +324,7 @@ func SameRecord(n, other *topology.Node) bool {
 	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
 		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&
 		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Volatile == other.Volatile &&
+		n.ForwardOnly == other.ForwardOnly && n.NonVoter == other.NonVoter &&
 		n.Release == other.Release && clusterVersions(n) == clusterVersions(other) &&
 		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores) &&
 		slices.Equal(n.Tables, other.Tables)

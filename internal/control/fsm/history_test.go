@@ -326,6 +326,7 @@ func (h *history) randomRegistration(id string) Command {
 		n = *old
 		n.Incarnation = uint64(max(1, int(n.Incarnation)+h.pick(3)-1))
 		n.Volatile = h.pick(6) == 0
+		n.ForwardOnly = n.Incarnation%5 == 3
 		n.Stores = [][]string{nil, {"log"}}[min(1, h.pick(4))] // no store one time in 4
 		switch h.pick(8) {
 		case 0:

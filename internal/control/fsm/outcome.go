@@ -149,3 +149,8 @@ func (r Result) Err() error {
 	}
 	return nil
 }
+
+// reasonForwardOnly is the reason for rejecting a command that would give a replica to a ForwardOnly node.
+func reasonForwardOnly(nodeID string) string {
+	return "node " + nodeID + " has ForwardOnly, so it takes no replicas: choose another node"
+}

@@ -27,6 +27,7 @@ import (
 //	         [volatile] [leaving]                set Node.Volatile, RegisterNode.Leaving
 //	         [stores=x,y] [enabled=x,y]          set Node.Stores, Node.EnabledStores
 //	         [positions]                         set Node.ReportsPositions
+//	         [forwards] [nonvoter]               set Node.ForwardOnly, Node.NonVoter
 //	position a 5 [committed=4] [epoch=1]         a reports sequence 5 for partition 0
 //	fail a [reason] [inc=1]
 //	fail-together a b                            FailNodes
@@ -131,7 +132,9 @@ func (s *script) parse(line string) []Command {
 			n.EnabledStores = strings.Fields(strings.ReplaceAll(opts["enabled"], ",", " "))
 			n.Volatile = slices.Contains(words, "volatile")
 			n.ReportsPositions = slices.Contains(words, "positions")
-			if id != "positions" && id != "volatile" && id != "leaving" {
+			n.ForwardOnly = slices.Contains(words, "forwards")
+			n.NonVoter = slices.Contains(words, "nonvoter")
+			if !slices.Contains([]string{"positions", "volatile", "leaving", "forwards", "nonvoter"}, id) {
 				commands = append(commands, RegisterNode{Node: n, Leaving: slices.Contains(words, "leaving")})
 			}
 		}

@@ -24,6 +24,8 @@ func (c ReassignStateless) apply(d *draft) Outcome {
 		return conflict("the partition has a primary, or a replica that may have data")
 	case !d.next.Active(c.Node):
 		return conflict("the node is not active")
+	case d.next.Node(c.Node).ForwardOnly:
+		return conflict(reasonForwardOnly(c.Node))
 	}
 	d.reassignStateless(c.Partition, c.Node)
 	return changed()

@@ -7,8 +7,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
-// enabledStores returns the stores that every node declares. Topology.NodeWithoutStore explains the rule.
-func enabledStores(t *topology.Topology) []string {
+// EnabledStores returns the stores that every node declares. Topology.NodeWithoutStore explains the rule.
+func EnabledStores(t *topology.Topology) []string {
 	var declared []string
 	for _, n := range t.Nodes {
 		for _, store := range n.Stores {
@@ -26,9 +26,12 @@ func enabledStores(t *topology.Topology) []string {
 //   - The data directory of n has an enabled store that another active node does not declare.
 //   - The cluster has an enabled store that n does not declare. An existing member is exempt while all other nodes
 //     are down. That is how an operator removes a store.
+//
+// A ForwardOnly node without replicas needs no store, and counts as neither of those other nodes.
 func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error) {
+	dataless := t.DatalessNodes()
 	isActivePeer := func(other *topology.Node) bool {
-		return other.UUID != n.UUID && other.State == topology.NodeActive
+		return other.UUID != n.UUID && other.State == topology.NodeActive && !dataless[other.ID]
 	}
 	for _, store := range n.EnabledStores {
 		for _, other := range t.Nodes {
@@ -40,10 +43,11 @@ func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error)
 	}
 	isMember := t.NodeByUUID(n.UUID) != nil
 	peerIndex := slices.IndexFunc(t.Nodes, isActivePeer)
-	if isMember && peerIndex < 0 {
+	hasData := (isMember && t.HasReplicas(n.ID)) || len(t.FormerReplicas(n.UUID)) > 0
+	if (isMember && peerIndex < 0) || (n.ForwardOnly && !hasData) {
 		return nil, nil
 	}
-	for _, store := range enabledStores(t) {
+	for _, store := range EnabledStores(t) {
 		if !slices.Contains(n.Stores, store) {
 			return t.Nodes[max(0, peerIndex)], fmt.Errorf("the cluster has the store %q, which node %s does not "+
 				"declare: declare the same tables and stores as the other nodes, or stop all nodes to remove the store",
@@ -53,15 +57,16 @@ func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error)
 	return nil, nil
 }
 
-// addStoresToAllNodes enables stores by adding them to every node record.
+// addStoresToAllNodes enables stores by adding them to the record of every node that may have data.
 //
 // A registering node serves the stores that its data directory records as enabled, even if the other nodes' records
 // lack them. After this call, new nodes also treat those stores as enabled, and no node can register without
 // them.
 func (d *draft) addStoresToAllNodes(stores []string) {
+	dataless := d.next.DatalessNodes()
 	for _, store := range stores {
 		for _, n := range d.next.Nodes {
-			if !slices.Contains(n.Stores, store) {
+			if !slices.Contains(n.Stores, store) && !dataless[n.ID] {
 				d.mutableNode(n).Stores = append(slices.Clip(n.Stores), store)
 			}
 		}
@@ -74,11 +79,11 @@ func (d *draft) addStoresToAllNodes(stores []string) {
 // gives every learner a new session. Acknowledgements in flight must be rejected, because they do not cover the new
 // stores.
 func (d *draft) completeEnabledStores() {
-	isDown := func(n *topology.Node) bool { return n.State == topology.NodeDown }
-	if !d.nodesCloned && !slices.ContainsFunc(d.next.Nodes, isDown) {
-		return // No node record changed, and no node can have retired.
+	mayBeExempt := func(n *topology.Node) bool { return n.State == topology.NodeDown || n.ForwardOnly }
+	if !d.nodesCloned && !slices.ContainsFunc(d.next.Nodes, mayBeExempt) {
+		return // No node record changed, and no node can have become exempt by losing its last replica.
 	}
-	stores := slices.DeleteFunc(enabledStores(&d.next), func(store string) bool {
+	stores := slices.DeleteFunc(EnabledStores(&d.next), func(store string) bool {
 		return d.base.NodeWithoutStore(store) == nil
 	})
 	if len(stores) == 0 {

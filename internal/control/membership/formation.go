@@ -30,6 +30,8 @@ type Ballot struct {
 	ClusterName string `json:"cluster_name"`
 	// Expect is the node's BootstrapExpect.
 	Expect int `json:"expect"`
+	// NonVoter is the node's option of that name. Such a node bootstraps only if it reaches no other kind.
+	NonVoter bool `json:"non_voter,omitempty"`
 	// Vote is the candidacy that the node supports. A candidate votes for itself.
 	Vote Candidacy `json:"vote"`
 	// Referral is the result of [LowestCandidateAddr] for the node's latest round. It lets candidates find each other
@@ -49,7 +51,14 @@ func (n FreshNode) String() string { return fmt.Sprintf("%.64q at %s", n.ID, n.A
 
 func (n FreshNode) isCandidate() bool { return n.Vote.Process == n.Process }
 
+// compareFreshNodes orders nodes by ID, but puts those that do not want to vote last. "Lowest ID" means this order.
 func compareFreshNodes(a, b FreshNode) int {
+	switch {
+	case a.NonVoter && !b.NonVoter:
+		return 1
+	case b.NonVoter && !a.NonVoter:
+		return -1
+	}
 	return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Process, b.Process))
 }
 

@@ -109,10 +109,9 @@ func NeedsHandover(t *topology.Topology, self *topology.Node, voters []string, i
 	if !slices.Contains(voters, self.UUID) {
 		return false
 	}
-	// Any remaining node can take over the leadership, but only a non-voter can take over a vote.
+	// Any node that can vote can take over the leadership, but only one without a vote can take over a vote.
 	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
-		remains := n.ID != self.ID && n.InService() && n.RestartTTL == 0
-		return remains && (isLeader || !slices.Contains(voters, n.UUID))
+		return n.ID != self.ID && n.CanVote() && (isLeader || !slices.Contains(voters, n.UUID))
 	})
 }
 

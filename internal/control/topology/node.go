@@ -39,6 +39,10 @@ type Node struct {
 	Zone string
 	// Weight determines the node's share of replicas and primaries, relative to other nodes. It is at least 1.
 	Weight int
+	// ForwardOnly reports whether the node has asked to own no partitions. See [Node.Draining].
+	ForwardOnly bool `json:",omitempty"`
+	// NonVoter reports whether the node has asked not to vote in Raft. See [Node.CanVote].
+	NonVoter bool `json:",omitempty"`
 	// Services maps the name of each service that the node offers to its address.
 	Services map[string]string
 	// Stores names the replicated stores that the node's program declares. In package replica, all tables together
@@ -73,6 +77,9 @@ type Node struct {
 	// Reason is the reason why the node is down. It is empty while the node is active.
 	Reason DownReason
 
+	// JoinIndex is the Raft index at which the node's ID got this record. It survives a restart, even with a new data
+	// directory. The nodes with the lowest values are preferred as voters.
+	JoinIndex uint64 `json:",omitempty"`
 	// StateIndex is the Raft index at which State or Incarnation last changed. A lease is valid for one StateIndex.
 	StateIndex uint64 `json:",omitempty"`
 	// Since is the time of that change in Unix milliseconds, by the leader's wall clock. Use it only for display and
@@ -131,11 +138,22 @@ func (n *Node) Process() Incarnation { return Incarnation{UUID: n.UUID, Number: 
 // Eligible reports whether the node can be assigned new replicas: it is active, neither cordoned nor draining, and
 // its disk is not full.
 func (n *Node) Eligible() bool {
-	return n.State == NodeActive && n.Intent == IntentNone && n.Impairment != ImpairmentDiskFull
+	return n.InService() && n.Intent == IntentNone && n.Impairment != ImpairmentDiskFull
 }
 
-// Draining reports whether the node's intent is IntentDrain or IntentLeave.
-func (n *Node) Draining() bool { return n.Intent == IntentDrain || n.Intent == IntentLeave }
+// Draining reports whether the node should hold no replicas, because an operator has asked for that or because it is
+// ForwardOnly. To placement, a node that only forwards is a node whose drain never ends: it gets no replicas, and
+// gives up those that it has once their partitions can spare them.
+func (n *Node) Draining() bool { return n.ForwardOnly || n.DrainRequested() }
+
+// DrainRequested reports whether the node's intent is IntentDrain or IntentLeave. Such a node may be about to exit.
+func (n *Node) DrainRequested() bool { return n.Intent == IntentDrain || n.Intent == IntentLeave }
+
+// CanVote reports whether the node could take over a Raft vote: it is active, is not NonVoter, and is neither about to
+// restart nor asked to drain.
+func (n *Node) CanVote() bool {
+	return n.State == NodeActive && !n.NonVoter && n.RestartTTL == 0 && !n.DrainRequested()
+}
 
 // InService reports whether the node is active and not draining. A cordoned node qualifies.
 func (n *Node) InService() bool { return n.State == NodeActive && !n.Draining() }

@@ -2,7 +2,7 @@ package topology
 
 // Scenario is a hypothetical change to the cluster. It is the input of a dry run of the planner.
 type Scenario struct {
-	// Add lists the nodes that would join. Only ID, Zone and Weight are used.
+	// Add lists the nodes that would join. Only ID, Zone, Weight and ForwardOnly are used.
 	Add []Node
 	// Remove lists the IDs of the nodes that would leave.
 	Remove []string

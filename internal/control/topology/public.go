@@ -70,6 +70,8 @@ func (n *Node) Public() *public.Node {
 		GossipAddr:  n.GossipAddr,
 		Zone:        n.Zone,
 		Weight:      n.Weight,
+		ForwardOnly: n.ForwardOnly,
+		NonVoter:    n.NonVoter,
 		Services:    n.Services,
 		Storage:     n.Storage(),
 		State:       n.State,

@@ -5,8 +5,9 @@ package topology
 // replication factor and the number of members are both at least 3, and otherwise 1. An [Election] waits for the same
 // number of replicas.
 //
-// Only an operator lowers the minimum: with a setting, by removing a node, or by asking one to leave. Members that are
-// down therefore count, and the cluster keeps their records for as long as the minimum depends on them.
+// Only an operator lowers the minimum: with a setting, by removing a node, by asking one to leave, or by making one
+// ForwardOnly. Members that are down therefore count, and the cluster keeps their records for as long as the minimum
+// depends on them.
 func (t *Topology) MinInSyncReplicas() int {
 	if t.Settings.MinInSyncReplicas > 0 {
 		return min(t.Settings.MinInSyncReplicas, t.Config.ReplicationFactor)
@@ -16,7 +17,7 @@ func (t *Topology) MinInSyncReplicas() int {
 	}
 	members := 0
 	for _, n := range t.Nodes {
-		if n.Intent != IntentLeave {
+		if n.Intent != IntentLeave && !n.ForwardOnly {
 			members++
 		}
 		if members == minResilientNodes { // Every write asks for the minimum, so do not visit all nodes.

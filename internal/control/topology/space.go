@@ -137,7 +137,7 @@ func (t *Topology) waitsForRoom(p *Partition, usage DiskUsage) bool {
 	}
 	hasCandidate := false
 	for _, n := range t.Nodes {
-		if n.State != NodeActive || n.Intent != IntentNone || p.Replica(n.ID) != nil {
+		if !n.InService() || n.Intent != IntentNone || p.Replica(n.ID) != nil {
 			continue
 		}
 		if n.Eligible() && t.SizeOf(p) <= usage.Room(n, watermark) {

@@ -52,7 +52,7 @@ func (t *Topology) CanHold(p *Partition, n *Node) bool {
 			return true
 		case ProgramStateful:
 			hasStore = true
-			storeStays = storeStays || !holder.Draining()
+			storeStays = storeStays || !holder.DrainRequested()
 		case ProgramUnknown: // It may be about to declare a route.
 		}
 	}

@@ -155,6 +155,11 @@ func (t *Topology) InServiceCount() int {
 	return countFunc(t.Nodes, (*Node).InService)
 }
 
+// OwnerCount returns the number of nodes that are not ForwardOnly, whether they are active or down.
+func (t *Topology) OwnerCount() int {
+	return countFunc(t.Nodes, func(n *Node) bool { return !n.ForwardOnly })
+}
+
 // ActiveInSync returns the number of in-sync replicas of p that are on active nodes.
 func (t *Topology) ActiveInSync(p *Partition) int {
 	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && t.Active(r.Node) })

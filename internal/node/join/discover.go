@@ -31,7 +31,9 @@ type discovery struct {
 }
 
 func newDiscovery(c *config.Config) *discovery {
-	ballot := membership.Ballot{Process: rand.Text(), ClusterName: c.Cluster.ClusterName, Expect: c.BootstrapExpect}
+	ballot := membership.Ballot{
+		Process: rand.Text(), ClusterName: c.Cluster.ClusterName, Expect: c.BootstrapExpect, NonVoter: c.NonVoter,
+	}
 	d := &discovery{
 		formation:    membership.NewFormation(membership.FreshNode{ID: c.NodeID, Addr: c.HTTPAddr, Ballot: ballot}),
 		started:      time.Now(),

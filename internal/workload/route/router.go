@@ -123,7 +123,7 @@ func (r *Router) serveEnvelope(w http.ResponseWriter, e envelope) {
 	r.mu.RLock()
 	route := r.routes[e.to.route]
 	r.mu.RUnlock()
-	if route == nil { // The sender's topology describes an earlier process of this node.
+	if route == nil || route.handler == nil { // The sender's topology describes an earlier process of this node.
 		writeUnavailable(w, request, errUndeclared)
 		return
 	}

@@ -47,7 +47,7 @@ func (s Measurement) Report(t *topology.Topology, self *topology.Node) (Measurem
 	usage := t.DiskUsage()
 	sizeTolerance := topology.MaxCapacityBytes
 	for _, n := range t.Nodes {
-		if n.State == topology.NodeActive {
+		if n.State == topology.NodeActive && !n.ForwardOnly {
 			sizeTolerance = min(sizeTolerance, spaceTolerance(n, usage))
 		}
 	}

@@ -52,7 +52,7 @@ func (n *Node) peer(id string) *peer {
 func (n *Node) updatePeers() {
 	n.lag.SetTopology(n.topology)
 	n.copies.SetTopology(n.topology, n.config.NodeID)
-	n.rounds.SetFullyReplicated(len(n.topology.Nodes) <= n.topology.Config.ReplicationFactor)
+	n.rounds.SetFullyReplicated(n.topology.OwnerCount() <= n.topology.Config.ReplicationFactor)
 	n.peerOrder = slices.DeleteFunc(n.peerOrder, func(id string) bool {
 		hasLeft := n.topology.Node(id) == nil
 		if hasLeft {

@@ -157,11 +157,16 @@ func (r *Reporter) interruption(ctx context.Context) error {
 	return nil
 }
 
-// gatherReports sends a request to all nodes of t, and returns their responses in the same order.
+// gatherReports sends a request to all nodes of t, and returns their responses in the same order. It omits the nodes
+// that only forward and cannot respond, because they have no data that the report would lack.
 func (r *Reporter) gatherReports(ctx context.Context, t *topology.Topology, request reportRequest) []reportResponse {
-	responses := make([]reportResponse, len(t.Nodes))
+	dataless := t.DatalessNodes()
+	nodes := slices.DeleteFunc(slices.Clone(t.Nodes), func(node *topology.Node) bool {
+		return dataless[node.ID] && checkServesTables(node) != nil
+	})
+	responses := make([]reportResponse, len(nodes))
 	var requests sync.WaitGroup
-	for i, node := range t.Nodes {
+	for i, node := range nodes {
 		response := &responses[i]
 		response.node = node
 		if node.ID == r.host.ID() {
