@@ -254,7 +254,7 @@ func (sim *simCluster) spread() (primaries, replicas int) {
 	diff := func(m map[string]int) int {
 		lo, hi, first := 0, 0, true
 		for _, n := range sim.topo.Nodes {
-			if n.State != topology.NodeActive {
+			if n.State != topology.NodeActive || n.ForwardOnly {
 				continue
 			}
 			if first {

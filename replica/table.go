@@ -85,7 +85,7 @@ func newTable[V any](raw *rawtable.Table, typed *codec.Typed[V]) *Table[V] {
 // refuses the node with clusterkit.ErrRefused. If only its options differ, the node logs a warning, and the recorded
 // options apply. docs/catalog.md has the rules.
 //
-// A cluster's first tables start to work when every node declares one.
+// A cluster's first tables start to work when every node that owns partitions declares one.
 func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Table[V] {
 	t, err := declareTable[V](node, name, options)
 	if err != nil {

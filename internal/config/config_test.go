@@ -61,6 +61,7 @@ func TestNew_ErrorNamesInvalidField(t *testing.T) {
 		{func(o *Options) { o.JoinAddr = "a:1,b" }, `Options.JoinAddr "b"`},
 		{func(o *Options) { o.Bootstrap, o.JoinAddr = true, "a:1" }, "exclude each other"},
 		{func(o *Options) { o.Weight = -1 }, "Weight"},
+		{func(o *Options) { o.ForwardOnly, o.Weight = true, 2 }, "ForwardOnly and Weight exclude each other"},
 		{func(o *Options) { o.Services = map[string]string{"a b": "x"} }, "Services"},
 		{func(o *Options) { o.Zone = strings.Repeat("z", 100) }, "Zone"},
 		{func(o *Options) { o.Hash = "crc" }, "Options.Config.Hash"},

@@ -182,7 +182,7 @@ func (m *member) requestSplitVote(ctx context.Context, n *topology.Node) admissi
 // ownSplitVote returns whether this node can split its state machines and the application's data.
 func (m *member) ownSplitVote() admission.SplitVote {
 	vote := admission.SplitVote{NodeID: m.record.ID, Incarnation: m.record.Incarnation}
-	if m.tableService != nil {
+	if m.tableService != nil && !m.topology().DatalessNodes()[m.record.ID] {
 		vote.Obstacle = m.tableService.SplitObstacle()
 	}
 	vote.CanSplit = vote.Obstacle == "" && m.prepareForSplit()

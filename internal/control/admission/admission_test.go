@@ -103,6 +103,26 @@ func TestRestartAndStop_ProtectQuorum(t *testing.T) {
 	}
 }
 
+func TestCheckRestart_OnlyVoterWaitsForAnotherThatMayVote(t *testing.T) {
+	restart, voters := fsm.ExpectRestart{Node: "a", TTL: time.Minute}, []string{"u-a"}
+	topo := &topology.Topology{Nodes: []*topology.Node{
+		{ID: "a", UUID: "u-a", State: topology.NodeActive},
+		{ID: "b", UUID: "u-b", State: topology.NodeActive, NonVoter: true},
+	}}
+	if err := CheckRestart(topo, voters, restart); err != nil {
+		t.Errorf("waiting cannot help, but CheckRestart = %v", err)
+	}
+	other := &topology.Node{ID: "c", UUID: "u-c", State: topology.NodeDown}
+	topo.Nodes = append(topo.Nodes, other)
+	if err := CheckRestart(topo, voters, restart); !errors.Is(err, topology.ErrConflict) {
+		t.Errorf("while c is down, CheckRestart = %v, want ErrConflict", err)
+	}
+	other.State = topology.NodeActive
+	if err := CheckRestart(topo, voters, restart); err != nil {
+		t.Errorf("c can take the vote, but CheckRestart = %v", err)
+	}
+}
+
 func TestCheckSplit_RequiresEveryNode(t *testing.T) {
 	capable := SplitVote{NodeID: "a", Incarnation: 3, CanSplit: true}
 	got, err := CheckSplit([]SplitVote{capable})

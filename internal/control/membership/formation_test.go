@@ -226,6 +226,19 @@ func TestFormation_IgnoresVoteForWithdrawnCandidacy(t *testing.T) {
 	}
 }
 
+func TestFormation_NonVoterYieldsToAHigherID(t *testing.T) {
+	spot, stable := freshNode("a", 2, Candidacy{Process: "a"}), freshNode("b", 2, Candidacy{Process: "b"})
+	spot.NonVoter = true
+	onSpot, onStable := NewFormation(spot), NewFormation(stable)
+	if _, err := onSpot.Next(FormationObservation{Nodes: []FreshNode{stable}}); err == nil {
+		t.Fatal("the node that does not vote may bootstrap")
+	}
+	spot.Ballot = onSpot.Ballot()
+	if _, err := onStable.Next(FormationObservation{Nodes: []FreshNode{spot}}); err != nil {
+		t.Fatalf("the other node may not bootstrap: %v", err)
+	}
+}
+
 func TestFormation_CountsNodes(t *testing.T) {
 	voter := func(id string) FreshNode { return freshNode(id, 3, Candidacy{Process: "a"}) }
 	a, b, c := voter("a"), voter("b"), voter("c")
