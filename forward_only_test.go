@@ -94,7 +94,8 @@ func TestForwardOnly_WebPodsComeAndGoWithoutMoves(t *testing.T) {
 		if !errors.Is(err, clusterkit.ErrInvalid) || !strings.Contains(err.Error(), "ForwardOnly") {
 			t.Errorf("a move to a web pod returned %v, want ErrInvalid with the option", err)
 		}
-		wantReply(t, c.send(web, "GET /backup", ""), http.StatusBadRequest, "ForwardOnly")
+		backup := c.send(web, "POST /backup/export", "{}", "Content-Type: application/json")
+		wantReply(t, backup, http.StatusBadRequest, "ForwardOnly")
 		if raftState(c.Node(0)).HasReplicas(nodeID(web)) {
 			t.Error("the web pod has replicas")
 		}

@@ -33,8 +33,8 @@ type VoterNode struct {
 	Failed bool
 	// Stopping is true if the node should stop voting, because it has announced a restart or Resigns.
 	Stopping bool
-	// Resigns is true if the node gives up its vote for good. Either it has asked not to vote, or it is drained and
-	// so may exit at any moment.
+	// Resigns is true if the node gives up its vote permanently. Either it has asked not to vote, or it is drained
+	// and so may exit at any moment.
 	Resigns bool
 	// ForwardOnly is true if the node owns no partitions. Such nodes tend to come and go with the traffic.
 	ForwardOnly bool
@@ -96,7 +96,7 @@ const minResilientVoters = 3
 //     are only two.
 //  4. Demote a failed voter once it has been replaced, or if two have failed. Otherwise it keeps its vote,
 //     because it may return and demoting it would not improve fault tolerance.
-//  5. Demote a stopping voter once it has been replaced, or at once if it resigns.
+//  5. Demote a stopping voter once it has been replaced, or immediately if it resigns.
 //  6. Demote a surplus voter.
 //  7. Move a vote from a crowded zone to a zone with at least two fewer voters, or to a node of better standing
 //     if that leaves the zones as even. A voter that has restarted gets its vote back in this way.

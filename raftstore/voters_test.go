@@ -444,7 +444,8 @@ func TestPlanVoters_FollowsStanding(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			s := VoterState{Self: "a", MaxVoters: 3, Servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")}}
+			servers := []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")}
+			s := VoterState{Self: "a", MaxVoters: 3, Servers: servers}
 			for i, uuid := range []string{"a", "b", "c", "d"} {
 				s.Nodes = append(s.Nodes, healthy(uuid, ""))
 				s.Nodes[i].JoinIndex = uint64(i + 1)

@@ -19,8 +19,8 @@ func (t *Topology) Warnings() (warnings []string) {
 	isResiliencePossible := min(len(t.Nodes), t.EffectiveSettings().MaxVoters) >= minResilientNodes
 	switch {
 	case mayVote == 0 && len(t.Nodes) > 0:
-		warnings = append(warnings,
-			"every node has NonVoter, so one votes anyway and its loss stops the cluster: start nodes without that option")
+		warnings = append(warnings, "every node has NonVoter, so one votes anyway and its loss stops the cluster: "+
+			"start nodes without that option")
 	case mayVote < minResilientNodes && isResiliencePossible:
 		warnings = append(warnings, fmt.Sprintf("only %d of %d nodes may vote, so the loss of one voter stops the "+
 			"cluster: run %d nodes without NonVoter, or accept that with MaxVoters 1",
