@@ -85,7 +85,7 @@ race:
 SLOW_WITH_RACE := Docs_ Readme_ Garbage_ExpiresWithoutReads Watch_ManyWatches Backup_SurvivesFailoverAndSplits \
 	Reconcile_RepeatsNoCall Reconcile_ScansMoreKeys Reconcile_DoesNotParkKeyAfterUnrelatedKills Reconcile_ParksKeyThatWritesItself \
 	Copy_AdaptsToTheLink Rebuild_DeletesTheOldStore Watermarks_LargePartition Scrub_KeepsItsRate Volatile_ReclaimsOverwrittenValues \
-	Reconcile_HandlesChangesWhileARescan RecoveryCost_
+	Reconcile_HandlesChangesWhileARescan RecoveryCost_ Load_SkewedTenants
 race-short:
 	@echo "short tests of the library with the race detector"
 	@$(GO) test -race -short -vet=off -p 3 -timeout 15m -skip "^Test($$(echo $(SLOW_WITH_RACE) | tr ' ' '|'))" \
@@ -144,6 +144,7 @@ else ifneq ($(SEED),)
 	@$(GO) test -count=1 -timeout 10m -v -run '^(TestSimulation|TestLossyNetworks)$$' ./internal/testutil/sim -args -seed $(SEED)
 else
 	@$(GO) test -count=1 -timeout 15m ./internal/control/lease $(addprefix ./,$(PURE))
+	@$(GO) test -count=1 -timeout 15m -run TestLoad_SkewedTenants ./rebalance -args -all-loads
 	@$(GO) test -count=1 -timeout 15m -run TestPlannedMoves ./$(MATRIX)
 	@$(GO) test -count=1 -timeout 30m -run 'TestSimulation|TestLossyNetworks|TestScripts' ./internal/testutil/sim -args -seeds $(SEEDS)
 	@$(GO) test -count=1 -timeout 15m -run TestRandomFaults ./replica/internal/combiner -args -seeds $(ENGINE_SEEDS)

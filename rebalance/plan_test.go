@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 )
 
@@ -22,6 +23,8 @@ type simCluster struct {
 	topo       *topology.Topology
 	members    map[string]fsm.Member
 	memory     Memory
+	owners     ownerCache
+	estimate   *load.Estimate
 	settings   topology.Settings
 	copies     int // the number of replica copies that moves have started
 	leases     map[Incarnation]Lease
@@ -113,7 +116,8 @@ func (sim *simCluster) plan() Output {
 	sim.memory = Observe(sim.memory, sim.topo, sim.now)
 	in := Input{
 		Topology: sim.topo, Members: members, Self: "u-" + nodeID(0), Now: sim.now, Memory: sim.memory,
-		Settings: sim.settings, Leases: sim.leases, Applied: sim.topo.Version,
+		Settings: sim.settings, Leases: sim.leases, Applied: sim.topo.Version, Load: sim.estimate,
+		Ideal: sim.owners.get,
 	}
 	if sim.topo.Bootstrapped() {
 		in.Settings = sim.settings.WithDefaults()

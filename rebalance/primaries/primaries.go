@@ -54,11 +54,15 @@ func Even(p Problem, maxMoves int) []Move {
 	b := newBalancer(p)
 	b.rounding = 0.5
 	exact := goal{maxChain: math.MaxInt, maxOffers: 1, maxMoves: maxMoves, mayGive: anyNode, mayTake: anyLevel}
-	// Start with the nodes that keep what they get. Any other node would have to pass it on, which costs another move.
-	withinShare := exact
-	withinShare.mayTake = func(_ int32, level float64) bool { return level <= b.meanLevel }
-	b.pursue(withinShare)
-	b.pursue(exact)
+	// To need few moves, start with those from above a share to below one, and with single moves before chains.
+	towardShares := exact
+	towardShares.mayGive = func(node int32) bool { return b.level(node, b.rounding) > b.meanLevel }
+	towardShares.mayTake = func(_ int32, level float64) bool { return level <= b.meanLevel }
+	direct := towardShares
+	direct.maxChain = 1
+	for _, g := range []goal{direct, towardShares, exact} {
+		b.pursue(g)
+	}
 	return b.moves
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
@@ -53,6 +54,10 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	golden.Constants(t, "testdata/v11-origins.golden", "../../control/failover/failover.go", "Origin")
 	golden.JSON(t, "testdata/v11-timing.json", failover.Timing{
 		MeasuredBy: "node-1", Origin: failover.OriginLastContact, Detected: 1, Committed: 2, Served: 3, IsServed: true,
+	})
+	golden.JSON(t, "testdata/v11-load.json", load.Sample{
+		Period: time.Second, PartitionCount: 16, Costs: map[int]float64{3: 40},
+		Keys: []load.Key{{Key: []byte("user:1"), Partition: 3, Load: 32}},
 	})
 	golden.JSON(t, "testdata/v11-error.json", wireError{
 		Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2",

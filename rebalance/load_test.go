@@ -1,0 +1,361 @@
+package rebalance
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/lab/tenants"
+	"github.com/skshohagmiah/clusterkit/internal/load"
+	"github.com/skshohagmiah/clusterkit/ring"
+)
+
+// loadedCluster is a simCluster whose partitions get requests.
+type loadedCluster struct {
+	*simCluster
+	roleMoves int
+}
+
+// newLoadedCluster returns a balanced cluster with three replicas of each partition, which has grown from one node.
+func newLoadedCluster(t testing.TB, partitions, nodes int) *loadedCluster {
+	c := &loadedCluster{simCluster: newSimCluster(t, partitions, 3, 1)}
+	c.converge()
+	for i := 1; i < nodes; i++ {
+		c.join(i)
+	}
+	c.settle()
+	c.copies, c.roleMoves = 0, 0
+	return c
+}
+
+// settle lets the planner finish its work, including that which waits for more nodes to join.
+func (c *loadedCluster) settle() {
+	c.countMoves(func() {
+		c.converge()
+		c.advance(maxJoinDelay)
+		c.converge()
+	})
+}
+
+func (c *loadedCluster) countMoves(change func()) {
+	before := c.topo
+	change()
+	for i, p := range before.Partitions {
+		c.roleMoves += int(c.topo.Partitions[i].Epoch - p.Epoch) //#nosec G115 -- a few
+	}
+}
+
+// serve lets the leader take samples of constant rates, in requests a second by partition, and act on them.
+func (c *loadedCluster) serve(d time.Duration, rates []float64) {
+	for range d / load.SampleInterval {
+		c.advance(load.SampleInterval)
+		samples := make(map[string]load.Sample)
+		for _, n := range c.topo.Nodes {
+			samples[n.ID] = load.Sample{
+				Period: load.SampleInterval, PartitionCount: len(c.topo.Partitions), Costs: make(map[int]float64),
+			}
+		}
+		for i, rate := range rates {
+			samples[c.topo.Partitions[i].Primary].Costs[i] = rate * load.SampleInterval.Seconds()
+		}
+		if c.estimate == nil {
+			c.estimate = new(load.Estimate)
+		}
+		c.estimate = c.estimate.Next(c.topo, samples, load.SampleInterval)
+		c.countMoves(c.converge)
+	}
+}
+
+// shares returns the load of each active node over its share, by node ID.
+func (c *loadedCluster) shares(rates []float64) map[string]float64 {
+	shares, total, weight := make(map[string]float64), 0.0, 0.0
+	for i, rate := range rates {
+		shares[c.topo.Partitions[i].Primary] += rate
+		total += rate
+	}
+	for _, n := range c.topo.Nodes {
+		if n.State == topology.NodeActive {
+			weight += float64(n.Weight)
+		}
+	}
+	for id := range shares {
+		shares[id] /= total * float64(c.topo.Node(id).Weight) / weight
+	}
+	return shares
+}
+
+func (c *loadedCluster) hottest(rates []float64) (peak float64) {
+	for _, share := range c.shares(rates) {
+		peak = max(peak, share)
+	}
+	return peak
+}
+
+// skewedTo returns 10 requests a second for each partition, and factor times as many for those of one primary.
+func (c *loadedCluster) skewedTo(node int, factor float64) []float64 {
+	rates := slices.Repeat([]float64{10}, len(c.topo.Partitions))
+	for i, p := range c.topo.Partitions {
+		if p.Primary == nodeID(node) {
+			rates[i] *= factor
+		}
+	}
+	return rates
+}
+
+func (c *loadedCluster) wantMoves(want int, when string) {
+	c.t.Helper()
+	if c.roleMoves != want {
+		c.t.Fatalf("%s: got %d role moves, want %d", when, c.roleMoves, want)
+	}
+}
+
+// newRelievedCluster returns a cluster that has moved roles because node-01 had three times the load of the others.
+func newRelievedCluster(t *testing.T) (c *loadedCluster, rates []float64) {
+	c = newLoadedCluster(t, 64, 5)
+	rates = c.skewedTo(1, 3)
+	c.serve(15*time.Minute, rates)
+	if peak := c.hottest(rates); peak > 1.12 || !c.topo.PrimariesFollowLoad || c.copies != 0 {
+		t.Fatalf("the hottest node has %.2f times its share after %d copies, and PrimariesFollowLoad is %t",
+			peak, c.copies, c.topo.PrimariesFollowLoad)
+	}
+	c.roleMoves = 0
+	return c, rates
+}
+
+func TestLoad_WaitsAMinuteAndGivesItsReason(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 64, 5)
+	rates := c.skewedTo(1, 3)
+	c.serve(50*time.Second, rates)
+	c.wantMoves(0, "after 50 s")
+	c.serve(10*time.Second, rates)
+	if c.roleMoves == 0 || c.topo.Rebalance.Trigger != topology.ReasonLoad || !c.topo.Rebalance.Done {
+		t.Fatalf("got %d moves in %+v, want a finished rebalance because of load", c.roleMoves, c.topo.Rebalance)
+	}
+}
+
+func TestLoad_MovesNothing(t *testing.T) {
+	t.Parallel()
+	for name, play := range map[string]func(c *loadedCluster){
+		"for an even load":      func(c *loadedCluster) { c.serve(time.Hour, c.skewedTo(1, 1)) },
+		"within the tolerance":  func(c *loadedCluster) { c.serve(time.Hour, c.skewedTo(1, 1.09)) },
+		"for very few requests": func(c *loadedCluster) { c.serve(time.Hour, []float64{1, 1, 1, 1}) },
+		"for a burst": func(c *loadedCluster) {
+			c.serve(time.Minute, nil)
+			c.serve(30*time.Second, c.skewedTo(1, 100))
+			c.serve(time.Hour, nil)
+		},
+		"if the setting is off": func(c *loadedCluster) {
+			c.settings.BalanceBy = topology.BalanceByCount
+			c.serve(time.Hour, c.skewedTo(1, 3))
+		},
+		"during a pause": func(c *loadedCluster) {
+			c.apply(fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
+			c.serve(time.Hour, c.skewedTo(1, 3))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newLoadedCluster(t, 64, 5)
+			play(c)
+			c.wantMoves(0, "at the end")
+		})
+	}
+}
+
+func TestLoad_NewLeaderKeepsTheBalance(t *testing.T) {
+	t.Parallel()
+	c, rates := newRelievedCluster(t)
+	c.memory, c.estimate = nil, nil
+	c.settle()
+	c.wantMoves(0, "before the first sample")
+	c.serve(time.Hour, rates)
+	c.wantMoves(0, "after an hour")
+	if preview, err := Preview(c.topo, topology.Scenario{}, c.settings); err != nil || len(preview.Moves) > 0 {
+		t.Fatalf("Preview: got %v and %v, want no moves", preview.Moves, err)
+	}
+}
+
+func TestLoad_CountsReturn(t *testing.T) {
+	t.Parallel()
+	for name, play := range map[string]func(c *loadedCluster){
+		"in an idle cluster": func(c *loadedCluster) {
+			c.serve(idleTimeout-load.SampleInterval, nil)
+			c.wantMoves(0, "before the timeout")
+			c.serve(load.SampleInterval, nil)
+		},
+		"when the setting is turned off": func(c *loadedCluster) {
+			c.settings.BalanceBy = topology.BalanceByCount
+			c.settle()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, _ := newRelievedCluster(t)
+			play(c)
+			if primaries, _ := c.spread(); primaries > 1 || c.topo.PrimariesFollowLoad {
+				t.Fatalf("the primary counts differ by %d, want at most 1", primaries)
+			}
+		})
+	}
+}
+
+func TestLoad_RespectsWeights(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 128, 6)
+	c.apply(fsm.SetWeight{Node: nodeID(2), Weight: 2})
+	c.settle()
+	rates := c.skewedTo(1, 3)
+	c.serve(30*time.Minute, rates)
+	if shares := c.shares(rates); c.hottest(rates) > 1.12 || shares[nodeID(2)] < 0.8 {
+		t.Fatalf("got the shares %v, want all near 1", shares)
+	}
+}
+
+func TestLoad_GivesNothingToACordonedNode(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 64, 5)
+	c.apply(fsm.SetIntent{Node: nodeID(2), Intent: topology.IntentCordon})
+	before := c.topo
+	c.serve(30*time.Minute, c.skewedTo(1, 3))
+	for i, p := range c.topo.Partitions {
+		if p.Primary == nodeID(2) && before.Partitions[i].Primary != nodeID(2) {
+			t.Errorf("%s has moved to the cordoned node", p.ID)
+		}
+	}
+	if c.roleMoves == 0 {
+		t.Error("no role has moved to another node either")
+	}
+}
+
+// A node that returns gets its share without a new sample, although the others may be within the tolerance.
+func TestLoad_FillsANodeThatReturns(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 256, 16)
+	rates := c.skewedTo(1, 2)
+	c.serve(15*time.Minute, rates)
+	c.setGossipState(3, fsm.MemberLeft, "")
+	c.converge()
+	c.serve(30*time.Second, rates)
+	c.join(3)
+	c.converge()
+	if share := c.shares(rates)[nodeID(3)]; share < 0.85 || share > 1.15 || !c.topo.PrimariesFollowLoad {
+		t.Fatalf("the node has %.2f times its share, want about 1", share)
+	}
+}
+
+func TestLoad_MovedRoleCoolsDown(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 64, 5)
+	lastMove := make(map[int]time.Duration)
+	for minute := range 120 {
+		rates, before := c.skewedTo(minute/3%5, 20), c.topo
+		c.serve(time.Minute, rates)
+		for i, p := range c.topo.Partitions {
+			if p.Epoch == before.Partitions[i].Epoch || c.topo.Rebalance.Trigger != topology.ReasonLoad {
+				continue
+			}
+			if at, ok := lastMove[i]; ok && c.now-at < loadCooldown-time.Minute {
+				t.Fatalf("%s has moved again after %v", p.ID, c.now-at)
+			}
+			lastMove[i] = c.now
+		}
+	}
+	if len(lastMove) < 10 {
+		t.Fatalf("only %d partitions have moved", len(lastMove))
+	}
+}
+
+func TestLoad_SurvivesASplit(t *testing.T) {
+	t.Parallel()
+	c, rates := newRelievedCluster(t)
+	split := fsm.Split{Count: 128, CapableNodes: make(map[string]uint64)}
+	for _, n := range c.topo.Nodes {
+		split.CapableNodes[n.ID] = n.Incarnation
+	}
+	c.apply(split)
+	c.converge() // The estimate is still that of 64 partitions.
+	var halves []float64
+	for _, rate := range slices.Concat(rates, rates) {
+		halves = append(halves, rate/2)
+	}
+	c.serve(time.Hour, halves)
+	c.wantMoves(0, "after the split")
+}
+
+// tenantResult describes the hours of a simulation after the first two.
+type tenantResult struct{ hottest, movesPerHour float64 }
+
+// simulateTenants serves about 1,000 requests a second for each node, and returns the mean over five seeds. It judges
+// each minute's placement by that minute's load, which the planner has not seen yet.
+func simulateTenants(t *testing.T, kind tenants.Kind, partitions, nodes int) tenantResult {
+	const seeds, hours, warmUpHours = 5, 24, 2
+	locator, err := ring.NewLocator(ring.XXHash64, partitions)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var result tenantResult
+	for seed := range uint64(seeds) {
+		c, source := newLoadedCluster(t, partitions, nodes), tenants.New(kind, seed)
+		partitionOf := make([]int, tenants.Count)
+		for tenant := range partitionOf {
+			partitionOf[tenant] = locator.Locate(source.Key(tenant))
+		}
+		var onHottest, mean float64
+		for minute := range hours * 60 {
+			if minute == warmUpHours*60 {
+				c.roleMoves, onHottest, mean = 0, 0, 0
+			}
+			rates, total := make([]float64, partitions), 0.0
+			for tenant, share := range source.NextMinute() {
+				rates[partitionOf[tenant]] += share * 100 * float64(nodes)
+				total += share
+			}
+			onHottest, mean = onHottest+c.hottest(rates)*total, mean+total
+			c.serve(time.Minute, rates)
+		}
+		if c.copies != 0 {
+			t.Errorf("seed %d: balancing has copied %d replicas", seed, c.copies)
+		}
+		result.hottest += onHottest / mean / seeds
+		result.movesPerHour += float64(c.roleMoves) / float64(hours-warmUpHours) / seeds
+	}
+	return result
+}
+
+var allLoads = flag.Bool("all-loads", false, "run every row of TestLoad_SkewedTenants, which takes a minute")
+
+// TestLoad_SkewedTenants runs the planner and the state machine on a day of the load of 10,000 tenants.
+// docs/placement.md has its results, and make sim runs all rows.
+func TestLoad_SkewedTenants(t *testing.T) {
+	t.Parallel()
+	tests := []struct {
+		name              string
+		kind              tenants.Kind
+		partitions, nodes int
+		limit             tenantResult
+	}{
+		{"shifting", tenants.Shifting, 64, 5, tenantResult{hottest: 1.15, movesPerHour: 15}},
+		{"shifting", tenants.Shifting, 256, 10, tenantResult{hottest: 1.40, movesPerHour: 15}},
+		{"steady", tenants.Steady, 64, 5, tenantResult{hottest: 1.15, movesPerHour: 1}},
+		{"steady", tenants.Steady, 256, 10, tenantResult{hottest: 1.40, movesPerHour: 1}},
+	}
+	if !*allLoads {
+		tests = tests[:1]
+	}
+	for _, test := range tests {
+		t.Run(fmt.Sprintf("%s/%dx%d", test.name, test.partitions, test.nodes), func(t *testing.T) {
+			t.Parallel()
+			got := simulateTenants(t, test.kind, test.partitions, test.nodes)
+			t.Logf("the hottest node has %.3f times the mean load, with %.2f role moves an hour",
+				got.hottest, got.movesPerHour)
+			if got.hottest > test.limit.hottest || got.movesPerHour >= test.limit.movesPerHour {
+				t.Errorf("got %+v, want less than %+v", got, test.limit)
+			}
+		})
+	}
+}

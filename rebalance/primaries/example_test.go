@@ -1,0 +1,26 @@
+package primaries_test
+
+import (
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/rebalance/primaries"
+)
+
+// Node 0 serves 150 requests a second, and the others 90 and 60. Node 2 has a replica of the partition with 45.
+func ExampleRelieve() {
+	problem := primaries.Problem{
+		Weights: []int{1, 1, 1},
+		Partitions: []primaries.Partition{
+			{Primary: 0, Candidates: []int32{1}, Load: 70},
+			{Primary: 0, Candidates: []int32{2}, Load: 45},
+			{Primary: 0, Candidates: []int32{1}, Load: 35},
+			{Primary: 1, Candidates: []int32{0}, Load: 90},
+			{Primary: 2, Candidates: []int32{0}, Load: 60},
+		},
+	}
+	fmt.Println(primaries.Shares(problem))
+	fmt.Printf("%+v\n", primaries.Relieve(problem, func(int32) bool { return true }, 10))
+	// Output:
+	// [1.5 0.9 0.6]
+	// [{Partition:1 To:2}]
+}
