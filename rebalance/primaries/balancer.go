@@ -10,7 +10,7 @@ import (
 // goal says which chains a balancer looks for.
 type goal struct {
 	// mayGive reports whether a chain may start at a node. mayTake reports whether one may end at a node, which would
-	// then have the given level.
+	// then have the given level. If it refuses a level, it refuses all higher ones.
 	mayGive func(node int32) bool
 	mayTake func(node int32, level float64) bool
 	// minGain is how far each move of a chain must lower the highest level among the chain's nodes.

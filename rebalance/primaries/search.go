@@ -62,29 +62,36 @@ func (s *search) chainFrom(source int32) []Move {
 
 // extend tries each move by which the last node of a chain can pass load on.
 func (s *search) extend(index int, mayContinue bool) {
-	last := s.links[index]
-	exits := s.exitsOf(last.to)
+	exits := s.exitsOf(s.links[index].to)
 	for i := range exits {
-		to := exits[i].to
-		if s.isDeadEnd[to] || s.passesThrough(index, to) {
-			continue
+		if e := &exits[i]; !s.isDeadEnd[e.to] && !s.passesThrough(index, e.to) {
+			s.extendThrough(index, e, mayContinue && e.to != s.source)
 		}
-		for p := range s.offers(&exits[i]) {
-			amount := s.partitions[p].Load
-			next := link{previous: index, partition: p, to: to, amount: amount, raised: last.raised}
-			next.given = cmp.Or(last.given, amount)
-			if amount < last.amount {
-				next.raised = max(next.raised, s.level(last.to, last.amount-amount))
-			}
-			if max(next.raised, s.level(s.source, -next.given)) >= s.limit {
-				break // The other partitions are lighter still.
-			}
-			s.finish(next)
-			if mayContinue && to != s.source && s.offered[to] < s.goal.maxOffers {
-				s.offered[to]++
-				s.links = append(s.links, next)
-			}
+	}
+}
+
+// extendThrough tries the partitions of one exit. They get lighter, so it stops at the first that is too light.
+func (s *search) extendThrough(index int, e *exit, mayContinue bool) {
+	last, level := s.links[index], s.level(e.to, 0)
+	mayFinish := e.to == s.source || (level < s.limit && s.goal.mayTake(e.to, level))
+	for p := range s.offers(e) {
+		amount := s.partitions[p].Load
+		next := link{previous: index, partition: p, to: e.to, amount: amount, raised: last.raised}
+		next.given = cmp.Or(last.given, amount)
+		if amount < last.amount {
+			next.raised = max(next.raised, s.level(last.to, last.amount-amount))
 		}
+		peak := max(next.raised, s.level(s.source, -next.given))
+		if peak >= s.limit || (s.hasBest && peak-s.meanLevel > s.best.distance) {
+			return
+		}
+		if mayContinue && s.offered[e.to] < s.goal.maxOffers {
+			s.offered[e.to]++
+			s.links = append(s.links, next)
+		} else if !mayFinish {
+			return
+		}
+		s.finish(next)
 	}
 }
 
