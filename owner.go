@@ -109,10 +109,15 @@ func (c *ClusterKit) RunOnPrimary(
 	}, jobGracePeriod("RunOnPrimary", options)))
 }
 
-// Singleton runs job on one node of the cluster: the primary of the key that equals name.
-// "clusterkit status" shows that node. The rules of [ClusterKit.RunOnPrimary] apply.
+// Singleton runs job on one node of the cluster. "clusterkit status" shows that node.
 //
-// A successor's token has a higher Epoch. Compare only that field, because a split can change the partition.
+// The cluster gives each singleton a home partition, which the token names, and runs it on that partition's primary.
+// The rules of [ClusterKit.RunOnPrimary] apply. It also spreads the singletons evenly over the nodes that declare
+// them, whatever their weights: six singletons on six nodes run one on each. Singletons share a home, and so a node,
+// only if there are more of them than partitions.
+//
+// A successor's token has a higher Epoch. Compare only that field, because the home can change: in a split, or if no
+// node declares the singleton for a while.
 func (c *ClusterKit) Singleton(
 	name string, job func(ctx context.Context, token FencingToken) error, options ...WorkloadOption,
 ) {

@@ -36,6 +36,7 @@
 //	drain         move replicas off draining nodes; throttled
 //	balance       even out replicas; throttled, and delayed to batch joins
 //	pins          return primary roles to the nodes on which an operator has pinned them
+//	singletons    even out the singletons, by moving the primary roles of their home partitions
 //	primaries     even out the load of the primaries, or their counts in an idle cluster; copies no data
 //
 // # Failures

@@ -29,6 +29,8 @@ type simCluster struct {
 	copies     int // the number of replica copies that moves have started
 	leases     map[Incarnation]Lease
 	stores     []string // the stores that joining nodes declare
+	// singletons has the singletons that joining nodes declare.
+	singletons []topology.Workload
 }
 
 func newSimCluster(t testing.TB, partitions, replicas, nodes int, stores ...string) *simCluster {
@@ -78,7 +80,7 @@ func (sim *simCluster) apply(cmds ...fsm.Command) {
 func (sim *simCluster) join(i int) {
 	n := topology.Node{
 		ID: nodeID(i), UUID: "u-" + nodeID(i), Incarnation: 1, IP: nodeID(i) + ":1", RaftAddr: nodeID(i) + ":2",
-		GossipAddr: nodeID(i) + ":3", Weight: 1, Stores: sim.stores,
+		GossipAddr: nodeID(i) + ":3", Weight: 1, Stores: sim.stores, Workloads: sim.singletons,
 	}
 	if old := sim.topo.Node(n.ID); old != nil {
 		n.Incarnation = old.Incarnation + 1
@@ -170,9 +172,13 @@ func (sim *simCluster) ackHooks() bool {
 			}
 		}
 		if m := p.Move; m.IsHandingOver() {
+			step := fsm.AckRevoked
+			if m.IsReleasing() {
+				step = fsm.AckReleased
+			}
 			cmds = append(cmds, fsm.Ack{
 				Partition: i, Node: m.From, Incarnation: sim.topo.Node(m.From).Incarnation, Session: m.Session,
-				Step: fsm.AckRevoked,
+				Step: step,
 			})
 		}
 	}

@@ -61,14 +61,17 @@ type primaryBalancer struct {
 	nodes []*topology.Node
 	// problem has an element for each partition, with a load of 1.
 	problem primaries.Problem
+	// singletons limits the moves of the partitions that run singletons.
+	singletons *singletonSpread
 }
 
 func newPrimaryBalancer(in *Input, model *placementModel) *primaryBalancer {
 	b := &primaryBalancer{in: in, nodes: model.nodes, problem: primaries.Problem{Weights: model.weights()}}
+	b.singletons = newSingletonSpread(in, model)
 	b.problem.Partitions = make([]primaries.Partition, len(in.Topology.Partitions))
 	for i, p := range in.Topology.Partitions {
 		b.problem.Partitions[i] = primaries.Partition{
-			Primary: model.problem.Primary[i], Candidates: primaryCandidates(in, model, p), Load: 1,
+			Primary: model.problem.Primary[i], Candidates: b.singletons.candidates(p), Load: 1,
 		}
 	}
 	return b
@@ -103,7 +106,7 @@ func (b *primaryBalancer) plan() (cmds []fsm.Command, isPending bool) {
 	case t.PrimariesFollowLoad:
 		cmds = b.commands(b.fill(), topology.ReasonBalance)
 	default:
-		cmds = b.commands(primaries.Even(b.problem, in.limits.cluster), topology.ReasonBalance)
+		cmds = b.commands(b.even(), topology.ReasonBalance)
 	}
 	if len(cmds) > 0 {
 		return cmds, false
@@ -115,13 +118,23 @@ func (b *primaryBalancer) plan() (cmds []fsm.Command, isPending bool) {
 	return cmds, false
 }
 
+// even returns the moves that even out the counts.
+func (b *primaryBalancer) even() []primaries.Move {
+	return b.singletons.preserve(b.problem, func(p primaries.Problem) []primaries.Move {
+		return primaries.Even(p, b.in.limits.cluster)
+	})
+}
+
 // fill returns the moves that give load to the nodes that have joined or returned.
 func (b *primaryBalancer) fill() []primaries.Move {
 	fraction := starvedShare
 	if r := b.in.Topology.Rebalance; r != nil && !r.Done && r.Trigger != topology.ReasonLoad {
 		fraction = unsettledShare
 	}
-	return primaries.Fill(b.withLoads(b.estimate().Smoothed(len(b.nodes))), fraction, b.in.limits.cluster)
+	problem := b.withLoads(b.estimate().Smoothed(len(b.nodes)))
+	return b.singletons.preserve(problem, func(p primaries.Problem) []primaries.Move {
+		return primaries.Fill(p, fraction, b.in.limits.cluster)
+	})
 }
 
 // relieve returns the moves that take load from the nodes that have had too much for the past minute.
@@ -145,7 +158,9 @@ func (b *primaryBalancer) relieve() []primaries.Move {
 		}
 	}
 	isSustained := func(node int32) bool { return busyRounds[node] >= minBusyRounds }
-	return primaries.Relieve(problem, isSustained, b.in.limits.cluster)
+	return b.singletons.preserve(problem, func(p primaries.Problem) []primaries.Move {
+		return primaries.Relieve(p, isSustained, b.in.limits.cluster)
+	})
 }
 
 // isBusy reports whether the load can cause moves now.
@@ -193,16 +208,21 @@ func (m *placementModel) firstPrimaries(replicas [][]int32) []int32 {
 		}
 		problem.Partitions[i] = p
 	}
-	for moves := primaries.Even(problem, math.MaxInt); len(moves) > 0; moves = primaries.Even(problem, math.MaxInt) {
-		for _, move := range moves {
-			problem.Partitions[move.Partition].Primary = move.To
-		}
-	}
+	evenOut(problem)
 	chosen := make([]int32, len(replicas))
 	for i, p := range problem.Partitions {
 		chosen[i] = p.Primary
 	}
 	return chosen
+}
+
+// evenOut changes the primaries of a problem until primaries.Even finds no more moves.
+func evenOut(problem primaries.Problem) {
+	for moves := primaries.Even(problem, math.MaxInt); len(moves) > 0; moves = primaries.Even(problem, math.MaxInt) {
+		for _, move := range moves {
+			problem.Partitions[move.Partition].Primary = move.To
+		}
+	}
 }
 
 // preferredAsPrimary returns those of the nodes that should become primaries, or all if none should.

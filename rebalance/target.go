@@ -209,6 +209,7 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 		return nil
 	}
 	model.setIdealOwners(in)
+	newSingletonSpread(in, model).reserveReplicas()
 	target := placement.Replicas(model.problem)
 	out.Conflicts = target.Conflicts
 	s := newScheduler(in, model, target.Replicas)
@@ -245,6 +246,9 @@ func (s *scheduler) planByPriority(out *Output) []fsm.Command {
 	}
 	if returns := planPinReturns(s.in); len(returns) > 0 {
 		return returns
+	}
+	if spread := newSingletonSpread(s.in, s.model).plan(); len(spread) > 0 {
+		return spread
 	}
 	if !s.in.isQuietAfterFailure(out) {
 		s.cmds, pending = newPrimaryBalancer(s.in, s.model).plan()
