@@ -43,6 +43,9 @@ func (s *search) chainFrom(source int32) []Move {
 	s.source, s.limit, s.hasBest = source, s.level(source, 0), false
 	s.links = append(s.links[:0], link{to: source, raised: math.Inf(-1)})
 	clear(s.offered)
+	// The best chain usually goes to the least busy node. Once it is known, the search skips most others.
+	byLevel := func(a, b exit) int { return cmp.Compare(s.level(a.to, 0), s.level(b.to, 0)) }
+	slices.SortStableFunc(s.exitsOf(source), byLevel)
 	for length, first := 1, 0; length <= s.goal.maxChain && first < len(s.links); length++ {
 		s.limit -= s.goal.minGain
 		for end := len(s.links); first < end; first++ {
