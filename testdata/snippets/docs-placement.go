@@ -2,6 +2,8 @@
 package snippets
 
 import (
+	"context"
+	"iter"
 	"net/http"
 	"os"
 
@@ -12,5 +14,7 @@ var (
 	ck      *clusterkit.ClusterKit
 	mux     *http.ServeMux
 	options clusterkit.Options
+	tenant  string
+	batches func(context.Context, int) iter.Seq[[]string]
 	roomOf  func(*http.Request) string
 )
