@@ -46,7 +46,7 @@ type Transition struct {
 	// A replica that is added later causes no transition on the primary, so call GetReplicas
 	// for each write.
 	Targets []Node
-	// Reason is the cause of the partition's move: "heal", "balance", "drain", "stop" or "manual".
+	// Reason is the cause of the partition's move: a topology.MoveReason, such as "heal", "balance" or "load".
 	// It is empty if no move is in progress.
 	Reason string
 	// Stage is the progress of that move, or 0.
@@ -99,7 +99,7 @@ type NodeLeave struct {
 type RebalanceStart struct {
 	// Session identifies the rebalance.
 	Session uint64
-	// Trigger is the cause of the first move: "heal", "balance", "drain", "stop" or "manual".
+	// Trigger is the cause of the first move: a topology.MoveReason, such as "heal", "balance" or "load".
 	Trigger string
 }
 

@@ -52,7 +52,7 @@ type NodeLeave struct {
 type RebalanceStart struct {
 	// Session identifies the rebalance. The matching RebalanceComplete has the same value.
 	Session uint64
-	// Trigger is the reason for the first move: "heal", "balance", "drain", "stop" or "manual".
+	// Trigger is the reason for the first move: a topology.MoveReason, such as "heal", "balance" or "load".
 	Trigger string
 }
 

@@ -53,7 +53,7 @@ type Transition struct {
 	// learners, which must receive the primary's writes. The list is a snapshot: adding a replica later
 	// does not call the primary's hook again. Call GetReplicas for each write to get the current list.
 	Targets []public.Node
-	// Reason is why the partition is moving: "heal", "balance", "drain", "stop" or "manual". It is empty if no
+	// Reason is why the partition is moving: a topology.MoveReason, such as "heal" or "load". It is empty if no
 	// move is in flight.
 	Reason string
 	// Stage is the stage of the move, or 0 if no move is in flight.

@@ -15,10 +15,12 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 )
 
 // Node is the handler's view of the node that it serves. Its methods are called concurrently. They
-// must not block, except for Tables, DescribeTable, VerifyTables and those of Forwarder, Operator and BackupService.
+// must not block, except for Load, Tables, DescribeTable, VerifyTables and those of Forwarder, Operator and
+// BackupService.
 type Node interface {
 	// Topology returns the latest applied topology, never nil.
 	Topology() *topology.Topology
@@ -58,6 +60,9 @@ type Node interface {
 	Certificates() map[string]time.Duration
 	// CollectStores sends the metrics of the node's caches and tables.
 	CollectStores(chan<- prometheus.Metric)
+	// Load returns the leader's summary of the load, or nil if no leader has provided one recently. It waits for a
+	// fraction of a second at most. The caller must not modify the result.
+	Load(context.Context) *load.Summary
 	// Tables returns the size and the load of the cluster's tables. It waits for the other nodes for a
 	// bounded time. The caller must not modify the result.
 	Tables(context.Context) (api.TableReport, error)

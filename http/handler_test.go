@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 )
 
@@ -42,6 +43,7 @@ type fakeNode struct {
 	lease           func() Lease
 	certs           map[string]time.Duration
 	tables          api.TableReport
+	load            *load.Summary
 	keys            func(w http.ResponseWriter, r *http.Request, table string) // nil without tables
 	callerIsNotNode bool                                                       // requests have no node certificate
 	Operator
@@ -58,6 +60,8 @@ func (f *fakeNode) Tables(context.Context) (api.TableReport, error) {
 	}
 	return f.tables, nil
 }
+
+func (f *fakeNode) Load(context.Context) *load.Summary { return f.load }
 
 func (f *fakeNode) Lease() Lease {
 	if f.lease != nil {

@@ -114,8 +114,10 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectProcess()
 	s.collectHooks(h.node.Hooks())
 	s.collectWorkloads(h.node.WorkloadStats())
-	s.collectConsensus(h.node.Consensus())
+	consensus := h.node.Consensus()
+	s.collectConsensus(consensus)
 	s.collectPartitions(t)
+	s.collectLoad(t, consensus.State == "leader")
 	s.collectOperations(t)
 	s.collectFailovers(h.node.Failovers().Totals())
 	s.collectDamage(t)
@@ -219,7 +221,7 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 	inFlight := countMoves(t)
 	s.gauge("partition_moves", "Partition moves in flight.", float64(inFlight))
 	s.gauge("rebalance_in_progress", "1 while any partition move is in flight.", boolToFloat(inFlight > 0))
-	gauges(s, "imbalance_ratio", "Highest ratio of an active node's load to its weighted share; 1 is balanced.", "of",
+	gauges(s, "imbalance_ratio", "Highest ratio of an active node's count to its weighted share; 1 is even.", "of",
 		map[string]float64{"primaries": loads.primaries.Imbalance, "replicas": loads.replicas.Imbalance})
 }
 

@@ -75,7 +75,7 @@ func TestMetrics_WithoutTopology(t *testing.T) {
 // on a missing metric would never fire.
 func TestMetrics_CoverMonitoringRules(t *testing.T) {
 	t.Parallel()
-	f := newFakeNode()
+	f := newNodeWithHotKey("key")
 	f.certs = map[string]time.Duration{"node.pem": time.Hour}
 	f.commit(fsm.ReportImpairment{Node: "node-2", Incarnation: 1, Impairment: topology.ImpairmentDiskFull})
 	h := newTestHandler(f)

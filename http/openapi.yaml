@@ -51,7 +51,7 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /partitions/stats:
     get:
-      summary: Partition counts by state, and their distribution over the nodes
+      summary: Partition counts by state, their distribution over the nodes, and the measured load
       responses:
         "200":
           description: Counts
@@ -62,6 +62,7 @@ paths:
                 required: [count, replication_factor, version, states, moves, nodes, primaries, replicas]
                 properties:
                   refusing_writes: {$ref: "#/components/schemas/RefusingWrites"}
+                  load: {$ref: "#/components/schemas/MeasuredLoad"}
                   has_state_machines: {type: boolean, description: Absent if false. GET /tables has their sizes.}
                   count: {type: integer}
                   replication_factor: {type: integer}
@@ -893,7 +894,7 @@ components:
               id: {type: string}
               index: {type: integer}
               primary: {type: string, description: Empty if the partition has no primary}
-              requests_per_second: {type: number}
+              requests_per_second: {type: number, description: The load of all kinds of work in the last minute; 0 without a leader}
               keys: {type: integer}
               bytes: {type: integer}
         nodes:
@@ -1005,6 +1006,57 @@ components:
         replicas: {type: integer, description: In-sync replicas including primaries}
         learners: {type: integer}
         lagging: {type: integer, description: Complete replicas whose tables are behind; absent if there are none}
+    MeasuredLoad:
+      type: object
+      description: >-
+        The requests that primaries have served for routes, tables, caches and state machines, and the costs that the
+        application has reported. The leader measures them. Absent if it has not responded for 20 s.
+      required: [window_seconds, requests_per_second, imbalance, balance_by, balanced_by, nodes, busiest_partitions, partition_rates]
+      properties:
+        window_seconds: {type: number, description: The approximate period; 60 unless the leader is new}
+        requests_per_second: {type: number}
+        imbalance: {type: number, description: "The highest share_ratio. With equal weights, the busiest node over the mean"}
+        balance_by: {enum: [load, count], description: The setting}
+        balanced_by: {enum: [load, count], description: What the primaries follow now}
+        nodes:
+          type: array
+          description: The nodes that are primaries or could be, with the load of the partitions that they have now
+          items:
+            type: object
+            required: [id, requests_per_second, share_ratio]
+            properties:
+              id: {type: string}
+              requests_per_second: {type: number}
+              share_ratio: {type: number, description: The load divided by the node's weighted share; 1 is balanced}
+        busiest_partitions:
+          type: array
+          maxItems: 10
+          items:
+            type: object
+            required: [id, primary, requests_per_second]
+            properties:
+              id: {type: string}
+              primary: {type: string, description: Empty if the partition has no primary}
+              requests_per_second: {type: number}
+        partition_rates: {type: array, items: {type: number}, description: The load of every partition by index}
+        limit:
+          type: object
+          description: Why a node will keep more than its share. Absent if none will. It does not affect the health.
+          required: [cause, node, requests_per_second, share_ratio, text, advice]
+          properties:
+            cause: {enum: [key, partition, one_replica, balance_by_count, paused, fixed_roles, no_better_move]}
+            node: {type: string}
+            partition: {type: string, description: Only for the causes key and partition}
+            requests_per_second: {type: number, description: The load of the partition if there is one; else of the node}
+            share_ratio: {type: number, description: That load divided by the node's share}
+            key_fraction: {type: number, description: The key's part of the partition's load; only for the cause key}
+            key:
+              type: string
+              description: >-
+                The first 128 bytes of the key or its hash tag, escaped as in a Go string literal. Only for a client whose
+                credentials may read all keys of all tables. The text then names it too.
+            text: {type: string}
+            advice: {type: string, description: What would help}
     Spread:
       type: object
       description: The distribution over the active nodes that are neither cordoned nor drained
@@ -1013,7 +1065,7 @@ components:
         min: {type: integer}
         max: {type: integer}
         avg: {type: number}
-        imbalance: {type: number, description: The highest ratio of a node's load to its weighted share; 1 is balanced}
+        imbalance: {type: number, description: The highest ratio of a node's count to its weighted share; 1 is even}
     Partition:
       type: object
       required: [id, primary_node, replica_nodes, epoch, state]
@@ -1055,7 +1107,7 @@ components:
                 to: {type: string}
                 role: {type: boolean}
                 stage: {enum: [prepare, revoke, settle]}
-                reason: {enum: [heal, balance, drain, stop, disk, manual, pin, singleton, split]}
+                reason: {enum: [heal, balance, load, singleton, drain, stop, disk, manual, pin, split]}
     Ready:
       type: object
       required: [ready, node_id, checks]

@@ -17,6 +17,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
+	"github.com/skshohagmiah/clusterkit/rebalance"
 )
 
 // shows returns a JavaScript condition that is true when an element displays a text.
@@ -89,7 +91,21 @@ func newShopNode() *shopNode {
 	f.failovers = earlier.failovers
 	f.failNode("node-5", topology.DownCrash, crashTiming)
 	f.keys = serveShopKeys
+	round := load.Round{Keys: []load.Key{{Key: []byte("<b>acme</b>"), Partition: 21, Load: 0.8 * shopRate(21)}}}
+	for i := range f.Topology().Partitions {
+		round.Rates = append(round.Rates, shopRate(i))
+	}
+	estimate := &load.Estimate{Rates: round.Rates, Recent: []load.Round{round}}
+	f.load = rebalance.SummarizeLoad(f.Topology(), topology.Settings{}, estimate)
 	return &shopNode{fakeNode: f}
+}
+
+// shopRate returns the load of a partition of a shopNode.
+func shopRate(partition int) float64 {
+	if hot, ok := map[int]float64{21: 4400, 38: 1200}[partition]; ok {
+		return hot
+	}
+	return float64(100 + partition*partition*37%290)
 }
 
 func (n *shopNode) Tables(context.Context) (api.TableReport, error) {
@@ -110,13 +126,9 @@ func (n *shopNode) Tables(context.Context) (api.TableReport, error) {
 	report.Tables[2].TTLSeconds = 1800
 	rates := make(map[string]float64)
 	for i, p := range n.Topology().Partitions {
-		rate := float64(120+i*i*37%290) * wave
-		if hot, ok := map[int]float64{21: 2900, 38: 1500}[i]; ok {
-			rate = hot * wave
-		}
-		rates[p.Primary] += rate
+		rates[p.Primary] += shopRate(i) * wave
 		report.Partitions = append(report.Partitions, api.PartitionStats{
-			ID: p.ID, Index: i, Primary: p.Primary, RequestsPerSecond: rate, Keys: 56_000, Bytes: int64(33+i%6) << 20,
+			ID: p.ID, Index: i, Primary: p.Primary, Keys: 56_000, Bytes: int64(33+i%6) << 20,
 		})
 	}
 	for i, id := range slices.Sorted(maps.Keys(rates)) {
@@ -188,6 +200,23 @@ func TestPage_KeyBrowser(t *testing.T) {
 	page.await(shows("#entry", `<b>bold</b>\u202e`) + " && " + shows("#entry", "00 01 ff"))
 	page.eval(`document.getElementById("keys-forget").click()`)
 	page.await(`!document.querySelector("#keys li, #entry *") && !sessionStorage.getItem("dataToken")`)
+}
+
+func TestPage_NamesTheBusiestKeyOnlyWithAToken(t *testing.T) {
+	page := openShop(t)
+	page.await(shows("#limit", "partition-21 alone gives") + " && " + shows("#limit", "one key has about 80 %"))
+	page.browse("carts")
+	page.unlock("secret")
+	page.await(shows("#limit", `the key "<b>acme</b>" has about 80 %`))
+}
+
+func TestPage_ShowsLoadWithoutTables(t *testing.T) {
+	browser := newChromium(t)
+	pageURL, _ := serveDashboard(t, newTestHandler(newShopNode().fakeNode))
+	page := browser.open(pageURL)
+	page.await(shows("#tiles", "Load, last minute") + " && " + shows(`#grid [data-id="partition-21"]`, "4,400/s"))
+	page.await(`document.querySelectorAll("#nodes .rate").length === 5`)
+	page.checkFits()
 }
 
 // lookUp submits the key lookup. The fake node uses the length of a key as its hash.

@@ -210,7 +210,7 @@ func TestPage_LargeCluster(t *testing.T) {
 	browser := newChromium(t)
 	pageURL, _ := serveDashboard(t, newTestHandler(newLargeCluster()))
 	page := browser.open(pageURL)
-	page.await(isLive + ` && document.getElementById("log").innerText.includes("started copying: load balancing")`)
+	page.await(isLive + ` && document.getElementById("log").innerText.includes("started copying: evening out")`)
 	page.await(`document.querySelectorAll("#grid .p").length === 1024 &&
 			document.querySelectorAll("#nodes tr").length === 100`)
 	page.checkFits()

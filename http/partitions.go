@@ -185,6 +185,9 @@ func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request) er
 	if refusing := describeRefusingWrites(t); refusing != nil {
 		stats["refusing_writes"] = refusing
 	}
+	if summary := h.node.Load(r.Context()); summary != nil {
+		stats["load"] = describeLoad(summary, r)
+	}
 	if t.HasMachines() {
 		stats["has_state_machines"] = true
 	}

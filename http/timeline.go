@@ -130,7 +130,7 @@ func formatPaths(paths map[string]int) string {
 	return strings.Join(names, ", ") + more
 }
 
-// nodeEntries describes the changes to nodes and to the rebalance pause between two topologies.
+// nodeEntries describes the changes to nodes and to the mode of balancing between two topologies.
 func nodeEntries(before, after *topology.Topology) []timelineEntry {
 	var out []timelineEntry
 	add := func(subject, verb, why, severity string) {
@@ -140,6 +140,15 @@ func nodeEntries(before, after *topology.Topology) []timelineEntry {
 		add("moves", "are paused", strings.TrimSuffix(string(p.Reason)+": "+p.Note, ": "), "")
 	} else if p == nil && before.Pause != nil {
 		add("moves", "are resumed", "", "")
+	}
+	if after.PrimariesFollowLoad && !before.PrimariesFollowLoad {
+		add("primaries", "follow the load", "even counts have left a node with more than its share", "")
+	} else if before.PrimariesFollowLoad && !after.PrimariesFollowLoad {
+		why := "the cluster is idle"
+		if after.Settings.BalanceBy == topology.BalanceByCount {
+			why = "balancing by load is off"
+		}
+		add("primaries", "follow counts again", why, "")
 	}
 	for _, n := range before.Nodes {
 		if after.Node(n.ID) == nil {
@@ -196,7 +205,7 @@ func nodeCondition(n *topology.Node) string {
 	return ""
 }
 
-// describeMoveReason returns the display text for the reason of a move.
+// describeMoveReason returns the display text for the reason of a move. A reason without one stands for itself.
 func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 	switch m.Reason {
 	case topology.ReasonHeal:
@@ -205,9 +214,11 @@ func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 		}
 		return "too few replicas"
 	case topology.ReasonBalance:
-		return "load balancing"
+		return "evening out the nodes"
 	case topology.ReasonSingleton:
 		return "spreading the singletons"
+	case topology.ReasonLoad:
+		return "a node has more than its share of the load"
 	case topology.ReasonDisk:
 		return m.From + " is short of disk space"
 	case topology.ReasonStop:
@@ -243,6 +254,10 @@ func partitionEntries(before, after *topology.Topology) []timelineEntry {
 		addDataProblems(oldPart, newPart, add)
 		if oldPart.Primary != newPart.Primary {
 			addPrimaryChange(before, after, oldPart, newPart, add)
+		}
+		if m := oldPart.Move; m != nil && m.RoleOnly && !m.IsSplit() && oldPart.Primary == newPart.Primary &&
+			(newPart.Move == nil || newPart.Move.Session != m.Session) {
+			add("aborted a change of primary", describeMoveReason(before, m), m.From, m.To, "")
 		}
 		if newPart.Losses > oldPart.Losses {
 			add("may have lost writes", "its election lacked a replica with all writes", "", newPart.Primary, "bad")
@@ -305,8 +320,12 @@ func addPrimaryChange(
 			why = oldPart.Primary + " is down: " + describeDownReason(oldPrimary)
 		}
 		add("failed over", why, oldPart.Primary, newPart.Primary, "bad")
-	case oldPart.Move != nil && oldPart.Move.From == oldPart.Primary:
-		add("changed primary", describeMoveReason(before, oldPart.Move), oldPart.Primary, newPart.Primary, "")
+	case newPart.HandoverReason != "":
+		// This node may not have seen the move in flight. One that copies data has a later stage, so it is still there.
+		move := topology.Move{
+			From: oldPart.Primary, To: newPart.Primary, RoleOnly: newPart.Move == nil, Reason: newPart.HandoverReason,
+		}
+		add("changed primary", describeMoveReason(before, &move), move.From, move.To, "")
 	case before.Node(oldPart.Primary).Incarnation != oldPrimary.Incarnation:
 		add("failed over", oldPart.Primary+" restarted", oldPart.Primary, newPart.Primary, "bad")
 	default:

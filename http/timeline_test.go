@@ -49,14 +49,14 @@ func TestTimeline_ExplainsChanges(t *testing.T) {
 		{[]fsm.Command{
 			fsm.MoveStart{Partition: 0, Version: 4, From: "node-2", To: "node-3", Reason: topology.ReasonBalance},
 		},
-			[]string{"partition-0 started copying | load balancing | node-2 → node-3"}},
+			[]string{"partition-0 started copying | evening out the nodes | node-2 → node-3"}},
 		{
 			[]fsm.Command{
 				fsm.Ack{Partition: 0, Node: "node-3", Incarnation: 1, Session: 7, Step: fsm.AckCopied},
 			}, nil,
 		},
 		{[]fsm.Command{fsm.MoveSettle{Partition: 0, Session: 7}},
-			[]string{"partition-0 moved | load balancing | node-2 → node-3"}},
+			[]string{"partition-0 moved | evening out the nodes | node-2 → node-3"}},
 		{[]fsm.Command{fsm.SetIntent{Node: "node-2", Intent: topology.IntentDrain}},
 			[]string{"node-2 is draining |  | "}},
 		{
@@ -156,5 +156,62 @@ func TestTimeline_CountsNoMoreDamageThanPartitions(t *testing.T) {
 	entries, _ := timelineEntries(slices.Values([]history.Entry{{Topology: &after}, {Topology: before}}))
 	if want := "16 partitions had damaged data on node-1"; entries[0].What != want {
 		t.Errorf("got %q, want %q", entries[0].What, want)
+	}
+}
+
+func TestTimeline_ExplainsEveryMoveOfARole(t *testing.T) {
+	t.Parallel()
+	const changed, path = "partition-0 changed primary | ", " | node-1 → node-2"
+	for _, test := range []struct {
+		name      string
+		reason    topology.MoveReason
+		isSkipped bool // the node never publishes the version in which the move is in flight
+		isAborted bool
+		want      string
+	}{
+		{name: "load", reason: topology.ReasonLoad, want: changed + "a node has more than its share of the load"},
+		{name: "unknown", reason: "weather", want: changed + "weather"},
+		{name: "skipped", reason: topology.ReasonManual, isSkipped: true, want: changed + "operator request"},
+		{
+			name: "aborted", reason: topology.ReasonBalance, isAborted: true,
+			want: "partition-0 aborted a change of primary | evening out the nodes",
+		},
+	} {
+		f := newPlacedCluster(3, 3)
+		start := fsm.MoveStart{
+			Version: f.topo.Partitions[0].Version, From: "node-1", To: "node-2", RoleOnly: true, Reason: test.reason,
+		}
+		if test.isSkipped {
+			f.index++
+			f.topo, _ = fsm.Apply(f.topo, f.index, fsm.Entry{Commands: []fsm.Command{start}})
+		} else {
+			f.commit(start)
+		}
+		if test.isAborted {
+			f.commit(fsm.MoveAbort{Session: f.index})
+		} else {
+			f.commit(fsm.Ack{Node: "node-1", Incarnation: 1, Session: f.index, Step: fsm.AckRevoked})
+		}
+		if lines := timelineLines(t, f); lines[len(lines)-1] != test.want+path {
+			t.Errorf("%s: got %q, want it to end with %q", test.name, lines, test.want+path)
+		}
+	}
+}
+
+func TestTimeline_ShowsWhatThePrimariesFollow(t *testing.T) {
+	t.Parallel()
+	f := newPlacedCluster(3, 3)
+	before := len(timelineLines(t, f))
+	f.commit(fsm.SetFollowLoad{Follow: true})
+	f.commit(fsm.SetFollowLoad{})
+	f.commit(fsm.SetFollowLoad{Follow: true})
+	f.commit(fsm.Configure{Settings: topology.Settings{BalanceBy: topology.BalanceByCount}}, fsm.SetFollowLoad{})
+	const follow = "primaries follow the load | even counts have left a node with more than its share | "
+	want := []string{
+		follow, "primaries follow counts again | the cluster is idle | ",
+		follow, "primaries follow counts again | balancing by load is off | ",
+	}
+	if got := timelineLines(t, f)[before:]; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -21,7 +21,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // getFromNode returns the body of a successful request to a node's HTTP API.
@@ -280,17 +279,15 @@ func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
 		keys := int64(0)
 		for _, partition := range report.Partitions {
 			keys += partition.Keys
-			if isHot := partition.RequestsPerSecond > 25; isHot != (partition.Index == hot) {
-				l.T.Errorf("got %+v, want only partition %d to be hot", partition, hot)
-			}
 		}
 		if keys != 100 {
 			l.T.Errorf("the partitions have %d keys, want 100", keys)
 		}
-		label := `partition="` + topology.PartitionID(hot) + `"`
-		if rate := l.metricSum("replica_hot_partition_requests_per_second", label); rate < 25 {
-			l.T.Errorf("the metric of the hot partition is %v, want at least 25", rate)
-		}
+		l.Await(time.Minute, "the leader has measured the load", func() bool {
+			partitions := l.tableReport(2).Partitions
+			isHot := func(p api.PartitionStats) bool { return p.RequestsPerSecond >= 300.0/60 }
+			return slices.IndexFunc(partitions, isHot) == hot && !slices.ContainsFunc(partitions[hot+1:], isHot)
+		})
 		if strings.Contains(getFromNode(l.T, l.kit(2), "/tables"), "secret") {
 			l.T.Error("the report contains a key")
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
 )
 
@@ -54,6 +55,8 @@ type statusJSON struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Singletons says where each singleton job runs.
 	Singletons []httpjson.Singleton `json:"singletons,omitempty"`
+	// Load is the measured load, without the rate of each partition. It is nil while there is no leader.
+	Load *httpjson.Load `json:"load,omitempty"`
 	// NotReady explains why the queried node has no leader. It is empty if there is a leader.
 	NotReady string `json:"not_ready,omitempty"`
 	rebalanceStatus
@@ -99,25 +102,29 @@ type statusNode struct {
 	Marks []string `json:"marks,omitempty"` // labels shown after the status, such as "cordoned"
 }
 
+// partitionStats is the response of GET /partitions/stats.
+type partitionStats struct {
+	States      map[topology.PartitionState]int `json:"states"`
+	Moves       int                             `json:"moves"`
+	Primaries   httpjson.Spread                 `json:"primaries"`
+	Replicas    httpjson.Spread                 `json:"replicas"`
+	Waiting     []httpjson.Waiting              `json:"waiting"`
+	Refusing    *httpjson.RefusingWrites        `json:"refusing_writes"`
+	Problems    []httpjson.DataProblem          `json:"data_problems"`
+	Singletons  []httpjson.Singleton            `json:"singletons"`
+	Service     []httpjson.ServiceProblem       `json:"service_problems"`
+	Warnings    []string                        `json:"warnings"`
+	HasMachines bool                            `json:"has_state_machines"`
+	Load        *httpjson.Load                  `json:"load"`
+}
+
 // fetch collects the status with several requests. The responses may reflect different topology versions.
 func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 	var cluster api.Document
 	var nodes struct {
 		Nodes []statusNode `json:"nodes"`
 	}
-	var stats struct {
-		States      map[topology.PartitionState]int `json:"states"`
-		Moves       int                             `json:"moves"`
-		Primaries   httpjson.Spread                 `json:"primaries"`
-		Replicas    httpjson.Spread                 `json:"replicas"`
-		Waiting     []httpjson.Waiting              `json:"waiting"`
-		Refusing    *httpjson.RefusingWrites        `json:"refusing_writes"`
-		Problems    []httpjson.DataProblem          `json:"data_problems"`
-		Singletons  []httpjson.Singleton            `json:"singletons"`
-		Service     []httpjson.ServiceProblem       `json:"service_problems"`
-		Warnings    []string                        `json:"warnings"`
-		HasMachines bool                            `json:"has_state_machines"`
-	}
+	var stats partitionStats
 	var leader struct {
 		ID string `json:"leader_id"`
 	}
@@ -166,10 +173,12 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		stats.Problems = nil
 		stats.Service = nil
 		stats.Warnings = nil
+		stats.Load = nil
 		rebalance.Conflicts = nil
 	}
-	if len(stats.Service) > 0 {
-		stats.Service = c.withErrors(ctx, stats.Service)
+	c.addRestricted(ctx, &stats)
+	if stats.Load != nil {
+		stats.Load.PartitionRates = nil
 	}
 	notReady := ""
 	if leader.ID == "" {
@@ -182,23 +191,24 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
 		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, Upgrade: upgrade,
 		DataProblems: stats.Problems, Singletons: stats.Singletons, RefusingWrites: stats.Refusing,
-		Warnings:        stats.Warnings,
-		ServiceProblems: stats.Service, storageStatus: c.fetchStorage(ctx, nodes.Nodes, stats.HasMachines),
+		ServiceProblems: stats.Service, Warnings: stats.Warnings, Load: stats.Load,
+		storageStatus: c.fetchStorage(ctx, nodes.Nodes, stats.HasMachines),
 	}, nil
 }
 
-// withErrors asks for the problems again, now with the user's credentials, because only an operator gets their errors.
-// It returns the given problems on any failure.
-func (c *statusCmd) withErrors(ctx context.Context, problems []httpjson.ServiceProblem) []httpjson.ServiceProblem {
+// addRestricted asks for the statistics again, now with the user's credentials, if they have a part that an anonymous
+// client does not get: the errors of the service, or a busy key. It leaves stats unchanged on any failure.
+func (c *statusCmd) addRestricted(ctx context.Context, stats *partitionStats) {
+	hasKey := stats.Load != nil && stats.Load.Limit != nil && stats.Load.Limit.Cause == load.CauseKey
+	if len(stats.Service) == 0 && !hasKey {
+		return
+	}
 	client := c.apiClient
 	client.offersCredentials = true
-	var stats struct {
-		Problems []httpjson.ServiceProblem `json:"service_problems"`
+	var restricted partitionStats
+	if err := client.get(ctx, "partitions/stats", nil, &restricted); err == nil {
+		stats.Service, stats.Load = restricted.Service, restricted.Load
 	}
-	if err := client.get(ctx, "partitions/stats", nil, &stats); err != nil {
-		return problems
-	}
-	return stats.Problems
 }
 
 // notReadyReason returns the node's explanation of why it has no cluster or no leader.
@@ -254,6 +264,9 @@ func printStatus(out io.Writer, s statusJSON) {
 	}
 	safePrintf(out, "; replication factor %d\n", s.ReplicationFactor)
 	safePrintf(out, "primaries   %s\nreplicas    %s\n", formatSpread(s.Primaries), formatSpread(s.Replicas))
+	if s.hasLoad() {
+		printLoad(out, s.Load)
+	}
 	printVersions(out, s.Upgrade, s.Nodes)
 	if s.NotReady != "" {
 		safePrintf(out, "not ready   %s\n", s.NotReady)
@@ -281,8 +294,17 @@ func printStatus(out io.Writer, s statusJSON) {
 	s.storageStatus.print(out)
 	s.rebalanceStatus.print(out)
 	safePrintf(out, "\n")
+	printStatusNodes(out, s)
+}
+
+// printStatusNodes prints a table with a row for each node.
+func printStatusNodes(out io.Writer, s statusJSON) {
 	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
-	safePrintf(w, "NODE\tADDRESS\tSTATUS\tRAFT\tPRIMARIES\tREPLICAS\tLEARNERS\n")
+	safePrintf(w, "NODE\tADDRESS\tSTATUS\tRAFT\tPRIMARIES\tREPLICAS\tLEARNERS")
+	if s.hasLoad() {
+		safePrintf(w, "\tLOAD")
+	}
+	safePrintf(w, "\n")
 	for _, n := range s.Nodes {
 		raft := n.Suffrage
 		switch {
@@ -296,7 +318,11 @@ func printStatus(out io.Writer, s statusJSON) {
 			state += " (" + n.Reason + ")"
 		}
 		state = strings.Join(append([]string{state}, n.Marks...), ", ")
-		safePrintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\n", n.ID, n.IP, state, raft, n.Primaries, n.Replicas, n.Learners)
+		safePrintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d", n.ID, n.IP, state, raft, n.Primaries, n.Replicas, n.Learners)
+		if s.hasLoad() {
+			safePrintf(w, "\t%s", formatNodeLoad(s.Load, n.ID))
+		}
+		safePrintf(w, "\n")
 	}
 	_ = w.Flush() // there is nowhere to report a failed write
 }

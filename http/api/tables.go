@@ -118,7 +118,8 @@ type PartitionStats struct {
 	Index int    `json:"index"`
 	// Primary is the ID of the partition's primary, or "" if it has none.
 	Primary string `json:"primary"`
-	// RequestsPerSecond includes the stale reads that other replicas serve. It excludes watches.
+	// RequestsPerSecond is the load by which the planner places the partition, as in GET /partitions/stats. It covers
+	// the last minute, and includes routes and caches. It is 0 while the cluster has no leader.
 	RequestsPerSecond float64 `json:"requests_per_second"`
 	// Keys and Bytes are estimates, as in TableStats.
 	Keys  int64 `json:"keys"`
@@ -159,7 +160,7 @@ const (
 // NodeStats describes the storage and the replication of one node.
 type NodeStats struct {
 	ID string `json:"id"`
-	// RequestsPerSecond is the rate of the requests that the node serves. It excludes watches.
+	// RequestsPerSecond is the sum of the tables' rates on this node. It includes stale reads, and excludes watches.
 	RequestsPerSecond float64 `json:"requests_per_second"`
 	// FsyncP99Seconds is the 99th percentile of the duration of a durable write to the log, or 0 without writes.
 	FsyncP99Seconds float64 `json:"fsync_p99_seconds"`

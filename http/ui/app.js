@@ -1,11 +1,12 @@
 // The ClusterKit dashboard. It renders the /events stream, and also requests /nodes, /timeline and
-// /partitions/key. tables.js adds the load of the tables, keys.js their data, and failovers.js the
-// failovers. It loads nothing from other origins.
+// /partitions/key. load.js adds the load of nodes and partitions, tables.js the tables, keys.js their data,
+// and failovers.js the failovers. It loads nothing from other origins.
 
 import {
   $, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, formatTime, isRefusal, plural, sum, tokens,
 } from "./common.js";
 import {awaitedQuorum, failovers, formatStage, refreshFailovers} from "./failovers.js";
+import {describeBalancing, load, pollLoad} from "./load.js";
 import {pollTables, stats} from "./tables.js";
 
 const compareNatural = new Intl.Collator(undefined, {numeric: true}).compare;
@@ -324,6 +325,7 @@ function drawNow() {
   $("version").textContent = state.version;
   $("served").textContent = (state.me ? `seen by ${state.me} · ` : "") + `id ${state.cluster.id.slice(0, 10)}`;
   state.states = states;
+  if (redrawAll) updateHeat();
   drawTiles(replicas, states);
   drawAlert();
   drawNodes(replicas);
@@ -338,11 +340,27 @@ function tile({title, value, unit = "", note, severity = ""}) {
 const activeNodes = () => [...state.nodes.values()].filter(n => n.status === "active");
 const isActive = id => state.nodes.get(id)?.status === "active";
 const hasTables = () => stats.tables.length > 0;
+// An idle cluster without tables shows its placement instead of a load of zero.
+const hasLoad = () => load.summary !== null && (hasTables() || load.summary.requests_per_second > 0);
 const activeWeight = () => sum(activeNodes().map(n => n.weight));
 
 function drawTiles(replicas, states) {
   const loadTiles = hasTables() ? [requestsTile(), dataTile()] : [primariesTile(replicas)];
+  if (hasLoad()) loadTiles.unshift(loadTile());
   $("tiles").replaceChildren(nodesTile(), partitionsTile(states), ...loadTiles, leaderTile(), failoverTile());
+}
+
+function loadTile() {
+  const {requests_per_second: rate, imbalance, limit} = load.summary;
+  const element = tile({
+    title: "Load, last minute",
+    value: formatRate(rate),
+    unit: "requests/s",
+    note: rate ? `busiest node has ${imbalance.toFixed(2)}× its share` : "idle",
+    severity: limit ? "warn" : "",
+  });
+  element.title = "the requests that primaries serve for routes, tables, caches and state machines, and reported costs";
+  return element;
 }
 
 const tablesTotal = field => sum(stats.tables.map(table => table[field]));
@@ -350,7 +368,7 @@ const tablesTotal = field => sum(stats.tables.map(table => table[field]));
 function requestsTile() {
   const errors = tablesTotal("errors_per_second");
   return tile({
-    title: "Requests",
+    title: "Table requests",
     value: formatRate(tablesTotal("requests_per_second")),
     unit: "per second",
     note: `${formatRate(tablesTotal("writes_per_second"))} writes, ${errors ? formatRate(errors) : "no"} errors`,
@@ -425,7 +443,7 @@ function primariesTile(replicas) {
   return tile({
     title,
     value: fewest === most ? most : `${fewest}–${most}`,
-    note: imbalance ? `busiest node has ${imbalance.toFixed(2)}× its share` : "",
+    note: imbalance ? `fullest node has ${imbalance.toFixed(2)}× its share` : "",
   });
 }
 
@@ -497,7 +515,8 @@ function drawNodes(replicas) {
   // In a large cluster, list the nodes that need attention first.
   const rank = node => state.nodes.size > 10 && node.status === "active" && !problemOf(node) ? 1 : 0;
   const nodes = [...state.nodes.values()].sort((a, b) => rank(a) - rank(b) || compareNatural(a.id, b.id));
-  const barOf = hasTables() ? requestBars() : replicaBars(replicas);
+  $("balancing").textContent = hasLoad() ? describeBalancing(load.summary) : "";
+  const barOf = hasLoad() ? loadBars() : replicaBars(replicas);
   $("nodes").replaceChildren(...nodes.flatMap(node => {
     const row = nodeRow(node, replicas.get(node.id), node.status === "active" ? barOf(node) : "");
     const problem = problemOf(node);
@@ -509,15 +528,20 @@ function drawNodes(replicas) {
   }));
 }
 
-// requestBars returns a function that draws the request rate of a node. All its bars use one scale.
-function requestBars() {
-  const highest = Math.max(1, ...[...stats.nodes.values()].map(n => n.requests_per_second));
+// loadBars returns a function that draws the load of a node, with a marker at its share. A bar shows the ratio of the
+// two, so that nodes with different weights use one scale.
+function loadBars() {
+  const scale = Math.max(1, load.summary.imbalance) * 1.04;
   return node => {
-    const rate = stats.nodes.get(node.id)?.requests_per_second;
-    if (rate === undefined) return "";
+    if (!load.nodes.has(node.id)) return "";
+    const {requests_per_second: rate, share_ratio: ratio} = load.nodes.get(node.id);
     const segment = el("span");
-    segment.style.width = `${100 * rate / highest}%`;
-    return el("div", "rate", setNodeColour(el("div", "bar", segment), node.id), el("span", "num", formatRate(rate)));
+    segment.style.width = `${100 * ratio / scale}%`;
+    const marker = el("span", "even");
+    marker.style.left = `${100 / scale}%`;
+    const bar = setNodeColour(el("div", "bar", segment, marker), node.id);
+    bar.title = `${ratio.toFixed(2)}× its share`;
+    return el("div", "rate", bar, el("span", "num", formatRate(rate)));
   };
 }
 
@@ -622,29 +646,35 @@ function diskCell(reported) {
 
 // ---- partition grid --------------------------------------------------------
 
-// measures are the figures of /tables that can colour the grid, by the value of their radio button.
+// measures are the figures that can colour the grid, by the value of their radio button.
 const measures = {
-  requests: {field: "requests_per_second", format: rate => `${formatRate(rate)}/s`},
-  size: {field: "bytes", format: formatBytes},
+  requests: {
+    isKnown: hasLoad,
+    of: id => load.summary?.partition_rates[partitionIndex(id)] || 0,
+    format: rate => `${formatRate(rate)}/s`,
+  },
+  size: {isKnown: hasTables, of: id => stats.partitions.get(id)?.bytes || 0, format: formatBytes},
 };
 const heatLevels = 7; // app.css has a colour for each
-let heat = null; // {field, format, top} while the grid is a heat map
+let heat = null; // {of, format, top} while the grid is a heat map
 
 // updateHeat chooses the scale of the heat map. The scale is a square root, so that one hot partition does not
 // hide the differences between the others. An even load has the middle colour.
 function updateHeat() {
-  const measure = hasTables() && measures[$("colouring").elements.colour.value];
+  const chosen = measures[$("colouring").elements.colour.value];
+  const measure = chosen?.isKnown() && chosen;
+  $("colouring").hidden = !hasLoad() && !hasTables();
+  document.body.classList.toggle("has-load", hasLoad());
   document.body.classList.toggle("has-heat", Boolean(measure));
   heat = null;
   if (!measure) return;
-  const values = [...stats.partitions.values()].map(p => p[measure.field]);
+  const values = [...state.partitions.keys()].map(measure.of);
   const highest = values.reduce((a, b) => Math.max(a, b), 0);
   heat = {...measure, top: Math.max(highest, 4 * sum(values) / values.length || 0)};
   $("heat-top").textContent = heat.format(heat.top);
 }
 
 function redrawWithStats() {
-  updateHeat();
   redrawAll = true;
   draw();
 }
@@ -652,9 +682,11 @@ $("colouring").addEventListener("change", redrawWithStats);
 
 // describeLoad returns the figures of a partition for people, or "" if there are none.
 function describeLoad(p) {
-  const load = stats.partitions.get(p.id);
-  if (!load) return "";
-  return `${formatRate(load.requests_per_second)} requests/s, ${formatCount(load.keys)} keys, ${formatBytes(load.bytes)}`;
+  const size = stats.partitions.get(p.id);
+  return [
+    hasLoad() && `${formatRate(measures.requests.of(p.id))} requests/s`,
+    size && `${formatCount(size.keys)} keys, ${formatBytes(size.bytes)}`,
+  ].filter(Boolean).join(", ");
 }
 
 const cells = new Map(); // by partition ID: its button in the grid
@@ -725,7 +757,7 @@ function drawCell(cell, p, flash) {
   const primaryLetter = el("b", "", p.primary_node ? letter(p.primary_node) : "!");
   const label = el("span", "no", String(partitionIndex(p.id)), primaryLetter);
   if (heat && p.primary_node) {
-    const value = stats.partitions.get(p.id)?.[heat.field] || 0;
+    const value = heat.of(p.id);
     cell.dataset.heat = value ? Math.max(1, Math.round(Math.sqrt(value / heat.top) * (heatLevels - 1))) : 0;
     cell.replaceChildren(label, el("span", "figure", heat.format(value)));
   } else {
@@ -834,3 +866,4 @@ $("find").addEventListener("submit", async e => {
 
 checkConnection();
 pollTables(redrawWithStats);
+pollLoad(redrawWithStats);

@@ -1,4 +1,4 @@
-// The list of tables. This module polls /tables, which also reports the load of partitions and nodes.
+// The list of tables. This module polls /tables, which also reports the sizes of partitions and the state of nodes.
 
 import {$, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, isRefusal} from "./common.js";
 import {browse, setTableNames} from "./keys.js";

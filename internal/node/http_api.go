@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"net"
 	"net/http"
 
@@ -8,6 +9,7 @@ import (
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/load"
 )
 
 // apiNode implements ckhttp.Node with a Node and its components.
@@ -39,6 +41,14 @@ func (a apiNode) Encoding() string { return a.Ownership.Encoding() }
 
 // Conflicts implements ckhttp.Node.
 func (a apiNode) Conflicts() []string { return a.Ownership.Conflicts() }
+
+// Load implements ckhttp.Node.
+func (a apiNode) Load(ctx context.Context) *load.Summary {
+	if m := a.Node.member.Load(); m != nil {
+		return m.summaries.Get(ctx)
+	}
+	return nil
+}
 
 // Ready implements ckhttp.Node.
 func (a apiNode) Ready() []ckhttp.Check { return a.Readiness.Ready() }

@@ -55,6 +55,7 @@ type member struct {
 	store      *raftstore.Store
 	leases     *lease.Leases
 	loads      *loadMonitor
+	summaries  *summaryCache
 	rebalancer *rebalance.Loop
 
 	peers        *directory

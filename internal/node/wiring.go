@@ -47,6 +47,7 @@ func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 	}
 	m.leases = m.newLeases()
 	m.loads = m.newLoadMonitor()
+	m.summaries = newSummaryCache(m.fetchLoadSummary)
 	m.rebalancer = m.newRebalancer()
 	m.committer = m.newCommitter(n.ctx)
 	m.lifecycleLog = &lifecycleLog{
@@ -92,6 +93,7 @@ func (n *Node) startMemberTasks(m *member) {
 	// The planner on the leader turns failures into commands. Each node proposes its own registration and departure.
 	n.startTask("rebalance", m.rebalancer.Run)
 	n.startTask("load", m.loads.Run)
+	n.startTask("load summary", m.summaries.Run)
 	n.startTask("register", func(ctx context.Context) error {
 		if !n.Stores.awaitOpen(ctx) {
 			return nil

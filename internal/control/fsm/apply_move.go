@@ -198,6 +198,7 @@ func (c Ack) applyRevoked(d *draft, p *topology.Partition) Outcome {
 	}
 	p = d.mutablePartition(c.Partition)
 	d.setPrimary(p, move.To)
+	p.HandoverReason = move.Reason
 	d.advanceMove(p, topology.MoveRevoked)
 	return changed()
 }

@@ -35,6 +35,7 @@ func (d *draft) clearPrimary(p *topology.Partition) {
 	}
 	p.Primary = ""
 	p.PrimaryIncarnation = 0
+	p.HandoverReason = ""
 }
 
 // failOver promotes the best in-sync replica on an active node, after the primary of p has failed. If there is none,

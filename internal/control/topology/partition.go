@@ -15,6 +15,9 @@ type Partition struct {
 	Primary string
 	// PrimaryIncarnation is the Node.Incarnation of the primary, or 0 if there is no primary.
 	PrimaryIncarnation uint64
+	// HandoverReason is the reason of the move that has started the current epoch, or "" if something else has, such as
+	// a failover. A node can apply all stages of a quick move together, and still has to show why the role has moved.
+	HandoverReason MoveReason `json:",omitempty"`
 	// Replicas includes the primary and is sorted by node ID.
 	Replicas []Replica
 	// Move is the move in progress, or nil. A partition has at most one move at a time.

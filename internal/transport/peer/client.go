@@ -87,6 +87,15 @@ func (c *Client) TakeLoad(ctx context.Context, addr string) (load.Sample, error)
 	return sample, err
 }
 
+// LoadSummary returns the load of the cluster, as the leader at addr describes it.
+func (c *Client) LoadSummary(ctx context.Context, addr string) (*load.Summary, error) {
+	summary := new(load.Summary)
+	if err := c.call(ctx, http.MethodGet, addr, pathSummary, nil, summary); err != nil {
+		return nil, err
+	}
+	return summary, nil
+}
+
 // WaitVersion returns nil once the node at addr has applied the version.
 func (c *Client) WaitVersion(ctx context.Context, addr string, version uint64) error {
 	return c.call(ctx, http.MethodGet, addr, pathWait+"?version="+strconv.FormatUint(version, 10), nil, nil)

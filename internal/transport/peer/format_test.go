@@ -59,6 +59,16 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 		Period: time.Second, PartitionCount: 16, Costs: map[int]float64{3: 40},
 		Keys: []load.Key{{Key: []byte("user:1"), Partition: 3, Load: 32}},
 	})
+	golden.JSON(t, "testdata/v11-load-summary.json", load.Summary{
+		WindowSeconds: 60, RequestsPerSecond: 9, Imbalance: 2, BalanceBy: "load", BalancedBy: "count",
+		Nodes:             []load.NodeLoad{{ID: "node-1", RequestsPerSecond: 9, ShareRatio: 2}},
+		BusiestPartitions: []load.PartitionLoad{{ID: "partition-1", Primary: "node-1", RequestsPerSecond: 9}},
+		PartitionRates:    []float64{0, 9},
+		Limit: &load.Limit{
+			Cause: load.CauseKey, Node: "node-1", Partition: "partition-1", RequestsPerSecond: 9, ShareRatio: 2,
+			KeyFraction: 0.75, Key: []byte("acme"),
+		},
+	})
 	golden.JSON(t, "testdata/v11-error.json", wireError{
 		Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2",
 	})

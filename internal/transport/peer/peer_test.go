@@ -61,6 +61,8 @@ func (h *fakeHandler) TakeLoad() load.Sample {
 	return load.Sample{Period: time.Second, PartitionCount: 16, Costs: map[int]float64{3: 40}}
 }
 
+func (h *fakeHandler) LoadSummary() (*load.Summary, error) { return nil, topology.ErrUnavailable }
+
 func (h *fakeHandler) Identity() peer.Identity {
 	return peer.Identity{NodeID: "node-1", Incarnation: 3}
 }

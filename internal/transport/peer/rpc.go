@@ -53,6 +53,9 @@ type Handler interface {
 	FailoverTiming(ctx context.Context, id failover.ID) (failover.Timing, error)
 	// TakeLoad returns the load that this node has counted since the previous call.
 	TakeLoad() load.Sample
+	// LoadSummary describes the load of the cluster. It returns topology.ErrUnavailable unless this node is the leader
+	// and has measured the load.
+	LoadSummary() (*load.Summary, error)
 	// Identity returns this node's identity.
 	Identity() Identity
 }

@@ -25,6 +25,7 @@ const (
 	pathServing  = "/serving"
 	pathFailover = "/failover"
 	pathLoad     = "/load"
+	pathSummary  = "/load/summary"
 
 	// maxBody limits the body of a request or response. Other nodes propose single commands, never
 	// rebalancing plans. The largest command holds one value of the replicated metadata in base64, which
@@ -50,6 +51,7 @@ func NewServer(p *Port, h Handler, logger *slog.Logger) *Server {
 	mux.HandleFunc("POST "+pathServing, jsonHandler(s.serving))
 	mux.HandleFunc("POST "+pathFailover, jsonHandler(s.failover))
 	mux.HandleFunc("POST "+pathLoad, jsonHandler(s.takeLoad))
+	mux.HandleFunc("GET "+pathSummary, jsonHandler(s.loadSummary))
 	s.http = &http.Server{
 		Handler:           mux,
 		ConnContext:       p.withCaller,
@@ -113,6 +115,10 @@ func (s *Server) failover(w http.ResponseWriter, r *http.Request) (any, error) {
 
 func (s *Server) takeLoad(http.ResponseWriter, *http.Request) (any, error) {
 	return s.handler.TakeLoad(), nil
+}
+
+func (s *Server) loadSummary(http.ResponseWriter, *http.Request) (any, error) {
+	return s.handler.LoadSummary()
 }
 
 // decodeRequest decodes a JSON body into v. It reads the whole body, because the HTTP server notices only after that

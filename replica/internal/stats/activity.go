@@ -16,10 +16,8 @@ const (
 
 // activity is the work that a node has done during a period.
 type activity struct {
-	period time.Duration
-	tables map[tableID]tableLoad
-	// partitions has the number of requests by partition index.
-	partitions  []int64
+	period      time.Duration
+	tables      map[tableID]tableLoad
 	logWrites   bucketCounts
 	writeStalls int64
 }
@@ -48,12 +46,6 @@ func (l *activity) subtract(earlier *activity) {
 			failures: table.failures - before.failures, latency: table.latency.minus(before.latency),
 		}
 	}
-	// After a split, the counters of the partitions have started again at zero.
-	if len(l.partitions) == len(earlier.partitions) {
-		for i, before := range earlier.partitions {
-			l.partitions[i] -= before
-		}
-	}
 	l.logWrites = l.logWrites.minus(earlier.logWrites)
 	l.writeStalls -= earlier.writeStalls
 }
@@ -61,20 +53,15 @@ func (l *activity) subtract(earlier *activity) {
 // totalLoad returns the load since the node has started.
 func (r *Reporter) totalLoad() *activity {
 	c := r.counters
-	partitions := *c.partitions.Load()
 	tables := c.latestTables().byName
 	total := &activity{
 		period:      r.server.Now(),
 		tables:      make(map[tableID]tableLoad, len(tables)),
-		partitions:  make([]int64, len(partitions)),
 		logWrites:   c.logWrites.counts(),
 		writeStalls: r.server.Storage().Stats().WriteStalls,
 	}
 	for _, table := range tables {
 		total.tables[table.id] = table.load()
-	}
-	for i := range partitions {
-		total.partitions[i] = partitions[i].Load()
 	}
 	return total
 }

@@ -147,10 +147,8 @@ type Counters struct {
 	self  string
 	meter *load.Meter
 	// tables caches the result of latestTables. tablesMu serializes its replacement.
-	tables   atomic.Pointer[counterSet]
-	tablesMu sync.Mutex
-	// partitions counts the requests other than watches, by partition index. A split replaces the slice.
-	partitions     atomic.Pointer[[]atomic.Int64]
+	tables         atomic.Pointer[counterSet]
+	tablesMu       sync.Mutex
 	logWrites      histogram
 	possibleLosses atomic.Int64
 }
@@ -175,7 +173,6 @@ type operationCounters struct {
 func NewCounters(view tablehost.View) *Counters {
 	c := &Counters{view: view, self: view.ID(), meter: view.Meter()}
 	c.tables.Store(&counterSet{topology: &topology.Topology{}, byName: map[string]*tableCounters{"": {}}})
-	c.partitions.Store(new([]atomic.Int64))
 	return c
 }
 
@@ -237,9 +234,6 @@ func (c *Counters) Finish(m *Measurement, op *tablestate.Operation, now time.Dur
 	if m.operation == operationTransact {
 		c.countOtherTables(m, op, failure, latency)
 	}
-	if m.operation != operationWatch {
-		c.countPartition(op.Request.Partition, op.Request.PartitionCount)
-	}
 	if m.isLoad(op.Request.Op, failure) {
 		c.countLoad(op.Request.Partition, op.Request.PartitionCount, loadKey(&op.Request))
 	}
@@ -252,7 +246,6 @@ func (c *Counters) CountCachedRead(read *protocol.CachedRead, latency time.Durat
 		operation = operationGetStale
 	}
 	c.table(read.Key.Table).count(operation, protocol.StatusOK, failureNone, latency)
-	c.countPartition(read.Partition, read.PartitionCount)
 	if !read.Stale {
 		key, _ := protocol.HashTag(read.Key.Name)
 		c.countLoad(read.Partition, read.PartitionCount, key)
@@ -288,19 +281,6 @@ func (c *Counters) countOtherTables(m *Measurement, op *tablestate.Operation, fa
 			counted = append(counted, table)
 			table.count(operationTransact, op.Response.Status, failure, latency)
 		}
-	}
-}
-
-// countPartition counts a request for its partition, unless its routing is wrong.
-func (c *Counters) countPartition(index, count int) {
-	partitions := c.partitions.Load()
-	if count > len(*partitions) && count == len(c.view.Topology().Partitions) {
-		grown := make([]atomic.Int64, count)
-		c.partitions.CompareAndSwap(partitions, &grown)
-		partitions = c.partitions.Load()
-	}
-	if count == len(*partitions) && index < count {
-		(*partitions)[index].Add(1)
 	}
 }
 

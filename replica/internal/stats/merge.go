@@ -91,7 +91,6 @@ func addPartitions(sums, partitions []api.PartitionStats) {
 			continue // The node has applied a split earlier than this one.
 		}
 		sum := &sums[partition.Index]
-		sum.RequestsPerSecond += partition.RequestsPerSecond
 		// During a change of the primary, two nodes may report the size.
 		sum.Keys = max(sum.Keys, partition.Keys)
 		sum.Bytes = max(sum.Bytes, partition.Bytes)

@@ -1,18 +1,13 @@
 package stats
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 )
-
-// hotPartitions is the number of partitions per node that have a series of their own.
-const hotPartitions = 5
 
 // Collect sends the current metrics. docs/alerts.md describes them.
 func (r *Reporter) Collect(out chan<- prometheus.Metric) {
@@ -22,7 +17,6 @@ func (r *Reporter) Collect(out chan<- prometheus.Metric) {
 	collectCopies(out, &status)
 	r.localMachines().collect(out)
 	r.collectStorage(out)
-	r.collectHotPartitions(out)
 }
 
 func (r *Reporter) engineStatus() (status engine.Status) {
@@ -156,25 +150,6 @@ func (r *Reporter) collectStorage(out metricWriter) {
 		stats.WriteStalls)
 	out.counter("replica_cache_hits_total", "Reads of a block that was in the cache.", stats.CacheHits)
 	out.counter("replica_cache_misses_total", "Reads of a block that was not in the cache.", stats.CacheMisses)
-}
-
-func (r *Reporter) collectHotPartitions(out metricWriter) {
-	recent := r.recentLoad()
-	for _, index := range busiest(recent.partitions, hotPartitions) {
-		out.gauge("replica_hot_partition_requests_per_second", "Recent request rate of this node's busiest partitions.",
-			recent.perSecond(recent.partitions[index]), "partition", topology.PartitionID(index))
-	}
-}
-
-// busiest returns the indexes of the highest positive counts, in descending order of the counts.
-func busiest(counts []int64, limit int) (indexes []int) {
-	for index, count := range counts {
-		if count > 0 {
-			indexes = append(indexes, index)
-		}
-	}
-	slices.SortStableFunc(indexes, func(a, b int) int { return cmp.Compare(counts[b], counts[a]) })
-	return indexes[:min(len(indexes), limit)]
 }
 
 // metricWriter emits the samples of one scrape. Its methods add the prefix "clusterkit_" to the name.

@@ -87,7 +87,7 @@ type nodeReport struct {
 	WindowSeconds float64       `json:"window_seconds"`
 	Node          api.NodeStats `json:"node"`
 	Tables        []tableReport `json:"tables"`
-	// Partitions has those that the node is the primary of, or has served requests for.
+	// Partitions has the sizes of those that the node is the primary of.
 	Partitions []api.PartitionStats `json:"partitions"`
 	// Copies has the learners of the node's primaries, and the snapshots of state machines that it receives.
 	Copies []api.CopyStats `json:"copies,omitempty"`
@@ -251,12 +251,8 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 	machines := r.localMachines()
 	report.Replicas = machines[request.Compare]
 	machineBytes := machines.addTo(&report)
-	for index, requests := range recent.partitions {
-		if requests > 0 {
-			partition := api.PartitionStats{Index: index, RequestsPerSecond: recent.perSecond(requests)}
-			report.Node.RequestsPerSecond += partition.RequestsPerSecond
-			report.Partitions = append(report.Partitions, partition)
-		}
+	for _, table := range recent.tables {
+		report.Node.RequestsPerSecond += recent.perSecond(table.reads + table.writes)
 	}
 	for index, tables := range sizes {
 		partition := api.PartitionStats{Index: index, Bytes: machineBytes[index]}

@@ -2,12 +2,12 @@ package stats
 
 import (
 	"math"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
@@ -48,13 +48,53 @@ func TestHistogram_Quantile(t *testing.T) {
 	}
 }
 
-func TestBusiest_IsBounded(t *testing.T) {
+func TestLoadKey_IsTheKeyOrItsTag(t *testing.T) {
 	t.Parallel()
-	counts := []int64{0, 5, 9, 1, 5}
-	if got := busiest(counts, 3); !slices.Equal(got, []int{2, 1, 4}) {
-		t.Errorf("busiest = %v, want [2 1 4]", got)
+	get := func(names ...string) (request protocol.Request) {
+		for _, name := range names {
+			request.Keys = append(request.Keys, protocol.Key{Table: "carts", Name: name})
+		}
+		return request
 	}
-	if got := busiest(counts, 9); len(got) != 4 {
-		t.Errorf("busiest = %v, want the 4 partitions with requests", got)
+	set := protocol.Write{Mutations: []protocol.Mutation{{Key: protocol.Key{Table: "carts", Name: "{acme}/a"}}}}
+	for _, test := range []struct {
+		request protocol.Request
+		want    string
+	}{
+		{get("ann"), "ann"},
+		{get("{acme}/a", "{acme}/b"), "acme"},
+		{get("ann", "bob"), ""},
+		{protocol.Request{Write: set}, "acme"},
+		{protocol.Request{Write: protocol.Write{Scope: protocol.Key{Table: "ledger", Name: "ann"}}}, "ann"},
+		{protocol.Request{Range: protocol.Range{Table: "carts", Prefix: "{acme}"}}, ""},
+	} {
+		if got := loadKey(&test.request); got != test.want {
+			t.Errorf("%+v: got %q, want %q", test.request, got, test.want)
+		}
+	}
+}
+
+func TestIsLoad_OmitsWorkThatShouldNotMoveRoles(t *testing.T) {
+	t.Parallel()
+	known, unknown := &tableCounters{id: tableID{name: "carts", created: 7}}, &tableCounters{}
+	for _, test := range []struct {
+		name      string
+		table     *tableCounters
+		operation operation
+		op        protocol.Op
+		failure   failure
+		want      bool
+	}{
+		{"scan", known, operationScan, protocol.OpScan, failureNone, true},
+		{"overloaded", known, operationSet, protocol.OpWrite, failureOverloaded, true},
+		{"denied", known, operationSet, protocol.OpWrite, failureDenied, false},
+		{"watch", known, operationWatch, protocol.OpChanges, failureNone, false},
+		{"backup", known, operationScan, protocol.OpExport, failureNone, false},
+		{"restore", unknown, operationSet, protocol.OpWrite, failureNone, false},
+	} {
+		m := Measurement{table: test.table, operation: test.operation}
+		if got := m.isLoad(test.op, test.failure); got != test.want {
+			t.Errorf("%s: got %t, want %t", test.name, got, test.want)
+		}
 	}
 }

@@ -1,0 +1,51 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/internal/load"
+)
+
+// maxListedBusiest limits how many of the busiest partitions status lists.
+const maxListedBusiest = 3
+
+// hasLoad reports whether the status shows the load. It is unknown without a leader, and an idle cluster has none.
+func (s statusJSON) hasLoad() bool { return s.Load != nil && s.Load.RequestsPerSecond > 0 }
+
+// printLoad prints the load of the cluster, its busiest partitions, and what keeps it uneven.
+func printLoad(out io.Writer, l *httpjson.Load) {
+	safePrintf(out, "load        %s requests/s (max %.2fx fair share); %s\n",
+		formatRate(l.RequestsPerSecond), l.Imbalance, describeBalancing(l))
+	var busiest []string
+	for _, p := range l.BusiestPartitions[:min(len(l.BusiestPartitions), maxListedBusiest)] {
+		busiest = append(busiest, fmt.Sprintf("%s (%s/s)", p.ID, formatRate(p.RequestsPerSecond)))
+	}
+	safePrintf(out, "busiest     %s\n", strings.Join(busiest, ", "))
+	if l.Limit != nil {
+		safePrintf(out, "limit       %s\nadvice      %s\n", l.Limit.Text, l.Limit.Advice)
+	}
+}
+
+func describeBalancing(l *httpjson.Load) string {
+	switch {
+	case l.BalanceBy == topology.BalanceByCount:
+		return "balancing by load is off"
+	case l.BalancedBy == topology.BalanceByLoad:
+		return "primaries follow the load"
+	}
+	return "primaries follow counts for now"
+}
+
+// formatNodeLoad returns the load of a node and its ratio to the node's share, or "-" for a node without a share.
+func formatNodeLoad(l *httpjson.Load, id string) string {
+	i := slices.IndexFunc(l.Nodes, func(n load.NodeLoad) bool { return n.ID == id })
+	if i < 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%s/s (%.2fx)", formatRate(l.Nodes[i].RequestsPerSecond), l.Nodes[i].ShareRatio)
+}
