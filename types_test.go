@@ -33,7 +33,7 @@ func TestAliases_DocumentEveryField(t *testing.T) {
 		"Topology": Topology{}, "Node": Node{}, "Partition": Partition{}, "Replica": Replica{}, "Move": Move{},
 		"Settings":        Settings{},
 		"NotPrimaryError": NotPrimaryError{}, "ReplicaState": ReplicaLearner, "Role": RoleNone,
-		"NodeIntent": NodeIntent(""), "Impairment": ImpairmentNone,
+		"NodeIntent": NodeIntent(""), "Impairment": ImpairmentNone, "Pin": PinNone, "BalanceBy": BalanceByLoad,
 	} {
 		fieldsByType[name] = exportedFields(reflect.TypeOf(value))
 	}
