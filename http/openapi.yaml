@@ -1107,7 +1107,7 @@ components:
                 to: {type: string}
                 role: {type: boolean}
                 stage: {enum: [prepare, revoke, settle]}
-                reason: {enum: [heal, balance, load, singleton, drain, stop, disk, manual, pin, split]}
+                reason: {enum: [heal, balance, load, work, singleton, drain, stop, disk, manual, pin, split]}
     Ready:
       type: object
       required: [ready, node_id, checks]
@@ -1160,7 +1160,7 @@ components:
       description: A route, job or state machine that no node serves, or a job, forward or state machine that keeps failing.
       required: [kind, node, text]
       properties:
-        kind: {type: string, enum: [undeclared, job_failing, disconnected, forwards_failing, machine_stopped, machine_copy_failing, machine_undeclared]}
+        kind: {type: string, enum: [undeclared, job_failing, job_suspended, disconnected, forwards_failing, machine_stopped, machine_copy_failing, machine_undeclared]}
         node: {type: string, description: The node that has the problem}
         workload_kind: {type: string, enum: [route, job, singleton]}
         name: {type: string, description: The name of the route or job or state machine}

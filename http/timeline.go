@@ -219,6 +219,11 @@ func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 		return "spreading the singletons"
 	case topology.ReasonLoad:
 		return "a node has more than its share of the load"
+	case topology.ReasonWork:
+		if n := t.Node(m.From); n != nil && n.IsSuspended() {
+			return "a job keeps failing on " + m.From
+		}
+		return m.To + " declares work that " + m.From + " does not"
 	case topology.ReasonDisk:
 		return m.From + " is short of disk space"
 	case topology.ReasonStop:

@@ -28,13 +28,14 @@
 //
 //	failover      mark failed incarnations down and promote replicas; never throttled
 //	placement     assign replicas to partitions that have none
-//	housekeeping  update flapping marks, announced restarts, pauses and node records
+//	housekeeping  update flapping marks, suspensions, announced restarts, pauses and node records
 //	moves         complete or abort the moves in flight
 //	handover      move primaries off nodes that drain, restart or flap; copies no data
 //	outages       copy partitions that have too few in-sync replicas to accept writes; throttled separately
 //	healing       restore the replica count, least replicated partition first; throttled
 //	drain         move replicas off draining nodes; throttled
 //	balance       even out replicas; throttled, and delayed to batch joins
+//	work          move primaries to replicas that declare more of the work, or on which no job keeps failing
 //	pins          return primary roles to the nodes on which an operator has pinned them
 //	singletons    even out the singletons, by moving the primary roles of their home partitions
 //	primaries     even out the load of the primaries, or their counts in an idle cluster; copies no data

@@ -53,8 +53,8 @@ func (in *Input) debounceUnreachable(n *topology.Node) (debounced topology.Node,
 }
 
 // planHandovers moves primaries off nodes that are draining, about to restart, flapping, unreachable or
-// impaired, and off damaged replicas. Each role goes to the in-sync replica with the fewest primaries for its
-// weight. A handover copies no data, so neither the copy limits nor a pause apply.
+// impaired, and off damaged replicas. Each role goes to the in-sync replica that fsm.BestPrimary
+// chooses. A handover copies no data, so neither the copy limits nor a pause apply.
 func planHandovers(in *Input, out *Output) []fsm.Command {
 	t := in.Topology
 	mustHandOver := make(map[string]bool)
@@ -96,8 +96,8 @@ func cannotWait(n *topology.Node) bool { return n.RestartTTL != 0 || n.Impaired(
 
 // successorPicker chooses new primaries. It counts its earlier choices to spread the roles evenly.
 type successorPicker struct {
-	topo      *topology.Topology
-	primaries map[string]int // planned number of primaries by node ID; computed on first use
+	topo    *topology.Topology
+	ranking fsm.Ranking // has the planned numbers of primaries; computed on first use
 }
 
 // handOver returns the command that moves the primary role of p to another in-sync replica. It returns
@@ -107,8 +107,8 @@ func (s *successorPicker) handOver(p *topology.Partition, reason topology.MoveRe
 	if to == nil {
 		return nil
 	}
-	s.primaries[p.Primary]--
-	s.primaries[to.ID]++
+	s.ranking.Primaries[p.Primary]--
+	s.ranking.Primaries[to.ID]++
 	return []fsm.Command{primaryMove(p, to.ID, reason)}
 }
 
@@ -116,11 +116,11 @@ func (s *successorPicker) handOver(p *topology.Partition, reason topology.MoveRe
 // in-sync replica that is not impaired. The role cannot bounce back, because no node picks an impaired one.
 // Likewise, a damaged primary accepts any replica that can serve all keys, and that replica picks no damaged one.
 func (s *successorPicker) pick(p *topology.Partition) *topology.Node {
-	if s.primaries == nil {
-		s.primaries = fsm.PrimaryCounts(s.topo)
+	if s.ranking.Primaries == nil {
+		s.ranking = fsm.NewRanking(s.topo)
 	}
 	primary, primaryNode := p.Replica(p.Primary), s.topo.Node(p.Primary)
-	return fsm.BestPrimary(s.topo, p, s.primaries, func(r *topology.Replica, n *topology.Node) bool {
+	return fsm.BestPrimary(s.topo, p, s.ranking, func(r *topology.Replica, n *topology.Node) bool {
 		switch {
 		case r.State != topology.ReplicaInSync || r == primary:
 			return false

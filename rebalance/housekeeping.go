@@ -24,10 +24,10 @@ const (
 	massFailurePause = 10 * time.Minute
 )
 
-// planHousekeeping returns the commands that update flapping marks, settings, intents, pauses, failed
+// planHousekeeping returns the commands that update flapping marks, suspensions, settings, intents, pauses, failed
 // copies and node records. None of them starts a move.
 func planHousekeeping(in *Input, out *Output) []fsm.Command {
-	cmds := planFlapMarks(in, out)
+	cmds := append(planFlapMarks(in, out), planSuspensions(in, out)...)
 	if in.Adopt != (topology.Settings{}) {
 		cmds = append(cmds, fsm.Configure{Settings: in.Adopt})
 	}

@@ -115,7 +115,7 @@ type factKind uint8
 const (
 	// factDown: the incarnation is committed as down.
 	factDown factKind = iota + 1
-	// factEmptyNode: the node is eligible for replicas but holds none.
+	// factEmptyNode: the node is eligible for replicas but holds none. A node that lacks work may be meant to stay so.
 	factEmptyNode
 	// factStage: the move with this Session is in this Stage.
 	factStage
@@ -150,6 +150,12 @@ const (
 	factStraggler
 	// factCooldown: the primary role of the partition has recently moved because of its load.
 	factCooldown
+	// factDeclared: the incarnation is active. Session is the number of workloads that it has declared.
+	factDeclared
+	// factVerdict: the reports of the nodes justify the start or the end of the suspension that factSuspended describes.
+	factVerdict
+	// factSuspended: the incarnation is suspended from Workload. Session is the Count of the suspension.
+	factSuspended
 )
 
 // fact is a condition whose age the planner needs to know. Facts are map keys, so a change to any field
@@ -161,6 +167,7 @@ type fact struct {
 	Partition   int
 	Session     uint64
 	Stage       topology.MoveStage
+	Workload    topology.Workload
 }
 
 func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Process()} }
@@ -217,6 +224,7 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		}
 	}
 	recordFastCopies(allNodes)
+	suitability := t.Suitability()
 	for _, n := range t.Nodes {
 		incarnation := n.Process()
 		if n.Flapping {
@@ -227,6 +235,7 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 			continue
 		}
 		record(activeFact(n))
+		record(declaredFact(n))
 		recordFastCopies(incarnation)
 		if n.Unreachable {
 			record(unreachableFact(n))
@@ -238,10 +247,11 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		if n.RestartTTL > 0 {
 			record(restartFact(n))
 		}
-		if !holdsReplicas[n.ID] && n.Eligible() {
+		if !holdsReplicas[n.ID] && n.Eligible() && suitability.GeneralShortfall(n) == 0 {
 			record(fact{Kind: factEmptyNode, Incarnation: incarnation})
 		}
 	}
+	recordSuspensions(t, record)
 	recordFlaps(m, next, t, now)
 	recordCooldowns(m, next, t, now)
 	return next

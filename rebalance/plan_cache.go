@@ -46,7 +46,9 @@ func (in *Input) dependsOnLoad() bool { return in.Topology.PrimariesFollowLoad |
 // isSteadyState reports whether m has no fact that indicates a failure or work in progress.
 func isSteadyState(m Memory) bool {
 	for f := range m {
-		if f.Kind != factLeading && f.Kind != factActive && f.Kind != factFastCopies && f.Kind != factCooldown {
+		switch f.Kind {
+		case factLeading, factActive, factDeclared, factFastCopies, factCooldown:
+		default:
 			return false
 		}
 	}

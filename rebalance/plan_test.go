@@ -192,8 +192,8 @@ func (sim *simCluster) ackHooks() bool {
 }
 
 // checkCopyLimits fails if the copies that plan started exceed a limit, together with those already in
-// flight. Slow copies do not count against healing or a stop, and the cluster's limit does not apply to a stop.
-// Retries of failed copies have their own limit, and so have the copies that end an outage.
+// flight. Slow copies do not count against healing, a full disk or a stop, and the cluster's limit does not apply to a
+// stop. Retries of failed copies have their own limit, and so have the copies that end an outage.
 func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 	sim.t.Helper()
 	sim.checkRoom(plan)
@@ -201,7 +201,8 @@ func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 	limits := in.computeCopyLimits()
 	isHealing := slices.ContainsFunc(plan, func(c fsm.Command) bool {
 		m, ok := c.(fsm.MoveStart)
-		return ok && (m.Reason == topology.ReasonHeal || m.Reason == topology.ReasonStop)
+		urgent := []topology.MoveReason{topology.ReasonHeal, topology.ReasonStop, topology.ReasonDisk}
+		return ok && slices.Contains(urgent, m.Reason)
 	})
 	outages := findOutages(&in)
 	endsOutages := slices.ContainsFunc(plan, func(c fsm.Command) bool {

@@ -92,6 +92,9 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 		}
 		n.UUID, n.Incarnation = "preview-"+n.ID, 1
 		n.Stores = fsm.EnabledStores(d.topo)
+		if peer := mostSuitableNode(d.topo); peer != nil {
+			n.Workloads, n.Tables = peer.Workloads, peer.Tables
+		}
 		if err := n.Validate(); err != nil {
 			return fmt.Errorf("add: %w", err)
 		}
@@ -118,6 +121,19 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 		}
 	}
 	return nil
+}
+
+// mostSuitableNode returns the active node that declares the most work, or nil. A dry run assumes that new nodes run
+// its program. Without declarations they would get no primaries.
+func mostSuitableNode(t *topology.Topology) (best *topology.Node) {
+	suitability := t.Suitability()
+	for _, n := range t.Nodes {
+		isBetter := best == nil || suitability.GeneralShortfall(n) < suitability.GeneralShortfall(best)
+		if n.State == topology.NodeActive && isBetter {
+			best = n
+		}
+	}
+	return best
 }
 
 // planAndApply runs the planner once, applies its commands and returns the moves that it started.
@@ -204,7 +220,7 @@ func describeConflicts(in *Input) []string {
 	if len(model.nodes) == 0 {
 		return []string{"no node may hold replicas: " + shortageAdvice(in.Topology)}
 	}
-	target := placement.Replicas(model.problem)
+	target := model.solve()
 	out := make([]string, 0, len(target.Conflicts))
 	for _, c := range target.Conflicts {
 		text := c.String()

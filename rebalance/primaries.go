@@ -2,6 +2,7 @@ package rebalance
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -85,14 +86,21 @@ func primaryCandidates(in *Input, model *placementModel, p *topology.Partition) 
 	candidates := make([]int32, 0, len(p.Replicas))
 	for _, r := range p.Replicas {
 		k, ok := model.index[r.Node]
-		if !ok || r.State != topology.ReplicaInSync || r.Damaged() {
-			continue
-		}
-		if n := model.nodes[k]; fsm.CanBecomePrimary(n) && !in.onProbation(n) {
+		if ok && in.mayTakeRole(&r, model.nodes[k]) {
 			candidates = append(candidates, k)
 		}
 	}
+	if primary := in.Topology.Node(p.Primary); primary != nil {
+		current := model.suitability.Shortfall(p, primary)
+		isLessSuitable := func(k int32) bool { return model.suitability.Shortfall(p, model.nodes[k]) > current }
+		candidates = slices.DeleteFunc(candidates, isLessSuitable)
+	}
 	return candidates
+}
+
+// mayTakeRole reports whether the replica r on the node n may get a primary role that could also stay where it is.
+func (in *Input) mayTakeRole(r *topology.Replica, n *topology.Node) bool {
+	return r.State == topology.ReplicaInSync && !r.Damaged() && fsm.CanBecomePrimary(n) && !in.onProbation(n)
 }
 
 // plan returns the next commands. isPending is true if it cannot tell yet, because a new leader has no loads.
@@ -194,12 +202,12 @@ func (b *primaryBalancer) commands(moves []primaries.Move, reason topology.MoveR
 
 // firstPrimaries chooses a primary among the given replicas of each partition that has none yet. It starts from the
 // ideal owners, and then evens out the counts. The result is -1 for a partition without replicas.
-func (m *placementModel) firstPrimaries(replicas [][]int32) []int32 {
+func (m *placementModel) firstPrimaries(t *topology.Topology, replicas [][]int32) []int32 {
 	problem := primaries.Problem{Weights: m.weights(), Partitions: make([]primaries.Partition, len(replicas))}
 	for i, nodes := range replicas {
 		p := primaries.Partition{Primary: m.problem.Primary[i], Load: 1}
 		if p.Primary < 0 {
-			p.Candidates = m.preferredAsPrimary(nodes)
+			p.Candidates = m.mostSuitable(t.Partitions[i], m.preferredAsPrimary(nodes))
 		}
 		for k, node := range p.Candidates {
 			if k == 0 || (m.problem.Ideal != nil && node == m.problem.Ideal[i]) {
@@ -237,6 +245,14 @@ func (m *placementModel) preferredAsPrimary(nodes []int32) []int32 {
 		return nodes
 	}
 	return preferred
+}
+
+// mostSuitable returns those of the nodes that have the lowest shortfall in p.
+func (m *placementModel) mostSuitable(p *topology.Partition, nodes []int32) []int32 {
+	shortfall := func(k int32) topology.Shortfall { return m.suitability.Shortfall(p, m.nodes[k]) }
+	return slices.DeleteFunc(slices.Clone(nodes), func(k int32) bool {
+		return slices.ContainsFunc(nodes, func(other int32) bool { return shortfall(other) < shortfall(k) })
+	})
 }
 
 // weights returns the weight of each of m.nodes.

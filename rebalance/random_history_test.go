@@ -46,6 +46,78 @@ func TestPlan_ConvergesAfterRandomOperations(t *testing.T) {
 	}
 }
 
+// The nodes run different programs, on some of which a job fails. The planner must converge, and must leave no primary
+// role on a node that a replica could replace with a more suitable one.
+func TestPlan_ConvergesWithRandomPrograms(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(90) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			h := &randomHistory{rng: rand.New(rand.NewPCG(seed, 3)), failing: make(map[int]bool), nodes: 4}
+			h.simCluster = newSimCluster(t, 1+h.rng.IntN(30), 1+h.rng.IntN(3), h.nodes)
+			for range 30 {
+				h.randomEvent()
+				h.randomProgramEvent(seed%3 == 0)
+				if seed%6 == 0 {
+					h.randomDiskEvent()
+				}
+				h.plan()
+				h.advance(suspensionDelay)
+				if h.rng.IntN(2) == 0 {
+					h.convergeWithFaults()
+					h.checkRolesFollowWork()
+				} else {
+					h.apply(h.plan().Commands...)
+				}
+			}
+			for i := range h.nodes {
+				if h.topo.Active(nodeID(i)) {
+					h.join(i) // A restart ends the suspensions, and declares nothing.
+				}
+			}
+			h.recoverAndCheck()
+		})
+	}
+}
+
+// randomProgramEvent lets a node declare more, or makes its jobs fail.
+func (h *randomHistory) randomProgramEvent(mayHaveData bool) {
+	i := h.rng.IntN(h.nodes)
+	if !h.topo.Active(nodeID(i)) {
+		return
+	}
+	workload := []topology.Workload{rooms, importJob, importJob, mailJob, billing}[h.rng.IntN(5)]
+	switch event := h.rng.IntN(6); {
+	case event == 0 && mayHaveData:
+		n := *h.topo.Node(nodeID(i))
+		n.Program = topology.ProgramStateful
+		h.apply(fsm.RegisterNode{Node: n})
+	case event == 1:
+		h.reportFailures(func(node, _ int) bool { return node == i })
+	default:
+		h.declare(i, workload)
+	}
+}
+
+// checkRolesFollowWork fails if a replica that could take a primary role is more suitable than the primary, although
+// the planner has finished.
+func (h *randomHistory) checkRolesFollowWork() {
+	h.t.Helper()
+	if r := h.topo.Rebalance; r == nil || !r.Done || h.topo.Pause != nil || h.plan().Wait > 0 {
+		return
+	}
+	suitability, in := h.topo.Suitability(), Input{Memory: h.memory}
+	for _, p := range h.topo.Partitions {
+		for _, r := range p.Replicas {
+			n, primary := h.topo.Node(r.Node), h.topo.Node(p.Primary)
+			if primary != nil && !hasPinnedPrimary(p) && in.mayTakeRole(&r, n) &&
+				suitability.Shortfall(p, n) < suitability.Shortfall(p, primary) {
+				h.t.Fatalf("%s stays on %s, although %s is more suitable", p.ID, p.Primary, n.ID)
+			}
+		}
+	}
+}
+
 // randomHistory drives a simCluster with random faults, operator actions and failing copies.
 type randomHistory struct {
 	*simCluster

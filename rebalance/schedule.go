@@ -166,10 +166,20 @@ func (s *scheduler) balance() bool {
 			s.dropSurplus(d, d.drop, topology.ReasonBalance)
 		case len(d.drop) > 0:
 			needsCopies = true
-			s.startCopy(s.allCopies, d, d.pickReplicaToDrop(d.drop), topology.ReasonBalance)
+			from := d.pickReplicaToDrop(d.drop)
+			s.startCopy(s.allCopies, d, from, s.balanceReason(d, from))
 		}
 	}
 	return needsCopies || len(s.cmds) > 0
+}
+
+// balanceReason returns ReasonWork if a replica leaves its node for more suitable ones, and otherwise ReasonBalance.
+func (s *scheduler) balanceReason(d replicaDiff, from string) topology.MoveReason {
+	shortfall := func(id string) topology.Shortfall { return s.model.suitability.Shortfall(d.Partition, s.topo.Node(id)) }
+	if slices.ContainsFunc(d.add, func(to string) bool { return shortfall(to) >= shortfall(from) }) {
+		return topology.ReasonBalance
+	}
+	return topology.ReasonWork
 }
 
 // pickReplicaToDrop returns the first node in drop that is not the primary, or else the primary.

@@ -26,15 +26,15 @@ func planHandoverCopies(in *Input) []fsm.Command {
 	}
 	model := newPlacementModel(in)
 	s := newScheduler(in, model, model.problem.Replicas)
-	primaries := fsm.PrimaryCounts(t)
+	ranking := fsm.NewRanking(t)
 	for _, p := range waiting {
 		if s.recentCopies.bySource[p.Primary] >= handoverSendLimit(in.limits, t, p) {
 			continue
 		}
-		for _, to := range successorsByPreference(t, p, primaries) {
+		for _, to := range successorsByPreference(t, p, ranking) {
 			if s.recentCopies.byTarget[to.ID] < in.limits.forNode(to) && s.hasRoom(to, p) {
 				s.addCopy(p, p.Primary, to.ID, topology.ReasonStop)
-				primaries[to.ID]++
+				ranking.Primaries[to.ID]++
 				break
 			}
 		}
@@ -60,7 +60,7 @@ func isReachingSuccessor(t *topology.Topology, p *topology.Partition) bool {
 }
 
 // successorsByPreference returns the nodes that lack p and can take over from its primary, best first.
-func successorsByPreference(t *topology.Topology, p *topology.Partition, primaries map[string]int) []*topology.Node {
+func successorsByPreference(t *topology.Topology, p *topology.Partition, ranking fsm.Ranking) []*topology.Node {
 	var nodes []*topology.Node
 	for _, n := range t.Nodes {
 		if p.Replica(n.ID) == nil && fsm.CanTakeOverFrom(n, t.Node(p.Primary)) {
@@ -69,9 +69,9 @@ func successorsByPreference(t *topology.Topology, p *topology.Partition, primari
 	}
 	slices.SortStableFunc(nodes, func(a, b *topology.Node) int {
 		switch {
-		case fsm.IsBetterPrimary(a, b, primaries):
+		case ranking.IsBetterPrimary(p, a, b):
 			return -1
-		case fsm.IsBetterPrimary(b, a, primaries):
+		case ranking.IsBetterPrimary(p, b, a):
 			return 1
 		}
 		return 0

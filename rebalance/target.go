@@ -19,6 +19,8 @@ type placementModel struct {
 	problem placement.Problem
 	usage   topology.DiskUsage // the scheduler adds the copies that it starts
 	byRoom  [2][]nodeRoom      // by watermark: the result of nodesByRoom before those copies
+
+	suitability topology.Suitability
 }
 
 // mayKeepReplicas reports whether a node is active and not draining, or is down but expected to return.
@@ -33,7 +35,7 @@ func mayKeepReplicas(in *Input, n *topology.Node) bool {
 // newPlacementModel returns the model for the nodes that may keep replicas.
 func newPlacementModel(in *Input) *placementModel {
 	t := in.Topology
-	m := &placementModel{index: make(map[string]int32), usage: t.DiskUsage()}
+	m := &placementModel{index: make(map[string]int32), usage: t.DiskUsage(), suitability: t.Suitability()}
 	slow := slowNodes(in)
 	for _, n := range t.Nodes {
 		if !mayKeepReplicas(in, n) {
@@ -60,7 +62,20 @@ func newPlacementModel(in *Input) *placementModel {
 	}
 	m.barNodesWithoutRoom(t)
 	m.barStatelessNodes(t)
+	m.constrainByWork(t)
 	return m
+}
+
+// solve returns the target replicas. If the nodes differ in their suitability, uneven replicas are intended, and the
+// solver's pins are not an operator's, so neither is a conflict.
+func (m *placementModel) solve() placement.Placement {
+	target := placement.Replicas(m.problem)
+	if !m.suitability.IsUniform() {
+		target.Conflicts = slices.DeleteFunc(target.Conflicts, func(c placement.Conflict) bool {
+			return c.Kind == placement.ReplicasUneven || c.Kind == placement.PinsShareZone
+		})
+	}
+	return target
 }
 
 // replicas returns the nodes that will hold p after its current move. If urgent is set, it does not wait
@@ -108,8 +123,8 @@ func (m *placementModel) barStatelessNodes(t *topology.Topology) {
 			continue
 		}
 		for _, p := range t.Partitions {
-			if !t.CanHold(p, n) {
-				m.bar(p, m.index[n.ID])
+			if k := m.index[n.ID]; !t.CanHold(p, n) && !slices.Contains(m.barred(p), k) {
+				m.bar(p, k)
 			}
 		}
 	}
@@ -121,6 +136,14 @@ func (m *placementModel) bar(p *topology.Partition, k int32) {
 		m.problem.Barred = make([][]int32, len(m.problem.Replicas))
 	}
 	m.problem.Barred[p.Index] = append(m.problem.Barred[p.Index], k)
+}
+
+// barred returns the nodes on which the solver may not place p.
+func (m *placementModel) barred(p *topology.Partition) []int32 {
+	if m.problem.Barred == nil {
+		return nil
+	}
+	return m.problem.Barred[p.Index]
 }
 
 // setIdealOwners computes each partition's ideal owner among the eligible nodes.
@@ -161,8 +184,8 @@ func planInitialPlacement(in *Input) []fsm.Command {
 		return nil
 	}
 	model.setIdealOwners(in)
-	placed := placement.Replicas(model.problem)
-	primaries := model.firstPrimaries(placed.Replicas)
+	placed := model.solve()
+	primaries := model.firstPrimaries(t, placed.Replicas)
 	var cmds []fsm.Command
 	for i, p := range t.Partitions {
 		if !placeable(p) || primaries[i] < 0 {
@@ -181,8 +204,8 @@ func planInitialPlacement(in *Input) []fsm.Command {
 }
 
 // planNewMoves starts moves toward the target placement, in this order: handovers, ending outages, healing,
-// freeing disks, draining, replica balancing and primary balancing. When nothing is left to do, it marks the rebalance
-// complete.
+// freeing disks, draining, replica balancing, following the work and primary balancing. When nothing is left to do,
+// it marks the rebalance complete.
 func planNewMoves(in *Input, out *Output) []fsm.Command {
 	cmds := append(planHandovers(in, out), planHandoverCopies(in)...)
 	pause := in.Topology.Pause
@@ -210,7 +233,7 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	}
 	model.setIdealOwners(in)
 	newSingletonSpread(in, model).reserveReplicas()
-	target := placement.Replicas(model.problem)
+	target := model.solve()
 	out.Conflicts = target.Conflicts
 	s := newScheduler(in, model, target.Replicas)
 	s.endOutages()
@@ -237,11 +260,17 @@ func (s *scheduler) planByPriority(out *Output) []fsm.Command {
 	if !pending {
 		pending = s.drain()
 	}
+	if s.awaitsDeclarations(out) {
+		return s.cmds
+	}
 	if !pending {
 		pending = s.balance()
 	}
+	if len(s.cmds) == 0 {
+		s.followWork()
+	}
 	// Balance primaries only after all replicas are in place, or they might have to move twice.
-	if pending || s.allCopies.total > 0 || slices.ContainsFunc(s.topo.Partitions, hasMove) {
+	if pending || len(s.cmds) > 0 || s.allCopies.total > 0 || slices.ContainsFunc(s.topo.Partitions, hasMove) {
 		return s.cmds
 	}
 	if returns := planPinReturns(s.in); len(returns) > 0 {

@@ -57,6 +57,9 @@ const (
 	ReasonLoad MoveReason = "load"
 	// ReasonSingleton moves a primary role, and with it a singleton, to a node that runs fewer singletons.
 	ReasonSingleton MoveReason = "singleton"
+	// ReasonWork moves a partition to a node that can do more of its work: the source does not declare a route, job or
+	// state machine that the target declares, or a job has kept failing on the source.
+	ReasonWork MoveReason = "work"
 	// ReasonDrain moves load off a node that is draining, about to restart, or flapping.
 	ReasonDrain MoveReason = "drain"
 	// ReasonStop moves a replica off a stopping node, because no other replica would keep the partition online.

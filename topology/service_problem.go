@@ -37,6 +37,9 @@ const (
 	ServiceUndeclared ServiceProblemKind = "undeclared"
 	// ServiceJobFailing means that a job or singleton keeps returning errors or panicking.
 	ServiceJobFailing ServiceProblemKind = "job_failing"
+	// ServiceJobSuspended means that a job or singleton kept failing on a node, so primary roles now prefer other
+	// nodes. It lasts until the node restarts, or the cluster tries it again. The other fields describe those failures.
+	ServiceJobSuspended ServiceProblemKind = "job_suspended"
 	// ServiceDisconnected means that a node cannot connect to an active node, so all calls to that node fail.
 	ServiceDisconnected ServiceProblemKind = "disconnected"
 	// ServiceForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
@@ -64,8 +67,8 @@ func (p ServiceProblem) String() string {
 	}
 	switch p.Kind {
 	case ServiceUndeclared:
-		return fmt.Sprintf("no node serves %v in %s: declare it on every node, such as %s, or finish the rollout",
-			p.Workload, where, p.Node)
+		return fmt.Sprintf("no node serves %v in %s: declare it on every node, such as %s, or finish the rollout; "+
+			"if that node should run no work, set its Options.ForwardOnly", p.Workload, where, p.Node)
 	case ServiceMachineUndeclared:
 		return fmt.Sprintf("no node serves state machine %q in %s: declare it on every node, such as %s, "+
 			"or finish the rollout", p.Machine, where, p.Node)
@@ -81,6 +84,9 @@ func (p ServiceProblem) String() string {
 			p.Node, p.Failures, p.Machine, where, cause)
 	case ServiceJobFailing:
 		return fmt.Sprintf("%v has failed %d times on %s, in %s: %s", p.Workload, p.Failures, p.Node, where, cause)
+	case ServiceJobSuspended:
+		return fmt.Sprintf("%v avoids %s, where it kept failing in %s: %s; fix the cause and restart %[2]s, "+
+			"or wait for the next try", p.Workload, p.Node, where, cause)
 	case ServiceDisconnected:
 		return fmt.Sprintf("%s cannot connect to %s, so those calls fail: open the RaftAddr of %[2]s to %[1]s",
 			p.Node, p.Peer)

@@ -46,7 +46,7 @@ groups:
           summary: "{{ $labels.job }}: {{ $labels.node }} is impaired ({{ $labels.reason }})"
           description: "The node has transferred its primary roles. Free disk space, or check the disk."
       - alert: ClusterKitJobFailing
-        expr: max by (job, name) (clusterkit_service_problems{kind="job_failing"}) > 0
+        expr: max by (job, name) (clusterkit_service_problems{kind=~"job_failing|job_suspended"}) > 0
         for: 2m
         labels: {severity: warning}
         annotations:

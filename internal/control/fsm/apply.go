@@ -60,6 +60,8 @@ type draft struct {
 	nodesCloned         bool           // whether next.Nodes is a private slice
 	partitionsCloned    bool           // whether next.Partitions is a private slice
 	cachedPrimaryCounts map[string]int // nil until primaryCounts is first called
+	// cachedSuitability is nil until ranking is first called, and again after a change of the nodes or a split.
+	cachedSuitability *topology.Suitability
 }
 
 func newDraft(t *topology.Topology, index uint64, timestamp int64) *draft {
@@ -162,6 +164,7 @@ func (d *draft) putNode(n *topology.Node) {
 
 // cloneNodes makes d.next.Nodes safe to modify.
 func (d *draft) cloneNodes() {
+	d.cachedSuitability = nil
 	if !d.nodesCloned {
 		d.next.Nodes = slices.Clone(d.next.Nodes)
 		d.nodesCloned = true

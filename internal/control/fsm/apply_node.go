@@ -118,6 +118,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Unreachable = false
 	n.Impairment = topology.ImpairmentNone
 	n.Problems = nil
+	n.Suspensions = nil
 	n.RecoveredIndex = 0
 	n.DamageFound = 0
 	n.DamageRepaired = 0
@@ -130,9 +131,10 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 func inheritOverrides(n, old *topology.Node) {
 	n.Intent = old.Intent
 	n.Flapping = old.Flapping
-	// A stuck disk can cost a node its lease. The process is still impaired when it registers again.
+	// A stuck disk can cost a node its lease. The process is still impaired or suspended when it registers again.
 	if n.Incarnation == old.Incarnation {
 		n.Impairment = old.Impairment
+		n.Suspensions = old.Suspensions
 	}
 	if old.WeightSet {
 		n.WeightSet = true

@@ -17,8 +17,20 @@ func PrimaryCounts(t *topology.Topology) map[string]int {
 	return counts
 }
 
+// Ranking compares nodes as primaries.
+type Ranking struct {
+	// Primaries is the number of primaries on each node, by node ID. A caller that makes several choices updates it.
+	Primaries map[string]int
+	// Suitability says which nodes can do the work of a partition.
+	Suitability topology.Suitability
+}
+
+// NewRanking returns the ranking of the nodes of t.
+func NewRanking(t *topology.Topology) Ranking {
+	return Ranking{Primaries: PrimaryCounts(t), Suitability: t.Suitability()}
+}
+
 // BestPrimary returns the best primary for p among the replicas that eligible accepts, or nil if it accepts none.
-// primaryCounts is the number of primaries on each node, as returned by [PrimaryCounts].
 //
 // The criteria, in order, are:
 //
@@ -26,10 +38,11 @@ func PrimaryCounts(t *topology.Topology) map[string]int {
 //  2. In a partition with damage, a disk that responds, and then a replica that is not damaged.
 //  3. A node that is not impaired.
 //  4. A node for which [CanBecomePrimary] is true.
-//  5. The fewest primaries relative to the node's weight.
-//  6. Replica order, rotated by the partition's index. The rotation spreads a failed node's partitions evenly.
+//  5. The node that can do the most of the partition's work; see [topology.Suitability].
+//  6. The fewest primaries relative to the node's weight.
+//  7. Replica order, rotated by the partition's index. The rotation spreads a failed node's partitions evenly.
 func BestPrimary(
-	t *topology.Topology, p *topology.Partition, primaryCounts map[string]int,
+	t *topology.Topology, p *topology.Partition, ranking Ranking,
 	eligible func(*topology.Replica, *topology.Node) bool,
 ) *topology.Node {
 	var best *topology.Node
@@ -44,7 +57,7 @@ func BestPrimary(
 		if order == 0 && best != nil && p.HasDamage() {
 			order = cmp.Compare(readabilityOf(r, n), readabilityOf(p.Replica(best.ID), best))
 		}
-		if best == nil || order > 0 || (order == 0 && IsBetterPrimary(n, best, primaryCounts)) {
+		if best == nil || order > 0 || (order == 0 && ranking.IsBetterPrimary(p, n, best)) {
 			best = n
 			bestPosition = r.Position
 		}
@@ -71,16 +84,19 @@ func readabilityOf(r *topology.Replica, n *topology.Node) readability {
 	return readsAllKeys
 }
 
-// IsBetterPrimary reports whether a is a strictly better primary than b, given equally up-to-date replicas.
-func IsBetterPrimary(a, b *topology.Node, primaryCounts map[string]int) bool {
+// IsBetterPrimary reports whether a is a strictly better primary of p than b, given equally up-to-date replicas.
+func (r Ranking) IsBetterPrimary(p *topology.Partition, a, b *topology.Node) bool {
 	if a.Impaired() != b.Impaired() {
 		return b.Impaired()
 	}
 	if CanBecomePrimary(a) != CanBecomePrimary(b) {
 		return CanBecomePrimary(a)
 	}
+	if order := cmp.Compare(r.Suitability.Shortfall(p, a), r.Suitability.Shortfall(p, b)); order != 0 {
+		return order < 0
+	}
 	// Compare (primaries+1)/weight by cross-multiplying. MaxPartitions * MaxWeight needs 36 bits, hence int64.
-	return int64(primaryCounts[a.ID]+1)*int64(b.Weight) < int64(primaryCounts[b.ID]+1)*int64(a.Weight)
+	return int64(r.Primaries[a.ID]+1)*int64(b.Weight) < int64(r.Primaries[b.ID]+1)*int64(a.Weight)
 }
 
 // CanBecomePrimary reports whether the node should be assigned new primary roles.

@@ -107,6 +107,9 @@ func checkNodes(t *topology.Topology, report reportFunc) {
 		if err := topology.ValidateProblems(n.ID, n.Problems); err != nil {
 			report("%w", err)
 		}
+		if err := topology.ValidateSuspensions(n.Suspensions); err != nil {
+			report("%w", err)
+		}
 		if !topology.IsValidImpairment(n.Impairment) {
 			report("node %s has impairment %.80q", n.ID, n.Impairment)
 		}

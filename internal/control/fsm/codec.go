@@ -125,6 +125,7 @@ var commandsByKind = map[string]Command{
 	"set_weight":       SetWeight{},
 	"expect_restart":   ExpectRestart{},
 	"remove_node":      RemoveNode{},
+	"set_suspension":   SetSuspension{},
 	"set_flapping":     SetFlapping{},
 	"pause_moves":      PauseMoves{},
 	"resume_moves":     ResumeMoves{},

@@ -46,6 +46,10 @@ func sampleCommands() []Command {
 		ExpectRestart{Node: "node-1", UUID: "u-1", TTL: 5 * time.Minute},
 		RemoveNode{Node: "node-1", UUID: "u-1", Force: true},
 		SetFlapping{Node: "node-1", UUID: "u-1", Flapping: true},
+		SetSuspension{Node: "node-1", Incarnation: 2, Suspension: topology.Suspension{
+			Workload: topology.Workload{Kind: topology.WorkloadJob, Name: "import"}, AllPartitions: true,
+			Partition: 1, Partitions: 2, Failures: 9, Error: "no volume", Count: 1, Ended: true,
+		}},
 		PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: "new switch", TTL: time.Hour}},
 		ResumeMoves{Session: 9},
 		ResetReplica{Partition: 1, Node: "node-1"},

@@ -106,9 +106,11 @@ type Node struct {
 	// Impairment is the fault that this incarnation has reported about itself. An impaired node is a primary only where
 	// no other node can be. While its disk is full, it gets no new replicas and loses those that stay out of sync.
 	Impairment Impairment `json:",omitempty"`
-	// Problems lists the jobs and the calls to other nodes that keep failing in this incarnation. No placement depends
-	// on them. See [Topology.ServiceProblems].
+	// Problems lists the jobs and the calls to other nodes that keep failing in this incarnation.
+	// See [Topology.ServiceProblems].
 	Problems []ServiceProblem `json:",omitempty"`
+	// Suspensions has the last suspension of this incarnation from each job that has kept failing in it.
+	Suspensions []Suspension `json:",omitempty"`
 	// CapacityBytes is the total size of the replicas that the node's tables can hold, or 0 if it is unknown. It
 	// excludes the space of other programs and the room for compactions. It survives a restart. See [Watermark].
 	CapacityBytes int64 `json:",omitempty"`

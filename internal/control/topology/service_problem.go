@@ -17,16 +17,20 @@ const (
 )
 
 // ServiceProblems returns the workloads and state machines that primaries do not declare, and then the problems that
-// the active nodes have reported, sorted by node. It omits failing calls to nodes that are down, because a failover
-// ends those.
+// the active nodes have reported and their suspensions, sorted by node. It omits failing calls to nodes that are down,
+// because a failover ends those.
 func (t *Topology) ServiceProblems() []ServiceProblem {
 	problems := append(t.undeclaredWorkloads(), t.undeclaredMachines()...)
 	for _, n := range t.Nodes {
+		if n.State != NodeActive {
+			continue
+		}
 		for _, p := range n.Problems {
-			if n.State == NodeActive && (p.Peer == "" || t.Active(p.Peer)) {
+			if p.Peer == "" || t.Active(p.Peer) {
 				problems = append(problems, p)
 			}
 		}
+		problems = append(problems, n.suspensionProblems()...)
 	}
 	return problems
 }
@@ -60,7 +64,7 @@ func (t *Topology) undeclared(w Workload) ServiceProblem {
 	for _, n := range t.Nodes {
 		lacks[n.ID] = !n.Declares(w)
 	}
-	return countPrimaries(ServiceProblem{Kind: ServiceUndeclared, Workload: w}, t.partitionsOf(w), lacks)
+	return countPrimaries(ServiceProblem{Kind: ServiceUndeclared, Workload: w}, t.PartitionsOf(w), lacks)
 }
 
 // undeclaredMachines returns the problems of the kind ServiceMachineUndeclared. A machine that no active node declares
@@ -103,8 +107,8 @@ func countPrimaries(problem ServiceProblem, partitions []*Partition, lacks map[s
 	return problem
 }
 
-// partitionsOf returns the partitions whose primaries run w.
-func (t *Topology) partitionsOf(w Workload) []*Partition {
+// PartitionsOf returns the partitions whose primaries run w. The caller must not modify the result.
+func (t *Topology) PartitionsOf(w Workload) []*Partition {
 	if w.Kind != WorkloadSingleton {
 		return t.Partitions
 	}

@@ -92,6 +92,7 @@ const (
 	ReasonLoad    = public.ReasonLoad
 	ReasonDrain   = public.ReasonDrain
 	ReasonStop    = public.ReasonStop
+	ReasonWork    = public.ReasonWork
 	ReasonDisk    = public.ReasonDisk
 	ReasonManual  = public.ReasonManual
 	ReasonPin     = public.ReasonPin
@@ -116,6 +117,7 @@ const (
 
 	ServiceUndeclared         = public.ServiceUndeclared
 	ServiceJobFailing         = public.ServiceJobFailing
+	ServiceJobSuspended       = public.ServiceJobSuspended
 	ServiceDisconnected       = public.ServiceDisconnected
 	ServiceForwardsFailing    = public.ServiceForwardsFailing
 	ServiceMachineStopped     = public.ServiceMachineStopped

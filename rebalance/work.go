@@ -1,0 +1,213 @@
+package rebalance
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+)
+
+// Primaries follow the work
+//
+// topology.Suitability ranks the nodes for each partition. Suppose that three workers declare a job, and ten web pods
+// do not. Three rules bring every partition to a worker:
+//
+//  1. A primary role moves to a more suitable in-sync replica, and balancing never gives it to a less suitable one.
+//  2. Balancing never takes the most suitable replica from a partition. That would undo the first rule.
+//  3. If no node declares data, the replicas themselves go to the most suitable nodes, because a move copies nothing.
+//
+// The last two are constraints for the solver, and not moves of their own, so the solver cannot work against them.
+
+const (
+	// declarationQuietPeriod is how long balancing waits after a node has started or declared something, while the
+	// nodes differ. A program may declare its jobs just after Start, and the first node to do so must not get all roles.
+	declarationQuietPeriod = 5 * time.Second
+	// maxConcentration keeps a canary from attracting the replicas of a whole cluster, and with them all its requests.
+	// Nodes attract replicas only if they are more than 1/maxConcentration of the nodes that declare any work.
+	maxConcentration = 5
+)
+
+// declaredFact changes whenever n starts or declares more.
+func declaredFact(n *topology.Node) fact {
+	return fact{Kind: factDeclared, Incarnation: n.Process(), Session: uint64(len(n.Workloads))}
+}
+
+// awaitsDeclarations reports whether the nodes differ in their suitability, and may be about to declare more.
+func (s *scheduler) awaitsDeclarations(out *Output) bool {
+	if s.in.SkipJoinDelay || s.model.suitability.IsUniform() {
+		return false
+	}
+	return slices.ContainsFunc(s.model.nodes, func(n *topology.Node) bool {
+		return n.State == topology.NodeActive && !n.Flapping &&
+			!s.in.hasHeldFor(declaredFact(n), declarationQuietPeriod, out)
+	})
+}
+
+// followWork moves primary roles to more suitable replicas. Unlike balancing, it does not wait for the copies of other
+// partitions, because the work is not being done meanwhile.
+func (s *scheduler) followWork() {
+	suitability := s.model.suitability
+	if suitability.IsUniform() {
+		return
+	}
+	leaving := make(map[int][]string, len(s.diffs))
+	for _, d := range s.diffs {
+		leaving[d.Index] = d.drop
+	}
+	budget := s.in.limits.cluster
+	for _, p := range s.topo.Partitions {
+		if p.Move != nil && p.Move.Reason == topology.ReasonWork {
+			budget--
+		}
+	}
+	ranking := fsm.NewRanking(s.topo)
+	for _, p := range s.topo.Partitions {
+		if budget <= 0 || p.Move != nil || p.Primary == "" || hasPinnedPrimary(p) {
+			continue
+		}
+		current := suitability.Shortfall(p, s.topo.Node(p.Primary))
+		to := fsm.BestPrimary(s.topo, p, ranking, func(r *topology.Replica, n *topology.Node) bool {
+			return suitability.Shortfall(p, n) < current && s.in.mayTakeRole(r, n) &&
+				!slices.Contains(leaving[p.Index], n.ID)
+		})
+		if to != nil {
+			ranking.Primaries[p.Primary]--
+			ranking.Primaries[to.ID]++
+			s.cmds = append(s.cmds, primaryMove(p, to.ID, topology.ReasonWork))
+			budget--
+		}
+	}
+}
+
+// workConstraints adds the rules 2 and 3 to a placement model. Its slices are indexed like placementModel.nodes.
+type workConstraints struct {
+	model *placementModel
+	// general has the shortfall of each node in every partition.
+	general []topology.Shortfall
+	// attracts reports whether rule 3 applies.
+	attracts bool
+	// common is the lowest general shortfall that enough nodes reach; see maxConcentration. A node with less is a canary.
+	common topology.Shortfall
+}
+
+// constrainByWork applies workConstraints to each partition that no operator has pinned. It must run after all other
+// constraints are in the model.
+func (m *placementModel) constrainByWork(t *topology.Topology) {
+	if m.suitability.IsUniform() || len(m.nodes) == 0 {
+		return
+	}
+	// One node with data ends rule 3 for all partitions. Otherwise each move could change whether the rule applies.
+	hasData := func(n *topology.Node) bool { return n.Program == topology.ProgramStateful }
+	c := workConstraints{model: m, attracts: !slices.ContainsFunc(t.Nodes, hasData)}
+	var working []topology.Shortfall
+	for k, n := range m.nodes {
+		c.general = append(c.general, m.suitability.GeneralShortfall(n))
+		if len(n.Workloads) > 0 {
+			working = append(working, c.general[k])
+		}
+	}
+	if len(working) > 0 {
+		slices.Sort(working)
+		c.common = working[len(working)/maxConcentration]
+	}
+	if m.problem.Pinned == nil {
+		m.problem.Pinned = make([][]int32, len(t.Partitions))
+	}
+	for _, p := range t.Partitions {
+		if len(m.problem.Pinned[p.Index]) == 0 {
+			c.constrain(p)
+		}
+	}
+}
+
+// constrain finds the highest shortfall that the replicas of p should have, and keeps a replica that is better still.
+func (c *workConstraints) constrain(p *topology.Partition) {
+	problem := &c.model.problem
+	shortfalls := c.shortfalls(p)
+	worst := slices.Max(shortfalls)
+	if slices.Min(shortfalls) == worst {
+		return
+	}
+	available := c.availableNodes(p)
+	limit := worst
+	if c.attracts {
+		for _, k := range available {
+			limit = min(limit, shortfalls[k]+max(0, c.common-c.general[k])) // A canary counts as a common node.
+		}
+	}
+	best := c.bestHolder(p, shortfalls)
+	if best >= 0 && problem.ReplicationFactor == 1 {
+		limit = min(limit, shortfalls[best]) // Unlike a pin, this lets the only replica move to an equal node.
+	}
+	if limit < worst {
+		c.confine(p, slices.DeleteFunc(available, func(k int32) bool { return shortfalls[k] > limit }))
+	}
+	if best >= 0 && shortfalls[best] < limit && len(problem.Pinned[p.Index]) == 0 {
+		problem.Pinned[p.Index] = []int32{best}
+	}
+}
+
+// shortfalls returns the shortfall of each node in p. The caller must not modify it.
+func (c *workConstraints) shortfalls(p *topology.Partition) []topology.Shortfall {
+	if !c.model.suitability.HasLocalShortfall(p) {
+		return c.general
+	}
+	shortfalls := make([]topology.Shortfall, len(c.model.nodes))
+	for k, n := range c.model.nodes {
+		shortfalls[k] = c.model.suitability.Shortfall(p, n)
+	}
+	return shortfalls
+}
+
+// availableNodes returns the nodes that hold p, and those that could get both a replica and the primary role.
+func (c *workConstraints) availableNodes(p *topology.Partition) []int32 {
+	problem := &c.model.problem
+	isTaken := make([]bool, len(c.model.nodes))
+	for _, k := range slices.Concat(problem.Replicas[p.Index], c.model.barred(p)) {
+		isTaken[k] = true
+	}
+	available := slices.Clone(problem.Replicas[p.Index])
+	for k, n := range c.model.nodes {
+		if !isTaken[k] && !problem.Nodes[k].Cordoned && fsm.CanBecomePrimary(n) {
+			available = append(available, c.model.index[n.ID])
+		}
+	}
+	return available
+}
+
+// bestHolder returns the most suitable node that holds p, or -1 if none does. The primary wins a tie.
+func (c *workConstraints) bestHolder(p *topology.Partition, shortfalls []topology.Shortfall) int32 {
+	best, primary := int32(-1), c.model.problem.Primary[p.Index]
+	for _, k := range c.model.problem.Replicas[p.Index] {
+		if best < 0 || shortfalls[k] < shortfalls[best] || (shortfalls[k] == shortfalls[best] && k == primary) {
+			best = k
+		}
+	}
+	return best
+}
+
+// confine puts as many replicas of p as possible on the given nodes. If they are too few, each of them gets one, and
+// the solver places the rest.
+func (c *workConstraints) confine(p *topology.Partition, nodes []int32) {
+	problem := &c.model.problem
+	holders := problem.Replicas[p.Index]
+	if len(nodes) < problem.ReplicationFactor {
+		others := slices.DeleteFunc(holders, func(k int32) bool { return slices.Contains(nodes, k) })
+		problem.Replicas[p.Index], problem.Pinned[p.Index] = slices.Concat(nodes, others), nodes
+		return
+	}
+	isAllowed := make([]bool, len(c.model.nodes))
+	for _, k := range nodes {
+		isAllowed[k] = true
+	}
+	problem.Replicas[p.Index] = slices.DeleteFunc(holders, func(k int32) bool { return !isAllowed[k] })
+	if problem.Barred != nil {
+		problem.Barred[p.Index] = nil // None of those nodes is allowed, so the loop bars them again.
+	}
+	for k, n := range c.model.nodes {
+		if !isAllowed[k] {
+			c.model.bar(p, c.model.index[n.ID])
+		}
+	}
+}
