@@ -78,8 +78,9 @@ func (c *ClusterKit) Route(
 }
 
 // RunOnPrimary runs job once for each partition, on the partition's primary. It does not block, and each
-// call of job has its own goroutine. Every node must declare the job under the same name, before or after
-// Start. A partition whose primary has not declared it does not run it.
+// call of job has its own goroutine. Declare the job under the same name on every node that can run it, before
+// or after Start. A partition whose primary has not declared it does not run it, so primary roles prefer the
+// nodes that have.
 //
 // The job must return when its context is canceled. That happens in these cases:
 //   - A planned move or a shutdown begins. The successor starts after the job has returned, or after its grace
@@ -94,7 +95,8 @@ func (c *ClusterKit) Route(
 //
 // If job returns an error or panics, the node logs that and calls it again, after a backoff that grows from
 // 100 ms to 30 s. If it returns nil, it runs again only after one of the cases above. A job that keeps failing
-// appears in Health.ServiceProblems on every node.
+// appears in Health.ServiceProblems on every node. If it fails in all partitions of one node for 30 s, and works
+// on other nodes, those partitions move.
 //
 // RunOnPrimary panics if job is nil, or if the name is invalid or taken; see [ClusterKit.Route].
 func (c *ClusterKit) RunOnPrimary(

@@ -283,6 +283,10 @@ func TestRoute_CanBeDeclaredAfterStart(t *testing.T) {
 			serve := func(w http.ResponseWriter, r *http.Request) { writeNodeID(ck, w, r) }
 			return ck.Route("late", queryKey, http.HandlerFunc(serve))
 		}
+		// Without a pause, the primary roles would follow the route to the first node that declares it.
+		if err := c.Node(0).Admin().PauseRebalancing(t.Context(), time.Hour, ""); err != nil {
+			t.Fatal(err)
+		}
 		c.Node(0).Mount(declare(c.Node(0)))
 		target := "/late?key=" + c.keyOn(1)
 		wantReply(t, c.send(0, "GET "+target, ""), 503, "does not declare this route")

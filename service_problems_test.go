@@ -54,11 +54,13 @@ func TestHealth_ShowsAFailingJobOnEveryNode(t *testing.T) {
 		for _, path := range []string{"/health/detailed", "/partitions/stats"} {
 			wantReply(t, c.send(0, "GET "+path, "", "Authorization: Bearer "+token), 200, "hunter2")
 		}
+		time.Sleep(65 * time.Second) // The singleton tries the other two nodes, and stays on the last.
 		for _, path := range []string{"/health/detailed", "/partitions/stats", "/nodes", "/cluster", "/timeline"} {
 			if got := c.send(0, "GET "+path, ""); strings.Contains(got.body, "hunter2") {
 				t.Errorf("GET %s shows the error to anyone", path)
 			}
 		}
+		wantReply(t, c.send(0, "GET /timeline", ""), 200, "a job keeps failing on node-1")
 		version := c.Node(0).Snapshot().Version
 		time.Sleep(40 * time.Second)
 		if got := c.Node(0).Snapshot().Version; got != version {
@@ -67,6 +69,8 @@ func TestHealth_ShowsAFailingJobOnEveryNode(t *testing.T) {
 
 		failuresLeft.Store(0)
 		time.Sleep(40 * time.Second)
+		c.wantProblems("avoids", "avoids")
+		time.Sleep(10 * time.Minute)
 		c.wantProblems()
 	})
 }

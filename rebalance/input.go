@@ -152,7 +152,7 @@ const (
 	factCooldown
 	// factDeclared: the incarnation is active. Session is the number of workloads that it has declared.
 	factDeclared
-	// factVerdict: the reports of the nodes justify the start or the end of the suspension that factSuspended describes.
+	// factVerdict: the reports justify the start or the end of a suspension. The fields are those of factSuspended.
 	factVerdict
 	// factSuspended: the incarnation is suspended from Workload. Session is the Count of the suspension.
 	factSuspended

@@ -222,7 +222,7 @@ func (s *jobSurvey) nextSuspension(n *topology.Node) (next topology.Suspension, 
 	if last := n.Suspension(s.job); last != nil {
 		next.Count = last.Count + 1
 		if !last.Ended {
-			// The node was given another partition for the one that it failed at. If that fails too, the node is to blame.
+			// Balancing has given the node another partition. If that fails too, the node is to blame.
 			hasSpread := next.AllPartitions || s.topo.SuspendedPartition(next) != s.topo.SuspendedPartition(*last)
 			next.AllPartitions = true
 			return next, hasSpread && !last.AllPartitions

@@ -56,7 +56,8 @@ func (sim *simCluster) runWith(fails fault, duration time.Duration) {
 }
 
 func (sim *simCluster) hasServiceProblem(kind topology.ServiceProblemKind) bool {
-	return slices.ContainsFunc(sim.topo.ServiceProblems(), func(p topology.ServiceProblem) bool { return p.Kind == kind })
+	isOfKind := func(p topology.ServiceProblem) bool { return p.Kind == kind }
+	return slices.ContainsFunc(sim.topo.ServiceProblems(), isOfKind)
 }
 
 func TestSuspension_RolesLeaveABrokenNodeUntilItRestarts(t *testing.T) {
@@ -150,7 +151,7 @@ func TestSuspension_OnePartitionOnEachNode(t *testing.T) {
 		changes := sim.roleChanges()
 		sim.runWith(poison, 3*time.Hour)
 		if moves := sim.topo.Partitions[4].Epoch - epoch; changes() > 0 || moves > 2*maxTries {
-			t.Errorf("%d replicas: the poison partition has moved %d times, and %d roles late", replicas, moves, changes())
+			t.Errorf("%d replicas: the partition has moved %d times, and %d roles late", replicas, moves, changes())
 		}
 
 		sim = newWorkCluster(t, 8, replicas, 8, importJob)

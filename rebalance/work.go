@@ -21,7 +21,7 @@ import (
 
 const (
 	// declarationQuietPeriod is how long balancing waits after a node has started or declared something, while the
-	// nodes differ. A program may declare its jobs just after Start, and the first node to do so must not get all roles.
+	// nodes differ. A program may declare its jobs just after Start, and the first to do so must not get all roles.
 	declarationQuietPeriod = 5 * time.Second
 	// maxConcentration keeps a canary from attracting the replicas of a whole cluster, and with them all its requests.
 	// Nodes attract replicas only if they are more than 1/maxConcentration of the nodes that declare any work.
@@ -87,7 +87,7 @@ type workConstraints struct {
 	general []topology.Shortfall
 	// attracts reports whether rule 3 applies.
 	attracts bool
-	// common is the lowest general shortfall that enough nodes reach; see maxConcentration. A node with less is a canary.
+	// common is the lowest general shortfall that enough nodes reach; see maxConcentration. A canary has less.
 	common topology.Shortfall
 }
 
