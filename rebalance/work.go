@@ -45,7 +45,7 @@ func (s *scheduler) awaitsDeclarations(out *Output) bool {
 }
 
 // followWork moves primary roles to more suitable replicas. Unlike balancing, it does not wait for the copies of other
-// partitions, because the work is not being done meanwhile.
+// partitions, because the work is not being done until then.
 func (s *scheduler) followWork() {
 	suitability := s.model.suitability
 	if suitability.IsUniform() {

@@ -275,7 +275,7 @@ func TestWork_RolloutDoesNotFlap(t *testing.T) {
 	}
 }
 
-func TestWork_PreviewAssumesThatANewNodeIsAWorker(t *testing.T) {
+func TestWork_PreviewAssumesThatAddedNodesAreWorkers(t *testing.T) {
 	t.Parallel()
 	sim := newWorkCluster(t, 12, 1, 3)
 	sim.declare(2, importJob)

@@ -65,11 +65,15 @@ func (s Suitability) HasLocalShortfall(p *Partition) bool { return s.local[p.Ind
 // IsUniform reports whether no node has a shortfall in any partition.
 func (s Suitability) IsUniform() bool { return len(s.general)+len(s.local) == 0 }
 
-// areActiveNodesAlike reports whether the active nodes have the same declarations, and no suspension is in effect.
+// mayRunWork reports whether the declarations of n say what the partitions should run. A node that only forwards
+// declares routes in order to forward them.
+func (n *Node) mayRunWork() bool { return n.State == NodeActive && !n.ForwardOnly }
+
+// areActiveNodesAlike reports whether the nodes that may run work have the same declarations, and none is suspended.
 func (t *Topology) areActiveNodesAlike() bool {
 	var first *Node
 	for _, n := range t.Nodes {
-		if n.State != NodeActive {
+		if !n.mayRunWork() {
 			continue
 		}
 		if first == nil {
@@ -127,15 +131,15 @@ func (s Suitability) addLocal(p *Partition, n *Node, amount Shortfall) {
 	s.local[p.Index][n.ID] += amount
 }
 
-// nodesLacking returns the nodes that do not declare a piece of work, or nil if no active node declares it. The
-// argument of declares is a position in t.Nodes.
+// nodesLacking returns the nodes that do not declare a piece of work, or nil if no node that may run it does.
+// The argument of declares is a position in t.Nodes.
 func (t *Topology) nodesLacking(declares func(i int) bool) []*Node {
 	var lacking []*Node
 	isWanted := false
 	for i, n := range t.Nodes {
 		if !declares(i) {
 			lacking = append(lacking, n)
-		} else if n.State == NodeActive {
+		} else if n.mayRunWork() {
 			isWanted = true
 		}
 	}

@@ -28,7 +28,12 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 		"a missing state machine": {
 			Node{}, Node{Tables: []string{"ledger"}}, []Shortfall{undeclaredWork, undeclaredWork},
 		},
-		"a suspension":                  {suspended(Suspension{AllPartitions: true}), Node{}, []Shortfall{suspendedJob, suspendedJob}},
+		"a suspension": {
+			suspended(Suspension{AllPartitions: true}), Node{}, []Shortfall{suspendedJob, suspendedJob},
+		},
+		"a route of a node that only forwards": {
+			Node{}, Node{Workloads: both[:1], ForwardOnly: true}, []Shortfall{0, 0},
+		},
 		"a suspension in one partition": {suspended(Suspension{Partition: 1}), Node{}, []Shortfall{0, suspendedJob}},
 		"a suspension that has ended":   {suspended(Suspension{Ended: true}), Node{}, []Shortfall{0, 0}},
 	} {
