@@ -34,6 +34,7 @@ var (
 type Options struct {
 	// MaxBytes limits the memory of the entries on this node. An entry counts as its key, its encoded value and
 	// 160 bytes of overhead. A larger value is returned, but not cached. It is required, and at least 1,024.
+	// During a move, the entries that wait for their next owner may take as much again, for a few seconds.
 	MaxBytes int64
 	// TTL is how long a value stays cached after its load has finished. Default: values do not expire.
 	TTL time.Duration

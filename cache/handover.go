@@ -16,6 +16,8 @@ import (
 const (
 	// copyWait is how long the misses of a new term wait for the copy. A large copy continues while they load.
 	copyWait = 250 * time.Millisecond
+	// copyTimeout limits a whole copy, on both nodes. It is half of the time that Stop has, which waits for the copies.
+	copyTimeout = 5 * time.Second
 	// offerTimeout is how long a node keeps the entries of an ended term while its successor does not ask for them.
 	offerTimeout = 2 * time.Second
 	// offerPollInterval is how often a stopping node checks whether its successors have all entries.
@@ -31,14 +33,21 @@ const (
 //     again after it has removed the key. If it succeeded in epoch 7, the offer therefore lacks the key.
 //   - Node-2 notes each Invalidate of epoch 8 until the copy ends, and skips those keys.
 //   - Nothing is copied unless the epochs are adjacent. A third node could have confirmed an Invalidate between them.
+//
+// If the partition moves on to node-3 during the copy, node-2 finishes its own copy before it offers epoch 8.
+//
+// A copy ends after copyTimeout, or when it has brought as many bytes as the new owner can cache. The old owner keeps
+// at most its own Options.MaxBytes in offers, on top of its shard.
 
 // inbox copies the entries of the terms that begin on this node. It is safe for concurrent use.
 type inbox struct {
 	host  tablehost.View
 	shard *shard
 	tasks *tasks.Group
-	// fetch returns the next entries of a term from its owner, or none at the end and after a failure.
-	fetch func(from route) []item
+	// maxBytes limits the entries of one copy.
+	maxBytes int64
+	// fetch returns the next entries of a term from its owner. It returns none at the end, and after a failure.
+	fetch func(ctx context.Context, from route) []item
 
 	mu sync.Mutex
 	// seen is the topology whose terms have been considered, or nil.
@@ -104,15 +113,7 @@ func (in *inbox) start(from route, into term) {
 		markReady := sync.OnceFunc(func() { close(c.ready) })
 		defer markReady()
 		defer time.AfterFunc(copyWait, markReady).Stop()
-		for items := in.fetch(from); len(items) > 0; items = in.fetch(from) {
-			in.mu.Lock()
-			for _, it := range items {
-				if !c.invalidated[it.id.key] {
-					in.shard.adopt(it, into)
-				}
-			}
-			in.mu.Unlock()
-		}
+		in.copyEntries(c, from, into)
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		delete(in.copies, into)
@@ -122,10 +123,31 @@ func (in *inbox) start(from route, into term) {
 	}
 }
 
+// copyEntries adds the entries of another node's term to the shard, until there are no more or a limit is reached.
+func (in *inbox) copyEntries(c *incomingCopy, from route, into term) {
+	ctx, cancel := context.WithTimeout(in.tasks.Context(), copyTimeout)
+	defer cancel()
+	for room := in.maxBytes; room > 0; {
+		items := in.fetch(ctx, from)
+		if len(items) == 0 {
+			return
+		}
+		in.mu.Lock()
+		for _, it := range items {
+			if room -= it.bytes(); room >= 0 && !c.invalidated[it.id.key] {
+				in.shard.adopt(it, into)
+			}
+		}
+		in.mu.Unlock()
+	}
+}
+
 // outbox holds the entries of the terms that have ended on this node. It is safe for concurrent use.
 type outbox struct {
 	host  tablehost.View
 	shard *shard
+	// maxBytes limits the entries of all offers together.
+	maxBytes int64
 
 	// mu is held during a scan of the shard.
 	mu     sync.Mutex
@@ -134,8 +156,10 @@ type outbox struct {
 
 type offer struct {
 	items []item
-	// touched is when the offer was made, or last asked for.
-	touched time.Time
+	// bytes is the size of items.
+	bytes int64
+	// made is when the offer was made. touched is when it was made, or last asked for.
+	made, touched time.Time
 }
 
 // collect takes the entries of ended terms from the shard, and frees those that no node will copy. It returns the
@@ -144,21 +168,37 @@ func (out *outbox) collect() int {
 	out.mu.Lock()
 	defer out.mu.Unlock()
 	t, self := out.host.Topology(), out.host.ID()
+	room := out.maxBytes
+	for _, o := range out.offers {
+		room -= o.bytes
+	}
 	out.shard.release(func(held term) bool { return held.hasEnded(t) }, func(ended term, it item) {
-		if !inherits(self, ended.epoch, t.Partitions[ended.partition]) {
+		if !mayHaveHeir(self, ended.epoch, t.Partitions[ended.partition]) || it.bytes() > room {
 			return
 		}
-		if out.offers[ended] == nil {
-			out.offers[ended] = new(offer)
+		o := out.offers[ended]
+		if o == nil {
+			o = new(offer)
+			out.offers[ended] = o
 		}
-		out.offers[ended].items = append(out.offers[ended].items, it)
+		o.items = append(o.items, it)
+		o.bytes += it.bytes()
+		room -= it.bytes()
 	})
 	now := time.Now()
 	for _, o := range out.offers {
-		o.touched = cmp.Or(o.touched, now) // The scan may have taken long.
+		o.made, o.touched = cmp.Or(o.made, now), cmp.Or(o.touched, now) // The scan may have taken long.
 	}
-	maps.DeleteFunc(out.offers, func(_ term, o *offer) bool { return now.Sub(o.touched) >= offerTimeout })
+	maps.DeleteFunc(out.offers, func(_ term, o *offer) bool {
+		return now.Sub(o.touched) >= offerTimeout || now.Sub(o.made) >= copyTimeout
+	})
 	return len(out.offers)
+}
+
+// mayHaveHeir reports whether another node may ask for the entries that a node had in an ended epoch of p. If p has
+// moved again since, the topology no longer shows who had the next epoch.
+func mayHaveHeir(owner string, epoch uint64, p *topology.Partition) bool {
+	return p.Epoch > epoch+1 || inherits(owner, epoch, p)
 }
 
 // take removes the next entries of a term that has ended, and returns them as a response. The last one has no entries.
@@ -173,12 +213,16 @@ func (out *outbox) take(ended term) response {
 	}
 	o.touched = time.Now()
 	r, taken := encodeItems(o.items, o.touched)
+	for _, it := range o.items[:taken] {
+		o.bytes -= it.bytes()
+	}
 	clear(o.items[:taken])
 	o.items = o.items[taken:]
 	return r
 }
 
-// flush waits until the successors have copied all ended terms or have stopped asking, or until ctx is done.
+// flush waits until the successors have copied all ended terms or have stopped asking, or until ctx is done. It
+// waits at most copyTimeout for each term.
 func (out *outbox) flush(ctx context.Context) {
 	for out.collect() > 0 && wakeup.Sleep(ctx, offerPollInterval) {
 	}

@@ -10,7 +10,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/internal/util/tasks"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -66,6 +68,142 @@ func TestHandover_DeploymentsKeepTheCacheWarm(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHandover_RestartOfEveryNodeLoadsFewKeysAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const keys = 300
+		var loads atomic.Int64
+		c := newCluster(t, testOptions, func(context.Context, string) (bool, error) {
+			loads.Add(1)
+			return true, nil
+		}, func(_ int, o *clusterkit.Options) { o.Volatile = true })
+		readAll := func(node int) {
+			for i := range keys {
+				c.expect(node, fmt.Sprint(i), true)
+			}
+		}
+		readAll(0)
+		for node := range c.Len() {
+			must(t, c.Stop(node))
+			readAll((node + 1) % c.Len())
+			c.Restart(node)
+			c.WaitHealthy()
+			readAll(node)
+		}
+		if again := loads.Load() - keys; again > keys*3/10 {
+			t.Errorf("%d keys took %d more loads, want at most 0.3 for each", keys, again)
+		}
+	})
+}
+
+func TestHandover_FollowsMovesInQuickSuccession(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, testOptions, countingLoader(0))
+		key := keyOwnedBy(t, c.Node(2))
+		c.expect(1, key, 1) // It opens the connection.
+		// The request of node 1 reaches node 2 after the key has moved on, and later than a Get would wait.
+		simnet.Of(c.Cluster).Cut("10.0.0.2", "10.0.0.3")
+		c.move(key, 1)
+		c.move(key, 0)
+		time.Sleep(700 * time.Millisecond)
+		c.Heal()
+		s := c.App(0).service
+		c.await("the copy", func() bool { return s.inbox.pending(s.locate(key).term) == nil })
+		c.expect(0, key, 1)
+	})
+}
+
+// fixedView is the view of node "a", whose topology the test sets.
+type fixedView struct {
+	tablehost.View
+	topology *topology.Topology
+}
+
+func (*fixedView) ID() string                     { return "a" }
+func (v *fixedView) Topology() *topology.Topology { return v.topology }
+
+// numberedItem returns an item of 1,000 bytes.
+func numberedItem(number int) item {
+	const keyBytes = 8
+	return item{id: entryID{key: fmt.Sprintf("%08d", number)}, value: make([]byte, 1000-entryOverhead-keyBytes)}
+}
+
+func TestHandover_CopyEndsAtItsLimits(t *testing.T) {
+	const batchDelay = 100 * time.Millisecond
+	for name, test := range map[string]struct {
+		maxBytes int64
+		entries  int
+		duration time.Duration
+	}{
+		"bytes": {25_000, 25, 3 * batchDelay},
+		"time":  {1 << 20, 490, copyTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				in := &inbox{
+					shard: newShard(testOptions, new(counters)), tasks: tasks.NewGroup(clusterkit.ErrStopped),
+					maxBytes: test.maxBytes,
+				}
+				defer in.shard.close()
+				defer in.tasks.Close()
+				sent := 0
+				in.fetch = func(ctx context.Context, _ route) (items []item) { // The old owner never runs out.
+					if wakeup.Sleep(ctx, batchDelay+time.Microsecond) && sent < 1000 {
+						for range 10 {
+							items = append(items, numberedItem(sent))
+							sent++
+						}
+					}
+					return items
+				}
+				began := time.Now()
+				in.copyEntries(new(incomingCopy), route{}, term{epoch: 2})
+				entries, duration := in.shard.entries.EstimatedSize(), time.Since(began).Truncate(time.Millisecond)
+				if entries != test.entries || duration != test.duration {
+					t.Errorf("copied %d entries in %v, want %d in %v", entries, duration, test.entries, test.duration)
+				}
+			})
+		})
+	}
+}
+
+func TestHandover_OffersEndAtTheirLimits(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const maxEntries = 10_000
+		moved := []*topology.Partition{{Primary: "b", Epoch: 2}, {Primary: "b", Epoch: 2}}
+		out := &outbox{
+			host:  &fixedView{topology: &topology.Topology{Partitions: moved}},
+			shard: newShard(Options{MaxBytes: 64 << 20}, new(counters)), maxBytes: maxEntries * 1000,
+			offers: make(map[term]*offer),
+		}
+		defer out.shard.close()
+		offered := 0
+		for partition := range moved { // The shard fills up again, and loses another partition.
+			ended := term{partition: partition, epoch: 1}
+			for i := range maxEntries * 2 / 3 {
+				out.shard.adopt(numberedItem(i), ended)
+			}
+			out.collect()
+			offered += len(out.offers[ended].items)
+		}
+		if offered != maxEntries {
+			t.Errorf("the offers have %d entries, want %d", offered, maxEntries)
+		}
+
+		var successor sync.WaitGroup
+		defer successor.Wait()
+		successor.Go(func() { // It is slow, but never stops asking.
+			for len(out.take(term{epoch: 1})) > 1 {
+				time.Sleep(offerTimeout / 2)
+			}
+		})
+		began := time.Now()
+		out.flush(t.Context())
+		if waited := time.Since(began); waited != copyTimeout {
+			t.Errorf("a stopping node has waited %v, want %v", waited, copyTimeout)
+		}
+	})
 }
 
 func TestHandover_SkipsAKeyThatIsInvalidatedDuringTheCopy(t *testing.T) {

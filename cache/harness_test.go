@@ -77,6 +77,16 @@ func (c cluster[V]) expect(node int, key string, want V) {
 	}
 }
 
+// await returns when the condition holds.
+func (c cluster[V]) await(what string, condition func() bool) {
+	c.t.Helper()
+	for deadline := time.Now().Add(time.Minute); !condition(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			c.t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
 // startMove asks the cluster to make a node the owner of a key.
 func (c cluster[V]) startMove(key string, to int) error {
 	node := c.Node(to)

@@ -12,6 +12,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
@@ -67,18 +68,50 @@ func (h *history) record(key string, called int64, input any) {
 
 func randomKey(random *rand.Rand) string { return fmt.Sprint("key-", random.IntN(6)) }
 
+// invalidate calls Invalidate, and reports whether it has succeeded. A failed call promises nothing.
+func (h *history) invalidate(ctx context.Context, cache *Cache[int64], key string) bool {
+	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	called := h.clock.Add(1)
+	if cache.Invalidate(ctx, key) != nil {
+		return false
+	}
+	h.record(key, called, invalidateCalledAt(called))
+	return true
+}
+
+// startCallers starts three callers on each node. The result stops them.
+func (h *history) startCallers(c cluster[int64], seed uint64) (stop func()) {
+	var callers sync.WaitGroup
+	ctx, cancel := context.WithCancel(c.t.Context())
+	for i := range 9 {
+		callers.Go(func() { h.runCaller(ctx, c, i%3, rand.New(rand.NewPCG(seed, uint64(i+1)))) })
+	}
+	return func() {
+		cancel()
+		callers.Wait()
+	}
+}
+
+// check fails if a Get has returned an invalidated value.
+func (h *history) check(t *testing.T) {
+	t.Helper()
+	for key, operations := range h.byKey {
+		result := porcupine.CheckOperationsTimeout(freshnessModel, operations, time.Minute)
+		if result != porcupine.Ok {
+			t.Errorf("the %d operations on %s are %s", len(operations), key, result)
+		}
+	}
+}
+
 func (h *history) runCaller(ctx context.Context, c cluster[int64], node int, random *rand.Rand) {
 	for wakeup.Sleep(ctx, time.Duration(random.IntN(40))*time.Millisecond) {
 		key := randomKey(random)
-		called := h.clock.Add(1)
 		if random.IntN(5) == 0 {
-			attempt, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-			if c.App(node).Invalidate(attempt, key) == nil { // A failed call promises nothing.
-				h.record(key, called, invalidateCalledAt(called))
-			}
-			cancel()
+			h.invalidate(ctx, c.App(node), key)
 			continue
 		}
+		called := h.clock.Add(1)
 		value, err := c.App(node).Get(c.t.Context(), key)
 		if err != nil {
 			c.t.Errorf("Get on node %d: %v", node, err)
@@ -145,24 +178,56 @@ func TestHistories_NoGetReturnsAnInvalidatedValue(t *testing.T) {
 					options = append(options, serveWithoutQuorum)
 				}
 				c := newCluster(t, testOptions, h.load, options...)
-				var callers sync.WaitGroup
-				defer callers.Wait()
-				ctx, cancel := context.WithCancel(t.Context())
-				defer cancel()
-				for i := range 9 {
-					callers.Go(func() { h.runCaller(ctx, c, i%3, rand.New(rand.NewPCG(seed, uint64(i+1)))) })
-				}
+				defer h.startCallers(c, seed)()
 				injectFaults(c, rand.New(rand.NewPCG(seed, 0)))
 			})
 			if h.hits < 500 || h.invalidations < 200 {
 				t.Errorf("the history has only %d hits and %d invalidations", h.hits, h.invalidations)
 			}
-			for key, operations := range h.byKey {
-				result := porcupine.CheckOperationsTimeout(freshnessModel, operations, time.Minute)
-				if result != porcupine.Ok {
-					t.Errorf("the %d operations on %s are %s", len(operations), key, result)
-				}
-			}
+			h.check(t)
 		})
 	}
+}
+
+// moveAndInvalidate moves a key to a node, and invalidates it there as soon as that node owns it. It reports whether
+// the node was still copying the entries of the previous owner.
+func (h *history) moveAndInvalidate(c cluster[int64], key string, to int) bool {
+	if c.startMove(key, to) != nil {
+		return false // The node is the owner already, or has not seen the last move yet.
+	}
+	s := c.App(to).service
+	c.await("the move", func() bool { return s.locate(key).owner == s.host.ID() })
+	isCopying := s.inbox.pending(s.locate(key).term) != nil
+	return h.invalidate(c.t.Context(), c.App(to), key) && isCopying
+}
+
+// The network is slow, so that invalidations, splits and further moves meet the copies.
+func TestHistories_InvalidateHoldsAcrossHandovers(t *testing.T) {
+	t.Parallel()
+	h := &history{byKey: make(map[string][]porcupine.Operation)}
+	duringCopies := 0
+	bubble.Test(t, func(t *testing.T) {
+		c := newCluster(t, testOptions, h.load)
+		admin := c.Node(0).Admin()
+		must(t, admin.PauseRebalancing(t.Context(), time.Hour, ""))
+		simnet.Of(c.Cluster).SetDelay(5*time.Millisecond, 5*time.Millisecond)
+		defer h.startCallers(c, 1)()
+		random := rand.New(rand.NewPCG(1, 0))
+		for round := range 30 {
+			key, first := randomKey(random), random.IntN(3)
+			for step := range 3 {
+				if h.moveAndInvalidate(c, key, (first+step)%3) {
+					duringCopies++
+				}
+			}
+			if round == 15 {
+				c.await("the split", func() bool { return admin.SplitPartitions(t.Context(), 12) == nil })
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+	if duringCopies < 20 || h.hits < 200 {
+		t.Errorf("the history has only %d invalidations during a copy, and %d hits", duringCopies, h.hits)
+	}
+	h.check(t)
 }

@@ -66,8 +66,10 @@ func newService(node *clusterkit.ClusterKit, name string, options Options, typeH
 		load: load, options: options, counters: &s.counters,
 		logger: s.host.Logger().With("cache", name), workers: newWorkers(), slots: slots{limit: options.MaxLoads},
 	}
-	s.inbox = &inbox{host: s.host, tasks: s.tasks, fetch: s.fetch, copies: make(map[term]*incomingCopy)}
-	s.outbox = &outbox{host: s.host, offers: make(map[term]*offer)}
+	s.inbox = &inbox{
+		host: s.host, tasks: s.tasks, maxBytes: options.MaxBytes, fetch: s.fetch, copies: make(map[term]*incomingCopy),
+	}
+	s.outbox = &outbox{host: s.host, maxBytes: options.MaxBytes, offers: make(map[term]*offer)}
 	return s
 }
 
@@ -230,10 +232,10 @@ func (s *service) call(ctx context.Context, nodeID string, lane int, req request
 	return client.Call(ctx, lane, req.encode())
 }
 
-// fetch returns the next entries of a term that has ended on another node.
-func (s *service) fetch(from route) []item {
-	ctx := s.tasks.Context()
-	for attempt := 1; attempt <= moveAttempts; attempt++ {
+// fetch returns the next entries of a term that has ended on another node. It waits until ctx is done if that node
+// has not seen the end yet, or is still copying the term itself.
+func (s *service) fetch(ctx context.Context, from route) []item {
+	for attempt := 1; ctx.Err() == nil; attempt++ {
 		requested := time.Now()
 		r := s.ask(ctx, from.owner, copyLane, fetchRequest(from.term))
 		if r.status() == statusOK {

@@ -42,6 +42,9 @@ type item struct {
 	expires time.Time
 }
 
+// bytes returns the size of the item, as Options.MaxBytes counts it.
+func (it item) bytes() int64 { return entryOverhead + int64(len(it.id.key)) + int64(len(it.value)) }
+
 type entry struct {
 	term     term
 	response response
