@@ -60,8 +60,8 @@ type Node interface {
 	Certificates() map[string]time.Duration
 	// CollectStores sends the metrics of the node's caches and tables.
 	CollectStores(chan<- prometheus.Metric)
-	// Load returns the leader's summary of the load, or nil if no leader has provided one recently. It waits for a
-	// fraction of a second at most. The caller must not modify the result.
+	// Load returns the leader's summary of the load, or nil if no leader has provided one recently. It waits for
+	// another node only for a fraction of a second. The caller must not modify the result.
 	Load(context.Context) *load.Summary
 	// Tables returns the size and the load of the cluster's tables. It waits for the other nodes for a
 	// bounded time. The caller must not modify the result.

@@ -91,7 +91,7 @@ func newShopNode() *shopNode {
 	f.failovers = earlier.failovers
 	f.failNode("node-5", topology.DownCrash, crashTiming)
 	f.keys = serveShopKeys
-	round := load.Round{Keys: []load.Key{{Key: []byte("<b>acme</b>"), Partition: 21, Load: 0.8 * shopRate(21)}}}
+	round := load.Round{Keys: []load.Key{{Key: []byte("acme"), Partition: 21, Load: 0.8 * shopRate(21)}}}
 	for i := range f.Topology().Partitions {
 		round.Rates = append(round.Rates, shopRate(i))
 	}
@@ -207,13 +207,16 @@ func TestPage_NamesTheBusiestKeyOnlyWithAToken(t *testing.T) {
 	page.await(shows("#limit", "partition-21 alone gives") + " && " + shows("#limit", "one key has about 80 %"))
 	page.browse("carts")
 	page.unlock("secret")
-	page.await(shows("#limit", `the key "<b>acme</b>" has about 80 %`))
+	page.await(shows("#limit", `the key "acme" has about 80 %`))
 }
 
 func TestPage_ShowsLoadWithoutTables(t *testing.T) {
 	browser := newChromium(t)
-	pageURL, _ := serveDashboard(t, newTestHandler(newShopNode().fakeNode))
+	f := newShopNode().fakeNode
+	f.load.Limit.Node = "<b>markup</b>"
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
 	page := browser.open(pageURL)
+	page.await(shows("#limit", "gives <b>markup</b>"))
 	page.await(shows("#tiles", "Load, last minute") + " && " + shows(`#grid [data-id="partition-21"]`, "4,400/s"))
 	page.await(`document.querySelectorAll("#nodes .rate").length === 5`)
 	page.checkFits()

@@ -345,7 +345,9 @@ const hasLoad = () => load.summary !== null && (hasTables() || load.summary.requ
 const activeWeight = () => sum(activeNodes().map(n => n.weight));
 
 function drawTiles(replicas, states) {
-  const loadTiles = hasTables() ? [requestsTile(), dataTile()] : [primariesTile(replicas)];
+  const loadTiles = hasTables() ? [dataTile()] : [primariesTile(replicas)];
+  // The load includes the requests of tables, so they get a tile of their own only without it, or to show errors.
+  if (hasTables() && (!hasLoad() || tablesTotal("errors_per_second"))) loadTiles.unshift(requestsTile());
   if (hasLoad()) loadTiles.unshift(loadTile());
   $("tiles").replaceChildren(nodesTile(), partitionsTile(states), ...loadTiles, leaderTile(), failoverTile());
 }
@@ -356,7 +358,7 @@ function loadTile() {
     title: "Load, last minute",
     value: formatRate(rate),
     unit: "requests/s",
-    note: rate ? `busiest node has ${imbalance.toFixed(2)}× its share` : "idle",
+    note: rate ? `busiest node: ${imbalance.toFixed(2)}× its share` : "idle",
     severity: limit ? "warn" : "",
   });
   element.title = "the requests that primaries serve for routes, tables, caches and state machines, and reported costs";

@@ -45,7 +45,7 @@ func (a apiNode) Conflicts() []string { return a.Ownership.Conflicts() }
 // Load implements ckhttp.Node.
 func (a apiNode) Load(ctx context.Context) *load.Summary {
 	if m := a.Node.member.Load(); m != nil {
-		return m.summaries.Get(ctx)
+		return m.recentLoadSummary(ctx)
 	}
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 const (
 	// summaryReuse is the time after one request for the leader's summary in which a node sends no other.
 	summaryReuse = time.Second
-	// summaryWait is how long callers wait for a request. Operators ask for the status during outages, when the leader
-	// may hang. The request itself continues for summaryTimeout, so the next caller gets a distant leader's response.
+	// summaryWait is how long callers wait for another node. Operators ask for the status during outages, when the
+	// leader may hang. The request continues for summaryTimeout, so the next caller gets a distant leader's response.
 	summaryWait    = 200 * time.Millisecond
 	summaryTimeout = 2 * time.Second
 	// summaryMaxAge is how long a summary is shown if no later one arrives. It bridges an election.
@@ -39,17 +39,17 @@ type summaryCache struct {
 // summaryRequest is one call of summaryCache.fetch, which all callers share.
 type summaryRequest struct {
 	done      chan struct{}
-	waitUntil time.Time
+	startedAt time.Time
 }
 
 func newSummaryCache(fetch func(context.Context) (*load.Summary, error)) *summaryCache {
 	return &summaryCache{fetch: fetch, wanted: make(chan struct{}, 1)}
 }
 
-// Get returns a recent summary, or nil if there is none. It waits for at most summaryWait.
-func (c *summaryCache) Get(ctx context.Context) *load.Summary {
+// Get returns a recent summary, or nil if there is none. It waits for a request until that has taken maxWait.
+func (c *summaryCache) Get(ctx context.Context, maxWait time.Duration) *load.Summary {
 	if request := c.refresh(); request != nil {
-		ctx, cancel := context.WithDeadline(ctx, request.waitUntil)
+		ctx, cancel := context.WithDeadline(ctx, request.startedAt.Add(maxWait))
 		defer cancel()
 		wakeup.Wait(ctx, request.done)
 	}
@@ -66,7 +66,7 @@ func (c *summaryCache) refresh() *summaryRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.request == nil && time.Since(c.finishedAt) >= summaryReuse {
-		c.request = &summaryRequest{done: make(chan struct{}), waitUntil: time.Now().Add(summaryWait)}
+		c.request = &summaryRequest{done: make(chan struct{}), startedAt: time.Now()}
 		wakeup.Signal(c.wanted)
 	}
 	return c.request
@@ -89,6 +89,14 @@ func (c *summaryCache) Run(ctx context.Context) error {
 		c.mu.Unlock()
 	}
 	return nil
+}
+
+// recentLoadSummary returns the leader's summary, or nil if it has not provided one recently.
+func (m *member) recentLoadSummary(ctx context.Context) *load.Summary {
+	if m.isLeader() {
+		return m.summaries.Get(ctx, summaryTimeout) // It only computes, and a busy leader's scrapes need the load most.
+	}
+	return m.summaries.Get(ctx, summaryWait)
 }
 
 // fetchLoadSummary returns the summary of the leader, which may be this node.

@@ -47,7 +47,7 @@ func TestSummaryCache_NeverWaitsLongForTheLeader(t *testing.T) {
 			time.Sleep(step.after)
 			delay.Store(int64(step.delay))
 			started, got := time.Now(), 0.0
-			if summary := cache.Get(t.Context()); summary != nil {
+			if summary := cache.Get(t.Context(), summaryWait); summary != nil {
 				got = summary.RequestsPerSecond
 			}
 			if waited := time.Since(started); got != step.want || waited != step.wantWait {
