@@ -23,7 +23,7 @@ const (
 )
 
 // summaryCache holds the leader's summary of the load. It asks for one only when a caller needs it, so a cluster that
-// nobody watches sends nothing. It is safe for concurrent use.
+// no client watches sends nothing. It is safe for concurrent use.
 type summaryCache struct {
 	fetch func(context.Context) (*load.Summary, error)
 	// wanted tells Run that request is set.
