@@ -1107,7 +1107,7 @@ components:
                 to: {type: string}
                 role: {type: boolean}
                 stage: {enum: [prepare, revoke, settle]}
-                reason: {enum: [heal, balance, load, work, singleton, drain, stop, disk, manual, pin, split]}
+                reason: {enum: [heal, balance, load, singleton, work, drain, stop, disk, manual, pin, split]}
     Ready:
       type: object
       required: [ready, node_id, checks]
