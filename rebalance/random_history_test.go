@@ -243,9 +243,8 @@ func (h *randomHistory) convergeWithFaults() {
 	h.t.Fatalf("the planner does not converge; last plan: %+v", h.plan().Commands)
 }
 
-// recoverAndCheck restarts all nodes, clears all faults and intents, and checks that the cluster
-// recovers.
-func (h *randomHistory) recoverAndCheck() {
+// recoverFromFaults restarts all nodes, clears all faults, intents and pins, and lets the planner converge.
+func (h *randomHistory) recoverFromFaults() {
 	clear(h.failing)
 	for i := range h.nodes {
 		if n := h.topo.Node(nodeID(i)); n == nil || n.State != topology.NodeActive ||
@@ -276,6 +275,11 @@ func (h *randomHistory) recoverAndCheck() {
 		h.apply(fsm.Unpin{Partition: i})
 	}
 	h.convergeWithFaults()
+}
+
+// recoverAndCheck checks that the cluster is healthy and balanced after recoverFromFaults.
+func (h *randomHistory) recoverAndCheck() {
+	h.recoverFromFaults()
 	h.checkHealthy(h.t, "final state")
 	if out := h.plan(); len(out.Commands) != 0 {
 		h.t.Errorf("got %+v after convergence, want no commands", out.Commands)

@@ -222,8 +222,31 @@ func TestSingletons_SpreadAfterRandomOperations(t *testing.T) {
 					h.convergeWithFaults()
 				}
 			}
-			h.recoverAndCheck()
+			h.recoverFromFaults()
 			h.checkSingletonsSpread("at the end")
+		})
+	}
+}
+
+// Each process declares a random part of the singletons, so the spread competes with the preference for suitable nodes.
+func TestSingletons_ConvergeWithMixedDeclarations(t *testing.T) {
+	t.Parallel()
+	for seed := range 20 {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			h := &randomHistory{rng: rand.New(rand.NewPCG(uint64(seed), 4)), failing: make(map[int]bool), nodes: 5}
+			h.simCluster = newSingletonCluster(t, 4+h.rng.IntN(16), 1+h.rng.IntN(3), h.nodes, 2+h.rng.IntN(10), seed)
+			all := h.singletons
+			for range 20 {
+				h.singletons = slices.DeleteFunc(slices.Clone(all), func(topology.Workload) bool {
+					return h.rng.IntN(4) == 0
+				})
+				h.join(1 + h.rng.IntN(h.nodes-1))
+				h.randomEvent()
+				h.convergeWithFaults()
+				h.advance(maxJoinDelay)
+				h.convergeWithFaults()
+			}
 		})
 	}
 }
