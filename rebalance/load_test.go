@@ -248,6 +248,43 @@ func TestLoad_FillsANodeThatReturns(t *testing.T) {
 	}
 }
 
+// If two partitions have all the load, no other role is worth a move, and a node that returns may get none. A dry run
+// must not promise that move, or those who wait for an empty plan would wait forever.
+func TestLoad_PreviewAcceptsANodeThatThePlannerLeavesEmpty(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 6, 5)
+	rates := make([]float64, 6)
+	for i, p := range c.topo.Partitions {
+		if fsm.PrimaryCounts(c.topo)[p.Primary] > 1 {
+			rates[i] = 1000
+		}
+	}
+	c.serve(15*time.Minute, rates)
+	hasLeftANodeEmpty := false
+	for node := range 5 {
+		c.setGossipState(node, fsm.MemberLeft, "")
+		c.converge()
+		c.join(node)
+		c.serve(15*time.Minute, rates)
+		hasLeftANodeEmpty = hasLeftANodeEmpty || fsm.PrimaryCounts(c.topo)[nodeID(node)] == 0
+		if preview, err := Preview(c.topo, topology.Scenario{}, c.settings); err != nil || len(preview.Moves) > 0 {
+			t.Fatalf("after the return of node %d: got %v and %v, want no moves", node, preview.Moves, err)
+		}
+	}
+	if !hasLeftANodeEmpty {
+		t.Fatal("every node has got a role back, so the test proves nothing")
+	}
+}
+
+func TestLoad_PreviewFillsANewNode(t *testing.T) {
+	t.Parallel()
+	c, _ := newRelievedCluster(t)
+	preview, err := Preview(c.topo, topology.Scenario{Add: []topology.Node{{ID: "new", Weight: 1}}}, c.settings)
+	if got := preview.After["new"].Primaries; err != nil || got < 8 {
+		t.Fatalf("got %d of 64 primaries on the sixth node and %v, want at least 8", got, err)
+	}
+}
+
 func TestLoad_MovedRoleCoolsDown(t *testing.T) {
 	t.Parallel()
 	c := newLoadedCluster(t, 64, 5)

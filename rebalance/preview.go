@@ -26,7 +26,7 @@ func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settin
 	settings = t.Settings.Or(settings)
 	settings.NodeCopies = len(t.Partitions)
 	settings.ClusterCopies = 100 // percent
-	run := &dryRun{topo: t, index: t.Version, settings: settings, memory: Memory{}, load: assumedLoad(t)}
+	run := &dryRun{start: t, topo: t, index: t.Version, settings: settings, memory: Memory{}, load: assumedLoad(t)}
 	for _, n := range t.Nodes {
 		if n.State != topology.NodeActive {
 			run.memory[downFact(n)] = 0 // The node has been down for all of dryRunTime.
@@ -65,6 +65,7 @@ const dryRunTime = 365 * 24 * time.Hour
 
 // dryRun applies plans to a private topology.
 type dryRun struct {
+	start    *topology.Topology // the real topology
 	topo     *topology.Topology
 	index    uint64 // the simulated Raft log index
 	settings topology.Settings
@@ -152,8 +153,19 @@ func (d *dryRun) planAndApply() []fsm.MoveStart {
 func (d *dryRun) input() Input {
 	return Input{
 		Topology: d.topo, Now: dryRunTime, Memory: d.memory, Settings: d.settings,
-		Applied: d.topo.Version, SkipJoinDelay: true, Ideal: d.owners.get, Load: d.load,
+		Applied: d.topo.Version, SkipJoinDelay: true, Ideal: d.owners.get, Load: d.estimate(),
 	}
+}
+
+// estimate returns the assumed load, or nil while the cluster is at rest and the dry run has changed nothing.
+//
+// Suppose that a node has no primary role in such a cluster. The assumed load would give it one. But the planner, which
+// knows the real load, has already found that no role is worth the move.
+func (d *dryRun) estimate() *load.Estimate {
+	if r := d.topo.Rebalance; d.topo == d.start && (r == nil || r.Done) {
+		return nil
+	}
+	return d.load
 }
 
 // acknowledge simulates the success of all pending hooks, and completes the moves that wait for nodes to
