@@ -6,7 +6,7 @@ import (
 )
 
 // events are the columns of the matrix.
-var events = slices.Concat(failures, absences, deployments, operations)
+var events = slices.Concat(failures, absences, deployments, operations, shifts)
 
 // event is something that happens to a cluster.
 type event struct {

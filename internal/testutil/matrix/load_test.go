@@ -105,6 +105,16 @@ func (l *load) nextEntry() (entry, bool) {
 	return l.entries[int(l.lastTurn.Add(1))%len(l.entries)], true
 }
 
+// oldestEntry returns the process that has taken calls for longest. Unlike nextEntry, it uses up no turn.
+func (l *load) oldestEntry() (entry, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.entries) == 0 {
+		return entry{}, false
+	}
+	return l.entries[0], true
+}
+
 // call makes one call and records its outcome. It fails the test if the node reports "healthy" during the last
 // second of a call that fails.
 func (l *load) call(e entry, key string) error {

@@ -28,6 +28,11 @@ const lostWrites = `acknowledged writes are lost although a node had them`
 
 var mutations = []mutation{
 	{
+		defect: "a dry run promises a role to a node that balancing by load leaves empty",
+		edits:  []edit{{"rebalance/preview.go", "d.topo == d.start && (r == nil || r.Done)", "r == nil && false"}},
+		cell:   "routes/restarts-under-skew/5-nodes", symptom: "moves remain",
+	},
+	{
 		defect: "a node that is down loses its replicas without a replacement",
 		edits: []edit{
 			{
