@@ -82,6 +82,9 @@ step form-30 bin/bench form -nodes 30 -partitions 256 -joins 0
 step scale bin/bench scale -nodes 10,30 -kills 4 -idle 5s
 step scale-100 bin/bench scale -nodes 100 -kills 4 -idle 5s
 
+# Balancing by load, with the seeds 0, 1 and 2. The step also rewrites its table and its plots in docs/benchmarks.md.
+step balance bin/bench balance -seed 0 -rounds 3 -plots bin/plots && cp bin/plots/load-per-node-limited-by-*.svg docs/
+
 # State machines. These steps also rewrite their tables in docs/benchmarks.md. The step publish does only that.
 step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,$table,dragonboat
 step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger,raft-ledger,raft-ledger-batched
@@ -89,7 +92,7 @@ step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system 
 step machine-failover bin/bench failover -kinds kill-follower,kill-leader -trials 2 -rounds 3 -system statemachine,$table
 step machine-catch-up bin/bench catch-up
 known+="publish "
-if [[ $selected == "  " || $selected == *" machine-"* || $selected == *" publish "* ]]; then
+if [[ $selected == "  " || $selected == *" machine-"* || $selected == *" balance "* || $selected == *" publish "* ]]; then
 	bin/publish || failed+=(publish)
 fi
 

@@ -276,7 +276,7 @@ func TestLoad_PreviewAcceptsANodeThatThePlannerLeavesEmpty(t *testing.T) {
 	}
 }
 
-func TestLoad_PreviewFillsANewNode(t *testing.T) {
+func TestLoad_PreviewFillsAnAddedNode(t *testing.T) {
 	t.Parallel()
 	c, _ := newRelievedCluster(t)
 	preview, err := Preview(c.topo, topology.Scenario{Add: []topology.Node{{ID: "new", Weight: 1}}}, c.settings)

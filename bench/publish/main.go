@@ -1,5 +1,5 @@
-// Command publish writes the tables about state machines in docs/benchmarks.md from the files in bench/results.
-// report.sh runs it in the root of the repository.
+// Command publish writes the tables about state machines and balancing in docs/benchmarks.md from the files in
+// bench/results. report.sh runs it in the root of the repository.
 package main
 
 import (
@@ -9,6 +9,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
@@ -41,7 +42,16 @@ var sections = []section{
 		{"received, MB", "received by all nodes"},
 		{"received / missed", "received / missed"},
 	}},
+	{"balance", []column{
+		{"requests/s before a node saturates", "rate before saturation"},
+		{"of these, on the hottest node", "rate of the hottest node"},
+		{"hottest node / mean", "hottest node / mean"},
+		{"moved primaries", "moved primaries"},
+	}},
 }
+
+// stepsWithPlots copy their plots to the directory of the page.
+var stepsWithPlots = []string{"balance"}
 
 func loadColumns(load string) []column {
 	return []column{
@@ -119,7 +129,21 @@ func (s section) render(results *report.Report) (string, error) {
 	if results.Load != nil {
 		text += fmt.Sprintf(" Other programs used %.0f %% of the CPU time.", results.Load.OtherCPU)
 	}
-	return text + "\n", nil
+	text += "\n"
+	if slices.Contains(stepsWithPlots, s.step) {
+		text += linkPlots(results)
+	}
+	return text, nil
+}
+
+// linkPlots returns an image for each plot.
+func linkPlots(results *report.Report) (text string) {
+	for _, curve := range results.Curves {
+		if image := fmt.Sprintf("\n![%s](%s)\n", curve.Title, curve.FileName()); !strings.Contains(text, image) {
+			text += image
+		}
+	}
+	return text
 }
 
 func describeTarget(ratio report.Series) string {

@@ -135,6 +135,7 @@ func TestMeasurements_ReportTheirMetrics(t *testing.T) {
 		{"failover -kinds kill-all -trials 1", "outage, kill-all"},
 		{"watchers -watchers 20 -duration 300ms", "keys: event latency p99"},
 		{"scale -nodes 4 -kills 2 -idle 1s", "failover of a follower"},
+		{"balance -nodes 3 -partitions 16 -rounds 1 -warmup 1s -stage 1s", "advantage over limited-by-count"},
 	} {
 		if output, err := runStoreCommand(t, test.args); err != nil || !strings.Contains(output, test.want) {
 			t.Errorf("%s: got error %v, want success and %q:\n%s", test.args, err, test.want, output)

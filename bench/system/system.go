@@ -37,6 +37,8 @@ func All() []cluster.System {
 		ServerSideHTTP,
 		Plain,
 		Routed,
+		LimitedByLoad,
+		LimitedByCount,
 		Working,
 		Sync,
 		SyncBroken,
@@ -200,6 +202,7 @@ func readEnvironment(o *clusterkit.Options) error {
 	partitions, partitionsErr := strconv.Atoi(os.Getenv("PARTITION_COUNT"))
 	replicas, replicasErr := strconv.Atoi(os.Getenv("REPLICATION_FACTOR"))
 	o.Config = &clusterkit.Config{PartitionCount: partitions, ReplicationFactor: replicas}
+	o.Config.BalanceBy = clusterkit.BalanceBy(os.Getenv("BALANCE_BY"))
 	var level slog.Level
 	levelErr := level.UnmarshalText([]byte(cmp.Or(os.Getenv("LOG_LEVEL"), "info")))
 	o.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level}))

@@ -10,7 +10,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -60,14 +59,12 @@ func SaveHTML(r *report.Report, path string) error {
 
 // SavePlots writes each plot to a file that is named after its title. It creates the directory.
 func SavePlots(r *report.Report, dir string) error {
-	separators := regexp.MustCompile(`[^a-z0-9]+`)
 	for _, p := range plots(r) {
 		svg, err := drawPlot(r, p)
 		if err != nil {
 			return err
 		}
-		name := separators.ReplaceAllString(strings.ToLower(p.Title), "-")
-		if err := writeFile(filepath.Join(dir, name+".svg"), svg); err != nil {
+		if err := writeFile(filepath.Join(dir, p.FileName()), svg); err != nil {
 			return err
 		}
 	}

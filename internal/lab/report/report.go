@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -94,6 +96,11 @@ type Plot struct {
 	// LogX and LogY select logarithmic axes, which omit the points that are not positive.
 	LogX bool `json:"log_x,omitempty"`
 	LogY bool `json:"log_y,omitempty"`
+}
+
+// FileName returns the name of the plot's SVG file, such as "latency-against-load.svg".
+func (p Plot) FileName() string {
+	return regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(p.Title), "-") + ".svg"
 }
 
 // Curve is one line of a plot.

@@ -131,7 +131,7 @@ func checkSpread(t *clusterkit.Topology, partitions []int) error {
 	return fmt.Errorf("%q is the only primary of the partitions %v", first, partitions)
 }
 
-// expectBalanceByLoad checks that a new leader goes on balancing by load, once it has its own estimate.
+// expectBalanceByLoad checks that a new leader continues to balance by load, once it has its own estimate.
 func (w *world) expectBalanceByLoad(hot []int) {
 	w.t.Helper()
 	w.settle()
