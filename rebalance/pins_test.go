@@ -137,7 +137,9 @@ func TestPin_DoesNotDelayHealingOrADrain(t *testing.T) {
 	t.Parallel()
 	for name, event := range map[string]func(*simCluster){
 		"stop without a return": func(sim *simCluster) { sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone) },
-		"drain":                 func(sim *simCluster) { sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain}) },
+		"drain": func(sim *simCluster) {
+			sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain})
+		},
 	} {
 		sim := newBalancedCluster(t, 16, 3, 4)
 		partition := sim.pinPrimary(1)

@@ -26,8 +26,8 @@ const (
 	// minBusyRounds is in how many of the last load.RecentRounds a node must have been above its share before it is
 	// relieved. The average alone would react to a burst that is over.
 	minBusyRounds = 4
-	// A node with less than starvedShare of its share gets roles immediately. While a rebalance is in progress, so does one
-	// with less than unsettledShare, because the limits let one plan move only some of the roles.
+	// A node with less than starvedShare of its share gets roles immediately. While a rebalance is in progress, so does
+	// one with less than unsettledShare, because the limits let one plan move only some of the roles.
 	starvedShare   = 0.5
 	unsettledShare = 1 - primaries.Tolerance
 )

@@ -55,7 +55,7 @@ func recordSuspensions(t *topology.Topology, record func(fact)) {
 	}
 	for _, n := range t.Nodes {
 		for _, s := range n.Suspensions {
-			if !s.Ended && n.State == topology.NodeActive {
+			if !s.IsLifted && n.State == topology.NodeActive {
 				record(suspensionFact(n, s))
 			}
 		}
@@ -73,7 +73,7 @@ func planSuspensions(in *Input, out *Output) []fsm.Command {
 	}
 	for _, n := range t.Nodes {
 		for _, s := range n.Suspensions {
-			if s.Ended || n.State != topology.NodeActive || isStillFailing(t, s) {
+			if s.IsLifted || n.State != topology.NodeActive || isStillFailing(t, s) {
 				continue
 			}
 			if in.hasHeldFor(suspensionFact(n, s), suspensionLength(s), out) {
@@ -89,7 +89,7 @@ func setSuspension(n *topology.Node, s topology.Suspension) fsm.SetSuspension {
 }
 
 func endSuspension(n *topology.Node, s topology.Suspension) fsm.SetSuspension {
-	s.Ended = true
+	s.IsLifted = true
 	return setSuspension(n, s)
 }
 
@@ -209,7 +209,7 @@ func (s *jobSurvey) acquit() (verdicts []fsm.SetSuspension) {
 }
 
 // coversAll reports whether all partitions avoid a node because of s.
-func coversAll(s topology.Suspension) bool { return s.AllPartitions && !s.Ended }
+func coversAll(s topology.Suspension) bool { return s.AllPartitions && !s.IsLifted }
 
 // nextSuspension returns the suspension of a failing node. It returns false if the node already has it, or if the
 // partition has used up its tries.
@@ -221,7 +221,7 @@ func (s *jobSurvey) nextSuspension(n *topology.Node) (next topology.Suspension, 
 	}
 	if last := n.Suspension(s.job); last != nil {
 		next.Count = last.Count + 1
-		if !last.Ended {
+		if !last.IsLifted {
 			// Balancing has given the node another partition. If that fails too, the node is to blame.
 			hasSpread := next.AllPartitions || s.topo.SuspendedPartition(next) != s.topo.SuspendedPartition(*last)
 			next.AllPartitions = true
@@ -235,7 +235,7 @@ func (s *jobSurvey) nextSuspension(n *topology.Node) (next topology.Suspension, 
 func (s *jobSurvey) earlierTries(p *topology.Partition) (tries int) {
 	for _, n := range s.topo.Nodes {
 		last := n.Suspension(s.job)
-		isLocal := n.State == topology.NodeActive && last != nil && !last.Ended && !last.AllPartitions
+		isLocal := n.State == topology.NodeActive && last != nil && !last.IsLifted && !last.AllPartitions
 		if isLocal && s.topo.SuspendedPartition(*last) == p {
 			tries++
 		}

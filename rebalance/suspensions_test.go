@@ -89,7 +89,7 @@ func TestSuspension_TriesTheNodeAgainLessAndLessOften(t *testing.T) {
 	t.Parallel()
 	sim := newWorkCluster(t, 6, 3, 3, importJob)
 	sim.runWith(onNodes(1), 2*time.Hour) // The tries are after about 10, 30 and 70 minutes.
-	if s := sim.topo.Node(nodeID(1)).Suspension(importJob); s.Count != 4 || s.Ended {
+	if s := sim.topo.Node(nodeID(1)).Suspension(importJob); s.Count != 4 || s.IsLifted {
 		t.Fatalf("got %+v, want the fourth suspension", s)
 	}
 	sim.runWith(onNodes(), time.Hour)

@@ -76,7 +76,8 @@ func TestMeter_FindsTheHotKey(t *testing.T) {
 	}
 	keys := m.Take().Keys
 	if got := keys[0]; string(got.Key) != hot[:MaxKeyBytes] || got.Partition != 5 || math.Abs(got.Load/200e3-1) > 0.15 {
-		t.Errorf("got %s in partition %d with %v requests, want the hot key with 200,000", got.Key, got.Partition, got.Load)
+		t.Errorf("got %s in partition %d with %v requests, want the hot key with 200,000",
+			got.Key, got.Partition, got.Load)
 	}
 	if len(keys) != reportedKeys || keys[1].Load > 1000 {
 		t.Errorf("got %d keys, and %v requests for the second", len(keys), keys[1].Load)
@@ -132,6 +133,7 @@ func after(e *Estimate, d time.Duration, a, b Sample) *Estimate {
 func TestEstimate_Next(t *testing.T) {
 	t.Parallel()
 	young := after(new(Estimate), SampleInterval, sampleOf(100, 0), sampleOf(0, 20))
+	second := after(young, SampleInterval, sampleOf(0, 0), sampleOf(0, 40))
 	old := after(young, time.Hour, sampleOf(100, 0), sampleOf(0, 20))
 	outOfRange := sampleOf(0, 20)
 	outOfRange.Costs[-1], outOfRange.Costs[2], outOfRange.Keys = 5, 5, []Key{{Partition: 2, Load: 1}}
@@ -140,7 +142,7 @@ func TestEstimate_Next(t *testing.T) {
 		want []float64
 	}{
 		"the first round counts fully": {young, []float64{100, 20}},
-		"a young estimate is a mean":   {after(young, SampleInterval, sampleOf(0, 0), sampleOf(0, 40)), []float64{50, 30}},
+		"a young estimate is a mean":   {second, []float64{50, 30}},
 		"an old one has a half-life":   {after(old, halfLife, sampleOf(0, 0), sampleOf(0, 20)), []float64{50, 20}},
 		"a role that has moved":        {after(old, time.Hour, sampleOf(100, 15), sampleOf(0, 5)), []float64{100, 20}},
 		"a silent primary":             {after(old, time.Hour, Sample{}, sampleOf(0, 20)), []float64{100, 20}},

@@ -22,8 +22,8 @@
 //
 //   - With equal loads, a chain is the cost-reducing path of Harvey, Ladner, Lovász and Tamir, "Semi-matchings for
 //     bipartite graphs and load balancing" (2003). An assignment without such a path is optimal.
-//   - With unequal loads, the problem is NP-hard, and the chains are a local search: Glover, "Ejection chains, reference
-//     structures and alternating path methods for traveling salesman problems" (1996).
+//   - With unequal loads, the problem is NP-hard, and the chains are a local search: Glover, "Ejection chains,
+//     reference structures and alternating path methods for traveling salesman problems" (1996).
 //   - Adya and others, "Slicer: auto-sharding for datacenter applications" (OSDI 2016), also minimize the ratio of the
 //     busiest node to the mean, and limit the moves.
 package primaries

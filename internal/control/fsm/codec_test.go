@@ -48,7 +48,7 @@ func sampleCommands() []Command {
 		SetFlapping{Node: "node-1", UUID: "u-1", Flapping: true},
 		SetSuspension{Node: "node-1", Incarnation: 2, Suspension: topology.Suspension{
 			Workload: topology.Workload{Kind: topology.WorkloadJob, Name: "import"}, AllPartitions: true,
-			Partition: 1, Partitions: 2, Failures: 9, Error: "no volume", Count: 1, Ended: true,
+			Partition: 1, Partitions: 2, Failures: 9, Error: "no volume", Count: 1, IsLifted: true,
 		}},
 		PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: "new switch", TTL: time.Hour}},
 		ResumeMoves{Session: 9},

@@ -40,7 +40,7 @@ func (t *Topology) Suitability() Suitability {
 	for _, n := range t.Nodes {
 		for _, suspension := range n.Suspensions {
 			switch {
-			case suspension.Ended:
+			case suspension.IsLifted:
 			case suspension.AllPartitions:
 				s.general[n.ID] += suspendedJob
 			default:

@@ -35,7 +35,7 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 			Node{}, Node{Workloads: both[:1], ForwardOnly: true}, []Shortfall{0, 0},
 		},
 		"a suspension in one partition": {suspended(Suspension{Partition: 1}), Node{}, []Shortfall{0, suspendedJob}},
-		"a suspension that has ended":   {suspended(Suspension{Ended: true}), Node{}, []Shortfall{0, 0}},
+		"a suspension that has ended":   {suspended(Suspension{IsLifted: true}), Node{}, []Shortfall{0, 0}},
 	} {
 		test.node.ID, test.node.State, test.other.ID = "a", NodeActive, "b"
 		if test.other.State != NodeDown {

@@ -28,8 +28,8 @@ type Suspension struct {
 	Error    string `json:",omitempty"`
 	// Count is how often the process has been suspended from the job, including this time.
 	Count int
-	// Ended reports whether the node is being tried again. The record then only keeps Count.
-	Ended bool `json:",omitempty"`
+	// IsLifted reports whether the node is being tried again. The record then only keeps Count.
+	IsLifted bool `json:",omitempty"`
 }
 
 // Suspension returns the node's last suspension from w, which may have ended, or nil if there is none.
@@ -45,7 +45,7 @@ func (n *Node) Suspension(w Workload) *Suspension {
 
 // IsSuspended reports whether the node has a suspension that has not ended.
 func (n *Node) IsSuspended() bool {
-	return slices.ContainsFunc(n.Suspensions, func(s Suspension) bool { return !s.Ended })
+	return slices.ContainsFunc(n.Suspensions, func(s Suspension) bool { return !s.IsLifted })
 }
 
 // SuspendedPartition returns the partition that avoids a node because of s, which does not have AllPartitions. For a
@@ -64,7 +64,7 @@ func (t *Topology) SuspendedPartition(s Suspension) *Partition {
 // suspensionProblems returns a problem of the kind ServiceJobSuspended for each suspension of n that has not ended.
 func (n *Node) suspensionProblems() (problems []ServiceProblem) {
 	for _, s := range n.Suspensions {
-		if !s.Ended {
+		if !s.IsLifted {
 			problems = append(problems, ServiceProblem{
 				Kind: ServiceJobSuspended, Node: n.ID, Workload: s.Workload,
 				Partition: s.Partition, Partitions: s.Partitions, Failures: s.Failures, Error: s.Error,

@@ -1,9 +1,9 @@
 // Package tenants generates the skewed load of a service with many tenants, for tests and benchmarks of balancing.
 //
 // There are 10,000 tenants, whose shares follow Zipf's law with exponent 1: the largest has about a tenth of all
-// requests, the second a twentieth, and so on. Each tenant has 20 % noise in every minute. In a shifting load, its level
-// also wanders by 50 % with a time constant of two hours, and every hour one of the 20 largest tenants changes places
-// with a random one.
+// requests, the second a twentieth, and so on. Each tenant has 20 % noise in every minute. In a shifting load, its
+// level also wanders by 50 % with a time constant of two hours, and every hour one of the 20 largest tenants changes
+// places with a random one.
 package tenants
 
 import (

@@ -25,7 +25,7 @@ import (
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 5 // Only unreleased builds wrote formats 1 to 4.
+	identityFormat = 6 // Only unreleased builds wrote formats 1 to 5.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"
