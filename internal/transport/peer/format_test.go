@@ -154,7 +154,7 @@ func (c readerConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
 func TestDialedStream_ReportsBothVersions(t *testing.T) {
 	t.Parallel()
-	const refusal = "\xff\x0c\x0d"
+	const refusal = "\xff\x0d\x0e"
 	const want = "version 13 to 14 of the cluster protocol, but ClusterKit " + version.Release +
 		" supports 12; upgrade this"
 	for _, reader := range []io.Reader{strings.NewReader(refusal), iotest.OneByteReader(strings.NewReader(refusal))} {
