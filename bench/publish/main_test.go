@@ -22,6 +22,17 @@ func TestPage_ShowsThePublishedResults(t *testing.T) {
 	}
 }
 
+func TestRender_LinksEachPlotOnce(t *testing.T) {
+	results := report.New("bench")
+	for _, node := range []string{"node-1", "node-2"} {
+		results.AddCurve(report.Curve{Plot: report.Plot{Title: "Load per node, ours"}, System: "ours", Label: node})
+	}
+	const want = "![Load per node, ours](load-per-node-ours.svg)"
+	if text, err := (section{step: "balance"}).render(results); err != nil || strings.Count(text, want) != 1 {
+		t.Errorf("got %v and a text that does not have %q once:\n%s", err, want, text)
+	}
+}
+
 func TestRender_JudgesTargetsAndRefusesFailedRuns(t *testing.T) {
 	s := section{"step", []column{{"commands/s", "rate"}}}
 	results := report.New("bench")
