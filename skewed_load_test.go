@@ -1,8 +1,8 @@
 package clusterkit_test
 
 import (
+	"fmt"
 	"maps"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -11,29 +11,22 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/lab/tenants"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
-// tenantCluster has five nodes and 64 partitions, and serves a route for tenants whose shares follow Zipf's law.
+// tenantCluster has five nodes and 128 partitions, and serves a route for one tenant in each partition. Those that
+// start on node-1 send three times as many requests as the others, so that node has about twice the mean load.
 type tenantCluster struct {
 	ownerCluster
-	routes  map[string]http.Handler // by node ID
-	tenants *tenants.Load
-	// cumulative has, for each tenant, the sum of the loads up to and including its own.
-	cumulative []float64
-	random     *rand.Rand
+	routes map[string]http.Handler // by node ID
+	// keys has the tenants that send requests in turn. A large tenant appears three times.
+	keys []string
 }
 
 func newTenantCluster(t *testing.T, balanceBy clusterkit.BalanceBy) *tenantCluster {
-	c := &tenantCluster{
-		routes: make(map[string]http.Handler), tenants: tenants.New(tenants.Steady, 0),
-		random: rand.New(rand.NewPCG(0, 0)),
-	}
-	c.cumulative = c.tenants.NextMinute()
-	for i := 1; i < len(c.cumulative); i++ {
-		c.cumulative[i] += c.cumulative[i-1]
-	}
+	// With 64, a large tenant is a sixth of a node's share, and some placements stay at 1.17 times the mean.
+	const partitions = 128
+	c := &tenantCluster{routes: make(map[string]http.Handler)}
 	var mu sync.Mutex
 	c.ownerCluster = newOwnerCluster(t, 5, func(ck *clusterkit.ClusterKit) {
 		work := func(w http.ResponseWriter, r *http.Request) {
@@ -44,25 +37,37 @@ func newTenantCluster(t *testing.T, balanceBy clusterkit.BalanceBy) *tenantClust
 		defer mu.Unlock()
 		c.routes[ck.GetMyNodeID()] = ck.Route("tenants", queryKey, http.HandlerFunc(work))
 	}, func(_ int, o *clusterkit.Options) {
-		o.Config.PartitionCount = 64
+		o.Config.PartitionCount = partitions
 		o.Config.BalanceBy = balanceBy
 	})
+	hasTenant := make(map[int]bool)
+	for n := 0; len(hasTenant) < partitions; n++ {
+		key := fmt.Sprint("tenant-", n)
+		p := c.partitionOf(key)
+		if hasTenant[p.Index] {
+			continue
+		}
+		hasTenant[p.Index] = true
+		c.keys = append(c.keys, key)
+		if p.Primary == nodeID(1) {
+			c.keys = append(c.keys, key, key)
+		}
+	}
 	return c
 }
 
 // serveMinute sends 200 requests a second for a minute, and returns the load of the hottest node over the mean. No
 // request may fail. Most go straight to their owners, because forwarding would take most of the test's time.
 func (c *tenantCluster) serveMinute() (hottest float64) {
-	const total, forwardEvery = 200 * 60, 10
+	const total, forwardEvery = 200 * 60, 7
 	var mu sync.Mutex
 	served := make(map[string]int)
 	var requests sync.WaitGroup
 	for n := range total {
-		tenant, _ := slices.BinarySearch(c.cumulative, c.random.Float64()*c.cumulative[tenants.Count-1])
-		key := c.tenants.Key(tenant)
+		key := c.keys[n%len(c.keys)]
 		entry := c.routes[c.partitionOf(key).Primary]
 		if n%forwardEvery == 0 {
-			entry = c.routes[nodeID(c.random.IntN(c.Len()))]
+			entry = c.routes[nodeID(n/forwardEvery%c.Len())]
 		}
 		requests.Go(func() {
 			request, _ := http.NewRequest(http.MethodGet, "/?key="+key, http.NoBody) // The URL is valid.
@@ -97,7 +102,7 @@ func (c *tenantCluster) placementChanges(before *clusterkit.Topology) (roles, co
 }
 
 // clearSkew is the least load of the hottest node, over the mean, that the tenants must cause without balancing.
-const clearSkew = 1.3
+const clearSkew = 1.8
 
 func TestBalanceByLoad_RelievesTheHottestNodeWithoutACopy(t *testing.T) {
 	t.Parallel()
