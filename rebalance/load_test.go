@@ -149,6 +149,11 @@ func TestLoad_MovesNothing(t *testing.T) {
 			c.serve(30*time.Second, c.skewedTo(1, 100))
 			c.serve(time.Hour, nil)
 		},
+		"for a burst on a node that is slightly above its share": func(c *loadedCluster) {
+			c.serve(15*time.Minute, c.skewedTo(1, 1.05))
+			c.serve(30*time.Second, c.skewedTo(1, 100))
+			c.serve(time.Hour, c.skewedTo(1, 1.05))
+		},
 		"if the setting is off": func(c *loadedCluster) {
 			c.settings.BalanceBy = topology.BalanceByCount
 			c.serve(time.Hour, c.skewedTo(1, 3))
@@ -178,6 +183,22 @@ func TestLoad_NewLeaderKeepsTheBalance(t *testing.T) {
 	if preview, err := Preview(c.topo, topology.Scenario{}, c.settings); err != nil || len(preview.Moves) > 0 {
 		t.Fatalf("Preview: got %v and %v, want no moves", preview.Moves, err)
 	}
+}
+
+// A node with one hot partition has few roles. It must not look like a node that has just returned.
+func TestLoad_NewLeaderThatSeesNoLoadGivesAHotNodeNoRoles(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 64, 5)
+	rates := slices.Repeat([]float64{10}, 64)
+	rates[0] = 150
+	c.serve(15*time.Minute, rates)
+	if roles := fsm.PrimaryCounts(c.topo)[c.topo.Partitions[0].Primary]; roles > 5 {
+		t.Fatalf("the hot node has %d roles, want less than half of its share", roles)
+	}
+	c.memory, c.estimate, c.roleMoves = nil, nil, 0
+	c.serve(load.SampleInterval, nil)
+	c.serve(time.Hour, rates)
+	c.wantMoves(0, "after an hour")
 }
 
 func TestLoad_CountsReturn(t *testing.T) {

@@ -23,13 +23,9 @@ const (
 	loadCooldown = 10 * time.Minute
 	// idleTimeout is how long a cluster must be idle before its primaries are balanced by count again.
 	idleTimeout = 10 * time.Minute
-	// minBusyRounds is in how many of the last load.RecentRounds a node must have been above its share before it is
+	// minBusyRounds is in how many of the last load.RecentRounds a node must have had too much load before it is
 	// relieved. The average alone would react to a burst that is over.
 	minBusyRounds = 4
-	// A node with less than starvedShare of its share gets roles immediately. While a rebalance is in progress, so does
-	// one with less than unsettledShare, because the limits let one plan move only some of the roles.
-	starvedShare   = 0.5
-	unsettledShare = 1 - primaries.Tolerance
 )
 
 // cooldownFact holds for loadCooldown after the role of a partition has started to move because of its load.
@@ -134,14 +130,17 @@ func (b *primaryBalancer) even() []primaries.Move {
 }
 
 // fill returns the moves that give load to the nodes that have joined or returned.
+//
+// Such a node has no role. Its first ones start a rebalance, in which it gets the rest. A node that has few roles in a
+// cluster at rest gets none: it may have one hot partition, whose load a new leader has not seen yet.
 func (b *primaryBalancer) fill() []primaries.Move {
-	fraction := starvedShare
-	if r := b.in.Topology.Rebalance; r != nil && !r.Done && r.Trigger != topology.ReasonLoad {
-		fraction = unsettledShare
-	}
+	t := b.in.Topology
+	isUnsettled := t.Rebalance != nil && !t.Rebalance.Done && t.Rebalance.Trigger != topology.ReasonLoad
+	roles := fsm.PrimaryCounts(t)
+	mayTake := func(node int32) bool { return isUnsettled || roles[b.nodes[node].ID] == 0 }
 	problem := b.withLoads(b.estimate().Smoothed(len(b.nodes)))
 	return b.singletons.preserve(problem, func(p primaries.Problem) []primaries.Move {
-		return primaries.Fill(p, fraction, b.in.limits.cluster)
+		return primaries.Fill(p, mayTake, b.in.limits.cluster)
 	})
 }
 
@@ -154,7 +153,7 @@ func (b *primaryBalancer) relieve() []primaries.Move {
 	busyRounds := make([]int, len(b.nodes))
 	for _, round := range estimate.Recent {
 		for node, share := range primaries.Shares(b.withLoads(round.Rates)) {
-			if share > 1 && !round.IsIdle {
+			if share > 1+primaries.Tolerance && !round.IsIdle {
 				busyRounds[node]++
 			}
 		}

@@ -82,19 +82,19 @@ func Relieve(p Problem, mayGive func(node int32) bool, maxMoves int) []Move {
 	return b.moves
 }
 
-// Fill returns at most maxMoves moves for the nodes that have less than the given fraction of their share, both of the
-// load and of the partitions. It fills them from the busiest nodes, until they are within [Tolerance] of their share.
+// Fill returns at most maxMoves moves for the nodes that are more than [Tolerance] below their share, both of the load
+// and of the partitions. It fills them from the busiest nodes, and only those for which mayTake returns true.
 //
 // [Relieve] would not do that in a large cluster. If one of twenty nodes has nothing, the others are only 5 % above
 // their share.
-func Fill(p Problem, fraction float64, maxMoves int) []Move {
+func Fill(p Problem, mayTake func(node int32) bool, maxMoves int) []Move {
 	b := newBalancer(p)
 	isStarved := make([]bool, len(p.Weights))
 	hasStarved := false
 	for node := range b.nodes() {
 		shareOfRoles := float64(b.roles) * b.weight[node] / b.totalWeight
-		isStarved[node] = b.level(node, 0) < fraction*b.meanLevel &&
-			float64(len(b.partitionsOn[node])) < fraction*shareOfRoles
+		isStarved[node] = b.level(node, 0) < (1-Tolerance)*b.meanLevel &&
+			float64(len(b.partitionsOn[node])) < (1-Tolerance)*shareOfRoles && mayTake(node)
 		hasStarved = hasStarved || isStarved[node]
 	}
 	if !hasStarved {

@@ -50,7 +50,7 @@ func converge(t rapid.TB, p Problem, plan func(Problem) []Move) (_ Problem, coun
 
 func even(p Problem) []Move    { return Even(p, math.MaxInt) }
 func relieve(p Problem) []Move { return Relieve(p, anyNode, math.MaxInt) }
-func fill(p Problem) []Move    { return Fill(p, 0.5, math.MaxInt) }
+func fill(p Problem) []Move    { return Fill(p, anyNode, math.MaxInt) }
 
 func loadsOf(p Problem) []float64 { return newBalancer(p).load }
 
@@ -93,6 +93,10 @@ func TestGoals(t *testing.T) {
 		},
 		"an empty node": {
 			fill, equalNodes(3, role(10, 0), role(5, 0, 2), role(10, 1), role(5, 1, 2)), []float64{10, 10, 10},
+		},
+		"a node that may not take": {
+			func(p Problem) []Move { return Fill(p, func(node int32) bool { return node != 1 }, 10) },
+			equalNodes(2, role(10, 0, 1), role(10, 0, 1)), []float64{20, 0},
 		},
 		"many idle partitions are no starvation": {
 			fill, equalNodes(2, role(10, 0, 1), role(10, 0, 1), role(1, 1), role(1, 1)), []float64{20, 2},
@@ -233,7 +237,7 @@ func BenchmarkGoals(b *testing.B) {
 		for name, plan := range map[string]func(){
 			"Even":    func() { Even(counted, limit) },
 			"Relieve": func() { Relieve(measured, anyNode, limit) },
-			"Fill":    func() { Fill(measured, 0.5, limit) },
+			"Fill":    func() { Fill(measured, anyNode, limit) },
 		} {
 			b.Run(fmt.Sprintf("%s/%dx%d", name, size[0], size[1]), func(b *testing.B) {
 				for b.Loop() {
