@@ -23,6 +23,16 @@ func (c ownerCluster) voters(i int) []string {
 	return status.Voters
 }
 
+// leader returns the ID of the Raft leader that node i knows, or "".
+func (c ownerCluster) leader(i int) string {
+	c.t.Helper()
+	var status struct {
+		ID string `json:"leader_id"`
+	}
+	wantNoError(c.t, json.Unmarshal([]byte(c.send(i, "GET /consensus/leader", "").body), &status))
+	return status.ID
+}
+
 // awaitVoters waits until exactly the given nodes vote.
 func (c ownerCluster) awaitVoters(nodes ...int) {
 	c.t.Helper()
@@ -94,16 +104,22 @@ func TestNonVoter_LastVoterKeepsItsVote(t *testing.T) {
 	})
 }
 
+// A leader that stops may hand over to the node that has just replaced it as a voter. That node then keeps its vote.
 func TestVoters_ReturnAfterARollingRestart(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 3, mountRoute, func(_ int, o *clusterkit.Options) { o.Config.MaxVoters = 3 })
 		c.Restart(3, 4)
 		c.WaitHealthy()
+		c.awaitVoters(0, 1, 2)
 		for i := 4; i >= 0; i-- {
 			wantNoError(t, c.Stop(i))
 			c.Restart(i)
 			c.WaitHealthy()
 		}
-		c.awaitVoters(0, 1, 2)
+		awaitCondition(t, "node-0 votes again, and no new node does unless it leads", func() bool {
+			voters, leader := c.voters(0), c.leader(0)
+			isNewFollower := func(id string) bool { return id >= nodeID(3) && id != leader }
+			return len(voters) == 3 && voters[0] == nodeID(0) && !slices.ContainsFunc(voters, isNewFollower)
+		})
 	})
 }
