@@ -155,9 +155,10 @@ func (t *Topology) InServiceCount() int {
 	return countFunc(t.Nodes, (*Node).InService)
 }
 
-// OwnerCount returns the number of nodes that are not ForwardOnly, whether they are active or down.
+// OwnerCount returns the number of nodes that hold replicas or may get some, whether they are active or down. It takes
+// O(nodes + partitions) time.
 func (t *Topology) OwnerCount() int {
-	return countFunc(t.Nodes, func(n *Node) bool { return !n.ForwardOnly })
+	return len(t.Nodes) - len(t.DatalessNodes())
 }
 
 // ActiveInSync returns the number of in-sync replicas of p that are on active nodes.

@@ -1,6 +1,7 @@
 package replication_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
@@ -49,5 +51,31 @@ func TestStarvedProcess_DoesNotBlameItsDisk(t *testing.T) {
 		if got := tick(uptime.TickInterval); got != topology.ImpairmentDiskStuck {
 			t.Errorf("%s: the impairment is %v after regular ticks", name, got)
 		}
+	}
+}
+
+func TestRoomForWrites_ShrinksOnlyWithNodesThatMayHoldReplicas(t *testing.T) {
+	room := func(others int, forwardOnly bool) (bytes int) {
+		cluster := replogtest.Topology("a", "b", "c")
+		cluster.Config.ReplicationFactor, cluster.Settings.MinInSyncReplicas = 3, 3
+		for i := range others {
+			cluster.Nodes = append(cluster.Nodes,
+				&topology.Node{ID: fmt.Sprintf("other-%03d", i), State: topology.NodeActive, ForwardOnly: forwardOnly})
+		}
+		a, b, c := newNode(t, "a", cluster), newNode(t, "b", cluster), newNode(t, "c", cluster)
+		exchange(a, b)
+		exchange(a, c)
+		const write = 64
+		for primary := a.partition().Primary(); primary.HasRoomFor(write); bytes += write {
+			primary.Reserve(write)
+		}
+		return bytes
+	}
+	alone := room(0, false)
+	if got := room(100, true); got != alone {
+		t.Errorf("a primary has room for %d bytes next to nodes that only forward, want %d", got, alone)
+	}
+	if got := room(100, false); got >= alone {
+		t.Errorf("a primary has room for %d bytes next to other owners, want less than %d", got, alone)
 	}
 }

@@ -52,7 +52,8 @@ func (n *Node) peer(id string) *peer {
 func (n *Node) updatePeers() {
 	n.lag.SetTopology(n.topology)
 	n.copies.SetTopology(n.topology, n.config.NodeID)
-	n.rounds.SetFullyReplicated(n.topology.OwnerCount() <= n.topology.Config.ReplicationFactor)
+	n.owners = max(1, n.topology.OwnerCount())
+	n.rounds.SetFullyReplicated(n.owners <= n.topology.Config.ReplicationFactor)
 	n.peerOrder = slices.DeleteFunc(n.peerOrder, func(id string) bool {
 		hasLeft := n.topology.Node(id) == nil
 		if hasLeft {
@@ -130,7 +131,7 @@ func (p *Partition) scheduleMessage(node string) {
 func (pr *Primary) SendLimit(f *replog.Follower) uint64 {
 	p, n := pr.partition, pr.partition.node
 	limit := p.lastReleased()
-	if n.topology.MinInSyncReplicas() <= 2 || n.usage.proposed <= n.config.maxUnorderedBytes(len(n.topology.Nodes)) {
+	if n.topology.MinInSyncReplicas() <= 2 || n.usage.proposed <= n.config.maxUnorderedBytes(n.owners) {
 		return limit
 	}
 	for _, other := range pr.followers {

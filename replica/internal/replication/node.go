@@ -48,9 +48,9 @@ func (c *Config) maxUnappliedBytes() int { return c.SegmentBytes / 2 }
 // maxProposedBytes limits the unapplied entries of all partitions that the node is the primary of.
 func (c *Config) maxProposedBytes() int { return c.SegmentBytes / 8 }
 
-// maxUnorderedBytes is a node's share of each log; see SendLimit. The shares of all nodes and the entries that a
+// maxUnorderedBytes is a node's share of each log; see SendLimit. The shares of all owners and the entries that a
 // node has proposed itself cannot fill its log.
-func (c *Config) maxUnorderedBytes(nodes int) int { return c.maxUnappliedBytes() / (4 * nodes) }
+func (c *Config) maxUnorderedBytes(owners int) int { return c.maxUnappliedBytes() / (4 * owners) }
 
 // maxPartitionBytes limits the unapplied entries of one partition on its primary.
 func (c *Config) maxPartitionBytes() int { return c.SegmentBytes / 32 }
@@ -119,6 +119,8 @@ type Node struct {
 	peers      map[string]*peer
 	// peerOrder has the keys of peers in a deterministic order.
 	peerOrder []string
+	// owners is the number of nodes that share the room in each log: Topology.OwnerCount, and at least 1.
+	owners int
 
 	wal     walState
 	storage storageState

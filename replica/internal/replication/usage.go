@@ -35,7 +35,7 @@ func (pr *Primary) HasRoomFor(size int) bool {
 	if n.topology.MinInSyncReplicas() > 2 {
 		// SendLimit does not order the entries of a partition that is below the minimum, so those of all
 		// primaries must fit in each log together.
-		nodeLimit = min(nodeLimit, n.config.maxUnappliedBytes()/(3*len(n.topology.Nodes)))
+		nodeLimit = min(nodeLimit, n.config.maxUnappliedBytes()/(3*n.owners))
 	}
 	if used+size < n.config.QuantumBytes()/8 {
 		nodeLimit *= 2
