@@ -5,6 +5,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
 // Pins
@@ -38,7 +39,31 @@ func (m *placementModel) pinReplicas(p *topology.Partition) {
 	if m.problem.Pinned == nil {
 		m.problem.Pinned = make([][]int32, len(m.problem.Replicas))
 	}
-	m.problem.Pinned[p.Index] = pinned[:min(len(pinned), m.problem.ReplicationFactor)]
+	pinned = pinned[:min(len(pinned), m.problem.ReplicationFactor)]
+	m.problem.Pinned[p.Index] = pinned
+	m.manualPins = append(m.manualPins, pinned)
+}
+
+// manualPinsCause reports whether an operator has pinned more replicas than the violated rule allows: on the node of
+// the conflict, or for one partition in its zone.
+func (m *placementModel) manualPinsCause(c placement.Conflict) bool {
+	onNode, mostInZone := 0, 0
+	for _, pinned := range m.manualPins {
+		inZone := 0
+		for _, k := range pinned {
+			if m.nodes[k].ID == c.Node {
+				onNode++
+			}
+			if m.nodes[k].Zone == c.Zone {
+				inZone++
+			}
+		}
+		mostInZone = max(mostInZone, inZone)
+	}
+	if c.Kind == placement.PinsShareZone {
+		return mostInZone > c.Want
+	}
+	return onNode > c.Want
 }
 
 // hasPinnedPrimary reports whether the primary role of p is where an operator has pinned it.

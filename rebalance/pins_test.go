@@ -3,6 +3,7 @@ package rebalance
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -181,4 +182,72 @@ func TestPin_FullDiskGivesUpPinnedReplicasLast(t *testing.T) {
 	if p := sim.topo.Partitions[partition]; p.Replica(nodeID(3)) != nil || p.PinnedPrimary() != nil {
 		t.Errorf("got replicas %+v, want none on the node that the partition has outgrown, and no pin", p.Replicas)
 	}
+}
+
+func TestPin_EndsWhenItsNodeReturnsAsForwardOnly(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 8, 3, 4)
+	partition := sim.pinPrimary(1)
+	sim.apply(fsm.ExpectRestart{Node: nodeID(1), TTL: time.Minute})
+	sim.converge()
+	restarted := *sim.topo.Node(nodeID(1))
+	restarted.Incarnation++
+	restarted.ForwardOnly = true
+	sim.apply(fsm.RegisterNode{Node: restarted})
+	if r := sim.topo.Partitions[partition].PinnedPrimary(); r != nil {
+		t.Errorf("the role is still pinned on %s", r.Node)
+	}
+}
+
+func TestPin_OnAFollowerLeavesThePartitionWithTheWorkers(t *testing.T) {
+	t.Parallel()
+	sim := newWorkCluster(t, 16, 3, 8)
+	workers := []string{nodeID(1), nodeID(2), nodeID(3)}
+	for i := range workers {
+		sim.declare(i+1, importJob)
+	}
+	sim.settle()
+	to := sim.moveFollower(0)
+	sim.settle()
+	if p := sim.topo.Partitions[0]; !slices.Contains(workers, p.Primary) || p.Replica(to) == nil {
+		t.Errorf("the primary is %s and the replicas are %+v, want a worker and a replica on %s",
+			p.Primary, p.Replicas, to)
+	}
+	if got := Conflicts(sim.topo); len(got) > 0 {
+		t.Errorf("the conflicts are %q, want none", got)
+	}
+}
+
+func TestPin_ConflictsShowAlthoughTheNodesDeclareDifferentWork(t *testing.T) {
+	t.Parallel()
+	wantConflict := func(sim *simCluster, text string) {
+		t.Helper()
+		sim.declare(1, importJob)
+		sim.settle()
+		if got := Conflicts(sim.topo); !strings.Contains(strings.Join(got, "\n"), text) {
+			t.Errorf("the conflicts are %q, want one with %q", got, text)
+		}
+	}
+	uneven := newWorkCluster(t, 8, 1, 4)
+	for range 5 {
+		uneven.pinPrimary(2)
+	}
+	wantConflict(uneven, "it holds 5")
+
+	zoned := newWorkCluster(t, 8, 2, 6)
+	pinned := []string{zoned.moveFollower(0)}
+	p := zoned.topo.Partitions[0]
+	pinned = append(pinned, zoned.topo.Nodes[slices.IndexFunc(zoned.topo.Nodes, func(n *topology.Node) bool {
+		return p.Replica(n.ID) == nil
+	})].ID)
+	unpinned := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool { return r.Pin == topology.PinNone })
+	zoned.moveByHand(0, p.Replicas[unpinned].Node, pinned[1])
+	for i := range 6 {
+		zoned.editNode(i, func(n *topology.Node) {
+			if n.Zone = "zone-of-" + n.ID; slices.Contains(pinned, n.ID) {
+				n.Zone = "shared"
+			}
+		})
+	}
+	wantConflict(zoned, "2 are pinned there")
 }

@@ -87,6 +87,10 @@ func (s *scheduler) diff(p *topology.Partition, target []int32) replicaDiff {
 		if r.CopyFailed() && s.topo.Node(r.Node).InService() {
 			continue
 		}
+		// A pinned replica waits for its node, unless another node can take its place.
+		if ok && r.Pin != topology.PinNone && !s.topo.Active(r.Node) && len(d.add) == 0 {
+			continue
+		}
 		d.drop = append(d.drop, r.Node)
 	}
 	slices.Sort(d.add)

@@ -21,6 +21,9 @@ type placementModel struct {
 	byRoom  [2][]nodeRoom      // by watermark: the result of nodesByRoom before those copies
 
 	suitability topology.Suitability
+	// manualPins has the nodes that an operator has pinned, for each partition with pins. problem.Pinned also has
+	// those that the planner adds.
+	manualPins [][]int32
 }
 
 // mayKeepReplicas reports whether a node is active and not draining, or is down but expected to return.
@@ -66,13 +69,14 @@ func newPlacementModel(in *Input) *placementModel {
 	return m
 }
 
-// solve returns the target replicas. If the nodes differ in their suitability, uneven replicas are intended, and the
-// solver's pins are not an operator's, so neither is a conflict.
+// solve returns the target replicas. If the nodes differ in their suitability, the planner itself pins replicas and
+// makes them uneven. That is then a conflict only if the pins of an operator would cause it too.
 func (m *placementModel) solve() placement.Placement {
 	target := placement.Replicas(m.problem)
 	if !m.suitability.IsUniform() {
 		target.Conflicts = slices.DeleteFunc(target.Conflicts, func(c placement.Conflict) bool {
-			return c.Kind == placement.ReplicasUneven || c.Kind == placement.PinsShareZone
+			mayBeIntended := c.Kind == placement.ReplicasUneven || c.Kind == placement.PinsShareZone
+			return mayBeIntended && !m.manualPinsCause(c)
 		})
 	}
 	return target

@@ -91,7 +91,7 @@ type workConstraints struct {
 	common topology.Shortfall
 }
 
-// constrainByWork applies workConstraints to each partition that no operator has pinned. It must run after all other
+// constrainByWork applies workConstraints to all replicas that no operator has pinned. It must run after all other
 // constraints are in the model.
 func (m *placementModel) constrainByWork(t *topology.Topology) {
 	if m.suitability.IsUniform() || len(m.nodes) == 0 {
@@ -115,7 +115,7 @@ func (m *placementModel) constrainByWork(t *topology.Topology) {
 		m.problem.Pinned = make([][]int32, len(t.Partitions))
 	}
 	for _, p := range t.Partitions {
-		if len(m.problem.Pinned[p.Index]) == 0 {
+		if len(m.problem.Pinned[p.Index]) < m.problem.ReplicationFactor {
 			c.constrain(p)
 		}
 	}
@@ -141,10 +141,12 @@ func (c *workConstraints) constrain(p *topology.Partition) {
 		limit = min(limit, shortfalls[best]) // Unlike a pin, this lets the only replica move to an equal node.
 	}
 	if limit < worst {
-		c.confine(p, slices.DeleteFunc(available, func(k int32) bool { return shortfalls[k] > limit }))
+		c.confine(p, slices.DeleteFunc(available, func(k int32) bool {
+			return shortfalls[k] > limit && !slices.Contains(problem.Pinned[p.Index], k)
+		}))
 	}
-	if best >= 0 && shortfalls[best] < limit && len(problem.Pinned[p.Index]) == 0 {
-		problem.Pinned[p.Index] = []int32{best}
+	if pinned := problem.Pinned[p.Index]; best >= 0 && shortfalls[best] < limit && !slices.Contains(pinned, best) {
+		problem.Pinned[p.Index] = append(slices.Clip(pinned), best)
 	}
 }
 

@@ -80,6 +80,9 @@ func (c RegisterNode) register(d *draft) Outcome {
 	lostData := sameDataDir && n.Incarnation > old.Incarnation &&
 		(old.Storage() == topology.StorageVolatile || n.Storage() == topology.StorageVolatile)
 	d.putNode(n)
+	if n.ForwardOnly {
+		d.unpinNode(n.ID)
+	}
 	if c.Bootstraps {
 		d.next.BootstrapNode = topology.NodeAddress{ID: n.ID, RaftAddr: n.RaftAddr}
 	}
