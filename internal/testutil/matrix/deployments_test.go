@@ -15,6 +15,7 @@ var deployments = []event{
 	{name: "blue-green", shortSize: 3, play: blueGreen},
 	{name: "slow-snapshots", shortSize: 3, needs: []requirement{machines}, play: slowSnapshots},
 	{name: "scale-out", shortSize: 2, play: scaleOut},
+	{name: "web-pods", shortSize: 2, play: webPodsComeAndGo},
 	{name: "most-stop-together", shortSize: 5, needs: []requirement{aMinority}, play: mostStopTogether},
 	{name: "all-stop-together", shortSize: 3, play: allStopTogether},
 	{name: "all-stop-in-turn", shortSize: 5, play: allStopInTurn},
@@ -98,6 +99,25 @@ func scaleOut(w *world) {
 	w.settle()
 	w.leave(added...)
 	w.expectNoFailedCall()
+}
+
+// webPodsComeAndGo adds as many nodes that neither own partitions nor vote as the cluster has nodes. They take calls,
+// restart in turn, and are killed together.
+func webPodsComeAndGo(w *world) {
+	added := w.newNodes(w.size)
+	for _, i := range added {
+		w.webPods[i] = true
+	}
+	w.start(added...)
+	w.awaitReady(added...)
+	w.restartInTurn(added...)
+	w.expectService()
+	w.expectNoFailedCall()
+	w.kill(added...)
+	w.expectService()
+	for _, i := range added {
+		w.removeByForce(i)
+	}
 }
 
 // mostStopTogether stops a majority, including all replicas of one partition if other nodes remain then.

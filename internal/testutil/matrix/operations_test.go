@@ -27,6 +27,7 @@ var operations = []event{
 	},
 	{name: "accept-loss", shortSize: 3, needs: []requirement{spareVote}, play: loseOnlyReplica},
 	{name: "promote", shortSize: 3, needs: []requirement{spareVote, dataOnDisk}, play: promoteStaleReplica},
+	{name: "pin", shortSize: 2, play: pinThroughRestarts},
 	{name: "split", shortSize: 3, play: split},
 	{name: "replication-factor", shortSize: 3, play: changeReplicationFactor},
 	{name: "alter", shortSize: 2, needs: []requirement{tables}, play: alter},
@@ -104,6 +105,31 @@ func drain(w *world) {
 	w.drain(old)
 	w.leave(old)
 	w.expectNoFailedCall()
+}
+
+// pinThroughRestarts moves a primary role by hand. The role must be on the same node after a rolling restart.
+func pinThroughRestarts(w *world) {
+	partition := w.random.IntN(len(w.topology().Partitions))
+	p := w.topology().Partitions[partition]
+	others := except(w.cluster.Running(), nodeNumber(p.Primary))
+	target := nodeID(others[w.random.IntN(len(others))])
+	awaitPin := func() {
+		w.await(p.ID+" is pinned on "+target, settleLimit, func() error {
+			now := w.topology().Partitions[partition]
+			if now.Primary != target || now.Replica(target).Pin != clusterkit.PinPrimary {
+				return fmt.Errorf("its primary is %q, and its replicas are %+v", now.Primary, now.Replicas)
+			}
+			return nil
+		})
+		w.settle()
+	}
+	w.operate("move "+p.ID+" "+target, func() error {
+		return w.admin().MovePartition(w.within(operationLimit), p.ID, "", target)
+	})
+	awaitPin()
+	rollingRestart(w)
+	awaitPin()
+	w.operate("unpin "+p.ID, func() error { return w.admin().UnpinPartition(w.within(operationLimit), p.ID) })
 }
 
 // remove replaces a machine that is permanently lost.

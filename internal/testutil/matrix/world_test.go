@@ -46,6 +46,8 @@ type world struct {
 	// releases has the program for the next start of each node, and zones has its Options.Zone.
 	releases map[int]release
 	zones    map[int]string
+	// webPods has the nodes with Options.ForwardOnly and Options.NonVoter.
+	webPods map[int]bool
 	// hung has the nodes that exchange no messages.
 	hung map[int]bool
 	// killed has the process.isKilled of each node.
@@ -62,6 +64,7 @@ func newWorld(t *testing.T, f feature, size int, seed uint64) *world {
 	w := &world{
 		t: t, feature: f, size: size, random: rand.New(rand.NewPCG(seed, 1)), started: time.Now(), ledger: newLedger(),
 		releases: make(map[int]release), zones: make(map[int]string), hung: make(map[int]bool),
+		webPods: make(map[int]bool),
 	}
 	w.load = &load{world: w}
 	w.holders = &holders{t: t, latest: make(map[string]*tenure)}
@@ -87,6 +90,7 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 func (w *world) configure(i int, options *clusterkit.Options) {
 	options.Volatile = w.feature.volatile
 	options.Zone = w.zones[i]
+	options.ForwardOnly, options.NonVoter = w.webPods[i], w.webPods[i]
 	handler := slog.NewTextHandler(&w.log, &slog.HandlerOptions{Level: slog.LevelWarn})
 	if *logsFlag {
 		handler = slog.NewTextHandler(io.MultiWriter(&w.log, w.t.Output()), nil)
