@@ -97,12 +97,17 @@ func (d *draft) completePartitions() {
 	if !affectsAll && !d.partitionsCloned {
 		return
 	}
+	// These calls read all nodes. Repeating them for each partition would take most of the time of a failover.
+	minInSync := 0
+	if d.next.HasTables() {
+		minInSync = d.next.MinInSyncReplicas()
+	}
 	for i, p := range d.next.Partitions {
 		if affectsAll || p != d.base.Partitions[i] {
 			d.clearFallingBehindIfCopyEnded(i)
 			d.demoteDamagedReplicas(i)
 			d.markPartialCopies(i)
-			d.markUpToDateReplicas(i)
+			d.markUpToDateReplicas(i, minInSync)
 		}
 	}
 }
