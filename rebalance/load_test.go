@@ -53,21 +53,28 @@ func (c *loadedCluster) countMoves(change func()) {
 func (c *loadedCluster) serve(d time.Duration, rates []float64) {
 	for range d / load.SampleInterval {
 		c.advance(load.SampleInterval)
-		samples := make(map[string]load.Sample)
-		for _, n := range c.topo.Nodes {
-			samples[n.ID] = load.Sample{
-				Period: load.SampleInterval, PartitionCount: len(c.topo.Partitions), Costs: make(map[int]float64),
-			}
-		}
-		for i, rate := range rates {
-			samples[c.topo.Partitions[i].Primary].Costs[i] = rate * load.SampleInterval.Seconds()
-		}
-		if c.estimate == nil {
-			c.estimate = new(load.Estimate)
-		}
-		c.estimate = c.estimate.Next(c.topo, samples, load.SampleInterval)
+		c.sample(rates)
 		c.countMoves(c.converge)
 	}
+}
+
+// sample adds one interval of the rates, in requests a second by partition, to the leader's estimate.
+func (sim *simCluster) sample(rates []float64) {
+	samples := make(map[string]load.Sample)
+	for _, n := range sim.topo.Nodes {
+		samples[n.ID] = load.Sample{
+			Period: load.SampleInterval, PartitionCount: len(sim.topo.Partitions), Costs: make(map[int]float64),
+		}
+	}
+	for i, rate := range rates {
+		if primary := sim.topo.Partitions[i].Primary; primary != "" {
+			samples[primary].Costs[i] = rate * load.SampleInterval.Seconds()
+		}
+	}
+	if sim.estimate == nil {
+		sim.estimate = new(load.Estimate)
+	}
+	sim.estimate = sim.estimate.Next(sim.topo, samples, load.SampleInterval)
 }
 
 // shares returns the load of each active node over its share, by node ID.

@@ -31,6 +31,8 @@ type simCluster struct {
 	stores     []string // the stores that joining nodes declare
 	// singletons has the singletons that joining nodes declare.
 	singletons []topology.Workload
+	// customize changes the record with which node i joins. It may be nil.
+	customize func(i int, n *topology.Node)
 }
 
 func newSimCluster(t testing.TB, partitions, replicas, nodes int, stores ...string) *simCluster {
@@ -85,6 +87,9 @@ func (sim *simCluster) join(i int) {
 	if old := sim.topo.Node(n.ID); old != nil {
 		n.Incarnation = old.Incarnation + 1
 	}
+	if sim.customize != nil {
+		sim.customize(i, &n)
+	}
 	sim.members[n.UUID] = fsm.Member{
 		NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: fsm.MemberAlive,
 	}
@@ -125,6 +130,7 @@ func (sim *simCluster) plan() Output {
 		in.Settings = sim.settings.WithDefaults()
 		model := newPlacementModel(&in)
 		model.setIdealOwners(&in)
+		newSingletonSpread(&in, model).reserveReplicas()
 		if err := validateProblem(&model.problem); err != nil {
 			sim.t.Fatal(err)
 		}

@@ -72,6 +72,21 @@ func validateProblem(p *placement.Problem) error {
 			}
 		}
 	}
+	return validatePins(p)
+}
+
+func validatePins(p *placement.Problem) error {
+	for i, pinned := range p.Pinned {
+		if len(pinned) > p.ReplicationFactor {
+			return fmt.Errorf("placement: Pinned[%d] is %v: list at most ReplicationFactor nodes", i, pinned)
+		}
+		for k, n := range pinned {
+			if !slices.Contains(p.Replicas[i], n) || slices.Contains(pinned[:k], n) {
+				return fmt.Errorf("placement: Pinned[%d] is %v: list each of the holders %v at most once",
+					i, pinned, p.Replicas[i])
+			}
+		}
+	}
 	return nil
 }
 
