@@ -19,6 +19,8 @@ type goal struct {
 	maxChain, maxMoves int
 	// maxOffers limits the chains that one search continues through the same node.
 	maxOffers int
+	// maxRoomMoves limits the moves of search.makeRoom, which 0 turns off.
+	maxRoomMoves int
 }
 
 // balancer holds an assignment while chains of moves change it.
@@ -155,6 +157,9 @@ func (b *balancer) pursue(g goal) {
 			return
 		}
 		chain := s.chainFrom(source)
+		if len(chain) == 0 && g.maxRoomMoves > 0 {
+			chain = s.makeRoom()
+		}
 		isStuck[source] = len(chain) == 0
 		for _, move := range chain {
 			b.apply(move)

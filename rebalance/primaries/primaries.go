@@ -42,6 +42,8 @@ const (
 	// maxOffers is how many partitions a node is offered, heaviest first, in the search for a second move. It bounds
 	// the search, which would otherwise try all pairs of partitions.
 	maxOffers = 16
+	// maxRoomMoves is the most moves that are worth making to place one partition.
+	maxRoomMoves = 4
 )
 
 // Even returns moves that make the levels more equal, until no chain does. The loads must be whole numbers. If all are
@@ -68,7 +70,7 @@ func Even(p Problem, maxMoves int) []Move {
 
 // Relieve returns moves that lower the nodes that are more than [Tolerance] above their share of the load, the busiest
 // first. It lowers only the nodes for which mayGive returns true. Each move has a minimum gain, so small changes of the
-// loads cause none. The result may exceed maxMoves by one.
+// loads cause none. The result may exceed maxMoves by three.
 func Relieve(p Problem, mayGive func(node int32) bool, maxMoves int) []Move {
 	b := newBalancer(p)
 	isOverloaded := func(node int32) bool {
@@ -76,7 +78,7 @@ func Relieve(p Problem, mayGive func(node int32) bool, maxMoves int) []Move {
 		return level > (1+Tolerance)*b.meanLevel && level*bottleneckRange >= b.peakLevel && mayGive(node)
 	}
 	b.pursue(goal{
-		maxChain: 2, maxOffers: maxOffers, maxMoves: maxMoves, minGain: b.minGain(),
+		maxChain: 2, maxOffers: maxOffers, maxRoomMoves: maxRoomMoves, maxMoves: maxMoves, minGain: b.minGain(),
 		mayGive: isOverloaded, mayTake: anyLevel,
 	})
 	return b.moves

@@ -69,6 +69,10 @@ func TestGoals(t *testing.T) {
 			relieve, equalNodes(3, role(105, 0), role(45, 0, 1), role(65, 1), role(40, 1, 2), role(45, 2)),
 			[]float64{105, 110, 85},
 		},
+		"two light partitions make room for a heavy one": {
+			relieve, equalNodes(3, role(99, 0), role(18, 0, 1), role(89, 1), role(5, 1, 2), role(5, 1, 2), role(84, 2)),
+			[]float64{99, 107, 94},
+		},
 		"an exchange": {
 			relieve, equalNodes(2, role(60, 0, 1), role(60, 0, 1), role(40, 1, 0), role(40, 1, 0)),
 			[]float64{100, 100},
