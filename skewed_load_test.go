@@ -24,8 +24,7 @@ type tenantCluster struct {
 }
 
 func newTenantCluster(t *testing.T, balanceBy clusterkit.BalanceBy) *tenantCluster {
-	// With 64, a large tenant is a sixth of a node's share, and some placements stay at 1.17 times the mean.
-	const partitions = 128
+	const partitions = 64
 	c := &tenantCluster{routes: make(map[string]http.Handler)}
 	var mu sync.Mutex
 	c.ownerCluster = newOwnerCluster(t, 5, func(ck *clusterkit.ClusterKit) {

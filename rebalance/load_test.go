@@ -3,6 +3,7 @@ package rebalance
 import (
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -229,6 +230,29 @@ func TestLoad_CountsReturn(t *testing.T) {
 				t.Fatalf("the primary counts differ by %d, want at most 1", primaries)
 			}
 		})
+	}
+}
+
+// The replicas depend on the order in which the nodes have joined. In some of these clusters, the hot partitions have
+// replicas on only three nodes, which must first pass their own roles on.
+func TestLoad_RelievesANodeInAnyPlacement(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(20) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		c := &loadedCluster{simCluster: newSimCluster(t, 64, 3, 1)}
+		c.converge()
+		for _, i := range random.Perm(4) {
+			c.join(i + 1)
+			if random.IntN(2) == 0 {
+				c.settle()
+			}
+		}
+		c.settle()
+		rates := c.skewedTo(random.IntN(5), 3)
+		c.serve(3*time.Minute, rates)
+		if c.hottest(rates) > 1.15 {
+			t.Errorf("seed %d: got the shares %v, want at most 1.15", seed, c.shares(rates))
+		}
 	}
 }
 

@@ -6,7 +6,7 @@ import "slices"
 // on. It returns nil if that does not help either. It continues the last call of chainFrom, which has found no chain.
 //
 // Suppose that the source has 117 % of its share, in partitions of 17 %. Their replicas are on nodes with 106 %, whose
-// own partitions have only 6 % each. No single one of those makes room for a large one, but two do.
+// own partitions have only 6 % each. No single one of those makes room for a large one, but three do.
 func (s *search) makeRoom() (best []Move) {
 	for _, first := range s.links[1:] {
 		if first.previous > 0 {
@@ -40,9 +40,17 @@ func (s *search) passOn(first link) []Move {
 		changes[first.to] -= amount
 		changes[to] += amount
 		peak := max(s.level(s.source, changes[s.source]), s.level(first.to, changes[first.to]))
-		if peak < s.level(s.source, 0)-float64(len(moves))*s.goal.minGain {
+		if s.paysOff(peak, len(moves)) {
 			return moves
 		}
 	}
 	return nil
+}
+
+// paysOff reports whether lowering the source to the given level is worth a number of moves. Each must have the minimum
+// gain, unless they end the overload together.
+func (s *search) paysOff(level float64, moves int) bool {
+	gain := s.level(s.source, 0) - level
+	endsOverload := level <= (1+Tolerance)*s.meanLevel && gain > s.goal.minGain
+	return endsOverload || gain > float64(moves)*s.goal.minGain
 }
