@@ -85,7 +85,7 @@ race:
 SLOW_WITH_RACE := Docs_ Readme_ Garbage_ExpiresWithoutReads Watch_ManyWatches Backup_SurvivesFailoverAndSplits \
 	Reconcile_RepeatsNoCall Reconcile_ScansMoreKeys Reconcile_DoesNotParkKeyAfterUnrelatedKills Reconcile_ParksKeyThatWritesItself \
 	Copy_AdaptsToTheLink Rebuild_DeletesTheOldStore Watermarks_LargePartition Scrub_KeepsItsRate Volatile_ReclaimsOverwrittenValues \
-	Reconcile_HandlesChangesWhileARescan RecoveryCost_ Load_SkewedTenants
+	Reconcile_HandlesChangesWhileARescan RecoveryCost_ Load_SkewedTenants Load_RelievesANode Plan_RulesDoNotUndo BalanceByCount_
 race-short:
 	@echo "short tests of the library with the race detector"
 	@$(GO) test -race -short -vet=off -p 3 -timeout 15m -skip "^Test($$(echo $(SLOW_WITH_RACE) | tr ' ' '|'))" \
