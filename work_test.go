@@ -64,9 +64,9 @@ func TestWork_JobOfTheWorkersRunsInEveryPartition(t *testing.T) {
 				c.WaitHealthy()
 
 				c.Kill(4)
-				for slices.Contains(c.primaries(), nodeID(4)) {
-					time.Sleep(100 * time.Millisecond)
-				}
+				awaitCondition(t, "the killed worker has no roles", func() bool {
+					return !slices.Contains(c.primaries(), nodeID(4))
+				})
 				job.awaitAllPartitions(t, 15*time.Second)
 			})
 		})
