@@ -188,7 +188,7 @@ type Bind struct {
 
 // Failover configures failure detection and leases. A zero field selects its default.
 type Failover struct {
-	// MinLease is the lease duration while all nodes respond quickly, from 50 ms to 1.5 s. Leases
+	// MinLease is the lease duration while all nodes respond quickly, from 20 ms to 1.5 s. Leases
 	// grow automatically when responses are slow. A node that hangs, stalls or is partitioned is
 	// replaced after about 1.25 times the lease. Leases are renewed twice per duration, which is
 	// most of the work of an idle node. The Raft leader's value applies, so use the same value on
