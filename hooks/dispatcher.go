@@ -24,8 +24,9 @@ type Source interface {
 
 // Acker proposes acknowledgements to the Raft leader.
 type Acker interface {
-	// Ack proposes one acknowledgement. It is called concurrently, and it may fail. The dispatcher
-	// resends the acknowledgement until the topology shows that the assignment has changed.
+	// Ack sends one acknowledgement. It is called concurrently, and it may fail. It occupies a worker
+	// slot, so it should return without waiting for the commit. The dispatcher resends the
+	// acknowledgement until the topology shows that the assignment has changed.
 	Ack(ctx context.Context, ack fsm.Ack) error
 }
 

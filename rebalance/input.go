@@ -220,7 +220,7 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 	fastCopies := countFastCopies(m, next, t, now)
 	recordFastCopies := func(incarnation Incarnation) {
 		if n := fastCopies[incarnation]; n > 0 {
-			record(fact{Kind: factFastCopies, Incarnation: incarnation, Session: min(n, maxFastCopies)})
+			record(fact{Kind: factFastCopies, Incarnation: incarnation, Session: min(n, fastCopyCap(t))})
 		}
 	}
 	recordFastCopies(allNodes)

@@ -23,7 +23,7 @@ type ackBatcher struct {
 	pending *ackBatch // the batch that collects new acknowledgements, or nil
 }
 
-// ackBatch becomes one log entry.
+// ackBatch becomes one proposal of an ackOutbox, or one log entry of an ackBatcher.
 type ackBatch struct {
 	commands []fsm.Command
 	done     chan struct{}

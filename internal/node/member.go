@@ -61,6 +61,8 @@ type member struct {
 	peers        *directory
 	committer    *committer
 	lifecycleLog *lifecycleLog
+	// Writes wait for a revocation, so it never shares a proposal with copies, which the leader may delay.
+	copyAcks, revokeAcks *ackOutbox
 
 	// clusterChanged is signaled when the topology, the Raft leader, gossip or a lease may have changed.
 	clusterChanged wakeup.Set

@@ -55,6 +55,24 @@ func (o *Operator) Operate(ctx context.Context, cmds ...fsm.Command) error {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	result, err := m.propose(ctx, cmds...)
+	return o.awaitApplied(ctx, result, err)
+}
+
+// acknowledge is like Operate for one acknowledgement, which shares its proposal with others. It may give up after
+// ackProposalTimeout, even if ctx allows more time.
+func (o *Operator) acknowledge(ctx context.Context, ack fsm.Command) error {
+	m := o.member.Load()
+	if m == nil {
+		return ErrNotReady
+	}
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	result, err := m.copyAcks.post(ack).wait(ctx)
+	return o.awaitApplied(ctx, result, err)
+}
+
+// awaitApplied takes the results of a proposal. It returns their error, or waits until this node has applied the entry.
+func (o *Operator) awaitApplied(ctx context.Context, result fsm.Result, err error) error {
 	if err := cmp.Or(err, result.Err()); err != nil || !result.Changed() {
 		return err
 	}

@@ -130,22 +130,39 @@ func checkResponder(response error, responderAddr, leaderAddr string) error {
 
 // Ack implements hooks.Acker. Before it acknowledges that this node has given up a primary role,
 // it waits for the partition's in-flight writes. It does not acknowledge a copy that the tables take over.
+//
+// It does not wait for the commit of a success. The caller occupies one of the dispatcher's 16 worker slots, so a node
+// could otherwise acknowledge only 16 partitions in each log entry.
 func (m *member) Ack(ctx context.Context, ack fsm.Ack) error {
-	if ack.Step == fsm.AckRevoked {
-		if m.tables != nil {
-			if err := m.tables.Drain(ctx, ack.Partition, m.topology().Version); err != nil {
-				if ctx.Err() == nil {
-					m.logger.Warn("draining the tables failed; retrying", "partition", ack.Partition, "error", err)
-				}
-				return err
-			}
+	switch ack.Step {
+	case fsm.AckCopied:
+		if m.tables == nil || !m.tables.FinishCopy(ack.Partition, ack.Session) {
+			m.copyAcks.post(ack)
 		}
-		m.ownership.DrainWrites(ctx, ack.Partition)
-		m.releases.record(m.topology().Partitions[ack.Partition], ack.Session)
-	}
-	if ack.Step == fsm.AckCopied && m.tables != nil && m.tables.FinishCopy(ack.Partition, ack.Session) {
 		return nil
+	case fsm.AckRevoked:
+		if err := m.drainWrites(ctx, ack.Partition); err != nil {
+			return err
+		}
+		m.releases.record(m.topology().Partitions[ack.Partition], ack.Session)
+		m.revokeAcks.post(ack)
+		return nil
+	default: // Failures are rare, and their texts could make a shared proposal too large.
+		_, err := m.propose(ctx, ack)
+		return err
 	}
-	_, err := m.propose(ctx, ack)
-	return err
+}
+
+// drainWrites returns nil once the partition has no writes in flight, to tables or to the application's storage.
+func (m *member) drainWrites(ctx context.Context, partition int) error {
+	if m.tables != nil {
+		if err := m.tables.Drain(ctx, partition, m.topology().Version); err != nil {
+			if ctx.Err() == nil {
+				m.logger.Warn("draining the tables failed; retrying", "partition", partition, "error", err)
+			}
+			return err
+		}
+	}
+	m.ownership.DrainWrites(ctx, partition)
+	return ctx.Err()
 }

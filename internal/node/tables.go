@@ -50,6 +50,9 @@ func (h tableHost) ListenClients(protocol string) (net.Listener, error) {
 
 // Operate implements tablehost.Host.
 func (h tableHost) Operate(ctx context.Context, commands ...fsm.Command) error {
+	if len(commands) == 1 && containsOnlyAcks(commands) { // A replica has caught up.
+		return h.Operator.acknowledge(ctx, commands[0])
+	}
 	return h.Operator.Operate(ctx, commands...)
 }
 

@@ -129,6 +129,8 @@ func (n *Node) startMemberTasks(m *member) {
 		}
 		return n.hooks.Run(m.hooksCtx)
 	})
+	n.startTask("copy acks", m.copyAcks.run)
+	n.startTask("revoke acks", m.revokeAcks.run)
 	n.startTask("lifecycle", func(context.Context) error { return n.events.Run(m.hooksCtx, m.record) })
 
 	// These tasks log and time what happens.
@@ -163,6 +165,7 @@ func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 		client:       peer.NewClient(port),
 		hooksDone:    make(chan struct{}),
 	}
+	m.copyAcks, m.revokeAcks = newAckOutbox(m.propose), newAckOutbox(m.propose)
 	m.handOverCaches = n.Stores.handOverCaches
 	m.hooksCtx, m.cancelHooks = context.WithCancel(n.ctx)
 	m.peers = &directory{self: m.record.UUID, port: port, topology: m.topology, lifetime: n.ctx}

@@ -226,7 +226,7 @@ func (m *member) releasePartition(ctx context.Context, p *topology.Partition) {
 	m.ownership.Release(ctx, p, m.stop.moveLimits)
 	for ctx.Err() == nil {
 		// The committed acknowledgement cancels ctx. Every other outcome leads to another attempt.
-		_, _ = m.propose(ctx, fsm.Ack{
+		m.revokeAcks.post(fsm.Ack{
 			Partition: p.Index, Node: m.record.ID, Incarnation: m.record.Incarnation,
 			Session: p.Move.Session, Step: fsm.AckReleased,
 		})

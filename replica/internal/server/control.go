@@ -190,10 +190,13 @@ func (s *Server) changeMembership(change lag.MembershipChange) {
 		defer s.mu.Unlock()
 		delete(s.memberships, change)
 	}()
-	if !acquire(s.ctx, s.membershipSlots) {
-		return
+	// The host sends all additions that are ready in one proposal, so only the other changes need a limit.
+	if change.State != topology.ReplicaInSync {
+		if !acquire(s.ctx, s.membershipSlots) {
+			return
+		}
+		defer func() { <-s.membershipSlots }()
 	}
-	defer func() { <-s.membershipSlots }()
 
 	ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
 	defer cancel()
