@@ -78,7 +78,7 @@ func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
 type nodeJSON struct {
 	httpjson.NodeRecord
 	nodeLoad
-	// Suffrage is "voter" or "nonvoter". It is absent if the node is not in the Raft configuration.
+	// Suffrage is "voter" or "nonvoter". It is absent if the node is down and no longer expected.
 	Suffrage string `json:"suffrage,omitempty"`
 	Leader   bool   `json:"leader"`
 	// Marks explain why a live node receives no new partitions or no vote, or is losing its partitions.
@@ -122,7 +122,7 @@ func (h *Handler) serveNodes(w http.ResponseWriter, r *http.Request) error {
 		})
 }
 
-// suffrage returns "voter", "nonvoter", or "" if the node is not in the Raft configuration.
+// suffrage returns "voter", "nonvoter", or "" if the node does not receive the log.
 func suffrage(c fsm.RaftStatus, uuid string) string {
 	switch {
 	case slices.Contains(c.Voters, uuid):

@@ -12,14 +12,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
 )
 
-// Server is a member of the Raft configuration.
+// Server identifies a node to Raft.
 type Server struct {
 	UUID    string // the Raft server ID
-	Address string // host:port
-	Voter   bool   // false for a non-voter, which only receives the log
+	Address string // host:port of the cluster port
 }
 
-// Consensus returns this node's current view of the Raft state. It does not block.
+// Consensus returns this node's current view of the Raft state.
 func (s *Store) Consensus() fsm.RaftStatus {
 	status := fsm.RaftStatus{
 		State:        strings.ToLower(s.raft.State().String()),
@@ -38,27 +37,45 @@ func (s *Store) Consensus() fsm.RaftStatus {
 	}
 	status.LeaderUUID, status.LeaderAddr = s.Leader()
 	_, _, status.SnapshotIndex = s.logIndexes()
-	for _, server := range s.Servers() {
-		if server.Voter {
-			status.Voters = append(status.Voters, server.UUID)
-		} else {
-			status.NonVoters = append(status.NonVoters, server.UUID)
+	status.Voters = s.Voters()
+	for _, member := range s.Members() {
+		if !slices.Contains(status.Voters, member.UUID) {
+			status.NonVoters = append(status.NonVoters, member.UUID)
 		}
 	}
 	return status
 }
 
-// Servers returns the members of the newest Raft configuration, in the order in which they were added. The
-// configuration may be uncommitted.
+// Servers returns the newest Raft configuration, in the order in which its servers were added. All of them are voters.
+// The configuration may be uncommitted, and has the address that each voter had when it was promoted.
 func (s *Store) Servers() []Server { return fromRaftServers(s.servers()) }
+
+// Members returns the nodes that receive the log: the voters, and the other nodes of the topology that are
+// not retired. It takes O(nodes + partitions) time.
+//
+// A restarted node applies no entries until a leader contacts it. Until then, Members reports the nodes in the
+// stored entries, as UnappliedNodes does.
+func (s *Store) Members() []Server {
+	members := s.Servers()
+	t := s.Topology()
+	if s.raft.CommitIndex() == 0 {
+		if stored := s.storedTopology(); stored.Version > t.Version {
+			t = stored
+		}
+	}
+	voters, retired := members, t.RetiredNodes()
+	for _, n := range t.Nodes {
+		if !retired[n.ID] && !slices.ContainsFunc(voters, func(voter Server) bool { return voter.UUID == n.UUID }) {
+			members = append(members, Server{UUID: n.UUID, Address: n.RaftAddr})
+		}
+	}
+	return members
+}
 
 func fromRaftServers(servers []raft.Server) []Server {
 	out := make([]Server, len(servers))
 	for i, server := range servers {
-		out[i] = Server{
-			UUID: string(server.ID), Address: transport.HostPort(server.ID, server.Address),
-			Voter: server.Suffrage == raft.Voter,
-		}
+		out[i] = Server{UUID: string(server.ID), Address: transport.HostPort(server.ID, server.Address)}
 	}
 	return out
 }
@@ -71,9 +88,7 @@ func (s *Store) servers() []raft.Server {
 
 // otherVoters returns the voters in the newest configuration, except this node.
 func (s *Store) otherVoters() []raft.Server {
-	return slices.DeleteFunc(slices.Clone(s.servers()), func(server raft.Server) bool {
-		return server.Suffrage != raft.Voter || server.ID == s.id
-	})
+	return slices.DeleteFunc(slices.Clone(s.servers()), func(server raft.Server) bool { return server.ID == s.id })
 }
 
 // isSoleVoter reports whether this node is the only voter.
@@ -83,15 +98,17 @@ func (s *Store) isSoleVoter() bool { return slices.Equal(s.Voters(), []string{st
 func (s *Store) Voters() []string {
 	var out []string
 	for _, server := range s.servers() {
-		if server.Suffrage == raft.Voter {
-			out = append(out, string(server.ID))
-		}
+		out = append(out, string(server.ID))
 	}
 	return out
 }
 
 // IsVoter reports whether this node is a voter in the newest configuration.
-func (s *Store) IsVoter() bool { return slices.Contains(s.Voters(), string(s.id)) }
+func (s *Store) IsVoter() bool { return s.isVoter(string(s.id)) }
+
+func (s *Store) isVoter(uuid string) bool {
+	return slices.ContainsFunc(s.servers(), func(server raft.Server) bool { return string(server.ID) == uuid })
+}
 
 // UnappliedNodes previews the log entries that this node has stored but not yet applied. It applies them to a copy of
 // the topology, and returns the last record of each node by UUID, including nodes that the entries remove.
@@ -104,6 +121,17 @@ func (s *Store) IsVoter() bool { return slices.Contains(s.Voters(), string(s.id)
 // The call blocks for a few microseconds per entry, and stops at the first entry that it cannot read.
 func (s *Store) UnappliedNodes() map[string]*topology.Node {
 	records := make(map[string]*topology.Node)
+	s.preview(func(t *topology.Topology) {
+		for _, n := range t.Nodes {
+			records[n.UUID] = n
+		}
+	})
+	return records
+}
+
+// preview applies the unapplied entries to the topology without publishing it. It passes each version to visit, and
+// returns the last one.
+func (s *Store) preview(visit func(*topology.Topology)) *topology.Topology {
 	first := s.raft.AppliedIndex() + 1
 	preview := s.Topology()
 	last := s.raft.LastIndex()
@@ -120,11 +148,9 @@ func (s *Store) UnappliedNodes() map[string]*topology.Node {
 			break
 		}
 		preview, _ = fsm.Apply(preview, index, decoded)
-		for _, n := range preview.Nodes {
-			records[n.UUID] = n
-		}
+		visit(preview)
 	}
-	return records
+	return preview
 }
 
 // LastIndex returns the index of the last entry in this node's log.

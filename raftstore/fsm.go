@@ -21,7 +21,7 @@ type stateMachine struct {
 	logPath string // for error messages
 	// adoptClusterVersion is Identity.AdoptClusterVersion.
 	adoptClusterVersion func(int) error
-	// onApply is Config.OnApply. It may be nil.
+	// onApply runs before each topology is published. It may be nil.
 	onApply func(before, after *topology.Topology)
 
 	topology    atomic.Pointer[topology.Topology]
@@ -81,7 +81,7 @@ func (m *stateMachine) publish(t *topology.Topology) {
 func (m *stateMachine) StoreConfiguration(index uint64, c raft.Configuration) {
 	m.configIndex.Store(index)
 	size := 0
-	for _, s := range c.Servers { // every configuration entry lists all servers
+	for _, s := range c.Servers { // every configuration entry lists all voters
 		size += len(s.ID) + len(s.Address)
 	}
 	m.compaction.add(size)

@@ -82,7 +82,8 @@ func (r *raftSink) aboutStoppedPeer(args []any) bool {
 func isExpectedWarning(msg string, args []any) bool {
 	switch msg {
 	case "appendEntries rejected, sending older logs", "failed to get previous log",
-		"no known peers, aborting election", "heartbeat timeout reached, starting election":
+		"no known peers, aborting election", "heartbeat timeout reached, starting election",
+		"not part of stable configuration, aborting election":
 		return true
 	case "rejecting vote request since our last term is greater",
 		"rejecting vote request since our last index is greater",

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,7 +12,7 @@ import (
 )
 
 const (
-	// maxCaughtUpLag is how many entries a server may lag and still count as caught up. It equals the number
+	// maxCaughtUpLag is how many entries a node may lag and still count as caught up. It equals the number
 	// of entries that can be in flight.
 	maxCaughtUpLag = maxInFlight
 	// configChangeTimeout is the timeout of one configuration change.
@@ -71,14 +70,9 @@ func (s *Store) voterState(live func(uuid string) bool) VoterState {
 	settings := t.EffectiveSettings()
 	state := VoterState{Self: string(s.id), MaxVoters: settings.MaxVoters, Servers: s.Servers()}
 	lastIndex := s.raft.LastIndex()
-	retired := t.RetiredNodes()
 	for _, n := range t.Nodes {
 		alive := n.State == topology.NodeActive && live(n.UUID)
 		progress, silence := s.transport.Peers.Get(raft.ServerID(n.UUID))
-		isVoter := func(server Server) bool { return server.UUID == n.UUID && server.Voter }
-		if retired[n.ID] && silence >= voterFailureTimeout && !slices.ContainsFunc(state.Servers, isVoter) {
-			continue // PlanVoters removes the server, so that Raft stops calling it.
-		}
 		caughtUp := alive && isResponsive(progress) && progress.Match+maxCaughtUpLag >= lastIndex
 		restartAnnounced := n.RestartTTL != 0
 		drained := n.DrainRequested() && !t.HasReplicas(n.ID) // a drain can be canceled while the node holds replicas
@@ -119,13 +113,9 @@ func (s *Store) changeVoters(ctx context.Context, c VoterChange, index uint64) e
 	return s.runCall(ctx, func() error {
 		var f raft.IndexFuture
 		switch c.Action {
-		case AddServer:
-			f = s.raft.AddNonvoter(id, addr, index, configChangeTimeout)
 		case Promote:
 			f = s.raft.AddVoter(id, addr, index, configChangeTimeout)
 		case Demote:
-			f = s.raft.DemoteVoter(id, index, configChangeTimeout)
-		case RemoveServer:
 			f = s.raft.RemoveServer(id, index, configChangeTimeout)
 		default:
 			panic("raftstore: unknown voter action")

@@ -72,7 +72,7 @@ func (s StoredState) PlanRecovery(survivors []Survivor) (RecoveryPlan, error) {
 			}
 		}
 		plan.Survivors = append(plan.Survivors, n)
-		plan.Voters = append(plan.Voters, Server{UUID: n.UUID, Address: survivor.Address, Voter: true})
+		plan.Voters = append(plan.Voters, Server{UUID: n.UUID, Address: survivor.Address})
 	}
 	if !slices.Contains(plan.Survivors, self) {
 		return RecoveryPlan{}, fmt.Errorf("raftstore: keep does not list this node, %s: "+

@@ -13,7 +13,7 @@ type StoredState struct {
 	Dir, NodeID, UUID, ClusterID string
 	// State has the indexes, the terms and the topology.
 	disk.State
-	// Servers is the newest Raft configuration, committed or not.
+	// Servers lists the voters in the newest Raft configuration, committed or not.
 	Servers []Server
 }
 

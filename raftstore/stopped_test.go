@@ -401,7 +401,7 @@ func TestRecoveryPlan_ValidatesSurvivors(t *testing.T) {
 			}
 			var addrs []string
 			for i, v := range plan.Voters {
-				if !v.Voter || v.UUID != plan.Survivors[i].UUID {
+				if v.UUID != plan.Survivors[i].UUID {
 					t.Errorf("voter %+v for %s", v, plan.Survivors[i].ID)
 				}
 				addrs = append(addrs, v.Address)
@@ -444,7 +444,7 @@ func TestRecover_ErrorNamesBackup(t *testing.T) {
 
 func TestVerifyRecovery_DetectsMismatch(t *testing.T) {
 	t.Parallel()
-	voters := []Server{{UUID: "a", Address: "a:1", Voter: true}}
+	voters := []Server{{UUID: "a", Address: "a:1"}}
 	before := StoredState{State: disk.State{LastIndex: 4, LastTerm: 2}}
 	after := StoredState{
 		State: disk.State{LastIndex: 7, LastTerm: 2, Topology: &topology.Topology{Version: 7}}, Servers: voters,
@@ -456,7 +456,7 @@ func TestVerifyRecovery_DetectsMismatch(t *testing.T) {
 	wrongIndex.LastIndex = 6
 	wrongTerm.LastTerm = 1
 	wrongVersion.Topology = &topology.Topology{Version: 5}
-	wrongServers.Servers = []Server{{UUID: "a", Address: "a:1"}}
+	wrongServers.Servers = []Server{{UUID: "b", Address: "a:1"}}
 	for want, mismatched := range map[string]StoredState{
 		"6 of term 2": wrongIndex, "7 of term 1": wrongTerm, "version 5": wrongVersion, "voters": wrongServers,
 	} {

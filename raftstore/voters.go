@@ -11,10 +11,9 @@ type VoterState struct {
 	Self string
 	// MaxVoters is odd and at least 1.
 	MaxVoters int
-	// Servers is the Raft configuration.
+	// Servers is the Raft configuration, which lists the voters.
 	Servers []Server
-	// Nodes lists the nodes in the topology. A server other than Self that is not listed has left the cluster,
-	// or is a retired non-voter.
+	// Nodes lists the nodes in the topology. A voter other than Self that is not listed has left the cluster.
 	Nodes []VoterNode
 }
 
@@ -58,21 +57,17 @@ func compareStanding(a, b VoterNode) int {
 type VoterAction string
 
 const (
-	// AddServer adds a server as a non-voter.
-	AddServer VoterAction = "add"
-	// Promote turns a non-voter into a voter.
+	// Promote adds a node to the configuration. The feed has already sent it the log.
 	Promote VoterAction = "promote"
-	// Demote turns a voter into a non-voter.
+	// Demote removes a voter from the configuration. The feed takes over if the node is still in the topology.
 	Demote VoterAction = "demote"
-	// RemoveServer removes a server.
-	RemoveServer VoterAction = "remove"
 )
 
 // VoterChange is one change to the Raft configuration.
 type VoterChange struct {
 	Action  VoterAction
 	UUID    string
-	Address string // empty for Demote and RemoveServer
+	Address string // empty for Demote
 }
 
 // minResilientVoters is the smallest number of voters that tolerates a failure. Below it, even flapping nodes
@@ -84,21 +79,20 @@ const minResilientVoters = 3
 // in the new configuration.
 //
 // Suppose that three of four nodes vote, and that one of those voters fails. The first call promotes the fourth node
-// (rule 3), and the second demotes the failed one (rule 4). The cluster can then survive another failure.
+// (rule 2), and the second demotes the failed one (rule 3). The cluster can then survive another failure.
 // The first rule that applies wins:
 //
-//  1. Remove a server that is no longer in the topology. A wiped node returns with a new UUID, often at the
+//  1. Demote a voter that is no longer in the topology. A wiped node returns with a new UUID, often at the
 //     same address.
-//  2. Add a live node as a non-voter.
-//  3. Promote a server that has caught up, preferring the zone with the fewest voters, and then the best standing;
+//  2. Promote a node that has caught up, preferring the zone with the fewest voters, and then the best standing;
 //     see compareStanding. There is no waiting period, because nodes that start together may also fail together.
-//     The target is the largest odd number of voters that the eligible servers and MaxVoters allow, or two if there
+//     The target is the largest odd number of voters that the eligible nodes and MaxVoters allow, or two if there
 //     are only two.
-//  4. Demote a failed voter once it has been replaced, or if two have failed. Otherwise it keeps its vote,
+//  3. Demote a failed voter once it has been replaced, or if two have failed. Otherwise it keeps its vote,
 //     because it may return and demoting it would not improve fault tolerance.
-//  5. Demote a stopping voter once it has been replaced, or immediately if it resigns.
-//  6. Demote a surplus voter.
-//  7. Move a vote from a crowded zone to a zone with at least two fewer voters, or to a node of better standing
+//  4. Demote a stopping voter once it has been replaced, or immediately if it resigns.
+//  5. Demote a surplus voter.
+//  6. Move a vote from a crowded zone to a zone with at least two fewer voters, or to a node of better standing
 //     if that leaves the zones as even. A voter that has restarted gets its vote back in this way.
 //
 // Any number of voters can therefore leave at the same time. Each is demoted before it exits, so the remaining
@@ -106,8 +100,7 @@ const minResilientVoters = 3
 func PlanVoters(s VoterState) (VoterChange, bool) {
 	p := newVoterPlan(s)
 	change := cmp.Or(
-		p.removeDeparted(),
-		p.addServer(),
+		p.demoteDeparted(),
 		p.promote(),
 		p.demoteFailed(),
 		p.demoteStopping(),
@@ -117,7 +110,7 @@ func PlanVoters(s VoterState) (VoterChange, bool) {
 	return change, change != VoterChange{}
 }
 
-// voterPlan classifies the servers in a VoterState. Each of its rule methods returns the zero VoterChange if
+// voterPlan classifies the nodes in a VoterState. Each of its rule methods returns the zero VoterChange if
 // the rule does not apply.
 type voterPlan struct {
 	state   VoterState
@@ -151,9 +144,6 @@ func newVoterPlan(s VoterState) *voterPlan {
 
 	for _, server := range p.servers {
 		n, known := p.nodes[server.UUID]
-		if !server.Voter {
-			continue
-		}
 		p.voters++
 		if n.Live {
 			p.live++
@@ -168,15 +158,14 @@ func newVoterPlan(s VoterState) *voterPlan {
 			p.zones[n.Zone]++
 		}
 	}
-	for _, server := range p.servers {
-		n := p.nodes[server.UUID]
-		if !server.Voter && n.Live && !n.Stopping && n.CaughtUp &&
-			(!n.Flapping || len(p.staying) < minResilientVoters) {
+	for _, n := range s.Nodes {
+		votes := slices.ContainsFunc(p.servers, func(server Server) bool { return server.UUID == n.UUID })
+		if !votes && n.Live && !n.Stopping && n.CaughtUp && (!n.Flapping || len(p.staying) < minResilientVoters) {
 			p.eligible = append(p.eligible, n)
 		}
 	}
-	slices.SortStableFunc(p.eligible, func(a, b VoterNode) int {
-		return cmp.Or(cmp.Compare(p.zones[a.Zone], p.zones[b.Zone]), compareStanding(a, b))
+	slices.SortFunc(p.eligible, func(a, b VoterNode) int {
+		return cmp.Or(cmp.Compare(p.zones[a.Zone], p.zones[b.Zone]), compareStanding(a, b), cmp.Compare(a.UUID, b.UUID))
 	})
 	return p
 }
@@ -184,7 +173,7 @@ func newVoterPlan(s VoterState) *voterPlan {
 // quorum returns the size of a majority of the given number of voters.
 func quorum(voters int) int { return voters/2 + 1 }
 
-// targetVoters returns how many voters the configuration should have, given the staying and eligible servers.
+// targetVoters returns how many voters the configuration should have, given the staying and eligible nodes.
 func (p *voterPlan) targetVoters() int {
 	n := min(len(p.staying)+len(p.eligible), p.state.MaxVoters)
 	if n > 2 && n%2 == 0 {
@@ -203,30 +192,15 @@ func (p *voterPlan) canLose(uuid string) bool {
 	return uuid != p.state.Self && p.voters > 1 && live >= quorum(p.voters-1)
 }
 
-// removeDeparted removes a server that is no longer in the topology, unless the quorum needs it.
-func (p *voterPlan) removeDeparted() VoterChange {
-	for _, server := range p.servers {
-		if _, known := p.nodes[server.UUID]; !known && (!server.Voter || p.canLose(server.UUID)) {
-			return VoterChange{Action: RemoveServer, UUID: server.UUID}
-		}
-	}
-	return VoterChange{}
+// demoteDeparted demotes a voter that is no longer in the topology, unless the quorum needs it.
+func (p *voterPlan) demoteDeparted() VoterChange {
+	return p.demoteFirst(slices.DeleteFunc(slices.Clone(p.failed), func(uuid string) bool {
+		_, known := p.nodes[uuid]
+		return known
+	}))
 }
 
-// addServer adds the live node with the lowest UUID that is not yet in the configuration.
-func (p *voterPlan) addServer() VoterChange {
-	missing := slices.DeleteFunc(slices.Clone(p.state.Nodes), func(n VoterNode) bool {
-		return n.UUID == p.state.Self || !n.Live || n.Address == "" ||
-			slices.ContainsFunc(p.servers, func(server Server) bool { return server.UUID == n.UUID })
-	})
-	if len(missing) == 0 {
-		return VoterChange{}
-	}
-	n := slices.MinFunc(missing, func(a, b VoterNode) int { return cmp.Compare(a.UUID, b.UUID) })
-	return VoterChange{Action: AddServer, UUID: n.UUID, Address: n.Address}
-}
-
-// promote promotes a server if fewer voters are staying than targetVoters asks for.
+// promote promotes a node if fewer voters are staying than targetVoters asks for.
 func (p *voterPlan) promote() VoterChange {
 	// Allow one voter above MaxVoters, so that a replacement is promoted before its predecessor is demoted.
 	if len(p.staying) >= p.targetVoters() || p.voters > p.state.MaxVoters {
@@ -240,8 +214,7 @@ func (p *voterPlan) promoteFirst(candidates []VoterNode) VoterChange {
 	if len(candidates) == 0 || p.live+1 < quorum(p.voters+1) {
 		return VoterChange{}
 	}
-	i := slices.IndexFunc(p.servers, func(server Server) bool { return server.UUID == candidates[0].UUID })
-	return VoterChange{Action: Promote, UUID: p.servers[i].UUID, Address: p.servers[i].Address}
+	return VoterChange{Action: Promote, UUID: candidates[0].UUID, Address: candidates[0].Address}
 }
 
 // demoteFirst demotes the first of the candidates that the quorum does not need.
@@ -305,7 +278,7 @@ func (p *voterPlan) demoteExcess() VoterChange {
 	}))
 }
 
-// swap starts moving a vote by promoting a server that deserves it more than a voter does. A later demoteExcess
+// swap starts moving a vote by promoting a node that deserves it more than a voter does. A later demoteExcess
 // completes the move.
 func (p *voterPlan) swap() VoterChange {
 	settled := len(p.failed)+len(p.stopping) == 0 && len(p.staying) == p.targetVoters()

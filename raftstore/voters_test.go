@@ -17,8 +17,7 @@ func failed(uuid string) VoterNode {
 	return VoterNode{UUID: uuid, Address: uuid + ":1", Failed: true}
 }
 
-func voter(uuid string) Server    { return Server{UUID: uuid, Address: uuid + ":1", Voter: true} }
-func nonvoter(uuid string) Server { return Server{UUID: uuid, Address: uuid + ":1"} }
+func voter(uuid string) Server { return Server{UUID: uuid, Address: uuid + ":1"} }
 
 func TestPlanVoters(t *testing.T) {
 	t.Parallel()
@@ -60,38 +59,38 @@ func TestPlanVoters(t *testing.T) {
 			want:    "none",
 		},
 		{
-			name:    "a new node is added as a non-voter",
+			name:    "a second node is promoted",
 			servers: []Server{voter("a")},
 			nodes:   []VoterNode{healthy("a", ""), healthy("b", "")},
-			want:    "add b",
+			want:    "promote b",
 		},
 		{
-			name:    "a node that is down is not added",
+			name:    "a node that is down is not promoted",
 			servers: []Server{voter("a")},
 			nodes:   []VoterNode{healthy("a", ""), failed("b")},
 			want:    "none",
 		},
 		{
 			name:    "a second voter is promoted even if it is flapping",
-			servers: []Server{voter("a"), nonvoter("b")},
+			servers: []Server{voter("a")},
 			nodes:   []VoterNode{healthy("a", ""), flapping("b")},
 			want:    "promote b",
 		},
 		{
 			name:    "a third voter is promoted even if it is flapping",
-			servers: []Server{voter("a"), voter("b"), nonvoter("c")},
+			servers: []Server{voter("a"), voter("b")},
 			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), flapping("c")},
 			want:    "promote c",
 		},
 		{
 			name:    "a fourth server is not promoted alone",
-			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			servers: []Server{voter("a"), voter("b"), voter("c")},
 			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", "")},
 			want:    "none",
 		},
 		{
 			name:    "a fourth server is promoted when there is a fifth",
-			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
+			servers: []Server{voter("a"), voter("b"), voter("c")},
 			nodes: []VoterNode{
 				healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), healthy("e", ""),
 			},
@@ -99,13 +98,13 @@ func TestPlanVoters(t *testing.T) {
 		},
 		{
 			name:    "a flapping fifth server does not count",
-			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
+			servers: []Server{voter("a"), voter("b"), voter("c")},
 			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), flapping("e")},
 			want:    "none",
 		},
 		{
 			name:    "a lagging fifth server does not count",
-			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
+			servers: []Server{voter("a"), voter("b"), voter("c")},
 			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), lagging("e")},
 			want:    "none",
 		},
@@ -116,20 +115,20 @@ func TestPlanVoters(t *testing.T) {
 			want:    "none",
 		},
 		{
-			name:    "a node that reuses a server's address is added",
-			servers: []Server{voter("a"), voter("b"), nonvoter("c")},
-			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), reusedAddress},
-			want:    "add d",
+			name:    "a node that reuses a voter's address is promoted",
+			servers: []Server{voter("a"), voter("b"), voter("c")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), failed("c"), reusedAddress},
+			want:    "promote d",
 		},
 		{
 			name:    "a voter that is briefly down keeps its vote",
-			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			servers: []Server{voter("a"), voter("b"), voter("c")},
 			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), brieflyDown, healthy("d", "")},
 			want:    "none",
 		},
 		{
 			name:    "the replacement for a failed voter is promoted first",
-			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			servers: []Server{voter("a"), voter("b"), voter("c")},
 			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), failed("c"), healthy("d", "")},
 			want:    "promote d",
 		},
@@ -155,7 +154,7 @@ func TestPlanVoters(t *testing.T) {
 			name:    "a wiped node's old server is removed first",
 			servers: []Server{voter("a"), voter("b"), voter("c")},
 			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), reusedAddress},
-			want:    "remove c",
+			want:    "demote c",
 		},
 		{
 			name:    "no server is removed without a live quorum",
@@ -165,13 +164,13 @@ func TestPlanVoters(t *testing.T) {
 		},
 		{
 			name:    "promotion prefers a zone without voters",
-			servers: []Server{voter("a"), voter("b"), nonvoter("c"), nonvoter("d")},
+			servers: []Server{voter("a"), voter("b")},
 			nodes:   []VoterNode{healthy("a", "x"), healthy("b", "y"), healthy("c", "x"), healthy("d", "z")},
 			want:    "promote d",
 		},
 		{
 			name:    "a zone swap starts with a promotion",
-			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			servers: []Server{voter("a"), voter("b"), voter("c")},
 			nodes:   []VoterNode{healthy("a", "x"), healthy("b", "x"), healthy("c", "x"), healthy("d", "y")},
 			want:    "promote d",
 		},
@@ -189,7 +188,7 @@ func TestPlanVoters(t *testing.T) {
 		},
 		{
 			name:    "the replacement for a restarting voter is promoted first",
-			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			servers: []Server{voter("a"), voter("b"), voter("c")},
 			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), restarting("c"), flapping("d")},
 			want:    "promote d",
 		},
@@ -207,7 +206,7 @@ func TestPlanVoters(t *testing.T) {
 		},
 		{
 			name:    "a restarting non-voter is not promoted",
-			servers: []Server{voter("a"), nonvoter("b")},
+			servers: []Server{voter("a")},
 			nodes:   []VoterNode{healthy("a", ""), restarting("b")},
 			want:    "none",
 		},
@@ -219,7 +218,7 @@ func TestPlanVoters(t *testing.T) {
 		},
 		{
 			name:    "the second of two drained voters is demoted",
-			servers: []Server{voter("a"), nonvoter("b"), voter("c")},
+			servers: []Server{voter("a"), voter("c")},
 			nodes:   []VoterNode{healthy("a", ""), drained("b"), drained("c")},
 			want:    "demote c",
 		},
@@ -261,24 +260,16 @@ func TestPlanVoters(t *testing.T) {
 	}
 }
 
-// applyChange models how Raft applies a configuration change. It rejects adding an existing server.
+// applyChange models how Raft applies a configuration change. It rejects one that would have no effect.
 func applyChange(servers []Server, c VoterChange) ([]Server, error) {
-	out := slices.Clone(servers)
-	i := slices.IndexFunc(out, func(v Server) bool { return v.UUID == c.UUID })
-	switch c.Action {
-	case AddServer:
-		if i >= 0 {
-			return nil, fmt.Errorf("%s is a member already", c.UUID)
-		}
-		out = append(out, Server{UUID: c.UUID, Address: c.Address})
-	case Promote:
-		out[i].Voter, out[i].Address = true, c.Address
-	case Demote:
-		out[i].Voter = false
-	case RemoveServer:
-		out = slices.Delete(out, i, i+1)
+	i := slices.IndexFunc(servers, func(v Server) bool { return v.UUID == c.UUID })
+	switch {
+	case c.Action == Promote && i < 0:
+		return append(slices.Clone(servers), Server{UUID: c.UUID, Address: c.Address}), nil
+	case c.Action == Demote && i >= 0:
+		return slices.Delete(slices.Clone(servers), i, i+1), nil
 	}
-	return out, nil
+	return nil, fmt.Errorf("the voters %v need no such change", servers)
 }
 
 func TestPlanVoters_Converges(t *testing.T) {
@@ -301,14 +292,12 @@ func TestPlanVoters_Converges(t *testing.T) {
 			node.Resigns = node.Stopping && rapid.Bool().Draw(t, "drained")
 			node.ForwardOnly = rapid.IntRange(0, 3).Draw(t, "forward only") == 0
 			node.JoinIndex = rapid.Uint64Range(0, 12).Draw(t, "join index")
-			member := i == 0 || rapid.Bool().Draw(t, "member")
-			if member {
-				vote := i == 0 || rapid.Bool().Draw(t, "vote")
+			if i == 0 || rapid.IntRange(0, 2).Draw(t, "vote") == 0 {
 				addr := node.Address
 				if rapid.IntRange(0, 4).Draw(t, "moved") == 0 {
 					addr = uuid + ":old"
 				}
-				s.Servers = append(s.Servers, Server{UUID: uuid, Address: addr, Voter: vote})
+				s.Servers = append(s.Servers, Server{UUID: uuid, Address: addr})
 			}
 			if i == 0 || rapid.IntRange(0, 5).Draw(t, "departed") > 0 {
 				s.Nodes = append(s.Nodes, node)
@@ -355,9 +344,6 @@ func TestPlanVoters_Converges(t *testing.T) {
 // liveVoters returns the number of live voters and the total number of voters.
 func liveVoters(s VoterState) (live, all int) {
 	for _, v := range s.Servers {
-		if !v.Voter {
-			continue
-		}
 		all++
 		i := slices.IndexFunc(s.Nodes, func(n VoterNode) bool { return n.UUID == v.UUID })
 		if v.UUID == s.Self || (i >= 0 && s.Nodes[i].Live) {
@@ -370,12 +356,6 @@ func liveVoters(s VoterState) (live, all int) {
 // checkSettled checks the invariants of a configuration that needs no further change.
 func checkSettled(t *rapid.T, s VoterState) {
 	p := newVoterPlan(s)
-	for _, n := range s.Nodes {
-		i := slices.IndexFunc(s.Servers, func(v Server) bool { return v.UUID == n.UUID })
-		if n.Live && i < 0 {
-			t.Fatalf("%s was not added", n.UUID)
-		}
-	}
 	want := min(len(p.staying)+len(p.eligible), s.MaxVoters, minResilientVoters)
 	if len(p.staying) < want && p.voters <= s.MaxVoters {
 		t.Fatalf("%d voters although %d are possible: %+v", len(p.staying), want, s)
@@ -444,7 +424,7 @@ func TestPlanVoters_FollowsStanding(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			servers := []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")}
+			servers := []Server{voter("a"), voter("b"), voter("c")}
 			s := VoterState{Self: "a", MaxVoters: 3, Servers: servers}
 			for i, uuid := range []string{"a", "b", "c", "d"} {
 				s.Nodes = append(s.Nodes, healthy(uuid, ""))

@@ -60,10 +60,7 @@ func printDataDir(out io.Writer, state raftstore.StoredState) {
 	}
 	row("topology", "version %d: %d partitions, replication factor %d",
 		t.Version, len(t.Partitions), t.Config.ReplicationFactor)
-	row("voters", "%s", formatServers(t, state.Servers, true))
-	if nonVoters := formatServers(t, state.Servers, false); nonVoters != "" {
-		row("non-voters", "%s", nonVoters)
-	}
+	row("voters", "%s", formatServers(t, state.Servers))
 	for i, n := range t.Nodes {
 		name := ""
 		if i == 0 {
@@ -85,14 +82,11 @@ func formatNodeState(n *topology.Node) string {
 	return n.State.String()
 }
 
-// formatServers lists the voters of a Raft configuration, or its non-voters if voters is false.
+// formatServers lists the voters of a Raft configuration.
 // It identifies each server by node ID, or by UUID if the server is not in the topology.
-func formatServers(t *topology.Topology, servers []raftstore.Server, voters bool) string {
+func formatServers(t *topology.Topology, servers []raftstore.Server) string {
 	var out []string
 	for _, s := range servers {
-		if s.Voter != voters {
-			continue
-		}
 		name := s.UUID
 		if n := t.NodeByUUID(s.UUID); n != nil {
 			name = n.ID
@@ -115,7 +109,7 @@ type inspectJSON struct {
 	CurrentTerm     uint64       `json:"current_term"`
 	SnapshotIndex   uint64       `json:"snapshot_index"`
 	TopologyVersion uint64       `json:"topology_version"`
-	Servers         []serverJSON `json:"servers"`
+	Voters          []serverJSON `json:"voters"`
 	Nodes           []nodeJSON   `json:"nodes"`
 	Damaged         []string     `json:"damaged_snapshots"`
 }
@@ -123,7 +117,6 @@ type inspectJSON struct {
 type serverJSON struct {
 	UUID     string `json:"uuid"`
 	RaftAddr string `json:"raft_addr"`
-	Voter    bool   `json:"voter"`
 }
 
 type nodeJSON struct {
@@ -140,11 +133,11 @@ func newInspectJSON(state raftstore.StoredState) inspectJSON {
 		ClusterName: state.Topology.Config.ClusterName,
 		LastTerm:    state.LastTerm, LastIndex: state.LastIndex,
 		CurrentTerm: state.Term, SnapshotIndex: state.SnapshotIndex,
-		TopologyVersion: state.Topology.Version, Servers: []serverJSON{}, Nodes: []nodeJSON{},
+		TopologyVersion: state.Topology.Version, Voters: []serverJSON{}, Nodes: []nodeJSON{},
 		Damaged: append([]string{}, state.SkippedSnapshots...),
 	}
 	for _, s := range state.Servers {
-		out.Servers = append(out.Servers, serverJSON{s.UUID, s.Address, s.Voter})
+		out.Voters = append(out.Voters, serverJSON{s.UUID, s.Address})
 	}
 	for _, n := range state.Topology.Nodes {
 		out.Nodes = append(out.Nodes, nodeJSON{n.ID, n.UUID, n.RaftAddr, n.State.String(), string(n.Reason)})

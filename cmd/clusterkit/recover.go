@@ -93,7 +93,7 @@ func (c *recoverCmd) Run(e *env) (err error) {
 
 // printRecoveryPlan prints the new voters and the consequences of the recovery.
 func printRecoveryPlan(out io.Writer, state raftstore.StoredState, plan raftstore.RecoveryPlan) {
-	safePrintf(out, "The recovery makes these the only voters: %s\n", formatServers(state.Topology, plan.Voters, true))
+	safePrintf(out, "The recovery makes these the only voters: %s\n", formatServers(state.Topology, plan.Voters))
 	kept, total := countKeptVoters(state, plan)
 	if kept > total/2 {
 		safePrintf(out, "\nWARNING: %d of the %d voters are in this list, which is a majority: "+
@@ -139,17 +139,13 @@ func printMinInSync(out io.Writer, t *topology.Topology) {
 // countKeptVoters returns how many of the current voters the recovery keeps, and their total number.
 func countKeptVoters(state raftstore.StoredState, plan raftstore.RecoveryPlan) (kept, total int) {
 	for _, s := range state.Servers {
-		if !s.Voter {
-			continue
-		}
-		total++
 		for _, v := range plan.Voters {
 			if v.UUID == s.UUID {
 				kept++
 			}
 		}
 	}
-	return kept, total
+	return kept, len(state.Servers)
 }
 
 // maxListedPartitions limits how many partition IDs printOffline lists per group.

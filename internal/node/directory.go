@@ -54,10 +54,10 @@ func (u *unappliedRecords) refresh(store *raftstore.Store) {
 	}
 }
 
-// candidateServerAddrs returns the set of addresses at which the other Raft servers may be listening.
+// candidateServerAddrs returns the set of addresses at which the other members may be listening.
 func (d *directory) candidateServerAddrs(unapplied *unappliedRecords) []string {
 	addrs := make(map[string]bool)
-	for _, server := range d.store.Servers() {
+	for _, server := range d.store.Members() {
 		if server.UUID == d.self {
 			continue
 		}
@@ -176,19 +176,15 @@ func (d *directory) quorumWait() quorumWait {
 	if leader, _ := d.store.Leader(); leader != "" {
 		return quorumWait{}
 	}
-	voters := 0
+	voters := d.store.Servers()
 	var unreachable []string
-	for _, server := range d.store.Servers() {
-		if !server.Voter {
-			continue
-		}
-		voters++
+	for _, server := range voters {
 		gossiped, _ := d.gossip.Member(server.UUID)
 		if server.UUID != d.self && gossiped.State != fsm.MemberAlive {
 			unreachable = append(unreachable, d.serverName(server))
 		}
 	}
-	return newQuorumWait(voters, unreachable)
+	return newQuorumWait(len(voters), unreachable)
 }
 
 // serverName returns the NodeID of a Raft server, or its address if the ID is unknown.

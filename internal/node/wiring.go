@@ -260,7 +260,7 @@ func (m *member) openRaft(target join.Target) error {
 	if target.ClusterMismatch == nil {
 		return nil
 	}
-	if len(m.store.Servers()) <= 1 {
+	if len(m.store.Members()) <= 1 {
 		return errors.Join(target.ClusterMismatch, m.store.Close())
 	}
 	m.logger.Warn("JoinAddr is a member of another cluster; rejoining the cluster in DataDir",

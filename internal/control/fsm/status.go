@@ -17,7 +17,8 @@ type RaftStatus struct {
 	// LastContact is the number of seconds since the last message from the leader. It is 0 on the leader, and
 	// negative if the node has never had contact with a leader.
 	LastContact float64 `json:"last_contact_seconds"`
-	// Voters and NonVoters list the UUIDs in the latest Raft configuration, which may not be committed yet.
+	// Voters lists the UUIDs in the latest Raft configuration, which may not be committed yet. NonVoters lists the
+	// other nodes that receive the log.
 	Voters    []string `json:"-"`
 	NonVoters []string `json:"-"`
 }

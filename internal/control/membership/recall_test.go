@@ -13,16 +13,16 @@ func TestRecallTargets(t *testing.T) {
 	x := topology.NodeAddress{ID: "x", RaftAddr: "x:1"}
 	former := topology.NodeAddress{ID: "former", RaftAddr: "former:1"}
 	for _, tc := range []struct {
-		name                      string
-		node                      topology.Node
-		alive, server, hasReplica bool
-		bootstrap, want           topology.NodeAddress
+		name                     string
+		node                     topology.Node
+		alive, votes, hasReplica bool
+		bootstrap, want          topology.NodeAddress
 	}{
 		{name: "present", node: up, alive: true, bootstrap: x},
 		{name: "active but unreachable", node: up, want: x},
 		{name: "down with a replica", node: down, hasReplica: true, want: x},
 		{name: "retired", node: down},
-		{name: "retired Raft server", node: down, server: true, want: x},
+		{name: "retired voter", node: down, votes: true, want: x},
 		{name: "retired bootstrap node", node: down, bootstrap: x, want: x},
 		{name: "former bootstrap node", node: up, alive: true, bootstrap: former, want: former},
 		{name: "a member has its address", node: up, alive: true,
@@ -32,7 +32,11 @@ func TestRecallTargets(t *testing.T) {
 		if tc.hasReplica {
 			topo.Partitions = []*topology.Partition{{Replicas: []topology.Replica{{Node: "x"}}}}
 		}
-		got := RecallTargets(topo, func(string) bool { return tc.alive }, func(string) bool { return tc.server })
+		var voters []string
+		if tc.votes {
+			voters = []string{"x"}
+		}
+		got := RecallTargets(topo, func(string) bool { return tc.alive }, voters)
 		var want []topology.NodeAddress
 		if tc.want.ID != "" {
 			want = append(want, tc.want)

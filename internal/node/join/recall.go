@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -80,11 +79,11 @@ func (r Recaller) dueRecalls() []recall {
 	}
 	t := r.Store.Topology()
 	var due []recall
-	for _, member := range membership.RecallTargets(t, r.isAlive, r.isRaftServer) {
+	for _, member := range membership.RecallTargets(t, r.isAlive, r.Store.Voters()) {
 		due = append(due, recall{member.RaftAddr, peer.NewMemberTag(t.Config.ClusterName, member.ID)})
 	}
-	// A restarted voter applies its log only when there is a leader. Until then it knows only Raft's addresses.
-	for _, server := range r.Store.Servers() {
+	// A restarted voter applies its log only when there is a leader. Until then it knows only the addresses.
+	for _, server := range r.Store.Members() {
 		if server.UUID != r.Self && t.NodeByUUID(server.UUID) == nil && !r.isAlive(server.UUID) {
 			due = append(due, recall{addr: server.Address})
 		}
@@ -96,11 +95,6 @@ func (r Recaller) dueRecalls() []recall {
 func (r Recaller) isAlive(uuid string) bool {
 	gossiped, _ := r.Gossip.Member(uuid)
 	return gossiped.State == fsm.MemberAlive
-}
-
-// isRaftServer reports whether a node is in the Raft configuration.
-func (r Recaller) isRaftServer(uuid string) bool {
-	return slices.ContainsFunc(r.Store.Servers(), func(s raftstore.Server) bool { return s.UUID == uuid })
 }
 
 // listenForRecalls listens on the cluster port, and returns nil if the node may bootstrap the cluster with

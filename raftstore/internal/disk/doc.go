@@ -3,7 +3,8 @@
 // Raft is safe only if a node never forgets an entry or a vote that it has acknowledged. Suppose that node-1 and node-2
 // have committed entry 100 without node-3, and that the log file of node-2 is then deleted. If node-2 started with an
 // empty log, it would vote for node-3, and the cluster would lose entry 100. A node must therefore either have
-// everything that it has acknowledged, or refuse to start.
+// everything that it has acknowledged, or refuse to start. Entries that were committed before they arrived are the
+// exception; see [Log.Defer].
 //
 // Checksums detect changed data, but not missing data. So each part of the DataDir also records what the next part must
 // contain, and a starting node checks them in order:

@@ -85,6 +85,9 @@ func snapshotHeader(meta *raft.SnapshotMeta) []byte {
 func (s *Snapshots) Create(
 	version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
+	if err := s.log.Sync(); err != nil { // A snapshot requires a term that is at least its own.
+		return nil, err
+	}
 	sink, err := s.FileSnapshotStore.Create(version, index, term, conf, confIndex, trans)
 	if err != nil {
 		return nil, errors.Join(err, s.removeUnfinished(term, index))

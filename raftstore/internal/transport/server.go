@@ -137,7 +137,7 @@ func readRequest(r *bufio.Reader, dec *codec.Decoder) (rpc raft.RPC, err error) 
 }
 
 // handleRequest validates an incoming request and returns its response. It passes the request to Raft unless
-// it rejects the request or grants a pre-vote itself. It returns false if Raft has stopped.
+// it or the Interceptor responds instead. It returns false if Raft has stopped.
 func (t *Transport) handleRequest(from *inbound, rpc raft.RPC) (raft.RPCResponse, bool) {
 	if rejection, err := t.config.validateRequest(from, rpc); err != nil {
 		return raft.RPCResponse{Response: rejection, Error: err}, true
@@ -145,20 +145,12 @@ func (t *Transport) handleRequest(from *inbound, rpc raft.RPC) (raft.RPCResponse
 	if grant := t.config.grantPreVote(rpc); grant != nil {
 		return raft.RPCResponse{Response: grant}, true
 	}
-	if err := t.prepareForTimeoutNow(rpc); err != nil {
-		return raft.RPCResponse{Response: &raft.TimeoutNowResponse{}, Error: err}, true
+	if intercept := t.interceptor.Load(); intercept != nil {
+		if resp := (*intercept)(t.ctx, rpc); resp != nil {
+			return *resp, true
+		}
 	}
 	return t.Dispatch(rpc)
-}
-
-// prepareForTimeoutNow calls beforeTimeoutNow if rpc is a TimeoutNow request.
-func (t *Transport) prepareForTimeoutNow(rpc raft.RPC) error {
-	_, isTimeoutNow := rpc.Command.(*raft.TimeoutNowRequest)
-	prepare := t.beforeTimeoutNow.Load()
-	if !isTimeoutNow || prepare == nil {
-		return nil
-	}
-	return (*prepare)(t.ctx)
 }
 
 // Dispatch passes a request to the local Raft instance and waits for the response. Heartbeats bypass the

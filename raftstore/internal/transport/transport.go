@@ -49,7 +49,7 @@ type Transport struct {
 	ctx              context.Context                // canceled by Close
 	cancel           context.CancelFunc
 
-	beforeTimeoutNow atomic.Pointer[func(context.Context) error] // nil until Raft has started
+	interceptor atomic.Pointer[Interceptor] // nil until Raft has started
 
 	mu       sync.Mutex
 	idle     []*stream      // the connection pool, most recently used last
@@ -80,11 +80,12 @@ func (t *Transport) Close() error {
 // Wait blocks until the Transport's goroutines have exited. Call Close first.
 func (t *Transport) Wait() { t.handlers.Wait() }
 
-// BeforeTimeoutNow sets a function that runs before Raft receives a peer's TimeoutNow request. Its error rejects the
-// request.
-func (t *Transport) BeforeTimeoutNow(prepare func(context.Context) error) {
-	t.beforeTimeoutNow.Store(&prepare)
-}
+// Interceptor sees a peer's valid request before Raft does. It returns nil to pass the request on, or else the
+// response. It is called concurrently, and ctx is canceled when the Transport closes.
+type Interceptor func(ctx context.Context, rpc raft.RPC) *raft.RPCResponse
+
+// Intercept sets the Interceptor.
+func (t *Transport) Intercept(intercept Interceptor) { t.interceptor.Store(&intercept) }
 
 // resolveAddress returns the newest known address of a server, in the form of ServerAddress.
 func (t *Transport) resolveAddress(id raft.ServerID, fallback raft.ServerAddress) raft.ServerAddress {

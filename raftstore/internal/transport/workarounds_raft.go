@@ -51,6 +51,11 @@ const maxRetryInterval = 500 * time.Millisecond
 // minRetryInterval is the initial backoff between retries of AppendEntries.
 const minRetryInterval = maxRetryInterval / 32
 
+// RetryDelay returns how long to wait after the given number of failed requests in a row. It is at most 500 ms.
+func RetryDelay(failures int) time.Duration {
+	return wakeup.Backoff(failures, minRetryInterval, maxRetryInterval)
+}
+
 // AppendEntries implements raft.Transport. It does not retry heartbeats.
 func (t Retrying) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
@@ -59,7 +64,7 @@ func (t Retrying) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args 
 		if err == nil || isHeartbeat(raft.RPC{Command: args}) || !t.ShouldRetry(id, args.Term) {
 			return err
 		}
-		if !wakeup.Sleep(t.ctx, wakeup.Backoff(failures, minRetryInterval, maxRetryInterval)) {
+		if !wakeup.Sleep(t.ctx, RetryDelay(failures)) {
 			return err
 		}
 	}
