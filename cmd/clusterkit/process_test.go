@@ -145,7 +145,7 @@ func TestRecover_SingleSurvivorServesAllData(t *testing.T) {
 	if err := json.Unmarshal([]byte(inspectOutput), &state); err != nil {
 		t.Fatal(err)
 	}
-	if state.NodeID != recovered.ID || state.LastIndex == 0 || state.LastTerm == 0 || len(state.Servers) != 3 ||
+	if state.NodeID != recovered.ID || state.LastIndex == 0 || state.LastTerm == 0 || len(state.Voters) != 3 ||
 		len(state.Nodes) != 3 {
 		t.Errorf("inspect = %+v, want %s with a non-empty log and three members", state, recovered.ID)
 	}
