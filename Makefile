@@ -184,8 +184,8 @@ bench-report: bin/bench bin/publish bin/peers/bench ## measure the results of do
 faults: bin/bench ## inject process, network and disk faults; needs root (ONLY=names, SEED=n, ARGS=-all)
 	@bin/bench faults $(if $(ONLY),-only $(ONLY)) $(if $(SEED),-seed $(SEED)) $(ARGS)
 
-jepsen: bin/bench ## check 200 histories under faults for linearizability (ARGS='-histories n')
-	@bin/bench jepsen -clusters 3 $(ARGS)
+jepsen: bin/bench ## check histories under faults for linearizability; ends within 20 minutes (ARGS='-budget 1h')
+	@bin/bench jepsen $(ARGS)
 
 upgrade: bin/bench ## upgrade a cluster under writes to a test build with a newer format (TIMING=false ignores slow writes)
 	@$(GO) test -tags clusterkit_next -count=1 -run 'ClusterVersion|NextBuild' ./internal/control/fsm ./raftstore

@@ -110,11 +110,20 @@ func (n *nemesis) round(
 	if err != nil {
 		return err
 	}
-	err = t.WaitSettled(ctx)
+	err = waitRecovered(ctx, t.Deployment)
 	if exited := len(t.Nodes()) - len(cluster.Running(t.Nodes())); exited > 0 {
 		return fmt.Errorf("%d nodes have exited unexpectedly", exited)
 	}
 	return err
+}
+
+// waitRecovered waits until all nodes serve and all replicas are in sync. A round can fail one node so often that
+// ClusterKit gives it no primaries for 90 s, so this does not always wait for balance.
+func waitRecovered(ctx context.Context, d cluster.Deployment) error {
+	if c := cluster.Of(d); c != nil {
+		return c.WaitRecovered(ctx)
+	}
+	return d.WaitSettled(ctx)
 }
 
 // longPause lasts 1.5 s longer than other faults, so that the paused node is always replaced.
@@ -167,10 +176,10 @@ var splitAndKill = fault.Fault{Name: "split", Apply: func(ctx context.Context, t
 // survives the loss of two of three disks.
 var wipeAndRecover = fault.Fault{Name: "wipe", Apply: func(ctx context.Context, t fault.Target) (fault.Heal, error) {
 	_, err := fault.Wipe.Apply(ctx, t)
-	return nil, errors.Join(err, t.Start(), t.Deployment.WaitSettled(ctx))
+	return nil, errors.Join(err, t.Start(), waitRecovered(ctx, t.Deployment))
 }}
 
 // wipeDatabase is like wipeAndRecover, but deletes only the database of examples/sync.
 var wipeDatabase = fault.Fault{Name: "wipe", Apply: func(ctx context.Context, t fault.Target) (fault.Heal, error) {
-	return nil, errors.Join(t.Kill(), os.RemoveAll(t.DataPath("kv")), t.Start(), t.Deployment.WaitSettled(ctx))
+	return nil, errors.Join(t.Kill(), os.RemoveAll(t.DataPath("kv")), t.Start(), waitRecovered(ctx, t.Deployment))
 }}

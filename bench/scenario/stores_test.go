@@ -1,12 +1,16 @@
 package scenario
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
@@ -51,6 +55,7 @@ func TestStoreCommands_RejectBadArguments(t *testing.T) {
 	for args, want := range map[string]string{
 		"jepsen -fault meteor":                   "use one of none, kill",
 		"jepsen -clusters 17":                    "1 to 16 -clusters",
+		"jepsen -budget 0":                       "1ns or more",
 		"jepsen -system async":                   "use bench loss",
 		"loss -rounds 0":                         "1 or more",
 		"tour -system paper":                     `unknown system "paper"`,
@@ -82,5 +87,49 @@ func TestJepsenPlan_FavorsTable(t *testing.T) {
 	}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+}
+
+func TestJepsenPlan_StartsWithEverySystem(t *testing.T) {
+	batches, err := (&jepsen{histories: 200, broken: 8, clusters: 3}).plan()
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"sync-broken", "table", "machine-snapshot", "machine-journal", "server-side", "sync", "table"}
+	var got []string
+	for _, batch := range batches[:len(want)] {
+		got = append(got, batch.system.Name)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the first batches are %v, want %v", got, want)
+	}
+}
+
+func TestJepsenSummary_CountsOnlyPassedHistories(t *testing.T) {
+	for _, test := range []struct {
+		name             string
+		passed           []int // by batch
+		summary, failure string
+	}{
+		{"complete", []int{1, 12, 8}, "20 histories passed. table: 20.", ""},
+		{"out of time", []int{1, 12, 3}, "table: 15. The budget of 1m0s left no time for the other 5.", ""},
+		{"broken client not caught", []int{0, 12, 8}, "20 histories passed.", "was not caught"},
+		{"no history", []int{1, 0, 0}, "0 histories passed.", "before the first history"},
+	} {
+		j := &jepsen{system: system.Table, histories: 20, broken: 8, budget: time.Minute}
+		batches, err := j.plan()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, passed := range test.passed {
+			batches[i].passed = passed
+		}
+		summary, err := j.summarize(batches)
+		if !strings.Contains(summary, test.summary) {
+			t.Errorf("%s: got the summary %q, want %q", test.name, summary, test.summary)
+		}
+		if (err != nil) != (test.failure != "") || !strings.Contains(fmt.Sprint(err), test.failure) {
+			t.Errorf("%s: got error %v, want %q", test.name, err, test.failure)
+		}
 	}
 }

@@ -213,3 +213,20 @@ func (c *Cluster) Wait(ctx context.Context, description string, condition func(V
 func (c *Cluster) WaitSettled(ctx context.Context) error {
 	return c.Wait(ctx, "the cluster to settle", Views.Settled)
 }
+
+// WaitRecovered is like WaitSettled, but accepts an unbalanced cluster while a node is marked as flapping. Such a node
+// gets no primaries until it has run for 90 s without a failure.
+func (c *Cluster) WaitRecovered(ctx context.Context) error {
+	return c.Wait(ctx, "the cluster to recover", func(v Views) bool {
+		// A new mark changes the topology's version, so the watcher evaluates this again.
+		return v.Agree() && v.Healthy() && (v.All(Balanced) || c.hasFlappingNode(ctx))
+	})
+}
+
+// hasFlappingNode returns false if no node responds.
+func (c *Cluster) hasFlappingNode(ctx context.Context) bool {
+	type node struct{ Marks []string }
+	var response struct{ Nodes []node }
+	return c.Get(ctx, "/nodes", &response) == nil &&
+		slices.ContainsFunc(response.Nodes, func(n node) bool { return slices.Contains(n.Marks, "flaps") })
+}
