@@ -126,6 +126,12 @@ type Lease struct {
 	Valid bool `json:"valid"`
 	// Remaining is the time until the lease expires, in seconds.
 	Remaining float64 `json:"remaining_seconds"`
+	// Duration is the current duration of the leases, in seconds. It exceeds MinDuration while nodes respond slowly.
+	Duration float64 `json:"duration_seconds"`
+	// MinDuration is the node's Failover.MinLease, in seconds.
+	MinDuration float64 `json:"min_duration_seconds"`
+	// Warning is a sentence for an operator while the lease keeps growing beyond MinDuration, and otherwise "".
+	Warning string `json:"warning,omitempty"`
 }
 
 // Config configures a Handler. Node and Started are required.

@@ -67,7 +67,7 @@ func (f *fakeNode) Lease() Lease {
 	if f.lease != nil {
 		return f.lease()
 	}
-	return Lease{Valid: true, Remaining: 0.25}
+	return Lease{Valid: true, Remaining: 0.25, Duration: 0.4, MinDuration: 0.4}
 }
 func (f *fakeNode) Certificates() map[string]time.Duration { return f.certs }
 func (f *fakeNode) Conflicts() []string                    { return nil }

@@ -159,6 +159,11 @@ func (s scrape) collectProcess() {
 	lease := s.handler.node.Lease()
 	s.gauge("lease_valid", "1 while this node holds a lease, and may act as primary.", boolToFloat(lease.Valid))
 	s.gauge("lease_remaining_seconds", "Seconds until this node's lease expires.", lease.Remaining)
+	s.gauge("lease_duration_seconds", "The current duration of the leases, which grows while nodes respond slowly.",
+		lease.Duration)
+	s.gauge("lease_min_duration_seconds", "This node's Failover.MinLease.", lease.MinDuration)
+	s.gauge("lease_keeps_growing", "1 while the leases are mostly longer than Failover.MinLease.",
+		boolToFloat(lease.Warning != ""))
 }
 
 func (s scrape) collectHooks(stats fsm.HookStats) {

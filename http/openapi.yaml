@@ -72,7 +72,7 @@ paths:
                   service_problems: {type: array, items: {$ref: "#/components/schemas/ServiceProblem"}}
                   warnings:
                     type: array
-                    description: What the cluster cannot do because too many nodes only forward or do not vote
+                    description: Too many nodes only forward or do not vote, or the lease keeps growing; each with its fix
                     items: {type: string}
                   singletons:
                     type: array
@@ -716,7 +716,8 @@ paths:
       description: >
         The field status is ok, service_problems, refusing_writes, no_quorum or recovering.
         The field refusing_writes is a RefusingWrites, and service_problems is a list of ServiceProblem.
-        The field warnings says what the cluster cannot do because too many nodes only forward or do not vote.
+        The field warnings says what the cluster cannot do because too many nodes only forward or do not vote,
+        and whether the lease keeps growing. The field lease has its current and its configured duration.
         The field disconnected lists the IDs of the active nodes to which this node cannot connect.
       responses:
         "200": {description: Details, content: {application/json: {}}}

@@ -180,7 +180,7 @@ func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request) er
 		"primaries": b.primaries, "replicas": b.replicas, "waiting": describeWaiting(t),
 		"data_problems": describeDataProblems(t), "singletons": h.describeSingletons(t),
 		"service_problems": describeServiceProblems(t, r),
-		"warnings":         orEmpty(t.Warnings()),
+		"warnings":         h.warnings(t),
 	}
 	if refusing := describeRefusingWrites(t); refusing != nil {
 		stats["refusing_writes"] = refusing

@@ -166,7 +166,7 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 		"rebalance": h.describeRebalance(t), "waiting": describeWaiting(t), "unreached": describeUnreachable(t),
 		"lease": h.node.Lease(), "impaired": orEmpty(t.ImpairedNodes()), "below_min_in_sync": t.BelowMinInSync(),
 		"data_problems": describeDataProblems(t), "disconnected": orEmpty(h.node.Disconnected()),
-		"service_problems": problems, "warnings": orEmpty(t.Warnings()),
+		"service_problems": problems, "warnings": h.warnings(t),
 	}
 	if len(problems) > 0 {
 		detail["status"] = "service_problems"
@@ -182,6 +182,15 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 		detail["status"] = "no_quorum"
 	}
 	return writeOK(w, detail)
+}
+
+// warnings returns the warnings about the topology and the lease. It never returns nil.
+func (h *Handler) warnings(t *topology.Topology) []string {
+	warnings := t.Warnings()
+	if warning := h.node.Lease().Warning; warning != "" {
+		warnings = append(warnings, warning)
+	}
+	return orEmpty(warnings)
 }
 
 // describeRefusingWrites counts the partitions that refuse writes. It returns nil if there is none.

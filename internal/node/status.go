@@ -72,14 +72,18 @@ func (n *Node) Consensus() fsm.RaftStatus {
 // Hooks returns the counters of the hook dispatcher.
 func (n *Node) Hooks() fsm.HookStats { return n.hooks.Stats() }
 
-// Lease returns for how many more seconds the node may act as a primary.
+// Lease returns for how many more seconds the node may act as a primary, and how long leases last.
 func (n *Node) Lease() ckhttp.Lease {
 	m := n.member.Load()
 	if m == nil {
 		return ckhttp.Lease{}
 	}
 	remaining := m.leases.Remaining().Seconds()
-	return ckhttp.Lease{Valid: remaining > 0, Remaining: remaining}
+	durations := m.leases.Durations()
+	return ckhttp.Lease{
+		Valid: remaining > 0, Remaining: remaining,
+		Duration: durations.Current.Seconds(), MinDuration: durations.Base.Seconds(), Warning: durations.Warning(),
+	}
 }
 
 // Disconnected returns the sorted IDs of the active nodes to which this node cannot connect. It returns nil
@@ -98,6 +102,9 @@ func (n *Node) Disconnected() []string {
 func (n *Node) Health() hooks.Health {
 	health := hooks.HealthOf(n.Topology())
 	health.Disconnected = n.Disconnected()
+	if warning := n.Lease().Warning; warning != "" {
+		health.Warnings = append(health.Warnings, warning)
+	}
 	if health.Status == hooks.Healthy && (n.failovers.IsRecovering() || len(health.Disconnected) > 0) {
 		health.Status = hooks.Degraded
 	}

@@ -15,6 +15,8 @@ type Lease struct {
 	Renewing bool
 	// Remaining is the time until the lease expires, unless it is renewed.
 	Remaining time.Duration
+	// Duration is the current duration of all leases.
+	Duration time.Duration
 }
 
 // MemberState is the liveness of an incarnation according to gossip and crash detection. It is a local observation

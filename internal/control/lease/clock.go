@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"runtime"
 	"time"
 )
 
@@ -19,6 +20,22 @@ type bootClock struct{}
 
 func (bootClock) Now() time.Duration { return bootTime() }
 
+// windowsTick is the default interval of Windows' timer interrupt, which advances its clocks.
+const windowsTick = time.Second / 64
+
+// tickOf returns how far a reading of the clock may lag. It is 0 for a clock that is precise to microseconds.
+func tickOf(clock Clock) time.Duration {
+	if _, ok := clock.(bootClock); ok && runtime.GOOS == "windows" {
+		return windowsTick
+	}
+	return 0
+}
+
+// shortestLease returns the shortest lease that is safe with clocks that advance in ticks. The holder may notice the
+// end of its lease one tick late, and the leader may underestimate the delay of the request by another. The expiry
+// bound allows a quarter of the lease, so five ticks of each clock leave some of that for drift.
+func shortestLease(tick time.Duration) time.Duration { return 2 * 5 * tick }
+
 // maxClockGap is how far the wall clock and the monotonic clock may diverge during a lease.
 // A larger gap means that the machine was suspended or that its wall clock was set.
 const maxClockGap = time.Millisecond
@@ -30,7 +47,7 @@ type window struct {
 	lease     Lease
 	start     time.Time     // when the window was created; only its monotonic reading counts
 	startWall int64         // the wall clock at start, in Unix nanoseconds
-	remaining time.Duration // time left on the lease at start; 0 if the lease does not use the boot clock
+	remaining time.Duration // length of the window; 0 if the lease does not use the boot clock
 }
 
 // newWindow returns the window of a lease that is measured by clock.
@@ -40,7 +57,8 @@ func newWindow(lease Lease, clock Clock) *window {
 	}
 	// Read time.Now before the boot clock. A delay between the two reads then only shortens the window.
 	start := time.Now()
-	remaining := lease.Until - clock.Now()
+	// The window also ends maxClockGap early, because covers overlooks a suspend that is shorter than that.
+	remaining := lease.Until - clock.Now() - maxClockGap
 	return &window{lease: lease, start: start, startWall: start.UnixNano(), remaining: remaining}
 }
 

@@ -130,3 +130,32 @@ func BenchmarkValid(b *testing.B) {
 		}
 	}
 }
+
+// A suspend that is too short for covers to notice must not prolong a lease.
+func TestWindow_AllowsForAnUnnoticedSuspend(t *testing.T) {
+	t.Parallel()
+	clock := BootClock()
+	now := clock.Now()
+	w := newWindow(Lease{From: now, Until: now + MinDuration, Registration: 1}, clock)
+	const suspended = maxClockGap - 1
+	if w.covers(MinDuration-suspended, MinDuration) {
+		t.Errorf("a window of %v covers the end of a lease of %v", w.remaining, MinDuration)
+	}
+}
+
+// The expiry bound must cover 1 % of drift on each clock, and a tick of each.
+func TestExpiryBound_CoversDriftAndTicks(t *testing.T) {
+	t.Parallel()
+	for _, tick := range []time.Duration{0, time.Millisecond, windowsTick} {
+		for d := max(MinDuration, shortestLease(tick)); d <= MaxDuration; d += time.Millisecond {
+			longestUse, shortestWait := d*100/99+2*tick, expiryBound(d)*100/101
+			if longestUse >= shortestWait {
+				t.Fatalf("ticks of %v: a lease of %v lasts %v, but the leader waits %v",
+					tick, d, longestUse, shortestWait)
+			}
+		}
+	}
+	if shortestLease(windowsTick) > DefaultDuration {
+		t.Errorf("Windows cannot have the default lease, only %v", shortestLease(windowsTick))
+	}
+}

@@ -57,6 +57,11 @@ const newRegistration = 77
 // newTestCluster creates n registered nodes. voters is the number of nodes that vote, starting from the
 // first. The nodes have the UUIDs a, b, c and so on, and node i has the address 10.0.0.(i+1).
 func newTestCluster(t *testing.T, n, voters int) *testCluster {
+	return newTestClusterWithLease(t, n, voters, testDuration)
+}
+
+// newTestClusterWithLease is newTestCluster with the given Config.BaseDuration.
+func newTestClusterWithLease(t *testing.T, n, voters int, base time.Duration) *testCluster {
 	cluster := &testCluster{t: t, net: simnet.New(1)}
 	cluster.net.SetDelay(100*time.Microsecond, 0)
 	for i := range n {
@@ -82,7 +87,7 @@ func newTestCluster(t *testing.T, n, voters int) *testCluster {
 	}
 	for _, node := range cluster.nodes {
 		node.Leases = New(Config{
-			Self: node.id, Streams: node, Consensus: node, Topology: node, Clock: node,
+			Self: node.id, Streams: node, Consensus: node, Topology: node, Clock: node, BaseDuration: base,
 			CanServe: func() bool { return !node.unhealthy.Load() },
 			Wake:     node.wake, Changed: node.noteChange, OnLeaderSilent: func() {},
 			Logger: slog.New(slog.DiscardHandler),

@@ -6,9 +6,9 @@ import (
 
 // events calls yield with a description and the resulting state of every possible next event.
 func (m *model) events(rates clockRates, mutation mutant, yield func(string, *model)) {
-	if m.now < m.budget.horizon() {
+	if m.now < m.bounds.horizon() {
 		next := m.clone()
-		next.now += timeStep
+		next.now += m.bounds.timeStep()
 		yield(fmt.Sprintf("time %v", next.now), next)
 	}
 	m.restartEvents(rates, mutation, yield)
@@ -116,7 +116,7 @@ func (m *model) applyGrant(msg packet, rates clockRates, mutation mutant) {
 	before := m.holder.lease
 	after := m.holder.HandleGrant(uint64(msg.request), uint64(msg.registration), applied, msg.d)
 	if mutation == countFromReceipt && after != before {
-		m.holder.lease.Until = m.clock(holderIndex, rates) + longLease
+		m.holder.lease.Until = m.clock(holderIndex, rates) + m.bounds.longLease()
 	}
 }
 
@@ -140,7 +140,7 @@ func (m *model) leaderEvents(leader int, rates clockRates, mutation mutant, yiel
 		next := m.clone()
 		next.budget.changes--
 		g := next.nodes[leader].granter
-		d := longLease + shortLease - g.announced // switch to the other duration
+		d := m.bounds.longLease() + m.bounds.timeStep() - g.announced // switch to the other duration
 		g.SetDuration(d)
 		if mutation == unconfirmedIncrease {
 			g.duration = d
@@ -198,7 +198,7 @@ func (m *model) confirm(leader int, rates clockRates, mutation mutant) {
 			d: grant.Duration,
 		}
 		if held := g.holders[grant.To]; mutation == noDriftMargin {
-			held.expiry = g.roundStart(held.grantedRound) + longLease
+			held.expiry = g.roundStart(held.grantedRound) + m.bounds.longLease()
 		}
 	}
 }

@@ -27,13 +27,12 @@ var deep = flag.Bool("deep", false, "explore longer histories")
 // The invariant is that a node acts as the primary only while the committed log names it as the
 // primary.
 const (
-	timeStep   = 500 * time.Millisecond
-	longLease  = 3 * timeStep // the maximum lease duration
-	shortLease = timeStep     // the alternative duration in histories that change it
-	horizon    = 6 * timeStep
+	stepsPerLease = 3
+	// horizon is the number of steps after which a history ends.
+	horizon = 6
 	// shortHorizon ends histories that start with a grant. It is long enough for an immediate renewal
 	// and for any takeover before that renewal expires.
-	shortHorizon = 4 * timeStep
+	shortHorizon = 4
 	// holderIndex is the index of b, the node that holds the lease.
 	holderIndex = 1
 	// nodeA, nodeC and nodeD are the indexes of the voters.
@@ -59,22 +58,35 @@ type limits struct {
 	changes int
 	// restarts is how often d may restart and lose its record.
 	restarts int
+	// shortest starts the history with leases of MinDuration. In other histories the long lease is MaxDuration.
+	shortest bool
 }
 
-// duration returns the initial lease duration.
-func (l limits) duration() time.Duration {
-	if l.changes > 0 {
-		return shortLease
+// suitsShortestLease reports whether the histories test a failover with the shortest lease too. The full wait of a new
+// leader does not shrink with the lease, and would outlast them.
+func (l limits) suitsShortestLease() bool { return l.granted || l.elections == 0 }
+
+// longLease returns the lease duration, or the longer of the two in a history that changes it.
+func (l limits) longLease() time.Duration {
+	switch {
+	case !l.shortest:
+		return MaxDuration
+	case l.changes > 0:
+		return stepsPerLease * MinDuration
 	}
-	return longLease
+	return MinDuration
 }
+
+// timeStep returns the step of the time, which is also the short lease. It rounds up, so that the steps of a lease
+// reach its end.
+func (l limits) timeStep() time.Duration { return (l.longLease() + stepsPerLease - 1) / stepsPerLease }
 
 // horizon returns the time at which a history ends.
 func (l limits) horizon() time.Duration {
 	if l.granted {
-		return shortHorizon
+		return shortHorizon * l.timeStep()
 	}
-	return horizon
+	return horizon * l.timeStep()
 }
 
 // reaches reports whether a leader's pings reach node i.
@@ -104,7 +116,9 @@ type model struct {
 	observedEnded [4]uint64
 	// restarted is true after d has restarted.
 	restarted bool
-	budget    limits
+	// budget is what remains of bounds.
+	budget limits
+	bounds *limits
 }
 
 // packet is a compact frame. The zero value means no packet.
@@ -332,13 +346,16 @@ func (m *model) key() uint64 {
 
 // initialModel returns a cluster in which a leads term 1 and has applied the whole log.
 func initialModel(budget limits, rates clockRates, mutation mutant) *model {
-	m := &model{budget: budget}
+	m := &model{budget: budget, bounds: &budget}
 	for i := range m.nodes {
 		m.nodes[i].term = 1
 		m.nodes[i].record = newVoterRecord(longAgo)
 	}
 	m.becomeLeader(nodeA, rates, mutation)
 	m.nodes[nodeA].granter.reports = nil // there was no earlier leader
+	if budget.shortest {
+		m.nodes[nodeA].granter.holders[incarnationOf(holderIndex)].priorExpiry = 0 // would outlast the history
+	}
 	if budget.granted {
 		m = m.afterGrant(rates, mutation)
 	}
@@ -369,11 +386,19 @@ func (m *model) afterGrant(rates clockRates, mutation mutant) *model {
 	return m
 }
 
+// initialLease returns the lease duration with which a leader starts.
+func (m *model) initialLease() time.Duration {
+	if m.budget.changes > 0 {
+		return m.bounds.timeStep()
+	}
+	return m.bounds.longLease()
+}
+
 // becomeLeader makes node i the leader of its current term.
 func (m *model) becomeLeader(i int, rates clockRates, mutation mutant) {
 	n := &m.nodes[i]
 	n.applied = len(m.log)
-	n.granter = newGranter(n.term, m.budget.duration())
+	n.granter = newGranter(n.term, m.initialLease())
 	m.pings[i] = [4]packet{}
 	m.pongs[i] = [4]packet{}
 	m.grants[i] = packet{}
@@ -389,7 +414,7 @@ func (m *model) becomeLeader(i int, rates clockRates, mutation mutant) {
 	}
 	if mutation == noDriftMargin {
 		for _, held := range n.granter.holders {
-			held.expiry, held.priorExpiry = m.clock(i, rates)+longLease, 0
+			held.expiry, held.priorExpiry = m.clock(i, rates)+m.bounds.longLease(), 0
 		}
 	}
 }
@@ -490,6 +515,12 @@ func TestNoTwoPrimaries(t *testing.T) {
 		}
 	}
 	for _, budget := range all {
+		if budget.suitsShortestLease() {
+			budget.shortest = true
+			all = append(all, budget)
+		}
+	}
+	for _, budget := range all {
 		for _, rates := range []clockRates{{101, 99, 101, 100}, {100, 100, 100, 100}, {99, 99, 101, 100}} {
 			if rates[0] != 101 && !*deep {
 				continue // by default, explore only the worst-case clock rates
@@ -528,13 +559,20 @@ func TestModel_DetectsEveryMutant(t *testing.T) {
 		if reducedSearch() && (mutation == noOwnRecord || mutation == anyPongConfirms) {
 			continue
 		}
-		t.Run(string(mutation), func(t *testing.T) {
-			t.Parallel()
-			counterexample, states := explore(budget, clockRates{101, 99, 101, 100}, mutation, stateLimit)
-			if counterexample == nil {
-				t.Fatalf("no violation in %d states: the rule is unnecessary or the model is incomplete", states)
-			}
-			t.Logf("%d states:\n%s", states, strings.Join(counterexample, "\n"))
-		})
+		t.Run(string(mutation), func(t *testing.T) { expectViolation(t, budget, mutation) })
+		if budget.suitsShortestLease() {
+			shortest := budget
+			shortest.shortest = true
+			t.Run(string(mutation)+", shortest lease", func(t *testing.T) { expectViolation(t, shortest, mutation) })
+		}
 	}
+}
+
+func expectViolation(t *testing.T, budget limits, mutation mutant) {
+	t.Parallel()
+	counterexample, states := explore(budget, clockRates{101, 99, 101, 100}, mutation, stateLimit)
+	if counterexample == nil {
+		t.Fatalf("no violation in %d states: the rule is unnecessary or the model is incomplete", states)
+	}
+	t.Logf("%d states:\n%s", states, strings.Join(counterexample, "\n"))
 }

@@ -70,6 +70,9 @@ type granter struct {
 	holders     map[Incarnation]*holderState
 	waiting     []Incarnation // nodes that have requested a lease and await a grant
 
+	electedAt    time.Duration // when SetNodes was first called
+	silentLeader string        // UUID of the node that gets no grace period, or ""
+
 	initialized bool                     // SetNodes has been called
 	reports     map[string]time.Duration // by voter UUID: when leases of earlier terms expire; nil once applied
 }
@@ -131,6 +134,18 @@ func (g *granter) SetDuration(d time.Duration) {
 		g.announced = d
 		g.announcedFrom = g.round + 1
 		g.duration = min(g.duration, d)
+		g.extendGrace()
+	}
+}
+
+// extendGrace gives the nodes that have not responded since the election the grace period of the announced duration.
+// Suppose that leases last 20 ms, and that a new leader needs 200 ms to connect to 100 nodes. The grace period starts
+// at 50 ms. Each slow connection lengthens the lease, and with it the time for the remaining nodes.
+func (g *granter) extendGrace() {
+	for id, h := range g.holders {
+		if h.inGrace && !h.ended && id.UUID != g.silentLeader {
+			h.expiry = max(h.expiry, g.electedAt+fsm.ScaleToLease(gracePeriod, g.announced))
+		}
 	}
 }
 
@@ -148,11 +163,8 @@ func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration)
 			h = &holderState{registration: n.Registration, expiry: now + expiryBound(MaxDuration)}
 			if !g.initialized {
 				h.inGrace = true
-				h.expiry = now + gracePeriod
-				h.priorExpiry = now + expiryBound(MaxDuration)
-			}
-			if !g.initialized && n.UUID == silentLeader {
 				h.expiry = now
+				h.priorExpiry = now + expiryBound(MaxDuration)
 			}
 		}
 		active[n.Incarnation] = h
@@ -163,14 +175,19 @@ func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration)
 		}
 	}
 	g.holders = active
-	g.initialized = true
+	if !g.initialized {
+		g.initialized = true
+		g.electedAt = now
+		g.silentLeader = silentLeader
+		g.extendGrace()
+	}
 	g.waiting = slices.DeleteFunc(g.waiting, func(id Incarnation) bool {
 		return active[id] == nil || !active[id].waiting
 	})
 }
 
 // gracePeriod is how long a new leader waits for a node's first response, even if the node certainly
-// holds no lease.
+// holds no lease. It shrinks with the lease.
 const gracePeriod = MaxDuration * 2 / 3
 
 // RecordConnect records that a stream handshake with a node completed, and how long it took. The first
@@ -182,7 +199,8 @@ func (g *granter) RecordConnect(id Incarnation, took, now time.Duration) {
 		return
 	}
 	if !h.connected && !h.ended {
-		h.expiry = max(h.expiry, now+min(took, MaxDuration)+MaxDuration/retriesPerLease)
+		retryInterval := fsm.ScaleToLease(MaxDuration/retriesPerLease, g.announced)
+		h.expiry = max(h.expiry, now+min(took, MaxDuration)+retryInterval)
 	}
 	h.connected = true
 	h.connectedAt = now // the leader pings the node now, so its round-trip time counts from here
@@ -403,16 +421,16 @@ type State = fsm.Lease
 func (g *granter) State(n Node, now time.Duration) State {
 	h := g.holders[n.Incarnation]
 	if h == nil || h.registration != n.Registration {
-		return State{Remaining: expiryBound(MaxDuration)}
+		return State{Remaining: expiryBound(MaxDuration), Duration: g.announced}
 	}
 	endsAt := max(h.expiry, h.priorExpiry)
 	if !h.ended {
-		endsAt = max(endsAt, h.expiry+g.loss.grace(h.lastRequest))
+		endsAt = max(endsAt, h.expiry+g.loss.grace(h.lastRequest, g.announced))
 		h.ended = now >= endsAt
 	}
 	// A node counts as renewing if its last request arrived within 3/4 of the lease duration.
 	return State{
-		Expired: h.ended, Remaining: max(0, endsAt-now),
+		Expired: h.ended, Remaining: max(0, endsAt-now), Duration: g.announced,
 		Renewing: !h.ended && h.lastRequest.number != 0 && now-h.lastRequest.arrived <= g.duration*3/4,
 	}
 }

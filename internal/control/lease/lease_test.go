@@ -487,3 +487,36 @@ func TestLeases_AuthenticateBothEnds(t *testing.T) {
 		}
 	})
 }
+
+// With the shortest lease, a stream that closes early is replaced before the lease ends. The dials to a node that stays
+// unreachable slow down to those of the default lease.
+func TestLeader_RedialsFollowTheLease(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestClusterWithLease(t, 3, 3, MinDuration)
+		leader := cluster.nodes[0]
+		var failures atomic.Int64 // how many more dials of the leader fail
+		failures.Store(2)
+		leader.wrap = func(c net.Conn) net.Conn {
+			if failures.Add(-1) >= 0 {
+				_ = c.Close()
+			}
+			return c
+		}
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(MinDuration/2, "all nodes hold a lease", cluster.allValid)
+
+		_ = cluster.nodes[2].listener.Close()
+		cluster.nodes[2].registration.Store(0) // An unregistered node does not dial the leader.
+		leader.leader.mu.Lock()
+		_ = leader.leader.links[cluster.nodes[2].id].conn.Close()
+		leader.leader.mu.Unlock()
+		time.Sleep(time.Second)
+		before := leader.dials.Load()
+		time.Sleep(10 * redialInterval)
+		if dials := leader.dials.Load() - before; dials < 9 || dials > 11 {
+			t.Errorf("got %d dials in 10 intervals, want one in each", dials)
+		}
+	})
+}

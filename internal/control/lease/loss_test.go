@@ -40,3 +40,41 @@ func TestGranter_WaitsLongerUnderPacketLoss(t *testing.T) {
 		}
 	}
 }
+
+// TCP does not retransmit sooner because leases are short. Under packet loss, the leader must outwait that. It must
+// not mistake the small delays of a busy machine for loss.
+func TestGranter_LossGraceWithShortestLease(t *testing.T) {
+	t.Parallel()
+	const ms, minRetransmissionTimeout = time.Millisecond, 200 * time.Millisecond
+	for _, c := range []struct {
+		delay, quietFor  time.Duration
+		minWait, maxWait time.Duration
+	}{
+		{delay: 5 * ms, maxWait: expiryBound(MinDuration)},
+		{delay: retransmissionDelay, minWait: minRetransmissionTimeout * 3 / 2, maxWait: 600 * ms},
+		{delay: retransmissionDelay, quietFor: 2 * time.Second, maxWait: expiryBound(MinDuration)},
+	} {
+		nodes := registeredNodes(1, 2)
+		g, tuner := newGranter(1, MinDuration), durationTuner{duration: MinDuration}
+		g.SetNodes(nodes, "", 0)
+		now := time.Minute
+		respond := func(node Node, delay time.Duration) {
+			now += 10 * ms
+			round, _ := g.StartRound(now)
+			now += delay + time.Microsecond
+			g.HandlePong(node.Incarnation, 1, round, round, 0, now)
+			g.DetectLoss(node.Incarnation, now)
+			g.SetDuration(tuner.observe(g.TakeMaxLatency(), MinDuration, now))
+		}
+		for _, delay := range []time.Duration{0, c.delay} {
+			respond(nodes[0], delay)
+			respond(nodes[1], delay)
+		}
+		for end := now + c.quietFor; now < end; {
+			respond(nodes[1], 0)
+		}
+		if wait := g.State(nodes[1], now).Remaining; wait < c.minWait || wait > c.maxWait {
+			t.Errorf("%+v: the leader waits %v", c, wait)
+		}
+	}
+}

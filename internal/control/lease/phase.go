@@ -3,6 +3,8 @@ package lease
 import (
 	"context"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
 // confirmRounds returns the grants that the latest pongs allow. A leader that regains its quorum may
@@ -14,7 +16,7 @@ func (l *Leases) confirmRounds(voters voterState) []grant {
 	grants := g.Confirm(voters, now)
 	if g.confirmed > previouslyConfirmed {
 		if previouslyConfirmed > 0 && l.leader.phase(now) == quorumLost {
-			g.extendAll(now + gracePeriod)
+			g.extendAll(now + fsm.ScaleToLease(gracePeriod, max(g.announced, now-l.leader.confirmedAt)))
 		}
 		l.leader.confirmedAt = now
 	}

@@ -250,3 +250,25 @@ func TestLeader_GivesADeposedSuccessorTimeToRespond(t *testing.T) {
 		cluster.eventually(time.Second, "the deposed successor has a lease", cluster.nodes[1].hasLease)
 	})
 }
+
+// The grace period shrinks with the lease, and grows back with it while the new leader is slow to connect.
+func TestGranter_GracePeriodFollowsTheLease(t *testing.T) {
+	t.Parallel()
+	const start, ms = 10 * time.Second, time.Millisecond
+	nodes := registeredNodes(1, 2)
+	g := newGranter(7, MinDuration)
+	g.SetNodes(nodes, uuidOf(0), start)
+	g.Confirm(voterState{Voters: []string{uuidOf(2)}, Since: start - time.Hour, Self: uuidOf(2), OwnTerm: 7,
+		PriorRemaining: ms}, start)
+	for _, c := range []struct{ lease, want time.Duration }{
+		{MinDuration, 50 * ms}, {100 * ms, 250 * ms}, {MinDuration, 250 * ms}, {MaxDuration, gracePeriod},
+	} {
+		g.SetDuration(c.lease)
+		if got := g.State(nodes[1], start).Remaining; got != c.want {
+			t.Errorf("with a lease of %v, a node has %v to respond, want %v", c.lease, got, c.want)
+		}
+		if got := g.State(nodes[0], start).Remaining; got != ms {
+			t.Errorf("with a lease of %v, the silent leader has %v, want only the rest of its lease", c.lease, got)
+		}
+	}
+}

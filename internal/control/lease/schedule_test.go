@@ -208,8 +208,13 @@ func TestLeader_PauseEndsNoLease(t *testing.T) {
 // without a deadline, so it must close the stream before the send buffer fills.
 func TestLeader_HungPeerDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
+	testHungPeer(t, DefaultDuration)
+	testHungPeer(t, MinDuration)
+}
+
+func testHungPeer(t *testing.T, base time.Duration) {
 	bubble.Test(t, func(t *testing.T) {
-		cluster := newTestCluster(t, 4, 3)
+		cluster := newTestClusterWithLease(t, 4, 3, base)
 		var hang, blocked atomic.Bool
 		cluster.nodes[0].wrap = func(c net.Conn) net.Conn {
 			if c.RemoteAddr().(*net.TCPAddr).IP.String() != "10.0.0.4" {
@@ -223,8 +228,8 @@ func TestLeader_HungPeerDoesNotBlockOthers(t *testing.T) {
 		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
 		hang.Store(true)
 		cluster.net.Isolate("10.0.0.4") // a hung host does not close its end of the stream either
-		// In 30 s, the pings would fill the send buffer several times.
-		cluster.consistently(30*time.Second, "the other nodes keep their leases", func() bool {
+		// In this time, the pings would fill the send buffer several times.
+		cluster.consistently(75*base, "the other nodes keep their leases", func() bool {
 			return cluster.nodes[0].hasLease() && cluster.nodes[1].hasLease() && cluster.nodes[2].hasLease()
 		})
 		if cluster.nodes[3].hasLease() {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -44,6 +45,7 @@ func (l *Leases) reconcileLinks(ctx context.Context, tasks *sync.WaitGroup, node
 func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
 	dialLimit := dialTimeout
 	warnedMTU := false
+	lastWorked := l.config.Clock.Now() // when the last stream ended that was not short-lived
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	for ctx.Err() == nil {
@@ -63,7 +65,8 @@ func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
 			case <-closed:
 			case <-nodeLink.idle:
 			}
-			if l.config.Clock.Now()-opened >= redialInterval {
+			if now := l.config.Clock.Now(); now-opened >= l.redialDelay(opened-lastWorked) {
+				lastWorked = now
 				continue // the stream was not short-lived, so redial immediately
 			}
 		} else if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
@@ -72,8 +75,13 @@ func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
 				warnedMTU = l.detectMTUBlackHole(ctx, nodeLink.node, dialLimit)
 			}
 		}
-		wakeup.Sleep(ctx, redialInterval)
+		wakeup.Sleep(ctx, l.redialDelay(l.config.Clock.Now()-lastWorked))
 	}
+}
+
+// redialDelay returns the delay before the next dial, when a stream has been missing for the given time.
+func (l *Leases) redialDelay(missingFor time.Duration) time.Duration {
+	return fsm.ScaleToLease(redialInterval, max(l.Durations().Current, missingFor))
 }
 
 // dialNode opens a stream to n and performs the handshake, with or without padding.

@@ -116,3 +116,31 @@ func TestElector_Next(t *testing.T) {
 		}
 	}
 }
+
+// With a short lease, the voters replace a silent leader sooner. Their retries slow down if the silence lasts.
+func TestElector_FollowsTheLease(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	o := ElectionObservation{Leader: "a", LeaderSilent: true, Lease: 20 * ms, Voters: []string{"a", "b", "c"}}
+	for _, voter := range o.Voters {
+		o.Members = append(o.Members, fsm.Member{UUID: voter, State: fsm.MemberAlive})
+	}
+	electors := map[string]*Elector{"b": {Self: "b"}, "c": {Self: "c"}}
+	for _, step := range []struct {
+		voter      string
+		now        time.Duration
+		want       ElectionAction
+		retryAfter time.Duration
+	}{
+		{"b", 0, ElectionPreVote, 1250 * time.Microsecond},
+		{"c", 0, ElectionWait, minStagger},
+		{"c", minStagger, ElectionPreVote, 1250 * time.Microsecond},
+		{"b", 160 * ms, ElectionPreVote, 10 * ms},
+		{"b", time.Hour, ElectionPreVote, silentLeaderRetryInterval},
+	} {
+		o.Now = step.now
+		if got, retryAfter := electors[step.voter].Next(o); got != step.want || retryAfter != step.retryAfter {
+			t.Errorf("%+v: got action %v, retry in %v", step, got, retryAfter)
+		}
+	}
+}

@@ -23,6 +23,7 @@ func TestLossyNetworks(t *testing.T) {
 			dir := ramDir(t)
 			bubble.Test(t, func(t *testing.T) {
 				w := New(dir, s, 12, 3, newLogger())
+				w.minLease = leaseOf(s)
 				runHistory(t, w, s, func() error { return runLossyRestarts(w, rand.New(rand.NewPCG(s, 9))) })
 			})
 		})

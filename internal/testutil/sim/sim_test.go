@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
@@ -60,10 +61,20 @@ func TestSimulation(t *testing.T) {
 				w := New(dir, s, 4+rng.IntN(12), 1+rng.IntN(3), newLogger())
 				w.clockRate = func(int) int { return 990 + rng.IntN(21) } // up to 1% of drift either way
 				w.flakyHooks = rng.IntN(2) == 0
+				w.minLease = leaseOf(s)
 				runHistory(t, w, s, func() error { return runRandomFaults(w, rng) })
 			})
 		})
 	}
+}
+
+// leaseOf returns the Failover.MinLease of a history. Only every eighth has the shortest lease, because twenty times
+// as many renewals make it slow.
+func leaseOf(historySeed uint64) time.Duration {
+	if historySeed%8 == 2 {
+		return lease.MinDuration
+	}
+	return lease.DefaultDuration
 }
 
 // reporter is the part of testing.T that runHistory uses.
