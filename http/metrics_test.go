@@ -128,3 +128,25 @@ func TestStatus_UnknownWithoutQuorum(t *testing.T) {
 		}
 	}
 }
+
+// A lease that keeps growing is a warning, which leaves the status as it is.
+func TestStatus_WarnsOfAGrowingLease(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode()
+	f.lease = func() Lease { return Lease{Valid: true, Duration: 0.1, MinDuration: 0.05, Warning: "it grows"} }
+	h := newTestHandler(f)
+	for path, wants := range map[string][]string{
+		"/metrics": {
+			"clusterkit_lease_keeps_growing 1", "clusterkit_lease_duration_seconds 0.1",
+			"clusterkit_lease_min_duration_seconds 0.05",
+		},
+		"/health/detailed":  {`"warnings":["it grows"]`, `"status":"ok"`},
+		"/partitions/stats": {`"warnings":["it grows"]`},
+	} {
+		for _, want := range wants {
+			if body := get(h, path).Body.String(); !strings.Contains(body, want) {
+				t.Errorf("%s: missing %s in\n%s", path, want, body)
+			}
+		}
+	}
+}
