@@ -41,15 +41,15 @@ func TestDurationTuner_ShrinksAfterBursts(t *testing.T) {
 		wantGrowths   int           // how often the duration leaves the base
 		wantDelay     time.Duration // from the last burst until it is back
 	}{
-		"shortest lease":       {MinDuration, 14 * ms, []time.Duration{0}, 1, 500 * ms},
-		"a long stall":         {MinDuration, 100 * ms, []time.Duration{0}, 1, 500 * ms},
-		"one data center":      {50 * ms, 30 * ms, []time.Duration{0}, 1, 1250 * ms},
+		"shortest lease":       {MinDuration, 14 * ms, []time.Duration{0}, 1, 200 * ms},
+		"a long stall":         {MinDuration, 100 * ms, []time.Duration{0}, 1, 200 * ms},
+		"one data center":      {50 * ms, 30 * ms, []time.Duration{0}, 1, 500 * ms},
 		"default":              {DefaultDuration, 250 * ms, []time.Duration{0}, 1, shrinkDelay},
-		"a relapse":            {MinDuration, 14 * ms, []time.Duration{0, 3 * s}, 2, s},
-		"regular bursts":       {MinDuration, 14 * ms, every3s, 4, 4 * s},
-		"harmless bursts":      {MinDuration, 8 * ms, every3s, 7, 500 * ms},
-		"old relapses":         {MinDuration, 14 * ms, []time.Duration{0, 3 * s, 6 * s, 30 * s}, 4, 500 * ms},
-		"the delay is limited": {DefaultDuration, 250 * ms, []time.Duration{0, 15 * s}, 2, shrinkDelay},
+		"a relapse":            {MinDuration, 14 * ms, []time.Duration{0, 3 * s}, 2, 800 * ms},
+		"regular bursts":       {MinDuration, 14 * ms, every3s, 3, 3200 * ms},
+		"harmless bursts":      {MinDuration, 8 * ms, every3s, 7, 200 * ms},
+		"old relapses":         {MinDuration, 14 * ms, []time.Duration{0, 3 * s, 6 * s, 30 * s}, 4, 200 * ms},
+		"the delay is limited": {DefaultDuration, 250 * ms, []time.Duration{0, 8 * s}, 2, maxShrinkDelay},
 	} {
 		rounds := runTuner(c.base, time.Minute, burstsAt(c.latency, c.bursts...))
 		var growths int
@@ -70,7 +70,7 @@ func TestDurationTuner_ShrinksAfterBursts(t *testing.T) {
 	}
 }
 
-// On a machine that stalls every few seconds, a tuner that shrinks after a fixed half second would meet nearly every
+// On a machine that stalls every few seconds, a tuner that shrinks after a fixed 200 ms would meet nearly every
 // stall with the shortest lease. Only the first few stalls may find it that short.
 func TestDurationTuner_DoesNotOscillateUnderRandomStalls(t *testing.T) {
 	t.Parallel()

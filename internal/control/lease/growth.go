@@ -7,8 +7,8 @@ import (
 )
 
 // growthWarningTime is how long leases must be longer than the base duration before a node warns. One slow response
-// lengthens them for at most twice shrinkDelay, so it causes no warning.
-const growthWarningTime = 3 * shrinkDelay
+// lengthens them for at most twice maxShrinkDelay, so it causes no warning.
+const growthWarningTime = 3 * maxShrinkDelay
 
 // growthMonitor tells a lease that keeps growing from one that grew in a single burst. It is a leaky bucket, which
 // fills while leases are longer than the base duration and drains while they are not. The warning begins when the

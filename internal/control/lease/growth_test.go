@@ -20,7 +20,7 @@ func TestGrowthMonitor_WarnsOnlyOfLastingGrowth(t *testing.T) {
 		want    []bool // the changes of the warning
 	}{
 		"no growth":          {[]period{quiet(100 * s)}, nil},
-		"one burst":          {[]period{slow(2 * shrinkDelay), quiet(100 * s)}, nil},
+		"one burst":          {[]period{slow(2 * maxShrinkDelay), quiet(100 * s)}, nil},
 		"occasional bursts":  {slices.Repeat([]period{slow(2 * s), quiet(5 * s)}, 50), nil},
 		"a burst, no leader": {[]period{slow(s), {grown, time.Hour, true}, slow(s)}, nil},
 		"lasting growth":     {[]period{slow(31 * s)}, []bool{true}},

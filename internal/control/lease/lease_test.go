@@ -198,7 +198,7 @@ func TestLeases_AdaptToLatencyChange(t *testing.T) {
 				cluster.consistently(5*time.Second, "all nodes keep their leases", cluster.allValid)
 				cluster.net.SetDelay(100*time.Microsecond, 0)
 				cluster.consistently(time.Second, "leases stay valid after the latency drops", cluster.allValid)
-				time.Sleep(3 * shrinkDelay)
+				time.Sleep(3 * maxShrinkDelay)
 				cluster.nodes[0].leader.mu.Lock()
 				defer cluster.nodes[0].leader.mu.Unlock()
 				if d := cluster.nodes[0].leader.tuner.duration; d != testDuration {
