@@ -193,6 +193,12 @@ type Failover struct {
 	// replaced after about 1.25 times the lease. Leases are renewed twice per duration, which is
 	// most of the work of an idle node. The Raft leader's value applies, so use the same value on
 	// all nodes. Default: 400 ms.
+	//
+	// Use 50 ms if all nodes are in one data center. The other timeouts of a failover shrink with
+	// the lease, so a lost host then stops writes for about 70 ms instead of 450. In return, an idle
+	// node needs about twice the CPU time, and a node that stalls for 40 ms may be failed over
+	// although it is healthy. 20 ms needs cores that nothing else competes for. Health.Warnings
+	// reports a lease that keeps growing. docs/failovers.md has the measurements.
 	MinLease time.Duration
 	// RideThrough is how long the node's running jobs, locks and routed requests continue after its
 	// lease has expired, up to 1 min. Only the Raft leader renews leases, so this is the time that

@@ -70,11 +70,16 @@
 // voter recorded D at s or later. If that voter has restarted since, its new process started after s.
 //
 // The model checker in explore_test.go runs the production logic through every order of events in a
-// small cluster, within fixed bounds.
+// small cluster, within fixed bounds. It does so with the longest and with the shortest lease.
+//
+// The argument holds for every D. The allowance for drift is a fraction of D, and a timer that fires late
+// only delays a report. Two errors of the clocks do not shrink with D, so clock.go allows for them
+// separately: a suspend of under a millisecond, and the ticks of a coarse clock.
 //
 // # Availability
 //
-// These mechanisms avoid needless failovers. Safety does not depend on them.
+// These mechanisms avoid needless failovers. Safety does not depend on them. Their times are those of the
+// default lease, and shrink with a shorter one (fsm.ScaleToLease).
 //
 //   - A new leader gives each node one second to respond. A leader whose pings have stopped gets no
 //     such grace period, because its silence is the reason for the election. A response ends the grace
