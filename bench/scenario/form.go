@@ -2,6 +2,8 @@ package scenario
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -13,7 +15,11 @@ var formCommand = command.Command{
 	Name:    "form",
 	Summary: "time until a new cluster is balanced and in sync, and until a joining node holds its share",
 	Setup: func(flags command.Flags) command.Run {
-		var spec cluster.Spec
+		var (
+			chosen cluster.System
+			spec   cluster.Spec
+		)
+		flags.System(&chosen, system.Table.Name, "the system to form")
 		flags.IntVar(&spec.Nodes, "nodes", 5, "initial number of nodes")
 		flags.IntVar(&spec.Partitions, "partitions", 64, "number of partitions")
 		joins := flags.Int("joins", 2, "nodes that join afterwards, one after another")
@@ -22,13 +28,19 @@ var formCommand = command.Command{
 		return func(ctx context.Context, env *command.Env) (err error) {
 			for round := 0; round < *rounds && err == nil; round++ {
 				start := time.Now()
-				err = env.With(ctx, system.Table, spec, func(ctx context.Context, t *command.Trial) error {
+				err = env.With(ctx, chosen, spec, func(ctx context.Context, t *command.Trial) error {
+					if t.Cluster == nil {
+						return fmt.Errorf("%s is not ClusterKit: choose another system", chosen.Name)
+					}
 					reportFormation(t, time.Since(start))
+					if err := reportFormationWork(ctx, t); err != nil {
+						return err
+					}
 					return measureJoins(ctx, t, *joins)
 				})
 			}
 			if err == nil && *joins > 0 {
-				env.Report.AddPercentile(system.Table.Name, "join", 99, 3)
+				env.Report.AddPercentile(chosen.Name, "join", 99, 3)
 			}
 			return err
 		}
@@ -44,6 +56,18 @@ func reportFormation(t *command.Trial, took time.Duration) {
 	if usage, err := cluster.ReadUsage(t.Nodes()); err == nil { // Only Linux has the figure.
 		t.AddCost("formation CPU", "s", usage.CPU.Seconds())
 	}
+}
+
+// reportFormationWork reports what a new cluster has committed, and how often it has failed over a running node.
+func reportFormationWork(ctx context.Context, t *command.Trial) error {
+	doc, topologyErr := t.Cluster.Topology(ctx)
+	failovers, failoversErr := t.Cluster.CountFailovers(ctx)
+	if err := errors.Join(topologyErr, failoversErr); err != nil {
+		return err
+	}
+	t.AddCost("formation, Raft entries", "entries", float64(doc.Cluster.Version)) // A version is a Raft index.
+	t.AddLimited("formation, false failovers", "failovers", 0, float64(failovers))
+	return nil
 }
 
 func measureJoins(ctx context.Context, t *command.Trial, joins int) error {

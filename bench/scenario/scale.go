@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"runtime"
 	"slices"
@@ -16,7 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 type scaleOptions struct {
@@ -32,8 +30,10 @@ var scaleCommand = command.Command{
 		var o scaleOptions
 		flags.Numbers(&o.sizes, "nodes", "10,30,100", "cluster sizes")
 		flags.IntVar(&o.together, "together", 2*runtime.NumCPU(), "nodes that start at the same time")
-		flags.IntVar(&o.kills, "kills", 10, "nodes to kill in each cluster, starting with the leader")
-		flags.DurationVar(&o.idle, "idle", 15*time.Second, "length of the idle measurement")
+		flags.IntVar(&o.kills, "kills", 10, "nodes to kill in each cluster: the leader and a follower in turn")
+		flags.AtLeast("kills", 0)
+		flags.DurationVar(&o.idle, "idle", 15*time.Second, "length of the idle measurement; 0 skips it")
+		flags.AtLeast("idle", 0)
 		return func(ctx context.Context, env *command.Env) error {
 			if slices.Min(o.sizes) < 3 {
 				return errors.New("-nodes contains a size below 3: use larger clusters")
@@ -74,8 +74,8 @@ func (r *scaleRun) measure(ctx context.Context, start time.Time) error {
 		return err
 	}
 	r.AddCost("formation", "s", formed.Sub(start).Seconds())
-	r.AddCost("formation CPU per node", "s", usage.CPU.Seconds()/float64(r.nodes))
-	if err := r.measureIdle(ctx); err != nil {
+	r.AddCost("formation CPU", "s", usage.CPU.Seconds())
+	if err := cmp.Or(reportFormationWork(ctx, r.Trial), r.measureIdle(ctx)); err != nil {
 		return err
 	}
 	start = time.Now()
@@ -93,40 +93,19 @@ func (r *scaleRun) grow(ctx context.Context, size int) (time.Time, error) {
 	for count := len(c.Nodes()) + 1; count <= size; count++ {
 		_, err := c.StartNode(ctx)
 		if err == nil && count%r.together == 0 {
-			_, err = waitPlain(ctx, c.Nodes()[:1], func(s system.PlainStatus) bool { return s.Active == count })
+			_, err = system.WaitPlain(ctx, c.Nodes()[0], func(s system.PlainStatus) bool { return s.Active == count })
 		}
 		if err != nil {
 			return time.Time{}, err
 		}
 	}
-	return r.waitSettled(ctx)
-}
-
-// waitSettled returns the time at which the last node saw a settled topology that includes all nodes.
-func (r *scaleRun) waitSettled(ctx context.Context) (time.Time, error) {
-	nodes := r.Nodes()
-	settled := func(s system.PlainStatus) bool { return s.Settled && s.Active == len(nodes) }
-	statuses, err := waitPlain(ctx, nodes, settled)
-	return slices.MaxFunc(statuses, func(a, b system.PlainStatus) int { return a.Since.Compare(b.Since) }).Since, err
-}
-
-// waitPlain polls one node after another until its status satisfies the condition.
-func waitPlain(
-	ctx context.Context, nodes []*cluster.Node, condition func(system.PlainStatus) bool,
-) (statuses []system.PlainStatus, err error) {
-	statuses = make([]system.PlainStatus, len(nodes))
-	return statuses, workload.ForEach(ctx, 1, len(nodes), func(ctx context.Context, i int) error {
-		return cluster.Poll(ctx, "the status of "+nodes[i].ID, func() error {
-			err := nodes[i].Do(ctx, http.MethodGet, cluster.KV, "/", nil, &statuses[i])
-			if err == nil && !condition(statuses[i]) {
-				return fmt.Errorf("it is %+v", statuses[i])
-			}
-			return err
-		})
-	})
+	return system.WaitPlainSettled(ctx, c.Nodes())
 }
 
 func (r *scaleRun) measureIdle(ctx context.Context) error {
+	if r.idle == 0 {
+		return nil
+	}
 	// Gossip keeps spreading the joins for about a second per node.
 	quiet := max(quietPeriod, time.Duration(r.nodes)*time.Second)
 	r.Logf("waiting %v, then measuring the idle nodes for %v", quiet, r.idle)
@@ -135,13 +114,14 @@ func (r *scaleRun) measureIdle(ctx context.Context) error {
 		return err
 	}
 	before, beforeErr := loopbackBytes()
-	cpu, memory, err := cluster.MeasureCosts(r.Nodes(), func() error { return cluster.Sleep(ctx, r.idle) })
+	costs, err := cluster.MeasureCosts(r.Nodes(), func() error { return cluster.Sleep(ctx, r.idle) })
 	after, afterErr := loopbackBytes()
 	if err := errors.Join(beforeErr, err, afterErr); err != nil {
 		return err
 	}
-	r.AddCost("idle CPU", "% of a core", cpu...)
-	r.AddCost("idle memory", "MB", memory...)
+	r.AddCost("idle CPU", "% of a core", costs.CPU...)
+	r.AddCost("idle memory", "MB", costs.Resident...)
+	r.AddCost("idle private memory", "MB", costs.Private...)
 	r.AddCost("idle traffic per node", "bytes/s", (after-before)/r.idle.Seconds()/float64(r.nodes))
 	return nil
 }
@@ -155,7 +135,7 @@ func loopbackBytes() (float64, error) {
 	return strconv.ParseFloat(strings.TrimSpace(string(text)), 64)
 }
 
-// measureFailovers kills the leader and then followers. Each survivor contributes one sample per kill.
+// measureFailovers kills the leader and a follower in turn. Each survivor contributes one sample per kill.
 func (r *scaleRun) measureFailovers(ctx context.Context) error {
 	c := r.Cluster
 	kills := min(r.kills, r.nodes)
@@ -165,7 +145,7 @@ func (r *scaleRun) measureFailovers(ctx context.Context) error {
 			return err
 		}
 		metric := "failover of the leader"
-		if i > 0 {
+		if i%2 == 1 {
 			metric = "failover of a follower"
 			victim = c.Running(victim)[i*r.nodes/kills]
 		}
@@ -175,7 +155,7 @@ func (r *scaleRun) measureFailovers(ctx context.Context) error {
 			return err
 		}
 		r.AddCost(metric, "ms", delays...)
-		if _, err := r.waitSettled(ctx); err != nil {
+		if _, err := system.WaitPlainSettled(ctx, c.Nodes()); err != nil {
 			return err
 		}
 	}

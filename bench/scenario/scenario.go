@@ -14,7 +14,7 @@ func All(peers Peers) []command.Group {
 		{Title: "Start here", Commands: []command.Command{suiteCommand(peers), runCommand(peers), failoverCommand}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{
-			lookupCommand, formCommand, routeCommand, balanceCommand, scaleCommand,
+			lookupCommand, formCommand, stabilityCommand, routeCommand, balanceCommand, scaleCommand,
 		}},
 		{Title: "Tables", Commands: []command.Command{tables.Scan, tables.Watchers, tables.Backup, groupCommitCommand}},
 		{Title: "State machines", Commands: []command.Command{catchUpCommand}},

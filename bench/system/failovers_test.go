@@ -2,6 +2,7 @@ package system
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"sync"
@@ -95,7 +96,7 @@ func compareFailover(t *testing.T, f fault.Fault, ofLeader bool, cause string) (
 	writeAll()
 
 	failedAt := time.Now()
-	_, err = f.Inject(ctx, d, victim)
+	heal, err := f.Inject(ctx, d, victim)
 	must(t, err)
 	writeAll()
 	seen = time.Since(failedAt)
@@ -111,6 +112,12 @@ func compareFailover(t *testing.T, f fault.Fault, ofLeader bool, cause string) (
 			t.Errorf("the survivors report %v and %v", reported, served)
 		}
 		reported = served
+	}
+
+	// Two nodes report the failover, and a victim that was paused reports the loss of its lease.
+	must(t, errors.Join(heal(ctx), victim.WaitReady(ctx)))
+	if count, err := c.CountFailovers(ctx); err != nil || count != 1 {
+		t.Errorf("CountFailovers() = %d, %v, want 1", count, err)
 	}
 	return reported, seen
 }

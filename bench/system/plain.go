@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,10 +18,61 @@ import (
 )
 
 // Plain is the library without a store. Its nodes serve a PlainStatus at the root of their KV port.
-var Plain = embedded(cluster.System{Name: "plain", Durability: "stores no data", Serve: servePlain},
-	func(context.Context, *cluster.Cluster) (cluster.Client, error) {
+var Plain = withEnv(
+	cluster.System{Name: plainName, Durability: "stores no data", Start: startPlain, Serve: servePlain},
+	cluster.ServeVariable, plainName)
+
+const plainName = "plain"
+
+// startPlain waits for the status of the nodes, and not for their topologies. With thousands of partitions, encoding
+// those would cost the nodes more CPU time than forming the cluster.
+func startPlain(ctx context.Context, spec cluster.Spec) (cluster.Deployment, error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	c, err := cluster.New(ctx, program, spec)
+	if err != nil {
+		return nil, err
+	}
+	if err = c.StartAll(ctx); err == nil {
+		_, err = WaitPlainSettled(ctx, c.Nodes())
+	}
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return deployment{c, func(context.Context, *cluster.Cluster) (cluster.Client, error) {
 		return nil, errors.New("system plain stores no data: choose another system")
+	}}, nil
+}
+
+// WaitPlainSettled waits until each of the Plain nodes has a settled topology that includes all of them. It returns the
+// time at which the last one got it.
+func WaitPlainSettled(ctx context.Context, nodes []*cluster.Node) (last time.Time, _ error) {
+	for _, n := range nodes {
+		status, err := WaitPlain(ctx, n, func(s PlainStatus) bool { return s.Settled && s.Active == len(nodes) })
+		if err != nil {
+			return time.Time{}, err
+		}
+		if status.Since.After(last) {
+			last = status.Since
+		}
+	}
+	return last, nil
+}
+
+// WaitPlain polls a Plain node until its status satisfies the condition.
+func WaitPlain(ctx context.Context, n *cluster.Node, condition func(PlainStatus) bool) (status PlainStatus, err error) {
+	err = cluster.Poll(ctx, "the status of "+n.ID, func() error {
+		err := n.Do(ctx, http.MethodGet, cluster.KV, "/", nil, &status)
+		if err == nil && !condition(status) {
+			return fmt.Errorf("it is %+v", status)
+		}
+		return err
 	})
+	return status, err
+}
 
 // PlainStatus summarizes the topology of a Plain node. The node records the times itself, because
 // polling a hundred nodes often enough would overload the machine.

@@ -33,11 +33,15 @@ var (
 		"CLUSTERKIT_GROUP_COMMIT", "off")
 	// TableVolatile keeps the table in memory.
 	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes", clusterkit.Options{Volatile: true}, dialTable)
-	// TableShortLease fails over sooner.
-	TableShortLease = tableSystem("table-short-lease", "3 disks", clusterkit.Options{
-		Failover: clusterkit.Failover{MinLease: 60 * time.Millisecond},
-	}, dialTable)
+	// TableLease50ms and TableLease20ms are like TableNoUring, but fail over sooner from a node that hangs or is lost.
+	TableLease50ms = tableWithLease(50 * time.Millisecond)
+	TableLease20ms = tableWithLease(20 * time.Millisecond)
 )
+
+func tableWithLease(lease time.Duration) cluster.System {
+	options := clusterkit.Options{Failover: clusterkit.Failover{MinLease: lease}}
+	return withoutUring(tableSystem("table-lease-"+lease.String(), "3 disks", options, dialTable))
+}
 
 func withoutUring(system cluster.System) cluster.System {
 	return withEnv(system, "CLUSTERKIT_IO_URING", "off")

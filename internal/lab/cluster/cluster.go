@@ -134,8 +134,16 @@ func (c *Cluster) StartNode(ctx context.Context) (*Node, error) {
 	return n, n.Start()
 }
 
-// Form starts the first node, then the others, and waits until the cluster has settled.
+// Form calls StartAll, and waits until the cluster has settled.
 func (c *Cluster) Form(ctx context.Context) error {
+	if err := c.StartAll(ctx); err != nil {
+		return err
+	}
+	return c.WaitFormed(ctx)
+}
+
+// StartAll starts the first node. Once that is a member, it starts all the others together.
+func (c *Cluster) StartAll(ctx context.Context) error {
 	for i, n := range c.Nodes() {
 		if err := n.Start(); err != nil {
 			return err
@@ -147,7 +155,7 @@ func (c *Cluster) Form(ctx context.Context) error {
 			return err
 		}
 	}
-	return c.WaitFormed(ctx)
+	return nil
 }
 
 // WaitFormed waits until all nodes agree on a settled topology. Every poll of a changing topology takes CPU time from
@@ -312,6 +320,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 // Failover is an element of the response of GET /failovers. Its durations are in seconds.
 type Failover struct {
 	Text, Node, Cause, Evidence string
+	Version                     uint64
 	At                          time.Time
 	Detected                    float64 `json:"detected_seconds"`
 	Committed                   float64 `json:"committed_seconds"`
@@ -336,6 +345,28 @@ func (n *Node) WaitFailover(ctx context.Context, victim *Node, since time.Time) 
 		return errors.New("the node knows no duration")
 	})
 	return found, err
+}
+
+// CountFailovers implements FailoverCounter. A node does not report its own failover, so the result combines the
+// lists of all running nodes. Each of them remembers its last 64 failovers.
+func (c *Cluster) CountFailovers(ctx context.Context) (int, error) {
+	type identity struct {
+		node    string
+		version uint64
+	}
+	seen := make(map[identity]bool)
+	for _, n := range c.Running() {
+		var list struct{ Failovers []Failover }
+		if err := n.Get(ctx, "/failovers", &list); err != nil {
+			return 0, err
+		}
+		for _, f := range list.Failovers {
+			if f.Cause != "quorum_lost" && f.Cause != "cut_off" { // These only say that n had no lease.
+				seen[identity{f.Node, f.Version}] = true
+			}
+		}
+	}
+	return len(seen), nil
 }
 
 // WaitMember waits until the node is active in its own topology.

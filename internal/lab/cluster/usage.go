@@ -43,13 +43,21 @@ func ReadUsage(nodes []*Node) (Usage, error) {
 	return total, nil
 }
 
-// MeasureCosts returns each node's CPU use while wait runs, in percent of a core, and its resident
-// memory afterwards, in units of 1,000,000 bytes.
-func MeasureCosts(nodes []*Node, wait func() error) (cpu, memory []float64, err error) {
+// Costs has one figure for each node in each of its fields.
+type Costs struct {
+	// CPU is in percent of a core.
+	CPU []float64
+	// Resident and Private are memory, in units of 1,000,000 bytes. Private is the part of Resident that no file backs
+	// (RssAnon). The rest is mostly the program's code, which all nodes on a machine share.
+	Resident, Private []float64
+}
+
+// MeasureCosts returns each node's CPU use while wait runs, and its memory afterwards.
+func MeasureCosts(nodes []*Node, wait func() error) (costs Costs, err error) {
 	before := make([]time.Duration, len(nodes))
 	for i, n := range nodes {
 		if before[i], err = n.cpuTime(); err != nil {
-			return nil, nil, err
+			return Costs{}, err
 		}
 	}
 	start := time.Now()
@@ -57,12 +65,14 @@ func MeasureCosts(nodes []*Node, wait func() error) (cpu, memory []float64, err 
 	elapsed := time.Since(start)
 	for i, n := range nodes {
 		after, cpuErr := n.cpuTime()
-		resident, memoryErr := procField(n.PID(), "status", "VmRSS")
-		cpu = append(cpu, 100*(after-before[i]).Seconds()/elapsed.Seconds())
-		memory = append(memory, 1024*resident/1e6)
-		err = errors.Join(err, cpuErr, memoryErr)
+		resident, residentErr := procField(n.PID(), "status", "VmRSS")
+		private, privateErr := procField(n.PID(), "status", "RssAnon")
+		costs.CPU = append(costs.CPU, 100*(after-before[i]).Seconds()/elapsed.Seconds())
+		costs.Resident = append(costs.Resident, 1024*resident/1e6)
+		costs.Private = append(costs.Private, 1024*private/1e6)
+		err = errors.Join(err, cpuErr, residentErr, privateErr)
 	}
-	return cpu, memory, err
+	return costs, err
 }
 
 // Metrics scrapes a ClusterKit node. It returns the value of each metric by name, summed over all labels.
