@@ -178,7 +178,7 @@ bench: bin/bench ## measure this machine in two minutes, and write bin/report.ht
 bench-peers: bin/peers/bench ## like bench, with etcd, dragonboat and Redis in the same report
 	@bin/peers/bench $(ARGS)
 
-bench-report: bin/bench bin/publish bin/peers/bench ## measure the results of docs/benchmarks.md into bench/results; takes an hour (ONLY=steps)
+bench-report: bin/bench bin/publish bin/peers/bench ## measure the figures of the manual, and rewrite its tables; takes an hour (ONLY=steps)
 	@bench/report.sh $(ONLY)
 
 faults: bin/bench ## inject process, network and disk faults; needs root (ONLY=names, SEED=n, ARGS=-all)

@@ -18,19 +18,24 @@ import (
 // goBlock matches a Go code block in Markdown, and captures the code.
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 
-// TestReadme_ProgramsRun builds each Go program in README.md, sends it the request
+// TestReadme_ProgramRuns builds the program in README.md, sends it the request
 // that the README shows, and checks that SIGTERM stops it gracefully.
-func TestReadme_ProgramsRun(t *testing.T) {
+func TestReadme_ProgramRuns(t *testing.T) {
 	t.Parallel()
 	readme := readText(t, "README.md")
-	programs := goBlock.FindAllStringSubmatch(readme, -1)
-	requests := regexp.MustCompile("`curl localhost:9080(/.*?)` prints `(.*?)`").FindAllStringSubmatch(readme, -1)
-	if len(programs) != 2 || len(requests) != 2 {
-		t.Fatalf("README.md has %d programs and %d requests, want 2 of each", len(programs), len(requests))
+	program := goBlock.FindStringSubmatch(readme)
+	request := regexp.MustCompile("`curl localhost:9080(/.*?)` prints `(.*?)`").FindStringSubmatch(readme)
+	if program == nil || request == nil {
+		t.Fatal("README.md lacks its program or the request for it")
 	}
-	for i, request := range requests {
-		binary := buildProgram(t, withFreePorts(t, programs[i][1]))
-		runForOneRequest(t, binary, request[1], request[2])
+	runForOneRequest(t, buildProgram(t, withFreePorts(t, program[1])), request[1], request[2])
+}
+
+func TestReadme_StaysShort(t *testing.T) {
+	t.Parallel()
+	const maxLines = 200
+	if lines := strings.Count(readText(t, "README.md"), "\n"); lines > maxLines {
+		t.Errorf("README.md has %d lines, want at most %d: move details to the manual", lines, maxLines)
 	}
 }
 

@@ -1,19 +1,20 @@
 #!/usr/bin/env bash
-# Measures the results of docs/benchmarks.md, and writes bench/results/STEP.json for each step.
+# Measures the figures of the manual. It writes bench/results/STEP.json for each step, and then the tables in README.md,
+# docs/benchmarks.md and docs/scale.md.
 #
-#   make bench-report                      # all steps
+#   make bench-report                      # all steps, except those at the end that run only by name
 #   make bench-report ONLY='loads ycsb'    # some steps
+#   make bench-report ONLY=publish         # only the tables
 #
-# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The steps failover and machine-catch-up, and those
-# with a round-trip time, need root.
-# A step that fails does not stop the others, but makes the exit status 1. The step plots also updates the README's plot.
+# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The steps failover, ycsb-20ms and machine-catch-up
+# need root. A step that fails does not stop the others, but makes the exit status 1.
 set -u
 cd "$(dirname "$0")/.." || exit
 
 peers=bin/peers/bench
 table=table-no-uring
 selected=" $* "
-known=" "
+known=" publish "
 failed=()
 
 # step NAME COMMAND... runs a subcommand of the harness if NAME is selected. It succeeds if the subcommand ran and passed.
@@ -27,30 +28,42 @@ step() {
 	printf '\n## %s\n\n' "$name"
 	rm -f "bench/results/$name.json"
 	sync # The files of the previous step must not keep the disk busy.
-	"$@" -o "bench/results/$name.json" || { failed+=("$name"); return 1; }
+	local start=$SECONDS status=0
+	"$@" -o "bench/results/$name.json" || { failed+=("$name"); status=1; }
+	printf '\nstep %s took %d s\n' "$name" $((SECONDS - start))
+	return $status
 }
 
-# The headline figures.
-large=("$peers" run -keys 1000000 -duration 30s)
-step loads "${large[@]}" -workload write,read -rounds 2 -system $table,table-embedded,table,etcd,etcd-batched,dragonboat,redis
-step loads-512 "${large[@]}" -workload write -callers 512 -system $table,table-embedded,etcd-batched,dragonboat
-step failover $peers failover -keys 1000000 -kinds kill-follower,kill-leader,lose-follower,lose-leader \
-	-system $table,etcd-fastest,etcd
+# The headline figures. A ratio between two systems varies more from one deployment to the next than within a load, so
+# several short rounds say more than one long one.
+large=("$peers" run -keys 1000000 -duration 10s)
+step loads "${large[@]}" -workload write,read -rounds 4 -system $table,table-embedded,etcd-batched,dragonboat,redis
+step loads-512 "${large[@]}" -workload write -callers 512 -system $table,etcd-batched,dragonboat
+leases=$table,table-lease-50ms,table-lease-20ms
+step failover $peers failover -keys 100000 -trials 5 -kinds kill-follower,kill-leader,lose-follower,lose-leader \
+	-system $leases,etcd-fastest,etcd
+step stability $peers stability -system $leases,etcd-fastest
 step plots $peers run -system $table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
 	cp bin/plots/throughput-through-a-fault-write-2000-s-kill.svg docs/failover.svg
 step lookup bin/bench lookup
 
+# Large clusters, and many partitions.
+step scale bin/bench scale -nodes 10,30 -kills 6 -idle 5s
+step scale-100 bin/bench scale -nodes 100 -kills 6 -idle 5s
+step scale-together bin/bench scale -nodes 100 -together 100 -kills 0 -idle 0
+step form bin/bench form -rounds 3
+step form-1 bin/bench form -nodes 1 -joins 4
+step form-16384 bin/bench form -system plain -nodes 4 -partitions 16384 -joins 0
+
 # Further systems and workloads, in short runs.
 step systems $peers run -workload write,read -callers 1,64 -duration 2s -system \
-	$table,table-embedded,table-forwarded,table-volatile,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync,redis-wait,nats,nats-sync
+	$table,table,table-embedded,table-forwarded,table-volatile,etcd,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync,redis-wait,nats,nats-sync
 ycsb=("$peers" run -system "$table,etcd-batched,redis")
 step ycsb "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c,ycsb-f,ycsb-d,ycsb-e -duration 3s -rounds 2
 step ycsb-latency "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c -rate 2000 -duration 5s
 # 700,000 records of 1 kB are ten times the cache of a table.
 step ycsb-large "${ycsb[@]}" -workload ycsb-c-uniform,ycsb-a-uniform -keys 700000 -duration 5s
-for time in 2ms 20ms; do
-	step "ycsb-$time" "${ycsb[@]}" -workload ycsb-c,ycsb-a -round-trip $time -keys 10000 -duration 3s
-done
+step ycsb-20ms "${ycsb[@]}" -workload ycsb-c,ycsb-a -round-trip 20ms -keys 10000 -duration 3s
 step cache $peers cache
 step locks $peers locks
 
@@ -67,38 +80,34 @@ for place in disk uring memory; do
 	step "server-side-$place" "${examples[@]}" -nodes 6 -system server-side-http,server-side
 done
 
-# Tables and the control plane.
+# Tables, routes and upgrades.
 step transact $peers run -workload transact -duration 3s -system $table,etcd-leader
 step watchers $peers watchers -duration 2s -system $table,etcd-leader
 step scan $peers scan -duration 1s -system $table,etcd-leader
 step backup bin/bench backup -system $table -runs 1
-step group-commit bin/bench group-commit
+step group-commit bin/bench group-commit -rounds 3 -duration 3s
 step restart bin/bench failover -system $table -keys 1000000 -kinds kill-all -trials 3
 step route bin/bench route
 step upgrade env CLUSTERKIT_IO_URING=off bin/bench upgrade
-step form bin/bench form -rounds 3
-step form-1 bin/bench form -nodes 1 -joins 4
-step form-30 bin/bench form -nodes 30 -partitions 256 -joins 0
-step scale bin/bench scale -nodes 10,30 -kills 4 -idle 5s
-step scale-100 bin/bench scale -nodes 100 -kills 4 -idle 5s
 
-# Balancing by load, with the seeds 0, 1 and 2. The step also rewrites its table and its plots in docs/benchmarks.md.
-step balance bin/bench balance -seed 0 -rounds 3 -plots bin/plots && cp bin/plots/load-per-node-limited-by-*.svg docs/
-
-# State machines. These steps also rewrite their tables in docs/benchmarks.md. The step publish does only that.
+# State machines.
 step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,$table,dragonboat
 step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger,raft-ledger,raft-ledger-batched
 # More trials in a round would make a node fail three times in a minute, and wait for the end of its probation.
 step machine-failover bin/bench failover -kinds kill-follower,kill-leader -trials 2 -rounds 3 -system statemachine,$table
 step machine-catch-up bin/bench catch-up
-known+="publish "
-if [[ $selected == "  " || $selected == *" machine-"* || $selected == *" balance "* || $selected == *" publish "* ]]; then
-	bin/publish || failed+=(publish)
-fi
+
+# The remaining steps run only by name.
+[[ $selected == "  " ]] && selected=" publish "
+
+# Balancing by load, with the seeds 0, 1 and 2. Its capacity is simulated, so only a change of the planner affects it.
+step balance bin/bench balance -seed 0 -rounds 3 -plots bin/plots && cp bin/plots/load-per-node-limited-by-*.svg docs/
 
 # The nightly build compares its results with these.
 step nightly-loads $peers run -system table,etcd -workload write,read -rounds 3 -duration 2s
 step nightly-outages $peers failover -system table,etcd-fast -kinds kill-leader,pause-leader -trials 5
+
+bin/publish || failed+=(publish)
 
 for name in "$@"; do
 	if [[ $known != *" $name "* ]]; then

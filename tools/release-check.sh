@@ -73,14 +73,11 @@ if [ "$printed" != "clusterkit ${version#v}" ]; then
 	exit 1
 fi
 
-echo "release check: go get the library, and build the programs of the README"
+echo "release check: go get the library, and build the program of the README"
 new_module readme
-awk '/^```/ { file = "" } file { print > file } /^```go$/ { system("mkdir program" ++n); file = "program" n "/main.go" }' \
-	"$root/README.md"
+awk '/^```go$/ { inside = 1; next } inside && /^```/ { exit } inside' "$root/README.md" >main.go
 quietly go get "$library"
-quietly go build -o "$GOBIN/" ./program1
-quietly go get "$library/replica"
-quietly go build -o "$GOBIN/" ./...
+quietly go build -o "$GOBIN/" .
 
 for package in $imports; do
 	echo "release check: import $package"

@@ -1,159 +1,140 @@
-// Command publish writes the tables about state machines and balancing in docs/benchmarks.md from the files in
-// bench/results. report.sh runs it in the root of the repository.
+// Command publish writes the tables of measured figures in the manual from the files in bench/results. report.sh runs
+// it in the root of the repository.
+//
+// A page asks for the table "loads" with these two lines, and publish replaces what is between them:
+//
+//	<!-- bench/publish: loads -->
+//	<!-- end -->
+//
+// tables.go declares what each table shows.
 package main
 
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"log"
+	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
-const (
-	pagePath    = "docs/benchmarks.md"
-	resultsPath = "bench/results"
-	endMarker   = "<!-- end of the results -->"
-)
+const resultsPath = "bench/results"
 
-// column shows one metric.
-type column struct{ title, metric string }
+var pages = []string{"README.md", "docs/benchmarks.md", "docs/scale.md"}
 
-// section is the table of one step of report.sh. It has a row for each system.
-type section struct {
-	step    string
-	columns []column
-}
+// place matches a table with its markers. It captures the first marker, the name in it, and the last marker.
+var place = regexp.MustCompile(`(?s)(<!-- bench/publish: (\S+) -->\n).*?(<!-- end -->)`)
 
-var sections = []section{
-	{"machine-map", loadColumns("overwrite, 64 callers")},
-	{"machine-ledger", loadColumns("deposit, 64 callers")},
-	{"machine-failover", []column{
-		{"outage in ms, a Raft follower is killed", "outage, kill-follower"},
-		{"outage in ms, the Raft leader is killed", "outage, kill-leader"},
-	}},
-	{"machine-catch-up", []column{
-		{"missed, MB", "missed by all nodes"},
-		{"received, MB", "received by all nodes"},
-		{"received / missed", "received / missed"},
-	}},
-	{"balance", []column{
-		{"requests/s before a node saturates", "rate before saturation"},
-		{"of these, on the hottest node", "rate of the hottest node"},
-		{"hottest node / mean", "hottest node / mean"},
-		{"moved primaries", "moved primaries"},
-	}},
-}
-
-// stepsWithPlots copy their plots to the directory of the page.
-var stepsWithPlots = []string{"balance"}
-
-func loadColumns(load string) []column {
-	return []column{
-		{"commands/s", load + ": throughput"},
-		{"p50, ms", load + ": p50"},
-		{"p99, ms", load + ": p99"},
-		{"CPU per command, µs", load + ": CPU per operation"},
-	}
-}
+// results holds the report of each step of report.sh that has been measured.
+type results map[string]*report.Report
 
 func main() {
-	page, err := renderPage(".")
-	if err == nil {
-		err = os.WriteFile(pagePath, []byte(page), 0o600)
-	}
+	log.SetFlags(0)
+	measured, err := loadResults(".")
 	if err != nil {
 		log.Fatal(err)
 	}
-}
-
-// renderPage returns the page of a checkout, with new text between the markers of each section.
-func renderPage(root string) (string, error) {
-	content, err := os.ReadFile(filepath.Join(root, pagePath)) //#nosec G304 -- a file of the repository
-	if err != nil {
-		return "", err
-	}
-	page := string(content)
-	for _, s := range sections {
-		marker := "<!-- bench/publish writes the results of " + s.step + " -->"
-		before, rest, _ := strings.Cut(page, marker)
-		_, after, found := strings.Cut(rest, endMarker)
-		if !found {
-			return "", fmt.Errorf("%s has no place for %s: add %s and %s", pagePath, s.step, marker, endMarker)
-		}
-		text := fmt.Sprintf("This step has no published results. `make bench-report ONLY=%s` measures them.\n", s.step)
-		results, err := report.Load(filepath.Join(root, resultsPath, s.step+".json"))
+	for _, page := range pages {
+		text, err := measured.renderPage(page)
 		if err == nil {
-			text, err = s.render(results)
+			err = os.WriteFile(page, []byte(text), 0o600)
 		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return "", fmt.Errorf("step %s: %w", s.step, err)
+		if err != nil {
+			log.Fatal(err)
 		}
-		page = before + marker + "\n\n" + text + "\n" + endMarker + after
 	}
-	return page, nil
+	for _, name := range slices.Sorted(maps.Keys(tables)) {
+		if _, omitted := tables[name].render(measured); len(omitted) > 0 {
+			log.Printf("table %s omits %q, because %s has no figure for them", name, omitted, resultsPath)
+		}
+	}
 }
 
-// render returns the table, followed by a list of the targets that concern it.
-func (s section) render(results *report.Report) (string, error) {
-	if err := results.FailedChecks(); err != nil {
-		return "", fmt.Errorf("a failed run cannot be published: repeat it: %w", err)
+// loadResults reads the results of a checkout. It refuses a run with a failed check.
+func loadResults(root string) (results, error) {
+	files, err := filepath.Glob(filepath.Join(root, resultsPath, "*.json"))
+	if len(files) == 0 {
+		return nil, errors.Join(err, fmt.Errorf("%s has no results: run this in the root of a clone", resultsPath))
 	}
-	table := report.Table{{"system"}}
-	for _, c := range s.columns {
-		table[0] = append(table[0], c.title)
+	measured := make(results)
+	for _, file := range files {
+		step := strings.TrimSuffix(filepath.Base(file), ".json")
+		if measured[step], err = report.Load(file); err != nil {
+			return nil, err
+		}
+		if err := measured[step].FailedChecks(); err != nil {
+			return nil, fmt.Errorf("a failed run cannot be published: run make bench-report ONLY=%s: %w", step, err)
+		}
 	}
-	for _, system := range results.Systems() {
-		row := []string{fmt.Sprintf("`%s` (%s)", system, results.Durability[system])}
-		for _, c := range s.columns {
-			series := results.Find(system, c.metric)
-			if series == nil {
-				return "", fmt.Errorf("%s lacks the metric %q: repeat the step", system, c.metric)
+	return measured, nil
+}
+
+// renderPage returns the text of a file, with the current table in each place.
+func (r results) renderPage(path string) (string, error) {
+	content, err := os.ReadFile(path) //#nosec G304 -- a file of the repository
+	text := place.ReplaceAllStringFunc(string(content), func(old string) string {
+		parts := place.FindStringSubmatch(old)
+		rendered, ok := r.renderTable(parts[2])
+		if !ok {
+			err = fmt.Errorf("%s asks for the unknown table %q: declare it in bench/publish/tables.go", path, parts[2])
+		}
+		return parts[1] + rendered.String() + parts[3]
+	})
+	return text, err
+}
+
+// renderTable returns a declared table, or one of the two that list all steps.
+func (r results) renderTable(name string) (_ report.Table, ok bool) {
+	switch name {
+	case "steps":
+		return r.listSteps(), true
+	case "targets":
+		return r.listTargets(), true
+	}
+	declared, ok := tables[name]
+	rendered, _ := declared.render(r)
+	return rendered, ok
+}
+
+// listSteps says when, where and how each step was measured.
+func (r results) listSteps() report.Table {
+	list := report.Table{{"step", "date", "machine", "CPU time of other programs", "command"}}
+	for _, step := range slices.Sorted(maps.Keys(r)) {
+		run, others := r[step], ""
+		if run.Load != nil {
+			others = fmt.Sprintf("%.0f %%", run.Load.OtherCPU)
+		}
+		command, _, _ := strings.Cut(run.Command, " -o ")
+		list = append(list, []string{code(step), run.Date.Format("2006-01-02"), run.Machine, others, code(command)})
+	}
+	return list
+}
+
+// listTargets judges every ratio that has a target. It lists the other targets only if they are missed.
+func (r results) listTargets() report.Table {
+	list := report.Table{{"step", "system", "figure", "median", "target", "result"}}
+	for _, step := range slices.Sorted(maps.Keys(r)) {
+		for _, s := range r[step].Series {
+			if s.Target == nil || s.Unit != "×" && !s.Missed() {
+				continue
 			}
-			row = append(row, series.Summary())
+			bound, outcome := "≤ ", "met"
+			if s.HigherIsBetter {
+				bound = "≥ "
+			}
+			if s.Missed() {
+				outcome = "**missed**"
+			}
+			figure, target := number(s.Median())+" "+s.Unit, bound+number(*s.Target)
+			list = append(list, []string{code(step), code(s.System), s.Name, figure, target, outcome})
 		}
-		table = append(table, row)
 	}
-	text := table.String() + "\n"
-	for _, series := range results.Series {
-		if series.Unit == "×" && series.Target != nil {
-			text += describeTarget(series)
-		}
-	}
-	text += "- Measured on " + results.Date.Format("2 January 2006") + "."
-	if results.Load != nil {
-		text += fmt.Sprintf(" Other programs used %.0f %% of the CPU time.", results.Load.OtherCPU)
-	}
-	text += "\n"
-	if slices.Contains(stepsWithPlots, s.step) {
-		text += linkPlots(results)
-	}
-	return text, nil
+	return list
 }
 
-// linkPlots returns an image for each plot.
-func linkPlots(results *report.Report) (text string) {
-	for _, curve := range results.Curves {
-		if image := fmt.Sprintf("\n![%s](%s)\n", curve.Title, curve.FileName()); !strings.Contains(text, image) {
-			text += image
-		}
-	}
-	return text
-}
-
-func describeTarget(ratio report.Series) string {
-	bound, outcome := "at most", "met"
-	if ratio.HigherIsBetter {
-		bound = "at least"
-	}
-	if ratio.Missed() {
-		outcome = "**missed**"
-	}
-	return fmt.Sprintf("- `%s`, %s: %.2f. The target of %s %.2f is %s.\n",
-		ratio.System, ratio.Name, ratio.Median(), bound, *ratio.Target, outcome)
-}
+func code(text string) string { return "`" + text + "`" }

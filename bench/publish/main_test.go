@@ -4,56 +4,92 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
-func TestPage_ShowsThePublishedResults(t *testing.T) {
-	const root = "../.."
-	want, renderErr := renderPage(root)
-	got, readErr := os.ReadFile(filepath.Join(root, pagePath))
-	if err := errors.Join(renderErr, readErr); err != nil {
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
-	if string(got) != want {
-		t.Errorf("%s differs from %s: run make bench-report ONLY=publish", pagePath, resultsPath)
-	}
 }
 
-func TestRender_LinksEachPlotOnce(t *testing.T) {
-	results := report.New("bench")
-	for _, node := range []string{"node-1", "node-2"} {
-		results.AddCurve(report.Curve{Plot: report.Plot{Title: "Load per node, ours"}, System: "ours", Label: node})
+func TestPages_ShowThePublishedResults(t *testing.T) {
+	const root = "../.."
+	measured, err := loadResults(root)
+	must(t, err)
+	var all string
+	for _, page := range pages {
+		want, renderErr := measured.renderPage(filepath.Join(root, page))
+		got, readErr := os.ReadFile(filepath.Join(root, page))
+		must(t, errors.Join(renderErr, readErr))
+		if string(got) != want {
+			t.Errorf("%s differs from %s: run make bench-report ONLY=publish", page, resultsPath)
+		}
+		all += want
 	}
-	const want = "![Load per node, ours](load-per-node-ours.svg)"
-	if text, err := (section{step: "balance"}).render(results); err != nil || strings.Count(text, want) != 1 {
-		t.Errorf("got %v and a text that does not have %q once:\n%s", err, want, text)
-	}
-}
-
-func TestRender_JudgesTargetsAndRefusesFailedRuns(t *testing.T) {
-	s := section{"step", []column{{"commands/s", "rate"}}}
-	results := report.New("bench")
-	rate := report.Metric{Name: "rate", HigherIsBetter: true}
-	results.Add("ours", rate, 100, 300, 900)
-	results.Add("slow", rate, 100)
-	results.Add("fast", rate, 200)
-	results.AddAdvantage("ours", "slow", "rate", 2)
-	results.AddAdvantage("ours", "fast", "rate", 2)
-	text, err := s.render(results)
-	for _, want := range []string{
-		"300 (100–900)",
-		"over slow: 3.00. The target of at least 2.00 is met.",
-		"over fast: 1.50. The target of at least 2.00 is **missed**.",
-	} {
-		if err != nil || !strings.Contains(text, want) {
-			t.Errorf("got %v and a text without %q:\n%s", err, want, text)
+	for name := range tables {
+		if !strings.Contains(all, "<!-- bench/publish: "+name+" -->") {
+			t.Errorf("no page shows the table %s: add its markers to a page, or delete it", name)
 		}
 	}
-	results.Check("ours", "no lost writes", errors.New("one was lost"))
-	if _, err := s.render(results); err == nil {
-		t.Error("a run with a failed check was rendered")
+}
+
+// twoRounds has a system that is twice as fast as its peer in one round, and three times in the other.
+func twoRounds() *report.Report {
+	run := report.New("bench")
+	rate := report.Metric{Name: "write: rate", HigherIsBetter: true}
+	run.Add("ours", rate, 24_680, 30_000)
+	run.Add("peer", rate, 12_340, 10_000)
+	return run
+}
+
+func TestRender_ShowsOnlyWhatWasMeasured(t *testing.T) {
+	declared := table{
+		all:  line{title: "load", system: "ours", metric: ": rate"},
+		rows: []line{{title: "writes", metric: "write"}, {title: "reads", metric: "read"}},
+		columns: []line{
+			{title: "rate", step: "loads"},
+			{title: "ratio", step: "loads", show: ratioTo("peer")},
+			{title: "later", step: "not-measured"},
+		},
+	}
+	got, omitted := declared.render(results{"loads": twoRounds()})
+	want := report.Table{{"load", "rate", "ratio"}, {"writes", "27,300 (24,700–30,000)", "2.5 (2–3)"}}
+	if !reflect.DeepEqual(got, want) || !slices.Equal(omitted, []string{"reads", "later"}) {
+		t.Errorf("got this table without %q:\n%s\nwant:\n%s", omitted, got, want)
+	}
+}
+
+func TestListTargets_MarksTheMissedOnes(t *testing.T) {
+	for target, want := range map[float64]string{2: "met", 3: "**missed**"} {
+		run := twoRounds()
+		run.AddAdvantage("ours", "peer", "write: rate", target)
+		if list := (results{"loads": run}).listTargets(); len(list) != 2 || !slices.Contains(list[1], want) {
+			t.Errorf("with the target %v, got a list without %q:\n%s", target, want, list)
+		}
+	}
+}
+
+func TestLoadResults_RefusesAFailedRun(t *testing.T) {
+	root, run := t.TempDir(), twoRounds()
+	run.Check("ours", "no lost writes", errors.New("one was lost"))
+	must(t, os.MkdirAll(filepath.Join(root, resultsPath), 0o700))
+	must(t, run.Save(filepath.Join(root, resultsPath, "loads.json")))
+	if _, err := loadResults(root); err == nil || !strings.Contains(err.Error(), "one was lost") {
+		t.Errorf("got %v, want the failed check", err)
+	}
+}
+
+func TestRenderPage_RefusesAnUnknownTable(t *testing.T) {
+	page := filepath.Join(t.TempDir(), "page.md")
+	must(t, os.WriteFile(page, []byte("<!-- bench/publish: laods -->\n<!-- end -->\n"), 0o600))
+	if _, err := (results{}).renderPage(page); err == nil {
+		t.Error("a page with a misspelled table was rendered")
 	}
 }
