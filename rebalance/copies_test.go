@@ -357,3 +357,20 @@ func TestCopyLimits_StayLowForSlowCopies(t *testing.T) {
 		})
 	}
 }
+
+// In a cluster with many partitions, the limit of a node grows beyond maxFastCopies.
+func TestCopyLimits_CapGrowsWithPartitions(t *testing.T) {
+	t.Parallel()
+	node := &topology.Node{ID: "a", UUID: "u-a", Incarnation: 1, State: topology.NodeActive}
+	for partitions, want := range map[int]int{256: 2 + maxFastCopies, 16384: 2 + 1638} {
+		topo := &topology.Topology{
+			Nodes:      []*topology.Node{node},
+			Partitions: slices.Repeat([]*topology.Partition{{Primary: node.ID}}, partitions),
+		}
+		earlier := Memory{{Kind: factFastCopies, Incarnation: node.Process(), Session: 10_000}: 0}
+		in := Input{Topology: topo, Memory: Observe(earlier, topo, 0)}
+		if got := in.computeCopyLimits().forNode(node); got != want {
+			t.Errorf("%d partitions: the limit of the node is %d, want %d", partitions, got, want)
+		}
+	}
+}

@@ -122,3 +122,58 @@ func TestStateless_PartitionResumesFromTheDiskOfACanary(t *testing.T) {
 		t.Errorf("got %+v, want it on the canary", p)
 	}
 }
+
+// Thirty nodes without storage need one round of moves for each replica of a partition, and few for the primary roles.
+func TestStateless_FormationCopiesNothing(t *testing.T) {
+	t.Parallel()
+	sim := newSimCluster(t, 256, 3, 0)
+	sim.customize = func(_ int, n *topology.Node) { n.Program = topology.ProgramStateless }
+	sim.join(0)
+	sim.converge()
+	for i := range 29 {
+		sim.join(i + 1)
+	}
+	sim.plan()
+	sim.advance(joinQuietPeriod)
+	before := sim.index
+	sim.converge()
+	sim.checkHealthy(t, "thirty nodes")
+	if entries := sim.index - before; entries > 20 {
+		t.Errorf("balancing took %d log entries, want at most 20", entries)
+	}
+}
+
+// A move skips the copy only if no node of the partition can have data. It never skips the handover of a primary.
+func TestStateless_MoveSkipsOnlyTheCopy(t *testing.T) {
+	t.Parallel()
+	const stateless, unknown, stateful = topology.ProgramStateless, topology.ProgramUnknown, topology.ProgramStateful
+	route := []topology.Workload{{Kind: topology.WorkloadRoute, Name: "api"}}
+	for _, tc := range []struct {
+		name      string
+		programs  [3]topology.Program // of the primary, the other replica and the target
+		workloads []topology.Workload
+		from      int
+		want      topology.MoveStage
+	}{
+		{"replica", [3]topology.Program{stateless, stateless, stateless}, route, 1, topology.StageSettle},
+		{"primary", [3]topology.Program{stateless, stateless, stateless}, nil, 0, topology.StageRevoke},
+		{"primary with a route", [3]topology.Program{stateless, stateless, stateless}, route, 0, topology.StageRelease},
+		{"target with a hook", [3]topology.Program{stateless, stateless, stateful}, nil, 1, topology.StagePrepare},
+		{"holder with a hook", [3]topology.Program{stateful, stateless, stateless}, nil, 1, topology.StagePrepare},
+		{"nothing declared", [3]topology.Program{unknown, unknown, unknown}, nil, 1, topology.StagePrepare},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			sim := newSimCluster(t, 1, 2, 0)
+			sim.customize = func(i int, n *topology.Node) { n.Program, n.Workloads = tc.programs[i], tc.workloads }
+			for i := range tc.programs {
+				sim.join(i)
+			}
+			sim.apply(fsm.Place{Partition: 0, Replicas: []string{nodeID(0), nodeID(1)}})
+			sim.ackHooks()
+			sim.apply(replicaMove(sim.topo.Partitions[0], nodeID(tc.from), nodeID(2), topology.ReasonBalance))
+			if p := sim.topo.Partitions[0]; p.Move == nil || p.Move.Stage != tc.want || p.Primary != nodeID(0) {
+				t.Errorf("got the move %+v and the primary %s, want %v and node 0", p.Move, p.Primary, tc.want)
+			}
+		})
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -101,11 +102,24 @@ func (b *ackBatcher) commitPending(ctx context.Context) {
 	close(batch.done)
 }
 
-// copyAckLinger returns how long the acknowledgement of a copy waits for others in a cluster of the given size.
-// The cost of a log entry grows with the number of nodes, and no write waits for these acknowledgements.
-func copyAckLinger(nodes int) time.Duration {
-	const freeNodes, perNode, limit = 5, 3 * time.Millisecond, 100 * time.Millisecond
-	return min(time.Duration(max(0, nodes-freeNodes))*perNode, limit)
+// copyAckLinger returns how long the acknowledgement of a copy waits for others. The wait grows with the nodes, because
+// each of them pays for an entry. It also grows with the moves that are copying, because their acknowledgements are
+// likely to follow. For example, one copy among five nodes does not wait, and 100 copies wait for 50 ms.
+func copyAckLinger(t *topology.Topology) time.Duration {
+	const (
+		freeNodes, perNode  = 5, 3 * time.Millisecond
+		freeCopies, perCopy = 1, 500 * time.Microsecond
+		limit               = 100 * time.Millisecond
+	)
+	copies := 0
+	for _, p := range t.Partitions {
+		if p.Move != nil && p.Move.Stage == topology.StagePrepare {
+			copies++
+		}
+	}
+	forNodes := time.Duration(max(0, len(t.Nodes)-freeNodes)) * perNode
+	forCopies := time.Duration(max(0, copies-freeCopies)) * perCopy
+	return min(max(forNodes, forCopies), limit)
 }
 
 // isRevocationAck reports whether cmd ends a pause in the writes or the routed requests of a partition.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -111,7 +112,7 @@ func TestAcks_LingerCollectsOneBatch(t *testing.T) {
 			sizes = append(sizes, len(cmds))
 			return namePartitions(cmds), nil
 		})
-		batcher.linger = func() time.Duration { return copyAckLinger(30) }
+		batcher.linger = func() time.Duration { return 75 * time.Millisecond }
 		var wg sync.WaitGroup
 		for i := range 5 {
 			wg.Go(func() {
@@ -126,4 +127,27 @@ func TestAcks_LingerCollectsOneBatch(t *testing.T) {
 			t.Errorf("batch sizes = %v, want %v", sizes, want)
 		}
 	})
+}
+
+func TestAcks_LingerGrowsWithNodesAndCopies(t *testing.T) {
+	for _, tc := range []struct {
+		nodes, copies int
+		want          time.Duration
+	}{
+		{nodes: 5, copies: 0, want: 0},
+		{nodes: 5, copies: 1, want: 0},
+		{nodes: 5, copies: 101, want: 50 * time.Millisecond},
+		{nodes: 30, copies: 2, want: 75 * time.Millisecond},
+		{nodes: 100, copies: 1000, want: 100 * time.Millisecond},
+	} {
+		copying := &topology.Partition{Move: &topology.Move{Stage: topology.StagePrepare}}
+		settling := &topology.Partition{Move: &topology.Move{Stage: topology.StageSettle}}
+		got := copyAckLinger(&topology.Topology{
+			Nodes:      make([]*topology.Node, tc.nodes),
+			Partitions: append(slices.Repeat([]*topology.Partition{copying}, tc.copies), settling, &topology.Partition{}),
+		})
+		if got != tc.want {
+			t.Errorf("%d nodes and %d copies: linger = %v, want %v", tc.nodes, tc.copies, got, tc.want)
+		}
+	}
 }

@@ -326,6 +326,6 @@ func (m *member) newCommitter(lifetime context.Context) *committer {
 	}
 	c.revokeAcks = newAckBatcher(c.commitAcks)
 	c.copyAcks = newAckBatcher(c.commitAcks)
-	c.copyAcks.linger = func() time.Duration { return copyAckLinger(len(c.store.Topology().Nodes)) }
+	c.copyAcks.linger = func() time.Duration { return copyAckLinger(c.store.Topology()) }
 	return c
 }

@@ -26,7 +26,7 @@ import "errors"
 //	88     all nodes have applied index 87    Settled            node-4, and node-1 deletes its data
 //
 // Without the job, the move would go from prepare to revoke. If node-1 were not the primary, it would go from prepare
-// to settle.
+// to settle. If the nodes had no storage, Copied would happen at index 80 too; see [Topology.HasNothingToCopy].
 type Move struct {
 	// Session is the Raft index at which the move started.
 	Session uint64

@@ -1,6 +1,10 @@
 package topology
 
-import public "github.com/skshohagmiah/clusterkit/topology"
+import (
+	"slices"
+
+	public "github.com/skshohagmiah/clusterkit/topology"
+)
 
 // Projection pairs one version of the replicated state with the part of it that applications see. The zero Projection
 // is the predecessor of the first one. A Projection is immutable.
@@ -13,6 +17,7 @@ type Projection struct {
 
 // Next returns the projection of t. It reuses the public records of the nodes and partitions that t shares with
 // p.State. A commit that changes 3 of 4,096 partitions therefore builds 3 records, and copies 4,096 pointers.
+// It shares the whole list of the nodes, none of which has changed.
 func (p Projection) Next(t *Topology) Projection {
 	if p.State == nil {
 		p = Projection{State: &Topology{}, Public: &public.Topology{}}
@@ -24,8 +29,8 @@ func (p Projection) Next(t *Topology) Projection {
 		Config:         public.Config(t.Config),
 		Hash:           t.Hash,
 		Settings:       t.EffectiveSettings(),
-		Nodes:          make([]*public.Node, len(t.Nodes)),
-		Partitions:     make([]*public.Partition, len(t.Partitions)),
+		Nodes:          project(t.Nodes, p.State.Nodes, p.Public.Nodes, p.publicNode),
+		Partitions:     project(t.Partitions, p.State.Partitions, p.Public.Partitions, (*Partition).Public),
 		Data:           t.Data,
 	}
 	next.Config.Buckets = t.Buckets
@@ -35,21 +40,33 @@ func (p Projection) Next(t *Topology) Projection {
 	if t.Rebalance != nil {
 		next.Rebalance = &public.Rebalance{Moves: t.Rebalance.Moves, Done: t.Rebalance.Done}
 	}
-	for i, n := range t.Nodes {
-		if p.State.Node(n.ID) == n {
-			next.Nodes[i] = p.Public.Node(n.ID)
-		} else {
-			next.Nodes[i] = n.Public()
-		}
-	}
-	for i, partition := range t.Partitions {
-		if i < len(p.State.Partitions) && p.State.Partitions[i] == partition {
-			next.Partitions[i] = p.Public.Partitions[i]
-		} else {
-			next.Partitions[i] = partition.Public()
-		}
-	}
 	return Projection{State: t, Public: next}
+}
+
+// publicNode returns the public record of n. It reuses that of p if n has only changed its position in the list.
+func (p Projection) publicNode(n *Node) *public.Node {
+	if p.State.Node(n.ID) == n {
+		return p.Public.Node(n.ID)
+	}
+	return n.Public()
+}
+
+// project returns the public record of each item, and never nil. It reuses previousRecords, which belong to the items
+// in previous, wherever an item has kept its position.
+func project[Item, Record any](
+	items, previous []*Item, previousRecords []*Record, build func(*Item) *Record,
+) []*Record {
+	if previousRecords != nil && slices.Equal(items, previous) {
+		return previousRecords
+	}
+	records := make([]*Record, len(items))
+	copy(records, previousRecords)
+	for i, item := range items {
+		if i >= len(previous) || item != previous[i] {
+			records[i] = build(item)
+		}
+	}
+	return records
 }
 
 // Public returns what applications see of t. It builds every record; [Projection.Next] builds only the changed ones.

@@ -30,6 +30,7 @@ func (t *Topology) WriteRefusal(partitions ...*Partition) WriteRefusal {
 		case p.Epoch == 0:
 		case p.Primary == "":
 			refusal.Offline++
+		case minimum == 1: // The primary is in-sync, so there is no need to read the replicas.
 		case p.InSync() < minimum: // While a partition has a primary, its in-sync replicas are on active nodes.
 			refusal.TooFewInSync++
 		}

@@ -34,6 +34,15 @@ func (t *Topology) IsStateless(p *Partition) bool {
 		!slices.ContainsFunc(p.Replicas, func(r Replica) bool { return t.Node(r.Node).Storage() != StorageNone })
 }
 
+// HasNothingToCopy reports whether a new replica of p on n is complete as soon as it is assigned, because neither n nor
+// any holder of p has storage. A move then skips StagePrepare. It still releases and revokes a primary.
+//
+// A program that has declared nothing does not qualify. It may be about to register a hook, which only the node itself
+// can know in time.
+func (t *Topology) HasNothingToCopy(p *Partition, n *Node) bool {
+	return n.Storage() == StorageNone && t.IsStateless(p)
+}
+
 // CanHold reports whether the program of n can take a new replica of p.
 //
 // Suppose that three nodes have a copy hook, and a canary declares only a route. A copy to the canary would succeed

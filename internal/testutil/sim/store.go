@@ -154,6 +154,9 @@ func newStore(w *World, node int, d *disk, seed uint64) *store {
 // transitionHook returns the OnTransition hook of this store.
 func (s *store) transitionHook(kit *clusterkit.ClusterKit) func(context.Context, clusterkit.Transition) error {
 	return func(ctx context.Context, t clusterkit.Transition) error {
+		if s.world.instantHooks {
+			return nil
+		}
 		err := s.injectHookFault(ctx)
 		if err == nil {
 			err = s.applyTransition(ctx, kit, t)

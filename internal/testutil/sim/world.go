@@ -41,6 +41,7 @@ type World struct {
 	background sync.WaitGroup // clients and invariant checkers
 	crashed    sync.WaitGroup // crashed nodes that have not released their files yet
 
+	instantHooks   bool               // transition hooks return immediately, as they do without data
 	flakyHooks     bool               // transition hooks fail at random
 	unknownOutcome bool               // an admin operation returned ErrUnknown and may still commit
 	stopClients    context.CancelFunc // nil until StartClients is called
