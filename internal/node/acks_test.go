@@ -142,10 +142,8 @@ func TestAcks_LingerGrowsWithNodesAndCopies(t *testing.T) {
 	} {
 		copying := &topology.Partition{Move: &topology.Move{Stage: topology.StagePrepare}}
 		settling := &topology.Partition{Move: &topology.Move{Stage: topology.StageSettle}}
-		got := copyAckLinger(&topology.Topology{
-			Nodes:      make([]*topology.Node, tc.nodes),
-			Partitions: append(slices.Repeat([]*topology.Partition{copying}, tc.copies), settling, &topology.Partition{}),
-		})
+		partitions := append(slices.Repeat([]*topology.Partition{copying}, tc.copies), settling, &topology.Partition{})
+		got := copyAckLinger(&topology.Topology{Nodes: make([]*topology.Node, tc.nodes), Partitions: partitions})
 		if got != tc.want {
 			t.Errorf("%d nodes and %d copies: linger = %v, want %v", tc.nodes, tc.copies, got, tc.want)
 		}
