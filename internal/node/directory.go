@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/gossip"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -32,8 +31,6 @@ type directory struct {
 	// Gossip and Raft call the directory, so openGossip and openRaft set these fields later.
 	gossip *gossip.Gossip
 	store  *raftstore.Store
-
-	peerCursor atomic.Uint64 // the round-robin position of nextLivePeer
 
 	mu        sync.Mutex
 	unapplied unappliedRecords // used by serverName; guarded by mu
@@ -95,20 +92,15 @@ func (d *directory) hasMoved(uuid, addr string) bool {
 	return ok && peer.State == fsm.MemberAlive && peer.RaftAddr != addr
 }
 
-// nextLivePeer returns the RaftAddr of a peer that gossip reports as alive, or "" if there is none.
-// Successive calls rotate through the peers.
-func (d *directory) nextLivePeer() string {
-	var addrs []string
-	for _, peer := range d.gossip.Members() {
-		if peer.State == fsm.MemberAlive && peer.UUID != d.self {
-			addrs = append(addrs, peer.RaftAddr)
-		}
-	}
-	if len(addrs) == 0 {
-		return ""
-	}
-	return addrs[d.peerCursor.Add(1)%uint64(len(addrs))]
+// livePeers returns the other nodes that gossip reports as alive, sorted by UUID.
+func (d *directory) livePeers() []fsm.Member {
+	return slices.DeleteFunc(d.gossip.Members(), func(m fsm.Member) bool {
+		return m.State != fsm.MemberAlive || m.UUID == d.self
+	})
 }
+
+// hasLivePeer reports whether gossip reports any other node as alive.
+func (d *directory) hasLivePeer() bool { return len(d.livePeers()) > 0 }
 
 // authenticateConn calls authenticateCaller for the remote end of a stream.
 func (d *directory) authenticateConn(conn net.Conn, uuids ...string) error {

@@ -59,6 +59,7 @@ type member struct {
 	rebalancer *rebalance.Loop
 
 	peers        *directory
+	search       *leaderSearch
 	committer    *committer
 	lifecycleLog *lifecycleLog
 	// Writes wait for a revocation, so it never shares a proposal with copies, which the leader may delay.

@@ -18,8 +18,10 @@ const (
 	// have been replaced. The timeout doubles each time it expires. Otherwise an entry that is too
 	// large to commit in time would be appended again and again.
 	proposeTimeout = 2 * time.Second
-	// proposeRetryInterval is the delay between attempts. An election takes tens of milliseconds.
+	// proposeRetryInterval is the least delay between attempts. An election takes tens of milliseconds.
 	proposeRetryInterval = 20 * time.Millisecond
+	// maxProposeBackoff limits the further delay after repeated failures; see awaitRetry.
+	maxProposeBackoff = 500 * time.Millisecond
 )
 
 // propose commits the commands as one log entry through the current leader. It retries until the
@@ -41,7 +43,9 @@ func (m *member) proposeWithin(ctx context.Context, first time.Duration, cmds ..
 		unknownErr  error  // from the latest attempt that may have been committed
 		specificErr error  // the latest error that is more informative than "unavailable"
 	)
-	for {
+	changed, unsubscribe := m.store.Subscribe()
+	defer unsubscribe()
+	for failures := 0; ; {
 		started := time.Now()
 		result, err := m.proposeOnce(ctx, entry, leaderHint, timeout)
 		switch {
@@ -61,7 +65,8 @@ func (m *member) proposeWithin(ctx context.Context, first time.Duration, cmds ..
 			continue
 		}
 		leaderHint = ""
-		if wakeup.Sleep(ctx, proposeRetryInterval) {
+		failures++
+		if awaitRetry(ctx, changed, failures) {
 			continue
 		}
 
@@ -73,6 +78,25 @@ func (m *member) proposeWithin(ctx context.Context, first time.Duration, cmds ..
 		}
 		return result, fmt.Errorf("%w: %w: %v", topology.ErrUnavailable, ctx.Err(), err)
 	}
+}
+
+// awaitRetry waits before the next attempt of a proposal. It returns false if ctx is done first.
+//
+// Suppose that 100 nodes start together, and that the leader cannot admit them all at once. If each retried 50 times a
+// second, the leader would do nothing but refuse them. The delay therefore doubles with each failure. A signal on
+// changed cuts it short, because a new leader or a new topology is what a failed proposal usually waits for.
+func awaitRetry(ctx context.Context, changed <-chan struct{}, failures int) bool {
+	if !wakeup.Sleep(ctx, proposeRetryInterval) {
+		return false
+	}
+	if failures > 1 {
+		select {
+		case <-time.After(wakeup.Backoff(failures-1, proposeRetryInterval, maxProposeBackoff)):
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err() == nil
 }
 
 // isFinalResponse reports whether the response to a proposal is a decision that a retry cannot change.
@@ -91,8 +115,8 @@ func payloadBytes(entry fsm.Entry) int {
 	return size
 }
 
-// proposeOnce sends the entry to addr. If addr is empty, it uses the known leader, or else any live
-// peer, which responds with a redirect.
+// proposeOnce sends the entry to addr. If addr is empty, it uses the known leader, or else the node
+// that leaderSearch suggests, which may respond with a redirect.
 func (m *member) proposeOnce(
 	ctx context.Context, entry fsm.Entry, addr string, timeout time.Duration,
 ) (fsm.Result, error) {
@@ -105,12 +129,13 @@ func (m *member) proposeOnce(
 		_, addr = m.store.Leader()
 	}
 	if addr == "" {
-		addr = m.peers.nextLivePeer()
+		addr = m.search.next(m.peers.livePeers())
 	}
 	if addr == "" || addr == m.record.RaftAddr {
 		return fsm.Result{}, &fsm.NotLeaderError{}
 	}
 	result, err := m.client.Propose(ctx, addr, entry)
+	m.search.record(addr, err)
 	_, leaderAddr := m.store.Leader()
 	if responderErr := checkResponder(err, addr, leaderAddr); responderErr != nil {
 		return fsm.Result{}, responderErr

@@ -213,11 +213,15 @@ func mustWaitForVote(t *topology.Topology, nodeID string, voters []string) bool 
 //
 // Once Ready has passed, it never checks the node's replicas again. A node that has just registered
 // has no replicas yet, so it could pass too early. The checks must therefore pass twice in a row
-// before poll calls Ready.
+// before poll calls Ready. The longer they fail, the less often they run, because many nodes may be waiting like this.
 func (r *Readiness) poll(ctx context.Context) error {
-	passedBefore := false
-	for !r.wasReady.Load() && wakeup.Sleep(ctx, lifecyclePollInterval) {
+	started, passedBefore := time.Now(), false
+	for delay := lifecyclePollInterval; !r.wasReady.Load() && wakeup.Sleep(ctx, delay); {
 		passed := allPass(r.checks())
+		delay = lifecyclePollInterval
+		if !passed {
+			delay = min(max(delay, time.Since(started)/4), time.Second)
+		}
 		if passed && passedBefore {
 			r.Ready()
 		}
@@ -250,7 +254,7 @@ func (r *Readiness) watchIsolation(ctx context.Context) error {
 			}
 			// An isolated node keeps that status when it sees a quorum. Its DNS name must stay
 			// published until the cluster has formed.
-			if m.peers.nextLivePeer() != "" && m.peers.quorumWait().needed == 0 && !isolated.Load() {
+			if m.peers.hasLivePeer() && m.peers.quorumWait().needed == 0 && !isolated.Load() {
 				lastSawQuorum = time.Now()
 			}
 		}

@@ -177,7 +177,7 @@ func (r *registration) submit(ctx context.Context) error {
 			return m.isRecordCurrent(t) || t.Version >= result.Index, nil
 		})
 	}
-	if gossipErr := m.gossip.LastJoinError(); err != nil && gossipErr != nil && m.peers.nextLivePeer() == "" {
+	if gossipErr := m.gossip.LastJoinError(); err != nil && gossipErr != nil && !m.peers.hasLivePeer() {
 		return fmt.Errorf("%w: and gossip reaches no member from GossipAddr %s: open the members' GossipAddr to all "+
 			"nodes, by UDP and by TCP, and compare GossipKeys: %w",
 			err, m.record.GossipAddr, gossipErr)
@@ -261,7 +261,7 @@ const discoveryDelay = 300 * time.Millisecond
 // alone may find none, because all peers may have changed their addresses while this node was down.
 func (r *registration) discoverPeers(ctx context.Context) {
 	m := r.member
-	for delay := discoveryDelay; wakeup.Sleep(ctx, delay) && m.peers.nextLivePeer() == ""; delay *= 2 {
+	for delay := discoveryDelay; wakeup.Sleep(ctx, delay) && !m.peers.hasLivePeer(); delay *= 2 {
 		r.unapplied.refresh(m.store)
 		m.joiner.RequestSeeds(ctx, m.client, m.peers.candidateServerAddrs(&r.unapplied), m.gossip.AddSeeds)
 	}

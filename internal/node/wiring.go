@@ -112,6 +112,7 @@ func (n *Node) startMemberTasks(m *member) {
 	})
 	n.startTask("elect", m.runElector)
 	n.startTask("voters", m.reconcileVoters)
+	n.startTask("spares", m.keepSpares)
 	n.startTask("impairment", m.avoidImpairedLeadership)
 	n.startTask("recall", join.Recaller{
 		Self: m.record.UUID, Port: m.port, Gossip: m.gossip, Store: m.store, Changed: &m.clusterChanged,
@@ -233,6 +234,7 @@ func (m *member) openGossip(target join.Target) error {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
 	m.peers.gossip = m.gossip
+	m.search = &leaderSearch{seeds: target.Seeds}
 	m.record.GossipAddr = m.gossip.Self().GossipAddr
 	return nil
 }

@@ -1,0 +1,54 @@
+package node
+
+import (
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+)
+
+// leaderSearch chooses where a node sends its proposals while Raft has not told it the leader, as when it joins.
+// It does no I/O, and is safe for concurrent use.
+//
+// Suppose that 97 nodes join a cluster of three. Gossip soon lists all 100, but only the three know the leader. A
+// joining node therefore asks those first, and stays with the leader that they name for as long as it responds.
+type leaderSearch struct {
+	seeds []string // the gossip addresses of the members that JoinAddr has listed
+
+	mu     sync.Mutex
+	leader string // the RaftAddr of the presumed leader, or ""
+	asked  int    // the number of peers that were asked since the leader was last known
+}
+
+// next returns the RaftAddr for the next proposal, or "" if there is none. If the leader is unknown, successive calls
+// rotate through all live peers. It reorders the slice.
+func (s *leaderSearch) next(livePeers []fsm.Member) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.leader != "" || len(livePeers) == 0 {
+		return s.leader
+	}
+	rank := func(m fsm.Member) int {
+		if slices.Contains(s.seeds, m.GossipAddr) {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(livePeers, func(a, b fsm.Member) int { return rank(a) - rank(b) })
+	addr := livePeers[s.asked%len(livePeers)].RaftAddr
+	s.asked++
+	return addr
+}
+
+// record takes the response of the node at addr to a proposal.
+func (s *leaderSearch) record(addr string, response error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if errors.Is(response, topology.ErrUnavailable) || errors.Is(response, topology.ErrUnknown) {
+		s.leader = "" // The node does not lead, or has not responded.
+		return
+	}
+	s.leader, s.asked = addr, 0 // Only the leader accepts or refuses a proposal.
+}
