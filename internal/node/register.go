@@ -146,7 +146,7 @@ func (r *registration) submit(ctx context.Context) error {
 	if err := m.store.StorageErr(); err != nil {
 		return fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.registrar.Timeout())
 	r.refreshLeaveRequest()
 	var discovery sync.WaitGroup
 	discovery.Go(func() { r.discoverPeers(ctx) })
@@ -159,7 +159,7 @@ func (r *registration) submit(ctx context.Context) error {
 	record.Workloads = m.workloads.list()
 	record.ReportsPositions = m.positions.isSet()
 	record.Program = m.program.current()
-	result, err := m.propose(ctx, fsm.RegisterNode{
+	result, err := m.proposeWithin(ctx, r.registrar.Timeout(), fsm.RegisterNode{
 		Node: record, Leaving: r.leaveRequested, Bootstraps: m.joiner.MayBootstrap(), Tables: m.declarations,
 	})
 	if r.leaveRequested && errors.Is(cmp.Or(err, result.Err()), topology.ErrNotFound) {

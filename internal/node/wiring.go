@@ -321,7 +321,7 @@ func (m *member) newCommitter(lifetime context.Context) *committer {
 		nodeID: m.record.ID, allowed: m.config.Allowed, names: m.ports.Names, lifetime: lifetime,
 		client: m.client, gossip: m.gossip, store: m.store, leases: m.leases, rebalancer: m.rebalancer,
 		collectSplitVotes: m.collectSplitVotes, restartLock: make(chan struct{}, 1),
-		collectResponders: m.collectResponders,
+		collectResponders: m.collectResponders, admissions: make(chan struct{}, maxAdmissions),
 	}
 	if m.config.DiscoversMembers() {
 		c.expectedNodes = m.config.BootstrapExpect

@@ -70,8 +70,7 @@ type granter struct {
 	holders     map[Incarnation]*holderState
 	waiting     []Incarnation // nodes that have requested a lease and await a grant
 
-	electedAt    time.Duration // when SetNodes was first called
-	silentLeader string        // UUID of the node that gets no grace period, or ""
+	silentLeader string // UUID of the node that gets no grace period, or ""
 
 	initialized bool                     // SetNodes has been called
 	reports     map[string]time.Duration // by voter UUID: when leases of earlier terms expire; nil once applied
@@ -91,6 +90,8 @@ type holderState struct {
 	expiry       time.Duration             // earliest time at which this term's lease may be reported as ended
 	priorExpiry  time.Duration             // when any lease from an earlier term has certainly expired
 	inGrace      bool                      // the node was active at the election, and has not responded since
+	addedAt      time.Duration             // when the leader began to wait for the node
+	responded    bool                      // a pong has arrived since then
 	connected    bool                      // a stream to the node has been opened
 	connectedAt  time.Duration             // when a stream to the node was last opened
 	ended        bool                      // the lease was reported as ended, so no more are granted
@@ -134,17 +135,20 @@ func (g *granter) SetDuration(d time.Duration) {
 		g.announced = d
 		g.announcedFrom = g.round + 1
 		g.duration = min(g.duration, d)
-		g.extendGrace()
 	}
 }
 
-// extendGrace gives the nodes that have not responded since the election the grace period of the announced duration.
-// Suppose that leases last 20 ms, and that a new leader needs 200 ms to connect to 100 nodes. The grace period starts
-// at 50 ms. Each slow connection lengthens the lease, and with it the time for the remaining nodes.
-func (g *granter) extendGrace() {
+// extendGrace gives each node that has not responded yet a grace period from the given time, unless the leader began to
+// wait for it before the time since.
+//
+// Suppose that a busy leader needs 3 s to connect to 100 nodes. The last of them are silent only because their turn has
+// not come. Each first response shows that the leader is still working through them, so it restarts the grace period of
+// the others. A node that has really failed is reported one grace period after the last of its peers has responded.
+// Nodes that register later do not count as its peers, so a series of joins cannot postpone that.
+func (g *granter) extendGrace(since, now time.Duration) {
 	for id, h := range g.holders {
-		if h.inGrace && !h.ended && id.UUID != g.silentLeader {
-			h.expiry = max(h.expiry, g.electedAt+fsm.ScaleToLease(gracePeriod, g.announced))
+		if !h.responded && !h.ended && h.addedAt >= since && id.UUID != g.silentLeader {
+			h.expiry = max(h.expiry, now+fsm.ScaleToLease(gracePeriod, g.announced))
 		}
 	}
 }
@@ -160,7 +164,7 @@ func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration)
 	for _, n := range nodes {
 		h := g.holders[n.Incarnation]
 		if h == nil || h.registration != n.Registration {
-			h = &holderState{registration: n.Registration, expiry: now + expiryBound(MaxDuration)}
+			h = &holderState{registration: n.Registration, addedAt: now, expiry: now + expiryBound(MaxDuration)}
 			if !g.initialized {
 				h.inGrace = true
 				h.expiry = now
@@ -177,9 +181,8 @@ func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration)
 	g.holders = active
 	if !g.initialized {
 		g.initialized = true
-		g.electedAt = now
 		g.silentLeader = silentLeader
-		g.extendGrace()
+		g.extendGrace(now, now)
 	}
 	g.waiting = slices.DeleteFunc(g.waiting, func(id Incarnation) bool {
 		return active[id] == nil || !active[id].waiting
@@ -235,6 +238,10 @@ func (g *granter) HandlePong(from Incarnation, term, round, number uint64, prior
 		// The ping was sent when the round started, or when the stream opened if that was later.
 		g.maxLatency = max(g.maxLatency, h.estimateLatency(now-max(h.connectedAt, g.roundStart(round))))
 		h.ackedRound = max(h.ackedRound, min(round, g.round))
+	}
+	if h := g.holders[from]; h != nil && !h.responded {
+		h.responded = true
+		g.extendGrace(h.addedAt, now)
 	}
 	g.endGrace(from, now)
 	g.HandleRequest(from, number, now)

@@ -11,6 +11,8 @@ import (
 const (
 	// RegistrationTimeout limits one registration attempt, so that a lost request is sent again.
 	RegistrationTimeout = 2 * time.Second
+	// maxRegistrationTimeout limits the attempts that follow unanswered ones; see Registrar.Timeout.
+	maxRegistrationTimeout = 4 * RegistrationTimeout
 	// JoinWarningDelay is how long joining may fail before the node logs a warning. Early failures
 	// are normal, because the leader admits a node only after gossip has reported it.
 	JoinWarningDelay = 3 * time.Second
@@ -72,7 +74,13 @@ type Registrar struct {
 	// conflictSince is when the current series of conflicts began. It is valid if inConflict is true.
 	conflictSince time.Duration
 	inConflict    bool
+	// timeout is the result of Timeout, or 0 for RegistrationTimeout.
+	timeout time.Duration
 }
+
+// Timeout returns the time limit of the next attempt. It doubles after each attempt without a response. The leader
+// may have a queue of registrations, and a node that gives up loses its place and costs the leader a new connection.
+func (r *Registrar) Timeout() time.Duration { return max(r.timeout, RegistrationTimeout) }
 
 // Next returns the action to take now.
 func (r *Registrar) Next(o RegistrationObservation) RegistrationAction {
@@ -94,6 +102,11 @@ func (r *Registrar) HandleLeaseCheck(hasLease bool) { r.leaseMissing = !hasLease
 // HandleAttempt records the result of a RegistrationSubmit action and decides how to proceed.
 func (r *Registrar) HandleAttempt(a Attempt) AttemptVerdict {
 	r.leaseMissing = false
+	if errors.Is(a.Err, topology.ErrUnknown) {
+		r.timeout = min(2*r.Timeout(), maxRegistrationTimeout)
+	} else {
+		r.timeout = 0
+	}
 	if !r.inConflict {
 		r.conflictSince = a.Finished
 	}
