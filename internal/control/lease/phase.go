@@ -72,11 +72,22 @@ func (l *Leases) SinceQuorumConfirmed() time.Duration {
 // detectMTUBlackHole retries a handshake without padding after a padded one timed out. If the retry
 // succeeds, it logs a warning and returns true.
 func (l *Leases) detectMTUBlackHole(ctx context.Context, n Node, timeout time.Duration) bool {
-	conn, err := l.dialNode(ctx, n, timeout, false)
-	if err != nil {
+	succeeds := func(padded bool, timeout time.Duration) bool {
+		conn, err := l.dialNode(ctx, n, timeout, padded)
+		if err == nil {
+			_ = conn.Close()
+		}
+		return err == nil
+	}
+	began := l.config.Clock.Now()
+	if !succeeds(false, timeout) {
 		return false
 	}
-	_ = conn.Close()
+	// The first handshake may have timed out only because the node was busy, so repeat it with ample time.
+	const slack = 4
+	if succeeds(true, max(redialInterval, slack*(l.config.Clock.Now()-began))) || ctx.Err() != nil {
+		return false
+	}
 	l.config.Logger.Warn("node responded only to a handshake without full-size packets; "+
 		"if it keeps losing its lease, check the MTU of any tunnel on the path", "raft_addr", n.Addr)
 	return true
