@@ -83,7 +83,8 @@
 //
 //   - A new leader gives each node one second to respond. A leader whose pings have stopped gets no
 //     such grace period, because its silence is the reason for the election. A response ends the grace
-//     period, even if the node cannot serve and requests no lease.
+//     period, even if the node cannot serve and requests no lease. It restarts that of the nodes that
+//     the leader has yet to reach.
 //   - A leader that was paused gives the nodes time to respond before it reports any lease as ended.
 //   - While several nodes lose packets, the leader waits longer before it reports a lease as ended (loss.go).
 //   - A leader that has lost quorum confirmation for longer than D reports no lease as ended. If that

@@ -91,7 +91,8 @@ type holderState struct {
 	priorExpiry  time.Duration             // when any lease from an earlier term has certainly expired
 	inGrace      bool                      // the node was active at the election, and has not responded since
 	addedAt      time.Duration             // when the leader began to wait for the node
-	responded    bool                      // a pong has arrived since then
+	graceStart time.Duration // when the node's grace period last started
+	responded    bool                      // a pong or a request has arrived since addedAt
 	connected    bool                      // a stream to the node has been opened
 	connectedAt  time.Duration             // when a stream to the node was last opened
 	ended        bool                      // the lease was reported as ended, so no more are granted
@@ -135,20 +136,32 @@ func (g *granter) SetDuration(d time.Duration) {
 		g.announced = d
 		g.announcedFrom = g.round + 1
 		g.duration = min(g.duration, d)
+		g.applyGrace()
 	}
 }
 
-// extendGrace gives each node that has not responded yet a grace period from the given time, unless the leader began to
-// wait for it before the time since.
+// restartGrace restarts the grace period of each node that has not responded yet, unless the leader began to wait for
+// it before the time since.
 //
 // Suppose that a busy leader needs 3 s to connect to 100 nodes. The last of them are silent only because their turn has
 // not come. Each first response shows that the leader is still working through them, so it restarts the grace period of
 // the others. A node that has really failed is reported one grace period after the last of its peers has responded.
 // Nodes that register later do not count as its peers, so a series of joins cannot postpone that.
-func (g *granter) extendGrace(since, now time.Duration) {
+func (g *granter) restartGrace(since, now time.Duration) {
+	for _, h := range g.holders {
+		if h.addedAt >= since {
+			h.graceStart = now
+		}
+	}
+	g.applyGrace()
+}
+
+// applyGrace gives the nodes that have not responded the grace period of the announced duration. With leases of 20 ms
+// it starts at 50 ms. Each slow connection lengthens the lease, and with it the time for the remaining nodes.
+func (g *granter) applyGrace() {
 	for id, h := range g.holders {
-		if !h.responded && !h.ended && h.addedAt >= since && id.UUID != g.silentLeader {
-			h.expiry = max(h.expiry, now+fsm.ScaleToLease(gracePeriod, g.announced))
+		if !h.responded && !h.ended && id.UUID != g.silentLeader {
+			h.expiry = max(h.expiry, h.graceStart+fsm.ScaleToLease(gracePeriod, g.announced))
 		}
 	}
 }
@@ -182,7 +195,7 @@ func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration)
 	if !g.initialized {
 		g.initialized = true
 		g.silentLeader = silentLeader
-		g.extendGrace(now, now)
+		g.restartGrace(now, now)
 	}
 	g.waiting = slices.DeleteFunc(g.waiting, func(id Incarnation) bool {
 		return active[id] == nil || !active[id].waiting
@@ -241,7 +254,7 @@ func (g *granter) HandlePong(from Incarnation, term, round, number uint64, prior
 	}
 	if h := g.holders[from]; h != nil && !h.responded {
 		h.responded = true
-		g.extendGrace(h.addedAt, now)
+		g.restartGrace(h.addedAt, now)
 	}
 	g.endGrace(from, now)
 	g.HandleRequest(from, number, now)
@@ -318,6 +331,7 @@ func (g *granter) HandleRequest(from Incarnation, number uint64, now time.Durati
 	if h := g.holders[from]; h != nil && number > h.lastRequest.number {
 		if h.lastRequest.number == 0 {
 			h.expiry = 0 // discard the initial deadline
+			h.responded = true
 		}
 		h.lastRequest = request{number, now}
 		h.expiry = max(h.expiry, now+expiryBound(g.duration))

@@ -163,3 +163,34 @@ func TestFrame_RejectsMalformed(t *testing.T) {
 		}
 	}
 }
+
+// A busy leader may need much longer than the grace period to reach all nodes.
+func TestGranter_GraceLastsWhileOtherNodesFirstRespond(t *testing.T) {
+	t.Parallel()
+	const step = gracePeriod * 3 / 4
+	for _, isElection := range []bool{true, false} {
+		nodes := registeredNodes(1, 2, 3, 4, 5, 6)
+		g := newGranter(3, DefaultDuration)
+		if !isElection {
+			g.SetNodes(nil, "", 0)
+		}
+		g.SetNodes(nodes, "", 0)
+		round, _ := g.StartRound(0)
+		var now time.Duration
+		for i, n := range nodes[:5] {
+			now += step
+			if g.State(n, now).Expired {
+				t.Fatalf("election %t: node %d has lost its lease before its turn", isElection, i)
+			}
+			g.HandlePong(n.Incarnation, 3, round, 1, 0, now)
+		}
+
+		// The last node has really failed. A node that joins later gains it no time.
+		joiner := Node{Incarnation: incarnationOf(6), Registration: 7}
+		g.SetNodes(append(nodes, joiner), "", now+step/2)
+		g.HandlePong(joiner.Incarnation, 3, round, 1, 0, now+step)
+		if !g.State(nodes[5], now+gracePeriod).Expired {
+			t.Errorf("election %t: the failed node outlasts the grace period after its last peer", isElection)
+		}
+	}
+}

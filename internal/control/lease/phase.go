@@ -69,8 +69,8 @@ func (l *Leases) SinceQuorumConfirmed() time.Duration {
 	return now - l.leader.confirmedAt
 }
 
-// detectMTUBlackHole retries a handshake without padding after a padded one timed out. If the retry
-// succeeds, it logs a warning and returns true.
+// detectMTUBlackHole retries a handshake without padding after a padded one timed out. If that
+// succeeds, and another padded one fails, it logs a warning and returns true.
 func (l *Leases) detectMTUBlackHole(ctx context.Context, n Node, timeout time.Duration) bool {
 	succeeds := func(padded bool, timeout time.Duration) bool {
 		conn, err := l.dialNode(ctx, n, timeout, padded)

@@ -97,3 +97,22 @@ func TestRegistrar_OnlyLastingConflictIsFinal(t *testing.T) {
 		}
 	}
 }
+
+func TestRegistrar_WaitsLongerForABusyLeader(t *testing.T) {
+	var r Registrar
+	for i, step := range []struct {
+		err  error
+		want time.Duration
+	}{
+		{topology.ErrUnavailable, 2 * time.Second},
+		{topology.ErrUnknown, 4 * time.Second},
+		{topology.ErrUnknown, 8 * time.Second},
+		{topology.ErrUnknown, 8 * time.Second},
+		{nil, 2 * time.Second},
+	} {
+		r.HandleAttempt(Attempt{Err: step.err})
+		if got := r.Timeout(); got != step.want {
+			t.Errorf("after attempt %d (%v): got %v, want %v", i+1, step.err, got, step.want)
+		}
+	}
+}

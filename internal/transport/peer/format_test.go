@@ -34,6 +34,7 @@ func TestPreamble_MatchesTheGoldenFiles(t *testing.T) {
 			messages = append(messages, port.preamble(Kind(kind)))
 		}
 	}
+	messages = append(messages, append(port.preamble(spareKind), byte(Raft)))
 	golden.Binary(t, "testdata/v12-preambles.golden", messages...)
 }
 
