@@ -119,15 +119,15 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 		return len(topo.Nodes) == 4 && topo.Node("drained") != nil && hooks.HealthOf(topo).Status == hooks.Healthy
 	})
 
-	// Connection pools differ by a few goroutines. Each node that Raft still calls would cost three.
+	// Connection pools differ by a few goroutines. Each node that the leader still calls would cost more.
 	time.Sleep(20 * time.Second)
 	after := idleGoroutines()
 	t.Logf("goroutines: %d before, %d after", before, after)
 	if before == 0 || after > before+8 {
 		t.Errorf("the cluster has %d goroutines, and had %d before it was scaled", after, before)
 	}
-	if servers := nodes[0].member.Load().store.Servers(); len(servers) != len(nodes) {
-		t.Errorf("Raft servers = %v, want only the running nodes", servers)
+	if servers := nodes[0].member.Load().store.Members(); len(servers) != len(nodes) {
+		t.Errorf("the log goes to %v, want only the running nodes", servers)
 	}
 	dials.take()
 	time.Sleep(20 * time.Second)

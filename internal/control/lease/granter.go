@@ -91,7 +91,7 @@ type holderState struct {
 	priorExpiry  time.Duration             // when any lease from an earlier term has certainly expired
 	inGrace      bool                      // the node was active at the election, and has not responded since
 	addedAt      time.Duration             // when the leader began to wait for the node
-	graceStart time.Duration // when the node's grace period last started
+	graceStart   time.Duration             // when the node's grace period last started
 	responded    bool                      // a pong or a request has arrived since addedAt
 	connected    bool                      // a stream to the node has been opened
 	connectedAt  time.Duration             // when a stream to the node was last opened

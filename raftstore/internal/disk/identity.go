@@ -25,7 +25,7 @@ import (
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 6 // Only unreleased builds wrote formats 1 to 5.
+	identityFormat = 7 // Only unreleased builds wrote formats 1 to 6.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"

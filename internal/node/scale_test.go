@@ -1,0 +1,113 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+)
+
+func TestRegistration_RepeatedOneGetsNoEntry(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		nodes := sim.cluster(t, 3)
+		awaitTopology(t, nodes[0], "the end of the rebalance", func(topo *topology.Topology) bool {
+			return topo.Rebalance != nil && topo.Rebalance.Done
+		})
+		leader, follower := nodes[0].member.Load(), nodes[1].member.Load()
+		before := leader.store.LastIndex()
+		for range 10 {
+			result, err := follower.propose(t.Context(), fsm.RegisterNode{Node: follower.record})
+			if err != nil || result.Err() != nil || result.Changed() {
+				t.Fatalf("got %+v, %v; want no change", result, err)
+			}
+		}
+		if after := leader.store.LastIndex(); after != before {
+			t.Errorf("10 repeated registrations cost %d entries", after-before)
+		}
+	})
+}
+
+func TestRegistration_NodesThatStartTogetherShareEntries(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		const joiners = 12
+		nodes := sim.cluster(t, 6) // In a smaller cluster, a batch waits only for the previous commit.
+		var starts sync.WaitGroup
+		for i := range joiners {
+			options := sim.place(config.Options{NodeID: fmt.Sprint("joiner-", i), JoinAddr: nodes[0].httpAddr})
+			starts.Go(func() { start(t, options) })
+		}
+		starts.Wait()
+		entries := make(map[uint64]bool)
+		for _, n := range nodes[0].member.Load().store.Topology().Nodes[:joiners] {
+			entries[n.JoinIndex] = true
+		}
+		if len(entries) > joiners/2 {
+			t.Errorf("%d nodes have registered in %d entries", joiners, len(entries))
+		}
+		if servers := nodes[0].member.Load().store.Servers(); len(servers) > 6 {
+			t.Errorf("the Raft configuration has %d servers, want only the voters", len(servers))
+		}
+	})
+}
+
+// kindCountingHost counts the new Raft and lease connections to one address.
+type kindCountingHost struct {
+	config.Network
+	addr  *atomic.Pointer[string]
+	count *atomic.Int64
+}
+
+func (h kindCountingHost) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := h.Network.DialContext(ctx, addr)
+	if watched := h.addr.Load(); err == nil && watched != nil && *watched == addr {
+		conn = &kindCountingConn{Conn: conn, count: h.count}
+	}
+	return conn, err
+}
+
+type kindCountingConn struct {
+	net.Conn
+	count *atomic.Int64
+	first sync.Once
+}
+
+func (c *kindCountingConn) Write(b []byte) (int, error) {
+	c.first.Do(func() {
+		if kind := peer.Kind(b[0]); kind == peer.Raft || kind == peer.Lease {
+			c.count.Add(1)
+		}
+	})
+	return c.Conn.Write(b)
+}
+
+func TestSpares_NewLeaderReachesNonVotersWithoutDialing(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		var watched atomic.Pointer[string]
+		var dials atomic.Int64
+		nodes := formCluster(t, 4, func(o config.Options) config.Options {
+			o = sim.place(o)
+			o.Network = kindCountingHost{o.Network, &watched, &dials}
+			return o
+		})
+		time.Sleep(10 * spareDelay)
+		nonVoter := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return !n.member.Load().store.IsVoter() })]
+		watched.Store(&nonVoter.member.Load().record.RaftAddr)
+
+		sim.network.Isolate(hostIP(t, nodes[0]))
+		awaitTopology(t, nonVoter, "the failover of the leader", func(topo *topology.Topology) bool {
+			return !topo.Active(nodes[0].ID()) && nonVoter.member.Load().leases.Remaining() > 0
+		})
+		if dials.Load() != 0 {
+			t.Errorf("the new leader has opened %d Raft or lease connections to the non-voter", dials.Load())
+		}
+	})
+}
