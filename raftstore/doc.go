@@ -8,7 +8,8 @@
 // [Store.Commit]. Raft writes it to the log of node-1, and sends it to the others. When two of them have it on disk
 // too, it is committed. Each node then applies it with package fsm, which computes the same new primaries everywhere,
 // and [Store.Topology] returns the new version. The followers do not wait for a later entry to learn of the commit,
-// because the leader tells them immediately.
+// because the leader tells them immediately. Only the voters are Raft servers. The other nodes get each entry once it
+// is committed, and sync it in the background (feed.go and sync.go).
 //
 // The package runs hashicorp/raft. It contains the state machine that applies log entries, cluster bootstrap,
 // elections and voter selection. It never runs user code and never assigns partitions. Package [disk] stores the
@@ -30,7 +31,8 @@
 //
 // # Guarantees
 //
-// A node either has everything that it ever acknowledged, or refuses to start.
+// A node either has every vote and every uncommitted entry that it ever acknowledged, or refuses to start. A non-voter
+// may lose the committed entries of its last 500 ms in a crash, and receives them again.
 //
 // A storage error stops the node, but never panics the process that embeds it. A leader whose log write stalls
 // stops sending requests, so that the other voters elect a new leader.
