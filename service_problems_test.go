@@ -132,3 +132,26 @@ func TestHealth_ShowsWhatNoNodeServes(t *testing.T) {
 		c.wantProblems()
 	})
 }
+
+// Without crash links, nothing proves that the first process of node 1 has exited. The second one is in sync long
+// before the ride-through ends, so nothing but the waiting job is wrong.
+func TestHealth_ShowsJobsThatWaitForAFormerOwner(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 4, func(ck *clusterkit.ClusterKit) {
+			ck.RunOnPrimary("work", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+				<-ctx.Done()
+				return nil
+			})
+		}, func(_ int, o *clusterkit.Options) {
+			o.Failover.RideThrough, o.Failover.CrashLinksOff = 20*time.Second, true
+		})
+		time.Sleep(15 * time.Second) // The nodes become voters.
+		c.Kill(1)
+		time.Sleep(time.Second)
+		c.Restart(1)
+		time.Sleep(15 * time.Second)
+		c.wantProblems("until it has certainly ended on node-1")
+		time.Sleep(6 * time.Second)
+		c.wantProblems()
+	})
+}

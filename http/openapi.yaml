@@ -1161,7 +1161,7 @@ components:
       description: A route, job or state machine that no node serves, or a job, forward or state machine that keeps failing.
       required: [kind, node, text]
       properties:
-        kind: {type: string, enum: [undeclared, job_failing, job_suspended, disconnected, forwards_failing, machine_stopped, machine_copy_failing, machine_undeclared]}
+        kind: {type: string, enum: [undeclared, job_failing, job_suspended, job_waiting, disconnected, forwards_failing, machine_stopped, machine_copy_failing, machine_undeclared]}
         node: {type: string, description: The node that has the problem}
         workload_kind: {type: string, enum: [route, job, singleton]}
         name: {type: string, description: The name of the route or job or state machine}

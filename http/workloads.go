@@ -50,7 +50,7 @@ func (s scrape) collectServiceProblems(t *topology.Topology) {
 	}
 	for l, count := range counts {
 		s.send(prometheus.GaugeValue, "service_problems", "Problems of the whole cluster, by the name of the route, "+
-			"job or state machine, and by kind: undeclared, job_failing, job_suspended, disconnected, "+
+			"job or state machine, and by kind: undeclared, job_failing, job_suspended, job_waiting, disconnected, "+
 			"forwards_failing, machine_stopped, machine_copy_failing or machine_undeclared.",
 			float64(count), []string{"kind", "name"}, []string{l.kind, l.name})
 	}

@@ -7,7 +7,7 @@ type ServiceProblem struct {
 	// Kind says what is wrong.
 	Kind ServiceProblemKind
 	// Node is the ID of the node that has the problem. For ServiceUndeclared and ServiceMachineUndeclared, it is
-	// the primary of Partition.
+	// the primary of Partition. For ServiceJobWaiting, it is a former primary.
 	Node string
 	// Workload is the route, job or singleton. It is zero for ServiceDisconnected and for a state machine.
 	Workload Workload `json:",omitzero"`
@@ -40,6 +40,9 @@ const (
 	// ServiceJobSuspended means that a job or singleton kept failing on a node, so primary roles now prefer other
 	// nodes. It lasts until the node restarts, or the cluster tries it again. The other fields describe those failures.
 	ServiceJobSuspended ServiceProblemKind = "job_suspended"
+	// ServiceJobWaiting means that a job or singleton cannot start yet, because Node has failed without proof of its
+	// exit, and may still be running it. The wait ends by itself; see Failover.RideThrough.
+	ServiceJobWaiting ServiceProblemKind = "job_waiting"
 	// ServiceDisconnected means that a node cannot connect to an active node, so all calls to that node fail.
 	ServiceDisconnected ServiceProblemKind = "disconnected"
 	// ServiceForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
@@ -87,6 +90,9 @@ func (p ServiceProblem) String() string {
 	case ServiceJobSuspended:
 		return fmt.Sprintf("%v avoids %s, where it kept failing in %s: %s; fix the cause and restart %[2]s, "+
 			"or wait for the next try", p.Workload, p.Node, where, cause)
+	case ServiceJobWaiting:
+		return fmt.Sprintf("%v waits in %s until it has certainly ended on %s, which takes up to that node's "+
+			"Failover.RideThrough", p.Workload, where, p.Node)
 	case ServiceDisconnected:
 		return fmt.Sprintf("%s cannot connect to %s, so those calls fail: open the RaftAddr of %[2]s to %[1]s",
 			p.Node, p.Peer)

@@ -16,11 +16,11 @@ const (
 	MaxProblemErrorBytes = 256
 )
 
-// ServiceProblems returns the workloads and state machines that primaries do not declare, and then the problems that
-// the active nodes have reported and their suspensions, sorted by node. It omits failing calls to nodes that are down,
-// because a failover ends those.
+// ServiceProblems returns the workloads and state machines that primaries do not declare, the jobs that wait for
+// stragglers, and then the problems that the active nodes have reported and their suspensions, sorted by node. It omits
+// failing calls to nodes that are down, because a failover ends those.
 func (t *Topology) ServiceProblems() []ServiceProblem {
-	problems := append(t.undeclaredWorkloads(), t.undeclaredMachines()...)
+	problems := slices.Concat(t.undeclaredWorkloads(), t.undeclaredMachines(), t.waitingJobs())
 	for _, n := range t.Nodes {
 		if n.State != NodeActive {
 			continue
@@ -49,13 +49,52 @@ func (t *Topology) undeclaredWorkloads() (problems []ServiceProblem) {
 		}
 	}
 	maps.DeleteFunc(declarations, func(_ Workload, nodes int) bool { return nodes == active })
-	byKindAndName := func(a, b Workload) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) }
 	for _, w := range slices.SortedFunc(maps.Keys(declarations), byKindAndName) {
 		if problem := t.undeclared(w); problem.Partitions > 0 {
 			problems = append(problems, problem)
 		}
 	}
 	return problems
+}
+
+func byKindAndName(a, b Workload) int {
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+}
+
+// waitingJobs returns the problems of the kind ServiceJobWaiting. A straggler's own record does not show them: the node
+// may have returned, or may have been retired or removed.
+func (t *Topology) waitingJobs() (problems []ServiceProblem) {
+	for _, s := range t.Stragglers {
+		waiting := make(map[Workload]ServiceProblem)
+		for _, i := range s.Partitions {
+			for _, w := range t.jobsOf(t.Partitions[i]) {
+				problem, found := waiting[w]
+				if !found {
+					problem = ServiceProblem{Kind: ServiceJobWaiting, Node: s.Node, Workload: w, Partition: i}
+				}
+				problem.Partitions++
+				waiting[w] = problem
+			}
+		}
+		for _, w := range slices.SortedFunc(maps.Keys(waiting), byKindAndName) {
+			problems = append(problems, waiting[w])
+		}
+	}
+	return problems
+}
+
+// jobsOf returns the jobs and singletons that the primary of p should run there.
+func (t *Topology) jobsOf(p *Partition) (jobs []Workload) {
+	primary := t.Node(p.Primary)
+	if primary == nil {
+		return nil
+	}
+	for _, w := range primary.Workloads {
+		if w.Kind == WorkloadJob || (w.Kind == WorkloadSingleton && t.SingletonHome(w.Name) == p) {
+			jobs = append(jobs, w)
+		}
+	}
+	return jobs
 }
 
 // undeclared counts the partitions that should run w, and whose primary does not declare it.

@@ -118,6 +118,7 @@ const (
 	ServiceUndeclared         = public.ServiceUndeclared
 	ServiceJobFailing         = public.ServiceJobFailing
 	ServiceJobSuspended       = public.ServiceJobSuspended
+	ServiceJobWaiting         = public.ServiceJobWaiting
 	ServiceDisconnected       = public.ServiceDisconnected
 	ServiceForwardsFailing    = public.ServiceForwardsFailing
 	ServiceMachineStopped     = public.ServiceMachineStopped
