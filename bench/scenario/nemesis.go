@@ -23,6 +23,7 @@ type nemesis struct {
 	length  time.Duration
 	clients int
 	hosts   bool
+	lease   time.Duration
 	spec    cluster.Spec
 }
 
@@ -38,13 +39,15 @@ func newNemesis(flags command.Flags, faults string) *nemesis {
 		strings.Split(faults, ","), func(name string) string { return name })
 	flags.DurationVar(&n.length, "duration", 20*time.Second, "length of one round")
 	flags.IntVar(&n.clients, "clients", 5, "number of concurrent clients")
+	flags.DurationVar(&n.lease, "lease", 0, "Failover.MinLease of the nodes; 0 is the system's default")
 	flags.BoolVar(&n.hosts, "hosts", true,
 		"use emulated hosts; without them, pauses and kills replace network and power faults")
 	return n
 }
 
-// prepare sets up the network. See command.Env.Network for its error.
+// prepare sets up the lease and the network. See command.Env.Network for its error.
 func (n *nemesis) prepare(ctx context.Context, env *command.Env, programs ...string) (err error) {
+	n.spec.Env = system.LeaseEnv(n.lease)
 	if n.hosts {
 		n.spec.Network, err = env.Network(ctx, programs...)
 	}

@@ -28,6 +28,7 @@ var Command = command.Command{
 		command.List(flags, &only, "only", "", "scenarios to run", all(), func(s scenario) string { return s.name })
 		list := flags.Bool("list", false, "list the scenarios and exit; * marks the quick selection")
 		rounds := flags.Int("rounds", 1, "number of times to run each scenario")
+		lease := flags.Duration("lease", 0, "Failover.MinLease of the nodes; 0 is the library's default")
 		page := flags.String("page", "", "replace the section \"Results\" of this Markdown `file`")
 		return func(ctx context.Context, env *command.Env) error {
 			if *list {
@@ -35,6 +36,7 @@ var Command = command.Command{
 				return nil
 			}
 			return withRunner(ctx, env, *page, "Results", func(r *runner) error {
+				r.nodeEnv = system.LeaseEnv(*lease)
 				return r.runAll(ctx, slices.Repeat(selectScenarios(only, *everything), *rounds))
 			})
 		}

@@ -62,10 +62,7 @@ type envReader struct {
 }
 
 func (r *envReader) options() clusterkit.Options {
-	withdraw, err := time.ParseDuration(cmp.Or(r.get("WITHDRAW"), "4s"))
-	if err != nil {
-		r.report(fmt.Errorf("WITHDRAW %q: use a duration such as 4s, or 0s", r.get("WITHDRAW")))
-	}
+	withdraw := r.duration("WITHDRAW", "4s")
 	nodeID := r.required("NODE_ID")
 	return clusterkit.Options{
 		NodeID:          nodeID,
@@ -95,7 +92,10 @@ func (r *envReader) options() clusterkit.Options {
 			RaftAddr:   r.get("RAFT_BIND_ADDR"),
 			GossipAddr: r.get("GOSSIP_BIND_ADDR"),
 		},
-		Failover: clusterkit.Failover{OnQuorumLoss: clusterkit.QuorumLoss(r.get("ON_QUORUM_LOSS"))},
+		Failover: clusterkit.Failover{
+			MinLease:     r.duration("MIN_LEASE", "0s"),
+			OnQuorumLoss: clusterkit.QuorumLoss(r.get("ON_QUORUM_LOSS")),
+		},
 	}
 }
 
@@ -160,6 +160,14 @@ func (r *envReader) number(name string) int {
 		r.report(fmt.Errorf("%s %q: use a whole number above 0", name, v))
 	}
 	return n
+}
+
+func (r *envReader) duration(name, fallback string) time.Duration {
+	d, err := time.ParseDuration(cmp.Or(r.get(name), fallback))
+	if err != nil {
+		r.report(fmt.Errorf("%s %q: use a duration such as 50ms or 4s, or 0s", name, r.get(name)))
+	}
+	return d
 }
 
 func (r *envReader) boolean(name string) bool {

@@ -36,14 +36,14 @@ func TestReadEnv_ParsesAndValidates(t *testing.T) {
 		"TLS_CA=ca.pem", "TLS_CERT=n.pem", "TLS_KEY=n-key.pem", "TLS_HTTP=mutual",
 		"INSECURE=true", "GOSSIP_KEYS=MDEyMzQ1Njc4OWFiY2RlZg==, ZmVkY2JhOTg3NjU0MzIxMA==",
 		"AUTH_TOKEN=0123456789abcdef", "AUTH_READS=true", "PROFILING=true", "CACHE_BYTES=4096", "WITHDRAW=1m",
-		"FORWARD_ONLY=true", "NON_VOTER=true"))
+		"FORWARD_ONLY=true", "NON_VOTER=true", "MIN_LEASE=50ms"))
 	o := e.Options
 	if err != nil || o.NodeID != "node-2" || o.NodeName != "two" || o.HTTPAddr != ":8081" ||
 		o.RaftAddr != "127.0.0.1:9002" ||
 		o.GossipAddr != "127.0.0.1:10002" || o.JoinAddr != "127.0.0.1:8080" || o.Bootstrap || o.DataDir != "/tmp/x" ||
 		o.Config.PartitionCount != 64 || o.Config.ReplicationFactor != 2 || o.Config.Hash != "fnv1a" || o.Zone != "z" ||
 		o.Weight != 3 || !o.ForwardOnly || !o.NonVoter || o.Failover.OnQuorumLoss != clusterkit.Serve ||
-		o.Security.TLS == nil ||
+		o.Failover.MinLease != 50*time.Millisecond || o.Security.TLS == nil ||
 		*o.Security.TLS != (clusterkit.TLS{
 			CA: "ca.pem", Cert: "n.pem", Key: "n-key.pem", HTTP: clusterkit.HTTPSMutual,
 		}) ||
