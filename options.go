@@ -207,8 +207,12 @@ type Failover struct {
 	// If this node hangs or is partitioned, the successors of its jobs and locks wait that much
 	// longer. Requests and tables do not, so a handler on this node can overlap with one on the
 	// new owner for that time. Its response waits for a lease, so the client does not see that.
-	// A crash or a planned move causes no wait. A negative value ends the work with the lease.
-	// Nodes may have different values. Default: 3 s.
+	// A crash or a planned move causes no wait. A negative value ends the work with the lease,
+	// and makes routed requests wait too, so that handlers do not overlap.
+	//
+	// With any value and any lease, work continues for 300 ms after the last renewal, and has
+	// 100 ms to return before a successor that waits for it starts. Nodes may have different
+	// values. Default: 3 s.
 	RideThrough time.Duration
 	// Profile selects the timeouts of gossip's failure detector. Default: ProfileLAN.
 	Profile Profile

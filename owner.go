@@ -87,7 +87,7 @@ func (c *ClusterKit) Route(
 //     period; see [WithGracePeriod]. The partition keeps serving during that time, so the job can still save
 //     its progress with context.WithoutCancel.
 //   - The node has had no lease for Failover.RideThrough, or learns that it was marked as down. The successor
-//     does not wait for the job to return, and starts at least 100 ms after that time has passed.
+//     does not wait for the job to return, and starts at least 100 ms after the cancellation.
 //   - The partition gets a new epoch on the same node, as in a split. The job restarts after it has returned.
 //
 // A paused process observes the cancellation late, so protect side effects with the token. If

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func withoutRideThrough(_ int, o *clusterkit.Options) { o.Failover.RideThrough = -1 }
@@ -60,7 +61,8 @@ type workCluster struct {
 	locks map[string]*lock.Table
 }
 
-func newWorkCluster(t *testing.T, rideThrough time.Duration) workCluster {
+func newWorkCluster(t *testing.T, rideThrough time.Duration, options ...replicatest.Option) workCluster {
+	options = append(options, func(_ int, o *clusterkit.Options) { o.Failover.RideThrough = rideThrough })
 	c := workCluster{log: new(workLog), locks: make(map[string]*lock.Table)}
 	c.ownerCluster = newOwnerCluster(t, 5, func(ck *clusterkit.ClusterKit) {
 		id := ck.GetMyNodeID()
@@ -77,7 +79,7 @@ func newWorkCluster(t *testing.T, rideThrough time.Duration) workCluster {
 				c.log.run(r.Context(), id, "stream")
 			}
 		})))
-	}, func(_ int, o *clusterkit.Options) { o.Failover.RideThrough = rideThrough })
+	}, options...)
 	time.Sleep(15 * time.Second) // The nodes become voters.
 	return c
 }

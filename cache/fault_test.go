@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
@@ -68,6 +69,25 @@ func TestGet_LoadsDirectlyWithoutAQuorum(t *testing.T) {
 		for i := range 3 {
 			c.expect(i, key, 4)
 		}
+	})
+}
+
+func TestGet_WaitsOutAGapInAShortLease(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		shortLease := func(_ int, o *clusterkit.Options) { o.Failover.MinLease = lease.MinDuration }
+		c := newCluster(t, testOptions, countingLoader(time.Millisecond), shortLease)
+		time.Sleep(15 * time.Second) // The nodes become voters.
+		key := keyOwnedBy(t, c.Node(1))
+		c.expect(1, key, 1)
+		for i := range 3 {
+			c.Delay(i, 4*lease.MinDuration)
+		}
+		time.Sleep(2 * lease.MinDuration)
+		c.Heal()
+		if c.App(1).service.host.HasCurrentLease() {
+			t.Fatal("the lease has no gap")
+		}
+		c.expect(1, key, 1)
 	})
 }
 

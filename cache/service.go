@@ -113,13 +113,14 @@ type route struct {
 	term term
 	// owner is the ID of a node. It is empty if the key has no owner, or if this node has no lease.
 	owner string
-	// isMoving means that the key has no owner only because it is changing owners.
-	isMoving bool
+	// resumesSoon means that the key has no owner only because it is changing owners, or because of a gap in a short
+	// lease. Its callers wait then. If each ran the loader, every gap would send all of them to the database.
+	resumesSoon bool
 }
 
 // refusal returns the response of a node that is not the owner.
 func (r route) refusal() response {
-	if r.isMoving || r.owner != "" {
+	if r.resumesSoon || r.owner != "" {
 		return newResponse(statusMoving, nil)
 	}
 	return newResponse(statusNoOwner, nil)
@@ -130,8 +131,11 @@ func (r route) refusal() response {
 // It checks the lease itself, because with clusterkit.Serve a node stays the primary without one. That check comes
 // first: a lease for the current registration proves that later lookups include every failover of this node.
 func (s *service) locate(key string) route {
-	if !s.host.HasCurrentLease() || s.tasks.Err() != nil {
+	if s.tasks.Err() != nil {
 		return route{}
+	}
+	if !s.host.HasCurrentLease() {
+		return route{resumesSoon: s.host.HasQuorum()}
 	}
 	p, err := s.node.GetPartition(key)
 	if err != nil {
@@ -139,7 +143,7 @@ func (s *service) locate(key string) route {
 	}
 	owner := p.Serving()
 	if owner == "" || owner == s.host.ID() && !s.node.IsPrimary(p) {
-		return route{isMoving: p.Primary != ""}
+		return route{resumesSoon: p.Primary != ""}
 	}
 	return route{term: term{partition: p.Index, epoch: p.Epoch}, owner: owner}
 }

@@ -94,8 +94,8 @@ type Health struct {
 	// Paused reports whether healing and balancing are paused.
 	Paused bool
 	// NoQuorum reports that this node holds no lease, because it cannot reach a quorum. Its partition
-	// states are then unknown, and the other fields may be stale. Only ClusterKit.Health sets this
-	// field. It is always false in events.
+	// states are then unknown, and the other fields may be stale. A short lease must also have had no
+	// renewal for 300 ms. Only ClusterKit.Health sets this field. It is always false in events.
 	NoQuorum bool
 	// Waiting lists the nodes that offline partitions are waiting for, and the replicas that an
 	// operator could promote instead.

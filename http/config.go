@@ -132,6 +132,8 @@ type Lease struct {
 	MinDuration float64 `json:"min_duration_seconds"`
 	// Warning is a sentence for an operator while the lease keeps growing beyond MinDuration, and otherwise "".
 	Warning string `json:"warning,omitempty"`
+	// InGap means that a short lease has expired so recently that the node still expects its renewal.
+	InGap bool `json:"-"`
 }
 
 // Config configures a Handler. Node and Started are required.

@@ -194,9 +194,12 @@ func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request) er
 	return writeOK(w, stats)
 }
 
-// hasLease reports whether this node holds a lease, which means that a quorum has recently confirmed
-// its view of the cluster.
-func (h *Handler) hasLease() bool { return h.node.Lease().Valid }
+// hasLease reports whether this node holds a lease, or is in a gap between two. A quorum has then
+// recently confirmed its view of the cluster.
+func (h *Handler) hasLease() bool {
+	lease := h.node.Lease()
+	return lease.Valid || lease.InGap
+}
 
 // countNodesByState always includes the active and down states. Without a lease the topology may be
 // stale, so it counts every node as unknown.

@@ -87,6 +87,7 @@ func (h *Handler) describeSingletons(t *topology.Topology) []httpjson.Singleton 
 		}
 		p := t.Partitions[s.Home]
 		singleton := httpjson.Singleton{Name: s.Name, Partition: p.ID, Epoch: p.Epoch}
+		straggler := t.WorkWaitsFor(topology.WorkloadSingleton, p.Index)
 		switch {
 		case !h.hasLease():
 			singleton.Problem = "its node is unknown, because the queried node has no quorum"
@@ -94,8 +95,8 @@ func (h *Handler) describeSingletons(t *topology.Topology) []httpjson.Singleton 
 			singleton.Problem = "not running: " + p.ID + " has no primary"
 		case !t.Node(p.Primary).Declares(s.Workload()):
 			singleton.Problem = "not running: declare it on " + p.Primary + ", the primary of " + p.ID
-		case t.JobsWaitFor(p.Index) != "":
-			singleton.Problem = "starts on " + p.Primary + " once it has certainly ended on " + t.JobsWaitFor(p.Index)
+		case straggler != "":
+			singleton.Problem = "starts on " + p.Primary + " once it has certainly ended on " + straggler
 		default:
 			singleton.Node = p.Primary
 		}

@@ -8,9 +8,10 @@ import (
 )
 
 // stragglerWait returns how long after the end of a lease its holder has certainly canceled its jobs and locks. It
-// adds 2 % for the drift of two clocks, and 100 ms in which the canceled work can return.
-func stragglerWait(rideThrough time.Duration) time.Duration {
-	return rideThrough + rideThrough/50 + 100*time.Millisecond
+// adds 2 % for the drift of two clocks, and the margin in which the canceled work can return. Neither depends on the
+// duration of the lease.
+func stragglerWait(s topology.Straggler) time.Duration {
+	return s.MaxWorkTime() + s.MaxWorkTime()/50 + topology.StopMargin
 }
 
 func stragglerFact(s topology.Straggler) fact {
@@ -31,7 +32,7 @@ func planStragglerEnds(in *Input, out *Output) []fsm.Command {
 		hasExited := members[s.Process.UUID].LastExited == s.Process.Number
 		// The only node is its own quorum. If its previous process still ran, it would never lose its lease.
 		isPointless := len(in.Topology.Nodes) == 1 && s.Process.UUID == in.Self
-		if hasExited || isPointless || in.hasHeldFor(stragglerFact(s), stragglerWait(s.RideThrough), out) {
+		if hasExited || isPointless || in.hasHeldFor(stragglerFact(s), stragglerWait(s), out) {
 			cmds = append(cmds, fsm.EndStraggler{Node: s.Node, Registration: s.Registration})
 		}
 	}

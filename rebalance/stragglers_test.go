@@ -16,7 +16,7 @@ import (
 func TestStraggler_EndsOnlyAfterItsWork(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		rideThrough := time.Duration(rapid.Int64Range(1, int64(topology.MaxRideThrough)).Draw(t, "rideThrough"))
+		rideThrough := time.Duration(rapid.Int64Range(0, int64(topology.MaxRideThrough)).Draw(t, "rideThrough"))
 		topo := &topology.Topology{Stragglers: []topology.Straggler{
 			{Node: "a", Process: Incarnation{UUID: "a", Number: 2}, Registration: 5, RideThrough: rideThrough},
 		}}
@@ -33,7 +33,7 @@ func TestStraggler_EndsOnlyAfterItsWork(t *testing.T) {
 			var out Output
 			cmds := planStragglerEnds(&Input{Topology: topo, Members: members, Now: leaderClock, Memory: memory}, &out)
 			switch {
-			case len(cmds) > 0 && stragglerClock < rideThrough+90*time.Millisecond:
+			case len(cmds) > 0 && stragglerClock < max(rideThrough, topology.GapTolerance)+90*time.Millisecond:
 				t.Fatalf("the straggler has ended after %v on its own clock", stragglerClock)
 			case len(cmds) > 0:
 				return

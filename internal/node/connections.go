@@ -50,7 +50,7 @@ func newConnections(
 		Lookup:     func(nodeID string) pool.Listing { return pool.ListingOf(ownership.Topology(), nodeID) },
 		Dial:       c.dialForPool,
 		Tasks:      c.tasks,
-		Heartbeats: &pool.HeartbeatConfig{Logger: logger, HasLease: member.hasLease},
+		Heartbeats: &pool.HeartbeatConfig{Logger: logger, HasLease: member.hasQuorum},
 	})
 	return c
 }

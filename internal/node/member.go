@@ -85,10 +85,10 @@ type member struct {
 // memberSlot holds a node's member. It is empty until the node has found its cluster, and is safe for concurrent use.
 type memberSlot struct{ atomic.Pointer[member] }
 
-// hasLease reports whether the node holds a lease, which means that a quorum has recently confirmed it.
-func (s *memberSlot) hasLease() bool {
+// hasQuorum reports whether a quorum has recently confirmed the node. A gap in a short lease does not change that.
+func (s *memberSlot) hasQuorum() bool {
 	m := s.Load()
-	return m != nil && m.leases.Remaining() > 0
+	return m != nil && m.leases.HasQuorum()
 }
 
 var (

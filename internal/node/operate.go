@@ -273,7 +273,7 @@ func (o *Operator) SafeToStop(nodeID string) topology.StopCheck {
 	if m == nil || t.Node(nodeID) == nil {
 		return check
 	}
-	if !o.member.hasLease() {
+	if !o.member.hasQuorum() {
 		check.Safe = false
 		check.Reasons = append(check.Reasons, "this node reaches no quorum: its view of the other nodes may be stale")
 	}

@@ -22,7 +22,7 @@ func (n *Node) reportProblems(ctx context.Context, m *member) error {
 	var reported time.Time
 	for wakeup.Sleep(ctx, problemInterval) {
 		t := m.topology()
-		if !m.isRegistered(t) || !n.member.hasLease() {
+		if !m.isRegistered(t) || !n.member.hasQuorum() {
 			continue // The node does not know which of its peers are active, and could not commit a report.
 		}
 		committed, current := t.Node(m.record.ID).Problems, n.ownProblems(t)

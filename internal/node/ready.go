@@ -62,7 +62,7 @@ func (r *Readiness) checks() []ckhttp.Check {
 	current := r.lifecycle.state()
 	t := r.ownership.Topology()
 	m := r.member.Load()
-	serving := t.Bootstrapped() && (r.member.hasLease() || r.config.OnQuorumLoss == config.Serve)
+	serving := t.Bootstrapped() && (r.member.hasQuorum() || r.config.OnQuorumLoss == config.Serve)
 	return []ckhttp.Check{
 		r.memberCheck(current, m), leaderCheck(m, serving), r.replicasCheck(m, t), servedCheck(t, serving),
 	}

@@ -80,7 +80,7 @@ func (m *member) maintainMembership(ctx context.Context) error {
 			case <-ctx.Done():
 			case <-changed:
 			case <-leaseCheck.C:
-				reg.registrar.HandleLeaseCheck(m.leases.Remaining() > 0)
+				reg.registrar.HandleLeaseCheck(m.leases.HasQuorum())
 			}
 		}
 	}

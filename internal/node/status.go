@@ -81,7 +81,7 @@ func (n *Node) Lease() ckhttp.Lease {
 	remaining := m.leases.Remaining().Seconds()
 	durations := m.leases.Durations()
 	return ckhttp.Lease{
-		Valid: remaining > 0, Remaining: remaining,
+		Valid: remaining > 0, Remaining: remaining, InGap: remaining == 0 && m.leases.HasQuorum(),
 		Duration: durations.Current.Seconds(), MinDuration: durations.Base.Seconds(), Warning: durations.Warning(),
 	}
 }
@@ -89,7 +89,7 @@ func (n *Node) Lease() ckhttp.Lease {
 // Disconnected returns the sorted IDs of the active nodes to which this node cannot connect. It returns nil
 // without a lease, because the node then does not know which nodes are active.
 func (n *Node) Disconnected() []string {
-	if n.member.hasLease() {
+	if n.member.hasQuorum() {
 		return n.Connections.pool.Disconnected()
 	}
 	return nil
@@ -108,7 +108,7 @@ func (n *Node) Health() hooks.Health {
 	if health.Status == hooks.Healthy && (n.failovers.IsRecovering() || len(health.Disconnected) > 0) {
 		health.Status = hooks.Degraded
 	}
-	if !n.member.hasLease() {
+	if !n.member.hasQuorum() {
 		health.Status = hooks.Critical
 		health.NoQuorum = true
 		health.Partitions = map[topology.PartitionState]int{topology.StateUnknown: len(n.Topology().Partitions)}

@@ -305,7 +305,7 @@ func (m *member) announceStop(ctx context.Context) bool {
 		if err == nil {
 			return true
 		}
-		if m.leases.Remaining() <= 0 || !wakeup.Sleep(ctx, membershipRetryInterval) {
+		if !m.leases.HasQuorum() || !wakeup.Sleep(ctx, membershipRetryInterval) {
 			m.logUncommitted("stopping without a handover: the cluster does not respond", err)
 			return false
 		}
@@ -372,7 +372,7 @@ func (m *member) observeHandover() membership.HandoverObservation {
 		Topology:      t,
 		Peers:         m.observePeers(t),
 		Releases:      m.releases.snapshot(),
-		HasLease:      m.leases.Remaining() > 0,
+		HasLease:      m.leases.HasQuorum(),
 		NeedsHandover: membership.NeedsHandover(t, &m.record, m.store.Voters(), m.isLeader()),
 	}
 }

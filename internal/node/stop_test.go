@@ -221,7 +221,7 @@ func TestStop_ReleasesLeaseBeforeHooksUnlessAlone(t *testing.T) {
 				cancelHooks := m.cancelHooks
 				var hadLease, wasActive bool
 				m.cancelHooks = func() {
-					hadLease = node.member.hasLease()
+					hadLease = node.member.hasQuorum()
 					wasActive = m.isRegistered(m.store.Topology())
 					cancelHooks()
 				}

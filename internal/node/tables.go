@@ -57,7 +57,7 @@ func (h tableHost) Operate(ctx context.Context, commands ...fsm.Command) error {
 }
 
 // HasQuorum implements tablehost.Host.
-func (h tableHost) HasQuorum() bool { return h.member.hasLease() }
+func (h tableHost) HasQuorum() bool { return h.member.hasQuorum() }
 
 // Meter implements tablehost.Host.
 func (h tableHost) Meter() *load.Meter { return h.Ownership.Meter() }

@@ -122,6 +122,7 @@ func (n *Node) startMemberTasks(m *member) {
 	n.startTask("publish", func(ctx context.Context) error { return n.publishTopologies(ctx, m) })
 	n.startTask("ownership", n.Ownership.CancelLostWrites)
 	n.startTask("workloads", func(ctx context.Context) error { return n.runWorkloads(ctx, m) })
+	n.startTask("stragglers", m.endOwnStragglers)
 	n.startTask("problems", func(ctx context.Context) error { return n.reportProblems(ctx, m) })
 	n.startTask("hooks", func(context.Context) error {
 		defer close(m.hooksDone)

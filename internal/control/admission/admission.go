@@ -73,6 +73,8 @@ func requiredSender(t *topology.Topology, cmd fsm.Command) (nodeID string, restr
 		return cmd.Node, true
 	case fsm.ReportProblems:
 		return cmd.Node, true
+	case fsm.EndStraggler: // A node reports that its own work has ended.
+		return cmd.Node, true
 	case fsm.RebuildTables:
 		return cmd.Node, true
 	case fsm.ReportSpace:
@@ -106,7 +108,7 @@ func isProposable(cmd fsm.Command) bool {
 		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves, fsm.RaiseTokens, fsm.RaiseOffsets,
 		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion,
 		fsm.RebuildTables, fsm.ReportDamage, fsm.ReportSpace, fsm.MarkMismatch, fsm.MarkFallingBehind,
-		fsm.ReportProblems, fsm.MarkLagging, fsm.AlterTable, fsm.DropTable, fsm.Unpin,
+		fsm.ReportProblems, fsm.MarkLagging, fsm.AlterTable, fsm.DropTable, fsm.Unpin, fsm.EndStraggler,
 		fsm.BeginRestore, fsm.SealRestore, fsm.UnsealRestore, fsm.PublishRestore, fsm.DiscardRestore:
 		return true
 	case fsm.PromoteReplica:

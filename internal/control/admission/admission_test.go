@@ -35,6 +35,8 @@ func TestCheck_RestrictsSendersAndPlannerCommands(t *testing.T) {
 		{"another node's registration", b, fsm.RegisterNode{Node: topology.Node{ID: "a"}}, errWrongNode},
 		{"another node's acknowledgement", b, fsm.Ack{Node: "a"}, errWrongNode},
 		{"another node's positions", b, fsm.ReportPositions{Node: "a"}, errWrongNode},
+		{"own straggler", a, fsm.EndStraggler{Node: "a"}, nil},
+		{"another node's straggler", b, fsm.EndStraggler{Node: "a"}, errWrongNode},
 		{"own impairment", a, fsm.ReportImpairment{Node: "a"}, nil},
 		{"another node's impairment", b, fsm.ReportImpairment{Node: "a"}, errWrongNode},
 		{"local acknowledgement", nil, fsm.Ack{Node: "a"}, nil},

@@ -15,7 +15,8 @@ import (
 // and not their primaries, so it holds through further failovers, moves and the removal of the node.
 
 // EndStraggler removes a topology.Straggler, which lets the successors of its jobs and locks start. The leader proposes
-// it when the process has exited, or when its work has certainly ended; see package lease.
+// it when the process has exited, or when its work has certainly ended; see package lease. The process proposes it
+// itself if it learns of its failover sooner.
 type EndStraggler struct {
 	Node         string
 	Registration uint64
@@ -39,16 +40,14 @@ func (c EndStraggler) apply(d *draft) Outcome {
 // before the node loses its partitions.
 func (d *draft) recordStraggler(n *topology.Node, reason topology.DownReason) {
 	hasExited := reason == topology.DownCrash || reason == topology.DownStopped
-	hasJobs := slices.ContainsFunc(n.Workloads, func(w topology.Workload) bool {
-		return w.Kind != topology.WorkloadRoute
-	})
+	s := topology.Straggler{Node: n.ID, Process: n.Process(), Registration: n.StateIndex, RideThrough: n.RideThrough}
+	delaysWork := slices.ContainsFunc(n.Workloads, func(w topology.Workload) bool { return s.Delays(w.Kind) })
 	mayHaveLocks := slices.Contains(n.Stores, topology.TableStore)
-	if n.State != topology.NodeActive || n.RideThrough == 0 || hasExited || (!hasJobs && !mayHaveLocks) {
+	if n.State != topology.NodeActive || hasExited || (!delaysWork && !mayHaveLocks) {
 		return
 	}
-	s := topology.Straggler{Node: n.ID, Process: n.Process(), Registration: n.StateIndex, RideThrough: n.RideThrough}
 	for _, p := range d.next.Partitions {
-		if hasJobs && p.Primary == n.ID {
+		if delaysWork && p.Primary == n.ID {
 			s.Partitions = append(s.Partitions, p.Index)
 		}
 	}
@@ -74,7 +73,7 @@ func checkStragglers(t *topology.Topology, report reportFunc) {
 		switch {
 		case s.Registration > t.Version:
 			report("straggler %.80q has the future registration %d", s.Node, s.Registration)
-		case s.RideThrough <= 0 || s.RideThrough > topology.MaxRideThrough:
+		case s.RideThrough < 0 || s.RideThrough > topology.MaxRideThrough:
 			report("straggler %.80q has the RideThrough %v", s.Node, s.RideThrough)
 		case !slices.IsSorted(s.Partitions) || slices.ContainsFunc(s.Partitions, isMissing):
 			report("straggler %.80q has unsorted or missing partitions", s.Node)

@@ -41,7 +41,8 @@ func (m *jobModel) step(before, after *topology.Topology, e Entry) error {
 	})
 	for _, job := range m.orphans {
 		for i := job.partition; i < len(after.Partitions); i += job.count {
-			if after.JobsWaitFor(i) == "" || !after.IsStraggler(job.end.Node, job.end.Registration) {
+			if after.WorkWaitsFor(topology.WorkloadJob, i) == "" ||
+				!after.IsStraggler(job.end.Node, job.end.Registration) {
 				return fmt.Errorf("partition %d may start jobs, although %+v still runs", i, job)
 			}
 		}
@@ -54,17 +55,17 @@ func TestFailNode_RecordsAStragglerOnlyIfWorkMayRemain(t *testing.T) {
 	withJobs := topology.Node{Workloads: testWorkloads, RideThrough: time.Second}
 	withTables := topology.Node{Stores: []string{topology.TableStore}, RideThrough: time.Second}
 	for name, test := range map[string]struct {
-		node                   topology.Node
-		reason                 topology.DownReason
-		locksWait, jobsWaitToo bool
+		node                              topology.Node
+		reason                            topology.DownReason
+		locksWait, jobsWait, requestsWait bool
 	}{
-		"silence":         {withJobs, topology.DownSilence, true, true},
-		"restart":         {withJobs, topology.DownRestarted, true, true},
+		"silence":         {withJobs, topology.DownSilence, true, true, false},
+		"restart":         {withJobs, topology.DownRestarted, true, true, false},
 		"crash":           {node: withJobs, reason: topology.DownCrash},
 		"stop":            {node: withJobs, reason: topology.DownStopped},
-		"no ride-through": {node: topology.Node{Workloads: testWorkloads}, reason: topology.DownSilence},
+		"no ride-through": {topology.Node{Workloads: route}, topology.DownSilence, true, true, true},
 		"only routes":     {node: topology.Node{Workloads: route, RideThrough: 1}, reason: topology.DownSilence},
-		"only tables":     {withTables, topology.DownSilence, true, false},
+		"only tables":     {withTables, topology.DownSilence, true, false, false},
 	} {
 		test.node.ID, test.node.UUID, test.node.Incarnation = "a", "a", 1
 		config := topology.Config{ClusterName: "test", PartitionCount: 1, ReplicationFactor: 1}
@@ -76,7 +77,9 @@ func TestFailNode_RecordsAStragglerOnlyIfWorkMayRemain(t *testing.T) {
 		topo, _ = Apply(topo, 2, Entry{Commands: []Command{
 			FailNode{Node: "a", UUID: "a", Incarnation: 1, Reason: test.reason},
 		}})
-		if topo.IsStraggler("a", 1) != test.locksWait || (topo.JobsWaitFor(0) == "a") != test.jobsWaitToo {
+		waits := func(kind topology.WorkloadKind) bool { return topo.WorkWaitsFor(kind, 0) == "a" }
+		if topo.IsStraggler("a", 1) != test.locksWait || waits(topology.WorkloadJob) != test.jobsWait ||
+			waits(topology.WorkloadRoute) != test.requestsWait {
 			t.Errorf("%s: got the stragglers %+v", name, topo.Stragglers)
 		}
 	}

@@ -110,9 +110,14 @@
 // Config.RideThrough (expiry.go). A renewal for the same registration proves that no failover has
 // happened in between.
 //
+// A short lease also has gaps without an election, whenever a round is a few milliseconds late. Whatever R is, work
+// therefore continues for topology.GapTolerance after the last renewal, and the node reports no loss of its quorum
+// (Leases.HasQuorum). In the argument below, R stands for the longer of the two times.
+//
 // The successors wait instead. The commit that marks a silent node as down lists it as a
 // topology.Straggler, which blocks its locks and the jobs of its partitions. By the invariant above, the
 // lease had ended before that commit. Any leader that has seen the entry for R, plus an allowance for
 // drift, therefore knows that the work was canceled, and removes the entry (rebalance/stragglers.go).
 // The argument needs no knowledge of when the lease ended, so it holds through further elections.
+// A straggler that learns of its failover cancels its work at once, and then removes the entry itself.
 package lease

@@ -1,49 +1,79 @@
 package lease
 
-import "time"
+import (
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+)
 
 // DefaultRideThrough is the default of how long running work continues without a lease. It covers an election in which
 // two rounds of votes fail, each of which costs up to a second.
 const DefaultRideThrough = 3 * time.Second
 
-// marginsPerLease is the ratio of Config.BaseDuration to the margin, by which a node cancels its work early. The
-// margin lets the cancellation reach the work in time. It is 25 ms with the default duration.
-const marginsPerLease = 16
+// cancelLead is how much earlier than the end of its ride-through a node cancels its work. Without a ride-through, the
+// cancellation then reaches the work before a lease of the default duration has ended.
+const cancelLead = 25 * time.Millisecond
 
-// workRemaining returns how long work that began under a lease for registration may continue at time now, if l is the
-// latest lease. The result is 0 if the work must end. extension is the ride-through minus the margin.
-func (l Lease) workRemaining(registration uint64, extension, now time.Duration) time.Duration {
-	if registration == 0 || registration != l.Registration {
+// gapDeadline returns the time from which the lack of a renewal is more than a gap.
+func (l Lease) gapDeadline() time.Duration { return l.RenewedAt + topology.GapTolerance }
+
+// workDeadline returns the time at which running work must end, unless the lease is renewed. It is at most
+// topology.Straggler.MaxWorkTime after Until.
+func (l Lease) workDeadline(rideThrough time.Duration) time.Duration {
+	return max(l.Until+rideThrough-cancelLead, l.gapDeadline())
+}
+
+// latest returns the latest lease, even if it has expired. The result is false unless that lease is for registration.
+func (l *Leases) latest(registration uint64) (Lease, bool) {
+	w := l.validity.Load()
+	if w == nil || registration == 0 || registration != w.lease.Registration {
+		return Lease{}, false
+	}
+	return w.lease, true
+}
+
+// gapRemaining returns for how much longer the lack of a lease for registration would count as a gap.
+func (l *Leases) gapRemaining(registration uint64) time.Duration {
+	lease, ok := l.latest(registration)
+	if !ok {
 		return 0
 	}
-	return max(0, l.Until+extension-now)
+	return max(0, lease.gapDeadline()-l.config.Clock.Now())
+}
+
+// IsValidOrInGap reports whether this node holds a lease for registration, or has renewed one within the last
+// topology.GapTolerance. Config.Changed reports when the result becomes false.
+func (l *Leases) IsValidOrInGap(registration uint64) bool {
+	return l.Valid(registration) || l.gapRemaining(registration) > 0
+}
+
+// HasQuorum reports whether a quorum has recently confirmed this node: it holds a lease, or is in a gap between two.
+// Use it for what the node reports and retries. Only Valid allows it to act as a primary.
+func (l *Leases) HasQuorum() bool {
+	return l.Remaining() > 0 || l.gapRemaining(l.config.Topology.Registration()) > 0
 }
 
 // WorkRemaining returns how long the jobs, locks and requests that began under a lease for registration may continue,
-// unless the lease is renewed. They may outlast the lease by Config.RideThrough, but not a call of Release.
-// Config.Changed reports when the result becomes 0.
+// unless the lease is renewed. They outlast the lease by Config.RideThrough, and also outlast a gap, but not a call of
+// Release. Config.Changed reports when the result becomes 0.
 func (l *Leases) WorkRemaining(registration uint64) time.Duration {
-	w := l.validity.Load()
-	if w == nil {
+	lease, ok := l.latest(registration)
+	if !ok {
 		return 0
 	}
-	return w.lease.workRemaining(registration, l.workExtension(), l.config.Clock.Now())
+	return max(0, lease.workDeadline(l.config.RideThrough)-l.config.Clock.Now())
 }
 
 // AllowsWork reports whether WorkRemaining is positive. Each routed request asks, so it tries Valid first, which
 // usually needs no system call.
 func (l *Leases) AllowsWork(registration uint64) bool {
-	return (l.workExtension() >= 0 && l.Valid(registration)) || l.WorkRemaining(registration) > 0
-}
-
-// workExtension returns how long work may outlast the lease. It is negative without a ride-through.
-func (l *Leases) workExtension() time.Duration {
-	return l.config.RideThrough - l.config.BaseDuration/marginsPerLease
+	return (l.config.RideThrough >= cancelLead && l.Valid(registration)) || l.WorkRemaining(registration) > 0
 }
 
 // ownLeaseState is what this node's lease allows.
 type ownLeaseState struct {
 	valid      bool // the node may act as a primary
+	inGap      bool // it may not, but it expects a renewal
 	allowsWork bool // its running work may continue
 }
 
@@ -58,6 +88,9 @@ func (l *Leases) armExpiryTimer(registration uint64) {
 	if l.reported.valid {
 		wait = l.Remaining()
 	}
+	if l.reported.inGap {
+		wait = min(wait, l.gapRemaining(registration))
+	}
 	if l.reported.allowsWork {
 		wait = min(wait, l.WorkRemaining(registration))
 	}
@@ -69,6 +102,7 @@ func (l *Leases) notifyIfChanged() {
 	for {
 		registration := l.config.Topology.Registration()
 		state := ownLeaseState{valid: l.Valid(registration), allowsWork: l.WorkRemaining(registration) > 0}
+		state.inGap = !state.valid && l.gapRemaining(registration) > 0
 		l.mu.Lock()
 		changed := state != l.reported
 		l.reported = state

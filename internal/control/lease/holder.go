@@ -10,6 +10,9 @@ const keptRequests = 16
 type Lease struct {
 	// From and Until bound the half-open interval [From, Until).
 	From, Until time.Duration
+	// RenewedAt is when the holder sent the latest request that was granted. It is later than From if that grant was
+	// too short to extend the lease.
+	RenewedAt time.Duration
 	// Registration is the registration for which the lease was granted. See Node.Registration.
 	Registration uint64
 }
@@ -47,10 +50,12 @@ func (h *holder) HandleGrant(request, registration, applied uint64, d time.Durat
 	if h.released || request == 0 || s.request != request || registration != applied || applied == 0 {
 		return h.lease
 	}
+	renewedAt := max(h.lease.RenewedAt, s.at)
 	l := Lease{From: s.at, Until: s.at + d, Registration: registration}
 	if l.Until > h.lease.Until || l.Registration != h.lease.Registration {
 		h.lease = l
 	}
+	h.lease.RenewedAt = renewedAt
 	return h.lease
 }
 

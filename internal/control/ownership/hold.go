@@ -227,6 +227,17 @@ func (m *Manager) CancelLostHolds() {
 	cancelHolds(m.holds.filter(anyHold))
 }
 
+// AwaitHoldsOf waits until the jobs and requests that began in a registration have returned, and reports whether they
+// did before ctx was done. The published topology must show that the registration has ended.
+func (m *Manager) AwaitHoldsOf(ctx context.Context, registration uint64) bool {
+	for _, h := range m.holds.filter(func(h *Hold) bool { return h.registration == registration }) {
+		if !wakeup.Wait(ctx, h.ended) {
+			return false
+		}
+	}
+	return true
+}
+
 func anyHold(*Hold) bool { return true }
 
 func cancelHolds(holds []*Hold) {

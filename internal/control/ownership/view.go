@@ -156,6 +156,11 @@ func (v *view) hasLease() bool {
 	return v.leases == nil || v.leases.Valid(v.registration)
 }
 
+// hasLeaseOrGap is like hasLease, but is also true while the node expects the late renewal of a short lease.
+func (v *view) hasLeaseOrGap() bool {
+	return v.leases == nil || v.leases.IsValidOrInGap(v.registration)
+}
+
 // allowsWork reports whether running jobs and requests may continue. They outlast the lease by Failover.RideThrough,
 // so that the election of a Raft leader does not interrupt them.
 func (v *view) allowsWork() bool {
@@ -163,9 +168,9 @@ func (v *view) allowsWork() bool {
 }
 
 // mayBegin reports whether a workload may begin in a partition of which this node is the primary. New work needs the
-// lease itself. A job also waits until no former primary can still be running it.
+// lease itself. It may also have to wait for a former primary; see topology.Straggler.
 func (v *view) mayBegin(w topology.Workload, partition int) bool {
-	if w.Kind != topology.WorkloadRoute && v.topology.JobsWaitFor(partition) != "" {
+	if v.topology.WorkWaitsFor(w.Kind, partition) != "" {
 		return false
 	}
 	return v.hasLease() && v.allowsWork()

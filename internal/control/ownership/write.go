@@ -58,6 +58,9 @@ func (m *Manager) tryWrite(
 	}
 	p := before.topology.Partitions[partition]
 	err = write(writeCtx, Token{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch})
+	if err == nil {
+		m.awaitEndOfGap(ctx)
+	}
 
 	after := m.view.Load()
 	stillPrimary := after.mayFinishWrites(partition) && after.topology.Partitions[partition].Epoch == p.Epoch
@@ -67,6 +70,18 @@ func (m *Manager) tryWrite(
 		err = fmt.Errorf("%w: this node lost %s during the write: retry the write", topology.ErrUnknown, p.ID)
 	}
 	return true, err
+}
+
+// awaitEndOfGap waits while a short lease is late. A renewal proves that no other node has owned this node's partitions
+// in the meantime, so a write that has ended in the gap need not fail.
+func (m *Manager) awaitEndOfGap(ctx context.Context) {
+	if m.view.Load().hasLease() {
+		return
+	}
+	_ = m.WaitUntil(ctx, func() (bool, error) { // The caller checks the lease itself.
+		v := m.view.Load()
+		return v.hasLease() || !v.hasLeaseOrGap(), nil
+	})
 }
 
 // Read calls read while this node owns the key's partition. If ownership changes during the call,
@@ -133,8 +148,14 @@ func (m *Manager) DrainWrites(ctx context.Context, partition int) {
 
 // CancelLostWrites cancels the in-flight writes of each partition that this node loses.
 // It runs until ctx is canceled or the node stops.
+//
+// A gap in a short lease cancels nothing. It would stop writes between two replicas, whenever a renewal is a few
+// milliseconds late. If the gap does end in a failover, the token fences the write, and Write does not return nil.
 func (m *Manager) CancelLostWrites(ctx context.Context) error {
-	lost := func(partition int) bool { return !m.view.Load().mayFinishWrites(partition) }
+	lost := func(partition int) bool {
+		v := m.view.Load()
+		return v.topology.Partitions[partition].Primary != v.nodeID || !v.hasLeaseOrGap()
+	}
 	return m.WaitUntil(ctx, func() (bool, error) {
 		m.writes.Cancel(topology.ErrNotPrimary, lost)
 		return false, nil

@@ -63,8 +63,8 @@ type Node struct {
 	Volatile bool `json:",omitempty"`
 	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].
 	ReportsPositions bool `json:",omitempty"`
-	// RideThrough is how long the process's jobs, locks and routed requests continue without a lease, or 0 if they end
-	// with it. See [Straggler].
+	// RideThrough is how long the process's jobs, locks and routed requests continue without a lease, or 0 if they
+	// outlast only a gap. See [Straggler].
 	RideThrough time.Duration `json:",omitempty"`
 	// Release is the ClusterKit release with which the node last registered, such as "0.1.0".
 	Release string `json:",omitempty"`

@@ -8,12 +8,23 @@ import (
 // MaxRideThrough is the upper limit of Node.RideThrough.
 const MaxRideThrough = time.Minute
 
+// GapTolerance is how long after its last renewal a node takes a missing lease for a gap, and not for the loss of its
+// quorum. It matters only for leases that are shorter than this. It covers a retransmission by TCP, which takes 200 ms
+// on Linux, and is below the default lease.
+const GapTolerance = 300 * time.Millisecond
+
+// StopMargin is the least time between the cancellation of a straggler's work and the start of its successors.
+const StopMargin = 100 * time.Millisecond
+
 // Straggler is a process that the cluster has marked as down without proof of its exit, and whose jobs and locks may
 // still be running. Its lease has ended, but such work continues for Node.RideThrough without a lease.
 //
 // Suppose that node-3 loses its network, and is marked as down 0.5 s later. Its partitions get new primaries, which
 // serve requests immediately. Their jobs wait, and so do the callers that want its locks. About 3 s later the leader
 // removes the straggler from the topology, and they start.
+//
+// A node without a ride-through is a straggler too, because its work continues through a gap; see GapTolerance. It has
+// asked that its handlers never overlap with their successors, so the routed requests of its partitions wait as well.
 //
 // A Straggler inside a Topology is immutable.
 type Straggler struct {
@@ -25,9 +36,15 @@ type Straggler struct {
 	Registration uint64
 	// RideThrough is the Node.RideThrough of that process.
 	RideThrough time.Duration
-	// Partitions has the sorted indexes of the partitions in which it may still run jobs. A split adds the children.
+	// Partitions has the sorted indexes of the partitions whose work waits for it. A split adds the children.
 	Partitions []int `json:",omitempty"`
 }
+
+// MaxWorkTime returns how long the straggler's work may outlast its lease, on its own clock.
+func (s Straggler) MaxWorkTime() time.Duration { return max(s.RideThrough, GapTolerance) }
+
+// Delays reports whether work of the given kind waits for the straggler, in its Partitions.
+func (s Straggler) Delays(kind WorkloadKind) bool { return kind != WorkloadRoute || s.RideThrough == 0 }
 
 // IsStraggler reports whether the jobs and locks of a node's registration may still be running, although the
 // registration has ended.
@@ -37,11 +54,11 @@ func (t *Topology) IsStraggler(nodeID string, registration uint64) bool {
 	})
 }
 
-// JobsWaitFor returns the ID of a node that may still run jobs in the partition as a former primary, or "" if the
-// current primary may start its own.
-func (t *Topology) JobsWaitFor(partition int) string {
+// WorkWaitsFor returns the ID of a former primary of the partition for which work of the given kind must wait, or "" if
+// the current primary may start it.
+func (t *Topology) WorkWaitsFor(kind WorkloadKind, partition int) string {
 	for _, s := range t.Stragglers {
-		if _, found := slices.BinarySearch(s.Partitions, partition); found {
+		if _, found := slices.BinarySearch(s.Partitions, partition); found && s.Delays(kind) {
 			return s.Node
 		}
 	}
