@@ -5,6 +5,8 @@ SHELL := /bin/bash
 GO       ?= go
 SEEDS    ?= 1000
 SEQUENCES ?= 20
+# The values of Failover.MinLease for the lifecycle matrix. 0s is the default of the library.
+LEASE ?= 0s 20ms
 ENGINE_SEEDS ?= 10000
 FUZZ     ?= .
 FUZZTIME ?= 30s
@@ -151,11 +153,11 @@ else
 	@$(GO) test -count=1 -timeout 60m ./replica/internal/sim -args -seeds $(ENGINE_SEEDS)
 endif
 
-matrix: ## run the lifecycle matrix on all cluster sizes, and random sequences of events (SEQUENCES=n); SEED=n replays one
+matrix: ## run the lifecycle matrix on all cluster sizes, and random sequences of events (SEQUENCES=n), for each LEASE; SEED=n replays one
 ifneq ($(SEED),)
-	@$(GO) test -count=1 -v -run TestSequences ./$(MATRIX) -args -seed $(SEED)
+	@for lease in $(LEASE); do $(GO) test -count=1 -v -run TestSequences ./$(MATRIX) -args -seed $(SEED) -lease $$lease || exit 1; done
 else
-	@$(GO) test -count=1 -timeout 30m ./$(MATRIX) -args -sequences $(SEQUENCES)
+	@for lease in $(LEASE); do $(GO) test -count=1 -timeout 60m ./$(MATRIX) -args -sequences $(SEQUENCES) -lease $$lease || exit 1; done
 endif
 
 mutations: ## revert known fixes one at a time, and check that the lifecycle matrix finds each defect

@@ -11,7 +11,9 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/leasetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
@@ -164,6 +166,12 @@ func injectFaults(c cluster[int64], random *rand.Rand) {
 
 func TestHistories_NoGetReturnsAnInvalidatedValue(t *testing.T) {
 	t.Parallel()
+	leasetest.Each(t, testHistoriesNoGetReturnsAnInvalidatedValue)
+}
+
+func testHistoriesNoGetReturnsAnInvalidatedValue(t *testing.T, minLease time.Duration) {
+	t.Parallel()
+	withLease := func(_ int, o *clusterkit.Options) { o.Failover.MinLease = minLease }
 	seeds := uint64(20)
 	if testing.Short() {
 		seeds = 2
@@ -173,7 +181,7 @@ func TestHistories_NoGetReturnsAnInvalidatedValue(t *testing.T) {
 			t.Parallel()
 			h := &history{byKey: make(map[string][]porcupine.Operation)}
 			bubble.Test(t, func(t *testing.T) {
-				var options []replicatest.Option
+				options := []replicatest.Option{withLease}
 				if seed%2 == 1 {
 					options = append(options, serveWithoutQuorum)
 				}

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/leasetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -498,7 +499,13 @@ func (a *apiTables) callRegister(ctx context.Context, key string, call registerC
 }
 
 func TestTable_IsLinearizableUnderMixedFaults(t *testing.T) {
-	runAPI(t, apiConfig{}, func(l *apiLab) {
+	t.Parallel()
+	leasetest.Each(t, testTableIsLinearizableUnderMixedFaults)
+}
+
+func testTableIsLinearizableUnderMixedFaults(t *testing.T, minLease time.Duration) {
+	withLease := func(o *clusterkit.Options) { o.Failover.MinLease = minLease }
+	runAPI(t, apiConfig{adjust: withLease}, func(l *apiLab) {
 		var mu sync.Mutex
 		var histories [8][]porcupine.Operation
 		var clock atomic.Int64

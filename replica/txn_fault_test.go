@@ -12,7 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/leasetest"
 )
 
 func dialLedger(l *lab[ledger]) (ledger, *client.Client) {
@@ -154,7 +156,12 @@ type appendTxn struct {
 }
 
 func TestTransact_ListAppendHistoryIsStrictlySerializable(t *testing.T) {
-	runLab(t, 3, false, declareLedger, func(l *lab[ledger]) {
+	leasetest.Each(t, testTransactListAppendHistoryIsStrictlySerializable)
+}
+
+func testTransactListAppendHistoryIsStrictlySerializable(t *testing.T, minLease time.Duration) {
+	withLease := func(o *clusterkit.Options) { o.Failover.MinLease = minLease }
+	runLabWith(t, 3, false, withLease, declareLedger, func(l *lab[ledger]) {
 		var mu sync.Mutex
 		var history []*appendTxn
 		runTxnsUnderFaults(l, func(ctx context.Context, app ledger, tag string) error {

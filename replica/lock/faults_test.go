@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/leasetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
@@ -220,7 +221,12 @@ func (c testCluster) restore(backup []*tablebackup.Chunk) {
 }
 
 func TestLock_HasOneHolderUnderNetworkFaults(t *testing.T) {
-	run(t, 3, func(t *testing.T, c testCluster) {
+	leasetest.Each(t, testLockHasOneHolderUnderNetworkFaults)
+}
+
+func testLockHasOneHolderUnderNetworkFaults(t *testing.T, minLease time.Duration) {
+	withLease := func(o *clusterkit.Options) { o.Failover.MinLease = minLease }
+	runWith(t, 3, withLease, func(t *testing.T, c testCluster) {
 		var (
 			mu         sync.Mutex
 			last       *Held

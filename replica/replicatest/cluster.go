@@ -56,8 +56,8 @@ type Cluster[A any] struct {
 // networkHandle lets the tests of this module reach the network. The new name keeps the embedded field unexported.
 type networkHandle simnet.Handle
 
-// Option changes the options of node i before each start. Use it to set Logger, Volatile, Zone or Config,
-// for example. It must not change the addresses, DataDir or Network.
+// Option changes the options of node i before each start. Use it to set Logger, Volatile, Zone, Config or
+// Failover.MinLease, for example. It must not change the addresses, DataDir or Network.
 type Option func(i int, options *clusterkit.Options)
 
 // NewCluster starts the nodes 0 to nodes-1, and waits until the cluster is healthy; see [Cluster.WaitHealthy].

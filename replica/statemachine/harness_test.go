@@ -202,6 +202,12 @@ type cluster struct {
 var smallLog = statemachine.WithRetainBytes(8 << 10)
 
 func newCluster(t *testing.T, k kind, nodes int, options ...statemachine.Option) *cluster {
+	return newClusterWithLease(t, 0, k, nodes, options...)
+}
+
+func newClusterWithLease(
+	t *testing.T, minLease time.Duration, k kind, nodes int, options ...statemachine.Option,
+) *cluster {
 	c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
 	setup := func(node *clusterkit.ClusterKit) app {
 		if _, lacks := c.undeclared.Load(node.GetMyNodeID()); lacks {
@@ -212,6 +218,7 @@ func newCluster(t *testing.T, k kind, nodes int, options ...statemachine.Option)
 	}
 	c.Cluster = replicatest.NewCluster(t, nodes, setup, func(i int, o *clusterkit.Options) {
 		o.Config.PartitionCount = 4
+		o.Failover.MinLease = minLease
 		if *logNodes {
 			o.Logger = slog.New(slog.NewTextHandler(t.Output(), nil)).With("self", i)
 		}

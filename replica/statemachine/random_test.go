@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/leasetest"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
@@ -23,11 +24,16 @@ var seedCount = flag.Int("seeds", 2, "the number of histories of TestRandomFault
 // so that a crash meets a replay, a snapshot or a split in progress. A seed fixes the events, but not their timing.
 func TestRandomFaults_ApplyEachCommandOnce(t *testing.T) {
 	t.Parallel()
+	leasetest.Each(t, testRandomFaultsApplyEachCommandOnce)
+}
+
+func testRandomFaultsApplyEachCommandOnce(t *testing.T, minLease time.Duration) {
+	t.Parallel()
 	for seed := range *seedCount {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			bubble.Test(t, func(t *testing.T) {
-				c := newCluster(t, []kind{inMemory, onDisk}[seed%2], 4, smallLog)
+				c := newClusterWithLease(t, minLease, []kind{inMemory, onDisk}[seed%2], 4, smallLog)
 				playRandomFaults(c, rand.New(rand.NewPCG(uint64(seed), 0)))
 			})
 		})

@@ -26,5 +26,6 @@
 // their shortEvents then. Otherwise each cell runs on two, three and five nodes, and TestSequences plays random
 // sequences of events. A failure prints its seed, and "make matrix SEED=n" plays the same events again. The seed does
 // not determine the order of goroutines or the random timeouts of Raft, so a failure may take several runs to recur.
-// The flag -logs prints the logs of the nodes.
+// The flag -logs prints the logs of the nodes. The flag -lease sets their Failover.MinLease, and "make matrix" runs
+// everything with both the default and the shortest lease.
 package matrix

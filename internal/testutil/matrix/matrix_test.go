@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 var (
 	seedFlag      = flag.Uint64("seed", 0, "play only the random sequences of this seed")
 	sequencesFlag = flag.Int("sequences", 20, "the number of random sequences for each feature")
+	leaseFlag     = flag.Duration("lease", 0, "Failover.MinLease of all nodes; 0 is the library's default")
 	logsFlag      = flag.Bool("logs", false, "print the logs of the nodes")
 )
 
@@ -38,10 +40,24 @@ func TestMatrix(t *testing.T) {
 						t.Skip("make matrix plays the other events of this row")
 					}
 					t.Parallel()
-					bubble.Test(t, func(t *testing.T) { newWorld(t, f, size, 1).play(e) })
+					bubble.Test(t, func(t *testing.T) { newWorld(t, f, size, 1, *leaseFlag).play(e) })
 				})
 			}
 		}
+	}
+}
+
+// TestShortestLease plays a few cells in which the lease ends. The flag -lease plays all of them.
+func TestShortestLease(t *testing.T) {
+	for _, cell := range []struct{ feature, event string }{
+		{"tables", "hang-leader"}, {"jobs", "hang-leader"}, {"locks", "hang-follower"},
+	} {
+		t.Run(cell.feature+"/"+cell.event, func(t *testing.T) {
+			t.Parallel()
+			f := features[slices.IndexFunc(features, func(f feature) bool { return f.name == cell.feature })]
+			e := events[slices.IndexFunc(events, func(e event) bool { return e.name == cell.event })]
+			bubble.Test(t, func(t *testing.T) { newWorld(t, f, 3, 1, lease.MinDuration).play(e) })
+		})
 	}
 }
 
@@ -76,10 +92,10 @@ func TestSequences(t *testing.T) {
 		for _, f := range features {
 			t.Run(fmt.Sprintf("%s/seed-%d", f.name, seed), func(t *testing.T) {
 				t.Parallel()
-				t.Logf("to replay: make matrix SEED=%d", seed)
+				t.Logf("to replay: make matrix SEED=%d LEASE=%v", seed, *leaseFlag)
 				size, sequence := randomSequence(f, seed)
 				bubble.Test(t, func(t *testing.T) {
-					w := newWorld(t, f, size, seed)
+					w := newWorld(t, f, size, seed, *leaseFlag)
 					for _, e := range sequence {
 						w.play(e)
 					}

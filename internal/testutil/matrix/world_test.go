@@ -43,6 +43,8 @@ type world struct {
 	load    *load
 	log     logBuffer
 
+	// minLease is the Failover.MinLease of all nodes.
+	minLease time.Duration
 	// releases has the program for the next start of each node, and zones has its Options.Zone.
 	releases map[int]release
 	zones    map[int]string
@@ -59,12 +61,12 @@ type world struct {
 }
 
 // newWorld returns a settled cluster that is older than clusterAge, and has keys in all partitions. All options
-// have their defaults, except that replicatest uses 6 partitions.
-func newWorld(t *testing.T, f feature, size int, seed uint64) *world {
+// have their defaults, except for minLease, and that replicatest uses 6 partitions.
+func newWorld(t *testing.T, f feature, size int, seed uint64, minLease time.Duration) *world {
 	w := &world{
 		t: t, feature: f, size: size, random: rand.New(rand.NewPCG(seed, 1)), started: time.Now(), ledger: newLedger(),
 		releases: make(map[int]release), zones: make(map[int]string), hung: make(map[int]bool),
-		webPods: make(map[int]bool),
+		webPods: make(map[int]bool), minLease: minLease,
 	}
 	w.load = &load{world: w}
 	w.holders = &holders{t: t, latest: make(map[string]*tenure)}
@@ -89,6 +91,7 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 
 func (w *world) configure(i int, options *clusterkit.Options) {
 	options.Volatile = w.feature.volatile
+	options.Failover.MinLease = w.minLease
 	options.Zone = w.zones[i]
 	options.ForwardOnly, options.NonVoter = w.webPods[i], w.webPods[i]
 	handler := slog.NewTextHandler(&w.log, &slog.HandlerOptions{Level: slog.LevelWarn})
