@@ -236,7 +236,7 @@ func (c workCluster) expectSuccession(previous, next string, failed time.Time) {
 	c.t.Helper()
 	var ended time.Time
 	for _, r := range c.log.list(previous) {
-		if r.node == nodeID(1) {
+		if r.node == nodeID(1) && !r.began.After(failed) { // The work may have returned to node 1 since.
 			ended = r.ended
 		}
 	}
