@@ -119,5 +119,5 @@
 // lease had ended before that commit. Any leader that has seen the entry for R, plus an allowance for
 // drift, therefore knows that the work was canceled, and removes the entry (rebalance/stragglers.go).
 // The argument needs no knowledge of when the lease ended, so it holds through further elections.
-// A straggler that learns of its failover cancels its work at once, and then removes the entry itself.
+// A straggler that learns of its failover cancels its work immediately, and then removes the entry itself.
 package lease
