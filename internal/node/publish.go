@@ -101,7 +101,7 @@ func (m *member) updateGossipPeers(t *topology.Topology, previous peerList) peer
 	return peerList{nodes: nodes, leader: leader, voters: voters}
 }
 
-// historyLength is how many published topologies a node keeps for watchers.
+// historyLength is how many published topologies a node keeps for watchers, unless they change many partitions.
 const historyLength = 1024
 
 // History returns the recently published topologies.

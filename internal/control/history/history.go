@@ -24,6 +24,9 @@ type History struct {
 	deltas []delta // oldest first
 }
 
+// minPartitionBudget is how many replaced partitions the deltas of a small cluster may hold. They take about 15 MB.
+const minPartitionBudget = 1 << 15
+
 // Entry is a topology and the time at which this process received it.
 type Entry struct {
 	Topology   *topology.Topology
@@ -52,6 +55,7 @@ func (d delta) restore(next Entry) Entry {
 }
 
 // Add adds t as the newest topology, and drops the oldest ones beyond limit, which must be at least 2.
+// It drops more of them if they have changed many partitions; see dropLargeDeltas.
 // It ignores t unless its version is the highest so far. A topology of another cluster resets the history.
 func (h *History) Add(t *topology.Topology, limit int) {
 	h.mu.Lock()
@@ -67,8 +71,22 @@ func (h *History) Add(t *topology.Topology, limit int) {
 			h.deltas = slices.Delete(h.deltas, 0, n+2-limit)
 		}
 		h.deltas = append(h.deltas, newDelta(last, t))
+		h.dropLargeDeltas(max(minPartitionBudget, 2*len(t.Partitions)))
 	}
 	h.newest = Entry{fsm.WithoutReceipts(t), time.Now()}
+}
+
+// dropLargeDeltas drops the oldest deltas until the others hold at most budget partitions. The caller holds h.mu.
+//
+// Suppose that four nodes spread 16,384 partitions in 130 versions. Those versions replace each partition many times,
+// and a cluster at rest commits nothing that would push them out. A limit on the versions alone would keep 50 MB.
+func (h *History) dropLargeDeltas(budget int) {
+	for i, d := range slices.Backward(h.deltas) {
+		if budget -= len(d.partitions); budget < 0 {
+			h.deltas = slices.Delete(h.deltas, 0, i+1)
+			return
+		}
+	}
 }
 
 // newDelta returns last as a delta against its successor.
