@@ -78,3 +78,43 @@ func TestStateless_GetsNoReplicaOfAStore(t *testing.T) {
 		})
 	}
 }
+
+// Nodes without storage get their replicas without a copy. That must end before the registration of a hook returns,
+// because the program may then store data.
+func TestStateless_LateHookCopiesTheNextMove(t *testing.T) {
+	for name, register := range map[string]func(ck *clusterkit.ClusterKit, copied *atomic.Bool){
+		"OnPartitionChange": func(ck *clusterkit.ClusterKit, copied *atomic.Bool) {
+			ck.OnPartitionChange(func(_ string, _, to *clusterkit.Node) {
+				if to.ID == ck.GetMyNodeID() {
+					copied.Store(true)
+				}
+			})
+		},
+		"OnTransition": func(ck *clusterkit.ClusterKit, copied *atomic.Bool) {
+			ck.OnTransition(func(_ context.Context, transition clusterkit.Transition) error {
+				if transition.After == clusterkit.RoleLearner {
+					copied.Store(true)
+				}
+				return nil
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newOwnerCluster(t, 3, declareRoute, withStorage(false, 1))
+				key := c.keyOn(1)
+				var copied atomic.Bool
+				register(c.Node(1), new(atomic.Bool))
+				register(c.Node(2), &copied)
+				err := c.Node(0).Admin().MovePartition(t.Context(), c.partitionOf(key).ID, nodeID(1), nodeID(2))
+				if err != nil {
+					t.Fatal(err)
+				}
+				c.WaitHealthy()
+				if primary := c.partitionOf(key).Primary; primary != nodeID(2) || !copied.Load() {
+					t.Errorf("the primary is %s and copied = %t, want node-2 after a copy", primary, copied.Load())
+				}
+			})
+		})
+	}
+}

@@ -38,7 +38,7 @@ func (t *Topology) IsStateless(p *Partition) bool {
 // any holder of p has storage. A move then skips StagePrepare. It still releases and revokes a primary.
 //
 // A program that has declared nothing does not qualify. It may be about to register a hook, which only the node itself
-// can know in time.
+// can know in time. A program without storage waits for its new record when it registers its first hook.
 func (t *Topology) HasNothingToCopy(p *Partition, n *Node) bool {
 	return n.Storage() == StorageNone && t.IsStateless(p)
 }

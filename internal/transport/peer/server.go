@@ -27,9 +27,9 @@ const (
 	pathLoad     = "/load"
 	pathSummary  = "/load/summary"
 
-	// maxBody limits the body of a request or response. Other nodes propose single commands, never
-	// rebalancing plans. The largest command holds one value of the replicated metadata in base64, which
-	// takes 4 bytes for every 3. The additional 256 KiB leave room for the rest of the entry.
+	// maxBody limits the body of a request or response. Other nodes propose single commands or a limited number of
+	// acknowledgements, never rebalancing plans. The largest proposal holds one value of the replicated metadata in
+	// base64, which takes 4 bytes for every 3. The additional 256 KiB leave room for the rest of the entry.
 	maxBody = topology.MaxDataValue/3*4 + 256<<10
 )
 
