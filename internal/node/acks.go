@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// ackBatcher implements group commit for acknowledgements on the leader. Acknowledgements that
+// ackBatcher implements group commit for acknowledgements and registrations on the leader. Those that
 // arrive while one batch is in flight form the next batch. This matters when many nodes start
 // together: they acknowledge hundreds of transfers, and every node must store and apply each entry.
 type ackBatcher struct {
@@ -21,10 +21,10 @@ type ackBatcher struct {
 	linger func() time.Duration
 
 	mu      sync.Mutex
-	pending *ackBatch // the batch that collects new acknowledgements, or nil
+	pending []*ackBatch // the proposals that wait for the next entry
 }
 
-// ackBatch becomes one proposal of an ackOutbox, or one log entry of an ackBatcher.
+// ackBatch is one proposal. An ackOutbox collects it, and the leader's ackBatcher merges it with others.
 type ackBatch struct {
 	commands []fsm.Command
 	done     chan struct{}
@@ -60,46 +60,69 @@ func containsOnlyAcks(cmds []fsm.Command) bool {
 	})
 }
 
-// send adds the acknowledgements to the pending batch, and returns their outcomes.
-// If ctx is done first, it returns topology.ErrUnknown, because they may still be committed.
+// send commits the commands with the next entry, and returns their outcomes.
+//
+// If ctx is done before that entry is formed, send withdraws them and returns topology.ErrUnavailable. The next entry
+// may come days later, when a registration would bring back a node that has left. If ctx is done after the entry is
+// formed, send returns topology.ErrUnknown.
 func (b *ackBatcher) send(ctx context.Context, cmds []fsm.Command) (fsm.Result, error) {
+	proposal := &ackBatch{commands: cmds, done: make(chan struct{})}
 	b.mu.Lock()
-	if b.pending == nil {
-		b.pending = &ackBatch{done: make(chan struct{})}
-	}
-	batch := b.pending
-	first := len(batch.commands)
-	batch.commands = append(batch.commands, cmds...)
+	b.pending = append(b.pending, proposal)
 	b.mu.Unlock()
 
 	select {
 	case b.commitLock <- struct{}{}:
 		defer func() { <-b.commitLock }()
-	case <-batch.done:
-		return batch.resultOf(first, len(cmds))
+	case <-proposal.done:
+		return proposal.result, proposal.err
 	case <-ctx.Done():
-		return fsm.Result{}, fsm.OutcomeUnknown.Errorf("the acknowledgement may still be committed: %w", ctx.Err())
+		if b.withdraw(proposal) {
+			return fsm.Result{}, fsm.OutcomeUnavailable.Errorf("an earlier commit is still in flight: %w", ctx.Err())
+		}
+		return fsm.Result{}, fsm.OutcomeUnknown.Errorf("the proposal may still be committed: %w", ctx.Err())
 	}
 
 	select {
-	case <-batch.done: // An earlier holder of commitLock has committed it.
+	case <-proposal.done: // An earlier holder of commitLock has committed it.
 	default:
 		b.commitPending(ctx)
 	}
-	return batch.resultOf(first, len(cmds))
+	return proposal.result, proposal.err
 }
 
-// commitPending commits the pending batch. The caller holds commitLock.
+// withdraw removes a proposal from the pending ones, and reports whether it was still among them.
+func (b *ackBatcher) withdraw(proposal *ackBatch) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	i := slices.Index(b.pending, proposal)
+	if i >= 0 {
+		b.pending = slices.Delete(b.pending, i, i+1)
+	}
+	return i >= 0
+}
+
+// commitPending commits the pending proposals as one entry. The caller holds commitLock.
 func (b *ackBatcher) commitPending(ctx context.Context) {
 	if b.linger != nil {
 		wakeup.Sleep(ctx, b.linger())
 	}
 	b.mu.Lock()
-	batch := b.pending
+	proposals := b.pending
 	b.pending = nil
 	b.mu.Unlock()
-	batch.result, batch.err = b.commit(batch.commands)
-	close(batch.done)
+
+	var entry ackBatch
+	for _, proposal := range proposals {
+		entry.commands = append(entry.commands, proposal.commands...)
+	}
+	entry.result, entry.err = b.commit(entry.commands)
+	first := 0
+	for _, proposal := range proposals {
+		proposal.result, proposal.err = entry.resultOf(first, len(proposal.commands))
+		first += len(proposal.commands)
+		close(proposal.done)
+	}
 }
 
 // copyAckLinger returns how long the acknowledgement of a copy waits for others. The wait grows with the nodes, because

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -148,4 +149,34 @@ func TestAcks_LingerGrowsWithNodesAndCopies(t *testing.T) {
 			t.Errorf("%d nodes and %d copies: linger = %v, want %v", tc.nodes, tc.copies, got, tc.want)
 		}
 	}
+}
+
+// A registration that outlived its sender could be committed days later, with the next acknowledgement. It would then
+// bring back a node that has left, or replace the node's newer DataDir.
+func TestAcks_CanceledCallerLeavesNothingBehind(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var committed []int
+		batcher := newAckBatcher(func(cmds []fsm.Command) (fsm.Result, error) {
+			for _, cmd := range cmds {
+				committed = append(committed, cmd.(fsm.Ack).Partition)
+			}
+			return slowCommit(cmds)
+		})
+		send := func(partition int, timeout time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			_, err := batcher.send(ctx, []fsm.Command{fsm.Ack{Partition: partition}})
+			return err
+		}
+		var first sync.WaitGroup
+		first.Go(func() { _ = send(1, time.Minute) })
+		synctest.Wait()
+		if err := send(2, time.Millisecond); !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("a send that gives up before its turn: got %v, want ErrUnavailable", err)
+		}
+		first.Wait()
+		if err := send(3, time.Minute); err != nil || !slices.Equal(committed, []int{1, 3}) {
+			t.Errorf("committed %v with the error %v, want 1 and 3", committed, err)
+		}
+	})
 }
