@@ -23,23 +23,26 @@ type leaderSearch struct {
 }
 
 // next returns the RaftAddr for the next proposal, or "" if there is none. If the leader is unknown, successive calls
-// rotate through all live peers. It reorders the slice.
+// alternate between the seeds and the other live peers. The seeds may know no leader for a moment, and a walk through
+// 97 joining nodes would then take 20 s. But the seeds may also have been cut off from the rest.
 func (s *leaderSearch) next(livePeers []fsm.Member) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.leader != "" || len(livePeers) == 0 {
 		return s.leader
 	}
-	rank := func(m fsm.Member) int {
-		if slices.Contains(s.seeds, m.GossipAddr) {
-			return 0
-		}
-		return 1
-	}
-	slices.SortStableFunc(livePeers, func(a, b fsm.Member) int { return rank(a) - rank(b) })
-	addr := livePeers[s.asked%len(livePeers)].RaftAddr
+	isSeed := func(m fsm.Member) bool { return slices.Contains(s.seeds, m.GossipAddr) }
+	seeds := slices.DeleteFunc(slices.Clone(livePeers), func(m fsm.Member) bool { return !isSeed(m) })
+	others := slices.DeleteFunc(slices.Clone(livePeers), isSeed)
+	turn := s.asked
 	s.asked++
-	return addr
+	switch {
+	case len(seeds) == 0 || len(others) == 0:
+		return livePeers[turn%len(livePeers)].RaftAddr
+	case turn%2 == 0:
+		return seeds[turn/2%len(seeds)].RaftAddr
+	}
+	return others[turn/2%len(others)].RaftAddr
 }
 
 // record takes the response of the node at addr to a proposal.

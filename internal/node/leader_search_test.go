@@ -2,11 +2,34 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
+
+// The members may know no leader for a moment. A joining node must then not ask all other joining nodes before it
+// returns to the members, because its attempts are up to half a second apart.
+func TestLeaderSearch_ReturnsToTheMembers(t *testing.T) {
+	t.Parallel()
+	peers := []fsm.Member{{RaftAddr: "member", GossipAddr: "seed"}}
+	for i := range 97 {
+		peers = append(peers, fsm.Member{RaftAddr: fmt.Sprint("joiner-", i)})
+	}
+	s := leaderSearch{seeds: []string{"seed"}}
+	asked := make(map[string]bool)
+	for attempt := range len(peers) {
+		first, second := s.next(peers), s.next(peers)
+		if first != "member" && second != "member" {
+			t.Fatalf("attempts %d and %d went to %s and %s", 2*attempt+1, 2*attempt+2, first, second)
+		}
+		asked[first], asked[second] = true, true
+	}
+	if len(asked) != len(peers) {
+		t.Errorf("the search has asked %d of %d peers", len(asked), len(peers))
+	}
+}
 
 func TestLeaderSearch(t *testing.T) {
 	t.Parallel()
@@ -27,7 +50,8 @@ func TestLeaderSearch(t *testing.T) {
 	}{
 		{why: "a known member comes first", want: "member"},
 		{"then the other peers", "member", &fsm.NotLeaderError{}, "joiner"},
-		{"all of them", "joiner", topology.ErrUnavailable, "other"},
+		{"but the members in between", "joiner", topology.ErrUnavailable, "member"},
+		{"until all were asked", "member", &fsm.NotLeaderError{}, "other"},
 		{"a refusal comes from the leader", "leader", errors.New("gossip has not seen the node"), "leader"},
 		{"so does a success", "leader", nil, "leader"},
 		{"a silent leader restarts the search", "leader", topology.ErrUnknown, "member"},
