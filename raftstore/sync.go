@@ -30,13 +30,15 @@ func (s *Store) syncIfIrreversible(before, after *topology.Topology) {
 }
 
 // isIrreversible reports whether a change makes the node with the given UUID do something that an older topology could
-// not explain: bind its DataDir to a cluster, split its data, change its tables, or leave for good.
+// not explain: bind its DataDir to a cluster, join it, split its data, change its tables, or leave for good.
 // An offline recovery from this node must never find such a DataDir ahead of its log.
 func isIrreversible(before, after *topology.Topology, uuid string) bool {
+	isMember := func(t *topology.Topology) bool { return t.NodeByUUID(uuid) != nil }
 	isLeaving := func(t *topology.Topology) bool {
 		n := t.NodeByUUID(uuid)
 		return n != nil && n.Intent == topology.IntentLeave
 	}
 	return before.ClusterID != after.ClusterID || len(before.Partitions) != len(after.Partitions) ||
-		!slices.Equal(before.Tables, after.Tables) || isLeaving(before) != isLeaving(after)
+		!slices.Equal(before.Tables, after.Tables) ||
+		isMember(before) != isMember(after) || isLeaving(before) != isLeaving(after)
 }

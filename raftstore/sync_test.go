@@ -1,11 +1,19 @@
 package raftstore
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 )
 
 func TestIsIrreversible(t *testing.T) {
@@ -23,6 +31,7 @@ func TestIsIrreversible(t *testing.T) {
 		{"a new primary", func(t *topology.Topology) { t.Partitions = []*topology.Partition{{Primary: "other"}} }, false},
 		{"another node leaves", leave(0), false},
 		{"this node leaves", leave(1), true},
+		{"this node is removed", func(t *topology.Topology) { t.Nodes = t.Nodes[:1] }, true},
 		{"the cluster is known", func(t *topology.Topology) { t.ClusterID = "c-1" }, true},
 		{"a split", func(t *topology.Topology) { t.Partitions = []*topology.Partition{{}, {}} }, true},
 		{"a table is dropped", func(t *topology.Topology) { t.Tables = nil }, true},
@@ -59,6 +68,65 @@ func TestSync_NewNodeHasItsLogBeforeItKnowsTheCluster(t *testing.T) {
 		joiner.losePower()
 		if state := readState(t, joiner.dir); !state.Topology.Bootstrapped() {
 			t.Errorf("the log has no cluster: %+v", state)
+		}
+	})
+}
+
+// In an older cluster, a new node receives its own record in a later request than the cluster's first entry.
+func TestSync_NewNodeCanBeRecoveredOnceItHasJoined(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		for i := range 2 * maxFeedEntries {
+			c.mustCommitName(fmt.Sprint(i))
+		}
+		joiner := c.add("node-4", tuning{})
+		joiner.store.transport.Intercept(func(ctx context.Context, rpc raft.RPC) *raft.RPCResponse {
+			time.Sleep(time.Millisecond) // The node applies each request before the next one arrives.
+			return joiner.store.intercept(ctx, rpc)
+		})
+		c.register(joiner)
+		c.waitUntil("the node has joined", func() bool { return joiner.store.Topology().Node("node-4") != nil })
+		joiner.losePower()
+		if _, err := readState(t, joiner.dir).PlanRecovery(nil); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A non-voter's disk fails in the background, where no request of Raft waits for the result.
+func TestSync_FailingDiskStopsANonVoter(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var store *faultyStore // that of the last member
+		c, nonVoter := newFedCluster(t, tuning{wrap: func(inner disk.Backend) disk.Backend {
+			store = &faultyStore{Backend: inner}
+			return store
+		}})
+		errDisk := errors.New("input/output error")
+		store.failing.Store(&errDisk)
+		c.mustCommitName("deferred")
+		time.Sleep(syncDelay)
+		synctest.Wait()
+		if err := nonVoter.store.Err(); !errors.Is(err, errDisk) || nonVoter.store.Healthy() {
+			t.Errorf("the node reports %v, want the disk's error", err)
+		}
+	})
+}
+
+func TestSync_StalledDiskMakesANonVoterUnhealthy(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c, nonVoter := newFedCluster(t, tuning{})
+		release := make(chan struct{})
+		nonVoter.store.StallWrites(release)
+		c.mustCommitName("deferred")
+		time.Sleep(syncDelay + disk.StallTimeout + time.Millisecond)
+		if nonVoter.store.Healthy() {
+			t.Error("the node is healthy although its disk has stalled")
+		}
+		c.mustCommitName("during the stall")
+		close(release)
+		nonVoter.crash()
+		if got := readState(t, nonVoter.dir).Topology.Node("node-1").Name; got != "during the stall" {
+			t.Errorf("after Close the log has %q, want the last commit", got)
 		}
 	})
 }
