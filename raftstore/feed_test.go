@@ -252,6 +252,47 @@ func TestFeed_SendsASnapshotAndThenEntries(t *testing.T) {
 	})
 }
 
+// The node's snapshot is followed by one entry, its own promotion, which the next leader replaces.
+func TestFeed_ReplacesAnUncommittedEntryAfterASnapshot(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c, nonVoter := newFedCluster(t, tuning{snapshotThreshold: 1 << 20, snapshotInterval: time.Hour, trailingLogs: 1})
+		nonVoter.crash()
+		for i := range 2 * logCacheEntries {
+			c.mustCommitName(fmt.Sprint(i))
+		}
+		old := c.leader()
+		if err := old.store.raft.Snapshot().Error(); err != nil {
+			t.Fatal(err)
+		}
+		nonVoter.start()
+		c.waitUntil("the non-voter has the snapshot", c.converged)
+		for _, m := range c.members[:3] {
+			c.net.setPartitioned(m.addr, m != old)
+		}
+		promotion := VoterChange{Action: Promote, UUID: nonVoter.id.UUID(), Address: nonVoter.addr}
+		err := old.store.changeVoters(t.Context(), promotion, old.store.configIndex())
+		if status := nonVoter.store.Consensus(); err == nil || status.LastLogIndex != status.SnapshotIndex+1 {
+			t.Fatalf("the promotion has ended with %v, and the node has %+v, so the test proves nothing", err, status)
+		}
+
+		old.crash()
+		for _, m := range c.members {
+			c.net.setPartitioned(m.addr, m == nonVoter)
+		}
+		c.waitUntil("another leader", func() bool { return c.leader() != nil })
+		nonVoter.store.transport.Intercept(func(ctx context.Context, rpc raft.RPC) *raft.RPCResponse {
+			time.Sleep(10 * time.Millisecond) // An endless series of rejections would otherwise stop the clock.
+			return nonVoter.store.intercept(ctx, rpc)
+		})
+		c.net.setPartitioned(nonVoter.addr, false)
+		c.mustCommitName("next term")
+		time.Sleep(time.Second)
+		if got := appliedName(nonVoter); got != "next term" {
+			t.Errorf("the non-voter has applied %q: %+v", got, nonVoter.store.Consensus())
+		}
+	})
+}
+
 // A sender's first guess may name an entry that the node has already replaced with a snapshot.
 func TestFeed_FindsTheEndOfACompactedLog(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
