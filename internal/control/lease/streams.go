@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,7 +44,7 @@ func (l *Leases) reconcileLinks(ctx context.Context, tasks *sync.WaitGroup, node
 // maintainLink keeps a stream to a node open until ctx is canceled. It keeps dialing even while a
 // reverse stream is in use, because the leader's own firewall may be the next to reject connections.
 func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
-	dialLimit := dialTimeout
+	dialLimit := l.firstDialTimeout(nodeLink.node)
 	warnedMTU := false
 	lastWorked := l.config.Clock.Now() // when the last stream ended that was not short-lived
 	var readers sync.WaitGroup
@@ -77,6 +78,26 @@ func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
 		}
 		wakeup.Sleep(ctx, l.redialDelay(l.config.Clock.Now()-lastWorked))
 	}
+}
+
+// firstDialTimeout returns the time limit of the first dial to a node.
+//
+// A new leader's first stream to a non-voter is usually a spare connection, which a firewall may have forgotten without
+// telling either side. Suppose that leases last 50 ms. The grace period then ends long before dialTimeout, and all
+// non-voters would be failed over. So the limit shrinks with the lease as the grace period does, which leaves time for
+// a new connection.
+func (l *Leases) firstDialTimeout(n Node) time.Duration {
+	l.leader.mu.Lock()
+	var inGrace bool
+	if g := l.leader.granter; g != nil && g.holders[n.Incarnation] != nil {
+		inGrace = g.holders[n.Incarnation].inGrace
+	}
+	duration := l.leader.tuner.duration
+	l.leader.mu.Unlock()
+	if !inGrace || slices.Contains(l.config.Consensus.Voters(), n.UUID) {
+		return dialTimeout
+	}
+	return fsm.ScaleToLease(dialTimeout, duration)
 }
 
 // redialDelay returns the delay before the next dial, when a stream has been missing for the given time.
