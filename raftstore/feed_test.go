@@ -255,7 +255,8 @@ func TestFeed_SendsASnapshotAndThenEntries(t *testing.T) {
 // The node's snapshot is followed by one entry, its own promotion, which the next leader replaces.
 func TestFeed_ReplacesAnUncommittedEntryAfterASnapshot(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c, nonVoter := newFedCluster(t, tuning{snapshotThreshold: 1 << 20, snapshotInterval: time.Hour, trailingLogs: 1})
+		shortLog := tuning{snapshotThreshold: 1 << 20, snapshotInterval: time.Hour, trailingLogs: 1}
+		c, nonVoter := newFedCluster(t, shortLog)
 		nonVoter.crash()
 		for i := range 2 * logCacheEntries {
 			c.mustCommitName(fmt.Sprint(i))
@@ -327,11 +328,12 @@ func TestFeed_LeaderYieldsToALaterTerm(t *testing.T) {
 		voter := c.follower(c.leader()).store
 		id := raft.ServerID(nonVoter.id.UUID())
 		req := &raft.RequestVoteRequest{RPCHeader: voter.rpcHeader(), Term: later, LeadershipTransfer: true}
-		err := voter.transport.RequestVote(id, transport.ServerAddress(id, nonVoter.addr), req, new(raft.RequestVoteResponse))
+		addr := transport.ServerAddress(id, nonVoter.addr)
+		err := voter.transport.RequestVote(id, addr, req, new(raft.RequestVoteResponse))
 		if err != nil || nonVoter.store.Term() != later {
 			t.Fatalf("the non-voter is in term %d, want %d: %v", nonVoter.store.Term(), later, err)
 		}
-		c.waitUntil("a leader of a later term", func() bool { l := c.leader(); return l != nil && l.store.Term() > later })
+		c.waitUntil("a later leader", func() bool { l := c.leader(); return l != nil && l.store.Term() > later })
 		c.mustCommitName("accepted")
 		c.waitUntil("the non-voter follows it", func() bool { return appliedName(nonVoter) == "accepted" })
 	})

@@ -30,7 +30,7 @@ func (s *Store) syncIfIrreversible(before, after *topology.Topology) {
 }
 
 // isIrreversible reports whether a change makes the node with the given UUID do something that an older topology could
-// not explain: bind its DataDir to a cluster, join it, split its data, change its tables, or leave for good.
+// not explain: bind its DataDir to a cluster, join it, split its data, change its tables, or leave permanently.
 // An offline recovery from this node must never find such a DataDir ahead of its log.
 func isIrreversible(before, after *topology.Topology, uuid string) bool {
 	isMember := func(t *topology.Topology) bool { return t.NodeByUUID(uuid) != nil }

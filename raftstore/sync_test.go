@@ -28,7 +28,7 @@ func TestIsIrreversible(t *testing.T) {
 		change func(*topology.Topology)
 		want   bool
 	}{
-		{"a new primary", func(t *topology.Topology) { t.Partitions = []*topology.Partition{{Primary: "other"}} }, false},
+		{"a new primary", func(t *topology.Topology) { t.Partitions = []*topology.Partition{{Primary: "b"}} }, false},
 		{"another node leaves", leave(0), false},
 		{"this node leaves", leave(1), true},
 		{"this node is removed", func(t *topology.Topology) { t.Nodes = t.Nodes[:1] }, true},

@@ -35,7 +35,8 @@ func TestLeaderSearch(t *testing.T) {
 	t.Parallel()
 	livePeers := func() []fsm.Member {
 		return []fsm.Member{
-			{RaftAddr: "joiner", GossipAddr: "g1"}, {RaftAddr: "member", GossipAddr: "g2"}, {RaftAddr: "other", GossipAddr: "g3"},
+			{RaftAddr: "joiner", GossipAddr: "g1"}, {RaftAddr: "member", GossipAddr: "g2"},
+			{RaftAddr: "other", GossipAddr: "g3"},
 		}
 	}
 	s := leaderSearch{seeds: []string{"g2"}}
