@@ -59,3 +59,23 @@ func TestLeases_ReportsTheEndOfAnUnnoticedGap(t *testing.T) {
 		}
 	})
 }
+
+// After a long pause, a grant that has waited in the socket may arrive before the expiry timer has run. That grant has
+// expired too, so the callers must learn that the lease has ended.
+func TestLeases_ReportsAnExpiryThatAStaleGrantOvertakes(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		node := newTestCluster(t, 1, 1).nodes[0]
+		node.config.RideThrough = DefaultRideThrough
+		node.applyGrant(grant{Request: node.newRequest(), Registration: 1, Duration: testDuration})
+		time.Sleep(testDuration / 2)
+		stale := grant{Request: node.newRequest(), Registration: 1, Duration: testDuration}
+		changes := node.changes.Load()
+		time.Sleep(2 * testDuration) // The node does not run, so nothing handles its timer.
+		node.applyGrant(stale)
+		if node.hasLease() || node.changes.Load() == changes {
+			t.Errorf("got the lease %v and %d calls of Changed, want false and at least 1",
+				node.hasLease(), node.changes.Load()-changes)
+		}
+	})
+}
