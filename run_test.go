@@ -251,6 +251,65 @@ func TestRun_EndsWithTheNodeOrTheServer(t *testing.T) {
 	}
 }
 
+// warningLog collects the lines of a text handler, and is safe for concurrent use. It omits those of the Raft library,
+// which may warn about the newer term after a transfer of the leadership.
+type warningLog struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (l *warningLog) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !strings.Contains(string(line), "component=raft") {
+		l.lines = append(l.lines, string(line))
+	}
+	return len(line), nil
+}
+
+// take returns the lines since the previous call.
+func (l *warningLog) take() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	lines := l.lines
+	l.lines = nil
+	return lines
+}
+
+// A node that has left closes its server, so Run stops it. The cluster no longer knows the node by then.
+func TestRun_LeaveLogsNoWarning(t *testing.T) {
+	for _, requestTime := range []time.Duration{0, 5 * time.Second} {
+		t.Run(fmt.Sprint("request of ", requestTime), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var warnings warningLog
+				c := newOwnerCluster(t, 4, func(ck *clusterkit.ClusterKit) {
+					ck.Route("test", queryKey, http.NotFoundHandler())
+				}, func(i int, o *clusterkit.Options) {
+					if i == 0 {
+						o.Logger = slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+					}
+				})
+				server := &http.Server{Addr: programAddr}
+				server.Handler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(requestTime) })
+				p := startProgram(c.Node(0), server)
+				pending := getAsync(clientOn(c.Network(1)), "http://"+programAddr)
+				warnings.take()
+				if err := c.Node(0).Leave(t.Context()); err != nil {
+					t.Error(err)
+				}
+				p.wantExit(t, nil)
+				wantReply(t, <-pending, 200, "")
+				if err := c.Node(0).Err(); !errors.Is(err, clusterkit.ErrLeft) {
+					t.Errorf("Err = %v, want ErrLeft", err)
+				}
+				if lines := warnings.take(); len(lines) > 0 {
+					t.Errorf("the node has logged %q", lines)
+				}
+			})
+		})
+	}
+}
+
 // failingStore is a store whose Run fails when the test closes the channel.
 type failingStore chan struct{}
 

@@ -93,8 +93,9 @@ func (m *member) removeRecord(ctx context.Context) error {
 	return err
 }
 
-// markDataDirAsLeft records in DataDir that the node has left, so that it does not rejoin after a restart.
-func (m *member) markDataDirAsLeft() {
+// markAsLeft records that the node has left. It does so in DataDir too, so that it does not rejoin after a restart.
+func (m *member) markAsLeft() {
+	m.hasLeft.Store(true)
 	reason := fmt.Sprintf("%s has left the cluster %s permanently, as requested", m.record.ID, m.identity.ClusterID())
 	if err := m.identity.MarkLeft(reason); err != nil {
 		m.logger.Warn("cannot mark DataDir as left: the node will rejoin if it is restarted", "error", err)

@@ -74,7 +74,9 @@ type member struct {
 
 	// isStopping is true once shutDown has begun.
 	isStopping atomic.Bool
-	releases   releaseLog
+	// hasLeft is true once the node knows that the cluster has removed its record. Its topology may still list it.
+	hasLeft  atomic.Bool
+	releases releaseLog
 
 	// registrationError is the error of the latest registration attempt, if it was logged as a warning.
 	registrationError atomic.Pointer[string]

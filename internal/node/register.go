@@ -48,7 +48,7 @@ func (m *member) maintainMembership(ctx context.Context) error {
 		now := time.Since(reg.started)
 		if action := departure.Next(m.observeDeparture(t, now)); action != membership.DepartureStay {
 			if left := m.executeDeparture(ctx, action); left {
-				m.markDataDirAsLeft()
+				m.markAsLeft()
 				return ErrLeft
 			}
 			wakeup.Sleep(ctx, membershipRetryInterval)
@@ -113,7 +113,7 @@ func (r *registration) attempt(ctx context.Context) error {
 		return nil
 	}
 	if errors.Is(err, ErrLeft) {
-		m.markDataDirAsLeft()
+		m.markAsLeft()
 		return ErrLeft
 	}
 	verdict := r.registrar.HandleAttempt(membership.Attempt{

@@ -192,6 +192,9 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 	}
 	if m := n.member.Load(); m != nil && ctx.Err() == nil {
 		m.shutDown(&n.stop)
+		if m.hasLeft.Load() {
+			return ErrLeft
+		}
 	}
 	n.terminate(ErrStopped)
 	return nil
@@ -211,7 +214,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 // Step 4 follows step 3, so that a request keeps the node's services until it ends. It must precede step 5, because
 // that commit promotes new primaries without waiting for the lease to expire.
 // The announcement is in the topology, so a new leader continues the handover. If the node crashes or has no quorum,
-// the cluster handles the stop as an ordinary failure.
+// the cluster handles the stop as an ordinary failure. A node that has left has no peers, and only ends its work.
 func (m *member) shutDown(signals *stopSignals) {
 	m.isStopping.Store(true)
 	clock := m.stop
@@ -222,7 +225,7 @@ func (m *member) shutDown(signals *stopSignals) {
 	var shutdown membership.Shutdown
 	var observation membership.ShutdownObservation
 	for {
-		observation.HasPeers = len(m.observePeers(m.topology()).Running) > 0
+		observation.HasPeers = !m.hasLeft.Load() && len(m.observePeers(m.topology()).Running) > 0
 		switch shutdown.Next(observation) {
 		case membership.ShutdownAnnounce:
 			observation.Announced = m.announceStop(clock.inTime)
@@ -312,9 +315,10 @@ func (m *member) announceStop(ctx context.Context) bool {
 	}
 }
 
-// logUncommitted warns that a proposal of the stopping node has failed, unless it had no quorum to expect.
+// logUncommitted warns that a proposal of the stopping node has failed, unless it had no quorum to expect, or has left
+// the cluster in the meantime.
 func (m *member) logUncommitted(message string, err error) {
-	if !m.observePeers(m.topology()).QuorumIsGone {
+	if !m.hasLeft.Load() && !m.observePeers(m.topology()).QuorumIsGone {
 		m.logger.Warn(message, "error", err)
 	}
 }
