@@ -177,3 +177,32 @@ func TestShortLease_PauseDelaysSuccessorsOnlyBriefly(t *testing.T) {
 		c.expectSuccession(partition, partition, paused)
 	})
 }
+
+// A node that returns ends the wait of its successors only after its own job has returned.
+func TestShortLease_ReturningNodeWaitsForItsSlowJob(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const cleanUpTime = time.Second
+		var log workLog
+		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+			ck.RunOnPrimary("work", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
+				cleanedUp, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				context.AfterFunc(ctx, func() { time.AfterFunc(cleanUpTime, cancel) })
+				log.run(cleanedUp, ck.GetMyNodeID(), token.PartitionID)
+				return nil
+			})
+		}, withShortestLease)
+		time.Sleep(15 * time.Second) // The nodes become voters.
+		partition := c.partitionOf(c.keyOn(1)).ID
+		interrupted := len(log.list(partition)) - 1
+		c.Delay(1, 5*lease.MinDuration)
+		time.Sleep(5 * lease.MinDuration)
+		c.Heal()
+		time.Sleep(2 * cleanUpTime)
+
+		runs := log.list(partition)[interrupted:]
+		if len(runs) < 2 || runs[0].ended.IsZero() || runs[1].began.Before(runs[0].ended) {
+			t.Errorf("got the runs %+v, want a successor that begins after the first has returned", runs)
+		}
+	})
+}
