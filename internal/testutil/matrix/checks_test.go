@@ -157,6 +157,14 @@ func (w *world) expectNoFailedCall() {
 	}
 }
 
+// excuseInterruptedRequests forgets the calls that have failed so far, if a node's silence has outlasted the lease.
+// The leader cannot tell that from a lost host, and the failover ends the requests that run on the node.
+func (w *world) excuseInterruptedRequests(silence time.Duration) {
+	if w.feature.hasLongRequests && w.minLease != 0 && w.minLease < silence {
+		w.load.forgetFailedCalls()
+	}
+}
+
 // expectReportedOutage checks GET /failovers on nodes that have witnessed an outage from began until now. Each must
 // have an entry for it, and no entry may say that the partitions were served much sooner.
 func (w *world) expectReportedOutage(witnesses []int, began time.Time) {

@@ -232,6 +232,7 @@ func slowNode(w *world) {
 		time.Sleep(period - pause)
 	}
 	w.load.interval.Store(int64(usualInterval))
+	w.excuseInterruptedRequests(pause)
 	w.expectNoFailedCall()
 }
 
@@ -242,8 +243,10 @@ func distantNode(w *world) {
 	near := except(w.cluster.Running(), distant)[0]
 	w.load.interval.Store(int64(busyInterval))
 	w.begin("%s is 80 ms away", nodeID(distant))
-	w.cluster.Delay(distant, 80*time.Millisecond)
+	const delay = 80 * time.Millisecond
+	w.cluster.Delay(distant, delay)
 	w.pass(4 * time.Second)
+	w.excuseInterruptedRequests(delay) // The lease has grown since, so no later call may fail.
 	if w.feature.hasTables || w.feature.hasMachines {
 		verifyTables(w)
 		// A hookStore would abort the split, as the manual says: its writes wait more than 150 ms for that node.

@@ -35,7 +35,7 @@ var features = []feature{
 	{name: "jobs", hasHolders: true, declare: declareJobs, check: expectNoLoss},
 	{name: "locks", dataDirs: []string{tablesDir}, hasHolders: true, declare: declareLocks, check: verifyTables},
 	{name: "cache", declare: declareCache, check: checkCache},
-	{name: "routes", declare: declareRoutes, check: expectNoLoss},
+	{name: "routes", declare: declareRoutes, check: expectNoLoss, hasLongRequests: true},
 }
 
 // feature is a program that uses one feature of the library.
@@ -47,6 +47,8 @@ type feature struct {
 	dataDirs []string
 	// hasTables means that declare returns a *tablesApp, which the events for tables need.
 	hasTables bool
+	// hasLongRequests means that each failover interrupts some calls, which the program does not repeat.
+	hasLongRequests bool
 	// hasMachines means that declare returns a *machinesApp.
 	hasMachines bool
 	// hasHooks means that hooks keep the feature's data, and that the smaller release omits OnSplit.

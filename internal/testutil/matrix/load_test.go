@@ -52,9 +52,7 @@ type entry struct {
 // start begins the background calls. The result ends them, and waits for all calls.
 func (l *load) start() (stop func()) {
 	l.interval.Store(int64(usualInterval))
-	l.mu.Lock()
-	l.failures = nil
-	l.mu.Unlock()
+	l.forgetFailedCalls()
 	ctx, cancel := context.WithCancel(context.Background())
 	l.calls.Go(func() {
 		for wakeup.Sleep(ctx, time.Duration(l.interval.Load())) {
@@ -205,4 +203,10 @@ func (l *load) failedCalls() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failures
+}
+
+func (l *load) forgetFailedCalls() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failures = nil
 }

@@ -103,7 +103,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a job starts while its predecessor rides through",
-		edits:  []edit{{"internal/control/ownership/view.go", "w.Kind != topology.WorkloadRoute &&", "false &&"}},
+		edits:  []edit{{"internal/control/topology/straggler.go", "found && s.Delays(kind)", "found && false"}},
 		cell:   "jobs/hang-leader/3-nodes", symptom: "there are two holders",
 	},
 	{
