@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 func withShortestLease(_ int, o *clusterkit.Options) { o.Failover.MinLease = lease.MinDuration }
@@ -182,27 +183,24 @@ func TestShortLease_PauseDelaysSuccessorsOnlyBriefly(t *testing.T) {
 func TestShortLease_ReturningNodeWaitsForItsSlowJob(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const cleanUpTime = time.Second
-		var log workLog
 		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
-			ck.RunOnPrimary("work", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
-				cleanedUp, cancel := context.WithCancel(t.Context())
-				defer cancel()
-				context.AfterFunc(ctx, func() { time.AfterFunc(cleanUpTime, cancel) })
-				log.run(cleanedUp, ck.GetMyNodeID(), token.PartitionID)
+			ck.RunOnPrimary("work", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+				<-ctx.Done()
+				wakeup.Sleep(t.Context(), cleanUpTime)
 				return nil
 			})
 		}, withShortestLease)
 		time.Sleep(15 * time.Second) // The nodes become voters.
-		partition := c.partitionOf(c.keyOn(1)).ID
-		interrupted := len(log.list(partition)) - 1
 		c.Delay(1, 5*lease.MinDuration)
 		time.Sleep(5 * lease.MinDuration)
 		c.Heal()
-		time.Sleep(2 * cleanUpTime)
-
-		runs := log.list(partition)[interrupted:]
-		if len(runs) < 2 || runs[0].ended.IsZero() || runs[1].began.Before(runs[0].ended) {
-			t.Errorf("got the runs %+v, want a successor that begins after the first has returned", runs)
+		time.Sleep(cleanUpTime / 2)
+		if stragglers := raftState(c.Node(0)).Stragglers; len(stragglers) != 1 {
+			t.Errorf("got the stragglers %+v while the job cleans up, want its node", stragglers)
+		}
+		time.Sleep(cleanUpTime)
+		if stragglers := raftState(c.Node(0)).Stragglers; len(stragglers) != 0 {
+			t.Errorf("got the stragglers %+v after the job has returned", stragglers)
 		}
 	})
 }
