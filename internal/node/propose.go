@@ -82,7 +82,7 @@ func (m *member) proposeWithin(ctx context.Context, first time.Duration, cmds ..
 
 // awaitRetry waits before the next attempt of a proposal. It returns false if ctx is done first.
 //
-// Suppose that 100 nodes start together, and that the leader cannot admit them all at once. If each retried 50 times a
+// Suppose that 100 nodes start together, and that the leader needs seconds to admit them. If each retried 50 times a
 // second, the leader would do nothing but refuse them. The delay therefore doubles with each failure. A signal on
 // changed cuts it short, because a new leader or a new topology is what a failed proposal usually waits for.
 func awaitRetry(ctx context.Context, changed <-chan struct{}, failures int) bool {
