@@ -111,7 +111,9 @@ func TestSingletons_TokenRisesWhenAForgottenNameReturnsToAnotherHome(t *testing.
 	c.declare("billing")
 	old := c.topo.SingletonHome("billing")
 	old.Epoch += 100 // The role of this partition has moved often.
+	registration := c.topo.Node("a").StateIndex
 	c.restart()
+	c.apply(EndStraggler{Node: "a", Registration: registration})
 	if len(c.topo.Singletons) > 0 {
 		t.Fatalf("no node declares %v", c.topo.Singletons)
 	}
