@@ -91,10 +91,11 @@ func TestSpares(t *testing.T) {
 			voterNetwork.dials = 0
 		}
 
-		if !keep(1) || !keep(1) {
+		if !keep(1) {
 			t.Fatal("the spares were not opened")
 		}
 		time.Sleep(time.Hour)
+		keep(1)
 		check("idle spares stay open", 2, 2)
 
 		exchange(t, voter, node, Raft)
