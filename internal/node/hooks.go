@@ -40,9 +40,13 @@ func (n *Node) declareStorage() {
 	wasStateless := n.program.current() == topology.ProgramStateless
 	n.program.declare(topology.ProgramStateful)
 	n.Ownership.NotifySubscribers()
-	m, record := n.member.Load(), n.Topology().Node(n.config.NodeID)
+	m := n.member.Load()
+	if m == nil {
+		return // The first registration will list the storage.
+	}
+	record := m.topology().Node(m.record.ID)
 	isListedAsStateless := record != nil && record.Program == topology.ProgramStateless
-	if m == nil || (!wasStateless && !isListedAsStateless) {
+	if !wasStateless && !isListedAsStateless {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, declareStorageTimeout)
