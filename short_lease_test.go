@@ -68,7 +68,8 @@ func TestShortLease_WorkHasTimeToStop(t *testing.T) {
 	})
 }
 
-// interruptLeases delays all messages for several leases. No node can renew its lease then, and none is failed over.
+// interruptLeases delays all messages for several leases. No node can renew its lease then, but only the leader may
+// be failed over.
 // It calls inGap while node 1 has no lease.
 func (c workCluster) interruptLeases(inGap func()) {
 	const delay = 4 * lease.MinDuration
@@ -88,6 +89,10 @@ func (c workCluster) interruptLeases(inGap func()) {
 
 func TestShortLease_GapEndsNoWork(t *testing.T) {
 	runWithShortestLease(t, func(t *testing.T, c workCluster) {
+		// The gap may cost node 0 its leadership and its roles. The moves that balance them again would end work too.
+		if err := c.Node(0).Admin().PauseRebalancing(t.Context(), 0, "only the gap may end work"); err != nil {
+			t.Fatal(err)
+		}
 		c.startWork()
 		began := time.Now()
 		c.interruptLeases(func() {})

@@ -306,6 +306,7 @@ func TestOpen_RejectsCorruptDataDir(t *testing.T) {
 func TestPreamble_RejectsOtherCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, tuning{})
+		c.waitUntil("the leader's DataDir names its cluster", func() bool { return c.members[0].id.ClusterID() != "" })
 		m := newMember(t, c.net, "node-2")
 		id, err := beginRun(m.dir, m.name)
 		if err != nil {
