@@ -8,9 +8,9 @@ spec:
   # power failure. The default, OrderedReady, also works but is slower: kv-0 reports ready after a
   # delay, so that Kubernetes starts kv-1.
   podManagementPolicy: Parallel
-  selector: {matchLabels: {app: kv}}
+  selector: {matchLabels: {app: kv, color: blue}} # deploy/kubernetes-green is the other color
   template:
-    metadata: {labels: {app: kv}}
+    metadata: {labels: {app: kv, color: blue}}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -1,6 +1,7 @@
 // Package kubernetes tests deploy/kubernetes on a real control plane and kubelet, which lab.sh
-// builds and starts on this machine. Pods are updated, killed, evicted and deleted while a client
-// writes, and no acknowledged write may be lost. "make kubernetes" prepares the images and runs it.
+// builds and starts on this machine. Pods are updated, killed, evicted, scaled and replaced while
+// a client writes, and no acknowledged write may be lost. "make kubernetes" prepares the images and
+// runs it.
 package kubernetes
 
 import (
@@ -62,10 +63,11 @@ type lab struct {
 	names resolver
 }
 
-// bash prepares a script that can run clusterkit and kubectl.
+// bash prepares a script that can run clusterkit and kubectl. It runs in the lab's directory.
 func (l *lab) bash(ctx context.Context, script string, args ...string) *exec.Cmd {
 	//#nosec G204 -- the scripts are constants
 	cmd := exec.CommandContext(ctx, "bash", append([]string{"-c", script, "bash"}, args...)...)
+	cmd.Dir = l.dir
 	cmd.Env = append(os.Environ(), "K="+l.dir, "KUBECONFIG="+filepath.Join(l.dir, "pki", "kubeconfig"),
 		"PATH="+filepath.Join(l.dir, "image")+":"+os.Getenv("PATH"))
 	return cmd
@@ -139,23 +141,41 @@ spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: 
 ---
 `
 
-const overlay = `resources: [../../deploy/kubernetes, volumes.yaml]
+// volumeCount covers five blue pods, one of them again with a new claim, and three green pods.
+// Kubernetes does not reuse the volume of a deleted claim.
+const volumeCount = 5 + 1 + 3
+
+// overlay sets the image of the manifests in a directory of deploy.
+const overlay = `resources: [../../../deploy/%s]
 images: [{name: clusterkit-server-side, newName: test.local/server-side, newTag: "1"}]
 `
 
-// prepare creates the secrets and volumes that the manifests need, and a Kustomize overlay.
+// prepare creates the secrets and volumes that the manifests need, and the Kustomize overlays in the
+// directories blue and green.
 func (l *lab) prepare(ctx context.Context) error {
 	if out, err := l.bash(ctx, createSecrets).CombinedOutput(); err != nil {
 		return fmt.Errorf("create secrets: %w: %s", err, out)
 	}
 	var volumes []byte
-	for i := range 5 {
+	for i := range volumeCount {
 		path := filepath.Join(l.dir, "volumes", fmt.Sprint(i))
 		if err := errors.Join(os.MkdirAll(path, 0o700), os.Chown(path, 65532, 65532)); err != nil {
 			return err
 		}
 		volumes = fmt.Appendf(volumes, volumeManifest, i, path)
 	}
-	return errors.Join(os.WriteFile(filepath.Join(l.dir, "volumes.yaml"), volumes, 0o600),
-		os.WriteFile(filepath.Join(l.dir, "kustomization.yaml"), []byte(overlay), 0o600))
+	return errors.Join(
+		l.writeFile("volumes.yaml", volumes),
+		l.writeFile("blue/kustomization.yaml", fmt.Appendf(nil, overlay, "kubernetes")),
+		l.writeFile("green/kustomization.yaml", fmt.Appendf(nil, overlay, "kubernetes-green")),
+	)
+}
+
+// writeFile writes a file below the lab's directory.
+func (l *lab) writeFile(name string, content []byte) error {
+	path := filepath.Join(l.dir, name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(path, content, 0o600)
 }

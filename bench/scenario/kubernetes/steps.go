@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/internal/lab/check"
-	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
@@ -18,7 +16,7 @@ import (
 type step struct {
 	name string
 	do   func(context.Context, *lab) error
-	pods int // the number of ready pods afterwards
+	pods string // the names of the pods afterwards, sorted and separated by spaces
 }
 
 func kubectl(lines ...string) func(context.Context, *lab) error {
@@ -32,17 +30,38 @@ func kubectl(lines ...string) func(context.Context, *lab) error {
 	}
 }
 
+// leave returns the kubectl command with which the node in one pod makes another node leave.
+func leave(pod, node string) string {
+	return "exec " + pod + " -- /clusterkit leave " + node + " --addr=127.0.0.1:8080 --wait --timeout=2m"
+}
+
+const (
+	bluePods  = "kv-0 kv-1 kv-2"
+	greenPods = "kv-green-0 kv-green-1 kv-green-2"
+)
+
+// steps uses the commands of docs/kubernetes.md for scaling and for the blue/green deployment.
 var steps = []step{
 	{"rolling update", kubectl(
-		"rollout restart statefulset/kv", "rollout status statefulset/kv --timeout=3m"), 3},
-	{"kill one pod", kubectl("delete pod kv-1 --grace-period=0 --force"), 3},
-	{"evict two pods", evictTwo, 3},
-	{"delete two pods", kubectl("delete pod kv-0 kv-2"), 3},
-	{"scale up", kubectl("scale statefulset/kv --replicas=4"), 4},
-	{"scale down", kubectl(
-		"exec kv-0 -- /clusterkit leave kv-3 --addr=127.0.0.1:8080 --wait --timeout=2m",
-		"scale statefulset/kv --replicas=3"), 3},
-	{"kill all pods", kubectl("delete pod -l app=kv --grace-period=0 --force"), 3},
+		"rollout restart statefulset/kv", "rollout status statefulset/kv --timeout=3m"), bluePods},
+	{"kill one pod", kubectl("delete pod kv-1 --grace-period=0 --force"), bluePods},
+	{"evict two pods", evictTwo, bluePods},
+	{"delete two pods", kubectl("delete pod kv-0 kv-2"), bluePods},
+	{"scale out to five pods", kubectl("scale statefulset/kv --replicas=5"), bluePods + " kv-3 kv-4"},
+	{"scale in to three pods", kubectl(
+		leave("kv-0", "kv-4"), leave("kv-0", "kv-3"),
+		"scale statefulset/kv --replicas=3",
+		"delete pvc data-kv-3 data-kv-4"), bluePods},
+	{"reuse the name of a node that left", kubectl("scale statefulset/kv --replicas=4"), bluePods + " kv-3"},
+	{"kill all pods", kubectl("delete pod -l app=kv --grace-period=0 --force"), bluePods + " kv-3"},
+	{"start green", kubectl(
+		"apply -k green", "rollout status statefulset/kv-green --timeout=3m"), bluePods + " kv-3 " + greenPods},
+	{"retire blue", kubectl(
+		leave("kv-green-0", "kv-3"), leave("kv-green-0", "kv-2"),
+		leave("kv-green-0", "kv-1"), leave("kv-green-0", "kv-0"),
+		"delete statefulset/kv"), greenPods},
+	// The green pods get new addresses, and the nodes that formed the cluster no longer exist.
+	{"kill all green pods", kubectl("delete pod -l app=kv --grace-period=0 --force"), greenPods},
 }
 
 // evictTwo requests two evictions, as kubectl drain would. The disruption budget allows only one.
@@ -65,18 +84,18 @@ func evictTwo(ctx context.Context, l *lab) error {
 
 // runSteps forms a cluster, runs every step under writes, and reads the writes back.
 func (l *lab) runSteps(ctx context.Context, env *command.Env) error {
-	err := wait(ctx, "a Kubernetes node", time.Minute, func() bool {
-		out, err := l.kubectl(ctx, "get nodes -o name")
-		return err == nil && out != ""
+	err := wait(ctx, "a Kubernetes node", time.Minute, func() error {
+		_, err := l.kubectl(ctx, "get node node-a")
+		return err
 	})
 	if err != nil {
 		return err
 	}
 	start := time.Now()
-	if _, err := l.kubectl(ctx, "apply -k "+l.dir); err != nil {
+	if err := kubectl("apply -f volumes.yaml", "apply -k blue")(ctx, l); err != nil {
 		return err
 	}
-	if err := l.waitReady(ctx, 3, ""); err != nil {
+	if err := l.waitHealthy(ctx, bluePods, ""); err != nil {
 		return err
 	}
 	env.Report.AddDuration("kubernetes", report.Metric{Name: "form a cluster: duration"}, time.Since(start))
@@ -115,42 +134,14 @@ func (l *lab) runStep(ctx context.Context, s step, written *check.Acknowledged) 
 	if err := s.do(ctx, l); err != nil {
 		return err
 	}
-	if err := l.waitReady(ctx, s.pods, before); err != nil {
+	if err := l.waitHealthy(ctx, s.pods, before); err != nil {
 		return err
 	}
 	count := written.Len()
-	return wait(ctx, "writes to succeed", time.Minute, func() bool { return written.Len() > count+10 })
-}
-
-// podUIDs identifies the current set of pods.
-func (l *lab) podUIDs(ctx context.Context) string {
-	out, _ := l.kubectl(ctx, "get pods -l app=kv -o jsonpath={.items[*].metadata.uid}") // waitReady reports failures
-	return out
-}
-
-// waitReady waits until the given number of pods are ready, and their UIDs differ from before.
-func (l *lab) waitReady(ctx context.Context, pods int, before string) error {
-	const states = `{range.items[*]}{.metadata.deletionTimestamp}{.status.conditions[?(@.type=="Ready")].status}{"\n"}{end}`
-	err := wait(ctx, fmt.Sprintf("%d pods to be ready", pods), 3*time.Minute, func() bool {
-		out, err := l.kubectl(ctx, "get pods -l app=kv -o jsonpath="+states)
-		return err == nil && out == strings.TrimSpace(strings.Repeat("True\n", pods)) && l.podUIDs(ctx) != before
-	})
-	if err != nil {
-		logs, _ := l.kubectl(context.WithoutCancel(ctx), "logs -l app=kv --tail=5 --prefix")
-		state, _ := l.kubectl(context.WithoutCancel(ctx), "get pods -o wide")
-		err = fmt.Errorf("%w\n%s\n%s", err, state, logs)
-	}
-	return err
-}
-
-// wait polls more slowly than cluster.Poll, because most conditions start a kubectl process.
-func wait(ctx context.Context, description string, timeout time.Duration, condition func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for !condition() {
-		if err := cluster.Sleep(ctx, 200*time.Millisecond); err != nil {
-			return fmt.Errorf("waiting for %s: %w", description, err)
+	return wait(ctx, "writes to succeed", time.Minute, func() error {
+		if acknowledged := written.Len() - count; acknowledged < 10 {
+			return fmt.Errorf("only %d were acknowledged", acknowledged)
 		}
-	}
-	return nil
+		return nil
+	})
 }
