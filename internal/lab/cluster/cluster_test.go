@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -143,6 +144,35 @@ func TestViews_Predicates(t *testing.T) {
 		got := []bool{test.views.Agree(), test.views.Settled(), test.views.Replaced(b)}
 		if !slices.Equal(got, test.want) {
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
+		}
+	}
+}
+
+func TestViews_UnevenPrimariesAreBalancedOnlyIfTheyFollowLoad(t *testing.T) {
+	for name, test := range map[string]struct {
+		followsLoad int
+		replicas    []string
+		want        bool
+	}{
+		"by count":      {0, []string{"node-2"}, false},
+		"by load":       {1, []string{"node-2"}, true},
+		"uneven copies": {1, nil, false},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = fmt.Fprintln(w, "clusterkit_primaries_follow_load", test.followsLoad)
+		}))
+		t.Cleanup(server.Close)
+		n, err := NewNode(Spec{Dir: t.TempDir()}, 1)
+		must(t, err)
+		t.Cleanup(n.Close)
+		n.Ports[HTTP] = server.Listener.Addr().(*net.TCPAddr).Port
+
+		doc := &api.Document{}
+		doc.Cluster.Nodes = []api.NodeDocument{{ID: "node-1", Status: active}, {ID: "node-2", Status: active}}
+		partition := api.PartitionDocument{PrimaryNode: "node-1", ReplicaNodes: test.replicas}
+		doc.Cluster.PartitionMap.Partitions = map[string]api.PartitionDocument{"0": partition, "1": partition}
+		if got := (Views{n: doc}).isBalancedByCountOrLoad(t.Context()); got != test.want {
+			t.Errorf("%s: got %t, want %t", name, got, test.want)
 		}
 	}
 }

@@ -110,12 +110,42 @@ func Loads(doc *api.Document) (primaries, copies map[string]int) {
 
 // Balanced reports whether the Loads of any two nodes differ by at most one.
 func Balanced(doc *api.Document) bool {
-	even := func(load map[string]int) bool {
-		counts := slices.Collect(maps.Values(load))
-		return len(counts) > 0 && slices.Max(counts)-slices.Min(counts) <= 1
-	}
 	primaries, copies := Loads(doc)
-	return even(primaries) && even(copies)
+	return isEven(primaries) && isEven(copies)
+}
+
+func hasEvenCopies(doc *api.Document) bool {
+	_, copies := Loads(doc)
+	return isEven(copies)
+}
+
+func isEven(load map[string]int) bool {
+	counts := slices.Collect(maps.Values(load))
+	return len(counts) > 0 && slices.Max(counts)-slices.Min(counts) <= 1
+}
+
+// String gives the version of each node, and summarizes the newest topology. It explains why a wait has failed.
+func (v Views) String() string {
+	versions := make(map[string]uint64)
+	var newest *api.Document
+	for n, doc := range v {
+		if doc == nil {
+			continue
+		}
+		versions[n.ID] = doc.Cluster.Version
+		if newest == nil || doc.Cluster.Version > newest.Cluster.Version {
+			newest = doc
+		}
+	}
+	if newest == nil {
+		return "no node has responded"
+	}
+	states := make(map[string]int)
+	for _, p := range newest.Cluster.PartitionMap.Partitions {
+		states[p.State]++
+	}
+	primaries, copies := Loads(newest)
+	return fmt.Sprintf("versions %v, partitions %v, primaries %v, copies %v", versions, states, primaries, copies)
 }
 
 // Holders returns the sorted IDs of the nodes that hold each partition, including learners.
@@ -197,7 +227,7 @@ func (w *Watcher) Wait(ctx context.Context, description string, condition func(V
 		select {
 		case <-w.changed:
 		case <-ctx.Done():
-			return fmt.Errorf("waiting for %s: %w", description, ctx.Err())
+			return fmt.Errorf("waiting for %s: %w: %v", description, ctx.Err(), views)
 		}
 	}
 }
@@ -209,9 +239,12 @@ func (c *Cluster) Wait(ctx context.Context, description string, condition func(V
 	return w.Wait(ctx, description, condition)
 }
 
-// WaitSettled waits until the views of the running nodes are Settled.
+// WaitSettled waits until the views of the running nodes are Settled. If the leader has moved primaries because of
+// their load, their numbers may differ.
 func (c *Cluster) WaitSettled(ctx context.Context) error {
-	return c.Wait(ctx, "the cluster to settle", Views.Settled)
+	return c.Wait(ctx, "the cluster to settle", func(v Views) bool {
+		return v.Agree() && v.Healthy() && v.isBalancedByCountOrLoad(ctx)
+	})
 }
 
 // WaitRecovered is like WaitSettled, but accepts an unbalanced cluster while a node is marked as flapping. Such a node
@@ -219,8 +252,25 @@ func (c *Cluster) WaitSettled(ctx context.Context) error {
 func (c *Cluster) WaitRecovered(ctx context.Context) error {
 	return c.Wait(ctx, "the cluster to recover", func(v Views) bool {
 		// A new mark changes the topology's version, so the watcher evaluates this again.
-		return v.Agree() && v.Healthy() && (v.All(Balanced) || c.hasFlappingNode(ctx))
+		return v.Agree() && v.Healthy() && (v.isBalancedByCountOrLoad(ctx) || c.hasFlappingNode(ctx))
 	})
+}
+
+// isBalancedByCountOrLoad reports whether the copies are even, and the primaries are even or follow the load. The
+// metric for the latter comes from the topology, so it changes only with the version.
+func (v Views) isBalancedByCountOrLoad(ctx context.Context) bool {
+	if !v.All(hasEvenCopies) {
+		return false
+	}
+	if v.All(Balanced) {
+		return true
+	}
+	for n := range v {
+		if metrics, err := n.Metrics(ctx); err == nil {
+			return metrics["clusterkit_primaries_follow_load"] == 1
+		}
+	}
+	return false
 }
 
 // hasFlappingNode returns false if no node responds.
