@@ -28,6 +28,8 @@ func TestHeartbeats_TolerateLocalPause(t *testing.T) {
 	}
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestHeartbeats_TolerateLocalPause$")
 	child.Env = append(os.Environ(), childVariable+"=1")
+	// If the shell of a background run exits while a member of its process group is stopped, the group gets SIGHUP.
+	child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	stdin, err := child.StdinPipe()
 	expect(t, err, nil)
 	stdout, err := child.StdoutPipe()
