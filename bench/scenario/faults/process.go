@@ -22,13 +22,20 @@ func kill(t *trial, victims ...*cluster.Node) {
 	t.addSlowestWrite(t.Running()...)
 }
 
+// killTwo causes a mass failure, which pauses healing. Only a partition that has lost two of its three replicas may be
+// copied, to one node, because it refuses writes until then.
 func killTwo(t *trial) {
 	before := cluster.Holders(t.topology())
-	kill(t, t.leader(), t.follower())
+	leader, follower := t.leader(), t.follower()
+	kill(t, leader, follower)
 	for partition, holders := range cluster.Holders(t.topology()) {
-		for _, id := range holders {
-			t.require(slices.Contains(before[partition], id), "%s was copied to %s after a mass failure", partition, id)
+		allowed := 0
+		if slices.Contains(before[partition], leader.ID) && slices.Contains(before[partition], follower.ID) {
+			allowed = 1
 		}
+		added := slices.DeleteFunc(holders, func(id string) bool { return slices.Contains(before[partition], id) })
+		t.require(len(added) <= allowed, "%s was copied to %v after a mass failure, want at most %d copies",
+			partition, added, allowed)
 	}
 	waitForTraffic(t)
 }

@@ -123,7 +123,8 @@ func verdict(failures map[string]error, caughtBy string) error {
 }
 
 // prepareCluster provides a cluster in which every node is a voter. A node regains its vote only
-// some time after a wipe or a long isolation.
+// some time after a wipe or a long isolation. Outside the soak the cluster is also balanced, because
+// moves that the previous scenario has caused would count against this one's limit of epochs.
 func (r *runner) prepareCluster(ctx context.Context, s scenario) error {
 	worn := r.uses >= scenariosPerCluster && !r.reuseForever
 	if r.deployment == nil || worn || s.exclusive || cluster.Of(r.deployment).Spec.TLS != s.tls {
@@ -136,7 +137,14 @@ func (r *runner) prepareCluster(ctx context.Context, s scenario) error {
 	// Each new leader starts that time again.
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
-	return cluster.Of(r.deployment).WaitVoters(ctx, nodeCount)
+	c := cluster.Of(r.deployment)
+	if err := c.WaitVoters(ctx, nodeCount); err != nil {
+		return err
+	}
+	if r.uses == 1 || r.reuseForever {
+		return nil
+	}
+	return c.WaitSettled(ctx)
 }
 
 func (r *runner) startCluster(ctx context.Context, s scenario) (err error) {
