@@ -37,7 +37,7 @@ type bankBackup struct {
 	committed int
 }
 
-// startBackupLoad starts the backups. The caller must call verify or load.Stop.
+// startBackupLoad starts the backups. The caller must call finish or load.Stop.
 func startBackupLoad(
 	ctx context.Context, t *command.Trial, bank *check.Bank, client cluster.Client,
 ) (*backupLoad, error) {
@@ -55,13 +55,13 @@ func startBackupLoad(
 		if len(nodes) == 0 {
 			return errors.New("no node is running")
 		}
-		return b.take(ctx, nodes[op.Rand.IntN(len(nodes))], op.Sequence)
+		return b.take(ctx, nodes[op.Rand.IntN(len(nodes))], fmt.Sprint("backup-", op.Sequence))
 	})
 	return b, nil
 }
 
-func (b *backupLoad) take(ctx context.Context, node *cluster.Node, number int) error {
-	backup := bankBackup{path: filepath.Join(b.dir, fmt.Sprint("backup-", number)), committed: b.bank.Committed()}
+func (b *backupLoad) take(ctx context.Context, node *cluster.Node, name string) error {
+	backup := bankBackup{path: filepath.Join(b.dir, name), committed: b.bank.Committed()}
 	start := time.Now()
 	if err := node.Backup(ctx, backup.path); err != nil {
 		return errors.Join(err, os.Remove(backup.path))
@@ -77,18 +77,25 @@ func (b *backupLoad) take(ctx context.Context, node *cluster.Node, number int) e
 	return os.Remove(fastest.path)
 }
 
-// verify stops the load, restores the backups and audits them. After an error the files stay.
-// A backup may fail, because a fault can hit the node that the CLI uses.
-func (b *backupLoad) verify(ctx context.Context, t *command.Trial) error {
+// finish stops the load, and takes a last backup from the recovered cluster. Only that one must succeed: a fault can
+// hit the node that the CLI uses, and a round of blackouts may leave no gap that is long enough for a backup.
+func (b *backupLoad) finish(ctx context.Context, t *command.Trial) error {
 	result := b.load.Stop()
 	t.AddCost("backups per history", "ops", float64(result.Succeeded().Count()))
 	t.AddCost("failed backups per history", "ops", float64(result.Failed().Count()))
 	for _, failed := range result.Failed().Samples {
 		t.Logf("a backup failed: %v", failed.Err)
 	}
-	if len(b.slowest) == 0 {
-		return fmt.Errorf("%w: no backups", errFewOperations)
+	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
+	defer cancel()
+	if err := b.take(ctx, t.Cluster.Running()[0], "backup-last"); err != nil {
+		return fmt.Errorf("the backup after the recovery: %w", err)
 	}
+	return nil
+}
+
+// verify restores the slowest backups, and audits them. It must follow finish. After an error the files stay.
+func (b *backupLoad) verify(ctx context.Context, t *command.Trial) error {
 	spec := cluster.Spec{Nodes: 1, Replicas: 1, Partitions: 4, Network: t.Cluster.Spec.Network}
 	for _, backup := range b.slowest {
 		err := t.WithClient(ctx, t.System, spec, func(ctx context.Context, empty *command.Trial) error {

@@ -87,6 +87,9 @@ func (m *multiKeyLoad) stop() {
 // verify stops the load, reads the final state of the recovered cluster, and returns all violations.
 func (m *multiKeyLoad) verify(ctx context.Context, t *command.Trial) error {
 	var errs []error
+	if m.backups != nil { // The transfers must still be running during the last backup.
+		errs = append(errs, m.backups.finish(ctx, t))
+	}
 	succeeded := m.load.Stop().Succeeded()
 	for _, label := range []string{"scans", "audits", "transfers", "watched writes"} {
 		count := succeeded.Where(func(s workload.Sample) bool { return s.Label == label }).Count()
