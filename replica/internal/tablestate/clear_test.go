@@ -8,6 +8,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv/kvtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -120,6 +122,32 @@ func TestDrop_LeavesOnlyTheAppliedState(t *testing.T) {
 		t.Errorf("got the state %+v, %v in the store %q", decoded, err, n.disk.Store)
 	}
 	golden.Binary(t, "testdata/v1-drop.golden", append(slices.Clone(n.disk.Log), state)...)
+}
+
+// The command log of a state machine follows the expiry index in its bucket. A purge once sought back to the index
+// from there, and so read the same page forever.
+func TestPurge_PassesKeysOfEveryOtherKind(t *testing.T) {
+	for kind := byte(format.KindState); kind < format.KindEnd; kind++ {
+		if kind == format.KindExpiry {
+			continue
+		}
+		dropped := append(format.AppendKeyPrefix(nil, 1, format.KindData), format.QualifiedName("t", "a")...)
+		store := kvtest.Store{}
+		store.Set(format.AppendKeyPrefix(nil, 0, kind), nil)
+		store.Set(format.ExpiryKey(dropped, 1), nil)
+		page := &purgeLookup{
+			span:     kv.Span{Start: format.AppendKeyPrefix(nil, 0, 0), End: format.AppendKeyPrefix(nil, 1, format.KindEnd)},
+			drops:    dropSet{byName: map[string]uint64{"t": 1}},
+			maxBytes: 1 << 20,
+			resume:   format.AppendKeyPrefix(nil, 0, 0),
+		}
+		if err := kv.WithIterator(store, page.span, page.run); err != nil {
+			t.Fatal(err)
+		}
+		if page.resume != nil || len(page.found) != 1 {
+			t.Fatalf("kind %d: found %d keys, and continues at %q; want 1, and the end", kind, len(page.found), page.resume)
+		}
+	}
 }
 
 func TestDrop_DelaysAnExportUntilTheKeysAreDeleted(t *testing.T) {

@@ -79,8 +79,7 @@ func (l *purgeLookup) run(iterator kv.Iterator) error {
 		}
 		key, deadline, inIndex := format.ParseExpiryKey(iterator.Key())
 		if !inIndex {
-			// The index is the last part of a bucket.
-			valid = iterator.SeekGE(format.AppendKeyPrefix(nil, format.OrdinalOf(iterator.Key()), format.KindExpiry))
+			valid = iterator.SeekGE(format.NextKind(iterator.Key()))
 			continue
 		}
 		if l.drops.byName[string(format.OwnerOf(key))] > l.after {
