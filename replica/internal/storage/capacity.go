@@ -1,6 +1,10 @@
 package storage
 
-import "github.com/skshohagmiah/clusterkit/replica/internal/kv"
+import (
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+)
 
 // DataCapacity returns how many bytes of data the store could hold without being Full. reclaimable is the size of the
 // caller's files on the same disk that give way to data. The store's own files count as available, so writes,
@@ -55,6 +59,16 @@ func (db *DB) SpanBytes(span kv.Span) (int64, error) {
 		return 0, err
 	}
 	defer db.calls.Done()
-	size, err := db.pebble.EstimateDiskUsage(span.Start, span.End)
-	return byteCount(size), err
+	// EstimateDiskUsage of pebble v2.1.7 has a data race; see findings/pebble-disk-usage-races.sh.
+	levels, err := db.pebble.SSTables(pebble.WithKeyRangeFilter(span.Start, span.End), pebble.WithApproximateSpanBytes())
+	if err != nil {
+		return 0, err
+	}
+	var size uint64
+	for _, level := range levels {
+		for i := range level {
+			size += level[i].ApproximateSpanBytes
+		}
+	}
+	return byteCount(size), nil
 }
