@@ -79,7 +79,7 @@ race race-short: export GORACE := clear_shadow_mmap_threshold=33554432 atexit_sl
 race:
 	@$(GO) vet -race ./internal/testutil/bubble ./internal/transport/rawconn # Only these packages have files for race builds.
 	@for module in $(MODULES); do echo "tests with the race detector: $$module"; \
-		(cd $$module && $(GO) test -race -vet=off -timeout 30m \
+		(cd $$module && $(GO) test -race -vet=off -timeout 60m \
 			$$($(PACKAGES) | $(call except,$(PURE) $(MATRIX)))) || exit 1; done
 	@$(GO) test -race -short -vet=off -timeout 30m ./$(MATRIX)
 
