@@ -123,8 +123,10 @@ func verdict(failures map[string]error, caughtBy string) error {
 }
 
 // prepareCluster provides a cluster in which every node is a voter. A node regains its vote only
-// some time after a wipe or a long isolation. Outside the soak the cluster is also balanced, because
-// moves that the previous scenario has caused would count against this one's limit of epochs.
+// some time after a wipe or a long isolation.
+//
+// A limit of epochs must count only the moves that the scenario's own fault causes. Outside the soak, which has no
+// such limit, the cluster is therefore balanced first, and ignores the load of the clients' few keys.
 func (r *runner) prepareCluster(ctx context.Context, s scenario) error {
 	worn := r.uses >= scenariosPerCluster && !r.reuseForever
 	if r.deployment == nil || worn || s.exclusive || cluster.Of(r.deployment).Spec.TLS != s.tls {
@@ -141,8 +143,11 @@ func (r *runner) prepareCluster(ctx context.Context, s scenario) error {
 	if err := c.WaitVoters(ctx, nodeCount); err != nil {
 		return err
 	}
-	if r.uses == 1 || r.reuseForever {
+	if r.reuseForever {
 		return nil
+	}
+	if r.uses == 1 {
+		return c.Post(ctx, "/settings", map[string]string{"balance_by": "count"})
 	}
 	return c.WaitSettled(ctx)
 }
