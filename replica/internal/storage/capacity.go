@@ -60,7 +60,8 @@ func (db *DB) SpanBytes(span kv.Span) (int64, error) {
 	}
 	defer db.calls.Done()
 	// EstimateDiskUsage of pebble v2.1.7 has a data race; see findings/pebble-disk-usage-races.sh.
-	levels, err := db.pebble.SSTables(pebble.WithKeyRangeFilter(span.Start, span.End), pebble.WithApproximateSpanBytes())
+	inSpan := pebble.WithKeyRangeFilter(span.Start, span.End)
+	levels, err := db.pebble.SSTables(inSpan, pebble.WithApproximateSpanBytes())
 	if err != nil {
 		return 0, err
 	}

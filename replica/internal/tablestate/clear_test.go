@@ -127,6 +127,7 @@ func TestDrop_LeavesOnlyTheAppliedState(t *testing.T) {
 // The command log of a state machine follows the expiry index in its bucket. A purge once sought back to the index
 // from there, and so read the same page forever.
 func TestPurge_PassesKeysOfEveryOtherKind(t *testing.T) {
+	twoBuckets := kv.Span{Start: format.AppendKeyPrefix(nil, 0, 0), End: format.AppendKeyPrefix(nil, 2, 0)}
 	for kind := byte(format.KindState); kind < format.KindEnd; kind++ {
 		if kind == format.KindExpiry {
 			continue
@@ -136,16 +137,16 @@ func TestPurge_PassesKeysOfEveryOtherKind(t *testing.T) {
 		store.Set(format.AppendKeyPrefix(nil, 0, kind), nil)
 		store.Set(format.ExpiryKey(dropped, 1), nil)
 		page := &purgeLookup{
-			span:     kv.Span{Start: format.AppendKeyPrefix(nil, 0, 0), End: format.AppendKeyPrefix(nil, 1, format.KindEnd)},
+			span:     twoBuckets,
 			drops:    dropSet{byName: map[string]uint64{"t": 1}},
 			maxBytes: 1 << 20,
-			resume:   format.AppendKeyPrefix(nil, 0, 0),
+			resume:   twoBuckets.Start,
 		}
 		if err := kv.WithIterator(store, page.span, page.run); err != nil {
 			t.Fatal(err)
 		}
 		if page.resume != nil || len(page.found) != 1 {
-			t.Fatalf("kind %d: found %d keys, and continues at %q; want 1, and the end", kind, len(page.found), page.resume)
+			t.Fatalf("kind %d: %d keys, resumes at %q; want 1 key and the end", kind, len(page.found), page.resume)
 		}
 	}
 }
