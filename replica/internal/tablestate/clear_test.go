@@ -1,6 +1,7 @@
 package tablestate
 
 import (
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -148,6 +149,28 @@ func TestPurge_PassesKeysOfEveryOtherKind(t *testing.T) {
 		if page.resume != nil || len(page.found) != 1 {
 			t.Fatalf("kind %d: %d keys, resumes at %q; want 1 key and the end", kind, len(page.found), page.resume)
 		}
+	}
+}
+
+// A learner applies the last changes of a dropped machine and its clear in one batch. A new machine of the same name
+// must not take them for its own, so the event that voids them has to come last.
+func TestDrop_VoidsTheLogEventsOfItsBatch(t *testing.T) {
+	n := newSampleNode(t)
+	p := n.partitions[0]
+	before := *p.Applied()
+	command := writeRequest(protocol.Call{ID: protocol.CallID{3}})
+	command.Write.Log = protocol.LogChange{Kind: protocol.LogCommand, Data: []byte("deposit")}
+	n.submit(command)
+	n.drop("t")
+	n.must(n.settle())
+
+	n.hasMachines = true
+	batch := p.Log().Entries(before.Index, p.Applied().Index, math.MaxInt)
+	listener{n.Evaluator}.EntriesApplied(p.Partition, batch, before)
+
+	events := n.Evaluator.TakeEffects().LogEvents
+	if len(events) != 2 || events[0].Replaced || !events[1].Replaced {
+		t.Errorf("got the events %+v, want the command and then a replacement", events)
 	}
 }
 

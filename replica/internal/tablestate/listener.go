@@ -48,13 +48,13 @@ func (l listener) DataReplaced(replica *replication.Partition) {
 
 func (l listener) EntriesApplied(replica *replication.Partition, entries []replog.Entry, before format.AppliedState) {
 	p := l.of(replica)
+	p.reportLogChanges(entries)
 	if p.Applied().ClearedDrop != before.ClearedDrop {
 		p.history.ObserveClears(entries)
 		p.discardRows()
-		p.reportReplacedLogs()
+		p.reportReplacedLogs() // It must follow the changes, because some of them may be to a dropped log.
 	}
 	p.applyToCache(entries)
-	p.reportLogChanges(entries)
 	p.mayHaveRevealedBatch = false
 	if p.IsOpenPrimary() {
 		p.handleApplied(entries)
