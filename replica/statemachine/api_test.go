@@ -3,8 +3,9 @@ package statemachine_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -326,8 +327,22 @@ func TestVolatileNodes_KeepTheStateWhileOneRuns(t *testing.T) {
 // echo returns its command, so that a test can choose a result.
 type echo struct{ last uint64 }
 
-func (e *echo) Applied() (uint64, error) { return e.last, nil }
-func (e *echo) Close() error             { return nil }
+const echoFile = "last"
+
+func openEcho(dir string) (*echo, error) {
+	saved, err := os.ReadFile(filepath.Join(dir, echoFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return &echo{}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	last, err := strconv.ParseUint(string(saved), 10, 64)
+	return &echo{last: last}, err
+}
+
+func (e *echo) Applied() (uint64, error)      { return e.last, nil }
+func (e *echo) Close() error                  { return nil }
+func (e *echo) Prune(func(string) bool) error { return nil }
 
 func (e *echo) Apply(command statemachine.Command[int]) ([]byte, error) {
 	e.last = command.Index
@@ -335,14 +350,15 @@ func (e *echo) Apply(command statemachine.Command[int]) ([]byte, error) {
 }
 
 func (e *echo) Snapshot() func(string) error {
-	return func(string) error { return fmt.Errorf("the test is too short for a snapshot: %w", os.ErrInvalid) }
+	last := strconv.AppendUint(nil, e.last, 10)
+	return func(dir string) error { return os.WriteFile(filepath.Join(dir, echoFile), last, 0o600) }
 }
 
 func TestPropose_ReportsAResultThatIsTooLarge(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		set := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *statemachine.Set[*echo, int, []byte] {
-			return statemachine.New(node, "echo", func(string) (*echo, error) { return &echo{}, nil })
+			return statemachine.New(node, "echo", openEcho)
 		}).App(0)
 		if _, err := set.Propose(t.Context(), "a", 1<<20+1); !errors.Is(err, replica.ErrAlreadyApplied) {
 			t.Errorf("got %v, want ErrAlreadyApplied", err)

@@ -6,7 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
 func TestFailover_AppliesEachCommandOnce(t *testing.T) {
@@ -118,6 +122,35 @@ func TestLostDirectory_IsCopiedAgain(t *testing.T) {
 		c.Restart(0, 1, 2)
 		c.addToAll(1)
 		c.check()
+	})
+}
+
+// A result above 4 KiB is only in the replicas' memory, like one whose primary has died before it could store it.
+func TestSplit_HandsTheRecentResultsToTheChildren(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		const resultBytes = 5 << 10
+		c := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *statemachine.Set[*echo, int, []byte] {
+			return statemachine.New(node, "echo", openEcho)
+		})
+		once := statemachine.WithIdempotencyKey("order-1")
+		proposeToAll := func() {
+			t.Helper()
+			for i := range keyCount {
+				result, err := c.App(0).Propose(t.Context(), keyName(i), resultBytes, once)
+				if len(result) != resultBytes || err != nil {
+					t.Errorf("%s: got %d bytes, %v; want %d", keyName(i), len(result), err, resultBytes)
+				}
+			}
+		}
+		proposeToAll()
+		for range 2 {
+			count := 2 * len(c.Node(0).Snapshot().Partitions)
+			if err := c.Node(0).Admin().SplitPartitions(t.Context(), count); err != nil {
+				t.Fatal(err)
+			}
+		}
+		proposeToAll()
 	})
 }
 

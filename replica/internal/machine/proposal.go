@@ -305,6 +305,11 @@ func (r *recentResults) add(index uint64, result Result, now time.Time) {
 	r.bytes += resultOverhead + len(result.Value)
 }
 
+// clone returns a copy that shares only the values, which nobody modifies.
+func (r *recentResults) clone() recentResults {
+	return recentResults{results: slices.Clone(r.results), bytes: r.bytes}
+}
+
 func (r *recentResults) prune(now time.Time) {
 	for len(r.results) > 0 {
 		age := now.Sub(r.results[0].at)

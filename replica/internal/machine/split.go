@@ -20,7 +20,8 @@ import (
 //
 //  1. The applier of partition 3 applies the log up to 900. Each command has the number of partitions, so it finds that
 //     place even in a replay.
-//  2. It saves a snapshot into the directory split-19, which the applier of partition 19 takes over.
+//  2. It saves a snapshot into the directory split-19, which the applier of partition 19 takes over. That also
+//     copies the recent results, so that it can answer a repeated call.
 //  3. It makes its own state durable, and records in its manifest that there are 32 partitions.
 //  4. Both call Prune, and make the result durable.
 //
@@ -152,8 +153,22 @@ func (a *applier) adoptHandoff() (bool, error) {
 	if err := fsutil.Rename(path, a.dir.Path()); err != nil {
 		return false, err
 	}
+	a.inheritResults()
 	a.dir = nil
 	return true, a.loadDir()
+}
+
+// inheritResults copies the parent's recent results, because a call that the parent has applied may be repeated here.
+// Those from after the split are dropped when the state is opened.
+func (r *replica) inheritResults() {
+	parent, _ := r.parent()
+	if parent == nil {
+		return
+	}
+	parent.mu.Lock()
+	results := parent.results.clone()
+	parent.mu.Unlock()
+	r.update(func() { r.results = results })
 }
 
 // partitions returns statedir.State.Partitions, or 0 if the replica has no state.
@@ -163,17 +178,23 @@ func (r *replica) partitions() int {
 	return r.state.Partitions
 }
 
-// splittingParent returns the local replica that is going to hand this one its first state, or nil.
-func (r *replica) splittingParent() *replica {
-	if r.partition < r.machine.roots || !r.machine.isDeclared() {
-		return nil
+// parent returns the local replica of the partition whose split has created this one, or nil. count is the number of
+// partitions before that split.
+func (r *replica) parent() (parent *replica, count int) {
+	if r.partition < r.machine.roots {
+		return nil, 0
 	}
-	count := r.machine.roots
+	count = r.machine.roots
 	for 2*count <= r.partition {
 		count *= 2
 	}
-	parent := r.manager.replicaOf(r.machine.record, r.partition-count)
-	if parent == nil {
+	return r.manager.replicaOf(r.machine.record, r.partition-count), count
+}
+
+// splittingParent returns the local replica that is going to hand this one its first state, or nil.
+func (r *replica) splittingParent() *replica {
+	parent, count := r.parent()
+	if parent == nil || !r.machine.isDeclared() {
 		return nil
 	}
 	parent.mu.Lock()
