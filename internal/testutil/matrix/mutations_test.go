@@ -158,7 +158,7 @@ var mutations = []mutation{
 			{"internal/node/status.go", "len(health.Disconnected) > 0", "false"},
 			{"hooks/events.go", "len(h.ServiceProblems) > 0:", "false:"},
 		},
-		cell: "tables/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",
+		cell: "routes/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",
 	},
 	{
 		defect: "a trim ignores what a follower has synced",

@@ -55,6 +55,10 @@ func restartsUnderSkew(w *world) {
 	killed(theLeader)(w)
 	w.expectBalanceByLoad(hot)
 
+	// The leader keeps its estimate this time, so a follower that had only idle partitions returns to no role.
+	w.restartInTurn(w.followers()...)
+	w.settle()
+
 	cool()
 	w.awaitEvenCounts()
 }
