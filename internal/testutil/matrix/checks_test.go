@@ -185,7 +185,7 @@ func (w *world) expectReportedOutage(witnesses []int, began time.Time) {
 			w.must("list the failovers", w.request(i, http.MethodGet, "/failovers", nil, &list))
 			missing := fmt.Errorf("calls failed for %v, but there is no entry", outage)
 			for _, f := range list.Failovers {
-				if f.At.Before(began.Truncate(time.Second)) {
+				if f.At.Before(began) {
 					continue // It belongs to an earlier event.
 				}
 				if f.Served < (outage - reportTolerance).Seconds() {
