@@ -127,6 +127,29 @@ func TestPromote_DiscardsTheCommandThatNoReplicaCanApply(t *testing.T) {
 	})
 }
 
+// The idempotency key follows its key into a child, whose log has never had the command.
+func TestPromote_StillReportsTheDiscardAfterSplits(t *testing.T) {
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		keys := make([]string, 6)
+		for i := range keys {
+			keys[i] = keyName(i)
+			c.poison(keys[i])
+			c.promote(keys[i])
+			c.addToAll(1)
+			c.check()
+		}
+		for _, count := range []int{8, 16} {
+			c.succeed(c.Node(0).Admin().SplitPartitions(t.Context(), count))
+			for _, key := range keys {
+				if err := c.proposePoison(key); !errors.Is(err, statemachine.ErrDiscarded) {
+					t.Errorf("the repetition in %s returned %v, want ErrDiscarded", c.partitionOf(key).ID, err)
+				}
+			}
+		}
+		c.check()
+	})
+}
+
 func TestHang_MovesThePrimaryRoleAndEndsByItself(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)

@@ -1,8 +1,12 @@
 package statemachine_test
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -152,6 +156,70 @@ func TestSplit_HandsTheRecentResultsToTheChildren(t *testing.T) {
 		}
 		proposeToAll()
 	})
+}
+
+// After a split, a parent and its child issue the same indexes. Node 2 divides its state only when both have gone on,
+// and the child then needs a snapshot. It must not take the parent's later results for its own.
+func TestSplit_ThatIsLateHandsOverNoLaterResult(t *testing.T) {
+	const late, parents, repeated = 2, 4, 10
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		failSaves := func(fails func(node string) bool) {
+			c.beforeSave.Store(new(func(node string, _ *counterState) error {
+				if fails(node) {
+					return errors.New("the disk is full")
+				}
+				return nil
+			}))
+		}
+		c.addToAll(2)
+		failSaves(func(node string) bool { return node == nodeID(late) })
+		c.succeed(c.Node(0).Admin().SplitPartitions(t.Context(), 2*parents))
+		c.Kill(late)
+
+		keys := make([]string, 2*parents)
+		for i := 0; slices.Contains(keys, ""); i++ {
+			key := fmt.Sprint("repeated-", i)
+			keys[c.partitionOf(key).Index] = key
+		}
+		// The amounts differ, so that the results of two partitions are never equal.
+		amountOf := func(partition int) int64 { return int64(1000 + partition) }
+		propose := func(partition, number int) (int64, error) {
+			once := statemachine.WithIdempotencyKey(fmt.Sprint("order-", number))
+			return c.App(0).Propose(t.Context(), keys[partition], add{Amount: amountOf(partition)}, once)
+		}
+		for number := range repeated {
+			for partition := range keys {
+				must(propose(partition, number))
+			}
+		}
+		for _, key := range keys[parents:] {
+			c.await("the child has trimmed its log", func() bool {
+				must(c.App(0).Propose(t.Context(), key, add{Note: strings.Repeat("x", 200)}))
+				return c.status(0, c.partitionOf(key).Index).Floor != 0
+			})
+		}
+
+		// The first copy fails, so the child takes the handoff before it gets a snapshot.
+		until := time.Now().Add(3 * time.Second)
+		failSaves(func(node string) bool { return node != nodeID(late) && time.Now().Before(until) })
+		c.Restart(late)
+		c.check()
+		for partition := parents; partition < len(keys); partition++ {
+			c.await("the late node is the primary", func() bool {
+				p := c.partitionOf(keys[partition])
+				if p.Primary != nodeID(late) && p.Move == nil {
+					_ = c.Node(0).Admin().MovePartition(t.Context(), p.ID, p.Primary, nodeID(late)) // await repeats it.
+				}
+				return p.Primary == nodeID(late)
+			})
+			for number := range repeated {
+				want := int64(number+1) * amountOf(partition)
+				if got, err := propose(partition, number); got != want || err != nil {
+					t.Errorf("partition %d, call %d: got %d, %v; want %d", partition, number, got, err, want)
+				}
+			}
+		}
+	}, smallLog)
 }
 
 func TestSplit_DividesTheStateWithoutCopies(t *testing.T) {

@@ -90,6 +90,8 @@ func ApplyEntry(w kv.Writer, span kv.Span, data []byte) error {
 			if keys := span.Intersect(kv.Span{Start: c.Key, End: c.value}); !keys.IsEmpty() {
 				kv.DeleteRangeLazily(w, keys)
 			}
+		case c.ConcernsCommandLog() && c.IsDiscard():
+			setInEveryBucket(w, span, c)
 		case !span.Contains(c.Key):
 			// The entry precedes a split, and the key belongs to the other child.
 		case c.Kind == ChangePut:
@@ -99,6 +101,17 @@ func ApplyEntry(w kv.Writer, span kv.Span, data []byte) error {
 		}
 	}
 	return r.Err()
+}
+
+// setInEveryBucket applies a put once for each bucket of a span, so that every child of a later split has the key.
+func setInEveryBucket(w kv.Writer, span kv.Span, put Change) {
+	first, last := OrdinalsOf(span)
+	for ordinal := first; ordinal <= last; ordinal++ {
+		key := append(AppendKeyPrefix(nil, ordinal, put.Key[OrdinalBytes]), put.Key[KeyPrefixBytes:]...)
+		if span.Contains(key) {
+			w.Set(key, put.value)
+		}
+	}
 }
 
 // clearTable deletes the records, the remembered calls and the CommandLog that a table has in a span.

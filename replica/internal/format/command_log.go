@@ -31,7 +31,8 @@ const (
 // The index of a command is the revision of its entry. Indexes therefore have gaps, but a failover never issues one
 // again, so an index alone identifies the whole history up to it. Raft needs a term for that.
 //
-// The log is in the first bucket of its partition. A split leaves it to the child with the parent's index.
+// The log is in the first bucket of its partition. A split leaves it to the child with the parent's index. Only
+// the record of a discard is in every bucket, because a discarded call may be repeated in either child.
 type CommandLog struct {
 	prefix []byte
 	// partitions is Layout.Partitions.

@@ -153,14 +153,19 @@ func (a *applier) adoptHandoff() (bool, error) {
 	if err := fsutil.Rename(path, a.dir.Path()); err != nil {
 		return false, err
 	}
-	a.inheritResults()
 	a.dir = nil
-	return true, a.loadDir()
+	if err := a.loadDir(); err != nil {
+		return true, err
+	}
+	if manifest := a.dir.Manifest(); manifest != nil {
+		a.inheritResults(manifest.Origin)
+	}
+	return true, nil
 }
 
 // inheritResults copies the parent's recent results, because a call that the parent has applied may be repeated here.
-// Those from after the split are dropped when the state is opened.
-func (r *replica) inheritResults() {
+// origin is the parent's last command before the split. Later indexes mean different commands in the two partitions.
+func (r *replica) inheritResults(origin uint64) {
 	parent, _ := r.parent()
 	if parent == nil {
 		return
@@ -168,6 +173,7 @@ func (r *replica) inheritResults() {
 	parent.mu.Lock()
 	results := parent.results.clone()
 	parent.mu.Unlock()
+	results.forgetAfter(origin)
 	r.update(func() { r.results = results })
 }
 
