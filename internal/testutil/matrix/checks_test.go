@@ -50,14 +50,11 @@ func (w *world) settle() {
 
 func (w *world) checkSettled() error {
 	t := w.topology()
+	if err := w.checkUpToDate(t); err != nil {
+		return err
+	}
 	var serving []string
 	for _, i := range w.cluster.Running() {
-		if err := w.checkReady(i); err != nil {
-			return err
-		}
-		if w.cluster.Node(i).Snapshot().Version != t.Version || !t.Active(nodeID(i)) {
-			return fmt.Errorf("%s is not active in the newest topology", nodeID(i))
-		}
 		if t.Node(nodeID(i)).Intent == topology.IntentNone {
 			serving = append(serving, nodeID(i))
 		}
@@ -76,6 +73,19 @@ func (w *world) checkSettled() error {
 		return fmt.Errorf("%d moves remain", len(plan.Moves))
 	}
 	return err
+}
+
+// checkUpToDate returns nil if every running node is ready, has the topology t, and is active in it.
+func (w *world) checkUpToDate(t *clusterkit.Topology) error {
+	for _, i := range w.cluster.Running() {
+		if err := w.checkReady(i); err != nil {
+			return err
+		}
+		if w.cluster.Node(i).Snapshot().Version != t.Version || !t.Active(nodeID(i)) {
+			return fmt.Errorf("%s is not active in the newest topology", nodeID(i))
+		}
+	}
+	return nil
 }
 
 // checkReady returns nil if GET /ready of a node would succeed.

@@ -96,7 +96,8 @@ func inZones(play func(*world)) func(*world) {
 		w.settle()
 		play(w)
 		clear(w.zones)
-		w.awaitReady(w.cluster.Running()...)
+		// After a short hang, a node is ready before it knows of its failover, which its Shutdown would report.
+		w.await("all nodes are up to date", settleLimit, func() error { return w.checkUpToDate(w.topology()) })
 		w.restartInTurn(w.cluster.Running()...)
 	}
 }
