@@ -139,7 +139,7 @@ func (h *Handover) isPending(t *topology.Topology, p *topology.Partition) bool {
 
 // Unreleased returns the IDs of the partitions that have failed over, or are about to, although the node
 // has not released them. If the quorum is gone, no node can take a role over, as if none remained. A role then counts
-// only if the node has begun to release it.
+// only if its move has revoked it, because the hooks of any other cannot begin without a commit.
 func (h *Handover) Unreleased(o HandoverObservation) []string {
 	t := o.Topology
 	var ids []string
@@ -147,7 +147,7 @@ func (h *Handover) Unreleased(o HandoverObservation) []string {
 		p, release := t.Partitions[index], o.Releases[index]
 		// The node may have released the role in a later epoch than the last one that Next has seen.
 		failedOver := p.Primary != h.self.ID && release.Epoch < h.epochs[index]
-		mustRelease := h.isPending(t, p) && (p.Move.IsHandingOver() || !o.Peers.QuorumIsGone)
+		mustRelease := h.isPending(t, p) && (p.Move.HasRevoked() || !o.Peers.QuorumIsGone)
 		willFailOver := mustRelease && (p.Move == nil || p.Move.Session != release.Session)
 		if failedOver || willFailOver {
 			ids = append(ids, p.ID)

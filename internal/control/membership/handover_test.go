@@ -65,6 +65,9 @@ func TestHandover_AfterTheQuorumIsGone(t *testing.T) {
 	revoked := func(t *topology.Topology) {
 		t.Partitions[0].Move = &topology.Move{From: "a", To: "b", Stage: topology.StageRevoke, Session: 7}
 	}
+	releasing := func(t *topology.Topology) {
+		t.Partitions[0].Move = &topology.Move{From: "a", To: "b", Stage: topology.StageRelease, Session: 7}
+	}
 	for _, test := range []struct {
 		name         string
 		change       func(*topology.Topology)
@@ -74,6 +77,7 @@ func TestHandover_AfterTheQuorumIsGone(t *testing.T) {
 		wantUncopied int
 	}{
 		{name: "a role could have moved", change: func(*topology.Topology) {}, running: "b", want: HandoverEnd},
+		{name: "the hooks would need another commit to begin", change: releasing, running: "b", want: HandoverEnd},
 		{name: "a release has begun", change: revoked, running: "b", want: HandoverWait},
 		{
 			name: "a release has finished", change: revoked, running: "b", want: HandoverEnd,
