@@ -305,7 +305,7 @@ func (r *recentResults) add(index uint64, result Result, now time.Time) {
 	r.bytes += resultOverhead + len(result.Value)
 }
 
-// clone returns a copy that shares only the values, which nobody modifies.
+// clone returns a copy that shares only the values, which are immutable.
 func (r *recentResults) clone() recentResults {
 	return recentResults{results: slices.Clone(r.results), bytes: r.bytes}
 }
