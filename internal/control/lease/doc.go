@@ -79,16 +79,19 @@
 // # Availability
 //
 // These mechanisms avoid needless failovers. Safety does not depend on them. Their times are those of the
-// default lease, and shrink with a shorter one (fsm.ScaleToLease).
+// default lease, and shrink with a shorter one (fsm.ScaleToLease). Those that concern the opening of a stream also
+// grow with a longer one.
 //
 //   - A new leader gives each node one second to respond. A leader whose pings have stopped gets no
 //     such grace period, because its silence is the reason for the election. A response ends the grace
 //     period, even if the node cannot serve and requests no lease. It restarts that of the nodes that
 //     the leader has yet to reach.
-//   - A leader that was paused gives the nodes time to respond before it reports any lease as ended.
+//   - A leader that starts its rounds late lengthens D, as it does for slow responses. If it was paused, it also
+//     gives the nodes time to respond before it reports any lease as ended.
+//   - When D grows, the leader waits the longer expiry bound also for the nodes that are silent at that moment.
 //   - While several nodes lose packets, the leader waits longer before it reports a lease as ended (loss.go).
-//   - A leader that has lost quorum confirmation for longer than D reports no lease as ended. If that
-//     lasts, the node transfers its Raft leadership.
+//   - A leader reports no lease as ended while the quorum for a round is D/4 later than usual, or after it has had
+//     none for D. If that lasts, the node transfers its Raft leadership.
 //   - The leader replaces a stream that carries no pong for 3/4 of D, and uses it until the new one
 //     is ready. A node that receives no ping for that long dials the leader (reverse_dial.go), so a
 //     firewall that rejects inbound connections at one end costs no lease. A voter then also considers

@@ -130,13 +130,14 @@ func newGranter(term uint64, d time.Duration) *granter {
 
 // SetDuration changes the lease duration to d, which must not exceed MaxDuration. A decrease applies
 // immediately. An increase applies once a quorum has confirmed a round that announced it, so that the
-// voters' records cover the longer leases.
+// voters' records cover the longer leases. The leader's own waits grow immediately, because a longer
+// wait needs no confirmation.
 func (g *granter) SetDuration(d time.Duration) {
 	if d != g.announced {
 		g.announced = d
 		g.announcedFrom = g.round + 1
 		g.duration = min(g.duration, d)
-		g.applyGrace()
+		g.extendWaits()
 	}
 }
 
@@ -153,15 +154,21 @@ func (g *granter) restartGrace(since, now time.Duration) {
 			h.graceStart = now
 		}
 	}
-	g.applyGrace()
+	g.extendWaits()
 }
 
-// applyGrace gives the nodes that have not responded the grace period of the announced duration. With leases of 20 ms
-// it starts at 50 ms. Each slow connection lengthens the lease, and with it the time for the remaining nodes.
-func (g *granter) applyGrace() {
+// extendWaits gives each node the time to respond that belongs to the announced duration. That is the expiry bound
+// after its last request, or the grace period if it has not responded yet.
+//
+// Suppose that leases last 400 ms, and that a burst of load delays one pong by 300 ms and another by 600 ms. The first
+// lengthens the lease to 900 ms, so the leader is still waiting when the second arrives.
+func (g *granter) extendWaits() {
 	for id, h := range g.holders {
-		if !h.responded && !h.ended && id.UUID != g.silentLeader {
-			h.expiry = max(h.expiry, h.graceStart+fsm.ScaleToLease(gracePeriod, g.announced))
+		switch {
+		case h.lastRequest.number != 0:
+			h.expiry = max(h.expiry, h.lastRequest.arrived+expiryBound(g.announced))
+		case !h.responded && id.UUID != g.silentLeader:
+			h.expiry = max(h.expiry, h.graceStart+inProportion(gracePeriod, g.announced))
 		}
 	}
 }
@@ -203,7 +210,7 @@ func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration)
 }
 
 // gracePeriod is how long a new leader waits for a node's first response, even if the node certainly
-// holds no lease. It shrinks with the lease.
+// holds no lease. It is in proportion to the lease.
 const gracePeriod = MaxDuration * 2 / 3
 
 // RecordConnect records that a stream handshake with a node completed, and how long it took. The first
@@ -334,7 +341,7 @@ func (g *granter) HandleRequest(from Incarnation, number uint64, now time.Durati
 			h.responded = true
 		}
 		h.lastRequest = request{number, now}
-		h.expiry = max(h.expiry, now+expiryBound(g.duration))
+		h.expiry = max(h.expiry, now+expiryBound(g.announced))
 		if !h.waiting && !h.ended {
 			h.waiting = true
 			g.waiting = append(g.waiting, from)
@@ -447,6 +454,9 @@ func (g *granter) State(n Node, now time.Duration) State {
 	endsAt := max(h.expiry, h.priorExpiry)
 	if !h.ended {
 		endsAt = max(endsAt, h.expiry+g.loss.grace(h.lastRequest, g.announced))
+		if g.isQuorumOverdue(now) {
+			endsAt = max(endsAt, now+g.announced/retriesPerLease)
+		}
 		h.ended = now >= endsAt
 	}
 	// A node counts as renewing if its last request arrived within 3/4 of the lease duration.
@@ -454,6 +464,16 @@ func (g *granter) State(n Node, now time.Duration) State {
 		Expired: h.ended, Remaining: max(0, endsAt-now), Duration: g.announced,
 		Renewing: !h.ended && h.lastRequest.number != 0 && now-h.lastRequest.arrived <= g.duration*3/4,
 	}
+}
+
+// isQuorumOverdue reports whether a round has waited for its quorum a quarter of a lease longer than the last one did.
+// The leader then hears from no majority, so the fault is probably its own. For example, a busy Go process may run
+// its timers for some time without polling its sockets.
+func (g *granter) isQuorumOverdue(now time.Duration) bool {
+	if g.confirmed == 0 || g.confirmed == g.round {
+		return false
+	}
+	return now-g.roundStart(g.confirmed+1) > g.quorumRTT+g.announced/4
 }
 
 // isRunning reports whether a node is active and its lease has not been reported as ended.

@@ -68,8 +68,8 @@ func TestGranter_HigherTermDeposes(t *testing.T) {
 
 func TestGranter_EndedIsFinalForRegistration(t *testing.T) {
 	t.Parallel()
-	const d = MaxDuration
-	g := newGranter(1, d)
+	const d = MaxDuration // The new leader assumes leases of this duration, although it grants shorter ones.
+	g := newGranter(1, DefaultDuration)
 	g.SetNodes(registeredNodes(1, 2), "", 0)
 	if s := g.State(registeredNodes(1, 2)[1], expiryBound(d)-1); s.Expired || s.Remaining != 1 {
 		t.Errorf("just before the expiry bound: state = %+v, want 1ns left", s)

@@ -20,6 +20,19 @@ type roundSchedule struct {
 	startedAt time.Duration // when that round started
 	scheduled bool          // false if the next round is due immediately
 	steady    bool          // every node responded to the previous round
+	changedAt time.Duration // when duration last changed
+}
+
+// setDuration changes the lease duration. An increase applies only after a quorum confirms it, so it makes the next
+// round due immediately.
+func (s *roundSchedule) setDuration(d, now time.Duration) {
+	if d > s.duration {
+		s.expedite()
+	}
+	if d != s.duration {
+		s.duration = d
+		s.changedAt = now
+	}
 }
 
 // startRound records the start of a round in which the leader pinged the given number of nodes.
@@ -63,8 +76,17 @@ func (s *roundSchedule) nextDue() time.Duration {
 	return s.startedAt + s.duration/roundsPerLease
 }
 
+// lateness returns by how much the next round is overdue, or 0. A shorter duration may move the round into the past,
+// which is no delay of the leader's.
+func (s *roundSchedule) lateness(now time.Duration) time.Duration {
+	if !s.scheduled {
+		return 0
+	}
+	return max(0, now-max(s.nextDue(), s.changedAt))
+}
+
 // wasPaused reports whether the next round is overdue by more than a quarter of the lease duration.
 // That means that the leader's process was paused or its machine was suspended.
 func (s *roundSchedule) wasPaused(now time.Duration) bool {
-	return s.scheduled && now > s.nextDue()+s.duration/(2*roundsPerLease)
+	return s.lateness(now) > s.duration/(2*roundsPerLease)
 }

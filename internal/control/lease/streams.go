@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -53,7 +52,6 @@ func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
 		began := l.config.Clock.Now()
 		conn, err := l.dialNode(ctx, nodeLink.node, dialLimit, true)
 		if err == nil {
-			dialLimit = dialTimeout
 			warnedMTU = false
 			opened := l.config.Clock.Now()
 			closed := make(chan struct{})
@@ -66,6 +64,7 @@ func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
 			case <-closed:
 			case <-nodeLink.idle:
 			}
+			dialLimit = l.currentDialTimeout()
 			if now := l.config.Clock.Now(); now-opened >= l.redialDelay(opened-lastWorked) {
 				lastWorked = now
 				continue // the stream was not short-lived, so redial immediately
@@ -95,14 +94,20 @@ func (l *Leases) firstDialTimeout(n Node) time.Duration {
 	duration := l.leader.tuner.duration
 	l.leader.mu.Unlock()
 	if !inGrace || slices.Contains(l.config.Consensus.Voters(), n.UUID) {
-		return dialTimeout
+		return l.currentDialTimeout()
 	}
-	return fsm.ScaleToLease(dialTimeout, duration)
+	return inProportion(dialTimeout, duration)
 }
 
-// redialDelay returns the delay before the next dial, when a stream has been missing for the given time.
+// currentDialTimeout returns dialTimeout, or more while the lease is longer than the default.
+func (l *Leases) currentDialTimeout() time.Duration {
+	return max(dialTimeout, inProportion(dialTimeout, l.Durations().Current))
+}
+
+// redialDelay returns the delay before the next dial, when a stream has been missing for the given time. With a short
+// lease, the dials slow down during an outage, until they are as frequent as with the default.
 func (l *Leases) redialDelay(missingFor time.Duration) time.Duration {
-	return fsm.ScaleToLease(redialInterval, max(l.Durations().Current, missingFor))
+	return inProportion(redialInterval, max(l.Durations().Current, min(missingFor, DefaultDuration)))
 }
 
 // dialNode opens a stream to n and performs the handshake, with or without padding.
