@@ -61,6 +61,8 @@ type granter struct {
 	roundStarts [keptRounds]time.Duration // start times of recent rounds, indexed by round modulo keptRounds
 	quorumRTT   time.Duration             // how long the last confirmed round took to reach a quorum
 	maxLatency  time.Duration             // see TakeMaxLatency
+	lateness    time.Duration             // see RecordLateness
+	lateRound   uint64                    // the round that was this late
 	loss        lossDetector
 
 	round       uint64            // the latest round started
@@ -364,6 +366,16 @@ func (h *holderState) estimateLatency(rtt time.Duration) time.Duration {
 	return max(rtt, 2*slices.Min(h.rtts[:]))
 }
 
+// RecordLateness records by how much the next round is overdue. It counts as a latency once a quorum has confirmed that
+// round. A leader that has hung and was deposed must not announce a long lease, because its successors would wait
+// for it.
+func (g *granter) RecordLateness(lateness time.Duration) {
+	if lateness > g.lateness {
+		g.lateness = lateness
+		g.lateRound = g.round + 1
+	}
+}
+
 // TakeMaxLatency returns the highest latency estimate since the previous call, or 0 if there was none.
 func (g *granter) TakeMaxLatency() time.Duration {
 	latency := g.maxLatency
@@ -387,6 +399,10 @@ func (g *granter) Confirm(voters voterState, now time.Duration) []grant {
 		g.quorumRTT = now - g.roundStart(confirmed)
 		if confirmed >= g.announcedFrom {
 			g.duration = g.announced
+		}
+		if confirmed >= g.lateRound {
+			g.maxLatency = max(g.maxLatency, g.lateness)
+			g.lateness = 0
 		}
 	}
 	var grants []grant

@@ -89,6 +89,24 @@ func TestLeader_LateRoundsLengthenTheLease(t *testing.T) {
 	}
 }
 
+// A leader that has hung is late too. If it announced a long lease when it resumes, the voters would record that, and
+// the next failover of a leader would wait for it.
+func TestLeader_DeposedDuringAPauseAnnouncesNoLongerLease(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(testDuration/4, "all nodes hold a lease", cluster.allValid)
+		cluster.nodes[1].term.Store(2)
+		cluster.nodes[2].term.Store(2)
+		cluster.nodes[0].suspended.Add(int64(time.Second))
+		cluster.consistently(testDuration, "the lease stays short", func() bool {
+			return cluster.nodes[1].Durations().Current == testDuration
+		})
+	})
+}
+
 // The leader may be descheduled at any point. Whatever it does next, it first allows for the pongs that it has not read.
 func TestLeader_PauseIsNoticedOnEveryPath(t *testing.T) {
 	t.Parallel()
