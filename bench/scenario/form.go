@@ -33,7 +33,7 @@ var formCommand = command.Command{
 						return fmt.Errorf("%s is not ClusterKit: choose another system", chosen.Name)
 					}
 					reportFormation(t, time.Since(start))
-					if err := reportFormationWork(ctx, t); err != nil {
+					if err := reportFormationWork(ctx, t, 0); err != nil {
 						return err
 					}
 					return measureJoins(ctx, t, *joins)
@@ -59,14 +59,16 @@ func reportFormation(t *command.Trial, took time.Duration) {
 }
 
 // reportFormationWork reports what a new cluster has committed, and how often it has failed over a running node.
-func reportFormationWork(ctx context.Context, t *command.Trial) error {
+// markedDown is the number of nodes that the caller has seen going down. The nodes' own lists of failovers omit those
+// that interrupted no partition.
+func reportFormationWork(ctx context.Context, t *command.Trial, markedDown int) error {
 	doc, topologyErr := t.Cluster.Topology(ctx)
 	failovers, failoversErr := t.Cluster.CountFailovers(ctx)
 	if err := errors.Join(topologyErr, failoversErr); err != nil {
 		return err
 	}
 	t.AddCost("formation, Raft entries", "entries", float64(doc.Cluster.Version)) // A version is a Raft index.
-	t.AddLimited("formation, false failovers", "failovers", 0, float64(failovers))
+	t.AddLimited("formation, false failovers", "failovers", 0, float64(max(failovers, markedDown)))
 	return nil
 }
 

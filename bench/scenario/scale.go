@@ -70,12 +70,13 @@ func (o scaleOptions) measureSize(ctx context.Context, env *command.Env, nodes i
 func (r *scaleRun) measure(ctx context.Context, start time.Time) error {
 	formed, growErr := r.grow(ctx, r.nodes)
 	usage, usageErr := cluster.ReadUsage(r.Nodes())
-	if err := cmp.Or(growErr, usageErr); err != nil {
+	status, statusErr := system.WaitPlain(ctx, r.Nodes()[0], func(system.PlainStatus) bool { return true })
+	if err := cmp.Or(growErr, usageErr, statusErr); err != nil {
 		return err
 	}
 	r.AddCost("formation", "s", formed.Sub(start).Seconds())
 	r.AddCost("formation CPU", "s", usage.CPU.Seconds())
-	if err := cmp.Or(reportFormationWork(ctx, r.Trial), r.measureIdle(ctx)); err != nil {
+	if err := cmp.Or(reportFormationWork(ctx, r.Trial, status.MarkedDown), r.measureIdle(ctx)); err != nil {
 		return err
 	}
 	start = time.Now()

@@ -83,6 +83,8 @@ type PlainStatus struct {
 	Settled bool
 	// Since is the time at which Active or Settled last changed.
 	Since time.Time
+	// MarkedDown is how often an active node has been marked as down since this one started.
+	MarkedDown int
 }
 
 func servePlain(ctx context.Context) error {
@@ -103,14 +105,21 @@ func servePlain(ctx context.Context) error {
 // trackStatus publishes a new status after each change of the topology.
 func trackStatus(ctx context.Context, ck *clusterkit.ClusterKit, published *atomic.Pointer[PlainStatus]) {
 	var status PlainStatus
+	var previous map[string]topology.Load
 	for version := uint64(0); ck.WaitVersion(ctx, version+1) == nil; {
 		current := ck.Snapshot()
 		version = current.Version
-		active, settled := len(current.Loads()), isSettled(current)
-		if active != status.Active || settled != status.Settled {
-			status = PlainStatus{Active: active, Settled: settled, Since: time.Now()}
-			published.Store(new(status))
+		active, settled := current.Loads(), isSettled(current)
+		for id := range previous {
+			if _, isActive := active[id]; !isActive {
+				status.MarkedDown++
+			}
 		}
+		previous = active
+		if len(active) != status.Active || settled != status.Settled {
+			status.Active, status.Settled, status.Since = len(active), settled, time.Now()
+		}
+		published.Store(new(status))
 	}
 }
 
