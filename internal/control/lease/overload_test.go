@@ -107,7 +107,7 @@ func TestLeader_DeposedDuringAPauseAnnouncesNoLongerLease(t *testing.T) {
 	})
 }
 
-// The leader may be descheduled at any point. Whatever it does next, it first allows for the pongs that it has not read.
+// The leader may be descheduled at any point. Whatever it does next, it first allows for the unread pongs.
 func TestLeader_PauseIsNoticedOnEveryPath(t *testing.T) {
 	t.Parallel()
 	for name, resume := range map[string]func(*Leases){
