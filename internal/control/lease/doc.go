@@ -87,7 +87,7 @@
 //     period, even if the node cannot serve and requests no lease. It restarts that of the nodes that
 //     the leader has yet to reach.
 //   - A leader that starts its rounds late lengthens D, as it does for slow responses. If it was paused, it also
-//     gives the nodes time to respond before it reports any lease as ended.
+//     adds the pause to the time that each node has to respond.
 //   - When D grows, the leader waits the longer expiry bound also for the nodes that are silent at that moment.
 //   - While several nodes lose packets, the leader waits longer before it reports a lease as ended (loss.go).
 //   - A leader reports no lease as ended while the quorum for a round is D/4 later than usual, or after it has had

@@ -170,23 +170,40 @@ func (g *granter) extendWaits() {
 		case h.lastRequest.number != 0:
 			h.expiry = max(h.expiry, h.lastRequest.arrived+expiryBound(g.announced))
 		case !h.responded && id.UUID != g.silentLeader:
-			h.expiry = max(h.expiry, h.graceStart+inProportion(gracePeriod, g.announced))
+			h.expiry = max(h.expiry, h.graceStart+h.grace(g.announced))
 		}
 	}
+}
+
+// RecordPause adds a pause of the leader to the wait for each node. A node that had 200 ms left to respond when the
+// pause began has 200 ms left now. The waits do not start again, because a leader with a CPU limit is paused so often
+// that none of them would ever end.
+//
+// A wait that began after the pause grows too, but not beyond that for the longest lease.
+func (g *granter) RecordPause(pause, now time.Duration) {
+	for _, h := range g.holders {
+		if !h.ended {
+			h.expiry = max(h.expiry, min(h.expiry+pause, now+expiryBound(MaxDuration)))
+			h.graceStart = min(h.graceStart+pause, now)
+		}
+	}
+	g.extendWaits()
 }
 
 // SetNodes sets the active nodes, and drops the state of all others.
 //
 // The nodes of the first call may hold leases from earlier terms. They also get gracePeriod to respond,
 // except for silentLeader, whose silence has caused the election. In later calls, a
-// node with a new registration starts with fresh state and gets the expiry bound of MaxDuration to
+// node with a new registration starts with fresh state and gets at least the expiry bound of MaxDuration to
 // request a lease.
 func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration) {
 	active := make(map[Incarnation]*holderState, len(nodes))
 	for _, n := range nodes {
 		h := g.holders[n.Incarnation]
 		if h == nil || h.registration != n.Registration {
-			h = &holderState{registration: n.Registration, addedAt: now, expiry: now + expiryBound(MaxDuration)}
+			h = &holderState{
+				registration: n.Registration, addedAt: now, graceStart: now, expiry: now + expiryBound(MaxDuration),
+			}
 			if !g.initialized {
 				h.inGrace = true
 				h.expiry = now
@@ -204,16 +221,25 @@ func (g *granter) SetNodes(nodes []Node, silentLeader string, now time.Duration)
 	if !g.initialized {
 		g.initialized = true
 		g.silentLeader = silentLeader
-		g.restartGrace(now, now)
 	}
+	g.extendWaits()
 	g.waiting = slices.DeleteFunc(g.waiting, func(id Incarnation) bool {
 		return active[id] == nil || !active[id].waiting
 	})
 }
 
 // gracePeriod is how long a new leader waits for a node's first response, even if the node certainly
-// holds no lease. It is in proportion to the lease.
+// holds no lease. See holderState.grace for other leases than the default.
 const gracePeriod = MaxDuration * 2 / 3
+
+// grace returns the node's grace period, which shrinks with the lease. It also grows with the lease, except after an
+// election: the failover of the previous leader waits until these nodes have responded or failed.
+func (h *holderState) grace(lease time.Duration) time.Duration {
+	if h.inGrace {
+		return fsm.ScaleToLease(gracePeriod, lease)
+	}
+	return inProportion(gracePeriod, lease)
+}
 
 // RecordConnect records that a stream handshake with a node completed, and how long it took. The first
 // connection extends the node's deadline by that time plus one retry interval, so that a distant node

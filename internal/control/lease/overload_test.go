@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // A burst of load reaches the nodes one after the other. What the leader learns from the first late response must
@@ -182,4 +183,87 @@ func TestLeases_ReverseDialsSlowDownWithTheLease(t *testing.T) {
 			t.Errorf("got %d dials in one lease duration, want 4 as with the default lease", dials)
 		}
 	})
+}
+
+// A leader with a CPU limit is paused again and again. It must still end the lease of a node that has failed, once it
+// has been running for long enough in total.
+func TestLeader_RepeatedPausesDoNotPreventAFailover(t *testing.T) {
+	t.Parallel()
+	for name, failsAfter := range map[string]time.Duration{"before the election": 0, "later": 5 * testDuration} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				cluster := newTestCluster(t, 3, 3)
+				leader := cluster.nodes[0]
+				cluster.run()
+				time.AfterFunc(failsAfter, func() { cluster.net.Isolate("10.0.0.3") })
+				time.Sleep(time.Millisecond)
+				cluster.elect(0, 1)
+				time.Sleep(failsAfter)
+
+				for range 20 { // The leader runs for a sixth of the time.
+					time.Sleep(200 * time.Millisecond)
+					leader.suspended.Add(int64(time.Second))
+					wakeup.Signal(leader.leader.wake) // Timers that were due in a real pause fire at its end.
+				}
+				if s, _ := leader.State(cluster.member(2)); !s.Expired {
+					t.Errorf("the lease of the failed node has not ended: %+v", s)
+				}
+				if s, _ := leader.State(cluster.member(1)); s.Expired {
+					t.Error("the lease of the healthy node has ended")
+				}
+			})
+		})
+	}
+}
+
+// Failovers wait for the nodes that were active at an election, but not for one that has just joined.
+func TestGranter_OnlyANewNodeHasMoreTimeWithALongLease(t *testing.T) {
+	t.Parallel()
+	const start = 10 * time.Second
+	nodes := registeredNodes(1, 2)
+	g := newGranter(1, MaxDuration)
+	g.SetNodes(nodes[:1], "", start)
+	g.SetNodes(nodes, "", start)
+	for i, want := range []time.Duration{expiryBound(MaxDuration), 3750 * time.Millisecond} {
+		if got := g.State(nodes[i], start).Remaining; got != want {
+			t.Errorf("node %d has %v to respond, want %v", i, got, want)
+		}
+	}
+}
+
+// A pong that was sent before the leader's pause does not show that the leader still leads.
+func TestGranter_LatenessCountsOnceTheLateRoundIsConfirmed(t *testing.T) {
+	t.Parallel()
+	voters := voterState{Voters: []string{uuidOf(0), uuidOf(1)}, Self: uuidOf(0), OwnTerm: 1}
+	g := newGranter(1, DefaultDuration)
+	g.SetNodes(registeredNodes(1, 2), "", 0)
+	g.StartRound(0)
+	g.RecordLateness(time.Second)
+	g.StartRound(time.Second)
+	for i, want := range []time.Duration{0, time.Second} {
+		round := uint64(i + 1)
+		g.HandlePong(incarnationOf(1), 1, round, 0, 0, time.Second) // Without a request, the pong is no sample itself.
+		g.Confirm(voters, time.Second)
+		if got := g.TakeMaxLatency(); got != want {
+			t.Errorf("after round %d, the latency is %v, want %v", round, got, want)
+		}
+	}
+}
+
+func TestRoundSchedule_BringingARoundForwardAddsNoLateness(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for name, change := range map[string]func(*roundSchedule, time.Duration){
+		"a new stream":    (*roundSchedule).addPending,
+		"a shorter lease": func(s *roundSchedule, now time.Duration) { s.setDuration(100*ms, now) },
+	} {
+		for now, want := range map[time.Duration]time.Duration{390 * ms: 0, 430 * ms: 30 * ms} {
+			schedule := &roundSchedule{duration: 800 * ms}
+			schedule.startRound(1, 0, 0) // The next round is due at 400 ms.
+			change(schedule, now)
+			if got := schedule.lateness(now); got != want {
+				t.Errorf("%s at %v: the round is %v late, want %v", name, now, got, want)
+			}
+		}
+	}
 }

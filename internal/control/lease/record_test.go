@@ -261,7 +261,7 @@ func TestGranter_GracePeriodFollowsTheLease(t *testing.T) {
 	g.Confirm(voterState{Voters: []string{uuidOf(2)}, Since: start - time.Hour, Self: uuidOf(2), OwnTerm: 7,
 		PriorRemaining: ms}, start)
 	for _, c := range []struct{ lease, want time.Duration }{
-		{MinDuration, 50 * ms}, {100 * ms, 250 * ms}, {MinDuration, 250 * ms}, {MaxDuration, 3750 * ms},
+		{MinDuration, 50 * ms}, {100 * ms, 250 * ms}, {MinDuration, 250 * ms}, {MaxDuration, time.Second},
 	} {
 		g.SetDuration(c.lease)
 		if got := g.State(nodes[1], start).Remaining; got != c.want {

@@ -20,7 +20,7 @@ type roundSchedule struct {
 	startedAt time.Duration // when that round started
 	scheduled bool          // false if the next round is due immediately
 	steady    bool          // every node responded to the previous round
-	changedAt time.Duration // when duration last changed
+	lateFrom  time.Duration // the next round is not late before this time; see keepLateness
 }
 
 // setDuration changes the lease duration. An increase applies only after a quorum confirms it, so it makes the next
@@ -30,10 +30,14 @@ func (s *roundSchedule) setDuration(d, now time.Duration) {
 		s.expedite()
 	}
 	if d != s.duration {
+		s.keepLateness(now)
 		s.duration = d
-		s.changedAt = now
 	}
 }
+
+// keepLateness precedes a change that brings the next round forward. That may move the round into the past, which is
+// no delay of the leader's.
+func (s *roundSchedule) keepLateness(now time.Duration) { s.lateFrom = now - s.lateness(now) }
 
 // startRound records the start of a round in which the leader pinged the given number of nodes.
 func (s *roundSchedule) startRound(round uint64, nodes int, now time.Duration) {
@@ -45,7 +49,10 @@ func (s *roundSchedule) startRound(round uint64, nodes int, now time.Duration) {
 }
 
 // addPending records that the leader pinged one more node in the current round.
-func (s *roundSchedule) addPending() { s.pending++ }
+func (s *roundSchedule) addPending(now time.Duration) {
+	s.keepLateness(now)
+	s.pending++
+}
 
 // recordPong records a response to round.
 func (s *roundSchedule) recordPong(round uint64) {
@@ -76,13 +83,12 @@ func (s *roundSchedule) nextDue() time.Duration {
 	return s.startedAt + s.duration/roundsPerLease
 }
 
-// lateness returns by how much the next round is overdue, or 0. A shorter duration may move the round into the past,
-// which is no delay of the leader's.
+// lateness returns by how much the next round is overdue, or 0.
 func (s *roundSchedule) lateness(now time.Duration) time.Duration {
 	if !s.scheduled {
 		return 0
 	}
-	return max(0, now-max(s.nextDue(), s.changedAt))
+	return max(0, now-max(s.nextDue(), s.lateFrom))
 }
 
 // wasPaused reports whether the next round is overdue by more than a quarter of the lease duration.

@@ -29,7 +29,7 @@ func TestRoundSchedule_NextDue(t *testing.T) {
 	expect("one pong missing", 101*ms)
 	schedule.recordPong(1)
 	expect("all pongs received", 401*ms)
-	schedule.addPending()
+	schedule.addPending(2 * ms)
 	expect("one more node pinged", 101*ms)
 	schedule.startRound(2, 1, 101*ms)
 	schedule.recordPong(1)
