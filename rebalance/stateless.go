@@ -7,19 +7,22 @@ import (
 
 // planStatelessRestarts starts each offline partition that has nothing to lose on the node that fsm.Ranking prefers.
 // It does not wait for the nodes that had the partition, because they have no advantage.
-func planStatelessRestarts(t *topology.Topology) []fsm.Command {
+func planStatelessRestarts(in *Input) []fsm.Command {
+	t := in.Topology
 	var cmds []fsm.Command
 	var ranking fsm.Ranking
+	var candidates []*topology.Node
 	for _, p := range t.Partitions {
 		if !fsm.CanStartAnywhere(t, p) {
 			continue
 		}
 		if ranking.Primaries == nil {
 			ranking = fsm.NewRanking(t)
+			candidates = restartCandidates(in)
 		}
 		var best *topology.Node
-		for _, n := range t.Nodes {
-			if fsm.AcceptsReplicas(n) && (best == nil || ranking.IsBetterPrimary(p, n, best)) {
+		for _, n := range candidates {
+			if best == nil || ranking.IsBetterPrimary(p, n, best) {
 				best = n
 			}
 		}
@@ -30,4 +33,23 @@ func planStatelessRestarts(t *topology.Topology) []fsm.Command {
 		cmds = append(cmds, fsm.ReassignStateless{Partition: p.Index, Version: p.Version, Node: best.ID})
 	}
 	return cmds
+}
+
+// restartCandidates returns the nodes on which a stateless partition may start. A silent node without replicas is the
+// last resort, because planFailover has not waited to learn whether it has failed too.
+func restartCandidates(in *Input) []*topology.Node {
+	var preferred, silent []*topology.Node
+	for _, n := range in.Topology.Nodes {
+		switch {
+		case !fsm.AcceptsReplicas(n):
+		case in.Leases[n.Process()].Renewing || in.Topology.HasReplicas(n.ID):
+			preferred = append(preferred, n)
+		default:
+			silent = append(silent, n)
+		}
+	}
+	if len(preferred) == 0 {
+		return silent
+	}
+	return preferred
 }

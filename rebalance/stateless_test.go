@@ -58,6 +58,22 @@ func TestStateless_PartitionWaitsForTheOldLease(t *testing.T) {
 	}
 }
 
+// A failover does not wait to learn whether the nodes without replicas have failed too.
+func TestStateless_PartitionAvoidsSilentNodesWithoutReplicas(t *testing.T) {
+	t.Parallel()
+	for _, survivor := range []int{0, 2, 3} {
+		sim := newStatelessCluster(t, 1)
+		sim.failTogether(topology.DownSilence, 1)
+		for _, n := range sim.topo.Nodes {
+			sim.leases[n.Process()] = Lease{Remaining: time.Second, Renewing: n.ID == nodeID(survivor)}
+		}
+		sim.apply(sim.plan().Commands...)
+		if got := sim.topo.Partitions[0].Primary; got != nodeID(survivor) {
+			t.Errorf("the primary is %q, want %s, which alone renews its lease", got, nodeID(survivor))
+		}
+	}
+}
+
 func TestStateless_NewDataDirTakesOverWithoutLoss(t *testing.T) {
 	t.Parallel()
 	sim := newStatelessCluster(t, 1)
