@@ -122,6 +122,7 @@ func TestTable_RefusesBadInputWithoutEffect(t *testing.T) {
 		for _, err := range []error{
 			a.numbers.Set(l.ctx, "key", 1, WithTTL(-1)),
 			a.numbers.Set(l.ctx, "key", 1, WithIdempotencyKey("")),
+			a.numbers.Set(l.ctx, "key", 1, WithIdempotencyKey("\x00result of 7")),
 			a.numbers.Set(l.ctx, "key", 1, WithIdempotencyKey(strings.Repeat("i", 257))),
 			errorOfCall(a.numbers.Update(l.ctx, "key", func(_ *int, state *KeyState) error {
 				state.SetTTL(-1)

@@ -172,6 +172,7 @@ func IfRevision(revision uint64) WriteOption {
 // the repetition returns ErrAlreadyApplied. A failed call is not remembered.
 // A repetition with another value, option or argument returns ErrKeyReused. The functions of two Updates
 // cannot be compared, so any Update with the same idempotency key counts as a repetition.
+// The prefix "\x00result of " is reserved, and returns ErrInvalid.
 func WithIdempotencyKey(key string) WriteOption {
 	return WriteOption{func(o *rawtable.WriteOptions) { o.SetIdempotencyKey(key) }}
 }

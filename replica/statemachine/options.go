@@ -71,6 +71,7 @@ type ProposeOption struct{ apply func(*rawtable.WriteOptions) }
 // A repetition returns the first result. It fails with replica.ErrKeyReused if its command is another one, and with
 // replica.ErrAlreadyApplied if the result is gone. That happens to a result above 4 KiB, and to one that was not stored
 // because the first call has failed, once the replicas have restarted or have applied thousands of other commands.
+// The prefix "\x00result of " is reserved, and returns replica.ErrInvalid.
 func WithIdempotencyKey(key string) ProposeOption {
 	return ProposeOption{func(o *rawtable.WriteOptions) { o.SetIdempotencyKey(key) }}
 }

@@ -265,7 +265,7 @@ func (p *Proposal) exchangeResult(call protocol.Call) (response protocol.Respons
 	defer cancel()
 	router := r.manager.config.Router
 	call.ID = router.NewCallID()
-	call.IdempotencyKey = fmt.Sprint("\x00result of ", p.committed.Revision)
+	call.IdempotencyKey = fmt.Sprint(protocol.ResultKeyPrefix, p.committed.Revision)
 	call.Fingerprint = p.committed.Revision
 	scope := protocol.Key{Table: r.machine.record.Name, Name: p.key}
 	write := protocol.Write{Scope: scope, Calls: []protocol.Call{call}}

@@ -20,6 +20,8 @@ const (
 	MaxKeyBytes = 4 << 10
 	// MaxIdempotencyKeyBytes is the maximum length of an idempotency key.
 	MaxIdempotencyKeyBytes = 256
+	// ResultKeyPrefix starts the idempotency keys under which state machines store results. Applications cannot use it.
+	ResultKeyPrefix = "\x00result of "
 	// MaxValueBytes is the maximum size of an encoded value, and of the argument or result of a method.
 	MaxValueBytes = 1 << 20
 	// MaxWriteBytes is the maximum of Write.Size. It has room for a transaction with 3 MiB of keys and values,

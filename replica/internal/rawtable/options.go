@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -66,6 +67,10 @@ func (o *WriteOptions) SetIdempotencyKey(key string) {
 	if key == "" || len(key) > protocol.MaxIdempotencyKeyBytes {
 		o.Err = errors.Join(o.Err, fmt.Errorf("%w: the idempotency key has %d bytes: use 1 to %d",
 			tableerr.ErrInvalid, len(key), protocol.MaxIdempotencyKeyBytes))
+	}
+	if strings.HasPrefix(key, protocol.ResultKeyPrefix) {
+		o.Err = errors.Join(o.Err, fmt.Errorf("%w: the idempotency key has the reserved prefix %q: use another key",
+			tableerr.ErrInvalid, protocol.ResultKeyPrefix))
 	}
 }
 
