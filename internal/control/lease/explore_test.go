@@ -347,6 +347,7 @@ func (m *model) key() uint64 {
 // initialModel returns a cluster in which a leads term 1 and has applied the whole log.
 func initialModel(budget limits, rates clockRates, mutation mutant) *model {
 	m := &model{budget: budget, bounds: &budget}
+	m.holder.Request(longAgo) // The longer wait for a starting process would hide a wait that is too short.
 	for i := range m.nodes {
 		m.nodes[i].term = 1
 		m.nodes[i].record = newVoterRecord(longAgo)

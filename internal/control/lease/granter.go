@@ -94,6 +94,7 @@ type holderState struct {
 	inGrace      bool                      // the node was active at the election, and has not responded since
 	addedAt      time.Duration             // when the leader began to wait for the node
 	graceStart   time.Duration             // when the node's grace period last started
+	startupEnd   time.Duration             // until when the process counts as starting, or 0; see HandleRequest
 	responded    bool                      // a pong or a request has arrived since addedAt
 	connected    bool                      // a stream to the node has been opened
 	connectedAt  time.Duration             // when a stream to the node was last opened
@@ -362,14 +363,20 @@ func (g *granter) boundPriorLeases(voters voterState) {
 // HandleRequest records a lease request. The leader calls it directly for its own request, before it
 // starts a round. A request shows that the node is alive, so the node gets another expiry bound in
 // which to obtain a grant. The first request replaces the initial deadline from SetNodes.
+//
+// A process that has just started replays its logs and opens its stores, which can stall it for longer than a short
+// lease. Until that initial deadline, it therefore gets at least the expiry bound of the default lease.
 func (g *granter) HandleRequest(from Incarnation, number uint64, now time.Duration) {
 	if h := g.holders[from]; h != nil && number > h.lastRequest.number {
 		if h.lastRequest.number == 0 {
 			h.expiry = 0 // discard the initial deadline
 			h.responded = true
 		}
+		if number == 1 { // Each process numbers its requests from 1.
+			h.startupEnd = h.addedAt + expiryBound(MaxDuration)
+		}
 		h.lastRequest = request{number, now}
-		h.expiry = max(h.expiry, now+expiryBound(g.announced))
+		h.expiry = max(h.expiry, now+expiryBound(g.announced), min(now+expiryBound(DefaultDuration), h.startupEnd))
 		if !h.waiting && !h.ended {
 			h.waiting = true
 			g.waiting = append(g.waiting, from)

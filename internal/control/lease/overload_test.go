@@ -217,7 +217,7 @@ func TestLeader_RepeatedPausesDoNotPreventAFailover(t *testing.T) {
 }
 
 // Failovers wait for the nodes that were active at an election, but not for one that has just joined.
-func TestGranter_OnlyANewNodeHasMoreTimeWithALongLease(t *testing.T) {
+func TestGranter_OnlyJoiningNodesHaveMoreTimeWithALongLease(t *testing.T) {
 	t.Parallel()
 	const start = 10 * time.Second
 	nodes := registeredNodes(1, 2)
@@ -264,6 +264,36 @@ func TestRoundSchedule_BringingARoundForwardAddsNoLateness(t *testing.T) {
 			if got := schedule.lateness(now); got != want {
 				t.Errorf("%s at %v: the round is %v late, want %v", name, now, got, want)
 			}
+		}
+	}
+}
+
+// A starting process stalls while it replays its logs. That must not cost it a short lease.
+func TestGranter_StartingProcessHasTheWaitOfTheDefaultLease(t *testing.T) {
+	t.Parallel()
+	const registered, ms = 10 * time.Second, time.Millisecond
+	for _, tc := range []struct {
+		name         string
+		lease        time.Duration
+		firstRequest uint64
+		silentAfter  time.Duration
+		want         time.Duration
+	}{
+		{"starting", MinDuration, 1, 600 * ms, expiryBound(DefaultDuration)},
+		{"almost started", MinDuration, 1, 1500 * ms, 115 * ms},
+		{"started", MinDuration, 1, 1615 * ms, expiryBound(MinDuration)},
+		{"returned without a restart", MinDuration, 900, 600 * ms, expiryBound(MinDuration)},
+		{"starting with the default lease", DefaultDuration, 1, 600 * ms, expiryBound(DefaultDuration)},
+	} {
+		nodes := registeredNodes(1)
+		g := newGranter(1, tc.lease)
+		g.SetNodes(nil, "", 0)
+		g.SetNodes(nodes, "", registered)
+		g.HandleRequest(nodes[0].Incarnation, tc.firstRequest, registered)
+		now := registered + tc.silentAfter
+		g.HandleRequest(nodes[0].Incarnation, tc.firstRequest+1, now)
+		if got := g.State(nodes[0], now).Remaining; got != tc.want {
+			t.Errorf("%s: the leader waits %v, want %v", tc.name, got, tc.want)
 		}
 	}
 }
