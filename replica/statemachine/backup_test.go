@@ -542,3 +542,57 @@ func TestRestore_RefusesWhatCannotWork(t *testing.T) {
 		}
 	})
 }
+
+// A restore or a split gives a machine a first state that an empty log cannot rebuild. If the partition then loses its
+// only replica, the command that the error recommends must bring the machine back.
+func TestPromote_StartsAgainIfTheFirstStateIsLost(t *testing.T) {
+	skipLongBackupTest(t)
+	for name, prepare := range map[string]func(*cluster){
+		"restore": func(c *cluster) {
+			c.restore(c.backUp(), tablebackup.Options{Tables: onlyMachine.Tables, Overwrite: true})
+		},
+		"split": func(c *cluster) {
+			c.await("the split", func() bool { return c.Node(0).Admin().SplitPartitions(c.t.Context(), 8) == nil })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runInMemory(t, func(t *testing.T, c *cluster) {
+				c.addToAll(1)
+				prepare(c)
+				c.check()
+				promotions := 0
+				for _, key := range c.loseOnlyReplicas(2) {
+					if _, err := c.App(0).Propose(t.Context(), key, add{}); errors.Is(err, replica.ErrDamaged) {
+						c.promote(key)
+						promotions++
+						c.add(0, key, 1)
+					}
+				}
+				t.Logf("%d partitions needed a promotion", promotions)
+				c.addToAll(1)
+				c.check()
+			})
+		})
+	}
+}
+
+// loseOnlyReplicas lowers the replication factor to 1, and removes a node by force. It returns the keys that are lost.
+func (c *cluster) loseOnlyReplicas(node int) (keys []string) {
+	ctx, admin := c.t.Context(), c.Node(0).Admin()
+	if err := admin.Configure(ctx, clusterkit.Settings{ReplicationFactor: 1}); err != nil {
+		c.t.Fatal(err)
+	}
+	c.await("each partition has one replica", func() bool {
+		isChanging := func(p *clusterkit.Partition) bool { return len(p.Replicas) > 1 || p.Move != nil }
+		return !slices.ContainsFunc(c.Node(0).Snapshot().Partitions, isChanging)
+	})
+	for key := range c.totals {
+		if c.ownerOf(key) == node {
+			keys = append(keys, key)
+			delete(c.totals, key)
+		}
+	}
+	c.Kill(node)
+	c.await("the node is removed", func() bool { return admin.RemoveNode(ctx, nodeID(node), true) == nil })
+	return keys
+}
