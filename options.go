@@ -196,7 +196,7 @@ type Failover struct {
 	//
 	// Use 50 ms if all nodes are in one data center. The other timeouts of a failover shrink with
 	// the lease, so a lost host then stops writes for about 75 ms instead of 450. In return, an idle
-	// node needs about 60 % more CPU time, and a node that stalls for 40 ms may be failed over
+	// node needs about 40 % more CPU time, and a node that stalls for 40 ms may be failed over
 	// although it is healthy. 20 ms needs cores that nothing else competes for. Health.Warnings
 	// reports a lease that keeps growing. docs/failovers.md has the measurements.
 	MinLease time.Duration
