@@ -24,6 +24,7 @@ func ExampleOptions_webAndWorker() {
 	network := simnet.New(1) // A real program leaves Options.Network unset.
 	start := func(options clusterkit.Options, handler http.Handler) (*clusterkit.ClusterKit, http.Handler) {
 		options.DataDir = filepath.Join(dir, options.NodeID)
+		options.Storage = clusterkit.StorageNone
 		options.Network, options.Logger = network.Host("127.0.0.1"), slog.New(slog.DiscardHandler)
 		ck, err := clusterkit.NewClusterKit(options)
 		if err != nil {

@@ -150,7 +150,7 @@ func TestForwardOnly_NodeChangesItsKindWithoutLoss(t *testing.T) {
 		forwards := map[int]bool{0: true}
 		c := replicatest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
 			return replica.New[int](ck, "numbers", replica.Options{})
-		}, withStorage(false, 1), func(i int, o *clusterkit.Options) { o.ForwardOnly = forwards[i] })
+		}, withStorage(durable, 1), func(i int, o *clusterkit.Options) { o.ForwardOnly = forwards[i] })
 		restartAs := func(i int, forwardOnly bool) {
 			t.Helper()
 			wantNoError(t, c.Stop(i))

@@ -21,8 +21,8 @@ import (
 // another node has kept serving. The hook cannot report an error; use OnTransition if a copy can fail.
 //
 // Register the hook before Start. Without a hook, a new replica becomes in-sync immediately.
-// If a running node has declared only routes, jobs or caches, its first hook makes it a node with
-// data. The call then waits up to 5 s until the cluster has recorded that.
+// A program with StorageNone has nothing to copy, so Start returns ErrInvalid if it has this hook.
+// A registration after Start stops such a node with the same error; see [ClusterKit.Err].
 func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node, copyTo *Node)) {
 	c.node.OnPartitionChange(f)
 }
@@ -36,8 +36,8 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 // If the hook fails or panics, the node calls it again after a backoff, so it must be idempotent.
 //
 // Register the hook before Start. You may register several OnTransition and OnPartitionChange
-// hooks. A replica becomes in-sync when all of them have succeeded. After Start, the call may
-// wait as OnPartitionChange does.
+// hooks. A replica becomes in-sync when all of them have succeeded. Like OnPartitionChange, the hook
+// excludes StorageNone.
 func (c *ClusterKit) OnTransition(f func(ctx context.Context, t Transition) error) {
 	c.node.OnTransition(func(ctx context.Context, t hooks.Transition) error { return f(ctx, Transition(t)) })
 }
@@ -70,7 +70,7 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // A node calls the function for each of its replicas whose partition has no primary, or has elected
 // one while the node was down. The function may block on disk reads. Register it before Start. A later
 // registration replaces an earlier one. If the function panics, the node logs that and calls it again.
-// After Start, the call may wait as OnPartitionChange does.
+// Like OnPartitionChange, it excludes StorageNone.
 //
 // Start returns ErrInvalid if the program also has tables or locks, which report their own positions.
 func (c *ClusterKit) OnPosition(f func(partition int) (epoch, sequence uint64)) {

@@ -132,7 +132,7 @@ func startDistributedKV(t *testing.T, network *simnet.Network, i int) *Distribut
 		NodeID: nodeID(i), HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", GossipAddr: ip + ":10001",
 		DataDir: t.TempDir(), Network: network.Host(ip), Clock: virtualClock{time.Now()},
 		Logger: slog.New(slog.DiscardHandler), Security: clusterkit.Security{Insecure: true},
-		Volatile: true, // Changed: a restart loses the map.
+		Storage: clusterkit.StorageVolatile, // Changed: a restart loses the map.
 	}
 	if i > 1 {
 		options.JoinAddr = "10.0.0.1:8080"

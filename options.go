@@ -94,13 +94,18 @@ type Options struct {
 	// cluster's values. If it sets ClusterName, PartitionCount or Hash, they must match the cluster.
 	Config *Config
 
-	// Volatile declares that the application loses its data when the process exits, as an
-	// in-memory cache does. A restarted node then copies its partitions again. If all replicas
-	// of a partition exit, the partition starts empty. OnDataLoss, the log and the metric
-	// clusterkit_data_losses_total report that. Default: false, which means that the data is durable.
+	// Storage says where the program keeps the data of its partitions. It decides what happens to a partition
+	// whose replicas are all down:
 	//
-	// A program that declares only routes, jobs or caches has no data, and does not need this option.
-	Volatile bool
+	//   - StorageDurable, the default, is for data on the node's disk. The partition waits for those nodes.
+	//   - StorageVolatile is for data in memory, which a restarted node copies again. The partition starts
+	//     empty. OnDataLoss, the log and the metric clusterkit_data_losses_total report that.
+	//   - StorageNone is for a program with only routes, jobs or caches, or with its data in an external
+	//     database. The partition continues on any other node.
+	//
+	// Start returns ErrInvalid if a program with StorageNone declares a store: a table, a state machine, locks,
+	// RegisterStore, OnPartitionChange, OnTransition or OnPosition.
+	Storage Storage
 	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps
 	// serving while load balancers detect this and stop sending it requests. Set it to their probe
 	// interval times their failure threshold. Stop waits for at most 4.5 s of it, so use Run or
@@ -419,7 +424,7 @@ func internalOptions(o Options) config.Options {
 		Weight:          o.Weight,
 		ForwardOnly:     o.ForwardOnly,
 		NonVoter:        o.NonVoter,
-		Volatile:        o.Volatile,
+		Storage:         o.Storage,
 		Withdraw:        o.Withdraw,
 		ShutdownTimeout: o.ShutdownTimeout,
 		MinLease:        o.Failover.MinLease,

@@ -17,7 +17,7 @@ func TestRecovery_CallsOnDataLossOnTheSurvivor(t *testing.T) {
 		var reported atomic.Int64
 		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 			ck.OnDataLoss(func(loss clusterkit.DataLoss) { reported.Add(int64(len(loss.Partitions))) })
-		}, withStorage(false, 3))
+		}, withStorage(durable, 3))
 		c.Kill(0, 1, 2)
 		recoverNode(t, c.DataDir(0))
 

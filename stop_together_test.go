@@ -13,16 +13,16 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/cache"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-func withStorage(volatile bool, replicas int) replicatest.Option {
+const durable, volatile, noStorage = clusterkit.StorageDurable, clusterkit.StorageVolatile, clusterkit.StorageNone
+
+func withStorage(storage clusterkit.Storage, replicas int) replicatest.Option {
 	return func(_ int, o *clusterkit.Options) {
-		o.Volatile = volatile
+		o.Storage = storage
 		o.Config = &clusterkit.Config{PartitionCount: 8, ReplicationFactor: replicas}
 	}
 }
@@ -90,14 +90,14 @@ func checkServedWithoutLoss(t *testing.T, ck *clusterkit.ClusterKit) {
 
 func TestShutdown_BlueGreenKeepsTables(t *testing.T) {
 	for _, test := range []struct {
-		volatile bool
-		stagger  time.Duration
-	}{{true, 0}, {true, 3 * time.Millisecond}, {false, 0}, {false, 500 * time.Millisecond}} {
+		storage clusterkit.Storage
+		stagger time.Duration
+	}{{volatile, 0}, {volatile, 3 * time.Millisecond}, {durable, 0}, {durable, 500 * time.Millisecond}} {
 		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := replicatest.NewCluster(t, 6, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
 					return replica.New[int](ck, "sessions", replica.Options{})
-				}, withStorage(test.volatile, 3))
+				}, withStorage(test.storage, 3))
 				emptyNodes(t, c.Node(5).Admin(), 3, 4, 5)
 				const keys = 40
 				for k := range keys {
@@ -124,21 +124,21 @@ func TestShutdown_BlueGreenKeepsTables(t *testing.T) {
 
 func TestShutdown_WaitsForCopiesAndReportsMissingOnes(t *testing.T) {
 	for name, test := range map[string]struct {
-		volatile bool
+		storage  clusterkit.Storage
 		copyTime time.Duration
 		stopping int    // of five nodes; the last two are empty
 		want     string // part of the error
 	}{
-		"slow copies":            {true, 5 * time.Second, 3, ""},
-		"volatile and too slow":  {true, time.Hour, 3, "lose their data"},
-		"durable and too slow":   {false, time.Hour, 3, "are offline until"},
-		"whole volatile cluster": {true, time.Hour, 5, ""},
-		"whole durable cluster":  {false, time.Hour, 5, ""},
+		"slow copies":            {volatile, 5 * time.Second, 3, ""},
+		"volatile and too slow":  {volatile, time.Hour, 3, "lose their data"},
+		"durable and too slow":   {durable, time.Hour, 3, "are offline until"},
+		"whole volatile cluster": {volatile, time.Hour, 5, ""},
+		"whole durable cluster":  {durable, time.Hour, 5, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var copyTime atomic.Int64
-				c := newOwnerCluster(t, 5, slowCopies(&copyTime), withStorage(test.volatile, 3))
+				c := newOwnerCluster(t, 5, slowCopies(&copyTime), withStorage(test.storage, 3))
 				emptyNodes(t, c.Node(4).Admin(), 3, 4)
 				copyTime.Store(int64(test.copyTime))
 				began := time.Now()
@@ -167,49 +167,6 @@ func TestShutdown_WaitsForCopiesAndReportsMissingOnes(t *testing.T) {
 
 func declareRoute(ck *clusterkit.ClusterKit) { ck.Route("work", queryKey, http.NotFoundHandler()) }
 
-func TestStorage_FollowsTheDeclarations(t *testing.T) {
-	declarations := []struct {
-		name    string
-		declare func(*clusterkit.ClusterKit)
-		late    bool // declare after Start, in addition to a route
-		want    topology.Storage
-	}{
-		{name: "nothing", declare: func(*clusterkit.ClusterKit) {}, want: topology.StorageDurable},
-		{name: "route", declare: declareRoute, want: topology.StorageNone},
-		{name: "cache", want: topology.StorageNone, declare: func(ck *clusterkit.ClusterKit) {
-			load := func(context.Context, string) (int, error) { return 0, nil }
-			cache.New(ck, "c", cache.Options{MaxBytes: 1 << 20}, load)
-		}},
-		{name: "route and table", want: topology.StorageDurable, declare: func(ck *clusterkit.ClusterKit) {
-			replica.New[int](ck, "t", replica.Options{})
-			declareRoute(ck)
-		}},
-		{name: "late OnTransition", late: true, declare: slowCopies(new(atomic.Int64)), want: topology.StorageDurable},
-		{name: "late copy hook", late: true, want: topology.StorageDurable, declare: func(ck *clusterkit.ClusterKit) {
-			ck.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) {})
-		}},
-		{name: "late OnPosition", late: true, want: topology.StorageDurable, declare: func(ck *clusterkit.ClusterKit) {
-			ck.OnPosition(func(int) (epoch, sequence uint64) { return 0, 0 })
-		}},
-	}
-	for _, test := range declarations {
-		t.Run(test.name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				beforeStart, afterStart := test.declare, func(*clusterkit.ClusterKit) {}
-				if test.late {
-					beforeStart, afterStart = declareRoute, test.declare
-				}
-				ck := newOwnerCluster(t, 1, beforeStart).Node(0)
-				afterStart(ck)
-				time.Sleep(time.Second)
-				if got := ck.Snapshot().Nodes[0].Storage; got != test.want {
-					t.Errorf("got storage %v, want %v", got, test.want)
-				}
-			})
-		})
-	}
-}
-
 func TestStateless_PartitionsOutliveTheirOnlyNode(t *testing.T) {
 	for name, remove := range map[string]func(ownerCluster) error{
 		"stop":              func(c ownerCluster) error { return c.Node(2).Stop() },
@@ -218,7 +175,7 @@ func TestStateless_PartitionsOutliveTheirOnlyNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := newOwnerCluster(t, 3, declareRoute, withStorage(false, 1))
+				c := newOwnerCluster(t, 3, declareRoute, withStorage(noStorage, 1))
 				key := c.keyOn(2)
 				before := c.partitionOf(key)
 				if err := remove(c); err != nil {
@@ -264,7 +221,7 @@ func TestShutdown_WholeClusterStopsWithStaggeredSignals(t *testing.T) {
 		t.Run(stagger.String(), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var copyTime atomic.Int64
-				c := newOwnerCluster(t, size, slowCopies(&copyTime), withStorage(false, 3))
+				c := newOwnerCluster(t, size, slowCopies(&copyTime), withStorage(durable, 3))
 				time.Sleep(15 * time.Second) // All nodes get their votes.
 				copyTime.Store(int64(time.Hour))
 				began := time.Now()
@@ -282,7 +239,7 @@ func TestShutdown_LastVolatileNodesReportALossOnlyIfOneRemains(t *testing.T) {
 	for name, stopping := range map[string][]int{"both stop": {3, 4}, "one remains": {3}} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := newOwnerCluster(t, 5, slowCopies(new(atomic.Int64)), withStorage(true, 1))
+				c := newOwnerCluster(t, 5, slowCopies(new(atomic.Int64)), withStorage(volatile, 1))
 				time.Sleep(15 * time.Second) // All nodes get their votes.
 				if err := shutDownNodes(t, c.Cluster, 3, time.Second); err != nil {
 					t.Fatal(err)
@@ -306,17 +263,17 @@ func TestShutdown_LastVolatileNodesReportALossOnlyIfOneRemains(t *testing.T) {
 // No commit records the crashes that cost the quorum, so the topology still lists those nodes and their replicas.
 func TestShutdown_KnowsWhichNodesHaveCrashed(t *testing.T) {
 	for name, test := range map[string]struct {
-		volatile bool
+		storage  clusterkit.Storage
 		stopping []int  // after the nodes 0, 1 and 2 have crashed
 		want     string // part of the error
 	}{
-		"durable, all stop":     {false, []int{3, 4}, ""},
-		"volatile, all stop":    {true, []int{3, 4}, ""},
-		"volatile, one remains": {true, []int{3}, "lose their data"},
+		"durable, all stop":     {durable, []int{3, 4}, ""},
+		"volatile, all stop":    {volatile, []int{3, 4}, ""},
+		"volatile, one remains": {volatile, []int{3}, "lose their data"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := newOwnerCluster(t, 5, slowCopies(new(atomic.Int64)), withStorage(test.volatile, 3))
+				c := newOwnerCluster(t, 5, slowCopies(new(atomic.Int64)), withStorage(test.storage, 3))
 				time.Sleep(15 * time.Second) // All nodes get their votes.
 				c.Kill(0, 1, 2)
 				time.Sleep(time.Minute)
@@ -341,7 +298,7 @@ func TestShutdown_KnowsWhichNodesHaveCrashed(t *testing.T) {
 
 func TestStateless_NewNodeIsReadyWithoutASecondReplica(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newOwnerCluster(t, 4, declareRoute, withStorage(false, 2))
+		c := newOwnerCluster(t, 4, declareRoute, withStorage(noStorage, 2))
 		time.Sleep(61 * time.Second)
 		c.Kill(3)
 		c.Restart(4)

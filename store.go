@@ -31,8 +31,8 @@ type StoreConfig struct {
 	// DataDir is the node's directory, which exists and is locked. ClusterKit uses the subdirectories
 	// "replica" for tables and "machines" for state machines.
 	DataDir string
-	// Volatile is Options.Volatile. If it is set, the cluster assumes that the store starts empty.
-	Volatile bool
+	// Storage is StorageDurable or StorageVolatile. With the latter, the cluster assumes that the store starts empty.
+	Storage Storage
 	// Logger is the node's logger. It is never nil.
 	Logger *slog.Logger
 }
@@ -68,7 +68,7 @@ func (c *ClusterKit) RegisterStore(name string, store Store) error {
 	entry := node.Store{
 		Name: name,
 		Open: func(o config.Options) error {
-			return store.Open(StoreConfig{NodeID: o.NodeID, DataDir: o.DataDir, Volatile: o.Volatile, Logger: o.Logger})
+			return store.Open(StoreConfig{NodeID: o.NodeID, DataDir: o.DataDir, Storage: o.Storage, Logger: o.Logger})
 		},
 		Run: store.Run,
 	}

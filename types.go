@@ -39,11 +39,24 @@ type Topology = topology.Topology
 //   - ForwardOnly bool: the node's Options.ForwardOnly.
 //   - NonVoter bool: the node's Options.NonVoter.
 //   - Services map[string]string: the node's service addresses, by service name.
-//   - Storage topology.Storage: whether the node has no data, volatile data or durable data.
+//   - Storage Storage: the node's Options.Storage.
 //   - State topology.NodeState: whether the node is active or down.
 //   - Intent NodeIntent: the operator's request for the node, such as a drain.
 //   - Impairment Impairment: the fault that the process has reported about itself, or "".
 type Node = topology.Node
+
+// Storage says where a program keeps the data of its partitions. See Options.Storage.
+type Storage = topology.Storage
+
+// The values of Options.Storage.
+const (
+	// StorageDurable means that the data is on the node's disk, and survives a restart. It is the default.
+	StorageDurable = topology.StorageDurable
+	// StorageVolatile means that the data is in memory, and ends with the process.
+	StorageVolatile = topology.StorageVolatile
+	// StorageNone means that the node keeps no data that the cluster must preserve.
+	StorageNone = topology.StorageNone
+)
 
 // Impairment is a fault that a running node reports about itself. See [ClusterKit.ReportImpairment].
 type Impairment = topology.Impairment

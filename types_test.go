@@ -31,7 +31,7 @@ func TestAliases_DocumentEveryField(t *testing.T) {
 	fieldsByType := make(map[string][]string)
 	for name, value := range map[string]any{
 		"Topology": Topology{}, "Node": Node{}, "Partition": Partition{}, "Replica": Replica{}, "Move": Move{},
-		"Settings":        Settings{},
+		"Settings": Settings{}, "Storage": StorageNone,
 		"NotPrimaryError": NotPrimaryError{}, "ReplicaState": ReplicaLearner, "Role": RoleNone,
 		"NodeIntent": NodeIntent(""), "Impairment": ImpairmentNone, "Pin": PinNone, "BalanceBy": BalanceByLoad,
 	} {

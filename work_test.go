@@ -57,7 +57,7 @@ func TestWork_JobOfTheWorkersRunsInEveryPartition(t *testing.T) {
 		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var job importJob
-				c := newOwnerCluster(t, 5, noSetup, withStorage(false, replicas))
+				c := newOwnerCluster(t, 5, noSetup, withStorage(noStorage, replicas))
 				job.declare(c.Node(3))
 				job.declare(c.Node(4))
 				job.awaitAllPartitions(t, 15*time.Second)
@@ -79,7 +79,7 @@ func TestWork_JobLeavesTheNodeOnWhichItFails(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var job importJob
 				job.isBroken[2].Store(true)
-				c := newOwnerCluster(t, 3, job.declare, withStorage(false, replicas))
+				c := newOwnerCluster(t, 3, job.declare, withStorage(noStorage, replicas))
 				job.awaitAllPartitions(t, 45*time.Second)
 				time.Sleep(time.Minute) // The node's own report ends, and the roles must not return.
 				c.wantProblems(`job "import" avoids node-2`)
@@ -101,7 +101,7 @@ func TestWork_JobLeavesTheNodeOnWhichItFails(t *testing.T) {
 func TestWork_JobThatFailsEverywhereStays(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var job importJob
-		c := newOwnerCluster(t, 3, noSetup, withStorage(false, 3))
+		c := newOwnerCluster(t, 3, noSetup, withStorage(noStorage, 3))
 		before := c.primaries()
 		for i := range 3 {
 			job.isBroken[i].Store(true)

@@ -22,7 +22,7 @@ func Example() {
 	}
 	defer os.RemoveAll(dir)
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", DataDir: dir, Logger: slog.New(slog.DiscardHandler),
+		NodeID: "node-1", DataDir: dir, Storage: clusterkit.StorageNone, Logger: slog.New(slog.DiscardHandler),
 		HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
 	})
 	if err != nil {

@@ -77,7 +77,7 @@ func TestHandover_RestartOfEveryNodeLoadsFewKeysAgain(t *testing.T) {
 		c := newCluster(t, testOptions, func(context.Context, string) (bool, error) {
 			loads.Add(1)
 			return true, nil
-		}, func(_ int, o *clusterkit.Options) { o.Volatile = true })
+		})
 		readAll := func(node int) {
 			for i := range keys {
 				c.expect(node, fmt.Sprint(i), true)

@@ -29,6 +29,7 @@ func newCluster[V any](
 	t *testing.T, o Options, load func(context.Context, string) (V, error), options ...replicatest.Option,
 ) cluster[V] {
 	setup := func(node *clusterkit.ClusterKit) *Cache[V] { return New(node, "test", o, load) }
+	options = append(options, func(_ int, o *clusterkit.Options) { o.Storage = clusterkit.StorageNone })
 	return cluster[V]{replicatest.NewCluster(t, 3, setup, options...), t}
 }
 

@@ -49,7 +49,7 @@ type mixedHistory struct {
 	// programs has what a node may declare when it starts.
 	programs [][]topology.Workload
 	// kinds has the kinds of storage that a node may have.
-	kinds []topology.Program
+	kinds []topology.Storage
 	fault fault
 	// rates has the requests a second, by partition. It is empty in an idle cluster.
 	rates []float64
@@ -60,9 +60,9 @@ func newMixedHistory(t *testing.T, seed uint64) *mixedHistory {
 	h := &mixedHistory{
 		randomHistory: &randomHistory{rng: rng, failing: make(map[int]bool), nodes: 2 + rng.IntN(6)},
 		zones:         1 + rng.IntN(3), fault: onNodes(),
-		kinds: [][]topology.Program{
-			{topology.ProgramStateless}, {topology.ProgramStateful},
-			{topology.ProgramStateless, topology.ProgramStateful},
+		kinds: [][]topology.Storage{
+			{topology.StorageNone}, {topology.StorageDurable},
+			{topology.StorageNone, topology.StorageDurable},
 		}[rng.IntN(3)],
 	}
 	work := []topology.Workload{rooms, importJob, mailJob}
@@ -75,7 +75,7 @@ func newMixedHistory(t *testing.T, seed uint64) *mixedHistory {
 		h.programs = append(h.programs, slices.DeleteFunc(slices.Clone(work), isOmitted))
 	}
 	var stores []string
-	if !slices.Contains(h.kinds, topology.ProgramStateless) && rng.IntN(2) == 0 {
+	if !slices.Contains(h.kinds, topology.StorageNone) && rng.IntN(2) == 0 {
 		stores = []string{topology.TableStore}
 	}
 	h.simCluster = newSimCluster(t, 1+rng.IntN(24), 1+rng.IntN(3), 0, stores...)
@@ -89,7 +89,7 @@ func newMixedHistory(t *testing.T, seed uint64) *mixedHistory {
 func (h *mixedHistory) chooseProgram(i int, n *topology.Node) {
 	n.Zone = fmt.Sprint("zone-", i%h.zones)
 	n.Workloads = h.programs[h.rng.IntN(len(h.programs))]
-	n.Program = h.kinds[h.rng.IntN(len(h.kinds))]
+	withStorage(h.kinds[h.rng.IntN(len(h.kinds))])(n)
 	n.ForwardOnly = i > 0 && h.rng.IntN(8) == 0
 }
 

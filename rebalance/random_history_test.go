@@ -90,7 +90,7 @@ func (h *randomHistory) randomProgramEvent(mayHaveData bool) {
 	switch event := h.rng.IntN(6); {
 	case event == 0 && mayHaveData:
 		n := *h.topo.Node(nodeID(i))
-		n.Program = topology.ProgramStateful
+		withStorage(topology.StorageDurable)(&n)
 		h.apply(fsm.RegisterNode{Node: n})
 	case event == 1:
 		h.reportFailures(func(node, _ int) bool { return node == i })

@@ -86,27 +86,15 @@ func TestStateless_NewDataDirTakesOverWithoutLoss(t *testing.T) {
 
 func TestStateless_OtherProgramsWaitForTheirDisks(t *testing.T) {
 	t.Parallel()
-	declare := func(program topology.Program) func(*topology.Node) {
-		return func(n *topology.Node) { n.Program = program }
-	}
-	for name, prepare := range map[string]func(*simCluster){
-		"nothing is declared":    func(sim *simCluster) { sim.restartAs(1, declare(topology.ProgramUnknown)) },
-		"a canary declares more": func(sim *simCluster) { sim.restartAs(1, declare(topology.ProgramStateful)) },
-		"a canary declares less": func(sim *simCluster) {
-			sim.restartAs(1, declare(topology.ProgramStateful))
-			sim.restartAs(1, declare(topology.ProgramStateless))
-		},
-		"a delayed registration follows a late hook": func(sim *simCluster) {
-			for _, program := range []topology.Program{topology.ProgramStateful, topology.ProgramStateless} {
-				n := *sim.topo.Node(nodeID(1))
-				n.Program = program
-				sim.apply(fsm.RegisterNode{Node: n})
-			}
+	for name, change := range map[string]func(*topology.Node){
+		"a store": withStorage(topology.StorageDurable),
+		"only a singleton": func(n *topology.Node) {
+			n.StorageOption, n.Workloads = topology.StorageDurable, []topology.Workload{billing}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim := newStatelessCluster(t, 1)
-			prepare(sim)
+			sim.restartAs(1, change)
 			sim.failTogether(topology.DownCrash, 1)
 			for range 2 {
 				sim.converge()
@@ -143,7 +131,7 @@ func TestStateless_PartitionResumesFromTheDiskOfACanary(t *testing.T) {
 func TestStateless_FormationCopiesNothing(t *testing.T) {
 	t.Parallel()
 	sim := newSimCluster(t, 256, 3, 0)
-	sim.customize = func(_ int, n *topology.Node) { n.Program = topology.ProgramStateless }
+	sim.customize = func(_ int, n *topology.Node) { n.StorageOption = topology.StorageNone }
 	sim.join(0)
 	sim.converge()
 	for i := range 29 {
@@ -162,26 +150,25 @@ func TestStateless_FormationCopiesNothing(t *testing.T) {
 // A move skips the copy only if no node of the partition can have data. It never skips the handover of a primary.
 func TestStateless_MoveSkipsOnlyTheCopy(t *testing.T) {
 	t.Parallel()
-	const stateless, unknown, stateful = topology.ProgramStateless, topology.ProgramUnknown, topology.ProgramStateful
+	const stateless, stateful = topology.StorageNone, topology.StorageDurable
 	route := []topology.Workload{{Kind: topology.WorkloadRoute, Name: "api"}}
 	for _, tc := range []struct {
 		name      string
-		programs  [3]topology.Program // of the primary, the other replica and the target
+		storage   [3]topology.Storage // of the primary, the other replica and the target
 		workloads []topology.Workload
 		from      int
 		want      topology.MoveStage
 	}{
-		{"replica", [3]topology.Program{stateless, stateless, stateless}, route, 1, topology.StageSettle},
-		{"primary", [3]topology.Program{stateless, stateless, stateless}, nil, 0, topology.StageRevoke},
-		{"primary with a route", [3]topology.Program{stateless, stateless, stateless}, route, 0, topology.StageRelease},
-		{"target with a hook", [3]topology.Program{stateless, stateless, stateful}, nil, 1, topology.StagePrepare},
-		{"holder with a hook", [3]topology.Program{stateful, stateless, stateless}, nil, 1, topology.StagePrepare},
-		{"nothing declared", [3]topology.Program{unknown, unknown, unknown}, nil, 1, topology.StagePrepare},
+		{"replica", [3]topology.Storage{stateless, stateless, stateless}, route, 1, topology.StageSettle},
+		{"primary", [3]topology.Storage{stateless, stateless, stateless}, nil, 0, topology.StageRevoke},
+		{"primary with a route", [3]topology.Storage{stateless, stateless, stateless}, route, 0, topology.StageRelease},
+		{"target with a hook", [3]topology.Storage{stateless, stateless, stateful}, nil, 1, topology.StagePrepare},
+		{"holder with a hook", [3]topology.Storage{stateful, stateless, stateless}, nil, 1, topology.StagePrepare},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			sim := newSimCluster(t, 1, 2, 0)
-			sim.customize = func(i int, n *topology.Node) { n.Program, n.Workloads = tc.programs[i], tc.workloads }
-			for i := range tc.programs {
+			sim.customize = func(i int, n *topology.Node) { n.StorageOption, n.Workloads = tc.storage[i], tc.workloads }
+			for i := range tc.storage {
 				sim.join(i)
 			}
 			sim.apply(fsm.Place{Partition: 0, Replicas: []string{nodeID(0), nodeID(1)}})
@@ -191,5 +178,27 @@ func TestStateless_MoveSkipsOnlyTheCopy(t *testing.T) {
 				t.Errorf("got the move %+v and the primary %s, want %v and node 0", p.Move, p.Primary, tc.want)
 			}
 		})
+	}
+}
+
+func TestStateless_RestartCannotKeepTheReplicasOfAStore(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		replicas    int
+		stores      []int
+		wantRefused bool
+	}{
+		"all nodes have the store":      {2, []int{0, 1, 2, 3}, true},
+		"the node has the only replica": {1, []int{0, 1, 2, 3}, true},
+		"a canary is rolled back":       {1, []int{1}, false},
+		"two canaries are rolled back":  {3, []int{1, 2}, false},
+	} {
+		sim := newStatelessCluster(t, test.replicas)
+		sim.setStorage(topology.StorageDurable, test.stores...)
+		restarted := *sim.topo.Node(nodeID(1))
+		withStorage(topology.StorageNone)(&restarted)
+		if _, err := fsm.CheckStores(sim.topo, &restarted); (err != nil) != test.wantRefused {
+			t.Errorf("%s: got %v, want refused = %t", name, err, test.wantRefused)
+		}
 	}
 }

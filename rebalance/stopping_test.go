@@ -13,13 +13,13 @@ import (
 // setStorage gives the nodes a kind of storage.
 func (sim *simCluster) setStorage(storage topology.Storage, nodes ...int) {
 	for _, i := range nodes {
-		sim.editNode(i, func(n *topology.Node) {
-			n.Program, n.Volatile = topology.ProgramStateful, storage == topology.StorageVolatile
-			if storage == topology.StorageNone {
-				n.Program = topology.ProgramStateless
-			}
-		})
+		sim.editNode(i, withStorage(storage))
 	}
+}
+
+// withStorage returns a change that gives a record a kind of storage, and a store unless that is StorageNone.
+func withStorage(storage topology.Storage) func(*topology.Node) {
+	return func(n *topology.Node) { n.StorageOption, n.DeclaresStore = storage, storage != topology.StorageNone }
 }
 
 func (sim *simCluster) announceStop(nodes ...int) {

@@ -64,7 +64,7 @@ func newPlacementModel(in *Input) *placementModel {
 		}
 	}
 	m.barNodesWithoutRoom(t)
-	m.barStatelessNodes(t)
+	m.barNodesWithoutStore(t)
 	m.constrainByWork(t)
 	return m
 }
@@ -117,13 +117,13 @@ func (m *placementModel) barFailedNodes(p *topology.Partition) {
 	}
 }
 
-// barStatelessNodes keeps the partitions of a store off the nodes that have none. See topology.Topology.CanHold.
-func (m *placementModel) barStatelessNodes(t *topology.Topology) {
-	if !slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool { return n.Program == topology.ProgramStateful }) {
+// barNodesWithoutStore keeps the partitions of a store off the nodes that have none. See topology.Topology.CanHold.
+func (m *placementModel) barNodesWithoutStore(t *topology.Topology) {
+	if !slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool { return n.DeclaresStore }) {
 		return
 	}
 	for _, n := range m.nodes {
-		if n.Program != topology.ProgramStateless {
+		if !n.LacksStore() {
 			continue
 		}
 		for _, p := range t.Partitions {

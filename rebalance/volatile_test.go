@@ -28,7 +28,9 @@ func TestVolatile_LostPartitionStartsEmpty(t *testing.T) {
 			sim := newSimCluster(t, 2, 1, 2)
 			sim.topo.Config.AllowUncleanPromotion = test.unclean
 			sim.settings.HealAfter = healAfter
-			sim.editNode(1, func(n *topology.Node) { n.Volatile = !test.durable })
+			if !test.durable {
+				sim.setStorage(topology.StorageVolatile, 1)
+			}
 			sim.apply(fsm.Place{Partition: 0, Replicas: []string{nodeID(1)}})
 			n := *sim.topo.Node(nodeID(1))
 			sim.apply(fsm.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: 1, Reason: test.reason})
@@ -52,7 +54,7 @@ func TestVolatile_LostPartitionStartsEmpty(t *testing.T) {
 // newVolatileCluster returns two nodes. The only replica of partition 0 has 900 bytes, and is on the volatile node 1.
 func newVolatileCluster(t *testing.T) *simCluster {
 	sim := newSimCluster(t, 2, 1, 2)
-	sim.editNode(1, func(n *topology.Node) { n.Volatile = true })
+	sim.editNode(1, func(n *topology.Node) { n.StorageOption = topology.StorageVolatile })
 	sim.apply(fsm.Place{Partition: 0, Replicas: []string{nodeID(1)}})
 	sim.setSize(0, 900)
 	return sim

@@ -98,7 +98,7 @@ func (m *placementModel) constrainByWork(t *topology.Topology) {
 		return
 	}
 	// One node with data ends rule 3 for all partitions. Otherwise each move could change whether the rule applies.
-	hasData := func(n *topology.Node) bool { return n.Program == topology.ProgramStateful }
+	hasData := func(n *topology.Node) bool { return n.DeclaresStore }
 	c := workConstraints{model: m, attracts: !slices.ContainsFunc(t.Nodes, hasData)}
 	var working []topology.Shortfall
 	for k, n := range m.nodes {

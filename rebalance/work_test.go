@@ -17,7 +17,7 @@ var (
 	billing   = topology.Workload{Kind: topology.WorkloadSingleton, Name: "billing"}
 )
 
-// declare lets the running process of node i declare further workloads.
+// declare lets the running process of node i declare further workloads. Without a store, it gets StorageNone.
 func (sim *simCluster) declare(i int, workloads ...topology.Workload) {
 	n := *sim.topo.Node(nodeID(i))
 	for _, w := range workloads {
@@ -25,7 +25,9 @@ func (sim *simCluster) declare(i int, workloads ...topology.Workload) {
 			n.Workloads = append(slices.Clip(n.Workloads), w)
 		}
 	}
-	n.Program = max(n.Program, topology.ProgramStateless)
+	if !n.DeclaresStore {
+		n.StorageOption = topology.StorageNone
+	}
 	sim.apply(fsm.RegisterNode{Node: n})
 }
 
@@ -53,7 +55,7 @@ func newWorkCluster(t *testing.T, partitions, replicas, nodes int, workloads ...
 func (sim *simCluster) addData() {
 	for _, record := range sim.topo.Nodes {
 		n := *record
-		n.Program = topology.ProgramStateful
+		withStorage(topology.StorageDurable)(&n)
 		sim.apply(fsm.RegisterNode{Node: n})
 	}
 }

@@ -19,7 +19,8 @@ func Example_administration() {
 	exitOnError(err)
 	defer func() { exitOnError(os.RemoveAll(dir)) }()
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Volatile: true, Logger: slog.New(slog.DiscardHandler),
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Storage: clusterkit.StorageVolatile,
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	exitOnError(err)
 	replica.New[string](node, "sessions", replica.Options{TTL: time.Hour})

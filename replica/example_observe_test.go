@@ -22,7 +22,8 @@ func Example_metricsAndTracing() {
 	exitOnError(err)
 	defer func() { exitOnError(os.RemoveAll(dir)) }()
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Volatile: true, Logger: slog.New(slog.DiscardHandler),
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Storage: clusterkit.StorageVolatile,
+		Logger:         slog.New(slog.DiscardHandler),
 		Registerer:     registry,
 		TracerProvider: sdktrace.NewTracerProvider(sdktrace.WithSyncer(spans)), // Use WithBatcher in production.
 	})

@@ -19,7 +19,8 @@ func newExampleNode() (node *clusterkit.ClusterKit, cleanUp func()) {
 	dir, err := os.MkdirTemp("", "replica-example")
 	exitOnError(err)
 	node, err = clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Volatile: true, Logger: slog.New(slog.DiscardHandler),
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Storage: clusterkit.StorageVolatile,
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	exitOnError(err)
 	return node, func() { exitOnError(errors.Join(node.Stop(), os.RemoveAll(dir))) }

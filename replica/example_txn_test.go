@@ -22,7 +22,8 @@ func startShop() (node *clusterkit.ClusterKit, stock *replica.Table[int], orders
 	}
 	node, err = clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
-		DataDir: dir, Volatile: true, Logger: slog.New(slog.DiscardHandler),
+		DataDir: dir, Storage: clusterkit.StorageVolatile,
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -15,7 +15,8 @@ func ExampleVerify() {
 	exitOnError(err)
 	defer func() { exitOnError(os.RemoveAll(dir)) }()
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Volatile: true, Logger: slog.New(slog.DiscardHandler),
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Storage: clusterkit.StorageVolatile,
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	exitOnError(err)
 	carts := replica.New[string](node, "carts", replica.Options{})

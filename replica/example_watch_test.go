@@ -20,7 +20,7 @@ func startPrices() (prices *replica.Table[int], stop func()) {
 		log.Fatal(err)
 	}
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: dir, Volatile: true,
+		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: dir, Storage: clusterkit.StorageVolatile,
 		Network: simnet.New(1).Host("10.0.0.1"), Logger: slog.New(slog.DiscardHandler),
 		Security: clusterkit.Security{Insecure: true},
 	})

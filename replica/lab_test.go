@@ -77,7 +77,9 @@ func runLabWith[A any](
 			}
 			o.Config.ClusterName = "lab"
 			o.Config.ReplicationFactor = 3
-			o.Volatile = volatile
+			if volatile {
+				o.Storage = clusterkit.StorageVolatile
+			}
 			o.Logger = slog.New(slog.NewTextHandler(&l.log, nil)).With("on", o.NodeID)
 			o.Failover.Profile = clusterkit.ProfileLocal
 			if adjust != nil {

@@ -55,8 +55,9 @@ func TestVolatile_ResidentMemoryStaysWithinBudget(t *testing.T) {
 	}
 	budget, valueBytes := *memoryBudgetMiB<<20, *memoryValueBytes
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "a", HTTPAddr: "127.0.0.1:0", DataDir: t.TempDir(), Volatile: true, Bootstrap: true,
-		Logger: slog.New(slog.DiscardHandler),
+		NodeID: "a", HTTPAddr: "127.0.0.1:0", DataDir: t.TempDir(), Storage: clusterkit.StorageVolatile,
+		Bootstrap: true,
+		Logger:    slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -33,8 +33,12 @@ const crashNodeEnv = "REPLICA_TEST_CRASH_NODE"
 // runCrashNode runs a node whose Reconcile function does what the value says. It prints each call, and exits
 // when its standard input is closed.
 func runCrashNode(t *testing.T, args []string) {
+	storage := clusterkit.StorageDurable
+	if args[1] == "true" {
+		storage = clusterkit.StorageVolatile
+	}
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: filepath.Base(args[0]), DataDir: args[0], Volatile: args[1] == "true",
+		NodeID: filepath.Base(args[0]), DataDir: args[0], Storage: storage,
 		HTTPAddr: args[2], RaftAddr: args[3], GossipAddr: args[4], JoinAddr: args[5],
 		Config:   &clusterkit.Config{PartitionCount: 3, ReplicationFactor: 3},
 		Logger:   slog.New(slog.DiscardHandler),

@@ -91,16 +91,21 @@ const (
 type Storage uint8
 
 const (
-	// StorageNone means that the replicas have no data, so any other node can serve their partitions.
-	StorageNone Storage = iota + 1
+	// StorageDurable means that the data is on a disk, and returns with the node. It is the zero value.
+	StorageDurable Storage = iota
 	// StorageVolatile means that the data is in memory, and ends with the process.
 	StorageVolatile
-	// StorageDurable means that the data is on a disk, and returns with the node.
-	StorageDurable
+	// StorageNone means that the replicas have no data, so any other node can serve their partitions.
+	StorageNone
 )
 
-// String returns "none", "volatile" or "durable".
-func (s Storage) String() string { return enumName("Storage", s, "none", "volatile", "durable") }
+// String returns "durable", "volatile" or "none".
+func (s Storage) String() string {
+	if s == StorageDurable {
+		return "durable"
+	}
+	return enumName("Storage", s, "volatile", "none")
+}
 
 // enumName returns the name of v in an enumeration that starts at 1. It formats an unknown value as "typeName(v)".
 func enumName[T ~uint8](typeName string, v T, names ...string) string {

@@ -130,7 +130,7 @@ func (n *cacheNode) replayRound() error {
 
 func (n *cacheNode) startClusterKit() error {
 	options := clusterkit.Options{
-		NodeID: fmt.Sprint("node-", n.Index+1), DataDir: n.Dir,
+		NodeID: fmt.Sprint("node-", n.Index+1), DataDir: n.Dir, Storage: clusterkit.StorageNone,
 		HTTPAddr: n.HTTP[n.Index], RaftAddr: n.Raft, GossipAddr: n.Gossip,
 		Config: &clusterkit.Config{ClusterName: "cache", PartitionCount: cachePartitions, ReplicationFactor: 3},
 	}

@@ -34,7 +34,7 @@ var (
 func limited(name string) cluster.System {
 	return embedded(cluster.System{
 		Name: name, Durability: "none",
-		Serve: func(ctx context.Context) error { return serve(ctx, clusterkit.Options{}, declareLimitedRoute) },
+		Serve: func(ctx context.Context) error { return serve(ctx, withoutStorage, declareLimitedRoute) },
 	}, func(context.Context, *cluster.Cluster) (cluster.Client, error) {
 		return nil, errors.New("the system " + name + " stores no keys: use it only with the subcommand balance")
 	})

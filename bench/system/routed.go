@@ -17,10 +17,13 @@ import (
 // behind an httputil.ReverseProxy. The second proxy reuses its copy buffers, as a route does.
 var Routed = embedded(cluster.System{
 	Name: "routed", Durability: "none",
-	Serve: func(ctx context.Context) error { return serve(ctx, clusterkit.Options{}, declareRoutes) },
+	Serve: func(ctx context.Context) error { return serve(ctx, withoutStorage, declareRoutes) },
 }, func(context.Context, *cluster.Cluster) (cluster.Client, error) {
 	return nil, errors.New("the system routed stores no keys: use it only with the subcommand route")
 })
+
+// withoutStorage has the options of the systems that only route requests.
+var withoutStorage = clusterkit.Options{Storage: clusterkit.StorageNone}
 
 func declareRoutes(ck *clusterkit.ClusterKit) http.Handler {
 	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

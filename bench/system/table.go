@@ -32,7 +32,8 @@ var (
 		withoutUring(tableSystem("table-no-group-commit", "3 disks", clusterkit.Options{}, dialTable)),
 		"CLUSTERKIT_GROUP_COMMIT", "off")
 	// TableVolatile keeps the table in memory.
-	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes", clusterkit.Options{Volatile: true}, dialTable)
+	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes",
+		clusterkit.Options{Storage: clusterkit.StorageVolatile}, dialTable)
 	// TableLease50ms and TableLease20ms are like TableNoUring, but fail over sooner from a node that hangs or is lost.
 	TableLease50ms = tableWithLease(50 * time.Millisecond)
 	TableLease20ms = tableWithLease(20 * time.Millisecond)

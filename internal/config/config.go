@@ -186,6 +186,9 @@ func (c *Config) setIdentity(reject rejectFunc) {
 	if c.ForwardOnly && c.Weight != defaultWeight {
 		reject("ForwardOnly and Weight exclude each other: a node without partitions has no share, so remove one")
 	}
+	if c.Storage > topology.StorageNone {
+		reject("Storage %d is unknown: use StorageDurable, StorageVolatile or StorageNone", c.Storage)
+	}
 	c.DataDir = cmp.Or(c.DataDir, defaultDataDir)
 	c.Services = maps.Clone(c.Services)
 	c.ForwardServices = slices.Clone(c.ForwardServices)

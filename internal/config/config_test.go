@@ -60,6 +60,7 @@ func TestNew_ErrorNamesInvalidField(t *testing.T) {
 		{func(o *Options) { o.JoinAddr = "nowhere" }, "Options.JoinAddr"},
 		{func(o *Options) { o.JoinAddr = "a:1,b" }, `Options.JoinAddr "b"`},
 		{func(o *Options) { o.Bootstrap, o.JoinAddr = true, "a:1" }, "exclude each other"},
+		{func(o *Options) { o.Storage = 3 }, "Options.Storage"},
 		{func(o *Options) { o.Weight = -1 }, "Weight"},
 		{func(o *Options) { o.ForwardOnly, o.Weight = true, 2 }, "ForwardOnly and Weight exclude each other"},
 		{func(o *Options) { o.Services = map[string]string{"a b": "x"} }, "Services"},

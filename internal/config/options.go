@@ -39,7 +39,7 @@ type Options struct {
 	NonVoter        bool
 	Hash            string
 	Config          *topology.Config
-	Volatile        bool
+	Storage         topology.Storage
 	HealAfter       time.Duration
 	MaxVoters       int
 	BalanceBy       topology.BalanceBy

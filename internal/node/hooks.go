@@ -2,10 +2,10 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -18,44 +18,25 @@ import (
 func (n *Node) OnPartitionChange(f hooks.ChangeFunc) {
 	n.splitter.countDataHook()
 	n.hooks.OnPartitionChange(f)
-	n.declareStorage()
+	n.declareDataHook()
 }
 
 // OnTransition adds a hook that is called when this node's role in a partition changes.
 func (n *Node) OnTransition(f hooks.TransitionFunc) {
 	n.splitter.countDataHook()
 	n.hooks.OnTransition(f)
-	n.declareStorage()
+	n.declareDataHook()
 }
 
-// declareStorageTimeout limits the wait of declareStorage. It allows for a second attempt to register.
-const declareStorageTimeout = 5 * time.Second
-
-// declareStorage records that the program keeps data. If the cluster may take the running node for one without storage,
-// it waits until the node's record says otherwise.
-//
-// Suppose that a program has a route, and registers its first hook after Start. As long as its record lists only the
-// route, moves skip the copy; see topology.Topology.HasNothingToCopy. They would leave behind what the program stores.
-func (n *Node) declareStorage() {
-	wasStateless := n.program.current() == topology.ProgramStateless
-	n.program.declare(topology.ProgramStateful)
-	n.Ownership.NotifySubscribers()
-	m := n.member.Load()
-	if m == nil {
-		return // The first registration will list the storage.
-	}
-	record := m.topology().Node(m.record.ID)
-	isListedAsStateless := record != nil && record.Program == topology.ProgramStateless
-	if !wasStateless && !isListedAsStateless {
+// declareDataHook records that the program has a hook for its data. Registering a hook cannot return an error, so a
+// running node with StorageNone terminates with the error that Start would have returned.
+func (n *Node) declareDataHook() {
+	n.Stores.declared.Store(true)
+	if n.config.Storage == topology.StorageNone && errors.Is(n.lifecycle.checkNotStarted(), ErrStarted) {
+		n.terminate(errStoreWithoutStorage)
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, declareStorageTimeout)
-	defer cancel()
-	err := n.Ownership.WaitUntil(ctx, func() (bool, error) { return m.isRecordCurrent(m.topology()), nil })
-	if err != nil && n.ctx.Err() == nil {
-		n.logger.Warn("the cluster has not recorded this node's first hook yet, so a move may skip its copy: " +
-			"register hooks before Start")
-	}
+	n.Ownership.NotifySubscribers() // The node updates its record.
 }
 
 // Events returns the dispatcher of node and cluster events.
@@ -65,7 +46,7 @@ func (n *Node) Events() *hooks.Lifecycle { return n.events }
 // The cluster compares positions to choose the most recent replica as the primary.
 func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	n.positions.callback.Store(&f)
-	n.declareStorage()
+	n.declareDataHook()
 	if n.member.Load() != nil && n.Stores.attachedTables() != nil {
 		n.logger.Error("OnPosition has no effect", "error", errPositionWithTables)
 	}

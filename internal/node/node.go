@@ -65,7 +65,6 @@ type Node struct {
 	positions positionSource
 	splitter  splitter
 	workloads workloads
-	program   program
 
 	lifecycle lifecycle
 	stop      stopSignals
@@ -95,7 +94,7 @@ func New(c *config.Config) *Node {
 	n.stop.init(n.ctx)
 	n.Stores = &Stores{
 		config: c, logger: n.logger, lifecycle: &n.lifecycle, member: &n.member,
-		program: &n.program, positions: &n.positions,
+		positions: &n.positions,
 	}
 	n.Operator = &Operator{config: c, logger: n.logger, ownership: &n.Ownership, member: &n.member, stores: n.Stores}
 	n.Readiness = &Readiness{

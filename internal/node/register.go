@@ -90,7 +90,7 @@ func (m *member) maintainMembership(ctx context.Context) error {
 // isRecordCurrent reports whether t lists this process as active, with everything that it has declared.
 func (m *member) isRecordCurrent(t *topology.Topology) bool {
 	record := t.Node(m.record.ID)
-	return m.isRegistered(t) && m.workloads.areListedIn(record) && record.Program >= m.program.current()
+	return m.isRegistered(t) && m.workloads.areListedIn(record) && record.DeclaresStore == m.declaresStore.Load()
 }
 
 // registration holds the state that a node keeps between registration attempts.
@@ -158,7 +158,7 @@ func (r *registration) submit(ctx context.Context) error {
 	record := m.record
 	record.Workloads = m.workloads.list()
 	record.ReportsPositions = m.positions.isSet()
-	record.Program = m.program.current()
+	record.DeclaresStore = m.declaresStore.Load()
 	result, err := m.proposeWithin(ctx, r.registrar.Timeout(), fsm.RegisterNode{
 		Node: record, Leaving: r.leaveRequested, Bootstraps: m.joiner.MayBootstrap(), Tables: m.declarations,
 	})

@@ -66,7 +66,7 @@ func (m *member) prepareForSplit() bool {
 	if len(s.splitHooks) < s.dataHooks || s.partitionCount == 0 {
 		return false
 	}
-	if !m.config.Volatile {
+	if m.config.Storage == topology.StorageDurable {
 		if err := m.identity.SetPartitions(s.partitionCount); err != nil {
 			m.logger.Warn("partitions cannot be split", "error", err)
 			return false
@@ -82,7 +82,7 @@ func (m *member) splitData(ctx context.Context, t *topology.Topology) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.partitionCount == 0 {
-		if !m.config.Volatile {
+		if m.config.Storage == topology.StorageDurable {
 			s.partitionCount = m.identity.Partitions()
 		}
 		s.partitionCount = cmp.Or(s.partitionCount, len(t.Partitions))
@@ -96,7 +96,7 @@ func (m *member) splitData(ctx context.Context, t *topology.Topology) error {
 			return fmt.Errorf("split the data of %d partitions: %w", s.partitionCount, err)
 		}
 		doubled := 2 * s.partitionCount
-		if !m.config.Volatile {
+		if m.config.Storage == topology.StorageDurable {
 			if err := m.identity.SetPartitions(doubled); err != nil {
 				return err
 			}

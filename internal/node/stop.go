@@ -363,7 +363,7 @@ func (m *member) awaitHandover(ctx context.Context, handover *membership.Handove
 		}
 	}
 	count, _ := membership.CountSoleReplicas(m.topology(), m.record.ID)
-	if count != 0 && m.program.current() != topology.ProgramStateless {
+	if count != 0 && m.config.Storage != topology.StorageNone {
 		m.logger.Warn("this node has the only copy of some partitions: they are offline until it is back",
 			"partitions", count)
 	}
@@ -388,7 +388,8 @@ func (m *member) concludeHandover(ctx context.Context, handover *membership.Hand
 		return &handoverReport{} // No node remains that could have taken anything over.
 	}
 	report := &handoverReport{
-		announced: announced, unreleased: handover.Unreleased(observation), volatile: m.config.Volatile,
+		announced: announced, unreleased: handover.Unreleased(observation),
+		volatile: m.config.Storage == topology.StorageVolatile,
 	}
 	// The last nodes of a cluster that stops have no quorum to announce it. They lose nothing if they have disks.
 	if announced || report.volatile {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
@@ -51,8 +52,9 @@ type Stores struct {
 	logger    *slog.Logger
 	lifecycle *lifecycle
 	member    *memberSlot
-	program   *program
 	positions *positionSource
+
+	declared atomic.Bool // the value of topology.Node.DeclaresStore
 
 	mu         sync.Mutex
 	stores     []Store
@@ -69,10 +71,7 @@ type Stores struct {
 
 // Register adds a store that Start opens. It fails if the name is invalid or taken, or if
 // the node has started or stopped.
-func (s *Stores) Register(store Store) error { return s.add(store, topology.ProgramStateful) }
-
-// add implements Register. kind says whether the store has data that the cluster must keep.
-func (s *Stores) add(store Store, kind topology.Program) error {
+func (s *Stores) Register(store Store) error {
 	// A backup cursor has the form "name/cursor", so a name cannot contain a slash.
 	if store.Name == "" || len(store.Name) > maxStoreNameBytes || strings.Contains(store.Name, "/") {
 		return fmt.Errorf("%w: store name %q: use 1 to %d bytes and no slash",
@@ -87,7 +86,9 @@ func (s *Stores) add(store Store, kind topology.Program) error {
 		return fmt.Errorf("%w: the store name %q is taken: use another name", topology.ErrConflict, store.Name)
 	}
 	s.stores = append(s.stores, store)
-	s.program.declare(kind)
+	if isCache := store.handOver != nil; !isCache {
+		s.declared.Store(true)
+	}
 	return nil
 }
 
@@ -141,8 +142,16 @@ func (s *Stores) readMarkers() error {
 	return nil
 }
 
+// errStoreWithoutStorage refuses a program whose data the cluster would neither copy nor wait for.
+var errStoreWithoutStorage = fmt.Errorf("%w: Options.Storage is StorageNone, but the program declares a store "+
+	"(a table, a state machine, locks, RegisterStore, OnPartitionChange, OnTransition or OnPosition): "+
+	"use StorageDurable or StorageVolatile", topology.ErrInvalid)
+
 // open opens and starts the registered stores. The caller must have locked DataDir.
 func (s *Stores) open(startTask func(name string, f func(context.Context) error)) error {
+	if s.config.Storage == topology.StorageNone && s.declared.Load() {
+		return errStoreWithoutStorage
+	}
 	if s.attachedTables() != nil && s.positions.callback.Load() != nil {
 		return errPositionWithTables
 	}

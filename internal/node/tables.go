@@ -117,7 +117,7 @@ func (h tableHost) AttachCache(
 ) error {
 	store := Store{Name: "cache " + name, Open: func(config.Options) error { return open() }, Run: run}
 	store.handOver = handOver
-	return h.Stores.add(store, topology.ProgramStateless)
+	return h.Stores.Register(store)
 }
 
 // Service implements tablehost.Node.
@@ -166,7 +166,7 @@ func (s *Stores) attachTables(create func() tablehost.Service) (tablehost.Servic
 		return nil, err
 	}
 	s.tables = create()
-	s.program.declare(topology.ProgramStateful)
+	s.declared.Store(true)
 	s.stores = append(s.stores, Store{
 		Name: topology.TableStore, Open: s.openTables, Run: s.runTables,
 		Export: s.tables.Export, Import: s.tables.Import,
@@ -183,7 +183,8 @@ func (s *Stores) attachedTables() tablehost.Service {
 
 func (s *Stores) openTables(o config.Options) (err error) {
 	s.tableReplicas, err = s.attachedTables().Open(tablehost.Config{
-		DataDir: o.DataDir, Volatile: o.Volatile, Logger: o.Logger, TracerProvider: o.TracerProvider,
+		DataDir: o.DataDir, Volatile: o.Storage == topology.StorageVolatile,
+		Logger: o.Logger, TracerProvider: o.TracerProvider,
 	})
 	if errors.Is(err, tablehost.ErrStoreDamaged) {
 		s.rebuild = &tableRebuild{damage: err, opened: make(chan struct{})}
@@ -192,7 +193,7 @@ func (s *Stores) openTables(o config.Options) (err error) {
 	}
 	s.declarations = s.attachedTables().Declarations()
 	s.positions.tables = s.tableReplicas
-	s.positions.durableTables = !o.Volatile
+	s.positions.durableTables = o.Storage == topology.StorageDurable
 	return err
 }
 

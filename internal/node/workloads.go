@@ -99,7 +99,6 @@ func (n *Node) declare(workload topology.Workload, runsHere bool, install func()
 	} else {
 		w.relayed = append(w.relayed, workload)
 	}
-	n.program.declare(topology.ProgramStateless)
 	n.Ownership.NotifySubscribers()
 	return nil
 }

@@ -310,7 +310,7 @@ func TestVolatileNodes_KeepTheStateWhileOneRuns(t *testing.T) {
 		c := &cluster{t: t, faults: f, totals: make(map[string]int64)}
 		c.Cluster = replicatest.NewCluster(t, 3,
 			func(node *clusterkit.ClusterKit) app { return onDisk.declare(node, f, smallLog) },
-			func(_ int, o *clusterkit.Options) { o.Volatile = true })
+			func(_ int, o *clusterkit.Options) { o.Storage = clusterkit.StorageVolatile })
 		for node := range 3 {
 			c.addToAll(30)
 			c.Restart(node)

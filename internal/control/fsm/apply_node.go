@@ -47,7 +47,6 @@ func (c RegisterNode) register(d *draft) Outcome {
 	sameDataDir := old != nil && old.UUID == n.UUID
 	if sameDataDir {
 		inheritOverrides(n, old)
-		d.inheritProgram(n, old)
 		n.DamageFound = old.DamageFound
 		n.DamageRepaired = old.DamageRepaired
 		n.Rollbacks = old.Rollbacks
@@ -87,7 +86,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 		d.next.BootstrapNode = topology.NodeAddress{ID: n.ID, RaftAddr: n.RaftAddr}
 	}
 	d.addStoresToAllNodes(c.Node.EnabledStores)
-	if n.ReportsPositions && !n.Volatile && !lostData {
+	if n.ReportsPositions && n.Storage() == topology.StorageDurable && !lostData {
 		d.forgetAbsentee(n.ID, n.UUID)
 	} else {
 		d.forgetAbsentee(n.ID, "")
@@ -147,8 +146,9 @@ func inheritOverrides(n, old *topology.Node) {
 
 // updateNodeRecord handles a repeated registration of an active incarnation. The node's replicas are not affected.
 func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
-	// A process only adds workloads, so a shorter list belongs to a delayed registration.
-	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.Program == old.Program {
+	// A process only adds declarations, so a record with fewer belongs to a delayed registration.
+	n.DeclaresStore = n.DeclaresStore || old.DeclaresStore
+	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.DeclaresStore == old.DeclaresStore {
 		return unchanged("already registered")
 	}
 	if len(n.Workloads) < len(old.Workloads) {
@@ -324,11 +324,11 @@ func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
 }
 
 // SameRecord reports whether registering other would leave n unchanged. It ignores Weight if an operator has
-// overridden the weight of n. It also ignores Workloads and Program, which a registered process may extend.
+// overridden the weight of n. It also ignores Workloads and DeclaresStore, which a registered process may extend.
 func SameRecord(n, other *topology.Node) bool {
 	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
 		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&
-		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Volatile == other.Volatile &&
+		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Storage() == other.Storage() &&
 		n.ForwardOnly == other.ForwardOnly && n.NonVoter == other.NonVoter &&
 		n.Release == other.Release && clusterVersions(n) == clusterVersions(other) &&
 		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores) &&

@@ -96,7 +96,9 @@ func TestDamage_LastsAsLongAsTheData(t *testing.T) {
 	if n := c.topo.Node("n1"); n.DamageFound != 1 || n.DamageRepaired != 0 {
 		t.Errorf("got %d found and %d repaired, want 1 and 0", n.DamageFound, n.DamageRepaired)
 	}
-	c.apply(RegisterNode{Node: topology.Node{ID: "n1", UUID: "n1", Incarnation: 3, Volatile: true}})
+	c.apply(RegisterNode{Node: topology.Node{
+		ID: "n1", UUID: "n1", Incarnation: 3, StorageOption: topology.StorageVolatile,
+	}})
 	c.wantReplicas("n0* n1(learner) n2")
 }
 
@@ -217,7 +219,8 @@ func checkDamageStep(before, after *topology.Topology, command Command) error {
 		}
 		for _, r := range prev.Replicas {
 			oldNode, newNode := before.Node(r.Node), after.Node(r.Node)
-			if newNode == nil || newNode.UUID != oldNode.UUID || oldNode.Volatile || newNode.Volatile {
+			if newNode == nil || newNode.UUID != oldNode.UUID ||
+				oldNode.Storage() == topology.StorageVolatile || newNode.Storage() == topology.StorageVolatile {
 				continue // The data may be gone.
 			}
 			now := next.Replica(r.Node)

@@ -52,11 +52,8 @@ func (d *draft) reassignFormerReplicas(n *topology.Node) {
 		return
 	}
 	d.setFormerReplicas(n.UUID, nil)
-	if n.Volatile {
+	if n.Storage() != topology.StorageDurable {
 		return // The process ignores the data of an earlier one.
-	}
-	if n.Program == topology.ProgramStateless {
-		d.mutableNode(n).Program = topology.ProgramStateful // The data is still on the disk; see inheritProgram.
 	}
 	for _, former := range replicas {
 		p := d.mutablePartition(former.Partition)

@@ -24,7 +24,7 @@ import (
 //
 //	bootstrap partitions=2 rf=3 [unclean]
 //	register a b [inc=2] [uuid=x] [weight=3]     one RegisterNode for each node
-//	         [volatile] [leaving]                set Node.Volatile, RegisterNode.Leaving
+//	         [volatile] [leaving]                set StorageVolatile, RegisterNode.Leaving
 //	         [stores=x,y] [enabled=x,y]          set Node.Stores, Node.EnabledStores
 //	         [positions]                         set Node.ReportsPositions
 //	         [forwards] [nonvoter]               set Node.ForwardOnly, Node.NonVoter
@@ -130,7 +130,9 @@ func (s *script) parse(line string) []Command {
 			}
 			n.Stores = strings.Fields(strings.ReplaceAll(opts["stores"], ",", " "))
 			n.EnabledStores = strings.Fields(strings.ReplaceAll(opts["enabled"], ",", " "))
-			n.Volatile = slices.Contains(words, "volatile")
+			if slices.Contains(words, "volatile") {
+				n.StorageOption = topology.StorageVolatile
+			}
 			n.ReportsPositions = slices.Contains(words, "positions")
 			n.ForwardOnly = slices.Contains(words, "forwards")
 			n.NonVoter = slices.Contains(words, "nonvoter")

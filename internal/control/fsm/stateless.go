@@ -57,15 +57,3 @@ func (d *draft) statelessOfflinePartitions(nodeID string) []int {
 	}
 	return indexes
 }
-
-// inheritProgram keeps a registration from understating the data in a data directory. n replaces the record old.
-//
-// A process never declares less, so a lower value in the same incarnation belongs to a delayed registration. A new
-// process may declare less: it may be a canary, or register its hooks after Start. The data that its predecessor wrote
-// is still on the disk, so the node stays stateful until it restarts without replicas.
-func (d *draft) inheritProgram(n, old *topology.Node) {
-	leftDataBehind := old.Program == topology.ProgramStateful && !old.Volatile && d.next.HasReplicas(old.ID)
-	if n.Incarnation == old.Incarnation || leftDataBehind {
-		n.Program = max(n.Program, old.Program)
-	}
-}

@@ -21,14 +21,19 @@ func EnabledStores(t *topology.Topology) []string {
 }
 
 // CheckStores checks whether the stores of n allow it to register. If they do not, it returns a conflicting node and
-// an error. There are two kinds of conflict:
+// an error. There are three kinds of conflict:
 //
+//   - n has restarted with StorageNone, and would count as a copy of a store that other nodes still have.
 //   - The data directory of n has an enabled store that another active node does not declare.
 //   - The cluster has an enabled store that n does not declare. An existing member is exempt while all other nodes
 //     are down. That is how an operator removes a store.
 //
 // A ForwardOnly node without replicas needs no store, and counts as neither of those other nodes.
 func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error) {
+	if other := storeNodeRelyingOn(t, n); other != nil {
+		return other, fmt.Errorf("node %s has StorageNone, but holds replicas of a store that node %s declares: "+
+			"restore its Options.Storage and its store, and drain it before you change them", n.ID, other.ID)
+	}
 	dataless := t.DatalessNodes()
 	isActivePeer := func(other *topology.Node) bool {
 		return other.UUID != n.UUID && other.State == topology.NodeActive && !dataless[other.ID]
@@ -55,6 +60,20 @@ func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error)
 		}
 	}
 	return nil, nil
+}
+
+// storeNodeRelyingOn returns another node that declares a store, if n has StorageNone and its data directory has a
+// replica that it can no longer hold. Otherwise it returns nil.
+func storeNodeRelyingOn(t *topology.Topology, n *topology.Node) *topology.Node {
+	if n.Storage() != topology.StorageNone || t.NodeByUUID(n.UUID) == nil {
+		return nil
+	}
+	needsStore := func(p *topology.Partition) bool { return p.Replica(n.ID) != nil && !t.CanHold(p, n) }
+	i := slices.IndexFunc(t.Nodes, func(other *topology.Node) bool { return other.ID != n.ID && other.DeclaresStore })
+	if i < 0 || !slices.ContainsFunc(t.Partitions, needsStore) {
+		return nil
+	}
+	return t.Nodes[i]
 }
 
 // addStoresToAllNodes enables stores by adding them to the record of every node that may have data.

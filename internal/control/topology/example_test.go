@@ -18,14 +18,6 @@ func ExampleDiff() {
 	// Output: partition-0 a to b
 }
 
-func ExampleNode_Storage() {
-	onlyRoutes := topology.Node{Program: topology.ProgramStateless}
-	tablesInMemory := topology.Node{Program: topology.ProgramStateful, Volatile: true}
-	onlyLookups := topology.Node{Program: topology.ProgramUnknown}
-	fmt.Println(onlyRoutes.Storage(), tablesInMemory.Storage(), onlyLookups.Storage())
-	// Output: none volatile durable
-}
-
 func ExampleTopology_Assignment() {
 	t := exampleCluster()
 	for _, n := range t.Nodes {

@@ -56,11 +56,11 @@ type Node struct {
 	Tables []string `json:",omitempty"`
 	// Workloads lists the routes and jobs that the node's program has declared, in the order of their declaration.
 	Workloads []Workload `json:",omitempty"`
-	// Program is what the node's program has declared about its data. A node with durable replicas stays
-	// ProgramStateful if it restarts with a program that declares less. See [Node.Storage].
-	Program Program `json:",omitempty"`
-	// Volatile reports whether the application keeps its data only in memory, and so loses it on restart.
-	Volatile bool `json:",omitempty"`
+	// StorageOption is the node's Options.Storage.
+	StorageOption Storage `json:",omitempty"`
+	// DeclaresStore reports whether the program has a table, a store, OnTransition, OnPartitionChange or OnPosition.
+	// A program without them may still have data, which only [Node.Storage] tells. See [Topology.CanHold].
+	DeclaresStore bool `json:",omitempty"`
 	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].
 	ReportsPositions bool `json:",omitempty"`
 	// RideThrough is how long the process's jobs, locks and routed requests continue without a lease, or 0 if they

@@ -33,7 +33,7 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 			case "stuck":
 				n.Impairment = ImpairmentDiskStuck
 			case "volatile":
-				n.Volatile = true
+				n.StorageOption = StorageVolatile
 			case "drain", "leave":
 				n.Intent = NodeIntent(attribute)
 			case "empty":

@@ -48,7 +48,7 @@ func (w *world) kill(nodes ...int) {
 		isKilled.(*atomic.Bool).Store(true)
 	}
 	w.cluster.Kill(nodes...)
-	if w.feature.volatile {
+	if w.feature.isVolatile() {
 		w.giveUp(nodes...)
 	}
 }
@@ -68,15 +68,15 @@ func (w *world) stop(nodes ...int) {
 	}
 	stops.Wait()
 	err := errors.Join(errs...)
-	if hadQuorum || !w.feature.volatile || !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
+	if hadQuorum || !w.feature.isVolatile() || !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
 		w.must("Shutdown", err)
 	}
 	switch {
-	case w.feature.volatile && len(w.cluster.Running()) == 0:
+	case w.feature.isVolatile() && len(w.cluster.Running()) == 0:
 		w.ledger.destroyAll()
-	case w.feature.volatile && err != nil:
+	case w.feature.isVolatile() && err != nil:
 		w.giveUp(nodes...)
-	case w.feature.volatile:
+	case w.feature.isVolatile():
 		for _, i := range nodes {
 			w.ledger.release(i)
 		}

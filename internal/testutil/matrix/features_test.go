@@ -31,18 +31,21 @@ var features = []feature{
 		name: "durable-hooks", dataDirs: []string{recordsDir}, hasHooks: true,
 		declare: declareDurableStore, check: compareStores,
 	},
-	{name: "volatile-hooks", volatile: true, hasHooks: true, declare: declareVolatileStore, check: compareStores},
-	{name: "jobs", hasHolders: true, declare: declareJobs, check: expectNoLoss},
+	{
+		name: "volatile-hooks", storage: clusterkit.StorageVolatile, hasHooks: true,
+		declare: declareVolatileStore, check: compareStores,
+	},
+	{name: "jobs", storage: clusterkit.StorageNone, hasHolders: true, declare: declareJobs, check: expectNoLoss},
 	{name: "locks", dataDirs: []string{tablesDir}, hasHolders: true, declare: declareLocks, check: verifyTables},
-	{name: "cache", declare: declareCache, check: checkCache},
-	{name: "routes", declare: declareRoutes, check: expectNoLoss, hasLongRequests: true},
+	{name: "cache", storage: clusterkit.StorageNone, declare: declareCache, check: checkCache},
+	{name: "routes", storage: clusterkit.StorageNone, declare: declareRoutes, check: expectNoLoss, hasLongRequests: true},
 }
 
 // feature is a program that uses one feature of the library.
 type feature struct {
 	name string
-	// volatile is the value of Options.Volatile.
-	volatile bool
+	// storage is the value of Options.Storage.
+	storage clusterkit.Storage
 	// dataDirs are the subdirectories of DataDir that have the feature's data, if it keeps any on disk.
 	dataDirs []string
 	// hasTables means that declare returns a *tablesApp, which the events for tables need.
@@ -62,6 +65,8 @@ type feature struct {
 	// check tests the feature's own rules after each event, when the cluster has settled and no call is in flight.
 	check func(*world)
 }
+
+func (f feature) isVolatile() bool { return f.storage == clusterkit.StorageVolatile }
 
 func (f feature) isInShortRun(e event) bool {
 	return f.shortEvents == nil || slices.Contains(f.shortEvents, e.name)

@@ -71,7 +71,7 @@ func TestPlannedMovesLoseNothing(t *testing.T) {
 func newMovingCluster(t *testing.T) *movingCluster {
 	declare := func(node *clusterkit.ClusterKit) *hookStore { return newHookStore(process{node: node}, "", 0) }
 	cluster := replicatest.NewCluster(t, movingNodes, declare, func(_ int, o *clusterkit.Options) {
-		o.Volatile = true
+		o.Storage = clusterkit.StorageVolatile
 		o.Config.PartitionCount = movingPartitions
 		o.Config.ReplicationFactor = 2
 	})

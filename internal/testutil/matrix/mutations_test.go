@@ -82,7 +82,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a program without data waits for its disks",
-		edits:  []edit{{"internal/control/topology/storage.go", "case n.Program == ProgramStateless:", "case false:"}},
+		edits:  []edit{{"internal/control/topology/storage.go", "return p.InSync() > 0 &&", "return false &&"}},
 		cell:   "routes/accept-loss/3-nodes", symptom: "until all partitions accept calls",
 	},
 	{

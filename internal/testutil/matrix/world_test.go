@@ -90,7 +90,7 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 }
 
 func (w *world) configure(i int, options *clusterkit.Options) {
-	options.Volatile = w.feature.volatile
+	options.Storage = w.feature.storage
 	options.Failover.MinLease = w.minLease
 	options.Zone = w.zones[i]
 	options.ForwardOnly, options.NonVoter = w.webPods[i], w.webPods[i]

@@ -149,11 +149,13 @@ func (w *World) options(i int, host *simnet.Host) clusterkit.Options {
 		NodeID:   NodeID(i),
 		HTTPAddr: nodeIP(i) + ":8080", RaftAddr: nodeIP(i) + ":9001", GossipAddr: nodeIP(i) + ":10001",
 		DataDir: filepath.Join(w.dir, NodeID(i)), Config: &config, Zone: zone, Network: host, Clock: clock,
-		Logger:   w.logger.With("node", NodeID(i)),
-		Volatile: w.volatile,
+		Logger: w.logger.With("node", NodeID(i)),
 		// only the nodes can access the simulated network,
 		Failover: clusterkit.Failover{MinLease: w.minLease},
 		Security: clusterkit.Security{Insecure: true},
+	}
+	if w.volatile {
+		o.Storage = clusterkit.StorageVolatile
 	}
 	if i > 1 {
 		o.JoinAddr = nodeIP(1) + ":8080"

@@ -43,7 +43,7 @@ func CheckUnassignments(before, after *topology.Topology, i int) error {
 	}
 	for _, n := range after.Nodes {
 		hasReturned := n.State == topology.NodeActive && before.HasFormerReplica(n.UUID, i)
-		if hasReturned && !n.Volatile && next.Replica(n.ID) == nil {
+		if hasReturned && n.Storage() == topology.StorageDurable && next.Replica(n.ID) == nil {
 			return fmt.Errorf("%s: %s has returned, and deletes its former replica without a move", prev.ID, n.ID)
 		}
 	}

@@ -22,7 +22,7 @@ import (
 func startLoneNode(tb testing.TB) (*Service, *rawtable.Table) {
 	tb.Helper()
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: tb.TempDir(), Volatile: true,
+		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: tb.TempDir(), Storage: clusterkit.StorageVolatile,
 		Config:  &clusterkit.Config{ReplicationFactor: 1},
 		Network: simnet.New(1).Host("10.0.0.1"), Logger: slog.New(slog.DiscardHandler),
 		Security: clusterkit.Security{Insecure: true},

@@ -152,8 +152,12 @@ func (p *process) renewLease() {
 func (p *process) contactControl() {
 	s := p.sim
 	if p.reachesControl() && !p.isRegistered() {
+		storage := topology.StorageDurable
+		if s.volatile {
+			storage = topology.StorageVolatile
+		}
 		s.commit(fsm.RegisterNode{Node: topology.Node{
-			ID: p.id, UUID: p.id, Incarnation: p.incarnation, Volatile: s.volatile,
+			ID: p.id, UUID: p.id, Incarnation: p.incarnation, StorageOption: storage,
 			ReportsPositions: !s.volatile, Stores: []string{topology.TableStore},
 			IP: p.id + ":1", RaftAddr: p.id + ":2", GossipAddr: p.id + ":3",
 		}})
