@@ -31,6 +31,16 @@ func TestReadme_ProgramRuns(t *testing.T) {
 	runForOneRequest(t, buildProgram(t, withFreePorts(t, program[1])), request[1], request[2])
 }
 
+func TestReadme_StartsWithTheTwoCommands(t *testing.T) {
+	t.Parallel()
+	introduction, _, _ := strings.Cut(readText(t, "README.md"), "\n## ")
+	for _, command := range []string{"make demo", "make test"} {
+		if !strings.Contains(introduction, "\n"+command+" ") {
+			t.Errorf("README.md does not show %q before its first section", command)
+		}
+	}
+}
+
 func TestReadme_StaysShort(t *testing.T) {
 	t.Parallel()
 	const maxLines = 200
