@@ -99,6 +99,10 @@ func (c *ClusterKit) Start() error {
 // Options.InitialMembers for a quorum reports ready, so that an orchestrator starts the next one.
 // A ready node can become unready again, so callers must still handle errors.
 //
+// An owner with a new DataDir also waits until every partition could spare whichever node stops next,
+// or has all the copies that the staying nodes allow. A rollout can therefore delete an old node
+// as soon as its successor is ready. That wait lasts as long as the copies do.
+//
 // Other nodes may need this node before it is ready. If the application replicates
 // or copies data over its own server, start that server before calling Start.
 //
@@ -115,8 +119,8 @@ func (c *ClusterKit) WaitReady(ctx context.Context) error {
 // node can become a voter. Its replicas stay assigned to it for Config.HealAfter.
 // To remove a node permanently, use Leave.
 //
-// If the other replicas of a partition are stopping too, or this node has its last copy and is Volatile,
-// the node first copies the partition to a node that remains. If none remains, it copies nothing.
+// If a partition would go offline or refuse writes without this node, the node first copies it to a node
+// that stays. It copies nothing if no such node can take it, or for a durable replication factor of 1.
 //
 // Stop returns within ten seconds, even without a quorum. By then the node's goroutines have exited,
 // except that those of memberlist may need a moment longer. The error reports an earlier failure of

@@ -174,7 +174,7 @@ type NodeIntent = topology.NodeIntent
 //   - ReplicationFactor int: a new value for Config.ReplicationFactor.
 //   - MinInSyncReplicas int: the in-sync replicas, including the primary, that a partition needs to
 //     accept writes to tables. It is capped at the replication factor. ResetToDefault removes the
-//     setting. Default: 2 if the replication factor and the member count are at least 3, otherwise 1.
+//     setting. Default: 1 until the partition first has three in-sync replicas, and then 2.
 //   - BalanceBy BalanceBy: what the planner evens out when it moves primary roles. Default: BalanceByLoad.
 type Settings = topology.Settings
 

@@ -158,6 +158,7 @@ func (c *eventClient) nextLeader() string {
 func TestEvents_SnapshotThenDeltas(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeNode()
+		f.topo.Node("node-1").Newcomer = false // Otherwise the crash changes this record too.
 		c := openEvents(t, servePipes(t, newTestHandler(f)), "/events")
 		e := c.nextTopology()
 		if !e.Snapshot || len(e.Nodes) != 2 || len(e.Partitions) != 2 || e.Version != 4 || e.Cluster.Name != "demo" {

@@ -204,10 +204,10 @@ func describeRefusingWrites(t *topology.Topology) *httpjson.RefusingWrites {
 	case refusal.TooFewInSync == 0: // describeWaiting has the next step.
 	case t.Pause != nil && t.Pause.Reason == topology.PauseOperator:
 		text += fmt.Sprintf(": a write needs %d replicas; start the nodes that are down, or run clusterkit resume",
-			t.MinInSyncReplicas())
+			t.EventualMinInSync())
 	default:
 		text += fmt.Sprintf(": a write needs %d replicas; start the nodes that are down, or wait for the copies",
-			t.MinInSyncReplicas())
+			t.EventualMinInSync())
 	}
 	return &httpjson.RefusingWrites{Count: refusal.Count(), WriteRefusal: refusal, Text: text}
 }

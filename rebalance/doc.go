@@ -31,7 +31,7 @@
 //	housekeeping  update flapping marks, suspensions, announced restarts, pauses and node records
 //	moves         complete or abort the moves in flight
 //	handover      move primaries off nodes that drain, restart or flap; copies no data
-//	outages       copy partitions that have too few in-sync replicas to accept writes; throttled separately
+//	urgent        copy partitions that refuse writes, or that keep a new node from being ready; throttled separately
 //	healing       restore the replica count, least replicated partition first; throttled
 //	drain         move replicas off draining nodes; throttled
 //	balance       even out replicas; throttled, and delayed to batch joins

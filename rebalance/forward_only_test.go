@@ -31,7 +31,7 @@ func newWebAndWorkers(t *testing.T, workers, webPods int) *simCluster {
 
 func TestForwardOnly_DoesNotCountAsAMember(t *testing.T) {
 	t.Parallel()
-	if got := newWebAndWorkers(t, 2, 3).topo.MinInSyncReplicas(); got != 1 {
+	if got := newWebAndWorkers(t, 2, 3).topo.EffectiveSettings().MinInSyncReplicas; got != 1 {
 		t.Errorf("two workers need %d in-sync replicas, want 1", got)
 	}
 	for _, test := range []struct {

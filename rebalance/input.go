@@ -71,8 +71,8 @@ type Input struct {
 	// largest clusters.
 	Ideal func(partitions int, nodes []string) ([]string, error)
 
-	limits  copyLimits // derived from Settings and Memory by Plan
-	outages outages    // derived by Plan
+	limits copyLimits      // derived from Settings and Memory by Plan
+	urgent map[int]urgency // by partition; derived by Plan
 }
 
 type (

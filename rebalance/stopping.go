@@ -7,9 +7,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
-// planHandoverCopies moves one replica of each partition that would otherwise stop together with its nodes. See
-// fsm.MustCopyBeforeStop. The move starts at the primary, so the target also gets the role. Healing restores the other
-// replicas later.
+// planHandoverCopies moves one replica of each partition that cannot spare a stopping node. See fsm.MustCopyBeforeStop.
+// Healing restores the other replicas later.
 //
 // The nodes will exit at a deadline that the cluster cannot extend. These copies therefore precede all others, and
 // wait neither for more nodes to join nor for the end of a pause. Only the limits of the nodes apply to them.
@@ -17,12 +16,17 @@ func planHandoverCopies(in *Input) []fsm.Command {
 	t := in.Topology
 	var waiting []*topology.Partition
 	for _, p := range t.Partitions {
-		if p.Move == nil && fsm.AwaitsHandoverCopy(t, p) && !isReachingSuccessor(t, p) {
+		if from := fsm.HandoverSource(t, p); from != nil && p.Move == nil && !isReachingSuccessor(t, p, from) {
 			waiting = append(waiting, p)
 		}
 	}
 	if len(waiting) == 0 {
 		return nil
+	}
+	// A second copy only keeps writes going, so it must not take the time that another partition needs to survive.
+	survives := func(p *topology.Partition) bool { return stayingReplicas(t, p) > 0 }
+	if endangered := slices.DeleteFunc(slices.Clone(waiting), survives); len(endangered) > 0 {
+		waiting = endangered
 	}
 	model := newPlacementModel(in)
 	s := newScheduler(in, model, model.problem.Replicas)
@@ -31,9 +35,10 @@ func planHandoverCopies(in *Input) []fsm.Command {
 		if s.recentCopies.bySource[p.Primary] >= handoverSendLimit(in.limits, t, p) {
 			continue
 		}
-		for _, to := range successorsByPreference(t, p, ranking) {
+		from := fsm.HandoverSource(t, p)
+		for _, to := range successorsByPreference(t, p, from, ranking) {
 			if s.recentCopies.byTarget[to.ID] < in.limits.forNode(to) && s.hasRoom(to, p) {
-				s.addCopy(p, p.Primary, to.ID, topology.ReasonStop)
+				s.addCopy(p, from.ID, to.ID, topology.ReasonStop)
 				ranking.Primaries[to.ID]++
 				break
 			}
@@ -42,7 +47,7 @@ func planHandoverCopies(in *Input) []fsm.Command {
 	return s.cmds
 }
 
-// handoverSendLimit returns how many copies the stopping primary of p may send at a time.
+// handoverSendLimit returns how many copies the primary of p may send at a time.
 //
 // Suppose that three nodes announce their stops a few milliseconds apart. The first two pass their primary roles to the
 // third, which then has to send every partition. It gets the limits of all three, or the handover would take three
@@ -51,19 +56,20 @@ func handoverSendLimit(limits copyLimits, t *topology.Topology, p *topology.Part
 	return limits.forNode(t.Node(p.Primary)) * t.Config.ReplicationFactor
 }
 
-// isReachingSuccessor reports whether a node that can take over from the primary of p is already copying p.
-func isReachingSuccessor(t *topology.Topology, p *topology.Partition) bool {
+// isReachingSuccessor reports whether a node that can take over from the stopping one is already catching up on p.
+func isReachingSuccessor(t *topology.Topology, p *topology.Partition, stopping *topology.Node) bool {
 	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		return r.State == topology.ReplicaLearner && !r.CopyFailed() &&
-			fsm.CanTakeOverFrom(t.Node(r.Node), t.Node(p.Primary))
+		return r.CatchingUp() && !r.CopyFailed() && fsm.CanTakeOverFrom(t.Node(r.Node), stopping)
 	})
 }
 
-// successorsByPreference returns the nodes that lack p and can take over from its primary, best first.
-func successorsByPreference(t *topology.Topology, p *topology.Partition, ranking fsm.Ranking) []*topology.Node {
+// successorsByPreference returns the nodes that lack p and can take over from the stopping one, best first.
+func successorsByPreference(
+	t *topology.Topology, p *topology.Partition, stopping *topology.Node, ranking fsm.Ranking,
+) []*topology.Node {
 	var nodes []*topology.Node
 	for _, n := range t.Nodes {
-		if p.Replica(n.ID) == nil && fsm.CanTakeOverFrom(n, t.Node(p.Primary)) {
+		if p.Replica(n.ID) == nil && fsm.CanTakeOverFrom(n, stopping) {
 			nodes = append(nodes, n)
 		}
 	}
@@ -83,13 +89,17 @@ func successorsByPreference(t *topology.Topology, p *topology.Partition, ranking
 // in-sync replicas outside the draining nodes come first. If three nodes leave together, every partition therefore has
 // one copy elsewhere before any has two, and a drain that is cut short loses as little as possible.
 func byFewestStayingReplicas(t *topology.Topology, diffs []replicaDiff) []replicaDiff {
-	staying := func(d replicaDiff) (count int) {
-		for _, r := range d.Replicas {
-			if r.State == topology.ReplicaInSync && t.Node(r.Node).InService() {
-				count++
-			}
+	return slices.SortedStableFunc(slices.Values(diffs), func(a, b replicaDiff) int {
+		return stayingReplicas(t, a.Partition) - stayingReplicas(t, b.Partition)
+	})
+}
+
+// stayingReplicas counts the in-sync replicas of p on nodes that neither drain nor stop.
+func stayingReplicas(t *topology.Topology, p *topology.Partition) (count int) {
+	for _, r := range p.Replicas {
+		if n := t.Node(r.Node); r.State == topology.ReplicaInSync && n.Stays() && !n.Draining() {
+			count++
 		}
-		return count
 	}
-	return slices.SortedStableFunc(slices.Values(diffs), func(a, b replicaDiff) int { return staying(a) - staying(b) })
+	return count
 }

@@ -63,7 +63,7 @@ func TestStop_CopiesOnlyPartitionsThatWouldStopToo(t *testing.T) {
 		"only copy on disk":    {storage: durable, replicas: 1, stopping: []int{0}},
 		"only copy in memory":  {storage: volatile, replicas: 1, stopping: []int{0}, copies: all / 3},
 		"no data":              {storage: none, replicas: 1, stopping: []int{0}, copies: all / 3},
-		"survivor on disk":     {storage: durable, replicas: 3, crashed: []int{1, 2}, stopping: []int{0}, paused: true},
+		"survivor on disk":     {storage: durable, replicas: 3, crashed: []int{1, 2}, stopping: []int{0}, copies: all},
 		"survivor in memory":   {storage: volatile, replicas: 3, crashed: []int{1, 2}, stopping: []int{0}, copies: all},
 		"stateless successors": {storage: durable, newStorage: none, replicas: 3, stopping: blue},
 	} {
@@ -72,6 +72,7 @@ func TestStop_CopiesOnlyPartitionsThatWouldStopToo(t *testing.T) {
 			sim.advance(time.Minute)
 			for i := 3; i < 6; i++ {
 				sim.join(i)
+				sim.editNode(i, func(n *topology.Node) { n.Newcomer = false }) // Only the stop may cause copies.
 			}
 			sim.setStorage(test.storage, 0, 1, 2)
 			sim.setStorage(cmp.Or(test.newStorage, test.storage), 3, 4, 5)
@@ -95,6 +96,23 @@ func TestStop_CopiesOnlyPartitionsThatWouldStopToo(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestStop_CopiesWhatWritesNeed(t *testing.T) {
+	t.Parallel()
+	sim := newTableCluster(t, 5)
+	sim.announceStop(3, 4)
+	sim.converge()
+	sim.failTogether(topology.DownStopped, 3, 4)
+	if below := sim.topo.BelowMinInSync(); below > 0 {
+		t.Errorf("%d partitions refuse writes after the stop", below)
+	}
+
+	sim = newTableCluster(t, 3)
+	sim.announceStop(1, 2)
+	if source := fsm.HandoverSource(sim.topo, sim.topo.Partitions[0]); source != nil {
+		t.Errorf("%s waits for a copy that no staying node can take", source.ID)
 	}
 }
 

@@ -55,7 +55,7 @@ func newPlacementModel(in *Input) *placementModel {
 	m.problem.Replicas = make([][]int32, len(t.Partitions))
 	m.problem.Primary = make([]int32, len(t.Partitions))
 	for i, p := range t.Partitions {
-		m.problem.Replicas[i] = m.replicas(t, p, in.outages.has(p) || in.isAtRisk(p))
+		m.problem.Replicas[i] = m.replicas(t, p, in.urgent[i] != notUrgent || in.isAtRisk(p))
 		m.problem.Primary[i] = -1
 		m.barFailedNodes(p)
 		m.pinReplicas(p)
@@ -83,11 +83,11 @@ func (m *placementModel) solve() placement.Placement {
 }
 
 // replicas returns the nodes that will hold p after its current move. If urgent is set, it does not wait
-// for the replicas that cannot catch up now.
+// for the replicas that are going away.
 func (m *placementModel) replicas(t *topology.Topology, p *topology.Partition, urgent bool) []int32 {
 	out := make([]int32, 0, len(p.Replicas))
 	for _, r := range p.Replicas {
-		if urgent && isStalled(t, r) {
+		if urgent && isGoingAway(t, r) {
 			continue
 		}
 		if !r.TakesWrites() || r.CopyFailed() || (p.Move != nil && !p.Move.RoleOnly && r.Node == p.Move.From) {
@@ -207,7 +207,7 @@ func planInitialPlacement(in *Input) []fsm.Command {
 	return cmds
 }
 
-// planNewMoves starts moves toward the target placement, in this order: handovers, ending outages, healing,
+// planNewMoves starts moves toward the target placement, in this order: handovers, urgent healing, other healing,
 // freeing disks, draining, replica balancing, following the work and primary balancing. When nothing is left to do,
 // it marks the rebalance complete.
 func planNewMoves(in *Input, out *Output) []fsm.Command {
@@ -221,9 +221,9 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	if len(cmds) > 0 {
 		return cmds
 	}
-	// While nodes are joining, only a drain may proceed, and the healing that ends an outage.
+	// While nodes are joining, only a drain may proceed, and urgent healing.
 	mayDrain := pause == nil && slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)
-	if joinWait > 0 && !mayDrain && !slices.ContainsFunc(in.Topology.Partitions, in.outages.has) {
+	if joinWait > 0 && !mayDrain && len(in.urgent) == 0 {
 		return cmds
 	}
 	for _, n := range in.Topology.Nodes {
@@ -240,7 +240,10 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	target := model.solve()
 	out.Conflicts = target.Conflicts
 	s := newScheduler(in, model, target.Replicas)
-	s.endOutages()
+	s.healUrgent(urgentForWrites)
+	if len(s.cmds) == 0 {
+		s.healUrgent(urgentForNewcomer)
+	}
 	switch {
 	case len(s.cmds) > 0:
 	case joinWait > 0 && mayDrain: // A drain needs its copies regardless of which nodes join.
@@ -325,8 +328,9 @@ func joinDelay(in *Input) time.Duration {
 // to register. It compares wall-clock times, so a wrong clock can change the number of moves, but nothing else.
 func isForming(in *Input) bool {
 	t := in.Topology
-	bySince := func(a, b *topology.Node) int { return cmp.Compare(a.Since, b.Since) }
 	first, last := slices.MinFunc(t.Nodes, bySince), slices.MaxFunc(t.Nodes, bySince)
 	isRegistering := func(m fsm.Member) bool { return m.State == fsm.MemberAlive && t.NodeByUUID(m.UUID) == nil }
 	return last.Since-first.Since < formationPeriod.Milliseconds() && !slices.ContainsFunc(in.Members, isRegistering)
 }
+
+func bySince(a, b *topology.Node) int { return cmp.Compare(a.Since, b.Since) }

@@ -56,8 +56,8 @@ type Settings struct {
 	// ReplicationFactor sets Config.ReplicationFactor. The planner then adds or removes replicas with ordinary moves.
 	ReplicationFactor int `json:",omitempty"`
 	// MinInSyncReplicas is the number of in-sync replicas, including the primary, that a partition needs to accept
-	// writes to tables. It is at most 16, and is capped at the replication factor. The default is 2 if the replication
-	// factor and the number of members are both at least 3, and otherwise 1. [ResetToDefault] restores the default.
+	// writes to tables. It is at most 16, and is capped at the replication factor. By default a partition needs 1 until
+	// it first has three in-sync replicas, and 2 from then on. [ResetToDefault] restores the default.
 	MinInSyncReplicas int `json:",omitempty"`
 	// BalanceBy is what the planner evens out when it moves primary roles. The default is BalanceByLoad.
 	BalanceBy BalanceBy `json:",omitempty"`

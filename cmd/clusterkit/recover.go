@@ -123,7 +123,7 @@ func printRecoveryPlan(out io.Writer, state raftstore.StoredState, plan raftstor
 
 // printMinInSync explains how to let tables accept writes with the replicas that remain.
 func printMinInSync(out io.Writer, t *topology.Topology) {
-	minimum := t.MinInSyncReplicas()
+	minimum := t.EffectiveSettings().MinInSyncReplicas
 	if !t.HasTables() || minimum == 1 {
 		return
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -162,19 +163,14 @@ func servedCheck(t *topology.Topology, serving bool) ckhttp.Check {
 
 // pendingReplicaWork describes what a starting node waits for before it is ready, or returns "".
 //
-// Every node waits for its own replicas. A node with a new DataDir also waits until no partition with
-// data depends on a single live replica, so that a rolling replacement of machines cannot destroy the
-// last one. A restarted node skips that wait. Otherwise all nodes would wait for each other after a
-// power failure.
-func pendingReplicaWork(t *topology.Topology, nodeID string, isNewNode bool) string {
-	eligibleNodes := 0
-	for _, n := range t.Nodes {
-		if n.Eligible() {
-			eligibleNodes++
-		}
+// Every node waits for its own replicas. An owner with a new DataDir also waits until no partition lacks a spare copy,
+// because a rollout deletes an old node as soon as this one is ready. A restarted node replaces no other node, so it
+// skips that wait, unless the restart has interrupted it.
+func pendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) string {
+	if n := t.Node(nodeID); n != nil && n.Newcomer {
+		isNewOwner = true
 	}
-	waitForRepair := isNewNode && t.Pause == nil && t.Settings.HealAfter >= 0
-	minLiveReplicas := min(2, t.Config.ReplicationFactor, eligibleNodes)
+	var waiting []*topology.Partition
 	for _, p := range t.Partitions {
 		local := p.Replica(nodeID)
 		switch {
@@ -182,14 +178,33 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewNode bool) str
 			return p.ID + " is about to be served by its newest copy"
 		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
 		case local != nil && local.Damaged(): // The node's other replicas keep serving during the repair.
-		case local != nil && local.State == topology.ReplicaLearner && !local.CopyFailed():
-			return p.ID + " is still copying"
-		case waitForRepair && t.ActiveInSync(p) < minLiveReplicas && !t.IsStateless(p) &&
-			t.InServiceCountFor(p) >= minLiveReplicas:
-			return p.ID + " has a single live copy"
+		case local != nil && local.State == topology.ReplicaLearner && !local.CopyFailed(),
+			isNewOwner && t.LacksSpareCopy(p):
+			waiting = append(waiting, p)
 		}
 	}
-	return ""
+	if len(waiting) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d partitions need a copy before another node may stop: %s",
+		len(waiting), len(t.Partitions), describeCopies(t, waiting))
+}
+
+// describeCopies names one copy of the given partitions. It prefers a failed one, because that may need an operator.
+func describeCopies(t *topology.Topology, partitions []*topology.Partition) string {
+	var running string
+	for _, p := range partitions {
+		for _, r := range p.Replicas {
+			switch {
+			case !t.Active(r.Node):
+			case r.CopyFailed():
+				return fmt.Sprintf("the copy of %s to %s has failed, and will be retried; see that node's log", p.ID, r.Node)
+			case r.State == topology.ReplicaLearner && running == "":
+				running = p.ID + " is still copying to " + r.Node
+			}
+		}
+	}
+	return cmp.Or(running, "none is copying; if that lasts, check the disk space with clusterkit status")
 }
 
 // mustWaitForVote reports whether the node is not a voter while the loss of one more voter would
@@ -202,7 +217,7 @@ func mustWaitForVote(t *topology.Topology, nodeID string, voters []string) bool 
 		case n == nil:
 		case n.ID == nodeID:
 			return false
-		case n.State == topology.NodeActive:
+		case n.Stays():
 			liveVoters++
 		}
 	}

@@ -36,10 +36,16 @@ func TestReady_NewNodeWaitsForReplicas(t *testing.T) {
 	if pendingReplicaWork(topo, "new", true) == "" {
 		t.Error("a new node is ready while a partition has a single live copy")
 	}
+	topo.Node("new").Newcomer = true
+	if pendingReplicaWork(topo, "new", false) == "" {
+		t.Error("a restart has ended the wait of a new node")
+	}
+	topo.Node("new").Newcomer = false
 	topo.Partitions[0].Replicas = append(topo.Partitions[0].Replicas,
 		topology.Replica{Node: "new", State: topology.ReplicaLearner})
-	if pendingReplicaWork(topo, "new", false) == "" {
-		t.Error("a node is ready while it copies")
+	const progress = "1 of 1 partitions need a copy before another node may stop: partition-0 is still copying to new"
+	if got := pendingReplicaWork(topo, "new", false); got != progress {
+		t.Errorf("a node that copies says %q, want %q", got, progress)
 	}
 	topo.Partitions[0].Replicas[2].State = topology.ReplicaInSync
 	if reason := pendingReplicaWork(topo, "new", true); reason != "" {
@@ -90,6 +96,10 @@ func TestReady_NewNodeWaitsForFaultTolerantQuorum(t *testing.T) {
 		if got := mustWaitForVote(topo, "new", tc.voters); got != tc.waits {
 			t.Errorf("voters %v: waits = %v, want %v", tc.voters, got, tc.waits)
 		}
+	}
+	topo.Node("z").RestartTTL = time.Minute
+	if !mustWaitForVote(topo, "new", []string{"x", "y", "z"}) {
+		t.Error("the node counts on a voter that is stopping")
 	}
 	topo.Settings.MaxVoters = 1
 	if mustWaitForVote(topo, "new", []string{"x"}) {

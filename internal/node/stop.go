@@ -63,6 +63,8 @@ type handoverReport struct {
 	unreleased []string
 	// uncopied lists the partitions that stop with this node, although another node could have taken them.
 	uncopied []string
+	// unwritable lists the partitions that keep too few in-sync replicas to accept writes.
+	unwritable []string
 	// volatile is true if the data of the uncopied partitions ends with the process.
 	volatile bool
 }
@@ -72,7 +74,8 @@ func (r *handoverReport) err() error {
 	if r == nil {
 		return nil
 	}
-	return errors.Join(r.uncopiedErr(), r.unreleasedErr())
+	return errors.Join(r.uncopiedErr(), r.unreleasedErr(),
+		r.partitionsErr(r.unwritable, "refuse writes until a remaining node has copied them"))
 }
 
 func (r *handoverReport) unreleasedErr() error {
@@ -204,7 +207,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 // waiting for a failure detector.
 //
 //  1. The node announces the stop. The leader moves its primary roles and its vote while the node still serves.
-//     It also moves the partitions that would otherwise stop with the node; see fsm.MustCopyBeforeStop.
+//     It also copies the partitions that cannot spare the node; see fsm.MustCopyBeforeStop.
 //  2. It waits for that handover, and for load balancers to notice that it is not ready.
 //  3. It closes its mounted handler and the servers of Serve to new requests, and waits for the requests in flight.
 //  4. It ends its remaining jobs, routed requests and locks, releases its lease, and stops its hooks.
@@ -391,6 +394,7 @@ func (m *member) concludeHandover(ctx context.Context, handover *membership.Hand
 		announced: announced, unreleased: handover.Unreleased(observation),
 		volatile: m.config.Storage == topology.StorageVolatile,
 	}
+	report.unwritable = handover.Unwritable(observation)
 	// The last nodes of a cluster that stops have no quorum to announce it. They lose nothing if they have disks.
 	if announced || report.volatile {
 		report.uncopied = m.findUncopied(ctx, handover)

@@ -86,6 +86,9 @@ func (d *draft) completeEntry() {
 	d.completeEnabledStores()
 	d.forgetUndeclaredSingletons()
 	d.completePartitions()
+	for _, n := range d.next.SettledNewcomers() {
+		d.mutableNode(n).Newcomer = false
+	}
 	d.next.Version = d.index
 }
 
@@ -97,17 +100,16 @@ func (d *draft) completePartitions() {
 	if !affectsAll && !d.partitionsCloned {
 		return
 	}
-	// These calls read all nodes. Repeating them for each partition would take most of the time of a failover.
-	minInSync := 0
-	if d.next.HasTables() {
-		minInSync = d.next.MinInSyncReplicas()
-	}
+	hasTables := d.next.HasTables() // It reads all nodes, which is too slow to repeat for each partition.
 	for i, p := range d.next.Partitions {
 		if affectsAll || p != d.base.Partitions[i] {
+			if reached := d.next.HasReachedThreeReplicas(p); reached != p.ReachedThreeReplicas {
+				d.mutablePartition(i).ReachedThreeReplicas = reached
+			}
 			d.clearFallingBehindIfCopyEnded(i)
 			d.demoteDamagedReplicas(i)
 			d.markPartialCopies(i)
-			d.markUpToDateReplicas(i, minInSync)
+			d.markUpToDateReplicas(i, hasTables)
 		}
 	}
 }

@@ -154,7 +154,7 @@ func (c RemoveNode) apply(d *draft) Outcome {
 func MayExpire(t *topology.Topology, n *topology.Node) bool {
 	without := *t
 	without.Nodes = slices.DeleteFunc(slices.Clone(t.Nodes), func(other *topology.Node) bool { return other == n })
-	return without.MinInSyncReplicas() == t.MinInSyncReplicas()
+	return without.EventualMinInSync() == t.EventualMinInSync()
 }
 
 func (c PauseMoves) apply(d *draft) Outcome {

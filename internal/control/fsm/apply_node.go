@@ -45,6 +45,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 		n.JoinIndex = old.JoinIndex
 	}
 	sameDataDir := old != nil && old.UUID == n.UUID
+	n.Newcomer = (!sameDataDir || old.Newcomer) && !n.ForwardOnly && n.Storage() != topology.StorageNone
 	if sameDataDir {
 		inheritOverrides(n, old)
 		n.DamageFound = old.DamageFound

@@ -93,7 +93,7 @@ func nextDamagedToDemote(t *topology.Topology, p *topology.Partition) *topology.
 	i := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool {
 		return r.Damaged() && r.State == topology.ReplicaInSync
 	})
-	if i < 0 || !hasIntactPrimary(t, p) || p.InSync() <= t.MinInSyncReplicas() {
+	if i < 0 || !hasIntactPrimary(t, p) || p.InSync() <= t.MinInSyncReplicas(p) {
 		return nil
 	}
 	return &p.Replicas[i]
@@ -112,7 +112,7 @@ const reasonAwaitsRepair = "the replica is damaged: wait for its repair"
 
 // AwaitsRepair reports whether the learner r must be repaired before it may become in-sync.
 func AwaitsRepair(t *topology.Topology, p *topology.Partition, r *topology.Replica) bool {
-	return r.Damaged() && hasIntactPrimary(t, p) && p.InSync() >= t.MinInSyncReplicas()
+	return r.Damaged() && hasIntactPrimary(t, p) && p.InSync() >= t.MinInSyncReplicas(p)
 }
 
 // checkDamage verifies that no damaged replica is in-sync without a reason.

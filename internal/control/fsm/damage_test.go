@@ -211,7 +211,7 @@ func checkDamageStep(before, after *topology.Topology, command Command) error {
 				return err
 			}
 		}
-		if isReport && next.InSync() < min(prev.InSync(), after.MinInSyncReplicas()) {
+		if isReport && next.InSync() < min(prev.InSync(), after.MinInSyncReplicas(next)) {
 			return fmt.Errorf("%s: damage has stopped the writes", prev.ID)
 		}
 		if err := topologytest.CheckUnassignments(before, after, i); err != nil {

@@ -325,11 +325,10 @@ func MayHavePartialCopies(n *topology.Node) bool {
 	return n.ReportsPositions && !slices.Contains(n.Stores, topology.TableStore)
 }
 
-// markUpToDateReplicas maintains Replica.UpToDate for partition i. minInSync is the number of in-sync replicas that a
-// write needs, or 0 in a cluster without tables.
-func (d *draft) markUpToDateReplicas(i, minInSync int) {
+// markUpToDateReplicas maintains Replica.UpToDate for partition i.
+func (d *draft) markUpToDateReplicas(i int, hasTables bool) {
 	p := d.next.Partitions[i]
-	refusesWrites := p.InSync() < minInSync
+	refusesWrites := hasTables && p.InSync() < d.next.MinInSyncReplicas(p)
 	wasInSync := func(nodeID string) bool {
 		if i >= len(d.base.Partitions) {
 			return false

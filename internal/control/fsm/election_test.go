@@ -76,7 +76,7 @@ func (m *diskModel) step(forgets bool) {
 		}
 		m.disks[node] = m.disks[p.Primary]
 		m.do("ack 0 %s copied", node)
-	case p.InSync() >= m.topo.MinInSyncReplicas():
+	case p.InSync() >= m.topo.MinInSyncReplicas(p):
 		m.write(p)
 	}
 	if next := m.topo.Partitions[0]; next.Epoch != p.Epoch && next.Primary != "" {

@@ -27,12 +27,14 @@ func RestoreSettings(t *topology.Topology, backup topology.Settings) Configure {
 		return Configure{Settings: restored}
 	}
 
-	// A higher replication factor can raise the effective minimum too.
+	// A higher replication factor lifts the cap on an explicit minimum. The default rises by itself.
 	candidate := *t
 	candidate.Config.ReplicationFactor = backup.ReplicationFactor
-	if backup.ReplicationFactor > current.ReplicationFactor && hasInSync(t, candidate.MinInSyncReplicas()) {
+	keepsWriting := hasInSync(t, candidate.EffectiveSettings().MinInSyncReplicas)
+	current.MinInSyncReplicas = t.EventualMinInSync()
+	if backup.ReplicationFactor > current.ReplicationFactor && keepsWriting {
 		restored.ReplicationFactor = backup.ReplicationFactor
-		current.MinInSyncReplicas = candidate.MinInSyncReplicas()
+		current.MinInSyncReplicas = candidate.EventualMinInSync()
 	}
 	if backup.MinInSyncReplicas > current.MinInSyncReplicas && hasInSync(t, backup.MinInSyncReplicas) {
 		restored.MinInSyncReplicas = backup.MinInSyncReplicas

@@ -6,39 +6,47 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
-// MustCopyBeforeStop reports whether p has to be copied to another node before the given node stops. The planner uses
-// it to start the copy, and a stopping node to wait for it.
+// MustCopyBeforeStop reports whether p cannot spare the given node, and a node that stays can take a copy. The planner
+// uses it to start the copy, and a stopping node to wait for it.
 //
-// Suppose that a, b and c have the replicas of p, and that d is empty:
+// Suppose that a, b and c have the replicas of p, and that d and e are empty:
 //
 //   - If only a stops, as in a rolling restart, b and c keep serving. Nothing is copied.
-//   - If a, b and c stop, as in a blue/green deployment, p is copied to d. It makes no difference if a and b have
-//     already exited, because the signals of an orchestrator never arrive at the same moment.
-//   - If d stops too, no node remains, and nothing is copied.
+//   - If a, b and c stop, as in a blue/green deployment, p is copied to d, and to e if its writes need two replicas.
+//   - If d and e stop too, no node remains, and nothing is copied.
 //
-// A durable replica that is the last one for another reason, such as a replication factor of 1, is not copied either.
-// It returns with its node, and a copy would make every restart as slow as a drain.
+// With a replication factor of 1, a durable replica is not copied either. It returns with its node, and a copy would
+// make every restart as slow as a drain.
 func MustCopyBeforeStop(t *topology.Topology, p *topology.Partition, nodeID string) bool {
-	if need := t.Needs(p, nodeID, topology.AbsenceStop); need != topology.NeedLastCopy && need != topology.NeedRepair {
+	if t.CanSpare(p, nodeID, topology.AbsenceStop) {
 		return false
 	}
 	stopping := t.Node(nodeID)
-	othersStopToo := slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		n := t.Node(r.Node)
-		return n != stopping && (n.RestartTTL != 0 || n.Reason == topology.DownStopped)
-	})
-	if stopping.Storage() == topology.StorageDurable && !othersStopToo {
+	if stopping.Storage() == topology.StorageDurable && t.Config.ReplicationFactor == 1 {
 		return false
 	}
-	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool { return CanTakeOverFrom(n, stopping) })
+	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
+		r := p.Replica(n.ID)
+		return CanTakeOverFrom(n, stopping) && (r == nil || r.State != topology.ReplicaInSync)
+	})
 }
 
-// AwaitsHandoverCopy reports whether the primary of p has announced its stop, and p must be copied first.
-func AwaitsHandoverCopy(t *topology.Topology, p *topology.Partition) bool {
-	return p.Primary != "" && t.Node(p.Primary).RestartTTL != 0 && MustCopyBeforeStop(t, p, p.Primary)
+// HandoverSource returns a node that has announced its stop and must wait for a copy of p, or nil if there is none.
+// It prefers the primary, so that the role moves with the copy.
+func HandoverSource(t *topology.Topology, p *topology.Partition) (source *topology.Node) {
+	if p.Primary == "" {
+		return nil
+	}
+	for _, r := range p.Replicas {
+		n := t.Node(r.Node)
+		if n.RestartTTL != 0 && (source == nil || n.ID == p.Primary) && MustCopyBeforeStop(t, p, n.ID) {
+			source = n
+		}
+	}
+	return source
 }
 
-// CanTakeOverFrom reports whether n can be given the last replica of a stopping node. A node that stores nothing
+// CanTakeOverFrom reports whether n can be given a replica of a stopping node. A node that stores nothing
 // cannot take over from one that has data, because its copy would succeed without copying anything.
 func CanTakeOverFrom(n, stopping *topology.Node) bool {
 	keepsData := n.Storage() != topology.StorageNone || stopping.Storage() == topology.StorageNone

@@ -105,7 +105,7 @@ func TestConfigure_SetsMinInSyncReplicas(t *testing.T) {
 		for _, setting := range tc.settings {
 			c.apply(Configure{topology.Settings{MinInSyncReplicas: setting}})
 		}
-		if got := c.topo.MinInSyncReplicas(); got != tc.want {
+		if got := c.topo.EventualMinInSync(); got != tc.want {
 			t.Errorf("%+v: got %d", tc, got)
 		}
 	}

@@ -107,7 +107,7 @@ func (h *Handover) countPendingCopies(t *topology.Topology) (pending int) {
 	for _, p := range t.Partitions {
 		m := p.Move
 		isArriving := m != nil && m.To == h.self.ID && !m.RoleOnly && m.Stage != topology.StageSettle
-		if isArriving || fsm.AwaitsHandoverCopy(t, p) {
+		if isArriving || fsm.HandoverSource(t, p) != nil {
 			pending++
 		}
 	}
@@ -125,11 +125,29 @@ func (h *Handover) Uncopied(o HandoverObservation) []string {
 	}
 	var ids []string
 	for _, p := range t.Partitions {
-		if fsm.MustCopyBeforeStop(t, p, h.self.ID) {
+		if fsm.MustCopyBeforeStop(t, p, h.self.ID) && !isNeededForWrites(t, p, h.self.ID) {
 			ids = append(ids, p.ID)
 		}
 	}
 	return ids
+}
+
+// Unwritable returns the IDs of the partitions that outlive the node, but refuse writes without it, because the
+// handover has ended before their copies. Without a quorum it returns nil, because a copy would not have helped.
+func (h *Handover) Unwritable(o HandoverObservation) (ids []string) {
+	if h.complete || !o.HasLease || o.Peers.QuorumIsGone {
+		return nil
+	}
+	for _, p := range o.Topology.Partitions {
+		if fsm.MustCopyBeforeStop(o.Topology, p, h.self.ID) && isNeededForWrites(o.Topology, p, h.self.ID) {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}
+
+func isNeededForWrites(t *topology.Topology, p *topology.Partition, nodeID string) bool {
+	return t.Needs(p, nodeID, topology.AbsenceStop) == topology.NeedWrites
 }
 
 // isPending reports whether the node is the primary of p, and the role is moving or could move.

@@ -96,7 +96,7 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 	}
 	e.Needed = e.Running + countFunc(e.Down, func(id string) bool { return !t.Node(id).Abandoned })
 	if e.HasTrusted { // Otherwise any replica that is down may be the newest.
-		e.Needed = min(e.Needed, t.MinInSyncReplicas())
+		e.Needed = min(e.Needed, t.MinInSyncReplicas(p))
 	}
 	return e, true
 }

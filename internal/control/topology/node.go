@@ -86,6 +86,10 @@ type Node struct {
 	// for approximate durations.
 	Since int64 `json:",omitempty"`
 
+	// Newcomer marks a node with a new data directory, whose readiness may still be waiting for copies. The planner
+	// then starts them without its usual delays. See [Topology.LacksSpareCopy] and [Topology.SettledNewcomers].
+	Newcomer bool `json:",omitempty"`
+
 	// Abandoned reports whether a disaster recovery has continued without the node, which has not returned since.
 	// An [Election] does not insist on its replicas.
 	Abandoned bool `json:",omitempty"`
@@ -159,3 +163,6 @@ func (n *Node) CanVote() bool {
 
 // InService reports whether the node is active and not draining. A cordoned node qualifies.
 func (n *Node) InService() bool { return n.State == NodeActive && !n.Draining() }
+
+// Stays reports whether the node is active, and has not announced a stop.
+func (n *Node) Stays() bool { return n.State == NodeActive && n.RestartTTL == 0 }

@@ -20,18 +20,14 @@ type WriteRefusal struct {
 // WriteRefusal counts the partitions among the given ones that refuse writes. Pass t.Partitions for the whole cluster.
 // It skips the partitions of a new cluster that have not been placed yet. It takes O(nodes + partitions) time.
 func (t *Topology) WriteRefusal(partitions ...*Partition) WriteRefusal {
-	minimum := 1
-	if t.HasTables() {
-		minimum = t.MinInSyncReplicas()
-	}
+	hasTables := t.HasTables()
 	var refusal WriteRefusal
 	for _, p := range partitions {
 		switch {
 		case p.Epoch == 0:
 		case p.Primary == "":
 			refusal.Offline++
-		case minimum == 1: // The primary is in-sync, so there is no need to read the replicas.
-		case p.InSync() < minimum: // While a partition has a primary, its in-sync replicas are on active nodes.
+		case hasTables && p.InSync() < t.MinInSyncReplicas(p): // With a primary, all in-sync replicas are active.
 			refusal.TooFewInSync++
 		}
 	}

@@ -1,30 +1,52 @@
 package topology
 
-// MinInSyncReplicas returns the number of in-sync replicas, including the primary, that a partition needs to accept
-// writes to tables. It is Settings.MinInSyncReplicas, capped at the replication factor. The default is 2 if the
-// replication factor and the number of members are both at least 3, and otherwise 1. An [Election] waits for the same
-// number of replicas.
+import "slices"
+
+// MinInSyncReplicas returns the number of in-sync replicas, including the primary, that p needs to accept writes to
+// tables. An [Election] waits for the same number.
 //
-// Only an operator lowers the minimum: with a setting, by removing a node, by asking one to leave, or by making one
-// ForwardOnly. Members that are down therefore count, and the cluster keeps their records for as long as the minimum
-// depends on them.
-func (t *Topology) MinInSyncReplicas() int {
-	if t.Settings.MinInSyncReplicas > 0 {
+// The default starts at 1, and becomes 2 once p has had three in-sync replicas; see [Topology.HasReachedThreeReplicas].
+// A cluster that grows therefore accepts writes while it copies. Settings.MinInSyncReplicas replaces the default
+// immediately, and is capped at the replication factor.
+func (t *Topology) MinInSyncReplicas(p *Partition) int {
+	switch {
+	case t.Settings.MinInSyncReplicas > 0:
 		return min(t.Settings.MinInSyncReplicas, t.Config.ReplicationFactor)
+	case p.ReachedThreeReplicas:
+		return 2
 	}
-	if t.Config.ReplicationFactor < minResilientNodes {
-		return 1
-	}
+	return 1
+}
+
+// HasReachedThreeReplicas returns the next value of Partition.ReachedThreeReplicas. It becomes true when p has three
+// in-sync replicas on nodes that stay. A single pod that is replaced again and again never gets there.
+//
+// Only an operator makes it false again, by shrinking the cluster below three: with a lower replication factor, by
+// removing a node, by asking one to leave, or by making one ForwardOnly.
+func (t *Topology) HasReachedThreeReplicas(p *Partition) bool {
+	counts := func(r Replica) bool { return r.State == ReplicaInSync && t.Node(r.Node).Stays() }
+	return t.isSizedForThreeReplicas() && (p.ReachedThreeReplicas || countFunc(p.Replicas, counts) >= minResilientNodes)
+}
+
+// EventualMinInSync returns the value of [Topology.MinInSyncReplicas] for a partition that has had all its replicas.
+// No partition has a higher one.
+func (t *Topology) EventualMinInSync() int {
+	return t.MinInSyncReplicas(&Partition{ReachedThreeReplicas: t.isSizedForThreeReplicas()})
+}
+
+// isSizedForThreeReplicas reports whether the replication factor and the number of members are both at least 3.
+// Members that are down count, and the cluster keeps their records for as long as the result depends on them.
+func (t *Topology) isSizedForThreeReplicas() bool {
 	members := 0
 	for _, n := range t.Nodes {
 		if n.Intent != IntentLeave && !n.ForwardOnly {
 			members++
 		}
-		if members == minResilientNodes { // Every write asks for the minimum, so do not visit all nodes.
-			return 2
+		if members == minResilientNodes { // Every write asks, so do not visit all nodes.
+			return t.Config.ReplicationFactor >= minResilientNodes
 		}
 	}
-	return 1
+	return false
 }
 
 // BelowMinInSync returns the number of partitions that reject writes to tables, because they have fewer than
@@ -33,14 +55,15 @@ func (t *Topology) BelowMinInSync() int {
 	if !t.HasTables() {
 		return 0
 	}
-	minimum := t.MinInSyncReplicas()
-	return countFunc(t.Partitions, func(p *Partition) bool { return t.ActiveInSync(p) < minimum })
+	return countFunc(t.Partitions, func(p *Partition) bool { return t.ActiveInSync(p) < t.MinInSyncReplicas(p) })
 }
 
 // EffectiveSettings returns the settings that are in effect, including the defaults and the replication factor.
+// MinInSyncReplicas is the highest of any partition.
 func (t *Topology) EffectiveSettings() Settings {
 	s := t.Settings.WithDefaults()
 	s.ReplicationFactor = t.Config.ReplicationFactor
-	s.MinInSyncReplicas = t.MinInSyncReplicas()
+	anyHasReached := slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.ReachedThreeReplicas })
+	s.MinInSyncReplicas = t.MinInSyncReplicas(&Partition{ReachedThreeReplicas: anyHasReached})
 	return s
 }

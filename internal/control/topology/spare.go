@@ -36,7 +36,7 @@ func (t *Topology) CanSpare(p *Partition, nodeID string, absence Absence) bool {
 }
 
 // Needs returns the most serious reason why p cannot do without its replica on the node, or NeedNone. It is the one
-// rule behind every stop check, move and removal.
+// rule behind readiness, a graceful stop, and every stop check, move and removal.
 //
 // The rule counts the replicas that would remain: those that are in-sync and undamaged, on other nodes that are active,
 // have not announced a stop, and have a disk that responds. Suppose that a partition with tables has a replication
@@ -56,12 +56,9 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		return NeedNone
 	}
 	unassigns := absence == AbsenceUnassign
-	replaced := unassigns && p.hasReplaced(r)
 	remaining := countFunc(p.Replicas, func(other Replica) bool {
 		n := t.Node(other.Node)
-		// A finished move leaves a stopping node no more needed than before, provided that its data stays on disk.
-		stays := n.RestartTTL == 0 || (replaced && n.Storage() == StorageDurable)
-		return n.ID != nodeID && other.Intact() && n.State == NodeActive && n.Impairment != ImpairmentDiskStuck && stays
+		return n.ID != nodeID && other.Intact() && n.Stays() && n.Impairment != ImpairmentDiskStuck
 	})
 	othersHaveDamage := slices.ContainsFunc(p.Replicas, func(other Replica) bool {
 		return other.Node != nodeID && other.Damaged()
@@ -76,12 +73,58 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		return NeedNone // The partition has never counted on this data.
 	case unassigns && !p.survivesDeletionOf(r):
 		return NeedRepair
-	case remaining < t.MinInSyncReplicas() && t.HasTables():
+	case remaining < t.MinInSyncReplicas(p) && t.HasTables():
 		return NeedWrites
 	case unassigns && remaining < t.Config.ReplicationFactor && remaining < t.replicasToKeep(p, r):
 		return NeedReplacement
 	}
 	return NeedNone
+}
+
+// LacksSpareCopy reports whether p could not spare whichever node stops next, and another copy can change that. A new
+// node is not ready until then, because an orchestrator takes its readiness as the signal to delete an old node.
+//
+// Suppose that a partition with tables has its three replicas on a, b and c, and that a is stopping. Writes need both b
+// and c now. If d has joined, the partition lacks a spare copy until d is in-sync. Without d it lacks none, because it
+// has every copy that the staying nodes allow.
+//
+// The result is false if waiting would not help: while p is offline, and while healing is paused or disabled. For the
+// same reason a lagging or damaged replica counts as a copy, because the planner does not replace it.
+func (t *Topology) LacksSpareCopy(p *Partition) bool {
+	if p.Primary == "" || t.Pause != nil || t.Settings.HealAfter < 0 {
+		return false
+	}
+	isStayingCopy := func(r Replica) bool {
+		isComplete := r.State == ReplicaInSync || r.State == ReplicaLagging || r.Damaged()
+		return isComplete && t.Node(r.Node).Stays()
+	}
+	isNeeded := func(r Replica) bool { return !t.CanSpare(p, r.Node, AbsenceStop) }
+	canAddCopy := func(n *Node) bool {
+		r := p.Replica(n.ID)
+		return n.Stays() && n.Eligible() && t.CanHold(p, n) && (r == nil || !isStayingCopy(*r))
+	}
+	return countFunc(p.Replicas, isStayingCopy) < t.Config.ReplicationFactor && !t.IsStateless(p) &&
+		slices.ContainsFunc(p.Replicas, isNeeded) && slices.ContainsFunc(t.Nodes, canAddCopy)
+}
+
+// SettledNewcomers returns the active nodes whose Node.Newcomer mark can be cleared. That is the case once no partition
+// lacks a spare copy, and the node has been given a replica or cannot expect one.
+func (t *Topology) SettledNewcomers() (settled []*Node) {
+	empty := make(map[string]bool)
+	for _, n := range t.Nodes {
+		if n.Newcomer && n.State == NodeActive {
+			settled = append(settled, n)
+			empty[n.ID] = true
+		}
+	}
+	if len(settled) > 0 && t.InServiceCount() <= len(t.Partitions)*t.Config.ReplicationFactor {
+		t.deleteReplicaHolders(empty)
+		settled = slices.DeleteFunc(settled, func(n *Node) bool { return empty[n.ID] && n.Eligible() })
+	}
+	if len(settled) == 0 || slices.ContainsFunc(t.Partitions, t.LacksSpareCopy) {
+		return nil
+	}
+	return settled
 }
 
 // replicasToKeep returns the number of replicas that must remain if r is unassigned. It returns 0 if only

@@ -34,7 +34,7 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 				n.Impairment = ImpairmentDiskStuck
 			case "volatile":
 				n.StorageOption = StorageVolatile
-			case "drain", "leave":
+			case "cordon", "drain", "leave":
 				n.Intent = NodeIntent(attribute)
 			case "empty":
 			default:
@@ -55,6 +55,7 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 	if from, to, ok := strings.Cut(move, ">"); ok {
 		p.Move = &Move{From: from, To: to, Stage: StagePrepare}
 	}
+	p.ReachedThreeReplicas = topo.isSizedForThreeReplicas()
 	return topo, p
 }
 
@@ -83,7 +84,7 @@ func TestNeeds(t *testing.T) {
 		{2, true, "a b:learner,down,drain", "", NeedNone, NeedNone},
 		{2, true, "a:down b:learner,drain", "", NeedNone, NeedLastCopy},
 
-		// A move proceeds despite a replica that is behind, but its source replaces one that has failed.
+		// A move proceeds despite a replica that is behind, but its source replaces one that stops or has failed.
 		{3, true, "a b:drain c:learner d", "b>d", NeedNone, NeedNone},
 		{3, true, "a b:drain c:lagging d", "b>d", NeedNone, NeedNone},
 		{3, true, "a b:drain c:lagging d", "", NeedNone, NeedNone},
@@ -92,7 +93,7 @@ func TestNeeds(t *testing.T) {
 		{3, true, "a b:drain c:lagging", "", NeedWrites, NeedWrites},
 		{3, true, "a b:leave c:lagging", "", NeedNone, NeedReplacement},
 		{3, true, "a b c:learner,down d", "b>d", NeedNone, NeedReplacement},
-		{3, true, "a b c:stopping d", "b>d", NeedNone, NeedNone},
+		{3, true, "a b c:stopping d", "b>d", NeedNone, NeedReplacement},
 		{1, false, "a:stopping,volatile b", "b>a", NeedLastCopy, NeedLastCopy},
 
 		// A drain may leave fewer replicas than the factor. Only a leave lowers the minimum.
@@ -139,6 +140,65 @@ func TestSafeToRestart_AcceptsOnlyUnavoidableDowntime(t *testing.T) {
 		topo.Settings.MinInSyncReplicas = test.minimum
 		if got := topo.SafeToRestart("b"); got.Safe != test.want {
 			t.Errorf("%+v: got %+v", test, got)
+		}
+	}
+}
+
+func TestLacksSpareCopy(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		factor int
+		tables bool
+		nodes  string
+		want   bool
+	}{
+		{3, true, "a b c d:empty", false},
+		{3, true, "a b c:stopping d:empty", true},
+		{3, true, "a b c:learner,down d:learner", true},
+		{3, true, "a b c:stopping d", false},
+		{3, true, "a b:empty", true},
+		{5, true, "a b c d:empty", false},
+		{3, false, "a b c:stopping d:empty", false}, // Without tables, one remaining replica accepts writes.
+		{3, false, "a b:stopping c:stopping d:empty", true},
+
+		// Waiting would not help.
+		{1, true, "a b:empty", false},
+		{3, true, "a b c:stopping", false},
+		{3, true, "a b c:stopping d:empty,cordon e:empty,stopping", false},
+		{3, true, "a b c:lagging d:empty", false},
+		{3, true, "a b c:learner,damaged d:empty", false},
+		{3, true, "a:down b:empty", false},
+	} {
+		topo, p := sparePartition(t, test.factor, test.tables, test.nodes, "")
+		if got := topo.LacksSpareCopy(p); got != test.want {
+			t.Errorf("%+v: got %t", test, got)
+		}
+		paused, withoutHealing := *topo, *topo
+		paused.Pause, withoutHealing.Settings.HealAfter = &Pause{}, -1
+		if paused.LacksSpareCopy(p) || withoutHealing.LacksSpareCopy(p) {
+			t.Errorf("%+v: a new node waits for a copy that will not start", test)
+		}
+	}
+}
+
+func TestHasReachedThreeReplicas(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		nodes        string
+		before, want bool
+	}{
+		{"a b c", false, true},
+		{"a b c:stopping", false, false},
+		{"a b c:learner", false, false},
+		{"a b:learner,down c:empty,down", false, false},
+		{"a b:learner,down c:empty,down", true, true},
+		{"a b c:drain", true, true},
+		{"a b c:leave", true, false},
+	} {
+		topo, p := sparePartition(t, 3, true, test.nodes, "")
+		p.ReachedThreeReplicas = test.before
+		if got := topo.HasReachedThreeReplicas(p); got != test.want {
+			t.Errorf("%+v: got %t", test, got)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func (t *Topology) SafeToRestart(nodeID string) StopCheck {
 		}
 		mostRemaining := min(t.Config.ReplicationFactor, t.InServiceCountFor(p)) - 1
 		isUnavoidable := (need == NeedLastCopy && mostRemaining < 1) ||
-			(need == NeedWrites && mostRemaining < t.MinInSyncReplicas())
+			(need == NeedWrites && mostRemaining < t.MinInSyncReplicas(p))
 		if isUnavoidable {
 			return ""
 		}

@@ -170,7 +170,7 @@ func (m *Manager) Deliver(events []tablestate.LogEvent) {
 // MayJoin implements server.Machines.
 func (m *Manager) MayJoin(t *topology.Topology, partition int, node string) bool {
 	p := t.Partitions[partition]
-	candidate, isNeeded := p.Replica(node), p.InSync() < t.MinInSyncReplicas()
+	candidate, isNeeded := p.Replica(node), p.InSync() < t.MinInSyncReplicas(p)
 	for _, record := range t.Tables {
 		if !record.Options.StateMachine {
 			continue

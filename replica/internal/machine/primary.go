@@ -80,7 +80,7 @@ func (r *replica) lead(
 	var change func()
 	if permit := role.permit; permit != nil && permit.index != 0 {
 		change = func() { r.discard(permit, protocol.LogChange{Kind: protocol.LogDiscard, Index: permit.index - 1}) }
-	} else if !r.log.fits || p.InSync() < t.MinInSyncReplicas() {
+	} else if !r.log.fits || p.InSync() < t.MinInSyncReplicas(p) {
 		return
 	} else if through, ok := role.tracker.NextTrim(r.log.floor, r.log.volume.Expendable(r.retainBytes())); ok {
 		change = func() {

@@ -129,8 +129,9 @@ func (r *reconciler) followTopology(ctx context.Context) {
 
 // hasOnlyReplica reports whether a partition should have several in-sync replicas, and has only this node's.
 func (r *reconciler) hasOnlyReplica(t *topology.Topology) bool {
-	return t.MinInSyncReplicas() > 1 && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
-		return p.Primary == r.runner.host.ID() && len(router.RoutesOf(t).InSync(p.Index)) < 2
+	return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+		return p.Primary == r.runner.host.ID() && t.MinInSyncReplicas(p) > 1 &&
+			len(router.RoutesOf(t).InSync(p.Index)) < 2
 	})
 }
 

@@ -131,7 +131,7 @@ func (p *Partition) scheduleMessage(node string) {
 func (pr *Primary) SendLimit(f *replog.Follower) uint64 {
 	p, n := pr.partition, pr.partition.node
 	limit := p.lastReleased()
-	if n.topology.MinInSyncReplicas() <= 2 || n.usage.proposed <= n.config.maxUnorderedBytes(n.owners) {
+	if n.topology.EventualMinInSync() <= 2 || n.usage.proposed <= n.config.maxUnorderedBytes(n.owners) {
 		return limit
 	}
 	for _, other := range pr.followers {

@@ -83,9 +83,16 @@ func (pr *Primary) Mark() uint64 { return pr.partition.replica.Mark() }
 // InSync returns the number of in-sync replicas, including this one.
 func (pr *Primary) InSync() int { return pr.partition.replica.InSync() }
 
+// MinInSync returns the number of in-sync replicas that a write needs.
+func (pr *Primary) MinInSync() int { return pr.partition.minInSync() }
+
+func (p *Partition) minInSync() int {
+	return p.node.topology.MinInSyncReplicas(p.node.topology.Partitions[p.index])
+}
+
 // CanCommit reports whether the primary may append entries, and has the replicas to commit them.
 func (pr *Primary) CanCommit() bool {
-	return pr.open && !pr.revoked && pr.InSync() >= pr.partition.node.topology.MinInSyncReplicas()
+	return pr.open && !pr.revoked && pr.InSync() >= pr.MinInSync()
 }
 
 // CanPropose reports whether the primary may append a small entry for which it has not asked HasRoomFor.

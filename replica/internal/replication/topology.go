@@ -181,7 +181,7 @@ func (n *Node) applyTopology(t *topology.Topology) {
 
 	// Successive topologies share what has not changed.
 	allChanged := previous == nil || len(previous.Partitions) != len(t.Partitions) ||
-		!slices.Equal(previous.Nodes, t.Nodes) || previous.MinInSyncReplicas() != t.MinInSyncReplicas()
+		!slices.Equal(previous.Nodes, t.Nodes) || previous.EventualMinInSync() != t.EventualMinInSync()
 	for index, assignment := range t.Partitions {
 		if !allChanged && previous.Partitions[index] == assignment {
 			continue
@@ -241,7 +241,7 @@ func (n *Node) applyAssignment(index int) {
 		Epoch:     assignment.Epoch,
 		Primary:   assignment.Primary == n.config.NodeID,
 		Session:   n.session(own),
-		MinInSync: n.topology.MinInSyncReplicas(),
+		MinInSync: n.topology.MinInSyncReplicas(assignment),
 	}
 	if assignment.Primary == "" {
 		view.Epoch++ // The failed primary may still run. It must not change a position that an election compares.

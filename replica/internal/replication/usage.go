@@ -32,7 +32,7 @@ func (pr *Primary) HasRoomFor(size int) bool {
 	p, n := pr.partition, pr.partition.node
 	used := p.usage.unapplied
 	nodeLimit := n.config.maxProposedBytes()
-	if n.topology.MinInSyncReplicas() > 2 {
+	if n.topology.EventualMinInSync() > 2 {
 		// SendLimit does not order the entries of a partition that is below the minimum, so those of all
 		// primaries must fit in each log together.
 		nodeLimit = min(nodeLimit, n.config.maxUnappliedBytes()/(3*n.owners))
@@ -60,7 +60,7 @@ func (p *Partition) updateUsage() {
 	if p.primary != nil {
 		next.unapplied += p.primary.reservedBytes
 		// A partition that lacks replicas keeps its entries for long, and must not block the others.
-		if p.replica.InSync() >= p.node.topology.MinInSyncReplicas() {
+		if p.replica.InSync() >= p.minInSync() {
 			next.proposed = next.unapplied
 		}
 	}

@@ -32,7 +32,7 @@ type control struct {
 
 func describeTopology(t *topology.Topology) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "version %d, minimum %d;", t.Version, t.MinInSyncReplicas())
+	fmt.Fprintf(&b, "version %d, minimum %d;", t.Version, t.EventualMinInSync())
 	for _, n := range t.Nodes {
 		fmt.Fprintf(&b, " %s %v %s", n.ID, n.State, n.Impairment)
 	}

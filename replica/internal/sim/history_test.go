@@ -170,7 +170,7 @@ func (s *simulation) checkInSyncDisks(partition int) {
 }
 
 func (s *simulation) observeService(p *process, partition int) {
-	if p.view == nil || p.view.Partitions[partition].InSync() >= p.view.MinInSyncReplicas() ||
+	if p.view == nil || p.view.Partitions[partition].InSync() >= minInSync(p.view, partition) ||
 		p.view.Version != p.engine.Replication.TopologyVersion() {
 		h := s.histories[partition]
 		h.service += min(s.now-h.servedAt, maxUnnoticedOutage)
@@ -483,4 +483,9 @@ func (s *simulation) checkMemory(p *process) {
 		status.Tables.QueuedBytes > s.queueBytes+len(status.Partitions)*largest {
 		s.failf("%s exceeds its memory limits: %+v", p.id, status)
 	}
+}
+
+// minInSync returns the minimum of a partition in t, or that of its parent if t precedes a split.
+func minInSync(t *topology.Topology, partition int) int {
+	return t.MinInSyncReplicas(t.Partitions[partition%len(t.Partitions)])
 }

@@ -156,7 +156,7 @@ func (s *simulation) checkRead(p *process, x *exchange) {
 		}
 		// A partition that cannot append entries has to show overdue records.
 		wasOverdue := x.head.Epoch == response.Epoch && v.deadline <= x.head.clock
-		if wasOverdue && assignment.InSync() >= p.view.MinInSyncReplicas() &&
+		if wasOverdue && assignment.InSync() >= p.view.MinInSyncReplicas(assignment) &&
 			p.engine.Status().UnappliedBytes < s.segmentBytes/4 {
 			s.failf("%v shows an overdue record: %+v", x, v)
 		}
@@ -467,12 +467,12 @@ func (s *simulation) checkAcknowledgement(x *exchange, a *attempt) {
 		s.failf("%v acknowledges revision %d of %v, which is not committed", x, response.Revision, a)
 	}
 	s.reveal(x, a.entry, true)
-	minimum := x.attempt.view.MinInSyncReplicas()
+	minimum := minInSync(x.attempt.view, x.Request.Partition)
 	for _, t := range slices.Backward(s.topologies) {
 		if t.Version <= x.attempt.view.Version {
 			break
 		}
-		minimum = min(minimum, t.MinInSyncReplicas())
+		minimum = min(minimum, minInSync(t, x.Request.Partition))
 	}
 	if disks := bits.OnesCount(h.disks[a.entry.Position]); disks < minimum && !s.volatile {
 		s.failf("%v is acknowledged on %d disks, and the minimum is %d", x, disks, minimum)

@@ -40,7 +40,7 @@ func (e *Evaluator) requireWritable(op *Operation) bool {
 func (p *partition) describeTooFewReplicas() string {
 	return fmt.Sprintf(
 		"partition %d has %d in-sync replicas and MinInSyncReplicas is %d: restore a node or lower the setting",
-		p.Index(), p.primary.InSync(), p.evaluator.node.Topology().MinInSyncReplicas())
+		p.Index(), p.primary.InSync(), p.primary.MinInSync())
 }
 
 // evaluateWrite decides the outcome of a write. stored holds the records of op.keys, or is nil if the

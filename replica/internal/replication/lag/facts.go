@@ -77,7 +77,7 @@ func (f *Follower) isNeeded() bool {
 	if remaining == 1 && f.node.history.lateness < Timeout && !f.isBlocking() && !f.isImpaired() {
 		return true
 	}
-	return remaining < g.monitor.topology.MinInSyncReplicas() && !f.blocksReads()
+	return remaining < g.monitor.topology.MinInSyncReplicas(g.assignment()) && !f.blocksReads()
 }
 
 // canStandInFor reports whether the follower counts toward MinInSyncReplicas when another one would leave.
@@ -144,7 +144,7 @@ func (g *Group) needsReplica() bool {
 			working++
 		}
 	}
-	return working < g.monitor.topology.MinInSyncReplicas()
+	return working < g.monitor.topology.MinInSyncReplicas(g.assignment())
 }
 
 // awaitsFollower reports whether a planned change of p may need the follower on a node to be in-sync. The primary then

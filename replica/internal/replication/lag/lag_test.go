@@ -54,7 +54,7 @@ func newCluster() *cluster {
 		latency: make(map[string]time.Duration), pausedUntil: make(map[string]time.Duration),
 		changes: make(map[time.Duration][]MembershipChange), states: make(map[string]State),
 	}
-	partition := &topology.Partition{Epoch: 1, Primary: "node-1"}
+	partition := &topology.Partition{Epoch: 1, Primary: "node-1", ReachedThreeReplicas: true}
 	c.topology = &topology.Topology{Partitions: []*topology.Partition{partition}}
 	c.topology.Config.ReplicationFactor = 3
 	for _, id := range []string{"node-1", "node-2", "node-3"} {
@@ -82,7 +82,8 @@ func newCluster() *cluster {
 }
 
 func (c *cluster) applyTopology() {
-	view := replog.View{Epoch: 1, Primary: true, Session: 1, MinInSync: c.topology.MinInSyncReplicas()}
+	minimum := c.topology.MinInSyncReplicas(c.topology.Partitions[0])
+	view := replog.View{Epoch: 1, Primary: true, Session: 1, MinInSync: minimum}
 	for _, r := range c.topology.Partitions[0].Replicas[1:] {
 		inSync := r.State == topology.ReplicaInSync
 		view.Members = append(view.Members, replog.Member{Node: r.Node, Session: r.LogSession(), InSync: inSync})

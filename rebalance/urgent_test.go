@@ -1,6 +1,8 @@
 package rebalance
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -133,11 +135,110 @@ func TestExpiry_NeverLowersTheMinimum(t *testing.T) {
 		sim.advance(2 * markedNodeRetention)
 	}
 	sim.converge()
-	if nodes, minimum := len(sim.topo.Nodes), sim.topo.MinInSyncReplicas(); nodes != 3 || minimum != 2 {
+	if nodes, minimum := len(sim.topo.Nodes), sim.topo.EffectiveSettings().MinInSyncReplicas; nodes != 3 || minimum != 2 {
 		t.Fatalf("got %d records and a minimum of %d, want 3 and 2", nodes, minimum)
 	}
 	sim.apply(fsm.RemoveNode{Node: sim.topo.Nodes[2].ID})
-	if minimum := sim.topo.MinInSyncReplicas(); minimum != 1 {
+	if minimum := sim.topo.EffectiveSettings().MinInSyncReplicas; minimum != 1 {
 		t.Errorf("got a minimum of %d after an operator's removal, want 1", minimum)
+	}
+}
+
+// runUntil plans and completes copies, one round at a time, until the condition holds. The clock stands still.
+func (sim *simCluster) runUntil(what string, condition func() bool) {
+	sim.t.Helper()
+	for round := 0; !condition(); round++ {
+		if round == 1000 {
+			sim.t.Fatalf("the cluster never reaches this state: %s", what)
+		}
+		sim.ackHooks()
+		sim.apply(sim.plan().Commands...)
+	}
+}
+
+// Each old node announces its stop as soon as its successor is ready. It exits immediately, or only after the rollout.
+func TestNewcomer_RolloutNeverStopsANeededNode(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct{ nodes, factor, zones int }{
+		{1, 3, 1}, {2, 2, 1}, {2, 3, 1}, {3, 2, 1}, {3, 3, 1}, {3, 3, 2}, {3, 3, 3}, {4, 3, 3}, {5, 3, 3}, {5, 5, 1},
+	} {
+		for _, exits := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%+v/exits=%t", test, exits), func(t *testing.T) {
+				sim := newSimCluster(t, 16, test.factor, 0, topology.TableStore)
+				sim.customize = func(i int, n *topology.Node) { n.Zone = fmt.Sprint(i % test.zones) }
+				for i := range test.nodes {
+					sim.join(i)
+				}
+				for range 2 {
+					sim.converge()
+					sim.advance(time.Hour)
+				}
+				for old := range 3 * test.nodes {
+					sim.join(test.nodes + old)
+					sim.runUntil("the new node is ready", func() bool {
+						return !slices.ContainsFunc(sim.topo.Partitions, sim.topo.LacksSpareCopy)
+					})
+					for _, p := range sim.topo.Partitions {
+						if need := sim.topo.Needs(p, nodeID(old), topology.AbsenceStop); need != topology.NeedNone {
+							t.Fatalf("without %s, %s %s", nodeID(old), p.ID, need)
+						}
+					}
+					sim.announceStop(old)
+					if exits {
+						sim.failTogether(topology.DownStopped, old)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestNewcomer_DoesNotHurryALaterRestart(t *testing.T) {
+	t.Parallel()
+	sim := newTableCluster(t, 4)
+	sim.join(4)
+	for range 2 {
+		sim.converge()
+		sim.advance(time.Minute)
+	}
+	sim.copies = 0
+	sim.announceStop(1)
+	sim.converge()
+	sim.failTogether(topology.DownStopped, 1)
+	sim.converge()
+	if sim.copies != 0 {
+		t.Errorf("a restart has caused %d copies", sim.copies)
+	}
+}
+
+func TestMinimum_RisesOnlyOnceItIsMet(t *testing.T) {
+	t.Parallel()
+	sim := newTableCluster(t, 3)
+	for _, step := range []struct{ factor, want int }{{3, 2}, {1, 1}, {3, 2}, {2, 1}} {
+		sim.apply(fsm.Configure{Settings: topology.Settings{ReplicationFactor: step.factor}})
+		sim.runUntil("the factor applies", func() bool {
+			if below := sim.topo.BelowMinInSync(); below > 0 {
+				t.Fatalf("%d partitions refuse writes on the way to a factor of %d", below, step.factor)
+			}
+			differs := func(p *topology.Partition) bool { return p.InSync() != step.factor }
+			return !slices.ContainsFunc(sim.topo.Partitions, differs)
+		})
+		for _, p := range sim.topo.Partitions {
+			if got := sim.topo.MinInSyncReplicas(p); got != step.want {
+				t.Fatalf("with a factor of %d, %s has the minimum %d, want %d", step.factor, p.ID, got, step.want)
+			}
+		}
+	}
+}
+
+func TestMinimum_SurvivesASplitWithTwoReplicas(t *testing.T) {
+	t.Parallel()
+	sim := newTableCluster(t, 3)
+	sim.apply(fsm.SetIntent{Node: nodeID(2), Intent: topology.IntentDrain})
+	sim.converge()
+	sim.apply(fsm.Split{Count: 128, CapableNodes: map[string]uint64{nodeID(0): 1, nodeID(1): 1, nodeID(2): 1}})
+	sim.converge()
+	if child := sim.topo.Partitions[127]; child.InSync() != 2 || sim.topo.MinInSyncReplicas(child) != 2 {
+		t.Errorf("got the child %+v, want two replicas and a minimum of 2", child)
 	}
 }

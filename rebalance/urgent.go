@@ -1,0 +1,80 @@
+package rebalance
+
+import (
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+)
+
+// urgency is the reason why a partition heals immediately.
+//
+// Healing usually waits for HealAfter and for more nodes to join, because a node that returns is cheaper than a copy.
+// That is the wrong choice if writes or a rollout are waiting for the copy.
+type urgency uint8
+
+const (
+	notUrgent urgency = iota
+	// urgentForNewcomer means that a new node is not ready without the copy. See topology.Topology.LacksSpareCopy.
+	urgentForNewcomer
+	// urgentForWrites means an outage: the partition has a primary, but too few in-sync replicas to accept writes to
+	// tables. It heals even in the pause after a mass failure. Only an operator's pause or a negative HealAfter stop that.
+	urgentForWrites
+)
+
+// findUrgent returns the urgent partitions by index. Those of a forming cluster have lost nothing and only have yet to
+// get their replicas, so such a cluster still batches its joins.
+func findUrgent(in *Input) map[int]urgency {
+	t := in.Topology
+	isNewcomer := func(n *topology.Node) bool { return n.Newcomer && n.Stays() }
+	hasNewcomer, hasOutage := slices.ContainsFunc(t.Nodes, isNewcomer), t.BelowMinInSync() > 0
+	if in.Settings.HealAfter < 0 || (!hasNewcomer && !hasOutage) {
+		return nil
+	}
+	founded := slices.MinFunc(t.Nodes, bySince).Since
+	forming := slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
+		return isNewcomer(n) && n.Since-founded < formationPeriod.Milliseconds()
+	})
+	urgent := make(map[int]urgency)
+	for _, p := range t.Partitions {
+		switch {
+		case p.Primary == "" || (forming && !isLosingReplica(t, p)):
+		case hasOutage && p.InSync() < t.MinInSyncReplicas(p):
+			urgent[p.Index] = urgentForWrites
+		case hasNewcomer && t.LacksSpareCopy(p):
+			urgent[p.Index] = urgentForNewcomer
+		}
+	}
+	return urgent
+}
+
+// isGoingAway reports whether an urgent partition cannot count on r, because its node is down or stopping, or because
+// a full disk keeps it from catching up.
+func isGoingAway(t *topology.Topology, r topology.Replica) bool {
+	n := t.Node(r.Node)
+	return !n.Stays() || (r.State != topology.ReplicaInSync && n.Impairment == topology.ImpairmentDiskFull)
+}
+
+func isLosingReplica(t *topology.Topology, p *topology.Partition) bool {
+	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool { return isGoingAway(t, r) })
+}
+
+// healUrgent starts a copy for each partition that has the given urgency and lacks a replica. The copy limits apply,
+// but only copies that are at least as urgent count against them, so that none of these waits for a rebalance.
+func (s *scheduler) healUrgent(level urgency) {
+	copies := newCopyCounts()
+	for f, node := range replicasWithFact(s.topo, factCopy) {
+		p := s.topo.Partitions[f.Partition]
+		if s.in.urgent[p.Index] >= level && !p.Replica(node).CopyFailed() && s.in.age(f) < slowCopyThreshold {
+			copies.add(p, node)
+		}
+	}
+	diffs := slices.DeleteFunc(slices.Clone(s.diffs), func(d replicaDiff) bool { return s.in.urgent[d.Index] != level })
+	for _, d := range byFewestStayingReplicas(s.topo, diffs) {
+		if lacksReplica := len(d.add) > len(d.drop) || isLosingReplica(s.topo, d.Partition); !lacksReplica {
+			continue // Its learners will be enough.
+		}
+		if to := s.startHealing(copies, d); to != "" {
+			copies.add(d.Partition, to)
+		}
+	}
+}
