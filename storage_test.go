@@ -162,3 +162,22 @@ func TestStorage_FollowsTheOptionAcrossRestarts(t *testing.T) {
 		}
 	})
 }
+
+func TestStorage_OfflinePartitionNamesTheOptionUnlessThereIsAStore(t *testing.T) {
+	for _, hasHook := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			c := newOwnerCluster(t, 3, declareRoute, withStorage(durable, 1))
+			if hasHook {
+				for i := range c.Len() {
+					dataHooks["OnPartitionChange"](c.Node(i))
+				}
+			}
+			c.Kill(2)
+			time.Sleep(10 * time.Second)
+			text := fmt.Sprint(c.Node(0).Health().Waiting)
+			if !strings.Contains(text, "for node-2") || strings.Contains(text, "Options.Storage") == hasHook {
+				t.Errorf("with a hook = %t, got %s", hasHook, text)
+			}
+		})
+	}
+}

@@ -23,6 +23,9 @@ type OfflineGroup struct {
 	Candidates []string `json:"candidates"`
 	// Partitions lists the IDs of the partitions, in index order.
 	Partitions []string `json:"partitions"`
+	// NoStoreDeclared reports that the partitions wait for a disk, although no node declares a store. The program
+	// may have no data, and lack StorageNone.
+	NoStoreDeclared bool `json:"no_store_declared,omitempty"`
 }
 
 // String describes the problem and its fix to an operator. g.Partitions must not be empty.
@@ -44,6 +47,9 @@ func (g OfflineGroup) String() string {
 			text += ", down since " + formatTimeOfDay(g.Since)
 		}
 		text += ": start it with its data"
+		if g.NoStoreDeclared {
+			text += "; if the program keeps no data, set Options.Storage to StorageNone"
+		}
 	}
 	if len(g.Candidates) == 0 && len(g.AwaitedNodes) > 0 {
 		// Only a node with a replica can be promoted, as long as there is a replica.

@@ -23,9 +23,10 @@ func TestOfflinePartitions_ReportAwaitedNodes(t *testing.T) {
 	if len(offline) != 2 {
 		t.Fatalf("got %v, want 2 groups", offline)
 	}
+	const hint = "if the program keeps no data, set Options.Storage to StorageNone"
 	for i, want := range []string{
-		"partition-1 waits for a: start it with its data; to accept data loss, promote b",
-		"partition-2 waits for c: start it with its data; to accept data loss, remove it",
+		"partition-1 waits for a: start it with its data; " + hint + "; to accept data loss, promote b",
+		"partition-2 waits for c: start it with its data; " + hint + "; to accept data loss, remove it",
 	} {
 		if got := offline[i].String(); !strings.HasPrefix(got, want) {
 			t.Errorf("got %s, want prefix %s", got, want)

@@ -30,6 +30,9 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 	default:
 		status.AwaitedNodes = e.Silent
 	}
+	hasDisk := func(id string) bool { return t.Node(id).Storage() == StorageDurable }
+	status.NoStoreDeclared = slices.ContainsFunc(status.AwaitedNodes, hasDisk) &&
+		!slices.ContainsFunc(t.Nodes, func(n *Node) bool { return n.DeclaresStore })
 	for _, id := range status.AwaitedNodes {
 		if n := t.Node(id); n.State != NodeActive {
 			status.Since = max(status.Since, n.Since)
