@@ -52,27 +52,6 @@ func (c ownerCluster) primaries() (ids []string) {
 	return ids
 }
 
-func TestWork_JobOfTheWorkersRunsInEveryPartition(t *testing.T) {
-	for _, replicas := range []int{1, 3} {
-		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				var job importJob
-				c := newOwnerCluster(t, 5, noSetup, withStorage(noStorage, replicas))
-				job.declare(c.Node(3))
-				job.declare(c.Node(4))
-				job.awaitAllPartitions(t, 15*time.Second)
-				c.WaitHealthy()
-
-				c.Kill(4)
-				awaitCondition(t, "the killed worker has no roles", func() bool {
-					return !slices.Contains(c.primaries(), nodeID(4))
-				})
-				job.awaitAllPartitions(t, 15*time.Second)
-			})
-		})
-	}
-}
-
 func TestWork_JobLeavesTheNodeOnWhichItFails(t *testing.T) {
 	for _, replicas := range []int{1, 3} {
 		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {

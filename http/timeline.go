@@ -223,7 +223,7 @@ func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 		if n := t.Node(m.From); n != nil && n.IsSuspended() {
 			return "a job keeps failing on " + m.From
 		}
-		return m.To + " declares work that " + m.From + " does not"
+		return m.To + " declares a singleton that " + m.From + " does not"
 	case topology.ReasonDisk:
 		return m.From + " is short of disk space"
 	case topology.ReasonStop:

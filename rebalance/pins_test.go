@@ -199,17 +199,18 @@ func TestPin_EndsWhenItsNodeReturnsAsForwardOnly(t *testing.T) {
 	}
 }
 
-func TestPin_OnAFollowerLeavesThePartitionWithTheWorkers(t *testing.T) {
+func TestPin_OnAFollowerLeavesASingletonWithTheWorkers(t *testing.T) {
 	t.Parallel()
-	sim := newWorkCluster(t, 16, 3, 8)
+	sim := newWorkCluster(t, 16, 3, 8, rooms)
 	workers := []string{nodeID(1), nodeID(2), nodeID(3)}
 	for i := range workers {
-		sim.declare(i+1, importJob)
+		sim.declare(i+1, billing)
 	}
 	sim.settle()
-	to := sim.moveFollower(0)
+	home := sim.topo.PartitionsOf(billing)[0].Index
+	to := sim.moveFollower(home)
 	sim.settle()
-	if p := sim.topo.Partitions[0]; !slices.Contains(workers, p.Primary) || p.Replica(to) == nil {
+	if p := sim.topo.Partitions[home]; !slices.Contains(workers, p.Primary) || p.Replica(to) == nil {
 		t.Errorf("the primary is %s and the replicas are %+v, want a worker and a replica on %s",
 			p.Primary, p.Replicas, to)
 	}

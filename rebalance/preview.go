@@ -93,8 +93,10 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 		}
 		n.UUID, n.Incarnation = "preview-"+n.ID, 1
 		n.Stores = fsm.EnabledStores(d.topo)
-		if peer := mostSuitableNode(d.topo); peer != nil {
-			n.Workloads, n.Tables = peer.Workloads, peer.Tables
+		// A dry run assumes that a new node runs the same program as the other owners.
+		if i := slices.IndexFunc(d.topo.Nodes, (*topology.Node).Eligible); i >= 0 {
+			peer := d.topo.Nodes[i]
+			n.Workloads, n.StorageOption, n.DeclaresStore = peer.Workloads, peer.StorageOption, peer.DeclaresStore
 		}
 		if err := n.Validate(); err != nil {
 			return fmt.Errorf("add: %w", err)
@@ -122,19 +124,6 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 		}
 	}
 	return nil
-}
-
-// mostSuitableNode returns the active node that declares the most work, or nil. A dry run assumes that new nodes run
-// its program. Without declarations they would get no primaries.
-func mostSuitableNode(t *topology.Topology) (best *topology.Node) {
-	suitability := t.Suitability()
-	for _, n := range t.Nodes {
-		isBetter := best == nil || suitability.GeneralShortfall(n) < suitability.GeneralShortfall(best)
-		if n.State == topology.NodeActive && isBetter {
-			best = n
-		}
-	}
-	return best
 }
 
 // planAndApply runs the planner once, applies its commands and returns the moves that it started.

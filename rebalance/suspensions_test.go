@@ -185,11 +185,13 @@ func TestSuspension_SingletonTriesThreeNodes(t *testing.T) {
 	}
 }
 
-func TestSuspension_JobStaysOnTheOnlyNodeThatDeclaresIt(t *testing.T) {
+func TestSuspension_SingletonStaysOnTheOnlyNodeThatDeclaresIt(t *testing.T) {
 	t.Parallel()
 	sim := newWorkCluster(t, 6, 3, 3)
 	sim.declare(1, importJob, billing)
 	sim.settle()
 	sim.runWith(everywhere, time.Hour)
-	sim.wantPrimaries([]int{1}, 6)
+	if p := sim.topo.PartitionsOf(billing)[0]; p.Primary != nodeID(1) {
+		t.Errorf("the singleton has moved to %s", p.Primary)
+	}
 }

@@ -274,7 +274,7 @@ func (s *scheduler) planByPriority(out *Output) []fsm.Command {
 		pending = s.balance()
 	}
 	if len(s.cmds) == 0 {
-		s.followWork()
+		s.leaveUnsuitableNodes()
 	}
 	// Balance primaries only after all replicas are in place, or they might have to move twice.
 	if pending || len(s.cmds) > 0 || s.allCopies.total > 0 || slices.ContainsFunc(s.topo.Partitions, hasMove) {

@@ -8,25 +8,20 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
-// Primaries follow the work
+// Primaries leave unsuitable nodes
 //
-// topology.Suitability ranks the nodes for each partition. Suppose that three workers declare a job, and ten web pods
-// do not. Three rules bring every partition to a worker:
+// topology.Suitability ranks the nodes for each partition. Suppose that a job keeps failing on one node, and the leader
+// has suspended it. Three rules bring its partitions to the other nodes:
 //
 //  1. A primary role moves to a more suitable in-sync replica, and balancing never gives it to a less suitable one.
 //  2. Balancing never takes the most suitable replica from a partition. That would undo the first rule.
-//  3. If no node declares data, the replicas themselves go to the most suitable nodes, because a move copies nothing.
+//  3. If no owner has storage, the replicas themselves go to the most suitable nodes, because a move copies nothing.
 //
 // The last two are constraints for the solver, and not moves of their own, so the solver cannot work against them.
 
-const (
-	// declarationQuietPeriod is how long balancing waits after a node has started or declared something, while the
-	// nodes differ. A program may declare its jobs just after Start, and the first to do so must not get all roles.
-	declarationQuietPeriod = 5 * time.Second
-	// maxConcentration keeps a canary from attracting the replicas of a whole cluster, and with them all its requests.
-	// Nodes attract replicas only if they are more than 1/maxConcentration of the nodes that declare any work.
-	maxConcentration = 5
-)
+// declarationQuietPeriod is how long balancing waits after a node has started or declared something, while the nodes
+// differ. A program may declare its singletons just after Start, and the first node to do so must not get them all.
+const declarationQuietPeriod = 5 * time.Second
 
 // declaredFact changes whenever n starts or declares more.
 func declaredFact(n *topology.Node) fact {
@@ -44,9 +39,9 @@ func (s *scheduler) awaitsDeclarations(out *Output) bool {
 	})
 }
 
-// followWork moves primary roles to more suitable replicas. Unlike balancing, it does not wait for the copies of other
-// partitions, because the work is not being done until then.
-func (s *scheduler) followWork() {
+// leaveUnsuitableNodes moves primary roles to more suitable replicas. Unlike balancing, it does not wait for the
+// copies of other partitions, because the work is not being done until then.
+func (s *scheduler) leaveUnsuitableNodes() {
 	suitability := s.model.suitability
 	if suitability.IsUniform() {
 		return
@@ -87,8 +82,6 @@ type workConstraints struct {
 	general []topology.Shortfall
 	// attracts reports whether rule 3 applies.
 	attracts bool
-	// common is the lowest general shortfall that enough nodes reach; see maxConcentration. A canary has less.
-	common topology.Shortfall
 }
 
 // constrainByWork applies workConstraints to all replicas that no operator has pinned. It must run after all other
@@ -98,18 +91,10 @@ func (m *placementModel) constrainByWork(t *topology.Topology) {
 		return
 	}
 	// One node with data ends rule 3 for all partitions. Otherwise each move could change whether the rule applies.
-	hasData := func(n *topology.Node) bool { return n.DeclaresStore }
+	hasData := func(n *topology.Node) bool { return n.Storage() != topology.StorageNone && !n.ForwardOnly }
 	c := workConstraints{model: m, attracts: !slices.ContainsFunc(t.Nodes, hasData)}
-	var working []topology.Shortfall
-	for k, n := range m.nodes {
+	for _, n := range m.nodes {
 		c.general = append(c.general, m.suitability.GeneralShortfall(n))
-		if len(n.Workloads) > 0 {
-			working = append(working, c.general[k])
-		}
-	}
-	if len(working) > 0 {
-		slices.Sort(working)
-		c.common = working[len(working)/maxConcentration]
 	}
 	if m.problem.Pinned == nil {
 		m.problem.Pinned = make([][]int32, len(t.Partitions))
@@ -133,7 +118,7 @@ func (c *workConstraints) constrain(p *topology.Partition) {
 	limit := worst
 	if c.attracts {
 		for _, k := range available {
-			limit = min(limit, shortfalls[k]+max(0, c.common-c.general[k])) // A canary counts as a common node.
+			limit = min(limit, shortfalls[k])
 		}
 	}
 	best := c.bestHolder(p, shortfalls)

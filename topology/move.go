@@ -57,8 +57,8 @@ const (
 	ReasonLoad MoveReason = "load"
 	// ReasonSingleton moves a primary role, and with it a singleton, to a node that runs fewer singletons.
 	ReasonSingleton MoveReason = "singleton"
-	// ReasonWork moves a partition to a node that can do more of its work: the source does not declare a route, job or
-	// state machine that the target declares, or a job has kept failing on the source.
+	// ReasonWork moves a partition off a node on which a job has kept failing, or which does not declare the singleton
+	// whose home the partition is.
 	ReasonWork MoveReason = "work"
 	// ReasonDrain moves load off a node that is draining, about to restart, or flapping.
 	ReasonDrain MoveReason = "drain"

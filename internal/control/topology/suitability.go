@@ -9,18 +9,17 @@ type Shortfall int
 const (
 	// suspendedJob is the shortfall for each job or singleton from which the node is suspended.
 	suspendedJob Shortfall = 1
-	// undeclaredWork is the shortfall for each piece of work that the node does not declare. It outweighs all
+	// undeclaredSingleton is the shortfall for each singleton that the node does not declare. It outweighs all
 	// suspensions, because a job that fails may recover, and one that is missing cannot.
-	undeclaredWork = (maxWorkloads + 1) * suspendedJob
+	undeclaredSingleton = (maxWorkloads + 1) * suspendedJob
 )
 
 // Suitability says how well each node suits each partition as its primary. It is immutable. The zero value finds all
 // nodes equally suitable.
 //
-// A partition should run every route, job and state machine that some active node declares, and the singletons whose
-// home it is. Suppose that the workers declare a route and a job, and the web pods only the route. The workers then
-// have no shortfall, and each web pod lacks one piece of work in every partition. A worker that is suspended from the
-// job ranks between the two; see [Suspension].
+// A partition avoids the nodes on which a job keeps failing; see [Suspension]. The home of a singleton also avoids the
+// nodes that do not declare it, because the singleton can run nowhere else. Routes, jobs and state machines do not
+// count: a canary that adds one would take every partition.
 type Suitability struct {
 	// general has the shortfall that a node has in every partition, by node ID. It omits zeros.
 	general map[string]Shortfall
@@ -35,8 +34,7 @@ func (t *Topology) Suitability() Suitability {
 		return Suitability{}
 	}
 	s := Suitability{general: make(map[string]Shortfall), local: make(map[int]map[string]Shortfall)}
-	s.addUndeclaredWorkloads(t)
-	s.addUndeclaredMachines(t)
+	s.addUndeclaredSingletons(t)
 	for _, n := range t.Nodes {
 		for _, suspension := range n.Suspensions {
 			switch {
@@ -65,8 +63,7 @@ func (s Suitability) HasLocalShortfall(p *Partition) bool { return s.local[p.Ind
 // IsUniform reports whether no node has a shortfall in any partition.
 func (s Suitability) IsUniform() bool { return len(s.general)+len(s.local) == 0 }
 
-// mayRunWork reports whether the declarations of n say what the partitions should run. A node that only forwards
-// declares routes in order to forward them.
+// mayRunWork reports whether n could run the singletons that it declares.
 func (n *Node) mayRunWork() bool { return n.State == NodeActive && !n.ForwardOnly }
 
 // areActiveNodesAlike reports whether the nodes that may run work have the same declarations, and none is suspended.
@@ -79,43 +76,24 @@ func (t *Topology) areActiveNodesAlike() bool {
 		if first == nil {
 			first = n
 		}
-		if n.IsSuspended() || !slices.Equal(n.Workloads, first.Workloads) || !slices.Equal(n.Tables, first.Tables) {
+		if n.IsSuspended() || !slices.Equal(n.Workloads, first.Workloads) {
 			return false
 		}
 	}
 	return true
 }
 
-func (s Suitability) addUndeclaredWorkloads(t *Topology) {
-	declarers := make(map[Workload][]bool) // by position in t.Nodes
-	for i, n := range t.Nodes {
-		for _, w := range n.Workloads {
-			if declarers[w] == nil {
-				declarers[w] = make([]bool, len(t.Nodes))
-			}
-			declarers[w][i] = true
-		}
-	}
-	for w, declares := range declarers { // The order does not affect the sums.
-		for _, n := range t.nodesLacking(func(i int) bool { return declares[i] }) {
-			if w.Kind != WorkloadSingleton {
-				s.general[n.ID] += undeclaredWork
-				continue
-			}
-			for _, home := range t.PartitionsOf(w) {
-				s.addLocal(home, n, undeclaredWork)
-			}
-		}
-	}
-}
-
-func (s Suitability) addUndeclaredMachines(t *Topology) {
-	for _, table := range t.Tables {
-		if !table.Options.StateMachine {
+// addUndeclaredSingletons rates the nodes for the home of each singleton that some node could run.
+func (s Suitability) addUndeclaredSingletons(t *Topology) {
+	for _, singleton := range t.Singletons {
+		w := singleton.Workload()
+		if !slices.ContainsFunc(t.Nodes, func(n *Node) bool { return n.mayRunWork() && n.Declares(w) }) {
 			continue
 		}
-		for _, n := range t.nodesLacking(func(i int) bool { return slices.Contains(t.Nodes[i].Tables, table.Name) }) {
-			s.general[n.ID] += undeclaredWork
+		for _, n := range t.Nodes {
+			if !n.ForwardOnly && !n.Declares(w) {
+				s.addLocal(t.Partitions[singleton.Home], n, undeclaredSingleton)
+			}
 		}
 	}
 }
@@ -129,22 +107,4 @@ func (s Suitability) addLocal(p *Partition, n *Node, amount Shortfall) {
 		s.local[p.Index] = make(map[string]Shortfall)
 	}
 	s.local[p.Index][n.ID] += amount
-}
-
-// nodesLacking returns the nodes that do not declare a piece of work, or nil if no node that may run it does.
-// The argument of declares is a position in t.Nodes.
-func (t *Topology) nodesLacking(declares func(i int) bool) []*Node {
-	var lacking []*Node
-	isWanted := false
-	for i, n := range t.Nodes {
-		if !declares(i) {
-			lacking = append(lacking, n)
-		} else if n.mayRunWork() {
-			isWanted = true
-		}
-	}
-	if !isWanted {
-		return nil
-	}
-	return lacking
 }

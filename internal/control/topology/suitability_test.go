@@ -9,6 +9,8 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 	t.Parallel()
 	route, job := Workload{Kind: WorkloadRoute, Name: "rooms"}, Workload{Kind: WorkloadJob, Name: "import"}
 	both := []Workload{route, job}
+	billing := Singleton{Name: "billing", Home: 1}
+	singleton := []Workload{billing.Workload()}
 	suspended := func(s Suspension) Node {
 		s.Workload = job
 		return Node{Workloads: both, Suspensions: []Suspension{s}}
@@ -21,18 +23,21 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 			Node{Workloads: both}, Node{Workloads: []Workload{job, route}}, []Shortfall{0, 0},
 		},
 		"a missing job": {
-			Node{Workloads: both[:1]}, Node{Workloads: both}, []Shortfall{undeclaredWork, undeclaredWork},
+			Node{Workloads: both[:1]}, Node{Workloads: both}, []Shortfall{0, 0},
 		},
-		"a job of a node that is down": {Node{}, Node{Workloads: both, State: NodeDown}, []Shortfall{0, 0}},
-		"a missing table":              {Node{}, Node{Tables: []string{"users"}}, []Shortfall{0, 0}},
+		"a missing singleton": {
+			Node{}, Node{Workloads: singleton}, []Shortfall{0, undeclaredSingleton},
+		},
+		"a singleton of a node that is down": {Node{}, Node{Workloads: singleton, State: NodeDown}, []Shortfall{0, 0}},
+		"a missing table":                    {Node{}, Node{Tables: []string{"users"}}, []Shortfall{0, 0}},
 		"a missing state machine": {
-			Node{}, Node{Tables: []string{"ledger"}}, []Shortfall{undeclaredWork, undeclaredWork},
+			Node{}, Node{Tables: []string{"ledger"}}, []Shortfall{0, 0},
 		},
 		"a suspension": {
 			suspended(Suspension{AllPartitions: true}), Node{}, []Shortfall{suspendedJob, suspendedJob},
 		},
-		"a route of a node that only forwards": {
-			Node{}, Node{Workloads: both[:1], ForwardOnly: true}, []Shortfall{0, 0},
+		"a singleton of a node that only forwards": {
+			Node{}, Node{Workloads: singleton, ForwardOnly: true}, []Shortfall{0, 0},
 		},
 		"a suspension in one partition": {suspended(Suspension{Partition: 1}), Node{}, []Shortfall{0, suspendedJob}},
 		"a suspension that has ended":   {suspended(Suspension{IsLifted: true}), Node{}, []Shortfall{0, 0}},
@@ -45,7 +50,7 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 		ledger.Options.StateMachine = true
 		topo := &Topology{
 			Nodes: []*Node{&test.node, &test.other}, Partitions: []*Partition{{Index: 0}, {Index: 1}},
-			Tables: []*Table{ledger, {Name: "users"}},
+			Tables: []*Table{ledger, {Name: "users"}}, Singletons: []Singleton{billing},
 		}
 		var got []Shortfall
 		for _, p := range topo.Partitions {
