@@ -235,7 +235,7 @@ func TestRoute_RollingRestartFailsNoLongRequest(t *testing.T) {
 					ck.Mount(ck.Route("work", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 						workFor(ck, w, r)
 					})))
-				}, withReplicas(replicas))
+				}, withReplicas(replicas), withoutStorage)
 				var restarting atomic.Int32
 				stop := repeat(24, func() {
 					time.Sleep(rand.N(10 * time.Second))

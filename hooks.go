@@ -113,7 +113,7 @@ func (c *ClusterKit) OnRebalanceComplete(f func(RebalanceComplete)) {
 
 // OnDataLoss registers a lifecycle hook that is called when partitions resume from replicas that
 // may be missing acknowledged writes. This happens when all in-sync replicas lose their disks, when
-// they all restart with Options.Volatile, or when an operator discards them. It also happens when a
+// they all restart with StorageVolatile, or when an operator discards them. It also happens when a
 // replica that has missed an election returns with writes that the winner lacks, and for every
 // partition with data after a disaster recovery. See OnNodeJoin.
 func (c *ClusterKit) OnDataLoss(f func(DataLoss)) {

@@ -53,7 +53,8 @@ func TestNonVoter_ClusterSurvivesTheLossOfAllSpotNodes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const nodes = 7
 		isSpot := func(i int) bool { return i == 0 || i > 3 } // The bootstrap node is one of them.
-		c := newOwnerCluster(t, nodes, mountRoute, func(i int, o *clusterkit.Options) { o.NonVoter = isSpot(i) })
+		c := newOwnerCluster(t, nodes, mountRoute, withoutStorage,
+			func(i int, o *clusterkit.Options) { o.NonVoter = isSpot(i) })
 		c.awaitVoters(1, 2, 3)
 		wantHealth(t, c.Node(0), clusterkit.Healthy, "")
 		for _, i := range []int{3, 2, 1} {

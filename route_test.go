@@ -47,7 +47,7 @@ func newRouteCluster(
 	return newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
 		serve := func(w http.ResponseWriter, r *http.Request) { handler(ck, w, r) }
 		ck.Mount(ck.Route("test", queryKey, http.HandlerFunc(serve), options...))
-	})
+	}, withoutStorage)
 }
 
 func writeNodeID(ck *clusterkit.ClusterKit, w http.ResponseWriter, _ *http.Request) {

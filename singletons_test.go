@@ -72,7 +72,7 @@ func TestSingleton_SpreadsWithRisingTokens(t *testing.T) {
 					for _, name := range names {
 						runs.declare(ck, name)
 					}
-				}, withReplicas(replicas))
+				}, withReplicas(replicas), withoutStorage)
 				runs.awaitSpread(5, 5)
 				c.Kill(3)
 				runs.awaitSpread(5, 4)

@@ -27,6 +27,8 @@ func withStorage(storage clusterkit.Storage, replicas int) replicatest.Option {
 	}
 }
 
+func withoutStorage(_ int, o *clusterkit.Options) { o.Storage = noStorage }
+
 // emptyNodes moves all replicas off the nodes, and pauses the balancing that would return them. The nodes are then
 // like the new half of a blue/green deployment.
 func emptyNodes(t *testing.T, admin clusterkit.Admin, nodes ...int) {

@@ -115,6 +115,8 @@ func fillNonZero(v reflect.Value, path string) {
 		v.SetBool(true)
 	case reflect.Int, reflect.Int64:
 		v.SetInt(int64(len(path)))
+	case reflect.Uint8:
+		v.SetUint(1)
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		fillNonZero(v.Index(0), path)

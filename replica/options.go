@@ -92,9 +92,9 @@ type NodeOptions struct {
 	// ReserveBytes is disk space that the node holds back and releases when the disk is full, so that it can
 	// still store deletes and compact its files. A negative value means none. Default: 56 MiB.
 	ReserveBytes int64
-	// MemoryBytes limits the resident memory that tables add to the process of a Volatile node. It covers the data,
+	// MemoryBytes limits the resident memory that tables add to the process of a volatile node. It covers the data,
 	// the room to compact it, CacheBytes, RetainBytes and the headroom of the garbage collector at GOGC=100. A little
-	// more than half of it holds data. Beyond that, writes that add data fail with ErrFull. On a Volatile node,
+	// more than half of it holds data. Beyond that, writes that add data fail with ErrFull. On a volatile node,
 	// CacheBytes and RetainBytes default to at most 1/32 of it. The minimum is 16 MiB, but the fixed costs of a busy
 	// node may exceed a budget below 128 MiB. Default: 1 GiB.
 	MemoryBytes int64
@@ -105,7 +105,7 @@ type NodeOptions struct {
 	RetainBytes int
 	// CatchUpBytes limits the older log entries that the node keeps on disk while another replica is absent, lags
 	// or is being copied. A replica that needs more gets a snapshot. The entries never take more than half of the
-	// space that is left for data. A Volatile node keeps them in memory, within MemoryBytes. A negative value means
+	// space that is left for data. A volatile node keeps them in memory, within MemoryBytes. A negative value means
 	// none. Default: no further limit.
 	CatchUpBytes int64
 	// SlowReplicaThreshold is how long one follower may block a write that all other replicas have stored.

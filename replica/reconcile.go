@@ -56,7 +56,7 @@ import (
 // the gauge clusterkit_replica_parked_keys, lists it in [Table.Parked], and stops calling f for it. Any
 // write to the key unparks it.
 //
-// A crash of a Volatile node destroys its replicas. Such a node therefore starts no calls while it has the
+// A crash of a volatile node destroys its replicas. Such a node therefore starts no calls while it has the
 // only in-sync replica of a partition, unless the cluster setting MinInSyncReplicas is 1.
 func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (again time.Duration, err error)) {
 	switch err := t.raw.Err(); {

@@ -170,7 +170,7 @@ type NodeStats struct {
 	QueuedBytes int64 `json:"queued_bytes"`
 	// DiskBytes is the size of the table files, including those of the partitions that the node only follows.
 	DiskBytes int64 `json:"disk_bytes"`
-	// DiskFreeBytes is the free space of the file system, or -1 if it is unknown. On a Volatile node it is the
+	// DiskFreeBytes is the free space of the file system, or -1 if it is unknown. On a volatile node it is the
 	// rest of the memory budget.
 	DiskFreeBytes int64         `json:"disk_free_bytes"`
 	Condition     NodeCondition `json:"condition"`

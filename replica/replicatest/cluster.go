@@ -56,7 +56,7 @@ type Cluster[A any] struct {
 // networkHandle lets the tests of this module reach the network. The new name keeps the embedded field unexported.
 type networkHandle simnet.Handle
 
-// Option changes the options of node i before each start. Use it to set Logger, Volatile, Zone, Config or
+// Option changes the options of node i before each start. Use it to set Logger, Storage, Zone, Config or
 // Failover.MinLease, for example. It must not change the addresses, DataDir or Network.
 type Option func(i int, options *clusterkit.Options)
 
