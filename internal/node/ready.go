@@ -165,7 +165,7 @@ func servedCheck(t *topology.Topology, serving bool) ckhttp.Check {
 //
 // Every node waits for its own replicas. An owner with a new DataDir also waits until no partition lacks a spare copy,
 // because a rollout deletes an old node as soon as this one is ready. A restarted node replaces no other node, so it
-// skips that wait, unless the restart has interrupted it.
+// skips that wait, unless the restart has interrupted it or has lost volatile data.
 func pendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) string {
 	if n := t.Node(nodeID); n != nil && n.Newcomer {
 		isNewOwner = true

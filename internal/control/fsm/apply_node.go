@@ -45,7 +45,10 @@ func (c RegisterNode) register(d *draft) Outcome {
 		n.JoinIndex = old.JoinIndex
 	}
 	sameDataDir := old != nil && old.UUID == n.UUID
-	n.Newcomer = (!sameDataDir || old.Newcomer) && !n.ForwardOnly && n.Storage() != topology.StorageNone
+	// A volatile process leaves no data behind, and ignores the data of an earlier process.
+	lostData := sameDataDir && n.Incarnation > old.Incarnation &&
+		(old.Storage() == topology.StorageVolatile || n.Storage() == topology.StorageVolatile)
+	n.Newcomer = (!sameDataDir || lostData || old.Newcomer) && !n.ForwardOnly && n.Storage() != topology.StorageNone
 	if sameDataDir {
 		inheritOverrides(n, old)
 		n.DamageFound = old.DamageFound
@@ -76,9 +79,6 @@ func (c RegisterNode) register(d *draft) Outcome {
 		// The node restarted before its failure was detected. Fail over first, so that no epoch spans two incarnations.
 		d.failNodes([]FailNode{{Node: old.ID, Reason: topology.DownRestarted}})
 	}
-	// A volatile process leaves no data behind, and ignores the data of an earlier process.
-	lostData := sameDataDir && n.Incarnation > old.Incarnation &&
-		(old.Storage() == topology.StorageVolatile || n.Storage() == topology.StorageVolatile)
 	d.putNode(n)
 	if n.ForwardOnly {
 		d.unpinNode(n.ID)

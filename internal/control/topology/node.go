@@ -86,8 +86,9 @@ type Node struct {
 	// for approximate durations.
 	Since int64 `json:",omitempty"`
 
-	// Newcomer marks a node with a new data directory, whose readiness may still be waiting for copies. The planner
-	// then starts them without its usual delays. See [Topology.LacksSpareCopy] and [Topology.SettledNewcomers].
+	// Newcomer marks a node that has started empty, because its data directory is new or its data is volatile. Its
+	// readiness may still be waiting for copies, so the planner starts them without its usual delays. See
+	// [Topology.LacksSpareCopy] and [Topology.SettledNewcomers].
 	Newcomer bool `json:",omitempty"`
 
 	// Abandoned reports whether a disaster recovery has continued without the node, which has not returned since.
