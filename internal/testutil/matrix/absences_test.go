@@ -1,6 +1,9 @@
 package matrix
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 const (
 	// aMinute is a little longer than HealAfter.
@@ -11,12 +14,12 @@ const (
 
 // absences are events in which a node returns after the cluster has stopped waiting for it.
 var absences = []event{
-	{name: "minute-own-disk", shortSize: 3, play: absent(aMinute, ownDisk)},
+	{name: "minute-own-disk", shortSize: 3, needs: []requirement{severalNodes}, play: absent(aMinute, ownDisk)},
 	{name: "minute-empty-disk", shortSize: 3, needs: []requirement{spareVote}, play: absent(aMinute, emptyDisk)},
-	{name: "minute-older-disk", shortSize: 3, play: absent(aMinute, olderDisk)},
-	{name: "days-own-disk", shortSize: 5, play: absent(twoDays, ownDisk)},
+	{name: "minute-older-disk", shortSize: 3, needs: []requirement{severalNodes}, play: absent(aMinute, olderDisk)},
+	{name: "days-own-disk", shortSize: 5, needs: []requirement{severalNodes}, play: absent(twoDays, ownDisk)},
 	{name: "days-empty-disk", shortSize: 3, needs: []requirement{spareVote}, play: absent(twoDays, emptyDisk)},
-	{name: "days-older-disk", shortSize: 3, play: absent(twoDays, olderDisk)},
+	{name: "days-older-disk", shortSize: 3, needs: []requirement{severalNodes}, play: absent(twoDays, olderDisk)},
 	{name: "minute-another-fails", shortSize: 3, needs: []requirement{spareVote}, play: anotherFails(aMinute)},
 	{name: "days-another-fails", shortSize: 3, needs: []requirement{spareVote}, play: anotherFails(twoDays)},
 	{name: "two-machines", shortSize: 2, needs: []requirement{twoNodes}, play: twoMachines},
@@ -43,7 +46,10 @@ func absent(duration time.Duration, returnsWith disk) func(*world) {
 		prepareDisk := returnsWith(w, node)
 		w.kill(node)
 		w.pass(duration)
-		w.expectServiceIfQuorum()
+		w.expectFailover(node)
+		if w.size > defaultReplicationFactor {
+			w.expect(w.replicaCount(node) == 0, "other nodes have taken the replicas of %s", nodeID(node))
+		}
 		prepareDisk()
 		w.start(node)
 	}
@@ -58,7 +64,7 @@ func anotherFails(duration time.Duration) func(*world) {
 		w.pass(duration)
 		w.expectService()
 		w.kill(nodes[1])
-		w.expectServiceIfQuorum()
+		w.expectFailover(nodes...)
 		w.start(nodes[0])
 		w.expectServiceIfQuorum()
 		w.start(nodes[1])
@@ -77,6 +83,7 @@ func twoMachines(w *world) {
 	w.operate("resume", func() error { return w.admin().ResumeRebalancing(w.within(operationLimit)) })
 	w.settle()
 	w.pass(15 * time.Second) // The new node gets its vote.
+	w.expect(w.replicaCount(voter) == 0 && slices.Contains(w.voters(), nodeID(voter)), "the third node only votes")
 
 	w.kill(data[0])
 	w.pass(aMinute)

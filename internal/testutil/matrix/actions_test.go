@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing/synctest"
@@ -26,12 +27,16 @@ func (w *world) begin(format string, args ...any) {
 	w.t.Helper()
 	w.load.burst()
 	w.observe()
+	w.copies.lastAction.Store(new(time.Now()))
 	w.logf(format, args...)
 }
 
 func (w *world) start(nodes ...int) {
 	w.t.Helper()
 	w.begin("start %v", nodes)
+	for _, i := range nodes {
+		w.expect(!slices.Contains(w.cluster.Running(), i), "%s has stopped", nodeID(i))
+	}
 	w.must("start", w.cluster.Start(nodes...))
 	for _, i := range nodes {
 		w.load.admit(i)
@@ -57,6 +62,12 @@ func (w *world) kill(nodes ...int) {
 // unless no node remains, or it has no quorum and Shutdown reports the loss.
 func (w *world) stop(nodes ...int) {
 	w.t.Helper()
+	w.terminate(nodes...)()
+}
+
+// terminate begins stop, like SIGTERM. The result waits for the rest.
+func (w *world) terminate(nodes ...int) (wait func()) {
+	w.t.Helper()
 	hadQuorum := w.hasQuorum()
 	w.begin("stop %v", nodes)
 	ctx := w.within(gracePeriod)
@@ -66,8 +77,15 @@ func (w *world) stop(nodes ...int) {
 		w.load.withdraw(i)
 		stops.Go(func() { errs[n] = w.cluster.Node(i).Shutdown(ctx) })
 	}
-	stops.Wait()
-	err := errors.Join(errs...)
+	return func() {
+		w.t.Helper()
+		stops.Wait()
+		w.judgeStop(nodes, hadQuorum, errors.Join(errs...))
+	}
+}
+
+func (w *world) judgeStop(nodes []int, hadQuorum bool, err error) {
+	w.t.Helper()
 	if hadQuorum || !w.feature.isVolatile() || !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
 		w.must("Shutdown", err)
 	}
@@ -90,6 +108,7 @@ func (w *world) leave(nodes ...int) {
 		w.begin("%s leaves", nodeID(i))
 		w.load.withdraw(i)
 		w.must("Leave", w.cluster.Node(i).Leave(w.within(settleLimit)))
+		w.awaitRemoval(i)
 		w.ledger.release(i)
 	}
 }
@@ -154,10 +173,11 @@ func (w *world) snapshot(node int, subdirectories ...string) (rollBack func()) {
 		copies[dir] = w.cluster.DataDir(node) + ".snapshot-" + name
 		w.must("copy the files", copySparse(copies[dir], dir))
 	}
-	kept := w.ledger.heldBy(node)
+	kept, earlierWrites := w.ledger.heldBy(node), len(w.ledger.keys())
 	return func() {
 		w.t.Helper()
 		w.begin("%s gets its snapshot back", nodeID(node))
+		w.expect(!w.feature.isStore() || len(w.ledger.keys()) > earlierWrites, "the snapshot lacks writes")
 		for dir, saved := range copies {
 			w.must("replace the files", errors.Join(os.RemoveAll(dir), os.Rename(saved, dir)))
 		}
@@ -212,6 +232,7 @@ func (w *world) pass(d time.Duration) {
 		time.Sleep(d)
 		return
 	}
+	defer w.copies.areSlow.Store(w.copies.areSlow.Swap(false)) // No copy is slow compared with hours.
 	for range steps {
 		for _, i := range w.cluster.Running() {
 			tablehost.Of(w.cluster.Node(i)).AdvancePlanner(d / steps)

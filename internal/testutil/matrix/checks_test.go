@@ -17,9 +17,9 @@ const (
 	// recoveryLimit is how long a cluster with a quorum may refuse calls. It is far below HealAfter, so a partition
 	// that waits for that timer fails the test.
 	recoveryLimit = 15 * time.Second
-	// settleLimit is how long the cluster may take to replace and balance replicas. It covers HealAfter, and the
-	// 90 s for which a node that has failed repeatedly gets no roles.
-	settleLimit = 5 * time.Minute
+	// settleLimit is how long the cluster may take to replace and balance replicas. It covers HealAfter, slow
+	// copies, and the 90 s for which a node that has failed repeatedly gets no roles.
+	settleLimit = 10 * time.Minute
 	// operationLimit is how long an operator waits for a command.
 	operationLimit = 40 * time.Second
 	// reportTolerance is by how much a reported outage may be shorter than the one that a caller saw. The caller's
@@ -110,24 +110,29 @@ func (w *world) expectService() {
 	w.t.Helper()
 	w.await("all partitions accept calls", recoveryLimit, func() error {
 		e := w.load.entryOf(w.anyNode())
-		keys := make(map[int]string)
-		for len(keys) < max(1, len(e.node.Snapshot().Partitions)) {
-			key := w.load.newKey()
-			p, err := e.node.GetPartition(key)
-			if err != nil {
-				return err
-			}
-			keys[p.Index] = key
-		}
-		errs := make([]error, len(keys))
-		var calls sync.WaitGroup
-		for partition, key := range keys {
-			calls.Go(func() { errs[partition] = w.load.call(e, key) })
-		}
-		calls.Wait()
-		return errors.Join(errs...)
+		return w.inEachPartition(e, func(key string) error { return w.load.call(e, key) })
 	})
 	w.logf("all partitions accept calls")
+}
+
+// inEachPartition makes concurrent calls, with a new key of each partition.
+func (w *world) inEachPartition(e entry, call func(key string) error) error {
+	keys := make(map[int]string)
+	for len(keys) < max(1, len(e.node.Snapshot().Partitions)) {
+		key := w.load.newKey()
+		p, err := e.node.GetPartition(key)
+		if err != nil {
+			return err
+		}
+		keys[p.Index] = key
+	}
+	errs := make([]error, len(keys))
+	var calls sync.WaitGroup
+	for partition, key := range keys {
+		calls.Go(func() { errs[partition] = call(key) })
+	}
+	calls.Wait()
+	return errors.Join(errs...)
 }
 
 // hasQuorum reports whether most voters are reachable.
@@ -137,10 +142,16 @@ func (w *world) hasQuorum() bool {
 	if len(nodes) == 0 {
 		return false
 	}
+	voters := w.voters()
+	present := slices.DeleteFunc(nodes, func(i int) bool { return !slices.Contains(voters, nodeID(i)) })
+	return 2*len(present) > len(voters)
+}
+
+func (w *world) voters() []string {
+	w.t.Helper()
 	var consensus struct{ Voters []string }
-	w.must("list the voters", w.request(nodes[0], http.MethodGet, "/consensus/stats", nil, &consensus))
-	present := slices.DeleteFunc(nodes, func(i int) bool { return !slices.Contains(consensus.Voters, nodeID(i)) })
-	return 2*len(present) > len(consensus.Voters)
+	w.must("list the voters", w.request(w.reachable()[0], http.MethodGet, "/consensus/stats", nil, &consensus))
+	return consensus.Voters
 }
 
 // expectServiceIfQuorum calls expectService if the cluster has a quorum. Otherwise it lets some calls fail, and
@@ -165,6 +176,25 @@ func (w *world) expectNoFailedCall() {
 	if failures := w.load.failedCalls(); len(failures) > 0 {
 		w.fatalf("a planned change has failed %d calls; %s", len(failures), failures[0])
 	}
+}
+
+// outage lets the calls of a planned event fail, and says why that is right. The result waits until all partitions
+// accept calls again, and ends that excuse.
+func (w *world) outage(reason string) (end func()) {
+	w.t.Helper()
+	w.logf("calls may fail, because %s", reason)
+	w.load.mayFail.Store(true)
+	return func() {
+		w.t.Helper()
+		w.expectService()
+		w.load.mayFail.Store(false)
+	}
+}
+
+// expectSlowCopy checks that the event has not missed its point, because the data took a faster way.
+func (w *world) expectSlowCopy() {
+	w.t.Helper()
+	w.expect(w.copies.wasSlow.Load() || !w.feature.isStore(), "a copy was slow")
 }
 
 // excuseInterruptedRequests forgets the calls that have failed so far, if a node's silence has outlasted the lease.

@@ -2,87 +2,138 @@ package matrix
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 )
 
 // deployments are planned changes that an orchestrator makes. It knows only GET /ready and Shutdown.
 var deployments = []event{
 	{name: "rolling-restart", shortSize: 3, play: rollingRestart},
-	{name: "surge", shortSize: 3, play: surge},
-	{name: "blue-green", shortSize: 3, play: blueGreen},
-	{name: "slow-snapshots", shortSize: 3, needs: []requirement{machines}, play: slowSnapshots},
+	{name: "surge", shortSize: 1, play: surge},
+	{name: "rolling-update", shortSize: 3, needs: []requirement{severalNodes}, play: rollingUpdate},
+	{name: "blue-green", shortSize: 2, play: blueGreen},
+	{name: "stop-copies", shortSize: 3, play: stopCopies},
 	{name: "scale-out", shortSize: 2, play: scaleOut},
 	{name: "web-pods", shortSize: 2, play: webPodsComeAndGo},
 	{name: "most-stop-together", shortSize: 5, needs: []requirement{aMinority}, play: mostStopTogether},
 	{name: "all-stop-together", shortSize: 3, play: allStopTogether},
-	{name: "all-stop-in-turn", shortSize: 5, play: allStopInTurn},
+	{name: "all-stop-in-turn", shortSize: 5, needs: []requirement{severalNodes}, play: allStopInTurn},
 	{name: "canary-declares-more", shortSize: 3, play: canary(largerRelease)},
-	{name: "canary-declares-less", shortSize: 2, play: canary(smallerRelease)},
+	{name: "canary-declares-less", shortSize: 2, needs: []requirement{lessToDeclare}, play: canary(smallerRelease)},
 }
 
 var aMinority = nodes(3, 5, "most nodes are all nodes, which is the event all-stop-together")
+
+func lessToDeclare(f feature, _ int) string {
+	if !f.isStore() && !f.hasCache {
+		return "the calls need all that the feature declares"
+	}
+	return ""
+}
 
 // restartInTurn restarts each node when the previous one is ready again.
 func (w *world) restartInTurn(nodes ...int) {
 	w.t.Helper()
 	for _, i := range nodes {
+		before := w.topology().Node(nodeID(i))
 		w.stop(i)
 		w.start(i)
 		w.awaitReady(i)
+		after := w.topology().Node(nodeID(i))
+		w.expect(after.UUID == before.UUID && after.Incarnation > before.Incarnation, "%s has restarted", after.ID)
 	}
 }
 
-func rollingRestart(w *world) {
-	w.restartInTurn(w.cluster.Running()...)
-	w.expectNoFailedCall()
+func rollingRestart(w *world) { w.restartInTurn(w.cluster.Running()...) }
+
+// add starts nodes with new names, and waits until they are ready.
+func (w *world) add(count int) (added []int) {
+	w.t.Helper()
+	added = w.newNodes(count)
+	w.start(added...)
+	w.awaitReady(added...)
+	return added
 }
 
-// surge replaces one node at a time with a node of a new name, like a Kubernetes Deployment.
+// surge replaces one node at a time with a node of a new name. It replaces a single node three times, so that the
+// cluster has more records than replicas.
 func surge(w *world) {
+	var replaced []int
+	for range max(w.size, defaultReplicationFactor) {
+		old := w.cluster.Running()[0]
+		w.add(1)
+		w.stop(old)
+		replaced = append(replaced, old)
+	}
+	w.retire(replaced)
+	w.expectSlowCopy()
+}
+
+// rollingUpdate is the surge of a Kubernetes Deployment, which starts the next pod while the previous one terminates.
+func rollingUpdate(w *world) {
+	w.copies.areSlow.Store(false)
+	w.withdraw = 4 * time.Second // The old pods keep running for that long after SIGTERM.
+	rollingRestart(w)
+	w.settle()
+	w.withdraw = 0
+	w.copies.areSlow.Store(true)
+
 	replaced := w.cluster.Running()
-	for _, old := range replaced {
+	var stops []func()
+	w.add(1)
+	for _, old := range replaced[1:] {
+		stops = append(stops, w.terminate(old))
 		added := w.newNodes(1)
 		w.start(added...)
+		w.expect(slices.Contains(w.cluster.Running(), old), "%s is still terminating", nodeID(old))
 		w.awaitReady(added...)
-		w.stop(old)
-		w.ledger.release(old) // The orchestrator deletes its disk.
 	}
-	w.expectService()
-	w.expectNoFailedCall()
+	for _, wait := range append(stops, w.terminate(replaced[0])) {
+		wait()
+	}
 	w.retire(replaced)
+	w.expectSlowCopy()
 }
 
-// blueGreen starts a second set of nodes, and stops all old ones as soon as the new ones are ready.
+// blueGreen starts a second set of nodes, drains the old ones as the manual says, and stops them together.
 func blueGreen(w *world) {
-	blue, green := w.cluster.Running(), w.newNodes(w.size)
-	w.start(green...)
-	w.awaitReady(green...)
-	w.stop(blue...)
+	blue := w.cluster.Running()
+	w.add(w.size)
 	for _, i := range blue {
-		w.ledger.release(i)
+		w.drain(i)
 	}
-	w.expectService()
+	w.stop(blue...)
 	w.retire(blue)
+	w.expectSlowCopy()
 }
 
-// slowSnapshots is a blue/green deployment in which the logs arrive long before the states. The old nodes must not
-// mistake a replica that has only the log for a complete one.
-func slowSnapshots(w *world) {
-	for range 3 {
-		w.expectService() // Most logs are trimmed after these calls.
+// stopCopies is a blue/green deployment without the drain. Shutdown must then make the copies, so they are fast.
+// The logs of machines still arrive long before their states, and the old nodes must not mistake a replica that
+// has only the log for a complete one.
+func stopCopies(w *world) {
+	w.copies.areSlow.Store(false)
+	blue := w.cluster.Running()
+	if w.feature.hasMachines {
+		for _, i := range blue {
+			w.machines(i).saveTime.Store(int64(time.Second))
+		}
 	}
-	for _, i := range w.cluster.Running() {
-		w.machines(i).saveTime.Store(int64(time.Second))
-	}
-	blueGreen(w)
+	w.add(w.size)
+	w.stop(blue...)
+	w.retire(blue)
 }
 
 // retire waits until the cluster has replaced nodes that will never return. A cluster with fewer nodes than
 // replicas keeps waiting for them, so its operator removes them.
 func (w *world) retire(nodes []int) {
+	for _, i := range nodes {
+		w.ledger.release(i) // The orchestrator deletes its disk.
+	}
+	w.expectService()
 	w.pass(time.Hour)
 	if w.size < defaultReplicationFactor {
 		for _, i := range nodes {
@@ -93,12 +144,13 @@ func (w *world) retire(nodes []int) {
 
 // scaleOut adds two nodes. They leave again, so that the next event has the same cluster size.
 func scaleOut(w *world) {
-	added := w.newNodes(2)
-	w.start(added...)
-	w.awaitReady(added...)
+	added := w.add(2)
 	w.settle()
+	for _, i := range added {
+		w.expect(w.replicaCount(i) > 0, "%s has replicas", nodeID(i))
+	}
+	w.expectSlowCopy()
 	w.leave(added...)
-	w.expectNoFailedCall()
 }
 
 // webPodsComeAndGo adds as many nodes that neither own partitions nor vote as the cluster has nodes. They take calls,
@@ -112,7 +164,9 @@ func webPodsComeAndGo(w *world) {
 	w.awaitReady(added...)
 	w.restartInTurn(added...)
 	w.expectService()
-	w.expectNoFailedCall()
+	for _, i := range added {
+		w.expect(w.replicaCount(i) == 0 && !slices.Contains(w.voters(), nodeID(i)), "%s only forwards", nodeID(i))
+	}
 	w.kill(added...)
 	w.expectService()
 	for _, i := range added {
@@ -122,7 +176,9 @@ func webPodsComeAndGo(w *world) {
 
 // mostStopTogether stops a majority, including all replicas of one partition if other nodes remain then.
 func mostStopTogether(w *world) {
+	w.copies.areSlow.Store(false) // Shutdown makes the copies.
 	nodes := w.replicasOfAPartition()[:w.size/2+1]
+	defer w.outage("the quorum stops too, unless the nodes have given up their votes")()
 	w.stop(nodes...)
 	w.expectServiceIfQuorum()
 	w.start(nodes...)
@@ -131,6 +187,7 @@ func mostStopTogether(w *world) {
 func allStopTogether(w *world) {
 	const limit = 10 * time.Second
 	all := w.cluster.Running()
+	defer w.outage("the nodes that start first have no quorum")()
 	began := time.Now()
 	w.stop(all...)
 	if elapsed := time.Since(began); elapsed > limit {
@@ -142,6 +199,8 @@ func allStopTogether(w *world) {
 
 // allStopInTurn starts the nodes again in the order in which they stopped, so the oldest data returns first.
 func allStopInTurn(w *world) {
+	w.copies.areSlow.Store(false) // Shutdown makes the copies.
+	defer w.outage("the nodes that stop last or start first have no quorum")()
 	all := append(w.followers(), w.leader())
 	for _, i := range all {
 		w.stop(i)
@@ -156,21 +215,29 @@ func (w *world) startInTurn(nodes ...int) {
 		w.start(i)
 		w.pass(3 * time.Second)
 	}
-	w.expectService()
 }
 
 // canary runs another release on one node for a while, and rolls it back.
 func canary(r release) func(*world) {
 	return func(w *world) {
 		node := w.anyNode()
+		declarations := func() string {
+			n := tablehost.Of(w.cluster.Node(node)).Topology().Node(nodeID(node))
+			return fmt.Sprint(n.Tables, n.Workloads)
+		}
+		before := declarations()
 		w.deploy(node, r)
 		w.settle()
 		w.expectService()
 		if r == smallerRelease && (w.feature.hasHooks || w.feature.hasMachines) {
 			w.expectRefusedSplit()
+		} else if !w.feature.hasCache {
+			w.expect(declarations() != before, "%s declares something else", nodeID(node))
 		}
 		w.deploy(node, usualRelease)
-		w.expectNoFailedCall()
+		if r == largerRelease && w.feature.hasMachines {
+			w.dropExtra() // A machine that no node declares would prevent a split.
+		}
 	}
 }
 

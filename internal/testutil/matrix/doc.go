@@ -14,7 +14,9 @@
 //
 //   - No acknowledged write is lost while a disk in the cluster has it, and the cluster reports every loss.
 //     The type ledger explains how the test knows which disks have a write.
-//   - A planned change never removes the last copy.
+//   - A planned change never removes the last copy, although copies are slow; the type copies explains how.
+//   - A planned change fails no call, unless its event calls world.outage with the reason.
+//   - The event has had its effect. For example, a drained node has no replicas.
 //   - The replicas end equal, and a state machine applies no command twice.
 //   - A job or a lock has one holder, and its tokens rise. A failure that leaves a quorum interrupts none elsewhere.
 //   - With a quorum, all partitions accept calls again within recoveryLimit, and without an operator.
@@ -23,7 +25,7 @@
 // # Short and long runs
 //
 // With -short, each cell runs once, on the cluster size that suits its event. The rows of state machines play only
-// their shortEvents then. Otherwise each cell runs on two, three and five nodes, and TestSequences plays random
+// their shortEvents then. Otherwise each cell runs on one, two, three and five nodes, and TestSequences plays random
 // sequences of events. A failure prints its seed, and "make matrix SEED=n" plays the same events again. The seed does
 // not determine the order of goroutines or the random timeouts of Raft, so a failure may take several runs to recur.
 // The flag -logs prints the logs of the nodes. The flag -lease sets their Failover.MinLease, and "make matrix" runs

@@ -6,7 +6,7 @@ import (
 )
 
 // events are the columns of the matrix.
-var events = slices.Concat(failures, absences, deployments, operations, shifts)
+var events = slices.Concat(failures, absences, planned(deployments), planned(operations), planned(shifts))
 
 // event is something that happens to a cluster.
 type event struct {
@@ -18,6 +18,15 @@ type event struct {
 	// play begins on a settled cluster. It must end with the same number of running nodes, the usual release and the
 	// default settings, so that any other event can follow. The world then waits for the cluster and checks it.
 	play func(*world)
+	// isPlanned means that copies are slow, and that no call may fail outside of world.outage.
+	isPlanned bool
+}
+
+func planned(events []event) []event {
+	for i := range events {
+		events[i].isPlanned = true
+	}
+	return events
 }
 
 // requirement returns why an event does not apply to a cell, or "" if it does.
@@ -71,7 +80,8 @@ func dataOnDisk(f feature, _ int) string {
 }
 
 var (
-	fiveNodes = nodes(5, 5, "losing that many nodes is the event lost-quorum")
+	severalNodes = nodes(2, 5, "there is no other node")
+	fiveNodes    = nodes(5, 5, "losing that many nodes is the event lost-quorum")
 	// spareVote is for events in which the cluster must act while a node is gone.
-	spareVote = nodes(3, 5, "the other node has no quorum; see the event two-machines")
+	spareVote = nodes(3, 5, "no quorum remains; see the event two-machines")
 )

@@ -11,29 +11,29 @@ import (
 
 // failures are events that no operator has planned.
 var failures = []event{
-	{name: "kill-follower", shortSize: 3, play: killed(aFollower)},
-	{name: "kill-leader", shortSize: 3, play: killed(theLeader)},
+	{name: "kill-follower", shortSize: 3, needs: []requirement{severalNodes}, play: killed(aFollower)},
+	{name: "kill-leader", shortSize: 3, needs: []requirement{severalNodes}, play: killed(theLeader)},
 	{name: "kill-two-of-five", shortSize: 5, needs: []requirement{fiveNodes}, play: killed(twoReplicas)},
 	{name: "kill-zone", shortSize: 5, needs: []requirement{threeZones}, play: inZones(killed(aZone))},
-	{name: "hang-follower", shortSize: 2, play: hung(aFollower)},
-	{name: "hang-leader", shortSize: 3, play: hung(theLeader)},
+	{name: "hang-follower", shortSize: 2, needs: []requirement{severalNodes}, play: hung(aFollower)},
+	{name: "hang-leader", shortSize: 3, needs: []requirement{severalNodes}, play: hung(theLeader)},
 	{name: "hang-two-of-five", shortSize: 5, needs: []requirement{fiveNodes}, play: hung(twoReplicas)},
 	{name: "hang-zone", shortSize: 3, needs: []requirement{threeZones}, play: inZones(hung(aZone))},
 	{name: "cut-between-followers", shortSize: 5, needs: []requirement{twoFollowers}, play: cutBetweenFollowers},
-	{name: "lost-quorum", shortSize: 3, play: lostQuorum},
+	{name: "lost-quorum", shortSize: 3, needs: []requirement{severalNodes}, play: lostQuorum},
 	{name: "power-failure", shortSize: 3, play: powerFailure},
-	{name: "forgetful-disk", shortSize: 3, needs: []requirement{dataOnDisk}, play: forgetfulDisk},
-	{name: "forgetful-log", shortSize: 3, needs: []requirement{machines}, play: forgetfulLog},
-	{name: "forgetful-machine", shortSize: 3, needs: []requirement{machines}, play: forgetfulMachine},
+	{name: "forgetful-disk", shortSize: 3, needs: []requirement{dataOnDisk, severalNodes}, play: forgetfulDisk},
+	{name: "forgetful-log", shortSize: 3, needs: []requirement{machines, severalNodes}, play: forgetfulLog},
+	{name: "forgetful-machine", shortSize: 3, needs: []requirement{machines, severalNodes}, play: forgetfulMachine},
 	{name: "last-state-unsynced", shortSize: 3, needs: []requirement{machines, allOnAll}, play: lastStateUnsynced},
 	{name: "older-than-learner", shortSize: 3, needs: []requirement{dataOnDisk, threeNodes}, play: olderThanLearner},
-	{name: "slow-node", shortSize: 3, play: slowNode},
-	{name: "distant-node", shortSize: 3, play: distantNode},
+	{name: "slow-node", shortSize: 3, needs: []requirement{severalNodes}, play: slowNode},
+	{name: "distant-node", shortSize: 3, needs: []requirement{severalNodes}, play: distantNode},
 }
 
 var (
-	threeZones   = nodes(3, 5, "a zone is half of the cluster, which is the event lost-quorum")
-	twoFollowers = nodes(3, 5, "there is only one follower")
+	threeZones   = nodes(3, 5, "a zone is at least half of the cluster, which is the event lost-quorum")
+	twoFollowers = nodes(3, 5, "there are no two followers")
 )
 
 // victims chooses the nodes that fail.
@@ -69,7 +69,7 @@ func killed(choose victims) func(*world) {
 		nodes := choose(w)
 		checkBystanders := w.watchBystanders(nodes)
 		w.kill(nodes...)
-		w.expectServiceIfQuorum()
+		w.expectFailover(nodes...)
 		checkBystanders()
 		w.start(nodes...)
 	}
@@ -80,10 +80,29 @@ func hung(choose victims) func(*world) {
 		nodes := choose(w)
 		checkBystanders := w.watchBystanders(nodes)
 		w.hang(nodes...)
-		w.expectServiceIfQuorum()
+		w.expectFailover(nodes...)
 		checkBystanders()
 		w.resume()
 	}
+}
+
+// expectFailover checks that the cluster continues without the nodes, or reports that it has no quorum.
+func (w *world) expectFailover(nodes ...int) {
+	w.t.Helper()
+	w.expectServiceIfQuorum()
+	if w.hasQuorum() {
+		for _, i := range nodes {
+			w.awaitDown(i)
+		}
+	}
+}
+
+// expectDelay waits for d, and checks that one node gets no answer from another in that time.
+func (w *world) expectDelay(from, to int, d time.Duration) {
+	w.t.Helper()
+	ctx := w.within(d)
+	_, err := w.cluster.Node(from).DialStream(ctx, nodeID(to), "unknown")
+	w.expect(ctx.Err() != nil, "%s needs %v to reach %s: %v", nodeID(from), d, nodeID(to), err)
 }
 
 // inZones deploys the nodes with zones before an event, and without them afterwards.
@@ -94,6 +113,9 @@ func inZones(play func(*world)) func(*world) {
 		}
 		w.restartInTurn(w.cluster.Running()...)
 		w.settle()
+		for i, zone := range w.zones {
+			w.expect(w.topology().Node(nodeID(i)).Zone == zone, "%s is in %s", nodeID(i), zone)
+		}
 		play(w)
 		clear(w.zones)
 		// After a short hang, a node is ready before it knows of its failover, which its Shutdown would report.
@@ -109,7 +131,8 @@ func cutBetweenFollowers(w *world) {
 	w.begin("cut the link between %v", followers[:2])
 	w.cut(followers[0], followers[1])
 	w.hung[followers[0]], w.hung[followers[1]] = true, true // A call through one of them may need the other.
-	w.pass(10 * time.Second)
+	w.expectDelay(followers[0], followers[1], time.Second)
+	w.pass(9 * time.Second)
 	w.expectService()
 	w.resume()
 }
@@ -132,11 +155,14 @@ func lostQuorum(w *world) {
 }
 
 func powerFailure(w *world) {
-	all := w.cluster.Running()
+	all, before := w.cluster.Running(), w.topology()
 	w.kill(all...)
 	w.pass(10 * time.Second)
 	w.start(all...)
 	w.expectService()
+	for i, p := range w.topology().Partitions {
+		w.expect(p.Epoch > before.Partitions[i].Epoch, "%s has a new epoch", p.ID)
+	}
 }
 
 // forgetfulDisk is a power failure after which one disk lacks writes that it had confirmed. That replica still
@@ -195,10 +221,11 @@ func olderThanLearner(w *world) {
 	forget()
 	w.start(stale, forgetful)
 	w.pass(10 * time.Second)
+	w.expect(w.primaryCounts()[""] > 0, "a partition waits for %s", nodeID(complete))
 	w.start(complete)
 }
 
-var allOnAll = nodes(2, defaultReplicationFactor, "no node has a replica of every partition")
+var allOnAll = nodes(2, defaultReplicationFactor, "no two nodes have a replica of every partition")
 
 // lastStateUnsynced is a power failure that only one node's machines survive, and those have been unable to sync for a
 // while. The others have synced, but the logs must still have all that this node needs.
@@ -209,6 +236,7 @@ func lastStateUnsynced(w *world) {
 	w.machines(survivor).isStalled.Store(true)
 	w.pass(3 * time.Second) // After 5 s they would count as hanging, and leave the in-sync sets.
 	w.load.interval.Store(int64(usualInterval))
+	w.expect(w.machines(survivor).hasStalled.Load(), "a machine has tried to sync")
 	w.kill(all...)
 	for _, i := range except(all, survivor) {
 		w.must("delete the states", os.RemoveAll(filepath.Join(w.cluster.DataDir(i), machinesDir)))
@@ -223,12 +251,12 @@ const busyInterval = 25 * time.Millisecond
 // slowNode delays one follower for 6 % of the time, as long pauses of a garbage collector would.
 func slowNode(w *world) {
 	const pause, period = 120 * time.Millisecond, 2 * time.Second
-	slow := aFollower(w)[0]
+	slow, leader := aFollower(w)[0], w.leader()
 	w.load.interval.Store(int64(2 * busyInterval))
 	w.begin("%s pauses for %v every %v", nodeID(slow), pause, period)
 	for range 4 {
 		w.cluster.Delay(slow, pause)
-		time.Sleep(pause)
+		w.expectDelay(leader, slow, pause)
 		w.cluster.Heal()
 		time.Sleep(period - pause)
 	}
@@ -246,6 +274,7 @@ func distantNode(w *world) {
 	w.begin("%s is 80 ms away", nodeID(distant))
 	const delay = 80 * time.Millisecond
 	w.cluster.Delay(distant, delay)
+	w.expectDelay(near, distant, delay)
 	w.pass(4 * time.Second)
 	w.excuseInterruptedRequests(delay) // The lease has grown since, so no later call may fail.
 	if w.feature.hasTables || w.feature.hasMachines {
@@ -253,9 +282,7 @@ func distantNode(w *world) {
 		// A hookStore would abort the split, as the manual says: its writes wait more than 150 ms for that node.
 		w.splitAfterMoves()
 	}
-	added := w.newNodes(1)
-	w.start(added...)
-	w.awaitReady(added...)
+	w.add(1)
 	w.drain(near)
 	w.load.interval.Store(int64(usualInterval))
 	w.resume()

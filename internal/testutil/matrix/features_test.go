@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -18,13 +19,14 @@ var features = []feature{
 	{
 		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
 		declare: declareMemoryMachines, check: compareMachines,
-		shortEvents: []string{"kill-leader", "forgetful-disk", "slow-snapshots", "split", "restore-machine"},
+		shortEvents: []string{"kill-leader", "forgetful-disk", "stop-copies", "split", "restore-machine"},
 	},
 	{
 		name: "synced-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
 		declare: declareSyncedMachines, check: compareMachines,
 		shortEvents: []string{
 			"power-failure", "forgetful-log", "forgetful-machine", "last-state-unsynced", "canary-declares-less",
+			"rolling-update",
 		},
 	},
 	{
@@ -37,8 +39,11 @@ var features = []feature{
 	},
 	{name: "jobs", storage: clusterkit.StorageNone, hasHolders: true, declare: declareJobs, check: expectNoLoss},
 	{name: "locks", dataDirs: []string{tablesDir}, hasHolders: true, declare: declareLocks, check: verifyTables},
-	{name: "cache", storage: clusterkit.StorageNone, declare: declareCache, check: checkCache},
-	{name: "routes", storage: clusterkit.StorageNone, declare: declareRoutes, check: expectNoLoss, hasLongRequests: true},
+	{name: "cache", storage: clusterkit.StorageNone, hasCache: true, declare: declareCache, check: checkCache},
+	{
+		name: "routes", storage: clusterkit.StorageNone, hasLongRequests: true,
+		declare: declareRoutes, check: expectNoLoss,
+	},
 }
 
 // feature is a program that uses one feature of the library.
@@ -58,6 +63,8 @@ type feature struct {
 	hasHooks bool
 	// hasHolders means that calls need a job or a lock, which resumes up to successorDelay after its partition.
 	hasHolders bool
+	// hasCache means that the releases differ only in a value type, which the topology does not record.
+	hasCache bool
 	// shortEvents, unless it is nil, has the only events of the short run. It is for rows whose cells are expensive.
 	shortEvents []string
 	// declare sets up a node before each of its starts.
@@ -72,6 +79,14 @@ func (f feature) isInShortRun(e event) bool {
 	return f.shortEvents == nil || slices.Contains(f.shortEvents, e.name)
 }
 
+// isStore reports whether the feature's app is a store.
+func (f feature) isStore() bool { return f.hasTables || f.hasMachines || f.hasHooks }
+
+// countsRequests reports whether the calls count as load without ReportLoad.
+func (f feature) countsRequests() bool {
+	return slices.Contains(f.dataDirs, tablesDir) || f.hasCache || f.hasLongRequests
+}
+
 // process is one run of a node.
 type process struct {
 	t       *testing.T
@@ -82,8 +97,9 @@ type process struct {
 	isKilled *atomic.Bool
 	// database is shared by all processes of a world.
 	database *database
-	// holders is shared too.
+	// holders and copies are shared too.
 	holders *holders
+	copies  *copies
 }
 
 // release is a version of the program.
@@ -122,7 +138,11 @@ type tablesApp struct {
 	archive, extra *replica.Table[string]
 }
 
+// tableRetainBytes is the lowest limit that the log of the tables may have.
+const tableRetainBytes = 1 << 20
+
 func declareTables(p process) app {
+	panicOn(replica.Configure(p.node, replica.NodeOptions{RetainBytes: tableRetainBytes}))
 	a := &tablesApp{
 		entries: replica.New[string](p.node, "entries", replica.Options{}),
 		locks:   lock.New(p.node, "locks"),
@@ -144,6 +164,11 @@ func (a *tablesApp) has(ctx context.Context, key string) (bool, error) {
 		return false, nil
 	}
 	return value == key, err
+}
+
+// fillLog overwrites its large value, so that only the log has it.
+func (a *tablesApp) fillLog(ctx context.Context, key string) error {
+	return errors.Join(a.entries.Set(ctx, key, strings.Repeat("x", tableRetainBytes/3)), a.call(ctx, key))
 }
 
 func (a *tablesApp) extraStore() store { return &tablesApp{entries: a.extra} }

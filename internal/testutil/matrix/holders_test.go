@@ -18,6 +18,9 @@ const wrapUpTime = 50 * time.Millisecond
 // an exit. GET /failovers measures only until the partitions accept writes.
 const successorDelay = 3200 * time.Millisecond
 
+// rideThrough is the default of Failover.RideThrough, less the time that work gets to return.
+const rideThrough = 2900 * time.Millisecond
+
 // holders records who runs each job and who holds each lock, in all processes of a world. It fails the test if a
 // resource has two holders, or if its token does not rise. It is safe for concurrent use.
 type holders struct {
@@ -41,8 +44,8 @@ type tenure struct {
 	// an aborted move.
 	mayRepeatToken bool
 	// losses is the Partition.Losses of a lock. A reported loss of its row voids the guarantees.
-	losses       uint64
-	began, ended time.Time
+	losses                 uint64
+	began, canceled, ended time.Time
 }
 
 func (t *tenure) String() string {
@@ -83,6 +86,7 @@ func (h *holders) end(t *tenure) {
 // interrupt ends a tenure whose context was canceled.
 func (h *holders) interrupt(t *tenure) {
 	h.mu.Lock()
+	t.canceled = time.Now()
 	h.interrupted = append(h.interrupted, t)
 	h.mu.Unlock()
 	select {
@@ -111,18 +115,17 @@ func (h *holders) tenureOf(resource string) *tenure {
 }
 
 // watchBystanders is called before the victims fail. The result is called when the cluster has recovered. If a quorum
-// has remained, it checks that the other nodes have kept their jobs and locks.
+// has remained, it checks that the other nodes have kept their jobs and locks. Otherwise they must have
+// kept them for Failover.RideThrough.
 func (w *world) watchBystanders(victims []int) (check func()) {
 	w.holders.mu.Lock()
 	defer w.holders.mu.Unlock()
 	earlier, failed := len(w.holders.interrupted), time.Now()
 	return func() {
 		w.t.Helper()
-		if len(w.holders.list(earlier)) == 0 || !w.hasQuorum() {
-			return
-		}
 		for _, t := range w.holders.list(earlier) {
-			if !t.began.After(failed) && !slices.Contains(victims, nodeNumber(t.node.GetMyNodeID())) {
+			isBystander := !t.began.After(failed) && !slices.Contains(victims, nodeNumber(t.node.GetMyNodeID()))
+			if isBystander && (w.hasQuorum() || t.canceled.Sub(failed) < rideThrough) {
 				w.fatalf("the failure of %v has interrupted a healthy node: %v", victims, t)
 			}
 		}

@@ -23,8 +23,8 @@ const (
 	recordsDir = "records"
 	// storeProtocol names the streams between the stores.
 	storeProtocol = "records"
-	// slowCopy is how long the copy of a partition takes, so that events can happen in the middle of one.
-	slowCopy = 100 * time.Millisecond
+	// fastCopy is the least time that the copy of a partition takes, so that events can happen in the middle of one.
+	fastCopy = 100 * time.Millisecond
 	// replicaLimit is how long a primary tries to send a write before it marks the replica out of sync.
 	replicaLimit = time.Second
 	// attemptLimit is how long a caller waits for one node, and retryPause how long it waits before the next attempt.
@@ -41,6 +41,7 @@ type hookStore struct {
 	dir string
 	// copyDuration is the least time that the copy of a partition takes.
 	copyDuration time.Duration
+	copies       *copies
 	// lastSequence counts the writes of this process. A restarted primary has a new epoch, so it may start at 0.
 	lastSequence atomic.Uint64
 
@@ -61,10 +62,10 @@ func (r record) isNewerThan(other record) bool {
 	return r.Epoch > other.Epoch || (r.Epoch == other.Epoch && r.Sequence > other.Sequence)
 }
 
-func declareVolatileStore(p process) app { return newHookStore(p, "", slowCopy) }
+func declareVolatileStore(p process) app { return newHookStore(p, "", fastCopy) }
 
 func declareDurableStore(p process) app {
-	s := newHookStore(p, filepath.Join(p.dataDir, recordsDir), slowCopy)
+	s := newHookStore(p, filepath.Join(p.dataDir, recordsDir), fastCopy)
 	s.load()
 	p.node.OnPosition(s.position)
 	return s
@@ -72,7 +73,7 @@ func declareDurableStore(p process) app {
 
 func newHookStore(p process, dir string, copyDuration time.Duration) *hookStore {
 	s := &hookStore{
-		node: p.node, dir: dir, copyDuration: copyDuration,
+		node: p.node, dir: dir, copyDuration: copyDuration, copies: p.copies,
 		records: make(map[string]record), highestEpochs: make(map[int]uint64),
 	}
 	p.node.OnTransition(s.transition)
@@ -279,6 +280,7 @@ func (s *hookStore) copyPartition(ctx context.Context, t clusterkit.Transition) 
 	if err != nil {
 		return err
 	}
+	s.copies.delay(ctx, settleLimit)
 	if !wakeup.Sleep(ctx, s.copyDuration) {
 		return ctx.Err()
 	}

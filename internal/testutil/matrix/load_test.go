@@ -29,6 +29,8 @@ type load struct {
 	calls sync.WaitGroup
 	// interval is the time between two background calls.
 	interval atomic.Int64
+	// mayFail is true during world.outage.
+	mayFail atomic.Bool
 	// lastKey numbers the keys, and lastTurn the choices of a node.
 	lastKey, lastTurn atomic.Int64
 
@@ -126,6 +128,7 @@ func (l *load) call(e entry, key string) error {
 	if isStore {
 		l.world.ledger.begin(key, losses(e.node, key))
 	}
+	mayFail := l.mayFail.Load()
 	err := e.app.call(ctx, key)
 	if isStore {
 		l.world.ledger.end(key, err == nil)
@@ -139,7 +142,9 @@ func (l *load) call(e entry, key string) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failures = append(l.failures, failure)
+	if !mayFail && !l.mayFail.Load() {
+		l.failures = append(l.failures, failure)
+	}
 	return err
 }
 

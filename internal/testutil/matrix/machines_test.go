@@ -112,8 +112,8 @@ type machinesApp struct {
 	archive, extra *machineStore
 	// saveTime is how long a snapshot takes, as a time.Duration.
 	saveTime atomic.Int64
-	// isStalled makes Sync and the save functions wait.
-	isStalled atomic.Bool
+	// isStalled makes Sync and the save functions wait, and hasStalled means that one of them has.
+	isStalled, hasStalled atomic.Bool
 
 	mu   sync.Mutex
 	open map[*tally]bool
@@ -135,7 +135,7 @@ type anyTally interface {
 
 func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 	a := &machinesApp{process: p, open: make(map[*tally]bool)}
-	a.saveTime.Store(int64(slowCopy))
+	a.saveTime.Store(int64(fastCopy))
 	declare := func(name string) *machineStore {
 		set := statemachine.New(p.node, name, func(dir string) (M, error) {
 			m, err := a.openTally(name, dir)
@@ -180,8 +180,9 @@ func (a *machinesApp) openTally(name, dir string) (*tally, error) {
 
 // store writes a state after a delay, and after the stall of the disk. It writes nothing if the node dies before that.
 func (a *machinesApp) store(state tallyState, dir string, delay time.Duration) error {
-	for ; delay > 0 || a.isStalled.Load(); delay -= slowCopy {
-		time.Sleep(slowCopy)
+	for ; delay > 0 || a.isStalled.Load(); delay -= fastCopy {
+		a.hasStalled.Store(a.isStalled.Load())
+		time.Sleep(fastCopy)
 		if a.isKilled.Load() {
 			return errors.New("the process was killed")
 		}
@@ -206,6 +207,11 @@ func (a *machinesApp) call(ctx context.Context, key string) error {
 
 func (a *machinesApp) has(ctx context.Context, key string) (bool, error) {
 	return a.entries.has(ctx, key)
+}
+
+func (a *machinesApp) fillLog(ctx context.Context, key string) error {
+	_, err := a.entries.proposer.Propose(ctx, key, make([]byte, retainBytes))
+	return err
 }
 
 func (a *machinesApp) extraStore() store { return a.extra }

@@ -20,7 +20,7 @@ var (
 )
 
 // clusterSizes are the numbers of nodes in the long run.
-var clusterSizes = []int{2, 3, 5}
+var clusterSizes = []int{1, 2, 3, 5}
 
 const eventsPerSequence = 5
 

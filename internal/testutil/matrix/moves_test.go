@@ -69,7 +69,9 @@ func TestPlannedMovesLoseNothing(t *testing.T) {
 }
 
 func newMovingCluster(t *testing.T) *movingCluster {
-	declare := func(node *clusterkit.ClusterKit) *hookStore { return newHookStore(process{node: node}, "", 0) }
+	declare := func(node *clusterkit.ClusterKit) *hookStore {
+		return newHookStore(process{node: node, copies: new(copies)}, "", 0)
+	}
 	cluster := replicatest.NewCluster(t, movingNodes, declare, func(_ int, o *clusterkit.Options) {
 		o.Storage = clusterkit.StorageVolatile
 		o.Config.PartitionCount = movingPartitions

@@ -28,6 +28,26 @@ const lostWrites = `acknowledged writes are lost although a node had them`
 
 var mutations = []mutation{
 	{
+		defect: "a new node is ready before an old one may stop",
+		edits:  []edit{{"internal/node/ready.go", "isNewOwner && t.LacksSpareCopy(p)", "false"}},
+		cell:   "tables/rolling-update/3-nodes", symptom: "the shutdown was cut short",
+	},
+	{
+		defect: "a volatile node is ready after a restart, before it has any data",
+		edits:  []edit{{"internal/control/fsm/apply_node.go", "!sameDataDir || lostData ||", "!sameDataDir ||"}},
+		cell:   "volatile-hooks/rolling-restart/2-nodes", symptom: "lose their data",
+	},
+	{
+		defect: "requests do not count as load",
+		edits:  []edit{{"internal/load/meter.go", "m.add(partition, key, unitsPerRequest)", ""}},
+		cell:   "tables/load-shift/3-nodes", symptom: "the calls count as load",
+	},
+	{
+		defect: "work ends with the lease",
+		edits:  []edit{{"internal/config/config.go", "cmp.Or(o.RideThrough, lease.DefaultRideThrough)", "0"}},
+		cell:   "jobs/hang-follower/2-nodes", symptom: "has interrupted a healthy node",
+	},
+	{
 		defect: "a dry run promises a role to a node that balancing by load leaves empty",
 		edits:  []edit{{"rebalance/preview.go", "d.topo == d.start && (r == nil || r.Done)", "r == nil && false"}},
 		cell:   "routes/restarts-under-skew/5-nodes", symptom: "moves remain",
@@ -73,7 +93,7 @@ var mutations = []mutation{
 		edits: []edit{{
 			"internal/control/fsm/stopping.go", "return n != stopping && AcceptsReplicas(n) &&", "return false &&",
 		}},
-		cell: "volatile-hooks/blue-green/3-nodes", symptom: lostWrites,
+		cell: "volatile-hooks/stop-copies/3-nodes", symptom: lostWrites,
 	},
 	{
 		defect: "the last nodes of a cluster fail to hand over to one that has no quorum",
@@ -113,7 +133,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a partition that refuses writes waits for HealAfter",
-		edits:  []edit{{"rebalance/outage.go", "if in.Settings.HealAfter < 0 ||", "if true ||"}},
+		edits:  []edit{{"rebalance/urgent.go", "if in.Settings.HealAfter < 0 ||", "if true ||"}},
 		cell:   "tables/kill-two-of-five/5-nodes", symptom: "until all partitions accept calls",
 	},
 	{
@@ -173,7 +193,7 @@ var mutations = []mutation{
 		edits: []edit{{
 			"replica/internal/machine/primary.go", "return r.primary.awaitsClear ||", "return true ||",
 		}},
-		cell: "memory-machines/slow-snapshots/3-nodes", symptom: "until all partitions accept calls",
+		cell: "memory-machines/stop-copies/3-nodes", symptom: "until all partitions accept calls",
 	},
 	{
 		defect: "a checkpoint does not call Sync",

@@ -27,7 +27,7 @@ var operations = []event{
 	},
 	{name: "accept-loss", shortSize: 3, needs: []requirement{spareVote}, play: loseOnlyReplica},
 	{name: "promote", shortSize: 3, needs: []requirement{spareVote, dataOnDisk}, play: promoteStaleReplica},
-	{name: "pin", shortSize: 2, play: pinThroughRestarts},
+	{name: "pin", shortSize: 2, needs: []requirement{severalNodes}, play: pinThroughRestarts},
 	{name: "split", shortSize: 3, play: split},
 	{name: "replication-factor", shortSize: 3, play: changeReplicationFactor},
 	{name: "alter", shortSize: 2, needs: []requirement{tables}, play: alter},
@@ -36,13 +36,14 @@ var operations = []event{
 	{name: "restore-machine", shortSize: 3, needs: []requirement{machines}, play: restoreMachine},
 }
 
-var threeReplicas = nodes(3, 5, "there are no two other replicas to choose from")
+var threeReplicas = nodes(3, 3, "there are no three replicas, or Shutdown copies them to the other nodes")
 
 func (w *world) drain(node int) {
 	w.t.Helper()
 	w.operate("drain "+nodeID(node), func() error {
-		return w.admin().Drain(w.within(operationLimit), nodeID(node), nil)
+		return w.admin().Drain(w.within(settleLimit), nodeID(node), nil)
 	})
+	w.expect(w.replicaCount(node) == 0, "%s has no replicas", nodeID(node))
 }
 
 func (w *world) awaitDown(node int) {
@@ -50,6 +51,16 @@ func (w *world) awaitDown(node int) {
 	w.await(nodeID(node)+" is marked as down", recoveryLimit, func() error {
 		if w.topology().Active(nodeID(node)) {
 			return errors.New("it is active")
+		}
+		return nil
+	})
+}
+
+func (w *world) awaitRemoval(node int) {
+	w.t.Helper()
+	w.await(nodeID(node)+" is removed", recoveryLimit, func() error {
+		if w.topology().Node(nodeID(node)) != nil {
+			return errors.New("it has a record")
 		}
 		return nil
 	})
@@ -66,6 +77,7 @@ func (w *world) removeByForce(node int) {
 		}
 		return err
 	})
+	w.awaitRemoval(node)
 }
 
 func (w *world) promote(node int) {
@@ -95,6 +107,7 @@ func (w *world) setReplicationFactor(factor int) {
 	w.operate(fmt.Sprint("settings --replication-factor ", factor), func() error {
 		return w.admin().Configure(w.within(operationLimit), clusterkit.Settings{ReplicationFactor: factor})
 	})
+	w.expect(w.topology().Config.ReplicationFactor == factor, "the replication factor is %d", factor)
 	w.settle()
 }
 
@@ -104,7 +117,7 @@ func drain(w *world) {
 	w.start(added...)
 	w.drain(old)
 	w.leave(old)
-	w.expectNoFailedCall()
+	w.expectSlowCopy()
 }
 
 // pinThroughRestarts moves a primary role by hand. The role must be on the same node after a rolling restart.
@@ -130,12 +143,15 @@ func pinThroughRestarts(w *world) {
 	rollingRestart(w)
 	awaitPin()
 	w.operate("unpin "+p.ID, func() error { return w.admin().UnpinPartition(w.within(operationLimit), p.ID) })
+	w.expect(w.topology().Partitions[partition].Replica(target).Pin != clusterkit.PinPrimary, "the pin is gone")
 }
 
 // remove replaces a machine that is permanently lost.
 func remove(w *world) {
 	lost := w.anyNode()
+	endOutage := w.outage("a crash interrupts requests")
 	w.kill(lost)
+	endOutage()
 	w.wipe(lost)
 	w.removeByForce(lost)
 	w.expectService()
@@ -153,14 +169,16 @@ func removeLastInSync(w *world) {
 	for range 3 {
 		w.expectService()
 	}
+	endOutage := w.outage("a partition loses its in-sync replicas")
 	w.stop(newer)
 	w.stop(last)
 	w.wipe(last)
 	w.start(stale, newer)
 	w.awaitDown(last)
 	w.pass(3 * time.Second)
+	w.expect(w.primaryCounts()[""] > 0, "a partition waits for %s", nodeID(last))
 	w.removeByForce(last)
-	w.expectService()
+	endOutage()
 	w.start(last)
 }
 
@@ -169,6 +187,7 @@ func removeLastInSync(w *world) {
 func loseOnlyReplica(w *world) {
 	w.setReplicationFactor(1)
 	lost := w.replicasOfAPartition()[0]
+	endOutage := w.outage("partitions lose their only replica")
 	w.kill(lost)
 	w.wipe(lost)
 	w.awaitDown(lost)
@@ -180,7 +199,7 @@ func loseOnlyReplica(w *world) {
 		}
 		w.acceptLoss(waiting[0])
 	}
-	w.expectService()
+	endOutage()
 	w.start(lost)
 	w.setReplicationFactor(defaultReplicationFactor)
 }
@@ -192,6 +211,7 @@ func promoteStaleReplica(w *world) {
 	replicas := w.replicasOfAPartition()
 	lost, stale := replicas[0], replicas[1]
 	w.operate("pause", func() error { return w.admin().PauseRebalancing(w.within(operationLimit), 0, "") })
+	endOutage := w.outage("both replicas of a partition crash")
 	w.kill(stale)
 	w.expectService()
 	w.kill(lost)
@@ -199,20 +219,14 @@ func promoteStaleReplica(w *world) {
 	w.start(stale)
 	w.awaitDown(lost)
 	w.pass(3 * time.Second)
+	offline := w.primaryCounts()[""]
 	w.promote(stale)
+	w.expect(w.primaryCounts()[""] < offline, "the promotion has brought a partition back")
 	w.removeByForce(lost)
 	w.operate("resume", func() error { return w.admin().ResumeRebalancing(w.within(operationLimit)) })
-	w.expectService()
+	endOutage()
 	w.start(lost)
 	w.setReplicationFactor(defaultReplicationFactor)
-}
-
-func (w *world) split() {
-	w.t.Helper()
-	count := 2 * len(w.topology().Partitions)
-	w.operate(fmt.Sprint("split ", count), func() error {
-		return w.admin().SplitPartitions(w.within(operationLimit), count)
-	})
 }
 
 // splitAfterMoves is split for an event in which the planner may start a move at any time, for example to take the
@@ -233,16 +247,17 @@ func (w *world) splitAfterMoves() {
 }
 
 func split(w *world) {
-	w.split()
-	w.expectService()
-	w.expectNoFailedCall()
+	count := 2 * len(w.topology().Partitions)
+	w.operate(fmt.Sprint("split ", count), func() error {
+		return w.admin().SplitPartitions(w.within(operationLimit), count)
+	})
+	w.expect(len(w.topology().Partitions) == count, "there are %d partitions", count)
 }
 
 func changeReplicationFactor(w *world) {
 	for _, factor := range []int{5, 1, defaultReplicationFactor} {
 		w.setReplicationFactor(factor)
 	}
-	w.expectNoFailedCall()
 }
 
 // alter gives the table under load a TTL, and removes it again. The TTL is too long to end during a test.
@@ -260,7 +275,6 @@ func alter(w *world) {
 			}
 		}
 	}
-	w.expectNoFailedCall()
 }
 
 // drop removes the table or the machine of a release after its rollback. One of the same name must then start empty.
@@ -281,7 +295,7 @@ func drop(w *world) {
 		w.must("write", extra.call(w.within(callLimit), key))
 	}
 	deploy(usualRelease)
-	w.operate("table drop extra", func() error { return w.admin().DropTable(w.within(operationLimit), "extra") })
+	w.dropExtra()
 	extra = deploy(largerRelease)
 	for _, key := range keys {
 		if found, err := extra.has(w.within(callLimit), key); found || err != nil {
@@ -289,21 +303,27 @@ func drop(w *world) {
 		}
 	}
 	deploy(usualRelease)
-	w.expectNoFailedCall()
+	w.dropExtra()
+}
+
+func (w *world) dropExtra() {
+	w.t.Helper()
+	w.operate("table drop extra", func() error { return w.admin().DropTable(w.within(operationLimit), "extra") })
 }
 
 // restore brings back a table that was emptied by mistake. The table under load and the locks must not notice.
 func restore(w *world) {
 	const count = 12
 	nodes := w.cluster.Running()
-	holder, rival := w.tables(nodes[0]), w.tables(nodes[1])
+	holder, rival := w.tables(nodes[0]), w.tables(nodes[len(nodes)-1])
 	ctx := w.within(operationLimit)
 	for i := range count {
 		w.must("write", holder.archive.Set(ctx, fmt.Sprint("row-", i), "value"))
 	}
 	backup := w.backUp()
-	_, err := holder.archive.DeletePrefix(ctx, "row-")
+	deleted, err := holder.archive.DeletePrefix(ctx, "row-")
 	w.must("empty the table", err)
+	w.expect(deleted == count, "all rows are deleted")
 	var held []*lock.Held
 	for i := range count {
 		h, err := holder.locks.TryLock(ctx, fmt.Sprint("lock-", i))
@@ -321,7 +341,6 @@ func restore(w *world) {
 		_, err := rival.archive.Get(ctx, fmt.Sprint("row-", i))
 		w.must("read a restored key", err)
 	}
-	w.expectNoFailedCall()
 }
 
 // restoreMachine takes one of the two machines under load back to a backup. The other must not notice. A power failure
@@ -343,8 +362,9 @@ func restoreMachine(w *world) {
 	w.operate("restore --table archive --overwrite", func() error { return w.restoreTable(backup, "archive") })
 
 	w.expectService()
-	w.expectNoFailedCall()
+	endOutage := w.outage("the power fails")
 	powerFailure(w)
+	endOutage()
 	for _, key := range slices.Concat(earlier, later) {
 		found, err := archive().has(w.within(callLimit), key)
 		if want := slices.Contains(earlier, key); found != want || err != nil {

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -17,8 +19,8 @@ import (
 
 // shifts are changes of the load, to which the planner responds by moving primary roles.
 var shifts = []event{
-	{name: "load-shift", shortSize: 3, play: loadShift},
-	{name: "restarts-under-skew", shortSize: 3, play: restartsUnderSkew},
+	{name: "load-shift", shortSize: 3, needs: []requirement{severalNodes}, play: loadShift},
+	{name: "restarts-under-skew", shortSize: 3, needs: []requirement{severalNodes}, play: restartsUnderSkew},
 }
 
 const (
@@ -39,12 +41,18 @@ func loadShift(w *world) {
 	hot := w.partitionsOfOneNode()
 	defer w.heat(hot)()
 	w.awaitLoadMove(hot)
-	w.expectNoFailedCall()
+	if w.feature.countsRequests() {
+		var stats struct{ Load httpjson.Load }
+		w.must("get the load", w.request(w.leader(), http.MethodGet, "/partitions/stats", nil, &stats))
+		hasOnlyCalls := func(rate float64) bool { return rate > 0 && rate < hotRate/10 }
+		w.expect(slices.ContainsFunc(stats.Load.PartitionRates, hasOnlyCalls), "the calls count as load")
+	}
 }
 
 // restartsUnderSkew restarts all nodes and kills the leader while the cluster is balanced by load. The load then ends.
 // These steps are one event because the last takes ten minutes, which cost as much as several other cells.
 func restartsUnderSkew(w *world) {
+	w.copies.areSlow.Store(false) // The event rolling-restart covers slow copies.
 	hot := w.partitionsOfOneNode()
 	cool := w.heat(hot)
 	defer cool()
@@ -52,7 +60,9 @@ func restartsUnderSkew(w *world) {
 
 	rollingRestart(w)
 	w.expectBalanceByLoad(hot)
+	endOutage := w.outage("the leader crashes")
 	killed(theLeader)(w)
+	endOutage()
 	w.expectBalanceByLoad(hot)
 
 	// The leader keeps its estimate this time, so a follower that had only idle partitions returns to no role.
@@ -164,12 +174,11 @@ func (w *world) primaryCounts() map[string]int {
 	return counts
 }
 
-// awaitEvenCounts lets the cluster idle until each node has its share of the primary roles again. No call may fail.
+// awaitEvenCounts lets the cluster idle until each node has its share of the primary roles again.
 // The ten minutes must really pass, because pass does not advance the leader's estimate of the load.
 func (w *world) awaitEvenCounts() {
 	w.t.Helper()
 	w.begin("the load ends, and the numbers of primary roles are %v", w.primaryCounts())
-	earlierFailures := len(w.load.failedCalls())
 	w.load.interval.Store(int64(idleInterval))
 	defer w.load.interval.Store(int64(usualInterval))
 	w.await("the planner balances by count", balanceLimit, func() error {
@@ -183,8 +192,5 @@ func (w *world) awaitEvenCounts() {
 	roles := w.primaryCounts()
 	if counts := slices.Collect(maps.Values(roles)); slices.Max(counts)-slices.Min(counts) > 1 {
 		w.fatalf("the idle cluster has uneven numbers of primary roles: %v", roles)
-	}
-	if failures := w.load.failedCalls()[earlierFailures:]; len(failures) > 0 {
-		w.fatalf("%d calls have failed after the load ended; %s", len(failures), failures[0])
 	}
 }

@@ -41,10 +41,13 @@ type world struct {
 	started time.Time
 	ledger  *ledger
 	load    *load
+	copies  copies
 	log     logBuffer
 
 	// minLease is the Failover.MinLease of all nodes.
 	minLease time.Duration
+	// withdraw is the Options.Withdraw of the nodes that start next.
+	withdraw time.Duration
 	// releases has the program for the next start of each node, and zones has its Options.Zone.
 	releases map[int]release
 	zones    map[int]string
@@ -85,13 +88,15 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 	w.killed.Store(i, isKilled)
 	return w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
-		holders: w.holders, isKilled: isKilled,
+		holders: w.holders, copies: &w.copies, isKilled: isKilled,
 	})
 }
 
 func (w *world) configure(i int, options *clusterkit.Options) {
 	options.Storage = w.feature.storage
 	options.Failover.MinLease = w.minLease
+	options.Withdraw = w.withdraw
+	options.Network = slowNetwork{Network: options.Network, copies: &w.copies}
 	options.Zone = w.zones[i]
 	options.ForwardOnly, options.NonVoter = w.webPods[i], w.webPods[i]
 	handler := slog.NewTextHandler(&w.log, &slog.HandlerOptions{Level: slog.LevelWarn})
@@ -104,6 +109,11 @@ func (w *world) configure(i int, options *clusterkit.Options) {
 // play runs an event under load, and then all checks.
 func (w *world) play(e event) {
 	w.logf("event %s on the nodes %v", e.name, w.cluster.Running())
+	if e.isPlanned {
+		w.trimLogs()
+	}
+	w.copies.areSlow.Store(e.isPlanned)
+	w.copies.wasSlow.Store(false)
 	stopLoad := w.load.start()
 	defer stopLoad()
 	e.play(w)
@@ -111,6 +121,9 @@ func (w *world) play(e event) {
 	w.expectService()
 	stopLoad()
 	w.audit()
+	if e.isPlanned {
+		w.expectNoFailedCall()
+	}
 	w.feature.check(w)
 	if running := w.cluster.Running(); len(running) != w.size {
 		w.fatalf("the nodes %v run after the event, want %d nodes", running, w.size)
@@ -183,6 +196,16 @@ func (w *world) topology() (newest *clusterkit.Topology) {
 	return newest
 }
 
+// replicaCount returns the number of replicas that a node has.
+func (w *world) replicaCount(node int) (count int) {
+	for _, p := range w.topology().Partitions {
+		if p.Replica(nodeID(node)) != nil {
+			count++
+		}
+	}
+	return count
+}
+
 // request calls the HTTP API of a node with a JSON body, and decodes the response into result.
 func (w *world) request(node int, method, path string, body, result any) error {
 	var encoded bytes.Buffer
@@ -231,6 +254,14 @@ func (w *world) fatalf(format string, args ...any) {
 		}
 	}
 	w.t.Fatalf("%9v FAILED: %s", w.now(), fmt.Sprintf(format, args...))
+}
+
+// expect ends the test unless a claim is true. Events use it to check that they have had their effect.
+func (w *world) expect(isTrue bool, claim string, args ...any) {
+	w.t.Helper()
+	if !isTrue {
+		w.fatalf("it is not true that "+claim, args...)
+	}
 }
 
 func (w *world) must(what string, err error) {
