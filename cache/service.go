@@ -275,6 +275,9 @@ func (s *service) invalidate(ctx context.Context, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, invalidateTimeout)
 	defer cancel()
 	for failures := 1; s.tasks.Err() == nil; failures++ {
+		if err := s.host.StrandedErr(); err != nil {
+			return err
+		}
 		err := s.tryInvalidate(ctx, key)
 		if err == nil {
 			return nil

@@ -224,6 +224,7 @@ func (m *member) shutDown(signals *stopSignals) {
 	withdrawal := clock.beginWithdrawal(m.config.Withdraw) // It overlaps with the handover.
 	handover := membership.NewHandover(m.topology(), &m.record)
 	stopRenewing := func() {}
+	stopWatchingLease := m.watchForStranding(clock.exit)
 	var drain *inflight.Drain
 	var shutdown membership.Shutdown
 	var observation membership.ShutdownObservation
@@ -244,6 +245,7 @@ func (m *member) shutDown(signals *stopSignals) {
 			m.endWork(clock, drain)
 			m.handOverCaches(clock.inTime)
 			stopRenewing()
+			stopWatchingLease()
 		case membership.ShutdownReleaseLease:
 			m.leases.Release()
 		case membership.ShutdownStopHooks:
@@ -257,6 +259,21 @@ func (m *member) shutDown(signals *stopSignals) {
 			return
 		}
 	}
+}
+
+// watchForStranding marks the stopping node as stranded whenever it has had no lease for HandoverStallTimeout, until
+// ctx is done or the caller calls stop.
+//
+// Suppose that the last node of a cluster stops while clients still write. Each write would retry until its timeout,
+// and the node would wait for it. A stranded node fails those writes, and still waits for requests that need no quorum.
+func (m *member) watchForStranding(ctx context.Context) (stop func()) {
+	lastLease := time.Now()
+	return repeatInBackground(ctx, handoverPollInterval, func(context.Context) {
+		if m.ownership.HasRequiredLease() {
+			lastLease = time.Now()
+		}
+		m.ownership.SetStranded(time.Since(lastLease) >= membership.HandoverStallTimeout)
+	})
 }
 
 // endWork ends the application's work on this node. Each kind of work ends before the kinds that it may use.
@@ -341,16 +358,23 @@ func (m *member) proposeAnnouncement(ctx context.Context) error {
 
 // keepRenewingAnnouncement renews the announcement in the background, until ctx is done or the caller calls stop.
 func (m *member) keepRenewingAnnouncement(ctx context.Context) (stop func()) {
+	return repeatInBackground(ctx, renewalInterval, func(ctx context.Context) {
+		_ = m.proposeAnnouncement(ctx) // The announcement outlasts a failed renewal.
+	})
+}
+
+// repeatInBackground calls step after each interval, until ctx is done or the caller calls stop.
+func repeatInBackground(ctx context.Context, interval time.Duration, step func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	var renewer sync.WaitGroup
-	renewer.Go(func() {
-		for wakeup.Sleep(ctx, renewalInterval) {
-			_ = m.proposeAnnouncement(ctx) // The announcement outlasts a failed renewal.
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		for wakeup.Sleep(ctx, interval) {
+			step(ctx)
 		}
 	})
 	return func() {
 		cancel()
-		renewer.Wait()
+		loop.Wait()
 	}
 }
 

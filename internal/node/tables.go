@@ -59,6 +59,9 @@ func (h tableHost) Operate(ctx context.Context, commands ...fsm.Command) error {
 // HasQuorum implements tablehost.Host.
 func (h tableHost) HasQuorum() bool { return h.member.hasQuorum() }
 
+// StrandedErr implements tablehost.Host.
+func (h tableHost) StrandedErr() error { return h.Ownership.StrandedErr() }
+
 // Meter implements tablehost.Host.
 func (h tableHost) Meter() *load.Meter { return h.Ownership.Meter() }
 

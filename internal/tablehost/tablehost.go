@@ -119,6 +119,9 @@ type View interface {
 	WaitVersion(ctx context.Context, version uint64) error
 	// HasQuorum reports whether a quorum has recently confirmed the node.
 	HasQuorum() bool
+	// StrandedErr returns an error while the node is stopping and no longer expects a quorum. Calls then end their
+	// retries. It takes no lock.
+	StrandedErr() error
 	// Meter returns the meter that counts the requests that the node serves as a primary.
 	Meter() *load.Meter
 }

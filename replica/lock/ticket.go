@@ -118,7 +118,7 @@ func (t *ticket) awaitRegistration(ctx context.Context) error {
 			return false, nil
 		}
 		t.member = queue.Member{Cluster: current.ClusterID, Node: self.ID, Registration: self.StateIndex}
-		return t.mayBegin(), nil
+		return t.mayBegin(), node.StrandedErr()
 	})
 }
 

@@ -15,6 +15,7 @@ package ownership
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 
@@ -31,6 +32,8 @@ var (
 	ErrNotReady = fsm.OutcomeUnavailable.Errorf("clusterkit: this node has not learned the topology yet")
 	// ErrStopped means that the node has stopped.
 	ErrStopped = fsm.OutcomeUnavailable.Errorf("clusterkit: stopped")
+
+	errStranded = fmt.Errorf("%w: this node is stopping without a quorum: use another node", ErrStopped)
 )
 
 // Config holds the dependencies of a Manager. All fields are required.
@@ -55,6 +58,7 @@ type Manager struct {
 	holds       holdSet         // the jobs and routed requests that this node is running
 	leaseHolds  leaseHoldSet    // the locks that this node holds
 	meter       load.Meter
+	stranded    atomic.Bool
 
 	config   Config
 	lifetime context.Context // canceled when the node stops
@@ -180,4 +184,20 @@ func (m *Manager) WaitVersion(ctx context.Context, version uint64) error {
 		t := m.Topology()
 		return t.Bootstrapped() && t.Version >= version, nil
 	})
+}
+
+// SetStranded records whether the node is stopping and no longer expects a quorum. See [Manager.StrandedErr].
+func (m *Manager) SetStranded(stranded bool) {
+	if m.stranded.Swap(stranded) != stranded {
+		m.NotifySubscribers()
+	}
+}
+
+// StrandedErr returns an error that matches ErrStopped while the node is stopping and no longer expects a quorum.
+// A call then fails instead of waiting for an owner, because the stop waits for the request that has made the call.
+func (m *Manager) StrandedErr() error {
+	if m.stranded.Load() {
+		return errStranded
+	}
+	return nil
 }

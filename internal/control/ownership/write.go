@@ -118,7 +118,7 @@ func (m *Manager) awaitOwnership(ctx context.Context, key string) (*public.Parti
 		v := m.view.Load()
 		p = v.public.Partitions[v.locator.Locate(key)]
 		redirect = v.notPrimaryError(p.Index)
-		return v.owns(p.Index) || redirect.Primary != nil, nil
+		return v.owns(p.Index) || redirect.Primary != nil, m.StrandedErr()
 	})
 	waitTimedOut := ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded)
 	switch {

@@ -182,10 +182,10 @@ func isPartOfMove(err error) bool { return err == ownership.ErrHeldBack || err =
 // A stopping node cancels the context of r when the grace period of the request ends.
 func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, request *inflight.Request) error {
 	router := rt.router
-	if router.lifetime.Err() != nil {
+	manager := router.config.Ownership
+	if router.lifetime.Err() != nil || manager.StrandedErr() != nil {
 		return errStopping
 	}
-	manager := router.config.Ownership
 	t, p := manager.Locate(to.key)
 	primary, err := nextHop(observation{
 		self: router.config.NodeID, topology: t, partition: p,

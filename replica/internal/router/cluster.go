@@ -22,7 +22,8 @@ type Cluster interface {
 	WaitVersion(ctx context.Context, version uint64) error
 	// Refresh signals that the routes may be stale. It does not block.
 	Refresh()
-	// Err returns an error while no attempt can succeed, because another cluster has replaced this one.
+	// Err returns an error while no attempt can succeed, because another cluster has replaced this one, or
+	// because the local node is stopping without a quorum.
 	Err() error
 	// Diagnose returns a problem of the whole cluster that explains a failed call, or nil.
 	Diagnose() error
@@ -78,7 +79,7 @@ func (c nodeCluster) WaitVersion(ctx context.Context, version uint64) error {
 
 func (nodeCluster) Refresh() {}
 
-func (nodeCluster) Err() error { return nil }
+func (c nodeCluster) Err() error { return c.node.StrandedErr() }
 
 var errNoQuorum = errors.New("this node cannot reach a quorum of the cluster")
 
