@@ -3,6 +3,7 @@ package clusterkit_test
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
@@ -43,4 +44,37 @@ func TestMovePartition_StaysThroughARollingRestartUntilItsNodeCrashes(t *testing
 			t.Errorf("UnpinPartition of an unknown partition = %v, want ErrNotFound", err)
 		}
 	})
+}
+
+// The last nodes have no quorum, so they cannot tell the cluster that their stops are graceful.
+func TestMovePartition_StaysThroughAStopOfTheWholeCluster(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		size, pinned int
+		starts       [][]int // 10 s apart
+	}{
+		"start together":      {3, 2, [][]int{{0, 1, 2}}},
+		"pinned node is last": {3, 2, [][]int{{0, 1}, {2}}},
+		"five nodes":          {5, 3, [][]int{{4}, {1}, {0}, {3, 2}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newOwnerCluster(t, test.size, func(*clusterkit.ClusterKit) {})
+				key, pinned := c.keyOn(0), nodeID(test.pinned)
+				must(t, c.Node(0).Admin().MovePartition(t.Context(), c.partitionOf(key).ID, "", pinned))
+				c.WaitHealthy()
+				for i := range test.size {
+					must(t, c.Stop(i))
+				}
+				for _, nodes := range test.starts {
+					c.Restart(nodes...)
+					time.Sleep(10 * time.Second)
+				}
+				c.WaitHealthy()
+				if p := c.partitionOf(key); p.Primary != pinned || p.Replica(pinned).Pin != clusterkit.PinPrimary {
+					t.Errorf("got %+v, want the primary role pinned on %s", p, pinned)
+				}
+			})
+		})
+	}
 }

@@ -262,7 +262,7 @@ func (d *draft) failNodes(failures []FailNode) {
 		n.StateIndex = d.index
 		n.Since = d.timestamp
 		failed[failure.Node] = true
-		if !keepsPins(n) {
+		if !keepsPins(n, failure) {
 			d.unpinNode(n.ID)
 		}
 	}

@@ -97,6 +97,8 @@ type FailNode struct {
 	UUID        string
 	Incarnation uint64
 	Reason      topology.DownReason
+	// Unseen is true if the leader's process has never seen this incarnation, as after a stop of the whole cluster.
+	Unseen bool `json:",omitempty"`
 }
 
 // FailNodes marks several nodes as down atomically, for example after a power failure.

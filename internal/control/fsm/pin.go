@@ -72,9 +72,15 @@ func (d *draft) unpinNode(nodeID string) {
 	}
 }
 
-// keepsPins reports whether a node that has just gone down keeps its pins, because its stop was planned. After an
-// announced restart it does not matter how the process ended.
-func keepsPins(n *topology.Node) bool { return n.Reason == topology.DownStopped || n.RestartTTL != 0 }
+// keepsPins reports whether a node that has just gone down keeps its pins. It loses them only if the cluster has seen
+// it crash or hang, and no restart was announced.
+//
+// Suppose that three nodes stop in turn. The last one has no quorum to which it could report its stop. In the morning
+// the cluster finds only that the node has a new process, or is still missing, and neither shows a failure.
+func keepsPins(n *topology.Node, failure FailNode) bool {
+	mayHaveStopped := failure.Unseen || n.Reason == topology.DownStopped || n.Reason == topology.DownRestarted
+	return mayHaveStopped || n.RestartTTL != 0
+}
 
 // checkPins verifies that p has at most one pinned primary, and no pin on a draining node.
 func checkPins(t *topology.Topology, p *topology.Partition, report reportFunc) {
