@@ -57,12 +57,7 @@ func (s *Store) Servers() []Server { return fromRaftServers(s.servers()) }
 // stored entries, as UnappliedNodes does.
 func (s *Store) Members() []Server {
 	members := s.Servers()
-	t := s.Topology()
-	if s.raft.CommitIndex() == 0 {
-		if stored := s.storedTopology(); stored.Version > t.Version {
-			t = stored
-		}
-	}
+	t := s.lastKnownTopology()
 	voters, retired := members, t.RetiredNodes()
 	for _, n := range t.Nodes {
 		if !retired[n.ID] && !slices.ContainsFunc(voters, func(voter Server) bool { return voter.UUID == n.UUID }) {
@@ -70,6 +65,21 @@ func (s *Store) Members() []Server {
 		}
 	}
 	return members
+}
+
+// BootstrapNode returns Topology.BootstrapNode. Like Members, it reads the stored entries until a leader has made
+// contact.
+func (s *Store) BootstrapNode() topology.NodeAddress { return s.lastKnownTopology().BootstrapNode }
+
+// lastKnownTopology returns the applied topology, or that of the stored entries if none is known to be committed.
+func (s *Store) lastKnownTopology() *topology.Topology {
+	t := s.Topology()
+	if s.raft.CommitIndex() == 0 {
+		if stored := s.storedTopology(); stored.Version > t.Version {
+			t = stored
+		}
+	}
+	return t
 }
 
 func fromRaftServers(servers []raft.Server) []Server {

@@ -76,14 +76,14 @@ func (s *Store) voterState(live func(uuid string) bool) VoterState {
 		caughtUp := alive && isResponsive(progress) && progress.Match+maxCaughtUpLag >= lastIndex
 		restartAnnounced := n.RestartTTL != 0
 		drained := n.DrainRequested() && !t.HasReplicas(n.ID) // a drain can be canceled while the node holds replicas
-		resigns := drained || n.NonVoter
+		resigns := (alive && (drained || n.NonVoter)) || t.ResignsToStop(n)
 		state.Nodes = append(state.Nodes, VoterNode{
 			UUID: n.UUID, Address: n.RaftAddr, Zone: n.Zone, Live: alive, CaughtUp: caughtUp,
 			ForwardOnly: n.ForwardOnly, JoinIndex: n.JoinIndex,
 			Flapping: n.Flapping,
 			Failed:   !alive && silence >= voterFailureTimeout,
-			Stopping: alive && (restartAnnounced || resigns),
-			Resigns:  alive && resigns,
+			Stopping: (alive && restartAnnounced) || resigns,
+			Resigns:  resigns,
 		})
 	}
 	return state

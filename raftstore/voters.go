@@ -32,8 +32,8 @@ type VoterNode struct {
 	Failed bool
 	// Stopping is true if the node should stop voting, because it has announced a restart or Resigns.
 	Stopping bool
-	// Resigns is true if the node gives up its vote permanently. Either it has asked not to vote, or it is drained
-	// and so may exit at any moment.
+	// Resigns is true if the node gives up its vote without a replacement. It has asked not to vote, or it is drained
+	// and so may exit at any moment, or it stops and has no storage to return for.
 	Resigns bool
 	// ForwardOnly is true if the node owns no partitions. Such nodes tend to come and go with the traffic.
 	ForwardOnly bool
@@ -120,7 +120,7 @@ type voterPlan struct {
 	voters   int
 	live     int            // live voters
 	failed   []string       // UUIDs of voters that have failed or left the topology
-	stopping []string       // UUIDs of live voters that should stop voting
+	stopping []string       // UUIDs of voters that should stop voting
 	staying  []string       // UUIDs of all other voters
 	zones    map[string]int // number of staying voters in each zone
 	eligible []VoterNode    // non-voters that may be promoted, best first

@@ -288,7 +288,7 @@ func TestPlanVoters_Converges(t *testing.T) {
 			node.CaughtUp = node.Live && rapid.Bool().Draw(t, "caught up")
 			node.Flapping = rapid.IntRange(0, 3).Draw(t, "flapping") == 0
 			node.Failed = !node.Live && rapid.Bool().Draw(t, "failed")
-			node.Stopping = node.Live && rapid.IntRange(0, 3).Draw(t, "stopping") == 0
+			node.Stopping = rapid.IntRange(0, 3).Draw(t, "stopping") == 0
 			node.Resigns = node.Stopping && rapid.Bool().Draw(t, "drained")
 			node.ForwardOnly = rapid.IntRange(0, 3).Draw(t, "forward only") == 0
 			node.JoinIndex = rapid.Uint64Range(0, 12).Draw(t, "join index")

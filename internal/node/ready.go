@@ -249,6 +249,8 @@ const (
 	// isolationTimeout is how long a starting node must see too few peers for a quorum to count as isolated.
 	// It finds reachable peers sooner than that.
 	isolationTimeout = 2 * time.Second
+	// leaderlessTimeout is how long a starting node without storage expects the voters that it sees to elect a leader.
+	leaderlessTimeout = 10 * time.Second
 	// isolationPollInterval is how often a starting node checks for peers.
 	isolationPollInterval = 100 * time.Millisecond
 )
@@ -258,18 +260,25 @@ const (
 // A node is isolated if it sees too few peers for a quorum. It then reports itself as ready. An orchestrator may
 // start the next node, or publish a node's DNS name, only after that node is ready. Without this exception, the nodes
 // would deadlock.
+//
+// Nodes without storage give up their votes when they stop. One that has stopped early may thus see all the voters that
+// it remembers, while the only real voter has yet to start. It also counts as isolated if no leader appears.
 func (r *Readiness) watchIsolation(ctx context.Context) error {
 	isolated := &r.isolated
 	defer isolated.Store(false)
-	lastSawQuorum := time.Now()
+	started := time.Now()
+	lastSawQuorum := started
 	for wakeup.Sleep(ctx, isolationPollInterval) {
 		if m := r.member.Load(); m != nil {
-			if leader, _ := m.store.Leader(); leader != "" && m.isRegistered(r.ownership.Topology()) {
+			leader, _ := m.store.Leader()
+			if leader != "" && m.isRegistered(r.ownership.Topology()) {
 				return nil
 			}
+			hasStaleVoters := r.config.Storage == topology.StorageNone && leader == "" &&
+				time.Since(started) >= leaderlessTimeout
 			// An isolated node keeps that status when it sees a quorum. Its DNS name must stay
 			// published until the cluster has formed.
-			if m.peers.hasLivePeer() && m.peers.quorumWait().needed == 0 && !isolated.Load() {
+			if m.peers.hasLivePeer() && m.peers.quorumWait().needed == 0 && !hasStaleVoters && !isolated.Load() {
 				lastSawQuorum = time.Now()
 			}
 		}

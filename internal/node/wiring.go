@@ -116,6 +116,7 @@ func (n *Node) startMemberTasks(m *member) {
 	n.startTask("impairment", m.avoidImpairedLeadership)
 	n.startTask("recall", join.Recaller{
 		Self: m.record.UUID, Port: m.port, Gossip: m.gossip, Store: m.store, Changed: &m.clusterChanged,
+		Storage: m.config.Storage,
 	}.Run)
 
 	// Each new topology goes to lookups and writes, and then to the application's hooks.

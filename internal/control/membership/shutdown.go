@@ -109,6 +109,9 @@ func NeedsHandover(t *topology.Topology, self *topology.Node, voters []string, i
 	if !slices.Contains(voters, self.UUID) {
 		return false
 	}
+	if t.ResignsToStop(record) {
+		return true
+	}
 	// Any node that can vote can take over the leadership, but only one without a vote can take over a vote.
 	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
 		return n.ID != self.ID && n.CanVote() && (isLeader || !slices.Contains(voters, n.UUID))

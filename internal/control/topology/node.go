@@ -1,6 +1,9 @@
 package topology
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // DownReason is the reason why a node was marked as down.
 type DownReason string
@@ -160,6 +163,13 @@ func (n *Node) DrainRequested() bool { return n.Intent == IntentDrain || n.Inten
 // restart nor asked to drain.
 func (n *Node) CanVote() bool {
 	return n.State == NodeActive && !n.NonVoter && n.RestartTTL == 0 && !n.DrainRequested()
+}
+
+// ResignsToStop reports whether n has announced a stop for which it gives up its Raft vote, even if no node replaces it
+// as a voter. A node without storage does so while a node that may vote remains, because an autoscaler may never start
+// it again. A node with data is expected back.
+func (t *Topology) ResignsToStop(n *Node) bool {
+	return n.RestartTTL != 0 && n.Storage() == StorageNone && slices.ContainsFunc(t.Nodes, (*Node).CanVote)
 }
 
 // InService reports whether the node is active and not draining. A cordoned node qualifies.

@@ -40,10 +40,11 @@ type Recaller struct {
 	Port    *peer.Port
 	Gossip  *gossip.Gossip
 	Store   *raftstore.Store
-	Changed *wakeup.Set // signaled when the topology, the Raft configuration or gossip may have changed
+	Changed *wakeup.Set      // signaled when the topology, the Raft configuration or gossip may have changed
+	Storage topology.Storage // the node's own
 }
 
-// Run recalls the missing members whenever this node is a voter. It returns nil when ctx is canceled.
+// Run recalls the missing members whenever this node has to. It returns nil when ctx is canceled.
 func (r Recaller) Run(ctx context.Context) error {
 	changed, unsubscribe := r.Changed.Subscribe()
 	defer unsubscribe()
@@ -73,8 +74,13 @@ type recall struct {
 }
 
 // dueRecalls returns the recalls that this node must send.
+//
+// Usually only voters send them. But nodes without storage give up their votes when they stop, so after a stop of the
+// whole cluster the only voter may be the last node to start. The others send the recalls until they know a leader.
 func (r Recaller) dueRecalls() []recall {
-	if !r.Store.IsVoter() {
+	leader, _ := r.Store.Leader()
+	actsForVoters := r.Storage == topology.StorageNone && leader == ""
+	if !r.Store.IsVoter() && !actsForVoters {
 		return nil
 	}
 	t := r.Store.Topology()
@@ -87,6 +93,9 @@ func (r Recaller) dueRecalls() []recall {
 		if server.UUID != r.Self && t.NodeByUUID(server.UUID) == nil && !r.isAlive(server.UUID) {
 			due = append(due, recall{addr: server.Address})
 		}
+	}
+	if stored := r.Store.BootstrapNode(); stored.ID != "" && stored != t.BootstrapNode {
+		due = append(due, recall{addr: stored.RaftAddr}) // Members omits it if it is retired.
 	}
 	return due
 }
