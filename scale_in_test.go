@@ -12,8 +12,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
-func withoutStorage(_ int, o *clusterkit.Options) { o.Storage = clusterkit.StorageNone }
-
 // stopInWaves stops the nodes of each wave together, and begins a wave when the previous one has exited.
 func stopInWaves(t *testing.T, c ownerCluster, waves [][]int) {
 	t.Helper()

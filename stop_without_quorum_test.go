@@ -56,11 +56,10 @@ func clusterCalls(ck *clusterkit.ClusterKit) http.Handler {
 
 // Docker kills a process 10 s after SIGTERM. Clients keep sending requests until the server closes.
 func TestRun_StopsPromptlyWithoutAQuorum(t *testing.T) {
-	type cluster = replicatest.Cluster[http.Handler]
-	for name, loseQuorum := range map[string]func(*testing.T, *cluster){
-		"stopped": func(t *testing.T, c *cluster) { must(t, c.Stop(2)); must(t, c.Stop(1)) },
-		"killed":  func(_ *testing.T, c *cluster) { c.Kill(1, 2) },
-		"silent":  func(_ *testing.T, c *cluster) { c.Partition(0) },
+	for name, loseQuorum := range map[string]func(*testing.T, *replicatest.Cluster[http.Handler]){
+		"stopped": func(t *testing.T, c *replicatest.Cluster[http.Handler]) { must(t, c.Stop(2)); must(t, c.Stop(1)) },
+		"killed":  func(_ *testing.T, c *replicatest.Cluster[http.Handler]) { c.Kill(1, 2) },
+		"silent":  func(_ *testing.T, c *replicatest.Cluster[http.Handler]) { c.Partition(0) },
 	} {
 		for _, path := range []string{"set", "update", "lock", "invalidate", "write", "route"} {
 			t.Run(name+"/"+path, func(t *testing.T) {

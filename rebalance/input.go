@@ -22,6 +22,9 @@ const (
 	// promotionDelay is how long an offline partition waits for a replica with newer data to return, before the
 	// planner promotes the newest one that runs.
 	promotionDelay = 2 * time.Second
+	// standInDelay replaces promotionDelay while no in-sync replica runs. That replica is worth a longer wait: only it
+	// can show that the other disks are older, and it may have to copy the whole partition if it misses the election.
+	standInDelay = 30 * time.Second
 	// positionTimeout is how long an offline partition waits for a running replica to report its position.
 	positionTimeout = 30 * time.Second
 	// revokeTimeout is how long a primary may take to release its role before the move is aborted.

@@ -119,7 +119,7 @@ func (m *placementModel) barFailedNodes(p *topology.Partition) {
 
 // barNodesWithoutStore keeps the partitions of a store off the nodes that have none. See topology.Topology.CanHold.
 func (m *placementModel) barNodesWithoutStore(t *topology.Topology) {
-	if !slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool { return n.DeclaresStore }) {
+	if !slices.ContainsFunc(t.Nodes, (*topology.Node).DeclaresStore) {
 		return
 	}
 	for _, n := range m.nodes {

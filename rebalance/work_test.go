@@ -24,7 +24,7 @@ func (sim *simCluster) declare(i int, workloads ...topology.Workload) {
 			n.Workloads = append(slices.Clip(n.Workloads), w)
 		}
 	}
-	if !n.DeclaresStore {
+	if !n.DeclaresStore() {
 		n.StorageOption = topology.StorageNone
 	}
 	sim.apply(fsm.RegisterNode{Node: n})

@@ -31,7 +31,7 @@ func (n *Node) OnTransition(f hooks.TransitionFunc) {
 // declareDataHook records that the program has a hook for its data. Registering a hook cannot return an error, so a
 // running node with StorageNone terminates with the error that Start would have returned.
 func (n *Node) declareDataHook() {
-	n.Stores.declared.Store(true)
+	n.Stores.hasOwnStore.Store(true)
 	if n.config.Storage == topology.StorageNone && errors.Is(n.lifecycle.checkNotStarted(), ErrStarted) {
 		n.terminate(errStoreWithoutStorage)
 		return

@@ -90,7 +90,7 @@ func (m *member) maintainMembership(ctx context.Context) error {
 // isRecordCurrent reports whether t lists this process as active, with everything that it has declared.
 func (m *member) isRecordCurrent(t *topology.Topology) bool {
 	record := t.Node(m.record.ID)
-	return m.isRegistered(t) && m.workloads.areListedIn(record) && record.DeclaresStore == m.declaresStore.Load()
+	return m.isRegistered(t) && m.workloads.areListedIn(record) && record.HasOwnStore == m.hasOwnStore.Load()
 }
 
 // registration holds the state that a node keeps between registration attempts.
@@ -158,7 +158,7 @@ func (r *registration) submit(ctx context.Context) error {
 	record := m.record
 	record.Workloads = m.workloads.list()
 	record.ReportsPositions = m.positions.isSet()
-	record.DeclaresStore = m.declaresStore.Load()
+	record.HasOwnStore = m.hasOwnStore.Load()
 	result, err := m.proposeWithin(ctx, r.registrar.Timeout(), fsm.RegisterNode{
 		Node: record, Leaving: r.leaveRequested, Bootstraps: m.joiner.MayBootstrap(), Tables: m.declarations,
 	})
@@ -229,7 +229,7 @@ func (m *member) reportPositions(ctx context.Context, t *topology.Topology) {
 func (m *member) logUnmatchedWrites(t *topology.Topology, reports map[int]fsm.PositionReport) {
 	for _, i := range slices.Sorted(maps.Keys(reports)) {
 		p := t.Partitions[i]
-		if absentee := p.Absentee(m.record.ID); absentee != nil && reports[i].Last.Compare(absentee.Resumed) > 0 {
+		if absentee := p.Absentee(m.record.ID); absentee != nil && absentee.IsAhead(reports[i].Last) {
 			m.logger.Warn("a partition has resumed without this node's last writes; they were in flight, "+
 				"unless the other node's disk has lost them", "partition", p.ID, "position", reports[i].Last.String(),
 				"resumed_at", absentee.Resumed.String(), "other_node", absentee.Trusted)

@@ -54,7 +54,7 @@ type Stores struct {
 	member    *memberSlot
 	positions *positionSource
 
-	declared atomic.Bool // the value of topology.Node.DeclaresStore
+	hasOwnStore atomic.Bool // the value of topology.Node.HasOwnStore
 
 	mu         sync.Mutex
 	stores     []Store
@@ -87,7 +87,7 @@ func (s *Stores) Register(store Store) error {
 	}
 	s.stores = append(s.stores, store)
 	if isCache := store.handOver != nil; !isCache {
-		s.declared.Store(true)
+		s.hasOwnStore.Store(true)
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ var errStoreWithoutStorage = fmt.Errorf("%w: Options.Storage is StorageNone, but
 
 // open opens and starts the registered stores. The caller must have locked DataDir.
 func (s *Stores) open(startTask func(name string, f func(context.Context) error)) error {
-	if s.config.Storage == topology.StorageNone && s.declared.Load() {
+	if s.config.Storage == topology.StorageNone && (s.hasOwnStore.Load() || s.attachedTables() != nil) {
 		return errStoreWithoutStorage
 	}
 	if s.attachedTables() != nil && s.positions.callback.Load() != nil {

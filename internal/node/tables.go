@@ -169,7 +169,6 @@ func (s *Stores) attachTables(create func() tablehost.Service) (tablehost.Servic
 		return nil, err
 	}
 	s.tables = create()
-	s.declared.Store(true)
 	s.stores = append(s.stores, Store{
 		Name: topology.TableStore, Open: s.openTables, Run: s.runTables,
 		Export: s.tables.Export, Import: s.tables.Import,

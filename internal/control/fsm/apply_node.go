@@ -148,8 +148,8 @@ func inheritOverrides(n, old *topology.Node) {
 // updateNodeRecord handles a repeated registration of an active incarnation. The node's replicas are not affected.
 func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	// A process only adds declarations, so a record with fewer belongs to a delayed registration.
-	n.DeclaresStore = n.DeclaresStore || old.DeclaresStore
-	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.DeclaresStore == old.DeclaresStore {
+	n.HasOwnStore = n.HasOwnStore || old.HasOwnStore
+	if SameRecord(old, n) && len(n.Workloads) <= len(old.Workloads) && n.HasOwnStore == old.HasOwnStore {
 		return unchanged("already registered")
 	}
 	if len(n.Workloads) < len(old.Workloads) {
@@ -325,7 +325,7 @@ func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
 }
 
 // SameRecord reports whether registering other would leave n unchanged. It ignores Weight if an operator has
-// overridden the weight of n. It also ignores Workloads and DeclaresStore, which a registered process may extend.
+// overridden the weight of n. It also ignores Workloads and HasOwnStore, which a registered process may extend.
 func SameRecord(n, other *topology.Node) bool {
 	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
 		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&

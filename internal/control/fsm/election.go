@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -25,7 +26,8 @@ import (
 // to have an older disk. Nothing would then vouch for the last writes, so the election would wait for c as well.
 //
 // The newest replica wins even if it is not in-sync. As in Raft, a log that ends later than one with all acknowledged
-// writes has them too. Without a running in-sync replica, nothing proves that, so only an operator or
+// writes has them too. A running in-sync replica proves that. So does a stand-in: if b fails and leaves c too few
+// replicas to accept a write, b still has every write when c is lost. Without either, only an operator or
 // AllowUncleanPromotion can end the wait, and Partition.Losses increases.
 
 // maxAbsentees limits Partition.Absentees. A node that never returns would otherwise stay there forever.
@@ -109,7 +111,8 @@ func CanElect(t *topology.Topology, p *topology.Partition) bool {
 		return true
 	}
 	isNeeded := func(nodeID string) bool { return hasOnlyCopy(t, p, p.Replica(nodeID)) }
-	return e.Running >= e.Needed && (e.HasInSync || p.Lost) && !slices.ContainsFunc(e.Down, isNeeded)
+	hasAllWrites := e.HasInSync || e.StandIn != ""
+	return e.Running >= e.Needed && (hasAllWrites || p.Lost) && !slices.ContainsFunc(e.Down, isNeeded)
 }
 
 // hasOnlyCopy reports whether a replica has reported committed writes that no running replica has reported, and has
@@ -152,10 +155,16 @@ func (d *draft) bestByState(p *topology.Partition, allowUnclean bool) *topology.
 	return nil
 }
 
+// trustedReplica returns a running replica that should have every acknowledged write, or nil.
+func (d *draft) trustedReplica(p *topology.Partition) *topology.Replica {
+	e, _ := d.next.Election(p)
+	return cmp.Or(d.bestByState(p, false), p.Replica(e.StandIn))
+}
+
 // newestReplica returns the running replica with the newest data, or nil. An in-sync replica wins a tie.
 func (d *draft) newestReplica(p *topology.Partition) *topology.Replica {
-	if inSync := d.bestByState(p, false); inSync != nil {
-		return d.newerOrSame(p, inSync)
+	if trusted := d.trustedReplica(p); trusted != nil {
+		return d.newerOrSame(p, trusted)
 	}
 	if complete := d.bestReplica(p, (*topology.Replica).MayBeComplete); complete != nil {
 		return complete
@@ -188,13 +197,17 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 		return
 	}
 	committed := lastCommitted(p)
-	for _, r := range p.Replicas {
-		if r.State == topology.ReplicaInSync && r.Position.Known && r.Position.Compare(committed) < 0 {
+	for i, r := range p.Replicas {
+		if !r.Position.Known || r.Position.Compare(committed) >= 0 {
+			continue
+		}
+		p.Replicas[i].UpToDate = false
+		if r.State == topology.ReplicaInSync {
 			d.countRollback(r.Node)
 		}
 	}
 	election, _ := d.next.Election(p)
-	trusted := d.bestByState(p, false)
+	trusted := d.trustedReplica(p)
 	switch {
 	case trusted == nil || !hasAllWritesOf(winner, trusted):
 		d.recordLoss(p)
@@ -204,7 +217,8 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 	case !election.HasTrusted && trusted.Position.Known && trusted.Position.Compare(committed) < 0:
 		d.recordLoss(p) // Every disk that should have the last writes is older, and the winner may never have had them.
 	default:
-		d.recordAbsentees(p, topology.Absentee{Resumed: winner.Position, Trusted: trusted.Node}, committed)
+		result := topology.Absentee{Resumed: winner.Position, Trusted: trusted.Node, StandIn: !election.HasInSync}
+		d.recordAbsentees(p, result, committed)
 	}
 
 	d.restartCopies(p, func(r topology.Replica) bool { return r.Node != winner.Node && r.TakesWrites() })
@@ -214,9 +228,9 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 	d.setPrimary(p, winner.Node)
 }
 
-// hasAllWritesOf reports whether r is known to have every acknowledged write that an in-sync replica has.
-func hasAllWritesOf(r, inSync *topology.Replica) bool {
-	isAsNew := inSync.Position.Known && r.Position.Compare(inSync.Position) >= 0
+// hasAllWritesOf reports whether r is known to have every acknowledged write that the trusted replica has.
+func hasAllWritesOf(r, trusted *topology.Replica) bool {
+	isAsNew := trusted.Position.Known && r.Position.Compare(trusted.Position) >= 0
 	return r.State == topology.ReplicaInSync || (r.MayBeComplete() && isAsNew)
 }
 
@@ -238,6 +252,7 @@ func (d *draft) recordAbsentees(p *topology.Partition, result topology.Absentee,
 		if result.Resumed.Compare(earlier.Resumed) < 0 {
 			absentees[i].Resumed = result.Resumed
 			absentees[i].Trusted = result.Trusted
+			absentees[i].StandIn = result.StandIn
 		}
 	}
 	for _, r := range p.Replicas {
@@ -262,7 +277,7 @@ func (d *draft) examineAbsentee(p *topology.Partition, absentee topology.Absente
 	removeAbsentee(p, absentee.Node)
 	r := p.Replica(absentee.Node)
 	switch {
-	case report.Committed.Compare(absentee.Resumed) > 0:
+	case absentee.IsAhead(report.Committed):
 		d.recordLoss(p)
 		d.countRollback(absentee.Trusted)
 	case !report.Committed.Known && report.Last.Compare(absentee.Resumed) > 0:
@@ -338,11 +353,21 @@ func (d *draft) markUpToDateReplicas(i int, hasTables bool) {
 	}
 	for k, r := range p.Replicas {
 		upToDate := refusesWrites && r.State != topology.ReplicaInSync && (r.UpToDate || wasInSync(r.Node))
+		upToDate = upToDate && !d.hasFoundRollback(r.Node) && !slices.ContainsFunc(p.Replicas, d.hasOwnStore)
 		if r.UpToDate != upToDate {
 			d.mutablePartition(i).Replicas[k].UpToDate = upToDate
 		}
 	}
 }
+
+// hasFoundRollback reports whether this entry has found that the node's disk lacks acknowledged writes.
+func (d *draft) hasFoundRollback(nodeID string) bool {
+	before := d.base.Node(nodeID)
+	return before != nil && d.next.Node(nodeID).Rollbacks > before.Rollbacks
+}
+
+// hasOwnStore reports whether r has data besides tables. Writes to that data need no minimum of in-sync replicas.
+func (d *draft) hasOwnStore(r topology.Replica) bool { return d.next.Node(r.Node).HasOwnStore }
 
 // checkElection verifies the invariants of positions, and that a partition without a primary has a reason to wait.
 func checkElection(t *topology.Topology, p *topology.Partition, report reportFunc) {

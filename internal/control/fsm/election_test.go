@@ -18,6 +18,8 @@ type diskModel struct {
 	disks  map[string][]topology.Position
 	// lost are the writes that some disk has given up to copy the primary, although the primary lacks them.
 	lost []topology.Position
+	// marks are the empty entries that begin the epochs. They are on the disks, but are no writes.
+	marks []topology.Position
 }
 
 var modelNodes = []string{"a", "b", "c"}
@@ -70,7 +72,7 @@ func (m *diskModel) step(forgets bool) {
 		}
 	case p.Replica(node).State == topology.ReplicaLearner:
 		for _, write := range m.disks[node] {
-			if !slices.Contains(m.disks[p.Primary], write) {
+			if !slices.Contains(m.disks[p.Primary], write) && !slices.Contains(m.marks, write) {
 				m.lost = append(m.lost, write)
 			}
 		}
@@ -80,7 +82,8 @@ func (m *diskModel) step(forgets bool) {
 		m.write(p)
 	}
 	if next := m.topo.Partitions[0]; next.Epoch != p.Epoch && next.Primary != "" {
-		m.write(next) // the epoch mark
+		m.write(next)
+		m.marks = append(m.marks, m.last(next.Primary))
 	}
 }
 
@@ -111,5 +114,42 @@ func TestElection_NeverLosesAWriteSilently(t *testing.T) {
 	}
 	if withLoss < 10 {
 		t.Errorf("%d histories lose a write, want at least 10", withLoss)
+	}
+}
+
+// b has failed as the primary at 1:5, and c has refused writes in epoch 2. b then stands in, and c returns late.
+func TestElection_ComparesAStandInWithTheLastInSyncReplica(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		epoch, sequence uint64 // of c
+		wantLoss        bool
+	}{
+		"c has only begun its epoch":               {2, 6, false},
+		"b has an older disk":                      {2, 7, true},
+		"b has an older disk, and c lacks epoch 2": {1, 6, true},
+	} {
+		s := &script{t: t, topo: &topology.Topology{}}
+		report := func(node string, epoch, sequence uint64) {
+			s.run("register " + node + " inc=2 positions stores=replica")
+			last := topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
+			s.index++
+			s.topo, _ = Apply(s.topo, s.index, Entry{Commands: []Command{ReportPositions{
+				Node: node, Incarnation: 2,
+				Reports: map[int]PositionReport{0: {Epoch: s.topo.Partitions[0].Epoch, Last: last, Committed: last}},
+			}}})
+		}
+		for _, line := range []string{
+			"bootstrap", "register a b c positions stores=replica", "place 0 b a c", "ack 0 a copied", "ack 0 c copied",
+			"fail a", "fail b", "fail c",
+		} {
+			s.run(line)
+		}
+		report("a", 1, 2)
+		report("b", 1, 5)
+		s.run("promote 0")
+		report("c", test.epoch, test.sequence)
+		if p := s.topo.Partitions[0]; p.Primary != "b" || (p.Losses > 0) != test.wantLoss {
+			t.Errorf("%s: want b as the primary, and a loss: %v\n%s", name, test.wantLoss, formatTopology(s.topo))
+		}
 	}
 }

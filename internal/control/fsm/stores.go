@@ -69,7 +69,8 @@ func storeNodeRelyingOn(t *topology.Topology, n *topology.Node) *topology.Node {
 		return nil
 	}
 	needsStore := func(p *topology.Partition) bool { return p.Replica(n.ID) != nil && !t.CanHold(p, n) }
-	i := slices.IndexFunc(t.Nodes, func(other *topology.Node) bool { return other.ID != n.ID && other.DeclaresStore })
+	isOtherWithStore := func(other *topology.Node) bool { return other.ID != n.ID && other.DeclaresStore() }
+	i := slices.IndexFunc(t.Nodes, isOtherWithStore)
 	if i < 0 || !slices.ContainsFunc(t.Partitions, needsStore) {
 		return nil
 	}

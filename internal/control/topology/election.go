@@ -61,6 +61,9 @@ type Election struct {
 	Needed int
 	// HasInSync reports whether one of the running replicas is in-sync.
 	HasInSync bool
+	// StandIn is the ID of a running node whose replica is not in-sync, but has missed no acknowledged write, or "".
+	// With it, the election needs no in-sync replica.
+	StandIn string
 	// HasTrusted reports whether one of the running replicas should have every acknowledged write, because it is
 	// in-sync or [Replica.UpToDate], and no report shows that its disk is older.
 	HasTrusted bool
@@ -88,6 +91,9 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 			e.Running++
 		}
 		e.HasInSync = e.HasInSync || r.State == ReplicaInSync
+		if p.canStandIn(&r) {
+			e.StandIn = r.Node
+		}
 		shouldHaveAllWrites := r.State == ReplicaInSync || (r.UpToDate && r.MayBeComplete())
 		e.HasTrusted = e.HasTrusted || (shouldHaveAllWrites && !p.isOutdated(&r))
 	}
@@ -99,6 +105,14 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 		e.Needed = min(e.Needed, t.MinInSyncReplicas(p))
 	}
 	return e, true
+}
+
+// canStandIn reports whether r is [Replica.UpToDate], and its data agrees: it is undamaged, not outdated, and from the
+// last epoch or the one before. The failure of r itself may have begun the last epoch, but a larger gap could hide an
+// older disk. No replica stands in for those that an operator has given up, because they can never be compared with it.
+func (p *Partition) canStandIn(r *Replica) bool {
+	isRecent := r.Position.Known && r.Position.Epoch+1 >= p.Epoch
+	return r.UpToDate && r.Integrity == IntegritySound && r.MayBeComplete() && isRecent && !p.isOutdated(r) && !p.Lost
 }
 
 // isOutdated reports whether r lacks a write that another replica has reported, and that may have been acknowledged.
@@ -134,10 +148,21 @@ type Absentee struct {
 	// Resumed is the position at which the partition resumed. If the absentee has committed a later write, that write
 	// is lost.
 	Resumed Position
-	// Trusted is the ID of a node whose in-sync replica took part in the election, and should have had that write.
+	// Trusted is the ID of a node whose replica took part in the election, and should have had that write.
 	Trusted string
+	// StandIn reports whether that replica was an [Election.StandIn] instead of in-sync.
+	StandIn bool `json:",omitempty"`
 	// Acknowledged is a position that the absentee must have reached because it was in-sync, or unknown.
 	Acknowledged Position `json:",omitzero"`
+}
+
+// IsAhead reports whether the absentee's log, up to the position last, may have a write that the winner lacked.
+//
+// Each epoch begins with an empty entry, which even a primary that refuses writes commits. Suppose that a stand-in has
+// failed as the primary at 7:100. Its successor is then at 8:101, without having a further write.
+func (a *Absentee) IsAhead(last Position) bool {
+	onlyBeginsEpoch := a.StandIn && last.Epoch == a.Resumed.Epoch+1 && last.Sequence <= a.Resumed.Sequence+1
+	return last.Compare(a.Resumed) > 0 && !onlyBeginsEpoch
 }
 
 // Absentee returns the node's element of p.Absentees, or nil if there is none.

@@ -61,9 +61,8 @@ type Node struct {
 	Workloads []Workload `json:",omitempty"`
 	// StorageOption is the node's Options.Storage.
 	StorageOption Storage `json:",omitempty"`
-	// DeclaresStore reports whether the program has a table, a store, OnTransition, OnPartitionChange or OnPosition.
-	// A program without them may still have data, which only [Node.Storage] tells. See [Topology.CanHold].
-	DeclaresStore bool `json:",omitempty"`
+	// HasOwnStore reports whether the program has RegisterStore, OnTransition, OnPartitionChange or OnPosition.
+	HasOwnStore bool `json:",omitempty"`
 	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].
 	ReportsPositions bool `json:",omitempty"`
 	// RideThrough is how long the process's jobs, locks and routed requests continue without a lease, or 0 if they
@@ -144,6 +143,10 @@ type Incarnation struct {
 
 // Process returns the identity of the node's registered process.
 func (n *Node) Process() Incarnation { return Incarnation{UUID: n.UUID, Number: n.Incarnation} }
+
+// DeclaresStore reports whether the program has tables or a store of its own. A program without them may still have
+// data, which only [Node.Storage] tells. See [Topology.CanHold].
+func (n *Node) DeclaresStore() bool { return n.HasOwnStore || slices.Contains(n.Stores, TableStore) }
 
 // Eligible reports whether the node can be assigned new replicas: it is active, neither cordoned nor draining, and
 // its disk is not full.

@@ -21,7 +21,7 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 	}
 	e, comparesPositions := t.Election(p)
 	switch {
-	case !e.HasInSync && !p.Lost:
+	case !e.HasInSync && e.StandIn == "" && !p.Lost:
 		status.AwaitedNodes = append(status.AwaitedNodes, inSyncDown...)
 	case !comparesPositions:
 		status.AwaitedNodes = append(status.AwaitedNodes, down...)
@@ -32,7 +32,7 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 	}
 	hasDisk := func(id string) bool { return t.Node(id).Storage() == StorageDurable }
 	status.NoStoreDeclared = slices.ContainsFunc(status.AwaitedNodes, hasDisk) &&
-		!slices.ContainsFunc(t.Nodes, func(n *Node) bool { return n.DeclaresStore })
+		!slices.ContainsFunc(t.Nodes, (*Node).DeclaresStore)
 	for _, id := range status.AwaitedNodes {
 		if n := t.Node(id); n.State != NodeActive {
 			status.Since = max(status.Since, n.Since)

@@ -69,7 +69,7 @@ type Replica struct {
 	// position then proves nothing in an election, because it stores new writes while it lacks older ones. It is set
 	// only for programs with OnPosition.
 	Partial bool `json:",omitempty"`
-	// UpToDate reports whether the replica should still have every acknowledged write to tables: since it left the
+	// UpToDate reports whether the replica should still have every acknowledged write: since it left the
 	// in-sync set, the partition has had too few in-sync replicas to accept one. KIP-966 calls it an eligible leader.
 	UpToDate bool `json:",omitempty"`
 

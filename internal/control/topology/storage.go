@@ -8,7 +8,7 @@ func (n *Node) Storage() Storage { return n.StorageOption }
 // LacksStore reports whether the node would complete a copy without copying anything: it has StorageNone, or it serves
 // routes or jobs without a store. A program that has declared nothing yet may register its hooks after Start.
 func (n *Node) LacksStore() bool {
-	return n.Storage() == StorageNone || (!n.DeclaresStore && len(n.Workloads) > 0)
+	return n.Storage() == StorageNone || (!n.DeclaresStore() && len(n.Workloads) > 0)
 }
 
 // IsStateless reports whether p has nothing to lose: it has an in-sync replica, and all its replicas are on nodes with
@@ -40,12 +40,12 @@ func (t *Topology) CanHold(p *Partition, n *Node) bool {
 		switch holder := t.Node(r.Node); {
 		case holder.LacksStore():
 			return true
-		case holder.DeclaresStore:
+		case holder.DeclaresStore():
 			hasStore = true
 			storeStays = storeStays || !holder.DrainRequested()
 		}
 	}
-	canTakeStore := func(other *Node) bool { return other.DeclaresStore && other.InService() }
+	canTakeStore := func(other *Node) bool { return other.DeclaresStore() && other.InService() }
 	return !hasStore || (!storeStays && !slices.ContainsFunc(t.Nodes, canTakeStore))
 }
 
