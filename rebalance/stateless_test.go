@@ -202,3 +202,23 @@ func TestStateless_RestartCannotKeepTheReplicasOfAStore(t *testing.T) {
 		}
 	}
 }
+
+func TestStateless_OnlyAStoreTakesOverFromAStore(t *testing.T) {
+	t.Parallel()
+	store, none := topology.Node{HasOwnStore: true}, topology.Node{StorageOption: topology.StorageNone}
+	onlyRoutes := topology.Node{Workloads: []topology.Workload{rooms}}
+	for name, test := range map[string]struct {
+		stopping, successor topology.Node
+		want                bool
+	}{
+		"the same program":           {store, store, true},
+		"a canary has StorageNone":   {store, none, false},
+		"a canary lacks the store":   {store, onlyRoutes, false},
+		"a rollout adds StorageNone": {onlyRoutes, none, true},
+	} {
+		test.successor.State = topology.NodeActive
+		if got := fsm.CanTakeOverFrom(&test.successor, &test.stopping); got != test.want {
+			t.Errorf("%s: got %t, want %t", name, got, test.want)
+		}
+	}
+}

@@ -46,10 +46,10 @@ func HandoverSource(t *topology.Topology, p *topology.Partition) (source *topolo
 	return source
 }
 
-// CanTakeOverFrom reports whether n can be given a replica of a stopping node. A node that stores nothing
-// cannot take over from one that has data, because its copy would succeed without copying anything.
+// CanTakeOverFrom reports whether n can be given a replica of a stopping node. A node without a store
+// cannot take over from a node with one, because its copy would succeed without copying anything.
 func CanTakeOverFrom(n, stopping *topology.Node) bool {
-	keepsData := n.Storage() != topology.StorageNone || stopping.Storage() == topology.StorageNone
+	keepsData := !n.LacksStore() || !stopping.DeclaresStore()
 	return n != stopping && AcceptsReplicas(n) && keepsData
 }
 
