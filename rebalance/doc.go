@@ -35,7 +35,7 @@
 //	healing       restore the replica count, least replicated partition first; throttled
 //	drain         move replicas off draining nodes; throttled
 //	balance       even out replicas; throttled, and delayed to batch joins
-//	work          move primaries to replicas that declare more of the work, or on which no job keeps failing
+//	work          move primaries to replicas that declare their singleton, or on which no job keeps failing
 //	pins          return primary roles to the nodes on which an operator has pinned them
 //	singletons    even out the singletons, by moving the primary roles of their home partitions
 //	primaries     even out the load of the primaries, or their counts in an idle cluster; copies no data

@@ -230,11 +230,6 @@ func TestUndeclaredMachine_ShowsInHealthAndPreventsASplit(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, onDisk, 3)
 		c.redeploy(false, 2)
-		// The primary roles avoid the node, so only a manual move gives it one.
-		c.awaitProblems("", 0)
-		if err := c.Node(0).Admin().MovePartition(t.Context(), topology.PartitionID(0), "", nodeID(2)); err != nil {
-			t.Fatal(err)
-		}
 		if p := c.awaitProblems(topology.ServiceMachineUndeclared, 1)[0]; p.Node != nodeID(2) || p.Partitions != 1 {
 			t.Errorf("got %#v", p)
 		}

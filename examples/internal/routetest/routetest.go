@@ -42,7 +42,7 @@ func Compare(t *testing.T, router Router) {
 	c := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
 		routed := router(ck.Route("rooms", func(*http.Request) string { return key }, newService()))
 		return tracing(gzhttp.GzipHandler(prepare(routed)))
-	}, func(_ int, o *clusterkit.Options) { o.TracerProvider = provider })
+	}, func(_ int, o *clusterkit.Options) { o.TracerProvider, o.Storage = provider, clusterkit.StorageNone })
 	partition, err := c.Node(0).GetPartition(key)
 	if err != nil {
 		t.Fatal(err)
