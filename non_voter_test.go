@@ -59,11 +59,14 @@ func TestNonVoter_ClusterSurvivesTheLossOfAllSpotNodes(t *testing.T) {
 		wantHealth(t, c.Node(0), clusterkit.Healthy, "")
 		for _, i := range []int{3, 2, 1} {
 			wantNoError(t, c.Stop(i))
-			if got, want := c.voters(0), []string{"node-1", "node-2", "node-3"}; !slices.Equal(got, want) {
+			// The node has no storage, so it gives up its vote. No spot node may take it.
+			want := slices.Delete([]string{"node-1", "node-2", "node-3"}, i-1, i)
+			if got := c.voters(0); !slices.Equal(got, want) {
 				t.Fatalf("after the stop of node %d, the voters are %q, want %q", i, got, want)
 			}
 			c.Restart(i)
 			c.WaitHealthy()
+			c.awaitVoters(1, 2, 3)
 		}
 		c.Kill(0, 4, 5, 6)
 		c.WaitHealthy()
