@@ -45,14 +45,15 @@ type oracle struct {
 	remembered map[rememberedKey]*attempt
 	// uncommittedReads are checked at the end.
 	uncommittedReads []*exchange
-	// lossy means that some partition has lost committed entries, with the operator's consent.
+	// lossy means that some partition has lost committed entries, with the operator's consent or to a stand-in.
 	lossy          bool
 	clocksAdvanced bool
 	// diskWasFull is true from the first full disk of the history.
 	diskWasFull bool
 }
 
-// history is the committed log of one partition. It branches only where the operator accepts a loss.
+// history is the committed log of one partition. It branches only where the operator accepts a loss, or
+// where a stand-in is elected.
 type history struct {
 	entries map[replog.Position]*entry
 	head    *entry
@@ -62,7 +63,7 @@ type history struct {
 	acknowledged, revealed replog.Position
 	// earlyRevision is the last revision that was acknowledged by the primary alone, in earlyEpoch.
 	earlyRevision, earlyEpoch uint64
-	// lossEpoch is the last epoch that has started with a loss.
+	// lossEpoch is the last epoch that has started with a loss or a stand-in.
 	lossEpoch uint64
 	// service is an upper bound of the time in which the partition has accepted writes.
 	service, servedAt time.Duration
@@ -138,6 +139,8 @@ func (s *simulation) observeTopology(previous *topology.Topology) {
 			s.checkLossHasACause(previous.Partitions[i], p)
 			s.lossy = true
 			s.histories[i].lossEpoch = p.Epoch
+		} else if i < len(previous.Partitions) && isElectedWithStandIn(s.topology, previous.Partitions[i], p) {
+			s.observeStandIn(p)
 		}
 		s.checkInSyncDisks(i)
 	}
@@ -146,6 +149,25 @@ func (s *simulation) observeTopology(previous *topology.Topology) {
 			s.failf("an election blames the disk of %s, which has lost nothing", n.ID)
 		}
 	}
+}
+
+// isElectedWithStandIn reports whether a partition has resumed while none of its in-sync replicas runs.
+func isElectedWithStandIn(t *topology.Topology, before, after *topology.Partition) bool {
+	return before.Epoch > 0 && before.Primary == "" && after.Primary != "" && t.ActiveInSync(before) == 0
+}
+
+// observeStandIn verifies that the new primary of p has every acknowledged write. It may lack the mark of a primary
+// that refused writes, and the writes in flight that this mark has committed.
+func (s *simulation) observeStandIn(p *topology.Partition) {
+	h := s.histories[p.Index]
+	disk := uint(1) << s.machine(p.Primary).index
+	for e := h.head; e.Index > 0 && e.Epoch >= h.lossEpoch && h.disks[e.Position]&disk == 0; e = e.parent {
+		if e.Position == h.acknowledged {
+			s.failf("p%d has acknowledged %v, which its new primary %s lacks", p.Index, e.Position, p.Primary)
+		}
+		s.lossy = s.lossy || len(e.data) > 0
+	}
+	h.lossEpoch = p.Epoch
 }
 
 // checkLossHasACause verifies that a report from a returning replica records no loss while all disks are honest.
