@@ -77,10 +77,10 @@ func twoMachines(w *world) {
 	data := w.cluster.Running()
 	voter := w.newNodes(1)[0]
 	w.setReplicationFactor(2)
-	w.operate("pause", func() error { return w.admin().PauseRebalancing(w.within(operationLimit), 0, "") })
+	resume := w.pauseRebalancing()
 	w.start(voter)
 	w.operate("cordon", func() error { return w.admin().Cordon(w.within(operationLimit), nodeID(voter)) })
-	w.operate("resume", func() error { return w.admin().ResumeRebalancing(w.within(operationLimit)) })
+	resume()
 	w.settle()
 	w.pass(15 * time.Second) // The new node gets its vote.
 	w.expect(w.replicaCount(voter) == 0 && slices.Contains(w.voters(), nodeID(voter)), "the third node only votes")

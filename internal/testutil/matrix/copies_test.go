@@ -56,6 +56,7 @@ func (w *world) trimLogs() {
 			w.must("fill the logs", w.inEachPartition(e, func(key string) error {
 				return a.fillLog(w.within(callLimit), key)
 			}))
+			w.pass(time.Second) // A machine trims its log only when all replicas have saved their states.
 		}
 	}
 }

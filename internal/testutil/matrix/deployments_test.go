@@ -122,8 +122,10 @@ func stopCopies(w *world) {
 			w.machines(i).saveTime.Store(int64(time.Second))
 		}
 	}
+	resume := w.pauseRebalancing() // Otherwise the planner would also copy for the sake of the new nodes.
 	w.add(w.size)
 	w.stop(blue...)
+	resume()
 	w.retire(blue)
 }
 

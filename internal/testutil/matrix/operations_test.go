@@ -102,6 +102,14 @@ func (w *world) acceptLoss(offline topology.OfflineGroup) {
 	}
 }
 
+func (w *world) pauseRebalancing() (resume func()) {
+	w.t.Helper()
+	w.operate("pause", func() error { return w.admin().PauseRebalancing(w.within(operationLimit), 0, "") })
+	return func() {
+		w.operate("resume", func() error { return w.admin().ResumeRebalancing(w.within(operationLimit)) })
+	}
+}
+
 func (w *world) setReplicationFactor(factor int) {
 	w.t.Helper()
 	w.operate(fmt.Sprint("settings --replication-factor ", factor), func() error {
@@ -210,7 +218,7 @@ func promoteStaleReplica(w *world) {
 	w.setReplicationFactor(2)
 	replicas := w.replicasOfAPartition()
 	lost, stale := replicas[0], replicas[1]
-	w.operate("pause", func() error { return w.admin().PauseRebalancing(w.within(operationLimit), 0, "") })
+	resume := w.pauseRebalancing()
 	endOutage := w.outage("both replicas of a partition crash")
 	w.kill(stale)
 	w.expectService()
@@ -223,7 +231,7 @@ func promoteStaleReplica(w *world) {
 	w.promote(stale)
 	w.expect(w.primaryCounts()[""] < offline, "the promotion has brought a partition back")
 	w.removeByForce(lost)
-	w.operate("resume", func() error { return w.admin().ResumeRebalancing(w.within(operationLimit)) })
+	resume()
 	endOutage()
 	w.start(lost)
 	w.setReplicationFactor(defaultReplicationFactor)
