@@ -93,3 +93,34 @@ func TestGet_SurvivesTheLossOfTheNodeThatLoadsForTheOwner(t *testing.T) {
 		}
 	})
 }
+
+func TestGet_AbandonedLoadForTheOwnerFreesItsSlot(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var stalledKey atomic.Value
+		c := replicatest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) *Cache[int] {
+			options := Options{MaxBytes: 1 << 20, MaxLoads: 1}
+			if node.GetMyNodeID() == "node-0" {
+				New(node, "users", options, func(context.Context, string) (string, error) { return "", nil })
+				return nil
+			}
+			return New(node, "users", options, func(ctx context.Context, key string) (int, error) {
+				if key == stalledKey.Load() {
+					<-ctx.Done()
+				}
+				return 1, ctx.Err()
+			})
+		})
+		get := func(key string) error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := c.App(1).Get(ctx, key)
+			return err
+		}
+		key := keyOwnedBy(t, c.Node(0))
+		stalledKey.Store(key)
+		if get(key) == nil {
+			t.Fatal("the stalled load has succeeded")
+		}
+		must(t, get(keyOwnedBy(t, c.Node(1))))
+	})
+}

@@ -154,6 +154,11 @@ func (x *load) leave() {
 	x.loader.mu.Lock()
 	defer x.loader.mu.Unlock()
 	x.loader.slots.leave(&x.claim)
+	// A delegated load also has a slot on the other node, and this node cannot see whether loads wait for that one.
+	if x.delegate != nil && x.claim.waiters == 0 {
+		x.loader.slots.withdraw(&x.claim)
+		x.cancel()
+	}
 }
 
 // yieldSlot yields the slot of the loader to which ctx belongs, in whichever cache. It returns nil if there is no such
