@@ -138,6 +138,7 @@ func TestElection_RecordsTheLossOfASingleWrite(t *testing.T) {
 					c.must(c.Node(0).Admin().PauseRebalancing(c.t.Context(), time.Hour, ""))
 					c.must(c.Node(0).Admin().MovePartition(c.t.Context(), p.ID, p.Primary, "node-1"))
 					c.WaitHealthy()
+					c.must(c.Node(0).Admin().UnpinPartition(c.t.Context(), p.ID))
 				}
 				restore := c.backUp(0, 3-late)
 				c.must(c.App(0).Set(c.t.Context(), "key", 2))
