@@ -72,7 +72,7 @@ func TestStop_CopiesOnlyPartitionsThatWouldStopToo(t *testing.T) {
 			sim.advance(time.Minute)
 			for i := 3; i < 6; i++ {
 				sim.join(i)
-				sim.editNode(i, func(n *topology.Node) { n.Newcomer = false }) // Only the stop may cause copies.
+				sim.topo.Node(nodeID(i)).Newcomer = false // Only the stop may cause copies.
 			}
 			sim.setStorage(test.storage, 0, 1, 2)
 			sim.setStorage(cmp.Or(test.newStorage, test.storage), 3, 4, 5)

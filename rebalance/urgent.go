@@ -17,7 +17,8 @@ const (
 	// urgentForNewcomer means that a new node is not ready without the copy. See topology.Topology.LacksSpareCopy.
 	urgentForNewcomer
 	// urgentForWrites means an outage: the partition has a primary, but too few in-sync replicas to accept writes to
-	// tables. It heals even in the pause after a mass failure. Only an operator's pause or a negative HealAfter stop that.
+	// tables. It heals even in the pause after a mass failure.
+	// Only an operator's pause or a negative HealAfter stops that.
 	urgentForWrites
 )
 
@@ -25,15 +26,11 @@ const (
 // get their replicas, so such a cluster still batches its joins.
 func findUrgent(in *Input) map[int]urgency {
 	t := in.Topology
-	isNewcomer := func(n *topology.Node) bool { return n.Newcomer && n.Stays() }
 	hasNewcomer, hasOutage := slices.ContainsFunc(t.Nodes, isNewcomer), t.BelowMinInSync() > 0
 	if in.Settings.HealAfter < 0 || (!hasNewcomer && !hasOutage) {
 		return nil
 	}
-	founded := slices.MinFunc(t.Nodes, bySince).Since
-	forming := slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
-		return isNewcomer(n) && n.Since-founded < formationPeriod.Milliseconds()
-	})
+	forming := hasFoundingNewcomer(t)
 	urgent := make(map[int]urgency)
 	for _, p := range t.Partitions {
 		switch {
@@ -46,6 +43,8 @@ func findUrgent(in *Input) map[int]urgency {
 	}
 	return urgent
 }
+
+func isNewcomer(n *topology.Node) bool { return n.Newcomer && n.Stays() }
 
 // isGoingAway reports whether an urgent partition cannot count on r, because its node is down or stopping, or because
 // a full disk keeps it from catching up.

@@ -135,7 +135,8 @@ func TestExpiry_NeverLowersTheMinimum(t *testing.T) {
 		sim.advance(2 * markedNodeRetention)
 	}
 	sim.converge()
-	if nodes, minimum := len(sim.topo.Nodes), sim.topo.EffectiveSettings().MinInSyncReplicas; nodes != 3 || minimum != 2 {
+	nodes, minimum := len(sim.topo.Nodes), sim.topo.EffectiveSettings().MinInSyncReplicas
+	if nodes != 3 || minimum != 2 {
 		t.Fatalf("got %d records and a minimum of %d, want 3 and 2", nodes, minimum)
 	}
 	sim.apply(fsm.RemoveNode{Node: sim.topo.Nodes[2].ID})

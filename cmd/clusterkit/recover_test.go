@@ -47,6 +47,7 @@ func TestPrintMinInSync_ExplainsHowToLowerIt(t *testing.T) {
 	t.Parallel()
 	node := &topology.Node{Stores: []string{topology.TableStore}}
 	topo := &topology.Topology{Config: topology.Config{ReplicationFactor: 3}, Nodes: []*topology.Node{node, node, node}}
+	topo.Partitions = []*topology.Partition{{ReachedThreeReplicas: true}}
 	var out strings.Builder
 	printMinInSync(&out, topo)
 	wantContains(t, "the advice", out.String(), "fewer than 2 in-sync", "settings --min-in-sync-replicas=1")

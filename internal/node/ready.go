@@ -198,7 +198,8 @@ func describeCopies(t *topology.Topology, partitions []*topology.Partition) stri
 			switch {
 			case !t.Active(r.Node):
 			case r.CopyFailed():
-				return fmt.Sprintf("the copy of %s to %s has failed, and will be retried; see that node's log", p.ID, r.Node)
+				return fmt.Sprintf("the copy of %s to %s has failed, and will be retried; see that node's log",
+					p.ID, r.Node)
 			case r.State == topology.ReplicaLearner && running == "":
 				running = p.ID + " is still copying to " + r.Node
 			}
