@@ -25,7 +25,7 @@ import (
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 7 // Only unreleased builds wrote formats 1 to 6.
+	identityFormat = 8 // Only unreleased builds wrote formats 1 to 7.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"
