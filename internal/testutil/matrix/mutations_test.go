@@ -81,7 +81,7 @@ var mutations = []mutation{
 			"internal/control/topology/election.go",
 			"(shouldHaveAllWrites && !p.isOutdated(&r))", "shouldHaveAllWrites",
 		}},
-		cell: "durable-hooks/older-than-learner/3-nodes", symptom: lostWrites,
+		cell: "durable-hooks/older-than-learner/3-nodes", symptom: "not true that a partition waits",
 	},
 	{
 		defect: "nothing names a disk that has lost acknowledged entries",
@@ -101,9 +101,9 @@ var mutations = []mutation{
 		cell:   "tables/all-stop-in-turn/5-nodes", symptom: "the shutdown was cut short",
 	},
 	{
-		defect: "a program without data waits for its disks",
+		defect: "a program without data reports a lost disk as a loss of data",
 		edits:  []edit{{"internal/control/topology/storage.go", "return p.InSync() > 0 &&", "return false &&"}},
-		cell:   "routes/accept-loss/3-nodes", symptom: "until all partitions accept calls",
+		cell:   "routes/accept-loss/3-nodes", symptom: "has recorded 1 losses",
 	},
 	{
 		defect: "a move holds back the requests that its handlers wait for",
