@@ -129,7 +129,7 @@ var mutations = []mutation{
 	{
 		defect: "a lock passes on while its holder rides through",
 		edits:  []edit{{"replica/lock/internal/queue/queue.go", "t.ID == previousHolder &&", "false &&"}},
-		cell:   "locks/hang-two-of-five/5-nodes", symptom: "there are two holders",
+		cell:   "locks/hang-leader/3-nodes", symptom: "there are two holders",
 	},
 	{
 		defect: "a partition that refuses writes waits for HealAfter",
