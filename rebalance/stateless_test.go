@@ -89,7 +89,7 @@ func TestStateless_OtherProgramsWaitForTheirDisks(t *testing.T) {
 	for name, change := range map[string]func(*topology.Node){
 		"a store": withStorage(topology.StorageDurable),
 		"only a singleton": func(n *topology.Node) {
-			n.StorageOption, n.Workloads = topology.StorageDurable, []topology.Workload{billing}
+			n.Storage, n.Workloads = topology.StorageDurable, []topology.Workload{billing}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -131,7 +131,7 @@ func TestStateless_PartitionResumesFromTheDiskOfACanary(t *testing.T) {
 func TestStateless_FormationCopiesNothing(t *testing.T) {
 	t.Parallel()
 	sim := newSimCluster(t, 256, 3, 0)
-	sim.customize = func(_ int, n *topology.Node) { n.StorageOption = topology.StorageNone }
+	sim.customize = func(_ int, n *topology.Node) { n.Storage = topology.StorageNone }
 	sim.join(0)
 	sim.converge()
 	for i := range 29 {
@@ -167,7 +167,7 @@ func TestStateless_MoveSkipsOnlyTheCopy(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			sim := newSimCluster(t, 1, 2, 0)
-			sim.customize = func(i int, n *topology.Node) { n.StorageOption, n.Workloads = tc.storage[i], tc.workloads }
+			sim.customize = func(i int, n *topology.Node) { n.Storage, n.Workloads = tc.storage[i], tc.workloads }
 			for i := range tc.storage {
 				sim.join(i)
 			}
@@ -205,7 +205,7 @@ func TestStateless_RestartCannotKeepTheReplicasOfAStore(t *testing.T) {
 
 func TestStateless_OnlyAStoreTakesOverFromAStore(t *testing.T) {
 	t.Parallel()
-	store, none := topology.Node{HasOwnStore: true}, topology.Node{StorageOption: topology.StorageNone}
+	store, none := topology.Node{HasOwnStore: true}, topology.Node{Storage: topology.StorageNone}
 	onlyRoutes := topology.Node{Workloads: []topology.Workload{rooms}}
 	for name, test := range map[string]struct {
 		stopping, successor topology.Node

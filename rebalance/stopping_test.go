@@ -19,7 +19,7 @@ func (sim *simCluster) setStorage(storage topology.Storage, nodes ...int) {
 
 // withStorage returns a change that gives a record a kind of storage, and a store unless that is StorageNone.
 func withStorage(storage topology.Storage) func(*topology.Node) {
-	return func(n *topology.Node) { n.StorageOption, n.HasOwnStore = storage, storage != topology.StorageNone }
+	return func(n *topology.Node) { n.Storage, n.HasOwnStore = storage, storage != topology.StorageNone }
 }
 
 func (sim *simCluster) announceStop(nodes ...int) {

@@ -22,7 +22,7 @@ func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]fsm.M
 		n := t.Node(r.Node)
 		delay := healDelay(in, n)
 		switch {
-		case n.Storage() == topology.StorageNone, hasExited(n, members[n.UUID]):
+		case n.Storage == topology.StorageNone, hasExited(n, members[n.UUID]):
 			delay = promotionDelay
 		case delay < 0, r.State == topology.ReplicaInSync && !t.Config.AllowUncleanPromotion:
 			return false
@@ -50,7 +50,7 @@ func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string 
 	disks, inSyncIsStateless := 0, p.InSync() > 0
 	for _, r := range p.Replicas {
 		n := t.Node(r.Node)
-		storage := n.Storage()
+		storage := n.Storage
 		if r.State == topology.ReplicaInSync {
 			if n.State == topology.NodeActive || storage == topology.StorageDurable ||
 				!in.hasHeldFor(downFact(n), promotionDelay, out) {

@@ -54,7 +54,7 @@ func TestVolatile_LostPartitionStartsEmpty(t *testing.T) {
 // newVolatileCluster returns two nodes. The only replica of partition 0 has 900 bytes, and is on the volatile node 1.
 func newVolatileCluster(t *testing.T) *simCluster {
 	sim := newSimCluster(t, 2, 1, 2)
-	sim.editNode(1, func(n *topology.Node) { n.StorageOption = topology.StorageVolatile })
+	sim.editNode(1, func(n *topology.Node) { n.Storage = topology.StorageVolatile })
 	sim.apply(fsm.Place{Partition: 0, Replicas: []string{nodeID(1)}})
 	sim.setSize(0, 900)
 	return sim

@@ -91,7 +91,7 @@ func (m *placementModel) constrainByWork(t *topology.Topology) {
 		return
 	}
 	// One node with data ends rule 3 for all partitions. Otherwise each move could change whether the rule applies.
-	hasData := func(n *topology.Node) bool { return n.Storage() != topology.StorageNone && !n.ForwardOnly }
+	hasData := func(n *topology.Node) bool { return n.Storage != topology.StorageNone && !n.ForwardOnly }
 	c := workConstraints{model: m, attracts: !slices.ContainsFunc(t.Nodes, hasData)}
 	for _, n := range m.nodes {
 		c.general = append(c.general, m.suitability.GeneralShortfall(n))

@@ -25,7 +25,7 @@ func (sim *simCluster) declare(i int, workloads ...topology.Workload) {
 		}
 	}
 	if !n.DeclaresStore() {
-		n.StorageOption = topology.StorageNone
+		n.Storage = topology.StorageNone
 	}
 	sim.apply(fsm.RegisterNode{Node: n})
 }

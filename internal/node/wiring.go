@@ -196,7 +196,7 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		EnabledStores: n.Stores.onDisk,
 		RideThrough:   n.config.RideThrough,
 		Tables:        fsm.DeclaredNames(n.Stores.declarations),
-		StorageOption: n.config.Storage,
+		Storage:       n.config.Storage,
 
 		Release:           version.Release,
 		MinClusterVersion: version.Cluster().Min,

@@ -34,7 +34,7 @@ func (c AbandonReplicas) apply(d *draft) Outcome {
 // are on such nodes, none of them is durable, and p is not stateless.
 func HasOnlyDownVolatileReplicas(t *topology.Topology, p *topology.Partition) bool {
 	return len(p.Replicas) > 0 && !t.IsStateless(p) && !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		return t.Active(r.Node) || t.Node(r.Node).Storage() == topology.StorageDurable
+		return t.Active(r.Node) || t.Node(r.Node).Storage == topology.StorageDurable
 	})
 }
 

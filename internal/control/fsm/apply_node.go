@@ -47,8 +47,8 @@ func (c RegisterNode) register(d *draft) Outcome {
 	sameDataDir := old != nil && old.UUID == n.UUID
 	// A volatile process leaves no data behind, and ignores the data of an earlier process.
 	lostData := sameDataDir && n.Incarnation > old.Incarnation &&
-		(old.Storage() == topology.StorageVolatile || n.Storage() == topology.StorageVolatile)
-	n.Newcomer = (!sameDataDir || lostData || old.Newcomer) && !n.ForwardOnly && n.Storage() != topology.StorageNone
+		(old.Storage == topology.StorageVolatile || n.Storage == topology.StorageVolatile)
+	n.Newcomer = (!sameDataDir || lostData || old.Newcomer) && !n.ForwardOnly && n.Storage != topology.StorageNone
 	if sameDataDir {
 		inheritOverrides(n, old)
 		n.DamageFound = old.DamageFound
@@ -87,7 +87,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 		d.next.BootstrapNode = topology.NodeAddress{ID: n.ID, RaftAddr: n.RaftAddr}
 	}
 	d.addStoresToAllNodes(c.Node.EnabledStores)
-	if n.ReportsPositions && n.Storage() == topology.StorageDurable && !lostData {
+	if n.ReportsPositions && n.Storage == topology.StorageDurable && !lostData {
 		d.forgetAbsentee(n.ID, n.UUID)
 	} else {
 		d.forgetAbsentee(n.ID, "")
@@ -184,7 +184,7 @@ func (d *draft) reactivateReplicas(nodeID string, lostData bool) {
 		d.advanceReplica(r, event)
 		if p.Primary == "" {
 			// After a loss of data, the planner promotes only volatile nodes.
-			becameDurable := lostData && d.next.Node(nodeID).Storage() == topology.StorageDurable
+			becameDurable := lostData && d.next.Node(nodeID).Storage == topology.StorageDurable
 			d.tryBringOnline(p, onlineOptions{lossAccepted: becameDurable && hadLastCopy})
 			d.cancelMoveIfInvalid(p)
 		}
@@ -329,7 +329,7 @@ func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
 func SameRecord(n, other *topology.Node) bool {
 	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
 		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&
-		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Storage() == other.Storage() &&
+		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Storage == other.Storage &&
 		n.ForwardOnly == other.ForwardOnly && n.NonVoter == other.NonVoter &&
 		n.Release == other.Release && clusterVersions(n) == clusterVersions(other) &&
 		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores) &&

@@ -97,7 +97,7 @@ func TestDamage_LastsAsLongAsTheData(t *testing.T) {
 		t.Errorf("got %d found and %d repaired, want 1 and 0", n.DamageFound, n.DamageRepaired)
 	}
 	c.apply(RegisterNode{Node: topology.Node{
-		ID: "n1", UUID: "n1", Incarnation: 3, StorageOption: topology.StorageVolatile,
+		ID: "n1", UUID: "n1", Incarnation: 3, Storage: topology.StorageVolatile,
 	}})
 	c.wantReplicas("n0* n1(learner) n2")
 }
@@ -220,7 +220,7 @@ func checkDamageStep(before, after *topology.Topology, command Command) error {
 		for _, r := range prev.Replicas {
 			oldNode, newNode := before.Node(r.Node), after.Node(r.Node)
 			if newNode == nil || newNode.UUID != oldNode.UUID ||
-				oldNode.Storage() == topology.StorageVolatile || newNode.Storage() == topology.StorageVolatile {
+				oldNode.Storage == topology.StorageVolatile || newNode.Storage == topology.StorageVolatile {
 				continue // The data may be gone.
 			}
 			now := next.Replica(r.Node)

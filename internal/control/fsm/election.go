@@ -257,7 +257,7 @@ func (d *draft) recordAbsentees(p *topology.Partition, result topology.Absentee,
 	}
 	for _, r := range p.Replicas {
 		n := d.next.Node(r.Node)
-		if r.Position.Known || !r.MayBeComplete() || !n.ReportsPositions || n.Storage() != topology.StorageDurable ||
+		if r.Position.Known || !r.MayBeComplete() || !n.ReportsPositions || n.Storage != topology.StorageDurable ||
 			p.Absentee(n.ID) != nil {
 			continue
 		}

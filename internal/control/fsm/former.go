@@ -22,7 +22,7 @@ import (
 // removeReplica removes the node's replica from p, which must be mutable and have that replica.
 func (d *draft) removeReplica(p *topology.Partition, nodeID string) {
 	n, r := d.next.Node(nodeID), p.Replica(nodeID)
-	if n.State == topology.NodeDown && n.Storage() == topology.StorageDurable {
+	if n.State == topology.NodeDown && n.Storage == topology.StorageDurable {
 		replicas := d.next.FormerReplicas(n.UUID)
 		i := sort.Search(len(replicas), func(i int) bool { return replicas[i].Partition > p.Index })
 		d.setFormerReplicas(n.UUID, slices.Insert(slices.Clone(replicas), i, r.Former(p.Index)))
@@ -52,7 +52,7 @@ func (d *draft) reassignFormerReplicas(n *topology.Node) {
 		return
 	}
 	d.setFormerReplicas(n.UUID, nil)
-	if n.Storage() != topology.StorageDurable {
+	if n.Storage != topology.StorageDurable {
 		return // The process ignores the data of an earlier one.
 	}
 	for _, former := range replicas {

@@ -325,9 +325,9 @@ func (h *history) randomRegistration(id string) Command {
 	if old := h.topo.Node(id); old != nil {
 		n = *old
 		n.Incarnation = uint64(max(1, int(n.Incarnation)+h.pick(3)-1))
-		n.StorageOption = topology.StorageDurable
+		n.Storage = topology.StorageDurable
 		if h.pick(6) == 0 {
-			n.StorageOption = topology.StorageVolatile
+			n.Storage = topology.StorageVolatile
 		}
 		n.ForwardOnly = n.Incarnation%5 == 3
 		n.Stores = [][]string{nil, {"log"}}[min(1, h.pick(4))] // no store one time in 4
@@ -614,7 +614,7 @@ func checkInSyncReplicaSurvives(before, after *topology.Topology, prev, next *to
 			continue
 		}
 		oldNode, newNode := before.Node(r.Node), after.Node(r.Node)
-		volatile := oldNode.Storage() == topology.StorageVolatile || newNode.Storage() == topology.StorageVolatile
+		volatile := oldNode.Storage == topology.StorageVolatile || newNode.Storage == topology.StorageVolatile
 		if oldNode.UUID != newNode.UUID || (volatile && newNode.Incarnation > oldNode.Incarnation) {
 			return nil
 		}

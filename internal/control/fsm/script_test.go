@@ -131,7 +131,7 @@ func (s *script) parse(line string) []Command {
 			n.Stores = strings.Fields(strings.ReplaceAll(opts["stores"], ",", " "))
 			n.EnabledStores = strings.Fields(strings.ReplaceAll(opts["enabled"], ",", " "))
 			if slices.Contains(words, "volatile") {
-				n.StorageOption = topology.StorageVolatile
+				n.Storage = topology.StorageVolatile
 			}
 			n.ReportsPositions = slices.Contains(words, "positions")
 			n.ForwardOnly = slices.Contains(words, "forwards")

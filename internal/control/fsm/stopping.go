@@ -22,7 +22,7 @@ func MustCopyBeforeStop(t *topology.Topology, p *topology.Partition, nodeID stri
 		return false
 	}
 	stopping := t.Node(nodeID)
-	if stopping.Storage() == topology.StorageDurable && t.Config.ReplicationFactor == 1 {
+	if stopping.Storage == topology.StorageDurable && t.Config.ReplicationFactor == 1 {
 		return false
 	}
 	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {

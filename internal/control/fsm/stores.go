@@ -65,7 +65,7 @@ func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error)
 // storeNodeRelyingOn returns another node that declares a store, if n has StorageNone and its data directory has a
 // replica that it can no longer hold. Otherwise it returns nil.
 func storeNodeRelyingOn(t *topology.Topology, n *topology.Node) *topology.Node {
-	if n.Storage() != topology.StorageNone || t.NodeByUUID(n.UUID) == nil {
+	if n.Storage != topology.StorageNone || t.NodeByUUID(n.UUID) == nil {
 		return nil
 	}
 	needsStore := func(p *topology.Partition) bool { return p.Replica(n.ID) != nil && !t.CanHold(p, n) }

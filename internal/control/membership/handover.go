@@ -120,7 +120,7 @@ func (h *Handover) countPendingCopies(t *topology.Topology) (pending int) {
 // It returns nil after a complete handover. A node that begins to stop later has to hand over its own replicas.
 func (h *Handover) Uncopied(o HandoverObservation) []string {
 	t := o.Peers.applyTo(o.Topology, h.self.ID)
-	if h.complete || !WasRegistered(t, h.self) || t.Node(h.self.ID).Storage() == topology.StorageNone {
+	if h.complete || !WasRegistered(t, h.self) || t.Node(h.self.ID).Storage == topology.StorageNone {
 		return nil
 	}
 	var ids []string

@@ -76,7 +76,7 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 		n := t.Node(r.Node)
 		comparesPositions = comparesPositions || n.ReportsPositions
 		if n.State != NodeActive {
-			if r.MayBeComplete() && n.Storage() == StorageDurable {
+			if r.MayBeComplete() && n.Storage == StorageDurable {
 				e.Down = append(e.Down, r.Node)
 			}
 			continue

@@ -59,8 +59,8 @@ type Node struct {
 	Tables []string `json:",omitempty"`
 	// Workloads lists the routes and jobs that the node's program has declared, in the order of their declaration.
 	Workloads []Workload `json:",omitempty"`
-	// StorageOption is the node's Options.Storage.
-	StorageOption Storage `json:",omitempty"`
+	// Storage is the node's Options.Storage.
+	Storage Storage `json:",omitempty"`
 	// HasOwnStore reports whether the program has RegisterStore, OnTransition, OnPartitionChange or OnPosition.
 	HasOwnStore bool `json:",omitempty"`
 	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].
@@ -172,7 +172,7 @@ func (n *Node) CanVote() bool {
 // as a voter. A node without storage does so while a node that may vote remains, because an autoscaler may never start
 // it again. A node with data is expected back.
 func (t *Topology) ResignsToStop(n *Node) bool {
-	return n.RestartTTL != 0 && n.Storage() == StorageNone && slices.ContainsFunc(t.Nodes, (*Node).CanVote)
+	return n.RestartTTL != 0 && n.Storage == StorageNone && slices.ContainsFunc(t.Nodes, (*Node).CanVote)
 }
 
 // InService reports whether the node is active and not draining. A cordoned node qualifies.

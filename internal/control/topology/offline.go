@@ -30,7 +30,7 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 	default:
 		status.AwaitedNodes = e.Silent
 	}
-	hasDisk := func(id string) bool { return t.Node(id).Storage() == StorageDurable }
+	hasDisk := func(id string) bool { return t.Node(id).Storage == StorageDurable }
 	status.NoStoreDeclared = slices.ContainsFunc(status.AwaitedNodes, hasDisk) &&
 		!slices.ContainsFunc(t.Nodes, (*Node).DeclaresStore)
 	for _, id := range status.AwaitedNodes {

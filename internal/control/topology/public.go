@@ -90,7 +90,7 @@ func (n *Node) Public() *public.Node {
 		ForwardOnly: n.ForwardOnly,
 		NonVoter:    n.NonVoter,
 		Services:    n.Services,
-		Storage:     n.Storage(),
+		Storage:     n.Storage,
 		State:       n.State,
 		Intent:      n.Intent,
 		Impairment:  n.Impairment,

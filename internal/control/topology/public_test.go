@@ -19,7 +19,7 @@ func projectionSample() *Topology {
 				ID: "a", UUID: "u-a", Incarnation: 3, Name: "A", IP: "a:1", RaftAddr: "a:2", GossipAddr: "a:3",
 				Zone: "z", Weight: 2, Services: map[string]string{"kv": "a:4"}, State: NodeActive,
 				Intent: IntentDrain, Impairment: ImpairmentDiskSlow, ForwardOnly: true, NonVoter: true,
-				StorageOption: StorageVolatile,
+				Storage: StorageVolatile,
 			},
 			{ID: "c", State: NodeActive},
 		},

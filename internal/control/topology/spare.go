@@ -131,7 +131,7 @@ func (t *Topology) SettledNewcomers() (settled []*Node) {
 // the minimum for writes applies.
 func (t *Topology) replicasToKeep(p *Partition, r *Replica) int {
 	n := t.Node(r.Node)
-	if r.State != ReplicaInSync && (p.hasReplaced(r) || n.Draining() || n.Storage() != StorageDurable) {
+	if r.State != ReplicaInSync && (p.hasReplaced(r) || n.Draining() || n.Storage != StorageDurable) {
 		// A better replica has taken its place, an operator wants it gone, or its data ends with its process anyway.
 		return 0
 	}

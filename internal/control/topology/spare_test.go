@@ -33,7 +33,7 @@ func sparePartition(t *testing.T, factor int, tables bool, nodes, move string) (
 			case "stuck":
 				n.Impairment = ImpairmentDiskStuck
 			case "volatile":
-				n.StorageOption = StorageVolatile
+				n.Storage = StorageVolatile
 			case "cordon", "drain", "leave":
 				n.Intent = NodeIntent(attribute)
 			case "empty":

@@ -2,26 +2,23 @@ package topology
 
 import "slices"
 
-// Storage returns what the node's replicas have to lose, as its program has stated.
-func (n *Node) Storage() Storage { return n.StorageOption }
-
 // LacksStore reports whether the node would complete a copy without copying anything: it has StorageNone, or it serves
 // routes or jobs without a store. A program that has declared nothing yet may register its hooks after Start.
 func (n *Node) LacksStore() bool {
-	return n.Storage() == StorageNone || (!n.DeclaresStore() && len(n.Workloads) > 0)
+	return n.Storage == StorageNone || (!n.DeclaresStore() && len(n.Workloads) > 0)
 }
 
 // IsStateless reports whether p has nothing to lose: it has an in-sync replica, and all its replicas are on nodes with
 // StorageNone. One replica on another kind of node, such as a canary that declares a store, makes the result false.
 func (t *Topology) IsStateless(p *Partition) bool {
 	return p.InSync() > 0 &&
-		!slices.ContainsFunc(p.Replicas, func(r Replica) bool { return t.Node(r.Node).Storage() != StorageNone })
+		!slices.ContainsFunc(p.Replicas, func(r Replica) bool { return t.Node(r.Node).Storage != StorageNone })
 }
 
 // HasNothingToCopy reports whether a new replica of p on n is complete as soon as it is assigned, because neither n nor
 // any holder of p has storage. A move then skips StagePrepare. It still releases and revokes a primary.
 func (t *Topology) HasNothingToCopy(p *Partition, n *Node) bool {
-	return n.Storage() == StorageNone && t.IsStateless(p)
+	return n.Storage == StorageNone && t.IsStateless(p)
 }
 
 // CanHold reports whether the program of n can take a new replica of p.

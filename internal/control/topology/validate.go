@@ -51,8 +51,8 @@ func (n Node) Validate() error {
 			n.MinClusterVersion, n.MaxClusterVersion, maxClusterVersion)
 	case n.RideThrough < 0 || n.RideThrough > MaxRideThrough:
 		return fmt.Errorf("node RideThrough %v: use 0 to %v", n.RideThrough, MaxRideThrough)
-	case n.Storage() > StorageNone:
-		return fmt.Errorf("node Storage %d: use 0 to %d", n.Storage(), StorageNone)
+	case n.Storage > StorageNone:
+		return fmt.Errorf("node Storage %d: use 0 to %d", n.Storage, StorageNone)
 	case len(n.Services) > MaxServices:
 		return fmt.Errorf("node Services has %d entries: use at most %d", len(n.Services), MaxServices)
 	case len(n.Stores) > maxStores ||

@@ -23,7 +23,7 @@ func CheckUnassignments(before, after *topology.Topology, i int) error {
 	}
 	for _, r := range prev.Replicas {
 		was, n := before.Node(r.Node), after.Node(r.Node)
-		if next.Replica(r.Node) != nil || n == nil || n.UUID != was.UUID || was.Storage() != topology.StorageDurable {
+		if next.Replica(r.Node) != nil || n == nil || n.UUID != was.UUID || was.Storage != topology.StorageDurable {
 			continue // The replica stays, an operator has removed the node, or no data is on its disk.
 		}
 		var isReplaced, isUnfinishedCopy bool
@@ -43,7 +43,7 @@ func CheckUnassignments(before, after *topology.Topology, i int) error {
 	}
 	for _, n := range after.Nodes {
 		hasReturned := n.State == topology.NodeActive && before.HasFormerReplica(n.UUID, i)
-		if hasReturned && n.Storage() == topology.StorageDurable && next.Replica(n.ID) == nil {
+		if hasReturned && n.Storage == topology.StorageDurable && next.Replica(n.ID) == nil {
 			return fmt.Errorf("%s: %s has returned, and deletes its former replica without a move", prev.ID, n.ID)
 		}
 	}

@@ -363,7 +363,7 @@ func (p *Partition) handleAck(node string, ack *replog.Ack) {
 		return
 	}
 	delete(p.confirmed, node)
-	lossExpected := n.topology.Node(node).Storage() == topology.StorageVolatile ||
+	lossExpected := n.topology.Node(node).Storage == topology.StorageVolatile ||
 		n.topology.Partitions[p.index].Replica(node).Rebuilding()
 	if ack.Rejection != nil && ack.Rejection.Last.Compare(confirmed) < 0 && !lossExpected {
 		lost := confirmed.Index - min(ack.Rejection.Last.Index, confirmed.Index)

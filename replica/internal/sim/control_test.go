@@ -157,7 +157,7 @@ func (p *process) contactControl() {
 			storage = topology.StorageVolatile
 		}
 		s.commit(fsm.RegisterNode{Node: topology.Node{
-			ID: p.id, UUID: p.id, Incarnation: p.incarnation, StorageOption: storage,
+			ID: p.id, UUID: p.id, Incarnation: p.incarnation, Storage: storage,
 			ReportsPositions: !s.volatile, Stores: []string{topology.TableStore},
 			IP: p.id + ":1", RaftAddr: p.id + ":2", GossipAddr: p.id + ":3",
 		}})
