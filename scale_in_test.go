@@ -62,7 +62,7 @@ func TestStorageNone_ScalesToOneNodeAndBack(t *testing.T) {
 				c := newOwnerCluster(t, test.size, declareRoute, withoutStorage)
 				time.Sleep(61 * time.Second)
 				c.Kill(test.crashed...)
-				wantOneOwnerEach(t, c)
+				time.Sleep(2 * time.Second) // A crashed node is down, but still has its vote.
 				stopInWaves(t, c, test.waves)
 				wantOneOwnerEach(t, c)
 

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -70,6 +71,10 @@ func (s *Store) voterState(live func(uuid string) bool) VoterState {
 	settings := t.EffectiveSettings()
 	state := VoterState{Self: string(s.id), MaxVoters: settings.MaxVoters, Servers: s.Servers()}
 	lastIndex := s.raft.LastIndex()
+	// A stopping node cannot wait for voterFailureTimeout, and must not leave a quorum that depends on a dead voter.
+	isShrinking := slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
+		return n.State == topology.NodeActive && t.ResignsToStop(n)
+	})
 	for _, n := range t.Nodes {
 		alive := n.State == topology.NodeActive && live(n.UUID)
 		progress, silence := s.transport.Peers.Get(raft.ServerID(n.UUID))
@@ -81,7 +86,7 @@ func (s *Store) voterState(live func(uuid string) bool) VoterState {
 			UUID: n.UUID, Address: n.RaftAddr, Zone: n.Zone, Live: alive, CaughtUp: caughtUp,
 			ForwardOnly: n.ForwardOnly, JoinIndex: n.JoinIndex,
 			Flapping: n.Flapping,
-			Failed:   !alive && silence >= voterFailureTimeout,
+			Failed:   (!alive && silence >= voterFailureTimeout) || (isShrinking && n.State == topology.NodeDown),
 			Stopping: (alive && restartAnnounced) || resigns,
 			Resigns:  resigns,
 		})
