@@ -31,6 +31,8 @@ type Readiness struct {
 	isolated  atomic.Bool            // set by watchIsolation
 	joinError atomic.Pointer[string] // the error of the latest failed join attempt
 	wasReady  atomic.Bool            // true once all checks have passed
+	// lastCopyWait is when this node, as a new owner, last found that it has to wait for a copy.
+	lastCopyWait atomic.Pointer[time.Time]
 }
 
 // Ready returns the checks behind GET /ready. The node can serve requests if all of them pass.
@@ -57,7 +59,7 @@ func allPass(checks []ckhttp.Check) bool {
 	return !slices.ContainsFunc(checks, func(c ckhttp.Check) bool { return !c.OK })
 }
 
-// checks evaluates the checks of Ready without side effects.
+// checks evaluates the checks of Ready, without recording that the node has been ready.
 func (r *Readiness) checks() []ckhttp.Check {
 	// Read the state first. The topology is then at least as recent as the one that caused the state.
 	current := r.lifecycle.state()
@@ -137,12 +139,32 @@ func (r *Readiness) replicasCheck(m *member, t *topology.Topology) ckhttp.Check 
 		isNewNode := m != nil && m.identity.Incarnation() == 1
 		isNewOwner, isNewVoter := isNewNode && !r.config.ForwardOnly, isNewNode && !r.config.NonVoter
 		check.Detail = pendingReplicaWork(t, r.config.NodeID, isNewOwner)
+		if isNewOwner {
+			check.Detail = r.outlastCrashedSource(t, check.Detail)
+		}
 		if check.Detail == "" && isNewVoter && mustWaitForVote(t, r.config.NodeID, m.store.Consensus().Voters) {
 			check.Detail = "the node has no vote yet, and the quorum cannot survive the loss of another voter"
 		}
 	}
 	check.OK = check.Detail == ""
 	return check
+}
+
+// outlastCrashedSource extends the wait of a new owner if a partition goes offline during it. pending is the result
+// of pendingReplicaWork, which ignores such a partition.
+//
+// Suppose that the last old pod crashes while it is being copied. If this node became ready, the rollout would delete
+// that pod's disk. The node therefore gives it HealAfter to return, but no longer, so that readiness cannot deadlock.
+func (r *Readiness) outlastCrashedSource(t *topology.Topology, pending string) string {
+	if pending != "" {
+		r.lastCopyWait.Store(new(time.Now()))
+		return pending
+	}
+	last := r.lastCopyWait.Load()
+	if last != nil && time.Since(*last) < t.Settings.WithDefaults().HealAfter && len(t.OfflinePartitions()) > 0 {
+		return "partitions are offline, and cannot be copied: start their nodes"
+	}
+	return ""
 }
 
 // servedCheck fails while this node may serve no partition. Offline partitions appear in the
@@ -173,8 +195,9 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 	var waiting []*topology.Partition
 	for _, p := range t.Partitions {
 		local := p.Replica(nodeID)
+		isInSync := local != nil && local.State == topology.ReplicaInSync
 		switch {
-		case p.Primary == "" && local != nil && local.State == topology.ReplicaInSync && fsm.CanElect(t, p):
+		case p.Primary == "" && (isInSync || isNewOwner) && fsm.CanElect(t, p):
 			return p.ID + " is about to be served by its newest copy"
 		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
 		case local != nil && local.Damaged(): // The node's other replicas keep serving during the repair.

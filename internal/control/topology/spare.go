@@ -108,7 +108,7 @@ func (t *Topology) LacksSpareCopy(p *Partition) bool {
 }
 
 // SettledNewcomers returns the active nodes whose Node.Newcomer mark can be cleared. That is the case once no partition
-// lacks a spare copy, and the node has been given a replica or cannot expect one.
+// is offline or lacks a spare copy, and the node has been given a replica or cannot expect one.
 func (t *Topology) SettledNewcomers() (settled []*Node) {
 	empty := make(map[string]bool)
 	for _, n := range t.Nodes {
@@ -121,7 +121,8 @@ func (t *Topology) SettledNewcomers() (settled []*Node) {
 		t.deleteReplicaHolders(empty)
 		settled = slices.DeleteFunc(settled, func(n *Node) bool { return empty[n.ID] && n.Eligible() })
 	}
-	if len(settled) == 0 || slices.ContainsFunc(t.Partitions, t.LacksSpareCopy) {
+	mayLackCopy := func(p *Partition) bool { return p.Primary == "" || t.LacksSpareCopy(p) }
+	if len(settled) == 0 || slices.ContainsFunc(t.Partitions, mayLackCopy) {
 		return nil
 	}
 	return settled

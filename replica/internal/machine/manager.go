@@ -88,7 +88,7 @@ func NewManager(config Config) (*Manager, error) {
 	m.reports = newReportExchange(m)
 	if config.Options.Volatile { // The logs are gone, so the states fit none.
 		if err := statedir.Remove(Dir(config.Options.DataDir)); err != nil {
-			return nil, fmt.Errorf("delete the state machines of a Volatile node: %w", err)
+			return nil, fmt.Errorf("delete the state machines of a node with StorageVolatile: %w", err)
 		}
 	}
 	return m, nil

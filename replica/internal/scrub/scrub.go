@@ -49,7 +49,7 @@ type Config struct {
 	Interval time.Duration
 	// BytesPerSecond limits the background scrub. It must be positive.
 	BytesPerSecond int64
-	// ProgressFile keeps the progress of an unfinished round. It is "" on a Volatile node.
+	// ProgressFile keeps the progress of an unfinished round. It is "" on a volatile node.
 	ProgressFile string
 	// CompareMachines compares the state machines of a partition, and also returns the names of those that offer no
 	// checksum. Only Verify calls it, because a machine applies no command while it computes one.

@@ -74,7 +74,7 @@ func (s *Server) mayJoin(partition int, node string) bool {
 }
 
 func (s *Server) machineBytes() map[int]int64 {
-	if s.config.Machines == nil || s.config.Options.Volatile { // The capacity of a Volatile node is its memory.
+	if s.config.Machines == nil || s.config.Options.Volatile { // The capacity of a volatile node is its memory.
 		return nil
 	}
 	return s.config.Machines.PartitionBytes()

@@ -125,7 +125,7 @@ type Server struct {
 	config  Config
 	logger  *slog.Logger
 	storage *storage.DB
-	log     Log // nil on a Volatile node
+	log     Log // nil on a volatile node
 	started time.Time
 
 	// ctx ends when the server stops. Its cause is the error of a failure.

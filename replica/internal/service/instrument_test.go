@@ -18,7 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
-// startLoneNode starts a Volatile node in real time. Its table has the key "key".
+// startLoneNode starts a volatile node in real time. Its table has the key "key".
 func startLoneNode(tb testing.TB) (*Service, *rawtable.Table) {
 	tb.Helper()
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{

@@ -24,7 +24,7 @@ type catchUpLogDisk struct {
 func (d *catchUpLogDisk) Write(id uint64, data []byte) error {
 	s := d.sim
 	if s.volatile {
-		s.failf("a Volatile node writes to disk")
+		s.failf("a volatile node writes to disk")
 	}
 	d.writes++
 	d.files[id] = data
