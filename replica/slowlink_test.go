@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"testing"
@@ -69,6 +70,43 @@ func TestCopy_AdaptsToTheLink(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// Node 3 has missed the writes of one partition. Its other partitions share the link with that copy.
+func TestCopy_DoesNotHoldBackOtherPartitions(t *testing.T) {
+	for _, source := range []string{"memory", "catch-up log"} {
+		t.Run(source, func(t *testing.T) {
+			runAPI(t, copySources[source], func(l *apiLab) {
+				l.Stop(3)
+				a, blob := l.on(1), make([]byte, 8<<10)
+				for i := range 512 {
+					_, _ = rand.Read(blob) // It never fails.
+					must(l.T, a.blobs.Set(l.ctx, fmt.Sprint("{large}", i), blob))
+				}
+				large, err := a.blobs.Partition("{large}")
+				must(l.T, err)
+				must(l.T, l.kit(1).Admin().Configure(l.ctx, topology.Settings{MinInSyncReplicas: 3}))
+				l.Net.SetRate(nodeIP(3), 100e3)
+				l.awaitCopy(time.Minute, func(partitions []*topology.Partition) bool {
+					return isCopyComplete(partitions[:large]) && isCopyComplete(partitions[large+1:])
+				})
+				for i := range 30 {
+					if partition, _ := a.numbers.Partition(fmt.Sprint(i)); partition == large {
+						continue
+					}
+					started := time.Now()
+					must(l.T, a.numbers.Set(l.ctx, fmt.Sprint(i), i))
+					if took := time.Since(started); took > time.Second {
+						l.T.Fatalf("a write has waited %v behind the copy", took)
+					}
+				}
+				if isCopyComplete(raftState(l.kit(1)).Partitions) {
+					l.T.Error("the copy has ended before the writes")
+				}
+				l.Net.Heal()
+			})
+		})
 	}
 }
 

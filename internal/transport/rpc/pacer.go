@@ -43,6 +43,16 @@ type segment struct {
 	sentAt time.Time
 }
 
+// WindowBytes returns how many bytes may be in flight now. The link delivers that many in about one round trip.
+func (p *Pacer) WindowBytes() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.sentAt) > pathTimeout {
+		return initialWindowBytes
+	}
+	return int(p.window.bytes)
+}
+
 // NewFlow returns a flow, which the caller must close.
 func (p *Pacer) NewFlow() *Flow {
 	return &Flow{pacer: p, changed: sync.Cond{L: &p.mu}}

@@ -75,7 +75,7 @@ func (n *Node) measureCopies() {
 
 // appendCatchUpMessage appends at most one piece of the catch-up log to a packet.
 func (n *Node) appendCatchUpMessage(b []byte, peer *peer) []byte {
-	index, message, ok := peer.link.NextAppend()
+	index, message, ok := peer.link.NextAppend(peer.copyBytes)
 	if !ok {
 		return b
 	}

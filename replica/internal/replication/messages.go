@@ -35,6 +35,8 @@ type peer struct {
 	sentRepairLast bool
 	// sentCopyLast means that the last packet had entries for a learner.
 	sentCopyLast bool
+	// copyBytes limits the size of such a packet; see LimitCopyPackets.
+	copyBytes int
 	// notified is true from the node's appearance in Effects.Peers until pending is empty.
 	notified bool
 }
@@ -42,7 +44,7 @@ type peer struct {
 // peer returns the record of a node, and creates it if necessary.
 func (n *Node) peer(id string) *peer {
 	if n.peers[id] == nil {
-		n.peers[id] = &peer{id: id, link: n.copies.Link(id)}
+		n.peers[id] = &peer{id: id, link: n.copies.Link(id), copyBytes: n.config.QuantumBytes()}
 		n.peerOrder = append(n.peerOrder, id)
 	}
 	return n.peers[id]
@@ -169,7 +171,7 @@ func (n *Node) AppendMessages(node string, b []byte) []byte {
 	start := len(b)
 	b = append(b, format.Version)
 	b = peer.appendRepairMessage(b)
-	for peer.pending.Len() > 0 && len(b)-start <= n.config.QuantumBytes() {
+	for peer.pending.Len() > 0 && len(b)-start <= n.packetLimit(peer, peer.sentCopyLast) {
 		p := n.partition(peer.pending.Pop())
 		if p == nil {
 			continue
@@ -183,7 +185,7 @@ func (n *Node) AppendMessages(node string, b []byte) []byte {
 			b = n.appendFollowerMessages(b, p, node)
 		}
 	}
-	if len(b)-start <= n.config.QuantumBytes() {
+	if len(b)-start <= n.packetLimit(peer, peer.sentCopyLast) {
 		b = n.appendCatchUpMessage(b, peer)
 	}
 	if len(b) == start+1 {
@@ -191,6 +193,25 @@ func (n *Node) AppendMessages(node string, b []byte) []byte {
 		return b[:start]
 	}
 	return b
+}
+
+// LimitCopyPackets limits the packets for a node that have entries for a learner. The default and the maximum are
+// Config.QuantumBytes. A packet always has room for one entry.
+//
+// The messages of all other partitions wait behind such a packet. On a link of 100 KB/s, one of 512 KB would hold
+// them back for 5 s, and their primaries would remove followers that writes need.
+func (n *Node) LimitCopyPackets(node string, bytes int) {
+	if peer := n.peers[node]; peer != nil {
+		peer.copyBytes = min(bytes, n.config.QuantumBytes())
+	}
+}
+
+// packetLimit returns the size at which a packet for the peer is full.
+func (n *Node) packetLimit(peer *peer, hasCopy bool) int {
+	if hasCopy {
+		return peer.copyBytes
+	}
+	return n.config.QuantumBytes()
 }
 
 // SentCopy reports whether the last packet for a node has entries for a learner. The driver should pace such a packet.
@@ -209,7 +230,8 @@ func (n *Node) appendPrimaryMessage(b []byte, p *Partition, peer *peer) []byte {
 		return b
 	}
 	through, window := p.primary.SendLimit(f.progress), f.copy.Window()
-	message, ok := p.replica.NextAppend(f.progress, through, window, min(window, n.config.QuantumBytes()))
+	maxBytes := min(window, n.packetLimit(peer, !f.progress.InSync))
+	message, ok := p.replica.NextAppend(f.progress, through, window, maxBytes)
 	if !ok {
 		return b
 	}

@@ -64,12 +64,18 @@ func (r *Replica) NeedsCatchUpLog(f *Follower) (index uint64, ok bool) {
 
 // NextCatchUpAppend is NextAppend for consecutive entries from the catch-up log. It reports false unless they include
 // the entry that NeedsCatchUpLog names. The caller limits the bytes in flight.
-func (r *Replica) NextCatchUpAppend(f *Follower, entries []Entry) (message Append, ok bool) {
+func (r *Replica) NextCatchUpAppend(f *Follower, entries []Entry, maxBytes int) (message Append, ok bool) {
 	next, ok := r.NeedsCatchUpLog(f)
 	if !ok || next < entries[0].Index || next > entries[len(entries)-1].Index {
 		return Append{}, false
 	}
-	return r.send(f, entries[next-entries[0].Index:]), true
+	entries = entries[next-entries[0].Index:]
+	for i, entry := range entries {
+		if maxBytes -= len(entry.Data); maxBytes < 0 {
+			return r.send(f, entries[:max(i, 1)]), true
+		}
+	}
+	return r.send(f, entries), true
 }
 
 // PreferSnapshot stops sending entries to a learner, because a snapshot is cheaper.

@@ -81,6 +81,7 @@ func (s *Server) runLink(ctx context.Context, node string, l *link) {
 	nextPacket := func(buffer []byte) (packet []byte, bulk bool) {
 		s.mu.Lock()
 		if ctx.Err() == nil {
+			s.engine.Replication.LimitCopyPackets(node, l.pacer.WindowBytes())
 			buffer = s.engine.Replication.AppendMessages(node, buffer)
 			bulk = s.engine.Replication.SentCopy(node)
 		}

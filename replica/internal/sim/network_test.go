@@ -66,6 +66,9 @@ func (m *machine) cut(to *machine, d time.Duration) {
 func (p *process) sendPackets(to *machine) {
 	s := p.sim
 	l := &p.links[to.index]
+	if to.index%2 == 1 { // As on a slow link, these nodes get a piece of the catch-up log in several packets.
+		p.engine.Replication.LimitCopyPackets(to.id, 64)
+	}
 	for {
 		packet := p.engine.Replication.AppendMessages(to.id, nil)
 		if len(packet) == 0 {

@@ -165,7 +165,7 @@ func (c *cluster) stayAway(seconds int) {
 func (c *cluster) nextAppend() (replog.Append, bool) {
 	c.copy.Schedule()
 	c.runTasks()
-	if _, message, ok := c.link.NextAppend(); ok {
+	if _, message, ok := c.link.NextAppend(1 << 20); ok {
 		return message, true
 	}
 	return c.primary.NextAppend(c.follower, c.primary.Log().Last().Index, c.copy.Window(), entriesPerPiece*kB)

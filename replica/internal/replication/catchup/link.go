@@ -153,20 +153,24 @@ func (l *Link) readyDelivery() *delivery {
 // HasPiece reports whether NextAppend may have a message.
 func (l *Link) HasPiece() bool { return l.readyDelivery() != nil }
 
-// NextAppend returns a message with one piece, or false if none is ready. The caller must send the message, and then
-// call Copy.Schedule for that partition's follower on the node.
-func (l *Link) NextAppend() (partition int, message replog.Append, ok bool) {
+// NextAppend returns a message with about maxBytes of one piece, or false if none is ready. The caller must send the
+// message, and then call Copy.Schedule for that partition's follower on the node.
+func (l *Link) NextAppend(maxBytes int) (partition int, message replog.Append, ok bool) {
 	for d := l.readyDelivery(); d != nil; d = l.readyDelivery() {
-		c, entries := d.copy, d.entries
-		d.end()
-		if c.isRemoved {
+		c := d.copy
+		if !c.isRemoved {
+			message, ok = c.tail.replica.NextCatchUpAppend(c.follower, d.entries, maxBytes)
+		}
+		if !ok {
+			d.end()
 			continue
 		}
-		if message, ok := c.tail.replica.NextCatchUpAppend(c.follower, entries); ok {
+		if message.Entries[len(message.Entries)-1].Index == d.piece.last.Index {
+			d.end()
 			d.state = deliverySent
 			d.round = message.Round
-			return c.tail.partition, message, true
 		}
+		return c.tail.partition, message, true
 	}
 	return 0, replog.Append{}, false
 }

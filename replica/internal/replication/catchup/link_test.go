@@ -83,7 +83,7 @@ func TestLink_SendsNothingToAPausedOrRemovedCopy(t *testing.T) {
 		t.Fatal("the follower gets no piece after its pause")
 	}
 	c.copy.Remove()
-	if _, _, ok := c.link.NextAppend(); ok {
+	if _, _, ok := c.link.NextAppend(1 << 20); ok {
 		t.Error("a removed follower gets a piece")
 	}
 }
