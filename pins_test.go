@@ -60,6 +60,8 @@ func TestMovePartition_StaysThroughAStopOfTheWholeCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := newOwnerCluster(t, test.size, func(*clusterkit.ClusterKit) {})
+				// Healing may replace the replica of a node that starts late, which rightly ends its pin.
+				must(t, c.Node(0).Admin().Configure(t.Context(), clusterkit.Settings{HealAfter: -1}))
 				key, pinned := c.keyOn(0), nodeID(test.pinned)
 				must(t, c.Node(0).Admin().MovePartition(t.Context(), c.partitionOf(key).ID, "", pinned))
 				c.WaitHealthy()

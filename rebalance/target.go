@@ -333,9 +333,9 @@ func isForming(in *Input) bool {
 	return last.Since-first.Since < formationPeriod.Milliseconds() && !slices.ContainsFunc(in.Members, isRegistering)
 }
 
-// hasFoundingNewcomer reports whether a node that became active within formationPeriod of the first is still waiting
+// hasInitialNewcomer reports whether a node that became active within formationPeriod of the first is still waiting
 // for its replicas. Unlike isForming, it stays true while a large cluster takes longer than that to start.
-func hasFoundingNewcomer(t *topology.Topology) bool {
+func hasInitialNewcomer(t *topology.Topology) bool {
 	first := slices.MinFunc(t.Nodes, bySince)
 	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
 		return isNewcomer(n) && n.Since-first.Since < formationPeriod.Milliseconds()

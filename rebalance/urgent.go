@@ -30,7 +30,7 @@ func findUrgent(in *Input) map[int]urgency {
 	if in.Settings.HealAfter < 0 || (!hasNewcomer && !hasOutage) {
 		return nil
 	}
-	forming := hasFoundingNewcomer(t)
+	forming := hasInitialNewcomer(t)
 	urgent := make(map[int]urgency)
 	for _, p := range t.Partitions {
 		switch {

@@ -8,12 +8,13 @@ import (
 
 func TestPositionSource_OmitsAPartitionWhoseCallbackPanics(t *testing.T) {
 	var n Node
-	n.OnPosition(func(partition int) (epoch, sequence uint64) {
+	position := func(partition int) (epoch, sequence uint64) {
 		if partition == 0 {
 			panic("a bug")
 		}
 		return 1, 2
-	})
+	}
+	n.positions.callback.Store(&position)
 	offline := &topology.Partition{Replicas: []topology.Replica{
 		{Node: "a", State: topology.ReplicaInSync}, {Node: "b", State: topology.ReplicaInSync},
 	}}

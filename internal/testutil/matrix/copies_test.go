@@ -30,7 +30,7 @@ type copies struct {
 	wasSlow atomic.Bool
 }
 
-// delay holds up one step of a copy, until the limit has passed or ctx is done at the latest. A step takes at least
+// delay blocks one step of a copy, until the limit has passed or ctx is done at the latest. A step takes at least
 // pollInterval, so that an event sees the states between two copies.
 func (c *copies) delay(ctx context.Context, limit time.Duration) {
 	began := time.Now()
