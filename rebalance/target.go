@@ -102,10 +102,12 @@ func (m *placementModel) replicas(t *topology.Topology, p *topology.Partition, u
 
 // isAtRisk reports whether p has one live replica and is missing at least two. Such a partition is healed without
 // waiting for HealAfter. Otherwise a rolling replacement of machines could remove all its replicas.
+// A replica that is catching up counts as live, because a new copy would not finish sooner.
 func (in *Input) isAtRisk(p *topology.Partition) bool {
 	t := in.Topology
+	isCatchingUp := func(r topology.Replica) bool { return r.CatchingUp() && !r.CopyFailed() && !isGoingAway(t, r) }
 	return in.Settings.HealAfter >= 0 && t.Pause == nil && p.Primary != "" &&
-		t.Config.ReplicationFactor >= 3 && t.ActiveInSync(p) == 1
+		t.Config.ReplicationFactor >= 3 && t.ActiveInSync(p) == 1 && !slices.ContainsFunc(p.Replicas, isCatchingUp)
 }
 
 // barFailedNodes prevents the solver from placing p on a node where a copy of p has failed.

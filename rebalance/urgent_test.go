@@ -243,3 +243,17 @@ func TestMinimum_SurvivesASplitWithTwoReplicas(t *testing.T) {
 		t.Errorf("got the child %+v, want two replicas and a minimum of 2", child)
 	}
 }
+
+// After a power failure, nodes return a few seconds apart. The first to return needs only a moment to catch up.
+func TestHealing_CountsAReplicaThatHasJustReturned(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 64, 3, 5)
+	sim.failTogether(topology.DownSilence, 3, 4)
+	sim.copies = 0
+	sim.converge()
+	sim.join(3)
+	sim.converge()
+	if sim.copies != 0 {
+		t.Errorf("got %d copies before HealAfter, want none", sim.copies)
+	}
+}
