@@ -300,12 +300,12 @@ linters:
             - "!$test"
             - "!${base-path}/{bench,examples,internal/lab}/**"
             - "!${base-path}/internal/testutil/**"
-            - "!${base-path}/replica/replicatest/**"
+            - "!${base-path}/clustertest/**"
             - "!${base-path}/replica/statemachine/machinetest/**"
           deny:
             - {pkg: github.com/skshohagmiah/clusterkit/internal/testutil, desc: &support the library does not import test support}
             - {pkg: github.com/skshohagmiah/clusterkit/internal/lab, desc: *support}
-            - {pkg: github.com/skshohagmiah/clusterkit/replica/replicatest, desc: *support}
+            - {pkg: github.com/skshohagmiah/clusterkit/clustertest, desc: *support}
             - {pkg: github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest, desc: *support}
             - {pkg: testing, desc: *support}
 

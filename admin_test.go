@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -30,7 +30,7 @@ func wantError(t *testing.T, got, want error) {
 
 func TestAdmin_OperationsChangeTopology(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, recordLifecycle, withReplicas(2))
+		c := clustertest.NewCluster(t, 3, recordLifecycle, withReplicas(2))
 		checkDrain(t, c.Node(0))
 		c.WaitHealthy()
 		checkSelfReports(t, c.Node(1))
@@ -93,7 +93,7 @@ func checkSelfReports(t *testing.T, ck *clusterkit.ClusterKit) {
 
 // faultyCopies is a cluster with two replicas per partition, whose copies fail on demand.
 type faultyCopies struct {
-	*replicatest.Cluster[*lifecycle]
+	*clustertest.Cluster[*lifecycle]
 	failing atomic.Bool
 	// partition has its primary on node-2, and its other replica on follower.
 	partition *clusterkit.Partition
@@ -111,7 +111,7 @@ func startFaultyCopies(t *testing.T) *faultyCopies {
 		})
 		return recordLifecycle(ck)
 	}
-	c.Cluster = replicatest.NewCluster(t, 3, setup, withReplicas(2))
+	c.Cluster = clustertest.NewCluster(t, 3, setup, withReplicas(2))
 	primary := c.Node(2)
 	must(t, primary.Admin().PauseRebalancing(t.Context(), 0, "the test controls the replicas"))
 	partitions := primary.Snapshot().Partitions

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // The three owners crash in turn, while two web pods keep the quorum. Only the first two return.
@@ -25,7 +25,7 @@ func TestElection_PromotesAReplicaThatHasMissedNoWrite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := replicatest.NewCluster(t, 5, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
+				c := clustertest.NewCluster(t, 5, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
 					if test.hasOwnStore {
 						ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
 					}

@@ -13,10 +13,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cache"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // awaitCondition polls until condition holds, for two minutes of virtual time.
@@ -110,7 +110,7 @@ func TestForwardOnly_CallsTablesLocksAndCachesThroughAFailover(t *testing.T) {
 	}
 	bubble.Test(t, func(t *testing.T) {
 		const web = 3
-		c := replicatest.NewCluster(t, web+1, func(ck *clusterkit.ClusterKit) app {
+		c := clustertest.NewCluster(t, web+1, func(ck *clusterkit.ClusterKit) app {
 			loader := func(context.Context, string) (string, error) { return ck.GetMyNodeID(), nil }
 			return app{
 				replica.New[int](ck, "numbers", replica.Options{}), lock.New(ck, "locks"),
@@ -148,7 +148,7 @@ func TestForwardOnly_CallsTablesLocksAndCachesThroughAFailover(t *testing.T) {
 func TestForwardOnly_NodeChangesItsKindWithoutLoss(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		forwards := map[int]bool{0: true}
-		c := replicatest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
+		c := clustertest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
 			return replica.New[int](ck, "numbers", replica.Options{})
 		}, withStorage(durable, 1), func(i int, o *clusterkit.Options) { o.ForwardOnly = forwards[i] })
 		restartAs := func(i int, forwardOnly bool) {

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // eventually waits until the condition holds. Call it in a bubble, where the timeout costs no real time.
@@ -78,7 +78,7 @@ func recordLifecycle(ck *clusterkit.ClusterKit) *lifecycle {
 	return l
 }
 
-func withReplicas(count int) replicatest.Option {
+func withReplicas(count int) clustertest.Option {
 	return func(_ int, o *clusterkit.Options) { o.Config.ReplicationFactor = count }
 }
 
@@ -97,7 +97,7 @@ func assignments(ck *clusterkit.ClusterKit, node string) (replicas, primaries []
 
 func TestLifecycleHooks_ReportClusterChanges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, recordLifecycle, withReplicas(2))
+		c := clustertest.NewCluster(t, 3, recordLifecycle, withReplicas(2))
 		joined := c.App(0).joins.await(t, "OnNodeJoin", func(n clusterkit.Node) bool { return n.ID == "node-2" })
 		if want := c.Node(2).Snapshot().Node("node-2"); joined.IP != want.IP || joined.UUID != want.UUID {
 			t.Errorf("OnNodeJoin got %+v, want %+v", joined, want)
@@ -107,7 +107,7 @@ func TestLifecycleHooks_ReportClusterChanges(t *testing.T) {
 	})
 }
 
-func checkRestartHooks(t *testing.T, c *replicatest.Cluster[*lifecycle]) {
+func checkRestartHooks(t *testing.T, c *clustertest.Cluster[*lifecycle]) {
 	hooks := c.App(0)
 	replicas, primaries := assignments(c.Node(0), "node-2")
 	isHealthy := func(h healthChange) bool { return h.after.Status == clusterkit.Healthy }
@@ -138,7 +138,7 @@ func checkRestartHooks(t *testing.T, c *replicatest.Cluster[*lifecycle]) {
 	c.WaitHealthy()
 }
 
-func checkRebalanceHooks(t *testing.T, c *replicatest.Cluster[*lifecycle]) {
+func checkRebalanceHooks(t *testing.T, c *clustertest.Cluster[*lifecycle]) {
 	hooks := c.App(0)
 	eventually(t, "the end of the rebalance", func() bool { return c.Node(0).Snapshot().Rebalance.Done })
 	replicas, _ := assignments(c.Node(0), "node-2")

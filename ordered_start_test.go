@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-func withInitialMembers(all []int) replicatest.Option {
+func withInitialMembers(all []int) clustertest.Option {
 	var members []string
 	for _, i := range all {
 		members = append(members, fmt.Sprintf("%s=10.0.0.%d:8080", nodeID(i), i+1))
@@ -29,7 +29,7 @@ func withInitialMembers(all []int) replicatest.Option {
 func TestReady_LetsFiveNodesStartInOrderAfterAPowerFailure(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		all := []int{0, 1, 2, 3, 4}
-		c := replicatest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
+		c := clustertest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
 			return replica.New[int](ck, "numbers", replica.Options{})
 		}, withInitialMembers(all))
 		c.Restart(all...)
@@ -56,7 +56,7 @@ func TestReady_LetsFiveNodesStartInOrderAfterAPowerFailure(t *testing.T) {
 func TestReady_WaitsForACrashedSourceUntilHealAfter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var copyTime atomic.Int64
-		c := replicatest.NewCluster(t, 2, func(ck *clusterkit.ClusterKit) any {
+		c := clustertest.NewCluster(t, 2, func(ck *clusterkit.ClusterKit) any {
 			slowCopies(&copyTime)(ck)
 			return nil
 		})

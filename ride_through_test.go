@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func withoutRideThrough(_ int, o *clusterkit.Options) { o.Failover.RideThrough = -1 }
@@ -61,7 +61,7 @@ type workCluster struct {
 	locks map[string]*lock.Table
 }
 
-func newWorkCluster(t *testing.T, rideThrough time.Duration, options ...replicatest.Option) workCluster {
+func newWorkCluster(t *testing.T, rideThrough time.Duration, options ...clustertest.Option) workCluster {
 	options = append(options, func(_ int, o *clusterkit.Options) { o.Failover.RideThrough = rideThrough })
 	c := workCluster{log: new(workLog), locks: make(map[string]*lock.Table)}
 	c.ownerCluster = newOwnerCluster(t, 5, func(ck *clusterkit.ClusterKit) {

@@ -14,20 +14,20 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // ownerCluster is a cluster in virtual time, with helpers for the tests of routes and jobs.
 type ownerCluster struct {
-	*replicatest.Cluster[struct{}]
+	*clustertest.Cluster[struct{}]
 	t *testing.T
 }
 
 func newOwnerCluster(
-	t *testing.T, nodes int, setup func(*clusterkit.ClusterKit), options ...replicatest.Option,
+	t *testing.T, nodes int, setup func(*clusterkit.ClusterKit), options ...clustertest.Option,
 ) ownerCluster {
-	return ownerCluster{t: t, Cluster: replicatest.NewCluster(t, nodes, func(ck *clusterkit.ClusterKit) struct{} {
+	return ownerCluster{t: t, Cluster: clustertest.NewCluster(t, nodes, func(ck *clusterkit.ClusterKit) struct{} {
 		setup(ck)
 		return struct{}{}
 	}, options...)}

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // programAddr is the address of the server of a program on the first simulated host.
@@ -85,7 +85,7 @@ func wantStopped(t *testing.T, ck *clusterkit.ClusterKit) {
 // A load balancer probes each node once a second. Each request takes 2 s, and then writes to a table.
 func TestRun_RollingRestartFailsNoRequest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 4, func(ck *clusterkit.ClusterKit) http.HandlerFunc {
+		c := clustertest.NewCluster(t, 4, func(ck *clusterkit.ClusterKit) http.HandlerFunc {
 			visits := replica.New[int](ck, "visits", replica.Options{})
 			return func(w http.ResponseWriter, r *http.Request) {
 				time.Sleep(2 * time.Second)

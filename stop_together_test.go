@@ -13,14 +13,14 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 const durable, volatile, noStorage = clusterkit.StorageDurable, clusterkit.StorageVolatile, clusterkit.StorageNone
 
-func withStorage(storage clusterkit.Storage, replicas int) replicatest.Option {
+func withStorage(storage clusterkit.Storage, replicas int) clustertest.Option {
 	return func(_ int, o *clusterkit.Options) {
 		o.Storage = storage
 		o.Config = &clusterkit.Config{PartitionCount: 8, ReplicationFactor: replicas}
@@ -48,7 +48,7 @@ func emptyNodes(t *testing.T, admin clusterkit.Admin, nodes ...int) {
 }
 
 // shutDownNodes calls Shutdown on the first count nodes, with a pause between the calls, and joins the errors.
-func shutDownNodes[A any](t *testing.T, c *replicatest.Cluster[A], count int, stagger time.Duration) error {
+func shutDownNodes[A any](t *testing.T, c *clustertest.Cluster[A], count int, stagger time.Duration) error {
 	errs := make([]error, count)
 	var stops sync.WaitGroup
 	for i := range count {
@@ -97,7 +97,7 @@ func TestShutdown_BlueGreenKeepsTables(t *testing.T) {
 	}{{volatile, 0}, {volatile, 3 * time.Millisecond}, {durable, 0}, {durable, 500 * time.Millisecond}} {
 		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := replicatest.NewCluster(t, 6, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
+				c := clustertest.NewCluster(t, 6, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
 					return replica.New[int](ck, "sessions", replica.Options{})
 				}, withStorage(test.storage, 3))
 				emptyNodes(t, c.Node(5).Admin(), 3, 4, 5)
@@ -199,7 +199,7 @@ func TestShutdown_WholeClusterStopsInTurn(t *testing.T) {
 	for _, size := range []int{3, 4, 5, 7} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := replicatest.NewCluster(t, size, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
+				c := clustertest.NewCluster(t, size, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
 					return replica.New[int](ck, "sessions", replica.Options{})
 				})
 				time.Sleep(15 * time.Second) // All nodes get their votes.

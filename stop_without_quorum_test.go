@@ -10,10 +10,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cache"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // clusterCalls returns a handler with a path for each kind of call that needs a quorum. The path /upload needs none.
@@ -56,15 +56,15 @@ func clusterCalls(ck *clusterkit.ClusterKit) http.Handler {
 
 // Docker kills a process 10 s after SIGTERM. Clients keep sending requests until the server closes.
 func TestRun_StopsPromptlyWithoutAQuorum(t *testing.T) {
-	for name, loseQuorum := range map[string]func(*testing.T, *replicatest.Cluster[http.Handler]){
-		"stopped": func(t *testing.T, c *replicatest.Cluster[http.Handler]) { must(t, c.Stop(2)); must(t, c.Stop(1)) },
-		"killed":  func(_ *testing.T, c *replicatest.Cluster[http.Handler]) { c.Kill(1, 2) },
-		"silent":  func(_ *testing.T, c *replicatest.Cluster[http.Handler]) { c.Partition(0) },
+	for name, loseQuorum := range map[string]func(*testing.T, *clustertest.Cluster[http.Handler]){
+		"stopped": func(t *testing.T, c *clustertest.Cluster[http.Handler]) { must(t, c.Stop(2)); must(t, c.Stop(1)) },
+		"killed":  func(_ *testing.T, c *clustertest.Cluster[http.Handler]) { c.Kill(1, 2) },
+		"silent":  func(_ *testing.T, c *clustertest.Cluster[http.Handler]) { c.Partition(0) },
 	} {
 		for _, path := range []string{"set", "update", "lock", "invalidate", "write", "route"} {
 			t.Run(name+"/"+path, func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
-					c := replicatest.NewCluster(t, 3, clusterCalls,
+					c := clustertest.NewCluster(t, 3, clusterCalls,
 						func(_ int, o *clusterkit.Options) { o.Withdraw = 4 * time.Second })
 					p := startProgram(c.Node(0), &http.Server{Addr: programAddr, Handler: c.App(0)})
 					client := clientOn(c.Network(0))
@@ -91,7 +91,7 @@ func TestRun_StopsPromptlyWithoutAQuorum(t *testing.T) {
 
 func TestRun_FinishesARequestThatNeedsNoQuorum(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, clusterCalls)
+		c := clustertest.NewCluster(t, 3, clusterCalls)
 		p := startProgram(c.Node(0), &http.Server{Addr: programAddr, Handler: c.App(0)})
 		c.Kill(1, 2)
 		upload := getAsync(clientOn(c.Network(0)), "http://"+programAddr+"/upload")

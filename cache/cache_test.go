@@ -17,9 +17,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func TestGet_MergesLoadsAndKeepsOneCopy(t *testing.T) {
@@ -106,7 +106,7 @@ func TestGet_FailuresReachCallersAndAreNotCached(t *testing.T) {
 
 func TestGet_LoaderMayUseCaches(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) (sums *Cache[int]) {
+		c := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) (sums *Cache[int]) {
 			lengths := New(node, "lengths", testOptions, func(_ context.Context, key string) (int, error) {
 				return len(key), nil
 			})
@@ -221,7 +221,7 @@ func TestNew_InvalidDeclarationFailsStartAndCalls(t *testing.T) {
 
 func TestNew_FailsAfterStart(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 1, func(*clusterkit.ClusterKit) any { return nil })
+		c := clustertest.NewCluster(t, 1, func(*clusterkit.ClusterKit) any { return nil })
 		_, err := New(c.Node(0), "late", testOptions, countingLoader(0)).Get(t.Context(), "key")
 		if !errors.Is(err, clusterkit.ErrStarted) {
 			t.Errorf("got %v", err)
@@ -233,7 +233,7 @@ func TestMetrics_AppearOnTheNodeAndInTheRegisterer(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		registry := prometheus.NewRegistry()
 		c := cluster[int64]{t: t}
-		c.Cluster = replicatest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *Cache[int64] {
+		c.Cluster = clustertest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *Cache[int64] {
 			New(node, strings.Repeat("a", maxNameBytes), testOptions, countingLoader(0))
 			return New(node, "test", testOptions, countingLoader(time.Second))
 		}, func(_ int, o *clusterkit.Options) { o.Registerer = registry })

@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // newCanaryCluster returns a cluster whose node 2 has a value with one more field. Its application reads a key, and
 // returns the version of the row, or 0 if the value lacks a field.
-func newCanaryCluster(t *testing.T, version, loads *atomic.Int64) *replicatest.Cluster[canaryApp] {
+func newCanaryCluster(t *testing.T, version, loads *atomic.Int64) *clustertest.Cluster[canaryApp] {
 	options := Options{MaxBytes: 1 << 20, MaxLoads: 1}
-	return replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) canaryApp {
+	return clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) canaryApp {
 		if node.GetMyNodeID() == "node-2" {
 			type user struct{ Version, Added int64 }
 			users := New(node, "users", options, func(ctx context.Context, _ string) (user, error) {
@@ -97,7 +97,7 @@ func TestGet_SurvivesTheLossOfTheNodeThatLoadsForTheOwner(t *testing.T) {
 func TestGet_AbandonedLoadForTheOwnerFreesItsSlot(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		var stalledKey atomic.Value
-		c := replicatest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) *Cache[int] {
+		c := clustertest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) *Cache[int] {
 			options := Options{MaxBytes: 1 << 20, MaxLoads: 1}
 			if node.GetMyNodeID() == "node-0" {
 				New(node, "users", options, func(context.Context, string) (string, error) { return "", nil })

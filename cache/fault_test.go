@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func TestInvalidate_HoldsWhenAPartitionMovesAwayAndBack(t *testing.T) {
@@ -160,7 +160,7 @@ func TestRollingDeployment_OwnerLacksTheCacheOrHasAnotherType(t *testing.T) {
 		var starts int
 		var otherType *Cache[string]
 		c := cluster[int64]{t: t}
-		c.Cluster = replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *Cache[int64] {
+		c.Cluster = clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *Cache[int64] {
 			starts++
 			switch starts {
 			case 2:

@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 var testOptions = Options{MaxBytes: 1 << 20}
 
 // cluster is three nodes in virtual time, each with one cache.
 type cluster[V any] struct {
-	*replicatest.Cluster[*Cache[V]]
+	*clustertest.Cluster[*Cache[V]]
 	t *testing.T
 }
 
@@ -26,11 +26,11 @@ func inBubble(t *testing.T, test func(*testing.T)) {
 }
 
 func newCluster[V any](
-	t *testing.T, o Options, load func(context.Context, string) (V, error), options ...replicatest.Option,
+	t *testing.T, o Options, load func(context.Context, string) (V, error), options ...clustertest.Option,
 ) cluster[V] {
 	setup := func(node *clusterkit.ClusterKit) *Cache[V] { return New(node, "test", o, load) }
 	options = append(options, func(_ int, o *clusterkit.Options) { o.Storage = clusterkit.StorageNone })
-	return cluster[V]{replicatest.NewCluster(t, 3, setup, options...), t}
+	return cluster[V]{clustertest.NewCluster(t, 3, setup, options...), t}
 }
 
 func serveWithoutQuorum(_ int, o *clusterkit.Options) { o.Failover.OnQuorumLoss = clusterkit.Serve }

@@ -12,11 +12,11 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/leasetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // The operations of a history. Both are readings of its logical clock.
@@ -181,7 +181,7 @@ func testHistoriesNoGetReturnsAnInvalidatedValue(t *testing.T, minLease time.Dur
 			t.Parallel()
 			h := &history{byKey: make(map[string][]porcupine.Operation)}
 			bubble.Test(t, func(t *testing.T) {
-				options := []replicatest.Option{withLease}
+				options := []clustertest.Option{withLease}
 				if seed%2 == 1 {
 					options = append(options, serveWithoutQuorum)
 				}

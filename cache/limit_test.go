@@ -14,8 +14,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // gauge counts the queries in flight, and remembers their maximum.
@@ -191,7 +191,7 @@ func TestGet_NestedLoadsNeitherDeadlockNorEscapeTheLimit(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		var pageQueries, rowQueries gauge
 		options := Options{MaxBytes: 1 << 20, MaxLoads: 1}
-		c := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) (pages *Cache[int]) {
+		c := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) (pages *Cache[int]) {
 			rows := New(node, "rows", options, func(ctx context.Context, _ string) (int, error) {
 				return 1, rowQueries.query(ctx, 10*time.Millisecond)
 			})

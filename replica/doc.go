@@ -14,7 +14,7 @@
 //
 // [Table.Update] and [Method] change one key atomically, and [Transact] changes several keys that share a hash
 // tag. [Table.Scan] lists keys in order. [Table.Watch] and [Table.WatchPrefix] follow changes, and
-// [Table.Reconcile] acts on them. Other programs use [Dial] or [Table.ServeHTTP]. Package replicatest runs a
+// [Table.Reconcile] acts on them. Other programs use [Dial] or [Table.ServeHTTP]. Package clustertest runs a
 // cluster inside a test. docs/tables.md is a guide, and lists all guarantees and limits.
 //
 // # Guarantees

@@ -11,15 +11,15 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // electionCluster has three nodes with one partition, whose table files a test can replace by older ones.
 type electionCluster struct {
-	*replicatest.Cluster[*replica.Table[int]]
+	*clustertest.Cluster[*replica.Table[int]]
 	t         *testing.T
 	tableDirs [3]string
 	losses    atomic.Int64
@@ -34,7 +34,7 @@ func runElection(t *testing.T, test func(c *electionCluster)) {
 			c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))
 			return replica.New[int](node, "numbers", replica.Options{})
 		}
-		c.Cluster = replicatest.NewCluster(t, 3, setUp, func(i int, options *clusterkit.Options) {
+		c.Cluster = clustertest.NewCluster(t, 3, setUp, func(i int, options *clusterkit.Options) {
 			options.Config = &clusterkit.Config{PartitionCount: 1}
 			c.tableDirs[i] = filepath.Join(options.DataDir, "replica")
 		})

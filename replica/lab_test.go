@@ -13,19 +13,19 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-// lab wraps a replicatest.Cluster in virtual time with the helpers of this package's tests. A is the application
+// lab wraps a clustertest.Cluster in virtual time with the helpers of this package's tests. A is the application
 // state of one node. Nodes are numbered from 1.
 type lab[A any] struct {
 	T   *testing.T
 	Net *simnet.Network
 
 	// cluster numbers the nodes from 0.
-	cluster *replicatest.Cluster[A]
+	cluster *clustertest.Cluster[A]
 	started time.Time
 	// crashed waits for the goroutines of crashed nodes.
 	crashed sync.WaitGroup
@@ -65,7 +65,7 @@ func runLabWith[A any](
 ) {
 	bubble.Test(t, func(t *testing.T) {
 		l := &lab[A]{T: t, started: time.Now(), nodes: make(map[int]*labNode[A])}
-		l.cluster = replicatest.NewCluster(t, 0, setup, func(index int, o *clusterkit.Options) {
+		l.cluster = clustertest.NewCluster(t, 0, setup, func(index int, o *clusterkit.Options) {
 			i := index + 1
 			o.NodeID = fmt.Sprintf("node-%d", i)
 			// The nodes start as in production: on a fixed cluster port, and node-1 bootstraps by default.

@@ -10,17 +10,17 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 const farNode, farNodeID = 2, "node-2"
 
 // farCluster has three near nodes and a far one, whose replicas are lagging because writes keep arriving.
 type farCluster struct {
-	*replicatest.Cluster[*replica.Table[int]]
+	*clustertest.Cluster[*replica.Table[int]]
 	t *testing.T
 	// copies counts the calls of all copy hooks.
 	copies atomic.Int64
@@ -30,7 +30,7 @@ func runWithFarNode(t *testing.T, test func(c *farCluster)) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := &farCluster{t: t}
-		c.Cluster = replicatest.NewCluster(t, 4, func(node *clusterkit.ClusterKit) *replica.Table[int] {
+		c.Cluster = clustertest.NewCluster(t, 4, func(node *clusterkit.ClusterKit) *replica.Table[int] {
 			node.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) { c.copies.Add(1) })
 			node.OnSplit(func(context.Context, clusterkit.Split) error { return nil })
 			c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // These tests compare what the nodes report about an outage with what a client has seen, in virtual time.
@@ -37,7 +37,7 @@ const (
 
 // outageCluster is a cluster with a table, in which an operator has paused healing.
 type outageCluster struct {
-	*replicatest.Cluster[*replica.Table[int]]
+	*clustertest.Cluster[*replica.Table[int]]
 	t    *testing.T
 	logs []*syncBuffer // by node
 }
@@ -66,7 +66,7 @@ func runOutage(t *testing.T, nodes int, test func(*testing.T, *outageCluster)) {
 		for range nodes {
 			c.logs = append(c.logs, &syncBuffer{})
 		}
-		c.Cluster = replicatest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) *replica.Table[int] {
+		c.Cluster = clustertest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) *replica.Table[int] {
 			return replica.New[int](node, "probes", replica.Options{})
 		}, func(i int, options *clusterkit.Options) {
 			options.Logger = slog.New(slog.NewTextHandler(c.logs[i], nil))

@@ -12,14 +12,14 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // mixedCluster has three nodes. Its program keeps a version number in a table and in its own storage.
 type mixedCluster struct {
-	*replicatest.Cluster[*replica.Table[uint64]]
+	*clustertest.Cluster[*replica.Table[uint64]]
 	t         *testing.T
 	tableDirs [3]string
 	// disks is the program's own storage: a version for each node and partition. It survives restarts.
@@ -31,7 +31,7 @@ const mixedKeys = 40
 
 func newMixedCluster(t *testing.T) *mixedCluster {
 	c := &mixedCluster{t: t, disks: map[string]*[6]atomic.Uint64{"node-0": {}, "node-1": {}, "node-2": {}}}
-	c.Cluster = replicatest.NewCluster(t, 3, c.setUp, func(i int, options *clusterkit.Options) {
+	c.Cluster = clustertest.NewCluster(t, 3, c.setUp, func(i int, options *clusterkit.Options) {
 		c.tableDirs[i] = filepath.Join(options.DataDir, "replica")
 	})
 	return c

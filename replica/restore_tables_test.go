@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // backedUpKeys is enough for every partition to have some.
@@ -207,7 +207,7 @@ func TestRestore_IsNotPublishedWhilePartitionsRefuseWrites(t *testing.T) {
 
 func TestRestore_SealsManyTablesBriefly(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) (tables []*Table[int]) {
+		c := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) (tables []*Table[int]) {
 			for i := range 60 {
 				tables = append(tables, New[int](node, fmt.Sprint("table-", i), Options{}))
 			}

@@ -11,14 +11,14 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/adapters/ipfsstore"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // newDatastore starts a cluster in real time, because testing/synctest does not allow the suite's subtests.
 // The long timeout tolerates a busy machine.
 func newDatastore(t *testing.T, nodes int) *ipfsstore.Datastore {
-	cluster := replicatest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) *ipfsstore.Datastore {
+	cluster := clustertest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) *ipfsstore.Datastore {
 		return ipfsstore.New(replica.New[[]byte](node, "blocks", replica.Options{Timeout: time.Minute}))
 	})
 	return cluster.App(0)

@@ -14,17 +14,17 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/adapters/limiterstore"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-type cluster = replicatest.Cluster[*limiterstore.Store]
+type cluster = clustertest.Cluster[*limiterstore.Store]
 
 // run calls f with three nodes in virtual time, so that a busy machine cannot cause a timeout.
 func run(t *testing.T, f func(*testing.T, *cluster)) {
 	bubble.Test(t, func(t *testing.T) {
-		f(t, replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *limiterstore.Store {
+		f(t, clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *limiterstore.Store {
 			return limiterstore.New(replica.New[limiterstore.Window](node, "limits", replica.Options{}))
 		}))
 	})

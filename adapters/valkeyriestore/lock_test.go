@@ -12,10 +12,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/adapters/valkeyriestore"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // requireFree checks that the lock "leader" is available long before its TTL ends.
@@ -137,7 +137,7 @@ func TestNew_OpensDataDirWithOldLockTable(t *testing.T) {
 			replica.New[string](node, "locks", replica.Options{})
 			return valkeyriestore.New(replica.New[[]byte](node, "values", replica.Options{}), nil)
 		}
-		c := replicatest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) store.Store { return declare(node) })
+		c := clustertest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) store.Store { return declare(node) })
 		require.NoError(t, c.App(0).Put(t.Context(), "key", []byte("value"), nil))
 		c.Kill(0)
 		declare = newStore

@@ -14,13 +14,13 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/adapters/valkeyriestore"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-type cluster = replicatest.Cluster[store.Store]
+type cluster = clustertest.Cluster[store.Store]
 
 func newStore(node *clusterkit.ClusterKit) store.Store {
 	values := replica.New[[]byte](node, "values", replica.Options{})
@@ -31,7 +31,7 @@ func newStore(node *clusterkit.ClusterKit) store.Store {
 // run calls f with three nodes in virtual time. The suite sleeps, and its timeouts assume an idle machine.
 func run(t *testing.T, f func(*testing.T, *cluster)) {
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, newStore)
+		c := clustertest.NewCluster(t, 3, newStore)
 		for i := range c.Len() {
 			defer c.App(i).Close()
 		}
@@ -87,7 +87,7 @@ func TestWatch_DoesNotReportARedeploymentAsADelete(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		var dataDir string
-		c := replicatest.NewCluster(t, 1, newStore, func(_ int, o *clusterkit.Options) { dataDir = o.DataDir })
+		c := clustertest.NewCluster(t, 1, newStore, func(_ int, o *clusterkit.Options) { dataDir = o.DataDir })
 		connection := c.Client()
 		values, err := replica.Dial[[]byte](connection, "values", replica.Options{})
 		require.NoError(t, err)

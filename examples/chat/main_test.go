@@ -9,12 +9,12 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-type cluster = replicatest.Cluster[http.Handler]
+type cluster = clustertest.Cluster[http.Handler]
 
 // user is a WebSocket client in the room "lobby".
 type user struct {
@@ -67,7 +67,7 @@ func TestChat_SurvivesTheLossOfTheOwner(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := replicatest.NewCluster(t, 3, newHandler)
+				c := clustertest.NewCluster(t, 3, newHandler)
 				partition, err := c.Node(0).GetPartition("lobby")
 				if err != nil {
 					t.Fatal(err)

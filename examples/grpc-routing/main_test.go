@@ -14,7 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 )
 
 func TestIncrement_CallsThePrimaryAndCountsOnce(t *testing.T) {
@@ -23,7 +23,7 @@ func TestIncrement_CallsThePrimaryAndCountsOnce(t *testing.T) {
 		host, _, _ := net.SplitHostPort(options.HTTPAddr)
 		options.Services = map[string]string{"grpc": net.JoinHostPort(host, "9080")}
 	}
-	cluster := replicatest.NewCluster(t, 3, newServer, advertise)
+	cluster := clustertest.NewCluster(t, 3, newServer, advertise)
 	var serving sync.WaitGroup
 	t.Cleanup(serving.Wait)
 	nodeIndex := make(map[string]int) // by gRPC address

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 type text = wrapperspb.StringValue
@@ -62,7 +62,7 @@ func newRoomService(ck *clusterkit.ClusterKit) http.Handler {
 func roomOf(r *http.Request) string { return r.Header.Get("Room") }
 
 // ownerOf returns the index of the node that owns a key.
-func ownerOf[A any](t *testing.T, c *replicatest.Cluster[A], key string) int {
+func ownerOf[A any](t *testing.T, c *clustertest.Cluster[A], key string) int {
 	t.Helper()
 	for i := range c.Len() {
 		if p, _ := c.Node(i).GetPartition(key); c.Node(i).IsPrimary(p) {
@@ -93,7 +93,7 @@ func TestConnect_CallsRunOnTheOwner(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				c := replicatest.NewCluster(t, 3, newRoomService)
+				c := clustertest.NewCluster(t, 3, newRoomService)
 				owner := ownerOf(t, c, "lobby")
 				ownerID := c.Node(owner).GetMyNodeID()
 				clientFor := func(node int, method string) *connect.Client[text, text] {

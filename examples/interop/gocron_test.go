@@ -11,8 +11,8 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // elector implements gocron.Elector with a singleton.
@@ -42,7 +42,7 @@ func TestGocron_ElectorRunsEachTickOnOneNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		runs := make(map[int64][]string) // the nodes that ran the task, by second
-		c := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) gocron.Scheduler {
+		c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) gocron.Scheduler {
 			scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(newElector(ck)))
 			if err != nil {
 				t.Fatal(err)
@@ -89,7 +89,7 @@ func TestGocron_SchedulerInsideASingletonFinishesItsTask(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var running atomic.Int32
 		started := make(chan string, 100)
-		c := replicatest.NewCluster(t, 3, func(*clusterkit.ClusterKit) bool { return true })
+		c := clustertest.NewCluster(t, 3, func(*clusterkit.ClusterKit) bool { return true })
 		for i := range c.Len() {
 			ck := c.Node(i)
 			task := gocron.NewTask(func() {

@@ -16,15 +16,15 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // The client of grpc-go is stricter about trailers than that of Connect.
 func TestGRPC_CallsRunOnTheOwner(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
+		c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
 			checks := health.NewServer()
 			checks.SetServingStatus(ck.GetMyNodeID(), grpc_health_v1.HealthCheckResponse_SERVING)
 			server := grpc.NewServer()

@@ -16,17 +16,17 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // grpc-go refuses a TLS server that does not negotiate h2.
 func TestGRPC_ConnectsToServeOverTLSWithItsRole(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		files := certstest.New(t, "node-0", "node-1", "node-2")
-		c := replicatest.NewCluster(t, 3, newCheckedHealthService, func(_ int, o *clusterkit.Options) {
+		c := clustertest.NewCluster(t, 3, newCheckedHealthService, func(_ int, o *clusterkit.Options) {
 			o.Security.TLS = files.TLS(o.NodeID, clusterkit.HTTPSMutual)
 			o.Security.AuthToken = "operator-token-0123456789abcdef01234567"
 			o.Security.Roles = []clusterkit.ClientRole{

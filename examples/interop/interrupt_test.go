@@ -21,9 +21,9 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // waitingService has calls that run until their context ends. Its streams then return nil, as many handlers do.
@@ -82,7 +82,7 @@ func (s *waitingService) declare(ck *clusterkit.ClusterKit) waitingNode {
 const retryPolicy = `{"methodConfig": [{"name": [{}], "retryPolicy": {"maxAttempts": 3, "initialBackoff": "1s",
 	"maxBackoff": "1s", "backoffMultiplier": 1, "retryableStatusCodes": ["UNAVAILABLE"]}}]}`
 
-type waitingCluster = *replicatest.Cluster[waitingNode]
+type waitingCluster = *clustertest.Cluster[waitingNode]
 
 func dialGRPC(t *testing.T, c waitingCluster, node int, options ...grpc.DialOption) grpc_health_v1.HealthClient {
 	url, _ := nodetest.Serve(t, c.Node(node), c.Network(node), c.App(node), true)
@@ -211,7 +211,7 @@ func TestInterruption_EndsEachCallInItsProtocol(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				service := new(waitingService)
-				c := replicatest.NewCluster(t, 3, service.declare)
+				c := clustertest.NewCluster(t, 3, service.declare)
 				owner := ownerOf(t, c, "lobby")
 				entry := (owner + test.hops) % 3
 				check := startCalls(t, callsThrough(t, c, entry))
@@ -229,7 +229,7 @@ func TestInterruption_EndsEachCallInItsProtocol(t *testing.T) {
 
 func TestInterruption_CallThatHasNotRunIsUnavailable(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, new(waitingService).declare)
+		c := clustertest.NewCluster(t, 3, new(waitingService).declare)
 		calls := callsThrough(t, c, 0)
 		delete(calls, "socket")
 		c.Partition(0)
@@ -248,7 +248,7 @@ func TestInterruption_StoppedGRPCServerGivesAStatus(t *testing.T) {
 	for name, stop := range stops {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := replicatest.NewCluster(t, 2, new(waitingService).declare)
+				c := clustertest.NewCluster(t, 2, new(waitingService).declare)
 				var checks []func(map[string]string)
 				for node := range c.Len() {
 					calls := callsThrough(t, c, node)

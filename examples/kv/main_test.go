@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest"
 )
@@ -38,7 +38,7 @@ func put(t *testing.T, handler http.Handler, key, value string, status int) {
 func TestKV_SurvivesAJoinAKillAndARestart(t *testing.T) {
 	t.Parallel()
 	const keys = 32
-	cluster := replicatest.NewCluster(t, 3, newHandler)
+	cluster := clustertest.NewCluster(t, 3, newHandler)
 	for i := range keys {
 		put(t, cluster.App(i%3), fmt.Sprintf("{tag-%d}key", i), fmt.Sprint("value-", i), 200)
 	}

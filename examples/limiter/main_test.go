@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // All nodes enforce one limit per client, and the bucket drains over time.
 func TestLimiter_SharesLimitAcrossNodes(t *testing.T) {
 	t.Parallel()
 	const burst = 5
-	cluster := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
+	cluster := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
 		return newHandler(ck, burst, time.Hour)
 	})
 	var requests sync.WaitGroup

@@ -6,14 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func TestLocks_ServeRequestsInTurnWithIncreasingTokens(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		cluster := replicatest.NewCluster(t, 3, newHandler)
+		cluster := clustertest.NewCluster(t, 3, newHandler)
 		nodetest.Expect(t, cluster.App(0), "POST /locks/report", 400)
 		started := time.Now()
 		bodies := make(chan string, 3)
@@ -36,7 +36,7 @@ func TestLocks_ServeRequestsInTurnWithIncreasingTokens(t *testing.T) {
 
 func TestLocks_ReportLossInNetworkPartition(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		cluster := replicatest.NewCluster(t, 3, newHandler)
+		cluster := clustertest.NewCluster(t, 3, newHandler)
 		first := make(chan string)
 		go func() { first <- nodetest.Expect(t, cluster.App(0), "POST /locks/report?hold=1m", 200) }()
 		time.Sleep(time.Second)

@@ -7,14 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // Jobs are delivered in order. After a redelivery, the first worker cannot complete the job.
 func TestQueue_RedeliversAfterHoldExpires(t *testing.T) {
 	t.Parallel()
-	cluster := replicatest.NewCluster(t, 3, newHandler)
+	cluster := clustertest.NewCluster(t, 3, newHandler)
 	take := func(hold, want string) (receipt string) {
 		t.Helper()
 		receipt, work, _ := strings.Cut(nodetest.Expect(t, cluster.App(1), "POST /mail/take?hold="+hold, 200), " ")
@@ -44,7 +44,7 @@ func TestQueue_RedeliversAfterHoldExpires(t *testing.T) {
 
 func TestQueue_GivesConcurrentWorkersDifferentJobs(t *testing.T) {
 	t.Parallel()
-	cluster := replicatest.NewCluster(t, 3, newHandler)
+	cluster := clustertest.NewCluster(t, 3, newHandler)
 	const jobs = 30
 	for i := range jobs {
 		nodetest.Expect(t, cluster.App(0), fmt.Sprint("POST /mail?work=", i), 200)

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func TestSchedule_RepeatsAndRetriesUntilRemoved(t *testing.T) {
@@ -31,7 +31,7 @@ func testScheduleRepeatsAndRetriesUntilRemoved(t *testing.T) {
 		runs <- run
 		return nil
 	}
-	jobs := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) *replica.Table[job] {
+	jobs := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) *replica.Table[job] {
 		return schedule(ck, work)
 	}).App(0)
 	nodetest.Expect(t, routes(jobs), "PUT /jobs/report?every=never", 400)

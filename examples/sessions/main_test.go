@@ -7,12 +7,12 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 )
 
 func TestSessions_VisibleOnEveryNodeUntilLogoutOrExpiry(t *testing.T) {
 	t.Parallel()
-	cluster := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
+	cluster := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
 		return routes(declareSessions(ck))
 	})
 	var session *http.Cookie

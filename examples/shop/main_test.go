@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func TestCheckout_NeverOversellsAndChangesNothingOnFailure(t *testing.T) {
 	t.Parallel()
-	cluster := replicatest.NewCluster(t, 3, newHandler)
+	cluster := clustertest.NewCluster(t, 3, newHandler)
 	shop := cluster.App(0)
 	nodetest.Expect(t, shop, "PUT /acme/stock/rope/many", 400)
 	nodetest.Expect(t, shop, "PUT /acme/stock/rope/4", 200)
@@ -49,7 +49,7 @@ func TestCheckout_NeverOversellsAndChangesNothingOnFailure(t *testing.T) {
 
 func TestListOrders_PagesThroughOneShop(t *testing.T) {
 	t.Parallel()
-	shop := replicatest.NewCluster(t, 3, newHandler).App(0)
+	shop := clustertest.NewCluster(t, 3, newHandler).App(0)
 	buy := func(name, id string) {
 		nodetest.Expect(t, shop, "PUT /"+name+"/stock/rope/1", 200)
 		nodetest.Expect(t, shop, "POST /"+name+"/carts/ann/rope", 200)

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 )
 
 func TestService_RespondsAlikeOnEveryNode(t *testing.T) {
-	cluster := replicatest.NewCluster(t, 3, newHandler)
+	cluster := clustertest.NewCluster(t, 3, newHandler)
 	expect := func(node int, request, idempotencyKey string, status int, want string) {
 		t.Helper()
 		method, target, _ := strings.Cut(request, " ")

@@ -26,10 +26,21 @@ type Node interface {
 	// AddMetrics makes each scrape of the node's metrics call collect. Scrapes may be concurrent.
 	AddMetrics(collect func(chan<- prometheus.Metric))
 	// Abort stops a started node as a fatal error does: without a handover. It does not wait.
-	// Package replicatest uses it to simulate a crash.
+	// Package clustertest uses it to simulate a crash.
 	Abort(cause error)
 	// AdvancePlanner makes the planner of a running node act as if d had passed. Tests use it to skip hours.
 	AdvancePlanner(d time.Duration)
+}
+
+// TestControls is the part of a Service that package clustertest uses. The interface lets that package control
+// tables without importing them, so a test of a program without tables does not link pebble.
+type TestControls interface {
+	// AdjustForTests makes the service open faster and ignore the load of the machine. The service adds the result
+	// of wallClockOffset, which must not block, to the wall clock of TTLs. Call it before Open.
+	AdjustForTests(wallClockOffset func() time.Duration)
+	// AdvanceClock adds d to the clock of a partition. ok is false if this node cannot append to the partition's
+	// log. Otherwise committed reports whether the new time would survive a failover.
+	AdvanceClock(partition int, d time.Duration) (committed func() bool, ok bool)
 }
 
 // Liveness tells how long the cluster cannot pass the work of a node on to another.

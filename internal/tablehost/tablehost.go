@@ -46,6 +46,8 @@ type Config struct {
 // Service is what a node needs from its tables. The node calls Open and Run once. It calls the other methods
 // concurrently and at any time, even before Open.
 type Service interface {
+	TestControls
+
 	// Open recovers the local replicas. The node has locked DataDir, and has not joined its cluster yet.
 	// After ErrStoreDamaged, the node must call Rebuild.
 	Open(Config) (Replicas, error)

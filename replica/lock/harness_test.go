@@ -9,10 +9,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock/internal/queue"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // longTTL keeps renewals and expiry out of a test.
@@ -20,7 +20,7 @@ var longTTL = WithTTL(time.Hour)
 
 // testCluster runs in virtual time. Its nodes are numbered from 1, and node 1 is the first Raft leader.
 type testCluster struct {
-	*replicatest.Cluster[*Table]
+	*clustertest.Cluster[*Table]
 	T   *testing.T
 	ctx context.Context
 }
@@ -30,7 +30,7 @@ func run(t *testing.T, nodes int, test func(*testing.T, testCluster)) { runWith(
 func runWith(t *testing.T, nodes int, adjust func(*clusterkit.Options), test func(*testing.T, testCluster)) {
 	declare := func(node *clusterkit.ClusterKit) *Table { return New(node, "locks") }
 	bubble.Test(t, func(t *testing.T) {
-		cluster := replicatest.NewCluster(t, 0, declare, func(_ int, options *clusterkit.Options) {
+		cluster := clustertest.NewCluster(t, 0, declare, func(_ int, options *clusterkit.Options) {
 			if adjust != nil {
 				adjust(options)
 			}

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -224,7 +224,7 @@ func TestNew_RefusesAnInvalidDeclaration(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := replicatest.NewCluster(t, 0, declare)
+				c := clustertest.NewCluster(t, 0, declare)
 				startErr := c.Start(0)
 				_, proposeErr := c.App(0).Propose(t.Context(), "alice", add{})
 				readErr := c.App(0).Read(t.Context(), "alice", func(*counters) error { return nil })
@@ -308,7 +308,7 @@ func TestVolatileNodes_KeepTheStateWhileOneRuns(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := &faults{}
 		c := &cluster{t: t, faults: f, totals: make(map[string]int64)}
-		c.Cluster = replicatest.NewCluster(t, 3,
+		c.Cluster = clustertest.NewCluster(t, 3,
 			func(node *clusterkit.ClusterKit) app { return onDisk.declare(node, f, smallLog) },
 			func(_ int, o *clusterkit.Options) { o.Storage = clusterkit.StorageVolatile })
 		for node := range 3 {
@@ -357,7 +357,7 @@ func (e *echo) Snapshot() func(string) error {
 func TestPropose_ReportsAResultThatIsTooLarge(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		set := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *statemachine.Set[*echo, int, []byte] {
+		set := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *statemachine.Set[*echo, int, []byte] {
 			return statemachine.New(node, "echo", openEcho)
 		}).App(0)
 		if _, err := set.Propose(t.Context(), "a", 1<<20+1); !errors.Is(err, replica.ErrAlreadyApplied) {
@@ -372,7 +372,7 @@ func TestPropose_ReportsAResultThatIsTooLarge(t *testing.T) {
 func TestKeyIn_StaysInItsPartition(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *statemachine.Set[*counters, add, int64] {
+		c := clustertest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *statemachine.Set[*counters, add, int64] {
 			return statemachine.New(node, machineName, func(dir string) (*counters, error) {
 				return new(faults).open("", dir)
 			})
@@ -403,7 +403,7 @@ func (*syncsThroughPointer) Sync() error { return nil }
 func TestNew_RefusesASyncThatItCouldNotCall(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 0, func(node *clusterkit.ClusterKit) any {
+		c := clustertest.NewCluster(t, 0, func(node *clusterkit.ClusterKit) any {
 			return statemachine.New(node, "a", func(string) (m syncsThroughPointer, _ error) { return m, nil })
 		})
 		if err := c.Start(0); !errors.Is(err, replica.ErrInvalid) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
@@ -21,7 +22,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -518,7 +518,7 @@ func TestRestore_RefusesWhatCannotWork(t *testing.T) {
 			{partitions: 4, hash: "another", want: "the same hash"},
 			{partitions: 4, as: "notes", want: "is a table in the cluster, but a state machine in the backup"},
 		} {
-			target := replicatest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *replica.Table[add] {
+			target := clustertest.NewCluster(t, 1, func(node *clusterkit.ClusterKit) *replica.Table[add] {
 				statemachine.New(node, machineName, func(dir string) (unsplittable, error) {
 					opened, err := source.open("", dir)
 					return unsplittable{opened}, err

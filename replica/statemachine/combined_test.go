@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -27,7 +27,7 @@ func runCustom(
 	bubble.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
 		setup := func(node *clusterkit.ClusterKit) app { return declare(node, c.faults) }
-		c.Cluster = replicatest.NewCluster(t, nodes, setup, func(i int, o *clusterkit.Options) {
+		c.Cluster = clustertest.NewCluster(t, nodes, setup, func(i int, o *clusterkit.Options) {
 			o.Config.PartitionCount, o.Config.ReplicationFactor = 1, factor
 			if *logNodes {
 				o.Logger = slog.New(slog.NewTextHandler(t.Output(), nil)).With("self", i)

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -29,7 +29,7 @@ func (c oldCounters) Apply(old statemachine.Command[oldAdd]) (int64, error) {
 // newMixedCluster starts three nodes. Each start asks isOld whether the node runs oldCounters.
 func newMixedCluster(t *testing.T, isOld func(node string) bool) *cluster {
 	c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
-	c.Cluster = replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) app {
+	c.Cluster = clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) app {
 		if !isOld(node.GetMyNodeID()) {
 			return inMemory.declare(node, c.faults, smallLog)
 		}

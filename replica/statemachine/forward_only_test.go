@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -25,7 +25,7 @@ func (l prunedLedger) Prune(keep func(key string) bool) error {
 func TestForwardOnly_ProposesCommandsAndAllowsASplit(t *testing.T) {
 	type ledgers = *statemachine.Set[prunedLedger, Deposit, Receipt]
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) ledgers {
+		c := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) ledgers {
 			if node.GetMyNodeID() == "node-2" {
 				replica.New[int](node, "other", replica.Options{})
 				return nil

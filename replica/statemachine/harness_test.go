@@ -19,11 +19,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -188,7 +188,7 @@ func forEachKind(t *testing.T, test func(*testing.T, kind)) {
 
 // cluster runs one of the machines, and remembers which commands were acknowledged.
 type cluster struct {
-	*replicatest.Cluster[app]
+	*clustertest.Cluster[app]
 	*faults
 	t *testing.T
 	// undeclared has the IDs of the nodes whose next start lacks the machine.
@@ -216,7 +216,7 @@ func newClusterWithLease(
 		}
 		return k.declare(node, c.faults, options...)
 	}
-	c.Cluster = replicatest.NewCluster(t, nodes, setup, func(i int, o *clusterkit.Options) {
+	c.Cluster = clustertest.NewCluster(t, nodes, setup, func(i int, o *clusterkit.Options) {
 		o.Config.PartitionCount = 4
 		o.Failover.MinLease = minLease
 		if *logNodes {

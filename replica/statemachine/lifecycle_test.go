@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -134,7 +134,7 @@ func TestSplit_HandsTheRecentResultsToTheChildren(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		const resultBytes = 5 << 10
-		c := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *statemachine.Set[*echo, int, []byte] {
+		c := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *statemachine.Set[*echo, int, []byte] {
 			return statemachine.New(node, "echo", openEcho)
 		})
 		once := statemachine.WithIdempotencyKey("order-1")

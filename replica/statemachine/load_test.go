@@ -13,12 +13,12 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cache"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -38,7 +38,7 @@ type everyKind struct {
 }
 
 type loadCluster struct {
-	*replicatest.Cluster[everyKind]
+	*clustertest.Cluster[everyKind]
 }
 
 func newLoadCluster(t *testing.T, partitions int) loadCluster {
@@ -57,7 +57,7 @@ func newLoadCluster(t *testing.T, partitions int) loadCluster {
 			machine: statemachine.New(node, "echo", func(string) (*echo, error) { return &echo{}, nil }),
 		}
 	}
-	return loadCluster{replicatest.NewCluster(t, 3, setup, func(_ int, o *clusterkit.Options) {
+	return loadCluster{clustertest.NewCluster(t, 3, setup, func(_ int, o *clusterkit.Options) {
 		o.Config.PartitionCount, o.Config.BalanceBy = partitions, clusterkit.BalanceByCount
 		o.Security.AuthToken = loadToken
 	})}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
@@ -24,7 +25,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -45,7 +45,7 @@ const (
 func newClusterWithRoles(t *testing.T) *cluster {
 	c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
 	setup := func(node *clusterkit.ClusterKit) app { return onDisk.declare(node, c.faults, smallLog) }
-	c.Cluster = replicatest.NewCluster(t, 3, setup, func(_ int, o *clusterkit.Options) {
+	c.Cluster = clustertest.NewCluster(t, 3, setup, func(_ int, o *clusterkit.Options) {
 		o.Config.PartitionCount = 4
 		o.Security.AuthToken = operatorToken
 		o.Security.Roles = []clusterkit.ClientRole{
@@ -254,7 +254,7 @@ type basicCounters struct {
 
 func TestBasicMachine_PreventsASplitAndIsNotCompared(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) any {
+		c := clustertest.NewCluster(t, 2, func(node *clusterkit.ClusterKit) any {
 			return statemachine.New(node, "basic", func(dir string) (basicCounters, error) {
 				opened, err := new(faults).open(node.GetMyNodeID(), dir)
 				return basicCounters{opened}, err

@@ -19,7 +19,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 )
 
 // Router returns a router that passes two kinds of paths to route: "/rooms/{room}/{action}" with those two path values,
@@ -39,7 +39,7 @@ func Compare(t *testing.T, router Router) {
 	provider := sdktrace.NewTracerProvider()
 	tracing := otelhttp.NewMiddleware("entry", otelhttp.WithTracerProvider(provider), otelhttp.WithPropagators(
 		propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{})))
-	c := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
+	c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
 		routed := router(ck.Route("rooms", func(*http.Request) string { return key }, newService()))
 		return tracing(gzhttp.GzipHandler(prepare(routed)))
 	}, func(_ int, o *clusterkit.Options) { o.TracerProvider, o.Storage = provider, clusterkit.StorageNone })

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 
 // movingCluster runs a volatile hookStore with two replicas of each partition.
 type movingCluster struct {
-	*replicatest.Cluster[*hookStore]
+	*clustertest.Cluster[*hookStore]
 	t *testing.T
 }
 
@@ -72,7 +72,7 @@ func newMovingCluster(t *testing.T) *movingCluster {
 	declare := func(node *clusterkit.ClusterKit) *hookStore {
 		return newHookStore(process{node: node, copies: new(copies)}, "", 0)
 	}
-	cluster := replicatest.NewCluster(t, movingNodes, declare, func(_ int, o *clusterkit.Options) {
+	cluster := clustertest.NewCluster(t, movingNodes, declare, func(_ int, o *clusterkit.Options) {
 		o.Storage = clusterkit.StorageVolatile
 		o.Config.PartitionCount = movingPartitions
 		o.Config.ReplicationFactor = 2

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 )
 
 const (
@@ -34,7 +34,7 @@ const (
 type world struct {
 	t       *testing.T
 	feature feature
-	cluster *replicatest.Cluster[app]
+	cluster *clustertest.Cluster[app]
 	// size is the number of nodes that run before and after each event.
 	size    int
 	random  *rand.Rand
@@ -64,7 +64,7 @@ type world struct {
 }
 
 // newWorld returns a settled cluster that is older than clusterAge, and has keys in all partitions. All options
-// have their defaults, except for minLease, and that replicatest uses 6 partitions.
+// have their defaults, except for minLease, and that clustertest uses 6 partitions.
 func newWorld(t *testing.T, f feature, size int, seed uint64, minLease time.Duration) *world {
 	w := &world{
 		t: t, feature: f, size: size, random: rand.New(rand.NewPCG(seed, 1)), started: time.Now(), ledger: newLedger(),
@@ -73,7 +73,7 @@ func newWorld(t *testing.T, f feature, size int, seed uint64, minLease time.Dura
 	}
 	w.load = &load{world: w}
 	w.holders = &holders{t: t, latest: make(map[string]*tenure)}
-	w.cluster = replicatest.NewCluster(t, 0, w.declare, w.configure)
+	w.cluster = clustertest.NewCluster(t, 0, w.declare, w.configure)
 	w.start(0)
 	w.start(w.newNodes(size - 1)...)
 	time.Sleep(clusterAge)

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/sqlite/internal/workload"
 	"github.com/skshohagmiah/clusterkit/examples/sqlite/ledger"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -34,7 +34,7 @@ func TestBadger_KeepsReplicasEqual(t *testing.T) {
 // testLifecycle changes the cluster under load. The clients check every result, and the test then checks every replica.
 func testLifecycle[M machine](t *testing.T, open func(string) (M, error), read func(M) (workload.Accounts, error)) {
 	machines := &openMachines[M]{open: open, read: read, byDir: make(map[string]M)}
-	cluster := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) proposer {
+	cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) proposer {
 		// With so short a log, the commands of one step do not fit, and a new replica needs a snapshot.
 		return &statemachine.New(node, "ledger", machines.openAndRecord, statemachine.WithRetainBytes(1<<10)).Proposer
 	})
@@ -153,7 +153,7 @@ func (o *openMachines[M]) readReplica(dataDir string, partition int) (workload.A
 
 // compare checks that all three replicas of each partition have exactly its acknowledged entries.
 func (o *openMachines[M]) compare(
-	cluster *replicatest.Cluster[proposer], acknowledged map[string]workload.Amounts,
+	cluster *clustertest.Cluster[proposer], acknowledged map[string]workload.Amounts,
 ) error {
 	for _, p := range cluster.Node(0).Snapshot().Partitions {
 		tenants := make(map[string]workload.Amounts)

@@ -1,4 +1,4 @@
-package replicatest_test
+package clustertest_test
 
 import (
 	"context"
@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func declareSessions(node *clusterkit.ClusterKit) *replica.Table[string] {
@@ -40,7 +40,7 @@ func TestNewCluster_IsBalancedAndInSync(t *testing.T) {
 	for _, size := range []int{1, 2, 3, 6} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			t.Parallel()
-			cluster := replicatest.NewCluster(t, size, declareSessions)
+			cluster := clustertest.NewCluster(t, size, declareSessions)
 			primaries := make(map[string]int)
 			for _, p := range cluster.Node(size - 1).Snapshot().Partitions {
 				primaries[p.Primary]++
@@ -61,7 +61,7 @@ func TestNewCluster_IsBalancedAndInSync(t *testing.T) {
 func TestNewCluster_WaitsForNoLongTimer(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		started := time.Now()
-		cluster := replicatest.NewCluster(t, 3, declareSessions)
+		cluster := clustertest.NewCluster(t, 3, declareSessions)
 		must(t, cluster.App(0).Set(t.Context(), "key", "value"))
 		cluster.Kill(0, 1, 2)
 		if elapsed := time.Since(started); elapsed > 150*time.Millisecond {
@@ -73,7 +73,7 @@ func TestNewCluster_WaitsForNoLongTimer(t *testing.T) {
 func BenchmarkNewCluster(b *testing.B) {
 	for b.Loop() {
 		test := &recorder{TB: b}
-		test.run(func() { replicatest.NewCluster(test, 3, declareSessions) })
+		test.run(func() { clustertest.NewCluster(test, 3, declareSessions) })
 		if test.failure != "" {
 			b.Fatal(test.failure)
 		}
@@ -83,7 +83,7 @@ func BenchmarkNewCluster(b *testing.B) {
 func TestCluster_KeepsDataThroughFaults(t *testing.T) {
 	inBothClocks(t, func(t *testing.T) {
 		setups := 0
-		cluster := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[string] {
+		cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[string] {
 			setups++
 			return declareSessions(node)
 		})
@@ -119,7 +119,7 @@ func TestCluster_KeepsDataThroughFaults(t *testing.T) {
 
 func TestAdvanceTime_ExpiresKeysOfAllPartitions(t *testing.T) {
 	inBothClocks(t, func(t *testing.T) {
-		cluster := replicatest.NewCluster(t, 3, declareSessions)
+		cluster := clustertest.NewCluster(t, 3, declareSessions)
 		sessions := cluster.App(0)
 		const keys = 30
 		for key := range keys {
@@ -144,7 +144,7 @@ func TestAdvanceTime_ExpiresKeysOfAllPartitions(t *testing.T) {
 
 func TestNewCluster_ServesHooksWithoutTables(t *testing.T) {
 	inBothClocks(t, func(t *testing.T) {
-		cluster := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *sync.Map {
+		cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *sync.Map {
 			var roles sync.Map
 			node.OnTransition(func(_ context.Context, transition clusterkit.Transition) error {
 				roles.Store(transition.Partition, transition.After)
@@ -192,24 +192,24 @@ func (r *recorder) run(test func()) {
 
 func TestCluster_ExplainsMisuse(t *testing.T) {
 	for want, misuse := range map[string]func(testing.TB){
-		"use 0 to 250": func(t testing.TB) { replicatest.NewCluster(t, 251, declareSessions) },
-		"use 0 to 249": func(t testing.TB) { replicatest.NewCluster(t, 0, declareSessions).Restart(-1) },
+		"use 0 to 250": func(t testing.TB) { clustertest.NewCluster(t, 251, declareSessions) },
+		"use 0 to 249": func(t testing.TB) { clustertest.NewCluster(t, 0, declareSessions).Restart(-1) },
 		"the table name": func(t testing.TB) {
-			replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) any {
+			clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) any {
 				return replica.New[int](node, "", replica.Options{})
 			})
 		},
 		"declare none": func(t testing.TB) {
-			replicatest.NewCluster(t, 1, func(*clusterkit.ClusterKit) any { return nil }).AdvanceTime(time.Second)
+			clustertest.NewCluster(t, 1, func(*clusterkit.ClusterKit) any { return nil }).AdvanceTime(time.Second)
 		},
 		"at most 150 years": func(t testing.TB) {
 			const century = 100 * 365 * 24 * time.Hour
-			cluster := replicatest.NewCluster(t, 1, declareSessions)
+			cluster := clustertest.NewCluster(t, 1, declareSessions)
 			cluster.AdvanceTime(century)
 			cluster.AdvanceTime(century)
 		},
 		"timed out waiting for a healthy cluster": func(t testing.TB) {
-			cluster := replicatest.NewCluster(t, 3, declareSessions)
+			cluster := clustertest.NewCluster(t, 3, declareSessions)
 			cluster.Kill(1, 2)
 			cluster.WaitHealthy()
 		},
@@ -226,7 +226,7 @@ func TestCluster_ExplainsMisuse(t *testing.T) {
 
 func TestPartition_CountsEachNodeOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		cluster := replicatest.NewCluster(t, 3, declareSessions)
+		cluster := clustertest.NewCluster(t, 3, declareSessions)
 		cluster.Partition(1, 1)
 		cluster.WaitHealthy()
 	})
@@ -234,7 +234,7 @@ func TestPartition_CountsEachNodeOnce(t *testing.T) {
 
 func TestStart_AddsNodesAndReplacesDisks(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		cluster := replicatest.NewCluster(t, 3, declareSessions)
+		cluster := clustertest.NewCluster(t, 3, declareSessions)
 		must(t, cluster.App(0).Set(t.Context(), "key", "value"))
 		must(t, cluster.Start(7))
 		cluster.WaitHealthy()
@@ -256,7 +256,7 @@ func TestStart_AddsNodesAndReplacesDisks(t *testing.T) {
 
 func TestCutAndDelay_LastUntilHeal(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		cluster := replicatest.NewCluster(t, 2, func(*clusterkit.ClusterKit) any { return nil })
+		cluster := clustertest.NewCluster(t, 2, func(*clusterkit.ClusterKit) any { return nil })
 		addr := cluster.Node(0).Snapshot().Node("node-1").IP
 		const timeout = 100 * time.Millisecond
 		timeDial := func() time.Duration {

@@ -1,4 +1,4 @@
-package replicatest
+package clustertest
 
 import (
 	"os"
@@ -23,13 +23,13 @@ func tempDir(t testing.TB) string {
 	if stat.Bavail*uint64(stat.Bsize) < minSharedMemoryBytes { //#nosec G115 -- a block size is positive
 		return t.TempDir()
 	}
-	dir, err := os.MkdirTemp(sharedMemoryDir, "replicatest-")
+	dir, err := os.MkdirTemp(sharedMemoryDir, "clustertest-")
 	if err != nil {
 		return t.TempDir()
 	}
 	t.Cleanup(func() {
 		if err := os.RemoveAll(dir); err != nil {
-			t.Errorf("replicatest: remove the data directories: %v", err)
+			t.Errorf("clustertest: remove the data directories: %v", err)
 		}
 	})
 	return dir

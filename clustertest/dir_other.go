@@ -1,6 +1,6 @@
 //go:build !linux
 
-package replicatest
+package clustertest
 
 import "testing"
 

@@ -1,4 +1,4 @@
-package replicatest
+package clustertest
 
 import (
 	"context"
@@ -10,10 +10,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/server"
-	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -38,7 +34,7 @@ func (c *Cluster[A]) await(what string, check func(context.Context) error) {
 			return
 		}
 		if !wakeup.Sleep(ctx, wakeup.Backoff(failures, minPollInterval, maxPollInterval)) {
-			c.t.Fatalf("replicatest: timed out waiting for %s: %v", what, err)
+			c.t.Fatalf("clustertest: timed out waiting for %s: %v", what, err)
 		}
 	}
 }
@@ -139,15 +135,15 @@ func checkTopology(t *clusterkit.Topology, nodes map[string]*clusterkit.ClusterK
 func (c *Cluster[A]) AdvanceTime(d time.Duration) {
 	c.t.Helper()
 	if d < 0 {
-		c.t.Fatalf("replicatest: AdvanceTime got %v: use a positive duration", d)
+		c.t.Fatalf("clustertest: AdvanceTime got %v: use a positive duration", d)
 	}
 	if advanced := c.advancedTime(); d > maxAdvance-advanced {
-		c.t.Fatalf("replicatest: AdvanceTime got %v after %v: use at most 150 years in total", d, advanced)
+		c.t.Fatalf("clustertest: AdvanceTime got %v after %v: use at most 150 years in total", d, advanced)
 	}
 	c.advanced.Add(int64(d))
 	nodes := c.nodes()
 	if !slices.ContainsFunc(nodes, func(i int) bool { return tablehost.Of(c.Node(i)).Service() != nil }) {
-		c.t.Fatal("replicatest: AdvanceTime affects only tables, and the nodes declare none: use testing/synctest")
+		c.t.Fatal("clustertest: AdvanceTime affects only tables, and the nodes declare none: use testing/synctest")
 	}
 	partitions := 0
 	for _, i := range nodes {
@@ -163,31 +159,24 @@ func (c *Cluster[A]) advancedTime() time.Duration { return time.Duration(c.advan
 // advanceClock moves the clock of one partition, and waits until a failover can no longer undo that.
 func (c *Cluster[A]) advanceClock(partition int, d time.Duration) {
 	c.t.Helper()
-	var primary *server.Server
-	var position replog.Position
+	var committed func() bool
 	c.await(fmt.Sprintf("partition %d to accept writes", partition), func(context.Context) error {
 		for _, node := range c.reachable() {
-			tables := service.Of(tablehost.Of(node))
+			tables := tablehost.Of(node).Service()
 			if tables == nil {
 				continue
 			}
-			primary = tables.Server()
 			var ok bool
-			primary.Inspect(func(e *engine.Engine) { position, ok = e.Tables.AdvanceClock(partition, d) })
-			if ok {
+			if committed, ok = tables.AdvanceClock(partition, d); ok {
 				return nil
 			}
 		}
 		return errors.New("it has no primary, or too few in-sync replicas")
 	})
 	c.await(fmt.Sprintf("partition %d to commit its clock", partition), func(context.Context) error {
-		var status engine.Status
-		primary.Inspect(func(e *engine.Engine) { status = e.Status() })
-		for _, p := range status.Partitions {
-			if p.Index == partition && p.Applied.Compare(position) >= 0 {
-				return nil
-			}
+		if !committed() {
+			return errors.New("a replica has not acknowledged it")
 		}
-		return errors.New("a replica has not acknowledged it")
+		return nil
 	})
 }

@@ -1,4 +1,4 @@
-package replicatest_test
+package clustertest_test
 
 import (
 	"errors"
@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 // testSessionExpires would be named TestSession_Expires in your package.
 func testSessionExpires(t *testing.T) {
-	cluster := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[string] {
+	cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[string] {
 		return replica.New[string](node, "sessions", replica.Options{TTL: time.Hour})
 	})
 	if err := cluster.App(0).Set(t.Context(), "token", "ann"); err != nil {

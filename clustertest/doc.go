@@ -1,10 +1,10 @@
-// Package replicatest runs a cluster inside a test process.
+// Package clustertest runs a cluster inside a test process.
 //
 // [NewCluster] starts real nodes on an in-memory network, and calls a setup function for each node before it
 // starts. The function declares tables or registers hooks, and returns whatever the test wants to keep:
 //
 //	func TestCart(t *testing.T) {
-//		cluster := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[Cart] {
+//		cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[Cart] {
 //			return replica.New[Cart](node, "carts", replica.Options{TTL: time.Hour})
 //		})
 //		carts := cluster.App(0)
@@ -33,4 +33,4 @@
 // The nodes have addresses that exist only in memory. An application that has its own server or dials other
 // nodes must use [Cluster.Network] or the streams of package clusterkit. Its traffic is then subject to Kill,
 // Partition, Cut and Delay too.
-package replicatest
+package clustertest

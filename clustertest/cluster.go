@@ -1,4 +1,4 @@
-package replicatest
+package clustertest
 
 import (
 	"context"
@@ -19,8 +19,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
-	"github.com/skshohagmiah/clusterkit/replica/internal/server"
-	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
 
 const (
@@ -71,7 +69,7 @@ func NewCluster[A any](
 ) *Cluster[A] {
 	t.Helper()
 	if nodes < 0 || nodes > maxNodes {
-		t.Fatalf("replicatest: the cluster has %d nodes: use 0 to %d", nodes, maxNodes)
+		t.Fatalf("clustertest: the cluster has %d nodes: use 0 to %d", nodes, maxNodes)
 	}
 	network := simnet.New(1)
 	c := &Cluster[A]{
@@ -157,17 +155,17 @@ func (c *Cluster[A]) Client(options ...client.Option) *client.Client {
 	defaults := []client.Option{client.WithDialer(dial), client.WithLogger(slog.New(slog.DiscardHandler))}
 	created, err := client.New(seeds, append(defaults, options...)...)
 	if err != nil {
-		c.t.Fatalf("replicatest: create a client: %v", err)
+		c.t.Fatalf("clustertest: create a client: %v", err)
 	}
 	c.t.Cleanup(func() {
 		if err := created.Close(); err != nil {
-			c.t.Errorf("replicatest: close a client: %v", err)
+			c.t.Errorf("clustertest: close a client: %v", err)
 		}
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if _, err := created.Ready(ctx); err != nil {
-		c.t.Fatalf("replicatest: connect a client: %v", err)
+		c.t.Fatalf("clustertest: connect a client: %v", err)
 	}
 	return created
 }
@@ -199,9 +197,9 @@ func (c *Cluster[A]) Stop(nodes ...int) error {
 	for n, i := range nodes {
 		stops.Go(func() {
 			if p := c.process(i); p == nil {
-				errs[n] = fmt.Errorf("replicatest: stop %s: it was never started", nodeID(i))
+				errs[n] = fmt.Errorf("clustertest: stop %s: it was never started", nodeID(i))
 			} else if err := p.node.Stop(); err != nil {
-				errs[n] = fmt.Errorf("replicatest: stop %s: %w", nodeID(i), err)
+				errs[n] = fmt.Errorf("clustertest: stop %s: %w", nodeID(i), err)
 			}
 		})
 	}
@@ -229,7 +227,7 @@ func (c *Cluster[A]) Start(nodes ...int) error {
 	for n, i := range nodes {
 		var err error
 		if created[n], err = c.newProcess(i, seeds); err != nil {
-			return fmt.Errorf("replicatest: create %s: %w", nodeID(i), err)
+			return fmt.Errorf("clustertest: create %s: %w", nodeID(i), err)
 		}
 	}
 
@@ -244,7 +242,7 @@ func (c *Cluster[A]) Start(nodes ...int) error {
 	for n, p := range created {
 		starts.Go(func() {
 			if err := p.node.Start(); err != nil {
-				errs[n] = fmt.Errorf("replicatest: start %s: %w", nodeID(nodes[n]), err)
+				errs[n] = fmt.Errorf("clustertest: start %s: %w", nodeID(nodes[n]), err)
 				p.network.crash()
 				_ = p.node.Stop() // It repeats the error of Start.
 			}
@@ -298,9 +296,8 @@ func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
 		return nil, err
 	}
 	app := c.setup(node)
-	if tables := service.Of(tablehost.Of(node)); tables != nil {
-		tables.AdjustServer(server.AdjustForTests)
-		tables.AdjustServer(func(config *server.Config) { config.WallClockOffset = c.advancedTime })
+	if tables := tablehost.Of(node).Service(); tables != nil {
+		tables.AdjustForTests(c.advancedTime)
 	}
 	return &process[A]{node: node, app: app, network: network}, nil
 }
@@ -312,7 +309,7 @@ func (c *Cluster[A]) close() {
 		p := c.process(i)
 		err := p.node.Err()
 		if err != nil && !p.network.hasCrashed() && !errors.Is(err, clusterkit.ErrLeft) {
-			c.t.Errorf("replicatest: %s has failed: %v", nodeID(i), err)
+			c.t.Errorf("clustertest: %s has failed: %v", nodeID(i), err)
 		}
 	}
 	c.Kill(c.nodes()...)

@@ -1,4 +1,4 @@
-package replicatest
+package clustertest
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 // clusterPort is the port that a node gets when it first asks for any port. It is the same after a restart.
 const clusterPort = "9001"
 
-var errKilled = errors.New("replicatest: the node was killed")
+var errKilled = errors.New("clustertest: the node was killed")
 
 // process is one run of a node.
 type process[A any] struct {

@@ -1,0 +1,35 @@
+package service
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+)
+
+// AdjustForTests implements tablehost.TestControls.
+func (s *Service) AdjustForTests(wallClockOffset func() time.Duration) {
+	s.AdjustServer(server.AdjustForTests)
+	s.AdjustServer(func(config *server.Config) { config.WallClockOffset = wallClockOffset })
+}
+
+// AdvanceClock implements tablehost.TestControls.
+func (s *Service) AdvanceClock(partition int, d time.Duration) (committed func() bool, ok bool) {
+	primary := s.Server()
+	if primary == nil {
+		return nil, false
+	}
+	var position replog.Position
+	primary.Inspect(func(e *engine.Engine) { position, ok = e.Tables.AdvanceClock(partition, d) })
+	return func() bool {
+		var status engine.Status
+		primary.Inspect(func(e *engine.Engine) { status = e.Status() })
+		for _, p := range status.Partitions {
+			if p.Index == partition {
+				return p.Applied.Compare(position) >= 0
+			}
+		}
+		return false
+	}, ok
+}
