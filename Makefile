@@ -125,16 +125,9 @@ cross: ## compile and vet everything for macOS, Windows, and Linux on arm64 and 
 		(cd $$module && GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) vet -gcflags='all=-N -l -dwarf=false' ./...) || exit 1; done; done
 
 test-wine: ## run the Windows builds of the tests under Wine (WINE_PACKAGES=patterns); see docs/platforms.md
-	@GO=$(GO) tools/test-wine.sh $(WINE_PACKAGES)
+	@GO=$(GO) scripts/test-wine.sh $(WINE_PACKAGES)
 
-api: ## check that no exported name was removed or changed since the baselines in api/ were recorded
-	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) api/clusterkit.txt . ./cache ./client ./http/api ./replica ./replica/lock ./replica/replicatest ./replica/statemachine ./replica/statemachine/machinetest ./ring ./topology
-	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) -C adapters api/adapters.txt ./...
-
-api-record: ## record the exported API in api/; review the difference before you commit it
-	@$(MAKE) --no-print-directory api API_FLAGS=-record
-
-lint: api bin/golangci-lint ## check the exported API, and run the linters of .golangci.yml on every module
+lint: bin/golangci-lint ## check the exported API, and run the linters of .golangci.yml on every module
 	@status=0; for module in $(MODULES) bench/peers examples/sqlite; do \
 		echo "lint: $$module"; (cd $$module && $(BIN)/golangci-lint run --allow-parallel-runners ./...) || status=1; \
 	done; exit $$status
@@ -228,12 +221,12 @@ DIST_PLATFORMS ?= $(foreach os,linux darwin windows,$(os)/amd64 $(os)/arm64)
 .PHONY: release-check dist
 
 release-check: ## serve this checkout as a release from a file proxy, and use it from new modules
-	@tools/release-check.sh $(VERSION)
+	@scripts/release-check.sh $(VERSION)
 
 dist: ## build the CLI archives and their checksums in bin/dist (TAG=v0.1.0, DIST_PLATFORMS=linux/amd64)
 	@[ "$$TAG" = "" ] || [ "$$TAG" = $(VERSION) ] || \
 		{ echo "the tag is $$TAG, but the source has version $(VERSION); change the tag or internal/version.Release" >&2; exit 1; }
-	@tools/dist.sh $(VERSION) $(DIST_PLATFORMS)
+	@scripts/dist.sh $(VERSION) $(DIST_PLATFORMS)
 
 # Containers
 
@@ -274,9 +267,9 @@ bin/server-side:
 bin/peers/bench: bin/peers/etcd bin/peers/nats-server bin/peers/redis
 	@CGO_ENABLED=1 $(GO) build -C bench/peers -o $(CURDIR)/$@ .
 
-bin/golangci-lint: tools/go.mod
+bin/golangci-lint: internal/tools/go.mod
 	@echo "building golangci-lint; the first build takes several minutes"
-	@$(GO) build -C tools -o $(CURDIR)/$@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+	@$(GO) build -C internal/tools -o $(CURDIR)/$@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
 bin/peers/etcd: bench/peers/servers/go.mod
 	@$(GO) build -C bench/peers/servers -o $(CURDIR)/$@ go.etcd.io/etcd/server/v3

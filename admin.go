@@ -4,9 +4,12 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	raftstate "github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Admin performs administrative operations on a cluster. Its methods may be called concurrently and
@@ -159,4 +162,128 @@ func (a Admin) Rebalance(ctx context.Context) error {
 // The message names those nodes. The error is ErrInvalid if the cluster has a higher version.
 func (a Admin) RaiseClusterVersion(ctx context.Context, version int) error {
 	return a.operator.Operate(ctx, fsm.RaiseClusterVersion{To: version})
+}
+
+// Scenario is a hypothetical change to the cluster. See [Admin.Plan].
+type Scenario struct {
+	// Add lists the nodes that would join. Only ID, Zone, Weight and ForwardOnly are used.
+	Add []Node
+	// Remove lists the IDs of the nodes that would leave.
+	Remove []string
+	// Weights maps node IDs to their new weights.
+	Weights map[string]int
+	// ReplicationFactor is the new replication factor, or 0 to keep the current one.
+	ReplicationFactor int
+}
+
+// Preview is the result of [Admin.Plan]. It assumes that every copy succeeds.
+type Preview struct {
+	// Moves lists all moves that the planner would make.
+	Moves []PlannedMove
+	// Copies counts the moves that copy data, and RoleMoves those that transfer the primary role without a copy.
+	// A move that only deletes the replica of a follower is in neither count.
+	Copies, RoleMoves int
+	// Before and After map the ID of each node that can hold replicas to its load.
+	Before, After map[string]topology.Load
+	// Violations describes the placement rules that cannot be met. For example, there may be too few nodes for the
+	// replication factor, or the zones may conflict with the weights.
+	Violations []string
+}
+
+// PlannedMove is one move of a [Preview]. Its fields have the same meaning as those of [Move].
+type PlannedMove struct {
+	Partition string // the partition's ID
+	From, To  string
+	RoleOnly  bool
+	Reason    topology.MoveReason
+}
+
+// StopCheck is the result of [Admin.SafeToStop].
+type StopCheck struct {
+	// Node is the node's ID.
+	Node string
+	// Safe is true if Reasons is empty.
+	Safe bool
+	// Reasons explains why stopping the node is unsafe. It names at most 20 partitions, and then counts the rest.
+	Reasons []string
+}
+
+// Plan is a dry run. It returns the moves that the planner would make after the given change.
+func (a Admin) Plan(change Scenario) (Preview, error) {
+	preview, err := a.operator.Preview(raftstate.Scenario{
+		Add: convertEach(change.Add, func(n Node) raftstate.Node {
+			return raftstate.Node{ID: n.ID, Zone: n.Zone, Weight: n.Weight, ForwardOnly: n.ForwardOnly}
+		}),
+		Remove: change.Remove, Weights: change.Weights, ReplicationFactor: change.ReplicationFactor,
+	})
+	return Preview{
+		Moves:  convertEach(preview.Moves, func(m raftstate.PlannedMove) PlannedMove { return PlannedMove(m) }),
+		Copies: preview.Copies, RoleMoves: preview.RoleMoves,
+		Before: preview.Before, After: preview.After, Violations: preview.Violations,
+	}, err
+}
+
+// SafeToStop reports whether every partition and the Raft quorum would stay available if the node
+// stopped now. A partition with tables must also keep accepting writes. SafeToStop treats nodes that
+// have announced a restart as down.
+//
+// The result reserves nothing, so two nodes can both be reported safe although only one may stop.
+// Use ClusterKit.PrepareRestart to check and reserve atomically.
+func (a Admin) SafeToStop(nodeID string) StopCheck {
+	return StopCheck(a.operator.SafeToStop(nodeID))
+}
+
+// Tables returns all tables and state machines in the catalog, sorted by name, including those that
+// no node declares. The caller owns the result.
+//
+// The sizes and the rates are recent estimates. They omit the share of a node that does not respond
+// within 2 s.
+func (a Admin) Tables(ctx context.Context) ([]api.TableStats, error) {
+	return a.operator.ListTables(ctx)
+}
+
+// DescribeTable returns a table's record and size, and how the declarations of the running nodes
+// differ from the record. It waits up to 2 s for the other nodes. The caller owns the result.
+// For a state machine, it also describes each replica. The error is ErrNotFound if the catalog has
+// no such name.
+func (a Admin) DescribeTable(ctx context.Context, name string) (api.TableDescription, error) {
+	return a.operator.DescribeTable(ctx, name)
+}
+
+// TableChange is the argument of [Admin.AlterTable]. A nil field leaves its option unchanged.
+// replica.Options documents the options.
+type TableChange struct {
+	// TTL is the default TTL of later writes, or 0 for none. Existing keys keep their deadlines.
+	TTL *time.Duration
+	// PrimaryOnly selects whether a write waits only for the primary.
+	PrimaryOnly *bool
+	// WallClockTTL selects whether the TTLs of later writes are wall-clock deadlines.
+	WallClockTTL *bool
+	// ResetFormat forgets the recorded type, so that the next node that starts records its own.
+	// The codec stays. Nothing checks that the new type can read the stored values.
+	ResetFormat bool
+}
+
+// AlterTable changes the recorded options of a table, which override those that programs declare.
+// It returns when every active node has applied the change. A write that starts after that gets the
+// new options, through any node or client.
+//
+// The error is ErrNotFound if the catalog has no such table. It is ErrUnknown if an active node has
+// not confirmed the change when ctx is done, or after 10 s if ctx has no deadline.
+func (a Admin) AlterTable(ctx context.Context, name string, change TableChange) error {
+	return a.operator.AlterTable(ctx, fsm.AlterTable{
+		Name: name, TTL: change.TTL, PrimaryOnly: change.PrimaryOnly, WallClockTTL: change.WallClockTTL,
+		ResetFormat: change.ResetFormat,
+	})
+}
+
+// DropTable deletes a table and all its keys. Only a backup can undo that. Like AlterTable, it returns
+// when every active node has applied the change. Calls and watches of the table then fail with
+// replica.ErrTableDropped. The replicas free the disk space in the background. For a state
+// machine, they delete its log and its directories.
+//
+// The error is ErrConflict if a node declares the table, even a node that is down. It is ErrNotFound
+// if the catalog has no such table, as when an earlier attempt with an unknown outcome has dropped it.
+func (a Admin) DropTable(ctx context.Context, name string) error {
+	return a.operator.DropTable(ctx, fsm.DropTable{Name: name})
 }

@@ -1,12 +1,14 @@
 package clusterkit
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"net/http"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/runner"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -257,4 +259,93 @@ func (c *ClusterKit) Handler() http.Handler {
 // reports unusable certificate files or a failed listener.
 func (c *ClusterKit) Serve(server *http.Server, l net.Listener, options ...WorkloadOption) error {
 	return c.node.Serve(server, l, resolveOptions("Serve", options, optionHashTags).Grace)
+}
+
+// SetCustomData sets a key in the cluster's replicated metadata, which suits small values such as
+// feature flags and schema versions. It may be called on any node. It returns when the change is
+// committed and this node has applied it. The other nodes normally follow within milliseconds.
+//
+// A key has 1 to 256 printable bytes, and a value has at most 1 MiB. Every node holds all custom
+// data in memory, so the total is limited to 4,096 keys and 32 MiB. SetCustomData copies the value.
+// See Admin for the other errors.
+func (c *ClusterKit) SetCustomData(ctx context.Context, key string, value []byte) error {
+	return c.node.Operator.Operate(ctx, fsm.PutData{Key: key, Value: value})
+}
+
+// CompareAndSetCustomData is like SetCustomData, but succeeds only if the key has the given version.
+// Read the version from Snapshot().Datum(key). A version of 0 requires that the key does not exist.
+// If the version differs, the error is ErrConflict and nothing has changed.
+func (c *ClusterKit) CompareAndSetCustomData(ctx context.Context, key string, version uint64, value []byte) error {
+	return c.node.Operator.Operate(ctx, fsm.PutData{Key: key, Value: value, IfVersion: &version})
+}
+
+// GetCustomData returns a copy of the key's value, and whether the key exists. It reads this node's
+// latest topology, which may lag behind the leader's. It does not block.
+func (c *ClusterKit) GetCustomData(key string) ([]byte, bool) {
+	datum := c.Snapshot().Datum(key)
+	if datum == nil {
+		return nil, false
+	}
+	return bytes.Clone(datum.Value), true
+}
+
+// DeleteCustomData deletes a key. Deleting a missing key is not an error. See Admin for the errors.
+func (c *ClusterKit) DeleteCustomData(ctx context.Context, key string) error {
+	return c.node.Operator.Operate(ctx, fsm.DeleteData{Key: key})
+}
+
+// ListCustomDataKeys returns the sorted keys in a new slice. It does not block.
+func (c *ClusterKit) ListCustomDataKeys() []string {
+	data := c.Snapshot().Data
+	keys := make([]string, len(data))
+	for i, datum := range data {
+		keys[i] = datum.Key
+	}
+	return keys
+}
+
+// Stream is a connection between two nodes, made over the cluster port.
+type Stream interface {
+	net.Conn
+	// NodeID returns the ID of the remote node. The ID is authenticated only if that node's
+	// certificate contains it. Otherwise it is the ID that the remote node claims.
+	NodeID() string
+}
+
+// ListenStream returns a listener for the streams that nodes open with DialStream. A stream can carry
+// any protocol, such as HTTP or gRPC. It needs no additional port or certificate, and has the same
+// protection as the cluster port; see docs/security.md.
+//
+// Each accepted connection is a Stream. The caller must close it, because closing the listener does
+// not. Accept returns net.ErrClosed after the node has stopped.
+//
+// ListenStream may be called at any time. Call it before Start, so that early dials succeed.
+// The protocol name has 1 to 64 bytes. The error is ErrConflict if the name already has a listener.
+func (c *ClusterKit) ListenStream(protocol string) (net.Listener, error) {
+	return c.node.Connections.ListenStream(protocol)
+}
+
+// ListenClients is like ListenStream, but accepts streams from programs outside the cluster.
+// They connect to Options.HTTPAddr with DialStream of package client. The NodeID of their streams
+// is empty.
+//
+// A client must present Security.AuthToken or a client certificate, or prove that it can read this
+// node's DataDir. With Security.Insecure and no AuthToken, any client may connect. A client with one
+// of Security.Roles may connect only if ClientRole.Streams lists the protocol.
+func (c *ClusterKit) ListenClients(protocol string) (net.Listener, error) {
+	return c.node.Connections.ListenClients(protocol)
+}
+
+// DialStream opens a stream to a node that has called ListenStream with the same protocol. The target
+// may be this node. DialStream returns when the target has accepted the stream, and times out after
+// five seconds or when ctx is done. The caller must close the stream.
+//
+// The error is ErrNotReady before this node has a topology, and ErrInvalid if the target is not a
+// member. All other errors are temporary.
+func (c *ClusterKit) DialStream(ctx context.Context, nodeID, protocol string) (Stream, error) {
+	stream, err := c.node.Connections.DialStream(ctx, nodeID, protocol)
+	if err != nil {
+		return nil, err
+	}
+	return stream, nil
 }

@@ -2,14 +2,22 @@ package clusterkit_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"log"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -322,4 +330,410 @@ func ExampleClusterKit_Shutdown() {
 	<-ck.Done()
 	fmt.Println("stopped")
 	// Output: stopped
+}
+
+// Three nodes with random names form one cluster. A real program runs one node, and does not set Network.
+func ExampleOptions_bootstrapExpect() {
+	dir, err := os.MkdirTemp("", "clusterkit-example-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	host := simnet.New(1).Host("127.0.0.1")
+	var nodes []*clusterkit.ClusterKit
+	var starts sync.WaitGroup
+	for _, addr := range []string{"127.0.0.1:8081", "127.0.0.1:8082", "127.0.0.1:8083"} {
+		name := rand.Text()
+		ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+			NodeID:          name,
+			HTTPAddr:        addr,
+			JoinAddr:        "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083", // or one DNS name for all nodes
+			BootstrapExpect: 3,
+			DataDir:         filepath.Join(dir, name),
+			Network:         host,
+			Logger:          slog.New(slog.DiscardHandler),
+		})
+		if err != nil {
+			log.Fatal(err)
+		}
+		nodes = append(nodes, ck)
+		starts.Go(func() {
+			if err := ck.Start(); err != nil {
+				log.Fatal(err)
+			}
+			if err := ck.WaitReady(context.Background()); err != nil {
+				log.Fatal(err)
+			}
+		})
+	}
+	starts.Wait()
+
+	clusters := make(map[string]bool)
+	for _, ck := range nodes {
+		clusters[ck.Snapshot().ClusterID] = true
+		_ = ck.Stop()
+	}
+	_ = os.RemoveAll(dir)
+	fmt.Println("clusters:", len(clusters))
+	// Output: clusters: 1
+}
+
+// A web pod forwards requests to a worker. It owns no partitions, and does not vote.
+func ExampleOptions_webAndWorker() {
+	dir, err := os.MkdirTemp("", "clusterkit-example-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	network := simnet.New(1) // A real program leaves Options.Network unset.
+	start := func(options clusterkit.Options, handler http.Handler) (*clusterkit.ClusterKit, http.Handler) {
+		options.DataDir = filepath.Join(dir, options.NodeID)
+		options.Storage = clusterkit.StorageNone
+		options.Network, options.Logger = network.Host("127.0.0.1"), slog.New(slog.DiscardHandler)
+		ck, err := clusterkit.NewClusterKit(options)
+		if err != nil {
+			log.Fatal(err)
+		}
+		rooms := ck.Route("rooms", func(r *http.Request) string { return r.URL.Path }, handler)
+		if err := ck.Start(); err != nil {
+			log.Fatal(err)
+		}
+		if err := ck.WaitReady(context.Background()); err != nil {
+			log.Fatal(err)
+		}
+		return ck, rooms
+	}
+
+	worker, _ := start(clusterkit.Options{NodeID: "worker", HTTPAddr: "127.0.0.1:8080", Bootstrap: true},
+		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "the worker serves ", r.URL) }))
+	defer worker.Stop()
+	web, rooms := start(clusterkit.Options{
+		NodeID: "web", HTTPAddr: "127.0.0.1:8081", JoinAddr: "127.0.0.1:8080", ForwardOnly: true, NonVoter: true,
+	}, nil) // The web pod needs no handler.
+	defer web.Stop()
+
+	response := httptest.NewRecorder()
+	rooms.ServeHTTP(response, httptest.NewRequest("GET", "/lobby", nil))
+	fmt.Println(response.Body)
+	// Output: the worker serves /lobby
+}
+
+func ExampleClusterKit_Route() {
+	ck, stop := newExampleNode()
+	defer stop()
+	roomOf := func(r *http.Request) string { return r.PathValue("room") }
+	describe := func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintln(w, ck.GetMyNodeID(), "owns the room", roomOf(r))
+	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /rooms/{room}", ck.Route("rooms", roomOf, http.HandlerFunc(describe)))
+	ck.Mount(mux) // Or pass mux to your own server.
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+
+	response := httptest.NewRecorder()
+	mux.ServeHTTP(response, httptest.NewRequest("GET", "/rooms/lobby", nil))
+	fmt.Print(response.Body)
+	// Output: node-1 owns the room lobby
+}
+
+func ExampleWithGracePeriod() {
+	ck, stop := newExampleNode()
+	defer stop()
+	userOf := func(r *http.Request) string { return r.URL.Query().Get("user") }
+	waiting := make(chan struct{})
+	poll := ck.Route("polls", userOf, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		close(waiting)
+		<-r.Context().Done() // A real long poll also waits for a message.
+	}), clusterkit.WithGracePeriod(100*time.Millisecond))
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+
+	go poll.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/?user=ada", nil))
+	<-waiting
+	// Without the option, Shutdown would wait for the poll.
+	fmt.Println("stopped:", ck.Shutdown(context.Background()))
+	// Output: stopped: <nil>
+}
+
+func ExampleClusterKit_Singleton() {
+	ck, stop := newExampleNode()
+	defer stop()
+	started := make(chan struct{})
+	ck.Singleton("billing", func(ctx context.Context, _ clusterkit.FencingToken) error {
+		select {
+		case started <- struct{}{}:
+		case <-ctx.Done():
+		}
+		<-ctx.Done() // A real job works until its context is canceled.
+		return nil
+	})
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	<-started
+	fmt.Println("billing runs on", ck.GetMyNodeID())
+	// Output: billing runs on node-1
+}
+
+func ExampleClusterKit_RunOnPrimary() {
+	ck, stop := newExampleNode()
+	defer stop()
+	indexed := make(chan int)
+	ck.RunOnPrimary("indexer", func(ctx context.Context, partition int, _ clusterkit.FencingToken) error {
+		select {
+		case indexed <- partition:
+			return nil // The job runs again when the partition gets a new primary.
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	done := map[int]bool{<-indexed: true}
+	for len(done) < len(ck.Snapshot().Partitions) {
+		done[<-indexed] = true
+	}
+	fmt.Println("indexed", len(done), "partitions")
+	// Output: indexed 16 partitions
+}
+
+// An operator moves the partition of a large customer to node-2, and later lets the planner decide again.
+func ExampleAdmin_MovePartition() {
+	ck, stop := startTwoExampleNodes()
+	defer stop()
+	ctx := context.Background()
+
+	if err := ck.Admin().MovePartition(ctx, "partition-0", "", "node-2"); err != nil {
+		log.Fatal(err)
+	}
+	p := waitForPartition(ck, func(p *clusterkit.Partition) bool { return p.Move == nil })
+	fmt.Println("primary:", p.Primary, "pin:", p.Replica("node-2").Pin)
+
+	if err := ck.Admin().UnpinPartition(ctx, "partition-0"); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("pin:", ck.Snapshot().Partitions[0].Replica("node-2").Pin)
+	// Output:
+	// primary: node-2 pin: primary
+	// pin: none
+}
+
+// startTwoExampleNodes starts a cluster with one partition. It returns node-1, the primary, once node-2 is in sync.
+func startTwoExampleNodes() (*clusterkit.ClusterKit, func()) {
+	dir, err := os.MkdirTemp("", "clusterkit-example-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	host := simnet.New(1).Host("127.0.0.1")
+	var nodes []*clusterkit.ClusterKit
+	for i, joinAddr := range []string{"", "127.0.0.1:8080"} {
+		id, addr := fmt.Sprint("node-", i+1), fmt.Sprint("127.0.0.1:", 8080+i)
+		ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+			NodeID: id, HTTPAddr: addr, JoinAddr: joinAddr, DataDir: dir + "/" + id,
+			Config:  &clusterkit.Config{PartitionCount: 1},
+			Network: host, Logger: slog.New(slog.DiscardHandler),
+		})
+		if err != nil {
+			log.Fatal(err)
+		}
+		if err := ck.Start(); err != nil {
+			log.Fatal(err)
+		}
+		if err := ck.WaitReady(context.Background()); err != nil {
+			log.Fatal(err)
+		}
+		nodes = append(nodes, ck)
+	}
+	waitForPartition(nodes[0], func(p *clusterkit.Partition) bool { return p.InSync() == 2 && p.Move == nil })
+	return nodes[0], func() {
+		_ = nodes[1].Stop()
+		_ = nodes[0].Stop()
+		_ = os.RemoveAll(dir)
+	}
+}
+
+// waitForPartition returns partition-0 as soon as it satisfies the condition.
+func waitForPartition(ck *clusterkit.ClusterKit, condition func(*clusterkit.Partition) bool) *clusterkit.Partition {
+	current := ck.Snapshot()
+	if condition(current.Partitions[0]) {
+		return current.Partitions[0]
+	}
+	for update, err := range ck.Watch(context.Background(), current.Version) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		if p := update.After.Partitions[0]; condition(p) {
+			return p
+		}
+	}
+	return nil
+}
+
+// An export takes as long as one ordinary request for each 100 rows. The route counts it only as 1, so the handler
+// reports the rest. If such tenants keep one node busier than the others, the planner moves partitions away from it.
+func ExampleClusterKit_ReportLoad() {
+	ck, stop := newExampleNode()
+	defer stop()
+	tenantOf := func(r *http.Request) string { return r.URL.Query().Get("tenant") }
+	export := ck.Route("exports", tenantOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		rows, err := strconv.Atoi(r.URL.Query().Get("rows"))
+		if err != nil {
+			http.Error(w, "rows must be a number", http.StatusBadRequest)
+			return
+		}
+		cost := float64(rows) / 100
+		ck.ReportLoad(tenantOf(r), cost)
+		fmt.Fprintf(w, "exported %d rows, at the cost of %v requests\n", rows, cost)
+	}))
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+
+	response := httptest.NewRecorder()
+	export.ServeHTTP(response, httptest.NewRequest("GET", "/?tenant=acme&rows=5000", nil))
+	fmt.Print(response.Body)
+	// Output: exported 5000 rows, at the cost of 50 requests
+}
+
+func ExampleClusterKit_Authenticate() {
+	const token = "read-this-token-from-a-secret"
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:8080",
+		Security: clusterkit.Security{
+			Roles: []clusterkit.ClientRole{{
+				Name: "acme", Tokens: []string{token},
+				Grants: []clusterkit.Grant{{Table: "files", Prefix: "acme/"}},
+			}},
+		},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// A handler that uses tables needs no check of its own. It only passes r.Context() to them.
+	handler := ck.Authenticate(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		key := strings.TrimPrefix(r.URL.Path, "/")
+		if err := clusterkit.CheckAccess(r.Context(), "files", key, r.Method != http.MethodGet); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+		}
+	}))
+
+	for _, line := range []string{"GET /acme/logo", "PUT /acme/logo", "GET /other/logo"} {
+		method, path, _ := strings.Cut(line, " ")
+		request, response := httptest.NewRequest(method, path, nil), httptest.NewRecorder()
+		request.Header.Set("Authorization", "Bearer "+token)
+		handler.ServeHTTP(response, request)
+		fmt.Println(line, response.Code)
+	}
+	// Output:
+	// GET /acme/logo 200
+	// PUT /acme/logo 403
+	// GET /other/logo 403
+}
+
+// The program is told to stop in the middle of a request. The request still gets its response.
+func ExampleClusterKit_Run() {
+	dir, err := os.MkdirTemp("", "clusterkit-example-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	network := simnet.New(1).Host("127.0.0.1") // The example needs no ports. A real program does not set Network.
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:8080", DataDir: dir,
+		Network: network, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	greet := func(w http.ResponseWriter, _ *http.Request) {
+		stop()                             // This has the same effect as a signal.
+		time.Sleep(100 * time.Millisecond) // The request is still working while the node stops.
+		fmt.Fprint(w, "hello from ", ck.GetMyNodeID())
+	}
+	server := &http.Server{Addr: "127.0.0.1:9080", Handler: http.HandlerFunc(greet), ReadHeaderTimeout: 5 * time.Second}
+
+	response := make(chan string)
+	go func() { // the client
+		if err := ck.WaitReady(ctx); err != nil {
+			log.Fatal(err)
+		}
+		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return network.DialContext(ctx, addr) }
+		client := &http.Client{Transport: &http.Transport{DialContext: dial}}
+		r, err := client.Get("http://127.0.0.1:9080")
+		if err != nil {
+			log.Fatal(err)
+		}
+		defer r.Body.Close()
+		body, _ := io.ReadAll(r.Body)
+		response <- string(body)
+	}()
+
+	fmt.Println("stopped:", ck.Run(ctx, server))
+	fmt.Println(<-response)
+	// Output:
+	// stopped: <nil>
+	// hello from node-1
+}
+
+func ExampleClusterKit_Write() {
+	ck, stop := newExampleNode()
+	defer stop()
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	// The storage remembers the highest epoch of each partition, and rejects a former primary.
+	visits, highestEpoch := 0, make(map[int]uint64) // concurrent writes of different keys would need a mutex
+	countVisit := func(_ context.Context, token clusterkit.FencingToken) error {
+		if token.Epoch < highestEpoch[token.Partition] {
+			return errors.New("a newer primary has written")
+		}
+		highestEpoch[token.Partition] = token.Epoch
+		visits++
+		return nil
+	}
+	for range 3 {
+		// On another node, a NotPrimaryError names the node to forward the request to.
+		if err := ck.Write(context.Background(), "visits", countVisit); err != nil {
+			log.Fatal(err)
+		}
+	}
+	fmt.Println(visits, "visits")
+	// Output: 3 visits
+}
+
+func ExampleClusterKit_Read() {
+	ck, stop := newExampleNode()
+	defer stop()
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	values := map[string]string{"user:123": "Ann"}
+	var found string
+	err := ck.Read(context.Background(), "user:123", func(*clusterkit.Partition) error {
+		found = values["user:123"]
+		return nil
+	})
+	fmt.Println(found, err) // use the value only after Read has confirmed ownership
+	// Output: Ann <nil>
 }

@@ -2,8 +2,10 @@ package clusterkit
 
 import (
 	"context"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // OnPartitionChange registers a hook that is called when the node copyTo must copy a partition.
@@ -124,4 +126,201 @@ func (c *ClusterKit) OnDataLoss(f func(DataLoss)) {
 // See OnNodeJoin.
 func (c *ClusterKit) OnClusterHealthChange(f func(before, after Health)) {
 	hooks.On(c.node.Events(), func(e hooks.HealthChange) { f(publicHealth(e.Before), publicHealth(e.After)) })
+}
+
+// Transition is a change of this node's role in one partition. The hook may keep it, because it
+// shares no memory with the node. The new role determines what the hook must do:
+//
+//	RoleLearner  Copy the data from Sources and also accept new writes.
+//	             Returning nil makes the replica in-sync. Keep any older data until the copy has
+//	             arrived: if the sources are lost first, that data is the last copy.
+//	RoleReplica  Accept writes from the primary.
+//	RolePrimary  Accept writes under Epoch and replicate them.
+//	RoleRevoked  Reject new writes and finish those in flight.
+//	             Returning nil transfers the primary role.
+//	RoleLeaving  Keep the data. Another node has replaced this one, but not all nodes know yet.
+//	RoleError    Copying failed too many times and is not retried. Keep any older data.
+//	RoleNone     Delete the data.
+type Transition struct {
+	// PartitionID is "partition-" followed by Partition.
+	PartitionID string
+	// Partition is the index of the partition.
+	Partition int
+	// Epoch is the fencing token of the partition's primary.
+	Epoch uint64
+	// Session identifies one attempt to copy the partition. Partition, Epoch and Session
+	// together make an idempotency key.
+	Session uint64
+	// Version is the topology version that caused the transition. A learner sends it to its
+	// source, which passes it to WaitVersion before it reads. From that version on, GetReplicas
+	// includes the learner, so that the primary also sends new writes to it.
+	Version uint64
+	// Before is the role in the previous transition, even if that call failed. It is empty
+	// after a restart, when the previous role is unknown. After is the new role.
+	Before, After Role
+	// Sources are the other in-sync replicas on active nodes, with the primary first.
+	Sources []Node
+	// Primary is the partition's primary, or nil if there is none. It may be this node, or a
+	// node that is transferring the role.
+	Primary *Node
+	// Targets are the in-sync replicas and learners that a new primary must send writes to.
+	// A replica that is added later causes no transition on the primary, so call GetReplicas
+	// for each write.
+	Targets []Node
+	// Reason is the cause of the partition's move: a topology.MoveReason, such as "heal", "balance" or "load".
+	// It is empty if no move is in progress.
+	Reason string
+	// Stage is the progress of that move, or 0.
+	Stage topology.MoveStage
+	// Resumed means that the assignment is older than this process or this hook, so the
+	// application may have handled it before.
+	Resumed bool
+	// Attempt counts the calls for this assignment, starting at 1.
+	Attempt int
+}
+
+// Split describes a partition that is being split in two. See [ClusterKit.OnSplit].
+type Split struct {
+	// From is the index of the existing partition. Into is the index of the new partition,
+	// which takes some of its keys.
+	From, Into int
+	// Locate returns the index of a key's partition after the split.
+	Locate func(key string) int
+}
+
+// Moves reports whether key must move to the new partition, s.Into.
+func (s Split) Moves(key string) bool { return s.Locate(key) == s.Into }
+
+// NodeRejoin reports a node that returned after being down, or that restarted before the
+// cluster detected a failure.
+type NodeRejoin struct {
+	// Node is the node's current record.
+	Node Node
+	// Offline is how long the node was down, measured on the leaders' wall clocks.
+	// It is 0 if the duration is unknown.
+	Offline time.Duration
+	// PartitionsBefore are the IDs of the partitions that were still assigned to the node when
+	// it returned. The node is in-sync only for those that have no other in-sync replica.
+	PartitionsBefore []string
+}
+
+// NodeLeave reports that a node is down, or that its record was removed.
+type NodeLeave struct {
+	// Node is the node's record before the event.
+	Node Node
+	// Reason is "crash", "silence", "stopped" or "restarted" if the node may return.
+	// It is "removed" if the record was deleted or another node has taken the ID.
+	Reason string
+	// Partitions are the IDs of the partitions that had a replica on the node.
+	// Primaries are those for which it was the primary.
+	Partitions, Primaries []string
+}
+
+// RebalanceStart reports that replicas or primary roles have started to move.
+type RebalanceStart struct {
+	// Session identifies the rebalance.
+	Session uint64
+	// Trigger is the cause of the first move: a topology.MoveReason, such as "heal", "balance" or "load".
+	Trigger string
+}
+
+// RebalanceComplete reports that the planner has nothing left to move. If the next rebalance
+// starts before this node sees the end of this one, the counts are the last ones that the node saw.
+type RebalanceComplete struct {
+	// Session is the same as in RebalanceStart.
+	Session uint64
+	// Trigger is the same as in RebalanceStart.
+	Trigger string
+	// Moves counts the moves that started. Copies counts those that transferred data, and
+	// Aborted counts those that were aborted.
+	Moves, Copies, Aborted int
+	// Duration is measured on the leaders' wall clocks. It is 0 if unknown.
+	Duration time.Duration
+}
+
+// DataLoss reports partitions that resumed from replicas that may be missing acknowledged writes.
+type DataLoss struct {
+	// Partitions are the IDs of those partitions, in index order.
+	Partitions []string
+}
+
+// HealthStatus summarizes the health of a cluster.
+type HealthStatus string
+
+// The values of HealthStatus.
+const (
+	// Healthy means that every partition has all its replicas, every node is active, and
+	// Health.ServiceProblems is empty.
+	Healthy HealthStatus = "healthy"
+	// Degraded means that every partition accepts writes, but a replica is missing or damaged, or a
+	// node is down, impaired, slow or unreachable, or Health.ServiceProblems is not empty. After a loss
+	// of quorum, ClusterKit.Health also reports it until every primary has confirmed that it serves.
+	Degraded HealthStatus = "degraded"
+	// Critical means that a partition refuses writes or has no intact replica, or that this node cannot
+	// reach a quorum. A partition refuses writes if it is offline, or counts in Health.BelowMinInSync.
+	// A new cluster is also critical while all its nodes have Options.ForwardOnly.
+	Critical HealthStatus = "critical"
+)
+
+// Health describes the health of the cluster, as one node sees it.
+type Health struct {
+	// Status is the summary.
+	Status HealthStatus
+	// Partitions is the number of partitions in each state.
+	Partitions map[topology.PartitionState]int
+	// NodesDown is the number of members that are down. It omits those that hold nothing, such as nodes
+	// that an autoscaler has stopped.
+	NodesDown int
+	// ReplicasInError is the number of replicas whose copy has failed, including those that are retrying.
+	ReplicasInError int
+	// Paused means that rebalancing is paused.
+	Paused bool
+	// NoQuorum means that this node holds no lease because it cannot reach a quorum. The other
+	// fields may then be stale. Only ClusterKit.Health sets it; events do not.
+	NoQuorum bool
+	// Waiting lists the nodes that offline partitions wait for, with advice for the operator.
+	Waiting []topology.OfflineGroup
+	// Unreached lists the active nodes that are slow or unreachable, so that primaries cannot
+	// replicate to them.
+	Unreached []topology.UnreachableNode
+	// Disconnected lists the sorted IDs of the active nodes to which this node has failed to connect for a
+	// second, or whose heartbeats it has missed for three, for example because of a firewall between the two. Calls
+	// that it forwards to them fail. Other nodes learn that from ServiceProblems. Only ClusterKit.Health sets it.
+	Disconnected []string
+	// Impaired lists the active nodes that have reported an impairment, with the reasons.
+	Impaired []topology.ImpairedNode
+	// BelowMinInSync is the number of partitions that reject writes to tables, because they have fewer
+	// in-sync replicas than Settings.MinInSyncReplicas. It is 0 in a cluster without tables.
+	BelowMinInSync int
+	// DataProblems lists damaged replicas, partitions without an intact replica or with a mismatch, and copies that are
+	// falling behind. The String method of each gives the next step.
+	DataProblems []topology.DataProblem
+	// ServiceProblems lists the routes, jobs and state machines that no node serves, and those that keep failing on
+	// any node. The String method of each describes it.
+	ServiceProblems []topology.ServiceProblem
+	// Warnings describes what the cluster cannot do because too many nodes have Options.ForwardOnly or
+	// Options.NonVoter, such as surviving the loss of a voter. Each is a sentence for an operator, with the fix.
+	// ClusterKit.Health also warns when the lease has mostly been longer than Failover.MinLease for 30 s.
+	// A warning alone does not change Status, because the set-up may be deliberate.
+	Warnings []string
+}
+
+// publicHealth converts the internal form of Health.
+func publicHealth(h hooks.Health) Health {
+	return Health{
+		Status:          HealthStatus(h.Status),
+		Partitions:      h.Partitions,
+		NodesDown:       h.NodesDown,
+		ReplicasInError: h.ReplicasInError,
+		Paused:          h.Paused,
+		NoQuorum:        h.NoQuorum,
+		Waiting:         h.Waiting,
+		Unreached:       h.Unreached,
+		Disconnected:    h.Disconnected,
+		Impaired:        h.Impaired,
+		BelowMinInSync:  h.BelowMinInSync,
+		DataProblems:    h.DataProblems,
+		ServiceProblems: h.ServiceProblems,
+		Warnings:        h.Warnings,
+	}
 }

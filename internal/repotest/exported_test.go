@@ -1,0 +1,66 @@
+package repotest
+
+import (
+	"go/token"
+	"go/types"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// publicPackages are the packages that programs import, by the path that follows modulePath.
+var publicPackages = []string{
+	"", "/cache", "/client", "/clustertest", "/http/api", "/ring", "/topology",
+	"/replica", "/replica/lock", "/replica/statemachine", "/replica/statemachine/machinetest",
+}
+
+// A program cannot name an internal type, unless a public package has an alias for it. The mistake is easy to miss,
+// because the internal topology.Node looks like the public one in the source.
+func TestAPI_NeedsNoInternalType(t *testing.T) {
+	t.Parallel()
+	imports := exportImporter(token.NewFileSet(), listPackages(t, "./..."))
+	hasAlias := make(map[string]bool)
+	var objects []types.Object
+	for _, path := range publicPackages {
+		pkg, err := imports.Import(modulePath + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range pkg.Scope().Names() {
+			object := pkg.Scope().Lookup(name)
+			if !object.Exported() {
+				continue
+			}
+			objects = append(objects, object)
+			if _, isType := object.(*types.TypeName); isType {
+				definition, _, _ := strings.Cut(types.Unalias(object.Type()).String(), "[")
+				hasAlias[definition] = true
+				objects = append(objects, fieldsAndMethods(object.Type())...)
+			}
+		}
+	}
+	internalType := regexp.MustCompile(modulePath + `[\w/]*/internal/[\w/]+\.\w+`)
+	for _, object := range objects {
+		for _, name := range internalType.FindAllString(types.Unalias(object.Type()).String(), -1) {
+			if object.Exported() && !hasAlias[name] {
+				t.Errorf("%s needs the internal type %s; use a public one", object, name)
+			}
+		}
+	}
+}
+
+func fieldsAndMethods(typ types.Type) []types.Object {
+	var members []types.Object
+	if structure, ok := typ.Underlying().(*types.Struct); ok {
+		for field := range structure.Fields() {
+			members = append(members, field)
+		}
+	}
+	if !types.IsInterface(typ) {
+		typ = types.NewPointer(typ)
+	}
+	for method := range types.NewMethodSet(typ).Methods() {
+		members = append(members, method.Obj())
+	}
+	return members
+}

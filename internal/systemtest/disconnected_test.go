@@ -1,0 +1,65 @@
+package systemtest
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+)
+
+// One failed call is enough for the report, which then lasts as long as the fault without any further call.
+func TestHealth_NamesAnActiveNodeThatCannotBeDialed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 3, declareRoute) // Node 0 is the leader.
+		wantHealth := func(when string, status clusterkit.HealthStatus, disconnected ...string) {
+			t.Helper()
+			if h := c.Node(1).Health(); h.Status != status || !slices.Equal(h.Disconnected, disconnected) {
+				t.Errorf("%s: got %+v, want %s with the disconnected nodes %v", when, h, status, disconnected)
+			}
+		}
+		dialBriefly := func() {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			if _, err := c.Node(1).DialStream(ctx, nodeID(2), "unknown"); err == nil {
+				t.Fatal("the node has accepted a protocol without a listener")
+			}
+		}
+		dialBriefly()
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := c.Node(1).DialStream(canceled, nodeID(2), "unknown"); err == nil {
+			t.Fatal("a canceled dial has succeeded")
+		}
+		for range 30 {
+			time.Sleep(100 * time.Millisecond)
+			wantHealth("after a rejected and a canceled dial", clusterkit.Healthy)
+		}
+
+		c.Cut(1, 2)
+		dialBriefly()
+		time.Sleep(time.Minute)
+		wantHealth("during the cut", clusterkit.Degraded, nodeID(2))
+		response := httptest.NewRecorder()
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/health/detailed", nil)
+		c.Node(1).Handler().ServeHTTP(response, request)
+		body := strings.Join(strings.Fields(response.Body.String()), "")
+		if !strings.Contains(body, `"disconnected":["node-2"]`) {
+			t.Errorf("GET /health/detailed does not name node-2: %s", body)
+		}
+
+		c.Heal()
+		time.Sleep(3 * time.Second)
+		wantHealth("after the cut", clusterkit.Healthy)
+
+		c.Kill(2)
+		dialBriefly()
+		time.Sleep(3 * time.Second)
+		wantHealth("after the node has failed", clusterkit.Degraded)
+	})
+}

@@ -1,0 +1,137 @@
+package systemtest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+)
+
+// faultyApp is a store and a set of callbacks. The one with the name in faulty calls runtime.Goexit, once.
+// That needs the strongest guard, and package guard has the tests of the other faults.
+type faultyApp struct {
+	t       *testing.T
+	faulty  string
+	exited  atomic.Bool
+	network *simnet.Network
+	started time.Time
+	dir     string
+}
+
+func runFaultyApp(t *testing.T, faulty string, test func(t *testing.T, a *faultyApp)) {
+	t.Run(faulty, func(t *testing.T) {
+		dir := t.TempDir()
+		bubble.Test(t, func(t *testing.T) {
+			t.Cleanup(func() { time.Sleep(time.Minute) }) // The goroutines of memberlist and Raft wait for timers.
+			a := &faultyApp{t: t, faulty: faulty, network: simnet.New(1), started: time.Now(), dir: dir}
+			test(t, a)
+			if !a.exited.Load() {
+				t.Errorf("%s was not called", faulty)
+			}
+		})
+	})
+}
+
+func (a *faultyApp) enter(name string) error {
+	if name == a.faulty && a.exited.CompareAndSwap(false, true) {
+		runtime.Goexit()
+	}
+	return nil
+}
+
+func (a *faultyApp) Now() time.Duration                            { return time.Since(a.started) }
+func (a *faultyApp) Write(line []byte) (int, error)                { return len(line), a.enter("Logger") }
+func (a *faultyApp) Open(clusterkit.StoreConfig) error             { return a.enter("Open") }
+func (a *faultyApp) Run(context.Context) error                     { return a.enter("Run") }
+func (a *faultyApp) Register(prometheus.Collector) error           { return a.enter("Register") }
+func (a *faultyApp) MustRegister(...prometheus.Collector)          {}
+func (a *faultyApp) Import(context.Context, json.RawMessage) error { return a.enter("Import") }
+
+func (a *faultyApp) Export(context.Context, string) (json.RawMessage, string, error) {
+	return nil, "", a.enter("Export")
+}
+
+// Unregister panics, because it is the last call of its goroutine, where runtime.Goexit is harmless.
+func (a *faultyApp) Unregister(prometheus.Collector) bool { panic("on purpose") }
+
+func (a *faultyApp) newNode(i int) *clusterkit.ClusterKit {
+	ip := fmt.Sprint("10.0.0.", i)
+	options := clusterkit.Options{
+		NodeID: fmt.Sprint("node-", i), HTTPAddr: ip + ":8080", DataDir: a.dir + "/" + ip,
+		Config:  &clusterkit.Config{ClusterName: "faults", PartitionCount: 2, ReplicationFactor: 2},
+		Network: a.network.Host(ip), Clock: a, Logger: slog.New(slog.NewTextHandler(a, nil)),
+		RaftAddr: ip + ":9001", GossipAddr: ip + ":10001", Registerer: a,
+		Security: clusterkit.Security{
+			Insecure:  true,
+			Authorize: func(*http.Request) error { return a.enter("Authorize") },
+		},
+	}
+	if i > 1 {
+		options.JoinAddr = "10.0.0.1:8080"
+	}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	a.t.Cleanup(func() { _ = ck.Stop() })
+	mustRegister(a.t, ck, "app", a)
+	ck.OnSplit(func(context.Context, clusterkit.Split) error { return a.enter("OnSplit") })
+	return ck
+}
+
+func TestApplicationFault_StopsTheNodeIfItsDataIsUncertain(t *testing.T) {
+	for _, name := range []string{"Register", "Open", "Run", "OnSplit"} {
+		runFaultyApp(t, name, func(t *testing.T, a *faultyApp) {
+			ck := a.newNode(1)
+			if ck.Start() == nil && ck.WaitReady(t.Context()) == nil {
+				_ = ck.Admin().SplitPartitions(t.Context(), 4) // The node stops during the call.
+			}
+			select {
+			case <-ck.Done():
+			case <-time.After(time.Minute):
+			}
+			if err := ck.Err(); err == nil || !strings.Contains(err.Error(), "Goexit") {
+				t.Errorf("Err = %v, want the fault", err)
+			}
+		})
+	}
+}
+
+func TestApplicationFault_FailsAtMostOneRequest(t *testing.T) {
+	for name, test := range map[string]struct {
+		method, path, body string
+		want               int
+	}{
+		"Authorize": {"POST", "/backup/export", `{}`, http.StatusInternalServerError},
+		"Export":    {"POST", "/backup/export", `{}`, http.StatusInternalServerError},
+		"Import":    {"POST", "/backup", `{"store":"app","data":1}`, http.StatusInternalServerError},
+		"Logger":    {"GET", "/health", "", http.StatusOK},
+	} {
+		runFaultyApp(t, name, func(t *testing.T, a *faultyApp) {
+			ck := a.newNode(1)
+			startTestNode(t, ck)
+			for _, want := range []int{test.want, http.StatusOK} {
+				request := httptest.NewRequest(test.method, "http://10.0.0.1"+test.path, strings.NewReader(test.body))
+				request.Header.Set("Content-Type", "application/json")
+				response := httptest.NewRecorder()
+				ck.Handler().ServeHTTP(response, request)
+				if response.Code != want {
+					t.Errorf("got status %d, want %d: %s", response.Code, want, response.Body)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,84 @@
+package systemtest
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
+)
+
+func withInitialMembers(all []int) clustertest.Option {
+	var members []string
+	for _, i := range all {
+		members = append(members, fmt.Sprintf("%s=10.0.0.%d:8080", nodeID(i), i+1))
+	}
+	return func(i int, o *clusterkit.Options) {
+		o.Bootstrap, o.JoinAddr, o.InitialMembers = false, "", members
+		o.RaftAddr = fmt.Sprintf("10.0.0.%d:9001", i+1)
+	}
+}
+
+// A StatefulSet with the policy OrderedReady starts a pod only while all earlier ones are ready. The first two of five
+// have no quorum.
+func TestReady_LetsFiveNodesStartInOrderAfterAPowerFailure(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		all := []int{0, 1, 2, 3, 4}
+		c := clustertest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
+			return replica.New[int](ck, "numbers", replica.Options{})
+		}, withInitialMembers(all))
+		c.Restart(all...)
+		c.WaitHealthy()
+		time.Sleep(15 * time.Second) // All nodes get their votes.
+		c.Kill(all...)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		for _, i := range all {
+			c.Restart(i)
+			for _, started := range all[:i+1] {
+				if err := c.Node(started).WaitReady(ctx); err != nil {
+					t.Fatalf("after the start of %s, %s: %v", nodeID(i), nodeID(started), err)
+				}
+			}
+		}
+		c.WaitHealthy()
+	})
+}
+
+// In the middle of a rollout, the only node with the data crashes. If its successor became ready now, the orchestrator
+// would delete that node's disk. But the successor must not wait forever either.
+func TestReady_WaitsForACrashedSourceUntilHealAfter(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var copyTime atomic.Int64
+		c := clustertest.NewCluster(t, 2, func(ck *clusterkit.ClusterKit) any {
+			slowCopies(&copyTime)(ck)
+			return nil
+		})
+		time.Sleep(61 * time.Second)
+		copyTime.Store(int64(time.Hour))
+		c.Restart(2)
+		must(t, shutDownNodes(t, c, 1, 0))
+		c.Restart(3)
+		isReadyWithin := func(d time.Duration) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), d)
+			defer cancel()
+			return c.Node(3).WaitReady(ctx) == nil
+		}
+		if isReadyWithin(15 * time.Second) {
+			t.Fatal("the new node is ready without a copy")
+		}
+		c.Kill(1)
+		if isReadyWithin(50 * time.Second) {
+			t.Fatal("the crash of the source has made the new node ready")
+		}
+		if !isReadyWithin(20 * time.Second) {
+			t.Fatal("the new node still waits for an offline partition")
+		}
+	})
+}

@@ -1,0 +1,10 @@
+package systemtest
+
+import (
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+)
+
+// raftState returns the node's latest topology with the bookkeeping that Snapshot hides.
+func raftState(ck *clusterkit.ClusterKit) *topology.Topology { return tablehost.Of(ck).Topology() }

@@ -1,0 +1,147 @@
+package systemtest
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"mime/multipart"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
+)
+
+func TestRoute_WorksBehindMiddleware(t *testing.T) {
+	replaceBody := func(body string) http.HandlerFunc {
+		return func(_ http.ResponseWriter, r *http.Request) { r.Body = io.NopCloser(strings.NewReader(body)) }
+	}
+	tests := map[string]struct {
+		middleware http.HandlerFunc
+		status     int
+		body       string
+	}{
+		"/limit": {func(w http.ResponseWriter, r *http.Request) {
+			r.Body = http.MaxBytesReader(w, r.Body, 3)
+		}, 413, ""},
+		"/form":    {func(_ http.ResponseWriter, r *http.Request) { _ = r.ParseForm() }, 200, "hello"},
+		"/longer":  {replaceBody("text=hello-again"), 500, "ContentLength"},
+		"/shorter": {replaceBody("text=h"), 500, "ContentLength"},
+		"/unknown-length": {func(w http.ResponseWriter, r *http.Request) {
+			replaceBody("text=hello-again")(w, r)
+			r.ContentLength = -1
+		}, 200, "hello-again"},
+		"/multipart": {func(_ http.ResponseWriter, r *http.Request) {
+			r.MultipartForm = new(multipart.Form)
+		}, 500, "inside"},
+		"/pattern": {func(_ http.ResponseWriter, r *http.Request) {
+			r.Pattern = "/{id:[0-9]+}"
+			r.SetPathValue("id", "7")
+		}, 200, "hello7"},
+	}
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
+			route := ck.Route("form", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Cache-Control", "private")
+				w.Header().Add("Set-Cookie", "b=2")
+				fmt.Fprint(w, r.FormValue("text"), r.PathValue("id"))
+			}))
+			ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Cache-Control", "public")
+				w.Header().Set("Content-Type", "application/json")
+				w.Header().Add("Set-Cookie", "a=1")
+				tests[r.URL.Path].middleware(w, r)
+				route.ServeHTTP(w, r)
+			}))
+		})
+		wantHeader := http.Header{
+			"Cache-Control": {"private"}, "Content-Type": {"application/json"}, "Set-Cookie": {"a=1", "b=2"},
+		}
+		for path, test := range tests {
+			got := c.send(0, "POST "+path+"?key="+c.keyOn(1), "text=hello", formHeader)
+			wantReply(t, got, test.status, test.body)
+			for name, want := range wantHeader {
+				if got.status == 200 && !slices.Equal(got.header[name], want) {
+					t.Errorf("%s: %s is %q, want %q", path, name, got.header[name], want)
+				}
+			}
+		}
+	})
+}
+
+// The burst needs more than one connection, and its unread bodies fill the windows of their streams.
+// The test runs in real time, because the HTTP/2 client holds a mutex while it waits for the network.
+func TestRoute_HTTP2RequestsDoNotBlockEachOther(t *testing.T) {
+	const burst = 130
+	body := strings.Repeat("x", 150_000)
+	// A busy machine must not cancel the requests by delaying a lease.
+	longLease := func(_ int, o *clusterkit.Options) { o.Failover.MinLease = 1500 * time.Millisecond }
+	var routes []http.Handler
+	waiting := make(chan struct{}, burst)
+	proceed := make(chan struct{})
+	c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
+		count := func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/wait" {
+				waiting <- struct{}{}
+				<-proceed
+			}
+			size, _ := io.Copy(io.Discard, r.Body)
+			fmt.Fprint(w, r.Proto, " ", size)
+		}
+		routes = append(routes, ck.Route("count", queryKey, http.HandlerFunc(count)))
+	}, longLease)
+	key := c.keyOn(1)
+	send := func(path string) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		r := httptest.NewRequestWithContext(ctx, "POST", path+"?key="+key, strings.NewReader(body))
+		r.ProtoMajor = 2
+		recorder := httptest.NewRecorder()
+		routes[0].ServeHTTP(recorder, r)
+		wantReply(t, readReply(recorder.Result(), nil), 200, "HTTP/2.0 150000")
+	}
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	defer close(proceed)
+	for range burst {
+		requests.Go(func() { send("/wait") })
+	}
+	for range burst {
+		select {
+		case <-waiting:
+		case <-time.After(time.Minute):
+			t.Fatal("a request has not reached its handler")
+		}
+	}
+	send("/now")
+}
+
+func TestRoute_ForwardsOverTLSWithoutExposingTheNodeCertificate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		files := certstest.New(t, nodeID(0), nodeID(1))
+		var routes []http.Handler
+		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
+			describe := func(w http.ResponseWriter, r *http.Request) {
+				fmt.Fprintf(w, "%s HTTP/%d TLS=%t", ck.GetMyNodeID(), r.ProtoMajor, r.TLS != nil)
+			}
+			routes = append(routes, ck.Route("describe", queryKey, http.HandlerFunc(describe)))
+		}, func(i int, o *clusterkit.Options) {
+			o.Security = clusterkit.Security{
+				TLS: files.TLS(nodeID(i), clusterkit.HTTPSMutual), GossipKeys: [][]byte{make([]byte, 32)},
+			}
+		})
+		for _, version := range []int{1, 2} {
+			r := httptest.NewRequest("GET", "/?key="+c.keyOn(1), nil)
+			r.ProtoMajor = version
+			recorder := httptest.NewRecorder()
+			routes[0].ServeHTTP(recorder, r)
+			wantReply(t, readReply(recorder.Result(), nil), 200, fmt.Sprintf("node-1 HTTP/%d TLS=false", version))
+		}
+	})
+}
