@@ -10,7 +10,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/node"
-	"github.com/skshohagmiah/clusterkit/internal/runner"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
@@ -23,8 +22,7 @@ const Version = version.Release
 // finally Stop. A stopped node cannot be started again. All methods may be called concurrently, and all
 // except Run may be called from hooks.
 type ClusterKit struct {
-	node   *node.Node
-	runner *runner.Runner
+	node *node.Node
 	tableHandle
 }
 
@@ -40,7 +38,7 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 		return nil, err
 	}
 	n := node.New(c)
-	return &ClusterKit{node: n, runner: runner.New(n, c), tableHandle: tablehost.NewHandle(n.TableHost())}, nil
+	return &ClusterKit{node: n, tableHandle: tablehost.NewHandle(n.TableHost())}, nil
 }
 
 // Run runs the node and the application's HTTP server until ctx is done, and then stops both, so that a rolling
@@ -74,7 +72,7 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 // if Options.Withdraw is not shorter than ShutdownTimeout, if the server has been passed to Run or Serve before, or if
 // server.TLSConfig is set, which Serve would ignore.
 func (c *ClusterKit) Run(ctx context.Context, server *http.Server, options ...WorkloadOption) error {
-	return c.runner.Run(ctx, server, resolveOptions("Run", options, optionHashTags).Grace)
+	return c.node.Run(ctx, server, resolveOptions("Run", options, optionHashTags).Grace)
 }
 
 // Start opens the node's listeners and stores, and bootstraps or joins a cluster. Register hooks and

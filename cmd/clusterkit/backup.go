@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"reflect"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
@@ -41,7 +40,7 @@ type keyListing struct {
 // Run writes the backup. To get a consistent snapshot of the metadata, it lists the key versions
 // before and after reading the values, and retries if they differ.
 func (c *backupCmd) Run(e *env) error {
-	header := backupfile.Header{Created: e.now().UTC()}
+	header := backupHeader{Created: e.now().UTC()}
 	var err error
 	if header.ClusterID, err = c.pinCluster(e.ctx); err != nil {
 		return err
@@ -78,8 +77,8 @@ func (c *backupCmd) Run(e *env) error {
 }
 
 // printBackup prints the backup file, with the chunks of all backup stores.
-func (c *backupCmd) printBackup(e *env, header backupfile.Header) error {
-	file, err := backupfile.NewWriter(e.stdout, header)
+func (c *backupCmd) printBackup(e *env, header backupHeader) error {
+	file, err := newBackupWriter(e.stdout, header)
 	if err != nil {
 		return err
 	}
@@ -89,14 +88,14 @@ func (c *backupCmd) printBackup(e *env, header backupfile.Header) error {
 	var exported int64
 	for {
 		var page struct {
-			backupfile.Chunk
+			backupChunk
 			Next string `json:"next"` // empty in the last page
 		}
 		if err := c.post(e.ctx, "backup/export", map[string]string{"from": cursor}, &page); err != nil {
 			return err
 		}
 		if len(page.Data) > 0 { // A node without backup stores returns one empty page.
-			if err := file.Add(page.Chunk); err != nil {
+			if err := file.Add(page.backupChunk); err != nil {
 				return err
 			}
 		}

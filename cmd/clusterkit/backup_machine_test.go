@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
@@ -140,11 +139,11 @@ func withoutPartition(t *testing.T, path string) string {
 			return err
 		}
 		defer in.Close()
-		writer, err := backupfile.NewWriter(out, backupfile.Header{ClusterID: "source"})
+		writer, err := newBackupWriter(out, backupHeader{ClusterID: "source"})
 		if err != nil {
 			return err
 		}
-		_, _, err = backupfile.Read(in, func(chunk backupfile.Chunk) error {
+		_, _, err = readBackup(in, func(chunk backupChunk) error {
 			parsed, err := tablebackup.Parse(chunk.Data)
 			if err != nil {
 				return err

@@ -8,7 +8,6 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 )
@@ -112,7 +111,7 @@ func printBackupTables(out io.Writer, all []tablebackup.TableSummary) error {
 
 // verifiedBackup describes an intact backup file.
 type verifiedBackup struct {
-	header   backupfile.Header
+	header   backupHeader
 	checksum string
 	// bytes is the size of all chunks.
 	bytes  int64
@@ -128,18 +127,18 @@ func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
 	progress := e.startProgress()
 	defer progress.clear()
 	var err, chunkErr error
-	backup.header, backup.checksum, err = backupfile.Read(file, func(chunk backupfile.Chunk) error {
+	backup.header, backup.checksum, err = readBackup(file, func(chunk backupChunk) error {
 		progress.update("verified %s", formatBytes(backup.bytes))
 		chunkErr = cmp.Or(chunkErr, backup.add(chunk)) // A wrong checksum would explain that error better.
 		return e.ctx.Err()
 	})
 	if chunkErr = cmp.Or(chunkErr, backup.tables.CheckComplete()); err == nil && chunkErr != nil {
-		err = fmt.Errorf("%w: %w", backupfile.ErrUnsupported, chunkErr)
+		err = fmt.Errorf("%w: %w", errBackupUnsupported, chunkErr)
 	}
 	return backup, err
 }
 
-func (b *verifiedBackup) add(chunk backupfile.Chunk) error {
+func (b *verifiedBackup) add(chunk backupChunk) error {
 	b.bytes += int64(len(chunk.Data))
 	if chunk.Store != topology.TableStore {
 		b.storeChunks[chunk.Store]++

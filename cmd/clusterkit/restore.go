@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
@@ -300,7 +299,7 @@ func (r *restoration) writeChunks(e *env, file io.ReadSeeker) error {
 	progress := e.startProgress()
 	defer progress.clear()
 	var done int64
-	_, checksum, err := backupfile.Read(file, func(chunk backupfile.Chunk) error {
+	_, checksum, err := readBackup(file, func(chunk backupChunk) error {
 		total := max(r.backup.bytes, 1)
 		progress.update("restored %s of %s (%d%%)", formatBytes(done), formatBytes(total), 100*done/total)
 		done += int64(len(chunk.Data))
@@ -357,7 +356,7 @@ func (r *restoration) writeMetadata(ctx context.Context, key string) error {
 	return err
 }
 
-func (r *restoration) writeChunk(ctx context.Context, chunk backupfile.Chunk) error {
+func (r *restoration) writeChunk(ctx context.Context, chunk backupChunk) error {
 	if chunk.Store != topology.TableStore && r.isFull() {
 		return r.post(ctx, "backup", chunk, &r.result)
 	}
@@ -393,7 +392,7 @@ func describeKeptSettings(cluster, backup topology.Settings) []string {
 
 // planMetadata returns the metadata keys to restore, or an error if they do not fit with the existing ones. Values
 // that shrink come first, so that no intermediate state exceeds the limit.
-func planMetadata(header backupfile.Header, existing keyListing) ([]string, error) {
+func planMetadata(header backupHeader, existing keyListing) ([]string, error) {
 	keys := sortedKeys(header.Data)
 	sizes := make(map[string]int)
 	for _, entry := range existing.Keys {

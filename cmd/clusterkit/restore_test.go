@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -20,11 +19,11 @@ import (
 )
 
 // restoreHeader restores a backup that has no chunks.
-func restoreHeader(t *testing.T, addr string, header backupfile.Header) (code int, output string) {
+func restoreHeader(t *testing.T, addr string, header backupHeader) (code int, output string) {
 	t.Helper()
 	header.ClusterID = "source"
 	var content strings.Builder
-	writer, err := backupfile.NewWriter(&content, header)
+	writer, err := newBackupWriter(&content, header)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +46,7 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 	t.Run("settings and epochs", func(t *testing.T) {
 		before := raftState(ck)
 		settings := api.SettingsDocument{ReplicationFactor: 2, MinInSyncReplicas: 2}
-		code, output := restoreHeader(t, addr, backupfile.Header{Settings: settings})
+		code, output := restoreHeader(t, addr, backupHeader{Settings: settings})
 		if code != exitOK {
 			t.Fatal(output)
 		}
@@ -68,7 +67,7 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 		for i := range topology.MaxDataKeys {
 			data[fmt.Sprint(i)] = nil
 		}
-		code, output := restoreHeader(t, addr, backupfile.Header{Data: data})
+		code, output := restoreHeader(t, addr, backupHeader{Data: data})
 		if _, written := ck.GetCustomData("0"); code != exitFailed || written {
 			t.Errorf("exit %d, %s; a key was written: %t; want a refusal without a write", code, output, written)
 		}

@@ -15,6 +15,9 @@
 //  4. register.go adds the node to the topology, and publish.go passes each topology on to the application.
 //  5. stop.go hands the node's roles over, and terminates it.
 //
+// run.go goes through all of that for ClusterKit.Run.
+// jobs.go and app_servers.go run the application's jobs and servers.
+//
 // A Node delegates the calls of the application to its components: [Operator] executes operations,
 // [Stores] opens the data, [Connections] carries streams, and [Readiness] answers probes.
 //

@@ -17,7 +17,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
-	"github.com/skshohagmiah/clusterkit/internal/workload/serve"
 )
 
 // Handler returns the HTTP API, which the application can also mount in its own server.
@@ -131,7 +130,7 @@ const maxApplicationConns = 10_000
 // Serve runs an application's HTTP server on l, with the node's TLS settings, a connection limit
 // and request checks, until the node stops it. ClusterKit.Serve documents the details.
 func (n *Node) Serve(server *http.Server, l net.Listener, grace inflight.Grace) error {
-	if err := serve.CheckUnused(server); err != nil {
+	if err := checkUnusedServer(server); err != nil {
 		return errors.Join(err, l.Close())
 	}
 	l = connlimit.NewListener(l, "application", maxApplicationConns, n.logger)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
-	"github.com/skshohagmiah/clusterkit/internal/workload/serve"
 )
 
 // mount admits the application's requests: those of its handler on HTTPAddr, and those of its own servers.
@@ -19,7 +18,7 @@ import (
 type mount struct {
 	handler atomic.Pointer[http.Handler] // nil until the application mounts one
 	server  *http.Server                 // set during Start, before the node joins
-	own     serve.Servers                // the servers of Serve
+	own     appServers                   // the servers of Serve
 	// refuses is true while a node that leaves is being removed. That can be canceled, so the listener stays open.
 	refuses atomic.Bool
 }

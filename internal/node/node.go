@@ -18,7 +18,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/internal/util/logfilter"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 )
 
@@ -52,7 +51,7 @@ type Node struct {
 
 	config    *config.Config
 	logger    *slog.Logger
-	logFilter *logfilter.Filter
+	logFilter *logFilter
 	ports     *listen.Ports
 
 	handler  *ckhttp.Handler
@@ -88,7 +87,7 @@ func New(c *config.Config) *Node {
 		failovers: failover.NewRecorder(),
 		done:      make(chan struct{}),
 	}
-	n.logger, n.logFilter = logfilter.New(guard.Logger(c.Logger))
+	n.logger, n.logFilter = newFilteredLogger(guard.Logger(c.Logger))
 	n.ports = listen.New(c, n.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stop.init(n.ctx)
@@ -165,7 +164,7 @@ func (n *Node) cleanUp() {
 	if n.Err() == nil {
 		n.logger.Info("node stopped", "node", n.config.NodeID)
 	}
-	n.logFilter.Close()
+	n.logFilter.close()
 	close(n.done)
 }
 

@@ -13,12 +13,12 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
-	"github.com/skshohagmiah/clusterkit/internal/workload/jobs"
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 )
 
@@ -30,13 +30,13 @@ type workloads struct {
 	router     *route.Router
 	requests   inflight.Requests // those of the routes, the mounted handler and the application's servers
 	mount      mount
-	forwards   failures.Forwards        // the results of the requests that router forwards
-	unfinished atomic.Pointer[jobs.Job] // set by recordRunningJobs
+	forwards   failures.Forwards   // the results of the requests that router forwards
+	unfinished atomic.Pointer[job] // set by recordRunningJobs
 
 	mu       sync.Mutex
 	declared []topology.Workload // only grows
 	relayed  []topology.Workload // the routes without a handler, which the node's record must not list
-	jobs     []*jobs.Job
+	jobs     []*job
 }
 
 // list returns the value of Node.Workloads for this node. The caller must not modify it.
@@ -47,7 +47,7 @@ func (w *workloads) list() []topology.Workload {
 }
 
 // allJobs returns the declared jobs. The caller must not modify the result.
-func (w *workloads) allJobs() []*jobs.Job {
+func (w *workloads) allJobs() []*job {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.jobs
@@ -62,7 +62,7 @@ func (w *workloads) areListedIn(record *topology.Node) bool {
 // with its successor, even if it returns before the node has stopped.
 func (w *workloads) recordRunningJobs() {
 	for _, job := range w.allJobs() {
-		if job.Running() > 0 {
+		if job.running.Load() > 0 {
 			w.unfinished.Store(job)
 		}
 	}
@@ -75,7 +75,7 @@ func (w *workloads) unfinishedJobError() error {
 		return nil
 	}
 	return fmt.Errorf("%w: %v did not return in time: return from a job when its context is canceled",
-		ErrShutdownIncomplete, job.Workload())
+		ErrShutdownIncomplete, job.workload)
 }
 
 // declare validates a workload, calls install with workloads.mu held, and makes the node update its record.
@@ -119,11 +119,12 @@ func (n *Node) AddRoute(
 
 // AddJob declares a job or a singleton. ClusterKit.RunOnPrimary documents the details.
 func (n *Node) AddJob(workload topology.Workload, f func(context.Context, Token) error, grace time.Duration) error {
-	job := jobs.New(jobs.Config{
-		Workload: workload, Func: f, Grace: grace,
-		NodeID: n.config.NodeID, Ownership: &n.Ownership, Go: goDetached, Logger: n.logger,
-	})
-	return n.declare(workload, true, func() { n.workloads.jobs = append(n.workloads.jobs, job) })
+	added := &job{
+		workload: workload, function: f, grace: grace,
+		nodeID: n.config.NodeID, ownership: &n.Ownership, logger: n.logger,
+		runs: make(map[int]*ownership.Hold), calls: make(map[int]*failures.Run),
+	}
+	return n.declare(workload, true, func() { n.workloads.jobs = append(n.workloads.jobs, added) })
 }
 
 // WorkloadStats returns the counters of this node's routes and jobs.
@@ -134,7 +135,7 @@ func (n *Node) WorkloadStats() []ckhttp.WorkloadStats {
 	}
 	for _, job := range n.workloads.allJobs() {
 		stats = append(stats, ckhttp.WorkloadStats{
-			Workload: job.Workload(), Running: job.Running(), Failures: job.Failures(),
+			Workload: job.workload, Running: int(job.running.Load()), Failures: job.failures.Load(),
 		})
 	}
 	return stats
@@ -172,7 +173,7 @@ func (n *Node) runWorkloads(ctx context.Context, m *member) error {
 	returned := make(chan struct{}, 1)
 	for {
 		for _, job := range n.workloads.allJobs() {
-			job.StartRuns(ctx, returned)
+			job.startRuns(ctx, returned)
 		}
 		select {
 		case <-changed:

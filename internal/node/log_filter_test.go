@@ -1,4 +1,4 @@
-package logfilter
+package node
 
 import (
 	"bytes"
@@ -30,11 +30,11 @@ func TestLogger_SilentAfterClose(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var output bytes.Buffer
 		release := make(chan struct{})
-		logger, filter := New(slog.New(blockingHandler{slog.NewTextHandler(&output, nil), release}))
+		logger, filter := newFilteredLogger(slog.New(blockingHandler{slog.NewTextHandler(&output, nil), release}))
 		go logger.Info("first")
 		synctest.Wait()
 		closed := make(chan struct{})
-		go func() { defer close(closed); filter.Close() }()
+		go func() { defer close(closed); filter.close() }()
 		synctest.Wait()
 		select {
 		case <-closed:
@@ -52,7 +52,7 @@ func TestLogger_SilentAfterClose(t *testing.T) {
 		if got := output.String(); strings.Count(got, "msg=") != 1 || !strings.Contains(got, "msg=first") {
 			t.Errorf("output = %q, want only the first record", got)
 		}
-		filter.Close()
+		filter.close()
 	})
 }
 
@@ -62,7 +62,7 @@ func TestLogger_SuppressesRepeatedLines(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var output bytes.Buffer
 		handler := slog.NewTextHandler(&output, &slog.HandlerOptions{Level: slog.LevelDebug})
-		logger, _ := New(slog.New(handler))
+		logger, _ := newFilteredLogger(slog.New(handler))
 		lines := func() int { return strings.Count(output.String(), "\n") }
 		peerLogger := logger.With("peer", "node-3")
 		for i := range 10 * 60 { // ten minutes
@@ -92,7 +92,7 @@ func TestLogger_SuppressesRepeatedLines(t *testing.T) {
 func TestLogger_PreservesLevelAndAttributes(t *testing.T) {
 	t.Parallel()
 	var output bytes.Buffer
-	logger, _ := New(slog.New(slog.NewTextHandler(&output, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	logger, _ := newFilteredLogger(slog.New(slog.NewTextHandler(&output, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	logger.Info("less")
 	logger.With("a", 1).WithGroup("g").Warn("more", "b", 2)
 	got := output.String()

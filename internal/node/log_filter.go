@@ -1,9 +1,10 @@
-// Package logfilter protects an application's logger from repeated lines, and from lines after a node has stopped.
+package node
+
+// This file protects an application's logger from repeated lines, and from lines after a node has stopped.
 //
 // Suppose that a peer is down, and that Raft logs the same failed dial twice a second. The filter writes the first
 // line, and drops its duplicates for a minute. It then writes one with their number, and waits twice as long for the
 // next, up to an hour.
-package logfilter
 
 import (
 	"context"
@@ -19,14 +20,14 @@ const (
 	// arriving, the interval doubles up to maxRepeatInterval, so that a lasting fault cannot fill the disk.
 	minRepeatInterval = time.Minute
 	maxRepeatInterval = time.Hour
-	// maxTrackedLines limits how many distinct lines a Filter remembers.
+	// maxTrackedLines limits how many distinct lines a logFilter remembers.
 	maxTrackedLines = 1000
 )
 
-// Filter rate-limits duplicate log lines, and drops all lines after Close. It is safe for concurrent use.
+// logFilter rate-limits duplicate log lines, and drops all lines after close. It is safe for concurrent use.
 // Some goroutines of memberlist and Raft log briefly after a node has stopped, when Options.Logger may no longer be
 // usable, as in a finished test. A logger shares its filter with all loggers derived from it.
-type Filter struct {
+type logFilter struct {
 	mu       sync.Mutex
 	closed   bool
 	inFlight sync.WaitGroup // calls into the underlying handler
@@ -40,14 +41,14 @@ type lineHistory struct {
 	suppressed  int           // duplicates since lastWritten
 }
 
-// New returns a logger that writes to l through a new filter.
-func New(l *slog.Logger) (*slog.Logger, *Filter) {
-	filter := &Filter{}
+// newFilteredLogger returns a logger that writes to l through a new filter.
+func newFilteredLogger(l *slog.Logger) (*slog.Logger, *logFilter) {
+	filter := &logFilter{}
 	return slog.New(filteredHandler{Handler: l.Handler(), filter: filter}), filter
 }
 
 // beginCall returns false if the filter is closed. Otherwise the caller must call inFlight.Done.
-func (f *Filter) beginCall() bool {
+func (f *logFilter) beginCall() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
@@ -57,8 +58,8 @@ func (f *Filter) beginCall() bool {
 	return true
 }
 
-// Close blocks further calls into the underlying handler, and waits for those in flight. It is idempotent.
-func (f *Filter) Close() {
+// close blocks further calls into the underlying handler, and waits for those in flight. It is idempotent.
+func (f *logFilter) close() {
 	f.mu.Lock()
 	f.closed = true
 	f.mu.Unlock()
@@ -66,7 +67,7 @@ func (f *Filter) Close() {
 }
 
 // allow reports whether to write a line now. If so, it also returns how many duplicates it has suppressed.
-func (f *Filter) allow(key string, now time.Time) (suppressed int, ok bool) {
+func (f *logFilter) allow(key string, now time.Time) (suppressed int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	line := f.lines[key]
@@ -91,10 +92,10 @@ func (f *Filter) allow(key string, now time.Time) (suppressed int, ok bool) {
 	return suppressed, true
 }
 
-// filteredHandler is a slog.Handler that applies a Filter.
+// filteredHandler is a slog.Handler that applies a logFilter.
 type filteredHandler struct {
 	slog.Handler
-	filter *Filter
+	filter *logFilter
 	scope  string // the arguments of WithAttrs and WithGroup, as text
 }
 

@@ -1,10 +1,11 @@
-// Package serve ties the application's own HTTP servers to the life of a node.
+package node
+
+// This file ties the application's own HTTP servers to the life of a node.
 //
 // A server and a node need each other until the end. Suppose that a pod gets SIGTERM while it serves a request of 2 s,
 // and its load balancer takes 4 s to notice. If the server stops first, it refuses 4 s of requests. If the node stops
 // first, the request in flight loses its tables. The node therefore stops the servers in the middle of its own
-// shutdown: [Servers.CloseListeners] after the 4 s, and [Servers.Shutdown] after the requests have ended.
-package serve
+// shutdown: [appServers.CloseListeners] after the 4 s, and [appServers.Shutdown] after the requests have ended.
 
 import (
 	"context"
@@ -16,10 +17,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
-// Servers is the set of the application's servers on one node. The zero value is empty. It is safe for concurrent use.
-type Servers struct {
+// appServers is the set of the application's servers on one node. The zero value is empty.
+// It is safe for concurrent use.
+type appServers struct {
 	mu      sync.Mutex
-	serving []*server
+	serving []*appServer
 	// abort closes the connections that remain. It is nil until CloseListeners, after which no server starts.
 	abort     context.CancelFunc
 	shutdowns sync.WaitGroup
@@ -28,8 +30,8 @@ type Servers struct {
 // servedHandler marks the handler of a server that belongs to a node.
 type servedHandler struct{ http.Handler }
 
-// CheckUnused returns topology.ErrInvalid if httpServer has been passed to [Servers.Serve] on any node.
-func CheckUnused(httpServer *http.Server) error {
+// checkUnusedServer returns topology.ErrInvalid if httpServer has been passed to [appServers.Serve] on any node.
+func checkUnusedServer(httpServer *http.Server) error {
 	if _, isServed := httpServer.Handler.(servedHandler); isServed {
 		return fmt.Errorf("%w: the server has been passed to Run or Serve before: create a new http.Server",
 			topology.ErrInvalid)
@@ -39,16 +41,16 @@ func CheckUnused(httpServer *http.Server) error {
 
 // Serve runs httpServer on l, until it fails or is shut down. It wraps httpServer.ConnState and httpServer.Handler,
 // which must not be nil. After CloseListeners, it closes l and returns http.ErrServerClosed.
-func (s *Servers) Serve(httpServer *http.Server, l net.Listener) error {
+func (s *appServers) Serve(httpServer *http.Server, l net.Listener) error {
 	httpServer.Handler = servedHandler{httpServer.Handler}
-	if !s.add(newServer(httpServer)) {
+	if !s.add(newAppServer(httpServer)) {
 		_ = l.Close()
 		return http.ErrServerClosed
 	}
 	return httpServer.Serve(l)
 }
 
-func (s *Servers) add(added *server) bool {
+func (s *appServers) add(added *appServer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.abort != nil {
@@ -60,7 +62,7 @@ func (s *Servers) add(added *server) bool {
 
 // CloseListeners makes the servers refuse new connections, and close the others once they are idle. It does not wait
 // for requests. A server that the application has shut down is left to the application.
-func (s *Servers) CloseListeners() {
+func (s *appServers) CloseListeners() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.abort != nil {
@@ -78,17 +80,17 @@ func (s *Servers) CloseListeners() {
 }
 
 // Shutdown calls CloseListeners, and waits until the connections are closed. When ctx is done, it closes them itself.
-func (s *Servers) Shutdown(ctx context.Context) {
+func (s *appServers) Shutdown(ctx context.Context) {
 	s.CloseListeners()
 	defer context.AfterFunc(ctx, s.abort)()
 	s.shutdowns.Wait()
 }
 
-// server is an http.Server whose shutdown does not wait for the connections that have never sent a request.
+// appServer is an http.Server whose shutdown does not wait for the connections that have never sent a request.
 //
 // net/http waits five seconds for such a connection, although it would no longer serve a request on it.
 // An http.Transport leaves one in its pool whenever another connection becomes free while it dials.
-type server struct {
+type appServer struct {
 	http *http.Server
 	// shuttingDown is closed once http.Server.Shutdown has closed the listeners.
 	shuttingDown chan struct{}
@@ -97,8 +99,8 @@ type server struct {
 	unused map[net.Conn]struct{} // nil after the shutdown has begun
 }
 
-func newServer(httpServer *http.Server) *server {
-	s := &server{http: httpServer, shuttingDown: make(chan struct{}), unused: make(map[net.Conn]struct{})}
+func newAppServer(httpServer *http.Server) *appServer {
+	s := &appServer{http: httpServer, shuttingDown: make(chan struct{}), unused: make(map[net.Conn]struct{})}
 	connState := httpServer.ConnState
 	httpServer.ConnState = func(conn net.Conn, state http.ConnState) {
 		if !s.track(conn, state) {
@@ -113,7 +115,7 @@ func newServer(httpServer *http.Server) *server {
 }
 
 // track records the state of a connection. It reports false for a new connection that arrives during the shutdown.
-func (s *server) track(conn net.Conn, state http.ConnState) bool {
+func (s *appServer) track(conn net.Conn, state http.ConnState) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -128,7 +130,7 @@ func (s *server) track(conn net.Conn, state http.ConnState) bool {
 }
 
 // beginShutdown closes the unused connections.
-func (s *server) beginShutdown() {
+func (s *appServer) beginShutdown() {
 	s.mu.Lock()
 	unused := s.unused
 	s.unused = nil
@@ -139,7 +141,7 @@ func (s *server) beginShutdown() {
 	}
 }
 
-func (s *server) isShuttingDown() bool {
+func (s *appServer) isShuttingDown() bool {
 	select {
 	case <-s.shuttingDown:
 		return true
@@ -149,7 +151,7 @@ func (s *server) isShuttingDown() bool {
 }
 
 // shutDown waits for the requests in flight, and closes their connections when ctx is done.
-func (s *server) shutDown(ctx context.Context) {
+func (s *appServer) shutDown(ctx context.Context) {
 	if s.http.Shutdown(ctx) != nil {
 		_ = s.http.Close() // Its only error is that of a listener, and those are closed.
 	}

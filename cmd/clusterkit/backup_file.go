@@ -1,0 +1,192 @@
+package main
+
+// This file writes and reads the files of "clusterkit backup".
+//
+// A file is a sequence of JSON values, one per line: a header, any number of chunks, and a trailer.
+// The trailer holds the number of metadata keys and chunks, and the SHA-256 of all preceding lines.
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/version"
+)
+
+// backupFormat is the version that the CLI writes, and the only one that it reads.
+const backupFormat = 2
+
+var (
+	// errBackupDamaged means that a file is truncated, corrupt or not a backup.
+	errBackupDamaged = errors.New("the backup is truncated or corrupt")
+	// errBackupUnsupported means that a file has a version that this build cannot restore.
+	errBackupUnsupported = errors.New("this build cannot restore the backup")
+)
+
+// backupHeader is the first value in a file. It omits nodes, partition assignments and Raft state, so
+// that the backup can be restored into any cluster.
+type backupHeader struct {
+	Format    int                  `json:"format"` // set by newBackupWriter
+	ClusterID string               `json:"cluster_id"`
+	Version   uint64               `json:"version"` // topology version
+	Created   time.Time            `json:"created"` // when the backup began
+	Settings  api.SettingsDocument `json:"settings"`
+	Data      map[string][]byte    `json:"data"` // the replicated metadata
+}
+
+// backupChunk is one page of the data of a clusterkit.BackupStore.
+type backupChunk struct {
+	Store string          `json:"store"`
+	Data  json.RawMessage `json:"data"`
+}
+
+type backupTrailer struct {
+	Keys   int    `json:"keys"`
+	Chunks int    `json:"chunks"`
+	SHA256 string `json:"sha256"`
+}
+
+// A backupWriter writes one file. It is not safe for concurrent use.
+type backupWriter struct {
+	out     io.Writer // also writes to sum
+	encoder *json.Encoder
+	sum     hash.Hash
+	trailer backupTrailer
+}
+
+// newBackupWriter writes header to w, and returns a backupWriter for the rest of the file.
+func newBackupWriter(w io.Writer, header backupHeader) (*backupWriter, error) {
+	header.Format = backupFormat
+	sum := sha256.New()
+	out := io.MultiWriter(w, sum)
+	encoder := json.NewEncoder(out)
+	if err := encoder.Encode(header); err != nil {
+		return nil, err
+	}
+	return &backupWriter{out: out, encoder: encoder, sum: sum, trailer: backupTrailer{Keys: len(header.Data)}}, nil
+}
+
+// Add writes one chunk, whose data must be valid JSON.
+func (w *backupWriter) Add(chunk backupChunk) error {
+	w.trailer.Chunks++
+	if bytes.IndexByte(chunk.Data, '\n') >= 0 {
+		return w.encoder.Encode(chunk) // It puts the data on one line, but is slow.
+	}
+	store, _ := json.Marshal(chunk.Store) // A string always has a JSON form.
+	_, err := fmt.Fprintf(w.out, `{"store":%s,"data":%s}`+"\n", store, chunk.Data)
+	return err
+}
+
+// Finish writes the trailer. readBackup refuses a file without it, so do not call Finish after an error.
+func (w *backupWriter) Finish() error {
+	w.trailer.SHA256 = hex.EncodeToString(w.sum.Sum(nil))
+	return w.encoder.Encode(map[string]backupTrailer{"end": w.trailer})
+}
+
+// maxBackupLineBytes limits the memory of readBackup. The longest valid line is
+// a header with all custom data in base64.
+const maxBackupLineBytes = 4*topology.MaxDataBytes + 16<<20
+
+// readBackup makes one pass over a file, and returns its header and its checksum in hexadecimal. It calls onChunk for
+// each chunk, before it has verified the file, and stops at the first error. It holds one chunk in memory at a time.
+// An invalid file results in errBackupDamaged or errBackupUnsupported.
+func readBackup(file io.Reader, onChunk func(backupChunk) error) (header backupHeader, checksum string, err error) {
+	lines := bufio.NewScanner(file)
+	lines.Buffer(nil, maxBackupLineBytes)
+	if !lines.Scan() {
+		return header, "", notBackup(cmp.Or(lines.Err(), io.EOF))
+	}
+	if header, err = parseBackupHeader(lines.Bytes()); err != nil {
+		return header, "", err
+	}
+	checksum, err = readBackupChunks(lines, len(header.Data), onChunk)
+	return header, checksum, err
+}
+
+func parseBackupHeader(data []byte) (backupHeader, error) {
+	var versioned struct {
+		Format int `json:"format"`
+	}
+	if err := json.Unmarshal(data, &versioned); err != nil {
+		return backupHeader{}, notBackup(err)
+	}
+	if versioned.Format != 0 && versioned.Format != backupFormat {
+		refusal := version.Only(backupFormat).CheckStored("it has format version", versioned.Format)
+		return backupHeader{}, fmt.Errorf("%w: %w", errBackupUnsupported, refusal)
+	}
+	var header backupHeader
+	if err := json.Unmarshal(data, &header); err != nil {
+		return backupHeader{}, notBackup(err)
+	}
+	if header.ClusterID == "" {
+		return backupHeader{}, notBackup(errors.New("cluster_id is missing"))
+	}
+	if header.Format == 0 {
+		return backupHeader{}, notBackup(errors.New("it has no format version"))
+	}
+	return header, nil
+}
+
+// readBackupChunks reads the lines after the current one, which is the header.
+func readBackupChunks(lines *bufio.Scanner, keys int, onChunk func(backupChunk) error) (checksum string, err error) {
+	sum := sha256.New()
+	hashLine := func() {
+		sum.Write(lines.Bytes())
+		sum.Write([]byte{'\n'})
+	}
+	hashLine()
+	found := backupTrailer{Keys: keys}
+	for lines.Scan() {
+		var record struct {
+			backupChunk
+			End *backupTrailer `json:"end"`
+		}
+		if err := json.Unmarshal(lines.Bytes(), &record); err != nil {
+			return "", damagedBackup("line %d: %v", found.Chunks+2, cmp.Or(lines.Err(), err))
+		}
+		if record.End != nil {
+			found.SHA256 = hex.EncodeToString(sum.Sum(nil))
+			return found.SHA256, checkBackupEnd(lines, *record.End, found)
+		}
+		hashLine()
+		found.Chunks++
+		if err := onChunk(record.backupChunk); err != nil {
+			return "", err
+		}
+	}
+	return "", damagedBackup("it ends after %d chunks without a trailer (%v)",
+		found.Chunks, cmp.Or(lines.Err(), io.EOF))
+}
+
+func checkBackupEnd(lines *bufio.Scanner, want, found backupTrailer) error {
+	if found.Keys != want.Keys || found.Chunks != want.Chunks {
+		return damagedBackup("it has %d keys and %d chunks instead of %d and %d",
+			found.Keys, found.Chunks, want.Keys, want.Chunks)
+	}
+	if found.SHA256 != want.SHA256 {
+		return damagedBackup("its checksum does not match")
+	}
+	if lines.Scan() || lines.Err() != nil {
+		return damagedBackup("it continues after its trailer")
+	}
+	return nil
+}
+
+func damagedBackup(format string, args ...any) error {
+	return fmt.Errorf("%w: %s: restore another copy", errBackupDamaged, fmt.Sprintf(format, args...))
+}
+
+func notBackup(cause error) error {
+	return fmt.Errorf(`%w, or the file is not a cluster backup (%w): use the output of "clusterkit backup"`,
+		errBackupDamaged, cause)
+}

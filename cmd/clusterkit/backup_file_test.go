@@ -1,0 +1,102 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/version"
+)
+
+var sampleChunks = []backupChunk{
+	{"replica", json.RawMessage(`{"n":1}`)},
+	{"replica", json.RawMessage(`{"n":2}`)},
+	{"other", json.RawMessage(`"x"`)},
+}
+
+func encodeBackup(t *testing.T, chunks []backupChunk) string {
+	t.Helper()
+	var file strings.Builder
+	w, err := newBackupWriter(&file, backupHeader{ClusterID: "c", Data: map[string][]byte{"flag": {0, 255}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, chunk := range chunks {
+		if err := w.Add(chunk); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := w.Finish(); err != nil {
+		t.Fatal(err)
+	}
+	return file.String()
+}
+
+func decodeBackup(t *testing.T, file string) (header backupHeader, chunks []backupChunk, err error) {
+	t.Helper()
+	header, _, err = readBackup(strings.NewReader(file), func(c backupChunk) error {
+		chunks = append(chunks, c)
+		return nil
+	})
+	return header, chunks, err
+}
+
+func TestReadBackup_ReturnsWhatWasWritten(t *testing.T) {
+	for _, want := range [][]backupChunk{nil, sampleChunks} {
+		header, chunks, err := decodeBackup(t, encodeBackup(t, want))
+		if err != nil || string(header.Data["flag"]) != "\x00\xff" || !reflect.DeepEqual(chunks, want) {
+			t.Errorf("got %+v, %s, %v", header, chunks, err)
+		}
+	}
+}
+
+func TestBackupFile_MatchesTheGoldenFile(t *testing.T) {
+	file := golden.Format(t, "testdata/backup_v2.golden", []byte(encodeBackup(t, sampleChunks)))
+	if _, chunks, err := decodeBackup(t, string(file)); err != nil || !reflect.DeepEqual(chunks, sampleChunks) {
+		t.Errorf("got %s, %v", chunks, err)
+	}
+}
+
+func TestReadBackup_RefusesEveryDamage(t *testing.T) {
+	file := encodeBackup(t, sampleChunks)
+	lines := strings.SplitAfter(strings.TrimSuffix(file, "\n"), "\n")
+	files := []string{file + file, lines[0] + lines[2] + lines[1] + lines[3] + lines[4]}
+	for i := range len(file) - 1 {
+		flipped := []byte(file)
+		flipped[i] ^= 1
+		files = append(files, file[:i], string(flipped))
+	}
+	for i := range lines {
+		files = append(files,
+			strings.Join(slices.Concat(lines[:i], lines[i+1:]), ""),
+			strings.Join(slices.Concat(lines[:i+1], lines[i:]), ""))
+	}
+	for _, file := range files {
+		want := errBackupDamaged
+		if strings.HasPrefix(file, `{"format":3`) { // A flipped bit has made it look like a file of a later release.
+			want = errBackupUnsupported
+		}
+		if _, _, err := decodeBackup(t, file); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v for:\n%s", err, want, file)
+		}
+	}
+}
+
+func TestReadBackup_RefusesUnknownVersion(t *testing.T) {
+	want := version.Only(2).Refusal("format version", 3)
+	_, _, err := decodeBackup(t, `{"format":3,"data":[]}`)
+	if !errors.Is(err, errBackupUnsupported) || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want errBackupUnsupported with %q", err, want)
+	}
+}
+
+func TestReadBackup_RefusesFileWithoutVersion(t *testing.T) {
+	_, _, err := decodeBackup(t, `{"cluster_id":"c"}`)
+	if !errors.Is(err, errBackupDamaged) || !strings.Contains(err.Error(), "no format version") {
+		t.Errorf("got %v, want errBackupDamaged because of the missing version", err)
+	}
+}

@@ -1,0 +1,154 @@
+package node
+
+// This file runs a node as the main part of a program: it starts the node and the application's server, and
+// stops the node when the program should end. The node then stops the server; see app_servers.go.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+)
+
+// notReadyLogInterval is how often Run logs why the node is not ready.
+const notReadyLogInterval = 10 * time.Second
+
+// Run runs the node and server, which may be nil, until ctx is done or one of them ends. It then stops the node.
+// ClusterKit.Run documents the details.
+func (n *Node) Run(ctx context.Context, server *http.Server, grace inflight.Grace) error {
+	if n.hasStopped() {
+		return cmp.Or(n.Err(), ErrStopped)
+	}
+	if err := n.checkRun(server); err != nil {
+		return errors.Join(err, n.endRun())
+	}
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+
+	// The server does not wait for the node. Other nodes may need it to copy data, and a client learns more from
+	// status 503 than from a refused connection.
+	var tasks sync.WaitGroup
+	var serveErr, startErr error
+	if server != nil {
+		listener, err := n.listenForServer(server)
+		if err != nil {
+			return errors.Join(err, n.endRun())
+		}
+		n.logger.Info("server is listening", "addr", listener.Addr().String())
+		tasks.Go(func() {
+			defer end()
+			if err := n.Serve(server, listener, grace); !errors.Is(err, http.ErrServerClosed) {
+				serveErr = err
+			}
+		})
+	}
+	tasks.Go(func() {
+		defer end()
+		if startErr = n.ensureStarted(); startErr == nil {
+			n.logUntilReady(ctx)
+			<-n.Done()
+		}
+	})
+
+	<-ctx.Done()
+	if !n.hasStopped() {
+		n.logger.Info("shutting down", "timeout", n.config.ShutdownTimeout)
+	}
+	stopErr := n.endRun()
+	if !n.hasStopped() {
+		return stopErr // Stop has timed out. The tasks may be stuck on the same disk as the node.
+	}
+	tasks.Wait()
+	return errors.Join(serveErr, cmp.Or(startErr, stopErr)) // Stop repeats an error of Start.
+}
+
+func (n *Node) hasStopped() bool {
+	select {
+	case <-n.Done():
+		return true
+	default:
+		return false
+	}
+}
+
+// checkRun refuses the settings that Run could not honor. server may be nil.
+func (n *Node) checkRun(server *http.Server) error {
+	if n.config.Withdraw >= n.config.ShutdownTimeout {
+		return fmt.Errorf("%w: Withdraw %v does not fit into ShutdownTimeout %v: set ShutdownTimeout to Withdraw "+
+			"plus the time of your longest request", topology.ErrInvalid, n.config.Withdraw, n.config.ShutdownTimeout)
+	}
+	if server == nil {
+		return nil
+	}
+	if err := checkUnusedServer(server); err != nil {
+		return err // This check comes first, because net/http gives a TLSConfig to a server that serves.
+	}
+	if server.TLSConfig != nil {
+		return fmt.Errorf("%w: Run would ignore server.TLSConfig: set Security.TLS instead, "+
+			"or run this server yourself and pass nil", topology.ErrInvalid)
+	}
+	return nil
+}
+
+// listenForServer opens the address of server.
+func (n *Node) listenForServer(server *http.Server) (listener net.Listener, err error) {
+	addr := cmp.Or(server.Addr, ":80") // as in net/http
+	if n.config.Network != nil {
+		listener, err = n.config.Network.Listen(addr)
+	} else {
+		listener, err = net.Listen("tcp", addr)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("clusterkit: %w (is another process using it? choose another server.Addr)", err)
+	}
+	return listener, nil
+}
+
+// ensureStarted starts the node, unless the application has done so.
+// A stop that interrupts the start is not an error.
+func (n *Node) ensureStarted() error {
+	if err := n.Start(); !errors.Is(err, ErrStarted) && !errors.Is(err, ErrStopped) {
+		return err
+	}
+	return nil
+}
+
+// logUntilReady logs the failing checks of the node, until it is ready or stops, or ctx is done. It never gives up:
+// a node that restarts without a quorum must keep running, because its peers need its vote when they return.
+func (n *Node) logUntilReady(ctx context.Context) {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, notReadyLogInterval)
+		err := n.Readiness.WaitReady(attempt)
+		timedOut := attempt.Err() != nil && ctx.Err() == nil
+		cancel()
+		if err == nil || !timedOut {
+			return
+		}
+		// n.logger would suppress the repetitions.
+		guard.Logger(n.config.Logger).Info("waiting for the node to become ready", "reason", err)
+	}
+}
+
+// endRun stops the node, and returns an error only if the node has failed. A handover that was cut short is not
+// a failure of the program, because the other nodes take over regardless.
+func (n *Node) endRun() error {
+	ctx, cancel := context.WithTimeout(context.Background(), n.config.ShutdownTimeout)
+	defer cancel()
+	if err := n.Shutdown(ctx); errors.Is(err, ErrShutdownIncomplete) {
+		// The node has closed n.logger by now.
+		guard.Logger(n.config.Logger).Warn("the shutdown was not graceful", "error", err)
+	}
+	// After the deadline, the node still has to close its ports and files. Stop waits for that.
+	if err := n.Stop(); !errors.Is(err, ErrShutdownIncomplete) {
+		return err
+	}
+	return nil
+}
