@@ -1,5 +1,5 @@
 // Package workload sends random changes to a ledger, remembers which were acknowledged, and compares the replicas
-// with them. The tests use it on a cluster in one process, and run.sh uses it on real processes.
+// with them. The tests use it on a cluster in one process.
 //
 // Each tenant has one client, which repeats a change until it is acknowledged. The client therefore knows the only
 // correct result of every change, and the only correct rows at the end.
