@@ -6,7 +6,7 @@
 #   make bench-report ONLY='loads ycsb'    # some steps
 #   make bench-report ONLY=publish         # only the tables
 #
-# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The steps failover, ycsb-20ms and machine-catch-up
+# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The steps failover and ycsb-20ms
 # need root. A step that fails does not stop the others, but makes the exit status 1.
 set -u
 cd "$(dirname "$0")/.." || exit
@@ -57,15 +57,13 @@ step form-16384 bin/bench form -system plain -nodes 4 -partitions 16384 -joins 0
 
 # Further systems and workloads, in short runs.
 step systems $peers run -workload write,read -callers 1,64 -duration 2s -system \
-	$table,table,table-embedded,table-forwarded,table-volatile,etcd,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync,redis-wait,nats,nats-sync
+	$table,table,table-embedded,table-forwarded,table-volatile,etcd,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync,redis-wait
 ycsb=("$peers" run -system "$table,etcd-batched,redis")
 step ycsb "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c,ycsb-f,ycsb-d,ycsb-e -duration 3s -rounds 2
 step ycsb-latency "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c -rate 2000 -duration 5s
 # 700,000 records of 1 kB are ten times the cache of a table.
 step ycsb-large "${ycsb[@]}" -workload ycsb-c-uniform,ycsb-a-uniform -keys 700000 -duration 5s
 step ycsb-20ms "${ycsb[@]}" -workload ycsb-c,ycsb-a -round-trip 20ms -keys 10000 -duration 3s
-step cache $peers cache
-step locks $peers locks
 
 # The three examples, with the numbers of nodes that their run.sh starts. In memory, their data is on tmpfs.
 for place in disk uring memory; do
@@ -80,14 +78,9 @@ for place in disk uring memory; do
 	step "server-side-$place" "${examples[@]}" -nodes 6 -system server-side-http,server-side
 done
 
-# Tables, routes and upgrades.
+# Transactions, restarts and upgrades.
 step transact $peers run -workload transact -duration 3s -system $table,etcd-leader
-step watchers $peers watchers -duration 2s -system $table,etcd-leader
-step scan $peers scan -duration 1s -system $table,etcd-leader
-step backup bin/bench backup -system $table -runs 1
-step group-commit bin/bench group-commit -rounds 3 -duration 3s
 step restart bin/bench failover -system $table -keys 1000000 -kinds kill-all -trials 3
-step route bin/bench route
 step upgrade env CLUSTERKIT_IO_URING=off bin/bench upgrade
 
 # State machines.
@@ -95,7 +88,6 @@ step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system s
 step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger,raft-ledger,raft-ledger-batched
 # More trials in a round would make a node fail three times in a minute, and wait for the end of its probation.
 step machine-failover bin/bench failover -kinds kill-follower,kill-leader -trials 2 -rounds 3 -system statemachine,$table
-step machine-catch-up bin/bench catch-up
 
 # The remaining steps run only by name.
 [[ $selected == "  " ]] && selected=" publish "

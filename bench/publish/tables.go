@@ -68,26 +68,6 @@ var tables = map[string]table{
 			{title: "peak memory per node, MB", metric: "read, 64 callers: peak memory per node"},
 		},
 	},
-	"group-commit": {
-		all: line{
-			title: "load", step: "group-commit", system: "table-no-uring", show: ratioTo("table-no-group-commit"),
-		},
-		rows: []line{
-			{title: "3 nodes, 64 callers", metric: "3 nodes, write, 64 callers"},
-			{title: "3 nodes, 4 callers", metric: "3 nodes, write, 4 callers"},
-			{title: "3 nodes, 1,000 writes/s", metric: "3 nodes, write, 1000/s"},
-			{title: "5 nodes, 64 callers", metric: "5 nodes, write, 64 callers"},
-			{title: "5 nodes, 4 callers", metric: "5 nodes, write, 4 callers"},
-			{title: "5 nodes, 1,000 writes/s", metric: "5 nodes, write, 1000/s"},
-		},
-		columns: []line{
-			{title: "CPU in use, %", metric: ": CPU utilization", show: median},
-			{title: "writes/s", metric: ": throughput"},
-			{title: "p99", metric: ": p99"},
-			{title: "CPU time per write", metric: ": CPU per operation"},
-			{title: "syncs per write", metric: ": syncs per write"},
-		},
-	},
 	"outages-in-brief": {
 		all:     line{title: "median outage, ms", step: "failover", show: median},
 		rows:    failoverRows,
@@ -121,14 +101,6 @@ var tables = map[string]table{
 	"machine-failover": {
 		all:     line{title: "outage, ms", step: "machine-failover"},
 		columns: outageColumns[:2],
-	},
-	"machine-catch-up": {
-		all: line{title: "system", step: "machine-catch-up"},
-		columns: []line{
-			{title: "missed, MB", metric: "missed by all nodes"},
-			{title: "received, MB", metric: "received by all nodes"},
-			{title: "received / missed", metric: "received / missed"},
-		},
 	},
 	"ycsb": {
 		all: line{title: "operations/s", step: "ycsb", metric: ", 64 callers: throughput"},
@@ -164,18 +136,6 @@ var tables = map[string]table{
 		},
 		columns: ycsbColumns,
 	},
-	"route": {
-		all: line{title: "requests/s", step: "route", system: "routed"},
-		rows: []line{
-			{title: "GET", metric: "GET: "},
-			{title: "POST of 1 kB", metric: "POST: "},
-		},
-		columns: []line{
-			{title: "`Route`", metric: "route"},
-			{title: "`httputil.ReverseProxy`", metric: "plain proxy"},
-			{title: "the proxy with a `BufferPool`", metric: "proxy with a buffer pool"},
-		},
-	},
 	"balance": {
 		all: line{title: "system", step: "balance"},
 		columns: []line{
@@ -183,26 +143,6 @@ var tables = map[string]table{
 			{title: "of these, on the hottest node", metric: "rate of the hottest node"},
 			{title: "hottest node / mean", metric: "hottest node / mean"},
 			{title: "moved primaries", metric: "moved primaries"},
-		},
-	},
-	"cache": {
-		all: line{title: "values, `MaxBytes` of a node", step: "cache"},
-		rows: []line{
-			{title: "1 kB, 20 MiB: requests/s", metric: "1kB: throughput"},
-			{title: "1 kB, 20 MiB: loads per 100 requests", metric: "1kB: loads"},
-			{title: "1 kB, 20 MiB: live heap / `MaxBytes`", metric: "1kB: live heap / MaxBytes"},
-			{title: "8 bytes, 3 MiB: requests/s", metric: "8B: throughput"},
-			{title: "8 bytes, 3 MiB: loads per 100 requests", metric: "8B: loads"},
-			{title: "8 bytes, 3 MiB: live heap / `MaxBytes`", metric: "8B: live heap / MaxBytes"},
-		},
-		columns: systems("cache", "groupcache"),
-	},
-	"locks": {
-		all: line{title: "system", step: "locks"},
-		columns: []line{
-			{title: "handovers/s", metric: "handovers"},
-			{title: "smallest share of a client, %", metric: "smallest share of a contender", show: median},
-			{title: "from `kill -9` to the next holder, ms", metric: "from kill -9 to the next holder"},
 		},
 	},
 	"examples": {
@@ -237,19 +177,6 @@ var tables = map[string]table{
 				title: "transactions/s on two keys, 64 callers",
 				step:  "transact", metric: "transact, 64 callers: throughput",
 			},
-			{title: "entries/s in a scan of 1,000,000 keys", step: "scan", metric: "full scan"},
-			{title: "first page of 100 keys within a hash tag, ms", step: "scan", metric: "first page p50"},
-			{
-				title: "write rate with / without 1,000 watches of hash tags",
-				step:  "watchers", metric: "tagged: with / without",
-			},
-			{title: "the same with prefixes that have no tag", step: "watchers", metric: "untagged: with / without"},
-			{title: "the same with single keys", step: "watchers", metric: "keys: with / without"},
-			{title: "event latency p99 with hash tags, ms", step: "watchers", metric: "tagged: event latency p99"},
-			{title: "the same without a tag, ms", step: "watchers", metric: "untagged: event latency p99"},
-			{title: "backup of 1,000,000 keys, ms", step: "backup", metric: "backup"},
-			{title: "restore of that backup, ms", step: "backup", metric: "restore"},
-			{title: "write rate with / without a backup", step: "backup", metric: "write rate ratio"},
 			{title: "outage when all nodes are killed and restarted, ms", step: "restart", metric: "outage, kill-all"},
 		},
 		columns: systems("table-no-uring", "etcd-leader"),

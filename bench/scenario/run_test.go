@@ -133,7 +133,6 @@ func TestMeasurements_ReportTheirMetrics(t *testing.T) {
 		{"run -system table-embedded -workload slow-method -rate 3000 -timeout 50ms -duration 1s", "cannot sustain"},
 		{"run -workload write -rate 200 -fault stall -follower -duration 3s", "stall: p99"},
 		{"failover -kinds kill-all -trials 1", "outage, kill-all"},
-		{"watchers -watchers 20 -duration 300ms", "keys: event latency p99"},
 		{"scale -nodes 4 -kills 2 -idle 1s", "failover of a follower"},
 		{"balance -nodes 3 -partitions 16 -rounds 1 -warmup 1s -stage 1s", "advantage over limited-by-count"},
 	} {

@@ -5,7 +5,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/scenario/faults"
 	"github.com/skshohagmiah/clusterkit/bench/scenario/kubernetes"
-	"github.com/skshohagmiah/clusterkit/bench/scenario/tables"
 )
 
 // All returns the subcommands in the order of the help text. The first one is the default.
@@ -14,12 +13,10 @@ func All(peers Peers) []command.Group {
 		{Title: "Start here", Commands: []command.Command{suiteCommand(peers), runCommand(peers), failoverCommand}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{
-			lookupCommand, formCommand, stabilityCommand, routeCommand, balanceCommand, scaleCommand,
+			lookupCommand, formCommand, stabilityCommand, balanceCommand, scaleCommand,
 		}},
-		{Title: "Tables", Commands: []command.Command{tables.Scan, tables.Watchers, tables.Backup, groupCommitCommand}},
-		{Title: "State machines", Commands: []command.Command{catchUpCommand}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
-			faults.Command, faults.SoakCommand, jepsenCommand, lossCommand, bystandersCommand, upgradeCommand,
+			faults.Command, faults.SoakCommand, jepsenCommand, lossCommand, upgradeCommand,
 			kubernetes.Command,
 		}},
 	}

@@ -39,7 +39,6 @@ func TestStoreCommands_Pass(t *testing.T) {
 		"jepsen -system sync -histories 1 -broken 0 -duration 4s -fault wipe":    "linearizability",
 		"jepsen -histories 0 -broken 8 -duration 6s -fault pause,partition,kill": "stale reads are caught",
 		"loss -rounds 3 -duration 3s":                                            "every loss was reported",
-		"group-commit -nodes 3 -rounds 2 -duration 1s":                           "syncs per write, on / off",
 		"demo -limit 200": "restarted, and none of the",
 	} {
 		t.Run(args, func(t *testing.T) {

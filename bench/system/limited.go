@@ -32,6 +32,7 @@ var (
 )
 
 func limited(name string) cluster.System {
+	withoutStorage := clusterkit.Options{Storage: clusterkit.StorageNone}
 	return embedded(cluster.System{
 		Name: name, Durability: "none",
 		Serve: func(ctx context.Context) error { return serve(ctx, withoutStorage, declareLimitedRoute) },

@@ -27,10 +27,6 @@ var (
 	TableEmbedded = withoutUring(tableSystem(embeddedName, "3 disks", clusterkit.Options{}, dialTable))
 	// TableForwarded is like TableNoUring, but its client connects only to the first node, which forwards for it.
 	TableForwarded = withoutUring(tableSystem("table-forwarded", "3 disks", clusterkit.Options{}, dialForwarded))
-	// TableNoGroupCommit is like TableNoUring, but its nodes never commit in rounds.
-	TableNoGroupCommit = withEnv(
-		withoutUring(tableSystem("table-no-group-commit", "3 disks", clusterkit.Options{}, dialTable)),
-		"CLUSTERKIT_GROUP_COMMIT", "off")
 	// TableVolatile keeps the table in memory.
 	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes",
 		clusterkit.Options{Storage: clusterkit.StorageVolatile}, dialTable)
