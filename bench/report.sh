@@ -37,7 +37,7 @@ step() {
 # The headline figures. A ratio between two systems varies more from one deployment to the next than within a load, so
 # several short rounds say more than one long one.
 large=("$peers" run -keys 1000000 -duration 10s)
-step loads "${large[@]}" -workload write,read -rounds 4 -system $table,table-embedded,etcd-batched,dragonboat,redis
+step loads "${large[@]}" -workload write,read -rounds 4 -system $table,etcd-batched,dragonboat,redis
 step loads-512 "${large[@]}" -workload write -callers 512 -system $table,etcd-batched,dragonboat
 leases=$table,table-lease-50ms,table-lease-20ms
 step failover $peers failover -keys 100000 -trials 5 -kinds kill-follower,kill-leader,lose-follower,lose-leader \
@@ -57,7 +57,7 @@ step form-16384 bin/bench form -system plain -nodes 4 -partitions 16384 -joins 0
 
 # Further systems and workloads, in short runs.
 step systems $peers run -workload write,read -callers 1,64 -duration 2s -system \
-	$table,table,table-embedded,table-forwarded,table-volatile,etcd,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync,redis-wait
+	$table,table,table-forwarded,table-volatile,etcd,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync
 ycsb=("$peers" run -system "$table,etcd-batched,redis")
 step ycsb "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c,ycsb-f,ycsb-d,ycsb-e -duration 3s -rounds 2
 step ycsb-latency "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c -rate 2000 -duration 5s
@@ -78,14 +78,13 @@ for place in disk uring memory; do
 	step "server-side-$place" "${examples[@]}" -nodes 6 -system server-side-http,server-side
 done
 
-# Transactions, restarts and upgrades.
-step transact $peers run -workload transact -duration 3s -system $table,etcd-leader
+# Restarts and upgrades.
 step restart bin/bench failover -system $table -keys 1000000 -kinds kill-all -trials 3
 step upgrade env CLUSTERKIT_IO_URING=off bin/bench upgrade
 
 # State machines.
 step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,$table,dragonboat
-step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger,raft-ledger,raft-ledger-batched
+step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger
 # More trials in a round would make a node fail three times in a minute, and wait for the end of its probation.
 step machine-failover bin/bench failover -kinds kill-follower,kill-leader -trials 2 -rounds 3 -system statemachine,$table
 

@@ -17,13 +17,13 @@ type Rounds struct {
 	against string
 }
 
-// Rounds declares the flags -system, -nodes, -partitions, -rounds and -against. systems and count are defaults.
+// Rounds declares the flags -system, -nodes, -partitions, -rounds and -against. systems is the default of -system.
 // The default layout has as many nodes as etcd, and the library's default number of partitions.
-func (f Flags) Rounds(r *Rounds, systems string, count int) {
+func (f Flags) Rounds(r *Rounds, systems string) {
 	List(f, &r.Systems, "system", systems, "systems", f.systems, systemName)
 	f.IntVar(&r.Spec.Nodes, "nodes", 3, "number of ClusterKit nodes")
 	f.IntVar(&r.Spec.Partitions, "partitions", 16, "number of ClusterKit partitions")
-	f.IntVar(&r.count, "rounds", count, "number of rounds; each round deploys every system again")
+	f.IntVar(&r.count, "rounds", 1, "number of rounds; each round deploys every system again")
 	f.StringVar(&r.against, "against", "", "fail if a ratio to the last system is worse than in this JSON `file`")
 }
 

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"net"
 	"slices"
 	"strings"
@@ -183,25 +181,6 @@ func (c etcdClient) SetMany(ctx context.Context, values map[string]string) error
 	return err
 }
 
-// Scan reads pages of 10,000 keys. etcd counts the rest of the range for every page, so smaller pages are slower.
-func (c etcdClient) Scan(ctx context.Context, prefix string, limit int, visit func(key, value string)) error {
-	const pageSize = 10_000
-	start, end := cmp.Or(prefix, "\x00"), clientv3.GetPrefixRangeEnd(prefix)
-	for {
-		page, err := c.KV.Get(ctx, start, clientv3.WithRange(end), clientv3.WithLimit(int64(cmp.Or(limit, pageSize))))
-		if err != nil {
-			return err
-		}
-		for _, pair := range page.Kvs {
-			visit(string(pair.Key), string(pair.Value))
-		}
-		if limit > 0 || !page.More {
-			return nil
-		}
-		start = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
-	}
-}
-
 func (c etcdClient) ReadRange(ctx context.Context, after string, limit int) ([]string, error) {
 	page, err := c.KV.Get(ctx, after+"\x00", clientv3.WithFromKey(), clientv3.WithLimit(int64(limit)))
 	if err != nil {
@@ -212,60 +191,4 @@ func (c etcdClient) ReadRange(ctx context.Context, after string, limit int) ([]s
 		values = append(values, string(pair.Value))
 	}
 	return values, nil
-}
-
-// Transact reads all keys in one request, and commits if their revisions have not changed.
-func (c etcdClient) Transact(ctx context.Context, _ string, keys []string, change func(values []string)) error {
-	var gets []clientv3.Op
-	for _, key := range keys {
-		gets = append(gets, clientv3.OpGet(key))
-	}
-	for {
-		reads, err := c.Txn(ctx).Then(gets...).Commit()
-		if err != nil {
-			return err
-		}
-		before := make([]string, len(keys))
-		unchanged := make([]clientv3.Cmp, len(keys))
-		for i, key := range keys {
-			var revision int64
-			for _, pair := range reads.Responses[i].GetResponseRange().Kvs {
-				before[i], revision = string(pair.Value), pair.ModRevision
-			}
-			unchanged[i] = clientv3.Compare(clientv3.ModRevision(key), "=", revision)
-		}
-		after := slices.Clone(before)
-		change(after)
-		var puts []clientv3.Op
-		for i, key := range keys {
-			if after[i] != before[i] {
-				puts = append(puts, clientv3.OpPut(key, after[i]))
-			}
-		}
-		commit, err := c.Txn(ctx).If(unchanged...).Then(puts...).Commit()
-		if err != nil || commit.Succeeded {
-			return err
-		}
-	}
-}
-
-func (c etcdClient) WatchPrefix(ctx context.Context, prefix string, handle func(cluster.Event)) error {
-	current, err := c.KV.Get(ctx, prefix, clientv3.WithPrefix())
-	if err != nil {
-		return err
-	}
-	for _, pair := range current.Kvs {
-		handle(cluster.Event{Key: string(pair.Key), Value: string(pair.Value)})
-	}
-	responses := c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(current.Header.Revision+1))
-	handle(cluster.Event{Kind: cluster.EventSynced})
-	for response := range responses {
-		if err := response.Err(); err != nil {
-			return err
-		}
-		for _, event := range response.Events {
-			handle(cluster.Event{Key: string(event.Kv.Key), Value: string(event.Kv.Value)})
-		}
-	}
-	return cmp.Or(ctx.Err(), errors.New("the client has closed the watch"))
 }

@@ -15,7 +15,7 @@ import (
 )
 
 func main() {
-	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, ledgerSystems, redisSystems)
+	systems := slices.Concat(append(system.All(), ledgerSystem), etcdSystems, dragonboatSystems, redisSystems)
 	peers := scenario.Peers{
 		Kinds:  ycsbKinds(),
 		Loads:  []string{"etcd", "etcd-batched", "dragonboat"},

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/rueidis"
@@ -20,18 +19,17 @@ import (
 )
 
 var redisSystems = []cluster.System{
-	redisSystem("redis", "no disk", false, "--save", ""),
-	redisSystem("redis-fast-sync", "1 disk", false,
+	redisSystem("redis", "no disk", "--save", ""),
+	redisSystem("redis-fast-sync", "1 disk",
 		"--cluster-node-timeout", "1000", "--appendonly", "yes", "--appendfsync", "always"),
-	redisSystem("redis-wait", "memory of 3 nodes", true, "--save", ""),
 }
 
 // redisTimeout is the time after which the client gives up on a node.
 const redisTimeout = 500 * time.Millisecond
 
 // redisSystem is a Redis Cluster of three masters with two replicas each. Its client is rueidis,
-// which pipelines concurrent requests. With wait, a write waits for both replicas.
-func redisSystem(name, durability string, wait bool, settings ...string) cluster.System {
+// which pipelines concurrent requests.
+func redisSystem(name, durability string, settings ...string) cluster.System {
 	configure := func(n *cluster.Node, _ nodeSet) error {
 		host, port, _ := net.SplitHostPort(n.Addr(cluster.KV))
 		err := setServer(n, "redis/redis-server", append([]string{
@@ -44,20 +42,19 @@ func redisSystem(name, durability string, wait bool, settings ...string) cluster
 		return err
 	}
 	connect := func(ctx context.Context, nodes nodeSet) (cluster.Deployment, error) {
-		return createRedisCluster(context.WithoutCancel(ctx), nodes, wait)
+		return createRedisCluster(context.WithoutCancel(ctx), nodes)
 	}
 	return cluster.System{Name: name, Durability: durability, Start: launcher{9, configure, connect}.start}
 }
 
 type redisCluster struct {
 	nodeSet
-	wait   bool
 	direct map[*cluster.Node]rueidis.Client
 	routed rueidis.Client
 }
 
-func createRedisCluster(ctx context.Context, nodes nodeSet, wait bool) (_ cluster.Deployment, err error) {
-	c := redisCluster{nodeSet: nodes, wait: wait, direct: make(map[*cluster.Node]rueidis.Client)}
+func createRedisCluster(ctx context.Context, nodes nodeSet) (_ cluster.Deployment, err error) {
+	c := redisCluster{nodeSet: nodes, direct: make(map[*cluster.Node]rueidis.Client)}
 	defer func() {
 		if err != nil {
 			c.closeDirect()
@@ -187,14 +184,7 @@ func (c redisCluster) Close() {
 
 func (c redisCluster) NewClient(context.Context) (cluster.Client, error) {
 	routed, err := dialRedis(c.nodeSet...)
-	if err != nil || !c.wait {
-		return redisClient{routed}, err
-	}
-	batchers := make(map[*cluster.Node]*batcher[Pair, struct{}])
-	for _, n := range c.nodeSet {
-		batchers[n] = new(batcher[Pair, struct{}])
-	}
-	return &waitClient{redisClient: redisClient{routed}, redis: c, batchers: batchers}, nil
+	return redisClient{routed}, err
 }
 
 type redisClient struct{ routed rueidis.Client }
@@ -249,52 +239,5 @@ func (c redisClient) ReadRange(ctx context.Context, after string, limit int) ([]
 
 func (c redisClient) Close() error {
 	c.routed.Close()
-	return nil
-}
-
-// waitClient sends the queued writes of each master as one pipeline, followed by one WAIT for both
-// replicas. Writes to a master therefore fail while any of its three nodes is down.
-type waitClient struct {
-	redisClient
-	redis    redisCluster
-	owner    atomic.Pointer[func(string) *cluster.Node] // nil at first and after a failed batch
-	batchers map[*cluster.Node]*batcher[Pair, struct{}]
-}
-
-func (c *waitClient) Set(ctx context.Context, key, value string) error {
-	owner := c.owner.Load()
-	if owner == nil {
-		current, err := c.redis.Owners(ctx)
-		if err != nil {
-			return err
-		}
-		owner = &current
-		c.owner.Store(owner)
-	}
-	master := (*owner)(key)
-	send := func(pairs []Pair) (struct{}, error) { return struct{}{}, writeAndWait(c.redis.direct[master], pairs) }
-	sent, _ := c.batchers[master].add(Pair{key, value}, send)
-	_, err := sent.wait(ctx)
-	if err != nil {
-		c.owner.Store(nil)
-	}
-	return err
-}
-
-func (c *waitClient) Delete(ctx context.Context, key string) error { return c.Set(ctx, key, "") }
-
-func writeAndWait(master rueidis.Client, batch []Pair) error {
-	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
-	defer cancel()
-	var commands rueidis.Commands
-	for _, write := range batch {
-		commands = append(commands, master.B().Set().Key(write.Key).Value(write.Value).Build())
-	}
-	commands = append(commands, master.B().Wait().Numreplicas(2).Timeout(0).Build()) // 0 means no limit
-	for _, response := range master.DoMulti(ctx, commands...) {
-		if err := response.Error(); err != nil {
-			return err
-		}
-	}
 	return nil
 }

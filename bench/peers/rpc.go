@@ -17,7 +17,7 @@ import (
 
 // dragonboat is a library, whose users write their own server and client. This file provides the client with net/rpc,
 // which multiplexes concurrent calls on one connection. Like the client of a table, it sends concurrent requests
-// together. It calls the methods of dragonboatNode. The same holds for hashicorp/raft and raftNode.
+// together. It calls the methods of dragonboatNode.
 
 // rpcNodeConfig is the only argument of a node, in JSON. Index is its position in Raft.
 type rpcNodeConfig struct {
@@ -93,13 +93,9 @@ type rpcCluster struct {
 	pool rpcPool
 }
 
-func newRPCCluster(nodes nodeSet) rpcCluster {
-	pool := rpcPool{cluster.Addrs(nodes, cluster.KV), make([]atomic.Pointer[rpc.Client], len(nodes))}
-	return rpcCluster{nodes, pool}
-}
-
 func connectRPC(_ context.Context, nodes nodeSet) (cluster.Deployment, error) {
-	return newRPCCluster(nodes), nil
+	pool := rpcPool{cluster.Addrs(nodes, cluster.KV), make([]atomic.Pointer[rpc.Client], len(nodes))}
+	return rpcCluster{nodes, pool}, nil
 }
 
 func (c rpcCluster) Owners(ctx context.Context) (func(string) *cluster.Node, error) {
@@ -121,14 +117,10 @@ func (c rpcCluster) WaitSettled(ctx context.Context) error {
 }
 
 func (c rpcCluster) NewClient(context.Context) (cluster.Client, error) {
-	return newRPCClient(c.pool), nil
-}
-
-func newRPCClient(pool rpcPool) *rpcClient {
 	ctx, stop := context.WithCancel(context.Background())
-	client := &rpcClient{pool: pool, stop: stop}
+	client := &rpcClient{pool: c.pool, stop: stop}
 	client.poller.Go(func() { client.pollLeader(ctx) })
-	return client
+	return client, nil
 }
 
 // rpcClient sends each request to the leader, and retries until the context ends.

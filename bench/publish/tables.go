@@ -170,16 +170,9 @@ var tables = map[string]table{
 			{title: "a durable write is on", step: "disk", show: durability},
 		},
 	},
-	"features": {
-		all: line{title: "figure"},
-		rows: []line{
-			{
-				title: "transactions/s on two keys, 64 callers",
-				step:  "transact", metric: "transact, 64 callers: throughput",
-			},
-			{title: "outage when all nodes are killed and restarted, ms", step: "restart", metric: "outage, kill-all"},
-		},
-		columns: systems("table-no-uring", "etcd-leader"),
+	"restart": {
+		all:     line{title: "system", step: "restart"},
+		columns: []line{{title: "outage, ms", metric: "outage, kill-all"}},
 	},
 	"upgrade": {
 		all: line{title: "phase", step: "upgrade", system: "table"},

@@ -69,7 +69,7 @@ var failoverCommand = command.Command{
 	Summary: "time from the failure of a node until a client is served again",
 	Setup: func(flags command.Flags) command.Run {
 		var o failoverOptions
-		flags.Rounds(&o.Rounds, "table", 1)
+		flags.Rounds(&o.Rounds, "table")
 		command.List(flags, &o.kinds, "kinds", "kill-follower,kill-leader,pause-follower,pause-leader", "kinds",
 			failoverKinds, func(k failoverKind) string { return k.name })
 		flags.IntVar(&o.trials, "trials", 10, "failovers of each kind in a round")

@@ -1,18 +1,15 @@
 package scenario
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
-	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/internal/lab/check"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
@@ -23,10 +20,7 @@ import (
 // minOperations is the number of successful operations below which a run proves nothing.
 const minOperations = 50
 
-var (
-	errFewOperations = errors.New("too few operations succeeded")
-	errNeedsClient   = errors.New("callers inside the nodes support no faults and no histories: choose another system")
-)
+var errFewOperations = errors.New("too few operations succeeded")
 
 // load is one measurement of the subcommand run. Its name starts the names of its metrics.
 type load struct {
@@ -42,6 +36,10 @@ func (l load) measure(ctx context.Context, t *command.Trial) (summary workload.S
 		l.plan.Warmup = loadWarmup
 	}
 	l.plan.Duration = l.duration
+	config, operation, err := l.kind.Prepare(l.plan, t.Client)
+	if err != nil {
+		return summary, err
+	}
 	nodes := t.Nodes()
 	if runtime.GOOS != "linux" {
 		nodes = nil // The costs come from /proc.
@@ -51,39 +49,27 @@ func (l load) measure(ctx context.Context, t *command.Trial) (summary workload.S
 		before, after cluster.Usage
 		costsErr      error
 	)
-	measuring, stop := context.WithCancel(ctx)
-	defer stop()
 	costs.Go(func() {
 		var beforeErr, afterErr error
-		_ = cluster.Sleep(measuring, l.plan.Warmup) // The next Sleep reports the cancellation.
+		_ = cluster.Sleep(ctx, l.plan.Warmup) // The next Sleep reports the cancellation.
 		before, beforeErr = cluster.ReadUsage(nodes)
-		sleepErr := cluster.Sleep(measuring, l.duration)
+		sleepErr := cluster.Sleep(ctx, l.duration)
 		after, afterErr = cluster.ReadUsage(nodes)
 		costsErr = errors.Join(beforeErr, sleepErr, afterErr)
 	})
-	isEmbedded := t.System.Name == system.TableEmbedded.Name
-	if isEmbedded {
-		summary, err = l.runInNodes(ctx, t)
-	} else {
-		summary, err = l.runInClient(ctx, t)
-	}
-	if err != nil {
-		stop()
-	}
+	summary = workload.Run(ctx, config, operation).Summary()
 	costs.Wait()
-	if err != nil || costsErr != nil {
-		return summary, cmp.Or(err, costsErr)
+	if costsErr != nil {
+		return summary, costsErr
 	}
 	l.report(t, summary)
 	if summary.PerSecond < 0.95*l.plan.Rate {
 		t.Report.Note("%s cannot sustain the load %q, so its latency depends on -duration.", t.System.Name, l.name)
 	}
-	if l.timeout > 0 {
-		t.AddCost(l.name+": failed", "ops", float64(summary.Failed))
-	} else if summary.Failed > 0 || summary.PerSecond == 0 {
+	if summary.Failed > 0 || summary.PerSecond == 0 {
 		t.Check(l.name+": no errors", fmt.Errorf("%.0f operations/s succeeded, and %d failed: %s",
 			summary.PerSecond, summary.Failed, summary.Error))
-	} else if len(nodes) > 0 && !isEmbedded { // The costs of such a node would include the load generator.
+	} else if len(nodes) > 0 {
 		operations := summary.PerSecond * l.duration.Seconds()
 		count := float64(len(nodes))
 		t.AddCost(l.name+": CPU per operation", "µs", 1e6*(after.CPU-before.CPU).Seconds()/operations)
@@ -103,40 +89,6 @@ func verifyAcknowledged(ctx context.Context, t *command.Trial, writes *check.Ack
 	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
 	defer cancel()
 	return writes.Verify(ctx, t.Client)
-}
-
-func (l load) runInClient(ctx context.Context, t *command.Trial) (workload.Summary, error) {
-	config, operation, err := l.kind.Prepare(l.plan, t.Client)
-	if err != nil {
-		return workload.Summary{}, err
-	}
-	return workload.Run(ctx, config, operation).Summary(), nil
-}
-
-// runInNodes divides the callers and the rate among the nodes. Every caller uses all keys.
-func (l load) runInNodes(ctx context.Context, t *command.Trial) (total workload.Summary, err error) {
-	if l.plan.History != nil {
-		return total, errNeedsClient
-	}
-	nodes := t.Nodes()[:min(len(t.Nodes()), l.plan.Workers)]
-	summaries := make([]workload.Summary, len(nodes))
-	err = workload.ForEach(ctx, len(nodes), len(nodes), func(ctx context.Context, i int) (err error) {
-		share := l.plan
-		share.Workers = (l.plan.Workers + i) / len(nodes)
-		share.Rate /= float64(len(nodes))
-		share.Seed += uint64(i) //#nosec G115 -- i is not negative
-		summaries[i], err = system.RunInNode(ctx, nodes[i], share)
-		return err
-	})
-	var rates []float64
-	for _, s := range summaries {
-		total = total.Merge(s)
-		rates = append(rates, s.PerSecond)
-	}
-	if err == nil && len(nodes) > 1 && total.PerSecond > 0 {
-		t.AddGain(l.name+": share of the slowest node", "%", 100*slices.Min(rates)/total.PerSecond)
-	}
-	return total, err
 }
 
 // report adds the figures of the load, and checks its history if it has one.
@@ -160,9 +112,6 @@ func (l load) report(t *command.Trial, s workload.Summary) {
 
 // measureUnderFault runs the load, with the fault on the owner of the first key between the margins.
 func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.Fault) error {
-	if t.System.Name == system.TableEmbedded.Name {
-		return errNeedsClient
-	}
 	if !l.kind.Recorded { // Requests that hang on a failed node must leave enough workers to keep up the rate.
 		l.plan.Workers = max(l.plan.Workers, min(int(l.plan.Rate*l.duration.Seconds()), 20*openLoopWorkers))
 	}

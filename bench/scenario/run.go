@@ -45,20 +45,18 @@ var runTargets = []struct {
 	{"table-forwarded", "table-no-uring", "read, 64 callers", 0, 0.5},
 	{"statemachine", "dragonboat", "overwrite, 64 callers", 0, 1},
 	{"statemachine", "table-no-uring", "overwrite, 64 callers", 0, 0.8},
-	{"ledger", "raft-ledger", "deposit, 64 callers", 0, 2},
-	{"ledger", "raft-ledger-batched", "deposit, 64 callers", 0, 2},
 }
 
 type runOptions struct {
 	command.Rounds
-	deployed           system.Deployed
-	kinds              []workload.Kind
-	faults             []fault.Fault
-	callers, rates     []int
-	keys, valueSize    int
-	duration, margin   time.Duration
-	timeout, roundTrip time.Duration
-	follower           bool
+	deployed         system.Deployed
+	kinds            []workload.Kind
+	faults           []fault.Fault
+	callers, rates   []int
+	keys, valueSize  int
+	duration, margin time.Duration
+	roundTrip        time.Duration
+	follower         bool
 	// prefix starts every key.
 	prefix string
 }
@@ -75,7 +73,7 @@ func runCommand(peers Peers) command.Command {
 
 func setUpRun(flags command.Flags, kinds []workload.Kind) command.Run {
 	o := runOptions{prefix: "key-"}
-	flags.Rounds(&o.Rounds, "table", 1)
+	flags.Rounds(&o.Rounds, "table")
 	command.List(flags, &o.kinds, "workload", "mixed", "workloads",
 		kinds, func(k workload.Kind) string { return k.Name })
 	command.List(flags, &o.faults, "fault", "none", "faults for the middle of each load",
@@ -88,7 +86,6 @@ func setUpRun(flags command.Flags, kinds []workload.Kind) command.Run {
 	flags.IntVar(&o.valueSize, "value-size", 100, "value size in bytes")
 	flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of each load")
 	flags.DurationVar(&o.margin, "margin", 0, "time before and after a fault (default: a third of -duration)")
-	flags.DurationVar(&o.timeout, "timeout", 0, "limit each operation, and count failures instead of failing the run")
 	flags.DurationVar(&o.roundTrip, "round-trip", 0, "added round-trip time between nodes; needs root")
 	addrs := flags.String("addr", "", "measure the deployed cluster with these comma-separated HTTP `addresses`")
 	flags.StringVar(&o.deployed.Table, "table", "kv", "with -addr, the `name` of a table of strings")
@@ -201,9 +198,8 @@ func (o *runOptions) deleteKeys(ctx context.Context, t *command.Trial) {
 func (o *runOptions) loads(kind workload.Kind, seed uint64) (loads []load) {
 	add := func(level string, config workload.Config) {
 		config.Seed = seed
-		config.Timeout = o.timeout
 		plan := workload.Plan{
-			Config: config, Kind: kind.Name,
+			Config: config,
 			Prefix: o.prefix, KeyCount: cmp.Or(o.keys, kind.Keys), ValueSize: o.valueSize,
 		}
 		if kind.Recorded || kind.Verified {

@@ -40,7 +40,7 @@ func TestRun_DrivesADeployedCluster(t *testing.T) {
 
 			results := filepath.Join(t.TempDir(), "results.json")
 			addr := d.Nodes()[1].Addr(cluster.HTTP)
-			args := "run -workload write,read,transact -keys 300 -duration 500ms -addr " + addr
+			args := "run -workload write,read,overwrite -keys 300 -duration 500ms -addr " + addr
 			ca := "CLUSTERKIT_CA=" + cluster.Of(d).Spec.Env["TLS_CA"]
 			if output, err := runStoreCommand(t, args+" -o "+results, ca, "CLUSTERKIT_TOKEN="+token); err != nil {
 				t.Fatalf("%v:\n%s", err, output)
@@ -53,7 +53,7 @@ func TestRun_DrivesADeployedCluster(t *testing.T) {
 			interruptRun(t, addr, ca, "CLUSTERKIT_TOKEN="+token)
 			var entries []string
 			list := func(key, value string) { entries = append(entries, key+"="+value) }
-			must(t, client.(cluster.Scanner).Scan(t.Context(), "", 0, list))
+			must(t, client.(cluster.Scanner).Scan(t.Context(), "", list))
 			if len(entries) != 1 || entries[0] != "key-0=of the user" {
 				t.Errorf("the table has %d entries, want only the one of the user: %.3q", len(entries), entries)
 			}
@@ -123,14 +123,12 @@ func TestSuite_ReportsEveryHeadlineAndPlot(t *testing.T) {
 }
 
 func TestMeasurements_ReportTheirMetrics(t *testing.T) {
-	const embedded = "run -system table-embedded -callers 1,4 -duration 1s -workload "
 	for _, test := range []struct{ args, want string }{
 		{"run -workload register -fault kill -duration 4s", "kill: linearizability"},
-		{"run -workload set-many,transact -rate 50 -duration 1s", "transact, 50/s: p99"},
-		{embedded + "read,transact,update,method", "method, 4 callers: share of the slowest node"},
+		{"run -workload overwrite -rate 50 -duration 1s", "overwrite, 50/s: p99"},
+		{"run -workload write -rate 10000000 -duration 1s", "cannot sustain"},
 		{"failover -kinds stop-leader,pause-leader -trials 1", "outage, stop-leader, return of the node"},
 		{"form -nodes 1 -joins 3", "join, p99"},
-		{"run -system table-embedded -workload slow-method -rate 3000 -timeout 50ms -duration 1s", "cannot sustain"},
 		{"run -workload write -rate 200 -fault stall -follower -duration 3s", "stall: p99"},
 		{"failover -kinds kill-all -trials 1", "outage, kill-all"},
 		{"scale -nodes 4 -kills 2 -idle 1s", "failover of a follower"},

@@ -39,7 +39,7 @@ func TestStoreCommands_Pass(t *testing.T) {
 		"jepsen -system sync -histories 1 -broken 0 -duration 4s -fault wipe":    "linearizability",
 		"jepsen -histories 0 -broken 8 -duration 6s -fault pause,partition,kill": "stale reads are caught",
 		"loss -rounds 3 -duration 3s":                                            "every loss was reported",
-		"demo -limit 200": "restarted, and none of the",
+		"demo -limit 200":                                                        "restarted, and none of the",
 	} {
 		t.Run(args, func(t *testing.T) {
 			t.Parallel()
@@ -52,22 +52,20 @@ func TestStoreCommands_Pass(t *testing.T) {
 
 func TestStoreCommands_RejectBadArguments(t *testing.T) {
 	for args, want := range map[string]string{
-		"jepsen -fault meteor":                   "use one of none, kill",
-		"jepsen -clusters 17":                    "1 to 16 -clusters",
-		"jepsen -budget 0":                       "1ns or more",
-		"jepsen -system async":                   "use bench loss",
-		"loss -rounds 0":                         "1 or more",
-		"tour -system paper":                     `unknown system "paper"`,
-		"tour -nodes 1":                          "use 2 or more",
-		"demo -nodes 3":                          "use 5 or more",
-		"faults -only stop,typo":                 `unknown name "typo"`,
-		"run -callers 0":                         "not a positive integer",
-		"run -workload update":                   "use the system table-embedded",
-		"run -system table-embedded -fault kill": "support no faults",
-		"run -table kv":                          "add -addr",
-		"run -addr 127.0.0.1:1 -fault kill":      "remove it or -addr",
-		"run -addr 127.0.0.1:1":                  "check -addr",
-		"run -margin 5s":                         "less than half",
+		"jepsen -fault meteor":              "use one of none, kill",
+		"jepsen -clusters 17":               "1 to 16 -clusters",
+		"jepsen -budget 0":                  "1ns or more",
+		"jepsen -system async":              "use bench loss",
+		"loss -rounds 0":                    "1 or more",
+		"tour -system paper":                `unknown system "paper"`,
+		"tour -nodes 1":                     "use 2 or more",
+		"demo -nodes 3":                     "use 5 or more",
+		"faults -only stop,typo":            `unknown name "typo"`,
+		"run -callers 0":                    "not a positive integer",
+		"run -table kv":                     "add -addr",
+		"run -addr 127.0.0.1:1 -fault kill": "remove it or -addr",
+		"run -addr 127.0.0.1:1":             "check -addr",
+		"run -margin 5s":                    "less than half",
 	} {
 		if output, err := runStoreCommand(t, args); err == nil || !strings.Contains(output, want) {
 			t.Errorf("%s: got error %v, want a failure and %q:\n%s", args, err, want, output)

@@ -12,10 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-const (
-	tableName    = "bench"
-	embeddedName = "table-embedded"
-)
+const tableName = "bench"
 
 // These systems store keys in a replica.Table, and use replica.Dial as their client.
 var (
@@ -23,8 +20,6 @@ var (
 	Table = tableSystem("table", "3 disks", clusterkit.Options{}, dialTable)
 	// TableNoUring writes its log without io_uring, as a node does under the seccomp filter of a container.
 	TableNoUring = withoutUring(tableSystem("table-no-uring", "3 disks", clusterkit.Options{}, dialTable))
-	// TableEmbedded is like TableNoUring, but the subcommand run puts its callers inside the nodes; see RunInNode.
-	TableEmbedded = withoutUring(tableSystem(embeddedName, "3 disks", clusterkit.Options{}, dialTable))
 	// TableForwarded is like TableNoUring, but its client connects only to the first node, which forwards for it.
 	TableForwarded = withoutUring(tableSystem("table-forwarded", "3 disks", clusterkit.Options{}, dialForwarded))
 	// TableVolatile keeps the table in memory.
@@ -46,12 +41,7 @@ func withoutUring(system cluster.System) cluster.System {
 
 func tableSystem(name, durability string, options clusterkit.Options, dial dialFunc) cluster.System {
 	declare := func(ck *clusterkit.ClusterKit) http.Handler {
-		table := replica.New[string](ck, tableName, replica.Options{})
-		c := &nodeClient{tableClient: tableClient{node: ck, table: table}}
-		if name == embeddedName {
-			c.declareCounters()
-		}
-		return c.handler()
+		return lookupHandler(ck, replica.New[string](ck, tableName, replica.Options{}))
 	}
 	return embedded(cluster.System{
 		Name:         name,

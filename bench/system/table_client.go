@@ -5,15 +5,13 @@ import (
 	"errors"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// tableClient has a connection outside the cluster, and a node inside it. The harness never closes the latter kind.
+// tableClient adapts a table to cluster.Client and its optional features.
 type tableClient struct {
-	node       *clusterkit.ClusterKit
 	connection *client.Client
 	table      *replica.Table[string]
 }
@@ -50,24 +48,8 @@ func (c tableClient) SetWithTTL(ctx context.Context, key, value string, ttl time
 	return markNotApplied(c.table.Set(ctx, key, value, replica.WithTTL(ttl)))
 }
 
-func (c tableClient) WatchKey(ctx context.Context, key string, handle func(cluster.Event)) error {
-	kind := cluster.EventSynced
-	for event, err := range c.table.Watch(ctx, key) {
-		if err != nil {
-			return err
-		}
-		handle(cluster.Event{Kind: kind, Key: key, Value: event.Value})
-		kind = cluster.EventPut
-	}
-	return ctx.Err()
-}
-
-func (c tableClient) Scan(ctx context.Context, prefix string, limit int, visit func(key, value string)) error {
-	var options []replica.ScanOption
-	if limit > 0 {
-		options = append(options, replica.Limit(limit))
-	}
-	for entry, err := range c.table.Scan(ctx, prefix, options...) {
+func (c tableClient) Scan(ctx context.Context, prefix string, visit func(key, value string)) error {
+	for entry, err := range c.table.Scan(ctx, prefix) {
 		if err != nil {
 			return err
 		}
@@ -105,9 +87,6 @@ func (c tableClient) Transact(ctx context.Context, tag string, keys []string, ch
 			}
 		}
 		return err
-	}
-	if c.node != nil {
-		return markNotApplied(replica.Transact(ctx, c.node, tag, transaction))
 	}
 	return markNotApplied(replica.Transact(ctx, c.connection, tag, transaction))
 }

@@ -8,9 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
-	"strings"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
@@ -29,13 +27,12 @@ var Command = command.Command{
 		list := flags.Bool("list", false, "list the scenarios and exit; * marks the quick selection")
 		rounds := flags.Int("rounds", 1, "number of times to run each scenario")
 		lease := flags.Duration("lease", 0, "Failover.MinLease of the nodes; 0 is the library's default")
-		page := flags.String("page", "", "replace the section \"Results\" of this Markdown `file`")
 		return func(ctx context.Context, env *command.Env) error {
 			if *list {
 				printScenarios()
 				return nil
 			}
-			return withRunner(ctx, env, *page, "Results", func(r *runner) error {
+			return withRunner(ctx, env, func(r *runner) error {
 				r.nodeEnv = system.LeaseEnv(*lease)
 				return r.runAll(ctx, slices.Repeat(selectScenarios(only, *everything), *rounds))
 			})
@@ -60,9 +57,9 @@ func selectScenarios(only []scenario, everything bool) []scenario {
 	return slices.DeleteFunc(all(), func(s scenario) bool { return !everything && !s.quick })
 }
 
-// withRunner calls run, and writes the report to a section of the page unless page is empty.
+// withRunner calls run with a runner on emulated hosts.
 // If this machine cannot emulate hosts, it only adds a note to the report.
-func withRunner(ctx context.Context, env *command.Env, page, section string, run func(*runner) error) error {
+func withRunner(ctx context.Context, env *command.Env, run func(*runner) error) error {
 	hosts, err := env.Network(ctx, append([]string{cluster.CLIProgram}, system.ServerSideHTTP.Programs...)...)
 	if errors.Is(err, command.ErrNoNetwork) {
 		env.Report.Note("SKIPPED, no fault was injected: %v", err)
@@ -72,28 +69,7 @@ func withRunner(ctx context.Context, env *command.Env, page, section string, run
 		return err
 	}
 	r := &runner{env: env, network: hosts}
-	err = errors.Join(run(r), r.closeCluster(false))
-	if err != nil || page == "" {
-		return err
-	}
-	return replaceSection(page, section, env.Report.String())
-}
-
-// replaceSection replaces the text between a second-level heading and the next one.
-func replaceSection(path, title, text string) error {
-	page, err := os.ReadFile(path) //#nosec G304 -- the user chooses the file
-	if err != nil {
-		return err
-	}
-	heading := "\n## " + title + "\n"
-	before, rest, found := strings.Cut(string(page), heading)
-	if !found {
-		return fmt.Errorf("%s has no section %q: add the heading", path, title)
-	}
-	if _, later, found := strings.Cut(rest, "\n## "); found {
-		text += "\n## " + later
-	}
-	return os.WriteFile(path, []byte(before+heading+"\n"+text), 0o644) //#nosec G306 G703 -- documentation
+	return errors.Join(run(r), r.closeCluster(false))
 }
 
 func (r *runner) runAll(ctx context.Context, scenarios []scenario) error {

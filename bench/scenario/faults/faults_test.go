@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -111,21 +110,5 @@ func TestReportLeaks(t *testing.T) {
 		if (err == nil) != (test.want == "") || !strings.Contains(fmt.Sprint(err), test.want) {
 			t.Errorf("usage %v and memory %v: got %v, want %q", test.final, test.memory, err, test.want)
 		}
-	}
-}
-
-func TestReplaceSection_KeepsOtherSections(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "page.md")
-	if err := os.WriteFile(path, []byte("# T\n\n## A\n\nold\n\n## B\n\nold\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(replaceSection(path, "A", "a\n"), replaceSection(path, "B", "b\n")); err != nil {
-		t.Fatal(err)
-	}
-	if got, _ := os.ReadFile(path); string(got) != "# T\n\n## A\n\na\n\n## B\n\nb\n" {
-		t.Errorf("the page is %q", got)
-	}
-	if replaceSection(path, "C", "") == nil {
-		t.Error("a missing section was accepted")
 	}
 }

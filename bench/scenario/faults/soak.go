@@ -36,9 +36,8 @@ var SoakCommand = command.Command{
 	Summary: "run random fault scenarios on one cluster, and check for leaks (needs root)",
 	Setup: func(flags command.Flags) command.Run {
 		duration := flags.Duration("duration", time.Hour, "length of the soak")
-		page := flags.String("page", "", "replace the section \"Soak results\" of this Markdown `file`")
 		return func(ctx context.Context, env *command.Env) error {
-			return withRunner(ctx, env, *page, "Soak results", func(r *runner) error { return r.soak(ctx, *duration) })
+			return withRunner(ctx, env, func(r *runner) error { return r.soak(ctx, *duration) })
 		}
 	},
 }

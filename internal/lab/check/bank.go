@@ -113,7 +113,7 @@ func (b *Bank) AuditRestored(ctx context.Context, store cluster.Scanner, committ
 	totals := make(map[string]int)
 	missing := b.Padding()
 	transfers := 0
-	err := store.Scan(ctx, "{", 0, func(key, value string) {
+	err := store.Scan(ctx, "{", func(key, value string) {
 		tag, name, _ := strings.Cut(key[1:], "}/")
 		switch {
 		case missing[key] == value:

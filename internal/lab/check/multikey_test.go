@@ -45,7 +45,7 @@ func (s *fakeStore) Transact(_ context.Context, _ string, keys []string, change 
 	return nil
 }
 
-func (s *fakeStore) Scan(_ context.Context, _ string, _ int, visit func(key, value string)) error {
+func (s *fakeStore) Scan(_ context.Context, _ string, visit func(key, value string)) error {
 	keys := slices.Sorted(maps.Keys(s.values))
 	switch s.defect {
 	case "omitted":

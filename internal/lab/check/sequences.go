@@ -70,7 +70,7 @@ func (s *Sequences) Scan(ctx context.Context, store cluster.Scanner) error {
 	s.mu.Unlock()
 	var violations []error
 	previous := ""
-	err := store.Scan(ctx, s.prefix, 0, func(key, value string) {
+	err := store.Scan(ctx, s.prefix, func(key, value string) {
 		if key <= previous || !strings.HasPrefix(key, s.prefix) {
 			violations = append(violations, fmt.Errorf("a scan of %q returned %q after %q", s.prefix, key, previous))
 		}

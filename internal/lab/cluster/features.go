@@ -28,36 +28,16 @@ type Depositor interface {
 	Deposit(ctx context.Context, account, id string) (balance int64, err error)
 }
 
-// Counter increments counters atomically.
-type Counter interface {
-	// Increment adds 1. The argument by is ByUpdate, ByMethod or BySlowMethod.
-	Increment(ctx context.Context, key, by string) error
-}
-
-// The ways in which a table increments a counter.
-const (
-	ByUpdate = "update"
-	ByMethod = "method"
-	// BySlowMethod takes a millisecond on the primary, so that few callers can overload it.
-	BySlowMethod = "slow-method"
-)
-
 // Appender extends values. Unlike a write, an append shows if it takes effect twice.
 type Appender interface {
 	// Append adds a suffix to the value of a key. An absent key has the value "".
 	Append(ctx context.Context, key, suffix string) error
 }
 
-// KeyWatcher watches single keys.
-type KeyWatcher interface {
-	// WatchKey is like WatchPrefix, but it may skip writes. It reports the current value only as EventSynced.
-	WatchKey(ctx context.Context, key string, handle func(Event)) error
-}
-
 // Scanner lists keys.
 type Scanner interface {
-	// Scan calls visit for the keys with the prefix, in key order. A limit of 0 means all keys.
-	Scan(ctx context.Context, prefix string, limit int, visit func(key, value string)) error
+	// Scan calls visit for the keys with the prefix, in key order.
+	Scan(ctx context.Context, prefix string, visit func(key, value string)) error
 }
 
 // RangeReader reads consecutive keys.

@@ -50,7 +50,7 @@ func readProc(name string) string {
 
 // cpuSample holds the CPU time since boot, in clock ticks; see proc_stat(5) and proc_pid_stat(5).
 type cpuSample struct {
-	total, busy, idle float64
+	total, busy float64
 	// own is the time of this process and of the children that it has waited for.
 	own         float64
 	loadAverage float64
@@ -62,21 +62,10 @@ func sampleCPU() cpuSample {
 	machine := readProc("stat")
 	return cpuSample{
 		total: sumFields(machine, 1, 2, 3, 4, 5, 6, 7, 8),
-		idle:  sumFields(machine, 4, 5), // idle and iowait
 		// These are user, nice, system and steal. Interrupts mostly serve the packets of the benchmark.
 		busy:        sumFields(machine, 1, 2, 3, 8),
 		own:         sumFields(process, 11, 12, 13, 14), // utime, stime, cutime and cstime
 		loadAverage: sumFields(readProc("loadavg"), 0),
-	}
-}
-
-// MeasureUtilization returns a function that says how much of the machine's CPU time has been in use since this call,
-// from 0 to 1. That function returns NaN on systems other than Linux, and before the kernel's next clock tick.
-func MeasureUtilization() func() float64 {
-	start := sampleCPU()
-	return func() float64 {
-		now := sampleCPU()
-		return 1 - (now.idle-start.idle)/(now.total-start.total)
 	}
 }
 

@@ -53,15 +53,6 @@ func (s Series) Median() float64 {
 	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
-// Mean returns the arithmetic mean of the values.
-func Mean(values []float64) float64 {
-	var sum float64
-	for _, value := range values {
-		sum += value
-	}
-	return sum / float64(len(values))
-}
-
 // Percentile returns the nearest-rank percentile of the samples. Percentile(100) is the maximum.
 func (s Series) Percentile(percent float64) float64 {
 	rank := int(math.Ceil(percent * float64(len(s.Samples)) / 100))

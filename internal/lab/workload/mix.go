@@ -23,14 +23,6 @@ func Uniform(prefix string, count int) Keys {
 	return func(op *Op) string { return prefix + strconv.Itoa(op.Rand.IntN(count)) }
 }
 
-// Zipf chooses among the same keys as Uniform, with a Zipf distribution of exponent 1.1.
-func Zipf(prefix string, count int) Keys {
-	return func(op *Op) string {
-		index := rand.NewZipf(op.Rand, 1.1, 1, uint64(count-1)).Uint64() //#nosec G115 -- count is positive
-		return prefix + strconv.FormatUint(index, 10)
-	}
-}
-
 // Unique gives every operation a new key.
 func Unique(prefix string) Keys {
 	return func(op *Op) string { return prefix + strconv.Itoa(op.Sequence) }

@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"slices"
 	"sort"
 	"time"
@@ -90,7 +89,7 @@ func (r Result) Percentile(percent float64) time.Duration {
 	return time.Duration(latencies.Percentile(percent))
 }
 
-// Summary holds the main figures of a Result. Its JSON form lets another process report them.
+// Summary holds the main figures of a Result.
 type Summary struct {
 	// PerSecond and the latencies cover the successful operations.
 	// PerSecond omits those that completed after the period.
@@ -110,15 +109,6 @@ func (r Result) Summary() Summary {
 		s.Error = err.Error()
 	}
 	return s
-}
-
-// Merge returns the summary of two loads that ran at the same time. Its latencies are those of the slower load.
-func (s Summary) Merge(other Summary) Summary {
-	return Summary{
-		PerSecond: s.PerSecond + other.PerSecond,
-		P50:       max(s.P50, other.P50), P99: max(s.P99, other.P99), Max: max(s.Max, other.Max),
-		Failed: s.Failed + other.Failed, Error: cmp.Or(s.Error, other.Error),
-	}
 }
 
 // LongestGap returns the longest time in which no operation succeeded. The gaps between From and the

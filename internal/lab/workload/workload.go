@@ -30,7 +30,7 @@ type Config struct {
 	// Timeout limits each operation. Default: 10 s.
 	Timeout time.Duration
 	// Keys chooses Op.Key. Default: Uniform("key-", 10000).
-	Keys Keys `json:"-"`
+	Keys Keys
 	// Seed determines the random numbers of the workers.
 	Seed uint64
 }

@@ -99,15 +99,6 @@ func TestResult_CompletedBetween(t *testing.T) {
 	}
 }
 
-func TestSummary_Merge(t *testing.T) {
-	fast := Summary{PerSecond: 30, P50: 1, P99: 9, Max: 9}
-	slow := Summary{PerSecond: 10, P50: 2, P99: 3, Max: 20, Failed: 1, Error: "timeout"}
-	want := Summary{PerSecond: 40, P50: 2, P99: 9, Max: 20, Failed: 1, Error: "timeout"}
-	if got := fast.Merge(slow); got != want {
-		t.Errorf("got %+v, want %+v", got, want)
-	}
-}
-
 // The operations of an overloaded open loop all start in the period, but complete after it.
 func TestSummary_CountsThroughputByCompletion(t *testing.T) {
 	start := time.Now()

@@ -68,28 +68,6 @@ func (h *Host) Disconnect() error { return h.configurePort("nomaster") }
 // Reconnect undoes Disconnect.
 func (h *Host) Reconnect() error { return h.configurePort("master bridge0 up") }
 
-// ReceivedBytes returns the size of all frames that the host has received, with their Ethernet, IP and TCP headers.
-// The kernel passes large TCP segments without splitting them, so these count fewer headers than on a wire.
-// The host must belong to a network from NewBridged.
-func (h *Host) ReceivedBytes() (bytes uint64, err error) {
-	if h.network.bridge == nil {
-		return 0, errNoBridge
-	}
-	err = h.inNamespace(func() error {
-		devices, err := os.ReadFile("/proc/thread-self/net/dev")
-		if err != nil {
-			return err
-		}
-		_, counters, _ := strings.Cut(string(devices), "eth0:")
-		_, err = fmt.Sscan(counters, &bytes)
-		return err
-	})
-	if err != nil {
-		return 0, fmt.Errorf("network: read the counters of %v: %w", h.Addr(), err)
-	}
-	return bytes, nil
-}
-
 func (h *Host) configurePort(settings string) error {
 	if h.network.bridge == nil {
 		return errNoBridge

@@ -29,32 +29,6 @@ func bridgedHosts(t *testing.T) (client, server *Host) {
 	return client, server
 }
 
-func TestReceivedBytes_CountsOneDirection(t *testing.T) {
-	client, server := bridgedHosts(t)
-	addr := netip.AddrPortFrom(addrB, 5000).String()
-	listener, err := server.Listen(t.Context(), "tcp", addr)
-	must(t, err)
-	defer func() { _ = listener.Close() }()
-	conn, err := client.Dial(t.Context(), "tcp", addr)
-	must(t, err)
-	defer func() { _ = conn.Close() }()
-	accepted, err := listener.Accept()
-	must(t, err)
-	defer func() { _ = accepted.Close() }()
-
-	const size = 10_000 // It fits in the socket's buffer.
-	_, err = conn.Write(make([]byte, size))
-	must(t, err)
-	_, err = io.ReadFull(accepted, make([]byte, size))
-	must(t, err)
-	atServer, serverErr := server.ReceivedBytes()
-	atClient, clientErr := client.ReceivedBytes()
-	must(t, errors.Join(serverErr, clientErr))
-	if atServer < size || atClient >= size {
-		t.Errorf("after %d bytes to the server, it has received %d and the client %d", size, atServer, atClient)
-	}
-}
-
 func TestDisconnect_HidesClosedSocketsUntilReconnect(t *testing.T) {
 	client, server := bridgedHosts(t)
 	addr := netip.AddrPortFrom(addrB, 5000).String()
