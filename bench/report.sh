@@ -12,7 +12,6 @@ set -u
 cd "$(dirname "$0")/.." || exit
 
 peers=bin/peers/bench
-table=table-no-uring
 selected=" $* "
 known=" publish "
 failed=()
@@ -37,13 +36,13 @@ step() {
 # The headline figures. A ratio between two systems varies more from one deployment to the next than within a load, so
 # several short rounds say more than one long one.
 large=("$peers" run -keys 1000000 -duration 10s)
-step loads "${large[@]}" -workload write,read -rounds 4 -system $table,etcd-batched,dragonboat,redis
-step loads-512 "${large[@]}" -workload write -callers 512 -system $table,etcd-batched,dragonboat
-leases=$table,table-lease-50ms,table-lease-20ms
+step loads "${large[@]}" -workload write,read -rounds 4 -system table,etcd-batched,dragonboat,redis
+step loads-512 "${large[@]}" -workload write -callers 512 -system table,etcd-batched,dragonboat
+leases=table,table-lease-50ms,table-lease-20ms
 step failover $peers failover -keys 100000 -trials 5 -kinds kill-follower,kill-leader,lose-follower,lose-leader \
 	-system $leases,etcd-fastest,etcd
 step stability $peers stability -rounds 3 -system $leases,etcd-fastest
-step plots $peers run -system $table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
+step plots $peers run -system table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
 	cp bin/plots/throughput-through-a-fault-write-2000-s-kill.svg docs/failover.svg
 step lookup bin/bench lookup
 
@@ -57,8 +56,8 @@ step form-16384 bin/bench form -system plain -nodes 4 -partitions 16384 -joins 0
 
 # Further systems and workloads, in short runs.
 step systems $peers run -workload write,read -callers 1,64 -duration 2s -system \
-	$table,table,table-forwarded,table-volatile,etcd,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync
-ycsb=("$peers" run -system "$table,etcd-batched,redis")
+	table,table-forwarded,table-volatile,etcd,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync
+ycsb=("$peers" run -system "table,etcd-batched,redis")
 step ycsb "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c,ycsb-f,ycsb-d,ycsb-e -duration 3s -rounds 2
 step ycsb-latency "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c -rate 2000 -duration 5s
 # 700,000 records of 1 kB are ten times the cache of a table.
@@ -66,11 +65,10 @@ step ycsb-large "${ycsb[@]}" -workload ycsb-c-uniform,ycsb-a-uniform -keys 70000
 step ycsb-20ms "${ycsb[@]}" -workload ycsb-c,ycsb-a -round-trip 20ms -keys 10000 -duration 3s
 
 # The three examples, with the numbers of nodes that their run.sh starts. In memory, their data is on tmpfs.
-for place in disk uring memory; do
+for place in disk memory; do
 	case $place in
-	disk) examples=(env CLUSTERKIT_IO_URING=off) ;;
-	uring) examples=(env CLUSTERKIT_IO_URING=on) ;;
-	memory) examples=(env CLUSTERKIT_IO_URING=off TMPDIR=/dev/shm) ;;
+	disk) examples=() ;;
+	memory) examples=(env TMPDIR=/dev/shm) ;;
 	esac
 	examples+=(bin/bench run -workload write -partitions 16 -duration 3s)
 	step "clients-$place" "${examples[@]}" -nodes 10 -system sync,async
@@ -79,14 +77,14 @@ for place in disk uring memory; do
 done
 
 # Restarts and upgrades.
-step restart bin/bench failover -system $table -keys 1000000 -kinds kill-all -trials 3
-step upgrade env CLUSTERKIT_IO_URING=off bin/bench upgrade
+step restart bin/bench failover -system table -keys 1000000 -kinds kill-all -trials 3
+step upgrade bin/bench upgrade
 
 # State machines.
-step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,$table,dragonboat
+step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,table,dragonboat
 step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger
 # More trials in a round would make a node fail three times in a minute, and wait for the end of its probation.
-step machine-failover bin/bench failover -kinds kill-follower,kill-leader -trials 2 -rounds 3 -system statemachine,$table
+step machine-failover bin/bench failover -kinds kill-follower,kill-leader -trials 2 -rounds 3 -system statemachine,table
 
 # The remaining steps run only by name.
 [[ $selected == "  " ]] && selected=" publish "

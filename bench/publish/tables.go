@@ -6,7 +6,7 @@ import "slices"
 var tables = map[string]table{
 	"ratios": {
 		all: line{
-			title: "a table, 64 callers", step: "loads", system: "table-no-uring", metric: ", 64 callers: throughput",
+			title: "a table, 64 callers", step: "loads", system: "table", metric: ", 64 callers: throughput",
 		},
 		rows: []line{
 			{title: "durable writes", metric: "write"},
@@ -166,7 +166,6 @@ var tables = map[string]table{
 		columns: []line{
 			{title: "in memory", step: "memory"},
 			{title: "durable", step: "disk"},
-			{title: "durable, with io_uring", step: "uring"},
 			{title: "a durable write is on", step: "disk", show: durability},
 		},
 	},
@@ -228,7 +227,7 @@ var (
 	durabilityColumn = line{title: "an acknowledged write is on", show: durability}
 
 	failoverRows = []line{
-		{title: "ClusterKit", system: "table-no-uring"},
+		{title: "ClusterKit", system: "table"},
 		{title: "ClusterKit, lease of 50 ms", system: "table-lease-50ms"},
 		{title: "ClusterKit, lease of 20 ms", system: "table-lease-20ms"},
 		{title: "etcd, election timeout of 25 ms", system: "etcd-fastest"},
@@ -242,7 +241,7 @@ var (
 		{title: "follower's host lost", metric: "outage, lose-follower"},
 	}
 
-	ycsbColumns = systems("table-no-uring", "etcd-batched", "redis")
+	ycsbColumns = systems("table", "etcd-batched", "redis")
 )
 
 func commandColumns(load string) []line {

@@ -34,17 +34,17 @@ var runTargets = []struct {
 	keys               int
 	factor             float64
 }{
-	{"table-no-uring", "etcd-batched", "write, 64 callers", 1_000_000, 1.3},
-	{"table-no-uring", "dragonboat", "write, 64 callers", 1_000_000, 1.15},
-	{"table-no-uring", "etcd-batched", "write, 512 callers", 1_000_000, 1},
-	{"table-no-uring", "etcd-batched", "ycsb-a, 64 callers", 0, 2},
-	{"table-no-uring", "etcd-batched", "ycsb-b, 64 callers", 0, 2},
-	{"table-no-uring", "etcd-batched", "ycsb-e, 64 callers", 0, 2},
-	{"table-no-uring", "etcd-batched", "ycsb-f, 64 callers", 0, 2},
-	{"table-forwarded", "table-no-uring", "write, 64 callers", 0, 0.5},
-	{"table-forwarded", "table-no-uring", "read, 64 callers", 0, 0.5},
+	{"table", "etcd-batched", "write, 64 callers", 1_000_000, 1.3},
+	{"table", "dragonboat", "write, 64 callers", 1_000_000, 1.15},
+	{"table", "etcd-batched", "write, 512 callers", 1_000_000, 1},
+	{"table", "etcd-batched", "ycsb-a, 64 callers", 0, 2},
+	{"table", "etcd-batched", "ycsb-b, 64 callers", 0, 2},
+	{"table", "etcd-batched", "ycsb-e, 64 callers", 0, 2},
+	{"table", "etcd-batched", "ycsb-f, 64 callers", 0, 2},
+	{"table-forwarded", "table", "write, 64 callers", 0, 0.5},
+	{"table-forwarded", "table", "read, 64 callers", 0, 0.5},
 	{"statemachine", "dragonboat", "overwrite, 64 callers", 0, 1},
-	{"statemachine", "table-no-uring", "overwrite, 64 callers", 0, 0.8},
+	{"statemachine", "table", "overwrite, 64 callers", 0, 0.8},
 }
 
 type runOptions struct {

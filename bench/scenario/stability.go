@@ -36,7 +36,7 @@ var stabilityCommand = command.Command{
 	Summary: "the cost of a short lease or election timeout: idle CPU, and failovers of healthy nodes under load",
 	Setup: func(flags command.Flags) command.Run {
 		var o stabilityOptions
-		flags.Rounds(&o.Rounds, "table-no-uring,table-lease-50ms,table-lease-20ms")
+		flags.Rounds(&o.Rounds, "table,table-lease-50ms,table-lease-20ms")
 		flags.DurationVar(&o.idle, "idle", 5*time.Second, "length of the idle measurement")
 		flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of each load")
 		return func(ctx context.Context, env *command.Env) error { return o.Run(ctx, env, o.measure) }

@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
-// OfMachine returns a system whose nodes run a state machine with the options, and without io_uring.
+// OfMachine returns a system whose nodes run a state machine with the options.
 // get reads a key for cluster.Client.Get. newClient adds the writes, which differ between machines.
 func OfMachine[M statemachine.Machine[C, R], C, R any](
 	name string,
@@ -51,10 +51,10 @@ func OfMachine[M statemachine.Machine[C, R], C, R any](
 		}
 		return newClient(MachineClient[C, R]{Proposer: proposer, connection: connection, cluster: c}), nil
 	}
-	return withoutUring(embedded(cluster.System{
+	return embedded(cluster.System{
 		Name: name, Durability: "3 disks", Linearizable: true,
 		Serve: func(ctx context.Context) error { return serve(ctx, clusterkit.Options{}, declare) },
-	}, dial))
+	}, dial)
 }
 
 // MachineClient is the part of a cluster.Client that all state machines share. It is safe for concurrent use.

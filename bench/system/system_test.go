@@ -58,10 +58,7 @@ func TestSlowDisk_DelaysTableLog(t *testing.T) {
 				return fastest
 			}
 			before := fastestWrite()
-			// A node leaves io_uring only when it writes.
-			load := workload.Start(ctx, workload.Config{Pause: time.Millisecond}, workload.Mix{Writes: 1}.Func(client))
 			heal, err := f.Inject(ctx, d, d.Nodes()...)
-			load.Stop()
 			must(t, err)
 			during := fastestWrite()
 			must(t, heal(ctx))

@@ -18,25 +18,19 @@ const tableName = "bench"
 var (
 	// Table has the default options.
 	Table = tableSystem("table", "3 disks", clusterkit.Options{}, dialTable)
-	// TableNoUring writes its log without io_uring, as a node does under the seccomp filter of a container.
-	TableNoUring = withoutUring(tableSystem("table-no-uring", "3 disks", clusterkit.Options{}, dialTable))
-	// TableForwarded is like TableNoUring, but its client connects only to the first node, which forwards for it.
-	TableForwarded = withoutUring(tableSystem("table-forwarded", "3 disks", clusterkit.Options{}, dialForwarded))
+	// TableForwarded is like Table, but its client connects only to the first node, which forwards for it.
+	TableForwarded = tableSystem("table-forwarded", "3 disks", clusterkit.Options{}, dialForwarded)
 	// TableVolatile keeps the table in memory.
 	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes",
 		clusterkit.Options{Storage: clusterkit.StorageVolatile}, dialTable)
-	// TableLease50ms and TableLease20ms are like TableNoUring, but fail over sooner from a node that hangs or is lost.
+	// TableLease50ms and TableLease20ms are like Table, but fail over sooner from a node that hangs or is lost.
 	TableLease50ms = tableWithLease(50 * time.Millisecond)
 	TableLease20ms = tableWithLease(20 * time.Millisecond)
 )
 
 func tableWithLease(lease time.Duration) cluster.System {
 	options := clusterkit.Options{Failover: clusterkit.Failover{MinLease: lease}}
-	return withoutUring(tableSystem("table-lease-"+lease.String(), "3 disks", options, dialTable))
-}
-
-func withoutUring(system cluster.System) cluster.System {
-	return withEnv(system, "CLUSTERKIT_IO_URING", "off")
+	return tableSystem("table-lease-"+lease.String(), "3 disks", options, dialTable)
 }
 
 func tableSystem(name, durability string, options clusterkit.Options, dial dialFunc) cluster.System {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestStart_RejectsInvalidSwitch(t *testing.T) {
-	for _, name := range []string{"CLUSTERKIT_IO_URING", "CLUSTERKIT_RAW_TCP", "CLUSTERKIT_GROUP_COMMIT"} {
+	for _, name := range []string{"CLUSTERKIT_RAW_TCP", "CLUSTERKIT_GROUP_COMMIT"} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, "false")
 			n, err := newNode(config.Options{

@@ -20,10 +20,7 @@ import (
 const (
 	// diskCalls are the system calls that wait for the disk. The table log opens its file with
 	// O_DSYNC and never calls fsync, so the list includes pwrite64.
-	diskCalls = "fsync,fdatasync,pwrite64"
-	// refuseIOUring makes a ClusterKit node fall back from io_uring to pwrite64 until it restarts.
-	// strace can neither delay nor fail an individual io_uring write.
-	refuseIOUring = "io_uring_enter:error=ENOSYS"
+	diskCalls     = "fsync,fdatasync,pwrite64"
 	straceTimeout = 5 * time.Second
 )
 
@@ -49,38 +46,7 @@ func DiskError(errno string, files ...string) Fault {
 }
 
 func diskFault(name, effect string, files []string) Fault {
-	rule := diskCalls + ":" + effect
-	if len(files) == 0 {
-		return Syscalls(name, []string{refuseIOUring, rule})
-	}
-	f := Syscalls(name, []string{rule}, files...)
-	apply := f.Apply
-	f.Apply = func(ctx context.Context, t Target) (Heal, error) {
-		// A file filter would hide io_uring_enter from strace, so the fallback is a separate step.
-		if err := disableIOUring(ctx, t); err != nil {
-			return nil, err
-		}
-		return apply(ctx, t)
-	}
-	return f
-}
-
-// disableIOUring refuses io_uring calls until the node has closed its rings, for at most a second.
-// A node that writes nothing during that second keeps its rings.
-func disableIOUring(ctx context.Context, t Target) error {
-	detach, err := attachStrace(ctx, t.Node, []string{refuseIOUring}, nil)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	_ = cluster.Poll(ctx, "the rings to close", func() error {
-		if strings.Contains(strings.Join(t.OpenFiles(), " "), "io_uring") {
-			return errors.New("a ring is open")
-		}
-		return nil
-	})
-	return detach()
+	return Syscalls(name, []string{diskCalls + ":" + effect}, files...)
 }
 
 // Syscalls tampers with system calls. Each rule has the syntax of strace's inject option, such as
@@ -177,7 +143,7 @@ func cutPower(ctx context.Context, t Target) (Heal, error) {
 	if err := errors.Join(stopFileSystem(t.DataPath()), t.Kill()); err != nil {
 		return nil, err
 	}
-	// An io_uring keeps its files open for a moment after its process has exited.
+	// The kernel refuses to unmount a file system while any process has one of its files open.
 	err := cluster.Poll(ctx, "the disk to be unused", func() error { return unmountFileSystem(t.DataPath()) })
 	if err != nil {
 		return nil, err

@@ -1,5 +1,5 @@
-// Package switches reads the environment variables that turn optimizations off. An operator who suspects io_uring,
-// for example, starts a node with CLUSTERKIT_IO_URING=off. No switch changes a guarantee or a format.
+// Package switches reads the environment variables that turn optimizations off. An operator who suspects raw TCP
+// calls, for example, starts a node with CLUSTERKIT_RAW_TCP=off. No switch changes a guarantee or a format.
 package switches
 
 import (
@@ -13,8 +13,6 @@ import (
 type Switch string
 
 const (
-	// IOUring controls whether the table log is written through io_uring.
-	IOUring Switch = "CLUSTERKIT_IO_URING"
 	// RawTCP controls whether TCP connections use raw system calls.
 	RawTCP Switch = "CLUSTERKIT_RAW_TCP"
 	// GroupCommit controls whether a busy node may commit the writes of its tables in rounds.
@@ -42,7 +40,7 @@ func (s Switch) read() (on bool, err error) {
 // Check returns an error that names every switch with an invalid value, or nil.
 func Check() error {
 	var errs []error
-	for _, s := range []Switch{IOUring, RawTCP, GroupCommit} {
+	for _, s := range []Switch{RawTCP, GroupCommit} {
 		_, err := s.read()
 		errs = append(errs, err)
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 func TestSwitch_Values(t *testing.T) {
-	for _, s := range []Switch{"CLUSTERKIT_IO_URING", "CLUSTERKIT_RAW_TCP", "CLUSTERKIT_GROUP_COMMIT"} {
+	for _, s := range []Switch{"CLUSTERKIT_RAW_TCP", "CLUSTERKIT_GROUP_COMMIT"} {
 		for _, c := range []struct {
 			value     string
 			on, valid bool
