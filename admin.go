@@ -6,7 +6,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	raftstate "github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -138,7 +137,7 @@ func (a Admin) RemoveNode(ctx context.Context, nodeID string, force bool) error 
 // or for ttl if that is not 0. The note is shown to operators.
 func (a Admin) PauseRebalancing(ctx context.Context, ttl time.Duration, note string) error {
 	return a.operator.Operate(ctx, fsm.PauseMoves{
-		Pause: topology.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: note},
+		Pause: raftstate.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: note},
 	})
 }
 

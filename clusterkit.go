@@ -259,42 +259,48 @@ func (c *ClusterKit) Serve(server *http.Server, l net.Listener, options ...Workl
 	return c.node.Serve(server, l, resolveOptions("Serve", options, optionHashTags).Grace)
 }
 
-// SetCustomData sets a key in the cluster's replicated metadata, which suits small values such as
-// feature flags and schema versions. It may be called on any node. It returns when the change is
-// committed and this node has applied it. The other nodes normally follow within milliseconds.
+// CustomData is the cluster's replicated metadata, which suits small values such as feature flags and schema versions.
+// Its methods may be called concurrently and on any node.
+type CustomData struct{ kit *ClusterKit }
+
+// CustomData returns the custom data of the cluster.
+func (c *ClusterKit) CustomData() CustomData { return CustomData{c} }
+
+// Set sets a key. It returns when the change is committed and this node has applied it. The other nodes normally
+// follow within milliseconds.
 //
 // A key has 1 to 256 printable bytes, and a value has at most 1 MiB. Every node holds all custom
-// data in memory, so the total is limited to 4,096 keys and 32 MiB. SetCustomData copies the value.
+// data in memory, so the total is limited to 4,096 keys and 32 MiB. Set copies the value.
 // See Admin for the other errors.
-func (c *ClusterKit) SetCustomData(ctx context.Context, key string, value []byte) error {
-	return c.node.Operator.Operate(ctx, fsm.PutData{Key: key, Value: value})
+func (d CustomData) Set(ctx context.Context, key string, value []byte) error {
+	return d.kit.node.Operator.Operate(ctx, fsm.PutData{Key: key, Value: value})
 }
 
-// CompareAndSetCustomData is like SetCustomData, but succeeds only if the key has the given version.
+// CompareAndSet is like Set, but succeeds only if the key has the given version.
 // Read the version from Snapshot().Datum(key). A version of 0 requires that the key does not exist.
 // If the version differs, the error is ErrConflict and nothing has changed.
-func (c *ClusterKit) CompareAndSetCustomData(ctx context.Context, key string, version uint64, value []byte) error {
-	return c.node.Operator.Operate(ctx, fsm.PutData{Key: key, Value: value, IfVersion: &version})
+func (d CustomData) CompareAndSet(ctx context.Context, key string, version uint64, value []byte) error {
+	return d.kit.node.Operator.Operate(ctx, fsm.PutData{Key: key, Value: value, IfVersion: &version})
 }
 
-// GetCustomData returns a copy of the key's value, and whether the key exists. It reads this node's
+// Get returns a copy of the key's value, and whether the key exists. It reads this node's
 // latest topology, which may lag behind the leader's. It does not block.
-func (c *ClusterKit) GetCustomData(key string) ([]byte, bool) {
-	datum := c.Snapshot().Datum(key)
+func (d CustomData) Get(key string) ([]byte, bool) {
+	datum := d.kit.Snapshot().Datum(key)
 	if datum == nil {
 		return nil, false
 	}
 	return bytes.Clone(datum.Value), true
 }
 
-// DeleteCustomData deletes a key. Deleting a missing key is not an error. See Admin for the errors.
-func (c *ClusterKit) DeleteCustomData(ctx context.Context, key string) error {
-	return c.node.Operator.Operate(ctx, fsm.DeleteData{Key: key})
+// Delete deletes a key. Deleting a missing key is not an error. See Admin for the errors.
+func (d CustomData) Delete(ctx context.Context, key string) error {
+	return d.kit.node.Operator.Operate(ctx, fsm.DeleteData{Key: key})
 }
 
-// ListCustomDataKeys returns the sorted keys in a new slice. It does not block.
-func (c *ClusterKit) ListCustomDataKeys() []string {
-	data := c.Snapshot().Data
+// Keys returns the sorted keys in a new slice. It does not block.
+func (d CustomData) Keys() []string {
+	data := d.kit.Snapshot().Data
 	keys := make([]string, len(data))
 	for i, datum := range data {
 		keys[i] = datum.Key
@@ -310,38 +316,44 @@ type Stream interface {
 	NodeID() string
 }
 
-// ListenStream returns a listener for the streams that nodes open with DialStream. A stream can carry
+// Streams runs the application's own protocols over the ports of the cluster. Its methods may be called concurrently.
+type Streams struct{ connections *node.Connections }
+
+// Streams returns the streams of this node.
+func (c *ClusterKit) Streams() Streams { return Streams{c.node.Connections} }
+
+// Listen returns a listener for the streams that nodes open with Dial. A stream can carry
 // any protocol, such as HTTP or gRPC. It needs no additional port or certificate, and has the same
 // protection as the cluster port; see docs/security.md.
 //
 // Each accepted connection is a Stream. The caller must close it, because closing the listener does
 // not. Accept returns net.ErrClosed after the node has stopped.
 //
-// ListenStream may be called at any time. Call it before Start, so that early dials succeed.
+// Listen may be called at any time. Call it before Start, so that early dials succeed.
 // The protocol name has 1 to 64 bytes. The error is ErrConflict if the name already has a listener.
-func (c *ClusterKit) ListenStream(protocol string) (net.Listener, error) {
-	return c.node.Connections.ListenStream(protocol)
+func (s Streams) Listen(protocol string) (net.Listener, error) {
+	return s.connections.ListenStream(protocol)
 }
 
-// ListenClients is like ListenStream, but accepts streams from programs outside the cluster.
+// ListenClients is like Listen, but accepts streams from programs outside the cluster.
 // They connect to Options.HTTPAddr with DialStream of package client. The NodeID of their streams
 // is empty.
 //
 // A client must present Security.AuthToken or a client certificate, or prove that it can read this
 // node's DataDir. With Security.Insecure and no AuthToken, any client may connect. A client with one
 // of Security.Roles may connect only if ClientRole.Streams lists the protocol.
-func (c *ClusterKit) ListenClients(protocol string) (net.Listener, error) {
-	return c.node.Connections.ListenClients(protocol)
+func (s Streams) ListenClients(protocol string) (net.Listener, error) {
+	return s.connections.ListenClients(protocol)
 }
 
-// DialStream opens a stream to a node that has called ListenStream with the same protocol. The target
-// may be this node. DialStream returns when the target has accepted the stream, and times out after
+// Dial opens a stream to a node that has called Listen with the same protocol. The target
+// may be this node. Dial returns when the target has accepted the stream, and times out after
 // five seconds or when ctx is done. The caller must close the stream.
 //
 // The error is ErrNotReady before this node has a topology, and ErrInvalid if the target is not a
 // member. All other errors are temporary.
-func (c *ClusterKit) DialStream(ctx context.Context, nodeID, protocol string) (Stream, error) {
-	stream, err := c.node.Connections.DialStream(ctx, nodeID, protocol)
+func (s Streams) Dial(ctx context.Context, nodeID, protocol string) (Stream, error) {
+	stream, err := s.connections.DialStream(ctx, nodeID, protocol)
 	if err != nil {
 		return nil, err
 	}

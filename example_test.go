@@ -22,6 +22,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // newExampleNode returns the first node of a cluster, and a function that stops it. The node uses
@@ -111,10 +112,10 @@ func ExampleBearerTokens() {
 	// invalid token: it must match Security.AuthToken or a token in Security.Roles
 }
 
-func ExampleClusterKit_DialStream() {
+func ExampleStreams() {
 	ck, stop := newExampleNode()
 	defer stop()
-	greetings, err := ck.ListenStream("greetings")
+	greetings, err := ck.Streams().Listen("greetings")
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -131,7 +132,7 @@ func ExampleClusterKit_DialStream() {
 			_ = conn.Close()
 		}
 	}()
-	stream, err := ck.DialStream(context.Background(), "node-1", "greetings") // a node may dial itself
+	stream, err := ck.Streams().Dial(context.Background(), "node-1", "greetings") // a node may dial itself
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -249,7 +250,7 @@ func ExampleClusterKit_Watch() {
 		log.Fatal(err)
 	}
 	startVersion := ck.Snapshot().Version
-	if err := ck.SetCustomData(ctx, "flags/dark-mode", []byte("on")); err != nil {
+	if err := ck.CustomData().Set(ctx, "flags/dark-mode", []byte("on")); err != nil {
 		log.Fatal(err)
 	}
 	for update, err := range ck.Watch(ctx, startVersion) {
@@ -260,8 +261,8 @@ func ExampleClusterKit_Watch() {
 			break
 		}
 	}
-	value, _ := ck.GetCustomData("flags/dark-mode")
-	fmt.Printf("%s %q\n", value, ck.ListCustomDataKeys())
+	value, _ := ck.CustomData().Get("flags/dark-mode")
+	fmt.Printf("%s %q\n", value, ck.CustomData().Keys())
 	// Output: on ["flags/dark-mode"]
 }
 
@@ -290,22 +291,24 @@ func ExampleAdmin_PauseRebalancing() {
 	// true clusterkit: invalid operation: to: there is no node "node-9"
 }
 
-func ExampleClusterKit_OnClusterHealthChange() {
+func ExampleClusterKit_OnEvent() {
 	ck, stop := newExampleNode()
 	defer stop()
-	ck.OnNodeJoin(func(n clusterkit.Node) { fmt.Println(n.ID, "joined") })
-	ck.OnNodeLeave(func(e clusterkit.NodeLeave) { fmt.Println(e.Node.ID, e.Reason, len(e.Primaries)) })
-	ck.OnRebalanceComplete(func(e clusterkit.RebalanceComplete) { fmt.Println(e.Trigger, e.Copies, e.Duration) })
-	ck.OnClusterHealthChange(func(before, after clusterkit.Health) { fmt.Println(before.Status, after.Status) })
-	if err := ck.Start(); err != nil {
+	changes := make(chan topology.Event, 1)
+	ck.OnEvent(func(e topology.Event) {
+		if e.Kind == topology.EventPlannerChange {
+			changes <- e
+		}
+	})
+	ctx := context.Background()
+	if err := errors.Join(ck.Start(), ck.WaitReady(ctx)); err != nil {
 		log.Fatal(err)
 	}
-	if err := ck.WaitReady(context.Background()); err != nil {
+	if err := ck.Admin().PauseRebalancing(ctx, time.Hour, "a new switch"); err != nil {
 		log.Fatal(err)
 	}
-	h := ck.Health()
-	fmt.Println(h.Status, h.NodesDown, "nodes down") // one node cannot hold three replicas
-	// Output: degraded 0 nodes down
+	fmt.Println(<-changes)
+	// Output: moves are paused: operator: a new switch
 }
 
 func ExampleClusterKit_Shutdown() {

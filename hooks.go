@@ -2,7 +2,6 @@ package clusterkit
 
 import (
 	"context"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -79,53 +78,20 @@ func (c *ClusterKit) OnPosition(f func(partition int) (epoch, sequence uint64)) 
 	c.node.OnPosition(f)
 }
 
-// OnNodeJoin registers a hook that is called when a new member joins.
+// OnEvent registers a hook that observes the cluster: nodes that join, leave and return, failovers, rebalances,
+// data loss and changes of health. For example:
 //
-// It is a lifecycle hook, as are OnNodeRejoin, OnNodeLeave, OnRebalanceStart, OnRebalanceComplete,
-// OnDataLoss and OnClusterHealthChange. Every node calls its lifecycle hooks for the changes that it
-// applies after it has started. The calls run one at a time on one goroutine. A hook may block;
-// the node coalesces the changes that happen during a call. It logs a panic and does not repeat
-// the call.
-func (c *ClusterKit) OnNodeJoin(f func(Node)) {
-	hooks.On(c.node.Events(), func(e hooks.NodeJoin) { f(e.Node) })
-}
-
-// OnNodeRejoin registers a lifecycle hook that is called when a member returns. See OnNodeJoin.
-func (c *ClusterKit) OnNodeRejoin(f func(NodeRejoin)) {
-	hooks.On(c.node.Events(), func(e hooks.NodeRejoin) { f(NodeRejoin(e)) })
-}
-
-// OnNodeLeave registers a lifecycle hook that is called when a member goes down or is removed.
-// See OnNodeJoin.
-func (c *ClusterKit) OnNodeLeave(f func(NodeLeave)) {
-	hooks.On(c.node.Events(), func(e hooks.NodeLeave) { f(NodeLeave(e)) })
-}
-
-// OnRebalanceStart registers a lifecycle hook that is called when replicas or primary roles start
-// to move. See OnNodeJoin.
-func (c *ClusterKit) OnRebalanceStart(f func(RebalanceStart)) {
-	hooks.On(c.node.Events(), func(e hooks.RebalanceStart) { f(RebalanceStart(e)) })
-}
-
-// OnRebalanceComplete registers a lifecycle hook that is called when the planner has nothing left
-// to move. See OnNodeJoin.
-func (c *ClusterKit) OnRebalanceComplete(f func(RebalanceComplete)) {
-	hooks.On(c.node.Events(), func(e hooks.RebalanceComplete) { f(RebalanceComplete(e)) })
-}
-
-// OnDataLoss registers a lifecycle hook that is called when partitions resume from replicas that
-// may be missing acknowledged writes. This happens when all in-sync replicas lose their disks, when
-// they all restart with StorageVolatile, or when an operator discards them. It also happens when a
-// replica that has missed an election returns with writes that the winner lacks, and for every
-// partition with data after a disaster recovery. See OnNodeJoin.
-func (c *ClusterKit) OnDataLoss(f func(DataLoss)) {
-	hooks.On(c.node.Events(), func(e hooks.DataLoss) { f(DataLoss(e)) })
-}
-
-// OnClusterHealthChange registers a lifecycle hook that is called when Health.Status changes.
-// See OnNodeJoin.
-func (c *ClusterKit) OnClusterHealthChange(f func(before, after Health)) {
-	hooks.On(c.node.Events(), func(e hooks.HealthChange) { f(publicHealth(e.Before), publicHealth(e.After)) })
+//	ck.OnEvent(func(e topology.Event) {
+//		if e.Kind == topology.EventNodeLeave {
+//			log.Print(e) // node-3 is down: its process exited
+//		}
+//	})
+//
+// Every node calls its hooks for the changes that it applies after it has started. The calls run one at a time.
+// A hook may block; the node coalesces the changes that happen during a call. It logs a panic and does not repeat
+// the call. The cluster does not wait for the hook, so move data with OnPartitionChange or OnTransition instead.
+func (c *ClusterKit) OnEvent(f func(topology.Event)) {
+	c.node.Events().OnEvent(f)
 }
 
 // Transition is a change of this node's role in one partition. The hook may keep it, because it
@@ -191,61 +157,8 @@ type Split struct {
 // Moves reports whether key must move to the new partition, s.Into.
 func (s Split) Moves(key string) bool { return s.Locate(key) == s.Into }
 
-// NodeRejoin reports a node that returned after being down, or that restarted before the
-// cluster detected a failure.
-type NodeRejoin struct {
-	// Node is the node's current record.
-	Node Node
-	// Offline is how long the node was down, measured on the leaders' wall clocks.
-	// It is 0 if the duration is unknown.
-	Offline time.Duration
-	// PartitionsBefore are the IDs of the partitions that were still assigned to the node when
-	// it returned. The node is in-sync only for those that have no other in-sync replica.
-	PartitionsBefore []string
-}
-
-// NodeLeave reports that a node is down, or that its record was removed.
-type NodeLeave struct {
-	// Node is the node's record before the event.
-	Node Node
-	// Reason is "crash", "silence", "stopped" or "restarted" if the node may return.
-	// It is "removed" if the record was deleted or another node has taken the ID.
-	Reason string
-	// Partitions are the IDs of the partitions that had a replica on the node.
-	// Primaries are those for which it was the primary.
-	Partitions, Primaries []string
-}
-
-// RebalanceStart reports that replicas or primary roles have started to move.
-type RebalanceStart struct {
-	// Session identifies the rebalance.
-	Session uint64
-	// Trigger is the cause of the first move: a topology.MoveReason, such as "heal", "balance" or "load".
-	Trigger string
-}
-
-// RebalanceComplete reports that the planner has nothing left to move. If the next rebalance
-// starts before this node sees the end of this one, the counts are the last ones that the node saw.
-type RebalanceComplete struct {
-	// Session is the same as in RebalanceStart.
-	Session uint64
-	// Trigger is the same as in RebalanceStart.
-	Trigger string
-	// Moves counts the moves that started. Copies counts those that transferred data, and
-	// Aborted counts those that were aborted.
-	Moves, Copies, Aborted int
-	// Duration is measured on the leaders' wall clocks. It is 0 if unknown.
-	Duration time.Duration
-}
-
-// DataLoss reports partitions that resumed from replicas that may be missing acknowledged writes.
-type DataLoss struct {
-	// Partitions are the IDs of those partitions, in index order.
-	Partitions []string
-}
-
 // HealthStatus summarizes the health of a cluster.
-type HealthStatus string
+type HealthStatus = topology.HealthStatus
 
 // The values of HealthStatus.
 const (
@@ -308,7 +221,7 @@ type Health struct {
 // publicHealth converts the internal form of Health.
 func publicHealth(h hooks.Health) Health {
 	return Health{
-		Status:          HealthStatus(h.Status),
+		Status:          h.Status,
 		Partitions:      h.Partitions,
 		NodesDown:       h.NodesDown,
 		ReplicasInError: h.ReplicasInError,

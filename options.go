@@ -100,12 +100,12 @@ type Options struct {
 	//
 	//   - StorageDurable, the default, is for data on the node's disk. The partition waits for those nodes.
 	//   - StorageVolatile is for data in memory, which a restarted node copies again. The partition starts
-	//     empty. OnDataLoss, the log and the metric clusterkit_data_losses_total report that.
+	//     empty. OnEvent, the log and the metric clusterkit_data_losses_total report that.
 	//   - StorageNone is for a program with only routes, jobs or caches, or with its data in an external
 	//     database. The partition continues on any other node.
 	//
 	// Start returns ErrInvalid if a program with StorageNone declares a store: a table, a state machine, locks,
-	// RegisterStore, OnPartitionChange, OnTransition or OnPosition.
+	// OnPartitionChange, OnTransition or OnPosition.
 	Storage Storage
 	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps
 	// serving while load balancers detect this and stop sending it requests. Set it to their probe
@@ -539,7 +539,7 @@ type ClientLimits struct {
 }
 
 // Authenticate returns a handler that calls next only for the clients that may open streams; see
-// [ClusterKit.ListenClients]. Others get status 401 or 403. The request's context then carries the client's
+// [Streams.ListenClients]. Others get status 401 or 403. The request's context then carries the client's
 // role, and every call of a table with that context is subject to the role's grants. Handlers with other
 // data must call [CheckAccess]. The grants also restrict calls to the tables of another cluster.
 //

@@ -31,7 +31,7 @@ func TestAliases_DocumentEveryField(t *testing.T) {
 	fieldsByType := make(map[string][]string)
 	for name, value := range map[string]any{
 		"Topology": Topology{}, "Node": Node{}, "Partition": Partition{}, "Replica": Replica{}, "Move": Move{},
-		"Settings": Settings{}, "Storage": StorageNone,
+		"Settings": Settings{}, "Storage": StorageNone, "HealthStatus": Healthy,
 		"NotPrimaryError": NotPrimaryError{}, "ReplicaState": ReplicaLearner, "Role": RoleNone,
 		"NodeIntent": NodeIntent(""), "Impairment": ImpairmentNone, "Pin": PinNone, "BalanceBy": BalanceByLoad,
 	} {
@@ -221,5 +221,13 @@ func TestConstants_MatchInternalValues(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// A newcomer should be able to read the list of methods. Group related calls, as Admin does, or keep them internal.
+func TestClusterKit_HasFewMethods(t *testing.T) {
+	const limit = 45
+	if got := reflect.TypeFor[*ClusterKit]().NumMethod(); got > limit {
+		t.Errorf("ClusterKit has %d exported methods, want at most %d", got, limit)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/codec"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
@@ -95,8 +96,8 @@ func New[V any](
 		return c
 	}
 	err = fmt.Errorf("cache %q: %w", name, err)
-	// This fails only if the node has started, or if another invalid cache already makes Start fail.
-	_ = node.RegisterStore("invalid cache", invalidStore{err})
+	// Make Start return err. This fails only if the node has started, or if another invalid cache came first.
+	_ = tablehost.Of(node).AttachCache("(invalid)", func() error { return err }, nil, nil)
 	return &Cache[V]{name: name, err: err}
 }
 
@@ -130,12 +131,6 @@ func declare[V any](
 	}
 	return &Cache[V]{name: name, codec: typed, service: s}, nil
 }
-
-// invalidStore makes Start return the error of a declaration.
-type invalidStore struct{ err error }
-
-func (s invalidStore) Open(clusterkit.StoreConfig) error { return s.err }
-func (s invalidStore) Run(context.Context) error         { return s.err }
 
 // Get returns the value of a key, and loads it if it is not cached. The caller owns the result and may modify it.
 // If ctx is done first, Get returns, and the owner's load continues for other callers; see Options.MaxLoads.

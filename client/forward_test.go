@@ -81,7 +81,7 @@ func (s *site) startNode(o clusterkit.Options) *clusterkit.ClusterKit {
 	s.t.Helper()
 	node, err := clusterkit.NewClusterKit(o)
 	s.must(err)
-	listener, err := node.ListenClients("name")
+	listener, err := node.Streams().ListenClients("name")
 	s.must(err)
 	var serving sync.WaitGroup
 	serving.Go(func() {

@@ -129,7 +129,7 @@ func startEchoNode(t *testing.T, o clusterkit.Options) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := node.ListenClients("echo")
+	l, err := node.Streams().ListenClients("echo")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,7 @@
 // any release.
 //
 // An application configures it with [Failover] and the GossipKeys of [Security], and learns of a failed node
-// through [ClusterKit.OnNodeLeave].
+// through [ClusterKit.OnEvent].
 //
 // Suppose that node-3 of five nodes is killed. Its kernel closes its idle connections to the other
 // nodes, the crash links. Within milliseconds, the leader knows of two links that have ended. It marks
@@ -61,5 +61,5 @@
 //
 // [Failover]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Failover
 // [Security]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Security
-// [ClusterKit.OnNodeLeave]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnNodeLeave
+// [ClusterKit.OnEvent]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnEvent
 package gossip

@@ -1,8 +1,7 @@
 // Package hooks calls the application when the cluster changes. It is not a public API and may
 // change in any release.
 //
-// The package implements [ClusterKit.OnPartitionChange], [ClusterKit.OnTransition], and listeners for events such
-// as [ClusterKit.OnNodeJoin].
+// The package implements [ClusterKit.OnPartitionChange], [ClusterKit.OnTransition], and [ClusterKit.OnEvent].
 //
 // Suppose that the leader moves a replica of partition-3 to this node:
 //
@@ -20,7 +19,7 @@
 // events about nodes and the cluster. Neither runs application code on a Raft or gossip goroutine.
 //
 // Each kind of hook documents when it is called, on which goroutine, whether it may block, and what
-// may be skipped. See [TransitionFunc], [ChangeFunc] and [On].
+// may be skipped. See [TransitionFunc], [ChangeFunc] and [Lifecycle.OnEvent].
 //
 // # Assignments
 //
@@ -75,5 +74,5 @@
 //
 // [ClusterKit.OnPartitionChange]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnPartitionChange
 // [ClusterKit.OnTransition]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnTransition
-// [ClusterKit.OnNodeJoin]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnNodeJoin
+// [ClusterKit.OnEvent]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.OnEvent
 package hooks

@@ -2,75 +2,13 @@ package hooks
 
 import (
 	"slices"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Event is one of NodeJoin, NodeRejoin, NodeLeave, RebalanceStart, RebalanceComplete, HealthChange and
-// DataLoss. All listeners share an event's slices and maps, so they must not modify them.
-type Event any
-
-// DataLoss reports partitions that resumed from replicas that may be missing acknowledged writes. The
-// replicas that had every write were lost, or an operator chose not to wait for them.
-type DataLoss struct {
-	// Partitions lists the IDs of the affected partitions, in index order.
-	Partitions []string
-}
-
-// NodeJoin reports a new member, or a node that returned under its old name with an empty disk.
-type NodeJoin struct{ Node public.Node }
-
-// NodeRejoin reports a node that returned after being down, or that restarted before the cluster noticed.
-type NodeRejoin struct {
-	Node public.Node
-	// Offline is how long the node was down, measured with the Raft leaders' wall clocks. It is 0 if
-	// the outage was not observed or its duration is unknown.
-	Offline time.Duration
-	// PartitionsBefore lists the IDs of the partitions of which the node held a replica just before it
-	// returned. It excludes replicas that were reassigned during the outage. The node must copy each
-	// partition again, unless no other replica is in sync.
-	PartitionsBefore []string
-}
-
-// NodeLeave reports that a node is no longer an active member, or that the record of a down node was
-// removed.
-type NodeLeave struct {
-	// Node is the node's record before it left.
-	Node public.Node
-	// Reason is "crash", "silence", "stopped" or "restarted" for a node that may return. It is
-	// "removed" if the node's record was deleted, or if another node has taken its ID.
-	Reason string
-	// Partitions lists the IDs of the partitions of which the node held a replica.
-	Partitions []string
-	// Primaries lists the IDs of the partitions of which the node was the primary.
-	Primaries []string
-}
-
-// RebalanceStart reports that replicas or roles have started to move.
-type RebalanceStart struct {
-	// Session identifies the rebalance. The matching RebalanceComplete has the same value.
-	Session uint64
-	// Trigger is the reason for the first move: a topology.MoveReason, such as "heal", "balance" or "load".
-	Trigger string
-}
-
-// RebalanceComplete reports that the planner has nothing left to move. If the next rebalance started before
-// this node saw the end of this one, the event holds the last observed state.
-type RebalanceComplete struct {
-	// Session and Trigger have the same values as in the matching RebalanceStart.
-	Session uint64
-	Trigger string
-	// Moves counts the moves that started. Copies counts those that transferred data, and Aborted
-	// those that were aborted.
-	Moves, Copies, Aborted int
-	// Duration is measured with the Raft leaders' wall clocks. It is 0 if it is unknown.
-	Duration time.Duration
-}
-
 // HealthStatus summarizes the health of a cluster.
-type HealthStatus string
+type HealthStatus = public.HealthStatus
 
 const (
 	// Healthy means that every partition has all its replicas and every node is active or retired.
@@ -117,9 +55,6 @@ type Health struct {
 	// Warnings describes what the cluster cannot do because too many nodes only forward or do not vote.
 	Warnings []string
 }
-
-// HealthChange reports a change of the health status.
-type HealthChange struct{ Before, After Health }
 
 // HealthOf computes the health of a topology. It is a pure function. Its cost is linear in the number
 // of partitions: about one millisecond for 65,536.
@@ -180,128 +115,4 @@ func (h *Health) addPartitions(state topology.PartitionState, n int) {
 	if n > 0 {
 		h.Partitions[state] += n
 	}
-}
-
-// Events returns the events that lead from one topology to another, in this order: departures,
-// arrivals, rebalances, data loss and health. It is a pure function.
-//
-// before may be many versions older than after, and the steps in between are merged. For example, a
-// node that failed and returned produces only a NodeRejoin. A node that returned and failed again
-// produces no event. Events returns nil if before is nil or the cluster was not yet bootstrapped.
-func Events(before, after *topology.Topology) []Event {
-	if before == nil || !before.Bootstrapped() || !after.Bootstrapped() {
-		return nil
-	}
-	var events []Event
-	for _, n := range before.Nodes {
-		if reason := leaveReason(n, after.Node(n.ID)); reason != "" {
-			events = append(events, newNodeLeave(before, n, reason))
-		}
-	}
-	for _, n := range after.Nodes {
-		events = append(events, arrivalEvents(before, after, n)...)
-	}
-	events = append(events, rebalanceEvents(before.Rebalance, after.Rebalance)...)
-	if lost := topology.Losses(before, after); len(lost) > 0 {
-		event := DataLoss{}
-		for _, p := range lost {
-			event.Partitions = append(event.Partitions, p.ID)
-		}
-		events = append(events, event)
-	}
-	oldHealth, newHealth := HealthOf(before), HealthOf(after)
-	if oldHealth.Status != newHealth.Status {
-		events = append(events, HealthChange{Before: oldHealth, After: newHealth})
-	}
-	return events
-}
-
-// leaveReason compares two records with the same node ID, and returns the Reason of the resulting
-// NodeLeave. It returns "" if there is no such event. after is nil if the record was deleted.
-func leaveReason(before, after *topology.Node) string {
-	wasActive := before.State == topology.NodeActive
-	switch {
-	case after == nil || (wasActive && after.UUID != before.UUID):
-		return reasonRemoved
-	case after.UUID == before.UUID && wasActive && after.State != topology.NodeActive:
-		return string(after.Reason)
-	}
-	return ""
-}
-
-// reasonRemoved is the NodeLeave.Reason of a node whose record was deleted or replaced.
-const reasonRemoved = "removed"
-
-// newNodeLeave returns the event for n's departure, with the partitions that n holds in t.
-func newNodeLeave(t *topology.Topology, n *topology.Node, reason string) NodeLeave {
-	event := NodeLeave{Node: *cloneNode(n.Public()), Reason: reason}
-	for _, p := range t.Partitions {
-		if p.Replica(n.ID) == nil {
-			continue
-		}
-		event.Partitions = append(event.Partitions, p.ID)
-		if p.Primary == n.ID {
-			event.Primaries = append(event.Primaries, p.ID)
-		}
-	}
-	return event
-}
-
-// arrivalEvents returns the NodeJoin or NodeRejoin, if any, for a node of the later topology. A new
-// node that is already down produces a NodeJoin followed by a NodeLeave.
-func arrivalEvents(before, after *topology.Topology, n *topology.Node) []Event {
-	previous := before.Node(n.ID)
-	down := n.State != topology.NodeActive
-	switch {
-	case previous == nil || previous.UUID != n.UUID:
-		events := []Event{NodeJoin{*cloneNode(n.Public())}}
-		if down {
-			events = append(events, newNodeLeave(after, n, string(n.Reason)))
-		}
-		return events
-	case down || previous.StateIndex == n.StateIndex: // the node is down, or its state is unchanged
-		return nil
-	}
-	event := NodeRejoin{Node: *cloneNode(n.Public())}
-	if previous.State == topology.NodeDown && previous.Since > 0 && n.Since > previous.Since {
-		event.Offline = time.Duration(n.Since-previous.Since) * time.Millisecond
-	}
-	for _, p := range before.Partitions {
-		if p.Replica(n.ID) != nil {
-			event.PartitionsBefore = append(event.PartitionsBefore, p.ID)
-		}
-	}
-	return []Event{event}
-}
-
-// rebalanceEvents returns the starts and completions between two rebalance records. A rebalance that
-// ran entirely between them produces both events.
-func rebalanceEvents(before, after *topology.Rebalance) []Event {
-	var events []Event
-	if after == nil {
-		return nil
-	}
-	sameSession := before != nil && before.Session == after.Session
-	if before != nil && !before.Done && !sameSession {
-		// The next rebalance started before this node observed the completion of the previous one.
-		events = append(events, newRebalanceComplete(before))
-	}
-	if !sameSession {
-		events = append(events, RebalanceStart{Session: after.Session, Trigger: string(after.Trigger)})
-	}
-	alreadyReported := sameSession && before.Done
-	if after.Done && !alreadyReported {
-		events = append(events, newRebalanceComplete(after))
-	}
-	return events
-}
-
-func newRebalanceComplete(r *topology.Rebalance) RebalanceComplete {
-	event := RebalanceComplete{
-		Session: r.Session, Trigger: string(r.Trigger), Moves: r.Moves, Copies: r.Copies, Aborted: r.Aborted,
-	}
-	if r.Began > 0 && r.Ended > r.Began {
-		event.Duration = time.Duration(r.Ended-r.Began) * time.Millisecond
-	}
-	return event
 }

@@ -6,11 +6,13 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // topologyHistory applies commands one simulated second apart, and keeps the resulting topologies by
@@ -135,20 +137,20 @@ func TestEvents_ListNodePartitions(t *testing.T) {
 		Partition: 1, Version: history.latest.Partitions[1].Version, From: "a", Reason: topology.ReasonHeal,
 	})
 	history.commit("a back", registerNode("a", "u-a", 2))
-	firstEvent := func(before, after string) hooks.Event {
+	firstEvent := func(before, after string) public.Event {
 		return hooks.Events(history.versions[before], history.versions[after])[0]
 	}
 	both := []string{"partition-0", "partition-1"}
-	leave := firstEvent("placed", "a down").(hooks.NodeLeave)
-	if !slices.Equal(leave.Partitions, both) || !slices.Equal(leave.Primaries, []string{"partition-0"}) {
-		t.Errorf("NodeLeave = %+v, want two partitions, and primary of partition-0", leave)
+	leave := firstEvent("placed", "a down")
+	if !slices.Equal(leave.Partitions, both) {
+		t.Errorf("NodeLeave = %+v, want two partitions", leave)
 	}
-	rejoin := firstEvent("healed", "a back").(hooks.NodeRejoin)
-	if !slices.Equal(rejoin.PartitionsBefore, []string{"partition-0"}) || rejoin.Offline.Seconds() != 3 {
+	rejoin := firstEvent("healed", "a back")
+	if !slices.Equal(rejoin.Partitions, []string{"partition-0"}) || rejoin.Duration.Seconds() != 3 {
 		t.Errorf("NodeRejoin after healing = %+v, want partition-0 and 3s offline", rejoin)
 	}
-	merged := firstEvent("placed", "a back").(hooks.NodeRejoin)
-	if !slices.Equal(merged.PartitionsBefore, both) || merged.Offline != 0 || merged.Node.Incarnation != 2 {
+	merged := firstEvent("placed", "a back")
+	if !slices.Equal(merged.Partitions, both) || merged.Duration != 0 || merged.Node.Incarnation != 2 {
 		t.Errorf("NodeRejoin after an unobserved outage = %+v, want two partitions and no offline time", merged)
 	}
 }
@@ -247,21 +249,18 @@ func TestHealthOf_SummarizesTopology(t *testing.T) {
 }
 
 // TestEvents_HealthChangeOnlyOnNewStatus checks that HealthChange is reported only when the status
-// changes, and that it contains the old and the new health.
+// changes, and that it contains the new status.
 func TestEvents_HealthChangeOnlyOnNewStatus(t *testing.T) {
 	t.Parallel()
 	history := newTopologyHistory(t, 1, 1, "a", "b")
 	history.commit("healthy", fsm.Place{Partition: 0, Replicas: []string{"a"}})
 	history.commit("paused", fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
 	history.commit("offline", failNode("a", "u-a", 1, topology.DownCrash))
-	if e := hooks.Events(history.versions["healthy"], history.versions["paused"]); len(e) != 0 {
-		t.Errorf("events for a pause = %v, want none", e)
+	if e := hooks.Events(history.versions["healthy"], history.versions["paused"]); describeEvents(e) != nil {
+		t.Errorf("events for a pause = %v, want no change of health", e)
 	}
 	events := hooks.Events(history.versions["healthy"], history.versions["offline"])
-	e, ok := events[len(events)-1].(hooks.HealthChange)
-	if !ok || e.Before.Status != hooks.Healthy || e.After.Status != hooks.Critical || !e.After.Paused ||
-		e.After.NodesDown != 1 ||
-		!maps.Equal(e.After.Partitions, map[topology.PartitionState]int{topology.StateOffline: 1}) {
+	if e := events[len(events)-1]; e.Kind != public.EventHealthChange || e.Health != hooks.Critical {
 		t.Errorf("events = %+v, want a change from healthy to critical last", events)
 	}
 }
@@ -300,26 +299,25 @@ func TestEvents_ReconstructMembership(t *testing.T) {
 				continue
 			}
 			for _, e := range hooks.Events(reported, history.latest) {
-				switch e := e.(type) {
-				case hooks.NodeJoin:
+				switch e.Kind {
+				case public.EventNodeJoin:
 					if _, isActive := active[e.Node.ID]; isActive {
 						t.Errorf("seed %d: NodeJoin for %s, which is already active", seed, e.Node.ID)
 					}
 					active[e.Node.ID] = e.Node.Incarnation
-				case hooks.NodeRejoin:
+				case public.EventNodeRejoin:
 					active[e.Node.ID] = e.Node.Incarnation
-				case hooks.NodeLeave:
+				case public.EventNodeLeave:
 					if _, isActive := active[e.Node.ID]; !isActive && e.Reason != "removed" {
 						t.Errorf("seed %d: NodeLeave for %s with reason %s, but it is not active",
 							seed, e.Node.ID, e.Reason)
 					}
 					delete(active, e.Node.ID)
-				case hooks.HealthChange:
-					if e.Before.Status != status || e.After.Status == status {
-						t.Errorf("seed %d: HealthChange from %s to %s, want a change from %s",
-							seed, e.Before.Status, e.After.Status, status)
+				case public.EventHealthChange:
+					if e.Health == status || !strings.Contains(e.Action, "from "+string(status)) {
+						t.Errorf("seed %d: got %q, want a change from %s", seed, e, status)
 					}
-					status = e.After.Status
+					status = e.Health
 				}
 			}
 			reported = history.latest

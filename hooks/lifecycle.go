@@ -6,11 +6,13 @@ import (
 	"log/slog"
 	"sync"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/events"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Lifecycle reports events about nodes and the cluster to the listeners registered with On. It is
+// Lifecycle reports events about nodes and the cluster to the listeners registered with OnEvent. It is
 // safe for concurrent use.
 //
 // Lifecycle does not queue events. It keeps the last topology that it reported, and reads the newest
@@ -20,7 +22,7 @@ type Lifecycle struct {
 	logger *slog.Logger
 
 	mu        sync.Mutex
-	listeners []func(event Event) // append-only, so a copy of the slice can be read without holding mu
+	listeners []func(public.Event) // append-only, so a copy of the slice can be read without holding mu
 }
 
 // NewLifecycle returns a Lifecycle with no listeners. It reports nothing until Run is called.
@@ -28,12 +30,7 @@ func NewLifecycle(source Source, logger *slog.Logger) *Lifecycle {
 	return &Lifecycle{source: source, logger: logger}
 }
 
-// eventType restricts On to the event types, so that a listener for any other type does not compile.
-type eventType interface {
-	NodeJoin | NodeRejoin | NodeLeave | RebalanceStart | RebalanceComplete | HealthChange | DataLoss
-}
-
-// On registers a listener for events of type E. It may be called at any time, also from a listener.
+// OnEvent registers a listener. It may be called at any time, also from a listener.
 //
 // When: after this node has applied the commit that causes the event. Every node reports the event.
 //
@@ -42,22 +39,18 @@ type eventType interface {
 //
 // Blocking: allowed, but it delays every other listener. It does not delay Raft or partition hooks.
 //
-// Skipping: changes that happen while a listener runs are merged, as described for Events. The
+// Skipping: changes that happen while a listener runs are merged, as described for events.Between. The
 // latest state is always reported. Events from before the listener was registered, or from before
 // this run of the node registered with the cluster, are not replayed. A panic is logged, and the call
 // is not retried.
-func On[E eventType](l *Lifecycle, listener func(E)) {
+func (l *Lifecycle) OnEvent(listener func(public.Event)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.listeners = append(l.listeners, func(event Event) {
-		if e, ok := event.(E); ok {
-			listener(e)
-		}
-	})
+	l.listeners = append(l.listeners, listener)
 }
 
 // Run reports events until ctx is canceled. It then waits up to StopTimeout for a running listener to
-// return, and logs the event type if it does not. Run always returns nil.
+// return, and logs the event's kind if it does not. Run always returns nil.
 //
 // The ID, UUID and Incarnation of self identify this run of the node. The first topology in which that
 // incarnation is registered is the baseline, and produces no events. A restarted node first applies
@@ -84,20 +77,32 @@ func isRegistered(t *topology.Topology, self topology.Node) bool {
 	return n != nil && n.UUID == self.UUID && n.Incarnation == self.Incarnation
 }
 
-// lossesSinceRegistration returns a DataLoss for the losses that t has recorded with or after the registration of the
-// node, or nil if there are none.
-func lossesSinceRegistration(t *topology.Topology, nodeID string) []Event {
-	var loss DataLoss
+// Events returns the events that listeners get between two topologies: those of events.Between, and then a change of
+// the health status. Between omits that one, because the timeline would compute the health of a thousand versions.
+func Events(before, after *topology.Topology) []public.Event {
+	if before == nil || !before.Bootstrapped() || !after.Bootstrapped() {
+		return nil
+	}
+	changes := events.Between(before, after)
+	if old, status := HealthOf(before).Status, HealthOf(after).Status; status != old {
+		changes = append(changes, public.Event{
+			Kind: public.EventHealthChange, Health: status,
+			Subject: "the cluster", Action: fmt.Sprintf("went from %s to %s", old, status),
+		})
+	}
+	return changes
+}
+
+// lossesSinceRegistration returns the losses that t has recorded with or after the registration of the node.
+func lossesSinceRegistration(t *topology.Topology, nodeID string) []public.Event {
+	var losses []public.Event
 	registeredAt := t.Node(nodeID).StateIndex
 	for _, p := range t.Partitions {
 		if p.Losses > 0 && p.LossIndex >= registeredAt {
-			loss.Partitions = append(loss.Partitions, p.ID)
+			losses = append(losses, events.DataLoss(p))
 		}
 	}
-	if loss.Partitions == nil {
-		return nil
-	}
-	return []Event{loss}
+	return losses
 }
 
 // notifyListeners passes each event between two topologies to every listener. before is nil for the baseline.
@@ -108,11 +113,11 @@ func (l *Lifecycle) notifyListeners(ctx context.Context, selfID string, before, 
 	if len(listeners) == 0 {
 		return
 	}
-	events := Events(before, after)
+	changes := Events(before, after)
 	if before == nil {
-		events = lossesSinceRegistration(after, selfID)
+		changes = lossesSinceRegistration(after, selfID)
 	}
-	for _, event := range events {
+	for _, event := range changes {
 		for _, listener := range listeners {
 			if ctx.Err() == nil {
 				l.callListener(ctx, listener, event)
@@ -122,19 +127,18 @@ func (l *Lifecycle) notifyListeners(ctx context.Context, selfID string, before, 
 }
 
 // callListener runs one listener. It logs a panic, and a listener that is still running at shutdown.
-func (l *Lifecycle) callListener(ctx context.Context, listener func(Event), event Event) {
-	eventName := fmt.Sprintf("%T", event)
+func (l *Lifecycle) callListener(ctx context.Context, listener func(public.Event), event public.Event) {
 	returned := runWithGracePeriod(ctx, func() {
 		_, err := callGuarded(func() error {
 			listener(event)
 			return nil
 		})
 		if err != nil {
-			l.logger.Error("lifecycle hook failed", "event", eventName, "error", err)
+			l.logger.Error("lifecycle hook failed", "event", event.Kind, "error", err)
 		}
 	})
 	if !returned {
 		l.logger.Warn("lifecycle hook is still running at shutdown; return promptly when the node stops",
-			"event", eventName)
+			"event", event.Kind)
 	}
 }

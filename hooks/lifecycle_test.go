@@ -15,32 +15,48 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
-// describeEvents formats each event as one line. A NodeLeave ends with "P of N", where the node held N
-// partitions and was the primary of P.
-func describeEvents(events []hooks.Event) []string {
+// describeEvents formats the events of membership, rebalances and health. A departure ends with "P of N", where the
+// node held N partitions and was the primary of P.
+func describeEvents(events []public.Event) []string {
 	var out []string
 	for _, e := range events {
-		switch e := e.(type) {
-		case hooks.NodeJoin:
+		switch e.Kind {
+		case public.EventNodeJoin:
 			out = append(out, "join "+e.Node.ID)
-		case hooks.NodeRejoin:
+		case public.EventNodeRejoin:
 			out = append(out, fmt.Sprintf("rejoin %s after %v, %d partitions",
-				e.Node.ID, e.Offline, len(e.PartitionsBefore)))
-		case hooks.NodeLeave:
+				e.Node.ID, e.Duration, len(e.Partitions)))
+		case public.EventNodeLeave:
+			failovers := 0
+			for _, other := range events {
+				if other.Kind == public.EventPrimaryChange && other.From == e.Node.ID {
+					failovers++
+				}
+			}
 			out = append(out, fmt.Sprintf("leave %s, %s, %d of %d",
-				e.Node.ID, e.Reason, len(e.Primaries), len(e.Partitions)))
-		case hooks.RebalanceStart:
-			out = append(out, "start "+e.Trigger)
-		case hooks.RebalanceComplete:
+				e.Node.ID, e.Reason, failovers, len(e.Partitions)))
+		case public.EventRebalanceStart:
+			out = append(out, "start "+string(e.Rebalance.Trigger))
+		case public.EventRebalanceComplete:
 			out = append(out, fmt.Sprintf("complete %s, %d moves, %d copies, %d aborted, %v",
-				e.Trigger, e.Moves, e.Copies, e.Aborted, e.Duration))
-		case hooks.HealthChange:
-			out = append(out, fmt.Sprintf("%s to %s", e.Before.Status, e.After.Status))
+				e.Rebalance.Trigger, e.Rebalance.Moves, e.Rebalance.Copies, e.Rebalance.Aborted, e.Duration))
+		case public.EventHealthChange:
+			out = append(out, strings.TrimPrefix(e.Action, "went from "))
 		}
 	}
 	return out
+}
+
+// on registers a listener for one kind of event.
+func on(l *hooks.Lifecycle, kind public.EventKind, listener func(public.Event)) {
+	l.OnEvent(func(e public.Event) {
+		if e.Kind == kind {
+			listener(e)
+		}
+	})
 }
 
 func TestEvents_ClusterHistory(t *testing.T) {
@@ -122,14 +138,22 @@ func TestLifecycle_MergesEventsForSlowListener(t *testing.T) {
 		var mu sync.Mutex
 		var got []string
 		block := make(chan struct{})
-		hooks.On(lifecycle, func(e hooks.NodeJoin) {
+		on(lifecycle, public.EventNodeJoin, func(e public.Event) {
 			if e.Node.ID == "b" {
 				<-block
 				panic("a bug in the application")
 			}
 		})
-		hooks.On(lifecycle, func(e hooks.NodeJoin) { mu.Lock(); got = append(got, "join "+e.Node.ID); mu.Unlock() })
-		hooks.On(lifecycle, func(e hooks.NodeLeave) { mu.Lock(); got = append(got, "leave "+e.Node.ID); mu.Unlock() })
+		on(lifecycle, public.EventNodeJoin, func(e public.Event) {
+			mu.Lock()
+			got = append(got, "join "+e.Node.ID)
+			mu.Unlock()
+		})
+		on(lifecycle, public.EventNodeLeave, func(e public.Event) {
+			mu.Lock()
+			got = append(got, "leave "+e.Node.ID)
+			mu.Unlock()
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { _ = lifecycle.Run(ctx, nodeA) })
@@ -158,9 +182,9 @@ func TestLifecycle_SkipsEventsBeforeRegistration(t *testing.T) {
 		cluster := newFakeCluster(t, 1, "a", "b")
 		lifecycle := hooks.NewLifecycle(cluster, slog.New(slog.DiscardHandler))
 		var got []string
-		hooks.On(lifecycle, func(e hooks.NodeJoin) { got = append(got, "join "+e.Node.ID) })
-		hooks.On(lifecycle, func(e hooks.NodeRejoin) { got = append(got, "rejoin "+e.Node.ID) })
-		hooks.On(lifecycle, func(e hooks.NodeLeave) { got = append(got, "leave "+e.Node.ID) })
+		on(lifecycle, public.EventNodeJoin, func(e public.Event) { got = append(got, "join "+e.Node.ID) })
+		on(lifecycle, public.EventNodeRejoin, func(e public.Event) { got = append(got, "rejoin "+e.Node.ID) })
+		on(lifecycle, public.EventNodeLeave, func(e public.Event) { got = append(got, "leave "+e.Node.ID) })
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		restarted := topology.Node{ID: "a", UUID: "u-a", Incarnation: secondIncarnation}
@@ -202,16 +226,18 @@ func TestLifecycle_IsolatesFaultyListeners(t *testing.T) {
 		var out logBuffer
 		lifecycle := hooks.NewLifecycle(cluster, slog.New(slog.NewTextHandler(&out, nil)))
 		var lateListenerGot []string
-		hooks.On(lifecycle, func(hooks.NodeJoin) { runtime.Goexit() })
-		hooks.On(lifecycle, func(hooks.NodeJoin) { panic("a bug") })
-		hooks.On(lifecycle, func(e hooks.NodeJoin) {
+		on(lifecycle, public.EventNodeJoin, func(public.Event) { runtime.Goexit() })
+		on(lifecycle, public.EventNodeJoin, func(public.Event) { panic("a bug") })
+		on(lifecycle, public.EventNodeJoin, func(e public.Event) {
 			if e.Node.ID == "b" {
-				hooks.On(lifecycle, func(e hooks.NodeJoin) { lateListenerGot = append(lateListenerGot, e.Node.ID) })
+				on(lifecycle, public.EventNodeJoin, func(e public.Event) {
+					lateListenerGot = append(lateListenerGot, e.Node.ID)
+				})
 			}
 		})
 		release := make(chan struct{})
-		hooks.On(lifecycle, func(hooks.NodeLeave) { <-release })
-		hooks.On(lifecycle, func(hooks.NodeLeave) { t.Error("a listener was called after Run was canceled") })
+		on(lifecycle, public.EventNodeLeave, func(public.Event) { <-release })
+		on(lifecycle, public.EventNodeLeave, func(public.Event) { t.Error("a listener ran after Run was canceled") })
 		ctx, cancel := context.WithCancel(t.Context())
 		returned := make(chan struct{})
 		var running sync.WaitGroup
@@ -237,7 +263,7 @@ func TestLifecycle_IsolatesFaultyListeners(t *testing.T) {
 		close(release)
 		log := out.String()
 		for _, want := range []string{
-			"runtime.Goexit", "a bug", "hooks.NodeJoin", "still running", "hooks.NodeLeave",
+			"runtime.Goexit", "a bug", "node_join", "still running", "node_leave",
 		} {
 			if !strings.Contains(log, want) {
 				t.Errorf("the log does not contain %q: %s", want, log)

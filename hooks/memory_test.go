@@ -119,8 +119,8 @@ func TestLifecycle_MemoryBoundedWithBlockedListener(t *testing.T) {
 		lifecycle := hooks.NewLifecycle(cluster, slog.New(slog.DiscardHandler))
 		release := make(chan struct{})
 		events := 0
-		hooks.On(lifecycle, func(hooks.NodeJoin) { <-release })
-		hooks.On(lifecycle, func(hooks.RebalanceStart) { events++ })
+		on(lifecycle, public.EventNodeJoin, func(public.Event) { <-release })
+		on(lifecycle, public.EventRebalanceStart, func(public.Event) { events++ })
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { _ = lifecycle.Run(ctx, nodeA) })

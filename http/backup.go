@@ -11,20 +11,19 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // BackupService exports and imports the application data that the nodes store, for backup and restore.
 type BackupService interface {
 	// Export returns the chunk that starts at the cursor from. The first chunk has the cursor "".
 	Export(ctx context.Context, from string) (BackupChunk, error)
-	// Import restores one chunk. For a chunk without data, it only checks that the store exists.
+	// Import restores one chunk.
 	Import(context.Context, BackupChunk) error
 }
 
 // BackupChunk is one chunk of a backup.
 type BackupChunk struct {
-	// Store identifies the store that owns the data. It is "" if the application has no store.
+	// Store is topology.TableStore, or "" if the program has no tables.
 	Store string `json:"store"`
 	// Data is in a format that the store defines.
 	Data json.RawMessage `json:"data,omitempty"`
@@ -58,7 +57,7 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	}
 	body, err := encodeChunk(chunk)
 	if err != nil {
-		return codeInternal.errorf("store %q has exported invalid JSON: %v", chunk.Store, err)
+		return err
 	}
 	body = append(body, '\n')
 	if len(body) > maxBackupChunkBytes {
@@ -73,7 +72,7 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 // encodeChunk returns the JSON form of a chunk. It does not validate the data of the tables, because encoding/json
 // has produced it. That would take longer than reading the keys.
 func encodeChunk(chunk BackupChunk) ([]byte, error) {
-	if chunk.Store != topology.TableStore || len(chunk.Data) == 0 {
+	if len(chunk.Data) == 0 {
 		return json.Marshal(chunk)
 	}
 	envelope, err := json.Marshal(BackupChunk{Store: chunk.Store, Next: chunk.Next})

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/events"
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
@@ -324,6 +325,9 @@ func newTopologyEvent(before, after *topology.Topology) httpjson.TopologyEvent {
 		before = &topology.Topology{}
 	}
 	event.Since = before.Version
+	for _, change := range events.Between(before, after) {
+		event.Changes = append(event.Changes, change.String())
+	}
 	for _, n := range after.Nodes {
 		// A topology restored from a Raft snapshot shares no pointers with its predecessor, so nodes with
 		// different pointers must be compared by value.

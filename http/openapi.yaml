@@ -933,8 +933,8 @@ components:
       type: object
       required: [store]
       properties:
-        store: {type: string, description: The store that owns the data; empty if the application has no store}
-        data: {description: "Data in a format that the store defines. Without data, POST /backup only checks that the store exists."}
+        store: {type: string, description: "replica, or empty if the program has no tables"}
+        data: {description: "Data in a format that the store defines."}
         next: {type: string, description: The cursor of the next chunk}
     Settings:
       type: object
@@ -1197,6 +1197,7 @@ components:
             partition_count: {type: integer}
             replication_factor: {type: integer}
         nodes: {type: array, items: {$ref: "#/components/schemas/NodeRecord"}}
+        changes: {type: array, items: {type: string}, description: "Describes a delta to an operator, with one line for each event"}
         removed_nodes: {type: array, items: {type: string}}
         refusing_writes: {$ref: "#/components/schemas/RefusingWrites"}
         partitions: {type: array, items: {$ref: "#/components/schemas/PartitionDetail"}}

@@ -18,21 +18,3 @@ func (s scrape) collectSpace(t *topology.Topology) {
 	s.send(prometheus.GaugeValue, "disk_assigned_bytes", "Total size of the replicas that are assigned to this node.",
 		float64(t.DiskUsage()[self.ID]), labels, values)
 }
-
-// watermarkEntries describes the nodes that have crossed their high watermark between two topologies.
-func watermarkEntries(before, after *topology.Topology) []timelineEntry {
-	var out []timelineEntry
-	usageBefore, usageAfter := before.DiskUsage(), after.DiskUsage()
-	for _, n := range after.Nodes {
-		old := before.Node(n.ID)
-		wasAbove := old != nil && usageBefore.Room(old, topology.WatermarkHigh) < 0
-		isAbove := usageAfter.Room(n, topology.WatermarkHigh) < 0
-		switch {
-		case isAbove && !wasAbove:
-			out = append(out, timelineEntry{subject: n.ID, verb: "is above its high disk watermark", Severity: "bad"})
-		case wasAbove && !isAbove:
-			out = append(out, timelineEntry{subject: n.ID, verb: "is below its high disk watermark", Severity: "good"})
-		}
-	}
-	return out
-}

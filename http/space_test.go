@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/events"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
@@ -12,6 +13,7 @@ import (
 func TestTimeline_ShowsTheHighWatermark(t *testing.T) {
 	withSize := func(bytes int64) *topology.Topology {
 		return &topology.Topology{
+			ClusterID:      "c",
 			Nodes:          []*topology.Node{{ID: "a", CapacityBytes: 100}},
 			Partitions:     []*topology.Partition{{Replicas: []topology.Replica{{Node: "a"}}}},
 			PartitionBytes: []int64{bytes},
@@ -19,8 +21,8 @@ func TestTimeline_ShowsTheHighWatermark(t *testing.T) {
 	}
 	for sizes, want := range map[[2]int64]string{{0, 90}: "", {90, 91}: "bad", {91, 99}: "", {99, 90}: "good"} {
 		got := ""
-		for _, entry := range watermarkEntries(withSize(sizes[0]), withSize(sizes[1])) {
-			got += entry.Severity
+		for _, entry := range events.Between(withSize(sizes[0]), withSize(sizes[1])) {
+			got += string(entry.Effect)
 		}
 		if got != want {
 			t.Errorf("sizes %v: got %q, want %q", sizes, got, want)

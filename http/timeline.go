@@ -10,8 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/events"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -33,7 +35,7 @@ type timelineEntry struct {
 	// Paths lists the source and target nodes, such as "node-1 → node-2 ×3".
 	Paths string `json:"paths,omitempty"`
 	// Severity is "good", "bad", or "" for a neutral event.
-	Severity string `json:"severity,omitempty"`
+	Severity public.Effect `json:"severity,omitempty"`
 	// Partitions is the number of distinct partitions. It is 0 for a node event.
 	Partitions int `json:"partitions"`
 
@@ -67,14 +69,9 @@ func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, sin
 	for older := range versions {
 		partitionCount = max(partitionCount, len(older.Topology.Partitions))
 		before, after := older.Topology, newer.Topology
-		if after != nil && before.Bootstrapped() && len(out) <= maxTimelineEntries {
-			entries := slices.Concat(
-				nodeEntries(before, after), damageEntries(before, after),
-				watermarkEntries(before, after), partitionEntries(before, after))
-			for _, next := range slices.Backward(entries) {
-				next.At = newer.ReceivedAt
-				next.Version = after.Version
-				out = mergeEntry(out, next)
+		if after != nil && len(out) <= maxTimelineEntries {
+			for _, event := range slices.Backward(events.Between(before, after)) {
+				out = mergeEntry(out, newTimelineEntry(event, newer))
 			}
 		}
 		newer = older
@@ -94,6 +91,20 @@ func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, sin
 		entry.Paths = formatPaths(entry.paths)
 	}
 	return out, since
+}
+
+// newTimelineEntry returns the entry for one event that led to the given version.
+func newTimelineEntry(event public.Event, version history.Entry) timelineEntry {
+	entry := timelineEntry{
+		At: version.ReceivedAt, Version: version.Topology.Version, Why: event.Cause, Severity: event.Effect,
+		subject: event.Subject, verb: event.Action, events: event.Replicas,
+	}
+	if isOfPartition := event.Node == nil && len(event.Partitions) == 1; isOfPartition {
+		entry.events = 1
+		entry.paths = map[string]int{event.Path(): 1}
+		entry.partitions = map[string]bool{event.Partitions[0]: true}
+	}
+	return entry
 }
 
 // mergeEntry adds next, which is older than all existing entries. A partition event is merged into an
@@ -128,213 +139,4 @@ func formatPaths(paths map[string]int) string {
 		}
 	}
 	return strings.Join(names, ", ") + more
-}
-
-// nodeEntries describes the changes to nodes and to the mode of balancing between two topologies.
-func nodeEntries(before, after *topology.Topology) []timelineEntry {
-	var out []timelineEntry
-	add := func(subject, verb, why, severity string) {
-		out = append(out, timelineEntry{subject: subject, verb: verb, Why: why, Severity: severity})
-	}
-	if p := after.Pause; p != nil && before.Pause == nil {
-		add("moves", "are paused", strings.TrimSuffix(string(p.Reason)+": "+p.Note, ": "), "")
-	} else if p == nil && before.Pause != nil {
-		add("moves", "are resumed", "", "")
-	}
-	if after.PrimariesFollowLoad && !before.PrimariesFollowLoad {
-		add("primaries", "follow the load", "even counts have left a node with more than its share", "")
-	} else if before.PrimariesFollowLoad && !after.PrimariesFollowLoad {
-		why := "the cluster is idle"
-		if after.Settings.BalanceBy == topology.BalanceByCount {
-			why = "balancing by load is off"
-		}
-		add("primaries", "follow counts again", why, "")
-	}
-	for _, n := range before.Nodes {
-		if after.Node(n.ID) == nil {
-			add(n.ID, "was removed", "", "")
-		}
-	}
-	for _, n := range after.Nodes {
-		old := before.Node(n.ID)
-		switch {
-		case old == n:
-		case old == nil:
-			add(n.ID, "joined", "", "good")
-		case old.State != n.State && n.State == topology.NodeDown:
-			add(n.ID, "is down", describeDownReason(n), "bad")
-		case old.State != n.State && n.State == topology.NodeActive:
-			add(n.ID, "is up again", "", "good")
-		case old.Incarnation != n.Incarnation:
-			add(n.ID, "restarted", "", "")
-		case nodeCondition(old) != nodeCondition(n):
-			add(n.ID, cmp.Or(nodeCondition(n), "is back to normal"), "", "")
-		}
-	}
-	return out
-}
-
-// downReasons holds the display text for each DownReason.
-var downReasons = map[topology.DownReason]string{
-	topology.DownCrash: "its process exited", topology.DownSilence: "it stopped responding",
-	topology.DownStopped: "it was stopped", topology.DownRestarted: "it restarted",
-}
-
-func describeDownReason(n *topology.Node) string {
-	return cmp.Or(downReasons[n.Reason], string(n.Reason))
-}
-
-// nodeCondition describes the condition that keeps partitions away from a live node, or returns "".
-func nodeCondition(n *topology.Node) string {
-	switch {
-	case n.Intent == topology.IntentDrain:
-		return "is draining"
-	case n.Intent == topology.IntentLeave:
-		return "is leaving the cluster"
-	case n.RestartTTL > 0:
-		return "is about to restart"
-	case n.Flapping:
-		return "is flapping"
-	case n.Impaired():
-		return "is impaired (" + string(n.Impairment) + ")"
-	case n.Unreachable:
-		return "is slow or unreachable"
-	case n.Intent == topology.IntentCordon:
-		return "is cordoned"
-	}
-	return ""
-}
-
-// describeMoveReason returns the display text for the reason of a move. A reason without one stands for itself.
-func describeMoveReason(t *topology.Topology, m *topology.Move) string {
-	switch m.Reason {
-	case topology.ReasonHeal:
-		if m.RoleOnly {
-			return "the replica on " + m.From + " is damaged"
-		}
-		return "too few replicas"
-	case topology.ReasonBalance:
-		return "evening out the nodes"
-	case topology.ReasonSingleton:
-		return "spreading the singletons"
-	case topology.ReasonLoad:
-		return "a node has more than its share of the load"
-	case topology.ReasonWork:
-		if n := t.Node(m.From); n != nil && n.IsSuspended() {
-			return "a job keeps failing on " + m.From
-		}
-		return m.To + " declares a singleton that " + m.From + " does not"
-	case topology.ReasonDisk:
-		return m.From + " is short of disk space"
-	case topology.ReasonStop:
-		return m.From + " is stopping"
-	case topology.ReasonManual:
-		return "operator request"
-	case topology.ReasonPin:
-		return "an operator has pinned it on " + m.To
-	case topology.ReasonDrain:
-		if n := t.Node(m.From); n != nil && nodeCondition(n) != "" {
-			return n.ID + " " + nodeCondition(n)
-		}
-		return m.From + " was being drained"
-	}
-	return string(m.Reason)
-}
-
-// partitionEntries describes the changes to partitions between two topologies.
-func partitionEntries(before, after *topology.Topology) []timelineEntry {
-	var out []timelineEntry
-	for _, c := range topology.Diff(before, after) {
-		if c.Before == nil {
-			continue
-		}
-		add := func(verb, why, from, to, severity string) {
-			path := strings.Trim(from+" → "+to, "→ ")
-			out = append(out, timelineEntry{
-				subject: c.After.ID, verb: verb, Why: why, Severity: severity, events: 1,
-				paths: map[string]int{path: 1}, partitions: map[string]bool{c.After.ID: true},
-			})
-		}
-		oldPart, newPart := c.Before, c.After
-		addDataProblems(oldPart, newPart, add)
-		if oldPart.Primary != newPart.Primary {
-			addPrimaryChange(before, after, oldPart, newPart, add)
-		}
-		if m := oldPart.Move; m != nil && m.RoleOnly && !m.IsSplit() && oldPart.Primary == newPart.Primary &&
-			(newPart.Move == nil || newPart.Move.Session != m.Session) {
-			add("aborted a change of primary", describeMoveReason(before, m), m.From, m.To, "")
-		}
-		if newPart.Losses > oldPart.Losses {
-			add("may have lost writes", "its election lacked a replica with all writes", "", newPart.Primary, "bad")
-		}
-		addReleasedPins(before, after, oldPart, newPart, add)
-		if m := oldPart.Move; m != nil && !m.RoleOnly && (newPart.Move == nil || newPart.Move.Session != m.Session) {
-			target := newPart.Replica(m.To)
-			switch {
-			case m.To == "":
-				add("dropped a replica", describeMoveReason(before, m), m.From, "", "")
-			case target != nil && (target.State == topology.ReplicaInSync || target.State == topology.ReplicaLagging):
-				add("moved", describeMoveReason(before, m), m.From, m.To, "")
-			default:
-				add("aborted a move", "the planner will retry", m.From, m.To, "")
-			}
-		}
-		if m := newPart.Move; m != nil && m.Stage == topology.StagePrepare &&
-			(oldPart.Move == nil || oldPart.Move.Session != m.Session) {
-			add("started copying", describeMoveReason(after, m), m.From, m.To, "")
-		}
-	}
-	return out
-}
-
-// addReleasedPins calls add for each pin that has ended, unless a move has taken its replica or its role elsewhere.
-func addReleasedPins(
-	before, after *topology.Topology, oldPart, newPart *topology.Partition,
-	add func(verb, why, from, to, severity string),
-) {
-	for _, old := range oldPart.Replicas {
-		r := newPart.Replica(old.Node)
-		if old.Pin == topology.PinNone || r == nil || r.Pin != topology.PinNone || r.State == topology.ReplicaLeaving {
-			continue
-		}
-		switch n := after.Node(r.Node); {
-		case n.Draining():
-			add("became unpinned", n.ID+" is draining", n.ID, "", "")
-		case n.StateIndex != before.Node(n.ID).StateIndex:
-			add("became unpinned", n.ID+" failed", n.ID, "", "")
-		case newPart.PinnedPrimary() == nil:
-			add("became unpinned", "operator request", n.ID, "", "")
-		}
-	}
-}
-
-// addPrimaryChange calls add with the cause of a partition's change of primary.
-func addPrimaryChange(
-	before, after *topology.Topology, oldPart, newPart *topology.Partition,
-	add func(verb, why, from, to, severity string),
-) {
-	oldPrimary := after.Node(oldPart.Primary)
-	switch {
-	case newPart.Primary == "":
-		add("went offline", "no in-sync replica is on a live node", oldPart.Primary, "", "bad")
-	case oldPart.Primary == "":
-		add("came online", "", "", newPart.Primary, "good")
-	case oldPrimary == nil || oldPrimary.State != topology.NodeActive:
-		why := oldPart.Primary + " was removed"
-		if oldPrimary != nil {
-			why = oldPart.Primary + " is down: " + describeDownReason(oldPrimary)
-		}
-		add("failed over", why, oldPart.Primary, newPart.Primary, "bad")
-	case newPart.HandoverReason != "":
-		// This node may not have seen the move in flight. One that copies data has a later stage, so it is still there.
-		move := topology.Move{
-			From: oldPart.Primary, To: newPart.Primary, RoleOnly: newPart.Move == nil, Reason: newPart.HandoverReason,
-		}
-		add("changed primary", describeMoveReason(before, &move), move.From, move.To, "")
-	case before.Node(oldPart.Primary).Incarnation != oldPrimary.Incarnation:
-		add("failed over", oldPart.Primary+" restarted", oldPart.Primary, newPart.Primary, "bad")
-	default:
-		add("changed primary", strings.TrimSpace(oldPrimary.ID+" "+nodeCondition(oldPrimary)),
-			oldPart.Primary, newPart.Primary, "")
-	}
 }

@@ -49,7 +49,8 @@ func TestTimeline_ExplainsChanges(t *testing.T) {
 		{[]fsm.Command{
 			fsm.MoveStart{Partition: 0, Version: 4, From: "node-2", To: "node-3", Reason: topology.ReasonBalance},
 		},
-			[]string{"partition-0 started copying | evening out the nodes | node-2 → node-3"}},
+			[]string{"a rebalance started | balance | ",
+				"partition-0 started copying | evening out the nodes | node-2 → node-3"}},
 		{
 			[]fsm.Command{
 				fsm.Ack{Partition: 0, Node: "node-3", Incarnation: 1, Session: 7, Step: fsm.AckCopied},
@@ -213,5 +214,23 @@ func TestTimeline_ShowsWhatThePrimariesFollow(t *testing.T) {
 	}
 	if got := timelineLines(t, f)[before:]; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestTopologyEvent_DescribesOnlyADelta(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode()
+	f.commit(ackCopied)
+	before := f.Topology()
+	f.commit(crashNode2)
+	want := []string{
+		"node-2 is down: its process exited",
+		"partition-1 failed over (node-2 → node-1): node-2 is down: its process exited",
+	}
+	if got := newTopologyEvent(before, f.Topology()).Changes; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if got := newTopologyEvent(nil, f.Topology()).Changes; got != nil {
+		t.Errorf("a snapshot has the changes %q, want none", got)
 	}
 }

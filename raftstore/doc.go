@@ -2,7 +2,7 @@
 // in any release.
 //
 // An application reads the replicated topology with [ClusterKit.Snapshot] and [ClusterKit.Watch]. Calls such as
-// [ClusterKit.SetCustomData] and the operations of [Admin] commit entries to its log.
+// [CustomData.Set] and the operations of [Admin] commit entries to its log.
 //
 // Suppose that node-3 crashes, and that node-1 leads five voters. The planner passes the command "node-3 has failed" to
 // [Store.Commit]. Raft writes it to the log of node-1, and sends it to the others. When two of them have it on disk
@@ -53,6 +53,6 @@
 //
 // [ClusterKit.Snapshot]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Snapshot
 // [ClusterKit.Watch]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.Watch
-// [ClusterKit.SetCustomData]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#ClusterKit.SetCustomData
+// [CustomData.Set]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#CustomData.Set
 // [Admin]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin
 package raftstore

@@ -161,8 +161,8 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 			}
 		}
 		_, err := node.App.Get(t.Context(), "k")
-		if !errors.Is(err, ErrNotFound) || len(node.Kit.ListCustomDataKeys()) > 0 {
-			t.Errorf("Get returns %v, and the metadata has %q; want nothing", err, node.Kit.ListCustomDataKeys())
+		if !errors.Is(err, ErrNotFound) || len(node.Kit.CustomData().Keys()) > 0 {
+			t.Errorf("Get returns %v, and the metadata has %q; want nothing", err, node.Kit.CustomData().Keys())
 		}
 	})
 }

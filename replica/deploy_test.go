@@ -82,7 +82,7 @@ func TestDeploy_RefusesAnotherCodecBeforeItWrites(t *testing.T) {
 		stock := l.dialStock()
 		must(l.T, stock.Set(l.ctx, "tea", -20))
 		// A Raft snapshot gives the node its routes before it registers.
-		must(l.T, l.kit(3).SetCustomData(l.ctx, "filler", make([]byte, 800<<10)))
+		must(l.T, l.kit(3).CustomData().Set(l.ctx, "filler", make([]byte, 800<<10)))
 		l.Await(time.Minute, "the node has a Raft snapshot", func() bool {
 			snapshots, _ := filepath.Glob(filepath.Join(l.Dir(3), "snapshots/*/state.bin"))
 			return len(snapshots) > 0

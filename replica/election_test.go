@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // electionCluster has three nodes with one partition, whose table files a test can replace by older ones.
@@ -30,7 +31,11 @@ func runElection(t *testing.T, test func(c *electionCluster)) {
 	bubble.Test(t, func(t *testing.T) {
 		c := &electionCluster{t: t}
 		setUp := func(node *clusterkit.ClusterKit) *replica.Table[int] {
-			node.OnDataLoss(func(clusterkit.DataLoss) { c.losses.Add(1) })
+			node.OnEvent(func(e topology.Event) {
+				if e.Kind == topology.EventDataLoss {
+					c.losses.Add(1)
+				}
+			})
 			c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))
 			return replica.New[int](node, "numbers", replica.Options{})
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -111,14 +110,6 @@ func TestOwnStorage_NeitherSideDecidesForTheOther(t *testing.T) {
 		err := node.Admin().SplitPartitions(t.Context(), 12)
 		if !errors.Is(err, clusterkit.ErrConflict) {
 			t.Errorf("SplitPartitions without OnSplit = %v, want ErrConflict", err)
-		}
-
-		partitions := node.Snapshot().Partitions
-		token, err := node.Token(partitions[slices.IndexFunc(partitions, node.IsPrimary)])
-		c.must(err)
-		err = node.MarkInSync(t.Context(), token, "node-1", 0)
-		if !errors.Is(err, clusterkit.ErrInvalid) {
-			t.Errorf("MarkInSync with tables = %v, want ErrInvalid", err)
 		}
 	})
 }

@@ -65,7 +65,7 @@ func TestVolatile_LostPartitionStartsEmptyWithHigherRevisions(t *testing.T) {
 		}
 		before := write()
 		l.Crash(owner) // A node that stops would hand the partition over.
-		l.Await(10*time.Second, "the loss is logged", func() bool { return len(l.Logged("data is lost")) > 0 })
+		l.Await(10*time.Second, "the loss is logged", func() bool { return len(l.Logged("event=data_loss")) > 0 })
 		_, err = table.GetEntry(l.ctx, "key")
 		wantError(l.T, err, ErrNotFound)
 		if after := write(); after.Revision <= before.Revision {

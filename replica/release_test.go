@@ -139,7 +139,7 @@ func checkDataDirs(t *testing.T, archive []byte) {
 		for _, node := range l.Running() {
 			must(t, node.Kit.WaitReady(ctx))
 			for _, key := range []string{"in-the-snapshot", "after-the-snapshot"} {
-				if got, _ := node.Kit.GetCustomData(key); string(got) != "value "+key {
+				if got, _ := node.Kit.CustomData().Get(key); string(got) != "value "+key {
 					t.Errorf("the custom data %q is %q", key, got)
 				}
 			}
@@ -236,12 +236,12 @@ func writeDataDirs(l *releaseLab) []byte {
 	}
 
 	// The size of the Raft log triggers a snapshot.
-	must(t, node.Kit.SetCustomData(ctx, "in-the-snapshot", []byte("value in-the-snapshot")),
-		node.Kit.SetCustomData(ctx, "filler", make([]byte, 800<<10)), node.Kit.DeleteCustomData(ctx, "filler"))
+	must(t, node.Kit.CustomData().Set(ctx, "in-the-snapshot", []byte("value in-the-snapshot")),
+		node.Kit.CustomData().Set(ctx, "filler", make([]byte, 800<<10)), node.Kit.CustomData().Delete(ctx, "filler"))
 	l.Await(time.Minute, "each node has a Raft snapshot", func() bool {
 		return countContaining(filesOf("snapshots/*/state.bin"), "in-the-snapshot") >= releaseNodes
 	})
-	must(t, node.Kit.SetCustomData(ctx, "after-the-snapshot", []byte("value after-the-snapshot")))
+	must(t, node.Kit.CustomData().Set(ctx, "after-the-snapshot", []byte("value after-the-snapshot")))
 
 	// The log reuses a segment only after pebble has flushed its entries.
 	writeGroup(t, node.App, inPebble)

@@ -91,3 +91,6 @@ type ImpairedNode struct {
 	// Reason is the reported impairment.
 	Reason Impairment `json:"reason"`
 }
+
+// HealthStatus summarizes the health of a cluster.
+type HealthStatus string

@@ -77,8 +77,10 @@ const (
 // Rebalance summarizes one series of moves. It starts with the first move, and finishes when the planner has no more
 // moves to make.
 type Rebalance struct {
-	// Moves counts the moves that have started.
-	Moves int
+	// Trigger is the reason for the first move.
+	Trigger MoveReason
+	// Moves counts the moves that have started. Copies counts those that copy data, and Aborted the aborted ones.
+	Moves, Copies, Aborted int
 	// Done reports whether the rebalance has finished.
 	Done bool
 }

@@ -67,7 +67,7 @@ type Replica struct {
 	// State is the replication state.
 	State ReplicaState
 	// Session identifies the replica's latest attempt to copy the partition, or to leave it. A later attempt has a
-	// higher number. ClusterKit.MarkInSync takes it, so that the cluster can reject the result of an earlier attempt.
+	// higher number. The cluster uses it to reject the result of an earlier attempt.
 	Session uint64
 	// Problem is the error that last put the replica into ReplicaError. It stays set while the copy is retried.
 	Problem string

@@ -17,10 +17,10 @@ type backupCmd struct{ batchClient }
 // Help implements kong.HelpProvider.
 func (*backupCmd) Help() string {
 	return "The backup contains the cluster settings, a consistent snapshot of the replicated metadata " +
-		"(SetCustomData), and the tables of package replica with their catalog. It has each partition at one moment, " +
+		"(CustomData), and the tables of package replica with their catalog. It has each partition at one moment, " +
 		"across all tables, so it holds whole transactions. Different partitions are from different moments. " +
 		"It also has a snapshot of each state machine in each partition, with every command from before the backup. " +
-		"Data in your own store is included only if the store implements clusterkit.BackupStore. " +
+		"Data in your own store is not included. " +
 		`See also "clusterkit verify-backup" and "clusterkit restore".`
 }
 
@@ -76,7 +76,7 @@ func (c *backupCmd) Run(e *env) error {
 	return errors.New("the metadata changed during every attempt to read it: retry when there are fewer writes")
 }
 
-// printBackup prints the backup file, with the chunks of all backup stores.
+// printBackup prints the backup file, with the chunks of the tables.
 func (c *backupCmd) printBackup(e *env, header backupHeader) error {
 	file, err := newBackupWriter(e.stdout, header)
 	if err != nil {
@@ -94,7 +94,7 @@ func (c *backupCmd) printBackup(e *env, header backupHeader) error {
 		if err := c.post(e.ctx, "backup/export", map[string]string{"from": cursor}, &page); err != nil {
 			return err
 		}
-		if len(page.Data) > 0 { // A node without backup stores returns one empty page.
+		if len(page.Data) > 0 { // A node without tables returns one empty page.
 			if err := file.Add(page.backupChunk); err != nil {
 				return err
 			}

@@ -44,7 +44,7 @@ type backupHeader struct {
 	Data      map[string][]byte    `json:"data"` // the replicated metadata
 }
 
-// backupChunk is one page of the data of a clusterkit.BackupStore.
+// backupChunk is one page of the data of the tables and state machines.
 type backupChunk struct {
 	Store string          `json:"store"`
 	Data  json.RawMessage `json:"data"`

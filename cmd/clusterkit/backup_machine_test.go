@@ -178,7 +178,7 @@ func TestRestore_IncludesStateMachines(t *testing.T) {
 	target.restore(exitFailed, "each partition", incomplete, "")
 	startJournalNode(t, 4).restore(exitFailed, "give it a Prune method", file, "")
 
-	target.restore(exitOK, "0 other stores and 1 state machine from", file, "")
+	target.restore(exitOK, "custom data and 1 state machine from", file, "")
 	wantRestored()
 	target.append(1)
 	target.restore(exitFailed, `"journal" has already had commands`, file, "--table journal")

@@ -2,7 +2,7 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -13,12 +13,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 )
 
 // backupNode is a fake node with one metadata key and two chunks. It records all writes.
 type backupNode struct {
-	addr       string
-	lacksStore atomic.Bool
+	addr            string
+	hasUnknownStore atomic.Bool
 	// isNew makes the node stand for a new cluster, which has no metadata.
 	isNew  atomic.Bool
 	mu     sync.Mutex
@@ -34,23 +36,15 @@ func startBackupNode(t *testing.T) *backupNode {
 		response := "{}"
 		switch {
 		case r.URL.Path == "/backup/export" && bytes.Contains(body, []byte("second")):
-			response = `{"store":"fake","data":"two"}`
+			response = fmt.Sprintf(`{"store":"replica","data":{"format":%d,"revision":2}}`, tablebackup.Version)
+		case r.URL.Path == "/backup/export" && n.hasUnknownStore.Load():
+			response = `{"store":"fake","data":"one"}`
 		case r.URL.Path == "/backup/export":
-			response = `{"store":"fake","data":"one","next":"fake/second"}`
+			response = fmt.Sprintf(`{"store":"replica","data":{"format":%d},"next":"second"}`, tablebackup.Version)
 		case r.Method == http.MethodPost:
-			var chunk struct{ Store, Data json.RawMessage }
-			_ = json.Unmarshal(body, &chunk) // Other requests leave the chunk empty.
-			if string(chunk.Store) == `"fake"` && n.lacksStore.Load() {
-				respondWith(http.StatusNotFound, "application/json",
-					`{"error":{"code":"not_found","message":"this node has no backup store"}}`)(w, r)
-				return
-			}
-			if chunk.Store != nil && chunk.Data == nil {
-				break // Such a request only checks that the store exists.
-			}
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			n.writes = append(n.writes, r.URL.Path+" "+key+string(chunk.Store)+string(chunk.Data))
+			n.writes = append(n.writes, r.URL.Path+" "+key)
 		case r.URL.Path == "/data" && key == "" && !n.isNew.Load():
 			response = `{"keys":[{"key":"flag"}]}`
 		}
@@ -91,10 +85,10 @@ func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
 		t.Fatalf("backup: exit %d, %s", code, stderr)
 	}
 	for content, writes := range map[string][]string{
-		strings.Replace(backup, `"two"`, `"too"`, 1):           nil,
-		strings.Replace(backup, `"format":2`, `"format":3`, 1): nil,
+		strings.Replace(backup, `"revision":2`, `"revision":3`, 1): nil,
+		strings.Replace(backup, `"format":2`, `"format":3`, 1):     nil,
 
-		backup: {"/backup/begin ", "/data flag", `/backup "fake""one"`, `/backup "fake""two"`},
+		backup: {"/backup/begin ", "/data flag"},
 	} {
 		if code, stderr := n.restore(t, content); (code == exitOK) != (writes != nil) {
 			t.Errorf("restore from a file: exit %d, %s", code, stderr)
@@ -114,12 +108,12 @@ func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
 func TestRestore_RefusesUnknownStoreBeforeItWrites(t *testing.T) {
 	t.Parallel()
 	n := startBackupNode(t)
+	n.hasUnknownStore.Store(true)
 	code, backup, stderr := runCLI(t.Context(), "backup", "--addr", n.addr)
 	if code != exitOK {
 		t.Fatalf("backup: exit %d, %s", code, stderr)
 	}
-	n.lacksStore.Store(true)
 	_, stderr = n.restore(t, backup)
-	wantContains(t, "the error", stderr, "no backup store")
+	wantContains(t, "the error", stderr, `unknown store "fake"`)
 	n.wantWrites(t)
 }

@@ -24,8 +24,6 @@ type backupDocument struct {
 	Created        time.Time `json:"created"`
 	SHA256         string    `json:"sha256"`
 	CustomDataKeys int       `json:"custom_data_keys"`
-	// Stores has the number of chunks of each of the application's own stores.
-	Stores map[string]int `json:"stores"`
 	// Tables includes the state machines.
 	Tables []tablebackup.TableSummary `json:"tables"`
 	// Restoring has the tables whose restore was unfinished when the backup ended.
@@ -50,8 +48,8 @@ func (c *verifyBackupCmd) Run(e *env) error {
 	document := backupDocument{
 		ClusterID: backup.header.ClusterID, Created: backup.header.Created, SHA256: backup.checksum,
 		CustomDataKeys: len(backup.header.Data),
-		Stores:         backup.storeChunks, Tables: backup.tables.Tables(),
-		Restoring: backup.tables.Restoring,
+		Tables:         backup.tables.Tables(),
+		Restoring:      backup.tables.Restoring,
 	}
 	if c.wantsJSON() {
 		return printJSON(e.stdout, document)
@@ -63,9 +61,6 @@ func (d *backupDocument) print(out io.Writer) error {
 	created := d.Created.Format(time.RFC3339)
 	safePrintf(out, "The backup is intact.\n")
 	safePrintf(out, "cluster      %s\ncreated      %s\ncustom data  %d keys\n", d.ClusterID, created, d.CustomDataKeys)
-	for _, store := range sortedKeys(d.Stores) {
-		safePrintf(out, "store        %s, %d chunks\n", store, d.Stores[store])
-	}
 	if len(d.Restoring) > 0 {
 		safePrintf(out, "%s\n", describeRestoring(d.Restoring))
 	}
@@ -116,14 +111,12 @@ type verifiedBackup struct {
 	// bytes is the size of all chunks.
 	bytes  int64
 	tables *tablebackup.Summary
-	// storeChunks counts the chunks of the application's own stores.
-	storeChunks map[string]int
 }
 
 // verifyBackup reads a whole file. It checks the checksum, decodes every entry of the tables, and checks that the state
 // machines have all their snapshots.
 func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
-	backup := &verifiedBackup{tables: tablebackup.NewSummary(), storeChunks: make(map[string]int)}
+	backup := &verifiedBackup{tables: tablebackup.NewSummary()}
 	progress := e.startProgress()
 	defer progress.clear()
 	var err, chunkErr error
@@ -141,8 +134,7 @@ func verifyBackup(e *env, file io.Reader) (*verifiedBackup, error) {
 func (b *verifiedBackup) add(chunk backupChunk) error {
 	b.bytes += int64(len(chunk.Data))
 	if chunk.Store != topology.TableStore {
-		b.storeChunks[chunk.Store]++
-		return nil
+		return fmt.Errorf("it has data of the unknown store %q", chunk.Store)
 	}
 	tables, err := tablebackup.Parse(chunk.Data)
 	if err != nil {

@@ -55,7 +55,7 @@ func TestCommands_AdministerRealCluster(t *testing.T) {
 	join := func(id string) { startNode(t, clusterkit.Options{NodeID: id, JoinAddr: addr}) }
 	join("node-2")
 	join("node-3")
-	if err := first.SetCustomData(t.Context(), "flag", []byte{0, 1}); err != nil {
+	if err := first.CustomData().Set(t.Context(), "flag", []byte{0, 1}); err != nil {
 		t.Fatal(err)
 	}
 	mustRun := func(line string, want ...string) string {
@@ -136,7 +136,7 @@ func TestCommands_AdministerRealCluster(t *testing.T) {
 	other := startNode(t, clusterkit.Options{NodeID: "node-1"})
 	addr = other.Snapshot().Node("node-1").IP
 	mustRun("restore "+file, "1 keys")
-	if got, ok := other.GetCustomData("flag"); !ok || string(got) != "\x00\x01" {
+	if got, ok := other.CustomData().Get("flag"); !ok || string(got) != "\x00\x01" {
 		t.Errorf("restored value = %q, %v; want the original bytes", got, ok)
 	}
 }
@@ -196,7 +196,7 @@ func TestRestore_WritesNothingIfATableHasAnotherType(t *testing.T) {
 	ctx := t.Context()
 	source := startNode(t, clusterkit.Options{NodeID: "node-1"}, declareCarts, declareNames)
 	err := errors.Join(carts.Set(ctx, "ann", "tea"), names.Set(ctx, "ann", "Ann"),
-		source.SetCustomData(ctx, "flag", []byte("on")))
+		source.CustomData().Set(ctx, "flag", []byte("on")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +215,7 @@ func TestRestore_WritesNothingIfATableHasAnotherType(t *testing.T) {
 	if code != exitFailed || !strings.Contains(stderr, `table "names"`) {
 		t.Errorf("restore into another type: exit %d, %s; want an error that names it", code, stderr)
 	}
-	_, hasFlag := target.GetCustomData("flag")
+	_, hasFlag := target.CustomData().Get("flag")
 	if _, err := carts.Get(ctx, "ann"); hasFlag || !errors.Is(err, replica.ErrNotFound) {
 		t.Errorf("the refused restore has written data: metadata %v, Get returns %v", hasFlag, err)
 	}

@@ -63,7 +63,7 @@ func TestReleases_WriteABackup(t *testing.T) {
 	n := startTableNode(t)
 	n.must(errors.Join(
 		n.kit.Admin().Configure(n.ctx, clusterkit.Settings{HealAfter: 7 * time.Minute}),
-		n.kit.SetCustomData(n.ctx, "flag", []byte("on")),
+		n.kit.CustomData().Set(n.ctx, "flag", []byte("on")),
 		n.users.Set(n.ctx, "ann", releaseUser),
 		n.notes.Set(n.ctx, "expiring", "text", replica.WithTTL(releaseTTL)),
 		n.files.Set(n.ctx, "\xff\xfe", releaseFile)))
@@ -88,7 +88,7 @@ func checkReleaseBackup(t *testing.T, path string) {
 	if got := n.kit.Snapshot().Settings.HealAfter; got != 7*time.Minute {
 		t.Errorf("HealAfter is %v", got)
 	}
-	if got, _ := n.kit.GetCustomData("flag"); string(got) != "on" {
+	if got, _ := n.kit.CustomData().Get("flag"); string(got) != "on" {
 		t.Errorf("the custom data is %q", got)
 	}
 	if got, err := n.users.GetEntry(n.ctx, "ann"); got.Value != releaseUser || got.TTL != 0 || err != nil {

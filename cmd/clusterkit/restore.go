@@ -31,7 +31,7 @@ type restoreCmd struct {
 
 // Help implements kong.HelpProvider.
 func (*restoreCmd) Help() string {
-	return "The command verifies the whole backup, including its stores, tables and types, " +
+	return "The command verifies the whole backup, including its tables and types, " +
 		"before it writes anything. It loads the tables in hiding, and then publishes them together. " +
 		"It creates missing tables, and refuses to replace one that has keys. The same holds for a state machine " +
 		"that has had commands. A machine needs the backup's number of partitions, or a multiple of it if it has " +
@@ -147,14 +147,13 @@ type restoration struct {
 	notes []string
 }
 
-// isFull reports whether the restore includes the settings, the custom data and the application's own stores.
+// isFull reports whether the restore includes the settings and the custom data.
 func (r *restoration) isFull() bool { return len(r.Table) == 0 }
 
 func (r *restoration) describe() string {
 	var items []string
 	if r.isFull() {
-		items = append(items, "the settings", fmt.Sprintf("%d keys of custom data", len(r.metadataKeys)),
-			fmt.Sprintf("%d other stores", len(r.backup.storeChunks)))
+		items = append(items, "the settings", fmt.Sprintf("%d keys of custom data", len(r.metadataKeys)))
 	}
 	add := func(count int, noun string) {
 		if count != 1 {
@@ -186,11 +185,6 @@ func (r *restoration) check(ctx context.Context) error {
 	}
 	if err := r.compareOptions(ctx); err != nil || !r.isFull() {
 		return err
-	}
-	for _, store := range sortedKeys(r.backup.storeChunks) {
-		if err := r.post(ctx, "backup", map[string]string{"store": store}, &r.result); err != nil {
-			return err
-		}
 	}
 	return r.checkMetadata(ctx)
 }
@@ -357,12 +351,6 @@ func (r *restoration) writeMetadata(ctx context.Context, key string) error {
 }
 
 func (r *restoration) writeChunk(ctx context.Context, chunk backupChunk) error {
-	if chunk.Store != topology.TableStore && r.isFull() {
-		return r.post(ctx, "backup", chunk, &r.result)
-	}
-	if chunk.Store != topology.TableStore {
-		return nil
-	}
 	exported, err := tablebackup.Parse(chunk.Data)
 	if err != nil {
 		return err

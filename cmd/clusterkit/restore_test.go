@@ -60,7 +60,7 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 		}
 	})
 	t.Run("custom data that does not fit", func(t *testing.T) {
-		if err := ck.SetCustomData(t.Context(), "existing", nil); err != nil {
+		if err := ck.CustomData().Set(t.Context(), "existing", nil); err != nil {
 			t.Fatal(err)
 		}
 		data := make(map[string][]byte)
@@ -68,7 +68,7 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 			data[fmt.Sprint(i)] = nil
 		}
 		code, output := restoreHeader(t, addr, backupHeader{Data: data})
-		if _, written := ck.GetCustomData("0"); code != exitFailed || written {
+		if _, written := ck.CustomData().Get("0"); code != exitFailed || written {
 			t.Errorf("exit %d, %s; a key was written: %t; want a refusal without a write", code, output, written)
 		}
 	})
@@ -92,13 +92,13 @@ func TestRestore_SelectsAndProtectsTables(t *testing.T) {
 	}
 	store := func(text string) {
 		n.must(errors.Join(n.notes.Set(n.ctx, "k", text), n.files.Set(n.ctx, "k", []byte(text)),
-			n.kit.SetCustomData(n.ctx, "k", []byte(text))))
+			n.kit.CustomData().Set(n.ctx, "k", []byte(text))))
 	}
 	wantStored := func(want string) {
 		t.Helper()
 		note, _ := n.notes.Get(n.ctx, "k")
 		content, _ := n.files.Get(n.ctx, "k")
-		data, _ := n.kit.GetCustomData("k")
+		data, _ := n.kit.CustomData().Get("k")
 		if got := fmt.Sprintf("%s %s %s", note, content, data); got != want {
 			t.Fatalf("the note, the file and the custom data are %q, want %q", got, want)
 		}
@@ -182,9 +182,9 @@ func TestRestore_ShowsAnInterruptionAndKeepsConcurrentChanges(t *testing.T) {
 		n.must(os.WriteFile(file, []byte(run(n.addr, exitOK, "", "backup")), 0o600))
 		return file
 	}
-	n.must(errors.Join(n.files.Set(n.ctx, "k", nil), n.kit.SetCustomData(n.ctx, "k", []byte("old"))))
+	n.must(errors.Join(n.files.Set(n.ctx, "k", nil), n.kit.CustomData().Set(n.ctx, "k", []byte("old"))))
 	file := backUp()
-	n.must(errors.Join(n.files.Delete(n.ctx, "k"), n.kit.DeleteCustomData(n.ctx, "k")))
+	n.must(errors.Join(n.files.Delete(n.ctx, "k"), n.kit.CustomData().Delete(n.ctx, "k")))
 
 	interrupting := startRestoreProxy(t, n.addr, func(body string) bool { return !strings.Contains(body, `"publish"`) })
 	run(interrupting, exitFailed, "incomplete", "restore", file, "--table", "files")
@@ -200,10 +200,10 @@ func TestRestore_ShowsAnInterruptionAndKeepsConcurrentChanges(t *testing.T) {
 	}
 
 	racing := startRestoreProxy(t, n.addr, func(body string) bool {
-		return !strings.Contains(body, `"begin"`) || n.kit.SetCustomData(n.ctx, "k", []byte("new")) == nil
+		return !strings.Contains(body, `"begin"`) || n.kit.CustomData().Set(n.ctx, "k", []byte("new")) == nil
 	})
 	run(racing, exitFailed, "has another value", "restore", file)
-	if got, _ := n.kit.GetCustomData("k"); string(got) != "new" {
+	if got, _ := n.kit.CustomData().Get("k"); string(got) != "new" {
 		t.Errorf("the custom data is %q, want the value that was set during the restore", got)
 	}
 	run(n.addr, exitOK, "Done", "restore", file, "--overwrite")

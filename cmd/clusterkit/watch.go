@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,7 +25,7 @@ type watchCmd struct {
 // Help implements kong.HelpProvider.
 func (*watchCmd) Help() string {
 	return "Streams changes as one node sees them, until you interrupt the command. On a busy cluster it may skip " +
-		"short-lived intermediate states, but it always shows the latest state. If the connection is lost, " +
+		"short-lived intermediate states. If the connection is lost, " +
 		"it reconnects every second and then prints what changed in the meantime. After a failover, it prints " +
 		"how long the partitions refused writes, and later how long they lacked a replica."
 }
@@ -54,7 +53,7 @@ func (c *watchCmd) Run(e *env) error {
 	}
 }
 
-// changePrinter tracks the cluster's state, and prints how each event changes it.
+// changePrinter prints the events of a stream, and omits what a new stream repeats.
 type changePrinter struct {
 	out                io.Writer
 	now                func() time.Time
@@ -65,10 +64,8 @@ type changePrinter struct {
 	// ongoing holds the failovers that were printed while their partitions were not served.
 	ongoing map[failoverKey]bool
 
-	clusterID, leader string
-	term              uint64
-	nodes             map[string]httpjson.NodeRecord
-	partitions        map[string]httpjson.Partition
+	leader string
+	term   uint64
 }
 
 // printLine prints one change, prefixed by the time and the topology version. Version 0 prints as "-".
@@ -89,14 +86,16 @@ func (p *changePrinter) handleEvent(e serverEvent) error {
 		if err := json.Unmarshal(e.data, &t); err != nil || t.Version == 0 {
 			return errEventFormat
 		}
-		p.printTopology(t)
+		if t.Snapshot || e.id != p.lastEventID {
+			p.printTopology(t)
+		}
 		p.lastEventID = e.id
 	case "compacted":
 		var compacted httpjson.CompactedEvent
 		if err := json.Unmarshal(e.data, &compacted); err != nil || compacted.From == 0 {
 			return errEventFormat
 		}
-		p.printLine(compacted.Version, "history since v%d was compacted: showing the net changes", compacted.From)
+		p.printLine(compacted.Version, "history since v%d was compacted: showing the current state", compacted.From)
 	case "failover":
 		var f httpjson.Failover
 		if err := json.Unmarshal(e.data, &f); err != nil || f.Version == 0 {
@@ -155,134 +154,15 @@ func (p *changePrinter) printFailover(f httpjson.Failover) {
 	}
 }
 
-// printTopology prints a summary for the first snapshot of a cluster.
-// For later events, it prints one line per changed node or partition.
+// printTopology prints a summary of a snapshot, or one line for each change in a delta.
 func (p *changePrinter) printTopology(event httpjson.TopologyEvent) {
-	if p.nodes == nil || p.clusterID != event.Cluster.ID {
-		p.clusterID = event.Cluster.ID
-		p.nodes = make(map[string]httpjson.NodeRecord)
-		p.partitions = make(map[string]httpjson.Partition)
-		for _, n := range event.Nodes {
-			p.nodes[n.ID] = n
-		}
-		for _, partition := range event.Partitions {
-			p.partitions[partition.ID] = partition
-		}
+	if event.Snapshot {
 		p.printLine(event.Version, "%s: %s; %s",
 			event.Cluster.Name, summarizeNodes(event.Nodes), summarizePartitions(event.Partitions))
-		return
 	}
-	listed := make(map[string]bool)
-	for _, n := range event.Nodes {
-		listed[n.ID] = true
-		old, known := p.nodes[n.ID]
-		if changes := describeNodeChanges(n, old, known); changes != "" {
-			p.printLine(event.Version, "%s %s", n.ID, changes)
-		}
-		p.nodes[n.ID] = n
+	for _, change := range event.Changes {
+		p.printLine(event.Version, "%s", change)
 	}
-	if event.Snapshot { // a snapshot lists every node, so any other node was removed
-		for _, id := range sortedKeys(p.nodes) {
-			if !listed[id] {
-				event.RemovedNodes = append(event.RemovedNodes, id)
-			}
-		}
-	}
-	for _, id := range event.RemovedNodes {
-		delete(p.nodes, id)
-		p.printLine(event.Version, "%s removed", id)
-	}
-	for _, partition := range event.Partitions {
-		if changes := describePartitionChanges(partition, p.partitions[partition.ID]); changes != "" {
-			p.printLine(event.Version, "%s %s", partition.ID, changes)
-		}
-		p.partitions[partition.ID] = partition
-	}
-}
-
-// describeNodeChanges describes how n differs from old, or returns "" if no displayed field changed.
-// If known is false, n is a new node.
-func describeNodeChanges(n, old httpjson.NodeRecord, known bool) string {
-	if !known {
-		return fmt.Sprintf("joined: %s, %s", statusText(n), n.IP)
-	}
-	var out []string
-	if before, after := statusText(old), statusText(n); before != after {
-		out = append(out, before+" → "+after)
-	}
-	switch {
-	case n.UUID != old.UUID:
-		out = append(out, "rejoined with an empty disk")
-	case n.Incarnation != old.Incarnation:
-		out = append(out, fmt.Sprintf("restarted (incarnation %d)", n.Incarnation))
-	}
-	out = appendChange(out, "address", old.IP, n.IP)
-	out = appendChange(out, "raft address", old.RaftAddr, n.RaftAddr)
-	out = appendChange(out, "zone", old.Zone, n.Zone)
-	out = appendChange(out, "weight", old.Weight, n.Weight)
-	return strings.Join(out, ", ")
-}
-
-func statusText(n httpjson.NodeRecord) string {
-	if n.DownReason != "" {
-		return n.Status + " (" + n.DownReason + ")"
-	}
-	return n.Status
-}
-
-// describePartitionChanges describes how p differs from old, or returns "" if no displayed field changed.
-func describePartitionChanges(p, old httpjson.Partition) string {
-	var out []string
-	out = appendChange(out, "state", old.State, p.State)
-	out = appendChange(out, "primary", old.PrimaryNode, p.PrimaryNode)
-	out = appendChange(out, "epoch", old.Epoch, p.Epoch)
-	out = appendChange(out, "replicas", formatReplicas(old.Replicas), formatReplicas(p.Replicas))
-	out = appendChange(out, "move", formatMove(old.Move), formatMove(p.Move))
-	return strings.Join(out, ", ")
-}
-
-// appendChange appends "field before → after" to out if the two values differ.
-func appendChange[T comparable](out []string, field string, before, after T) []string {
-	if before == after {
-		return out
-	}
-	return append(out, fmt.Sprintf("%s %s → %s", field, orNone(before), orNone(after)))
-}
-
-// orNone formats v, or returns "none" if the result is empty.
-func orNone(v any) string {
-	if s := fmt.Sprint(v); s != "" {
-		return s
-	}
-	return "none"
-}
-
-// formatReplicas formats replicas as "a(pinned primary) b(learner)". It omits the state of in-sync replicas.
-func formatReplicas(replicas []httpjson.Replica) string {
-	out := make([]string, len(replicas))
-	for i, r := range replicas {
-		out[i] = r.Node
-		if r.State != "in_sync" {
-			out[i] += "(" + r.State + ")"
-		}
-		if r.Pin != "" {
-			out[i] += "(pinned " + r.Pin + ")"
-		}
-	}
-	return strings.Join(out, " ")
-}
-
-// formatMove describes a move. It returns "" if m is nil.
-func formatMove(m *httpjson.Move) string {
-	if m == nil {
-		return ""
-	}
-	// A move that only adds a replica has no source. One that only removes a replica has no destination.
-	route := cmp.Or(m.From, "(none)") + " to " + cmp.Or(m.To, "(none)")
-	if m.Role {
-		route = "primary role from " + route
-	}
-	return fmt.Sprintf("%s (%s, %s)", route, m.Reason, m.Stage)
 }
 
 // summarizeNodes returns a summary such as "3 nodes (2 active, 1 down)".

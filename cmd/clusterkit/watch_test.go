@@ -27,6 +27,7 @@ const (
 "partitions":[{"id":"partition-0","primary_node":"a","epoch":1,"state":"healthy","replicas":[{"node":"a","state":"in_sync"},{"node":"b","state":"in_sync"}]},
 {"id":"partition-1","primary_node":"b","epoch":1,"state":"healthy","replicas":[{"node":"b","state":"in_sync"}]}]}`
 	failoverEvent = `{"version":8,"since":7,"cluster":{"id":"c","name":"prod"},
+"changes":["a is down: its process exited","partition-0 failed over (a → b)"],
 "nodes":[{"id":"a","ip":"a:1","status":"down","down_reason":"crash","uuid":"ua","incarnation":1,"weight":1}],
 "partitions":[{"id":"partition-0","primary_node":"b","epoch":2,"state":"degraded","replicas":[{"node":"a","state":"learner"},{"node":"b","state":"in_sync"}],
 "move":{"from":"","to":"a","stage":"prepare","reason":"heal"}}]}`
@@ -65,18 +66,15 @@ func TestChangePrinter_PrintsOneLinePerChange(t *testing.T) {
 	}
 	want := `03:04:05.006 v7 prod: 2 nodes (2 active); 2 partitions (2 healthy)
 03:04:05.006 - a is the leader (term 2)
-03:04:05.006 v8 a active → down (crash)
-03:04:05.006 v8 partition-0 state healthy → degraded, primary a → b, epoch 1 → 2, replicas a b → a(learner) b, move none → (none) to a (heal, prepare)
+03:04:05.006 v8 a is down: its process exited
+03:04:05.006 v8 partition-0 failed over (a → b)
 03:04:05.006 - no leader is known (term 2)
 03:04:05.006 - b is the leader (term 3)
 03:04:05.006 v8 failover of a: offline
 03:04:05.006 v8 failover of a: served again after 21ms
 03:04:05.006 v8 no quorum so far
 03:04:05.006 v8 no quorum for 8s
-03:04:05.006 v12 b restarted (incarnation 2), weight 1 → 3
-03:04:05.006 v12 c joined: active, c:1
-03:04:05.006 v12 a removed
-03:04:05.006 v12 partition-0 state degraded → healthy, replicas a(learner) b → b, move (none) to a (heal, prepare) → none
+03:04:05.006 v12 prod: 2 nodes (2 active); 2 partitions (2 healthy)
 `
 	if got := out.String(); got != want {
 		t.Errorf("got:\n%swant:\n%s", got, want)

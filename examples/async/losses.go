@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -50,8 +51,11 @@ func (l *lossLog) recordFailover(partition int) {
 	l.record("failover", l.ck.Snapshot().Partitions[partition])
 }
 
-// recordDataLoss is the node's OnDataLoss hook. Only the new primary of a partition records the event.
-func (l *lossLog) recordDataLoss(loss clusterkit.DataLoss) {
+// recordDataLoss is the node's OnEvent hook. Only the new primary of a partition records the event.
+func (l *lossLog) recordDataLoss(loss topology.Event) {
+	if loss.Kind != topology.EventDataLoss {
+		return
+	}
 	for _, partition := range l.ck.Snapshot().Partitions {
 		if partition.Primary == l.ck.GetMyNodeID() && slices.Contains(loss.Partitions, partition.ID) {
 			l.record("empty", partition)

@@ -38,7 +38,7 @@ func open(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (launc
 		}
 	}
 	losses := newLossLog(ck, logger)
-	ck.OnDataLoss(losses.recordDataLoss)
+	ck.OnEvent(losses.recordDataLoss)
 	table := replica.New[string](ck, "kv", replica.Options{
 		Timeout:        requestTimeout,
 		PrimaryOnly:    true,

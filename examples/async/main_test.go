@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/tablestats"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var discard = slog.New(slog.DiscardHandler)
@@ -124,14 +125,18 @@ func TestEvents_StreamAndResume(t *testing.T) {
 	if e := next(); e.ID != 1 || e.Kind != "failover" || e.Partition != "partition-1" {
 		t.Errorf("got %+v, want a failover of partition-1", e)
 	}
-	a.losses.recordDataLoss(clusterkit.DataLoss{Partitions: []string{"partition-2", "partition-9"}})
+	a.losses.recordDataLoss(topology.Event{
+		Kind: topology.EventDataLoss, Partitions: []string{"partition-2", "partition-9"},
+	})
 	for name, next := range map[string]func() event{"live stream": next, "resumed stream": listen("1")} {
 		if e := next(); e.ID != 2 || e.Kind != "empty" || e.Partition != "partition-2" {
 			t.Errorf("%s: got %+v, want that partition-2 is empty", name, e)
 		}
 	}
 	for range maxEvents {
-		a.losses.recordDataLoss(clusterkit.DataLoss{Partitions: []string{"partition-0"}})
+		a.losses.recordDataLoss(topology.Event{
+			Kind: topology.EventDataLoss, Partitions: []string{"partition-0"},
+		})
 	}
 	if e := listen("")(); e.ID != 3 {
 		t.Errorf("the oldest of %d events is %d, want 3", 2+maxEvents, e.ID)

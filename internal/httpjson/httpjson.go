@@ -21,6 +21,8 @@ type TopologyEvent struct {
 	Nodes        []NodeRecord `json:"nodes"`
 	RemovedNodes []string     `json:"removed_nodes,omitempty"`
 	Partitions   []Partition  `json:"partitions"`
+	// Changes describes a delta to an operator, with one line for each event.
+	Changes []string `json:"changes,omitempty"`
 	// RefusingWrites describes the whole cluster, also in a delta. It is absent if every partition accepts writes.
 	RefusingWrites *RefusingWrites `json:"refusing_writes,omitempty"`
 }

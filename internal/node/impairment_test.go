@@ -170,15 +170,15 @@ func TestStart_WritesNothingBeforeStoresOpen(t *testing.T) {
 		}
 		before := readFiles(t, options.DataDir)
 		node := create(t, options)
-		err := node.Stores.Register(Store{
-			Name: "reserve",
-			Open: func(config.Options) error {
+		err := node.Stores.register(localStore{
+			name: "reserve",
+			open: func() error {
 				if !maps.EqualFunc(before, readFiles(t, options.DataDir), bytes.Equal) {
 					t.Error("the node wrote to its DataDir before it opened the store")
 				}
 				return nil
 			},
-			Run: func(context.Context) error { return nil },
+			run: func(context.Context) error { return nil },
 		})
 		if err := errors.Join(err, node.Start()); err != nil {
 			t.Fatal(err)

@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/events"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -47,6 +49,8 @@ type lifecycleLog struct {
 	peers          *directory
 	clusterChanged *wakeup.Set
 
+	examined *topology.Topology // the last topology that logChanges has seen; at first, the one from disk
+
 	joinedLogged sync.Once
 	readyLogged  sync.Once
 }
@@ -67,25 +71,19 @@ func (l *lifecycleLog) logReady() {
 	})
 }
 
-// logMembership logs when this node joins, and from then on when a peer goes down or returns,
-// and when the impairment of a node changes.
-func (l *lifecycleLog) logMembership(ctx context.Context) error {
+// logChanges logs when this node joins, and the events of the topologies that it publishes.
+func (l *lifecycleLog) logChanges(ctx context.Context) error {
 	published, unsubscribe := l.ownership.Subscribe()
 	defer unsubscribe()
-	var previous *topology.Topology // the last topology examined; nil until the node has joined
-	for {
-		t := l.ownership.Topology()
-		switch {
-		case previous != nil:
-			for _, event := range peerEvents(previous, t, l.self.ID) {
-				l.logger.LogAttrs(ctx, slog.LevelInfo, event.message, event.attrs()...)
+	for hasJoined := false; ; {
+		if t := l.ownership.Topology(); t.Version >= l.examined.Version && t.Bootstrapped() {
+			l.logEvents(ctx, l.examined, t, hasJoined)
+			if hasJoined {
+				l.logProblems(l.examined, t)
+			} else if hasJoined = membership.IsRegistered(t, l.self); hasJoined {
+				l.logJoined(t)
 			}
-			l.logImpairments(previous, t)
-			l.logProblems(previous, t)
-			previous = t
-		case membership.IsRegistered(t, l.self):
-			l.logJoined(t)
-			previous = t
+			l.examined = t
 		}
 		if !wakeup.Wait(ctx, published) {
 			return nil
@@ -93,63 +91,36 @@ func (l *lifecycleLog) logMembership(ctx context.Context) error {
 	}
 }
 
-// The messages of peer events.
-const (
-	peerJoined   = "peer joined"
-	peerDown     = "peer is down"
-	peerReturned = "peer returned"
-)
-
-// peerEvent is a change in the state of another node.
-type peerEvent struct {
-	message string
-	peer    *topology.Node
-	reason  topology.DownReason // empty unless the peer went down for a known reason
-}
-
-// attrs returns the log attributes of the event. The version distinguishes a peer's
-// second failure from its first, which the logger would otherwise drop as a repetition.
-func (e peerEvent) attrs() []slog.Attr {
-	attrs := []slog.Attr{slog.String("peer", e.peer.ID), slog.String("http", e.peer.IP)}
-	if e.reason != "" {
-		attrs = append(attrs, slog.String("reason", string(e.reason)))
+// logEvents logs the events between two topologies that concern membership or the safety of data. Until the node has
+// joined, it catches up with the past, so it logs only the latter.
+func (l *lifecycleLog) logEvents(ctx context.Context, before, after *topology.Topology, hasJoined bool) {
+	if before == after { // Only the lease has changed.
+		return
 	}
-	return append(attrs, slog.Uint64("version", e.peer.StateIndex))
-}
-
-// peerEvents returns what happened to the nodes other than self between two topologies.
-// The topologies need not be consecutive, so one peer can have two events.
-func peerEvents(before, after *topology.Topology, self string) []peerEvent {
-	if slices.Equal(before.Nodes, after.Nodes) {
-		return nil
-	}
-	var events []peerEvent
-	for _, peer := range after.Nodes {
-		old := before.Node(peer.ID)
-		if peer.ID == self || (old != nil && old.StateIndex == peer.StateIndex) {
-			continue
-		}
-		active := peer.State == topology.NodeActive
-		switch {
-		case old == nil:
-			events = append(events, peerEvent{message: peerJoined, peer: peer})
-		case old.State != topology.NodeActive:
-			if !active && old.Process() == peer.Process() {
-				continue // The same process is still down.
+	for _, event := range events.Between(before, after) {
+		level, isLogged := slog.LevelInfo, true
+		switch event.Kind {
+		case public.EventNodeJoin, public.EventNodeRejoin, public.EventNodeLeave:
+			isLogged = hasJoined && event.Node.ID != l.self.ID
+		case public.EventImpairment:
+			isLogged = hasJoined
+			if event.Effect == public.EffectBad {
+				level = slog.LevelWarn
 			}
-			events = append(events, peerEvent{message: peerReturned, peer: peer})
-		case active: // The peer went down and returned between the two topologies.
-			down := peerEvent{message: peerDown, peer: peer}
-			if old.Process() != peer.Process() {
-				down.reason = topology.DownRestarted
-			}
-			events = append(events, down, peerEvent{message: peerReturned, peer: peer})
+		case public.EventRollback:
+			level = slog.LevelWarn
+		case public.EventDataLoss:
+			level, isLogged = slog.LevelError, event.To == l.self.ID
+		case public.EventRestore:
+		default:
+			isLogged = false
 		}
-		if !active {
-			events = append(events, peerEvent{message: peerDown, peer: peer, reason: peer.Reason})
+		if isLogged {
+			// The version distinguishes a peer's second failure from its first, which the logger would otherwise
+			// drop as a repetition.
+			l.logger.Log(ctx, level, event.String(), "event", string(event.Kind), "version", after.Version)
 		}
 	}
-	return events
 }
 
 // logQuorum warns when the node waits for peers to form a quorum, and logs when the wait is over.
@@ -226,24 +197,8 @@ func (l *lifecycleLog) logRefusedWrites(ctx context.Context) error {
 	return nil
 }
 
-// logImpairments logs each node whose impairment differs between two topologies.
-func (l *lifecycleLog) logImpairments(before, after *topology.Topology) {
-	for _, n := range after.Nodes {
-		previous := topology.ImpairmentNone
-		if old := before.Node(n.ID); old != nil {
-			previous = old.Impairment
-		}
-		switch n.Impairment {
-		case previous:
-		case topology.ImpairmentNone:
-			l.logger.Info("node is no longer impaired", "node", n.ID, "version", after.Version)
-		default:
-			l.logger.Warn("node is impaired", "node", n.ID, "reason", string(n.Impairment), "version", after.Version)
-		}
-	}
-}
-
 // logProblems logs the start and the end of the problems that this node has reported.
+// They quote the application's errors, so they are not events.
 func (l *lifecycleLog) logProblems(before, after *topology.Topology) {
 	old, current := before.Node(l.self.ID), after.Node(l.self.ID)
 	if old == nil || current == nil {
@@ -263,42 +218,6 @@ func (l *lifecycleLog) logProblems(before, after *topology.Topology) {
 	for _, p := range old.Problems {
 		if !has(current, p) {
 			l.logger.Info("service problem ended", "problem", p.String())
-		}
-	}
-}
-
-// logRestore logs the beginning and the end of a restore of tables.
-func (l *lifecycleLog) logRestore(before, after *topology.Topology) {
-	old, current := before.Restore, after.Restore
-	if old != nil && current != nil && old.ID == current.ID {
-		return
-	}
-	switch {
-	case after.PublishedRestore != before.PublishedRestore:
-		l.logger.Info("restore published", "restore", after.PublishedRestore, "version", after.Version)
-	case old != nil:
-		l.logger.Info("restore discarded", "restore", old.ID, "version", after.Version)
-	}
-	if current != nil {
-		l.logger.Info("restore started", "restore", current.ID, "tables", strings.Join(current.TableNames(), ","),
-			"overwrite", current.Overwrite, "version", after.Version)
-	}
-}
-
-// logDataLoss logs each disk that has lost acknowledged writes, and each partition that this node now serves from a
-// replica that may be missing some.
-func (l *lifecycleLog) logDataLoss(before, after *topology.Topology) {
-	for _, n := range after.Nodes {
-		if old := before.Node(n.ID); old != nil && n.Rollbacks > old.Rollbacks {
-			l.logger.Warn("a replica returned without writes that it had acknowledged; "+
-				"check that its disk honors fsync and was not restored from a backup",
-				"node", n.ID, "partitions", n.Rollbacks-old.Rollbacks)
-		}
-	}
-	for _, p := range topology.Losses(before, after) {
-		if p.Primary == l.self.ID {
-			l.logger.Error("data is lost: a partition is served from this node's copy, "+
-				"which may lack acknowledged writes", "partition", p.ID, "epoch", p.Epoch)
 		}
 	}
 }

@@ -113,15 +113,15 @@ func TestLifecycleLog_OneLinePerEventAndNoWarnings(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second) // the outage outlasts Raft's timeouts
 			for _, log := range logs[:2] {
-				log.expect(t, round, `msg="peer is down" peer=node-3 http=10.0.0.3:8080 reason=stopped`)
+				log.expect(t, round, `msg="node-3 is down: it was stopped" event=node_leave`)
 			}
 			var restartLog *logRecorder
 			peer, restartLog = startRecorded(t, restartOptions(peer))
 			restartLog.expect(t, 1, `msg="node is ready"`)
-			restartLog.expect(t, 0, `msg="peer`) // replayed log entries cause no peer events
+			restartLog.expect(t, 0, "event=node_") // replayed log entries cause no peer events
 			restartLog.expectNoWarnings(t)
 			for _, log := range logs[:2] {
-				log.expect(t, round, `msg="peer returned" peer=node-3`)
+				log.expect(t, round, `msg="node-3 is up again"`)
 			}
 		}
 		for i, log := range logs {
@@ -195,38 +195,6 @@ func TestQuorumWait_CountsNeededVoters(t *testing.T) {
 		wait := newQuorumWait(tc.voters, tc.unreachable)
 		if (wait.needed > 0) != (tc.want != "") || !strings.Contains(wait.String(), tc.want) {
 			t.Errorf("%+v: newQuorumWait = %#v", tc, wait)
-		}
-	}
-}
-
-func TestPeerEvents_ReportsSkippedStates(t *testing.T) {
-	t.Parallel()
-	withPeer := func(state topology.NodeState, incarnation, index uint64) *topology.Topology {
-		peer := &topology.Node{ID: "peer", State: state, Incarnation: incarnation, StateIndex: index}
-		return &topology.Topology{Nodes: []*topology.Node{peer}}
-	}
-	const active, down = topology.NodeActive, topology.NodeDown
-	for _, tc := range []struct {
-		name          string
-		before, after *topology.Topology
-		want          []string
-	}{
-		{"unchanged", withPeer(active, 1, 1), withPeer(active, 1, 1), nil},
-		{"new", &topology.Topology{}, withPeer(active, 1, 1), []string{peerJoined}},
-		{"failed", withPeer(active, 1, 1), withPeer(down, 1, 2), []string{peerDown}},
-		{"returned", withPeer(down, 1, 2), withPeer(active, 2, 3), []string{peerReturned}},
-		{"restarted", withPeer(active, 1, 1), withPeer(active, 2, 3), []string{peerDown, peerReturned}},
-		{"failed again", withPeer(down, 1, 2), withPeer(down, 2, 4), []string{peerReturned, peerDown}},
-	} {
-		var got []string
-		for _, event := range peerEvents(tc.before, tc.after, "self") {
-			got = append(got, event.message)
-		}
-		if !slices.Equal(got, tc.want) {
-			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
-		}
-		if selfEvents := peerEvents(tc.before, tc.after, "peer"); selfEvents != nil {
-			t.Errorf("%s: the node reports itself as a peer: %v", tc.name, selfEvents)
 		}
 	}
 }

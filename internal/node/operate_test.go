@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // TestOperate_NotReadyBeforeJoin checks that a node that has not joined reports that it is not ready.
@@ -184,13 +184,13 @@ func testTokenCanceledWhenPrimaryMoves(t *testing.T, sim *simulation) {
 	if err != nil || newToken.Epoch <= token.Epoch {
 		t.Errorf("Acquire on the new primary = %+v, %v; want a later epoch", newToken, err)
 	}
-	if err := owner.Ownership.Mark(ctx, token, other.ID(), 0, false); !errors.Is(err, topology.ErrNotPrimary) {
+	if err := owner.Ownership.MarkOutOfSync(ctx, token, other.ID()); !errors.Is(err, topology.ErrNotPrimary) {
 		t.Errorf("Mark with an old token = %v, want ErrNotPrimary", err)
 	}
 	// The three indexes add up to 3, which gives the index of the remaining node.
 	third := nodes[3-slices.Index(nodes, owner)-slices.Index(nodes, other)].ID()
 	session := other.Topology().Partitions[0].Replica(third).Session
-	if err := other.Ownership.Mark(ctx, newToken, third, 0, false); err != nil {
+	if err := other.Ownership.MarkOutOfSync(ctx, newToken, third); err != nil {
 		t.Fatal(err)
 	}
 	awaitTopology(t, other, third+" to have copied again", func(topo *topology.Topology) bool {
@@ -314,12 +314,7 @@ func testHooksAllNodesReportLifecycleEvents(t *testing.T, sim *simulation) {
 			defer mu.Unlock()
 			events[node.ID()] = append(events[node.ID()], text)
 		}
-		hooks.On(node.Events(), func(e hooks.NodeLeave) { record("leave " + e.Node.ID + " " + e.Reason) })
-		hooks.On(node.Events(), func(e hooks.NodeRejoin) { record("rejoin " + e.Node.ID) })
-		hooks.On(node.Events(), func(e hooks.NodeJoin) { record("join " + e.Node.ID) })
-		hooks.On(node.Events(), func(e hooks.HealthChange) {
-			record(string(e.Before.Status) + " to " + string(e.After.Status))
-		})
+		node.Events().OnEvent(func(e public.Event) { record(e.String()) })
 	}
 	o, addr := restartOptions(nodes[2]), nodes[0].httpAddr
 	if err := nodes[2].Stop(); err != nil {
@@ -332,7 +327,8 @@ func testHooksAllNodesReportLifecycleEvents(t *testing.T, sim *simulation) {
 	start(t, o)
 	sim.start(t, config.Options{NodeID: "node-4", JoinAddr: addr})
 	want := []string{
-		"leave node-3 stopped", "rejoin node-3", "join node-4", "healthy to degraded", "degraded to healthy",
+		"node-3 is down: it was stopped", "node-3 is up again", "node-4 joined",
+		"the cluster went from healthy to degraded", "the cluster went from degraded to healthy",
 	}
 	deadline := time.After(waitTimeout)
 	for _, node := range nodes[:2] {

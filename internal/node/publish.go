@@ -42,8 +42,7 @@ func (n *Node) publishTopologies(ctx context.Context, m *member) error {
 
 // publishTopology makes t the node's current topology, unless it already is.
 func (n *Node) publishTopology(ctx context.Context, m *member, t *topology.Topology) error {
-	previous := n.Topology()
-	if previous == t {
+	if n.Topology() == t {
 		return nil
 	}
 	if err := m.splitData(ctx, t); err != nil {
@@ -61,10 +60,6 @@ func (n *Node) publishTopology(ctx context.Context, m *member, t *topology.Topol
 		return err
 	}
 	n.lifecycle.apply(topologyEvent(t, &m.record))
-	if previous.Bootstrapped() {
-		m.lifecycleLog.logDataLoss(previous, t)
-		m.lifecycleLog.logRestore(previous, t)
-	}
 	n.Ownership.NotifySubscribers()
 	return nil
 }

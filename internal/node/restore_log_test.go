@@ -19,12 +19,14 @@ func TestLifecycleLog_FollowsARestore(t *testing.T) {
 	l := &lifecycleLog{logger: slog.New(slog.NewTextHandler(&out, nil))}
 
 	for i := range history[1:] {
-		l.logRestore(history[i], history[i+1])
+		history[i].ClusterID, history[i+1].ClusterID = "c", "c"
+		l.logEvents(t.Context(), history[i], history[i+1], true)
 	}
 
-	got := regexp.MustCompile(`\w+" restore=\w+`).FindAllString(out.String(), -1)
+	got := regexp.MustCompile(`restore \w+ [\w ]+`).FindAllString(out.String(), -1)
 	want := []string{
-		`started" restore=first`, `discarded" restore=first`, `started" restore=second`, `published" restore=second`,
+		"restore first started", "restore first was discarded",
+		"restore second started", "restore second was published",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

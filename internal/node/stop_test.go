@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // TestStop_FromHook checks that a hook can stop, drain or remove its own node without deadlock, and
@@ -54,7 +55,11 @@ func stopFromHook(t *testing.T, sim *simulation, kind string, call func(context.
 	if kind == "transition" {
 		node.OnTransition(func(context.Context, hooks.Transition) error { hook(); return nil })
 	} else {
-		hooks.On(node.Events(), func(hooks.RebalanceStart) { hook() })
+		node.Events().OnEvent(func(e public.Event) {
+			if e.Kind == public.EventRebalanceStart {
+				hook()
+			}
+		})
 	}
 	if err := node.Start(); err != nil && !errors.Is(err, ErrLeft) { // the hook may already have called Leave
 		t.Errorf("start: %v", err)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/load"
@@ -109,18 +108,16 @@ func (h tableHost) MarkFallingBehind(
 	})
 }
 
-// Attach implements tablehost.Node. The tables open, close and appear in backups like a store.
+// Attach implements tablehost.Node.
 func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tablehost.Service, error) {
 	return h.Stores.attachTables(func() tablehost.Service { return create(h) })
 }
 
-// AttachCache implements tablehost.Node. A cache opens and closes like a store, but has nothing to lose.
+// AttachCache implements tablehost.Node.
 func (h tableHost) AttachCache(
 	name string, open func() error, run func(context.Context) error, handOver func(context.Context),
 ) error {
-	store := Store{Name: "cache " + name, Open: func(config.Options) error { return open() }, Run: run}
-	store.handOver = handOver
-	return h.Stores.Register(store)
+	return h.Stores.register(localStore{name: "cache " + name, open: open, run: run, handOver: handOver})
 }
 
 // Service implements tablehost.Node.
@@ -169,10 +166,7 @@ func (s *Stores) attachTables(create func() tablehost.Service) (tablehost.Servic
 		return nil, err
 	}
 	s.tables = create()
-	s.stores = append(s.stores, Store{
-		Name: topology.TableStore, Open: s.openTables, Run: s.runTables,
-		Export: s.tables.Export, Import: s.tables.Import,
-	})
+	s.stores = append(s.stores, localStore{name: topology.TableStore, open: s.openTables, run: s.runTables})
 	return s.tables, nil
 }
 
@@ -183,10 +177,11 @@ func (s *Stores) attachedTables() tablehost.Service {
 	return s.tables
 }
 
-func (s *Stores) openTables(o config.Options) (err error) {
+func (s *Stores) openTables() (err error) {
+	o := &s.config.Options
 	s.tableReplicas, err = s.attachedTables().Open(tablehost.Config{
 		DataDir: o.DataDir, Volatile: o.Storage == topology.StorageVolatile,
-		Logger: o.Logger, TracerProvider: o.TracerProvider,
+		Logger: s.logger, TracerProvider: o.TracerProvider,
 	})
 	if errors.Is(err, tablehost.ErrStoreDamaged) {
 		s.rebuild = &tableRebuild{damage: err, opened: make(chan struct{})}
@@ -197,16 +192,6 @@ func (s *Stores) openTables(o config.Options) (err error) {
 	s.positions.tables = s.tableReplicas
 	s.positions.durableTables = o.Storage == topology.StorageDurable
 	return err
-}
-
-// MarkInSync adds a learner to the in-sync set for the application. That set also covers the tables, and the
-// application cannot know whether the learner has them.
-func (n *Node) MarkInSync(ctx context.Context, token Token, nodeID string, session uint64) error {
-	if n.Stores.attachedTables() != nil {
-		return fmt.Errorf("%w: the learner must also copy the tables: instead of calling MarkInSync, "+
-			"return from its hook when it has caught up", topology.ErrInvalid)
-	}
-	return n.Ownership.Mark(ctx, token, nodeID, session, true)
 }
 
 // ServeKeys passes an authorized HTTP request to the tables.
@@ -227,7 +212,7 @@ func (s *Stores) collect(out chan<- prometheus.Metric) {
 	}
 	if tables := s.attachedTables(); tables != nil {
 		// After a fault the scrape continues with the node's own metrics.
-		_ = s.call(topology.TableStore, func() error {
+		_ = s.call(func() error {
 			tables.Collect(out)
 			return nil
 		})

@@ -40,7 +40,7 @@ func (s *firewalledStore) replicate(ctx context.Context, primary *Node, token To
 	lookups := primary.Ownership.Lookups()
 	for _, replica := range lookups.GetReplicas(lookups.Topology().Partitions[token.Partition]) {
 		if s.isBlocked(replica.ID) {
-			return primary.Ownership.Mark(ctx, token, replica.ID, 0, false)
+			return primary.Ownership.MarkOutOfSync(ctx, token, replica.ID)
 		}
 	}
 	return nil

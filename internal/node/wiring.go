@@ -51,7 +51,8 @@ func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 	m.rebalancer = m.newRebalancer()
 	m.committer = m.newCommitter(n.ctx)
 	m.lifecycleLog = &lifecycleLog{
-		logger: m.logger, self: &m.record, ownership: m.ownership, store: m.store, peers: m.peers,
+		examined: m.store.Topology(),
+		logger:   m.logger, self: &m.record, ownership: m.ownership, store: m.store, peers: m.peers,
 		clusterChanged: &m.clusterChanged,
 	}
 	n.hooks.SetSelf(m.record.UUID, m.record.Incarnation, m)
@@ -140,7 +141,7 @@ func (n *Node) startMemberTasks(m *member) {
 	n.startTask("failovers", m.timeFailovers)
 	n.startTask("quorum watch", func(ctx context.Context) error { return watchQuorum(ctx, m.failovers) })
 	n.startTask("refusal log", m.lifecycleLog.logRefusedWrites)
-	n.startTask("membership log", m.lifecycleLog.logMembership)
+	n.startTask("event log", m.lifecycleLog.logChanges)
 	n.startTask("quorum log", m.lifecycleLog.logQuorum)
 	n.startTask("readiness log", n.Readiness.poll)
 }

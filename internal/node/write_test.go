@@ -128,7 +128,7 @@ func testMarkRemovesAReplicaOnceForConcurrentWrites(t *testing.T, sim *simulatio
 	var removals sync.WaitGroup
 	for range 8 {
 		removals.Go(func() {
-			if err := owner.Ownership.Mark(t.Context(), token, other.ID(), 0, false); err != nil {
+			if err := owner.Ownership.MarkOutOfSync(t.Context(), token, other.ID()); err != nil {
 				t.Errorf("Mark = %v, want nil", err)
 			}
 			after := owner.Topology().Partitions[p.Index].Replica(other.ID())

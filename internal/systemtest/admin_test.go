@@ -126,7 +126,7 @@ func (c *faultyCopies) replica() *topology.Replica {
 }
 
 // evictFollower removes the follower from the in-sync set, and keeps it from catching up.
-func (c *faultyCopies) evictFollower(t *testing.T) clusterkit.FencingToken {
+func (c *faultyCopies) evictFollower(t *testing.T) {
 	t.Helper()
 	c.failing.Store(true)
 	token, err := c.Node(2).Token(c.partition)
@@ -135,14 +135,13 @@ func (c *faultyCopies) evictFollower(t *testing.T) clusterkit.FencingToken {
 	if got := c.replica().State; got != topology.ReplicaLearner {
 		t.Fatalf("the replica is %v after MarkOutOfSync, want a learner", got)
 	}
-	return token
 }
 
 func TestAdmin_RepairsReplicas(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := startFaultyCopies(t)
 		checkRoles(t, c)
-		checkMarkInSync(t, c)
+		checkReturnToSync(t, c)
 		checkResetReplica(t, c)
 		checkPromoteAndRemove(t, c)
 	})
@@ -163,14 +162,10 @@ func checkRoles(t *testing.T, c *faultyCopies) {
 	}
 }
 
-func checkMarkInSync(t *testing.T, c *faultyCopies) {
-	token := c.evictFollower(t)
-	session := c.replica().Session
-	wantError(t, c.Node(2).MarkInSync(t.Context(), token, c.follower, session-1), clusterkit.ErrConflict)
-	must(t, c.Node(2).MarkInSync(t.Context(), token, c.follower, session))
-	if got := c.replica().State; got != topology.ReplicaInSync {
-		t.Errorf("the replica is %v after MarkInSync, want it in sync", got)
-	}
+func checkReturnToSync(t *testing.T, c *faultyCopies) {
+	c.evictFollower(t)
+	c.failing.Store(false)
+	eventually(t, "the hook to copy again", func() bool { return c.replica().State == topology.ReplicaInSync })
 }
 
 func checkResetReplica(t *testing.T, c *faultyCopies) {
@@ -195,7 +190,7 @@ func checkPromoteAndRemove(t *testing.T, c *faultyCopies) {
 	if primary() != c.follower {
 		t.Errorf("the primary is %q after PromoteReplica, want %s", primary(), c.follower)
 	}
-	c.App(0).losses.await(t, "OnDataLoss", func(e clusterkit.DataLoss) bool {
+	c.App(0).losses.await(t, "OnEvent", func(e topology.Event) bool {
 		return slices.Equal(e.Partitions, []string{c.partition.ID})
 	})
 
@@ -204,5 +199,5 @@ func checkPromoteAndRemove(t *testing.T, c *faultyCopies) {
 	if ck.Snapshot().Node("node-2") != nil {
 		t.Error("RemoveNode has left the record")
 	}
-	c.App(0).leaves.await(t, "OnNodeLeave", func(e clusterkit.NodeLeave) bool { return e.Reason == "removed" })
+	c.App(0).leaves.await(t, "OnEvent", func(e topology.Event) bool { return e.Reason == "removed" })
 }

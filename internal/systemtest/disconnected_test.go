@@ -26,14 +26,14 @@ func TestHealth_NamesAnActiveNodeThatCannotBeDialed(t *testing.T) {
 		dialBriefly := func() {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
-			if _, err := c.Node(1).DialStream(ctx, nodeID(2), "unknown"); err == nil {
+			if _, err := c.Node(1).Streams().Dial(ctx, nodeID(2), "unknown"); err == nil {
 				t.Fatal("the node has accepted a protocol without a listener")
 			}
 		}
 		dialBriefly()
 		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := c.Node(1).DialStream(canceled, nodeID(2), "unknown"); err == nil {
+		if _, err := c.Node(1).Streams().Dial(canceled, nodeID(2), "unknown"); err == nil {
 			t.Fatal("a canceled dial has succeeded")
 		}
 		for range 30 {

@@ -2,7 +2,6 @@ package systemtest
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -52,17 +51,12 @@ func (a *faultyApp) enter(name string) error {
 	return nil
 }
 
-func (a *faultyApp) Now() time.Duration                            { return time.Since(a.started) }
-func (a *faultyApp) Write(line []byte) (int, error)                { return len(line), a.enter("Logger") }
-func (a *faultyApp) Open(clusterkit.StoreConfig) error             { return a.enter("Open") }
-func (a *faultyApp) Run(context.Context) error                     { return a.enter("Run") }
-func (a *faultyApp) Register(prometheus.Collector) error           { return a.enter("Register") }
-func (a *faultyApp) MustRegister(...prometheus.Collector)          {}
-func (a *faultyApp) Import(context.Context, json.RawMessage) error { return a.enter("Import") }
-
-func (a *faultyApp) Export(context.Context, string) (json.RawMessage, string, error) {
-	return nil, "", a.enter("Export")
-}
+func (a *faultyApp) Now() time.Duration                   { return time.Since(a.started) }
+func (a *faultyApp) Write(line []byte) (int, error)       { return len(line), a.enter("Logger") }
+func (a *faultyApp) Open() error                          { return a.enter("Open") }
+func (a *faultyApp) Run(context.Context) error            { return a.enter("Run") }
+func (a *faultyApp) Register(prometheus.Collector) error  { return a.enter("Register") }
+func (a *faultyApp) MustRegister(...prometheus.Collector) {}
 
 // Unregister panics, because it is the last call of its goroutine, where runtime.Goexit is harmless.
 func (a *faultyApp) Unregister(prometheus.Collector) bool { panic("on purpose") }
@@ -116,8 +110,6 @@ func TestApplicationFault_FailsAtMostOneRequest(t *testing.T) {
 		want               int
 	}{
 		"Authorize": {"POST", "/backup/export", `{}`, http.StatusInternalServerError},
-		"Export":    {"POST", "/backup/export", `{}`, http.StatusInternalServerError},
-		"Import":    {"POST", "/backup", `{"store":"app","data":1}`, http.StatusInternalServerError},
 		"Logger":    {"GET", "/health", "", http.StatusOK},
 	} {
 		runFaultyApp(t, name, func(t *testing.T, a *faultyApp) {

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // eventually waits until the condition holds. Call it in a bubble, where the timeout costs no real time.
@@ -53,28 +54,24 @@ func (r *recorder[E]) await(t *testing.T, hook string, matches func(E) bool) (ev
 	return event
 }
 
-type healthChange struct{ before, after clusterkit.Health }
-
-// lifecycle records the lifecycle hooks of one node.
+// lifecycle records the events of one node, by kind.
 type lifecycle struct {
-	joins       recorder[clusterkit.Node]
-	rejoins     recorder[clusterkit.NodeRejoin]
-	leaves      recorder[clusterkit.NodeLeave]
-	starts      recorder[clusterkit.RebalanceStart]
-	completions recorder[clusterkit.RebalanceComplete]
-	losses      recorder[clusterkit.DataLoss]
-	health      recorder[healthChange]
+	joins, rejoins, leaves, starts, completions, losses, health, primaries recorder[topology.Event]
 }
 
 func recordLifecycle(ck *clusterkit.ClusterKit) *lifecycle {
 	l := new(lifecycle)
-	ck.OnNodeJoin(l.joins.add)
-	ck.OnNodeRejoin(l.rejoins.add)
-	ck.OnNodeLeave(l.leaves.add)
-	ck.OnRebalanceStart(l.starts.add)
-	ck.OnRebalanceComplete(l.completions.add)
-	ck.OnDataLoss(l.losses.add)
-	ck.OnClusterHealthChange(func(before, after clusterkit.Health) { l.health.add(healthChange{before, after}) })
+	recorders := map[topology.EventKind]*recorder[topology.Event]{
+		topology.EventNodeJoin: &l.joins, topology.EventNodeRejoin: &l.rejoins, topology.EventNodeLeave: &l.leaves,
+		topology.EventRebalanceStart: &l.starts, topology.EventRebalanceComplete: &l.completions,
+		topology.EventDataLoss: &l.losses, topology.EventHealthChange: &l.health,
+		topology.EventPrimaryChange: &l.primaries,
+	}
+	ck.OnEvent(func(e topology.Event) {
+		if r := recorders[e.Kind]; r != nil {
+			r.add(e)
+		}
+	})
 	return l
 }
 
@@ -98,9 +95,9 @@ func assignments(ck *clusterkit.ClusterKit, node string) (replicas, primaries []
 func TestLifecycleHooks_ReportClusterChanges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := clustertest.NewCluster(t, 3, recordLifecycle, withReplicas(2))
-		joined := c.App(0).joins.await(t, "OnNodeJoin", func(n clusterkit.Node) bool { return n.ID == "node-2" })
+		joined := c.App(0).joins.await(t, "OnEvent", func(e topology.Event) bool { return e.Node.ID == "node-2" }).Node
 		if want := c.Node(2).Snapshot().Node("node-2"); joined.IP != want.IP || joined.UUID != want.UUID {
-			t.Errorf("OnNodeJoin got %+v, want %+v", joined, want)
+			t.Errorf("OnEvent got %+v, want %+v", joined, want)
 		}
 		checkRestartHooks(t, c)
 		checkRebalanceHooks(t, c)
@@ -110,31 +107,34 @@ func TestLifecycleHooks_ReportClusterChanges(t *testing.T) {
 func checkRestartHooks(t *testing.T, c *clustertest.Cluster[*lifecycle]) {
 	hooks := c.App(0)
 	replicas, primaries := assignments(c.Node(0), "node-2")
-	isHealthy := func(h healthChange) bool { return h.after.Status == clusterkit.Healthy }
-	hooks.health.await(t, "OnClusterHealthChange", isHealthy)
+	isHealthy := func(e topology.Event) bool { return e.Health == clusterkit.Healthy }
+	hooks.health.await(t, "OnEvent", isHealthy)
 
 	eventually(t, "SafeToStop", func() bool { return c.Node(0).Admin().SafeToStop("node-2").Safe })
 	c.Kill(2)
-	left := hooks.leaves.await(t, "OnNodeLeave", func(e clusterkit.NodeLeave) bool { return e.Node.ID == "node-2" })
-	if left.Reason == "" || !slices.Equal(left.Partitions, replicas) || !slices.Equal(left.Primaries, primaries) {
-		t.Errorf("OnNodeLeave got %+v, want a reason, partitions %v and primaries %v", left, replicas, primaries)
+	left := hooks.leaves.await(t, "OnEvent", func(e topology.Event) bool { return e.Node.ID == "node-2" })
+	if left.Reason == "" || !slices.Equal(left.Partitions, replicas) {
+		t.Errorf("got %#v, want a reason and partitions %v", left, replicas)
 	}
-	change := hooks.health.await(t, "OnClusterHealthChange", func(h healthChange) bool {
-		return h.after.NodesDown == 1
-	})
-	if change.before.Status != clusterkit.Healthy || change.after.Status != clusterkit.Degraded {
-		t.Errorf("OnClusterHealthChange got %+v, want healthy and then degraded", change)
+	for _, id := range primaries {
+		hooks.primaries.await(t, "OnEvent", func(e topology.Event) bool {
+			return e.Partitions[0] == id && e.From == "node-2" && e.Effect == topology.EffectBad
+		})
+	}
+	change := hooks.health.await(t, "OnEvent", func(e topology.Event) bool { return !isHealthy(e) })
+	if change.Health != clusterkit.Degraded {
+		t.Errorf("got %q, want a degraded cluster", change)
 	}
 
 	const downtime = time.Second
 	time.Sleep(downtime)
 	c.Restart(2)
-	back := hooks.rejoins.await(t, "OnNodeRejoin", func(e clusterkit.NodeRejoin) bool { return e.Node.ID == "node-2" })
-	if back.Node.Incarnation != tablehost.Of(c.Node(2)).Incarnation() || back.Offline < downtime ||
-		!slices.Equal(back.PartitionsBefore, replicas) {
-		t.Errorf("OnNodeRejoin got %+v, want the new incarnation, %v offline and %v", back, downtime, replicas)
+	back := hooks.rejoins.await(t, "OnEvent", func(e topology.Event) bool { return e.Node.ID == "node-2" })
+	if back.Node.Incarnation != tablehost.Of(c.Node(2)).Incarnation() || back.Duration < downtime ||
+		!slices.Equal(back.Partitions, replicas) {
+		t.Errorf("OnEvent got %+v, want the new incarnation, %v offline and %v", back, downtime, replicas)
 	}
-	hooks.health.await(t, "OnClusterHealthChange", isHealthy)
+	hooks.health.await(t, "OnEvent", isHealthy)
 	c.WaitHealthy()
 }
 
@@ -144,13 +144,13 @@ func checkRebalanceHooks(t *testing.T, c *clustertest.Cluster[*lifecycle]) {
 	replicas, _ := assignments(c.Node(0), "node-2")
 
 	must(t, c.Node(0).Admin().Drain(t.Context(), "node-2", nil))
-	start := hooks.starts.await(t, "OnRebalanceStart", func(e clusterkit.RebalanceStart) bool {
-		return e.Trigger == "drain"
+	hooks.starts.await(t, "OnEvent", func(e topology.Event) bool {
+		return e.Rebalance.Trigger == "drain"
 	})
-	end := hooks.completions.await(t, "OnRebalanceComplete", func(e clusterkit.RebalanceComplete) bool {
-		return e.Session == start.Session
-	})
-	if end.Trigger != "drain" || end.Copies != len(replicas) || end.Moves < end.Copies || end.Aborted != 0 {
-		t.Errorf("OnRebalanceComplete got %+v, want a drain with %d copies", end, len(replicas))
+	end := hooks.completions.await(t, "OnEvent", func(e topology.Event) bool {
+		return e.Rebalance.Trigger == "drain"
+	}).Rebalance
+	if !end.Done || end.Copies != len(replicas) || end.Moves < end.Copies || end.Aborted != 0 {
+		t.Errorf("OnEvent got %+v, want a drain with %d copies", end, len(replicas))
 	}
 }

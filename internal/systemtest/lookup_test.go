@@ -57,7 +57,7 @@ func TestWatch_SharesUnchangedRecordsWithSnapshot(t *testing.T) {
 		must(t, ck.WaitReady(t.Context()))
 		synctest.Wait()
 		snapshot := ck.Snapshot()
-		must(t, ck.SetCustomData(t.Context(), "color", []byte("blue")))
+		must(t, ck.CustomData().Set(t.Context(), "color", []byte("blue")))
 
 		for update, err := range ck.Watch(t.Context(), snapshot.Version) {
 			must(t, err)

@@ -9,14 +9,19 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Without positions, the partitions resume in the commit that registers the only survivor.
-func TestRecovery_CallsOnDataLossOnTheSurvivor(t *testing.T) {
+func TestRecovery_CallsOnEventOnTheSurvivor(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var reported atomic.Int64
 		c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
-			ck.OnDataLoss(func(loss clusterkit.DataLoss) { reported.Add(int64(len(loss.Partitions))) })
+			ck.OnEvent(func(e topology.Event) {
+				if e.Kind == topology.EventDataLoss {
+					reported.Add(int64(len(e.Partitions)))
+				}
+			})
 		}, withStorage(durable, 3))
 		c.Kill(0, 1, 2)
 		recoverNode(t, c.DataDir(0))
@@ -25,7 +30,7 @@ func TestRecovery_CallsOnDataLossOnTheSurvivor(t *testing.T) {
 			c.Restart(0)
 			time.Sleep(10 * time.Second)
 			if got := reported.Load(); got != 8 {
-				t.Errorf("after the %s start, OnDataLoss has reported %d partitions, want 8", start, got)
+				t.Errorf("after the %s start, OnEvent has reported %d partitions, want 8", start, got)
 			}
 			c.Kill(0)
 		}

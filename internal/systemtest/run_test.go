@@ -315,7 +315,7 @@ type failingStore chan struct{}
 
 var errDiskFailed = errors.New("the disk has failed")
 
-func (failingStore) Open(clusterkit.StoreConfig) error { return nil }
+func (failingStore) Open() error { return nil }
 
 func (s failingStore) Run(ctx context.Context) error {
 	select {
@@ -330,9 +330,7 @@ func TestRun_ReportsAFailedNodeAndEndsItsRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ck, network := newLoneNode(t, nil)
 		fail := make(failingStore)
-		if err := ck.RegisterStore("disk", fail); err != nil {
-			t.Fatal(err)
-		}
+		mustRegister(t, ck, "disk", fail)
 		mux := http.NewServeMux()
 		mux.HandleFunc("/short", func(w http.ResponseWriter, _ *http.Request) {
 			<-fail

@@ -110,11 +110,6 @@ func wantStorageError(t *testing.T, err error) {
 func TestStorageNone_StartRefusesAStore(t *testing.T) {
 	stores := maps.Clone(dataHooks)
 	stores["table"] = func(ck *clusterkit.ClusterKit) { replica.New[int](ck, "t", replica.Options{}) }
-	stores["store"] = func(ck *clusterkit.ClusterKit) {
-		if err := ck.RegisterStore("never opened", struct{ clusterkit.Store }{}); err != nil {
-			t.Error(err)
-		}
-	}
 	for name, declare := range stores {
 		t.Run(name, func(t *testing.T) {
 			ck, err := clusterkit.NewClusterKit(clusterkit.Options{

@@ -15,8 +15,10 @@ type Node interface {
 	// Attach returns the node's Service. If there is none, it attaches the result of create, which must not
 	// block or call Attach or Service. It returns ErrStarted or ErrStopped if it is too late for that.
 	Attach(create func(Host) Service) (Service, error)
-	// AttachCache makes the node call open and run like the methods of a clusterkit.Store, and has the errors of
-	// RegisterStore. Unlike a store, a cache does not make partitions wait for the node's disk.
+	// AttachCache makes Start call open, after it has locked DataDir and before the node joins. An error fails Start.
+	// The node then calls run on a new goroutine, and cancels its context at the end of Stop. An error stops the node.
+	// AttachCache returns ErrConflict if the name is taken, and ErrStarted or ErrStopped if it is too late.
+	//
 	// A node that stops or leaves calls handOver when its partitions have moved, and remains active until it returns.
 	AttachCache(name string, open func() error, run func(context.Context) error, handOver func(context.Context)) error
 	// Service returns the attached Service, or nil.

@@ -77,8 +77,10 @@ type Service interface {
 	// Collect sends the current metrics.
 	Collect(chan<- prometheus.Metric)
 
-	// Export and Import work as in clusterkit.BackupStore. Backups use the name topology.TableStore.
+	// Export returns about 1 MiB of a backup of the whole cluster. The first call has an empty cursor. next is the
+	// cursor of the following chunk, or "" after the last one.
 	Export(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
+	// Import restores a chunk from this cluster or another one. It is idempotent.
 	Import(ctx context.Context, chunk json.RawMessage) error
 }
 

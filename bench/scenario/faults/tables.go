@@ -80,7 +80,7 @@ func requireImpaired(t *trial, n *cluster.Node, reason string) {
 			return fmt.Errorf("the health report names %v", health.Impaired)
 		case !strings.Contains(gauge, strconv.Quote(n.ID)):
 			return fmt.Errorf("the metric node_impaired has the labels %q", gauge)
-		case !strings.Contains(observer.Output(), fmt.Sprintf(`msg="node is impaired" node=%s reason=%q`, n.ID, reason)):
+		case !strings.Contains(observer.Output(), fmt.Sprintf(`msg="%s is impaired (%s)"`, n.ID, reason)):
 			return errors.New("the log does not name the node")
 		}
 		return nil

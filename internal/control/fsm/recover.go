@@ -20,7 +20,7 @@ const RecoveryGap = 1 << 32
 // issued.
 //
 // No survivor can prove that it has every write, so each partition with data reports a possible loss. It does so when
-// it resumes, because no node runs now that could call OnDataLoss.
+// it resumes, because no node runs now that could call OnEvent.
 func Recover(t *topology.Topology, index uint64, timestamp int64, survivors []string) *topology.Topology {
 	d := newDraft(t, index, timestamp)
 	var failures []FailNode

@@ -69,7 +69,7 @@ func TestRecover_RecordsAPossibleLossWhenAPartitionResumes(t *testing.T) {
 		s.index += RecoveryGap
 		s.topo = Recover(s.topo, s.index, 1, []string{"u-a"})
 		if losses := s.topo.Partitions[0].Losses; losses != 0 {
-			t.Fatalf("%d losses are recorded before a node runs that could call OnDataLoss", losses)
+			t.Fatalf("%d losses are recorded before a node runs that could call OnEvent", losses)
 		}
 
 		for incarnation := 2; incarnation <= 3; incarnation++ { // The second election records nothing.

@@ -51,15 +51,3 @@ func (p *Partition) equal(q *Partition) bool {
 	}
 	return *p.Move == *q.Move
 }
-
-// Losses returns the partitions that may have lost acknowledged writes between the two topologies. See
-// Partition.Losses.
-func Losses(before, after *Topology) []*Partition {
-	var partitions []*Partition
-	for _, c := range Diff(before, after) {
-		if c.Before != nil && c.After.Losses > c.Before.Losses {
-			partitions = append(partitions, c.After)
-		}
-	}
-	return partitions
-}

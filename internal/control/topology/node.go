@@ -61,7 +61,7 @@ type Node struct {
 	Workloads []Workload `json:",omitempty"`
 	// Storage is the node's Options.Storage.
 	Storage Storage `json:",omitempty"`
-	// HasOwnStore reports whether the program has RegisterStore, OnTransition, OnPartitionChange or OnPosition.
+	// HasOwnStore reports whether the program has OnTransition, OnPartitionChange or OnPosition.
 	HasOwnStore bool `json:",omitempty"`
 	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].
 	ReportsPositions bool `json:",omitempty"`

@@ -37,9 +37,7 @@ func (p Projection) Next(t *Topology) Projection {
 	if t.Pause != nil {
 		next.Pause = &public.Pause{Reason: t.Pause.Reason, Note: t.Pause.Note, TTL: t.Pause.TTL}
 	}
-	if t.Rebalance != nil {
-		next.Rebalance = &public.Rebalance{Moves: t.Rebalance.Moves, Done: t.Rebalance.Done}
-	}
+	next.Rebalance = t.Rebalance.Public()
 	return Projection{State: t, Public: next}
 }
 
@@ -95,6 +93,14 @@ func (n *Node) Public() *public.Node {
 		Intent:      n.Intent,
 		Impairment:  n.Impairment,
 	}
+}
+
+// Public returns what applications see of the rebalance, or nil if r is nil.
+func (r *Rebalance) Public() *public.Rebalance {
+	if r == nil {
+		return nil
+	}
+	return &public.Rebalance{Trigger: r.Trigger, Moves: r.Moves, Copies: r.Copies, Aborted: r.Aborted, Done: r.Done}
 }
 
 // PublicNodes returns what applications see of the nodes, or nil if there are none.

@@ -101,7 +101,7 @@ func (w *world) expectFailover(nodes ...int) {
 func (w *world) expectDelay(from, to int, d time.Duration) {
 	w.t.Helper()
 	ctx := w.within(d)
-	_, err := w.cluster.Node(from).DialStream(ctx, nodeID(to), "unknown")
+	_, err := w.cluster.Node(from).Streams().Dial(ctx, nodeID(to), "unknown")
 	w.expect(ctx.Err() != nil, "%s needs %v to reach %s: %v", nodeID(from), d, nodeID(to), err)
 }
 

@@ -86,7 +86,7 @@ func newHookStore(p process, dir string, copyDuration time.Duration) *hookStore 
 			return nil
 		})
 	}
-	listener, err := p.node.ListenStream(storeProtocol)
+	listener, err := p.node.Streams().Listen(storeProtocol)
 	panicOn(err)
 	go s.serve(listener)
 	return s
@@ -141,7 +141,7 @@ func (s *hookStore) askPrimary(ctx context.Context, r request) (response, error)
 }
 
 func (s *hookStore) send(ctx context.Context, nodeID string, r request) (result response, err error) {
-	stream, err := s.node.DialStream(ctx, nodeID, storeProtocol)
+	stream, err := s.node.Streams().Dial(ctx, nodeID, storeProtocol)
 	if err != nil {
 		return result, err
 	}

@@ -50,7 +50,7 @@ func (w *World) runRandomOperation(i int, rng *rand.Rand) {
 	case 5:
 		operation = "set custom data"
 		// #nosec G115 -- the value is below 256
-		err = kit.SetCustomData(ctx, target, []byte{byte(rng.IntN(256))})
+		err = kit.CustomData().Set(ctx, target, []byte{byte(rng.IntN(256))})
 	case 6:
 		factor := 1 + rng.IntN(4)
 		operation = fmt.Sprintf("set replication factor to %d", factor)

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // World is a simulated cluster. Call its methods from one goroutine inside a synctest bubble, unless a
@@ -53,7 +54,7 @@ type World struct {
 	owners        map[partitionEpoch]owner // the primary seen for each partition and epoch
 	violations    []error
 	writeSeq      uint64            // sequence number of the last write
-	dataLosses    int               // number of partitions reported to OnDataLoss hooks
+	dataLosses    int               // number of partitions reported to OnEvent hooks
 	acks          int               // number of acknowledged writes
 	acked         map[string]record // newest acknowledged write, by key
 	tracedVersion uint64            // highest topology version in the trace
@@ -192,11 +193,13 @@ func (w *World) Start(i int) error {
 	if !w.volatile {
 		kit.OnPosition(app.disk.position)
 	}
-	kit.OnDataLoss(func(e clusterkit.DataLoss) {
-		w.tracef("%s reports data loss in %v", NodeID(i), e.Partitions)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.dataLosses += len(e.Partitions)
+	kit.OnEvent(func(e public.Event) {
+		if e.Kind == public.EventDataLoss {
+			w.tracef("%s reports data loss in %v", NodeID(i), e.Partitions)
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.dataLosses += len(e.Partitions)
+		}
 	})
 	ctx, stop := context.WithCancel(context.Background())
 	w.mu.Lock()

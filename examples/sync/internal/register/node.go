@@ -26,24 +26,10 @@ const (
 	maxTransfers = 4
 )
 
-// Cluster is the part of the ClusterKit API that a Node uses.
-type Cluster interface {
-	GetPartition(key string) (*clusterkit.Partition, error)
-	GetMyNodeID() string
-	Snapshot() *clusterkit.Topology
-	WaitVersion(ctx context.Context, version uint64) error
-	CompareAndSetCustomData(ctx context.Context, key string, version uint64, value []byte) error
-	ListenStream(protocol string) (net.Listener, error)
-	ListenClients(protocol string) (net.Listener, error)
-	DialStream(ctx context.Context, nodeID, protocol string) (clusterkit.Stream, error)
-}
-
-var _ Cluster = (*clusterkit.ClusterKit)(nil)
-
 // Node is one node of the store. It serves its replica, coordinates requests from the HTTP API,
 // and drives membership changes. It is safe for concurrent use.
 type Node struct {
-	cluster     Cluster
+	cluster     *clusterkit.ClusterKit
 	data        *store.Store
 	logger      *slog.Logger
 	ctx         context.Context
@@ -63,18 +49,18 @@ func (s pebbleStorage) Apply(r store.Record) (Waiter, error) { return s.Store.Ap
 
 // NewNode starts a Node, which runs until Close. Call NewNode and register Node.Transition before
 // the cluster starts. The caller keeps ownership of data.
-func NewNode(cluster Cluster, data *store.Store, logger *slog.Logger) (*Node, error) {
+func NewNode(cluster *clusterkit.ClusterKit, data *store.Store, logger *slog.Logger) (*Node, error) {
 	id, err := data.ID()
 	if err != nil {
 		return nil, err
 	}
 	n := &Node{cluster: cluster, data: data, logger: logger}
 	n.replica = NewReplica(Member{Node: cluster.GetMyNodeID(), Store: id}, pebbleStorage{data})
-	nodes, err := cluster.ListenStream(streamProtocol(id))
+	nodes, err := cluster.Streams().Listen(streamProtocol(id))
 	if err != nil {
 		return nil, err
 	}
-	clients, err := cluster.ListenClients(streamProtocol(id))
+	clients, err := cluster.Streams().ListenClients(streamProtocol(id))
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +68,7 @@ func NewNode(cluster Cluster, data *store.Store, logger *slog.Logger) (*Node, er
 	n.tasks.Go(func() { n.serve(nodes, n.replica.Handle) })
 	n.tasks.Go(func() { n.serve(clients, n.replica.HandleClient) })
 	n.peers = NewPeers(func(ctx context.Context, node, protocol string) (net.Conn, error) {
-		return cluster.DialStream(ctx, node, protocol)
+		return cluster.Streams().Dial(ctx, node, protocol)
 	})
 	n.peers.local = n.replica
 	n.coordinator = NewCoordinator(nodeConfigs{n}, n.peers)

@@ -101,7 +101,7 @@ func (n *Node) commitNextConfig(partition int, c Config, version uint64, want []
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, commitTimeout)
 	defer cancel()
-	err := n.cluster.CompareAndSetCustomData(ctx, configKey(partition), version, next.Encode())
+	err := n.cluster.CustomData().CompareAndSet(ctx, configKey(partition), version, next.Encode())
 	if err != nil && !errors.Is(err, clusterkit.ErrConflict) && n.ctx.Err() == nil {
 		n.logger.Warn("failed to commit membership change",
 			"partition", partition, "config", next.Number, "error", err)
