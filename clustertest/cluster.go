@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -22,7 +23,8 @@ import (
 )
 
 const (
-	maxNodes       = 250
+	maxNodes       = 1000
+	nodesPerSubnet = 250
 	partitionCount = 6
 	// clientIP is the address of all clients. No network partition affects it.
 	clientIP = "10.0.2.1"
@@ -59,11 +61,13 @@ type networkHandle simnet.Handle
 type Option func(i int, options *clusterkit.Options)
 
 // NewCluster starts the nodes 0 to nodes-1, and waits until the cluster is healthy; see [Cluster.WaitHealthy].
-// The limit is 250 nodes. With 0 nodes, the first call of [Cluster.Start] creates the cluster.
+// The limit is 1,000 nodes. With 0 nodes, the first call of [Cluster.Start] creates the cluster.
 // By default the cluster has 6 partitions with 3 replicas each, and discards its log.
 //
 // The setup function runs on the calling goroutine before each start or restart of a node. It must not start
-// the node. NewCluster calls t.Fatal if a node cannot start, and stops the cluster in t.Cleanup.
+// the node. It gets the node's directory from [DataDir].
+//
+// NewCluster calls t.Fatal if a node cannot start, and stops the cluster in t.Cleanup.
 func NewCluster[A any](
 	t testing.TB, nodes int, setup func(node *clusterkit.ClusterKit) A, options ...Option,
 ) *Cluster[A] {
@@ -105,7 +109,7 @@ func (c *Cluster[A]) removeDelay() {
 }
 
 func nodeID(i int) string   { return fmt.Sprintf("node-%d", i) }
-func nodeIP(i int) string   { return fmt.Sprintf("10.0.0.%d", i+1) }
+func nodeIP(i int) string   { return fmt.Sprintf("10.%d.0.%d", i/nodesPerSubnet, i%nodesPerSubnet+1) }
 func httpAddr(i int) string { return net.JoinHostPort(nodeIP(i), "8080") }
 
 // Len returns the number of nodes that were ever started, including stopped ones.
@@ -126,6 +130,12 @@ func (c *Cluster[A]) nodes() []int {
 // DataDir returns the Options.DataDir of node i. While the node is stopped, delete that directory to simulate
 // the loss of its disk, or replace it with an earlier copy to simulate a restore from a snapshot.
 func (c *Cluster[A]) DataDir(i int) string { return filepath.Join(c.dir, nodeIP(i)) }
+
+// DataDir returns the Options.DataDir of a node, so that a setup function can open the application's files there.
+// The directory exists when the setup function runs. A restarted node gets the same one, with the files of its
+// previous run, unless the test has deleted it; see [Cluster.DataDir]. Use a name of your own below it, because the
+// node keeps its files there too.
+func DataDir(node *clusterkit.ClusterKit) string { return tablehost.Of(node).DataDir() }
 
 // Node returns node i. After Kill it returns the stopped node, and after Restart the new one.
 func (c *Cluster[A]) Node(i int) *clusterkit.ClusterKit { return c.process(i).node }
@@ -208,7 +218,7 @@ func (c *Cluster[A]) Stop(nodes ...int) error {
 }
 
 // Start starts nodes at the same time, and returns the errors of their Start methods. A node that has run before
-// starts from its DataDir, and Start kills it first if it still runs. Any other number from 0 to 249 adds a node:
+// starts from its DataDir, and Start kills it first if it still runs. Any other number from 0 to 999 adds a node:
 //
 //	cluster.Start(3, 4, 5) // three new nodes join the nodes 0 to 2
 //	cluster.WaitHealthy()
@@ -293,6 +303,9 @@ func (c *Cluster[A]) newProcess(i int, seeds []int) (*process[A], error) {
 	}
 	node, err := clusterkit.NewClusterKit(options)
 	if err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(options.DataDir, 0o700); err != nil {
 		return nil, err
 	}
 	app := c.setup(node)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -192,8 +193,8 @@ func (r *recorder) run(test func()) {
 
 func TestCluster_ExplainsMisuse(t *testing.T) {
 	for want, misuse := range map[string]func(testing.TB){
-		"use 0 to 250": func(t testing.TB) { clustertest.NewCluster(t, 251, declareSessions) },
-		"use 0 to 249": func(t testing.TB) { clustertest.NewCluster(t, 0, declareSessions).Restart(-1) },
+		"use 0 to 1000": func(t testing.TB) { clustertest.NewCluster(t, 1001, declareSessions) },
+		"use 0 to 999":  func(t testing.TB) { clustertest.NewCluster(t, 0, declareSessions).Restart(-1) },
 		"the table name": func(t testing.TB) {
 			clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) any {
 				return replica.New[int](node, "", replica.Options{})
@@ -280,3 +281,46 @@ func TestCutAndDelay_LastUntilHeal(t *testing.T) {
 }
 
 func TestExample_Passes(t *testing.T) { testSessionExpires(t) }
+
+func TestDataDir_KeepsFilesUntilTheDiskIsLost(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		// Each start leaves a file, and counts those of the earlier starts.
+		cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) int {
+			prefix := filepath.Join(clustertest.DataDir(node), "start-")
+			earlier, err := filepath.Glob(prefix + "*")
+			if err := errors.Join(err, os.WriteFile(fmt.Sprint(prefix, len(earlier)), nil, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			return len(earlier)
+		})
+		cluster.Restart(1)
+		if got := cluster.App(1); got != 1 {
+			t.Errorf("after a restart, the setup found %d files, want 1", got)
+		}
+		cluster.WaitHealthy()
+		cluster.Kill(1)
+		if err := os.RemoveAll(cluster.DataDir(1)); err != nil {
+			t.Fatal(err)
+		}
+		cluster.Restart(1)
+		if got := cluster.App(1); got != 0 {
+			t.Errorf("after the loss of the disk, the setup found %d files, want none", got)
+		}
+		cluster.WaitHealthy()
+	})
+}
+
+func TestStart_AcceptsTheHighestNumber(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := clustertest.NewCluster(t, 1, clustertest.DataDir)
+		cluster.Restart(999)
+		cluster.WaitHealthy()
+	})
+}
+
+func TestExample_Hooks(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, testLostDisk)
+}

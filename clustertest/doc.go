@@ -1,26 +1,33 @@
 // Package clustertest runs a cluster inside a test process.
 //
 // [NewCluster] starts real nodes on an in-memory network, and calls a setup function for each node before it
-// starts. The function declares tables or registers hooks, and returns whatever the test wants to keep:
+// starts. The function registers hooks or routes, or declares tables, and returns whatever the test wants to keep:
 //
-//	func TestCart(t *testing.T) {
-//		cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[Cart] {
-//			return replica.New[Cart](node, "carts", replica.Options{TTL: time.Hour})
+//	func TestStore(t *testing.T) {
+//		cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *Store {
+//			store := OpenStore(filepath.Join(clustertest.DataDir(node), "store"))
+//			node.OnTransition(store.Transition)
+//			return store
 //		})
-//		carts := cluster.App(0)
+//		store := cluster.App(0)
 //		...
-//		cluster.Kill(1)                // the other nodes take over
-//		cluster.Restart(1)             // calls the setup function again
-//		cluster.AdvanceTime(time.Hour) // the carts expire
+//		cluster.Kill(1)       // the other nodes take over
+//		cluster.Restart(1)    // calls the setup function again, with the same DataDir
+//		cluster.WaitHealthy() // the hooks of node 1 have copied its partitions
 //	}
 //
-// The package declares no tables itself, so it also serves programs that use only the hooks of package
-// clusterkit. Nodes are numbered from 0, and node i has the ID "node-i". [Cluster.Client] returns a client for
-// replica.Dial. [Cluster.Start] adds nodes, and [Cluster.Stop] stops them gracefully.
+// Nodes are numbered from 0, and node i has the ID "node-i". [Cluster.Start] adds nodes, and [Cluster.Stop] stops
+// them gracefully.
 // Clusters share nothing, so tests may run in parallel. A cluster stops when its test ends.
 //
 // On Linux the nodes keep their data in /dev/shm if it has 2 GiB free, unless GOTMPDIR names another place.
 // Otherwise they use t.TempDir.
+//
+// # Tables and state machines
+//
+// Declare them in the setup function, as your program does. [Cluster.AdvanceTime] expires their keys, and
+// [Cluster.Client] returns a client for replica.Dial. This package does not import package replica, so the test of
+// a program without tables does not link their storage engine.
 //
 // # Time
 //

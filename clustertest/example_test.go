@@ -1,35 +1,45 @@
 package clustertest_test
 
 import (
-	"errors"
+	"context"
+	"os"
+	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// testSessionExpires would be named TestSession_Expires in your package.
-func testSessionExpires(t *testing.T) {
-	cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[string] {
-		return replica.New[string](node, "sessions", replica.Options{TTL: time.Hour})
+// partitionDirs is a program with only a hook. It keeps a directory for each partition of its node.
+type partitionDirs struct{ root string }
+
+func (d partitionDirs) transition(_ context.Context, t clusterkit.Transition) error {
+	if t.After == clusterkit.RoleNone {
+		return os.RemoveAll(filepath.Join(d.root, t.PartitionID))
+	}
+	return os.MkdirAll(filepath.Join(d.root, t.PartitionID), 0o700)
+}
+
+// testLostDisk would be named TestLostDisk in your package.
+func testLostDisk(t *testing.T) {
+	cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) partitionDirs {
+		dirs := partitionDirs{root: filepath.Join(clustertest.DataDir(node), "partitions")}
+		node.OnTransition(dirs.transition)
+		return dirs
 	})
-	if err := cluster.App(0).Set(t.Context(), "token", "ann"); err != nil {
+
+	cluster.Kill(1)
+	if err := os.RemoveAll(cluster.DataDir(1)); err != nil {
 		t.Fatal(err)
 	}
+	cluster.Restart(1)
+	cluster.WaitHealthy()
 
-	cluster.Kill(0)
-	if user, err := cluster.App(1).Get(t.Context(), "token"); user != "ann" || err != nil {
-		t.Fatalf("after a crash, Get returned %q, %v", user, err)
-	}
-
-	cluster.AdvanceTime(time.Hour)
-	if _, err := cluster.App(1).Get(t.Context(), "token"); !errors.Is(err, replica.ErrNotFound) {
-		t.Fatalf("after an hour, Get returned %v", err)
+	if dirs, err := os.ReadDir(cluster.App(1).root); len(dirs) != 6 {
+		t.Fatalf("the hook has restored %d of 6 partitions: %v", len(dirs), err)
 	}
 }
 
 func Example() {
-	_ = testSessionExpires // "go test" calls a test function with its *testing.T.
+	_ = testLostDisk // "go test" calls a test function with its *testing.T.
 }

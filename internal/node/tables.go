@@ -132,6 +132,9 @@ func (h tableHost) HasCurrentLease() bool {
 // Logger implements tablehost.Node.
 func (h tableHost) Logger() *slog.Logger { return h.logger }
 
+// DataDir implements tablehost.Node.
+func (h tableHost) DataDir() string { return h.config.DataDir }
+
 // Abort implements tablehost.Node.
 func (h tableHost) Abort(cause error) { h.terminate(cause) }
 

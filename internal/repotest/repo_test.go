@@ -73,7 +73,9 @@ func TestModules_RequireThisRelease(t *testing.T) {
 // A program without tables must not pay for pebble in build time and size.
 func TestImports_OnlyReplicaLinksPebble(t *testing.T) {
 	t.Parallel()
-	for pkg, want := range map[string]bool{".": false, "./cache": false, "./client": false, "./replica": true} {
+	for pkg, want := range map[string]bool{
+		".": false, "./cache": false, "./client": false, "./clustertest": false, "./replica": true,
+	} {
 		deps, err := exec.CommandContext(t.Context(), "go", "list", "-deps", pkg).Output()
 		if err != nil {
 			t.Fatalf("go list -deps %s: %v", pkg, err)

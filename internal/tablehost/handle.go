@@ -25,6 +25,8 @@ type Node interface {
 	Service() Service
 	// Logger returns the node's logger.
 	Logger() *slog.Logger
+	// DataDir returns Options.DataDir, with its default filled in.
+	DataDir() string
 	// AddMetrics makes each scrape of the node's metrics call collect. Scrapes may be concurrent.
 	AddMetrics(collect func(chan<- prometheus.Metric))
 	// Abort stops a started node as a fatal error does: without a handover. It does not wait.
