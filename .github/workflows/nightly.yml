@@ -56,7 +56,7 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: go test -count=1 -timeout 50m -run TestSimulation ./internal/testutil/sim -args -first $((1000 * GITHUB_RUN_NUMBER)) -seeds 1000
+      - run: go test -count=1 -timeout 50m -run TestHistories ./internal/systemtest/histories -args -first $((1000 * GITHUB_RUN_NUMBER)) -seeds 1000
 
   # Compares ratios between systems with the committed baseline, because absolute figures depend on
   # the machine.

@@ -1,4 +1,4 @@
-package sim
+package histories
 
 import (
 	"context"
@@ -19,15 +19,15 @@ const convergenceDelay = 5 * time.Second
 
 // runRandomOperation sends a random admin operation to node i. The operation targets a random running
 // node. An error is only traced, because faults can make any operation fail.
-func (w *World) runRandomOperation(i int, rng *rand.Rand) {
-	_, kit := w.runningNode(i)
+func (w *world) runRandomOperation(i int, rng *rand.Rand) {
+	kit := w.cluster.Node(i)
 	if !kit.Snapshot().Bootstrapped() {
 		return // the node has just started and has no topology yet
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), operationTimeout)
 	defer cancel()
-	nodes := w.Running()
-	target := NodeID(nodes[rng.IntN(len(nodes))])
+	nodes := w.cluster.Running()
+	target := nodeID(nodes[rng.IntN(len(nodes))])
 	var operation string
 	var err error
 	switch rng.IntN(8) {
@@ -49,7 +49,6 @@ func (w *World) runRandomOperation(i int, rng *rand.Rand) {
 		err = kit.Admin().MovePartition(ctx, parts[rng.IntN(len(parts))].ID, "", target)
 	case 5:
 		operation = "set custom data"
-		// #nosec G115 -- the value is below 256
 		err = kit.CustomData().Set(ctx, target, []byte{byte(rng.IntN(256))})
 	case 6:
 		factor := 1 + rng.IntN(4)
@@ -67,25 +66,25 @@ func (w *World) runRandomOperation(i int, rng *rand.Rand) {
 	if errors.Is(err, clusterkit.ErrUnknown) {
 		w.unknownOutcome = true
 	}
-	w.tracef("operation on %s: %s (target %s): %v", NodeID(i), operation, target, err)
+	w.tracef("operation on %s: %s (target %s): %v", nodeID(i), operation, target, err)
 }
 
 // undoOperations resumes rebalancing, uncordons every node, resets the weights and releases the pins, so that the
 // cluster can become fully replicated and balanced again.
-func (w *World) undoOperations() error {
-	_, kit := w.runningNode(w.Running()[0])
+func (w *world) undoOperations() error {
+	kit := w.cluster.Node(w.anyNode())
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := kit.Admin().ResumeRebalancing(ctx); err != nil {
-		return fmt.Errorf("sim: resume: %w", err)
+		return fmt.Errorf("resume: %w", err)
 	}
 	// Iterate over the running nodes, because a node that has just started may have an empty topology.
-	for _, i := range w.Running() {
-		if err := kit.Admin().Uncordon(ctx, NodeID(i)); err != nil {
-			return fmt.Errorf("sim: uncordon %s: %w", NodeID(i), err)
+	for _, i := range w.cluster.Running() {
+		if err := kit.Admin().Uncordon(ctx, nodeID(i)); err != nil {
+			return fmt.Errorf("uncordon %s: %w", nodeID(i), err)
 		}
-		if err := kit.Admin().SetWeight(ctx, NodeID(i), 1); err != nil {
-			return fmt.Errorf("sim: weight of %s: %w", NodeID(i), err)
+		if err := kit.Admin().SetWeight(ctx, nodeID(i), 1); err != nil {
+			return fmt.Errorf("weight of %s: %w", nodeID(i), err)
 		}
 	}
 	return releasePins(ctx, kit)
@@ -100,7 +99,7 @@ func releasePins(ctx context.Context, kit *clusterkit.ClusterKit) error {
 			err = kit.Admin().UnpinPartition(ctx, p.ID)
 		}
 		if err != nil {
-			return fmt.Errorf("sim: unpin %s: %w", p.ID, err)
+			return fmt.Errorf("unpin %s: %w", p.ID, err)
 		}
 	}
 	return nil
@@ -112,41 +111,31 @@ func releasePins(ctx context.Context, kit *clusterkit.ClusterKit) error {
 //
 // It first heals the network and waits for the topology to converge. Otherwise a change caused by a
 // recent network partition could still make this node the only in-sync replica.
-func (w *World) wipeIfSafe(i int) error {
-	w.Heal()
+func (w *world) wipeIfSafe(i int) {
+	w.heal()
 	time.Sleep(convergenceDelay)
-	_, kit := w.runningNode(i)
-	for _, k := range w.Running() {
+	kit := w.cluster.Node(i)
+	for _, k := range w.cluster.Running() {
 		// A node with a stale topology cannot judge whether stopping is safe.
-		if t := w.Topology(k); t.Version != kit.Snapshot().Version || !w.Settled(t) {
-			return nil
+		if t := w.topology(k); t.Version != kit.Snapshot().Version || !w.settled(t) {
+			return
 		}
 	}
-	if !kit.Admin().SafeToStop(NodeID(i)).Safe {
-		return nil
+	if kit.Admin().SafeToStop(nodeID(i)).Safe {
+		w.kill(i)
+		w.wipe(i)
+		w.start(i)
 	}
-	if err := w.Crash(i); err != nil {
-		return err
-	}
-	w.WaitCrashed()
-	if err := w.Wipe(i); err != nil {
-		return err
-	}
-	return w.Start(i)
 }
 
 // restart announces a planned restart, stops the node gracefully and starts it again.
-func (w *World) restart(i int) error {
-	_, kit := w.runningNode(i)
+func (w *world) restart(i int) {
+	kit := w.cluster.Node(i)
 	ctx, cancel := context.WithTimeout(context.Background(), operationTimeout)
 	err := kit.PrepareRestart(ctx, time.Minute) // best effort, as in a rolling update
 	cancel()
-	w.tracef("%s announced its restart: %v", NodeID(i), err)
-	if err := w.Stop(i); err != nil {
-		return err
-	}
+	w.tracef("%s announced its restart: %v", nodeID(i), err)
+	w.stop(i)
 	time.Sleep(time.Second)
-	return w.Start(i)
+	w.start(i)
 }
-
-var _ clusterkit.Clock = Clock{}

@@ -1,4 +1,4 @@
-package sim
+package histories
 
 import (
 	"context"
@@ -25,8 +25,9 @@ import (
 //
 // Its data survives a crash, and is lost only when the disk is wiped.
 type store struct {
-	world *World
+	world *world
 	node  int
+	kit   *clusterkit.ClusterKit
 	ip    string
 	disk  *disk
 
@@ -35,8 +36,6 @@ type store struct {
 	rng      *rand.Rand
 	// applied holds the last assignment that the hook applied successfully, by partition.
 	applied map[int]hookAssignment
-	// flakyHooks makes the transition hook fail one call in four.
-	flakyHooks bool
 }
 
 // hookAssignment is an assignment that the transition hook received.
@@ -49,6 +48,9 @@ type hookAssignment struct {
 
 // disk holds the application data that survives a crash.
 type disk struct {
+	host     string // the IP address of the machine
+	volatile bool   // a restart replaces the disk with an empty one
+
 	mu       sync.Mutex
 	replicas map[int]*replica
 }
@@ -124,53 +126,39 @@ func (d *disk) position(p int) (epoch, sequence uint64) {
 	return last.epoch, last.seq
 }
 
-// clone returns a deep copy of the disk.
-func (d *disk) clone() *disk {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	out := &disk{replicas: make(map[int]*replica)}
-	for i, r := range d.replicas {
-		out.replicas[i] = &replica{epoch: r.epoch, keys: maps.Clone(r.keys)}
-	}
-	return out
-}
-
 var (
-	errFenced     = errors.New("sim: fenced by a higher epoch")
-	errNoResponse = errors.New("sim: no response")
-	errNotPrimary = errors.New("sim: not the primary")
+	errFenced     = errors.New("fenced by a higher epoch")
+	errNoResponse = errors.New("no response")
+	errNotPrimary = errors.New("not the primary")
 )
 
 // newStore returns the application of a node that is about to start.
-func newStore(w *World, node int, d *disk, seed uint64) *store {
+func newStore(w *world, node int, kit *clusterkit.ClusterKit) *store {
 	return &store{
-		world: w, node: node, ip: nodeIP(node), disk: d,
+		world: w, node: node, kit: kit, ip: w.disks[node].host, disk: w.disks[node],
 		inFlight: make(map[int]int), applied: make(map[int]hookAssignment),
-		//#nosec G115 G404 -- the seed must reproduce the history
-		rng: rand.New(rand.NewPCG(seed, uint64(node))),
+		rng: rand.New(rand.NewPCG(uint64(w.cluster.Len()), uint64(node))),
 	}
 }
 
-// transitionHook returns the OnTransition hook of this store.
-func (s *store) transitionHook(kit *clusterkit.ClusterKit) func(context.Context, clusterkit.Transition) error {
-	return func(ctx context.Context, t clusterkit.Transition) error {
-		if s.world.instantHooks {
-			return nil
-		}
-		err := s.injectHookFault(ctx)
-		if err == nil {
-			err = s.applyTransition(ctx, kit, t)
-		}
-		s.world.tracef("hook of %s: %s becomes %s at epoch %d, session %d, version %d: %v",
-			NodeID(s.node), t.PartitionID, t.After, t.Epoch, t.Session, t.Version, err)
-		if err != nil {
-			return err
-		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.applied[t.Partition] = hookAssignment{t.After, t.Epoch, t.Session, t.Version}
+// transition is the OnTransition hook.
+func (s *store) transition(ctx context.Context, t clusterkit.Transition) error {
+	if s.world.instantHooks {
 		return nil
 	}
+	err := s.injectHookFault(ctx)
+	if err == nil {
+		err = s.applyTransition(ctx, t)
+	}
+	s.world.tracef("hook of %s: %s becomes %s at epoch %d, session %d, version %d: %v",
+		nodeID(s.node), t.PartitionID, t.After, t.Epoch, t.Session, t.Version, err)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.applied[t.Partition] = hookAssignment{t.After, t.Epoch, t.Session, t.Version}
+	return nil
 }
 
 // split is the OnSplit hook. It splits the local data after a random delay.
@@ -182,7 +170,7 @@ func (s *store) split(ctx context.Context, split clusterkit.Split) error {
 		return ctx.Err()
 	}
 	s.disk.split(split)
-	s.world.tracef("%s splits partition-%d", NodeID(s.node), split.From)
+	s.world.tracef("%s splits partition-%d", nodeID(s.node), split.From)
 	return nil
 }
 
@@ -190,22 +178,22 @@ func (s *store) split(ctx context.Context, split clusterkit.Split) error {
 func (s *store) injectHookFault(ctx context.Context) error {
 	s.mu.Lock()
 	pause := time.Duration(s.rng.IntN(60)) * time.Millisecond
-	fail := s.flakyHooks && s.rng.IntN(4) == 0
+	fail := s.world.flakyHooks && s.rng.IntN(4) == 0
 	s.mu.Unlock()
 	if !wakeup.Sleep(ctx, pause) {
 		return ctx.Err()
 	}
 	if fail {
-		return errors.New("sim: injected hook failure")
+		return errors.New("injected hook failure")
 	}
 	return nil
 }
 
 // applyTransition prepares the local data for the partition's new role.
-func (s *store) applyTransition(ctx context.Context, kit *clusterkit.ClusterKit, t clusterkit.Transition) error {
+func (s *store) applyTransition(ctx context.Context, t clusterkit.Transition) error {
 	switch t.After {
 	case clusterkit.RoleLearner:
-		return s.copyFromPrimary(ctx, kit, t)
+		return s.copyFromPrimary(ctx, t)
 	case clusterkit.RoleRevoked:
 		for {
 			s.mu.Lock()
@@ -233,9 +221,9 @@ func (s *store) applyTransition(ctx context.Context, kit *clusterkit.ClusterKit,
 }
 
 // copyFromPrimary replaces the local data of a partition with the primary's data.
-func (s *store) copyFromPrimary(ctx context.Context, kit *clusterkit.ClusterKit, t clusterkit.Transition) error {
+func (s *store) copyFromPrimary(ctx context.Context, t clusterkit.Transition) error {
 	if len(t.Sources) == 0 {
-		return errors.New("sim: no source to copy from")
+		return errors.New("no source to copy from")
 	}
 	source, sourceKit := s.world.runningNode(nodeNumber(t.Sources[0].ID))
 	if source == nil || !s.transmit(ctx, source.ip) {
@@ -248,7 +236,7 @@ func (s *store) copyFromPrimary(ctx context.Context, kit *clusterkit.ClusterKit,
 	}
 	partition := sourceKit.Snapshot().Partitions[t.Partition]
 	if partition.Primary != t.Sources[0].ID || partition.Epoch != t.Epoch {
-		return fmt.Errorf("sim: %s is not the primary of epoch %d", t.Sources[0].ID, t.Epoch)
+		return fmt.Errorf("%s is not the primary of epoch %d", t.Sources[0].ID, t.Epoch)
 	}
 	source.disk.mu.Lock()
 	data := maps.Clone(source.disk.replica(t.Partition).keys)
@@ -277,12 +265,12 @@ func (s *store) copyFromPrimary(ctx context.Context, kit *clusterkit.ClusterKit,
 }
 
 // write executes a client's write as the primary, and replicates it.
-func (s *store) write(ctx context.Context, kit *clusterkit.ClusterKit, key string) (record, error) {
-	p, err := kit.GetPartition(key)
+func (s *store) write(ctx context.Context, key string) (record, error) {
+	p, err := s.kit.GetPartition(key)
 	if err != nil {
 		return record{}, err
 	}
-	token, err := kit.Token(p)
+	token, err := s.kit.Token(p)
 	if err != nil {
 		return record{}, errNotPrimary
 	}
@@ -297,9 +285,9 @@ func (s *store) write(ctx context.Context, kit *clusterkit.ClusterKit, key strin
 	// Read the replica list and write locally under one lock. A concurrent copy then either includes
 	// the record, or its learner is in the list and receives the record.
 	s.disk.mu.Lock()
-	partition := kit.Snapshot().Partitions[p.Index]
+	partition := s.kit.Snapshot().Partitions[p.Index]
 	r := s.disk.replica(p.Index)
-	current, err := kit.Token(p)
+	current, err := s.kit.Token(p)
 	if err != nil || current != token || r.epoch > token.Epoch || partition.Epoch != token.Epoch {
 		s.disk.mu.Unlock()
 		return record{}, errNotPrimary
@@ -307,15 +295,15 @@ func (s *store) write(ctx context.Context, kit *clusterkit.ClusterKit, key strin
 	r.epoch = token.Epoch
 	rec := record{token.Epoch, s.world.nextWriteSeq()}
 	r.keys[key] = rec
-	targets := kit.GetReplicas(p)
+	targets := s.kit.GetReplicas(p)
 	s.disk.mu.Unlock()
 	for _, n := range targets {
-		if err := s.replicate(ctx, kit, n.ID, p.Index, token.Epoch, key, rec); err != nil {
+		if err := s.replicate(ctx, n.ID, p.Index, token.Epoch, key, rec); err != nil {
 			return rec, err
 		}
 	}
 	// The epoch may have changed while this node waited for the replicas.
-	if latest := kit.Snapshot().Partitions[p.Index]; latest.Epoch != token.Epoch {
+	if latest := s.kit.Snapshot().Partitions[p.Index]; latest.Epoch != token.Epoch {
 		return rec, errNotPrimary
 	}
 	return rec, nil
@@ -324,7 +312,7 @@ func (s *store) write(ctx context.Context, kit *clusterkit.ClusterKit, key strin
 // replicate sends a record to one replica. It retries until the replica acknowledges the record, the
 // replica no longer takes writes, the epoch changes or ctx expires.
 func (s *store) replicate(
-	ctx context.Context, kit *clusterkit.ClusterKit, to string, p int, epoch uint64, key string, rec record,
+	ctx context.Context, to string, p int, epoch uint64, key string, rec record,
 ) error {
 	for {
 		if target, _ := s.world.runningNode(nodeNumber(to)); target != nil && s.transmit(ctx, target.ip) {
@@ -334,7 +322,7 @@ func (s *store) replicate(
 				return err
 			}
 		}
-		t := kit.Snapshot()
+		t := s.kit.Snapshot()
 		r := t.Partitions[p].Replica(to)
 		needed := r != nil && r.TakesWrites() && t.Active(to)
 		switch {
@@ -351,6 +339,6 @@ func (s *store) replicate(
 
 // transmit simulates one message to the given IP address, and reports whether it arrived.
 func (s *store) transmit(ctx context.Context, to string) bool {
-	delay, ok := s.world.Net.Send(s.ip, to)
+	delay, ok := s.world.network.Send(s.ip, to)
 	return wakeup.Sleep(ctx, delay) && ok
 }
