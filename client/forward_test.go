@@ -6,17 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
@@ -27,6 +27,9 @@ const (
 	// siteEntry is the address that clients are given. It leads to node-1.
 	siteEntry  = "127.0.0.1:18080"
 	siteClient = "10.0.1.1"
+	// loneNode forms another cluster when it starts. It has the ID node-2, and listens on loneAddr.
+	loneNode = 2
+	loneAddr = "10.0.0.3:8080"
 )
 
 // site is a cluster of real nodes in virtual time. Each node has the stream protocol "name" and the HTTP
@@ -34,79 +37,61 @@ const (
 type site struct {
 	t       *testing.T
 	network *simnet.Network
-	started time.Time
-	nodes   []*clusterkit.ClusterKit
+	cluster *clustertest.Cluster[any]
+	// change, if set, changes the options of the two nodes of the current deployment.
+	change func(*clusterkit.Options)
 }
 
 // runSite runs a test in virtual time. It starts no node.
 func runSite(t *testing.T, test func(t *testing.T, s *site)) {
 	bubble.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // The goroutines of libraries exit when their timers fire.
-		test(t, &site{t: t, network: simnet.New(1), started: time.Now()})
+		s := &site{t: t}
+		s.cluster = clustertest.NewCluster(t, 0, s.setUp, s.configure)
+		s.network = simnet.Of(s.cluster)
+		test(t, s)
 	})
 }
-
-// Now implements clusterkit.Clock.
-func (s *site) Now() time.Duration { return time.Since(s.started) }
 
 // deploy starts a new cluster of two nodes, after it has killed the previous one. change may be nil.
 func (s *site) deploy(change func(*clusterkit.Options)) {
 	s.t.Helper()
-	for i, node := range s.nodes {
-		s.network.Host(fmt.Sprint("10.0.0.", i+1)).Crash()
-		_ = node.Stop() // It reports the closed sockets.
-	}
-	s.nodes = nil
-	for i := 1; i <= 2; i++ {
-		id, ip := fmt.Sprint("node-", i), fmt.Sprint("10.0.0.", i)
-		o := clusterkit.Options{
-			NodeID: id, HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", DataDir: s.t.TempDir(),
-			Services: map[string]string{"web": ip + ":80"},
-			Network:  s.network.Host(ip), Clock: s, Logger: slog.New(slog.DiscardHandler),
-			Security: clusterkit.Security{AuthToken: siteToken, Insecure: true},
-		}
-		if i > 1 {
-			o.JoinAddr = "10.0.0.1:8080"
-		}
-		if change != nil {
-			change(&o)
-		}
+	s.change = change
+	s.cluster.Kill(0, 1)
+	for i := range 2 {
+		s.must(os.RemoveAll(s.cluster.DataDir(i)))
+		s.cluster.Restart(i)
+		id, ip := s.cluster.Node(i).GetMyNodeID(), fmt.Sprint("10.0.0.", i+1)
 		s.serve(ip, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, id) })
-		s.nodes = append(s.nodes, s.startNode(o))
 	}
-	time.Sleep(10 * time.Second) // The partitions spread over both nodes.
+	s.cluster.WaitHealthy()
 }
 
-func (s *site) startNode(o clusterkit.Options) *clusterkit.ClusterKit {
-	s.t.Helper()
-	node, err := clusterkit.NewClusterKit(o)
-	s.must(err)
+func (s *site) configure(i int, o *clusterkit.Options) {
+	if i != 1 {
+		o.JoinAddr, o.Bootstrap = "", true
+	}
+	if i == loneNode {
+		o.NodeID = "node-2"
+		return
+	}
+	o.NodeID = fmt.Sprint("node-", i+1)
+	o.Services = map[string]string{"web": fmt.Sprintf("10.0.0.%d:80", i+1)}
+	o.Security.AuthToken = siteToken
+	if s.change != nil {
+		s.change(o)
+	}
+}
+
+func (s *site) setUp(node *clusterkit.ClusterKit) any {
 	listener, err := node.Streams().ListenClients("name")
 	s.must(err)
-	var serving sync.WaitGroup
-	serving.Go(func() {
+	go func() { // It ends when the node stops.
 		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
-			_, _ = io.WriteString(conn, o.NodeID)
+			_, _ = io.WriteString(conn, node.GetMyNodeID())
 			_ = conn.Close()
 		}
-	})
-	s.t.Cleanup(func() {
-		_ = node.Stop()
-		_ = listener.Close()
-		serving.Wait()
-	})
-	s.must(node.Start())
-	return node
-}
-
-// startLoneNode starts another cluster, whose only node has the ID node-2.
-func (s *site) startLoneNode(ip string) *clusterkit.ClusterKit {
-	s.t.Helper()
-	return s.startNode(clusterkit.Options{
-		NodeID: "node-2", Bootstrap: true, HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001",
-		DataDir: s.t.TempDir(), Network: s.network.Host(ip), Clock: s, Logger: slog.New(slog.DiscardHandler),
-		Security: clusterkit.Security{Insecure: true},
-	})
+	}()
+	return nil
 }
 
 // serve runs an HTTP server on port 80 of a host.
@@ -208,7 +193,7 @@ func TestForwarding_NeedsNoConfiguration(t *testing.T) {
 		})
 		s.serve("10.0.8.3", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 		s.serve("10.0.8.4", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "welcome") })
-		s.startLoneNode("10.0.8.5")
+		s.cluster.Restart(loneNode)
 		onlyAPI := func(addr string) string {
 			if strings.HasSuffix(addr, ":8080") {
 				return addr
@@ -222,7 +207,7 @@ func TestForwarding_NeedsNoConfiguration(t *testing.T) {
 			"a server that asks for a token":  everythingTo("10.0.8.2:80"),
 			"a server that hangs":             everythingTo("10.0.8.3:80"),
 			"a server that accepts anything":  everythingTo("10.0.8.4:80"),
-			"a node of another cluster":       everythingTo("10.0.8.5:8080"),
+			"a node of another cluster":       everythingTo(loneAddr),
 			"only the ports of the API exist": onlyAPI,
 		} {
 			c := s.connect(route, client.WithAuthToken(siteToken), client.WithInsecureToken())

@@ -25,7 +25,7 @@ func TestRedeploy_IsReported(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		ctx := t.Context()
 		s.deploy(nil)
-		oldID := s.nodes[0].Snapshot().ClusterID
+		oldID := s.cluster.Node(0).Snapshot().ClusterID
 		var clients []*client.Client
 		for _, route := range []func(string) string{unchanged, everythingTo(refused)} {
 			// Without long polls, the clients know nothing until their next request.
@@ -35,7 +35,7 @@ func TestRedeploy_IsReported(t *testing.T) {
 			clients = append(clients, s.connect(route, options...))
 		}
 		s.deploy(nil)
-		newID := s.nodes[0].Snapshot().ClusterID
+		newID := s.cluster.Node(0).Snapshot().ClusterID
 
 		for _, c := range clients {
 			_, err := write(ctx, c)
@@ -75,8 +75,8 @@ func TestRedeploy_DoesNotRepeatUncertainWriteInNewCluster(t *testing.T) {
 func TestRedeploy_NeverSwitchesToAnotherCluster(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		s.deploy(nil)
-		wantID := s.nodes[0].Snapshot().ClusterID
-		s.startLoneNode("10.0.8.1")
+		wantID := s.cluster.Node(0).Snapshot().ClusterID
+		s.cluster.Restart(loneNode)
 		var entry atomic.Value
 		entry.Store("10.0.0.1:8080")
 		dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -101,8 +101,8 @@ func TestRedeploy_NeverSwitchesToAnotherCluster(t *testing.T) {
 			}
 		}
 		step("10.0.0.1:8080", nil, nil)
-		step("10.0.8.1:8080", []string{"10.0.0.1"}, nil)
-		step("10.0.8.1:8080", []string{"10.0.0.1", "10.0.0.2"}, client.ErrClusterChanged)
+		step(loneAddr, []string{"10.0.0.1"}, nil)
+		step(loneAddr, []string{"10.0.0.1", "10.0.0.2"}, client.ErrClusterChanged)
 		step("10.0.0.1:8080", nil, nil)
 	})
 }

@@ -2,7 +2,6 @@ package systemtest
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -15,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
 // faultyApp is a store and a set of callbacks. The one with the name in faulty calls runtime.Goexit, once.
@@ -25,17 +24,14 @@ type faultyApp struct {
 	t       *testing.T
 	faulty  string
 	exited  atomic.Bool
-	network *simnet.Network
-	started time.Time
-	dir     string
+	cluster *clustertest.Cluster[any]
 }
 
 func runFaultyApp(t *testing.T, faulty string, test func(t *testing.T, a *faultyApp)) {
 	t.Run(faulty, func(t *testing.T) {
-		dir := t.TempDir()
 		bubble.Test(t, func(t *testing.T) {
-			t.Cleanup(func() { time.Sleep(time.Minute) }) // The goroutines of memberlist and Raft wait for timers.
-			a := &faultyApp{t: t, faulty: faulty, network: simnet.New(1), started: time.Now(), dir: dir}
+			a := &faultyApp{t: t, faulty: faulty}
+			a.cluster = clustertest.NewCluster(t, 0, a.setUp, a.configure)
 			test(t, a)
 			if !a.exited.Load() {
 				t.Errorf("%s was not called", faulty)
@@ -51,7 +47,6 @@ func (a *faultyApp) enter(name string) error {
 	return nil
 }
 
-func (a *faultyApp) Now() time.Duration                   { return time.Since(a.started) }
 func (a *faultyApp) Write(line []byte) (int, error)       { return len(line), a.enter("Logger") }
 func (a *faultyApp) Open() error                          { return a.enter("Open") }
 func (a *faultyApp) Run(context.Context) error            { return a.enter("Run") }
@@ -61,36 +56,25 @@ func (a *faultyApp) MustRegister(...prometheus.Collector) {}
 // Unregister panics, because it is the last call of its goroutine, where runtime.Goexit is harmless.
 func (a *faultyApp) Unregister(prometheus.Collector) bool { panic("on purpose") }
 
-func (a *faultyApp) newNode(i int) *clusterkit.ClusterKit {
-	ip := fmt.Sprint("10.0.0.", i)
-	options := clusterkit.Options{
-		NodeID: fmt.Sprint("node-", i), HTTPAddr: ip + ":8080", DataDir: a.dir + "/" + ip,
-		Config:  &clusterkit.Config{ClusterName: "faults", PartitionCount: 2, ReplicationFactor: 2},
-		Network: a.network.Host(ip), Clock: a, Logger: slog.New(slog.NewTextHandler(a, nil)),
-		RaftAddr: ip + ":9001", GossipAddr: ip + ":10001", Registerer: a,
-		Security: clusterkit.Security{
-			Insecure:  true,
-			Authorize: func(*http.Request) error { return a.enter("Authorize") },
-		},
-	}
-	if i > 1 {
-		options.JoinAddr = "10.0.0.1:8080"
-	}
-	ck, err := clusterkit.NewClusterKit(options)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	a.t.Cleanup(func() { _ = ck.Stop() })
+func (a *faultyApp) configure(_ int, o *clusterkit.Options) {
+	o.Config = &clusterkit.Config{PartitionCount: 2, ReplicationFactor: 2}
+	o.Logger, o.Registerer = slog.New(slog.NewTextHandler(a, nil)), a
+	o.Security.Authorize = func(*http.Request) error { return a.enter("Authorize") }
+}
+
+func (a *faultyApp) setUp(ck *clusterkit.ClusterKit) any {
 	mustRegister(a.t, ck, "app", a)
 	ck.OnSplit(func(context.Context, clusterkit.Split) error { return a.enter("OnSplit") })
-	return ck
+	return nil
 }
 
 func TestApplicationFault_StopsTheNodeIfItsDataIsUncertain(t *testing.T) {
 	for _, name := range []string{"Register", "Open", "Run", "OnSplit"} {
 		runFaultyApp(t, name, func(t *testing.T, a *faultyApp) {
-			ck := a.newNode(1)
-			if ck.Start() == nil && ck.WaitReady(t.Context()) == nil {
+			defer a.cluster.Kill(0) // Otherwise the cluster would report the failure.
+			err := a.cluster.Start(0)
+			ck := a.cluster.Node(0)
+			if err == nil && ck.WaitReady(t.Context()) == nil {
 				_ = ck.Admin().SplitPartitions(t.Context(), 4) // The node stops during the call.
 			}
 			select {
@@ -113,8 +97,9 @@ func TestApplicationFault_FailsAtMostOneRequest(t *testing.T) {
 		"Logger":    {"GET", "/health", "", http.StatusOK},
 	} {
 		runFaultyApp(t, name, func(t *testing.T, a *faultyApp) {
-			ck := a.newNode(1)
-			startTestNode(t, ck)
+			a.cluster.Restart(0)
+			a.cluster.WaitHealthy()
+			ck := a.cluster.Node(0)
 			for _, want := range []int{test.want, http.StatusOK} {
 				request := httptest.NewRequest(test.method, "http://10.0.0.1"+test.path, strings.NewReader(test.body))
 				request.Header.Set("Content-Type", "application/json")

@@ -2,16 +2,15 @@ package systemtest
 
 import (
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
@@ -120,28 +119,8 @@ func (kv *DistributedKV) handleKeys(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// virtualClock measures leases in the time of a bubble.
-type virtualClock struct{ started time.Time }
-
-func (c virtualClock) Now() time.Duration { return time.Since(c.started) }
-
-// startDistributedKV starts node i, counted from 1.
-func startDistributedKV(t *testing.T, network *simnet.Network, i int) *DistributedKV {
-	ip := fmt.Sprint("10.0.0.", i)
-	options := clusterkit.Options{
-		NodeID: nodeID(i), HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", GossipAddr: ip + ":10001",
-		DataDir: t.TempDir(), Network: network.Host(ip), Clock: virtualClock{time.Now()},
-		Logger: slog.New(slog.DiscardHandler), Security: clusterkit.Security{Insecure: true},
-		Storage: clusterkit.StorageVolatile, // Changed: a restart loses the map.
-	}
-	if i > 1 {
-		options.JoinAddr = "10.0.0.1:8080"
-	}
-	ck, err := clusterkit.NewClusterKit(options)
-	if err != nil {
-		t.Fatal(err)
-	}
-	kv := &DistributedKV{ck: ck, store: make(map[string]string), client: clientOn(options.Network)}
+func newDistributedKV(ck *clusterkit.ClusterKit, client *http.Client) *DistributedKV {
+	kv := &DistributedKV{ck: ck, store: make(map[string]string), client: client}
 	ck.OnPartitionChange(kv.onPartitionChange)
 	mux := http.NewServeMux()
 	mux.HandleFunc("/kv/set", kv.handleSet)
@@ -152,32 +131,31 @@ func startDistributedKV(t *testing.T, network *simnet.Network, i int) *Distribut
 	keyOf := func(r *http.Request) string { return r.FormValue("key") }
 	mux.Handle("/client/", ck.Route("kv", keyOf, http.StripPrefix("/client", mux)))
 	ck.Mount(mux)
-
-	if err := ck.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = ck.Stop() }) // The test kills one node.
 	return kv
 }
 
 func TestOriginalExample_LosesNoKeyThroughJoinAndKill(t *testing.T) {
 	const keys = 300
 	bubble.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // The goroutines of memberlist exit when their timers fire.
-		network := simnet.New(1)
-		client := clientOn(network.Host("10.0.1.1"))
-		var nodes []*DistributedKV
+		var network clusterkit.Network // of the node that starts
+		c := clustertest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *DistributedKV {
+			return newDistributedKV(ck, clientOn(network))
+		}, func(_ int, o *clusterkit.Options) {
+			network, o.Config = o.Network, nil
+			o.Storage = clusterkit.StorageVolatile // Changed: a restart loses the map.
+		})
+		client := clientOn(simnet.Of(c).Host("10.0.1.1"))
 		join := func() {
-			nodes = append(nodes, startDistributedKV(t, network, len(nodes)+1))
-			ck := nodes[len(nodes)-1].ck
+			c.Restart(c.Len())
+			ck := c.Node(c.Len() - 1)
 			eventually(t, "the new node to get its share", func() bool {
 				_, primaries := assignments(ck, ck.GetMyNodeID())
 				partitions := ck.Snapshot().Partitions
 				isMoving := slices.ContainsFunc(partitions, func(p *clusterkit.Partition) bool { return p.Move != nil })
-				return len(primaries) >= len(partitions)/len(nodes) && !isMoving
+				return len(primaries) >= len(partitions)/c.Len() && !isMoving
 			})
 		}
-		// request sends one request for each key, alternately to nodes 2 and 3.
+		// request sends one request for each key, alternately to nodes 1 and 2.
 		request := func(path string, want func(value string) string) {
 			t.Helper()
 			for i := range keys {
@@ -194,8 +172,8 @@ func TestOriginalExample_LosesNoKeyThroughJoinAndKill(t *testing.T) {
 		request("/kv/set", func(string) string { return "" })
 		join()
 		request("/get", sameValue)
-		network.Host("10.0.0.1").Crash()
-		eventually(t, "the failover", func() bool { return !nodes[1].ck.Snapshot().Active("node-1") })
+		c.Kill(0)
+		eventually(t, "the failover", func() bool { return !c.Node(1).Snapshot().Active("node-0") })
 		request("/get", sameValue)
 	})
 }
