@@ -107,7 +107,7 @@ func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are out of
 // sync. This can lose acknowledged writes. Use it when the in-sync replicas will never return;
-// Health.Waiting lists their nodes. If a running replica has reported a newer position than the
+// Health names their nodes. If a running replica has reported a newer position than the
 // node's, that replica becomes the primary instead, so the call never discards data of a running node.
 //
 // Without partition IDs, it applies to every offline partition that has a replica on the node or

@@ -213,9 +213,10 @@ func (c *ClusterKit) ReportImpairment(ctx context.Context, impairment Impairment
 }
 
 // Health returns the health of the cluster according to this node's latest topology. On a node that
-// cannot reach a quorum, the status is Critical and NoQuorum is true. Health does not block.
+// cannot reach a quorum, the status is Critical, with a topology.ProblemNoQuorum. Health does not block, and the caller
+// owns the result.
 func (c *ClusterKit) Health() Health {
-	return publicHealth(c.node.Health())
+	return c.node.Health()
 }
 
 // Handler returns the HTTP API, so that the application can also mount it in its own server.

@@ -740,3 +740,23 @@ func ExampleClusterKit_Read() {
 	fmt.Println(found, err) // use the value only after Read has confirmed ownership
 	// Output: Ann <nil>
 }
+
+func ExampleClusterKit_Health() {
+	ck, stop := newExampleNode()
+	defer stop()
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	health := ck.Health()
+	fmt.Println(health.Status)
+	for _, problem := range health.Problems {
+		fmt.Printf("%s\n%v\n", problem.Kind, problem)
+	}
+	// Output:
+	// degraded
+	// under_replicated
+	// 16 of 16 partitions have fewer than 3 in-sync replicas: add nodes, because the cluster has only 1
+}

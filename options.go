@@ -86,7 +86,7 @@ type Options struct {
 	// holds no replicas. The node may still vote; see NonVoter and docs/placement.md. Default: false.
 	ForwardOnly bool
 	// NonVoter keeps the node from becoming a Raft voter. Set it on machines that may vanish together, such as
-	// spot instances, and leave it off on at least three nodes. Health.Warnings reports if there are fewer.
+	// spot instances, and leave it off on at least three nodes. Health reports if there are fewer.
 	//
 	// A node that has a vote, because it has bootstrapped or recovered the cluster or has restarted with this
 	// option, gives it up as soon as the other voters can do without it. Default: false.
@@ -203,7 +203,7 @@ type Failover struct {
 	// Use 50 ms if all nodes are in one data center. The other timeouts of a failover shrink with
 	// the lease, so a lost host then stops writes for about 75 ms instead of 450. In return, an idle
 	// node needs about 40 % more CPU time, and a node that stalls for 40 ms may be failed over
-	// although it is healthy. 20 ms needs cores that nothing else competes for. Health.Warnings
+	// although it is healthy. 20 ms needs cores that nothing else competes for. Health
 	// reports a lease that keeps growing. docs/failovers.md has the measurements.
 	MinLease time.Duration
 	// RideThrough is how long the node's running jobs, locks and routed requests continue after its

@@ -202,3 +202,35 @@ const ResetToDefault = topology.ResetToDefault
 //   - Version uint64: the topology version that this node used. The node that receives a forwarded
 //     request should pass it to WaitVersion, which prevents forwarding loops.
 type NotPrimaryError = topology.NotPrimaryError
+
+// Health describes the cluster as one node sees it. See [ClusterKit.Health].
+//
+// Fields:
+//   - Status HealthStatus: the summary, which follows from the most severe problem.
+//   - Partitions map[topology.PartitionState]int: the number of partitions in each state.
+//   - Problems []Problem: everything that is wrong, the most severe first.
+type Health = topology.Health
+
+// HealthStatus summarizes the health of a cluster.
+type HealthStatus = topology.HealthStatus
+
+// The values of HealthStatus.
+const (
+	// Healthy means that there is no problem, or only warnings.
+	Healthy = topology.Healthy
+	// Degraded means that every partition accepts writes, but a node, a replica or some of the work has a fault.
+	Degraded = topology.Degraded
+	// Critical means that a partition refuses writes or has no intact replica, or that this node has no quorum.
+	Critical = topology.Critical
+)
+
+// Problem is one thing that is wrong with the cluster. Its String method gives a sentence for an operator.
+//
+// Fields:
+//   - Kind topology.ProblemKind: identifies the condition for programs.
+//   - Severity topology.Severity: warning, degraded or critical.
+//   - Subject topology.Subject: the affected node, partitions, route, job or state machine.
+//   - Message string: what is wrong.
+//   - Advice string: what to do about it.
+//   - Error string: the application's last error, or "". It may contain secrets.
+type Problem = topology.Problem

@@ -18,7 +18,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace/noop"
 
-	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -31,7 +30,8 @@ func TestAliases_DocumentEveryField(t *testing.T) {
 	fieldsByType := make(map[string][]string)
 	for name, value := range map[string]any{
 		"Topology": Topology{}, "Node": Node{}, "Partition": Partition{}, "Replica": Replica{}, "Move": Move{},
-		"Settings": Settings{}, "Storage": StorageNone, "HealthStatus": Healthy,
+		"Settings": Settings{}, "Storage": StorageNone,
+		"Health": Health{}, "HealthStatus": Healthy, "Problem": Problem{},
 		"NotPrimaryError": NotPrimaryError{}, "ReplicaState": ReplicaLearner, "Role": RoleNone,
 		"NodeIntent": NodeIntent(""), "Impairment": ImpairmentNone, "Pin": PinNone, "BalanceBy": BalanceByLoad,
 	} {
@@ -198,23 +198,13 @@ func TestOptions_ConfigWithOnlySettingsMatchesAnyCluster(t *testing.T) {
 	}
 }
 
-func TestHealth_ConversionKeepsEveryField(t *testing.T) {
-	var internal hooks.Health
-	fillNonZero(reflect.ValueOf(&internal).Elem(), "Health")
-	checkAllFieldsSet(t, publicHealth(internal))
-	if got, want := reflect.TypeFor[Health]().NumField(), reflect.TypeFor[hooks.Health]().NumField(); got != want {
-		t.Errorf("Health has %d fields, want %d", got, want)
-	}
-}
-
 func TestConstants_MatchInternalValues(t *testing.T) {
 	got := []string{
-		string(Healthy), string(Degraded), string(Critical), string(Fence), string(Serve),
+		string(Fence), string(Serve),
 		string(ProfileLocal), string(ProfileLAN), string(ProfileWAN),
 		string(HTTPPlain), string(HTTPS), string(HTTPSMutual),
 	}
 	want := []string{
-		string(hooks.Healthy), string(hooks.Degraded), string(hooks.Critical),
 		string(config.Fence), string(config.Serve),
 		string(config.ProfileLocal), string(config.ProfileLAN), string(config.ProfileWAN),
 		string(config.HTTPPlain), string(config.HTTPS), string(config.HTTPSMutual),

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/quiesce"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Mount serves the application's handler on Options.HTTPAddr, so that other nodes and clients reach it at
@@ -99,7 +99,7 @@ func (c *ClusterKit) Route(
 //
 // If job returns an error or panics, the node logs that and calls it again, after a backoff that grows from
 // 100 ms to 30 s. If it returns nil, it runs again only after one of the cases above. A job that keeps failing
-// appears in Health.ServiceProblems on every node. If it fails in all partitions of one node for 30 s, and works
+// appears in Health.Problems on every node. If it fails in all partitions of one node for 30 s, and works
 // on other nodes, those partitions move.
 //
 // RunOnPrimary panics if job is nil, or if the name is invalid or taken; see [ClusterKit.Route].

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func declareSessions(node *clusterkit.ClusterKit) *replica.Table[string] {
@@ -105,7 +106,7 @@ func TestCluster_KeepsDataThroughFaults(t *testing.T) {
 			must(t, sessions.Set(t.Context(), step.name, step.name))
 			step.fault()
 			cluster.WaitHealthy()
-			if down := cluster.Node(1).Health().NodesDown; down != step.down {
+			if down := len(cluster.Node(1).Health().Find(topology.ProblemNodeDown)); down != step.down {
 				t.Errorf("%s: %d nodes are down, want %d", step.name, down, step.down)
 			}
 			if got, err := cluster.App(1).Get(t.Context(), step.name); got != step.name || err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -240,9 +241,10 @@ func TestHealthOf_SummarizesTopology(t *testing.T) {
 		"offline":      "critical map[offline:2], 3 down, 1 in error, paused true",
 		"one back":     "critical map[offline:2], 2 down, 1 in error, paused true",
 	} {
-		h := hooks.HealthOf(history.versions[name])
+		h := health.Of(history.versions[name], health.Observations{})
 		if got := fmt.Sprintf("%s %v, %d down, %d in error, paused %t",
-			h.Status, h.Partitions, h.NodesDown, h.ReplicasInError, h.Paused); got != want {
+			h.Status, h.Partitions, len(h.Find(public.ProblemNodeDown)), len(h.Find(public.ProblemCopyFailed)),
+			h.Has(public.ProblemPaused)); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, want)
 		}
 	}
@@ -260,7 +262,7 @@ func TestEvents_HealthChangeOnlyOnNewStatus(t *testing.T) {
 		t.Errorf("events for a pause = %v, want no change of health", e)
 	}
 	events := hooks.Events(history.versions["healthy"], history.versions["offline"])
-	if e := events[len(events)-1]; e.Kind != public.EventHealthChange || e.Health != hooks.Critical {
+	if e := events[len(events)-1]; e.Kind != public.EventHealthChange || e.Health != public.Critical {
 		t.Errorf("events = %+v, want a change from healthy to critical last", events)
 	}
 }
@@ -273,7 +275,7 @@ func TestEvents_ReconstructMembership(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 5))
 		history := newTopologyHistory(t, 2, 2, "a", "b")
 		reported, active := history.latest, map[string]uint64{"a": 1, "b": 1}
-		status := hooks.HealthOf(reported).Status
+		status := health.Of(reported, health.Observations{}).Status
 		for range 60 {
 			id := string(rune('a' + rng.IntN(4)))
 			n := history.latest.Node(id)
@@ -327,9 +329,9 @@ func TestEvents_ReconstructMembership(t *testing.T) {
 					want[n.ID] = n.Incarnation
 				}
 			}
-			if !maps.Equal(active, want) || status != hooks.HealthOf(reported).Status {
+			if !maps.Equal(active, want) || status != health.Of(reported, health.Observations{}).Status {
 				t.Fatalf("seed %d, version %d: events add up to %v, %s; want %v, %s",
-					seed, reported.Version, active, status, want, hooks.HealthOf(reported).Status)
+					seed, reported.Version, active, status, want, health.Of(reported, health.Observations{}).Status)
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/events"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -84,7 +85,8 @@ func Events(before, after *topology.Topology) []public.Event {
 		return nil
 	}
 	changes := events.Between(before, after)
-	if old, status := HealthOf(before).Status, HealthOf(after).Status; status != old {
+	old, status := health.Of(before, health.Observations{}).Status, health.Of(after, health.Observations{}).Status
+	if status != old {
 		changes = append(changes, public.Event{
 			Kind: public.EventHealthChange, Health: status,
 			Subject: "the cluster", Action: fmt.Sprintf("went from %s to %s", old, status),

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -54,8 +55,8 @@ type Node interface {
 	Ballot() *membership.Ballot
 	// Lease returns the state of the node's lease.
 	Lease() Lease
-	// Disconnected returns the sorted IDs of the active nodes to which the node cannot connect.
-	Disconnected() []string
+	// Observations returns what the node knows about the cluster's health besides its topology.
+	Observations() health.Observations
 	// Certificates returns the time until each of the node's certificates expires, by file name.
 	Certificates() map[string]time.Duration
 	// CollectStores sends the metrics of the node's caches and tables.

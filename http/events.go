@@ -319,7 +319,7 @@ func newTopologyEvent(before, after *topology.Topology) httpjson.TopologyEvent {
 			PartitionCount: config.PartitionCount, ReplicationFactor: config.ReplicationFactor,
 		},
 		Nodes: []httpjson.NodeRecord{}, Partitions: []httpjson.Partition{},
-		RefusingWrites: describeRefusingWrites(after),
+		RefusingWrites: after.WriteRefusal(after.Partitions...),
 	}
 	if before == nil {
 		before = &topology.Topology{}

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -41,6 +42,7 @@ type fakeNode struct {
 	failovers       *failover.Recorder
 	historyLimit    int // number of topologies to retain; 0 means 1,000
 	lease           func() Lease
+	noQuorumCause   string
 	certs           map[string]time.Duration
 	tables          api.TableReport
 	load            *load.Summary
@@ -63,6 +65,14 @@ func (f *fakeNode) Tables(context.Context) (api.TableReport, error) {
 
 func (f *fakeNode) Load(context.Context) *load.Summary { return f.load }
 
+func (f *fakeNode) Observations() health.Observations {
+	lease := f.Lease()
+	return health.Observations{
+		Node: f.ID(), NoQuorum: !lease.Valid && !lease.InGap, NoQuorumCause: f.noQuorumCause,
+		Recovering: f.failovers.IsRecovering(), LeaseWarning: lease.Warning,
+	}
+}
+
 func (f *fakeNode) Lease() Lease {
 	if f.lease != nil {
 		return f.lease()
@@ -71,7 +81,6 @@ func (f *fakeNode) Lease() Lease {
 }
 func (f *fakeNode) Certificates() map[string]time.Duration { return f.certs }
 func (f *fakeNode) Conflicts() []string                    { return nil }
-func (f *fakeNode) Disconnected() []string                 { return nil }
 func (f *fakeNode) CollectStores(chan<- prometheus.Metric) {}
 func (f *fakeNode) IsNodeRequest(*http.Request) bool       { return !f.callerIsNotNode }
 func (f *fakeNode) AcceptStream(c net.Conn)                { _ = c.Close() }
@@ -300,7 +309,7 @@ func TestResponses_MatchGoldenFiles(t *testing.T) {
 		{h, "/consensus/stats", "consensus_stats"},
 		{h, "/join-info", "join_info"},
 		{h, "/nodes", "nodes"},
-		{h, "/upgrade", "upgrade"},
+		{h, "/status", "status"},
 		{h, "/health", "health"},
 		{h, "/health/detailed", "health_detailed"},
 		{h, "/ready", "ready"},

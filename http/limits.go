@@ -94,7 +94,7 @@ func (h *Handler) throttle(r *http.Request, path string) error {
 		return nil // A client asks before each new connection. The response is as cheap as a rejection.
 	case "/metrics":
 		return waitForTokens(r, h.limiters.scrapes, h.scanCost())
-	case "/partitions/stats", "/rebalance", "/tables", tablePath, "/health/detailed",
+	case "/status", "/partitions/stats", "/rebalance", "/tables", tablePath, "/health/detailed",
 		"/nodes/{id}", "/nodes/{id}/drain", "/nodes/{id}/safe-to-stop":
 		return waitForTokens(r, h.limiters.requests, h.scanCost())
 	}

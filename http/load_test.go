@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/load"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // newNodeWithHotKey returns a leader whose load is limited by one key.
@@ -47,19 +48,19 @@ func TestLoad_NamesAKeyOnlyToAClientThatMayReadAllData(t *testing.T) {
 		if token != "" {
 			headers = []string{"Authorization", "Bearer " + token}
 		}
-		w := get(h, "/partitions/stats", headers...)
-		var stats struct{ Load httpjson.Load }
-		if err := json.Unmarshal(w.Body.Bytes(), &stats); err != nil || stats.Load.Limit == nil {
+		w := get(h, "/status", headers...)
+		var status httpjson.Status
+		if err := json.Unmarshal(w.Body.Bytes(), &status); err != nil || !status.Has(topology.ProblemUnevenLoad) {
 			t.Fatalf("token %q: got %d %s, want a limit", token, w.Code, w.Body)
 		}
-		wantKey, subject := "", "one key"
+		subject := "one key"
 		if maySee {
-			wantKey, subject = escaped, `the key "`+escaped+`"`
+			subject = `the key "` + escaped + `"`
 		}
 		wantText := "partition-1 alone gives node-2 1.80x its share of the load, and " +
 			subject + " has about 75 % of that"
-		if limit := stats.Load.Limit; limit.Key != wantKey || limit.Text != wantText {
-			t.Errorf("token %q: got the key %q and the text %q, want %q", token, limit.Key, limit.Text, wantText)
+		if got := status.Find(topology.ProblemUnevenLoad)[0].Message; got != wantText || status.Redacted == maySee {
+			t.Errorf("token %q: got %q, redacted %t, want %q", token, got, status.Redacted, wantText)
 		}
 		// "YS9zZWNyZXQ" starts the key in base64, which is the JSON form of bytes.
 		body := w.Body.String()
@@ -67,7 +68,7 @@ func TestLoad_NamesAKeyOnlyToAClientThatMayReadAllData(t *testing.T) {
 			t.Errorf("token %q: got %s", token, body)
 		}
 	}
-	for _, path := range []string{"/metrics", "/timeline", "/health/detailed", "/tables"} {
+	for _, path := range []string{"/metrics", "/timeline", "/health/detailed", "/tables", "/partitions/stats"} {
 		w := get(h, path, "Authorization", "Bearer operator")
 		if strings.Contains(w.Body.String(), "secret") {
 			t.Errorf("GET %s has the key", path)

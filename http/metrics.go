@@ -15,8 +15,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // metrics serves GET /metrics from a private registry, and records the API's own request metrics.
@@ -120,6 +122,7 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectLoad(t, consensus.State == "leader")
 	s.collectOperations(t)
 	s.collectFailovers(h.node.Failovers().Totals())
+	s.collectProblems(t)
 	s.collectDamage(t)
 	s.collectSpace(t)
 	h.node.CollectStores(out)
@@ -205,7 +208,6 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 		float64(t.BelowMinInSync()))
 	s.gauge("node_partitions_served", "Partitions for which this node accepts writes: it is their primary, it holds "+
 		"a lease, and they have enough in-sync replicas.", float64(s.handler.countServed(t)))
-	s.collectServiceProblems(t)
 	for _, n := range t.ImpairedNodes() {
 		s.send(prometheus.GaugeValue, "node_impaired", "1 for each active node that has reported an impairment.", 1,
 			[]string{"node", "reason"}, []string{n.Node, string(n.Reason)})
@@ -228,6 +230,25 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 	s.gauge("rebalance_in_progress", "1 while any partition move is in flight.", boolToFloat(inFlight > 0))
 	gauges(s, "imbalance_ratio", "Highest ratio of an active node's count to its weighted share; 1 is even.", "of",
 		map[string]float64{"primaries": loads.primaries.Imbalance, "replicas": loads.replicas.Imbalance})
+}
+
+// collectProblems emits the problems of ClusterKit.Health.
+func (s scrape) collectProblems(t *topology.Topology) {
+	type labels struct {
+		kind     public.ProblemKind
+		name     string
+		severity public.Severity
+	}
+	// A healthy cluster has the metric too.
+	counts := map[labels]int{{kind: public.ProblemNoQuorum, severity: public.SeverityCritical}: 0}
+	for _, p := range health.Of(t, s.handler.node.Observations()).Problems {
+		counts[labels{p.Kind, p.Subject.Name, p.Severity}] += max(1, len(p.Subject.Partitions))
+	}
+	for l, count := range counts {
+		s.send(prometheus.GaugeValue, "problems", "Problems of the whole cluster. One that lists partitions counts "+
+			"once for each. The name is that of a route, job or state machine.",
+			float64(count), []string{"kind", "name", "severity"}, []string{string(l.kind), l.name, string(l.severity)})
+	}
 }
 
 // countServed returns the number of partitions for which this node accepts writes.

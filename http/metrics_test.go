@@ -140,8 +140,8 @@ func TestStatus_WarnsOfAGrowingLease(t *testing.T) {
 			"clusterkit_lease_keeps_growing 1", "clusterkit_lease_duration_seconds 0.1",
 			"clusterkit_lease_min_duration_seconds 0.05",
 		},
-		"/health/detailed":  {`"warnings":["it grows"]`, `"status":"ok"`},
-		"/partitions/stats": {`"warnings":["it grows"]`},
+		"/health/detailed": {`"message":"it grows"`, `"status":"ok"`},
+		"/status":          {`"message":"it grows"`},
 	} {
 		for _, want := range wants {
 			if body := get(h, path).Body.String(); !strings.Contains(body, want) {

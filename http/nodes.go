@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 )
@@ -56,7 +57,7 @@ func drainProgress(t *topology.Topology, n *topology.Node) any {
 		"node": n.ID, "intent": string(n.Intent), "primaries_left": primaries, "replicas_left": replicas,
 		"done": replicas == 0 && !n.InService(),
 	}
-	if shortage := t.RoomShortage(); shortage != "" && replicas > 0 {
+	if shortage := health.RoomShortage(t); shortage != "" && replicas > 0 {
 		progress["blocked"] = shortage
 	}
 	return progress

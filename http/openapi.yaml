@@ -61,31 +61,12 @@ paths:
                 type: object
                 required: [count, replication_factor, version, states, moves, nodes, primaries, replicas]
                 properties:
-                  refusing_writes: {$ref: "#/components/schemas/RefusingWrites"}
                   load: {$ref: "#/components/schemas/MeasuredLoad"}
-                  has_state_machines: {type: boolean, description: Absent if false. GET /tables has their sizes.}
                   count: {type: integer}
                   replication_factor: {type: integer}
                   version: {type: integer}
                   moves: {type: integer}
                   states: {type: object, additionalProperties: {type: integer}}
-                  service_problems: {type: array, items: {$ref: "#/components/schemas/ServiceProblem"}}
-                  warnings:
-                    type: array
-                    description: Too many nodes only forward or do not vote, or the lease keeps growing; each with its fix
-                    items: {type: string}
-                  singletons:
-                    type: array
-                    description: The singleton jobs. Each has either the node that runs it, or a problem.
-                    items:
-                      type: object
-                      required: [name, partition, epoch]
-                      properties:
-                        name: {type: string}
-                        partition: {type: string}
-                        epoch: {type: integer}
-                        node: {type: string}
-                        problem: {type: string}
                   nodes: {type: object, additionalProperties: {$ref: "#/components/schemas/Load"}}
                   primaries: {$ref: "#/components/schemas/Spread"}
                   replicas: {$ref: "#/components/schemas/Spread"}
@@ -273,20 +254,6 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
   /upgrade:
-    get:
-      summary: The cluster version, which selects the formats in use
-      responses:
-        "200":
-          description: The current version, and the highest one that every node supports
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [cluster_version, highest_cluster_version]
-                properties:
-                  cluster_version: {type: integer}
-                  highest_cluster_version: {type: integer}
-        "503": {$ref: "#/components/responses/Error"}
     post:
       security: [{token: []}]
       summary: Raise the cluster version, which cannot be undone
@@ -710,15 +677,57 @@ paths:
       summary: "Liveness: 200 as long as the process can serve requests"
       responses:
         "200": {description: The process is alive, content: {application/json: {}}}
+  /status:
+    get:
+      summary: The health and the problems of the cluster, with everything else that clusterkit status shows
+      description: >-
+        It waits at most 3 s for the figures of other nodes. A node without a quorum responds immediately, with the
+        problem no_quorum and unknown states. A node that has no topology yet responds with 503 and the cause.
+      responses:
+        "200":
+          description: The status, even if it is critical
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, problems, partition_states, id, name, version, leader_id, nodes]
+                properties:
+                  status: {enum: [healthy, degraded, critical], description: Follows from the first problem}
+                  problems: {type: array, description: The most severe first, items: {$ref: "#/components/schemas/Problem"}}
+                  redacted: {type: boolean, description: A client with more rights would see an error or a busy key}
+                  partition_states: {type: object, additionalProperties: {type: integer}}
+                  id: {type: string}
+                  name: {type: string}
+                  version: {type: integer}
+                  leader_id: {type: string, description: Empty while none is known}
+                  partition_count: {type: integer}
+                  replication_factor: {type: integer}
+                  cluster_version: {type: integer, description: Selects the formats in use}
+                  highest_cluster_version: {type: integer, description: The highest one that every node supports}
+                  nodes: {type: array, items: {$ref: "#/components/schemas/NodeDetail"}}
+                  primaries: {$ref: "#/components/schemas/Spread"}
+                  replicas: {$ref: "#/components/schemas/Spread"}
+                  moves: {type: integer}
+                  pins: {type: array, items: {type: object}, description: As in GET /rebalance}
+                  singletons:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, partition, epoch]
+                      properties:
+                        name: {type: string}
+                        partition: {type: string}
+                        epoch: {type: integer}
+                        node: {type: string, description: Absent while it does not run; a problem then says why}
+                  load: {$ref: "#/components/schemas/MeasuredLoad"}
+                  tables: {$ref: "#/components/schemas/TableReport"}
+        "503": {$ref: "#/components/responses/Error"}
   /health/detailed:
     get:
-      summary: Uptime, members, partitions, data problems, consensus, hooks, checks and build
+      summary: Uptime, members, partitions, problems, consensus, hooks, checks and build
       description: >
         The field status is ok, service_problems, refusing_writes, no_quorum or recovering.
-        The field refusing_writes is a RefusingWrites, and service_problems is a list of ServiceProblem.
-        The field warnings says what the cluster cannot do because too many nodes only forward or do not vote,
-        and whether the lease keeps growing. The field lease has its current and its configured duration.
-        The field disconnected lists the IDs of the active nodes to which this node cannot connect.
+        The field problems is a list of Problem. The field lease has its current and its configured duration.
       responses:
         "200": {description: Details, content: {application/json: {}}}
   /ready:
@@ -895,8 +904,6 @@ components:
             properties:
               id: {type: string}
               index: {type: integer}
-              primary: {type: string, description: Empty if the partition has no primary}
-              requests_per_second: {type: number, description: The load of all kinds of work in the last minute; 0 without a leader}
               keys: {type: integer}
               bytes: {type: integer}
         nodes:
@@ -905,14 +912,13 @@ components:
             type: object
             properties:
               id: {type: string}
-              requests_per_second: {type: number}
               fsync_p99_seconds: {type: number}
               replication_lag_seconds: {type: number}
-              queued_bytes: {type: integer}
               disk_bytes: {type: integer}
               disk_free_bytes: {type: integer, description: -1 if unknown}
-              condition: {enum: [ok, slow, full]}
-              reason: {type: string, description: Explains a condition other than ok}
+              full: {type: boolean, description: The node refuses writes that add data}
+              stalled: {type: boolean, description: Writes have recently waited for a flush or a compaction}
+              slow_followers: {type: array, items: {type: string}, description: The nodes that have delayed its commits}
         copies:
           type: array
           items:
@@ -1043,8 +1049,8 @@ components:
         partition_rates: {type: array, items: {type: number}, description: The load of every partition by index}
         limit:
           type: object
-          description: Why a node will keep more than its share. Absent if none will. It does not affect the health.
-          required: [cause, node, requests_per_second, share_ratio, text, advice]
+          description: Why a node will keep more than its share. Absent if none will. The problem uneven_load explains it.
+          required: [cause, node, requests_per_second, share_ratio]
           properties:
             cause: {enum: [key, partition, one_replica, balance_by_count, paused, fixed_roles, no_better_move]}
             node: {type: string}
@@ -1052,13 +1058,6 @@ components:
             requests_per_second: {type: number, description: The load of the partition if there is one; else of the node}
             share_ratio: {type: number, description: That load divided by the node's share}
             key_fraction: {type: number, description: The key's part of the partition's load; only for the cause key}
-            key:
-              type: string
-              description: >-
-                The first 128 bytes of the key or its hash tag, escaped as in a Go string literal. Only for a client whose
-                credentials may read all keys of all tables. The text then names it too.
-            text: {type: string}
-            advice: {type: string, description: What would help}
     Spread:
       type: object
       description: The distribution over the active nodes that are neither cordoned nor drained
@@ -1157,31 +1156,30 @@ components:
               id: {type: string}
               old_primary: {type: string}
               new_primary: {type: string, description: Empty while the partition is offline}
-    ServiceProblem:
+    Problem:
       type: object
-      description: A route, job or state machine that no node serves, or a job, forward or state machine that keeps failing.
-      required: [kind, node, text]
+      description: One thing that is wrong with the cluster. The texts may change between releases.
+      required: [kind, severity, subject, message, advice]
       properties:
-        kind: {type: string, enum: [undeclared, job_failing, job_suspended, job_waiting, disconnected, forwards_failing, machine_stopped, machine_copy_failing, machine_undeclared]}
-        node: {type: string, description: The node that has the problem}
-        workload_kind: {type: string, enum: [route, job, singleton]}
-        name: {type: string, description: The name of the route or job or state machine}
-        command: {type: string, description: The decimal index of the command that a state machine cannot apply}
-        peer: {type: string, description: The node that is called}
-        partitions: {type: integer, description: The number of affected partitions}
-        partition: {type: string, description: The first of them}
-        failures: {type: integer, description: The failures since the problem began. It may be a minute old.}
-        error: {type: string, description: The last error. Only an operator gets it.}
-        text: {type: string}
+        kind: {type: string, description: Such as node_down. The Go type topology.ProblemKind lists all kinds.}
+        severity: {enum: [warning, degraded, critical]}
+        subject:
+          type: object
+          description: Empty for the whole cluster
+          properties:
+            node: {type: string}
+            name: {type: string, description: The route or job or state machine}
+            partitions: {type: array, items: {type: string}, description: Only the first if there is a name}
+        message: {type: string, description: What is wrong. It names a busy key only to a client that may read all data.}
+        advice: {type: string, description: What to do}
+        error: {type: string, description: The application's last error. Only an operator gets it.}
     RefusingWrites:
       type: object
       description: The partitions of the cluster that refuse writes. It is absent if there is none.
-      required: [count, offline, too_few_in_sync, text]
+      required: [offline, too_few_in_sync]
       properties:
-        count: {type: integer, description: The sum of offline and too_few_in_sync}
         offline: {type: integer, description: Partitions without a primary}
         too_few_in_sync: {type: integer, description: Partitions that have a primary but too few in-sync replicas for writes to tables}
-        text: {type: string, description: A summary with the next step}
     TopologyEvent:
       type: object
       required: [version, snapshot, cluster, nodes, partitions]

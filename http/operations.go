@@ -14,7 +14,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 )
@@ -290,17 +289,13 @@ func describeJSONType(t reflect.Type) string {
 	}
 }
 
-func describeUpgrade(t *topology.Topology) httpjson.Upgrade {
-	return httpjson.Upgrade{ClusterVersion: t.ClusterVersion, HighestClusterVersion: t.HighestClusterVersion()}
-}
-
 // raiseClusterVersion serves POST /upgrade. The request must name the version, because the operation cannot be undone.
 func (h *Handler) raiseClusterVersion(r *http.Request, in struct {
 	ClusterVersion *int `json:"cluster_version"`
 }) error {
 	if in.ClusterVersion == nil {
 		return codeMissingParam.errorf(
-			`the field cluster_version is required: {"cluster_version":3}; GET /upgrade shows the highest possible one`)
+			`the field cluster_version is required: {"cluster_version":3}; GET /status shows the highest possible one`)
 	}
 	return h.node.Operate(r.Context(), fsm.RaiseClusterVersion{To: *in.ClusterVersion})
 }

@@ -124,20 +124,19 @@ func (n *shopNode) Tables(context.Context) (api.TableReport, error) {
 		table("sessions", "raw", 96_402, 23<<20, 8400, 620, 0.0012),
 	}
 	report.Tables[2].TTLSeconds = 1800
-	rates := make(map[string]float64)
+	primaries := make(map[string]bool)
 	for i, p := range n.Topology().Partitions {
-		rates[p.Primary] += shopRate(i) * wave
+		primaries[p.Primary] = true
 		report.Partitions = append(report.Partitions, api.PartitionStats{
-			ID: p.ID, Index: i, Primary: p.Primary, Keys: 56_000, Bytes: int64(33+i%6) << 20,
+			ID: p.ID, Index: i, Keys: 56_000, Bytes: int64(33+i%6) << 20,
 		})
 	}
-	for i, id := range slices.Sorted(maps.Keys(rates)) {
+	for i, id := range slices.Sorted(maps.Keys(primaries)) {
 		report.Nodes = append(report.Nodes, api.NodeStats{
-			ID: id, RequestsPerSecond: rates[id], DiskBytes: int64(590+17*i) << 20, Condition: api.ConditionOK,
+			ID: id, DiskBytes: int64(590+17*i) << 20,
 		})
 	}
-	report.Nodes[2].Condition = api.ConditionSlow
-	report.Nodes[2].Reason = "fsync takes 340 ms at the 99th percentile"
+	report.Nodes[2].Stalled = true
 	report.Unreachable = []api.MissingNode{{ID: "node-5", Error: "the node is down"}}
 	return report, nil
 }
@@ -204,10 +203,10 @@ func TestPage_KeyBrowser(t *testing.T) {
 
 func TestPage_NamesTheBusiestKeyOnlyWithAToken(t *testing.T) {
 	page := openShop(t)
-	page.await(shows("#limit", "partition-21 alone gives") + " && " + shows("#limit", "one key has about 80 %"))
+	page.await(shows("#problems", "partition-21 alone gives") + " && " + shows("#problems", "one key has about 80 %"))
 	page.browse("carts")
 	page.unlock("secret")
-	page.await(shows("#limit", `the key "acme" has about 80 %`))
+	page.await(shows("#problems", `the key "acme" has about 80 %`))
 }
 
 func TestPage_ShowsLoadWithoutTables(t *testing.T) {
@@ -216,7 +215,7 @@ func TestPage_ShowsLoadWithoutTables(t *testing.T) {
 	f.load.Limit.Node = "<b>markup</b>"
 	pageURL, _ := serveDashboard(t, newTestHandler(f))
 	page := browser.open(pageURL)
-	page.await(shows("#limit", "gives <b>markup</b>"))
+	page.await(shows("#problems", "gives <b>markup</b>"))
 	page.await(shows("#tiles", "Load, last minute") + " && " + shows(`#grid [data-id="partition-21"]`, "4,400/s"))
 	page.await(`document.querySelectorAll("#nodes .rate").length === 5`)
 	page.checkFits()
@@ -266,8 +265,8 @@ func TestPage_ShowsAStateMachine(t *testing.T) {
 // TestPage_Tables also writes the screenshot for the documentation.
 func TestPage_Tables(t *testing.T) {
 	page := openShop(t)
-	page.await(shows("#tables", "3.10 ms") + " && " + shows("#alert", "node-5 down · node-3 is slow"))
-	page.await(shows("#nodes .reason", "fsync takes 340 ms"))
+	page.await(shows("#tables", "3.10 ms") + " && " + shows("#problems", "node-5 is down"))
+	page.await(shows("#problems", "writes on node-3 wait") + " && " + shows("#nodes", "node-3 slow"))
 	const hottest = `[...document.querySelectorAll('#grid [data-heat="6"]')].map(cell => cell.dataset.id).join()`
 	page.await(hottest + ` === "partition-21"`)
 	page.eval(`document.querySelector('[value="size"]').click()`)

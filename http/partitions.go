@@ -134,19 +134,11 @@ func (k *keyJSON) setPartition(t *topology.Topology, p *topology.Partition) {
 	}
 }
 
-// nodeLoad counts the partition replicas on one node.
-type nodeLoad struct {
-	Primaries int `json:"primaries"`
-	Replicas  int `json:"replicas"` // in-sync replicas, including primaries
-	Learners  int `json:"learners"`
-	Lagging   int `json:"lagging,omitempty"`
-}
-
 // nodeLoads returns the load of every node, by node ID.
-func nodeLoads(t *topology.Topology) map[string]nodeLoad {
-	out := make(map[string]nodeLoad, len(t.Nodes))
+func nodeLoads(t *topology.Topology) map[string]httpjson.ReplicaCounts {
+	out := make(map[string]httpjson.ReplicaCounts, len(t.Nodes))
 	for _, n := range t.Nodes {
-		out[n.ID] = nodeLoad{}
+		out[n.ID] = httpjson.ReplicaCounts{}
 	}
 	for _, p := range t.Partitions {
 		for _, r := range p.Replicas {
@@ -177,19 +169,10 @@ func (h *Handler) servePartitionStats(w http.ResponseWriter, r *http.Request) er
 	stats := map[string]any{
 		"count": len(t.Partitions), "replication_factor": t.Config.ReplicationFactor, "version": t.Version,
 		"states": h.countPartitionsByState(t), "moves": countMoves(t), "nodes": b.nodes,
-		"primaries": b.primaries, "replicas": b.replicas, "waiting": describeWaiting(t),
-		"data_problems": describeDataProblems(t), "singletons": h.describeSingletons(t),
-		"service_problems": describeServiceProblems(t, r),
-		"warnings":         h.warnings(t),
-	}
-	if refusing := describeRefusingWrites(t); refusing != nil {
-		stats["refusing_writes"] = refusing
+		"primaries": b.primaries, "replicas": b.replicas,
 	}
 	if summary := h.node.Load(r.Context()); summary != nil {
-		stats["load"] = describeLoad(summary, r)
-	}
-	if t.HasMachines() {
-		stats["has_state_machines"] = true
+		stats["load"] = withoutKey(summary)
 	}
 	return writeOK(w, stats)
 }
@@ -248,7 +231,7 @@ func countMoves(t *topology.Topology) int {
 
 // balance holds the load of every node and the resulting spreads.
 type balance struct {
-	nodes               map[string]nodeLoad
+	nodes               map[string]httpjson.ReplicaCounts
 	primaries, replicas httpjson.Spread
 }
 

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"runtime"
@@ -8,10 +9,99 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
+
+// statusTimeout limits how long GET /status waits for the figures of other nodes. It exceeds the 2 s after which
+// Node.Tables gives up on a node, so that one silent node does not hide the figures of the others.
+const statusTimeout = 3 * time.Second
+
+// serveStatus serves GET /status. Operators ask during outages, so it fails only on a node without a topology.
+func (h *Handler) serveStatus(w http.ResponseWriter, r *http.Request) error {
+	t, err := h.bootstrappedTopology()
+	if err != nil {
+		if cause := h.node.Observations().NoQuorumCause; cause != "" {
+			return codeNotReady.errorf("this node has not learned the topology yet: %s", cause)
+		}
+		return err
+	}
+	if err := h.throttleElements(r, len(t.Nodes)+len(t.Partitions)); err != nil {
+		return err
+	}
+	measured := h.measure(r.Context()) // It may wait, so everything else is read afterwards.
+	t, seen := h.node.Topology(), h.node.Observations()
+	status := h.describeCluster(t, seen.NoQuorum)
+	status.Load, status.Tables = withoutKey(measured.Load), measured.Tables
+
+	// A meter does not know to which table, cache or route a key belongs, so no narrower grant suffices.
+	// CanRead would take a nil client for the application itself, but here it is an anonymous one.
+	if client := access.FromContext(r.Context()); client == nil || !client.CanRead(access.Any, "") {
+		status.Redacted = measured.Load != nil && measured.Load.Limit != nil && measured.Load.Limit.Key != nil
+		measured.Load = status.Load
+	}
+	seen.Measurements = measured
+	status.Health = health.Of(t, seen)
+	status.Redacted = redactErrors(status.Problems, r) || status.Redacted
+	return writeOK(w, status)
+}
+
+// measure collects the figures that take time. Without a quorum it returns none, rather than wait for missing nodes.
+func (h *Handler) measure(ctx context.Context) (measured health.Measurements) {
+	if !h.hasLease() {
+		return measured
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	measured.Load = h.node.Load(ctx)
+	if report, err := h.node.Tables(ctx); err != nil {
+		measured.TablesErr = err
+	} else {
+		measured.Tables = &report
+	}
+	measured.Conflicts = h.node.Conflicts()
+	return measured
+}
+
+// describeCluster returns the part of the status that the topology and Raft provide. If those may be stale, it does
+// not present the leader, the states of the nodes or the singletons as current.
+func (h *Handler) describeCluster(t *topology.Topology, mayBeStale bool) httpjson.Status {
+	consensus, b := h.node.Consensus(), balanceOf(t)
+	status := httpjson.Status{
+		ID: t.ClusterID, Name: t.Config.ClusterName, Version: t.Version,
+		PartitionCount: len(t.Partitions), ReplicationFactor: t.Config.ReplicationFactor,
+		ClusterVersion: t.ClusterVersion, HighestClusterVersion: t.HighestClusterVersion(),
+		Primaries: b.primaries, Replicas: b.replicas, Moves: countMoves(t), Pins: h.describeRebalance(t).Pins,
+	}
+	if !mayBeStale {
+		status.Leader, status.Singletons = leaderID(t, consensus), describeSingletons(t)
+	}
+	for _, n := range t.Nodes {
+		node := describeMember(n, b.nodes[n.ID], consensus)
+		if mayBeStale {
+			node.Status, node.DownReason, node.Leader = topology.NodeUnknown.String(), "", false
+		}
+		status.Nodes = append(status.Nodes, node)
+	}
+	return status
+}
+
+// redactErrors removes the application's errors unless the client of r is an operator, and reports whether it has
+// removed any. Reads are public by default, and such an error may contain a password.
+func redactErrors(problems []public.Problem, r *http.Request) (redacted bool) {
+	if client := access.FromContext(r.Context()); client != nil && client.CanOperate() {
+		return false
+	}
+	for i := range problems {
+		redacted = redacted || problems[i].Error != ""
+		problems[i].Error = ""
+	}
+	return redacted
+}
 
 // leaderID returns the NodeID of the Raft leader, or "" if it is unknown.
 func leaderID(t *topology.Topology, c fsm.RaftStatus) string {
@@ -74,20 +164,16 @@ func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
 	}
 }
 
-// nodeJSON is an element of GET /nodes: a node with its load and its Raft role.
-type nodeJSON struct {
-	httpjson.NodeRecord
-	nodeLoad
-	// Suffrage is "voter" or "nonvoter". It is absent if the node is down and no longer expected.
-	Suffrage string `json:"suffrage,omitempty"`
-	Leader   bool   `json:"leader"`
-	// Marks explain why a live node receives no new partitions or no vote, or is losing its partitions.
-	Marks []string `json:"marks,omitempty"`
+func describeMember(n *topology.Node, counts httpjson.ReplicaCounts, c fsm.RaftStatus) httpjson.Node {
+	return httpjson.Node{
+		NodeRecord: newNodeRecord(n), ReplicaCounts: counts, Suffrage: suffrage(c, n.UUID),
+		Leader: n.UUID == c.LeaderUUID, Marks: nodeMarks(n, counts),
+	}
 }
 
-// nodeMarks returns the values of nodeJSON.Marks for a node.
-func nodeMarks(n *topology.Node, load nodeLoad) (marks []string) {
-	drains, isEmpty := n.Intent == topology.IntentDrain, load == nodeLoad{}
+// nodeMarks returns the values of httpjson.Node.Marks for a node.
+func nodeMarks(n *topology.Node, load httpjson.ReplicaCounts) (marks []string) {
+	drains, isEmpty := n.Intent == topology.IntentDrain, load == httpjson.ReplicaCounts{}
 	for _, m := range []struct {
 		applies bool
 		text    string
@@ -114,10 +200,7 @@ func (h *Handler) serveNodes(w http.ResponseWriter, r *http.Request) error {
 			// The Raft roles are not part of the topology, so they are part of the cache key.
 			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters), func() encodedBody {
 				loads := nodeLoads(t)
-				return encodeList(t.Nodes, func(n *topology.Node) any {
-					isLeader, load := n.UUID == c.LeaderUUID, loads[n.ID]
-					return nodeJSON{newNodeRecord(n), load, suffrage(c, n.UUID), isLeader, nodeMarks(n, load)}
-				})
+				return encodeList(t.Nodes, func(n *topology.Node) any { return describeMember(n, loads[n.ID], c) })
 			}
 		})
 }
@@ -152,7 +235,8 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 	members["known"] = len(t.Nodes)
 	c := h.node.Consensus()
 	ready, checks := h.readiness()
-	problems := describeServiceProblems(t, r)
+	report := health.Of(t, h.node.Observations())
+	redactErrors(report.Problems, r)
 	detail := map[string]any{
 		"status": "ok", "ready": ready, "checks": checks,
 		"node_id": h.node.ID(), "uptime_seconds": h.uptimeSeconds(),
@@ -163,53 +247,19 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 		},
 		"nodes": members, "partitions": h.countPartitionsByState(t), "consensus": c, "hooks": h.node.Hooks(),
 		"streams":   h.feed.streams.open.Load(),
-		"rebalance": h.describeRebalance(t), "waiting": describeWaiting(t), "unreached": describeUnreachable(t),
-		"lease": h.node.Lease(), "impaired": orEmpty(t.ImpairedNodes()), "below_min_in_sync": t.BelowMinInSync(),
-		"data_problems": describeDataProblems(t), "disconnected": orEmpty(h.node.Disconnected()),
-		"service_problems": problems, "warnings": h.warnings(t),
+		"rebalance": h.describeRebalance(t), "lease": h.node.Lease(), "problems": report.Problems,
 	}
-	if len(problems) > 0 {
+	switch {
+	case report.Has(public.ProblemNoQuorum):
+		detail["status"] = "no_quorum"
+	case report.Has(public.ProblemOffline, public.ProblemTooFewInSync):
+		detail["status"] = "refusing_writes"
+	case report.Has(public.ProblemRecovering):
+		detail["status"] = "recovering"
+	case len(t.ServiceProblems()) > 0:
 		detail["status"] = "service_problems"
 	}
-	if h.node.Failovers().IsRecovering() {
-		detail["status"] = "recovering"
-	}
-	if refusing := describeRefusingWrites(t); refusing != nil {
-		detail["status"] = "refusing_writes"
-		detail["refusing_writes"] = refusing
-	}
-	if !h.hasLease() {
-		detail["status"] = "no_quorum"
-	}
 	return writeOK(w, detail)
-}
-
-// warnings returns the warnings about the topology and the lease. It never returns nil.
-func (h *Handler) warnings(t *topology.Topology) []string {
-	warnings := t.Warnings()
-	if warning := h.node.Lease().Warning; warning != "" {
-		warnings = append(warnings, warning)
-	}
-	return orEmpty(warnings)
-}
-
-// describeRefusingWrites counts the partitions that refuse writes. It returns nil if there is none.
-func describeRefusingWrites(t *topology.Topology) *httpjson.RefusingWrites {
-	refusal := t.WriteRefusal(t.Partitions...)
-	if refusal.Count() == 0 {
-		return nil
-	}
-	text := refusalText(refusal, len(t.Partitions))
-	switch {
-	case refusal.TooFewInSync == 0: // describeWaiting has the next step.
-	case t.Pause != nil && t.Pause.Reason == topology.PauseOperator:
-		text += fmt.Sprintf(": a write needs %d replicas; start the nodes that are down, or run clusterkit resume",
-			t.EventualMinInSync())
-	default:
-		text += fmt.Sprintf(": a write needs %d replicas; start the nodes that are down, or wait for the copies",
-			t.EventualMinInSync())
-	}
-	return &httpjson.RefusingWrites{Count: refusal.Count(), WriteRefusal: refusal, Text: text}
 }
 
 // refusalText returns a phrase such as "2 of 13 partitions refuse writes (2 offline)".
@@ -227,24 +277,6 @@ func partitionsText(count int) string {
 		return "1 partition"
 	}
 	return fmt.Sprintf("%d partitions", count)
-}
-
-// describeWaiting lists what the offline partitions are waiting for. It never returns nil.
-func describeWaiting(t *topology.Topology) []httpjson.Waiting {
-	out := []httpjson.Waiting{}
-	for _, w := range t.OfflinePartitions() {
-		out = append(out, httpjson.Waiting{OfflineGroup: w, Text: w.String()})
-	}
-	return out
-}
-
-// describeUnreachable describes the active nodes to which primaries cannot replicate. It never returns nil.
-func describeUnreachable(t *topology.Topology) []string {
-	out := []string{}
-	for _, u := range t.UnreachableNodes() {
-		out = append(out, u.String())
-	}
-	return out
 }
 
 // serveReady serves GET /ready, the readiness probe. It responds with status 503 unless every check of

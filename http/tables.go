@@ -21,15 +21,6 @@ func (h *Handler) serveTables(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if len(report.Partitions) == 0 {
-		return writeOK(w, report)
-	}
-	if summary := h.node.Load(r.Context()); summary != nil && len(summary.PartitionRates) == len(report.Partitions) {
-		report.Partitions = slices.Clone(report.Partitions)
-		for i, rate := range summary.PartitionRates {
-			report.Partitions[i].RequestsPerSecond = rate
-		}
-	}
 	return writeOK(w, report)
 }
 

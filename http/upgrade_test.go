@@ -21,7 +21,7 @@ func TestUpgrade_ReportsHighestClusterVersion(t *testing.T) {
 	t.Parallel()
 	h := newTestHandler(newUpgradedNode())
 	for _, tc := range []struct{ path, want string }{
-		{"/upgrade", `{"cluster_version":3,"highest_cluster_version":4}`},
+		{"/status", `"cluster_version":3,"highest_cluster_version":4`},
 		{"/nodes", `"release":"0.2.0","min_cluster_version":3,"max_cluster_version":4`},
 		{"/metrics", "clusterkit_cluster_version 3\n"},
 		{"/metrics", "clusterkit_cluster_version_highest 4\n"},

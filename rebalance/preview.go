@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
@@ -236,7 +237,7 @@ func describeConflicts(in *Input) []string {
 // shortageAdvice returns advice for a cluster that has fewer usable nodes than replicas.
 // It suggests starting or uncordoning nodes only if some are down or cordoned, and names them.
 func shortageAdvice(t *topology.Topology) string {
-	if shortage := t.RoomShortage(); shortage != "" {
+	if shortage := health.RoomShortage(t); shortage != "" {
 		return shortage
 	}
 	var down, cordoned []string

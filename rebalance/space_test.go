@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // newDiskCluster returns a balanced cluster with 16 partitions of 10 bytes, and nodes with a capacity of 10,000.
@@ -53,8 +55,8 @@ func (sim *simCluster) convergeAfterJoinDelay() {
 	}
 }
 
-func (sim *simCluster) hasProblem(kind topology.DataProblemKind) bool {
-	return slices.ContainsFunc(sim.topo.DataProblems(), func(p topology.DataProblem) bool { return p.Kind == kind })
+func (sim *simCluster) health() public.Health {
+	return health.Of(sim.topo, health.Observations{})
 }
 
 // checkRoom fails if a copy that plan has started takes its target above a watermark.
@@ -74,7 +76,7 @@ func TestWatermarks_LargePartitionLeavesAndStaysAway(t *testing.T) {
 	large := slices.IndexFunc(sim.topo.Partitions, func(p *topology.Partition) bool { return p.Primary == nodeID(3) })
 	sim.setCapacity(3, 200)
 	sim.setSize(large, 500)
-	if !sim.hasProblem(topology.ProblemLowSpace) {
+	if !sim.health().Has(public.ProblemLowSpace) {
 		t.Error("health does not show the node")
 	}
 	sim.converge()
@@ -111,15 +113,15 @@ func TestWatermarks_NothingMovesWithoutRoom(t *testing.T) {
 	}
 	sim.apply(fsm.SetIntent{Node: nodeID(3), Intent: topology.IntentDrain})
 	sim.converge()
-	if sim.copies != 0 || sim.topo.DiskUsage()[nodeID(3)] != 120 || !sim.hasProblem(topology.ProblemNoRoom) {
-		t.Fatalf("got %d copies, usage %v and %v", sim.copies, sim.topo.DiskUsage(), sim.topo.DataProblems())
+	if sim.copies != 0 || sim.topo.DiskUsage()[nodeID(3)] != 120 || !sim.health().Has(public.ProblemNoRoom) {
+		t.Fatalf("got %d copies, usage %v and %v", sim.copies, sim.topo.DiskUsage(), sim.health())
 	}
 	for i := range 4 {
 		sim.setCapacity(i, 200)
 	}
 	sim.converge()
-	if sim.topo.HasReplicas(nodeID(3)) || len(sim.topo.DataProblems()) > 0 {
-		t.Errorf("the drain has not finished: %v", sim.topo.DataProblems())
+	if sim.topo.HasReplicas(nodeID(3)) || sim.health().Has(public.ProblemNoRoom, public.ProblemLowSpace) {
+		t.Errorf("the drain has not finished: %v", sim.health())
 	}
 }
 
@@ -129,8 +131,8 @@ func TestWatermarks_MissingReplicasMayReachTheHighWatermark(t *testing.T) {
 	sim.join(2)
 	sim.setCapacity(2, 100)
 	sim.convergeAfterJoinDelay()
-	if got := sim.topo.DiskUsage()[nodeID(2)]; got != 90 || !sim.hasProblem(topology.ProblemNoRoom) {
-		t.Errorf("got %d bytes and %v, want 90 and a lack of room", got, sim.topo.DataProblems())
+	if got := sim.topo.DiskUsage()[nodeID(2)]; got != 90 || !sim.health().Has(public.ProblemNoRoom) {
+		t.Errorf("got %d bytes and %v, want 90 and a lack of room", got, sim.health())
 	}
 }
 

@@ -114,7 +114,7 @@ func isStillFailing(t *topology.Topology, s topology.Suspension) bool {
 // jobProblem returns what n reports about the failures of w. It is zero if there is no such report.
 func jobProblem(n *topology.Node, w topology.Workload) topology.ServiceProblem {
 	for _, problem := range n.Problems {
-		if problem.Kind == topology.ServiceJobFailing && problem.Workload == w {
+		if problem.Kind == topology.ProblemJobFailing && problem.Workload == w {
 			return problem
 		}
 	}
@@ -127,7 +127,7 @@ func findVerdicts(t *topology.Topology) (verdicts []fsm.SetSuspension) {
 	var jobs []topology.Workload
 	for _, n := range t.Nodes {
 		for _, problem := range n.Problems {
-			if problem.Kind == topology.ServiceJobFailing && !slices.Contains(jobs, problem.Workload) {
+			if problem.Kind == topology.ProblemJobFailing && !slices.Contains(jobs, problem.Workload) {
 				jobs = append(jobs, problem.Workload)
 			}
 		}

@@ -28,7 +28,7 @@ func (sim *simCluster) reportFailures(fails fault) {
 		}
 		report := fsm.ReportProblems{Node: n.ID, Incarnation: n.Incarnation}
 		for _, w := range n.Workloads {
-			problem := topology.ServiceProblem{Kind: topology.ServiceJobFailing, Node: n.ID, Workload: w}
+			problem := topology.ServiceProblem{Kind: topology.ProblemJobFailing, Node: n.ID, Workload: w}
 			for _, p := range slices.Backward(sim.topo.PartitionsOf(w)) {
 				if p.Primary == n.ID && w.Kind != topology.WorkloadRoute && fails(i, p.Index) {
 					problem.Partition = p.Index
@@ -55,7 +55,7 @@ func (sim *simCluster) runWith(fails fault, duration time.Duration) {
 	}
 }
 
-func (sim *simCluster) hasServiceProblem(kind topology.ServiceProblemKind) bool {
+func (sim *simCluster) hasServiceProblem(kind topology.ProblemKind) bool {
 	isOfKind := func(p topology.ServiceProblem) bool { return p.Kind == kind }
 	return slices.ContainsFunc(sim.topo.ServiceProblems(), isOfKind)
 }
@@ -73,7 +73,7 @@ func TestSuspension_RolesLeaveABrokenNodeUntilItRestarts(t *testing.T) {
 			sim.apply(fsm.RegisterNode{Node: *sim.topo.Node(nodeID(1))})
 			changes := sim.roleChanges()
 			sim.runWith(onNodes(1), firstSuspension-time.Minute)
-			if changes() > 0 || !sim.hasServiceProblem(topology.ServiceJobSuspended) {
+			if changes() > 0 || !sim.hasServiceProblem(topology.ProblemJobSuspended) {
 				t.Fatalf("got %d changes of primary and the problems %v", changes(), sim.topo.ServiceProblems())
 			}
 
@@ -115,7 +115,7 @@ func TestSuspension_NothingMoves(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			sim := newWorkCluster(t, 9, 3, 3, importJob)
 			changes := sim.roleChanges()
-			if run(sim); changes() > 0 || sim.hasServiceProblem(topology.ServiceJobSuspended) {
+			if run(sim); changes() > 0 || sim.hasServiceProblem(topology.ProblemJobSuspended) {
 				t.Errorf("got %d changes of primary and the problems %v", changes(), sim.topo.ServiceProblems())
 			}
 		})
@@ -174,7 +174,7 @@ func TestSuspension_SingletonTriesThreeNodes(t *testing.T) {
 			}
 		}
 		sim.runWith(record(func(node int) bool { return node == tried[0] }), 5*time.Minute)
-		if len(tried) != 2 || sim.hasServiceProblem(topology.ServiceJobFailing) {
+		if len(tried) != 2 || sim.hasServiceProblem(topology.ProblemJobFailing) {
 			t.Fatalf("the singleton has tried %v, want it to run on the second node", tried)
 		}
 		sim.runWith(record(func(int) bool { return true }), 3*time.Hour)

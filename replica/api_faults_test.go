@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // rolesOfNode3 returns the numbers of primary roles and of in-sync replicas that node 3 has, according to node 1.
@@ -43,7 +44,8 @@ func TestSlowReplica_LeavesTheInSyncSetsWithoutFlapping(t *testing.T) {
 		}
 		l.Await(3*time.Second, "node 3 has left all in-sync sets", isOut)
 		health := l.kit(1).Health()
-		if !slices.ContainsFunc(health.Unreached, func(n topology.UnreachableNode) bool { return n.Node == "node-3" }) {
+		isOfNode3 := func(p public.Problem) bool { return p.Subject.Node == "node-3" }
+		if !slices.ContainsFunc(health.Find(public.ProblemUnreachable), isOfNode3) {
 			l.T.Errorf("the health does not name node 3: %+v", health)
 		}
 		if len(l.Logged("level=WARN", "slow", " node=node-3")) == 0 {
@@ -104,7 +106,7 @@ func TestFullDisk_ServesReadsAndDeletesThroughARestart(t *testing.T) {
 			l.disks[i].full.Store(true)
 		}
 		l.Await(3*time.Second, "all nodes report a full disk", func() bool {
-			return len(l.kit(1).Health().Impaired) == 3
+			return len(l.kit(1).Health().Find(public.ProblemImpaired)) == 3
 		})
 		l.restartAll(0)
 		err := a.numbers.Set(l.ctx, "new", 1)

@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // restartAll crashes nodes 1 to 3, and starts them again after the downtime.
@@ -185,7 +186,9 @@ func TestTable_ExplainsAMissingQuorum(t *testing.T) {
 		keys := []string{l.keyOn(1), l.keyOn(2)}
 		l.Crash(2)
 		l.Crash(3)
-		l.Await(time.Minute, "node 1 reports no quorum", func() bool { return l.kit(1).Health().NoQuorum })
+		l.Await(time.Minute, "node 1 reports no quorum", func() bool {
+			return l.kit(1).Health().Has(topology.ProblemNoQuorum)
+		})
 		for _, key := range keys {
 			for _, err := range l.on(1).callAll(l.ctx, key) {
 				wantError(l.T, err, ErrUnavailable, context.DeadlineExceeded)
@@ -229,7 +232,11 @@ func TestTable_RefusesWritesBelowMinInSyncReplicas(t *testing.T) {
 		must(l.T, l.kit(1).Admin().Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 3}))
 		l.Stop(3)
 		l.Await(10*time.Second, "all partitions are below the minimum", func() bool {
-			return l.kit(1).Health().BelowMinInSync == 6 && l.kit(2).Health().BelowMinInSync == 6
+			allRefuse := func(node int) bool {
+				problems := l.kit(node).Health().Find(topology.ProblemTooFewInSync)
+				return len(problems) == 1 && len(problems[0].Subject.Partitions) == 6
+			}
+			return allRefuse(1) && allRefuse(2)
 		})
 		for _, err := range a.callAll(l.ctx, "key")[3:] {
 			wantError(l.T, err, ErrUnavailable, ErrTooFewReplicas)

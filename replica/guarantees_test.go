@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestReturnRevision_IsZeroWithoutAChange(t *testing.T) {
@@ -275,7 +276,7 @@ func checkServeMode(l *apiLab, views *Table[string], replicated bool) {
 		l.Net.Cut(nodeIP(other), nodeIP(3))
 	}
 	l.Await(time.Minute, "both sides notice the network partition", func() bool {
-		return l.kit(3).Health().NoQuorum && !l.kit(1).Snapshot().Active("node-3")
+		return l.kit(3).Health().Has(topology.ProblemNoQuorum) && !l.kit(1).Snapshot().Active("node-3")
 	})
 
 	l.wantNumber(isolated, own, 1)

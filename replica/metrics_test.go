@@ -21,6 +21,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // getFromNode returns the body of a successful request to a node's HTTP API.
@@ -152,8 +154,8 @@ func TestMetrics_CountConflictsWatchersAndErrors(t *testing.T) {
 		}
 		l.wantMetric(1, "table_failed_calls_total", `table="numbers"`, `outcome="unavailable"`)
 		for _, node := range l.tableReport(1).Nodes {
-			if node.Condition != api.ConditionFull || node.Reason == "" {
-				l.T.Errorf("got %+v, want a full node with a reason", node)
+			if !node.Full {
+				l.T.Errorf("got %+v, want a full node", node)
 			}
 		}
 	})
@@ -284,8 +286,12 @@ func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
 			l.T.Errorf("the partitions have %d keys, want 100", keys)
 		}
 		l.Await(time.Minute, "the leader has measured the load", func() bool {
-			partitions := l.tableReport(2).Partitions
-			isHot := func(p api.PartitionStats) bool { return p.RequestsPerSecond >= 300.0/60 }
+			summary := l.status(2).Load
+			if summary == nil {
+				return false
+			}
+			partitions := summary.PartitionRates
+			isHot := func(rate float64) bool { return rate >= 300.0/60 }
 			return slices.IndexFunc(partitions, isHot) == hot && !slices.ContainsFunc(partitions[hot+1:], isHot)
 		})
 		if strings.Contains(getFromNode(l.T, l.kit(2), "/tables"), "secret") {
@@ -316,10 +322,18 @@ func TestTableReport_NamesASlowNode(t *testing.T) {
 				_ = l.on(1).numbers.Set(l.ctx, strconv.Itoa(i), i) // It may fail while the roles move.
 			}
 			nodes = l.tableReport(1).Nodes
-			return len(nodes) == 3 && nodes[2].Condition == api.ConditionSlow
+			slow := l.status(1).Find(topology.ProblemSlow, topology.ProblemImpaired, topology.ProblemUnreachable)
+			isOfNode3 := func(p topology.Problem) bool { return p.Subject.Node == "node-3" }
+			return len(nodes) == 3 && slices.ContainsFunc(slow, isOfNode3)
 		})
-		if nodes[2].Reason == "" || nodes[2].FsyncP99Seconds < 0.25 || nodes[0].FsyncP99Seconds > 0.25 {
-			l.T.Errorf("got %+v, want a reason and a high fsync latency only for node-3", nodes)
+		if nodes[2].FsyncP99Seconds < 0.25 || nodes[0].FsyncP99Seconds > 0.25 {
+			l.T.Errorf("got %+v, want a high fsync latency only for node-3", nodes)
 		}
 	})
+}
+
+// status returns a node's response to GET /status.
+func (l *apiLab) status(node int) (status httpjson.Status) {
+	must(l.T, json.Unmarshal([]byte(getFromNode(l.T, l.kit(node), "/status")), &status))
+	return status
 }

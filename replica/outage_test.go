@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // These tests compare what the nodes report about an outage with what a client has seen, in virtual time.
@@ -360,7 +361,7 @@ func TestOutage_OfOneNodeIsNoLossOfQuorum(t *testing.T) {
 		c.Partition(isolated)
 		time.Sleep(4 * time.Second)
 		c.Heal()
-		for c.Node(isolated).Health().NoQuorum && time.Since(client.started) < time.Minute {
+		for c.Node(isolated).Health().Has(topology.ProblemNoQuorum) && time.Since(client.started) < time.Minute {
 			time.Sleep(10 * time.Millisecond)
 		}
 		withoutQuorum := time.Since(client.started)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const rebuildKeys = 30
@@ -245,8 +246,8 @@ func TestStart_RebuildsWhenItsVoteIsNeeded(t *testing.T) {
 		// One disk cannot prove that it is the newest, so the election waits for node-3 or for an operator.
 		node := l.Running()[2].Kit
 		l.Await(time.Minute, "the partitions wait only for node-3", func() bool {
-			waiting := node.Health().Waiting
-			return len(waiting) == 1 && fmt.Sprint(waiting[0].AwaitedNodes) == "[node-3]"
+			waiting := node.Health().Find(topology.ProblemOffline)
+			return len(waiting) == 1 && strings.Contains(waiting[0].Message, " for node-3, down since")
 		})
 		must(l.T, node.Admin().PromoteReplica(l.T.Context(), "node-2"))
 		l.awaitKeys(1)

@@ -15,10 +15,10 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // backedUpKeys is enough for every partition to have some.
@@ -66,8 +66,7 @@ func (l *apiLab) wantNumbers(a *apiTables, want map[string]int) {
 
 func (l *apiLab) hasUnfinishedRestore() bool {
 	health := l.kit(2).Health()
-	isRestore := func(p topology.DataProblem) bool { return p.Kind == topology.ProblemUnfinishedRestore }
-	return health.Status != clusterkit.Healthy && slices.ContainsFunc(health.DataProblems, isRestore)
+	return health.Status != clusterkit.Healthy && health.Has(public.ProblemUnfinishedRestore)
 }
 
 func TestRestore_LeavesOtherTablesAlone(t *testing.T) {

@@ -1,96 +1,188 @@
 package topology
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-	"time"
-)
+import "slices"
 
-// The types in this file are the details of clusterkit.Health.
-
-// OfflineGroup describes partitions that are offline for the same reason, and the nodes that can bring them back.
-type OfflineGroup struct {
-	// AwaitedNodes lists the nodes that the partitions wait for: those that are down and have a replica that the
-	// election needs, or else those that have not reported their positions yet. It is empty if every in-sync replica
-	// is lost, and the partitions wait for an operator.
-	AwaitedNodes []string `json:"awaited_nodes"`
-	// Since is the time at which the last of those nodes went down, in Unix milliseconds by the leader's wall clock.
-	// It is 0 if unknown.
-	Since int64 `json:"since_unix_ms,omitempty"`
-	// Candidates lists the active nodes that have a replica. An operator can promote one of them, at the risk of losing
-	// acknowledged writes.
-	Candidates []string `json:"candidates"`
-	// Partitions lists the IDs of the partitions, in index order.
-	Partitions []string `json:"partitions"`
-	// NoStoreDeclared reports that the partitions wait for a disk, although no node declares a store. The program
-	// may have no data, and lack StorageNone.
-	NoStoreDeclared bool `json:"no_store_declared,omitempty"`
+// Health describes the cluster as one node sees it. ClusterKit.Health returns it, and GET /status contains it.
+type Health struct {
+	// Status follows from the severity of the first problem.
+	Status HealthStatus `json:"status"`
+	// Partitions is the number of partitions in each state. It omits the states that have none.
+	Partitions map[PartitionState]int `json:"partition_states"`
+	// Problems lists everything that is wrong, the most severe first.
+	Problems []Problem `json:"problems"`
 }
 
-// String describes the problem and its fix to an operator. g.Partitions must not be empty.
-func (g OfflineGroup) String() string {
-	subject := g.Partitions[0] + " waits"
-	if len(g.Partitions) > 1 {
-		subject = fmt.Sprintf("%d partitions wait", len(g.Partitions))
-	}
-	var text string
-	isDown := func(node string) bool { return !slices.Contains(g.Candidates, node) }
-	switch {
-	case len(g.AwaitedNodes) == 0:
-		text = subject + " for an operator: every in-sync replica is lost"
-	case !slices.ContainsFunc(g.AwaitedNodes, isDown):
-		text = subject + " for " + strings.Join(g.AwaitedNodes, " and ") + " to find the newest data"
-	default:
-		text = subject + " for " + strings.Join(g.AwaitedNodes, " or ")
-		if g.Since != 0 {
-			text += ", down since " + formatTimeOfDay(g.Since)
-		}
-		text += ": start it with its data"
-		if g.NoStoreDeclared {
-			text += "; if the program keeps no data, set Options.Storage to StorageNone"
-		}
-	}
-	if len(g.Candidates) == 0 && len(g.AwaitedNodes) > 0 {
-		// Only a node with a replica can be promoted, as long as there is a replica.
-		return text + "; to accept data loss, remove it: clusterkit remove NODE --force"
-	}
-	candidates := "any node"
-	if len(g.Candidates) > 0 {
-		candidates = strings.Join(g.Candidates, " or ")
-	}
-	return text + "; to accept data loss, promote " + candidates + ": clusterkit promote NODE"
+// Find returns a new slice with the problems that have one of the kinds.
+func (h Health) Find(kinds ...ProblemKind) []Problem {
+	return slices.DeleteFunc(slices.Clone(h.Problems), func(p Problem) bool { return !slices.Contains(kinds, p.Kind) })
 }
 
-// formatTimeOfDay formats a Unix time in milliseconds as "15:04:05 UTC".
-func formatTimeOfDay(unixMillis int64) string {
-	sinceMidnight := time.Duration(unixMillis%(24*time.Hour).Milliseconds()) * time.Millisecond
-	return fmt.Sprintf("%02d:%02d:%02d UTC",
-		sinceMidnight/time.Hour, sinceMidnight/time.Minute%60, sinceMidnight/time.Second%60)
-}
-
-// UnreachableNode describes a node that is alive, but to which primaries cannot replicate their writes.
-// Typical causes are a blocked service port and a slow store.
-type UnreachableNode struct {
-	// Node is the node's ID.
-	Node string `json:"node"`
-	// MissedFrom lists the IDs of the primaries whose writes the node has missed, in sorted order.
-	MissedFrom []string `json:"missed_from"`
-}
-
-// String describes the problem and its fix to an operator.
-func (u UnreachableNode) String() string {
-	return u.Node + " is slow or unreachable: it misses the writes of " + strings.Join(u.MissedFrom, ", ") +
-		", so its primary roles move to other nodes: open its service ports to all nodes, or check why it is slow"
-}
-
-// ImpairedNode names an active node and the impairment that it has reported.
-type ImpairedNode struct {
-	// Node is the node's ID.
-	Node string `json:"node"`
-	// Reason is the reported impairment.
-	Reason Impairment `json:"reason"`
-}
+// Has reports whether there is a problem of one of the kinds.
+func (h Health) Has(kinds ...ProblemKind) bool { return len(h.Find(kinds...)) > 0 }
 
 // HealthStatus summarizes the health of a cluster.
 type HealthStatus string
+
+const (
+	// Healthy means that there is no problem, or only warnings.
+	Healthy HealthStatus = "healthy"
+	// Degraded means that the worst problem has SeverityDegraded.
+	Degraded = HealthStatus(SeverityDegraded)
+	// Critical means that a problem has SeverityCritical.
+	Critical = HealthStatus(SeverityCritical)
+)
+
+// Severity says how much a [Problem] matters.
+type Severity string
+
+const (
+	// SeverityWarning leaves the cluster healthy. The condition may be deliberate, or only cost speed.
+	SeverityWarning Severity = "warning"
+	// SeverityDegraded is a fault of a node, a replica or some of the work, while the partitions accept writes.
+	SeverityDegraded Severity = "degraded"
+	// SeverityCritical means that partitions refuse writes or reads.
+	SeverityCritical Severity = "critical"
+)
+
+// Problem is one thing that is wrong with the cluster. Programs should act on Kind, Severity and Subject, because the
+// texts may change between releases.
+type Problem struct {
+	// Kind identifies the condition. Later releases may add kinds.
+	Kind ProblemKind `json:"kind"`
+	// Severity says how much it matters.
+	Severity Severity `json:"severity"`
+	// Subject says what is affected.
+	Subject Subject `json:"subject"`
+	// Message says what is wrong, such as "node-3 is down (crash)".
+	Message string `json:"message"`
+	// Advice says what to do, such as "start it, or replace it".
+	Advice string `json:"advice"`
+	// Error is the beginning of the application's last error, or "". It may be a minute old. It may also contain
+	// secrets, so the HTTP API shows it only to an operator.
+	Error string `json:"error,omitempty"`
+}
+
+// String returns the message, the error and the advice as one sentence.
+func (p Problem) String() string {
+	if p.Error != "" {
+		return p.Message + " (last error: " + p.Error + "): " + p.Advice
+	}
+	return p.Message + ": " + p.Advice
+}
+
+// Subject says what a [Problem] affects. Fields that do not apply are empty, so the zero value is the whole cluster.
+type Subject struct {
+	// Node is the ID of the node that has the problem.
+	Node string `json:"node,omitempty"`
+	// Name is that of a route, job, singleton or state machine.
+	Name string `json:"name,omitempty"`
+	// Partitions has the IDs of the partitions, in index order. With a Name it has only the first, because nodes keep
+	// their reports short.
+	Partitions []string `json:"partitions,omitempty"`
+}
+
+// ProblemKind identifies the condition of a [Problem].
+type ProblemKind string
+
+// The problems with SeverityCritical.
+const (
+	// ProblemNoQuorum means that this node holds no lease. Its topology may be stale, so it reports no problems from
+	// it, and every partition has StateUnknown. Events never have this problem.
+	ProblemNoQuorum ProblemKind = "no_quorum"
+	// ProblemOffline means that partitions have no primary, and wait for a node or for an operator.
+	ProblemOffline ProblemKind = "offline"
+	// ProblemTooFewInSync means that partitions refuse writes to tables; see Settings.MinInSyncReplicas.
+	ProblemTooFewInSync ProblemKind = "too_few_in_sync"
+	// ProblemNoIntactReplica means that every in-sync replica is damaged, so some keys may be unreadable, or a
+	// state machine serves no calls.
+	ProblemNoIntactReplica ProblemKind = "no_intact_replica"
+)
+
+// The problems of nodes and their data, with SeverityDegraded.
+const (
+	// ProblemNodeDown means that a member is down, and that the cluster misses its replicas or its vote.
+	ProblemNodeDown ProblemKind = "node_down"
+	// ProblemImpaired means that an active node has reported an [Impairment].
+	ProblemImpaired ProblemKind = "impaired"
+	// ProblemUnreachable means that primaries cannot replicate to an active node. Typical causes are a blocked service
+	// port and a slow store.
+	ProblemUnreachable ProblemKind = "unreachable"
+	// ProblemDisconnected means that a node has failed to connect to an active node for a second, or has missed its
+	// heartbeats for three, so all calls to that node fail.
+	ProblemDisconnected ProblemKind = "disconnected"
+	// ProblemRecovering follows a loss of quorum, until every primary has confirmed that it serves.
+	ProblemRecovering ProblemKind = "recovering"
+	// ProblemUnderReplicated means that partitions have fewer in-sync replicas than the replication factor.
+	ProblemUnderReplicated ProblemKind = "under_replicated"
+	// ProblemCopyFailed means that copies to a node have failed, and have not succeeded since.
+	ProblemCopyFailed ProblemKind = "copy_failed"
+	// ProblemFallingBehind means that the copies to a node are slower than the writes.
+	ProblemFallingBehind ProblemKind = "falling_behind"
+	// ProblemMismatch means that replicas differ without a majority.
+	ProblemMismatch ProblemKind = "mismatch"
+	// ProblemDamaged means that a node has damaged replicas. That includes those whose state machine has stopped.
+	ProblemDamaged ProblemKind = "damaged"
+	// ProblemRebuilding means that a node refills a table store that it could not open.
+	ProblemRebuilding ProblemKind = "rebuilding"
+	// ProblemNoRoom means that healing or a drain waits, because no node has room for the new replica.
+	ProblemNoRoom ProblemKind = "no_room"
+	// ProblemLowSpace means that a node is above its high disk watermark, so its replicas move away.
+	ProblemLowSpace ProblemKind = "low_space"
+	// ProblemUnfinishedRestore means that a restore is running, or was interrupted.
+	ProblemUnfinishedRestore ProblemKind = "unfinished_restore"
+)
+
+// The problems of the application's work, with SeverityDegraded. Subject.Name says which work.
+const (
+	// ProblemUndeclared means that primaries do not declare a route, job or singleton that other active nodes declare.
+	// No node serves it in their partitions. That is normal while a rollout adds or removes it.
+	ProblemUndeclared ProblemKind = "undeclared"
+	// ProblemJobFailing means that a job or singleton keeps returning errors or panicking.
+	ProblemJobFailing ProblemKind = "job_failing"
+	// ProblemJobSuspended means that a job or singleton kept failing on a node, so primary roles now prefer other
+	// nodes. It lasts until the node restarts, or the cluster tries it again.
+	ProblemJobSuspended ProblemKind = "job_suspended"
+	// ProblemJobWaiting means that a job or singleton cannot start yet, because a node has failed without proof of its
+	// exit, and may still be running it. The wait ends by itself; see Failover.RideThrough.
+	ProblemJobWaiting ProblemKind = "job_waiting"
+	// ProblemForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
+	ProblemForwardsFailing ProblemKind = "forwards_failing"
+	// ProblemMachineStopped means that replicas of a state machine do not apply their logs: the machine has returned an
+	// error, panics, hangs, or has lost its state. Those replicas also count as damaged.
+	ProblemMachineStopped ProblemKind = "machine_stopped"
+	// ProblemMachineCopyFailing means that new or returning replicas of a state machine keep failing to get a snapshot,
+	// so they cannot join the in-sync set.
+	ProblemMachineCopyFailing ProblemKind = "machine_copy_failing"
+	// ProblemMachineUndeclared is ProblemUndeclared for a state machine.
+	ProblemMachineUndeclared ProblemKind = "machine_undeclared"
+)
+
+// The problems with SeverityWarning.
+const (
+	// ProblemNodeRetired means that a member is down but holds nothing, such as one that an autoscaler has stopped.
+	ProblemNodeRetired ProblemKind = "node_retired"
+	// ProblemLagging means that a node has replicas in the state ReplicaLagging.
+	ProblemLagging ProblemKind = "lagging"
+	// ProblemPaused means that healing and balancing are paused.
+	ProblemPaused ProblemKind = "paused"
+	// ProblemOnlyForwards means that every running node has Options.ForwardOnly. In a new cluster it is critical.
+	ProblemOnlyForwards ProblemKind = "only_forwards"
+	// ProblemFewVoters means that so many nodes have Options.NonVoter that the loss of one voter stops the cluster.
+	ProblemFewVoters ProblemKind = "few_voters"
+	// ProblemLeaseGrowing means that the lease has mostly been longer than Failover.MinLease for 30 s.
+	ProblemLeaseGrowing ProblemKind = "lease_growing"
+)
+
+// The warnings that only GET /status has. Finding them takes time, and ClusterKit.Health does not block.
+const (
+	// ProblemPlacement means that the nodes cannot hold the replicas as their zones and weights require.
+	ProblemPlacement ProblemKind = "placement"
+	// ProblemUnevenLoad means that a node has more than its share of the load, and that balancing cannot help.
+	ProblemUnevenLoad ProblemKind = "uneven_load"
+	// ProblemSlow means that a node delays writes to tables, because of its disk or its network.
+	ProblemSlow ProblemKind = "slow"
+	// ProblemStorageFull means that a node refuses writes that add data, and has not reported an impairment.
+	ProblemStorageFull ProblemKind = "storage_full"
+	// ProblemNotReporting means that the figures of the tables lack an active node.
+	ProblemNotReporting ProblemKind = "not_reporting"
+)

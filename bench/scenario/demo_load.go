@@ -174,7 +174,7 @@ func (d *demo) showInstructions() {
 	d.detail("")
 	d.detail("To use the CLI, run this in another terminal:")
 	d.detail("  %s", setup)
-	d.detail("  clusterkit table top")
+	d.detail("  clusterkit table list")
 	d.detail("  clusterkit table get %s %q", demoTable, d.keys[0])
 	d.detail("  clusterkit table put %s greeting hello --ttl 1m", demoTable)
 	d.detail("  clusterkit table watch %s --prefix visit/ --changes-only", demoTable)

@@ -341,7 +341,7 @@ func (u *upgrade) awaitVersions(ctx context.Context, current, highest int) error
 				Current int `json:"cluster_version"`
 				Highest int `json:"highest_cluster_version"`
 			}
-			if err := n.Get(ctx, "/upgrade", &got); err != nil {
+			if err := n.Get(ctx, "/status", &got); err != nil {
 				return err
 			}
 			if got.Current != current || got.Highest != highest {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 )
 
@@ -110,7 +111,7 @@ func FuzzPrintResponses(f *testing.F) {
 	f.Add([]byte(`{"nodes":[{}],"partition_states":{"":-1}}`))
 	f.Add([]byte(`null`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var s statusJSON
+		var s httpjson.Status
 		if json.Unmarshal(b, &s) == nil {
 			printStatus(io.Discard, s)
 		}

@@ -196,7 +196,7 @@ type replaceCmd struct {
 func (c *replaceCmd) Run(e *env) error {
 	w := waitFlags{Wait: true, Timeout: c.Timeout}
 	err := w.waitUntilDone(e, func(ctx context.Context) (string, error) {
-		var node statusNode
+		var node httpjson.NodeRecord
 		err := c.get(ctx, escapePath("nodes", c.New), nil, &node)
 		if hasErrorCode(err, "not_found") {
 			return c.New + " has not joined yet", nil

@@ -80,7 +80,7 @@ func TestCommands_AdministerRealCluster(t *testing.T) {
 		t.Errorf("weight of node-3 = %d, want 4", w)
 	}
 	mustRun("pause --for=1h --reason=test")
-	mustRun("status", "paused      healing and balancing, by an operator: test; for 1h0m0s")
+	mustRun("status", "warning     healing and balancing are paused for 1h0m0s by an operator (test)")
 	mustRun("resume")
 	mustRun("rebalance")
 	mustRun("plan --replication-factor=2", "Nothing was changed")
@@ -107,7 +107,7 @@ func TestCommands_AdministerRealCluster(t *testing.T) {
 	mustRun("drain node-3 --wait --timeout=1m")
 	mustRun("settings --wait --timeout=1m") // Primaries may still be moving between the other nodes.
 	mustRun("status", "active, drained", "16 per node (max 1.00x fair share)",
-		"conflict    3 replicas wanted, but the nodes allow only 2")
+		"warning     3 replicas wanted, but the nodes allow only 2")
 	if primaries, replicas := raftState(first).ReplicaCounts("node-3"); primaries+replicas != 0 {
 		t.Errorf("node-3 has %d primaries and %d replicas after the drain, want none", primaries, replicas)
 	}

@@ -14,7 +14,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // restoreCmd loads a backup into a cluster.
@@ -194,16 +196,12 @@ func (r *restoration) noteUnfinished(ctx context.Context) error {
 	if len(r.plan.Tables) == 0 {
 		return nil
 	}
-	var stats struct {
-		Problems []topology.DataProblem `json:"data_problems"`
-	}
-	if err := r.get(ctx, "partitions/stats", nil, &stats); err != nil {
+	var status httpjson.Status
+	if err := r.get(ctx, "status", nil, &status); err != nil {
 		return err
 	}
-	for _, problem := range stats.Problems {
-		if problem.Kind == topology.ProblemUnfinishedRestore {
-			r.notes = append(r.notes, "An earlier run of this restore was unfinished. A new run takes its place.")
-		}
+	if status.Has(public.ProblemUnfinishedRestore) {
+		r.notes = append(r.notes, "An earlier run of this restore was unfinished. A new run takes its place.")
 	}
 	return nil
 }

@@ -15,10 +15,10 @@ import (
 const maxListedBusiest = 3
 
 // hasLoad reports whether the status shows the load. It is unknown without a leader, and an idle cluster has none.
-func (s statusJSON) hasLoad() bool { return s.Load != nil && s.Load.RequestsPerSecond > 0 }
+func hasLoad(s httpjson.Status) bool { return s.Load != nil && s.Load.RequestsPerSecond > 0 }
 
-// printLoad prints the load of the cluster, its busiest partitions, and what keeps it uneven.
-func printLoad(out io.Writer, l *httpjson.Load) {
+// printLoad prints the load of the cluster and its busiest partitions.
+func printLoad(out io.Writer, l *load.Summary) {
 	safePrintf(out, "load        %s requests/s (max %.2fx fair share); %s\n",
 		formatRate(l.RequestsPerSecond), l.Imbalance, describeBalancing(l))
 	var busiest []string
@@ -26,12 +26,9 @@ func printLoad(out io.Writer, l *httpjson.Load) {
 		busiest = append(busiest, fmt.Sprintf("%s (%s/s)", p.ID, formatRate(p.RequestsPerSecond)))
 	}
 	safePrintf(out, "busiest     %s\n", strings.Join(busiest, ", "))
-	if l.Limit != nil {
-		safePrintf(out, "limit       %s\nadvice      %s\n", l.Limit.Text, l.Limit.Advice)
-	}
 }
 
-func describeBalancing(l *httpjson.Load) string {
+func describeBalancing(l *load.Summary) string {
 	switch {
 	case l.BalanceBy == topology.BalanceByCount:
 		return "balancing by load is off"
@@ -42,7 +39,7 @@ func describeBalancing(l *httpjson.Load) string {
 }
 
 // formatNodeLoad returns the load of a node and its ratio to the node's share, or "-" for a node without a share.
-func formatNodeLoad(l *httpjson.Load, id string) string {
+func formatNodeLoad(l *load.Summary, id string) string {
 	i := slices.IndexFunc(l.Nodes, func(n load.NodeLoad) bool { return n.ID == id })
 	if i < 0 {
 		return "-"

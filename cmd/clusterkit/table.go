@@ -30,7 +30,6 @@ type tableCmd struct {
 	Delete tableDeleteCmd `cmd:"" help:"Delete a key, or all keys with a prefix."`
 	Scan   tableScanCmd   `cmd:"" help:"Print keys and values in key order."`
 	Watch  tableWatchCmd  `cmd:"" help:"Stream the changes of a key or of a prefix."`
-	Top    tableTopCmd    `cmd:"" help:"Show the busiest tables, nodes and partitions, and keep refreshing."`
 
 	Describe tableDescribeCmd `cmd:"" help:"Show the codec, type, options and size of a table, and the nodes that declare it."`
 	Alter    tableAlterCmd    `cmd:"" help:"Change the recorded options of a table."`

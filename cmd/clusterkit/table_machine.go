@@ -8,7 +8,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 )
 
 // kindOf returns "table" or "state machine".
@@ -63,24 +62,22 @@ func (c *promoteCmd) showStoppedMachines(e *env) error {
 	if len(c.Partitions) == 0 {
 		return nil // Only a listed partition discards anything.
 	}
-	var stats struct {
-		Problems []httpjson.ServiceProblem `json:"service_problems"`
-	}
-	if err := c.get(e.ctx, "partitions/stats", nil, &stats); err != nil {
+	status, err := c.getStatus(e.ctx)
+	if err != nil {
 		return err
 	}
-	for _, problem := range stats.Problems {
-		if problem.Kind != topology.ServiceMachineStopped || problem.Node != c.Node {
+	for _, problem := range status.Find(topology.ProblemMachineStopped) {
+		if problem.Subject.Node != c.Node {
 			continue
 		}
 		var machine api.TableDescription
-		if err := c.get(e.ctx, tablePath(problem.Name), nil, &machine); err != nil {
+		if err := c.get(e.ctx, tablePath(problem.Subject.Name), nil, &machine); err != nil {
 			return err
 		}
 		for _, r := range machine.Replicas {
 			id, effect := topology.PartitionID(r.Partition), describeDiscard(r)
 			if r.Node == c.Node && r.Primary && slices.Contains(c.Partitions, id) && effect != "" {
-				safePrintf(e.stdout, "State machine %q of %s %s.\n", problem.Name, id, effect)
+				safePrintf(e.stdout, "State machine %q of %s %s.\n", problem.Subject.Name, id, effect)
 			}
 		}
 	}

@@ -16,15 +16,14 @@ func startMachineNode(t *testing.T) (addr string) {
 	)
 	respond := func(body string) http.HandlerFunc { return respondWith(http.StatusOK, "application/json", body) }
 	return startFakeNode(t, map[string]http.HandlerFunc{
-		"/nodes":  respond(`{"nodes":[{"id":"node-1","status":"active"}]}`),
 		"/tables": respond(`{"tables":[{` + ledger + `}],"copies":[` + snapshot + `]}`),
 		"/tables/ledger": respond(`{` + ledger + `,"replicas":[` +
 			`{"partition":3,"node":"node-1","primary":true,"phase":"stopped","applied":"4611686018427387905",` +
 			`"failed_command":"4611686018427387907","problem":"a bug"},` +
 			`{"partition":3,"node":"node-2","phase":"copying","copy":` + snapshot + `}]}`),
 		"/partitions": respond(`{"count":1,"partitions":[{"id":"partition-3"}]}`),
-		"/partitions/stats": respond(`{"states":{},"has_state_machines":true,"service_problems":[` +
-			`{"kind":"machine_stopped","node":"node-1","name":"ledger","text":"ledger has stopped"}]}`),
+		"/status": respondWithStatus(`"tables":{"tables":[{` + ledger + `}],"copies":[` + snapshot + `]},"problems":[` +
+			`{"kind":"machine_stopped","subject":{"node":"node-1","name":"ledger"},"message":"ledger has stopped"}]`),
 		"/verify": respondWith(http.StatusOK, "application/x-ndjson", `{"done":true,"uncompared_machines":["ledger"]}`),
 	})
 }

@@ -259,7 +259,7 @@ func TestTablePut_ChecksAgainAfterAConcurrentWrite(t *testing.T) {
 	wantContains(t, "stderr", stderr, "omits .b[0].c,")
 }
 
-func TestTableListAndTop_ShowTheReport(t *testing.T) {
+func TestTableList_ShowsTheReport(t *testing.T) {
 	t.Parallel()
 	report, err := json.Marshal(api.TableReport{
 		WindowSeconds: 10,
@@ -267,12 +267,6 @@ func TestTableListAndTop_ShowTheReport(t *testing.T) {
 			{Name: "idle\x1b[2J", Codec: "raw"},
 			{Name: "users", Codec: "cbor", TTLSeconds: 90, Keys: 1200, Bytes: 96 << 10, RequestsPerSecond: 1950.5,
 				ReadsPerSecond: 1900, WritesPerSecond: 50.5, P99Seconds: 0.0021},
-		},
-		Partitions: []api.PartitionStats{
-			{ID: "partition-0"}, {ID: "partition-1", Primary: "a", RequestsPerSecond: 8},
-		},
-		Nodes: []api.NodeStats{
-			{ID: "a", DiskFreeBytes: -1, Condition: api.ConditionFull, Reason: "the disk has no space"},
 		},
 		Unreachable: []api.MissingNode{{ID: "b", Error: "the node is down"}},
 	})
@@ -285,12 +279,7 @@ func TestTableListAndTop_ShowTheReport(t *testing.T) {
 	compact := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	wantContains(t, "list", compact(n.run(exitOK, "do not include b", "list")),
 		"users table cbor 1m30s 1,200 96.0 KiB 1,951 2.10 ms")
-	wantContains(t, "top", compact(n.run(exitOK, "", "top")), "WATCHERS users 1,900 51 0 2.10 ms",
-		"full: the disk has no space", "missing: the node is down", "REQUESTS/S partition-1 a 0 0 B 8.0 ###")
 	n.run(exitOK, `"keys": 1200`, "list -o json")
-	if got := strings.Count(n.run(exitOK, "", "top -o json -n 2 --interval 1ms"), "\n"); got != 2 {
-		t.Errorf("got %d reports, want 2", got)
-	}
 }
 
 func TestProgressLine_IsSilentAtFirstAndThenLimited(t *testing.T) {

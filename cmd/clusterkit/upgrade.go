@@ -30,7 +30,7 @@ func (c *upgradeCmd) Run(e *env) error {
 }
 
 // printVersions prints the cluster version, and one line for each release that the nodes run.
-func printVersions(out io.Writer, s httpjson.Upgrade, nodes []statusNode) {
+func printVersions(out io.Writer, s httpjson.Status) {
 	safePrintf(out, "formats     cluster version %d", s.ClusterVersion)
 	if s.HighestClusterVersion > s.ClusterVersion {
 		safePrintf(out, "; ready for \"clusterkit upgrade %d\"", s.HighestClusterVersion)
@@ -39,7 +39,7 @@ func printVersions(out io.Writer, s httpjson.Upgrade, nodes []statusNode) {
 
 	var releases []string
 	nodesByRelease := make(map[string][]string)
-	for _, n := range nodes {
+	for _, n := range s.Nodes {
 		supported := version.Range{Min: n.MinClusterVersion, Max: n.MaxClusterVersion}
 		release := fmt.Sprintf("%s (supports %v)", n.Release, supported)
 		if nodesByRelease[release] == nil {

@@ -23,11 +23,10 @@ func TestStatus_ShowsProgressOfUpgrade(t *testing.T) {
 		{newRelease, 2, "formats     cluster version 1; ready for \"clusterkit upgrade 2\"\n" +
 			"release     0.2.0 (supports 1 to 2) on every node\n"},
 	} {
-		nodes := fmt.Sprintf(`{"nodes":[{"id":"a",%s},{"id":"b",%s},{"id":"c",%[1]s}]}`, newRelease, tc.secondNode)
-		upgrade := fmt.Sprintf(`{"cluster_version":1,"highest_cluster_version":%d}`, tc.highest)
+		nodes := fmt.Sprintf(`"nodes":[{"id":"a",%s},{"id":"b",%s},{"id":"c",%[1]s}]`, newRelease, tc.secondNode)
+		versions := fmt.Sprintf(`"cluster_version":1,"highest_cluster_version":%d`, tc.highest)
 		_, out, stderr := runCLI(t.Context(), "status", "--addr", startFakeNode(t, map[string]http.HandlerFunc{
-			"/nodes":   respondWith(http.StatusOK, "application/json", nodes),
-			"/upgrade": respondWith(http.StatusOK, "application/json", upgrade),
+			"/status": respondWithStatus(nodes + "," + versions),
 		}))
 		wantContains(t, "status", out+stderr, tc.want)
 	}

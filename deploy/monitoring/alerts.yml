@@ -46,35 +46,35 @@ groups:
           summary: "{{ $labels.job }}: {{ $labels.node }} is impaired ({{ $labels.reason }})"
           description: "The node has transferred its primary roles. Free disk space, or check the disk."
       - alert: ClusterKitJobFailing
-        expr: max by (job, name) (clusterkit_service_problems{kind=~"job_failing|job_suspended"}) > 0
+        expr: max by (job, name) (clusterkit_problems{kind=~"job_failing|job_suspended"}) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.name }} keeps failing"
           description: "clusterkit status names the nodes and the partitions. The log of each node has the errors."
       - alert: ClusterKitMachineStopped
-        expr: max by (job, name) (clusterkit_service_problems{kind="machine_stopped"}) > 0
+        expr: max by (job, name) (clusterkit_problems{kind="machine_stopped"}) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the state machine {{ $labels.name }} has stopped on {{ $value }} nodes"
           description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit promote discards the command. After a hang, also restart the nodes."
       - alert: ClusterKitMachineCopyFailing
-        expr: max by (job, name) (clusterkit_service_problems{kind="machine_copy_failing"}) > 0
+        expr: max by (job, name) (clusterkit_problems{kind="machine_copy_failing"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} nodes cannot copy the state machine {{ $labels.name }}"
           description: "clusterkit status names the nodes and the error. Check the free space of the receiver and of the sources."
       - alert: ClusterKitForwardsFailing
-        expr: max by (job) (clusterkit_service_problems{kind=~"disconnected|forwards_failing"}) > 0
+        expr: max by (job) (clusterkit_problems{kind=~"disconnected|forwards_failing"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: calls between running nodes fail"
           description: "clusterkit status names the nodes. Check the network between them, and their logs."
       - alert: ClusterKitWorkloadNotServed
-        expr: max by (job, name) (clusterkit_service_problems{kind=~"undeclared|machine_undeclared"}) > 0
+        expr: max by (job, name) (clusterkit_problems{kind=~"undeclared|machine_undeclared"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -88,14 +88,14 @@ groups:
           summary: "{{ $labels.job }}: {{ $value }} partitions reject writes to tables"
           description: "They have too few in-sync replicas. Bring the nodes back, or lower min-in-sync-replicas with clusterkit settings."
       - alert: ClusterKitNoIntactReplica
-        expr: max by (job) (clusterkit_data_problems{kind="no_intact_replica"}) > 0
+        expr: max by (job) (clusterkit_problems{kind="no_intact_replica"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} partitions have no intact replica"
           description: "Reads of damaged keys and calls of stopped state machines fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
       - alert: ClusterKitReplicaMismatch
-        expr: max by (job) (clusterkit_data_problems{kind="mismatch"}) > 0
+        expr: max by (job) (clusterkit_problems{kind="mismatch"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -108,21 +108,21 @@ groups:
           summary: "{{ $labels.job }}: {{ $labels.node }} has found damaged data, or a state machine has stopped there"
           description: "Its log says which. After damage, the repair is automatic: check the disk, and replace it if damage returns. For a state machine, the log has the error: fix its cause."
       - alert: ClusterKitDamageNotRepaired
-        expr: max by (job) (clusterkit_data_problems{kind=~"damaged|rebuilding"}) > 0
+        expr: max by (job) (clusterkit_problems{kind=~"damaged|rebuilding"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} replicas are still damaged"
           description: "clusterkit status names them. Check that their nodes run and have free disk space."
       - alert: ClusterKitCopyFallingBehind
-        expr: max by (job) (clusterkit_data_problems{kind="falling_behind"}) > 0
+        expr: max by (job) (clusterkit_problems{kind="falling_behind"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} copies are slower than the writes"
           description: "They cannot finish. Reduce the writes, or provide a faster link or disk. clusterkit status shows the bytes left."
       - alert: ClusterKitShortOfSpace
-        expr: max by (job) (clusterkit_data_problems{kind=~"low_space|no_room"}) > 0
+        expr: max by (job) (clusterkit_problems{kind=~"low_space|no_room"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

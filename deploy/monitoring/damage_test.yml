@@ -5,7 +5,7 @@ tests:
   - name: 2 partitions have no intact replica
     interval: 1m
     input_series:
-      - {series: 'clusterkit_data_problems{job="kv", instance="a", kind="no_intact_replica"}', values: '0x4 2x30 0x40'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="no_intact_replica"}', values: '0x4 2x30 0x40'}
     alert_rule_test:
       - {eval_time: 5m, alertname: ClusterKitNoIntactReplica}
       - eval_time: 6m
@@ -33,7 +33,7 @@ tests:
   - name: 2 replicas are still damaged
     interval: 1m
     input_series:
-      - {series: 'clusterkit_data_problems{job="kv", instance="a", kind="damaged"}', values: '0x4 2x30 0x40'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="damaged"}', values: '0x4 2x30 0x40'}
     alert_rule_test:
       - {eval_time: 19m, alertname: ClusterKitDamageNotRepaired}
       - eval_time: 20m
@@ -47,7 +47,7 @@ tests:
   - name: 2 copies are slower than the writes
     interval: 1m
     input_series:
-      - {series: 'clusterkit_data_problems{job="kv", instance="a", kind="falling_behind"}', values: '0x4 2x30 0x40'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="falling_behind"}', values: '0x4 2x30 0x40'}
     alert_rule_test:
       - {eval_time: 9m, alertname: ClusterKitCopyFallingBehind}
       - eval_time: 10m

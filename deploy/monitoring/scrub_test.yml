@@ -21,7 +21,7 @@ tests:
   - name: replicas differ without a majority
     interval: 1m
     input_series:
-      - {series: 'clusterkit_data_problems{job="kv", instance="a", kind="mismatch"}', values: '0 0 2 2 2'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="mismatch"}', values: '0 0 2 2 2'}
     alert_rule_test:
       - {eval_time: 1m, alertname: ClusterKitReplicaMismatch}
       - eval_time: 4m

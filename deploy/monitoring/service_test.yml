@@ -4,8 +4,8 @@ tests:
   - name: a job keeps failing
     interval: 1m
     input_series:
-      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="job_failing", name="billing"}', values: '_x5 1x30 stale'}
-      - {series: 'clusterkit_service_problems{job="kv", instance="b", kind="job_failing", name="billing"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="job_failing", name="billing"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="b", kind="job_failing", name="billing"}', values: '_x5 1x30 stale'}
     alert_rule_test:
       - {eval_time: 6m, alertname: ClusterKitJobFailing}
       - eval_time: 7m
@@ -19,8 +19,8 @@ tests:
   - name: a link is cut
     interval: 1m
     input_series:
-      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="disconnected", name=""}', values: '_x5 1x30 stale'}
-      - {series: 'clusterkit_service_problems{job="kv", instance="b", kind="disconnected", name=""}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="disconnected", name=""}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="b", kind="disconnected", name=""}', values: '_x5 1x30 stale'}
     alert_rule_test:
       - {eval_time: 5m, alertname: ClusterKitForwardsFailing}
       - eval_time: 6m
@@ -34,8 +34,8 @@ tests:
   - name: forwards fail
     interval: 1m
     input_series:
-      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="forwards_failing", name="rooms"}', values: '_x5 1x30 stale'}
-      - {series: 'clusterkit_service_problems{job="kv", instance="b", kind="forwards_failing", name="rooms"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="forwards_failing", name="rooms"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="b", kind="forwards_failing", name="rooms"}', values: '_x5 1x30 stale'}
     alert_rule_test:
       - {eval_time: 5m, alertname: ClusterKitForwardsFailing}
       - eval_time: 6m
@@ -49,8 +49,8 @@ tests:
   - name: a rollout is stuck
     interval: 1m
     input_series:
-      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="undeclared", name="rooms"}', values: '_x5 1x30 stale'}
-      - {series: 'clusterkit_service_problems{job="kv", instance="b", kind="undeclared", name="rooms"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="undeclared", name="rooms"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="b", kind="undeclared", name="rooms"}', values: '_x5 1x30 stale'}
     alert_rule_test:
       - {eval_time: 19m, alertname: ClusterKitWorkloadNotServed}
       - eval_time: 20m
@@ -64,7 +64,7 @@ tests:
   - name: 2 nodes cannot copy a state machine
     interval: 1m
     input_series:
-      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="machine_copy_failing", name="ledger"}', values: '_x5 2x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="machine_copy_failing", name="ledger"}', values: '_x5 2x30 stale'}
     alert_rule_test:
       - {eval_time: 19m, alertname: ClusterKitMachineCopyFailing}
       - eval_time: 20m
@@ -78,8 +78,8 @@ tests:
   - name: a state machine has stopped, and some primaries lack another
     interval: 1m
     input_series:
-      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="machine_stopped", name="ledger"}', values: '_x5 3x30 stale'}
-      - {series: 'clusterkit_service_problems{job="kv", instance="a", kind="machine_undeclared", name="search"}', values: '_x5 1x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="machine_stopped", name="ledger"}', values: '_x5 3x30 stale'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="machine_undeclared", name="search"}', values: '_x5 1x30 stale'}
     alert_rule_test:
       - {eval_time: 6m, alertname: ClusterKitMachineStopped}
       - eval_time: 7m

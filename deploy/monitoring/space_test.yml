@@ -3,7 +3,7 @@ tests:
   - name: a node stays above its high watermark
     interval: 1m
     input_series:
-      - {series: 'clusterkit_data_problems{job="kv", instance="a", kind="low_space"}', values: '0x4 2x30 0x40'}
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="low_space"}', values: '0x4 2x30 0x40'}
     alert_rule_test:
       - {eval_time: 19m, alertname: ClusterKitShortOfSpace}
       - eval_time: 20m

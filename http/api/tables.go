@@ -116,11 +116,6 @@ type MachineReplica struct {
 type PartitionStats struct {
 	ID    string `json:"id"`
 	Index int    `json:"index"`
-	// Primary is the ID of the partition's primary, or "" if it has none.
-	Primary string `json:"primary"`
-	// RequestsPerSecond is the load by which the planner places the partition, as in GET /partitions/stats. It covers
-	// the last minute, and includes routes and caches. It is 0 while the cluster has no leader.
-	RequestsPerSecond float64 `json:"requests_per_second"`
 	// Keys and Bytes are estimates, as in TableStats.
 	Keys  int64 `json:"keys"`
 	Bytes int64 `json:"bytes"`
@@ -145,37 +140,24 @@ type CopyStats struct {
 	FallingBehind bool `json:"falling_behind"`
 }
 
-// NodeCondition summarizes whether a node's storage and replication keep up.
-type NodeCondition string
-
-const (
-	// ConditionOK means normal operation.
-	ConditionOK NodeCondition = "ok"
-	// ConditionSlow means that the node delays writes, because of its disk or its network.
-	ConditionSlow NodeCondition = "slow"
-	// ConditionFull means that the node refuses writes that add data.
-	ConditionFull NodeCondition = "full"
-)
-
 // NodeStats describes the storage and the replication of one node.
 type NodeStats struct {
 	ID string `json:"id"`
-	// RequestsPerSecond is the sum of the tables' rates on this node. It includes stale reads, and excludes watches.
-	RequestsPerSecond float64 `json:"requests_per_second"`
 	// FsyncP99Seconds is the 99th percentile of the duration of a durable write to the log, or 0 without writes.
 	FsyncP99Seconds float64 `json:"fsync_p99_seconds"`
 	// ReplicationLagSeconds is the longest current wait of a primary on this node for an in-sync replica.
 	ReplicationLagSeconds float64 `json:"replication_lag_seconds"`
-	// QueuedBytes is the size of the writes that wait for admission.
-	QueuedBytes int64 `json:"queued_bytes"`
 	// DiskBytes is the size of the table files, including those of the partitions that the node only follows.
 	DiskBytes int64 `json:"disk_bytes"`
 	// DiskFreeBytes is the free space of the file system, or -1 if it is unknown. On a volatile node it is the
 	// rest of the memory budget.
-	DiskFreeBytes int64         `json:"disk_free_bytes"`
-	Condition     NodeCondition `json:"condition"`
-	// Reason explains a Condition other than ConditionOK to an operator.
-	Reason string `json:"reason,omitempty"`
+	DiskFreeBytes int64 `json:"disk_free_bytes"`
+	// Full means that the node refuses writes that add data.
+	Full bool `json:"full"`
+	// Stalled means that writes have recently waited for a flush or a compaction.
+	Stalled bool `json:"stalled"`
+	// SlowFollowers has the IDs of the nodes that this one keeps out of its in-sync sets, because they delayed commits.
+	SlowFollowers []string `json:"slow_followers,omitempty"`
 }
 
 // MissingNode names a node whose figures a TableReport lacks.

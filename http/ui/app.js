@@ -1,13 +1,13 @@
-// The ClusterKit dashboard. It renders the /events stream, and also requests /nodes, /timeline and
-// /partitions/key. load.js adds the load of nodes and partitions, tables.js the tables, keys.js their data,
-// and failovers.js the failovers. It loads nothing from other origins.
+// The ClusterKit dashboard. It renders the /events stream, and also requests /timeline and /partitions/key.
+// status.js adds the problems and the load, tables.js the tables, keys.js their data, and failovers.js the failovers.
+// It loads nothing from other origins.
 
 import {
   $, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, formatTime, isRefusal, plural, sum, tokens,
 } from "./common.js";
 import {awaitedQuorum, failovers, formatStage, refreshFailovers} from "./failovers.js";
-import {describeBalancing, load, pollLoad} from "./load.js";
-import {pollTables, stats} from "./tables.js";
+import {describeBalancing, latest, load, pollStatus} from "./status.js";
+import {stats} from "./tables.js";
 
 const compareNatural = new Intl.Collator(undefined, {numeric: true}).compare;
 const partitionIndex = id => Number(id.slice(id.lastIndexOf("-") + 1));
@@ -27,10 +27,8 @@ const state = {
   partitions: new Map(), // by partition ID, from /events
   leader: null, // null before the first leader event, "" while there is no leader
   term: 0,
-  details: new Map(), // by node ID, from /nodes
   me: "", // the ID of the node that serves this page
   slot: new Map(), // by node ID: the index of its colour and letter
-  states: {}, // the number of partitions in each state
   refusing: null, // the partitions that refuse writes, from /events; null if there is none
 };
 let selectedID = ""; // the ID of the selected partition
@@ -105,39 +103,22 @@ function onLeader(e) {
 }
 
 let refreshTimer = 0;
-// refreshDetails fetches the Raft roles, the versions, the problems and the timeline, which events do not contain.
+// refreshDetails fetches the status and the timeline, which events do not contain.
 // Calls within 300 ms share one fetch.
 function refreshDetails() {
   refreshTimer ||= setTimeout(async () => {
+    refreshStatus();
     try {
-      const fetchWithTimeout = path => apiFetch(path, {signal: AbortSignal.timeout(heartbeatTimeoutMs)});
-      const responses = await Promise.all(["nodes", "timeline", "upgrade", "partitions/stats"].map(fetchWithTimeout));
-      if (responses.every(response => response.ok)) {
-        const [list, timeline, upgrade, summary] = await Promise.all(responses.map(response => response.json()));
-        for (const n of list.nodes) state.details.set(n.id, n);
+      const response = await apiFetch("timeline", {signal: AbortSignal.timeout(heartbeatTimeoutMs)});
+      if (response.ok) {
+        const timeline = await response.json();
         state.me = timeline.node;
         drawTimeline(timeline);
-        drawClusterVersion(upgrade);
-        const warnings = summary.warnings.map(text => ({text, mild: true}));
-        drawProblems([...summary.data_problems, ...summary.service_problems, ...warnings]);
         draw();
       }
     } catch { /* checkConnection reports an unreachable node */ }
     refreshTimer = 0;
   }, 300);
-}
-
-function drawClusterVersion({cluster_version: current, highest_cluster_version: highest}) {
-  $("cluster-version").textContent = highest > current ? `${current}, ready for ${highest}` : current;
-}
-
-const maxProblems = 5;
-// drawProblems shows the most severe problems. It keeps unchanged text, which a screen reader would repeat.
-function drawProblems(problems) {
-  const lines = problems.slice(0, maxProblems).map(p => el("p", p.node || p.mild ? "alert mild" : "alert", p.text));
-  const more = problems.length - lines.length;
-  if (more) lines.push(el("p", "alert mild", `${plural(more, "more problem")}: see clusterkit status`));
-  if ($("problems").textContent !== lines.map(line => line.textContent).join("")) $("problems").replaceChildren(...lines);
 }
 
 function drawTimeline({since, changes}) {
@@ -324,10 +305,8 @@ function drawNow() {
   document.title = `${state.cluster.name} · ClusterKit`;
   $("version").textContent = state.version;
   $("served").textContent = (state.me ? `seen by ${state.me} · ` : "") + `id ${state.cluster.id.slice(0, 10)}`;
-  state.states = states;
   if (redrawAll) updateHeat();
   drawTiles(replicas, states);
-  drawAlert();
   drawNodes(replicas);
   drawGrid();
 }
@@ -405,7 +384,7 @@ function partitionsTile(states) {
   const total = state.partitions.size;
   if (awaitedQuorum()) return tile({title, value: "?", unit: `of ${total}`, note: "no quorum", severity: "bad"});
   const tooFew = state.refusing?.too_few_in_sync || 0;
-  const served = total - (state.refusing?.count || 0) - (states.unplaced || 0);
+  const served = total - tooFew - (state.refusing?.offline || 0) - (states.unplaced || 0);
   const counts = {...states, tooFew, degraded: tooFew ? 0 : states.degraded};
   const labels = {
     offline: "offline", tooFew: "refusing writes", unplaced: "not placed yet", degraded: "with fewer replicas",
@@ -462,56 +441,15 @@ function failoverTile() {
   return tile({title, value: formatStage(last, last.served_seconds), note});
 }
 
+// drawAlert says why the page is stale. That is the only fault that the node cannot report itself.
 function drawAlert() {
-  const {offline, degraded} = state.states;
-  const inactive = [...state.nodes.values()].filter(n => n.status !== "active");
-  const down = inactive.map(n => n.id).sort(compareNatural);
-  const messages = [];
-  if (staleReason) {
-    const prefix = lastLiveAt ? `Showing the cluster as of ${formatTime(lastLiveAt)}: ` : "";
-    messages.push(prefix + staleReason);
-  }
-  if (offline) messages.push(`${plural(offline, "partition")} offline: no in-sync replica is alive`);
-  if (state.refusing?.too_few_in_sync) messages.push(state.refusing.text);
-  if (awaitedQuorum()) messages.push(awaitedQuorum().text);
-  const severe = messages.length > 0;
-  if (down.length) {
-    const more = down.length > 6 ? ` and ${down.length - 6} more` : "";
-    messages.push(`${down.slice(0, 6).join(", ")}${more} down`);
-  }
-  const troubled = activeNodes().filter(problemOf);
-  for (const node of troubled.slice(0, 3)) messages.push(`${node.id} is ${problemOf(node).condition}`);
-  if (troubled.length > 3) messages.push(`${troubled.length - 3} more nodes are slow or full`);
-  if (degraded && !state.refusing?.too_few_in_sync) {
-    const wanted = state.cluster.replication_factor;
-    const cause = state.nodes.size < wanted ? `, because the cluster has only ${plural(state.nodes.size, "node")}` : "";
-    messages.push(`${plural(degraded, "partition")} served with fewer than ${wanted} in-sync replicas${cause}`);
-  }
-  const text = messages.join(" · ");
-  $("alert").hidden = !text;
-  $("alert").className = severe ? "alert" : "alert mild";
-  if ($("alert").textContent !== text) $("alert").textContent = text;
+  const prefix = staleReason && lastLiveAt ? `Showing the cluster as of ${formatTime(lastLiveAt)}: ` : "";
+  $("alert").hidden = !staleReason;
+  if ($("alert").textContent !== prefix + staleReason) $("alert").textContent = prefix + staleReason;
 }
 
-// markProblems explains the marks of /nodes that mean a fault. They are part of the topology, so they are known
-// even if the node cannot report.
-const markProblems = {
-  "disk full": {condition: "full", reason: "its disk has too little space to accept writes"},
-  "disk stuck": {condition: "stuck", reason: "a write to its disk does not return"},
-  "disk slow": {condition: "slow", reason: "its disk completes writes too slowly"},
-  "slow or unreachable": {condition: "slow", reason: "the primaries cannot replicate to it in time"},
-};
-
-// problemOf returns {condition, reason} for an active node that is slow or full, and otherwise null.
-function problemOf(node) {
-  if (node.status !== "active") return null;
-  const reported = stats.nodes.get(node.id);
-  if (reported && reported.condition !== "ok") return {condition: reported.condition, reason: reported.reason};
-  const mark = state.details.get(node.id)?.marks?.find(m => markProblems[m]);
-  if (mark) return markProblems[mark];
-  if (stats.unreachable.has(node.id)) return {condition: "not reporting", reason: stats.unreachable.get(node.id)};
-  return null;
-}
+// problemOf returns the most severe problem of an active node, if it has one.
+const problemOf = node => node.status === "active" && latest.problems.find(p => p.subject.node === node.id);
 
 function drawNodes(replicas) {
   // In a large cluster, list the nodes that need attention first.
@@ -519,15 +457,8 @@ function drawNodes(replicas) {
   const nodes = [...state.nodes.values()].sort((a, b) => rank(a) - rank(b) || compareNatural(a.id, b.id));
   $("balancing").textContent = hasLoad() ? describeBalancing(load.summary) : "";
   const barOf = hasLoad() ? loadBars() : replicaBars(replicas);
-  $("nodes").replaceChildren(...nodes.flatMap(node => {
-    const row = nodeRow(node, replicas.get(node.id), node.status === "active" ? barOf(node) : "");
-    const problem = problemOf(node);
-    if (!problem) return [row];
-    row.classList.add("explained");
-    const reason = el("td", "", problem.reason);
-    reason.colSpan = row.children.length;
-    return [row, el("tr", "reason", reason)];
-  }));
+  const rowOf = node => nodeRow(node, replicas.get(node.id), node.status === "active" ? barOf(node) : "");
+  $("nodes").replaceChildren(...nodes.map(rowOf));
 }
 
 // loadBars returns a function that draws the load of a node, with a marker at its share. A bar shows the ratio of the
@@ -582,15 +513,16 @@ function replicaBar(node, {primaries, inSync, lagging, copying}, share, scale) {
 }
 
 function nodeRow(node, counts, bar) {
-  const details = state.details.get(node.id);
+  const details = latest.nodes.get(node.id);
   const badge = setNodeColour(el("span", "badge", letter(node.id)), node.id);
   const name = el("td", "", badge, el("b", "", node.id));
   if (node.id === state.me) name.append(el("span", "me", "this node"));
 
   const problem = problemOf(node);
-  const marks = (details?.marks || []).filter(mark => !markProblems[mark]);
-  let status = [problem?.condition || node.status, ...marks].join(", ");
+  let status = [problem ? problem.kind.replaceAll("_", " ") : node.status, ...details?.marks || []].join(", ");
   if (node.status === "down" && node.down_reason) status = `down (${node.down_reason})`;
+  const statusCell = el("td", "", el("span", "state " + (problem ? "troubled" : node.status), status));
+  if (problem) statusCell.title = problem.message;
 
   const isLeader = node.id === state.leader;
   const suffrage = {voter: "voter", nonvoter: "non-voter"}[details?.suffrage] || "–";
@@ -605,7 +537,7 @@ function nodeRow(node, counts, bar) {
 
   return el("tr", node.status,
     name,
-    el("td", "", el("span", "state " + (problem ? "troubled" : node.status), status)),
+    statusCell,
     isLeader ? el("td", "", "★ leader") : el("td", "dim", suffrage),
     el("td", "dim", address, zone, weight),
     releaseCell(details),
@@ -867,5 +799,4 @@ $("find").addEventListener("submit", async e => {
 });
 
 checkConnection();
-pollTables(redrawWithStats);
-pollLoad(redrawWithStats);
+const refreshStatus = pollStatus(redrawWithStats);

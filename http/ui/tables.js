@@ -1,10 +1,8 @@
-// The list of tables. This module polls /tables, which also reports the sizes of partitions and the state of nodes.
+// The list of tables. Their report also has the sizes of the partitions and the disks of the nodes.
 
-import {$, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, isRefusal} from "./common.js";
+import {$, el, formatBytes, formatCount, formatLatency, formatRate} from "./common.js";
 import {browse, setTableNames} from "./keys.js";
 
-const pollIntervalMs = 2000;
-const pollTimeoutMs = 7000;
 const historyLength = 30; // the number of rates in a table's chart
 
 // stats is the latest report. Its maps are empty in a cluster without tables.
@@ -12,46 +10,22 @@ export const stats = {
   tables: [],
   partitions: new Map(), // by partition ID
   nodes: new Map(), // by node ID
-  unreachable: new Map(), // by node ID: why the node did not report
 };
 
 const rows = new Map(); // by table name. Rows are reused, so that a refresh does not take the focus away.
 
-// pollTables keeps stats current while the tab is visible, and calls onReport after each change.
-export function pollTables(onReport) {
-  let polling = false;
-  const poll = async () => {
-    if (polling || document.hidden || !$("lock").hidden) return;
-    polling = true;
-    const problem = await fetchReport();
-    polling = false;
-    document.body.classList.toggle("stale-stats", problem !== "");
-    if (problem) $("tables-note").textContent = `not current: ${problem}`;
-    else onReport();
-  };
-  setInterval(poll, pollIntervalMs);
-  document.addEventListener("visibilitychange", poll);
-  poll();
-}
-
-// fetchReport updates stats and the list of tables. It returns the reason for a failure, or "".
-async function fetchReport() {
-  let report;
-  try {
-    const response = await apiFetch("tables", {signal: AbortSignal.timeout(pollTimeoutMs)});
-    if (isRefusal(response)) return "the node requires a token";
-    report = await response.json();
-    if (!response.ok) return report.error.message;
-  } catch {
-    return "this node is not responding";
+// showReport updates stats and the list of tables. Without a report, it marks the previous figures as stale.
+export function showReport(report) {
+  document.body.classList.toggle("stale-stats", !report);
+  if (!report) {
+    $("tables-note").textContent = "not current";
+    return;
   }
   stats.tables = report.tables;
   stats.partitions = new Map(report.partitions.map(p => [p.id, p]));
   stats.nodes = new Map(report.nodes.map(n => [n.id, n]));
-  stats.unreachable = new Map(report.unreachable.map(n => [n.id, n.error]));
   drawTables(report.window_seconds);
   drawCopies(report.copies || []);
-  return "";
 }
 
 function isMachine(table) {

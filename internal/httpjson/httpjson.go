@@ -24,7 +24,7 @@ type TopologyEvent struct {
 	// Changes describes a delta to an operator, with one line for each event.
 	Changes []string `json:"changes,omitempty"`
 	// RefusingWrites describes the whole cluster, also in a delta. It is absent if every partition accepts writes.
-	RefusingWrites *RefusingWrites `json:"refusing_writes,omitempty"`
+	RefusingWrites topology.WriteRefusal `json:"refusing_writes,omitzero"`
 }
 
 // EventCluster identifies the cluster in a TopologyEvent.
@@ -96,26 +96,6 @@ type NodeRecord struct {
 	MaxClusterVersion int    `json:"max_cluster_version"`
 }
 
-// Waiting names the nodes that offline partitions are waiting for. Text adds advice for the
-// operator.
-type Waiting struct {
-	topology.OfflineGroup
-	Text string `json:"text"`
-}
-
-// RefusingWrites counts the partitions that refuse writes. Text adds the next step for the operator.
-type RefusingWrites struct {
-	Count int `json:"count"`
-	topology.WriteRefusal
-	Text string `json:"text"`
-}
-
-// DataProblem is a problem of the stored data. Text adds the next step for the operator.
-type DataProblem struct {
-	topology.DataProblem
-	Text string `json:"text"`
-}
-
 // Partition is a partition with all its replicas.
 type Partition struct {
 	api.PartitionDocument
@@ -180,13 +160,6 @@ type PlannedMove struct {
 	Reason    string `json:"reason"`
 }
 
-// Upgrade is the response to GET /upgrade.
-type Upgrade struct {
-	ClusterVersion int `json:"cluster_version"`
-	// HighestClusterVersion is the highest version that every node supports.
-	HighestClusterVersion int `json:"highest_cluster_version"`
-}
-
 // TableChange is the request of POST /tables/{table}/alter. A nil field leaves its option unchanged.
 type TableChange struct {
 	// TTL is a duration such as "90s".
@@ -194,29 +167,4 @@ type TableChange struct {
 	PrimaryOnly  *bool   `json:"primary_only,omitempty"`
 	WallClockTTL *bool   `json:"wall_clock_ttl,omitempty"`
 	ResetFormat  bool    `json:"reset_format,omitempty"`
-}
-
-// Singleton says where a singleton job runs. Either Node or Problem is set.
-type Singleton struct {
-	Name      string `json:"name"`
-	Partition string `json:"partition"`
-	Epoch     uint64 `json:"epoch"`
-	Node      string `json:"node,omitempty"`
-	Problem   string `json:"problem,omitempty"`
-}
-
-// ServiceProblem is a topology.ServiceProblem. Only an operator gets Error, also as a part of Text.
-// Name is that of the workload or of the state machine.
-type ServiceProblem struct {
-	Kind         topology.ServiceProblemKind `json:"kind"`
-	Node         string                      `json:"node"`
-	WorkloadKind topology.WorkloadKind       `json:"workload_kind,omitempty"`
-	Name         string                      `json:"name,omitempty"`
-	Command      uint64                      `json:"command,omitempty,string"`
-	Peer         string                      `json:"peer,omitempty"`
-	Partitions   int                         `json:"partitions,omitempty"`
-	Partition    string                      `json:"partition,omitempty"`
-	Failures     uint64                      `json:"failures,omitempty"`
-	Error        string                      `json:"error,omitempty"`
-	Text         string                      `json:"text"`
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // TestCopy_ResumesAfterOutage checks that health shows failed copies throughout an outage of the application's
@@ -37,12 +38,12 @@ func testCopyResumesAfterOutage(t *testing.T, sim *simulation, size int) {
 	}
 	time.Sleep(90 * time.Second) // The node abandons a copy after a minute.
 	for ; time.Now().Before(outageEnd); time.Sleep(time.Second) {
-		if health := first.Health(); health.Status != hooks.Degraded || health.ReplicasInError == 0 {
+		if health := first.Health(); health.Status != public.Degraded || !health.Has(public.ProblemCopyFailed) {
 			t.Fatalf("health %v before the end of the outage: %+v", time.Until(outageEnd), health)
 		}
 	}
 	time.Sleep(15 * time.Second)
-	if health := first.Health(); health.Status != hooks.Healthy {
+	if health := first.Health(); health.Status != public.Healthy {
 		t.Errorf("health 15 s after the outage: %+v", health)
 	}
 }

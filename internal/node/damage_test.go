@@ -32,8 +32,8 @@ func TestReportDamage_TransfersOnlyThatRole(t *testing.T) {
 		if reason := pendingReplicaWork(observer.Topology(), victim.ID(), false); reason != "" {
 			t.Errorf("the node is not ready: %s", reason)
 		}
-		if got := observer.Health().DataProblems; len(got) != 1 || got[0].Node != victim.ID() {
-			t.Errorf("DataProblems = %v, want the damage on %s", got, victim.ID())
+		if got := observer.Health().Problems; len(got) != 1 || got[0].Subject.Node != victim.ID() {
+			t.Errorf("Problems = %v, want the damage on %s", got, victim.ID())
 		}
 	})
 }

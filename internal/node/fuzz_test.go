@@ -24,6 +24,7 @@ func FuzzHTTP(f *testing.F) {
 		"GET /nodes/node-1/drain", "GET /nodes/node-1/safe-to-stop",
 		"GET /partitions", "GET /partitions/stats", "GET /partitions/key?key=k", "GET /rebalance", "GET /data",
 		"GET /data?key=k", "GET /consensus/leader", "GET /consensus/stats",
+		"GET /status",
 		"GET /health", "GET /health/detailed", "GET /ready", "GET /events?from=2", "GET /metrics", "GET /openapi.yaml",
 		"GET /ui", "GET /",
 		"POST /nodes/node-1/cordon", "POST /nodes/node-1/uncordon", "POST /nodes/node-1/drain",

@@ -8,13 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestReportImpairment_TransfersRolesAndLeadership(t *testing.T) {
@@ -46,8 +47,10 @@ func testReportImpairment(t *testing.T, sim *simulation, leader bool) {
 	if took := time.Since(started); took > 500*time.Millisecond {
 		t.Errorf("the transfer took %v", took)
 	}
-	want := []topology.ImpairedNode{{Node: victim.ID(), Reason: topology.ImpairmentDiskStuck}}
-	if health := observer.Health(); health.Status != hooks.Degraded || !slices.Equal(health.Impaired, want) {
+	want := victim.ID() + " is impaired (disk stuck)"
+	health := observer.Health()
+	impaired := health.Find(public.ProblemImpaired)
+	if health.Status != public.Degraded || len(impaired) != 1 || !strings.HasPrefix(impaired[0].Message, want) {
 		t.Errorf("Health = %+v, want degraded with %v", health, want)
 	}
 

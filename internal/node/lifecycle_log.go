@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/events"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -212,12 +213,12 @@ func (l *lifecycleLog) logProblems(before, after *topology.Topology) {
 	}
 	for _, p := range current.Problems {
 		if !has(old, p) {
-			l.logger.Warn("service problem reported", "problem", p.String())
+			l.logger.Warn("service problem reported", "problem", health.Describe(p).String())
 		}
 	}
 	for _, p := range old.Problems {
 		if !has(current, p) {
-			l.logger.Info("service problem ended", "problem", p.String())
+			l.logger.Info("service problem ended", "problem", health.Describe(p).String())
 		}
 	}
 }

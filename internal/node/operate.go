@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/admission"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -127,7 +128,7 @@ func (o *Operator) awaitDrained(ctx context.Context, nodeID string, progress fun
 	}, func() string {
 		text := fmt.Sprintf("%s still leads %d partitions and holds %d replicas, and the drain continues", nodeID,
 			last.Primaries, last.Replicas)
-		if shortage := o.ownership.Topology().RoomShortage(); shortage != "" {
+		if shortage := health.RoomShortage(o.ownership.Topology()); shortage != "" {
 			text += "; " + shortage
 		}
 		return text

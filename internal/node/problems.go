@@ -54,7 +54,7 @@ func (n *Node) ownProblems(t *topology.Topology) (problems []topology.ServicePro
 	}
 	self, disconnected := n.config.NodeID, n.Disconnected()
 	for _, peer := range disconnected {
-		problems = append(problems, topology.ServiceProblem{Kind: topology.ServiceDisconnected, Node: self, Peer: peer})
+		problems = append(problems, topology.ServiceProblem{Kind: topology.ProblemDisconnected, Node: self, Peer: peer})
 	}
 	isExplained := func(path failures.Path) bool {
 		hasEnded := !t.Active(path.Peer) || t.Node(path.Peer).Incarnation != path.Incarnation

@@ -13,6 +13,7 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -126,6 +127,16 @@ func leaderCheck(m *member, serving bool) ckhttp.Check {
 	return check
 }
 
+// explainNoQuorum says why a node that holds no lease has no cluster or no leader.
+func (r *Readiness) explainNoQuorum() string {
+	m := r.member.Load()
+	cause := leaderCheck(m, false).Detail
+	if check := r.memberCheck(r.lifecycle.state(), m); !check.OK {
+		return check.Detail + "; " + cause
+	}
+	return cause
+}
+
 // replicasCheck passes when the node's replicas are in-sync. Once the node has been ready, the check
 // always passes, so that a later rebalance does not take the node out of service.
 func (r *Readiness) replicasCheck(m *member, t *topology.Topology) ckhttp.Check {
@@ -176,8 +187,8 @@ func servedCheck(t *topology.Topology, serving bool) ckhttp.Check {
 		return check
 	}
 	var offline []string
-	for _, group := range t.OfflinePartitions() {
-		offline = append(offline, group.String())
+	for _, problem := range health.Offline(t) {
+		offline = append(offline, problem.String())
 	}
 	check.Detail = strings.Join(offline, "\n")
 	return check

@@ -11,9 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // dialRecorder records the addresses that the nodes of a test dial.
@@ -107,7 +108,7 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 	awaitTopology(t, nodes[0], "the drained node to be down", func(topo *topology.Topology) bool {
 		return !topo.Active("drained")
 	})
-	if health := nodes[0].Health(); health.Status != hooks.Healthy {
+	if health := nodes[0].Health(); health.Status != public.Healthy {
 		t.Errorf("health after a drained node has stopped: %+v", health)
 	}
 	if err := extra[1].Stop(); err != nil {
@@ -116,7 +117,7 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 	sim.network.Isolate(hostIP(t, extra[2]))
 	_ = extra[2].Stop() // The peers see only silence.
 	awaitTopology(t, nodes[0], "only the drained node's record to remain", func(topo *topology.Topology) bool {
-		return len(topo.Nodes) == 4 && topo.Node("drained") != nil && hooks.HealthOf(topo).Status == hooks.Healthy
+		return len(topo.Nodes) == 4 && topo.Node("drained") != nil && health.Of(topo, health.Observations{}).Status == public.Healthy
 	})
 
 	// Connection pools differ by a few goroutines. Each node that the leader still calls would cost more.

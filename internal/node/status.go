@@ -3,11 +3,12 @@ package node
 import (
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Topology returns the latest published topology. It is immutable and never nil.
@@ -95,23 +96,17 @@ func (n *Node) Disconnected() []string {
 	return nil
 }
 
-// Health returns the cluster's health according to this node's topology. Without a lease that
-// topology may be stale, so the status is critical and the state of all partitions is unknown. After a loss of
-// quorum, the status is at best degraded until every primary has confirmed that it serves, and likewise while this
-// node cannot connect to an active one.
-func (n *Node) Health() hooks.Health {
-	health := hooks.HealthOf(n.Topology())
-	health.Disconnected = n.Disconnected()
-	if warning := n.Lease().Warning; warning != "" {
-		health.Warnings = append(health.Warnings, warning)
+// Observations returns what this node knows about the cluster's health besides its topology. It does not block.
+func (n *Node) Observations() health.Observations {
+	seen := health.Observations{
+		Node: n.ID(), NoQuorum: !n.member.hasQuorum(), Recovering: n.failovers.IsRecovering(),
+		Disconnected: n.Disconnected(), LeaseWarning: n.Lease().Warning,
 	}
-	if health.Status == hooks.Healthy && (n.failovers.IsRecovering() || len(health.Disconnected) > 0) {
-		health.Status = hooks.Degraded
+	if seen.NoQuorum {
+		seen.NoQuorumCause = n.Readiness.explainNoQuorum()
 	}
-	if !n.member.hasQuorum() {
-		health.Status = hooks.Critical
-		health.NoQuorum = true
-		health.Partitions = map[topology.PartitionState]int{topology.StateUnknown: len(n.Topology().Partitions)}
-	}
-	return health
+	return seen
 }
+
+// Health returns the cluster's health as this node sees it.
+func (n *Node) Health() public.Health { return health.Of(n.Topology(), n.Observations()) }

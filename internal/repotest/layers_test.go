@@ -87,6 +87,7 @@ var layers = []layer{
 	}},
 	{name: "support", dir: "internal", rows: []string{
 		"codec  httpjson  tablebackup  transport/pool",
+		"control/health",
 		"control/events  control/failover  control/history  control/inflight  load",
 		"transport/rpc  transport/streams  transport/tunnel  transport/jsonstream",
 		"auth/...",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // One failed call is enough for the report, which then lasts as long as the fault without any further call.
@@ -19,7 +20,11 @@ func TestHealth_NamesAnActiveNodeThatCannotBeDialed(t *testing.T) {
 		c := newOwnerCluster(t, 3, declareRoute) // Node 0 is the leader.
 		wantHealth := func(when string, status clusterkit.HealthStatus, disconnected ...string) {
 			t.Helper()
-			if h := c.Node(1).Health(); h.Status != status || !slices.Equal(h.Disconnected, disconnected) {
+			names := func(p clusterkit.Problem, peer string) bool {
+				return strings.HasPrefix(p.Message, "node-1 cannot connect to "+peer)
+			}
+			h := c.Node(1).Health()
+			if h.Status != status || !slices.EqualFunc(h.Find(topology.ProblemDisconnected), disconnected, names) {
 				t.Errorf("%s: got %+v, want %s with the disconnected nodes %v", when, h, status, disconnected)
 			}
 		}
@@ -48,8 +53,8 @@ func TestHealth_NamesAnActiveNodeThatCannotBeDialed(t *testing.T) {
 		response := httptest.NewRecorder()
 		request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/health/detailed", nil)
 		c.Node(1).Handler().ServeHTTP(response, request)
-		body := strings.Join(strings.Fields(response.Body.String()), "")
-		if !strings.Contains(body, `"disconnected":["node-2"]`) {
+		body := response.Body.String()
+		if !strings.Contains(body, "node-1 cannot connect to node-2") {
 			t.Errorf("GET /health/detailed does not name node-2: %s", body)
 		}
 

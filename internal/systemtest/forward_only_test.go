@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // awaitCondition polls until condition holds, for two minutes of virtual time.
@@ -40,8 +41,8 @@ func wantNoError(t *testing.T, err error) {
 func wantHealth(t *testing.T, ck *clusterkit.ClusterKit, status clusterkit.HealthStatus, warning string) {
 	t.Helper()
 	health := ck.Health()
-	warnings := strings.Join(health.Warnings, "\n")
-	if health.Status != status || !strings.Contains(warnings, warning) || (warning == "" && warnings != "") {
+	warnings := fmt.Sprint(health.Find(topology.ProblemOnlyForwards, topology.ProblemFewVoters, topology.ProblemLeaseGrowing))
+	if health.Status != status || !strings.Contains(warnings, warning) || (warning == "" && warnings != "[]") {
 		t.Fatalf("got %+v, want the status %s and the warning %q", health, status, warning)
 	}
 }

@@ -214,12 +214,12 @@ func TestSingleton_StatusNamesItsNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 3, noSetup)
 		name := c.keyOn(1)
-		for i, want := range []string{`"problem":"not running: declare it on node-1`, `"node":"node-1"`} {
+		for i, want := range []string{"declare it on every node, such as node-1", `,"node":"node-1"}]`} {
 			c.Node(i).Singleton(name, func(context.Context, clusterkit.FencingToken) error { return nil })
 			eventually(t, "the declaration", func() bool {
 				return raftState(c.Node(2)).Node(nodeID(i)).Workloads != nil
 			})
-			wantReply(t, c.send(2, "GET /partitions/stats", ""), 200, want)
+			wantReply(t, c.send(2, "GET /status", ""), 200, want)
 		}
 	})
 }

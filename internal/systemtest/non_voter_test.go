@@ -90,7 +90,7 @@ func TestNonVoter_LastVoterKeepsItsVote(t *testing.T) {
 		restartAs(0, true)
 		c.awaitVoters(1, 2)
 		wantHealth(t, c.Node(0), clusterkit.Healthy, "only 2 of 3 nodes may vote")
-		wantReply(t, c.send(0, "GET /partitions/stats", ""), http.StatusOK, "only 2 of 3 nodes may vote")
+		wantReply(t, c.send(0, "GET /status", ""), http.StatusOK, "only 2 of 3 nodes may vote")
 		restartAs(1, true)
 		c.awaitVoters(2)
 

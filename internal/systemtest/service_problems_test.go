@@ -12,7 +12,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // wantProblems checks that every running node is ready, and has exactly one problem with each text.
@@ -22,10 +21,10 @@ func (c ownerCluster) wantProblems(texts ...string) {
 	if len(texts) > 0 {
 		want = clusterkit.Degraded
 	}
-	hasText := func(p topology.ServiceProblem, text string) bool { return strings.Contains(p.String(), text) }
+	hasText := func(p clusterkit.Problem, text string) bool { return strings.Contains(p.String(), text) }
 	for _, i := range c.Running() {
-		if h := c.Node(i).Health(); h.Status != want || !slices.EqualFunc(h.ServiceProblems, texts, hasText) {
-			c.t.Errorf("node %d is %s with %q, want %s with %q", i, h.Status, h.ServiceProblems, want, texts)
+		if h := c.Node(i).Health(); h.Status != want || !slices.EqualFunc(h.Problems, texts, hasText) {
+			c.t.Errorf("node %d is %s with %q, want %s with %q", i, h.Status, h.Problems, want, texts)
 		}
 		wantReply(c.t, c.send(i, "GET /ready", ""), 200, "")
 	}
@@ -50,12 +49,12 @@ func TestHealth_ShowsAFailingJobOnEveryNode(t *testing.T) {
 		time.Sleep(9 * time.Second)
 		c.wantProblems("times on node-1")
 		wantReply(t, c.send(0, "GET /health/detailed", ""), 200, `"kind":"job_failing"`)
-		wantReply(t, c.send(0, "GET /metrics", ""), 200, `clusterkit_service_problems{kind="job_failing"`)
-		for _, path := range []string{"/health/detailed", "/partitions/stats"} {
+		wantReply(t, c.send(0, "GET /metrics", ""), 200, `clusterkit_problems{kind="job_failing"`)
+		for _, path := range []string{"/health/detailed", "/status"} {
 			wantReply(t, c.send(0, "GET "+path, "", "Authorization: Bearer "+token), 200, "hunter2")
 		}
 		time.Sleep(65 * time.Second) // The singleton tries the other two nodes, and stays on the last.
-		for _, path := range []string{"/health/detailed", "/partitions/stats", "/nodes", "/cluster", "/timeline"} {
+		for _, path := range []string{"/health/detailed", "/status", "/nodes", "/cluster", "/timeline"} {
 			if got := c.send(0, "GET "+path, ""); strings.Contains(got.body, "hunter2") {
 				t.Errorf("GET %s shows the error to anyone", path)
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func withShortestLease(_ int, o *clusterkit.Options) { o.Failover.MinLease = lease.MinDuration }
@@ -115,7 +116,7 @@ func TestShortLease_GapIsNoLossOfQuorum(t *testing.T) {
 		})
 		c.Partition(1)
 		time.Sleep(lease.DefaultDuration)
-		if health := c.Node(1).Health(); !health.NoQuorum {
+		if health := c.Node(1).Health(); !health.Has(topology.ProblemNoQuorum) {
 			t.Errorf("the health of an isolated node is %+v", health)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // A copy to a program without a store succeeds without copying anything, and its source would then delete the data.
@@ -169,7 +170,7 @@ func TestStorage_OfflinePartitionNamesTheOptionUnlessThereIsAStore(t *testing.T)
 			}
 			c.Kill(2)
 			time.Sleep(10 * time.Second)
-			text := fmt.Sprint(c.Node(0).Health().Waiting)
+			text := fmt.Sprint(c.Node(0).Health().Find(topology.ProblemOffline))
 			if !strings.Contains(text, "for node-2") || strings.Contains(text, "Options.Storage") == hasHook {
 				t.Errorf("with a hook = %t, got %s", hasHook, text)
 			}

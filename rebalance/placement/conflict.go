@@ -43,7 +43,7 @@ func (c Conflict) String() string {
 	case TooFewNodes:
 		return fmt.Sprintf("%d replicas wanted, but the nodes allow only %d", c.Want, c.Got)
 	case ZonesTooSmall:
-		return fmt.Sprintf("zones are too small for %d replicas of a partition each: up to %d share a zone",
+		return fmt.Sprintf("zones are too small for %d replicas of a partition each, so up to %d share a zone",
 			c.Want, c.Got)
 	case ZoneOutweighed:
 		return fmt.Sprintf("zone %q should hold %d replicas by weight, its cap allows %d", c.Zone, c.Want, c.Got)

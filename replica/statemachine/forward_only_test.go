@@ -49,7 +49,7 @@ func TestForwardOnly_ProposesCommandsAndAllowsASplit(t *testing.T) {
 			t.Fatal(err)
 		}
 		deposit(2)
-		if problems := c.Node(2).Health().ServiceProblems; len(problems) > 0 {
+		if problems := machineProblems(c.Node(2).Health()); len(problems) > 0 {
 			t.Errorf("got the problems %v, want none", problems)
 		}
 	})

@@ -4,17 +4,18 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cache"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
@@ -73,15 +74,20 @@ func (c loadCluster) keyIn(partition int) (key string, primary, other everyKind)
 	}
 }
 
-// loadOn returns the load that a node shows to an operator, or nil.
-func (c loadCluster) loadOn(t *testing.T, node int) *httpjson.Load {
-	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://localhost/partitions/stats", nil)
+// get decodes a node's response to an operator.
+func (c loadCluster) get(t *testing.T, node int, path string, result any) {
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://localhost"+path, nil)
 	r.Header.Set("Authorization", "Bearer "+loadToken)
 	c.Node(node).Handler().ServeHTTP(w, r)
-	var stats struct{ Load *httpjson.Load }
-	if err := json.Unmarshal(w.Body.Bytes(), &stats); err != nil || w.Code != http.StatusOK {
-		t.Fatalf("GET /partitions/stats = %d %s", w.Code, w.Body)
+	if err := json.Unmarshal(w.Body.Bytes(), result); err != nil || w.Code != http.StatusOK {
+		t.Fatalf("GET %s = %d %s", path, w.Code, w.Body)
 	}
+}
+
+// loadOn returns the load that a node shows to an operator, or nil.
+func (c loadCluster) loadOn(t *testing.T, node int) *load.Summary {
+	var stats struct{ Load *load.Summary }
+	c.get(t, node, "/partitions/stats", &stats)
 	return stats.Load
 }
 
@@ -195,7 +201,10 @@ func TestLoad_NamesAHotTagAndNeverWaitsForAMissingLeader(t *testing.T) {
 		}
 		time.Sleep(load.SampleInterval + time.Second)
 		for node := range c.Len() {
-			if limit := c.loadOn(t, node).Limit; limit == nil || limit.Partition != "partition-4" || limit.Key != tag {
+			var health clusterkit.Health
+			c.get(t, node, "/status", &health)
+			limit := fmt.Sprint(health.Problems)
+			if !strings.Contains(limit, "partition-4 alone") || !strings.Contains(limit, `the key "`+tag+`"`) {
 				t.Fatalf("node %d shows the limit %+v, want the key %s of partition-4", node, limit, tag)
 			}
 		}

@@ -84,14 +84,19 @@ func (c *cluster) wantText(what, text string, parts ...string) {
 	}
 }
 
+// machineProblems returns the problems that name a state machine.
+func machineProblems(health clusterkit.Health) []clusterkit.Problem {
+	return slices.DeleteFunc(health.Problems, func(p clusterkit.Problem) bool { return p.Subject.Name == "" })
+}
+
 // awaitProblems waits until every running node shows count problems, all of one kind, and returns them.
-func (c *cluster) awaitProblems(kind topology.ServiceProblemKind, count int) (problems []topology.ServiceProblem) {
+func (c *cluster) awaitProblems(kind topology.ProblemKind, count int) (problems []clusterkit.Problem) {
 	c.t.Helper()
-	isOther := func(p topology.ServiceProblem) bool { return p.Kind != kind || p.Machine != machineName }
+	isOther := func(p clusterkit.Problem) bool { return p.Kind != kind || p.Subject.Name != machineName }
 	for _, node := range c.Running() {
 		c.await(fmt.Sprintf("node %d shows %d problems", node, count), func() bool {
 			health := c.Node(node).Health()
-			problems = health.ServiceProblems
+			problems = machineProblems(health)
 			isHealthy := health.Status == clusterkit.Healthy
 			return len(problems) == count && !slices.ContainsFunc(problems, isOther) && isHealthy == (count == 0)
 		})
@@ -120,26 +125,24 @@ func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
 		c.awaitProblems("", 0)
 		key := keyName(0)
 		partition := c.poison(key)
-		problems := c.awaitProblems(topology.ServiceMachineStopped, 3)
+		problems := c.awaitProblems(topology.ProblemMachineStopped, 3)
 		index := c.status(0, partition).FailedCommand
 		for _, p := range problems {
-			if p.Partitions != 1 || p.Partition != partition || p.Command != index || index == 0 {
+			if !strings.HasSuffix(p.Message, fmt.Sprintf("in partition-%d, at command %d", partition, index)) || index == 0 {
 				t.Errorf("got %#v, want command %d of partition %d", p, index, partition)
 			}
 			c.wantText("the problem", p.String(), "a bug", fmt.Sprint(index), "promote PRIMARY "+c.partitionOf(key).ID)
 		}
-		for _, path := range []string{"/partitions/stats", "/health/detailed", "/tables/" + machineName} {
+		for _, path := range []string{"/status", "/health/detailed", "/tables/" + machineName} {
 			_, body := c.fetch(path, operatorToken)
-			c.wantText(path, body, "a bug", fmt.Sprintf(`"%d"`, index))
+			c.wantText(path, body, "a bug", fmt.Sprintf(`%d"`, index))
 			if _, body = c.fetch(path, readerToken); strings.Contains(body, "a bug") {
 				t.Errorf("%s shows the application's error to a client that is no operator", path)
 			}
-			c.wantText(path, body, fmt.Sprintf(`"%d"`, index))
+			c.wantText(path, body, fmt.Sprintf(`%d"`, index))
 		}
-		_, stats := c.fetch("/partitions/stats", readerToken)
-		c.wantText("the statistics", stats, `"has_state_machines"`)
 		_, metrics := c.fetch("/metrics", operatorToken)
-		c.wantText("the metrics", metrics, `service_problems{kind="machine_stopped",name="counters"} 3`,
+		c.wantText("the metrics", metrics, `problems{kind="machine_stopped",name="counters",severity="degraded"} 3`,
 			`machine_replicas{machine="counters",phase="stopped"} 1`)
 		c.checkMetricNames(metrics)
 
@@ -163,7 +166,7 @@ func TestHealth_SaysThatAMachineHangs(t *testing.T) {
 			return nil
 		})
 		c.add(0, "k", 1)
-		problem := c.awaitProblems(topology.ServiceMachineStopped, 1)[0]
+		problem := c.awaitProblems(topology.ProblemMachineStopped, 1)[0]
 		c.wantText("the problem", problem.String(), "has not returned", "restart "+victim)
 		close(resume)
 		c.awaitProblems("", 0)
@@ -190,7 +193,7 @@ func TestHealth_SaysWhyALearnerCannotCopy(t *testing.T) {
 		c.deleteTree(machine.Dir(c.DataDir(2)))
 		c.beforeSave.Store(new(func(string, *counterState) error { return errors.New("the disk is full") }))
 		c.Restart(2)
-		problem := c.awaitProblems(topology.ServiceMachineCopyFailing, 1)[0]
+		problem := c.awaitProblems(topology.ProblemMachineCopyFailing, 1)[0]
 		c.wantText("the problem", problem.String(), nodeID(2)+" has failed", "the disk is full")
 
 		c.beforeSave.Store(nil)
@@ -207,9 +210,9 @@ func TestHealth_SaysThatAMachineHasLostItsState(t *testing.T) {
 		c.deleteTree(machine.Dir(c.DataDir(0)))
 		c.Restart(0)
 		c.await("the node reports all partitions", func() bool {
-			return c.awaitProblems(topology.ServiceMachineStopped, 1)[0].Partitions == 4
+			return strings.Contains(c.awaitProblems(topology.ProblemMachineStopped, 1)[0].Message, "and 3 more")
 		})
-		c.wantText("the problem", c.Node(0).Health().ServiceProblems[0].Error, "does not fit its log")
+		c.wantText("the problem", machineProblems(c.Node(0).Health())[0].Error, "does not fit its log")
 	})
 }
 
@@ -230,7 +233,8 @@ func TestUndeclaredMachine_ShowsInHealthAndPreventsASplit(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, onDisk, 3)
 		c.redeploy(false, 2)
-		if p := c.awaitProblems(topology.ServiceMachineUndeclared, 1)[0]; p.Node != nodeID(2) || p.Partitions != 1 {
+		p := c.awaitProblems(topology.ProblemMachineUndeclared, 1)[0]
+		if p.Subject.Node != nodeID(2) || strings.Contains(p.Message, "more") {
 			t.Errorf("got %#v", p)
 		}
 		err := c.Node(0).Admin().SplitPartitions(t.Context(), 8)

@@ -60,7 +60,7 @@ func waitExcluded(t *trial, n *cluster.Node) {
 	t.addDuration("excluded", time.Since(t.start))
 }
 
-// impairedNode is an entry of the health report. Earlier commits lack topology.ImpairedNode.
+// impairedNode is an entry of the health report.
 type impairedNode struct{ Node, Reason string }
 
 // requireImpaired requires that the health report, the metrics and the log of another node name n.
@@ -69,7 +69,7 @@ func requireImpaired(t *trial, n *cluster.Node, reason string) {
 	t.must(t.poll(time.Second, "the report of the impairment", func() error {
 		var health struct{ Impaired []impairedNode }
 		var metrics []byte
-		err := errors.Join(observer.Get(t.ctx, "/health/detailed", &health), observer.Get(t.ctx, "/metrics", &metrics))
+		err := errors.Join(observer.Get(t.ctx, "/health", &health), observer.Get(t.ctx, "/metrics", &metrics))
 		if err != nil {
 			return err
 		}

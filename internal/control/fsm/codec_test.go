@@ -71,10 +71,10 @@ func sampleCommands() []Command {
 		ReportImpairment{Node: "node-1", Incarnation: 2, Impairment: topology.ImpairmentDiskFull},
 		ReportProblems{Node: "node-1", Incarnation: 2, Problems: []topology.ServiceProblem{
 			{
-				Kind: topology.ServiceMachineStopped, Node: "node-1", Machine: "ledger", Command: 1<<62 + 1,
+				Kind: topology.ProblemMachineStopped, Node: "node-1", Machine: "ledger", Command: 1<<62 + 1,
 				Partitions: 1,
 			},
-			{Kind: topology.ServiceDisconnected, Node: "node-1", Peer: "node-2"},
+			{Kind: topology.ProblemDisconnected, Node: "node-1", Peer: "node-2"},
 		}},
 		RaiseClusterVersion{To: 3},
 		RaiseTokens{Revision: 9},

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
@@ -19,7 +20,7 @@ func TestOfflinePartitions_ReportAwaitedNodes(t *testing.T) {
 		t.Fatalf("all nodes active: got %v, want no offline partitions", offline)
 	}
 	s.run("fail-together a c")
-	offline := s.topo.OfflinePartitions()
+	offline := health.Offline(s.topo)
 	if len(offline) != 2 {
 		t.Fatalf("got %v, want 2 groups", offline)
 	}
@@ -35,7 +36,7 @@ func TestOfflinePartitions_ReportAwaitedNodes(t *testing.T) {
 	// After c loses its disk, the partition stops waiting for c, and an operator can promote a node.
 	s.run("register c uuid=new")
 	if offline, _ := s.topo.OfflineStatus(s.topo.Partitions[2]); len(offline.AwaitedNodes) != 0 ||
-		!strings.Contains(offline.String(), "every in-sync replica is lost") {
+		!strings.Contains(health.Offline(s.topo)[1].Message, "every in-sync replica is lost") {
 		t.Errorf("got %v, want a report that every in-sync replica is lost", offline)
 	}
 	s.run("promote 2 c")

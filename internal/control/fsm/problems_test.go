@@ -10,14 +10,14 @@ func TestReportProblems_LastWhileBothProcessesRun(t *testing.T) {
 	t.Parallel()
 	sample := sampleTopology(t)
 	self, peer := sample.Node("node-1"), sample.Node("node-2")
-	report := func(node string, incarnation uint64, kind topology.ServiceProblemKind) Command {
+	report := func(node string, incarnation uint64, kind topology.ProblemKind) Command {
 		problems := []topology.ServiceProblem{{Kind: kind, Node: node, Peer: peer.ID}}
 		return ReportProblems{Node: self.ID, Incarnation: incarnation, Problems: problems}
 	}
 	fail := func(n *topology.Node) Command {
 		return FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash}
 	}
-	valid := report(self.ID, self.Incarnation, topology.ServiceDisconnected)
+	valid := report(self.ID, self.Incarnation, topology.ProblemDisconnected)
 	renamed, restarted := *self, *self
 	renamed.Name = "another name"
 	restarted.Incarnation++
@@ -31,9 +31,9 @@ func TestReportProblems_LastWhileBothProcessesRun(t *testing.T) {
 		"a restart":           {[]Command{valid, RegisterNode{Node: restarted}}, 0},
 		"the node is down":    {[]Command{valid, fail(self)}, 0},
 		"the peer is down":    {[]Command{valid, fail(peer)}, 0},
-		"another incarnation": {[]Command{report(self.ID, self.Incarnation+1, topology.ServiceDisconnected)}, 0},
-		"another node":        {[]Command{report("node-3", self.Incarnation, topology.ServiceDisconnected)}, 0},
-		"a derived kind":      {[]Command{report(self.ID, self.Incarnation, topology.ServiceUndeclared)}, 0},
+		"another incarnation": {[]Command{report(self.ID, self.Incarnation+1, topology.ProblemDisconnected)}, 0},
+		"another node":        {[]Command{report("node-3", self.Incarnation, topology.ProblemDisconnected)}, 0},
+		"a derived kind":      {[]Command{report(self.ID, self.Incarnation, topology.ProblemUndeclared)}, 0},
 	} {
 		d := newDraft(sample, sample.Version+1, 0)
 		for _, command := range tc.commands {

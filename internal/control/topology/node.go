@@ -180,3 +180,9 @@ func (n *Node) InService() bool { return n.State == NodeActive && !n.Draining() 
 
 // Stays reports whether the node is active, and has not announced a stop.
 func (n *Node) Stays() bool { return n.State == NodeActive && n.RestartTTL == 0 }
+
+// OnlyForwards reports whether some nodes are active, and all of those are ForwardOnly.
+func (t *Topology) OnlyForwards() bool {
+	return slices.ContainsFunc(t.Nodes, func(n *Node) bool { return n.State == NodeActive }) &&
+		!slices.ContainsFunc(t.Nodes, func(n *Node) bool { return n.State == NodeActive && !n.ForwardOnly })
+}

@@ -2,6 +2,25 @@ package topology
 
 import "slices"
 
+// OfflineGroup describes partitions that are offline for the same reason, and the nodes that can bring them back.
+type OfflineGroup struct {
+	// AwaitedNodes lists the nodes that the partitions wait for: those that are down and have a replica that the
+	// election needs, or else those that have not reported their positions yet. It is empty if every in-sync replica
+	// is lost, and the partitions wait for an operator.
+	AwaitedNodes []string
+	// Since is the time at which the last of those nodes went down, in Unix milliseconds by the leader's wall clock.
+	// It is 0 if unknown.
+	Since int64
+	// Candidates lists the active nodes that have a replica. An operator can promote one of them, at the risk of losing
+	// acknowledged writes.
+	Candidates []string
+	// Partitions lists the IDs of the partitions, in index order.
+	Partitions []string
+	// NoStoreDeclared reports that the partitions wait for a disk, although no node declares a store. The program
+	// may have no data, and lack StorageNone.
+	NoStoreDeclared bool
+}
+
 // OfflineStatus reports whether p is offline and, if so, which nodes it waits for.
 func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline bool) {
 	if p.Epoch == 0 || p.Primary != "" {

@@ -2,8 +2,8 @@ package topology
 
 import "slices"
 
-// minResilientNodes is the smallest number of nodes whose Raft quorum survives a failure.
-const minResilientNodes = 3
+// MinResilientNodes is the smallest number of nodes whose Raft quorum survives a failure.
+const MinResilientNodes = 3
 
 // RetiredNodes returns the IDs of the nodes that the cluster does not miss. A retired node is down and holds no
 // replicas, like a node that an autoscaler has stopped. It does not degrade the cluster's health or keep a store
@@ -21,7 +21,7 @@ func (t *Topology) RetiredNodes() map[string]bool {
 	retired := make(map[string]bool)
 	for _, n := range t.Nodes {
 		stoppedOnPurpose := n.Reason == DownStopped && n.Intent != IntentCordon
-		if n.State == NodeDown && (mayVote >= minResilientNodes || n.NonVoter || stoppedOnPurpose) {
+		if n.State == NodeDown && (mayVote >= MinResilientNodes || n.NonVoter || stoppedOnPurpose) {
 			retired[n.ID] = true
 		}
 	}

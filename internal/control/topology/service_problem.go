@@ -16,6 +16,33 @@ const (
 	MaxProblemErrorBytes = 256
 )
 
+// ServiceProblem describes requests, jobs or state machines that fail although their partitions have a primary.
+// Nodes commit these records, and the planner acts on them. Package health turns each into a Problem for people.
+type ServiceProblem struct {
+	// Kind says what is wrong.
+	Kind ProblemKind
+	// Node is the ID of the node that has the problem. For ProblemUndeclared and ProblemMachineUndeclared, it is
+	// the primary of Partition. For ProblemJobWaiting, it is a former primary.
+	Node string
+	// Workload is the route, job or singleton. It is zero for ProblemDisconnected and for a state machine.
+	Workload Workload `json:",omitzero"`
+	// Machine is the name of the state machine, for the kinds that begin with ProblemMachine.
+	Machine string `json:",omitempty"`
+	// Command is the index of the command that the machine of Partition cannot apply, or 0 if no command is the cause.
+	Command uint64 `json:",omitempty"`
+	// Peer is the ID of the node that is called, for ProblemDisconnected and ProblemForwardsFailing.
+	Peer string `json:",omitempty"`
+	// Partitions counts the affected partitions, for the kinds that have no Peer.
+	Partitions int `json:",omitempty"`
+	// Partition is the index of the first of those partitions.
+	Partition int `json:",omitempty"`
+	// Failures counts the failed calls, forwards or copies since the problem began. It may be a minute old.
+	Failures uint64 `json:",omitempty"`
+	// Error is the printable beginning of the last error, and as old as Failures. It may contain the application's
+	// secrets.
+	Error string `json:",omitempty"`
+}
+
 // ServiceProblems returns the workloads and state machines that primaries do not declare, the jobs that wait for
 // stragglers, and then the problems that the active nodes have reported and their suspensions, sorted by node. It omits
 // failing calls to nodes that are down, because a failover ends those.
@@ -35,7 +62,7 @@ func (t *Topology) ServiceProblems() []ServiceProblem {
 	return problems
 }
 
-// undeclaredWorkloads returns the problems of the kind ServiceUndeclared. It reads the partitions only if the active
+// undeclaredWorkloads returns the problems of the kind ProblemUndeclared. It reads the partitions only if the active
 // nodes differ in their declarations.
 func (t *Topology) undeclaredWorkloads() (problems []ServiceProblem) {
 	active := 0
@@ -61,7 +88,7 @@ func byKindAndName(a, b Workload) int {
 	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 }
 
-// waitingJobs returns the problems of the kind ServiceJobWaiting. A straggler's own record does not show them: the node
+// waitingJobs returns the problems of the kind ProblemJobWaiting. A straggler's own record does not show them: the node
 // may have returned, or may have been retired or removed.
 func (t *Topology) waitingJobs() (problems []ServiceProblem) {
 	for _, s := range t.Stragglers {
@@ -70,7 +97,7 @@ func (t *Topology) waitingJobs() (problems []ServiceProblem) {
 			for _, w := range t.jobsOf(t.Partitions[i]) {
 				problem, found := waiting[w]
 				if !found {
-					problem = ServiceProblem{Kind: ServiceJobWaiting, Node: s.Node, Workload: w, Partition: i}
+					problem = ServiceProblem{Kind: ProblemJobWaiting, Node: s.Node, Workload: w, Partition: i}
 				}
 				problem.Partitions++
 				waiting[w] = problem
@@ -103,10 +130,10 @@ func (t *Topology) undeclared(w Workload) ServiceProblem {
 	for _, n := range t.Nodes {
 		lacks[n.ID] = !n.Declares(w)
 	}
-	return countPrimaries(ServiceProblem{Kind: ServiceUndeclared, Workload: w}, t.PartitionsOf(w), lacks)
+	return countPrimaries(ServiceProblem{Kind: ProblemUndeclared, Workload: w}, t.PartitionsOf(w), lacks)
 }
 
-// undeclaredMachines returns the problems of the kind ServiceMachineUndeclared. A machine that no active node declares
+// undeclaredMachines returns the problems of the kind ProblemMachineUndeclared. A machine that no active node declares
 // is no problem, because that is the step before its drop.
 func (t *Topology) undeclaredMachines() (problems []ServiceProblem) {
 	for _, table := range t.Tables {
@@ -124,7 +151,7 @@ func (t *Topology) undeclaredMachines() (problems []ServiceProblem) {
 		if !isDeclared || len(lacks) == 0 {
 			continue
 		}
-		problem := ServiceProblem{Kind: ServiceMachineUndeclared, Machine: table.Name}
+		problem := ServiceProblem{Kind: ProblemMachineUndeclared, Machine: table.Name}
 		if problem = countPrimaries(problem, t.Partitions, lacks); problem.Partitions > 0 {
 			problems = append(problems, problem)
 		}
@@ -164,10 +191,10 @@ func ValidateProblems(nodeID string, problems []ServiceProblem) error {
 	}
 	for _, p := range problems {
 		hasWorkload, hasPeer := validateWorkloads([]Workload{p.Workload}) == nil, textcheck.IsID(p.Peer)
-		fitsKind := (p.Kind == ServiceJobFailing && hasWorkload && p.Peer == "") ||
-			(p.Kind == ServiceDisconnected && p.Workload == Workload{} && hasPeer) ||
-			(p.Kind == ServiceForwardsFailing && hasWorkload && hasPeer)
-		isOfMachine := p.Kind == ServiceMachineStopped || p.Kind == ServiceMachineCopyFailing
+		fitsKind := (p.Kind == ProblemJobFailing && hasWorkload && p.Peer == "") ||
+			(p.Kind == ProblemDisconnected && p.Workload == Workload{} && hasPeer) ||
+			(p.Kind == ProblemForwardsFailing && hasWorkload && hasPeer)
+		isOfMachine := p.Kind == ProblemMachineStopped || p.Kind == ProblemMachineCopyFailing
 		if isOfMachine || p.Machine != "" || p.Command != 0 {
 			hasMachine := p.Machine != "" && textcheck.IsPrintable(p.Machine, MaxTableNameBytes)
 			fitsKind = isOfMachine && hasMachine && p.Workload == Workload{} && p.Peer == ""

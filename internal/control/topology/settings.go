@@ -25,7 +25,7 @@ func (t *Topology) MinInSyncReplicas(p *Partition) int {
 // removing a node, by asking one to leave, or by making one ForwardOnly.
 func (t *Topology) HasReachedThreeReplicas(p *Partition) bool {
 	counts := func(r Replica) bool { return r.State == ReplicaInSync && t.Node(r.Node).Stays() }
-	return t.isSizedForThreeReplicas() && (p.ReachedThreeReplicas || countFunc(p.Replicas, counts) >= minResilientNodes)
+	return t.isSizedForThreeReplicas() && (p.ReachedThreeReplicas || countFunc(p.Replicas, counts) >= MinResilientNodes)
 }
 
 // EventualMinInSync returns the value of [Topology.MinInSyncReplicas] for a partition that has had all its replicas.
@@ -42,8 +42,8 @@ func (t *Topology) isSizedForThreeReplicas() bool {
 		if n.Intent != IntentLeave && !n.ForwardOnly {
 			members++
 		}
-		if members == minResilientNodes { // Every write asks, so do not visit all nodes.
-			return t.Config.ReplicationFactor >= minResilientNodes
+		if members == MinResilientNodes { // Every write asks, so do not visit all nodes.
+			return t.Config.ReplicationFactor >= MinResilientNodes
 		}
 	}
 	return false

@@ -9,31 +9,23 @@ import public "github.com/skshohagmiah/clusterkit/topology"
 //
 //nolint:revive // the public package documents each of them
 type (
-	BalanceBy          = public.BalanceBy
-	DataProblem        = public.DataProblem
-	DataProblemKind    = public.DataProblemKind
-	Datum              = public.Datum
-	ImpairedNode       = public.ImpairedNode
-	Impairment         = public.Impairment
-	Load               = public.Load
-	MoveReason         = public.MoveReason
-	MoveStage          = public.MoveStage
-	NodeIntent         = public.NodeIntent
-	NodeState          = public.NodeState
-	NotPrimaryError    = public.NotPrimaryError
-	OfflineGroup       = public.OfflineGroup
-	PartitionState     = public.PartitionState
-	PauseReason        = public.PauseReason
-	ReplicaState       = public.ReplicaState
-	Pin                = public.Pin
-	Role               = public.Role
-	ServiceProblem     = public.ServiceProblem
-	ServiceProblemKind = public.ServiceProblemKind
-	Settings           = public.Settings
-	Storage            = public.Storage
-	UnreachableNode    = public.UnreachableNode
-	Workload           = public.Workload
-	WorkloadKind       = public.WorkloadKind
+	BalanceBy       = public.BalanceBy
+	Datum           = public.Datum
+	Impairment      = public.Impairment
+	Load            = public.Load
+	MoveReason      = public.MoveReason
+	MoveStage       = public.MoveStage
+	NodeIntent      = public.NodeIntent
+	NodeState       = public.NodeState
+	NotPrimaryError = public.NotPrimaryError
+	PartitionState  = public.PartitionState
+	PauseReason     = public.PauseReason
+	ReplicaState    = public.ReplicaState
+	Pin             = public.Pin
+	Role            = public.Role
+	ProblemKind     = public.ProblemKind
+	Settings        = public.Settings
+	Storage         = public.Storage
 )
 
 // The values and limits of those types.
@@ -106,28 +98,15 @@ const (
 	PauseOperator    = public.PauseOperator
 	PauseMassFailure = public.PauseMassFailure
 
-	ProblemNoIntactReplica   = public.ProblemNoIntactReplica
-	ProblemMismatch          = public.ProblemMismatch
-	ProblemDamaged           = public.ProblemDamaged
-	ProblemRebuilding        = public.ProblemRebuilding
-	ProblemFallingBehind     = public.ProblemFallingBehind
-	ProblemNoRoom            = public.ProblemNoRoom
-	ProblemLowSpace          = public.ProblemLowSpace
-	ProblemUnfinishedRestore = public.ProblemUnfinishedRestore
-
-	ServiceUndeclared         = public.ServiceUndeclared
-	ServiceJobFailing         = public.ServiceJobFailing
-	ServiceJobSuspended       = public.ServiceJobSuspended
-	ServiceJobWaiting         = public.ServiceJobWaiting
-	ServiceDisconnected       = public.ServiceDisconnected
-	ServiceForwardsFailing    = public.ServiceForwardsFailing
-	ServiceMachineStopped     = public.ServiceMachineStopped
-	ServiceMachineCopyFailing = public.ServiceMachineCopyFailing
-	ServiceMachineUndeclared  = public.ServiceMachineUndeclared
-
-	WorkloadRoute     = public.WorkloadRoute
-	WorkloadJob       = public.WorkloadJob
-	WorkloadSingleton = public.WorkloadSingleton
+	ProblemUndeclared         = public.ProblemUndeclared
+	ProblemJobFailing         = public.ProblemJobFailing
+	ProblemJobSuspended       = public.ProblemJobSuspended
+	ProblemJobWaiting         = public.ProblemJobWaiting
+	ProblemDisconnected       = public.ProblemDisconnected
+	ProblemForwardsFailing    = public.ProblemForwardsFailing
+	ProblemMachineStopped     = public.ProblemMachineStopped
+	ProblemMachineCopyFailing = public.ProblemMachineCopyFailing
+	ProblemMachineUndeclared  = public.ProblemMachineUndeclared
 
 	ResetToDefault       = public.ResetToDefault
 	MaxPartitions        = public.MaxPartitions

@@ -86,41 +86,21 @@ func (t *Topology) LacksReplica(p *Partition) bool {
 	return usable < t.Config.ReplicationFactor
 }
 
-// RoomShortage describes the current [ProblemNoRoom] to an operator, or returns "" if there is none.
-func (t *Topology) RoomShortage() string {
-	for _, problem := range t.DataProblems() {
-		if problem.Kind == ProblemNoRoom {
-			return problem.String()
-		}
-	}
-	return ""
-}
-
-// addSpaceProblems calls add for each ProblemLowSpace and ProblemNoRoom.
-func (t *Topology) addSpaceProblems(add func(kind DataProblemKind, node string, p *Partition)) {
+// WaitingForRoom returns the IDs of the partitions that need a new replica for which no node has room.
+func (t *Topology) WaitingForRoom() (ids []string) {
 	usage := t.DiskUsage()
-	aboveHigh := make(map[string]bool)
 	leastRoom := MaxCapacityBytes
 	for _, n := range t.Nodes {
-		if n.State != NodeActive {
-			continue
+		if n.State == NodeActive {
+			leastRoom = min(leastRoom, usage.Room(n, WatermarkLow))
 		}
-		leastRoom = min(leastRoom, usage.Room(n, WatermarkLow))
-		aboveHigh[n.ID] = usage.Room(n, WatermarkHigh) < 0
 	}
 	for _, p := range t.Partitions {
-		if t.SizeOf(p) <= leastRoom {
-			continue
-		}
-		for _, r := range p.Replicas {
-			if aboveHigh[r.Node] {
-				add(ProblemLowSpace, r.Node, p)
-			}
-		}
-		if t.waitsForRoom(p, usage) {
-			add(ProblemNoRoom, "", p)
+		if t.SizeOf(p) > leastRoom && t.waitsForRoom(p, usage) {
+			ids = append(ids, p.ID)
 		}
 	}
+	return ids
 }
 
 // waitsForRoom reports whether p needs a new replica, and only a lack of room excludes the nodes that could take it.

@@ -61,12 +61,12 @@ func (t *Topology) SuspendedPartition(s Suspension) *Partition {
 	return partitions[index]
 }
 
-// suspensionProblems returns a problem of the kind ServiceJobSuspended for each suspension of n that has not ended.
+// suspensionProblems returns a problem of the kind ProblemJobSuspended for each suspension of n that has not ended.
 func (n *Node) suspensionProblems() (problems []ServiceProblem) {
 	for _, s := range n.Suspensions {
 		if !s.IsLifted {
 			problems = append(problems, ServiceProblem{
-				Kind: ServiceJobSuspended, Node: n.ID, Workload: s.Workload,
+				Kind: ProblemJobSuspended, Node: n.ID, Workload: s.Workload,
 				Partition: s.Partition, Partitions: s.Partitions, Failures: s.Failures, Error: s.Error,
 			})
 		}

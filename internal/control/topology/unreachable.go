@@ -2,6 +2,15 @@ package topology
 
 import "slices"
 
+// UnreachableNode describes a node that is alive, but to which primaries cannot replicate their writes.
+// Typical causes are a blocked service port and a slow store.
+type UnreachableNode struct {
+	// Node is the node's ID.
+	Node string
+	// MissedFrom lists the IDs of the primaries whose writes the node has missed, in sorted order.
+	MissedFrom []string
+}
+
 // UnreachableNodes returns the active nodes that are marked as unreachable, sorted by ID. It takes
 // O(partitions) time for each such node.
 //

@@ -7,6 +7,29 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
+// Workload identifies application code that runs only on the owner of a partition.
+type Workload struct {
+	// Kind says how the code runs.
+	Kind WorkloadKind
+	// Name is unique among the workloads of one kind. It has the form of a node ID.
+	Name string
+}
+
+// WorkloadKind says how a node runs a Workload.
+type WorkloadKind string
+
+const (
+	// WorkloadRoute is an HTTP handler that runs on the primary of each request's key.
+	WorkloadRoute WorkloadKind = "route"
+	// WorkloadJob is a function that runs once for each partition, on its primary.
+	WorkloadJob WorkloadKind = "job"
+	// WorkloadSingleton is a function that runs on one node: the primary of the partition that is its home.
+	WorkloadSingleton WorkloadKind = "singleton"
+)
+
+// String returns the kind and the quoted name, such as `route "rooms"`.
+func (w Workload) String() string { return fmt.Sprintf("%s %.80q", w.Kind, w.Name) }
+
 // maxWorkloads is the maximum length of Node.Workloads.
 const maxWorkloads = 256
 

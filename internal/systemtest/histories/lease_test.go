@@ -1,6 +1,7 @@
 package histories
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -81,7 +82,7 @@ func TestMinLease_HealthWarnsWhileTheLeaseKeepsGrowing(t *testing.T) {
 			time.Sleep(wait)
 			for _, i := range w.cluster.Running() {
 				health := w.cluster.Node(i).Health()
-				got := strings.Join(health.Warnings, "")
+				got := strings.Trim(fmt.Sprint(health.Problems), "[]")
 				if health.Status != clusterkit.Healthy || !strings.Contains(got, want) || (got == "") != (want == "") {
 					w.t.Fatalf("%s is %s and warns %q, want %q", nodeID(i), health.Status, got, want)
 				}

@@ -164,7 +164,7 @@ func (w *world) expectServiceIfQuorum() {
 	}
 	time.Sleep(callLimit + usualInterval)
 	for _, i := range w.reachable() {
-		if health := w.cluster.Node(i).Health(); !health.NoQuorum || health.Status != clusterkit.Critical {
+		if health := w.cluster.Node(i).Health(); !health.Has(topology.ProblemNoQuorum) || health.Status != clusterkit.Critical {
 			w.fatalf("most voters are gone, but %s reports %+v", nodeID(i), health)
 		}
 	}

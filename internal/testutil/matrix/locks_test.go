@@ -7,6 +7,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // leaderLock is the lock that all processes wait for, and that one of them holds for as long as it can.
@@ -69,7 +70,7 @@ func (a locksApp) call(ctx context.Context, key string) error {
 		return err
 	}
 	for pause := leaseTime; wakeup.Sleep(ctx, pause); pause = retryPause {
-		if node := a.holders.holderOf(leaderLock); node != nil && !node.Health().NoQuorum {
+		if node := a.holders.holderOf(leaderLock); node != nil && !node.Health().Has(topology.ProblemNoQuorum) {
 			return nil
 		}
 	}

@@ -173,12 +173,8 @@ var mutations = []mutation{
 	},
 	{
 		defect: "health ignores a node that cannot be dialed",
-		// The node knows that itself, and also reports it to the cluster as a problem.
-		edits: []edit{
-			{"internal/node/status.go", "len(health.Disconnected) > 0", "false"},
-			{"hooks/events.go", "len(h.ServiceProblems) > 0:", "false:"},
-		},
-		cell: "routes/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",
+		edits:  []edit{{"internal/control/health/health.go", " serviceProblems(t, seen),", ""}},
+		cell:   "routes/cut-between-followers/5-nodes", symptom: "reports a healthy cluster",
 	},
 	{
 		defect: "a trim ignores what a follower has synced",

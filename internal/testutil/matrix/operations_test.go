@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -88,15 +89,15 @@ func (w *world) promote(node int) {
 }
 
 // acceptLoss runs the command that the health of the cluster recommends for offline partitions.
-func (w *world) acceptLoss(offline topology.OfflineGroup) {
+func (w *world) acceptLoss(offline topology.Problem) {
 	w.t.Helper()
-	advice := offline.String()
-	w.logf("health: %s", advice)
+	w.logf("health: %v", offline)
+	firstNodeIn := regexp.MustCompile(`node-\d+`).FindString
 	switch {
-	case strings.Contains(advice, "clusterkit remove"):
-		w.removeByForce(nodeNumber(offline.AwaitedNodes[0]))
-	case len(offline.Candidates) > 0:
-		w.promote(nodeNumber(offline.Candidates[0]))
+	case strings.Contains(offline.Advice, "clusterkit remove"):
+		w.removeByForce(nodeNumber(firstNodeIn(offline.Message)))
+	case firstNodeIn(offline.Advice) != "":
+		w.promote(nodeNumber(firstNodeIn(offline.Advice)))
 	default:
 		w.promote(w.anyNode())
 	}
@@ -201,7 +202,7 @@ func loseOnlyReplica(w *world) {
 	w.awaitDown(lost)
 	w.pass(callLimit)
 	if len(w.feature.dataDirs) > 0 {
-		waiting := w.cluster.Node(w.anyNode()).Health().Waiting
+		waiting := w.cluster.Node(w.anyNode()).Health().Find(topology.ProblemOffline)
 		if len(waiting) == 0 {
 			w.fatalf("no partition waits for the disk of %s", nodeID(lost))
 		}

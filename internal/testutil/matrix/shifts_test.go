@@ -42,10 +42,11 @@ func loadShift(w *world) {
 	defer w.heat(hot)()
 	w.awaitLoadMove(hot)
 	if w.feature.countsRequests() {
-		var stats struct{ Load httpjson.Load }
-		w.must("get the load", w.request(w.leader(), http.MethodGet, "/partitions/stats", nil, &stats))
+		var stats httpjson.Status
+		w.must("get the load", w.request(w.leader(), http.MethodGet, "/status", nil, &stats))
 		hasOnlyCalls := func(rate float64) bool { return rate > 0 && rate < hotRate/10 }
-		w.expect(slices.ContainsFunc(stats.Load.PartitionRates, hasOnlyCalls), "the calls count as load")
+		w.expect(stats.Load != nil && slices.ContainsFunc(stats.Load.PartitionRates, hasOnlyCalls),
+			"the calls count as load")
 	}
 }
 

@@ -83,7 +83,7 @@ func (f *Forwards) Problems(now time.Time, nodeID string, isExplained func(Path)
 			delete(f.streaks, path)
 		} else if s.isProblem() {
 			problems = append(problems, topology.ServiceProblem{
-				Kind: topology.ServiceForwardsFailing, Node: nodeID, Peer: path.Peer,
+				Kind: topology.ProblemForwardsFailing, Node: nodeID, Peer: path.Peer,
 				Workload: topology.Workload{Kind: topology.WorkloadRoute, Name: path.Route},
 				Failures: s.count, Error: s.printableError(),
 			})

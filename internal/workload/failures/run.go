@@ -47,7 +47,7 @@ func (r *Run) hasRecovered(now time.Time) bool {
 func JobProblem(
 	now time.Time, nodeID string, job topology.Workload, runs map[int]*Run,
 ) (problem topology.ServiceProblem, isFailing bool) {
-	problem = topology.ServiceProblem{Kind: topology.ServiceJobFailing, Node: nodeID, Workload: job}
+	problem = topology.ServiceProblem{Kind: topology.ProblemJobFailing, Node: nodeID, Workload: job}
 	for _, partition := range slices.Sorted(maps.Keys(runs)) {
 		run := runs[partition]
 		if !run.streak.isProblem() || run.hasRecovered(now) {

@@ -14,7 +14,7 @@ import (
 func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 	t := m.host.Topology()
 	for _, g := range *m.registry.Load() {
-		byKind := make(map[topology.ServiceProblemKind]topology.ServiceProblem)
+		byKind := make(map[topology.ProblemKind]topology.ServiceProblem)
 		for _, partition := range slices.Sorted(maps.Keys(g.replicas)) {
 			if partition >= len(t.Partitions) {
 				continue // The engine has split before the node has published the topology.
@@ -44,12 +44,12 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 	problem = topology.ServiceProblem{Node: own.Node, Machine: r.machine.record.Name, Partition: r.partition}
 	if r.health(p, own) == server.MachinesDamaged {
 		cause := r.causeOfDamage()
-		problem.Kind, problem.Command, problem.Error = topology.ServiceMachineStopped, cause.index, cause.text
+		problem.Kind, problem.Command, problem.Error = topology.ProblemMachineStopped, cause.index, cause.text
 		return problem, true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	problem.Kind, problem.Failures, problem.Error = topology.ServiceMachineCopyFailing, r.copyAttempts, r.copyProblem
+	problem.Kind, problem.Failures, problem.Error = topology.ProblemMachineCopyFailing, r.copyAttempts, r.copyProblem
 	return problem, r.phase == PhaseCopying && r.copyAttempts >= conclusiveCopies
 }
 

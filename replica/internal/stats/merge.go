@@ -1,8 +1,6 @@
 package stats
 
 import (
-	"strings"
-
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
@@ -42,14 +40,8 @@ func mergeReports(t *topology.Topology, responses []reportResponse) *clusterRepo
 	merged := api.NewTableReport()
 	merged.Copies = mergeCopies(t, responses)
 	for index, p := range t.Partitions {
-		partition := api.PartitionStats{ID: p.ID, Index: index, Primary: p.Primary}
+		partition := api.PartitionStats{ID: p.ID, Index: index}
 		merged.Partitions = append(merged.Partitions, partition)
-	}
-	foundLateBy := make(map[string][]string)
-	for _, response := range responses {
-		for _, node := range response.report.OnProbation {
-			foundLateBy[node] = append(foundLateBy[node], response.node.ID)
-		}
 	}
 	figures := make(map[tableID]tableReport)
 	for _, response := range responses {
@@ -61,7 +53,6 @@ func mergeReports(t *topology.Topology, responses []reportResponse) *clusterRepo
 		merged.WindowSeconds = max(merged.WindowSeconds, report.WindowSeconds)
 		node := report.Node
 		node.ID = id
-		node.Condition, node.Reason = conditionOf(response.node, report, foundLateBy[id])
 		merged.Nodes = append(merged.Nodes, node)
 		for _, table := range report.Tables {
 			key := tableID{name: table.Name, created: table.Created}
@@ -95,23 +86,4 @@ func addPartitions(sums, partitions []api.PartitionStats) {
 		sum.Keys = max(sum.Keys, partition.Keys)
 		sum.Bytes = max(sum.Bytes, partition.Bytes)
 	}
-}
-
-// conditionOf returns the most serious condition of a node, and its reason.
-func conditionOf(node *topology.Node, report *nodeReport, foundLateBy []string) (api.NodeCondition, string) {
-	switch {
-	case report.Full || node.Impairment == topology.ImpairmentDiskFull:
-		return api.ConditionFull, "the storage is full, so the node refuses writes that add data"
-	case node.Impairment == topology.ImpairmentDiskStuck:
-		return api.ConditionSlow, "the disk does not complete its reads or writes"
-	case node.Impairment == topology.ImpairmentDiskSlow:
-		return api.ConditionSlow, "the disk is much slower than those of the other replicas"
-	case len(foundLateBy) > 0:
-		return api.ConditionSlow, "the node has delayed the commits of " + strings.Join(foundLateBy, ", ")
-	case node.Unreachable:
-		return api.ConditionSlow, "most primaries cannot replicate their writes to the node"
-	case report.Stalled:
-		return api.ConditionSlow, "writes wait for the storage to flush or compact its files"
-	}
-	return api.ConditionOK, ""
 }

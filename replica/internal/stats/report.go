@@ -28,7 +28,7 @@ const (
 	// ReportProtocol is the stream protocol between nodes for GET /tables. The dialing node sends one
 	// reportRequest. The accepting node responds with one nodeReport and closes the stream. Package jsonstream
 	// frames the messages.
-	ReportProtocol = "replica/report/4"
+	ReportProtocol = "replica/report/5"
 	// reportTimeout is how long a node waits for the reports of the others.
 	reportTimeout = 2 * time.Second
 	// reportMaxAge is how long a node reuses the report of the cluster.
@@ -91,11 +91,6 @@ type nodeReport struct {
 	Partitions []api.PartitionStats `json:"partitions"`
 	// Copies has the learners of the node's primaries, and the snapshots of state machines that it receives.
 	Copies []api.CopyStats `json:"copies,omitempty"`
-	// OnProbation lists the nodes that this one keeps out of its in-sync sets.
-	OnProbation []string `json:"on_probation"`
-	Full        bool     `json:"full"`
-	// Stalled means that writes have recently waited for a flush or a compaction.
-	Stalled bool `json:"stalled"`
 	// Differences says how the node's declaration of the requested table differs from the record.
 	Differences []string `json:"differences,omitempty"`
 	// Replicas has the local replicas of the requested table, if that is a state machine.
@@ -237,23 +232,19 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 		Node: api.NodeStats{
 			FsyncP99Seconds:       recent.logWrites.quantile(0.99),
 			ReplicationLagSeconds: replicationLag(&status).Seconds(),
-			QueuedBytes:           int64(status.Tables.QueuedBytes),
 			DiskBytes:             storage.DiskBytes,
 			DiskFreeBytes:         storage.FreeBytes,
+			SlowFollowers:         status.OnProbation,
+			Full:                  r.server.Storage().Full(),
+			Stalled:               recent.writeStalls > 0,
 		},
 		Tables:      r.tableReports(recent, sumByTable(sizes)),
 		Copies:      copiesOf(&status),
-		OnProbation: status.OnProbation,
-		Full:        r.server.Storage().Full(),
-		Stalled:     recent.writeStalls > 0,
 		Differences: r.differences(request.Compare),
 	}
 	machines := r.localMachines()
 	report.Replicas = machines[request.Compare]
 	machineBytes := machines.addTo(&report)
-	for _, table := range recent.tables {
-		report.Node.RequestsPerSecond += recent.perSecond(table.reads + table.writes)
-	}
 	for index, tables := range sizes {
 		partition := api.PartitionStats{Index: index, Bytes: machineBytes[index]}
 		for _, size := range tables {

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// respondWithStatus returns a handler of GET /status whose response has the given JSON fields.
+func respondWithStatus(fields string) http.HandlerFunc {
+	return respondWith(http.StatusOK, "application/json", `{"id":"c-1","nodes":[],`+fields+`}`)
+}
+
+func TestStatus_ShowsEachPart(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		name, fields string
+		want         []string
+	}{
+		{
+			"a problem of a kind that the CLI does not know",
+			`"status":"critical","problems":[
+				{"kind":"new","severity":"critical","message":"it is \u001b[2J hot","advice":"cool it"}]`,
+			[]string{"health      critical", `critical    it is \x1b[2J hot: cool it`},
+		},
+		{"many problems", `"problems":[` + strings.Repeat(`{},`, maxListed+1) + `{}]`, []string{"and 2 more"}},
+		{"no quorum", `"partition_states":{"unknown":2}`, []string{"none known", "2 unknown"}},
+		{
+			"copies",
+			`"tables":{"copies":[{"partition":"partition-1","node":"node-1","bytes_left":2048,"seconds_left":90.2},
+				{"seconds_left":-1,"falling_behind":true},{"seconds_left":-1}]}`,
+			[]string{"partition-1 to node-1: 2.0 KiB left, about 1m30s", "left, falling behind", "no estimate yet"},
+		},
+		{
+			"singletons",
+			`"singletons":[{"name":"billing","partition":"partition-3","epoch":4,"node":"node-2"},{"name":"mail"}]`,
+			[]string{"singleton   billing on node-2 (partition-3, epoch 4)", "singleton   mail on no node"},
+		},
+		{
+			"load",
+			`"nodes":[{"id":"node-1"},{"id":"web-1"}],"load":{"requests_per_second":1700,"imbalance":1.94,
+				"balanced_by":"load","nodes":[{"id":"node-1","requests_per_second":1100,"share_ratio":1.94}],
+				"busiest_partitions":[{"id":"partition-5","requests_per_second":900}]}`,
+			[]string{
+				"requests/s (max 1.94x fair share); primaries follow the load", "busiest     partition-5 (900/s)",
+				"LOAD", "/s (1.94x)\n", " -\n",
+			},
+		},
+	} {
+		addr := startFakeNode(t, map[string]http.HandlerFunc{"/status": respondWithStatus(tc.fields)})
+		_, out, stderr := runCLI(t.Context(), "status", "--addr", addr)
+		wantContains(t, tc.name, out+stderr, tc.want...)
+	}
+}
+
+// A node answers this read without credentials, and then omits the application's errors.
+func TestStatus_ShowsTheErrorsOfProblemsToAnOperator(t *testing.T) {
+	t.Parallel()
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/status": func(w http.ResponseWriter, r *http.Request) {
+			fields := `"redacted":true,"problems":[{"advice":"see the log"}]`
+			if r.Header.Get("Authorization") == "Bearer operator" {
+				fields = `"problems":[{"error":"a bug"}]`
+			}
+			respondWithStatus(fields)(w, r)
+		},
+	})
+	for token, want := range map[string]string{"operator": "a bug", "reader": "see the log", "": "see the log"} {
+		_, out, _ := runCLI(t.Context(), "status", "--addr", addr, "--token", token)
+		wantContains(t, "status", out, want)
+	}
+}

@@ -1,0 +1,161 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
+)
+
+// degradedNode returns a fault of one node. The message is the node's ID, followed by the predicate.
+func degradedNode(kind public.ProblemKind, node, predicate, advice string) public.Problem {
+	return public.Problem{
+		Kind: kind, Severity: public.SeverityDegraded, Subject: public.Subject{Node: node},
+		Message: node + " " + predicate, Advice: advice,
+	}
+}
+
+func downNodes(t *topology.Topology) (problems []public.Problem) {
+	retired := t.RetiredNodes()
+	for _, n := range t.Nodes {
+		switch {
+		case retired[n.ID]:
+			problems = append(problems, warning(public.ProblemNodeRetired, n.ID,
+				n.ID+" is down, and holds nothing", "start it, unless it was meant to go")...)
+		case n.State != topology.NodeActive:
+			problems = append(problems, degradedNode(public.ProblemNodeDown, n.ID,
+				"is down ("+string(n.Reason)+")", "start it, or replace it"))
+		}
+	}
+	return problems
+}
+
+// sickNodes reports the nodes that run, but cannot keep up with their replicas.
+func sickNodes(t *topology.Topology) (problems []public.Problem) {
+	for _, n := range t.ImpairedNodes() {
+		problems = append(problems, degradedNode(public.ProblemImpaired, n.Node,
+			"is impaired ("+string(n.Reason)+"), so its primary roles move to other nodes",
+			"free disk space, or check the disk"))
+	}
+	for _, n := range t.UnreachableNodes() {
+		problems = append(problems, degradedNode(public.ProblemUnreachable, n.Node,
+			"is slow or unreachable and misses the writes of "+strings.Join(n.MissedFrom, ", ")+
+				", so its primary roles move to other nodes",
+			"open its service ports to all nodes, or check why it is slow"))
+	}
+	return problems
+}
+
+func lowSpace(t *topology.Topology) (problems []public.Problem) {
+	usage := t.DiskUsage()
+	for _, n := range t.Nodes {
+		if n.State == topology.NodeActive && usage.Room(n, topology.WatermarkHigh) < 0 {
+			problems = append(problems, degradedNode(public.ProblemLowSpace, n.ID,
+				"is above its high disk watermark, and its replicas move only to nodes with room",
+				"if this lasts, add disk space or a node in its zone, or delete data"))
+		}
+	}
+	return problems
+}
+
+// onlyForwards is critical in a new cluster, which serves nothing until a node can take its partitions.
+func onlyForwards(t *topology.Topology) []public.Problem {
+	if !t.OnlyForwards() {
+		return nil
+	}
+	problems := warning(public.ProblemOnlyForwards, "",
+		"every running node has ForwardOnly, so no node can take partitions", "start a node without that option")
+	if countStates(t)[topology.StateUnplaced] > 0 {
+		problems[0].Severity = public.SeverityCritical
+	}
+	return problems
+}
+
+// fewVoters warns if Options.NonVoter holds the cluster back.
+//
+// Suppose that five of seven nodes are NonVoter. Seven nodes could survive the loss of a voter, but two voters cannot,
+// so that is a warning. A cluster of two nodes gets none, and neither does one whose MaxVoters is 1.
+func fewVoters(t *topology.Topology) []public.Problem {
+	const needed = topology.MinResilientNodes
+	mayVote := len(slices.DeleteFunc(slices.Clone(t.Nodes), func(n *topology.Node) bool { return n.NonVoter }))
+	switch {
+	case mayVote == 0 && len(t.Nodes) > 0:
+		return warning(public.ProblemFewVoters, "",
+			"every node has NonVoter, so one votes anyway and its loss stops the cluster",
+			"start nodes without that option")
+	case mayVote < needed && min(len(t.Nodes), t.EffectiveSettings().MaxVoters) >= needed:
+		return warning(public.ProblemFewVoters, "",
+			fmt.Sprintf("only %d of %d nodes may vote, so the loss of one voter stops the cluster",
+				mayVote, len(t.Nodes)),
+			fmt.Sprintf("run %d nodes without NonVoter, or accept that with MaxVoters 1", needed))
+	}
+	return nil
+}
+
+// serviceProblems reports the work that fails although its partitions have a primary. A node shows its own failed
+// connections even before it has committed them.
+func serviceProblems(t *topology.Topology, seen Observations) (problems []public.Problem) {
+	records := t.ServiceProblems()
+	for _, peer := range seen.Disconnected {
+		record := topology.ServiceProblem{Kind: public.ProblemDisconnected, Node: seen.Node, Peer: peer}
+		if !slices.Contains(records, record) {
+			records = append(records, record)
+		}
+	}
+	for _, record := range records {
+		problems = append(problems, Describe(record))
+	}
+	return problems
+}
+
+// Describe explains a record of failing work.
+func Describe(s topology.ServiceProblem) public.Problem {
+	p := public.Problem{
+		Kind: s.Kind, Severity: public.SeverityDegraded, Advice: "see the log of " + s.Node, Error: s.Error,
+		Subject: public.Subject{Node: s.Node, Name: cmp.Or(s.Machine, s.Workload.Name)},
+	}
+	first := topology.PartitionID(s.Partition)
+	if s.Partitions > 0 {
+		p.Subject.Partitions = []string{first}
+	}
+	what, where := s.Workload.String(), first
+	if s.Machine != "" {
+		what = fmt.Sprintf("state machine %q", s.Machine)
+	}
+	if s.Partitions > 1 {
+		where = fmt.Sprintf("%s and %d more", first, s.Partitions-1)
+	}
+	switch s.Kind {
+	case public.ProblemUndeclared, public.ProblemMachineUndeclared:
+		p.Message = fmt.Sprintf("no node serves %s in %s", what, where)
+		p.Advice = "declare it on every node, such as " + s.Node + ", or finish the rollout; " +
+			"if that node should run no work, set its Options.ForwardOnly"
+	case public.ProblemMachineStopped:
+		p.Message = fmt.Sprintf("%s has stopped on %s, in %s", what, s.Node, where)
+		if s.Command != 0 {
+			p.Message += fmt.Sprintf(", at command %d", s.Command)
+		}
+		p.Advice += ", and fix the build or the disk; if no replica is intact, clusterkit promote PRIMARY " + first +
+			" discards what cannot be applied; after a hang, also restart " + s.Node
+	case public.ProblemMachineCopyFailing:
+		p.Message = fmt.Sprintf("%s has failed %d times to copy %s in %s, and keeps trying",
+			s.Node, s.Failures, what, where)
+	case public.ProblemJobSuspended:
+		p.Message = fmt.Sprintf("%s avoids %s, where it kept failing in %s", what, s.Node, where)
+		p.Advice += "; fix the cause and restart it, or wait for the next try"
+	case public.ProblemJobWaiting:
+		p.Message = fmt.Sprintf("%s waits in %s until it has certainly ended on %s", what, where, s.Node)
+		p.Advice = "wait for up to that node's Failover.RideThrough"
+	case public.ProblemDisconnected:
+		p.Message = fmt.Sprintf("%s cannot connect to %s, so those calls fail", s.Node, s.Peer)
+		p.Advice = fmt.Sprintf("open the RaftAddr of %s to %s", s.Peer, s.Node)
+	case public.ProblemForwardsFailing:
+		p.Message = fmt.Sprintf("%s has failed to forward %d times from %s to %s", what, s.Failures, s.Node, s.Peer)
+	default:
+		p.Message = fmt.Sprintf("%s has failed %d times on %s, in %s", what, s.Failures, s.Node, where)
+	}
+	return p
+}
