@@ -13,6 +13,10 @@ import (
 // simulate runs a cluster test in virtual time on a simulated network. In real time, a busy machine
 // can delay lease renewals, which causes failovers and flap damping that last minutes. Virtual time
 // makes the test independent of CPU load.
+//
+// Use it only if the test needs the private state of a node, or chooses its addresses, DataDir or way to find the
+// cluster. Package clustertest imports this one, and makes those choices itself. Other tests of clusters belong in
+// internal/systemtest/node.
 func simulate(t *testing.T, test func(*testing.T, *simulation)) {
 	bubble.Test(t, func(t *testing.T) {
 		// This cleanup runs after the nodes have stopped, and lets library timers expire.

@@ -24,6 +24,9 @@ type tableHost struct{ *Node }
 // TableHost returns the node as its tables see it.
 func (n *Node) TableHost() tablehost.Node { return tableHost{n} }
 
+// Of returns the Node of a *clusterkit.ClusterKit, for tests that start their nodes with package clustertest.
+func Of(kit tablehost.Handle) *Node { return tablehost.Of(kit).(tableHost).Node }
+
 // WaitVersion implements tablehost.Host.
 func (h tableHost) WaitVersion(ctx context.Context, version uint64) error {
 	return h.Ownership.WaitVersion(ctx, version)

@@ -22,7 +22,7 @@ func (w *world) expectPlacement(earlier *topology.Topology) {
 }
 
 // Two peers report the closed connections, so the partitions fail over before a gossip probe would time out.
-func TestCrash_FailsOverAtOnceAndMovesNoReplica(t *testing.T) {
+func TestCrash_FailsOverImmediatelyAndMovesNoReplica(t *testing.T) {
 	run(t, settings{}, func(w *world) {
 		w.form(5)
 		before := w.topology(0)
@@ -53,7 +53,7 @@ func TestCrash_ReplicasAreRebuiltAfterAMinute(t *testing.T) {
 	})
 }
 
-func TestStop_FailsOverAtOnceAndMovesNoReplica(t *testing.T) {
+func TestStop_FailsOverImmediatelyAndMovesNoReplica(t *testing.T) {
 	run(t, settings{}, func(w *world) {
 		w.form(3)
 		before := w.topology(0)

@@ -79,7 +79,7 @@ func TestVoters_NewClusterSurvivesTwoCrashes(t *testing.T) {
 	})
 }
 
-// The only voter of a zone fails for good, and another node of that zone replaces it. The cluster then survives the
+// The only voter of a zone fails permanently, and another node of that zone replaces it. The cluster then survives the
 // crashes of two more voters. Without the replacement, it would lose its quorum.
 func TestVoters_DeadVoterIsReplacedInItsZone(t *testing.T) {
 	run(t, settings{option: inZones}, func(w *world) {

@@ -31,7 +31,7 @@ type settings struct {
 	minLease             time.Duration
 	// option, if set, changes the options of a node further.
 	option clustertest.Option
-	// instantHooks makes the transition hooks return at once, as they do without data.
+	// instantHooks makes the transition hooks return immediately, as they do without data.
 	instantHooks bool
 	// flakyHooks makes the transition hooks fail one call in four.
 	flakyHooks bool

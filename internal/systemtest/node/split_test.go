@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -9,23 +9,21 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
-	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // TestSplit_RequiresSupportOnEveryNode checks that a split fails and changes nothing if a node stores
 // data but has no split hook. The error names that node.
 func TestSplit_RequiresSupportOnEveryNode(t *testing.T) {
-	simulate(t, testSplitRequiresSupportOnEveryNode)
+	run(t, testSplitRequiresSupportOnEveryNode)
 }
 
-func testSplitRequiresSupportOnEveryNode(t *testing.T, sim *simulation) {
-	first := sim.start(t, config.Options{NodeID: "node-1"})
-	second := create(t, sim.place(config.Options{NodeID: "node-2", JoinAddr: first.httpAddr}))
-	second.OnTransition(func(context.Context, hooks.Transition) error { return nil })
-	if err := second.Start(); err != nil {
-		t.Fatal(err)
+func testSplitRequiresSupportOnEveryNode(t *testing.T, c *cluster) {
+	first := c.add()
+	c.setUp = func(second *Node) {
+		second.OnTransition(func(context.Context, hooks.Transition) error { return nil })
 	}
+	second := c.add()
 	replicated := func(topo *topology.Topology) bool { return len(topo.Nodes) == 2 && healthy(topo, 2) }
 	awaitTopology(t, first, "two copies", replicated)
 	for range 2 {
@@ -55,26 +53,25 @@ func testSplitRequiresSupportOnEveryNode(t *testing.T, sim *simulation) {
 // TestSplit_BlocksWritesUntilDataIsSplit checks that a child partition has no owner until the split
 // hook returns, and that the split invalidates earlier lookups and tokens.
 func TestSplit_BlocksWritesUntilDataIsSplit(t *testing.T) {
-	simulate(t, testSplitBlocksWritesUntilDataIsSplit)
+	run(t, testSplitBlocksWritesUntilDataIsSplit)
 }
 
-func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, sim *simulation) {
-	node := create(t, sim.place(config.Options{NodeID: "node-1"}))
+func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, c *cluster) {
 	release := make(chan struct{})
 	var once sync.Once
-	node.OnSplit(func(_ context.Context, s hooks.Split) error {
-		if s.Locate("k") != s.From && s.Locate("k") != s.Into {
+	c.setUp = func(node *Node) {
+		node.OnSplit(func(_ context.Context, s hooks.Split) error {
+			if s.Locate("k") != s.From && s.Locate("k") != s.Into {
+				return nil
+			}
+			if topo := node.Topology(); len(topo.Partitions) != 16 {
+				t.Errorf("%d partitions are shown before the data is split", len(topo.Partitions))
+			}
+			once.Do(func() { <-release })
 			return nil
-		}
-		if topo := node.Topology(); len(topo.Partitions) != 16 {
-			t.Errorf("%d partitions are shown before the data is split", len(topo.Partitions))
-		}
-		once.Do(func() { <-release })
-		return nil
-	})
-	if err := node.Start(); err != nil {
-		t.Fatal(err)
+		})
 	}
+	node := c.add()
 	p, err := node.Ownership.GetPartition("k")
 	if err != nil || !node.Ownership.IsPrimary(p) {
 		t.Fatalf("GetPartition = %+v, %v; want a partition that the node leads", p, err)
@@ -116,11 +113,11 @@ func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, sim *simulation) {
 // TestSplit_AbortedBySlowWrite checks that a write in flight aborts a split quickly, so that other
 // writes are not blocked for long.
 func TestSplit_AbortedBySlowWrite(t *testing.T) {
-	simulate(t, testSplitAbortedBySlowWrite)
+	run(t, testSplitAbortedBySlowWrite)
 }
 
-func testSplitAbortedBySlowWrite(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testSplitAbortedBySlowWrite(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	owner, other, _ := ownerOf(t, nodes, "k")
 	release := startBlockedWrite(t, owner, "k")
 	began := time.Now()

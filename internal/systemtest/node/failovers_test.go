@@ -1,9 +1,7 @@
-package node
+package node_test
 
 import (
 	"encoding/json"
-	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -11,18 +9,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
-	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
 // failoverCluster is a cluster in virtual time whose nodes a test fails.
 type failoverCluster struct {
-	t     *testing.T
-	sim   *simulation
+	*cluster
 	nodes []*Node // the nodes that have not failed
 }
 
@@ -34,22 +30,13 @@ const (
 )
 
 // newFailoverCluster starts nodes, and calls prepare for each of them first. prepare may be nil.
-func newFailoverCluster(t *testing.T, sim *simulation, size, replicas int, prepare func(*Node)) *failoverCluster {
-	c := &failoverCluster{t: t, sim: sim}
-	sim.network.SetDelay(linkDelay, 0)
-	for i := range size {
-		o := config.Options{NodeID: fmt.Sprintf("node-%d", i+1), Config: &topology.Config{ReplicationFactor: replicas}}
-		if i > 0 {
-			o.JoinAddr = c.nodes[0].httpAddr
-		}
-		n := create(t, sim.place(o))
-		if prepare != nil {
-			prepare(n)
-		}
-		if err := n.Start(); err != nil {
-			t.Fatal(err)
-		}
-		c.nodes = append(c.nodes, n)
+func newFailoverCluster(base *cluster, size, replicas int, prepare func(*Node)) *failoverCluster {
+	c := &failoverCluster{cluster: base}
+	c.network.SetDelay(linkDelay, 0)
+	c.configure = func(o *clusterkit.Options) { o.Config.ReplicationFactor = replicas }
+	c.setUp = prepare
+	for range size {
+		c.nodes = append(c.nodes, c.add())
 	}
 	c.await("a balanced cluster of voters", func() bool {
 		topo := c.nodes[0].Topology()
@@ -84,7 +71,7 @@ func (c *failoverCluster) pauseBalancing() {
 
 // pick returns the Raft leader or a follower.
 func (c *failoverCluster) pick(leader bool) *Node {
-	return c.nodes[slices.IndexFunc(c.nodes, func(n *Node) bool { return n.member.Load().isLeader() == leader })]
+	return c.nodes[slices.IndexFunc(c.nodes, func(n *Node) bool { return isLeader(n) == leader })]
 }
 
 func (c *failoverCluster) forget(n *Node) {
@@ -93,23 +80,20 @@ func (c *failoverCluster) forget(n *Node) {
 
 func (c *failoverCluster) kill(n *Node) {
 	c.forget(n)
-	n.config.Network.(*simnet.Host).Crash()
-	n.terminate(ErrStopped)
+	// Cluster.Kill would wait for the goroutines of the node, and the tests measure that time.
+	c.network.Host(c.ip(n)).Crash()
+	n.TableHost().Abort(clusterkit.ErrStopped)
+	c.t.Cleanup(func() { c.Kill(c.number(n)) })
 }
 
 // disconnect makes a node silent. The other nodes cannot tell that from a hang or a lost host.
 func (c *failoverCluster) disconnect(n *Node) {
 	c.forget(n)
-	ip, _, _ := net.SplitHostPort(n.httpAddr)
-	c.sim.network.Isolate(ip)
+	c.network.Isolate(c.ip(n))
 }
 
 func (c *failoverCluster) restart(n *Node) *Node {
-	<-n.Done()
-	o := restartOptions(n)
-	ip, _, _ := net.SplitHostPort(n.httpAddr)
-	o.Network = c.sim.network.Host(ip)
-	restarted := start(c.t, o)
+	restarted := c.cluster.restart(n)
 	c.nodes = append(c.nodes, restarted)
 	return restarted
 }
@@ -192,8 +176,8 @@ func TestFailovers_MatchWhatAClientSees(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simulate(t, func(t *testing.T, sim *simulation) {
-				c := newFailoverCluster(t, sim, 5, 3, nil)
+			run(t, func(t *testing.T, base *cluster) {
+				c := newFailoverCluster(base, 5, 3, nil)
 				c.pauseBalancing()
 				victim := c.pick(test.leader)
 				before := victim.Topology()
@@ -228,10 +212,10 @@ func TestFailovers_MatchWhatAClientSees(t *testing.T) {
 
 func TestFailovers_IncludeTheTakeoverOfTables(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, sim *simulation) {
+	run(t, func(t *testing.T, base *cluster) {
 		const takeover = 70 * time.Millisecond
 		delay := func(int) time.Duration { return takeover }
-		c := newFailoverCluster(t, sim, 3, 3, func(n *Node) { attachTables(t, n, &fakeTables{takeover: delay}) })
+		c := newFailoverCluster(base, 3, 3, func(n *Node) { attachTables(t, n, &fakeTables{takeover: delay}) })
 		victim := c.pick(false)
 		c.kill(victim)
 		f := c.awaitFailover(c.pick(false), victim, isServed)
@@ -244,7 +228,7 @@ func TestFailovers_IncludeTheTakeoverOfTables(t *testing.T) {
 // A new primary hands a partition over before it has confirmed that it serves.
 func TestFailovers_IncludeAnEarlyHandover(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, sim *simulation) {
+	run(t, func(t *testing.T, base *cluster) {
 		const takeover = 200 * time.Millisecond
 		var index int // the only partition whose tables need time
 		delay := func(partition int) time.Duration {
@@ -253,7 +237,7 @@ func TestFailovers_IncludeAnEarlyHandover(t *testing.T) {
 			}
 			return 0
 		}
-		c := newFailoverCluster(t, sim, 3, 3, func(n *Node) { attachTables(t, n, &fakeTables{takeover: delay}) })
+		c := newFailoverCluster(base, 3, 3, func(n *Node) { attachTables(t, n, &fakeTables{takeover: delay}) })
 		c.pauseBalancing()
 		victim, leader := c.pick(false), c.pick(true)
 		isOnVictim := func(p *topology.Partition) bool { return p.Primary == victim.ID() }
@@ -275,8 +259,8 @@ func TestFailovers_IncludeAnEarlyHandover(t *testing.T) {
 
 func TestFailovers_EndWithFullReplication(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, sim *simulation) {
-		c := newFailoverCluster(t, sim, 3, 3, nil)
+	run(t, func(t *testing.T, base *cluster) {
+		c := newFailoverCluster(base, 3, 3, nil)
 		victim, witnesses := c.pick(false), slices.Clone(c.nodes)
 		failedAt := time.Now()
 		c.kill(victim)
@@ -310,8 +294,8 @@ func TestFailovers_EndWithFullReplication(t *testing.T) {
 
 func TestFailovers_WaitForOfflinePartitions(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, sim *simulation) {
-		c := newFailoverCluster(t, sim, 3, 1, nil)
+	run(t, func(t *testing.T, base *cluster) {
+		c := newFailoverCluster(base, 3, 1, nil)
 		victim := c.pick(false)
 		failedAt := time.Now()
 		c.kill(victim)
@@ -333,8 +317,8 @@ func TestFailovers_WaitForOfflinePartitions(t *testing.T) {
 // Some partitions go to a node that is already silent, so they need a second failover.
 func TestFailovers_WaitForASecondSuccessor(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, sim *simulation) {
-		c := newFailoverCluster(t, sim, 5, 5, nil)
+	run(t, func(t *testing.T, base *cluster) {
+		c := newFailoverCluster(base, 5, 5, nil)
 		c.pauseBalancing()
 		victim, leader := c.pick(false), c.pick(true)
 		after, _ := applyFailure(leader.Topology(), victim)
@@ -366,8 +350,8 @@ func applyFailure(t *topology.Topology, n *Node) (*topology.Topology, []fsm.Outc
 // The leader dies before any node has copied its durations.
 func TestFailovers_SurviveTheMeasuringLeader(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, sim *simulation) {
-		c := newFailoverCluster(t, sim, 5, 3, nil)
+	run(t, func(t *testing.T, base *cluster) {
+		c := newFailoverCluster(base, 5, 3, nil)
 		victim, leader := c.pick(false), c.pick(true)
 		c.kill(victim)
 		c.awaitFailover(leader, victim, isServed)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
-	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
@@ -18,24 +17,23 @@ import (
 func TestCopy_ResumesAfterOutage(t *testing.T) {
 	for _, size := range []int{3, 4} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
-			simulate(t, func(t *testing.T, sim *simulation) { testCopyResumesAfterOutage(t, sim, size) })
+			run(t, func(t *testing.T, c *cluster) { testCopyResumesAfterOutage(t, c, size) })
 		})
 	}
 }
 
-func testCopyResumesAfterOutage(t *testing.T, sim *simulation, size int) {
-	first := sim.cluster(t, size-1)[0]
+func testCopyResumesAfterOutage(t *testing.T, c *cluster, size int) {
+	first := c.form(size - 1)[0]
 	outageEnd := time.Now().Add(150 * time.Second)
-	node := create(t, sim.place(config.Options{NodeID: "new", JoinAddr: first.httpAddr}))
-	node.OnTransition(func(_ context.Context, transition hooks.Transition) error {
-		if transition.After == topology.RoleLearner && time.Now().Before(outageEnd) {
-			return errors.New("the storage is unavailable")
-		}
-		return nil
-	})
-	if err := node.Start(); err != nil {
-		t.Fatal(err)
+	c.setUp = func(node *Node) {
+		node.OnTransition(func(_ context.Context, transition hooks.Transition) error {
+			if transition.After == topology.RoleLearner && time.Now().Before(outageEnd) {
+				return errors.New("the storage is unavailable")
+			}
+			return nil
+		})
 	}
+	c.add()
 	time.Sleep(90 * time.Second) // The node abandons a copy after a minute.
 	for ; time.Now().Before(outageEnd); time.Sleep(time.Second) {
 		if health := first.Health(); health.Status != public.Degraded || !health.Has(public.ProblemCopyFailed) {

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/hooks"
-	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -28,6 +28,7 @@ type fakeTables struct {
 
 func (f *fakeTables) Open(tablehost.Config) (tablehost.Replicas, error) { return f, nil }
 func (f *fakeTables) Declarations() []fsm.TableDeclaration              { return nil }
+func (f *fakeTables) AdjustForTests(func() time.Duration)               {}
 func (f *fakeTables) Run(context.Context) error                         { return nil }
 func (f *fakeTables) MachineProblems() []topology.ServiceProblem        { return nil }
 func (f *fakeTables) SplitObstacle() string                             { return "" }
@@ -64,39 +65,36 @@ func attachTables(t *testing.T, n *Node, tables *fakeTables) {
 }
 
 // startWithTables starts a node whose hook fails twice for a role. The tables must not be called before it succeeds.
-func startWithTables(t *testing.T, o config.Options, tables *fakeTables, role topology.Role) *Node {
+func startWithTables(t *testing.T, c *cluster, tables *fakeTables, role topology.Role) *Node {
 	t.Helper()
-	o.Config = &topology.Config{ClusterName: "tables", PartitionCount: 1, ReplicationFactor: 2}
-	n := create(t, o)
-	attachTables(t, n, tables)
-	var succeeded atomic.Bool
-	n.OnTransition(func(_ context.Context, transition hooks.Transition) error {
-		if transition.After != role || succeeded.Load() {
+	c.configure = func(o *clusterkit.Options) { o.Config.PartitionCount, o.Config.ReplicationFactor = 1, 2 }
+	c.setUp = func(n *Node) {
+		attachTables(t, n, tables)
+		var succeeded atomic.Bool
+		n.OnTransition(func(_ context.Context, transition hooks.Transition) error {
+			if transition.After != role || succeeded.Load() {
+				return nil
+			}
+			if tables.copies.Load()+tables.drains.Load() > 0 {
+				t.Errorf("the node called the tables before the hook for the role %s had succeeded", role)
+			}
+			if transition.Attempt <= 2 {
+				return errors.New("not yet")
+			}
+			succeeded.Store(true)
 			return nil
-		}
-		if tables.copies.Load()+tables.drains.Load() > 0 {
-			t.Errorf("the node called the tables before the hook for the role %s had succeeded", role)
-		}
-		if transition.Attempt <= 2 {
-			return errors.New("not yet")
-		}
-		succeeded.Store(true)
-		return nil
-	})
-	if err := n.Start(); err != nil {
-		t.Fatal(err)
+		})
 	}
-	return n
+	return c.add()
 }
 
 func TestMove_WaitsForHooksAndTables(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
+	run(t, func(t *testing.T, c *cluster) {
 		var source, target fakeTables
 		source.writing.Store(true)
 		target.copying.Store(true)
-		first := startWithTables(t, sim.place(config.Options{NodeID: "node-1"}), &source, topology.RoleRevoked)
-		options := sim.place(config.Options{NodeID: "node-2", JoinAddr: first.httpAddr})
-		startWithTables(t, options, &target, topology.RoleLearner)
+		first := startWithTables(t, c, &source, topology.RoleRevoked)
+		startWithTables(t, c, &target, topology.RoleLearner)
 		partition := func() *topology.Partition { return first.Topology().Partitions[0] }
 
 		awaitCondition(t, "repeated calls of FinishCopy", func() bool { return target.copies.Load() >= 3 })
@@ -107,7 +105,7 @@ func TestMove_WaitsForHooksAndTables(t *testing.T) {
 		awaitCondition(t, "two in-sync replicas", func() bool { return partition().InSync() == 2 })
 
 		err := first.Operator.Operate(t.Context(), fsm.SetIntent{
-			Node: "node-1", UUID: first.identity.UUID(), Intent: topology.IntentDrain,
+			Node: "node-1", UUID: first.Topology().Node("node-1").UUID, Intent: topology.IntentDrain,
 		})
 		if err != nil {
 			t.Fatal(err)

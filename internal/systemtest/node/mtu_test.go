@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -13,23 +13,23 @@ import (
 // is marked down, stays down while the fault lasts, and returns afterwards.
 func TestMTUBlackHole_NodeIsFailedOver(t *testing.T) {
 	for _, victimIsLeader := range []bool{false, true} {
-		simulate(t, func(t *testing.T, sim *simulation) { testMTUBlackHole(t, sim, victimIsLeader) })
+		run(t, func(t *testing.T, c *cluster) { testMTUBlackHole(t, c, victimIsLeader) })
 	}
 }
 
-func testMTUBlackHole(t *testing.T, sim *simulation, victimIsLeader bool) {
-	nodes := sim.cluster(t, 4)
+func testMTUBlackHole(t *testing.T, c *cluster, victimIsLeader bool) {
+	nodes := c.form(4)
 	var victim *Node
 	var others []*Node
 	for _, node := range nodes {
-		if _, leading := node.member.Load().store.Leading(); leading == victimIsLeader && victim == nil {
+		if isLeader(node) == victimIsLeader && victim == nil {
 			victim = node
 		} else {
 			others = append(others, node)
 		}
 	}
 	id := victim.ID()
-	sim.network.SetMTU("10.0.0."+id[len(id)-1:], 1300)
+	c.network.SetMTU("10.0.0."+id[len(id)-1:], 1300)
 	failedOver := func(topo *topology.Topology) bool {
 		for _, p := range topo.Partitions {
 			if p.Primary == "" || p.Primary == id {
@@ -52,7 +52,7 @@ func testMTUBlackHole(t *testing.T, sim *simulation, victimIsLeader bool) {
 	if err := others[0].Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Errorf("write during the fault: %v", err)
 	}
-	sim.network.Heal()
+	c.network.Heal()
 	for _, node := range nodes {
 		awaitTopology(t, node, "the node to return", func(topo *topology.Topology) bool {
 			return topo.Node(id).State == topology.NodeActive

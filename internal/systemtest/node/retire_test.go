@@ -1,17 +1,19 @@
-package node
+package node_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"runtime/pprof"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -34,7 +36,7 @@ func (r *dialRecorder) take() map[string]bool {
 
 // dialRecordingHost is a host that reports its dials to a dialRecorder.
 type dialRecordingHost struct {
-	config.Network
+	clusterkit.Network
 	recorder *dialRecorder
 }
 
@@ -66,20 +68,20 @@ func countLabeledGoroutines(t *testing.T, value string) (total int) {
 // TestRetire_ScaleDownLeavesNoResidue checks each way in which an autoscaler removes nodes. Afterwards the
 // cluster must be healthy, and must spend no connection or goroutine on those nodes.
 func TestRetire_ScaleDownLeavesNoResidue(t *testing.T) {
-	simulate(t, testRetireScaleDownLeavesNoResidue)
+	run(t, testRetireScaleDownLeavesNoResidue)
 }
 
-func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
+func testRetireScaleDownLeavesNoResidue(t *testing.T, c *cluster) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(t.Context(), pprof.Labels("test", t.Name())))
 	var dials dialRecorder
 	dials.take()
-	place := func(o config.Options) config.Options {
-		o.HealAfter = 10 * time.Second
-		o = sim.place(o)
+	ids := map[string]string{"node-4": "drained", "node-5": "stopped", "node-6": "powered-off"}
+	c.configure = func(o *clusterkit.Options) {
+		o.NodeID = cmp.Or(ids[o.NodeID], o.NodeID)
+		o.Config.HealAfter = 10 * time.Second
 		o.Network = dialRecordingHost{o.Network, &dials}
-		return o
 	}
-	nodes := formCluster(t, 3, place)
+	nodes := c.form(3)
 	// The minimum excludes the goroutines of requests that happen to be in flight.
 	idleGoroutines := func() int {
 		time.Sleep(40 * time.Second) // lets idle connections expire
@@ -92,10 +94,7 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 	}
 	before := idleGoroutines()
 
-	var extra []*Node
-	for _, id := range []string{"drained", "stopped", "powered-off"} {
-		extra = append(extra, start(t, place(config.Options{NodeID: id, JoinAddr: nodes[0].httpAddr})))
-	}
+	extra := []*Node{c.add(), c.add(), c.add()}
 	awaitTopology(t, nodes[0], "six nodes", func(topo *topology.Topology) bool {
 		return topo.HasReplicas("powered-off") && healthy(topo, 3)
 	})
@@ -114,10 +113,11 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 	if err := extra[1].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	sim.network.Isolate(hostIP(t, extra[2]))
+	c.network.Isolate(c.ip(extra[2]))
 	_ = extra[2].Stop() // The peers see only silence.
 	awaitTopology(t, nodes[0], "only the drained node's record to remain", func(topo *topology.Topology) bool {
-		return len(topo.Nodes) == 4 && topo.Node("drained") != nil && health.Of(topo, health.Observations{}).Status == public.Healthy
+		return len(topo.Nodes) == 4 && topo.Node("drained") != nil &&
+			health.Of(topo, health.Observations{}).Status == public.Healthy
 	})
 
 	// Connection pools differ by a few goroutines. Each node that the leader still calls would cost more.
@@ -127,14 +127,15 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 	if before == 0 || after > before+8 {
 		t.Errorf("the cluster has %d goroutines, and had %d before it was scaled", after, before)
 	}
-	if servers := nodes[0].member.Load().store.Members(); len(servers) != len(nodes) {
+	raft := nodes[0].Consensus()
+	if servers := slices.Concat(raft.Voters, raft.NonVoters); len(servers) != len(nodes) {
 		t.Errorf("the log goes to %v, want only the running nodes", servers)
 	}
 	dials.take()
 	time.Sleep(20 * time.Second)
 	for addr := range dials.take() {
 		for _, node := range extra {
-			if strings.HasPrefix(addr, hostIP(t, node)+":") {
+			if strings.HasPrefix(addr, c.ip(node)+":") {
 				t.Errorf("a peer still dials %s at %s", node.ID(), addr)
 			}
 		}
@@ -142,7 +143,7 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 
 	// The nodes can return, with or without a record.
 	for _, node := range extra[:2] {
-		awaitReady(t, start(t, restartOptions(node)))
+		awaitReady(t, c.restart(node))
 	}
 	if n := nodes[0].Topology().Node("drained"); n.Intent != topology.IntentDrain {
 		t.Errorf("the drained node returned with the intent %q", n.Intent)
@@ -152,33 +153,32 @@ func testRetireScaleDownLeavesNoResidue(t *testing.T, sim *simulation) {
 // TestRetire_EmptyNodeDoesNotBlockNewStore checks that a store is enabled although a stopped node without
 // replicas does not declare it.
 func TestRetire_EmptyNodeDoesNotBlockNewStore(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
-		nodes := sim.cluster(t, 4)
+	run(t, func(t *testing.T, c *cluster) {
+		nodes := c.form(4)
 		if err := nodes[3].Operator.Drain(t.Context(), "node-4", nil); err != nil {
 			t.Fatal(err)
 		}
 		if err := nodes[3].Stop(); err != nil {
 			t.Fatal(err)
 		}
+		c.setUp = func(n *Node) { attachTables(t, n, &fakeTables{}) }
 		for i, old := range nodes[:3] {
 			if err := old.Stop(); err != nil {
 				t.Fatal(err)
 			}
-			nodes[i] = create(t, restartOptions(old))
-			attachTables(t, nodes[i], &fakeTables{})
-			if err := nodes[i].Start(); err != nil {
-				t.Fatal(err)
-			}
+			nodes[i] = c.restart(old)
 			awaitReady(t, nodes[i])
 		}
 		if n := nodes[2].Topology().NodeWithoutStore(topology.TableStore); n != nil {
 			t.Fatalf("%s keeps the store from being enabled", n.ID)
 		}
-		outdated := create(t, restartOptions(nodes[3]))
-		_ = outdated.Start() // WaitReady returns the same error.
+		c.setUp = nil
+		_ = c.Start(3)  // WaitReady returns the same error.
+		defer c.Kill(3) // Otherwise the cluster would report the failure.
+		outdated := c.App(3)
 		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
-		if err := outdated.Readiness.WaitReady(ctx); !errors.Is(err, ErrRefused) {
+		if err := outdated.Readiness.WaitReady(ctx); !errors.Is(err, clusterkit.ErrRefused) {
 			t.Errorf("the node returned without the store: got %v, want ErrRefused", err)
 		}
 	})

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -73,11 +73,11 @@ func (s *firewalledStore) write(t *testing.T) {
 // while a firewall blocks only its store, and regains them afterwards. The store uses nothing but
 // Write, Mark and a hook.
 func TestMark_DemotesUnreachableNode(t *testing.T) {
-	simulate(t, testMarkDemotesUnreachableNode)
+	run(t, testMarkDemotesUnreachableNode)
 }
 
-func testMarkDemotesUnreachableNode(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testMarkDemotesUnreachableNode(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	s := &firewalledStore{nodes: nodes}
 	for _, node := range nodes {
 		node.OnTransition(s.copyHook(node.ID()))

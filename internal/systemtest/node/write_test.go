@@ -1,9 +1,8 @@
-package node
+package node_test
 
 import (
 	"context"
 	"errors"
-	"net"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -49,11 +48,11 @@ func startBlockedWrite(t *testing.T, node *Node, key string) (release func() err
 // TestWrite_DelaysHandover checks that a partition gets no new primary while a write is in flight, and
 // that the old primary redirects new writes.
 func TestWrite_DelaysHandover(t *testing.T) {
-	simulate(t, testWriteDelaysHandover)
+	run(t, testWriteDelaysHandover)
 }
 
-func testWriteDelaysHandover(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testWriteDelaysHandover(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	owner, other, p := ownerOf(t, nodes, "k")
 	release := startBlockedWrite(t, owner, "k")
 	if err := owner.Operator.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
@@ -96,11 +95,11 @@ func testWriteDelaysHandover(t *testing.T, sim *simulation) {
 // TestWrite_UnknownOutcomeAfterHandoverTimeout checks that a move does not wait forever for a blocked
 // write, and that the write then does not report success.
 func TestWrite_UnknownOutcomeAfterHandoverTimeout(t *testing.T) {
-	simulate(t, testWriteUnknownOutcomeAfterHandoverTimeout)
+	run(t, testWriteUnknownOutcomeAfterHandoverTimeout)
 }
 
-func testWriteUnknownOutcomeAfterHandoverTimeout(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 2)
+func testWriteUnknownOutcomeAfterHandoverTimeout(t *testing.T, c *cluster) {
+	nodes := c.form(2)
 	owner, other, p := ownerOf(t, nodes, "k")
 	release := startBlockedWrite(t, owner, "k")
 	if err := owner.Operator.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
@@ -118,11 +117,11 @@ func testWriteUnknownOutcomeAfterHandoverTimeout(t *testing.T, sim *simulation) 
 // set before they are acknowledged, and then copies the partition again. Only one of the removals can take effect,
 // and the others must not fail their writes.
 func TestMark_RemovesAReplicaOnceForConcurrentWrites(t *testing.T) {
-	simulate(t, testMarkRemovesAReplicaOnceForConcurrentWrites)
+	run(t, testMarkRemovesAReplicaOnceForConcurrentWrites)
 }
 
-func testMarkRemovesAReplicaOnceForConcurrentWrites(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testMarkRemovesAReplicaOnceForConcurrentWrites(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	owner, other, p := ownerOf(t, nodes, "k")
 	token := tokenOfWrite(t, owner, "k")
 	var removals sync.WaitGroup
@@ -146,11 +145,11 @@ func testMarkRemovesAReplicaOnceForConcurrentWrites(t *testing.T, sim *simulatio
 // TestWrite_NoSelfRedirectWithoutLease checks that an isolated primary reports that no primary is
 // available once its lease expires.
 func TestWrite_NoSelfRedirectWithoutLease(t *testing.T) {
-	simulate(t, testWriteNoSelfRedirectWithoutLease)
+	run(t, testWriteNoSelfRedirectWithoutLease)
 }
 
-func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testWriteNoSelfRedirectWithoutLease(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	owner, _, p := ownerOf(t, nodes, "k")
 	result := make(chan error, 1)
 	var writing sync.WaitGroup
@@ -161,8 +160,7 @@ func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
 		})
 	})
 	synctest.Wait()
-	host, _, _ := net.SplitHostPort(owner.httpAddr)
-	sim.network.Isolate(host)
+	c.network.Isolate(c.ip(owner))
 	writing.Wait() // the write's context is canceled when the lease expires
 	if err := <-result; !errors.Is(err, topology.ErrUnknown) {
 		t.Errorf("Write that outlasted the lease = %v, want ErrUnknown", err)
@@ -184,7 +182,7 @@ func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
 	if !errors.Is(err, topology.ErrNotPrimary) {
 		t.Errorf("Read without a lease = %v, want ErrNotPrimary", err)
 	}
-	sim.network.Heal()
+	c.network.Heal()
 }
 
 // tokenOfWrite returns the fencing token that a write of the key gets.
@@ -202,11 +200,11 @@ func tokenOfWrite(t *testing.T, node *Node, key string) (token Token) {
 
 // TestWrite_TokenRisesWithEachPrimary moves a partition to another node and back, twice.
 func TestWrite_TokenRisesWithEachPrimary(t *testing.T) {
-	simulate(t, testWriteTokenRisesWithEachPrimary)
+	run(t, testWriteTokenRisesWithEachPrimary)
 }
 
-func testWriteTokenRisesWithEachPrimary(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testWriteTokenRisesWithEachPrimary(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	owner, other, p := ownerOf(t, nodes, "k")
 	before := tokenOfWrite(t, owner, "k")
 	if want := (Token{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch}); before != want {

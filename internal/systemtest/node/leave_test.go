@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
@@ -18,60 +18,57 @@ import (
 // TestLeave_TwoOfThreeConcurrently checks that the remaining node has a quorum, even if the leader is
 // one of the nodes that leave.
 func TestLeave_TwoOfThreeConcurrently(t *testing.T) {
-	simulate(t, testLeaveTwoOfThreeConcurrently)
+	for remaining := range 3 {
+		run(t, func(t *testing.T, c *cluster) { testLeaveTwoOfThreeConcurrently(t, c, remaining) })
+	}
 }
 
-func testLeaveTwoOfThreeConcurrently(t *testing.T, sim *simulation) {
-	for remainingIndex := range 3 {
-		nodes := sim.cluster(t, 3)
-		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-		var leaving sync.WaitGroup
-		for i, node := range nodes {
-			if i != remainingIndex {
-				leaving.Go(func() {
-					if err := node.Leave(ctx); err != nil {
-						t.Errorf("%s: %v", node.ID(), err)
-					}
-				})
-			}
+func testLeaveTwoOfThreeConcurrently(t *testing.T, c *cluster, remainingIndex int) {
+	nodes := c.form(3)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	var leaving sync.WaitGroup
+	for i, node := range nodes {
+		if i != remainingIndex {
+			leaving.Go(func() {
+				if err := node.Leave(ctx); err != nil {
+					t.Errorf("%s: %v", node.ID(), err)
+				}
+			})
 		}
-		leaving.Wait()
-		remaining := nodes[remainingIndex]
-		if err := remaining.Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
-			t.Errorf("the remaining node %s cannot commit: %v", remaining.ID(), err)
-		}
-		if voters := remaining.member.Load().store.Voters(); len(voters) != 1 {
-			t.Errorf("got %d voters, want 1", len(voters))
-		}
-		cancel()
 	}
+	leaving.Wait()
+	remaining := nodes[remainingIndex]
+	if err := remaining.Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
+		t.Errorf("the remaining node %s cannot commit: %v", remaining.ID(), err)
+	}
+	if voters := remaining.Consensus().Voters; len(voters) != 1 {
+		t.Errorf("got %d voters, want 1", len(voters))
+	}
+	cancel()
 }
 
 // TestLeave_MarkerPreventsRestart checks that a node that has left refuses to start and names its
 // marker file, and that it joins again once the file is removed.
 func TestLeave_MarkerPreventsRestart(t *testing.T) {
-	simulate(t, testLeaveMarkerPreventsRestart)
+	run(t, testLeaveMarkerPreventsRestart)
 }
 
-func testLeaveMarkerPreventsRestart(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testLeaveMarkerPreventsRestart(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	o := restartOptions(nodes[2])
-	o.JoinAddr = nodes[0].httpAddr
 	if err := nodes[2].Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
-	restarted := create(t, o)
-	err := restarted.Start()
-	markerFile := filepath.Join(o.DataDir, "left")
-	if !errors.Is(err, ErrLeft) || !strings.Contains(err.Error(), markerFile) {
+	err := c.Start(2)
+	markerFile := filepath.Join(c.DataDir(2), "left")
+	if !errors.Is(err, clusterkit.ErrLeft) || !strings.Contains(err.Error(), markerFile) {
 		t.Fatalf("Start after Leave = %v, want ErrLeft that names the marker file", err)
 	}
 	if err := os.Remove(markerFile); err != nil {
 		t.Fatal(err)
 	}
-	start(t, o)
+	c.Restart(2)
 	awaitTopology(t, nodes[0], "three nodes", func(topo *topology.Topology) bool {
 		return len(topo.Nodes) == 3 && healthy(topo, 3)
 	})
@@ -80,13 +77,11 @@ func testLeaveMarkerPreventsRestart(t *testing.T, sim *simulation) {
 // TestLeave_InterruptedLeaveCompletesAfterRestart checks that a node that stopped while leaving does
 // not rejoin. The cluster has removed its record, so only its own Raft log shows that it was leaving.
 func TestLeave_InterruptedLeaveCompletesAfterRestart(t *testing.T) {
-	simulate(t, testLeaveInterruptedLeaveCompletesAfterRestart)
+	run(t, testLeaveInterruptedLeaveCompletesAfterRestart)
 }
 
-func testLeaveInterruptedLeaveCompletesAfterRestart(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
-	o := restartOptions(nodes[2])
-	o.JoinAddr = nodes[0].httpAddr
+func testLeaveInterruptedLeaveCompletesAfterRestart(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	if err := nodes[0].Operator.Operate(t.Context(),
 		fsm.SetIntent{Node: "node-3", Intent: topology.IntentLeave}); err != nil {
 		t.Fatal(err)
@@ -94,20 +89,21 @@ func testLeaveInterruptedLeaveCompletesAfterRestart(t *testing.T, sim *simulatio
 	awaitTopology(t, nodes[2], "node-3 to be empty", func(topo *topology.Topology) bool {
 		return !topo.HasReplicas("node-3")
 	})
-	if err := nodes[2].Stop(); err != nil || errors.Is(nodes[2].Err(), ErrLeft) {
+	if err := nodes[2].Stop(); err != nil || errors.Is(nodes[2].Err(), clusterkit.ErrLeft) {
 		t.Fatalf("Stop = %v, Err = %v; want the node to stop before it has left", err, nodes[2].Err())
 	}
 	awaitTopology(t, nodes[0], "node-3 to be removed", func(topo *topology.Topology) bool {
 		return topo.Node("node-3") == nil
 	})
-	restarted := create(t, o)
-	if err := restarted.Start(); err == nil {
+	err := c.Start(2)
+	restarted := c.App(2)
+	if err == nil {
 		select {
 		case <-restarted.Done():
 		case <-time.After(waitTimeout):
 		}
 	}
-	if err := restarted.Err(); !errors.Is(err, ErrLeft) {
+	if err := restarted.Err(); !errors.Is(err, clusterkit.ErrLeft) {
 		t.Errorf("Err after restart = %v, want ErrLeft; the cluster has %d nodes", err, len(nodes[0].Topology().Nodes))
 	}
 }
@@ -115,11 +111,11 @@ func testLeaveInterruptedLeaveCompletesAfterRestart(t *testing.T, sim *simulatio
 // TestLeave_AllNodesConcurrently checks that Leave fails when every node calls it. The cluster must be
 // able to restart and to accept a new node afterwards.
 func TestLeave_AllNodesConcurrently(t *testing.T) {
-	simulate(t, testLeaveAllNodesConcurrently)
+	run(t, testLeaveAllNodesConcurrently)
 }
 
-func testLeaveAllNodesConcurrently(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testLeaveAllNodesConcurrently(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	var leaving sync.WaitGroup
 	for _, node := range nodes {
 		leaving.Go(func() {
@@ -132,23 +128,9 @@ func testLeaveAllNodesConcurrently(t *testing.T, sim *simulation) {
 		})
 	}
 	leaving.Wait()
-	var restarted sync.WaitGroup
-	joinAddr := nodes[0].httpAddr
-	for i, node := range nodes {
-		o := restartOptions(node)
-		if i > 0 {
-			o.JoinAddr = joinAddr
-		}
-		nodes[i] = create(t, o)
-		restarted.Go(func() {
-			if err := nodes[i].Start(); err != nil {
-				t.Errorf("restart %s: %v", o.NodeID, err)
-			}
-		})
-	}
-	restarted.Wait()
-	sim.start(t, config.Options{NodeID: "node-4", JoinAddr: joinAddr})
-	awaitTopology(t, nodes[0], "four nodes with balanced partitions", func(topo *topology.Topology) bool {
+	c.Restart(0, 1, 2)
+	c.add()
+	awaitTopology(t, c.App(0), "four nodes with balanced partitions", func(topo *topology.Topology) bool {
 		return len(topo.Nodes) == 4 && healthy(topo, 3) && primariesBalanced(topo) &&
 			topo.Public().Loads()["node-1"].Replicas > 0
 	})
@@ -157,14 +139,14 @@ func testLeaveAllNodesConcurrently(t *testing.T, sim *simulation) {
 // TestRemove_PartitionedNodeRejoins checks that a node that was removed during a network partition
 // registers again when the partition heals.
 func TestRemove_PartitionedNodeRejoins(t *testing.T) {
-	simulate(t, testRemovePartitionedNodeRejoins)
+	run(t, testRemovePartitionedNodeRejoins)
 }
 
-func testRemovePartitionedNodeRejoins(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 4)
+func testRemovePartitionedNodeRejoins(t *testing.T, c *cluster) {
+	nodes := c.form(4)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	sim.network.Isolate("10.0.0.4")
+	c.network.Isolate("10.0.0.4")
 	awaitTopology(t, nodes[0], "node-4 to be down", func(topo *topology.Topology) bool {
 		return !topo.Active("node-4")
 	})
@@ -172,7 +154,7 @@ func testRemovePartitionedNodeRejoins(t *testing.T, sim *simulation) {
 		t.Fatal(err)
 	}
 	time.Sleep(10 * time.Second) // the network partition continues after the removal
-	sim.network.Heal()
+	c.network.Heal()
 	awaitTopology(t, nodes[0], "node-4 to be back", func(topo *topology.Topology) bool {
 		return topo.Active("node-4") && healthy(topo, 3)
 	})
@@ -187,11 +169,11 @@ func testRemovePartitionedNodeRejoins(t *testing.T, sim *simulation) {
 // TestAnnounceRestart_OneNodeAtATime checks that only one of two concurrent announcements succeeds,
 // and that the other node may restart once the first is back.
 func TestAnnounceRestart_OneNodeAtATime(t *testing.T) {
-	simulate(t, testAnnounceRestartOneNodeAtATime)
+	run(t, testAnnounceRestartOneNodeAtATime)
 }
 
-func testAnnounceRestartOneNodeAtATime(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testAnnounceRestartOneNodeAtATime(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var errs [2]error
@@ -210,13 +192,12 @@ func testAnnounceRestartOneNodeAtATime(t *testing.T, sim *simulation) {
 	if s := nodes[2].Operator.SafeToStop(refused.ID()); s.Safe {
 		t.Error("SafeToStop reports the second node as safe")
 	}
-	o := restartOptions(allowed)
 	if err := allowed.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	start(t, o)
+	c.restart(allowed)
 	awaitTopology(t, refused, "the restarted node to be back", func(topo *topology.Topology) bool {
-		n := topo.Node(o.NodeID)
+		n := topo.Node(allowed.ID())
 		return n.State == topology.NodeActive && n.RestartTTL == 0 && healthy(topo, 3)
 	})
 	if err := refused.Operator.AnnounceRestart(ctx, time.Minute); err != nil {

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 )
 
 func TestDrain_ErrorNamesALackOfRoom(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
-		nodes := sim.cluster(t, 4)
+	run(t, func(t *testing.T, c *cluster) {
+		nodes := c.form(4)
 		awaitTopology(t, nodes[0], "a balanced cluster", func(topo *topology.Topology) bool {
 			return healthy(topo, 3) && primariesBalanced(topo)
 		})

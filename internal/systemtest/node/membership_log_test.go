@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
@@ -41,24 +41,13 @@ func (w *warningRecorder) all() string {
 }
 
 func TestMembership_JoinAndLeaveLogNoWarnings(t *testing.T) {
-	simulate(t, testMembershipJoinAndLeaveLogNoWarnings)
+	run(t, testMembershipJoinAndLeaveLogNoWarnings)
 }
 
-func testMembershipJoinAndLeaveLogNoWarnings(t *testing.T, sim *simulation) {
+func testMembershipJoinAndLeaveLogNoWarnings(t *testing.T, c *cluster) {
 	warnings := &warningRecorder{Handler: slog.DiscardHandler}
-	var nodes []*Node
-	for _, id := range []string{"node-1", "node-2", "node-3", "node-4"} {
-		o := config.Options{NodeID: id}
-		if len(nodes) > 0 {
-			o.JoinAddr = nodes[0].httpAddr
-		}
-		node := create(t, sim.place(o))
-		node.logger = slog.New(warnings)
-		if err := node.Start(); err != nil {
-			t.Fatal(err)
-		}
-		nodes = append(nodes, node)
-	}
+	c.configure = func(o *clusterkit.Options) { o.Logger = slog.New(warnings) }
+	nodes := []*Node{c.add(), c.add(), c.add(), c.add()}
 	for _, node := range nodes {
 		awaitTopology(t, node, "three replicas of every partition", func(topo *topology.Topology) bool {
 			return healthy(topo, 3)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
@@ -14,12 +13,12 @@ import (
 // TestSlowLink_NodeCatchesUp checks that a node receives state that takes seconds to transfer, as log
 // entries or as a snapshot.
 func TestSlowLink_NodeCatchesUp(t *testing.T) {
-	simulate(t, testSlowLinkNodeCatchesUp)
+	run(t, testSlowLinkNodeCatchesUp)
 }
 
-func testSlowLinkNodeCatchesUp(t *testing.T, sim *simulation) {
+func testSlowLinkNodeCatchesUp(t *testing.T, c *cluster) {
 	const values = 2 // transferring each takes twice the timeout of an empty RPC
-	nodes := sim.cluster(t, 3)
+	nodes := c.form(3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	value := make([]byte, topology.MaxDataValue)
@@ -28,9 +27,8 @@ func testSlowLinkNodeCatchesUp(t *testing.T, sim *simulation) {
 			t.Fatal(err)
 		}
 	}
-	o := sim.place(config.Options{NodeID: "node-4", JoinAddr: nodes[0].httpAddr})
-	sim.network.SetRate("10.0.0.4", 250e3)
-	slowNode := start(t, o)
+	c.network.SetRate("10.0.0.4", 250e3)
+	slowNode := c.add()
 	if err := slowNode.Ownership.WaitVersion(ctx, nodes[0].Topology().Version); err != nil {
 		t.Fatalf("the node is at version %d, want %d: %v",
 			slowNode.Topology().Version, nodes[0].Topology().Version, err)

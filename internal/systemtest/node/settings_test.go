@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
@@ -16,12 +16,14 @@ import (
 // TestSettings_AreClusterWide checks that the first leader's options become the cluster's settings,
 // and that only Configure changes them.
 func TestSettings_AreClusterWide(t *testing.T) {
-	simulate(t, testSettingsAreClusterWide)
+	run(t, testSettingsAreClusterWide)
 }
 
-func testSettingsAreClusterWide(t *testing.T, sim *simulation) {
-	first := sim.start(t, config.Options{NodeID: "node-1", HealAfter: 5 * time.Minute})
-	second := sim.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr, HealAfter: time.Minute})
+func testSettingsAreClusterWide(t *testing.T, c *cluster) {
+	c.configure = func(o *clusterkit.Options) { o.Config.HealAfter = 5 * time.Minute }
+	first := c.add()
+	c.configure = func(o *clusterkit.Options) { o.Config.HealAfter = time.Minute }
+	second := c.add()
 	awaitTopology(t, second, "the first node's settings", func(topo *topology.Topology) bool {
 		return topo.Settings.HealAfter == 5*time.Minute
 	})
@@ -41,13 +43,13 @@ func testSettingsAreClusterWide(t *testing.T, sim *simulation) {
 // TestSettings_ChangeReplicationFactor checks that replicas are added and removed to match the factor,
 // and that a node configured with the old factor can still join.
 func TestSettings_ChangeReplicationFactor(t *testing.T) {
-	simulate(t, testSettingsChangeReplicationFactor)
+	run(t, testSettingsChangeReplicationFactor)
 }
 
-func testSettingsChangeReplicationFactor(t *testing.T, sim *simulation) {
-	oldConfig := &topology.Config{ReplicationFactor: 1}
-	first := sim.start(t, config.Options{NodeID: "node-1", Config: oldConfig})
-	sim.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr, Config: oldConfig})
+func testSettingsChangeReplicationFactor(t *testing.T, c *cluster) {
+	c.configure = func(o *clusterkit.Options) { o.Config.ReplicationFactor = 1 }
+	first := c.add()
+	c.add()
 	hasReplicaCount := func(want int) func(*topology.Topology) bool {
 		return func(topo *topology.Topology) bool {
 			for _, p := range topo.Partitions {
@@ -74,7 +76,7 @@ func testSettingsChangeReplicationFactor(t *testing.T, sim *simulation) {
 		!strings.Contains(c[0], "3 replicas wanted, but the nodes allow only 2") {
 		t.Errorf("Conflicts = %q, want one about the missing third replica", c)
 	}
-	sim.start(t, config.Options{NodeID: "node-3", JoinAddr: first.httpAddr, Config: oldConfig})
+	c.add()
 	awaitTopology(t, first, "three copies", hasReplicaCount(3))
 	lower := fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}}
 	if err := first.Operator.Operate(ctx, lower); err != nil {
@@ -85,20 +87,15 @@ func testSettingsChangeReplicationFactor(t *testing.T, sim *simulation) {
 
 // TestSettings_LogsIgnoredOptions checks that a starting member logs the options that the cluster overrides.
 func TestSettings_LogsIgnoredOptions(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
-		first := sim.start(t, config.Options{NodeID: "node-1"})
+	run(t, func(t *testing.T, c *cluster) {
+		c.add()
 		var log strings.Builder
-		second, err := newNode(sim.place(config.Options{
-			NodeID: "node-2", JoinAddr: first.httpAddr, DataDir: t.TempDir(),
-			Logger:    slog.New(slog.NewTextHandler(&log, nil)),
-			HealAfter: time.Hour, MinLease: time.Second, Config: &topology.Config{ReplicationFactor: 5},
-		}))
-		if err != nil {
-			t.Fatal(err)
+		c.configure = func(o *clusterkit.Options) {
+			o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			o.Config = &clusterkit.Config{HealAfter: time.Hour, ReplicationFactor: 5}
+			o.Failover.MinLease = time.Second
 		}
-		if err := second.Start(); err != nil {
-			t.Fatal(err)
-		}
+		second := c.add()
 		time.Sleep(5 * time.Second)
 		if err := second.Stop(); err != nil { // A stopped node no longer writes to the log.
 			t.Fatal(err)

@@ -1,20 +1,21 @@
-package node
+package node_test
 
 import (
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // forgetfulFirewall is a host behind a stateful firewall. When the firewall loses its state, it silently drops what is
 // sent on the connections that were idle, and admits new ones.
 type forgetfulFirewall struct {
-	config.Network
+	clusterkit.Network
 	forgotAt *atomic.Pointer[time.Time]
 }
 
@@ -48,36 +49,35 @@ func (c *trackedConn) Write(b []byte) (int, error) {
 func TestSpares_BrokenSparesFailOverNoRunningNode(t *testing.T) {
 	for _, minLease := range []time.Duration{0, 50 * time.Millisecond, 20 * time.Millisecond} {
 		t.Run(minLease.String(), func(t *testing.T) {
-			simulate(t, func(t *testing.T, sim *simulation) { testBrokenSpares(t, sim, minLease) })
+			run(t, func(t *testing.T, c *cluster) { testBrokenSpares(t, c, minLease) })
 		})
 	}
 }
 
-func testBrokenSpares(t *testing.T, sim *simulation, minLease time.Duration) {
+func testBrokenSpares(t *testing.T, c *cluster, minLease time.Duration) {
 	var forgotAt atomic.Pointer[time.Time]
-	nodes := formCluster(t, 4, func(o config.Options) config.Options {
-		o.MinLease = minLease
-		o = sim.place(o)
+	c.configure = func(o *clusterkit.Options) {
+		o.Failover.MinLease = minLease
 		o.Network = forgetfulFirewall{o.Network, &forgotAt}
-		return o
-	})
+	}
+	nodes := c.form(4)
 	time.Sleep(10 * time.Second)
 	var leader, nonVoter *Node
 	for _, node := range nodes {
-		if m := node.member.Load(); m.isLeader() {
+		if isLeader(node) {
 			leader = node
-		} else if !m.store.IsVoter() {
+		} else if !slices.Contains(node.Consensus().Voters, node.Topology().Node(node.ID()).UUID) {
 			nonVoter = node
 		}
 	}
 	registration := nonVoter.Topology().Node(nonVoter.ID()).StateIndex
 
 	forgotAt.Store(new(time.Now()))
-	sim.network.Isolate(hostIP(t, leader))
+	c.network.Isolate(c.ip(leader))
 	awaitTopology(t, nonVoter, "the failover", func(topo *topology.Topology) bool { return !topo.Active(leader.ID()) })
 	time.Sleep(3 * time.Second)
 	if n := nonVoter.Topology().Node(nonVoter.ID()); n.StateIndex != registration {
 		t.Errorf("the non-voter was failed over: it is %v since index %d", n.State, n.StateIndex)
 	}
-	sim.network.Heal()
+	c.network.Heal()
 }
