@@ -43,7 +43,6 @@ type cli struct {
 
 	Restart  restartCmd `cmd:"" help:"Check that a node can restart safely, and hand over its primary roles."`
 	Upgrade  upgradeCmd `cmd:"" help:"Raise the cluster version after every node runs a new release."`
-	Replace  replaceCmd `cmd:"" help:"Wait for a new node to join, then make an old node leave."`
 	Drain    drainCmd   `cmd:"" help:"Move all primaries and replicas off a node."`
 	Leave    drainCmd   `cmd:"" help:"Drain a node, remove it from the cluster, and shut it down."`
 	Remove   removeCmd  `cmd:"" help:"Remove a permanently failed node from the cluster."`
@@ -59,7 +58,6 @@ type cli struct {
 	Rebalance rebalanceCmd `cmd:"" help:"Start rebalancing now."`
 	Pause     pauseCmd     `cmd:"" help:"Pause healing and balancing. Failover stays active."`
 	Resume    rebalanceCmd `cmd:"" help:"Resume healing and balancing."`
-	Post      postCmd      `cmd:"" help:"Send a POST request to any path of the HTTP API."`
 
 	Backup       backupCmd       `cmd:"" help:"Write a backup of settings, metadata and tables to standard output."`
 	VerifyBackup verifyBackupCmd `cmd:"" help:"Verify and describe a backup file, without a cluster."`
@@ -67,10 +65,9 @@ type cli struct {
 	Inspect      inspectCmd      `cmd:"" help:"Show the Raft state in the data directory of a stopped node."`
 	Recover      recoverCmd      `cmd:"" help:"Recover a cluster that has permanently lost its Raft quorum."`
 
-	Keys       keysCmd       `cmd:"" help:"Generate gossip encryption keys."`
-	Cert       certCmd       `cmd:"" help:"Create a CA, and certificates for nodes and clients."`
-	Completion completionCmd `cmd:"" help:"Print a shell completion script."`
-	Version    versionCmd    `cmd:"" help:"Print the release of this program."`
+	Keys    keysCmd    `cmd:"" help:"Generate gossip encryption keys."`
+	Cert    certCmd    `cmd:"" help:"Create a CA, and certificates for nodes and clients."`
+	Version versionCmd `cmd:"" help:"Print the release of this program."`
 
 	VersionFlag kong.VersionFlag `name:"version" hidden:"" help:"Print the release of this program."`
 }
@@ -85,8 +82,7 @@ type env struct {
 	// interactive means that stdin is a terminal, so a command may ask for confirmation.
 	interactive bool
 
-	command string            // name of the selected command, such as "drain"
-	model   *kong.Application // all commands and flags, for shell completion
+	command string // name of the selected command, such as "drain"
 }
 
 // exitPanic carries an exit code from the parser to run. After kong prints help, it calls an
@@ -116,7 +112,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 	}
 	e := &env{
 		ctx: ctx, stdin: os.Stdin, stdout: stdout, stderr: stderr, now: time.Now, interactive: isTerminal(os.Stdin),
-		command: command.Selected().Name, model: parser.Model,
+		command: command.Selected().Name,
 	}
 	if err := command.Run(e); err != nil {
 		safePrintf(stderr, "clusterkit: %v\n", err)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -184,36 +183,6 @@ func (c *operationFlags) drainProgress(node string, leaving bool) progressFunc {
 	}
 }
 
-// replaceCmd replaces one node with another.
-type replaceCmd struct {
-	operationFlags
-	Old     string        `arg:"" help:"ID of the node to replace."`
-	New     string        `arg:"" help:"ID of the new node. Start it with JoinAddr, before or after you run this command."`
-	Timeout time.Duration `placeholder:"1h" help:"Stop waiting after this long and exit with status 1. Default: no timeout."`
-}
-
-// Run waits until the new node is active, and then makes the old node leave.
-func (c *replaceCmd) Run(e *env) error {
-	w := waitFlags{Wait: true, Timeout: c.Timeout}
-	err := w.waitUntilDone(e, func(ctx context.Context) (string, error) {
-		var node httpjson.NodeRecord
-		err := c.get(ctx, escapePath("nodes", c.New), nil, &node)
-		if hasErrorCode(err, "not_found") {
-			return c.New + " has not joined yet", nil
-		}
-		if err != nil || node.Status == topology.NodeActive.String() {
-			return "", err
-		}
-		return c.New + " is " + node.Status, nil
-	})
-	if err != nil {
-		return err
-	}
-	return c.runOperation(e, escapePath("nodes", c.Old, "leave"), nil, func() error {
-		return w.waitUntilDone(e, c.drainProgress(c.Old, true))
-	})
-}
-
 // restartCmd prepares a node for a restart, if the cluster can tolerate one.
 type restartCmd struct {
 	operationFlags
@@ -288,34 +257,5 @@ func (c *promoteCmd) Run(e *env) error {
 	}
 	safePrintf(e.stdout, "Done (topology version %d). Run \"clusterkit status\" to check for offline partitions.\n",
 		result.Version)
-	return nil
-}
-
-// postCmd calls an API operation that has no dedicated command.
-type postCmd struct {
-	apiClient
-	Path string `arg:"" placeholder:"PATH" help:"API path, such as nodes/node-3/drain."`
-	Body string `arg:"" optional:"" default:"{}" placeholder:"JSON" help:"Request body, such as '{\"ttl\":\"2m\"}'."`
-}
-
-// Help implements kong.HelpProvider.
-func (*postCmd) Help() string {
-	return "Every node describes its API at /openapi.yaml. You do not need a token if you run this command " +
-		"on the node's host, as a user who can read its data directory."
-}
-
-// Run sends the request and prints the resulting topology version.
-func (c *postCmd) Run(e *env) error {
-	target, err := url.Parse(c.Path)
-	if err != nil || target.Host != "" {
-		return fmt.Errorf("invalid path %q: use an API path, such as nodes/node-3/drain", c.Path)
-	}
-	u := c.Addr.base.JoinPath(target.Path) //#nosec G125 -- the operator chooses the path
-	u.RawQuery = target.RawQuery
-	var result operationResult
-	if err := c.postBytes(e.ctx, u, "application/json", []byte(c.Body), &result); err != nil {
-		return err
-	}
-	safePrintf(e.stdout, "Done (topology version %d).\n", result.Version)
 	return nil
 }

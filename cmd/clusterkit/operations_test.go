@@ -4,10 +4,8 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -221,32 +219,6 @@ func TestRestore_WritesNothingIfATableHasAnotherType(t *testing.T) {
 	}
 }
 
-// The test runs the bash script in a real shell. For zsh and fish, it checks only the script's text.
-func TestCompletion_CompletesCommandsAndFlags(t *testing.T) {
-	t.Parallel()
-	code, script, stderr := runCLI(t.Context(), "completion", "bash")
-	if code != exitOK {
-		t.Fatalf("got exit %d, stderr %q; want success", code, stderr)
-	}
-	for line, want := range map[string]string{
-		"dra": "drain", "drain --wa": "--wait", "cert c": "ca client", "table sc": "scan",
-		"table scan t --keys": "--keys-only", "table get --ra": "--raw", "table get c": `carts c\$HOME`,
-	} {
-		words := strings.Fields(line)
-		const listTables = `clusterkit() { printf '%s\n' carts 'c$HOME' orders; }`
-		script := fmt.Sprintf("%s%s\nCOMP_WORDS=(clusterkit %s); COMP_CWORD=%d; _clusterkit; echo ${COMPREPLY[@]}",
-			script, listTables, line, len(words))
-		out, err := exec.CommandContext(t.Context(), "bash", "-c", script).CombinedOutput()
-		if got := strings.TrimSpace(string(out)); err != nil || got != want {
-			t.Errorf("%s: got %q, %v, want %q", line, got, err, want)
-		}
-	}
-	for _, shell := range []string{"zsh", "fish"} {
-		_, out, _ := runCLI(t.Context(), "completion", shell)
-		wantContains(t, shell, out, "drain", "--wait")
-	}
-}
-
 func TestKeys_Generates32ByteKey(t *testing.T) {
 	t.Parallel()
 	code, key, stderr := runCLI(t.Context(), "keys", "generate")
@@ -257,7 +229,7 @@ func TestKeys_Generates32ByteKey(t *testing.T) {
 }
 
 // A caller must either be able to read the node's data directory or have the token.
-func TestPost_RequiresLocalAccessOrToken(t *testing.T) {
+func TestOperation_RequiresLocalAccessOrToken(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef-for-tests"
 	dir := t.TempDir()
@@ -268,7 +240,7 @@ func TestPost_RequiresLocalAccessOrToken(t *testing.T) {
 	cordon := func(want int, args ...string) string {
 		t.Helper()
 		code, out, stderr := runCLI(t.Context(),
-			append([]string{"post", "nodes/node-1/cordon", "--addr", ck.Snapshot().Node("node-1").IP}, args...)...)
+			append([]string{"cordon", "node-1", "--addr", ck.Snapshot().Node("node-1").IP}, args...)...)
 		if code != want {
 			t.Fatalf("got exit %d, want %d; output: %s%s", code, want, out, stderr)
 		}

@@ -26,7 +26,6 @@ func (a apiClient) getTableReport(ctx context.Context) (report api.TableReport, 
 type tableListCmd struct {
 	apiClient
 	outputFlags
-	Names bool `help:"Print only the names, one per line."`
 }
 
 // Run prints the list.
@@ -39,11 +38,6 @@ func (c *tableListCmd) Run(e *env) error {
 	switch {
 	case c.wantsJSON():
 		return printJSON(e.stdout, report.Tables)
-	case c.Names:
-		for _, table := range report.Tables {
-			safePrintf(e.stdout, "%s\n", table.Name)
-		}
-		return nil
 	case len(report.Tables) == 0:
 		safePrintf(e.stderr, "There are no tables to show. A program declares them with replica.New.\n")
 		return nil
