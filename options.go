@@ -326,9 +326,6 @@ type Security struct {
 	// TotalClientLimits bound what all clients together hold on this node.
 	// Default: 16,384 connections, 1,000,000 watches and 1 GiB.
 	TotalClientLimits ClientLimits
-	// Profiling serves Go runtime profiles at /debug/pprof/ to clients that may operate the
-	// cluster. Default: false.
-	Profiling bool
 	// ForwardServices names the Services that every authenticated client may reach through HTTPAddr, if it
 	// cannot reach their addresses; see docs/networking.md. The service sees a connection from this node,
 	// so list only services that authenticate their clients. Operators may reach all Services. Default: none.
@@ -441,7 +438,6 @@ func internalOptions(o Options) config.Options {
 		HTTPNames:       o.Security.HTTPNames,
 		TrustedOrigins:  o.Security.TrustedOrigins,
 		AuthReads:       o.Security.AuthReads,
-		Profiling:       o.Security.Profiling,
 		Logger:          o.Logger,
 		Registerer:      o.Registerer,
 		TracerProvider:  o.TracerProvider,

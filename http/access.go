@@ -111,8 +111,6 @@ func requiredPermission(method, path string) permission {
 		return permImport
 	case method != http.MethodGet && method != http.MethodHead:
 		return permOperate
-	case strings.HasPrefix(path, "/debug/"):
-		return permOperate
 	case path == "/join-info" || path == "/health" || path == "/ready" || path == "/openapi.yaml" || path == "/ui" ||
 		strings.HasPrefix(path, "/ui/"):
 		return permNone

@@ -16,12 +16,11 @@ import (
 
 const testToken = "0123456789abcdef-token"
 
-// newHandlerWithAccess returns a handler with the given operator and access rules, and with profiles
-// enabled.
+// newHandlerWithAccess returns a handler with the given operator and access rules.
 func newHandlerWithAccess(o Operator, a Access) *Handler {
 	f := newFakeNode()
 	f.Operator = o
-	return New(Config{Names: allowedTestHosts, Node: f, Started: time.Now(), Access: a, Profiles: true})
+	return New(Config{Names: allowedTestHosts, Node: f, Started: time.Now(), Access: a})
 }
 
 // listEndpoints returns the handler's GET and POST paths, with path parameters filled in. It adds two
@@ -29,7 +28,7 @@ func newHandlerWithAccess(o Operator, a Access) *Handler {
 func listEndpoints(h *Handler) (gets, posts []string) {
 	for _, p := range h.paths {
 		p = strings.NewReplacer("/nodes/{id}", "/nodes/node-1", "/partitions/{id}",
-			"/partitions/partition-0", "{profile}", "heap").Replace(p)
+			"/partitions/partition-0").Replace(p)
 		if path, ok := strings.CutPrefix(p, "POST "); ok {
 			posts = append(posts, path)
 		} else {
@@ -271,16 +270,15 @@ func TestMetrics_ReportAccessRules(t *testing.T) {
 	}
 }
 
-// TestProfiles_RequireOptionAndPermission checks that profiles need Config.Profiles and an authorized
-// request, and that they are not registered on http.DefaultServeMux.
-func TestProfiles_RequireOptionAndPermission(t *testing.T) {
+// Neither the API nor http.DefaultServeMux reveals the internals of the process.
+func TestProfiles_AreNotServed(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
-	noProfiles := New(Config{Names: allowedTestHosts, Node: f, Started: time.Now(), Access: Access{AllowAnyone: true}})
+	h := New(Config{Names: allowedTestHosts, Node: f, Started: time.Now(), Access: Access{AllowAnyone: true}})
 	for _, path := range []string{
 		"/debug/pprof/", "/debug/pprof", "/debug/pprof/heap", "/debug/pprof/profile", "/debug/vars",
 	} {
-		if w := get(noProfiles, path); w.Code != http.StatusNotFound {
+		if w := get(h, path); w.Code != http.StatusNotFound {
 			t.Errorf("GET %s: got %d, want 404", path, w.Code)
 		}
 		w := httptest.NewRecorder()
@@ -290,19 +288,6 @@ func TestProfiles_RequireOptionAndPermission(t *testing.T) {
 			t.Errorf("GET %s on DefaultServeMux: got %d, want 404", path, w.Code)
 		}
 	}
-	h := newHandlerWithAccess(nil, Access{Authorize: BearerTokens(testToken)})
-	auth := []string{"Authorization", "Bearer " + testToken}
-	wantError(t, "no token", get(h, "/debug/pprof/heap"), 401, codeUnauthorized)
-	for _, path := range []string{
-		"heap", "goroutine?debug=1", "allocs", "mutex", "profile?seconds=0", "trace?seconds=0",
-	} {
-		if w := get(h, "/debug/pprof/"+path, auth...); w.Code != http.StatusOK || w.Body.Len() == 0 {
-			t.Errorf("%s: got %d with %d bytes, want 200 with a body", path, w.Code, w.Body.Len())
-		}
-	}
-	wantError(t, "no such profile", get(h, "/debug/pprof/passwords", auth...), 404, codeNotFound)
-	wantError(t, "too long", get(h, "/debug/pprof/profile?seconds=61", auth...), 400, codeInvalidParam)
-	wantError(t, "negative debug level", get(h, "/debug/pprof/heap?debug=-1", auth...), 400, codeInvalidParam)
 }
 
 // TestJoinInfo_RequiresNodeCertificate checks that the bearer token is neither sufficient nor

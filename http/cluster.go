@@ -123,3 +123,11 @@ func (h *Handler) writeNotModified(w http.ResponseWriter) error {
 	w.WriteHeader(http.StatusNotModified)
 	return nil
 }
+
+// extendWriteDeadline gives the response extra time beyond the server's WriteTimeout. It does nothing
+// if the server has no WriteTimeout, because such a server might not reset the deadline afterwards.
+func extendWriteDeadline(w http.ResponseWriter, r *http.Request, extra time.Duration) {
+	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && s.WriteTimeout > 0 {
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(extra + s.WriteTimeout))
+	}
+}

@@ -150,8 +150,6 @@ type Config struct {
 	// ForwardServices names the services that POST /forward connects clients to. Other services need
 	// the permission to operate.
 	ForwardServices []string
-	// Profiles serves Go runtime profiles to operators under /debug/pprof/. Default: false.
-	Profiles bool
 	// Insecure is true if Security.Insecure leaves the cluster port or gossip unprotected. The handler only
 	// exports it as a metric.
 	Insecure bool

@@ -116,7 +116,7 @@ func New(c Config) *Handler {
 
 // readRoutes returns the GET routes, in the order in which GET / lists them.
 func (h *Handler) readRoutes() []route {
-	all := []route{
+	return []route{
 		{"/cluster", h.serveCluster, []string{"version", "wait"}},
 		{"/partitions", h.servePartitions, pageParams},
 		{"/partitions/stats", h.servePartitionStats, nil},
@@ -145,10 +145,6 @@ func (h *Handler) readRoutes() []route {
 		{"/openapi.yaml", assetEndpoint("application/yaml", openAPIText), nil},
 		{"/ui", dashboardEndpoint(), anyQuery},
 	}
-	if h.config.Profiles {
-		all = append(all, route{"/debug/pprof/{profile}", h.serveProfile, []string{"seconds", "debug", "gc"}})
-	}
-	return all
 }
 
 // handle registers a route for a method, with its access checks, rate limit and metrics. GET includes

@@ -176,17 +176,6 @@ paths:
         "409": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
-  /nodes/{id}/undrain:
-    post:
-      security: [{token: []}]
-      summary: The same as uncordon
-      parameters: [{$ref: "#/components/parameters/id"}]
-      responses:
-        "200": {$ref: "#/components/responses/Done"}
-        "404": {$ref: "#/components/responses/Error"}
-        "409": {$ref: "#/components/responses/Error"}
-        "503": {$ref: "#/components/responses/Error"}
-        "504": {$ref: "#/components/responses/Error"}
   /nodes/{id}/leave:
     post:
       security: [{token: []}]
@@ -809,18 +798,6 @@ paths:
       summary: Metrics in the Prometheus text format, all named clusterkit_*
       responses:
         "200": {description: Metrics, content: {text/plain: {}}}
-  /debug/pprof/{profile}:
-    get:
-      summary: A Go runtime profile for go tool pprof; requires Security.Profiling and the token
-      security: [{token: []}]
-      parameters:
-        - {name: profile, in: path, required: true, schema: {enum: [profile, trace, heap, allocs, goroutine, block, mutex, threadcreate]}}
-        - {name: seconds, in: query, schema: {type: integer, minimum: 0, maximum: 60, default: 30}, description: Duration of a CPU profile or trace}
-        - {name: debug, in: query, schema: {type: integer, minimum: 0, maximum: 2}, description: Values above 0 select text output}
-      responses:
-        "200": {description: The profile, content: {application/octet-stream: {}}}
-        "404": {$ref: "#/components/responses/Error"}
-        "409": {$ref: "#/components/responses/Error"}
   /openapi.yaml:
     get:
       summary: This description

@@ -27,7 +27,6 @@ func (h *Handler) operationRoutes() []route {
 		{"/nodes/{id}/cordon", h.intentEndpoint(topology.IntentCordon), nil},
 		{"/nodes/{id}/uncordon", h.intentEndpoint(topology.IntentNone), nil},
 		{"/nodes/{id}/drain", h.intentEndpoint(topology.IntentDrain), nil},
-		{"/nodes/{id}/undrain", h.intentEndpoint(topology.IntentNone), nil},
 		{"/nodes/{id}/leave", h.intentEndpoint(topology.IntentLeave), nil},
 		{"/nodes/{id}/remove", operationEndpoint(h, h.removeNode), nil},
 		{"/nodes/{id}/restart-intent", operationEndpoint(h, h.restartIntent), nil},

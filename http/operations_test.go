@@ -108,7 +108,6 @@ func TestOperations_CallOperator(t *testing.T) {
 		{"/nodes/node-1/cordon", "", `intent node-1 "cordon"`},
 		{"/nodes/node-1/uncordon", "{}", `intent node-1 ""`},
 		{"/nodes/node-1/drain", "", `intent node-1 "drain"`},
-		{"/nodes/node-1/undrain", "", `intent node-1 ""`},
 		{"/nodes/node-1/leave", "", `intent node-1 "leave"`},
 		{"/nodes/node-1/remove", `{"force":true}`, "remove node-1 true"},
 		{"/nodes/node-1/remove", "", "remove node-1 false"},

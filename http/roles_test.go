@@ -49,7 +49,6 @@ func TestRoles_DataCredentialsCannotOperate(t *testing.T) {
 			}
 			wantError(t, path, post(h, path, `{}`, credential...), http.StatusForbidden, codeDenied)
 		}
-		wantError(t, "profile", get(h, "/debug/pprof/heap", credential...), http.StatusForbidden, codeDenied)
 	}
 	wantError(t, "forward to a service", post(h, "/forward?service=kv", "", "Authorization", "Bearer writer",
 		"Upgrade", tunnel.Upgrade), http.StatusForbidden, codeDenied)

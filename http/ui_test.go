@@ -66,7 +66,7 @@ func TestOpenAPI_ListsEveryMoveReason(t *testing.T) {
 func TestOpenAPI_MatchesRoutes(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
-	h := New(Config{Names: allowedTestHosts, Node: f, Started: time.Now(), Profiles: true})
+	h := New(Config{Names: allowedTestHosts, Node: f, Started: time.Now()})
 	text := get(h, "/openapi.yaml").Body.String()
 	var described []string
 	for _, m := range regexp.MustCompile(`(?m)^  (/[^:]*):$`).FindAllStringSubmatch(text, -1) {

@@ -59,7 +59,6 @@ type Options struct {
 	HTTPNames       []string
 	TrustedOrigins  []string
 	AuthReads       bool
-	Profiling       bool
 	Logger          *slog.Logger
 	Registerer      prometheus.Registerer
 	TracerProvider  trace.TracerProvider

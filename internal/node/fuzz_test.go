@@ -28,7 +28,7 @@ func FuzzHTTP(f *testing.F) {
 		"GET /health", "GET /health/detailed", "GET /ready", "GET /events?from=2", "GET /metrics", "GET /openapi.yaml",
 		"GET /ui", "GET /",
 		"POST /nodes/node-1/cordon", "POST /nodes/node-1/uncordon", "POST /nodes/node-1/drain",
-		"POST /nodes/node-1/undrain", "POST /nodes/node-1/leave", "POST /nodes/node-1/remove {\"force\":true}",
+		"POST /nodes/node-1/leave", "POST /nodes/node-1/remove {\"force\":true}",
 		"POST /nodes/node-1/restart-intent {\"ttl\":\"2m\"}", "POST /nodes/node-1/weight {\"weight\":3}",
 		"POST /partitions/partition-0/move {\"to\":\"node-1\"}",
 		"POST /partitions/partition-99/move {\"to\":\"node-2\"}",

@@ -110,7 +110,7 @@ func New(c *config.Config) *Node {
 	n.Connections = newConnections(n.ctx, c, n.logger, n.ports, &n.Ownership, &n.member)
 	n.workloads.router = n.newRouter()
 	n.handler = ckhttp.New(ckhttp.Config{
-		Node: newAPINode(n), Access: n.ports.HTTPAccess(), Names: c.HostNames(), Profiles: c.Profiling,
+		Node: newAPINode(n), Access: n.ports.HTTPAccess(), Names: c.HostNames(),
 		ForwardServices: c.ForwardServices,
 		Insecure:        c.SecurityRisks() != nil, Logger: n.logger, Started: time.Now(),
 	})

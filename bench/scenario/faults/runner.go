@@ -155,7 +155,7 @@ func (r *runner) prepareCluster(ctx context.Context, s scenario) error {
 func (r *runner) startCluster(ctx context.Context, s scenario) (err error) {
 	spec := cluster.Spec{
 		Nodes: nodeCount, Partitions: partitions, Network: r.network, TLS: s.tls,
-		Env: map[string]string{"LOG_LEVEL": "info", "GOMAXPROCS": "1", "PROFILING": "true"},
+		Env: map[string]string{"LOG_LEVEL": "info", "GOMAXPROCS": "1"},
 		Prepare: func(n *cluster.Node) error {
 			if !s.smallDisks {
 				return nil

@@ -113,7 +113,6 @@ func (r *envReader) security() clusterkit.Security {
 		ForwardServices:   r.list("FORWARD_SERVICES"),
 		Insecure:          r.boolean("INSECURE"),
 		AuthReads:         r.boolean("AUTH_READS"),
-		Profiling:         r.boolean("PROFILING"),
 		TLS:               tlsFiles(r.get),
 		GossipKeys:        gossipKeys,
 		Roles:             roles,

@@ -35,7 +35,7 @@ func TestReadEnv_ParsesAndValidates(t *testing.T) {
 		"REPLICATION_FACTOR=2", "HASH=fnv1a", "ZONE=z", "WEIGHT=3", "ON_QUORUM_LOSS=serve", "LOG_LEVEL=warn",
 		"TLS_CA=ca.pem", "TLS_CERT=n.pem", "TLS_KEY=n-key.pem", "TLS_HTTP=mutual",
 		"INSECURE=true", "GOSSIP_KEYS=MDEyMzQ1Njc4OWFiY2RlZg==, ZmVkY2JhOTg3NjU0MzIxMA==",
-		"AUTH_TOKEN=0123456789abcdef", "AUTH_READS=true", "PROFILING=true", "CACHE_BYTES=4096", "WITHDRAW=1m",
+		"AUTH_TOKEN=0123456789abcdef", "AUTH_READS=true", "CACHE_BYTES=4096", "WITHDRAW=1m",
 		"FORWARD_ONLY=true", "NON_VOTER=true", "MIN_LEASE=50ms"))
 	o := e.Options
 	if err != nil || o.NodeID != "node-2" || o.NodeName != "two" || o.HTTPAddr != ":8081" ||
@@ -49,17 +49,17 @@ func TestReadEnv_ParsesAndValidates(t *testing.T) {
 		}) ||
 		!o.Security.Insecure || len(o.Security.GossipKeys) != 2 ||
 		string(o.Security.GossipKeys[1]) != "fedcba9876543210" ||
-		o.Security.AuthToken != "0123456789abcdef" || !o.Security.AuthReads || !o.Security.Profiling ||
+		o.Security.AuthToken != "0123456789abcdef" || !o.Security.AuthReads ||
 		o.Withdraw != time.Minute || o.ShutdownTimeout <= o.Withdraw ||
 		e.KVAddr != ":8181" || e.Level != slog.LevelWarn || e.CacheBytes != 4096 {
 		t.Errorf("got %+v, %v", e, err)
 	}
 	_, err = ReadEnv(env("BOOTSTRAP=maybe", "WEIGHT=-1", "PARTITION_COUNT=many", "KV_ADDR=8181", "LOG_LEVEL=loud",
 		"KV_ADVERTISE=nowhere",
-		"INSECURE=perhaps", "GOSSIP_KEYS=s3cret!", "AUTH_READS=perhaps", "PROFILING=perhaps", "WITHDRAW=soon"))
+		"INSECURE=perhaps", "GOSSIP_KEYS=s3cret!", "AUTH_READS=perhaps", "WITHDRAW=soon"))
 	for _, name := range []string{
 		"NODE_ID", "HTTP_ADDR", "BOOTSTRAP", "WEIGHT", "PARTITION_COUNT", "KV_ADDR", "KV_ADVERTISE", "LOG_LEVEL",
-		"INSECURE", "GOSSIP_KEYS", "AUTH_READS", "PROFILING", "WITHDRAW",
+		"INSECURE", "GOSSIP_KEYS", "AUTH_READS", "WITHDRAW",
 	} {
 		if err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("the error does not name %s: %v", name, err)

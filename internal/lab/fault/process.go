@@ -94,7 +94,7 @@ var Drain = Fault{Name: "drain", Apply: func(ctx context.Context, t Target) (Hea
 	if err := t.WaitMember(ctx); err != nil {
 		return nil, err
 	}
-	undrain := func(ctx context.Context) error { return c.Post(ctx, "/nodes/"+t.ID+"/undrain", nil) }
+	undrain := func(ctx context.Context) error { return c.Post(ctx, "/nodes/"+t.ID+"/uncordon", nil) }
 	return undrain, c.Post(ctx, "/nodes/"+t.ID+"/drain", nil)
 }}
 
