@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -92,7 +91,6 @@ type options struct {
 	loadTLS        func() (*tls.Config, error) // reads the files of WithCertificates
 	token          string
 	insecureToken  bool // allows sending the token over plain HTTP
-	proxy          func(*http.Request) (*url.URL, error)
 	logger         *slog.Logger
 	pollInterval   time.Duration
 	attemptTimeout time.Duration
@@ -140,12 +138,6 @@ func WithAuthToken(token string) Option { return func(o *options) { o.token = to
 // WithInsecureToken also allows sending the token to other machines over plain HTTP.
 // An eavesdropper on the network can then read it.
 func WithInsecureToken() Option { return func(o *options) { o.insecureToken = true } }
-
-// WithProxy sends HTTP requests through the proxy that the function selects, for example
-// http.ProxyFromEnvironment. Client.HTTP does not use forwarding for such requests. Default: no proxy.
-func WithProxy(proxy func(*http.Request) (*url.URL, error)) Option {
-	return func(o *options) { o.proxy = proxy }
-}
 
 // WithLogger sets the logger, which must not be nil. Default: the client does not log.
 func WithLogger(l *slog.Logger) Option {
@@ -278,9 +270,6 @@ func (c *Client) newAPIClient(
 		TLSClientConfig: c.opts.tls.Clone(), DialContext: dial,
 		MaxIdleConnsPerHost: c.opts.maxIdleConns, IdleConnTimeout: idleConnTimeout,
 		TLSHandshakeTimeout: tlsHandshakeTimeout,
-	}
-	if !isTunnel {
-		transport.Proxy = c.selectProxy
 	}
 	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return apiClient{&http.Client{Transport: transport, CheckRedirect: noRedirects}, isTunnel}
@@ -450,14 +439,6 @@ func (c *Client) publish(routes *Routes) error {
 
 // now returns the monotonic time since New.
 func (c *Client) now() time.Duration { return time.Since(c.createdAt) }
-
-// selectProxy returns the proxy for a request, or nil if there is none.
-func (c *Client) selectProxy(r *http.Request) (*url.URL, error) {
-	if c.opts.proxy == nil {
-		return nil, nil
-	}
-	return callOption(func() (*url.URL, error) { return c.opts.proxy(r) })
-}
 
 // guardTLS returns a copy of c in which a fault of a certificate callback fails only the handshake.
 // Package net/http runs handshakes on its own goroutines, where a panic would end the process.

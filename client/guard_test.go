@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -18,19 +17,15 @@ import (
 func TestClient_SurvivesPanicsInItsCallbacks(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		s.deploy(nil)
-		for name, option := range map[string]client.Option{
-			"dialer": client.WithDialer(func(context.Context, string, string) (net.Conn, error) { panic("a bug") }),
-			"proxy":  client.WithProxy(func(*http.Request) (*url.URL, error) { panic("a bug") }),
-		} {
-			c, err := client.New([]string{"127.0.0.1:1"}, option)
-			s.must(err)
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			_, err = c.Ready(ctx)
-			cancel()
-			s.must(c.Close())
-			if err == nil || !strings.Contains(err.Error(), "a bug") {
-				t.Errorf("%s: Ready returned %v, want the panic", name, err)
-			}
+		option := client.WithDialer(func(context.Context, string, string) (net.Conn, error) { panic("a bug") })
+		c, err := client.New([]string{"127.0.0.1:1"}, option)
+		s.must(err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		_, err = c.Ready(ctx)
+		cancel()
+		s.must(c.Close())
+		if err == nil || !strings.Contains(err.Error(), "a bug") {
+			t.Errorf("Ready returned %v, want the panic", err)
 		}
 	})
 }

@@ -17,14 +17,6 @@ func ExampleLocator_Locate() {
 	// Output: partition-2
 }
 
-func ExampleLocator_Key() {
-	before, _ := ring.NewLocator(ring.XXHash64, 16)
-	after, _ := ring.NewLocator(ring.XXHash64, 128)
-	key := before.Key(5)
-	fmt.Println(before.Locate(key), after.Locate(key))
-	// Output: 5 5
-}
-
 func ExampleParseHash() {
 	h, err := ring.ParseHash("fnv1a")
 	fmt.Println(h, h.Encoding(), err)

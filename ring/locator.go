@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
-	"strconv"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -59,19 +58,6 @@ func (l *Locator) reduce(sum uint64) int {
 		remainder -= l.modulo
 	}
 	return int(remainder) //#nosec G115 -- less than the partition count, which fits an int
-}
-
-// Key returns a key that belongs to the given partition, which must be in [0, partitions). Use it to
-// address a partition through an API that routes by key. The key keeps its partition index when the
-// partition count is doubled, up to three times. The search computes about 8*partitions hashes.
-func (l *Locator) Key(partition int) string {
-	const maxGrowth = 8 // three doublings of the partition count
-	for i := 0; ; i++ {
-		//#nosec G115 -- a partition index is not negative
-		if key := strconv.Itoa(i); l.hash.Sum(key)%(maxGrowth*l.modulo) == uint64(partition)%l.modulo {
-			return key
-		}
-	}
 }
 
 // Partitions returns the number of partitions.
