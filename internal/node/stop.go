@@ -159,12 +159,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 // awaitDone waits until the node has stopped or ctx is done. It reports whether the node has stopped.
 func (n *Node) awaitDone(ctx context.Context) bool {
 	wakeup.Wait(ctx, n.done)
-	select {
-	case <-n.done:
-		return true
-	default:
-		return false
-	}
+	return n.hasStopped()
 }
 
 // failure returns the error that terminated the node, unless the node has left its cluster as requested.

@@ -67,6 +67,21 @@ func WriteDurably(path string, b []byte) error {
 	return Rename(tmp, path)
 }
 
+// MkdirAllDurably creates a directory and its missing parents, so that they survive a crash. path must be clean.
+func MkdirAllDurably(path string) error {
+	parent := filepath.Dir(path)
+	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) || parent == path {
+		return err
+	}
+	if err := MkdirAllDurably(parent); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return err
+	}
+	return SyncDir(parent)
+}
+
 // SyncFile makes the content of a file durable.
 func SyncFile(path string) error {
 	// Windows syncs only a file that is open for writing.

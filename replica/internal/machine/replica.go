@@ -289,8 +289,6 @@ type Status struct {
 	// Applied is the last command, and Synced the last one that is known to survive a power failure. The log has the
 	// commands after Floor.
 	Applied, Synced, Floor uint64
-	// Commands counts the commands that this process has applied, including replays.
-	Commands uint64
 	// Lag is how long the oldest unapplied command has been on the node.
 	Lag time.Duration
 	// Bytes is the size of the directory, as of a few seconds ago. LogBytes is an estimate; see progress.Volume.
@@ -311,7 +309,7 @@ func (r *replica) status() Status {
 	defer r.mu.Unlock()
 	s := Status{
 		Machine: r.machine.record.Name, Partition: r.partition, Phase: r.phase,
-		Applied: r.applied, Synced: r.state.Index, Floor: r.log.floor, Commands: r.commands, Lag: r.feed.lag(),
+		Applied: r.applied, Synced: r.state.Index, Floor: r.log.floor, Lag: r.feed.lag(),
 		Bytes: r.bytes.Load(), LogBytes: r.log.volume.Bytes(), Copies: r.copies.Load(),
 	}
 	if r.phase == PhaseCopying {

@@ -13,10 +13,6 @@ import (
 // the keys.
 func (db *DB) Damage() []kv.DamageError { return db.damage.Current().Unreadable() }
 
-// DamageChanged returns a channel that receives a value after the result of Damage has changed. It combines changes,
-// and supports one receiver.
-func (db *DB) DamageChanged() <-chan struct{} { return db.damage.Changed() }
-
 // Verify checks the checksums of all blocks that hold keys of the span, including overwritten versions. It reads
 // from the file system and bypasses the block cache, but not the page cache. It adds all damage that it finds to
 // Damage, and returns a *kv.DamageError for the first damage in the span.

@@ -223,7 +223,6 @@ func forEachRot(t *testing.T, test func(t *testing.T, s *rotStore, maxKeys int))
 func TestDamage_IsNarrowAndRepairable(t *testing.T) {
 	forEachRot(t, func(t *testing.T, s *rotStore, maxKeys int) {
 		s.checkReads()
-		<-s.DamageChanged()
 		keys := 0
 		for _, damage := range s.Damage() {
 			keys += len(s.keysIn(damage.Span))

@@ -47,7 +47,7 @@ func (d *osDirectory) exists(name string) (bool, error) {
 }
 
 func (d *osDirectory) create(name string, prefix []byte, size int64) error {
-	if err := makeDirectory(filepath.Clean(d.path)); err != nil {
+	if err := fsutil.MkdirAllDurably(filepath.Clean(d.path)); err != nil {
 		return err
 	}
 	//#nosec G304 -- the operator chooses the directory
@@ -128,19 +128,4 @@ func (d *osDirectory) logWritePath(path string) {
 		d.loggedPath = path
 		d.logger.Info("table log write path selected", "write_path", path, "dir", d.path)
 	}
-}
-
-// makeDirectory durably creates a directory and its missing parents.
-func makeDirectory(path string) error {
-	parent := filepath.Dir(path)
-	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) || parent == path {
-		return err
-	}
-	if err := makeDirectory(parent); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return err
-	}
-	return fsutil.SyncDir(parent)
 }

@@ -113,24 +113,10 @@ func (d *Dir) StatePath() string { return filepath.Join(d.path, d.manifest.Dir) 
 
 // NewTemp creates an empty directory. The caller passes it to Commit or deletes it. Otherwise the next Open does.
 func (d *Dir) NewTemp() (string, error) {
-	if err := mkdirAllDurably(d.path); err != nil {
+	if err := fsutil.MkdirAllDurably(d.path); err != nil {
 		return "", err
 	}
 	return os.MkdirTemp(d.path, tempPrefix)
-}
-
-func mkdirAllDurably(path string) error {
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	parent := filepath.Dir(path)
-	if err := mkdirAllDurably(parent); err != nil {
-		return err
-	}
-	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return fsutil.SyncDir(parent)
 }
 
 // Commit makes a result of NewTemp the current state, and deletes the previous one. The caller must have called Sync

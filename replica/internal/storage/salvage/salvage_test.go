@@ -40,8 +40,8 @@ func TestTracker_TurnsAFailedReadIntoADefectUntilTheFileHeals(t *testing.T) {
 	s := newPlainStore(t)
 	s.flipBit(s.oldest.Path, s.offsets['e'])
 	_, _, cause := s.db.Get([]byte("e"))
-	if err := s.tracker.Diagnose(cause, span("ef")); !errors.Is(err, kv.ErrDamaged) || len(s.tracker.Changed()) == 0 {
-		t.Fatalf("got the error %v, and %d signals", err, len(s.tracker.Changed()))
+	if err := s.tracker.Diagnose(cause, span("ef")); !errors.Is(err, kv.ErrDamaged) {
+		t.Fatalf("got the error %v, want ErrDamaged", err)
 	}
 	s.want("abcd?fghijkl defect df")
 

@@ -25,7 +25,6 @@ type Tracker struct {
 
 	mu      sync.Mutex // serializes updates
 	current atomic.Pointer[Damage]
-	changed chan struct{}
 	// inspected wakes the Healer.
 	inspected chan struct{}
 }
@@ -38,7 +37,7 @@ func NewTracker(dir *sstables.Dir, names []string, store Lifetime, logger *slog.
 		return nil, err
 	}
 	k := &Tracker{
-		dir: dir, store: store, logger: logger, changed: make(chan struct{}, 1), inspected: make(chan struct{}, 1),
+		dir: dir, store: store, logger: logger, inspected: make(chan struct{}, 1),
 	}
 	k.publish(&Damage{}, &Damage{holes: holes})
 	return k, nil
@@ -46,10 +45,6 @@ func NewTracker(dir *sstables.Dir, names []string, store Lifetime, logger *slog.
 
 // Current returns the known damage. It costs one atomic load. Any change makes it return another pointer.
 func (k *Tracker) Current() *Damage { return k.current.Load() }
-
-// Changed returns a channel that receives a value after the unreadable spans have changed. It combines changes, and
-// supports one receiver.
-func (k *Tracker) Changed() <-chan struct{} { return k.changed }
 
 func (k *Tracker) hasDefect(path string) bool { return k.Current().hasDefect(path) }
 
@@ -92,9 +87,6 @@ func (k *Tracker) publish(previous, next *Damage) {
 	isEqual := func(a, b kv.DamageError) bool { return compareDamage(a, b) == 0 }
 	next.unreadable = slices.CompactFunc(next.unreadable, isEqual)
 	k.current.Store(next)
-	if !slices.EqualFunc(previous.unreadable, next.unreadable, isEqual) {
-		wakeup.Signal(k.changed)
-	}
 }
 
 // inspect reads the live parts of a file, and replaces its known defects with those that it finds.
