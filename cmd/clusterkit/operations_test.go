@@ -98,7 +98,7 @@ func TestCommands_AdministerRealCluster(t *testing.T) {
 	}
 	mustRun("plan --remove=node-3 --add=node-9 --weight=node-2=3", "Nothing was changed", "node-9")
 	join("node-4")
-	mustRun("replace node-2 node-4 --timeout=1m", "node-2 has ")
+	mustRun("leave node-2 --wait --timeout=1m", "node-2 has ")
 	if node("node-2") != nil {
 		t.Error("node-2 is still a member")
 	}
