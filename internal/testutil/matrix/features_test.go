@@ -19,15 +19,10 @@ var features = []feature{
 	{
 		name: "memory-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
 		declare: declareMemoryMachines, check: compareMachines,
-		shortEvents: []string{"kill-leader", "forgetful-disk", "stop-copies", "split", "restore-machine"},
 	},
 	{
 		name: "synced-machines", dataDirs: []string{tablesDir, machinesDir}, hasMachines: true,
 		declare: declareSyncedMachines, check: compareMachines,
-		shortEvents: []string{
-			"power-failure", "forgetful-log", "forgetful-machine", "last-state-unsynced", "canary-declares-less",
-			"rolling-update",
-		},
 	},
 	{
 		name: "durable-hooks", dataDirs: []string{recordsDir}, hasHooks: true,
@@ -65,8 +60,6 @@ type feature struct {
 	hasHolders bool
 	// hasCache means that the releases differ only in a value type, which the topology does not record.
 	hasCache bool
-	// shortEvents, unless it is nil, has the only events of the short run. It is for rows whose cells are expensive.
-	shortEvents []string
 	// declare sets up a node before each of its starts.
 	declare func(process) app
 	// check tests the feature's own rules after each event, when the cluster has settled and no call is in flight.
@@ -74,10 +67,6 @@ type feature struct {
 }
 
 func (f feature) isVolatile() bool { return f.storage == clusterkit.StorageVolatile }
-
-func (f feature) isInShortRun(e event) bool {
-	return f.shortEvents == nil || slices.Contains(f.shortEvents, e.name)
-}
 
 // isStore reports whether the feature's app is a store.
 func (f feature) isStore() bool { return f.hasTables || f.hasMachines || f.hasHooks }

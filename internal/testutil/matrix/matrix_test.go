@@ -24,20 +24,39 @@ var clusterSizes = []int{1, 2, 3, 5}
 
 const eventsPerSequence = 5
 
+func cellName(f feature, e event, size int) string {
+	return fmt.Sprintf("%s/%s/%d-nodes", f.name, e.name, size)
+}
+
+// shortCells returns the names of the cells of the short run. It plays each event for the first row to which the event
+// applies, and every cell that finds a known defect.
+func shortCells(t *testing.T) map[string]bool {
+	cells := make(map[string]bool)
+	for _, e := range events {
+		row := slices.IndexFunc(features, func(f feature) bool { return e.whyNot(f, e.shortSize) == "" })
+		if row < 0 {
+			t.Fatalf("%s applies to no feature on %d nodes; change its shortSize", e.name, e.shortSize)
+		}
+		cells[cellName(features[row], e, e.shortSize)] = true
+	}
+	for _, m := range mutations {
+		cells[m.cell] = true
+	}
+	return cells
+}
+
 func TestMatrix(t *testing.T) {
+	short := shortCells(t)
 	for _, f := range features {
 		for _, e := range events {
-			sizes := clusterSizes
-			if testing.Short() {
-				sizes = []int{e.shortSize}
-			}
-			for _, size := range sizes {
-				t.Run(fmt.Sprintf("%s/%s/%d-nodes", f.name, e.name, size), func(t *testing.T) {
+			for _, size := range clusterSizes {
+				name := cellName(f, e, size)
+				if testing.Short() && !short[name] {
+					continue
+				}
+				t.Run(name, func(t *testing.T) {
 					if reason := e.whyNot(f, size); reason != "" {
 						t.Skip("does not apply: " + reason)
-					}
-					if testing.Short() && !f.isInShortRun(e) {
-						t.Skip("make matrix plays the other events of this row")
 					}
 					t.Parallel()
 					bubble.Test(t, func(t *testing.T) { newWorld(t, f, size, 1, *leaseFlag).play(e) })
@@ -58,23 +77,6 @@ func TestShortestLease(t *testing.T) {
 			e := events[slices.IndexFunc(events, func(e event) bool { return e.name == cell.event })]
 			bubble.Test(t, func(t *testing.T) { newWorld(t, f, 3, 1, lease.MinDuration).play(e) })
 		})
-	}
-}
-
-// TestMatrix_ShortRunPlaysEveryEvent catches a shortSize for which all cells of an event are skipped.
-func TestMatrix_ShortRunPlaysEveryEvent(t *testing.T) {
-	for _, e := range events {
-		plays := func(f feature) bool { return f.isInShortRun(e) && e.whyNot(f, e.shortSize) == "" }
-		if !slices.ContainsFunc(features, plays) {
-			t.Errorf("%s applies to no feature on %d nodes", e.name, e.shortSize)
-		}
-	}
-	for _, f := range features {
-		for _, name := range f.shortEvents {
-			if !slices.ContainsFunc(events, func(e event) bool { return e.name == name }) {
-				t.Errorf("%s lists the unknown event %s", f.name, name)
-			}
-		}
 	}
 }
 

@@ -212,7 +212,7 @@ func TestMutations(t *testing.T) {
 				return
 			}
 			output, err := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast",
-				runs, "-run", "^TestMatrix$/^"+m.cell+"$", ".").CombinedOutput()
+				"-short", runs, "-run", "^TestMatrix$/^"+m.cell+"$", ".").CombinedOutput()
 			line := regexp.MustCompile(`.*` + m.symptom + `.*`).Find(output)
 			if err == nil || line == nil {
 				t.Fatalf("%s has not failed with %q:\n%s", m.cell, m.symptom, output)
