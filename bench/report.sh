@@ -2,14 +2,20 @@
 # Measures the figures of the manual. It writes bench/results/STEP.json for each step, and then the tables in README.md,
 # docs/benchmarks.md and docs/scale.md.
 #
-#   make bench-report                      # all steps, except those at the end that run only by name
-#   make bench-report ONLY='loads ycsb'    # some steps
-#   make bench-report ONLY=publish         # only the tables
+#   bench/report.sh               # all steps, except those at the end that run only by name; takes an hour
+#   bench/report.sh loads ycsb    # some steps
+#   bench/report.sh publish       # only the tables
 #
 # Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The steps failover and ycsb-20ms
 # need root. A step that fails does not stop the others, but makes the exit status 1.
 set -u
 cd "$(dirname "$0")/.." || exit
+
+export CGO_ENABLED=0
+if [ "$*" != publish ]; then
+	make -s bin/bench && scripts/build-peers.sh || exit
+fi
+go build -C bench -o ../bin/publish ./publish || exit
 
 peers=bin/peers/bench
 selected=" $* "

@@ -28,7 +28,7 @@ type chromium struct {
 func newChromium(t *testing.T) *chromium {
 	t.Helper()
 	if *screenshot == "" {
-		t.Skip("browser tests need an idle CPU: run them with \"make page\"")
+		t.Skip("browser tests need an idle CPU: run them with \"scripts/test.sh page\"")
 	}
 	path, err := exec.LookPath("chromium")
 	if err != nil {

@@ -1,12 +1,18 @@
 #!/usr/bin/env bash
 # Builds the files of a release in bin/dist: an archive of the CLI for each platform, and their checksums.
 # It also writes the version's section of CHANGELOG.md to bin/release-notes.md.
-# usage: dist.sh VERSION OS/ARCH..., as in dist.sh v0.1.0 linux/amd64
+# usage: dist.sh TAG [OS/ARCH...], as in dist.sh v0.1.0 linux/amd64; the default is all six platforms
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-version=${1:?pass the version, as in v0.1.0}
+tag=${1:?pass the tag, as in v0.1.0}
 shift
+[ $# -gt 0 ] || set -- {linux,darwin,windows}/{amd64,arm64}
+version=v$(sed -n 's/^const Release = "\(.*\)"/\1/p' internal/version/version.go)
+if [ "$tag" != "$version" ]; then
+	echo "the tag is $tag, but the source has version $version; change the tag or internal/version.Release" >&2
+	exit 1
+fi
 dist=$PWD/bin/dist
 rm -rf "$dist"
 mkdir -p "$dist"

@@ -2,11 +2,10 @@
 # Uses this checkout as a new user would after a release. It serves the published modules from a file proxy, installs
 # the CLI, and builds the programs and imports of the documentation in a new module.
 # The unreleased version enters only a temporary module cache.
-# usage: release-check.sh VERSION, as in release-check.sh v0.1.0
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-version=${1:?pass the version, as in v0.1.0}
+version=v$(sed -n 's/^const Release = "\(.*\)"/\1/p' internal/version/version.go)
 root=$PWD
 library=github.com/skshohagmiah/clusterkit
 nested=(adapters examples)

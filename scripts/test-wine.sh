@@ -33,12 +33,12 @@ import "internal/syscall/windows"
 
 func init() { windows.TestDeleteatFallback = true }
 GO
-printf '{"Replace": {"%s": "%s"}}\n' "$("${GO:-go}" env GOROOT)/src/testing/wine_windows.go" "$WINEPREFIX/fallback.go" >"$WINEPREFIX/overlay.json"
+printf '{"Replace": {"%s": "%s"}}\n' "$(go env GOROOT)/src/testing/wine_windows.go" "$WINEPREFIX/fallback.go" >"$WINEPREFIX/overlay.json"
 
 # Wine 8 cannot open Go's UDP sockets, so the default is the packages whose nodes use an in-memory network.
 if [ $# -eq 0 ]; then
 	set -- ./internal/util/fsutil ./internal/auth/localauth ./internal/transport/netutil ./raftstore/... \
 		./replica/internal/{wal,storage} ./clustertest
 fi
-GOOS=windows GOARCH=amd64 CGO_ENABLED=0 "${GO:-go}" test -short -vet=off -count=1 -timeout 20m \
+GOOS=windows GOARCH=amd64 CGO_ENABLED=0 go test -short -vet=off -count=1 -timeout 20m \
 	-overlay "$WINEPREFIX/overlay.json" -skip TestIsPrivate_FollowsPermissions -exec wine "$@"

@@ -35,7 +35,7 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: make fuzz FUZZTIME=60s
+      - run: scripts/fuzz.sh 60s
       # Upload the inputs that made a target fail. Commit one as a regression test only if it
       # exercises this module's own parsers (see internal/testutil/fuzz).
       - if: failure()

@@ -22,8 +22,8 @@ jobs:
         with:
           go-version-file: go.mod
           cache: false # Published programs must not depend on what another workflow has cached.
-      - run: make dist TAG="$GITHUB_REF_NAME"
-      - run: make test release-check
+      - run: scripts/dist.sh "$GITHUB_REF_NAME"
+      - run: scripts/test.sh quick system release-check
       - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file bin/release-notes.md bin/dist/*
         env:
           GH_TOKEN: ${{ github.token }}

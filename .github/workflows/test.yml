@@ -26,13 +26,8 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: make test
-      - run: make race-short
-      - run: make test-peers
-      - run: make test-gin
-      - run: make test-sqlite
-      - run: make upgrade TIMING=false
-      - run: make cross
-      - run: make release-check
+      - run: scripts/test.sh system models race
+      - run: TIMING=false scripts/test.sh peers gin sqlite upgrade cross release-check
 
   # Windows has no make, so this job calls go test itself.
   laptops:
@@ -86,4 +81,4 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: make check
+      - run: make lint

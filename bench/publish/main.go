@@ -68,7 +68,7 @@ func loadResults(root string) (results, error) {
 			return nil, err
 		}
 		if err := measured[step].FailedChecks(); err != nil {
-			return nil, fmt.Errorf("a failed run cannot be published: run make bench-report ONLY=%s: %w", step, err)
+			return nil, fmt.Errorf("a failed run cannot be published: run bench/report.sh %s: %w", step, err)
 		}
 	}
 	return measured, nil

@@ -29,7 +29,7 @@ func TestPages_ShowThePublishedResults(t *testing.T) {
 		got, readErr := os.ReadFile(filepath.Join(root, page))
 		must(t, errors.Join(renderErr, readErr))
 		if string(got) != want {
-			t.Errorf("%s differs from %s: run make bench-report ONLY=publish", page, resultsPath)
+			t.Errorf("%s differs from %s: run bench/report.sh publish", page, resultsPath)
 		}
 		all += want
 	}

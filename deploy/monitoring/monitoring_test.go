@@ -1,6 +1,6 @@
 // Package monitoring tests the Prometheus configuration and alert rules in this directory, which
 // docs/alerts.md describes. The test runs a real Prometheus against a cluster and kills nodes. Run it
-// with `make monitoring`.
+// with `scripts/test.sh monitoring`.
 package monitoring
 
 import (
@@ -38,7 +38,7 @@ type promServer struct {
 // table under load, and the queries of the dashboard.
 func TestAlerts_FireAndResolve(t *testing.T) {
 	if *node == "" || *prometheus == "" {
-		t.Skip("`make monitoring` runs this: it needs a node program and Prometheus")
+		t.Skip("`scripts/test.sh monitoring` runs this: it needs a node program and Prometheus")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()

@@ -1,4 +1,4 @@
-# One node of the server-side example. `make image` builds the static binaries on
+# One node of the server-side example. `scripts/image.sh` builds the static binaries on
 # the host and prepares the build context, so the build pulls no base image.
 FROM scratch
 

@@ -17,7 +17,7 @@
 # not see the replacement of an individually mounted file.
 
 x-node: &node
-  image: ${CLUSTERKIT_IMAGE:-clusterkit-server-side} # made by make image
+  image: ${CLUSTERKIT_IMAGE:-clusterkit-server-side} # made by scripts/image.sh
   restart: unless-stopped
   env_file: ${CLUSTERKIT_SECRETS:-../../bin/secrets}/nodes.env # GOSSIP_KEYS, AUTH_TOKEN
   stop_grace_period: 20s # time to hand over primary roles

@@ -168,6 +168,7 @@ func TestDocs_PagesStartWithCode(t *testing.T) {
 // A block that starts with "// From FILE:" is instead compared with that file, which the tests of its package compile.
 func TestDocs_SnippetsCompile(t *testing.T) {
 	t.Parallel()
+	checkers := make(map[string]*snippetChecker) // by module, so that each package is loaded once
 	for _, page := range markdownPages(t) {
 		text := readText(t, page)
 		blocks := goBlock.FindAllStringSubmatchIndex(text, -1)
@@ -175,7 +176,11 @@ func TestDocs_SnippetsCompile(t *testing.T) {
 			continue
 		}
 		t.Run(page, func(t *testing.T) {
-			checker := &snippetChecker{module: moduleOf(page), fset: token.NewFileSet()}
+			module := moduleOf(page)
+			if checkers[module] == nil {
+				checkers[module] = &snippetChecker{module: module, fset: token.NewFileSet()}
+			}
+			checker := checkers[module]
 			preamble := readPreamble(t, page)
 			for _, block := range blocks {
 				code := text[block[2]:block[3]]
@@ -300,9 +305,7 @@ func (c *snippetChecker) check(t *testing.T, source string) error {
 		return err
 	}
 	if c.importer == nil {
-		c.importer = importer.ForCompiler(c.fset, "gc", func(pkg string) (io.ReadCloser, error) {
-			return c.openExportData(t, pkg)
-		})
+		c.importer = importer.ForCompiler(c.fset, "gc", c.openExportData)
 	}
 	var errs []error
 	config := types.Config{
@@ -318,9 +321,9 @@ func (c *snippetChecker) check(t *testing.T, source string) error {
 }
 
 // openExportData compiles a package, and opens the compiler's description of its API.
-func (c *snippetChecker) openExportData(t *testing.T, pkg string) (io.ReadCloser, error) {
+func (c *snippetChecker) openExportData(pkg string) (io.ReadCloser, error) {
 	var stderr strings.Builder
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-C", c.module, "-export", "-f", "{{.Export}}", pkg)
+	cmd := exec.Command("go", "list", "-C", c.module, "-export", "-f", "{{.Export}}", pkg)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // shares the build cache of make test
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -70,6 +70,18 @@ func TestModules_RequireThisRelease(t *testing.T) {
 	}
 }
 
+// A newcomer should see the design on the first screen.
+func TestRoot_HasAtMost45Entries(t *testing.T) {
+	t.Parallel()
+	out, err := exec.CommandContext(t.Context(), "git", "ls-tree", "--name-only", "HEAD").Output()
+	if err != nil {
+		t.Skipf("this is not a Git checkout: %v", err)
+	}
+	if entries := strings.Fields(string(out)); len(entries) > 45 {
+		t.Errorf("the root has %d entries; move or merge some: %s", len(entries), entries)
+	}
+}
+
 // A program without tables must not pay for pebble in build time and size.
 func TestImports_OnlyReplicaLinksPebble(t *testing.T) {
 	t.Parallel()

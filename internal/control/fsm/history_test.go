@@ -26,7 +26,7 @@ type chooser func(n int) int
 func TestApply_SeededRandomHistories(t *testing.T) {
 	t.Parallel()
 	histories, withSplit, withLagging := 10_000, 0, 0
-	if bubble.RaceEnabled || testing.Short() { // `make sim` runs the full number
+	if bubble.RaceEnabled || testing.Short() { // `make test-long` runs the full number
 		histories = 1_000
 	}
 	for seed := range histories {

@@ -491,7 +491,7 @@ func explore(budget limits, rates clockRates, mutation mutant, maxStates int) (c
 }
 
 // reducedSearch reports whether to explore only short histories. The model checker has no goroutines
-// for the race detector to check, and `make sim` runs the full search.
+// for the race detector to check, and CI runs the full search.
 func reducedSearch() bool { return bubble.RaceEnabled || testing.Short() }
 
 // The invariant holds in every history within the limits.

@@ -21,7 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster/network"
 )
 
-var binary = flag.String("node", "", "path of the node binary (examples/server-side); make attack sets it")
+var binary = flag.String("node", "", "path of the node binary (examples/server-side); scripts/test.sh attack sets it")
 
 // testNetwork connects this program to the hosts of all tests. It is nil if the tests are skipped.
 var testNetwork *network.Network
@@ -32,7 +32,7 @@ var skipReason string
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if err := network.Supported(); *binary == "" {
-		skipReason = "no node binary given; run `make attack`"
+		skipReason = "no node binary given; run `scripts/test.sh attack`"
 	} else if err != nil {
 		skipReason = err.Error()
 	}

@@ -1,5 +1,5 @@
 // Package attack tests the threat model in docs/security.md against real node processes. It contains
-// only tests, and `make attack` runs them.
+// only tests, and `scripts/test.sh attack` runs them.
 //
 // Each node runs in its own network namespace. The attacker is another host on the same network, or
 // another OS user on a node's machine. A test attempts a harmless action that the attacker must not be

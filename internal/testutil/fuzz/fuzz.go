@@ -8,7 +8,7 @@
 //   - an error describes what was wrong;
 //   - a small input never causes a large allocation.
 //
-// `make fuzz` runs all targets. Their corpora in testdata/fuzz run with the ordinary tests.
+// `scripts/fuzz.sh` runs all targets. Their corpora in testdata/fuzz run with the ordinary tests.
 // A corpus holds only input for this module's own parsers. Never commit input that crashes or
 // hangs other software. Report it privately to that software's maintainers.
 package fuzz

@@ -31,7 +31,7 @@ type movingCluster struct {
 func TestPlannedMovesLoseNothing(t *testing.T) {
 	moves := 2_000
 	if bubble.RaceEnabled || testing.Short() {
-		moves = 200 // `make sim` runs all of them
+		moves = 200 // make test-long runs all of them
 	}
 	bubble.Test(t, func(t *testing.T) {
 		c := newMovingCluster(t)

@@ -94,7 +94,8 @@ func TestSequences(t *testing.T) {
 		for _, f := range features {
 			t.Run(fmt.Sprintf("%s/seed-%d", f.name, seed), func(t *testing.T) {
 				t.Parallel()
-				t.Logf("to replay: make matrix SEED=%d LEASE=%v", seed, *leaseFlag)
+				t.Logf("to replay: go test ./internal/systemtest/matrix -v -run TestSequences -args -seed %d -lease %v",
+					seed, *leaseFlag)
 				size, sequence := randomSequence(f, seed)
 				bubble.Test(t, func(t *testing.T) {
 					w := newWorld(t, f, size, seed, *leaseFlag)

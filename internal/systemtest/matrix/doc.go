@@ -4,7 +4,7 @@
 // defects lie in such combinations. Each cell of the matrix therefore starts real nodes in virtual time, lets the
 // cluster become more than a minute old, and plays one event while calls of one feature are in flight:
 //
-//	go test ./internal/testutil/matrix -run 'TestMatrix/tables/blue-green' -v
+//	go test ./internal/systemtest/matrix -run 'TestMatrix/tables/blue-green' -v
 //
 // A row is an element of features, and a column is an element of events. An event knows nothing about a feature
 // except through the fields of its row, so a new event runs for all rows. A cell that does not apply is skipped
@@ -24,10 +24,10 @@
 //
 // # Short and long runs
 //
-// With -short, each cell runs once, on the cluster size that suits its event. The rows of state machines play only
-// their shortEvents then. Otherwise each cell runs on one, two, three and five nodes, and TestSequences plays random
-// sequences of events. A failure prints its seed, and "make matrix SEED=n" plays the same events again. The seed does
-// not determine the order of goroutines or the random timeouts of Raft, so a failure may take several runs to recur.
-// The flag -logs prints the logs of the nodes. The flag -lease sets their Failover.MinLease, and "make matrix" runs
+// With -short, as in CI, each event plays once, on the cluster size that suits it. The cells that find the known
+// defects of TestMutations run too. Otherwise each cell runs on one, two, three and five nodes, and TestSequences plays
+// random sequences of events. A failure prints the command that plays the same events again. The seed does not
+// determine the order of goroutines or the random timeouts of Raft, so a failure may take several runs to recur.
+// The flag -logs prints the logs of the nodes. The flag -lease sets their Failover.MinLease, and "make test-long" runs
 // everything with both the default and the shortest lease.
 package matrix
