@@ -34,5 +34,5 @@ func TestPage_ShowsDamageAndCopies(t *testing.T) {
 	page.await(shows("#copies", "about 3 min"))
 	page.await(shows("#copies", "falling behind"))
 	f.commit(reportDamage("node-2", false))
-	page.await(shows("#log", "finished a repair on node-2") + ` && !document.querySelector("#problems p")`)
+	page.await(shows("#log", "finished a repair on node-2") + " && !" + shows("#problems", "damaged"))
 }

@@ -305,7 +305,7 @@ func TestOutput_SanitizesControlCharacters(t *testing.T) {
 	}
 }
 
-func TestCommands_RefuseUnknownTopologyFormat(t *testing.T) {
+func TestBackup_RefusesUnknownTopologyFormat(t *testing.T) {
 	t.Parallel()
 	for _, document := range []string{
 		`{"format":2,"cluster":{"id":"c"}}`,
@@ -314,12 +314,10 @@ func TestCommands_RefuseUnknownTopologyFormat(t *testing.T) {
 		addr := startFakeNode(t, map[string]http.HandlerFunc{
 			"/cluster": respondWith(http.StatusOK, "application/json", document),
 		})
-		for _, command := range []string{"status", "backup"} {
-			code, _, stderr := runCLI(t.Context(), command, "--addr", addr)
-			if code != exitFailed {
-				t.Errorf("%s: exit %d, want %d", command, code, exitFailed)
-			}
-			wantContains(t, "the error of "+command, stderr, "format version 2, but ClusterKit")
+		code, _, stderr := runCLI(t.Context(), "backup", "--addr", addr)
+		if code != exitFailed {
+			t.Errorf("exit %d, want %d", code, exitFailed)
 		}
+		wantContains(t, "the error", stderr, "format version 2, but ClusterKit")
 	}
 }

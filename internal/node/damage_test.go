@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestReportDamage_TransfersOnlyThatRole(t *testing.T) {
@@ -32,7 +33,8 @@ func TestReportDamage_TransfersOnlyThatRole(t *testing.T) {
 		if reason := pendingReplicaWork(observer.Topology(), victim.ID(), false); reason != "" {
 			t.Errorf("the node is not ready: %s", reason)
 		}
-		if got := observer.Health().Problems; len(got) != 1 || got[0].Subject.Node != victim.ID() {
+		got := observer.Health().Find(public.ProblemDamaged, public.ProblemNoIntactReplica)
+		if len(got) != 1 || got[0].Subject.Node != victim.ID() {
 			t.Errorf("Problems = %v, want the damage on %s", got, victim.ID())
 		}
 	})

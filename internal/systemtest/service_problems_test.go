@@ -95,7 +95,7 @@ func TestHealth_ShowsFailingForwardsOnEveryNode(t *testing.T) {
 				time.Sleep(time.Second / 2)
 			}
 		}
-		sendFor4s("/status")
+		sendFor4s("/respond")
 		sendFor4s("/slow")
 		c.wantProblems()
 
@@ -105,7 +105,7 @@ func TestHealth_ShowsFailingForwardsOnEveryNode(t *testing.T) {
 		c.wantProblems()
 
 		c.Cut(1, 2)
-		c.send(1, "GET /status"+query, "")
+		c.send(1, "GET /respond"+query, "")
 		time.Sleep(5 * time.Second)
 		c.wantProblems("node-1 cannot connect to node-2")
 		c.Heal()
