@@ -91,23 +91,22 @@ function onTopology(e) {
   state.cluster = e.cluster;
   state.refusing = e.refusing_writes ?? null;
   state.version = e.version;
-  refreshDetails();
+  refreshTimeline();
   draw();
 }
 
 function onLeader(e) {
   state.leader = e.leader_id;
   state.term = e.term;
-  refreshDetails();
+  refreshTimeline();
   draw();
 }
 
 let refreshTimer = 0;
-// refreshDetails fetches the status and the timeline, which events do not contain.
+// refreshTimeline fetches the timeline, which events do not contain.
 // Calls within 300 ms share one fetch.
-function refreshDetails() {
+function refreshTimeline() {
   refreshTimer ||= setTimeout(async () => {
-    refreshStatus();
     try {
       const response = await apiFetch("timeline", {signal: AbortSignal.timeout(heartbeatTimeoutMs)});
       if (response.ok) {
@@ -225,7 +224,7 @@ function checkConnection() {
 document.addEventListener("visibilitychange", checkConnection);
 addEventListener("online", checkConnection);
 setInterval(checkConnection, 1000);
-setInterval(refreshDetails, 10000);
+setInterval(refreshTimeline, 10000);
 setInterval(() => refreshFailovers(draw), 10000);
 
 // drawIndicator shows whether the displayed data is current.
@@ -799,4 +798,4 @@ $("find").addEventListener("submit", async e => {
 });
 
 checkConnection();
-const refreshStatus = pollStatus(redrawWithStats);
+pollStatus(redrawWithStats);

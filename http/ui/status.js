@@ -18,8 +18,7 @@ export const load = {
   nodes: new Map(), // by node ID
 };
 
-// pollStatus keeps the status current while the tab is visible, and calls onChange after each attempt. It returns a
-// function that polls now.
+// pollStatus keeps the status current while the tab is visible, and calls onChange after each attempt.
 export function pollStatus(onChange) {
   let polling = false;
   const poll = async () => {
@@ -41,7 +40,6 @@ export function pollStatus(onChange) {
   setInterval(poll, pollIntervalMs);
   document.addEventListener("visibilitychange", poll);
   poll();
-  return poll;
 }
 
 // fetchStatus returns the status, or null. It offers the token for data, because the node names a busy key only to a

@@ -41,7 +41,8 @@ func wantNoError(t *testing.T, err error) {
 func wantHealth(t *testing.T, ck *clusterkit.ClusterKit, status clusterkit.HealthStatus, warning string) {
 	t.Helper()
 	health := ck.Health()
-	warnings := fmt.Sprint(health.Find(topology.ProblemOnlyForwards, topology.ProblemFewVoters, topology.ProblemLeaseGrowing))
+	warnings := fmt.Sprint(
+		health.Find(topology.ProblemOnlyForwards, topology.ProblemFewVoters, topology.ProblemLeaseGrowing))
 	if health.Status != status || !strings.Contains(warnings, warning) || (warning == "" && warnings != "[]") {
 		t.Fatalf("got %+v, want the status %s and the warning %q", health, status, warning)
 	}

@@ -128,7 +128,8 @@ func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
 		problems := c.awaitProblems(topology.ProblemMachineStopped, 3)
 		index := c.status(0, partition).FailedCommand
 		for _, p := range problems {
-			if !strings.HasSuffix(p.Message, fmt.Sprintf("in partition-%d, at command %d", partition, index)) || index == 0 {
+			where := fmt.Sprintf("in partition-%d, at command %d", partition, index)
+			if !strings.HasSuffix(p.Message, where) || index == 0 {
 				t.Errorf("got %#v, want command %d of partition %d", p, index, partition)
 			}
 			c.wantText("the problem", p.String(), "a bug", fmt.Sprint(index), "promote PRIMARY "+c.partitionOf(key).ID)

@@ -164,7 +164,8 @@ func (w *world) expectServiceIfQuorum() {
 	}
 	time.Sleep(callLimit + usualInterval)
 	for _, i := range w.reachable() {
-		if health := w.cluster.Node(i).Health(); !health.Has(topology.ProblemNoQuorum) || health.Status != clusterkit.Critical {
+		health := w.cluster.Node(i).Health()
+		if !health.Has(topology.ProblemNoQuorum) || health.Status != clusterkit.Critical {
 			w.fatalf("most voters are gone, but %s reports %+v", nodeID(i), health)
 		}
 	}
