@@ -30,6 +30,7 @@ func TestRouters_OwnerAndOtherNodeRespondAlike(t *testing.T) {
 			router := mux.NewRouter()
 			router.Use(func(next http.Handler) http.Handler {
 				return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					r.Pattern, _ = mux.CurrentRoute(r).GetPathTemplate()
 					for name, value := range mux.Vars(r) {
 						r.SetPathValue(name, value)
 					}

@@ -77,8 +77,8 @@ func TestRoute_IdleUploadDoesNotDelayTheEnd(t *testing.T) {
 					c := newServedCluster(t, func(w http.ResponseWriter, r *http.Request) {
 						if r.URL.Path == "/wait" {
 							<-r.Context().Done()
-						} else {
-							_ = http.NewResponseController(w).EnableFullDuplex()
+						} else if r.ProtoMajor == 1 {
+							w.Header().Set("Connection", "close") // The server would otherwise wait for the body.
 						}
 					})
 					const idleTime = 3 * time.Minute
@@ -143,25 +143,23 @@ func TestRoute_OneClientDoesNotDelayAnother(t *testing.T) {
 	}
 }
 
-func TestRoute_RelaysEarlyHints(t *testing.T) {
+func TestRoute_OffersTheSameWriterOnEveryNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newServedCluster(t, func(w http.ResponseWriter, _ *http.Request) {
-			_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // The client must not see this event.
-			w.Header().Set("Link", "</a.css>")
 			w.WriteHeader(http.StatusEarlyHints)
-			w.Header().Del("Link")
+			controller := http.NewResponseController(w)
+			fmt.Fprint(w, controller.SetReadDeadline(time.Now()), controller.SetWriteDeadline(time.Now()),
+				controller.EnableFullDuplex(), controller.Flush())
 		})
-		for version := 1; version <= 2; version++ {
-			var hints []string
-			ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
-				Got1xxResponse: func(status int, header textproto.MIMEHeader) error {
-					hints = append(hints, fmt.Sprint(status, header))
-					return nil
-				},
-			})
-			got := readReply(c.newClient(0, version)(ctx, "/", nil))
-			if fmt.Sprint(hints) != "[103 map[Link:[</a.css>]]]" || got.status != 200 || got.header["Link"] != nil {
-				t.Errorf("HTTP/%d: got the hints %q, and then %v", version, hints, got)
+		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
+			Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
+				return fmt.Errorf("the client got status %d", status)
+			},
+		})
+		for version, duplexErr := range map[int]error{1: http.ErrNotSupported, 2: nil} {
+			want := fmt.Sprint(http.ErrNotSupported, http.ErrNotSupported, duplexErr, nil)
+			for node := range c.Len() {
+				wantReply(t, readReply(c.newClient(node, version)(ctx, "/", strings.NewReader("text"))), 200, want)
 			}
 		}
 	})
@@ -187,21 +185,6 @@ func TestRoute_WebSocketEndsAtAFrameBoundary(t *testing.T) {
 		}())
 		if got.body != hello+goingAway {
 			t.Errorf("got %q, want %q", got.body, hello+goingAway)
-		}
-	})
-}
-
-// See findings/go-read-deadline-cancels-later-requests.sh. Between two nodes, the later requests are those of others.
-func TestRoute_ReadDeadlineAffectsNoOtherRequest(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newServedCluster(t, func(w http.ResponseWriter, r *http.Request) {
-			_, _ = io.Copy(io.Discard, r.Body)
-			fmt.Fprint(w, r.Context().Err())
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
-			time.Sleep(2 * time.Second)
-		})
-		for _, body := range []string{"", "text", ""} {
-			wantReply(t, readReply(c.newClient(0, 1)(t.Context(), "/", strings.NewReader(body))), 200, "<nil>")
 		}
 	})
 }

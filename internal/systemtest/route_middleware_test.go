@@ -75,6 +75,46 @@ func TestRoute_WorksBehindMiddleware(t *testing.T) {
 	})
 }
 
+func TestRoute_PassesOnlyThePathValuesOfThePattern(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
+			route := ck.Route("files", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				fmt.Fprintf(w, "%q %q %q", r.PathValue("tenant"), r.PathValue("*"), r.PathValue("other"))
+			}))
+			mux := http.NewServeMux()
+			mux.HandleFunc("/{tenant}/", func(w http.ResponseWriter, r *http.Request) {
+				r.Pattern = "/files/*"
+				r.SetPathValue("*", "a/b")
+				r.SetPathValue("other", "c")
+				route.ServeHTTP(w, r)
+			})
+			ck.Mount(mux)
+		})
+		for node := range c.Len() {
+			wantReply(t, c.send(node, "GET /alice/files/a/b?key="+c.keyOn(1), ""), 200, `"" "a/b" ""`)
+		}
+	})
+}
+
+// The middleware recovers from every panic, and its writer has no Unwrap method.
+func TestRoute_NodeAbortsAResponseThatMiddlewareWouldComplete(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 2, func(ck *clusterkit.ClusterKit) {
+			route := ck.Route("export", queryKey, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = w.Write(make([]byte, 100_000))
+				panic(http.ErrAbortHandler)
+			}))
+			ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				defer func() { _ = recover() }()
+				route.ServeHTTP(struct{ http.ResponseWriter }{w}, r)
+			}))
+		})
+		for node := range c.Len() {
+			wantReply(t, c.send(node, "GET /export?key="+c.keyOn(1), ""), 0, "unexpected EOF")
+		}
+	})
+}
+
 // The burst needs more than one connection, and its unread bodies fill the windows of their streams.
 // The test runs in real time, because the HTTP/2 client holds a mutex while it waits for the network.
 func TestRoute_HTTP2RequestsDoNotBlockEachOther(t *testing.T) {

@@ -230,7 +230,7 @@ func TestRoute_KeepsTheRoleOfTheClient(t *testing.T) {
 
 func TestRoute_StreamsInBothDirections(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newRouteCluster(t, func(_ *clusterkit.ClusterKit, w http.ResponseWriter, r *http.Request) {
+		c := newServedCluster(t, func(w http.ResponseWriter, r *http.Request) {
 			controller := http.NewResponseController(w)
 			for err := controller.EnableFullDuplex(); err == nil; {
 				_ = controller.Flush()
@@ -239,13 +239,13 @@ func TestRoute_StreamsInBothDirections(t *testing.T) {
 		})
 		body, upload := io.Pipe()
 		defer upload.Close()
-		response, err := c.open(0, "POST /echo?key="+c.keyOn(1), body)
+		response, err := c.newClient(0, 2)(t.Context(), "/echo", body)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer response.Body.Close()
 		for _, sent := range []byte("abc") {
-			time.Sleep(12 * time.Second) // The stream outlasts the read and write timeouts of the API.
+			time.Sleep(12 * time.Second) // The route has no timeout of its own.
 			_, writeErr := upload.Write([]byte{sent})
 			var received [1]byte
 			_, readErr := io.ReadFull(response.Body, received[:])
@@ -253,6 +253,20 @@ func TestRoute_StreamsInBothDirections(t *testing.T) {
 				t.Fatalf("sent %q, received %q: %v", sent, received, err)
 			}
 		}
+	})
+}
+
+func TestRoute_UploadOutlastsTheTimeoutsOfTheAPI(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newRouteCluster(t, func(_ *clusterkit.ClusterKit, w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(w, r.Body)
+		})
+		body, upload := io.Pipe()
+		time.AfterFunc(time.Minute, func() {
+			fmt.Fprint(upload, "late")
+			_ = upload.Close()
+		})
+		wantReply(t, readReply(c.open(0, "POST /echo?key="+c.keyOn(1), body)), 200, "late")
 	})
 }
 
@@ -268,7 +282,8 @@ func TestRoute_NeverRepeatsASentRequest(t *testing.T) {
 		query := "?key=" + c.keyOn(1)
 		for _, method := range []string{"GET", "POST"} {
 			wantReply(t, c.send(0, "GET /connect"+query, ""), 200, "") // The next request reuses this connection.
-			wantReply(t, c.send(0, method+" /abort"+query, "", "Idempotency-Key: 1"), 502, "may have run")
+			got := c.send(0, method+" /abort"+query, "", "Idempotency-Key: 1", "X-Idempotency-Key: 1")
+			wantReply(t, got, 502, "may have run")
 			if n := calls.Swap(0); n != 1 {
 				t.Errorf("the handler of a %s request ran %d times", method, n)
 			}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
@@ -67,16 +66,7 @@ var actions = map[string]http.HandlerFunc{
 		http.Error(w, r.Context().Err().Error(), http.StatusTeapot)
 	},
 	"events": events,
-	"upload": func(w http.ResponseWriter, r *http.Request) {
-		limit, _ := time.ParseDuration(r.URL.Query().Get("limit"))
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(limit))
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
-		size, err := io.Copy(io.Discard, r.Body)
-		w.Header().Set("Connection", "close")
-		fmt.Fprintf(w, "%d bytes, timeout: %t", size, errors.Is(err, os.ErrDeadlineExceeded))
-	},
 	"endless": func(w http.ResponseWriter, r *http.Request) {
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
 		for i := 0; i < 10_000 && r.Context().Err() == nil; i++ {
 			fmt.Fprintf(w, "%0999d\n", i)
 			time.Sleep(100 * time.Millisecond)
@@ -151,16 +141,11 @@ func timeLeft(ctx context.Context) string {
 	return "unlimited"
 }
 
-// events sends a stream that outlasts serverTimeout. The parameter "lift" says when it lifts the write deadline.
-func events(w http.ResponseWriter, r *http.Request) {
+// events sends a stream that outlasts serverTimeout.
+func events(w http.ResponseWriter, _ *http.Request) {
 	controller := http.NewResponseController(w)
 	w.Header().Set("Content-Type", "text/event-stream")
 	for i := range 4 {
-		if lift := r.URL.Query().Get("lift"); lift == fmt.Sprint(i) {
-			_ = controller.SetWriteDeadline(time.Time{})
-		} else if lift == "each" {
-			_ = controller.SetWriteDeadline(time.Now().Add(serverTimeout / 2))
-		}
 		fmt.Fprintf(w, "data: %d\n\n", i)
 		_ = controller.Flush()
 		time.Sleep(serverTimeout * 4 / 10)

@@ -19,6 +19,7 @@ func TestGin_OwnerAndOtherNodeRespondAlike(t *testing.T) {
 			router := gin.Default()
 			router.Use(func(c *gin.Context) {
 				for _, param := range c.Params {
+					c.Request.Pattern += "/{" + param.Key + "}"
 					c.Request.SetPathValue(param.Key, param.Value)
 				}
 			})

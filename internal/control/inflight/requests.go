@@ -52,6 +52,7 @@ type Request struct {
 	cancel context.CancelCauseFunc
 
 	isStream atomic.Bool
+	isBroken atomic.Bool
 	// A request that enters a route from a mounted handler is tracked twice. The route knows the response and the
 	// application's options better, so the outer request follows the inner one while that runs.
 	outer *Request
@@ -89,6 +90,17 @@ func (r *Request) MarkStream() { r.isStream.Store(true) }
 
 // IsStream reports whether MarkStream was called.
 func (r *Request) IsStream() bool { return r.isStream.Load() }
+
+// MarkBroken records that the response is incomplete, and that the server must abort it. That also holds for the
+// requests from whose contexts that of r derives.
+func (r *Request) MarkBroken() {
+	for request := r; request != nil; request = request.outer {
+		request.isBroken.Store(true)
+	}
+}
+
+// IsBroken reports whether MarkBroken was called.
+func (r *Request) IsBroken() bool { return r.isBroken.Load() }
 
 // HasEnteredRoute reports whether Begin was called for a context that derives from that of r.
 func (r *Request) HasEnteredRoute() bool { return r.hadInner.Load() }

@@ -53,9 +53,6 @@ type Hold struct {
 // Context returns the context of the work. Its cause is topology.ErrNotPrimary if the ownership is ending.
 func (h *Hold) Context() context.Context { return h.ctx }
 
-// MarkStream records that a request is a stream, so that a planned move cancels it early.
-func (h *Hold) MarkStream() { h.request.MarkStream() }
-
 // Covers reports whether the partition is that of the hold, or has been split from it since the hold began.
 func (h *Hold) Covers(partition int) bool { return partition%h.partitionCount == h.Token.Partition }
 

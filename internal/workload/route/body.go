@@ -1,13 +1,14 @@
 package route
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
 	"net/http"
-	"reflect"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 var errWrongLength = errors.New("its size differs from Request.ContentLength: " +
@@ -27,6 +28,10 @@ func statusOfBodyError(err error) int {
 //
 // A transport does not report a failure while it is blocked in Read, and the client of a stream may send nothing for
 // hours. So another goroutine reads from the client, and Read returns as soon as the exchange with the owner is over.
+//
+// On HTTP/1, reading the body and writing the response take turns, as in a handler with one goroutine. Suppose that
+// middleware has wrapped the body in http.MaxBytesReader, which uses the ResponseWriter from within Read. If the relay
+// were setting a header at that moment, the concurrent writes to the map would end the process.
 type requestBody struct {
 	spawn     func(func()) // see Config.Go
 	source    io.Reader    // nil if the request has none
@@ -34,11 +39,12 @@ type requestBody struct {
 	isTouched atomic.Bool  // Read has been called
 	consumed  atomic.Bool
 	err       atomic.Pointer[error] // set if the body has failed
+	turn      chan struct{}         // has an element during a read or a pause; nil if they need not take turns
 
 	// The HTTP/2 transport shows the end of an exchange by closing the body, and the other by closing the connection.
 	closed     chan struct{} // has an element after Close
 	connClosed <-chan struct{}
-	stopped    bool // Read has left a goroutine behind
+	stopped    bool // Read has seen that end, and may have left a goroutine behind
 }
 
 // readResult is the result of one read from the client.
@@ -51,6 +57,8 @@ const (
 	readBufferBytes = 32 << 10
 	// shortBodyBytes is the largest rest of a body that is not worth a goroutine. It usually comes with the header.
 	shortBodyBytes = 4 << 10
+	// stallTimeout is how long a response waits for its turn while the client sends nothing.
+	stallTimeout = time.Second
 )
 
 var readBuffers = sync.Pool{New: func() any { return new([readBufferBytes]byte) }}
@@ -75,7 +83,7 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	if b.consumed.Load() {
 		return 0, io.EOF
 	}
-	if b.stopped || len(b.closed) > 0 {
+	if b.stopped || len(b.closed) > 0 || !b.awaitTurn() {
 		return 0, http.ErrBodyReadAfterClose
 	}
 	if b.remaining > 0 && b.remaining <= shortBodyBytes {
@@ -99,7 +107,53 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	return 0, http.ErrBodyReadAfterClose
 }
 
+// awaitTurn waits for the end of a pause. It reports false if the exchange ends first.
+func (b *requestBody) awaitTurn() bool {
+	if b.turn == nil {
+		return true
+	}
+	select {
+	case b.turn <- struct{}{}:
+		return true
+	case <-b.closed:
+	case <-b.connClosed:
+	}
+	b.stopped = true
+	return false
+}
+
+// pause waits for the read in progress, and prevents further reads until endTurn. The caller may then use w.
+// After stallTimeout, or when ctx is done, it makes that read fail. The server then cancels the request.
+func (b *requestBody) pause(ctx context.Context, w http.ResponseWriter) {
+	if b.turn == nil {
+		return
+	}
+	select {
+	case b.turn <- struct{}{}:
+		return
+	default:
+	}
+	select {
+	case b.turn <- struct{}{}:
+		return
+	case <-ctx.Done():
+	case <-time.After(stallTimeout):
+	}
+	server := serverWriter(w)
+	_ = http.NewResponseController(server).SetReadDeadline(time.Now()) // Otherwise only the client can end the read.
+	b.turn <- struct{}{}
+	closeAfterResponse(server)
+}
+
+// endTurn ends a read or a pause.
+func (b *requestBody) endTurn() {
+	if b.turn != nil {
+		<-b.turn
+	}
+}
+
 func (b *requestBody) readSource(p []byte) (int, error) {
+	defer b.endTurn()
 	read := b.source.Read
 	if b.remaining > 0 {
 		read = b.readWithinLength
@@ -163,44 +217,9 @@ func (b *requestBody) attach(out, in *http.Request) {
 	}
 	b.source, b.remaining, b.closed = in.Body, out.ContentLength, make(chan struct{}, 1)
 	out.Body = b
-	frameBody(out)
 	if in.ProtoMajor == 1 {
-		detachLimits(in.Body)
+		b.turn = make(chan struct{}, 1)
 	}
-}
-
-var limitType = reflect.TypeOf(http.MaxBytesReader(nil, nil, 0)).Elem()
-
-// detachLimits makes each http.MaxBytesReader in body forget its ResponseWriter. The limit still applies.
-//
-// Such a reader sets the header "Connection: close" from within Read. Another goroutine reads a forwarded body, so
-// that would race with the response. The route closes the connection itself; see allowEarlyResponse.
-// net/http has no way to ask for this, so the function changes a private field. If a release of Go renames it,
-// a test fails.
-func detachLimits(body any) {
-	const maxLayers = 100
-	for layer, depth := reflect.ValueOf(body), 0; depth < maxLayers; depth++ {
-		if layer = reflect.Indirect(layer); layer.Kind() != reflect.Struct {
-			return
-		}
-		if layer.Type() == limitType {
-			if writer := layer.FieldByName("w"); writer.CanAddr() {
-				reflect.NewAt(writer.Type(), writer.Addr().UnsafePointer()).Elem().SetZero()
-			}
-		}
-		layer = wrappedBody(layer)
-	}
-}
-
-// wrappedBody returns the body in a field of a struct, or the zero Value if it has none.
-func wrappedBody(wrapper reflect.Value) reflect.Value {
-	for i := range wrapper.NumField() {
-		switch field := wrapper.Field(i); field.Type() {
-		case reflect.TypeFor[io.ReadCloser](), reflect.TypeFor[io.Closer]():
-			return field.Elem()
-		}
-	}
-	return reflect.Value{}
 }
 
 // isOpen reports whether the client may still be sending.

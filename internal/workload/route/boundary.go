@@ -12,15 +12,6 @@ import (
 // connection too. This file keeps the two apart on HTTP/1.1, where a request begins wherever the previous one has
 // ended. HTTP/2 needs no such care, because it frames each request by itself.
 
-// frameBody makes the sender mark the end of a body whose length is unknown. Without it, http.Transport would choose
-// the framing by the method, which the client controls.
-func frameBody(out *http.Request) {
-	out.TransferEncoding = nil
-	if out.Body != nil && out.ContentLength < 0 {
-		out.TransferEncoding = []string{"chunked"}
-	}
-}
-
 // guardConnection wraps the handler of the cluster port. It lets a connection carry another request only after an
 // ordinary exchange, in which the server has seen the end of the request before it sends the response.
 //
@@ -28,36 +19,23 @@ func frameBody(out *http.Request) {
 // copies the client's bytes to the connection. If the handler now fails to take the connection over, the server must
 // close it instead of reading on. The guard decides that before the handler runs, so nothing that the handler does or
 // omits can keep the connection open.
+//
+// A body needs no guard. The sender marks its end, and a handler cannot enable full duplex on HTTP/1.1, so the server
+// either reads the whole body or closes the connection.
 func guardConnection(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case r.ProtoMajor != 1:
-		case r.Header.Get("Upgrade") != "" || r.Method == http.MethodConnect:
+		if asksForUpgrade(r) || r.Method == http.MethodConnect {
 			closeAfterResponse(w)
-		case r.ContentLength != 0:
-			w = duplexGuard{w}
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// duplexGuard is the ResponseWriter for a request with a body.
-type duplexGuard struct{ http.ResponseWriter }
-
-// EnableFullDuplex lets the response begin before the body has ended. The exchange is then the connection's last.
-func (g duplexGuard) EnableFullDuplex() error {
-	closeAfterResponse(g.ResponseWriter)
-	return http.NewResponseController(g.ResponseWriter).EnableFullDuplex()
-}
-
-// Unwrap gives http.ResponseController access to the server's writer.
-func (g duplexGuard) Unwrap() http.ResponseWriter { return g.ResponseWriter }
-
 // closeAfterResponse makes the server close the connection after this response, unless the handler hijacks it.
 // w must be the server's own writer.
 //
 // The header "Connection: close" is not enough, because a handler can replace it, and does so in each upgrade.
-// Exceeding the limit of a MaxBytesReader is the only way that net/http offers to close the connection regardless.
+// Exceeding the limit of a MaxBytesReader is the only way that net/http documents to close the connection regardless.
 func closeAfterResponse(w http.ResponseWriter) {
 	_, _ = io.Copy(io.Discard, http.MaxBytesReader(w, io.NopCloser(strings.NewReader("x")), 0))
 	w.Header().Del("Connection") // The server adds it again, unless the response switches protocols.

@@ -63,16 +63,6 @@ func TestGuardConnection_ReusesOnlyAfterAnOrdinaryExchange(t *testing.T) {
 			w.Header().Set("Upgrade", "test")
 			w.WriteHeader(http.StatusSwitchingProtocols)
 		}, false},
-		"full duplex": {"POST", withBody, "text", func(w http.ResponseWriter, r *http.Request) {
-			_ = http.NewResponseController(w).EnableFullDuplex()
-			w.Header().Set("Connection", "keep-alive")
-			_, _ = io.Copy(w, r.Body)
-		}, false},
-		"full duplex after the status": {"POST", withBody, "text", func(w http.ResponseWriter, r *http.Request) {
-			w.WriteHeader(http.StatusOK)
-			_ = http.NewResponseController(w).EnableFullDuplex()
-			_, _ = io.Copy(w, r.Body)
-		}, false},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -2,7 +2,7 @@
 //
 // Suppose that a load balancer sends a request for the room "lobby" to node-1, and that node-2 is the primary of that
 // key. Node-1 is the entry node. It finds the key, and forwards the request over the cluster port. An envelope in a
-// header carries what HTTP does not, such as the key and the client's role. Node-2 runs the handler, and node-1 repeats
+// header carries what HTTP does not, such as the key and the client's role. Node-2 runs the handler, and node-1 relays
 // its response to the client. Had the request reached node-2, it would have called the handler directly, and the
 // handler could not tell the difference.
 //
@@ -10,11 +10,11 @@
 //
 //	local:      client ── handlerRequest ── handler ── response ── client
 //	forwarded:  client ── sealEnvelope ┄┄ openEnvelope ── handlerRequest ── handler
-//	            handler ── response ── linkWriter ┄┄ replayEvents ── response ── client
+//	            handler ── response ── linkWriter ┄┄ relay ── response ── client
 //
 // Both paths build the handler's request with handlerRequest, which hides what an envelope cannot carry. On the way
-// back, the entry node repeats the handler's calls on the client's ResponseWriter, so middleware sees the same calls on
-// both paths. The type response ends an interrupted response, on whichever node the interruption happens.
+// back, the entry node is a proxy: it relays the status, the headers, the body and the trailers. The type response
+// offers a handler only what works on both paths. It also ends an interrupted response, on either node.
 // transport.go explains how clients share the connections between nodes.
 //
 // # Loops

@@ -31,6 +31,7 @@ const (
 	fieldVersion = "version"
 	fieldReturn  = "return" // present if the sender can take the request back
 
+	fieldMethod     = "method"
 	fieldProto      = "proto" // omitted for HTTP/2
 	fieldHost       = "host"
 	fieldURLScheme  = "scheme"
@@ -40,7 +41,7 @@ const (
 	fieldLength     = "length" // Request.ContentLength
 	fieldClose      = "close"  // present if Request.Close is set
 	fieldPattern    = "pattern"
-	fieldPathValue  = "value"  // "name=value" with the name escaped, once for each path value
+	fieldPathValue  = "value"  // "name=value" with the name escaped, once for each wildcard of the pattern
 	fieldForm       = "form"   // Request.PostForm after a "?", if middleware has parsed it
 	fieldHeader     = "header" // "Name:value", once for each request header that needs the envelope
 	fieldPreset     = "preset" // "Name:value", once for each response header that middleware has set
@@ -53,22 +54,19 @@ const (
 	fieldBaggage     = "baggage"
 )
 
-// The events in the body of a response; see linkWriter.
+// In a response, the first value of envelopeHeader says why the owner has sent the header; see linkWriter.
 const (
-	// eventsMarker is a value of envelopeHeader. It says that the body consists of events.
-	eventsMarker = ":events"
-	// noStatusMarker is a value of envelopeHeader. It says that the handler has returned without writing anything.
-	noStatusMarker = ":no-status"
-	// returnedPrefix begins the value of envelopeHeader in the response that returns a request. The version of the
-	// receiver's topology follows.
+	sentNoStatus = ":no-status" // The handler has returned without writing anything.
+	sentWhole    = ":whole"     // The response is complete, and its body has at most shortResponseBytes.
+	sentLong     = ":long"      // The body has outgrown shortResponseBytes.
+	sentFlushed  = ":flushed"   // The handler has flushed the beginning of the body.
+	sentHeader   = ":header"    // The handler has flushed only the header.
+	// returnedPrefix begins the value in the response that returns a request. The version of the receiver's topology
+	// follows.
 	returnedPrefix = ":returned="
-	// eventBytes is the size of an event: its kind, and a big-endian uint32.
-	eventBytes = 5
 
-	eventWrite         = 'w' // The number is the count of the bytes that follow.
-	eventFlush         = 'f'
-	eventReadDeadline  = 'r' // The handler has set one. The owner enforces it.
-	eventWriteDeadline = 'd' // The number is the milliseconds until the deadline, or 0 for none.
+	// shortResponseBytes is how much of a body the owner holds back with the header.
+	shortResponseBytes = 4 << 10
 )
 
 var errMalformedEnvelope = errors.New("the forwarded request has a malformed envelope: compare the nodes' releases")
@@ -78,6 +76,7 @@ var errMalformedEnvelope = errors.New("the forwarded request has a malformed env
 var linkHeaders = map[string]bool{
 	"Connection": true, "Proxy-Connection": true, "Keep-Alive": true, "Te": true, "Trailer": true,
 	"Transfer-Encoding": true, "Upgrade": true, "Expect": true, "Content-Length": true, envelopeHeader: true,
+	"Idempotency-Key": true, "X-Idempotency-Key": true, // See sealEnvelope.
 }
 
 // needsEnvelope reports whether the connection between two nodes would act on a header, or change its name.
@@ -90,6 +89,10 @@ func hasControlCharacter(value string) bool { return strings.ContainsFunc(value,
 
 // sealEnvelope returns the request for the next node, without a body. The handler's response starts with the preset
 // headers. The request ends with ctx.
+//
+// The request is always a POST without an idempotency key. When a connection fails, http.Transport may send a request
+// again if it looks idempotent, although the handler may have run. The method also decides how a body is framed, so
+// the client must not choose it.
 func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.Header) *http.Request {
 	var fields envelopeFields
 	fields.text.Grow(256)
@@ -125,7 +128,7 @@ func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.
 		address.RawPath = pathPrefix + in.URL.RawPath
 	}
 	// The server fills in.Trailer at the end of the body.
-	return (&http.Request{Method: in.Method, URL: address, Header: header, Trailer: in.Trailer}).WithContext(ctx)
+	return (&http.Request{Method: http.MethodPost, URL: address, Header: header, Trailer: in.Trailer}).WithContext(ctx)
 }
 
 // noUserAgent keeps the transport from adding its own.
@@ -152,6 +155,7 @@ func (f *envelopeFields) addHeader(field, name string, values []string) {
 }
 
 func (f *envelopeFields) addRequest(r *http.Request) {
+	f.add(fieldMethod, r.Method)
 	if r.ProtoMajor != 2 {
 		f.add(fieldProto, r.Proto)
 	}
@@ -167,7 +171,7 @@ func (f *envelopeFields) addRequest(r *http.Request) {
 		f.add(fieldClose, "1")
 	}
 	f.add(fieldPattern, r.Pattern)
-	for _, name := range pathValueNames(r) {
+	for name := range wildcards(r.Pattern) {
 		f.add(fieldPathValue, url.QueryEscape(name)+"="+r.PathValue(name))
 	}
 	if r.PostForm != nil {
@@ -175,7 +179,7 @@ func (f *envelopeFields) addRequest(r *http.Request) {
 	}
 }
 
-// addContext adds the deadline, and the values that handlerRequest leaves visible.
+// addContext adds the deadline, and the values that handlerValues leaves visible.
 func (f *envelopeFields) addContext(ctx context.Context) {
 	if client := access.FromContext(ctx); client != nil {
 		f.add(fieldRole, client.Identity().Role)
@@ -217,7 +221,7 @@ func openEnvelope(r *http.Request) (envelope, error) {
 	r.URL.Path = strings.TrimPrefix(r.URL.Path, pathPrefix)
 	r.URL.RawPath = strings.TrimPrefix(r.URL.RawPath, pathPrefix)
 	r = r.WithContext(r.Context())
-	r.Host, r.RemoteAddr, r.RequestURI, r.ContentLength, r.Close = "", "", "", 0, false
+	r.Method, r.Host, r.RemoteAddr, r.RequestURI, r.ContentLength, r.Close = "", "", "", "", 0, false
 
 	e := envelope{request: r, preset: make(http.Header)}
 	for field := range strings.SplitSeq(fields, "&") {
@@ -256,6 +260,8 @@ func (e *envelope) set(field, value string) (err error) {
 		e.to.version, err = strconv.ParseUint(value, 10, 64)
 	case fieldReturn:
 		e.to.isReturnable = true
+	case fieldMethod:
+		r.Method = value
 	case fieldProto:
 		r.Proto = value
 		r.ProtoMajor, r.ProtoMinor, _ = http.ParseHTTPVersion(value)

@@ -2,8 +2,8 @@ package route
 
 import (
 	"context"
+	"iter"
 	"net/http"
-	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -37,7 +37,23 @@ func normalize(r *http.Request) *http.Request {
 
 // handlerRequest returns the request that a handler sees, whether or not r was forwarded. It removes what an envelope
 // cannot carry, so that a program which depends on that fails in a test with one node. The request ends with ctx.
-func handlerRequest(ctx context.Context, r *http.Request, provider trace.TracerProvider) *http.Request {
+func handlerRequest(ctx context.Context, r *http.Request) *http.Request {
+	// A copy of r would keep the path values that the pattern does not name, and net/http has no way to list those.
+	visible := (&http.Request{
+		Method: r.Method, URL: r.URL, RequestURI: r.RequestURI, Pattern: r.Pattern,
+		Proto: r.Proto, ProtoMajor: r.ProtoMajor, ProtoMinor: r.ProtoMinor,
+		Host: r.Host, RemoteAddr: r.RemoteAddr, Close: r.Close, Header: r.Header, Trailer: r.Trailer,
+		Body: r.Body, ContentLength: r.ContentLength, TransferEncoding: r.TransferEncoding,
+		Form: r.Form, PostForm: r.PostForm,
+	}).WithContext(ctx)
+	for name := range wildcards(r.Pattern) {
+		visible.SetPathValue(name, r.PathValue(name))
+	}
+	return visible
+}
+
+// handlerValues returns a context that never ends, and has only those values of ctx that an envelope can carry.
+func handlerValues(ctx context.Context, provider trace.TracerProvider) context.Context {
 	values := serverValue
 	if client := access.FromContext(ctx); client != nil {
 		values = access.NewContext(values, client)
@@ -49,30 +65,34 @@ func handlerRequest(ctx context.Context, r *http.Request, provider trace.TracerP
 	if members := baggage.FromContext(ctx); members.Len() > 0 {
 		values = baggage.ContextWithBaggage(values, members)
 	}
-	r = r.WithContext(&valuesContext{Context: ctx, values: values})
-	r.TLS = nil
-	return r
+	return values
 }
 
 // serverValue has an empty http.Server under ServerContextKey, which is the same on every node. A ReverseProxy in a
 // handler checks only that the key is set. Without it, the proxy would end a broken response as if it were complete.
 var serverValue = context.WithValue(context.Background(), http.ServerContextKey, new(http.Server))
 
-// valuesContext has the deadline and the cancellation of one context, and the values of another.
-type valuesContext struct {
-	context.Context
-	values context.Context
-}
-
-// Value implements context.Context.
-func (c *valuesContext) Value(key any) any {
-	// Package context finds the cause of a cancellation with a private key, whose value is the context that ends.
-	if _, isPointer := key.(*int); isPointer {
-		if source, ok := c.Context.Value(key).(context.Context); ok && source.Done() == c.Done() {
-			return source
+// endWith returns a child of values that is canceled when request is, with the same cause. Its deadline is that of
+// request plus slack. The caller must call release.
+func endWith(values, request context.Context, slack time.Duration) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancelCause(values)
+	stopTimer := func() {}
+	deadline, hasDeadline := request.Deadline()
+	if hasDeadline {
+		ctx, stopTimer = context.WithDeadline(ctx, deadline.Add(slack))
+	}
+	follow := func() {
+		if err := request.Err(); err == context.Canceled || (err != nil && !hasDeadline) {
+			cancel(context.Cause(request))
 		}
 	}
-	return c.values.Value(key)
+	follow() // No work may begin for a request that has ended already.
+	stopFollowing := context.AfterFunc(request, follow)
+	return ctx, func() {
+		stopFollowing()
+		stopTimer()
+		cancel(nil)
+	}
 }
 
 // parentSpan stands for the span of the entry node. It records nothing.
@@ -110,33 +130,18 @@ func callTimeout(header http.Header) (time.Duration, bool) {
 	return timeout, err == nil && count >= 0 && int64(timeout/unit) == count
 }
 
-// pathValueNames returns the names for which r.PathValue has a value. It may repeat a name.
-//
-// Request.Pattern does not list them all: chi calls its wildcard "*", a router below a ServeMux replaces the pattern,
-// and an adapter for gin sets values without one. net/http has no other list, so this function reads the request's
-// private fields. If a release of Go renames those, only the names in Request.Pattern remain, and a test fails.
-func pathValueNames(r *http.Request) []string {
-	names := wildcards(r.Pattern)
-	request := reflect.ValueOf(r).Elem()
-	if matched := reflect.Indirect(request.FieldByName("pat")); matched.Kind() == reflect.Struct {
-		if text := matched.FieldByName("str"); text.Kind() == reflect.String && text.String() != r.Pattern {
-			names = append(names, wildcards(text.String())...)
+// wildcards yields the names of the path values in a pattern. It understands "{name}" and "{name...}" of
+// http.ServeMux, "{name:regexp}" of chi and gorilla/mux, and the final "*" of chi. It may yield further names, such as
+// "2" for "{id:[0-9]{2}}", which do no harm.
+func wildcards(pattern string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, rest, found := strings.Cut(pattern, "{"); found; _, rest, found = strings.Cut(rest, "{") {
+			if end := strings.IndexAny(rest, ":}"); end > 0 && !yield(strings.TrimSuffix(rest[:end], "...")) {
+				return
+			}
+		}
+		if strings.HasSuffix(pattern, "*") {
+			yield("*")
 		}
 	}
-	if others := request.FieldByName("otherValues"); others.Kind() == reflect.Map {
-		for _, name := range others.MapKeys() {
-			names = append(names, name.String())
-		}
-	}
-	return names
-}
-
-// wildcards returns the names of the wildcards in a pattern of http.ServeMux.
-func wildcards(pattern string) (names []string) {
-	for segment := range strings.SplitSeq(pattern, "/") {
-		if strings.HasPrefix(segment, "{") && segment != "{$}" {
-			names = append(names, strings.Trim(segment, "{}."))
-		}
-	}
-	return names
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"testing"
 	"time"
@@ -15,30 +14,30 @@ func TestHandlerRequest_HidesValuesButKeepsTheCause(t *testing.T) {
 	pointerKey := new(int)
 	ctx := context.WithValue(context.WithValue(t.Context(), tenantKey{}, "alice"), pointerKey, "bob")
 	ctx, cancel := context.WithCancelCause(ctx)
-	r := handlerRequest(ctx, &http.Request{TLS: new(tls.ConnectionState)}, nil)
+	ctx, release := endWith(handlerValues(ctx, nil), ctx, 0)
+	defer release()
+	r := handlerRequest(ctx, &http.Request{TLS: new(tls.ConnectionState)})
 	if r.TLS != nil || r.Context().Value(tenantKey{}) != nil || r.Context().Value(pointerKey) != nil {
 		t.Error("the handler sees what an envelope cannot carry")
 	}
 	derived, stop := context.WithTimeout(r.Context(), time.Hour)
 	defer stop()
 	cancel(errMoved)
+	<-derived.Done()
 	if context.Cause(r.Context()) != errMoved || context.Cause(derived) != errMoved {
 		t.Errorf("the causes are %v and %v, want %v", context.Cause(r.Context()), context.Cause(derived), errMoved)
 	}
 }
 
-// This test fails if a release of Go renames the fields that pathValueNames reads.
-func TestPathValueNames_FindsValuesThatThePatternOmits(t *testing.T) {
-	var names []string
-	mux := http.NewServeMux()
-	mux.HandleFunc("/{tenant}/", func(_ http.ResponseWriter, r *http.Request) {
-		r.Pattern = "/files/*"
-		r.SetPathValue("*", "a/b")
-		names = pathValueNames(r)
-	})
-	mux.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/alice/files/a/b", nil))
-	if want := []string{"tenant", "*"}; !slices.Equal(names, want) {
-		t.Errorf("got %q, want %q", names, want)
+func TestWildcards(t *testing.T) {
+	for pattern, want := range map[string][]string{
+		"": nil, "/{": nil, "/{}": nil,
+		"GET /rooms/{room}/{rest...}": {"room", "rest"},
+		"/{id:[0-9]+}-{name}.json/*":  {"id", "name", "*"},
+	} {
+		if got := slices.Collect(wildcards(pattern)); !slices.Equal(got, want) {
+			t.Errorf("%q: got %q, want %q", pattern, got, want)
+		}
 	}
 }
 

@@ -7,12 +7,12 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"reflect"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -36,9 +36,12 @@ func isInterrupted(request context.Context) bool {
 //   - After an interruption, it makes blocked reads and writes fail, which a canceled context does not.
 //   - It ends an interrupted response in the client's protocol. A handler that has been interrupted may have given up
 //     silently, and the server would complete its response as a success.
+//
+// It has no Unwrap method. The client's connection may be on another node, so a handler cannot set its deadlines.
 type response struct {
 	http.ResponseWriter
 	request      *http.Request
+	tracked      *inflight.Request
 	preset       http.Header // the headers that middleware had set; nil if none
 	stream       StreamDetector
 	stopWatching func() bool
@@ -66,10 +69,11 @@ type response struct {
 	detached       bool // the ResponseWriter must not be used by a timer
 }
 
-// newResponse returns the response to r. It calls markStream, on any goroutine, if the response turns out to be a
-// stream. The caller must defer release.
-func newResponse(w http.ResponseWriter, r *http.Request, markStream func()) *response {
-	res := &response{ResponseWriter: w, request: r, stream: StreamDetector{Mark: markStream}, length: -1}
+// newResponse returns the response to r. It tells tracked if the response turns out to be a stream, or broken.
+// The caller must defer release.
+func newResponse(w http.ResponseWriter, r *http.Request, tracked *inflight.Request) *response {
+	res := &response{ResponseWriter: w, request: r, tracked: tracked, length: -1}
+	res.stream.Mark = tracked.MarkStream
 	res.awaitLease = func() error { return nil }
 	if header := w.Header(); len(header) > 0 {
 		res.preset = maps.Clone(header)
@@ -86,9 +90,9 @@ func (r *response) confirmOwner() bool {
 	return !r.unconfirmed
 }
 
-// WriteHeader implements http.ResponseWriter.
+// WriteHeader implements http.ResponseWriter. It drops informational responses, which nodes do not relay.
 func (r *response) WriteHeader(status int) {
-	if isInformational(status) || r.begin(status) {
+	if !isInformational(status) && r.begin(status) {
 		r.ResponseWriter.WriteHeader(status)
 	}
 }
@@ -217,8 +221,13 @@ func (r *response) CloseNotify() <-chan bool {
 	return ended
 }
 
-// Unwrap gives http.ResponseController access to the server's writer.
-func (r *response) Unwrap() http.ResponseWriter { return r.ResponseWriter }
+// EnableFullDuplex is for http.ResponseController. HTTP/2 is always full duplex. For HTTP/1, see requestBody.
+func (r *response) EnableFullDuplex() error {
+	if r.request.ProtoMajor == 1 {
+		return http.ErrNotSupported
+	}
+	return nil
+}
 
 func (r *response) scheduleInterrupt() {
 	r.mu.Lock()
@@ -338,6 +347,9 @@ func (r *response) fail() {
 		maps.Copy(r.Header(), r.preset)
 		if r.mayBeReading() {
 			closeAfterResponse(server) // An HTTP/1.1 server would first wait for the rest of the request.
+			if r.request.ProtoMajor == 1 {
+				r.Header().Set("Connection", "close") // This also passes a wrapper without Unwrap.
+			}
 		}
 		reason.respond(r.ResponseWriter, r.request)
 	case !r.failed && r.messages.canEnd() && r.length < 0:
@@ -359,7 +371,8 @@ func failureOf(request context.Context) failure {
 }
 
 // breakConnection makes the client's read of the body fail, whatever middleware does afterwards.
-// It resets the stream of an HTTP/2 request, and closes the connection of an HTTP/1 request.
+// It resets the stream of an HTTP/2 request, and closes the connection of an HTTP/1 request. If middleware hides the
+// server's writer, it leaves that to the node, which can do it for Mount, Run and Serve.
 func (r *response) breakConnection() {
 	server := serverWriter(r.ResponseWriter)
 	controller := http.NewResponseController(server)
@@ -373,7 +386,9 @@ func (r *response) breakConnection() {
 			resetConnection(controller) // In HTTP/1.0, closing the connection is the normal end of a body.
 		}
 	}
-	_ = controller.SetWriteDeadline(time.Now().Add(-time.Second))
+	if err := controller.SetWriteDeadline(time.Now().Add(-time.Second)); errors.Is(err, http.ErrNotSupported) {
+		r.tracked.MarkBroken()
+	}
 }
 
 func resetConnection(controller *http.ResponseController) {
@@ -388,25 +403,16 @@ func resetConnection(controller *http.ResponseController) {
 	_ = conn.Close()
 }
 
-// serverWriter returns the innermost writer that w wraps. Much middleware has no Unwrap method, but nearly all of it
-// embeds the writer that it wraps.
+// serverWriter returns the innermost writer that it can reach through Unwrap methods, like http.ResponseController.
 func serverWriter(w http.ResponseWriter) http.ResponseWriter {
-	const maxLayers = 100
-	for range maxLayers {
-		var inner http.ResponseWriter
-		if wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter }); ok {
-			inner = wrapper.Unwrap()
-		} else if value := reflect.Indirect(reflect.ValueOf(w)); value.Kind() == reflect.Struct {
-			if field, ok := value.Type().FieldByName("ResponseWriter"); ok {
-				if embedded, err := value.FieldByIndexErr(field.Index); err == nil && embedded.CanInterface() {
-					inner, _ = embedded.Interface().(http.ResponseWriter)
-				}
-			}
+	for {
+		switch wrapper := w.(type) {
+		case *response: // A handler has passed its writer to another route.
+			w = wrapper.ResponseWriter
+		case interface{ Unwrap() http.ResponseWriter }:
+			w = wrapper.Unwrap()
+		default:
+			return w
 		}
-		if inner == nil {
-			break
-		}
-		w = inner
 	}
-	return w
 }

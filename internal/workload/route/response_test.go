@@ -11,26 +11,27 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"time"
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 var errMoved = errors.New("the key has moved")
 
 // respond runs a handler as the owner does. The handler may interrupt its own request.
-func respond(w http.ResponseWriter, r *http.Request, markStream func(), handler func(http.ResponseWriter, func())) {
+func respond(w http.ResponseWriter, r *http.Request, handler func(http.ResponseWriter, func())) *inflight.Request {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	res := newResponse(w, r.WithContext(ctx), markStream)
+	res := newResponse(w, r.WithContext(ctx), new(inflight.Request))
 	defer res.release()
 	handler(res, func() { cancel(errMoved) })
 	res.finish()
+	return res.tracked
 }
 
 const oneMessage = "\x00\x00\x00\x00\x01a"
@@ -54,11 +55,9 @@ func TestResponse_DetectsStreams(t *testing.T) {
 	}
 	for name, test := range tests {
 		bubble.Test(t, func(t *testing.T) {
-			var marked atomic.Bool
 			request := httptest.NewRequest("GET", "/", nil)
 			request.Header.Set("Upgrade", "h2c")
-			mark := func() { marked.Store(true) }
-			respond(httptest.NewRecorder(), request, mark, func(w http.ResponseWriter, _ func()) {
+			tracked := respond(httptest.NewRecorder(), request, func(w http.ResponseWriter, _ func()) {
 				addHeaderLine(w.Header(), test.header)
 				fmt.Fprint(w, test.body)
 				if test.flushes {
@@ -67,8 +66,8 @@ func TestResponse_DetectsStreams(t *testing.T) {
 				time.Sleep(test.staysOpen)
 			})
 			time.Sleep(time.Second)
-			if marked.Load() != test.want {
-				t.Errorf("%s: marked as a stream: got %t, want %t", name, marked.Load(), test.want)
+			if tracked.IsStream() != test.want {
+				t.Errorf("%s: marked as a stream: got %t, want %t", name, tracked.IsStream(), test.want)
 			}
 		})
 	}
@@ -96,7 +95,7 @@ func TestResponse_JudgesWhatFollowsAnInterruption(t *testing.T) {
 	for name, test := range tests {
 		recorder := httptest.NewRecorder()
 		recorder.Header().Set("Preset", "1")
-		respond(recorder, httptest.NewRequest("GET", "/", nil), nil, func(w http.ResponseWriter, interrupt func()) {
+		respond(recorder, httptest.NewRequest("GET", "/", nil), func(w http.ResponseWriter, interrupt func()) {
 			interrupt()
 			test.handler(w, nil)
 		})
@@ -110,7 +109,7 @@ func TestResponse_JudgesWhatFollowsAnInterruption(t *testing.T) {
 // Context.Stream of gin ends only through CloseNotify.
 func TestResponse_NotifiesOfAnInterruption(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		respond(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil), nil,
+		respond(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil),
 			func(w http.ResponseWriter, interrupt func()) {
 				time.AfterFunc(time.Second, interrupt)
 				<-w.(interface{ CloseNotify() <-chan bool }).CloseNotify()
@@ -118,8 +117,10 @@ func TestResponse_NotifiesOfAnInterruption(t *testing.T) {
 	})
 }
 
-// opaqueWriter has neither Unwrap nor any other optional method, like the writer of much logging middleware.
-type opaqueWriter struct{ http.ResponseWriter }
+// wrappedWriter has no optional method but Unwrap, like the writer of logging middleware.
+type wrappedWriter struct{ http.ResponseWriter }
+
+func (w wrappedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func TestResponse_PartNeverLooksComplete(t *testing.T) {
 	endings := map[string]func(w io.Writer, interrupt func()){
@@ -139,7 +140,7 @@ func TestResponse_PartNeverLooksComplete(t *testing.T) {
 				_ = recover()
 				fmt.Fprint(w, "recovered")
 			}()
-			respond(&opaqueWriter{w}, r, nil, func(w http.ResponseWriter, interrupt func()) {
+			respond(wrappedWriter{w}, r, func(w http.ResponseWriter, interrupt func()) {
 				w.WriteHeader(http.StatusCreated)
 				end(w, interrupt)
 			})
@@ -182,7 +183,7 @@ func TestResponse_PartNeverLooksComplete(t *testing.T) {
 func TestResponse_StatusPrecedesTheResetOfAStream(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() { _ = recover() }()
-		respond(w, r, nil, func(w http.ResponseWriter, _ func()) {
+		respond(w, r, func(w http.ResponseWriter, _ func()) {
 			w.WriteHeader(http.StatusCreated)
 			panic("the handler has a bug")
 		})
@@ -254,11 +255,28 @@ func TestRelay_ReportsAnOwnerThatFailsAfterTheHeader(t *testing.T) {
 		e := &exchange{client: recorder, request: httptest.NewRequest("POST", "/", nil)}
 		e.request.Header.Set("Connect-Protocol-Version", version)
 		e.relay(t.Context(), &http.Response{
-			StatusCode: http.StatusOK, Header: http.Header{envelopeHeader: {eventsMarker}},
+			StatusCode: http.StatusOK, Header: http.Header{envelopeHeader: {sentWhole}},
 			Body: io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF)),
-		}, nil)
+		}, new(inflight.Request))
 		if got := fmt.Sprint(recorder.Code, " ", recorder.Body); !strings.HasPrefix(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
+	}
+}
+
+// A stopping entry node ends a stream early, so it must not take its own flushes for those of the handler.
+func TestRelay_TellsAStreamFromALongResponse(t *testing.T) {
+	for reason, want := range map[string]bool{sentFlushed: true, sentHeader: true, sentLong: false} {
+		bubble.Test(t, func(t *testing.T) {
+			body, owner := io.Pipe()
+			go fmt.Fprint(owner, "text")
+			time.AfterFunc(time.Second, func() { _ = owner.Close() })
+			e := &exchange{client: httptest.NewRecorder(), request: httptest.NewRequest("GET", "/", nil)}
+			from := &http.Response{StatusCode: http.StatusOK, Header: http.Header{envelopeHeader: {reason}}, Body: body}
+			var tracked inflight.Request
+			if e.relay(t.Context(), from, &tracked); tracked.IsStream() != want {
+				t.Errorf("%s: marked as a stream: got %t, want %t", reason, tracked.IsStream(), want)
+			}
+		})
 	}
 }

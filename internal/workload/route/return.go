@@ -38,24 +38,18 @@ func withholdBody(out *http.Request) {
 // askForBody asks the sender of a returnable request for its body. It reports false if it is too late for that.
 func (l *linkWriter) askForBody() bool {
 	l.mu.Lock()
-	defer l.unlock()
-	l.sendContinue()
-	return !l.body.isWithheld.Load()
-}
-
-// sendContinue is askForBody for a caller that holds mu.
-func (l *linkWriter) sendContinue() {
+	defer l.mu.Unlock()
 	if l.status == 0 && l.body.isWithheld.Load() {
-		defer l.body.isWithheld.Store(false) // A concurrent read must wait, or the server would write status 100 too.
 		l.server.WriteHeader(http.StatusContinue)
+		l.body.isWithheld.Store(false) // Only now, or a concurrent read would make the server write status 100 too.
 	}
+	return !l.body.isWithheld.Load()
 }
 
 // returnRequest tells the sender of a returnable request to find the owner again, in at least the given version.
 func (l *linkWriter) returnRequest(version uint64) {
 	l.status = http.StatusMisdirectedRequest
-	l.server.Header().Set(envelopeHeader, returnedPrefix+strconv.FormatUint(version, 10))
-	l.server.WriteHeader(l.status)
+	_ = l.send(returnedPrefix + strconv.FormatUint(version, 10)) // Only a body can fail.
 }
 
 // returnedAt returns the version that returnRequest has sent, or 0 for any other response. The status counts too,

@@ -201,11 +201,13 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 	if primary.ID != router.config.NodeID {
 		next := target{route: to.route, key: to.key, version: t.Version}
 		next.isReturnable = p.Move.IsReleasing()
-		newer, err := rt.forward(w, r, primary, next, request.MarkStream)
+		newer, err := rt.forward(w, r, primary, next, request)
 		to.version = max(to.version, newer)
 		return err
 	}
-	hold, err := manager.HoldRequest(r.Context(), rt.workload, to.key, request)
+	ctx, release := endWith(handlerValues(r.Context(), router.config.TracerProvider), r.Context(), 0)
+	defer release()
+	hold, err := manager.HoldRequest(ctx, rt.workload, to.key, request)
 	if err != nil {
 		return err
 	}
@@ -213,7 +215,7 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 		w.(*linkWriter).askForBody()
 	}
 	manager.Meter().Count(hold.Token.Partition, to.key)
-	rt.serveLocally(w, r, hold)
+	rt.serveLocally(w, r, hold, request)
 	return nil
 }
 
@@ -256,11 +258,11 @@ func hasOtherCandidate(o observation) bool {
 }
 
 // serveLocally calls the handler, and ends the hold.
-func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, hold *ownership.Hold) {
+func (rt *Route) serveLocally(w http.ResponseWriter, r *http.Request, hold *ownership.Hold, request *inflight.Request) {
 	defer hold.End()
 	rt.counts[outcomeLocal].Add(1)
-	r = handlerRequest(hold.Context(), r, rt.router.config.TracerProvider)
-	response := newResponse(w, r, hold.MarkStream)
+	r = handlerRequest(hold.Context(), r)
+	response := newResponse(w, r, request)
 	response.awaitLease = hold.AwaitLease
 	defer response.release()
 	defer RemoveMultipartFiles(r)

@@ -74,7 +74,6 @@ func newTransports(maxConns int, dial func(context.Context) (net.Conn, error)) *
 func (t *transports) newTransport() *transport {
 	return &transport{set: t, Transport: &http.Transport{
 		DialContext:           t.dialWatched,
-		Proxy:                 preventReplay,
 		Protocols:             new(http.Protocols),
 		DisableCompression:    true,
 		ExpectContinueTimeout: continueTimeout,
