@@ -77,9 +77,9 @@ func TestFailure_ClosedListenerClosesConnections(t *testing.T) {
 			record := node.member.Load().record
 			var conn net.Conn
 			var err error
-			addr, path := record.RaftAddr, "/identity"
+			addr, request := record.RaftAddr, `{"method":"identity","argument":""}`+"\n"
 			if port == "HTTPAddr" {
-				addr, path = node.httpAddr, "/health"
+				addr, request = node.httpAddr, "GET /health HTTP/1.1\r\nHost: "+node.httpAddr+"\r\n\r\n"
 				conn, err = net.Dial("tcp", addr)
 			} else {
 				conn, err = newAttacker(node, nil).dial(t.Context(), peer.Calls)
@@ -88,7 +88,7 @@ func TestFailure_ClosedListenerClosesConnections(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer func() { _ = conn.Close() }()
-			if _, err := io.WriteString(conn, "GET "+path+" HTTP/1.1\r\nHost: "+addr+"\r\n\r\n"); err != nil {
+			if _, err := io.WriteString(conn, request); err != nil {
 				t.Fatal(err)
 			}
 			if err := conn.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {

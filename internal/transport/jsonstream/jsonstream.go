@@ -1,7 +1,7 @@
 // Package jsonstream exchanges JSON messages on a connection, one message per line.
 //
-// Nodes use it for rare requests, such as those of "clusterkit verify". The dialing node sends a task, and the other
-// node responds with its progress:
+// Nodes use it for all their JSON calls. In "clusterkit verify", for example, the dialing node sends a task, and the
+// other node responds with its progress:
 //
 //	→ {"partition":7}
 //	← {"bytes":2097152}
@@ -12,7 +12,6 @@ package jsonstream
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -21,6 +20,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 // ErrTooLarge means that the peer has sent a message of more than Limits.ReceiveBytes.
@@ -35,12 +36,13 @@ type Limits struct {
 	Timeout time.Duration
 }
 
-// Stream is one end of a connection. It is not safe for concurrent use. After an error, the caller must close it.
+// Stream is one end of a connection. One goroutine may send while another receives, and any may close it.
+// After an error, the caller must close it.
 type Stream struct {
 	ctx    context.Context
 	conn   net.Conn
 	limits Limits
-	lines  *bufio.Scanner
+	lines  *bufio.Reader
 	// stopWatching ends the wait for ctx.
 	stopWatching func() bool
 }
@@ -48,9 +50,7 @@ type Stream struct {
 // Open takes ownership of conn. When ctx is done, the stream closes conn, and calls that fail return the cause of ctx.
 // The caller must call Close.
 func Open(ctx context.Context, conn net.Conn, limits Limits) *Stream {
-	s := &Stream{ctx: ctx, conn: conn, limits: limits, lines: bufio.NewScanner(conn)}
-	s.lines.Buffer(nil, limits.ReceiveBytes+len("\n"))
-	s.lines.Split(scanCompleteLines)
+	s := &Stream{ctx: ctx, conn: conn, limits: limits, lines: bufio.NewReader(conn)}
 	s.stopWatching = context.AfterFunc(ctx, s.closeConn)
 	return s
 }
@@ -72,13 +72,28 @@ func (s *Stream) Send(message any) error {
 func (s *Stream) Receive(message any) error {
 	// This fails only on a closed connection, whose last messages may still be in the buffer.
 	_ = s.conn.SetReadDeadline(s.deadline())
-	if s.lines.Scan() {
-		return json.Unmarshal(s.lines.Bytes(), message)
+	var line []byte
+	for {
+		part, err := s.lines.ReadSlice('\n')
+		line = append(line, part...)
+		switch {
+		case len(line) > s.limits.ReceiveBytes+len("\n"):
+			return fmt.Errorf("%w: the limit is %d bytes", ErrTooLarge, s.limits.ReceiveBytes)
+		case err == nil:
+			return json.Unmarshal(line, message)
+		case err == io.EOF: // The line may be half of a message, and a syntax error would hide why it has ended.
+			return cmp.Or(context.Cause(s.ctx), io.ErrUnexpectedEOF)
+		case err != bufio.ErrBufferFull:
+			return cmp.Or(context.Cause(s.ctx), err)
+		}
 	}
-	if errors.Is(s.lines.Err(), bufio.ErrTooLong) {
-		return fmt.Errorf("%w: the limit is %d bytes", ErrTooLarge, s.limits.ReceiveBytes)
-	}
-	return cmp.Or(context.Cause(s.ctx), s.lines.Err(), io.ErrUnexpectedEOF)
+}
+
+// Rest returns the connection for the bytes that follow the last message, such as those of a snapshot. It keeps the
+// deadlines of the last calls. Afterwards, the caller may only close the stream.
+func (s *Stream) Rest() net.Conn {
+	buffered, _ := s.lines.Peek(s.lines.Buffered()) // These bytes need no read.
+	return netutil.WithPrefix(s.conn, buffered)
 }
 
 // Close closes the connection. It may be called more than once.
@@ -95,13 +110,4 @@ func (s *Stream) deadline() time.Time {
 		return time.Time{}
 	}
 	return time.Now().Add(s.limits.Timeout)
-}
-
-// scanCompleteLines is a bufio.SplitFunc. Unlike bufio.ScanLines, it drops a last line without a newline. Such a line
-// may be half of a message, and a syntax error would hide why the connection has failed.
-func scanCompleteLines(data []byte, _ bool) (advance int, line []byte, err error) {
-	if end := bytes.IndexByte(data, '\n'); end >= 0 {
-		return end + 1, data[:end], nil
-	}
-	return 0, nil, nil
 }

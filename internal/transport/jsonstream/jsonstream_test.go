@@ -38,7 +38,7 @@ func TestSend_WritesOneLinePerMessage(t *testing.T) {
 
 func TestReceive_ReturnsCompleteMessagesWithinTheLimit(t *testing.T) {
 	t.Parallel()
-	const limit = 100_000 // above the default of bufio.Scanner
+	const limit = 100_000 // above the size of the buffer
 	quoted := func(bytes int) string { return `"` + strings.Repeat("x", bytes-2) + `"` + "\n" }
 	for name, test := range map[string]struct {
 		sent         string
@@ -107,4 +107,20 @@ func TestReceive_TimeoutAppliesToEachMessage(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRest_BeginsAfterTheLastMessage(t *testing.T) {
+	t.Parallel()
+	s, peer := openPipe(t.Context(), t, Limits{ReceiveBytes: 10})
+	want := strings.Repeat("raw\n", 5000)
+	go func() {
+		_, _ = io.WriteString(peer, "1\n"+want)
+		_ = peer.Close()
+	}()
+	if err := s.Receive(new(int)); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := io.ReadAll(s.Rest()); err != nil || string(got) != want {
+		t.Errorf("got %d bytes and %v, want %d", len(got), err, len(want))
+	}
 }

@@ -1,17 +1,12 @@
 package peer
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"io"
-	"net"
-	"net/http"
-	"net/http/httptrace"
-	"strconv"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
@@ -25,30 +20,18 @@ import (
 // to its size.
 const callTimeout = 5 * time.Second
 
-// idleConnTimeout is how long an idle connection stays open. It is short because RPCs come in bursts,
-// and each connection costs goroutines on both ends.
-const idleConnTimeout = 5 * time.Second
-
 // Client sends RPCs to other nodes over pooled connections. Its methods may be called concurrently.
 type Client struct {
-	http *http.Client
+	port *Port
+
+	mu      sync.Mutex
+	callees map[string]*callee // by address
 }
 
 // NewClient returns a client that dials through the port.
 func NewClient(p *Port) *Client {
-	return &Client{http: &http.Client{Transport: &http.Transport{
-		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			return p.Dial(ctx, Calls, addr)
-		},
-		MaxIdleConnsPerHost: 4,
-		MaxConnsPerHost:     16,
-		IdleConnTimeout:     idleConnTimeout,
-		DisableCompression:  true,
-	}}}
+	return &Client{port: p, callees: make(map[string]*callee)}
 }
-
-// Close closes the idle connections.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Propose requests that the node at addr commit the entry. It returns topology.ErrUnavailable if the
 // node is unreachable, and topology.ErrUnknown if the response is lost. See Handler.Propose for other
@@ -59,38 +42,38 @@ func (c *Client) Propose(ctx context.Context, addr string, e fsm.Entry) (fsm.Res
 		return fsm.Result{}, err
 	}
 	var out fsm.Result
-	err = c.call(ctx, http.MethodPost, addr, pathPropose, body, &out)
+	err = c.call(ctx, addr, methodPropose, proposal{Format: body[0], Entry: body[1:]}, &out)
 	return out, err
 }
 
 // Crash sends a crash report to the node at addr.
 func (c *Client) Crash(ctx context.Context, addr string, crash fsm.CrashReport) error {
-	return c.post(ctx, addr, pathCrash, crash, nil)
+	return c.call(ctx, addr, methodCrash, crash, nil)
 }
 
 // WaitServing returns nil once the node at addr serves the requested partitions.
 func (c *Client) WaitServing(ctx context.Context, addr string, request ServingRequest) error {
-	return c.post(ctx, addr, pathServing, request, nil)
+	return c.call(ctx, addr, methodServing, request, nil)
 }
 
 // FailoverTiming returns the durations of a failover that the node at addr knows. See Handler.FailoverTiming.
 func (c *Client) FailoverTiming(ctx context.Context, addr string, id failover.ID) (failover.Timing, error) {
 	var timing failover.Timing
-	err := c.post(ctx, addr, pathFailover, id, &timing)
+	err := c.call(ctx, addr, methodFailover, id, &timing)
 	return timing, err
 }
 
 // TakeLoad returns the load that the node at addr has counted since the previous call by any node.
 func (c *Client) TakeLoad(ctx context.Context, addr string) (load.Sample, error) {
 	var sample load.Sample
-	err := c.call(ctx, http.MethodPost, addr, pathLoad, nil, &sample)
+	err := c.call(ctx, addr, methodLoad, nil, &sample)
 	return sample, err
 }
 
 // LoadSummary returns the load of the cluster, as the leader at addr describes it.
 func (c *Client) LoadSummary(ctx context.Context, addr string) (*load.Summary, error) {
 	summary := new(load.Summary)
-	if err := c.call(ctx, http.MethodGet, addr, pathSummary, nil, summary); err != nil {
+	if err := c.call(ctx, addr, methodSummary, nil, summary); err != nil {
 		return nil, err
 	}
 	return summary, nil
@@ -98,7 +81,7 @@ func (c *Client) LoadSummary(ctx context.Context, addr string) (*load.Summary, e
 
 // WaitVersion returns nil once the node at addr has applied the version.
 func (c *Client) WaitVersion(ctx context.Context, addr string, version uint64) error {
-	return c.call(ctx, http.MethodGet, addr, pathWait+"?version="+strconv.FormatUint(version, 10), nil, nil)
+	return c.call(ctx, addr, methodWait, version, nil)
 }
 
 // paddingBytes exceeds the payload of one packet, so that a padded request fails on a path that drops
@@ -112,57 +95,44 @@ func (c *Client) Identity(ctx context.Context, addr string) (Identity, error) {
 	var id Identity
 	padding := make([]byte, paddingBytes)
 	_, _ = rand.Read(padding) // never fails; a tunnel cannot compress random bytes
-	err := c.call(ctx, http.MethodPost, addr, pathIdentity, padding, &id)
+	err := c.call(ctx, addr, methodIdentity, padding, &id)
 	return id, err
-}
-
-// post performs an RPC whose request is encoded as JSON.
-func (c *Client) post(ctx context.Context, addr, path string, request, result any) error {
-	body, err := json.Marshal(request)
-	if err != nil {
-		return err
-	}
-	return c.call(ctx, http.MethodPost, addr, path, body, result)
 }
 
 // call performs one RPC and decodes the response into result, unless result is nil. A transport error
 // is topology.ErrUnavailable before a connection was obtained, and topology.ErrUnknown afterwards. A node that
 // refuses the protocol version has not read the request, so that error is topology.ErrUnavailable too.
-func (c *Client) call(ctx context.Context, method, addr, path string, body []byte, result any) error {
+func (c *Client) call(ctx context.Context, addr, method string, argument, result any) error {
+	body, err := json.Marshal(argument)
+	if err != nil {
+		return err
+	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timelimit.ForSize(callTimeout, len(body)))
 		defer cancel()
 	}
-	// Once the request has a connection, the server may have received and executed it.
-	var sent atomic.Bool
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { sent.Store(true) },
-	})
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr+path, bytes.NewReader(body))
+	node := c.retain(addr)
+	defer c.release(node)
+	conn, err := c.acquire(ctx, node)
 	if err != nil {
 		return fsm.OutcomeUnavailable.Errorf("cannot reach %s: %w", addr, err)
 	}
-	req.Close = path == pathIdentity
-	resp, err := c.http.Do(req)
-	if err != nil {
-		if sent.Load() && !errors.Is(err, version.ErrIncompatible) {
-			return fsm.OutcomeUnknown.Errorf("no response from %s: %w", addr, err)
-		}
+	// From here on, the server may have received and executed the request.
+	stop := context.AfterFunc(ctx, conn.messages.Close)
+	response, err := conn.roundTrip(callRequest{Method: method, Argument: body})
+	c.putBack(node, conn, stop() && err == nil && method != methodIdentity)
+	switch {
+	case errors.Is(err, version.ErrIncompatible):
 		return fsm.OutcomeUnavailable.Errorf("cannot reach %s: %w", addr, err)
-	}
-	defer func() { _ = resp.Body.Close() }()
-	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
-	if err != nil {
-		return fsm.OutcomeUnknown.Errorf("incomplete response from %s: %w", addr, err)
-	}
-	if resp.StatusCode != http.StatusOK {
-		return decodeError(respBody)
-	}
-	if result == nil {
+	case err != nil:
+		return fsm.OutcomeUnknown.Errorf("no response from %s: %w", addr, cmp.Or(context.Cause(ctx), err))
+	case response.Error != nil:
+		return decodeError(*response.Error)
+	case result == nil:
 		return nil
 	}
-	if err := json.Unmarshal(respBody, result); err != nil {
+	if err := json.Unmarshal(response.Result, result); err != nil {
 		return fsm.OutcomeUnknown.Errorf("cannot decode response from %s: %w", addr, err)
 	}
 	return nil

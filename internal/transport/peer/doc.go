@@ -4,7 +4,7 @@
 //
 //	kind  stream               consumer
 //	'R'   Raft                 raftstore
-//	'C'   RPCs over HTTP/1.1   Server
+//	'C'   RPCs in JSON         Server
 //	'L'   crash link           gossip
 //	'l'   lease protocol       internal/control/lease
 //	'A'   application data     internal/transport/streams

@@ -40,7 +40,12 @@ func TestPreamble_MatchesTheGoldenFiles(t *testing.T) {
 
 func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	t.Parallel()
-	golden.Constants(t, "testdata/v15-paths.golden", "server.go", "path")
+	golden.Constants(t, "testdata/v15-methods.golden", "rpc.go", "method")
+	golden.JSON(t, "testdata/v15-request.json", callRequest{Method: methodWait, Argument: []byte("70")})
+	golden.JSON(t, "testdata/v15-response.json", callResponse{
+		Result: []byte("7"), Error: &wireError{Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2"},
+	})
+	golden.JSON(t, "testdata/v15-proposal.json", proposal{Format: 3, Entry: []byte("{}")})
 	golden.Constants(t, "testdata/v15-outcomes.golden", "../../control/fsm/outcome.go", "Outcome")
 	golden.JSON(t, "testdata/v15-identity.json", Identity{
 		NodeID: "node-1", UUID: "u-1", Incarnation: 7, GossipAddr: "10.0.0.1:10001",
@@ -69,9 +74,6 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 			Cause: load.CauseKey, Node: "node-1", Partition: "partition-1", RequestsPerSecond: 9, ShareRatio: 2,
 			KeyFraction: 0.75, Key: []byte("acme"),
 		},
-	})
-	golden.JSON(t, "testdata/v15-error.json", wireError{
-		Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2",
 	})
 }
 

@@ -5,11 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"reflect"
 	"slices"
 	"strings"
@@ -115,52 +114,32 @@ func FuzzCalls(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add("POST", pathPropose, "", entry)
-	f.Add("POST", pathPropose, "", []byte{2})
-	f.Add("POST", pathCrash, "", []byte(`{"uuid":"u","incarnation":3,"witness":"w"}`))
-	f.Add("POST", pathCrash, "", []byte(`{"uuid":7}`))
-	f.Add("POST", pathCrash, "", []byte(`{}`))
-	f.Add("GET", pathWait, "version=7", []byte{})
-	f.Add("GET", pathWait, "version=-1", []byte{})
-	f.Add("POST", pathIdentity, "", []byte("load"))
-	f.Add("POST", pathServing, "", []byte(`{"version":7,"partitions":[0,1]}`))
-	f.Add("POST", pathFailover, "", []byte(`{"node":"n","version":7}`))
-	f.Add("GET", "/", "%zz", []byte{})
+	f.Add(methodPropose, fmt.Appendf(nil, `{"format":%d,"entry":%s}`, entry[0], entry[1:]))
+	f.Add(methodPropose, []byte(`{"format":2}`))
+	f.Add(methodPropose, []byte("\x01\x8e"))
+	f.Add(methodCrash, []byte(`{"uuid":"u","incarnation":3,"witness":"w"}`))
+	f.Add(methodCrash, []byte(`{"uuid":7}`))
+	f.Add(methodCrash, []byte(`{"":"","00":1,"0`))
+	f.Add(methodCrash, []byte(`{}`))
+	f.Add(methodWait, []byte("7"))
+	f.Add(methodWait, []byte("-1"))
+	f.Add(methodIdentity, []byte(`"load"`))
+	f.Add(methodServing, []byte(`{"version":7,"partitions":[0,1]}`))
+	f.Add(methodFailover, []byte(`{"node":"n","version":7}`))
+	f.Add("\x93", []byte{})
 	h := &recordingHandler{}
 	s := NewServer(p, h, slog.New(slog.DiscardHandler))
-	f.Fuzz(func(t *testing.T, method, path, query string, body []byte) {
-		if _, err := http.NewRequest(method, "http://h", nil); err != nil {
-			return
-		}
+	f.Fuzz(func(t *testing.T, method string, body []byte) {
 		h.entries = nil
-		send := func() *httptest.ResponseRecorder {
-			r := httptest.NewRequest(method, "http://h", bytes.NewReader(body))
-			r.URL.Path, r.URL.RawQuery = path, query
-			w := httptest.NewRecorder()
-			s.http.Handler.ServeHTTP(w, r)
-			return w
+		request := callRequest{Method: method, Argument: body}
+		response := s.respond(t.Context(), request)
+		fuzz.CheckAllocations(t, len(method)+len(body), 250, func() { s.respond(t.Context(), request) })
+		if _, err := json.Marshal(response); err != nil {
+			t.Errorf("%q %q: the response is not valid JSON: %v", method, body, err)
 		}
-		w := send()
-		fuzz.CheckAllocations(t, len(path)+len(query)+len(body), 250, func() { send() })
-		switch w.Code {
-		case http.StatusOK:
-			if !json.Valid(w.Body.Bytes()) {
-				t.Errorf("%s %q %q: response is not valid JSON: %q", method, path, body, w.Body)
-			}
-		case http.StatusConflict:
-			var e wireError
-			err := json.Unmarshal(w.Body.Bytes(), &e)
-			if err != nil || (e.Kind != "" && e.Kind.Err() == nil) || e.Message == "" {
-				t.Errorf("%s %q %q: malformed error response %q", method, path, body, w.Body)
-			}
-			if path == pathPropose && len(h.entries) == 0 &&
-				!errors.Is(decodeError(w.Body.Bytes()), topology.ErrInvalid) {
-				t.Errorf("undecodable proposal %q: got %q, want ErrInvalid", body, w.Body)
-			}
-		case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusMovedPermanently,
-			http.StatusTemporaryRedirect, http.StatusBadRequest:
-		default:
-			t.Errorf("%s %q %q: unexpected status %d with body %q", method, path, body, w.Code, w.Body)
+		// The handler never fails, so only the request can be at fault. A panic would have another kind.
+		if e := response.Error; e != nil && (e.Message == "" || !errors.Is(decodeError(*e), topology.ErrInvalid)) {
+			t.Errorf("%q %q: got %+v, want ErrInvalid", method, body, e)
 		}
 		for _, e := range h.entries {
 			b, err := fsm.EncodeEntry(e)
@@ -189,16 +168,20 @@ func FuzzDecodeError(f *testing.F) {
 	f.Add([]byte(`{"kind":7}`))
 	f.Add([]byte(`<html>`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		err := decodeError(b)
-		fuzz.CheckAllocations(t, len(b), 64, func() { _ = decodeError(b) })
+		var received, resent wireError
+		if json.Unmarshal(b, &received) != nil {
+			return
+		}
+		err := decodeError(received)
+		fuzz.CheckAllocations(t, len(b), 64, func() { _ = decodeError(received) })
 		if err == nil {
 			t.Fatalf("decodeError(%q) = nil, want an error", b)
 		}
 		encoded, marshalErr := json.Marshal(encodeError(err))
-		if marshalErr != nil {
-			t.Fatal(marshalErr)
+		if err := errors.Join(marshalErr, json.Unmarshal(encoded, &resent)); err != nil {
+			t.Fatal(err)
 		}
-		again := decodeError(encoded)
+		again := decodeError(resent)
 		for _, sentinel := range []error{
 			topology.ErrUnavailable, topology.ErrUnknown, topology.ErrInvalid, topology.ErrNotFound,
 			topology.ErrConflict, topology.ErrNotPrimary,

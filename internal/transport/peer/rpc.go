@@ -8,8 +8,48 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/load"
+	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 )
+
+// An RPC is one request and one response on a stream of the kind Calls, which package jsonstream frames:
+//
+//	→ {"method":"wait","argument":70}
+//	← {}
+//
+// The stream can then carry another RPC. A caller gives up by closing it.
+const (
+	methodPropose  = "propose"
+	methodCrash    = "crash"
+	methodWait     = "wait"
+	methodIdentity = "identity"
+	methodServing  = "serving"
+	methodFailover = "failover"
+	methodLoad     = "load"
+	methodSummary  = "summary"
+)
+
+// callLimits limits a request or response. Other nodes propose single commands or a limited number of
+// acknowledgements, never rebalancing plans. The largest proposal holds one value of the replicated metadata in
+// base64, which takes 4 bytes for every 3. The additional 256 KiB leave room for the rest of the entry.
+var callLimits = jsonstream.Limits{ReceiveBytes: topology.MaxDataValue/3*4 + 256<<10}
+
+type callRequest struct {
+	Method   string          `json:"method"`
+	Argument json.RawMessage `json:"argument"`
+}
+
+type callResponse struct {
+	Result json.RawMessage `json:"result,omitempty"`
+	Error  *wireError      `json:"error,omitempty"`
+}
+
+// proposal holds the two parts of the result of fsm.EncodeEntry.
+type proposal struct {
+	Format byte            `json:"format"`
+	Entry  json.RawMessage `json:"entry"`
+}
 
 // Identity is how a node identifies itself on the cluster port.
 type Identity struct {
@@ -60,7 +100,7 @@ type Handler interface {
 	Identity() Identity
 }
 
-// wireError is the body of an error response. It preserves the error's kind for errors.Is, and its
+// wireError is the error in a response. It preserves the error's kind for errors.Is, and its
 // message for the operator of the calling node.
 type wireError struct {
 	Kind    fsm.OutcomeKind `json:"kind"` // "" if the error is not one of package topology
@@ -80,11 +120,7 @@ func encodeError(err error) wireError {
 	return w
 }
 
-func decodeError(body []byte) error {
-	var w wireError
-	if err := json.Unmarshal(body, &w); err != nil {
-		return fsm.OutcomeUnknown.Errorf("cannot decode error response: %w", err)
-	}
+func decodeError(w wireError) error {
 	switch {
 	case w.Leader != "":
 		return &fsm.NotLeaderError{Leader: w.Leader}

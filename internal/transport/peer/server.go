@@ -4,160 +4,143 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"log/slog"
 	"net"
-	"net/http"
-	"strconv"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/failover"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
-const (
-	pathPropose  = "/propose"
-	pathCrash    = "/crash"
-	pathWait     = "/wait"
-	pathIdentity = "/identity"
-	pathServing  = "/serving"
-	pathFailover = "/failover"
-	pathLoad     = "/load"
-	pathSummary  = "/load/summary"
-
-	// maxBody limits the body of a request or response. Other nodes propose single commands or a limited number of
-	// acknowledgements, never rebalancing plans. The largest proposal holds one value of the replicated metadata in
-	// base64, which takes 4 bytes for every 3. The additional 256 KiB leave room for the rest of the entry.
-	maxBody = topology.MaxDataValue/3*4 + 256<<10
-)
+// callerTimeout is how long a caller may take to read a response and to send its next request. It exceeds
+// idleConnTimeout, so that the server does not close a connection that the caller is about to use.
+var callerTimeout = timelimit.ForSize(10*time.Second+idleConnTimeout, callLimits.ReceiveBytes)
 
 // Server serves RPCs on the cluster port.
 type Server struct {
+	port    *Port
 	handler Handler
-	http    *http.Server
-	streams net.Listener
+	logger  *slog.Logger
 }
 
 // NewServer returns a server that passes the port's RPCs to h.
 func NewServer(p *Port, h Handler, logger *slog.Logger) *Server {
-	s := &Server{handler: h, streams: p.Streams(Calls)}
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+pathPropose, jsonHandler(s.propose))
-	mux.HandleFunc("POST "+pathCrash, jsonHandler(s.crash))
-	mux.HandleFunc("GET "+pathWait, jsonHandler(s.wait))
-	mux.HandleFunc("POST "+pathIdentity, jsonHandler(s.identity))
-	mux.HandleFunc("POST "+pathServing, jsonHandler(s.serving))
-	mux.HandleFunc("POST "+pathFailover, jsonHandler(s.failover))
-	mux.HandleFunc("POST "+pathLoad, jsonHandler(s.takeLoad))
-	mux.HandleFunc("GET "+pathSummary, jsonHandler(s.loadSummary))
-	s.http = &http.Server{
-		Handler:           mux,
-		ConnContext:       p.withCaller,
-		ReadHeaderTimeout: 5 * time.Second,
-		ReadTimeout:       timelimit.ForSize(10*time.Second, maxBody),
-		IdleTimeout:       2 * time.Minute,
-		MaxHeaderBytes:    8 << 10,
-		ErrorLog:          slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
-	}
-	return s
+	return &Server{port: p, handler: h, logger: logger}
 }
 
-// Run serves until ctx is canceled or the port is closed, and then closes every connection. Callers
-// with an RPC in flight get topology.ErrUnknown.
+// Run serves until ctx is canceled or the port is closed. It then closes every connection, and waits for the handler.
+// Callers with an RPC in flight get topology.ErrUnknown.
 func (s *Server) Run(ctx context.Context) error {
-	stop := context.AfterFunc(ctx, func() { _ = s.http.Close() })
-	defer stop()
-	defer func() { _ = s.http.Close() }() // closes the connections if the listener closed first
-	err := s.http.Serve(s.streams)
-	if errors.Is(err, http.ErrServerClosed) || errors.Is(err, net.ErrClosed) {
-		return nil
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	streams := s.port.Streams(Calls)
+	context.AfterFunc(ctx, func() { _ = streams.Close() })
+	for {
+		conn, err := streams.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		serving.Go(func() { s.serve(ctx, conn) })
 	}
-	return err
 }
 
-func (s *Server) propose(w http.ResponseWriter, r *http.Request) (any, error) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	if err != nil {
-		return nil, err
+// serve serves the RPCs of one connection. It keeps reading during each, and so notices when the caller disconnects.
+func (s *Server) serve(ctx context.Context, conn net.Conn) {
+	ctx, cancel := context.WithCancel(s.port.withCaller(ctx, conn))
+	timeout := time.AfterFunc(callerTimeout, cancel)
+	defer timeout.Stop()
+	var call sync.WaitGroup
+	defer call.Wait()
+	defer cancel()
+	messages := jsonstream.Open(ctx, conn, callLimits)
+	defer messages.Close()
+	for {
+		var request callRequest
+		if err := messages.Receive(&request); err != nil {
+			return // The caller reports the missing response, if it expects one.
+		}
+		call.Wait()
+		timeout.Stop()
+		call.Go(func() {
+			response := s.respond(ctx, request)
+			timeout.Reset(callerTimeout)
+			if messages.Send(response) != nil {
+				cancel()
+			}
+		})
 	}
-	e, err := fsm.DecodeEntry(body)
-	if err != nil {
-		return nil, fsm.OutcomeInvalid.Errorf("%w", err)
-	}
-	return s.handler.Propose(r.Context(), e)
 }
 
-func (s *Server) crash(w http.ResponseWriter, r *http.Request) (any, error) {
-	var c fsm.CrashReport
-	if err := decodeRequest(w, r, &c); err != nil {
-		return nil, err
-	}
-	return nil, s.handler.Crash(r.Context(), c)
-}
-
-func (s *Server) serving(w http.ResponseWriter, r *http.Request) (any, error) {
-	var request ServingRequest
-	if err := decodeRequest(w, r, &request); err != nil {
-		return nil, err
-	}
-	return nil, s.handler.WaitServing(r.Context(), request)
-}
-
-func (s *Server) failover(w http.ResponseWriter, r *http.Request) (any, error) {
-	var id failover.ID
-	if err := decodeRequest(w, r, &id); err != nil {
-		return nil, err
-	}
-	return s.handler.FailoverTiming(r.Context(), id)
-}
-
-func (s *Server) takeLoad(http.ResponseWriter, *http.Request) (any, error) {
-	return s.handler.TakeLoad(), nil
-}
-
-func (s *Server) loadSummary(http.ResponseWriter, *http.Request) (any, error) {
-	return s.handler.LoadSummary()
-}
-
-// decodeRequest decodes a JSON body into v. It reads the whole body, because the HTTP server notices only after that
-// when the caller disconnects.
-func decodeRequest(w http.ResponseWriter, r *http.Request, v any) error {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	if err != nil {
+// respond performs one RPC. A panic fails only that RPC, because the caller would repeat it on each new leader.
+func (s *Server) respond(ctx context.Context, request callRequest) (response callResponse) {
+	err := guard.Call(func() error {
+		result, err := s.dispatch(ctx, request)
+		if err == nil && result != nil {
+			response.Result, err = json.Marshal(result)
+		}
 		return err
+	})
+	if guard.FaultOf(err) != nil {
+		s.logger.Error("serving a call of another node failed", "method", request.Method, "error", guard.WithStack(err))
+		err = fsm.OutcomeUnknown.Errorf("%w", err)
 	}
-	return json.Unmarshal(body, v)
+	if err != nil {
+		response.Error = new(encodeError(err))
+	}
+	return response
 }
 
-func (s *Server) wait(_ http.ResponseWriter, r *http.Request) (any, error) {
-	version, err := strconv.ParseUint(r.URL.Query().Get("version"), 10, 64)
-	if err != nil {
-		return nil, err
+// dispatch calls the method of the handler that a request names.
+func (s *Server) dispatch(ctx context.Context, r callRequest) (any, error) {
+	h := s.handler
+	switch r.Method {
+	case methodPropose:
+		return withArgument(r, func(p proposal) (any, error) {
+			e, err := fsm.DecodeEntry(append([]byte{p.Format}, p.Entry...))
+			if err != nil {
+				return nil, fsm.OutcomeInvalid.Errorf("%w", err)
+			}
+			return h.Propose(ctx, e)
+		})
+	case methodCrash:
+		return withArgument(r, func(crash fsm.CrashReport) (any, error) { return nil, h.Crash(ctx, crash) })
+	case methodWait:
+		return withArgument(r, func(version uint64) (any, error) { return nil, h.WaitVersion(ctx, version) })
+	case methodServing:
+		return withArgument(r, func(serving ServingRequest) (any, error) { return nil, h.WaitServing(ctx, serving) })
+	case methodFailover:
+		return withArgument(r, func(id failover.ID) (any, error) { return h.FailoverTiming(ctx, id) })
+	case methodIdentity:
+		return withArgument(r, s.identity)
+	case methodLoad:
+		return h.TakeLoad(), nil
+	case methodSummary:
+		return h.LoadSummary()
 	}
-	return nil, s.handler.WaitVersion(r.Context(), version)
+	return nil, fsm.OutcomeInvalid.Errorf("unknown method %.40q: compare the nodes' releases", r.Method)
+}
+
+// withArgument decodes the argument of a request, and passes it to call.
+func withArgument[T any](r callRequest, call func(T) (any, error)) (any, error) {
+	var argument T
+	if err := json.Unmarshal(r.Argument, &argument); err != nil {
+		return nil, fsm.OutcomeInvalid.Errorf("cannot decode the argument of %q: %w", r.Method, err)
+	}
+	return call(argument)
 }
 
 // identity returns this node's identity and echoes the request's padding.
-func (s *Server) identity(w http.ResponseWriter, r *http.Request) (any, error) {
-	padding, err := io.ReadAll(http.MaxBytesReader(w, r.Body, paddingBytes))
+func (s *Server) identity(padding []byte) (any, error) {
 	return struct {
 		Identity
-		Load []byte `json:"load"`
-	}{s.handler.Identity(), padding}, err
-}
-
-// jsonHandler adapts an RPC method to HTTP. It sends the result as JSON, or an error as a wireError
-// with status 409.
-func jsonHandler(call func(http.ResponseWriter, *http.Request) (any, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		v, err := call(w, r)
-		w.Header().Set("Content-Type", "application/json")
-		if err != nil {
-			w.WriteHeader(http.StatusConflict)
-			v = encodeError(err)
-		}
-		_ = json.NewEncoder(w).Encode(v) // a write error means that the caller has disconnected
-	}
+		Padding []byte `json:"padding"`
+	}{s.handler.Identity(), padding[:min(len(padding), paddingBytes)]}, nil
 }

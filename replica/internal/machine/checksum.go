@@ -59,10 +59,10 @@ func (m *Manager) fetchChecksum(ctx context.Context, node string, request peerRe
 	if node == m.host.ID() {
 		return m.localChecksum(ctx, request)
 	}
-	conn, closeConn, err := m.request(ctx, node, request)
+	stream, err := m.request(ctx, node, request)
 	if err == nil {
-		defer closeConn()
-		err = readMessage(conn, &checksum)
+		defer stream.Close()
+		err = stream.Receive(&checksum)
 	}
 	if err != nil {
 		return Checksum{Problem: err.Error()}

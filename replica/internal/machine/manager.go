@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
@@ -233,19 +234,20 @@ func (m *Manager) changeLog(
 // Serve handles a stream with the protocol Protocol, and closes it.
 func (m *Manager) Serve(conn net.Conn) {
 	ctx := m.config.Router.Tasks().Context()
-	defer closeWith(ctx, conn)()
+	stream := jsonstream.Open(ctx, conn, streamLimits)
+	defer stream.Close()
 	var request peerRequest
-	if err := readMessage(conn, &request); err != nil {
+	if err := stream.Receive(&request); err != nil {
 		return // The other node reports its own error.
 	}
 	node := conn.(tablehost.Stream).NodeID()
 	switch request.Kind {
 	case requestReports:
-		m.reports.receive(conn, node)
+		m.reports.receive(stream, node)
 	case requestSnapshot:
-		m.sendSnapshot(ctx, conn, node, request)
+		m.sendSnapshot(ctx, stream, node, request)
 	case requestChecksum:
-		_ = writeMessage(conn, m.localChecksum(ctx, request)) // As above.
+		_ = stream.Send(m.localChecksum(ctx, request)) // As above.
 	}
 }
 

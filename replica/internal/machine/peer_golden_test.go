@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bytes"
+	"encoding/json"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
@@ -22,11 +23,11 @@ func TestMessages_MatchTheGoldenFiles(t *testing.T) {
 		[]replicaReport{{ID: replicaID{Storage: "ledger", Created: 7, Partition: 3}, Report: report}},
 	} {
 		var encoded bytes.Buffer
-		if err := writeMessage(&encoded, message); err != nil {
+		if err := json.NewEncoder(&encoded).Encode(message); err != nil {
 			t.Fatal(err)
 		}
 		messages = append(messages, encoded.Bytes())
 	}
-	golden.Binary(t, "testdata/v1-messages.golden", messages...)
-	golden.Constants(t, "testdata/v1-requests.golden", "peer.go", "Protocol", "request")
+	golden.Binary(t, "testdata/v2-messages.golden", messages...)
+	golden.Constants(t, "testdata/v2-requests.golden", "peer.go", "Protocol", "request")
 }

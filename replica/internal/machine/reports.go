@@ -3,11 +3,11 @@ package machine
 import (
 	"context"
 	"maps"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
 )
@@ -55,7 +55,7 @@ type reportExchange struct {
 	mu sync.Mutex
 	// received has the last list of each node, and streams the stream on which it has arrived.
 	received map[string]reportSet
-	streams  map[string]net.Conn
+	streams  map[string]*jsonstream.Stream
 }
 
 // reportSender sends the latest reports to one node.
@@ -68,7 +68,7 @@ type reportSender struct {
 func newReportExchange(manager *Manager) *reportExchange {
 	return &reportExchange{
 		manager: manager, senders: make(map[string]*reportSender),
-		received: make(map[string]reportSet), streams: make(map[string]net.Conn),
+		received: make(map[string]reportSet), streams: make(map[string]*jsonstream.Stream),
 	}
 }
 
@@ -105,10 +105,10 @@ func hasSameStanding(a, b progress.Report) bool {
 func (x *reportExchange) send(ctx context.Context, node string, sender *reportSender) {
 	for {
 		// A failure needs no message: the engine has its own streams to that node, and reports those.
-		conn, closeConn, err := x.manager.request(ctx, node, peerRequest{Kind: requestReports})
+		stream, err := x.manager.request(ctx, node, peerRequest{Kind: requestReports})
 		if err == nil {
-			sender.stream(ctx, conn)
-			closeConn()
+			sender.stream(ctx, stream)
+			stream.Close()
 		}
 		if !wakeup.Sleep(ctx, reportRetryInterval) {
 			return
@@ -116,8 +116,8 @@ func (x *reportExchange) send(ctx context.Context, node string, sender *reportSe
 	}
 }
 
-// stream returns when conn has failed, or ctx is done.
-func (s *reportSender) stream(ctx context.Context, conn net.Conn) {
+// stream returns when the connection has failed, or ctx is done.
+func (s *reportSender) stream(ctx context.Context, stream *jsonstream.Stream) {
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()
 	var sent *reportSet
@@ -129,7 +129,7 @@ func (s *reportSender) stream(ctx context.Context, conn net.Conn) {
 				list = append(list, replicaReport{ID: id, Report: report})
 			}
 			sent, sentAt = latest, time.Now()
-			if writeMessage(conn, list) != nil || !wakeup.Sleep(ctx, time.Duration(len(list))*reportPausePerReplica) {
+			if stream.Send(list) != nil || !wakeup.Sleep(ctx, time.Duration(len(list))*reportPausePerReplica) {
 				return
 			}
 		}
@@ -144,13 +144,13 @@ func (s *reportSender) stream(ctx context.Context, conn net.Conn) {
 
 // receive stores the lists of a node until its stream ends. It then forgets them, so that a node which has gone silent
 // slows no primary.
-func (x *reportExchange) receive(conn net.Conn, node string) {
+func (x *reportExchange) receive(stream *jsonstream.Stream, node string) {
 	x.mu.Lock()
-	x.streams[node] = conn
+	x.streams[node] = stream
 	x.mu.Unlock()
 	for isCurrent := true; isCurrent; {
 		var list []replicaReport
-		err := readMessage(conn, &list)
+		err := stream.Receive(&list)
 		reports := make(reportSet, len(list))
 		for _, element := range list {
 			reports[element.ID] = element.Report
@@ -158,7 +158,7 @@ func (x *reportExchange) receive(conn net.Conn, node string) {
 
 		x.mu.Lock()
 		switch {
-		case x.streams[node] != conn: // A delayed list must not replace a later one.
+		case x.streams[node] != stream: // A delayed list must not replace a later one.
 			isCurrent = false
 		case err != nil:
 			isCurrent = false

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -159,14 +159,14 @@ func (a *applier) makeExact(saved *savedSnapshot) (err error) {
 }
 
 // sendSnapshot serves a requestSnapshot. It first sends a peerResponse, and then the archive.
-func (m *Manager) sendSnapshot(ctx context.Context, conn net.Conn, node string, request peerRequest) {
+func (m *Manager) sendSnapshot(ctx context.Context, stream *jsonstream.Stream, node string, request peerRequest) {
 	r := m.replica(request.Storage, request.Partition)
 	if r == nil || r.machine.record.Created != request.Created {
-		_ = writeMessage(conn, peerResponse{Error: "it has no replica"}) // The receiver reports its own error.
+		_ = stream.Send(peerResponse{Error: "it has no replica"}) // The receiver reports its own error.
 		return
 	}
 	if !r.fitsLog() { // Its applier may be waiting for a snapshot of the receiver.
-		_ = writeMessage(conn, peerResponse{Error: errNoFittingState.Error()}) // As above.
+		_ = stream.Send(peerResponse{Error: errNoFittingState.Error()}) // As above.
 		return
 	}
 	select {
@@ -177,12 +177,12 @@ func (m *Manager) sendSnapshot(ctx context.Context, conn net.Conn, node string, 
 	}
 	export, err := r.takeExport(ctx, exportRequest{minIndex: request.Index})
 	if err != nil {
-		_ = writeMessage(conn, peerResponse{Error: err.Error()}) // As above.
+		_ = stream.Send(peerResponse{Error: err.Error()}) // As above.
 		return
 	}
 	defer export.Close()
-	if err = writeMessage(conn, peerResponse{}); err == nil {
-		err = m.server.SendPaced(conn, node, export.Reader())
+	if err = stream.Send(peerResponse{}); err == nil {
+		err = m.server.SendPaced(stream.Rest(), node, export.Reader())
 	}
 	if err != nil && ctx.Err() == nil {
 		m.logger.Warn("sending the snapshot of a state machine failed", r.logAttrs("node", node, "error", err)...)
@@ -234,21 +234,21 @@ func (a *applier) copyFromPeer(minIndex uint64) error {
 }
 
 func (a *applier) copyFrom(node string, minIndex uint64) error {
-	conn, closeConn, err := a.manager.request(a.ctx, node, peerRequest{
+	stream, err := a.manager.request(a.ctx, node, peerRequest{
 		Kind: requestSnapshot, Storage: a.machine.storage, Created: a.machine.record.Created,
 		Partition: a.partition, Index: minIndex,
 	})
 	if err != nil {
 		return err
 	}
-	defer closeConn()
-	if err := a.awaitOffer(conn); err != nil {
+	defer stream.Close()
+	if err := a.awaitOffer(stream); err != nil {
 		return err
 	}
 	a.update(func() { a.failedCopies = 0 })
 	var temp string
 	var header statedir.Header
-	err = server.ReceivePaced(conn, func(r io.Reader) (err error) {
+	err = server.ReceivePaced(stream.Rest(), func(r io.Reader) (err error) {
 		temp, header, err = a.extract(r)
 		return err
 	})
@@ -272,11 +272,11 @@ func (a *applier) copyFrom(node string, minIndex uint64) error {
 
 // awaitOffer waits until a source has saved its snapshot. A save function may hang, so the replica gives up at some
 // point. It may also just be slow, so the next source gets twice the time.
-func (a *applier) awaitOffer(conn net.Conn) error {
+func (a *applier) awaitOffer(stream *jsonstream.Stream) error {
 	timeout := a.machine.slowStepTimeout() + a.extraOfferTimeout
-	timer := time.AfterFunc(timeout, func() { _ = conn.Close() })
+	timer := time.AfterFunc(timeout, stream.Close)
 	var response peerResponse
-	err := readMessage(conn, &response)
+	err := stream.Receive(&response)
 	if !timer.Stop() {
 		a.extraOfferTimeout += timeout
 		return fmt.Errorf("it has not saved a snapshot within %v", timeout)
