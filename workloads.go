@@ -43,11 +43,16 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 // The node that receives a request calls keyOf once. That function may read up to 1 MiB of the body, and
 // handler still gets all of it. Both functions are called concurrently.
 //
-// The handler sees the same request on every node: its URL, headers, Host, RemoteAddr and path values. Its
-// context has the deadline, the OpenTelemetry span context and baggage, and the role from
-// [ClusterKit.Authenticate]. Request.TLS and all other context values are hidden, even if the request is not
-// forwarded. So put routers and middleware that use such values inside the route. Do the same with middleware
-// that replaces the body or parses a multipart form.
+// The handler sees the same request on every node: its URL, headers, Host, RemoteAddr, and the path values that
+// Request.Pattern names. Its context has the deadline, the OpenTelemetry span context and baggage, and the role
+// from [ClusterKit.Authenticate]. Request.TLS and all other path and context values are hidden, even if the
+// request is not forwarded. So put routers and middleware that use such values inside the route. Do the same with
+// middleware that replaces the body or parses a multipart form.
+//
+// The handler can flush and hijack. Informational responses are dropped, and [http.ResponseController] returns
+// http.ErrNotSupported for deadlines, and for full duplex on HTTP/1. Send early hints and set deadlines in
+// middleware outside the route, and use HTTP/2 or a WebSocket for full duplex. Middleware that wraps the
+// ResponseWriter should give it an Unwrap method, so that the route can interrupt the connection.
 //
 // The request's context is canceled, with the cause ErrNotPrimary, before the node loses the key. Reads and
 // writes of the connection fail 200 ms later. A planned move first waits for the requests in flight; see
