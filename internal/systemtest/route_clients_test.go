@@ -97,6 +97,18 @@ func TestRoute_IdleUploadDoesNotDelayTheEnd(t *testing.T) {
 	}
 }
 
+// The server lets a response begin during a large upload, even on HTTP/1.1.
+func TestRoute_RelaysAResponseDuringAnUpload(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newServedCluster(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
+		body := strings.Repeat("x", 4<<20)
+		for node := range c.Len() {
+			wantReply(t, readReply(c.newClient(node, 1)(t.Context(), "/", strings.NewReader(body))), 200, body)
+		}
+		time.Sleep(time.Second) // The servers' goroutines linger, and must end before the test.
+	})
+}
+
 func TestRoute_OneClientDoesNotDelayAnother(t *testing.T) {
 	// Each client does one of these things many times, and then stays connected.
 	tests := map[string]struct {

@@ -102,14 +102,18 @@ type exchange struct {
 	maybeSent atomic.Bool
 }
 
-// newContext returns the context for the transport. It has none of the application's values, such as a ClientTrace.
+// newContext returns the context for the transport. It has no ClientTrace of the application.
 func (e *exchange) newContext() (context.Context, context.CancelFunc) {
 	e.trace.GetConn = func(string) { e.isValid.Store(true) }
 	e.trace.GotConn = func(got httptrace.GotConnInfo) {
 		e.maybeSent.Store(true)
 		e.body.begin(got.Conn)
 	}
-	return endWith(httptrace.WithClientTrace(context.Background(), &e.trace), e.request.Context(), deadlineSlack)
+	request := e.request.Context()
+	if _, hasDeadline := request.Deadline(); !hasDeadline && httptrace.ContextClientTrace(request) == nil {
+		return httptrace.WithClientTrace(request, &e.trace), func() {}
+	}
+	return endWith(httptrace.WithClientTrace(context.Background(), &e.trace), request, deadlineSlack)
 }
 
 // allowEarlyResponse lets an HTTP/1 response begin while the client is still sending. By default, the server would
