@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -7,23 +7,25 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 )
 
 // TestRegister_ReportsUnreachableClusterPort checks that a joining node learns that a firewall drops
 // the leader's connections to it, although its own outgoing connections work.
 func TestRegister_ReportsUnreachableClusterPort(t *testing.T) {
-	simulate(t, testRegisterReportsUnreachableClusterPort)
+	run(t, testRegisterReportsUnreachableClusterPort)
 }
 
-func testRegisterReportsUnreachableClusterPort(t *testing.T, sim *simulation) {
-	o := sim.place(config.Options{NodeID: "node-1"})
+func testRegisterReportsUnreachableClusterPort(t *testing.T, c *cluster) {
 	const blockedAddr = "10.0.0.2:9001"
-	o.Network = blackholeNetwork{o.Network, blockedAddr}
-	first := start(t, o)
-	m := sim.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr}).member.Load()
-	r := registration{member: m}
-	err := r.submit(t.Context())
+	c.configure = func(i int, o *clusterkit.Options) {
+		if i == 0 {
+			o.Network = blackholeNetwork{o.Network, blockedAddr}
+		}
+	}
+	c.add()
+	err := c.add().Register(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "node-1 cannot reach this node at its RaftAddr "+blockedAddr) {
 		t.Errorf("registration error = %v, want one that names the unreachable RaftAddr", err)
 	}

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -60,8 +60,8 @@ type attacker struct {
 
 func newAttacker(node *Node, credentials *attackerTLS) attacker {
 	return attacker{
-		clusterID: node.Topology().ClusterID, victim: node.member.Load().record,
-		network: node.ports.Network, credentials: credentials,
+		clusterID: node.Topology().ClusterID, victim: node.Record(),
+		network: node.Ports().Network, credentials: credentials,
 	}
 }
 
@@ -168,7 +168,7 @@ func TestClusterPort_RejectsUnauthenticatedLoopbackClient(t *testing.T) {
 	if n := node.Topology().Node("node-1"); n.Intent != topology.IntentNone {
 		t.Errorf("node = %+v, want no intent", n)
 	}
-	if _, err := node.member.Load().client.Identity(ctx, a.victim.RaftAddr); err != nil {
+	if _, err := node.PeerClient().Identity(ctx, a.victim.RaftAddr); err != nil {
 		t.Errorf("control failed: the node's own client was rejected: %v", err)
 	}
 }
@@ -178,7 +178,7 @@ func awaitLeader(t *testing.T, nodes []*Node) *Node {
 	t.Helper()
 	for {
 		for _, node := range nodes {
-			if _, ok := node.member.Load().store.Leading(); ok {
+			if node.IsLeader() {
 				return node
 			}
 		}
@@ -203,14 +203,14 @@ func (a attacker) client(t *testing.T) *peer.Client {
 // TestPeer_CannotImpersonateAnotherNode checks that crash links, crash reports and proposals are
 // accepted only for the NodeID in the sender's certificate.
 func TestPeer_CannotImpersonateAnotherNode(t *testing.T) {
-	simulate(t, testPeerCannotImpersonateAnotherNode)
+	run(t, testPeerCannotImpersonateAnotherNode)
 }
 
-func testPeerCannotImpersonateAnotherNode(t *testing.T, sim *simulation) {
-	p, nodes := sim.startTLSCluster(t, 3, config.HTTPPlain)
+func testPeerCannotImpersonateAnotherNode(t *testing.T, c *cluster) {
+	p, nodes := c.formWithTLS(3, config.HTTPPlain)
 	leader := awaitLeader(t, nodes)
 	others := slices.DeleteFunc(slices.Clone(nodes), func(node *Node) bool { return node == leader })
-	victim, impostor := others[0].member.Load().record, others[1].member.Load().record
+	victim, impostor := others[0].Record(), others[1].Record()
 	a := newAttacker(leader, withCertificate(t, p.issue(certs.Node, impostor.ID)))
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
@@ -267,7 +267,7 @@ func testPeerCannotImpersonateAnotherNode(t *testing.T, sim *simulation) {
 	if n := leader.Topology().Node(victim.ID); n.State != topology.NodeActive || n.RestartTTL != 0 {
 		t.Errorf("victim = %+v, want it active with no restart announced", n)
 	}
-	if !leader.member.Load().gossip.MarkVerified(fsm.Member{ // simulates forged gossip
+	if !leader.Gossip().MarkVerified(fsm.Member{ // simulates forged gossip
 		NodeID: victim.ID, UUID: victim.UUID, Incarnation: victim.Incarnation + 1,
 		GossipAddr: victim.GossipAddr, RaftAddr: impostor.RaftAddr, HTTPAddr: victim.IP,
 	}) {
@@ -282,21 +282,20 @@ func testPeerCannotImpersonateAnotherNode(t *testing.T, sim *simulation) {
 // TestRegister_SucceedsDespiteForgedIncarnation checks that a live node that was marked down can
 // register again, although gossip reports a later incarnation that does not exist.
 func TestRegister_SucceedsDespiteForgedIncarnation(t *testing.T) {
-	simulate(t, testRegisterSucceedsDespiteForgedIncarnation)
+	run(t, testRegisterSucceedsDespiteForgedIncarnation)
 }
 
-func testRegisterSucceedsDespiteForgedIncarnation(t *testing.T, sim *simulation) {
-	_, nodes := sim.startTLSCluster(t, 3, config.HTTPPlain)
+func testRegisterSucceedsDespiteForgedIncarnation(t *testing.T, c *cluster) {
+	_, nodes := c.formWithTLS(3, config.HTTPPlain)
 	leader := awaitLeader(t, nodes)
-	victim := nodes[slices.IndexFunc(nodes, func(node *Node) bool { return node != leader })].member.Load().record
-	leaderMember := leader.member.Load()
-	leaderMember.gossip.MarkVerified(fsm.Member{
+	victim := nodes[slices.IndexFunc(nodes, func(node *Node) bool { return node != leader })].Record()
+	leader.Gossip().MarkVerified(fsm.Member{
 		NodeID: victim.ID, UUID: victim.UUID, Incarnation: victim.Incarnation + 1,
 		GossipAddr: victim.GossipAddr, RaftAddr: victim.RaftAddr, HTTPAddr: victim.IP,
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	failed, err := leaderMember.store.Commit(ctx, fsm.Entry{ID: rand.Text(), Commands: []fsm.Command{
+	failed, err := leader.Store().Commit(ctx, fsm.Entry{ID: rand.Text(), Commands: []fsm.Command{
 		fsm.FailNode{
 			Node: victim.ID, UUID: victim.UUID, Incarnation: victim.Incarnation, Reason: topology.DownSilence,
 		},
@@ -313,11 +312,11 @@ func testRegisterSucceedsDespiteForgedIncarnation(t *testing.T, sim *simulation)
 // TestRegister_RejectsForgedNodes checks that the leader rejects an identity unknown to gossip, a
 // foreign address, and a NodeID that the certificate does not cover. The cluster must keep working.
 func TestRegister_RejectsForgedNodes(t *testing.T) {
-	simulate(t, testRegisterRejectsForgedNodes)
+	run(t, testRegisterRejectsForgedNodes)
 }
 
-func testRegisterRejectsForgedNodes(t *testing.T, sim *simulation) {
-	ca, nodes := sim.startTLSCluster(t, 3, config.HTTPPlain)
+func testRegisterRejectsForgedNodes(t *testing.T, c *cluster) {
+	ca, nodes := c.formWithTLS(3, config.HTTPPlain)
 	leader := awaitLeader(t, nodes)
 	propose := func(credentials *attackerTLS, n topology.Node) error {
 		a := newAttacker(leader, credentials)
@@ -368,7 +367,7 @@ func testRegisterRejectsForgedNodes(t *testing.T, sim *simulation) {
 			t.Errorf("%s has %d nodes, want 3", node.ID(), n)
 		}
 	}
-	if voters := leader.member.Load().store.Voters(); len(voters) != 3 {
+	if voters := leader.Store().Voters(); len(voters) != 3 {
 		t.Errorf("voters = %v, want three", voters)
 	}
 }
@@ -376,7 +375,7 @@ func testRegisterRejectsForgedNodes(t *testing.T, sim *simulation) {
 func TestNode_IdleConnectionsDoNotBlockProgress(t *testing.T) {
 	t.Parallel()
 	_, nodes := startTLSCluster(t, 2, config.HTTPPlain)
-	addr := nodes[0].member.Load().record.RaftAddr
+	addr := nodes[0].Record().RaftAddr
 	var idleConns []net.Conn
 	for i := range 1500 { // spread over five source addresses
 		dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(66+i%5))}, Timeout: 5 * time.Second}
@@ -395,8 +394,8 @@ func TestNode_IdleConnectionsDoNotBlockProgress(t *testing.T) {
 		t.Error(err)
 	}
 	// The proposal may have used a pooled connection, so force a new one.
-	nodes[1].member.Load().client.Close()
-	if _, err := nodes[1].member.Load().client.Identity(ctx, addr); err != nil {
+	nodes[1].PeerClient().Close()
+	if _, err := nodes[1].PeerClient().Identity(ctx, addr); err != nil {
 		t.Error(err)
 	}
 	deadline := time.Now().Add(waitTimeout)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"fmt"
@@ -7,45 +7,43 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
-// placeBehindProxies returns o for a new host that other hosts reach only through a gateway, at other
-// port numbers.
-func placeBehindProxies(t *testing.T, sim *simulation, o config.Options) (config.Options, []*simnet.Proxy) {
-	o = sim.place(o)
-	private, public := fmt.Sprintf("10.0.0.%d", sim.hosts), fmt.Sprintf("192.0.2.%d", sim.hosts)
+// placeBehindProxies makes other hosts reach node i only through a gateway, at other port numbers.
+func placeBehindProxies(t *testing.T, c *cluster, i int, o *clusterkit.Options) []*simnet.Proxy {
+	private, public := hostIP(i), fmt.Sprint("192.0.2.", i+1)
 	var proxies []*simnet.Proxy
 	for outside, inside := range map[int]string{80: ":8080", 7001: ":9001", 8001: ":10001"} {
-		proxy, err := sim.network.Host(public).NewProxy(outside, private+inside)
+		proxy, err := c.network.Host(public).NewProxy(outside, private+inside)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(proxy.Close)
 		proxies = append(proxies, proxy)
 	}
-	for other := 1; other < sim.hosts; other++ {
-		sim.network.Cut(private, fmt.Sprintf("10.0.0.%d", other))
-		sim.network.Cut(fmt.Sprintf("10.0.0.%d", other), private)
+	for other := range i {
+		c.network.Cut(private, hostIP(other))
+		c.network.Cut(hostIP(other), private)
 	}
-	o.HTTPAddr, o.HTTPBindAddr = public+":80", ":8080"
-	o.RaftAddr, o.RaftBindAddr = public+":7001", ":9001"
+	o.HTTPAddr, o.Bind.HTTPAddr = public+":80", ":8080"
+	o.RaftAddr, o.Bind.RaftAddr = public+":7001", ":9001"
 	o.GossipAddr = ""
-	o.AllowedCIDRs = []string{"192.0.2.0/24"}
-	return o, proxies
+	o.Security.AllowedCIDRs = []string{"192.0.2.0/24"}
+	return proxies
 }
 
 func TestBindAddr_ClusterWorksBehindProxies(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
+	run(t, func(t *testing.T, c *cluster) {
 		var proxies []*simnet.Proxy
-		nodes := formCluster(t, 3, func(o config.Options) config.Options {
-			o, own := placeBehindProxies(t, sim, o)
-			proxies = append(proxies, own...)
-			return o
-		})
+		c.configure = func(i int, o *clusterkit.Options) {
+			proxies = append(proxies, placeBehindProxies(t, c, i, o)...)
+		}
+		nodes := c.form(3)
 		got := nodes[0].Topology().Node("node-2")
 		if got.IP != "192.0.2.2:80" || got.RaftAddr != "192.0.2.2:7001" || got.GossipAddr != "192.0.2.2:8001" {
 			t.Errorf("node-2 advertises %s, %s and %s, want the gateway's ports", got.IP, got.RaftAddr, got.GossipAddr)
@@ -59,7 +57,7 @@ func TestBindAddr_ClusterWorksBehindProxies(t *testing.T) {
 		for range 2000 {
 			time.Sleep(time.Millisecond)
 			for _, node := range nodes {
-				for _, peer := range node.member.Load().gossip.Members() {
+				for _, peer := range node.Gossip().Members() {
 					if peer.State != fsm.MemberAlive {
 						t.Fatalf("%s considers a running node dead: %+v", node.ID(), peer)
 					}
@@ -67,7 +65,7 @@ func TestBindAddr_ClusterWorksBehindProxies(t *testing.T) {
 			}
 		}
 
-		sim.network.Host("10.0.0.3").Crash()
+		c.Kill(2)
 		awaitTopology(t, nodes[0], "the failover", func(topo *topology.Topology) bool {
 			return topo.Node("node-3").State == topology.NodeDown && healthy(topo, 2)
 		})
@@ -108,7 +106,7 @@ func TestBindAddr_NodeReachesItselfWithoutHairpinning(t *testing.T) {
 			t.Errorf("the node advertises %s, want 192.0.2.7 with the bound port", addr)
 		}
 	}
-	identity, err := node.member.Load().client.Identity(t.Context(), record.RaftAddr)
+	identity, err := node.PeerClient().Identity(t.Context(), record.RaftAddr)
 	if err != nil || identity.NodeID != "node-1" {
 		t.Errorf("a call to its own RaftAddr returned %+v, %v", identity, err)
 	}

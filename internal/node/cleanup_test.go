@@ -1,7 +1,6 @@
-package node
+package node_test
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net"
@@ -31,8 +30,7 @@ func TestFailure_RevokesOwnershipFirst(t *testing.T) {
 	}
 	awaitCondition(t, "the only node to be primary with a lease", func() bool { return node.Ownership.IsPrimary(p) })
 	errDisk := errors.New("the disk is broken")
-	node.startTask("test", func(context.Context) error { return errDisk })
-	<-node.ctx.Done()
+	node.FailTask(errDisk)
 	if node.Ownership.IsPrimary(p) {
 		t.Error("IsPrimary = true after the node failed")
 	}
@@ -74,12 +72,12 @@ func TestFailure_ClosedListenerClosesConnections(t *testing.T) {
 				listeners: make(map[string]net.Listener),
 			}
 			node := start(t, config.Options{NodeID: "node-1", Network: network, Insecure: true})
-			record := node.member.Load().record
+			record := node.Record()
 			var conn net.Conn
 			var err error
 			addr, request := record.RaftAddr, `{"method":"identity","argument":""}`+"\n"
 			if port == "HTTPAddr" {
-				addr, request = node.httpAddr, "GET /health HTTP/1.1\r\nHost: "+node.httpAddr+"\r\n\r\n"
+				addr, request = node.HTTPAddr(), "GET /health HTTP/1.1\r\nHost: "+node.HTTPAddr()+"\r\n\r\n"
 				conn, err = net.Dial("tcp", addr)
 			} else {
 				conn, err = newAttacker(node, nil).dial(t.Context(), peer.Calls)
@@ -124,7 +122,7 @@ func TestStop_LeaksNoGoroutinesOrFiles(t *testing.T) {
 			}
 			return
 		}
-		second := start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr})
+		second := start(t, config.Options{NodeID: "node-2", JoinAddr: first.HTTPAddr()})
 		awaitTopology(t, second, "two members", func(topo *topology.Topology) bool { return len(topo.Nodes) == 2 })
 		if err := errors.Join(second.Stop(), first.Stop()); err != nil {
 			t.Fatal(err)

@@ -2,12 +2,9 @@ package node
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -59,34 +56,6 @@ func create(t *testing.T, o config.Options) *Node {
 	return node
 }
 
-// formCluster starts n nodes and waits until the partitions are healthy and balanced. The place
-// function assigns each node's addresses.
-func formCluster(t *testing.T, n int, place func(config.Options) config.Options) []*Node {
-	t.Helper()
-	nodes := []*Node{start(t, place(config.Options{NodeID: "node-1"}))}
-	for i := 2; i <= n; i++ {
-		nodes = append(nodes,
-			start(t, place(config.Options{NodeID: fmt.Sprintf("node-%d", i), JoinAddr: nodes[0].httpAddr})))
-	}
-	for _, node := range nodes {
-		awaitTopology(t, node, "all partitions to be healthy", func(topo *topology.Topology) bool {
-			return len(topo.Nodes) == n && healthy(topo, min(n, 3)) && primariesBalanced(topo)
-		})
-	}
-	return nodes
-}
-
-// newHTTPClient returns a client on the node's network. It uses the given TLS configuration for HTTPS.
-func newHTTPClient(node *Node, tlsConfig *tls.Config) *http.Client {
-	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return node.ports.Network.DialContext(ctx, addr)
-	}
-	return &http.Client{
-		Transport: &http.Transport{DialContext: dial, TLSClientConfig: tlsConfig, DisableKeepAlives: true},
-		Timeout:   waitTimeout,
-	}
-}
-
 // healthy reports whether every partition has a primary, no move in flight, and at least the given
 // number of in-sync replicas.
 func healthy(topo *topology.Topology, replicas int) bool {
@@ -96,22 +65,6 @@ func healthy(topo *topology.Topology, replicas int) bool {
 		}
 	}
 	return topo.Bootstrapped()
-}
-
-// primariesBalanced reports whether the nodes' primary counts differ by at most one.
-func primariesBalanced(topo *topology.Topology) bool {
-	primaryCount := make(map[string]int)
-	for _, n := range topo.Nodes {
-		primaryCount[n.ID] = 0
-	}
-	for _, p := range topo.Partitions {
-		primaryCount[p.Primary]++
-	}
-	least, most := len(topo.Partitions), 0
-	for _, n := range primaryCount {
-		least, most = min(least, n), max(most, n)
-	}
-	return most-least <= 1
 }
 
 // awaitTopology waits until the node's topology satisfies ok.
@@ -134,29 +87,6 @@ func awaitTopology(t *testing.T, node *Node, what string, ok func(*topology.Topo
 			}
 			t.Fatalf("%s timed out waiting for %s", node.ID(), what)
 		}
-	}
-}
-
-func TestRestart_KeepsIdentity(t *testing.T) {
-	simulate(t, testRestartKeepsIdentity)
-}
-
-func testRestartKeepsIdentity(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
-	o := restartOptions(nodes[2])
-	uuid := nodes[2].identity.UUID()
-	if err := nodes[2].Stop(); err != nil {
-		t.Fatal(err)
-	}
-	// The node needs no JoinAddr, because its Raft log lists the members.
-	o.JoinAddr, o.Logger = "", nil
-	restarted := start(t, o)
-	for _, node := range []*Node{nodes[0], nodes[1], restarted} {
-		awaitTopology(t, node, "the node to be back", func(topo *topology.Topology) bool {
-			n := topo.Node("node-3")
-			return n != nil && n.UUID == uuid && n.Incarnation == restarted.identity.RunID() &&
-				n.State == topology.NodeActive && healthy(topo, 3)
-		})
 	}
 }
 
@@ -327,57 +257,6 @@ func TestJoin_ErrorNamesCause(t *testing.T) {
 	}
 }
 
-func TestJoin_RetriesUnreachableSeedForever(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
-		// JoinAddr is the address of the next simulated host, which starts later.
-		node := sim.start(t, config.Options{NodeID: "node-2", JoinAddr: "10.0.0.2:8080"})
-		if _, err := node.Ownership.GetPartition("k"); !errors.Is(err, ErrNotReady) {
-			t.Errorf("GetPartition = %v, want ErrNotReady", err)
-		}
-		if member := node.Readiness.Ready()[0]; member.OK ||
-			!strings.Contains(member.Detail, "not a member yet: JoinAddr 10.0.0.2:8080: ") {
-			t.Errorf("readiness check = %+v, want a failure that names JoinAddr", member)
-		}
-		time.Sleep(time.Hour)
-		if node.Topology().Bootstrapped() {
-			t.Error("the node bootstrapped its own cluster")
-		}
-		sim.start(t, config.Options{NodeID: "node-1"})
-		awaitTopology(t, node, "membership", func(topo *topology.Topology) bool { return topo.Node("node-2") != nil })
-	})
-}
-
-// TestBootstrap_RefusedWhenOldClusterIsReachable checks that node-1, which bootstraps by default, does
-// not create a second cluster after losing its disk while the other members contact it.
-func TestBootstrap_RefusedWhenOldClusterIsReachable(t *testing.T) {
-	simulate(t, testBootstrapRefusedWhenOldClusterIsReachable)
-}
-
-func testBootstrapRefusedWhenOldClusterIsReachable(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
-	oldRecord := nodes[0].member.Load().record
-	if err := nodes[0].Stop(); err != nil {
-		t.Fatal(err)
-	}
-	wipedOptions := restartOptions(nodes[0])
-	wipedOptions.DataDir, wipedOptions.Bootstrap = t.TempDir(), false
-	err := create(t, wipedOptions).Start()
-	if !errors.Is(err, ErrRefused) {
-		t.Fatalf("Start = %v, want ErrRefused", err)
-	}
-	for _, want := range []string{"DataDir", oldRecord.RaftAddr, "JoinAddr", "Bootstrap"} {
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%q does not name %s", err, want)
-		}
-	}
-	wipedOptions.JoinAddr = nodes[1].httpAddr
-	start(t, wipedOptions)
-	awaitTopology(t, nodes[1], "node-1 as a new node", func(topo *topology.Topology) bool {
-		n := topo.Node("node-1")
-		return n != nil && n.UUID != oldRecord.UUID && healthy(topo, 3)
-	})
-}
-
 // TestJoin_DoesNotPersistUnconfirmedClusterID checks that a new node can still join the real cluster
 // after an impostor at JoinAddr has reported a cluster that does not exist.
 func TestJoin_DoesNotPersistUnconfirmedClusterID(t *testing.T) {
@@ -407,56 +286,6 @@ func TestJoin_DoesNotPersistUnconfirmedClusterID(t *testing.T) {
 	awaitTopology(t, first, "the node as a member", func(topo *topology.Topology) bool {
 		return topo.Node("node-2") != nil
 	})
-}
-
-// TestRestart_IgnoresJoinAddrOfAnotherCluster checks that a member returns to its own cluster when its
-// JoinAddr now belongs to a new cluster.
-func TestRestart_IgnoresJoinAddrOfAnotherCluster(t *testing.T) {
-	simulate(t, testRestartIgnoresJoinAddrOfAnotherCluster)
-}
-
-func testRestartIgnoresJoinAddrOfAnotherCluster(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
-	newCluster := sim.start(t, config.Options{NodeID: "node-1"})
-	o := restartOptions(nodes[2])
-	if err := nodes[2].Stop(); err != nil {
-		t.Fatal(err)
-	}
-	o.JoinAddr = newCluster.httpAddr
-	restarted := start(t, o)
-	awaitTopology(t, restarted, "its own cluster", func(topo *topology.Topology) bool {
-		return healthy(topo, 3) && restarted.member.Load().isRegistered(topo)
-	})
-	if len(newCluster.Topology().Nodes) != 1 {
-		t.Error("the node joined the new cluster")
-	}
-}
-
-func TestInitialMembers_BootstrapOneCluster(t *testing.T) {
-	simulate(t, testInitialMembersBootstrapOneCluster)
-}
-
-func testInitialMembersBootstrapOneCluster(t *testing.T, sim *simulation) {
-	members := []string{"m1=10.0.0.1:8080", "m2=10.0.0.2:8080", "m3=10.0.0.3:8080"}
-	nodes := make([]*Node, 3)
-	var wg sync.WaitGroup
-	for i := range nodes {
-		nodes[i] = create(t, sim.place(config.Options{NodeID: members[i][:2], InitialMembers: members}))
-		wg.Go(func() {
-			if err := nodes[i].Start(); err != nil {
-				t.Errorf("%s: %v", nodes[i].ID(), err)
-			}
-		})
-	}
-	wg.Wait()
-	for _, node := range nodes {
-		awaitTopology(t, node, "three nodes", func(topo *topology.Topology) bool {
-			return len(topo.Nodes) == 3 && healthy(topo, 3)
-		})
-	}
-	if a, b := nodes[0].Topology().ClusterID, nodes[2].Topology().ClusterID; a != b {
-		t.Errorf("two clusters, %s and %s", a, b)
-	}
 }
 
 func TestHTTP_ReportsNodeState(t *testing.T) {
@@ -517,5 +346,15 @@ func TestStartStop_AnyCallOrder(t *testing.T) {
 	<-running.Done()
 	if running.Err() != nil {
 		t.Errorf("Err after Stop: %v", running.Err())
+	}
+}
+
+// awaitCondition polls until ok returns true.
+func awaitCondition(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(waitTimeout); !ok(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timeout while waiting for %s", what)
+		}
 	}
 }

@@ -1,11 +1,8 @@
 package node
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,7 +12,6 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
@@ -68,100 +64,4 @@ func TestJoin_RefusesNewerClusterBeforeOpeningRaft(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestRegister_LeaderRefusesReleaseWithoutClusterVersion(t *testing.T) {
-	simulate(t, testRegisterLeaderRefusesReleaseWithoutClusterVersion)
-}
-
-func testRegisterLeaderRefusesReleaseWithoutClusterVersion(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 2)
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	defer cancel()
-	current := version.Cluster().Max
-	for _, node := range nodes {
-		record := node.Topology().Node(node.config.NodeID)
-		got := fmt.Sprint(node.Topology().ClusterVersion, record.Release, record.MaxClusterVersion)
-		if want := fmt.Sprint(current, version.Release, current); got != want {
-			t.Errorf("got the cluster version, release and highest version %s, want %s", got, want)
-		}
-
-		// One of the two nodes is a follower, so the error also crosses the cluster port.
-		m := node.member.Load()
-		tooNew := m.record
-		tooNew.MinClusterVersion = current + 1
-		tooNew.MaxClusterVersion = current + 2
-		_, err := m.propose(ctx, fsm.RegisterNode{Node: tooNew})
-		wantIncompatibleVersion(t, err, current, version.Range{Min: current + 1, Max: current + 2})
-	}
-}
-
-// If a newer version has changed both gossip and the cluster protocol, the leader's refusal cannot reach the node.
-func TestRejoin_LogsVersionOfUnreachableCluster(t *testing.T) {
-	for name, impersonate := range map[string]func(*testing.T, config.Options, string) string{
-		"JoinAddr":     serveNewerJoinInfo,
-		"cluster port": serveNewerClusterPort,
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T, sim *simulation) {
-				nodes := sim.cluster(t, 2)
-				for _, node := range []*Node{nodes[1], nodes[0]} {
-					if err := node.Stop(); err != nil {
-						t.Fatal(err)
-					}
-				}
-				want := impersonate(t, restartOptions(nodes[0]), nodes[0].identity.ClusterID())
-				node, log := startRecorded(t, restartOptions(nodes[1]))
-				time.Sleep(time.Minute) // virtual time, for several searches
-				log.expect(t, 1, "a member reports an incompatible version")
-				if !strings.Contains(log.String(), want) {
-					t.Errorf("the log does not contain %q:\n%s", want, log)
-				}
-				if err := node.Err(); err != nil {
-					t.Errorf("an unauthenticated response stopped a member: %v", err)
-				}
-			})
-		})
-	}
-}
-
-// serveNewerJoinInfo reports a newer cluster version at a stopped node's HTTPAddr. It returns the expected refusal.
-func serveNewerJoinInfo(t *testing.T, o config.Options, clusterID string) string {
-	listener, err := o.Network.Listen(o.HTTPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	info := ckhttp.JoinInfo{
-		NodeID: o.NodeID, ClusterID: clusterID, GossipAddrs: []string{o.GossipAddr},
-		ClusterVersion: version.Cluster().Max + 1,
-	}
-	respond := func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(info) }
-	server := &http.Server{Handler: http.HandlerFunc(respond), ReadHeaderTimeout: time.Minute}
-	go func() { _ = server.Serve(listener) }()
-	t.Cleanup(func() { _ = server.Close() })
-	return version.Cluster().Refusal("has version", info.ClusterVersion)
-}
-
-// serveNewerClusterPort refuses every stream at a stopped node's RaftAddr. It returns the expected refusal.
-func serveNewerClusterPort(t *testing.T, o config.Options, _ string) string {
-	listener, err := o.Network.Listen(o.RaftAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = listener.Close() })
-	const refusalByte = 0xff
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			go func() {
-				_, _ = conn.Write(version.Only(9).Append([]byte{refusalByte}))
-				_, _ = io.Copy(io.Discard, conn)
-				_ = conn.Close()
-			}()
-		}
-	}()
-	return "the peer supports version 9 of the cluster protocol"
 }

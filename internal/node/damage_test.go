@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"slices"
@@ -6,17 +6,18 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/node"
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestReportDamage_TransfersOnlyThatRole(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
-		victim, observer := pickVictim(t, sim.cluster(t, 3), false)
+	run(t, func(t *testing.T, c *cluster) {
+		victim, observer := pickVictim(t, c.form(3), false)
 		before := victim.Topology()
 		i := slices.IndexFunc(before.Partitions, func(p *topology.Partition) bool { return p.Primary == victim.ID() })
 
 		started := time.Now()
-		if err := (tableHost{victim}).ReportDamage(t.Context(), map[int]bool{i: true}); err != nil {
+		if err := victim.TableHost().ReportDamage(t.Context(), map[int]bool{i: true}); err != nil {
 			t.Fatal(err)
 		}
 		awaitTopology(t, observer, "the replica to leave the in-sync set", func(topo *topology.Topology) bool {
@@ -30,7 +31,7 @@ func TestReportDamage_TransfersOnlyThatRole(t *testing.T) {
 		if changes := topology.Diff(before, observer.Topology()); len(changes) != 1 {
 			t.Errorf("%d partitions have changed, want 1", len(changes))
 		}
-		if reason := pendingReplicaWork(observer.Topology(), victim.ID(), false); reason != "" {
+		if reason := node.PendingReplicaWork(observer.Topology(), victim.ID(), false); reason != "" {
 			t.Errorf("the node is not ready: %s", reason)
 		}
 		got := observer.Health().Find(public.ProblemDamaged, public.ProblemNoIntactReplica)

@@ -12,10 +12,3 @@ func newNode(o config.Options) (*Node, error) {
 	}
 	return New(c), nil
 }
-
-// restartOptions returns options that restart the node at its previous address.
-func restartOptions(node *Node) config.Options {
-	o := node.config.Options
-	o.HTTPAddr = node.httpAddr
-	return o
-}

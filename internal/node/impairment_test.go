@@ -1,18 +1,13 @@
-package node
+package node_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -21,13 +16,13 @@ import (
 func TestReportImpairment_TransfersRolesAndLeadership(t *testing.T) {
 	for name, leader := range map[string]bool{"follower": false, "leader": true} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T, sim *simulation) { testReportImpairment(t, sim, leader) })
+			run(t, func(t *testing.T, c *cluster) { testReportImpairment(t, c, leader) })
 		})
 	}
 }
 
-func testReportImpairment(t *testing.T, sim *simulation, leader bool) {
-	nodes := sim.cluster(t, 3)
+func testReportImpairment(t *testing.T, c *cluster, leader bool) {
+	nodes := c.form(3)
 	victim, observer := pickVictim(t, nodes, leader)
 	if got, want := victim.Incarnation(), observer.Topology().Node(victim.ID()).Incarnation; got != want {
 		t.Errorf("Incarnation = %d, want %d", got, want)
@@ -38,7 +33,7 @@ func testReportImpairment(t *testing.T, sim *simulation, leader bool) {
 
 	started := time.Now()
 	report(t, victim, topology.ImpairmentDiskStuck)
-	if victim.member.Load().isLeader() {
+	if victim.IsLeader() {
 		t.Error("the impaired node is still the Raft leader")
 	}
 	awaitTopology(t, observer, "the roles to move", func(topo *topology.Topology) bool {
@@ -65,11 +60,11 @@ func testReportImpairment(t *testing.T, sim *simulation, leader bool) {
 		t.Error("the topology or the term changes while all nodes are impaired")
 	}
 
-	recovered := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return !n.member.Load().isLeader() })]
+	recovered := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return !n.IsLeader() })]
 	report(t, recovered, topology.ImpairmentNone)
 	awaitCondition(t, "the recovered node to take over", func() bool {
 		topo := recovered.Topology()
-		return recovered.member.Load().isLeader() && fsm.PrimaryCounts(topo)[recovered.ID()] == len(topo.Partitions)
+		return recovered.IsLeader() && fsm.PrimaryCounts(topo)[recovered.ID()] == len(topo.Partitions)
 	})
 }
 
@@ -84,7 +79,7 @@ func TestReportImpairment_StuckRaftLogFailsOver(t *testing.T) {
 		"idle second leader":    {leader: true, afterTransfer: true},
 		"writing second leader": {leader: true, afterTransfer: true, writing: true},
 	} {
-		t.Run(name, func(t *testing.T) { simulate(t, scenario.run) })
+		t.Run(name, func(t *testing.T) { run(t, scenario.run) })
 	}
 }
 
@@ -98,22 +93,22 @@ type stuckLogScenario struct {
 	writing bool
 }
 
-func (s stuckLogScenario) run(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func (s stuckLogScenario) run(t *testing.T, c *cluster) {
+	nodes := c.form(3)
 	if s.afterTransfer {
 		first, _ := pickVictim(t, nodes, true)
-		if err := first.member.Load().store.TransferToUnimpaired(t.Context()); err != nil {
+		if err := first.Store().TransferToUnimpaired(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		awaitCondition(t, "another node to lead", func() bool {
-			return slices.ContainsFunc(nodes, func(n *Node) bool { return n != first && n.member.Load().isLeader() })
+			return slices.ContainsFunc(nodes, func(n *Node) bool { return n != first && n.IsLeader() })
 		})
 	}
 	victim, observer := pickVictim(t, nodes, s.leader)
 	time.Sleep(30 * time.Second) // In a cluster that has just started, a new leader waits for the longest lease.
 	stuck, repair := context.WithCancel(t.Context())
 	defer repair()
-	victim.member.Load().store.StallWrites(stuck.Done())
+	victim.Store().StallWrites(stuck.Done())
 	if s.writing {
 		go func() { _ = observer.Operator.Operate(t.Context(), fsm.PutData{Key: "k", Value: []byte("v")}) }()
 		time.Sleep(20 * time.Millisecond) // The entry reaches the victim's log.
@@ -143,7 +138,7 @@ func (s stuckLogScenario) run(t *testing.T, sim *simulation) {
 func pickVictim(t *testing.T, nodes []*Node, leader bool) (victim, observer *Node) {
 	t.Helper()
 	awaitCondition(t, "all nodes to vote", func() bool { return len(nodes[0].Consensus().Voters) == len(nodes) })
-	i := slices.IndexFunc(nodes, func(n *Node) bool { return n.member.Load().isLeader() == leader })
+	i := slices.IndexFunc(nodes, func(n *Node) bool { return n.IsLeader() == leader })
 	return nodes[i], nodes[(i+1)%len(nodes)]
 }
 
@@ -152,59 +147,4 @@ func report(t *testing.T, n *Node, impairment topology.Impairment) {
 	if err := n.ReportImpairment(t.Context(), impairment); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// awaitCondition polls until ok returns true.
-func awaitCondition(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timeout while waiting for %s", what)
-		}
-	}
-}
-
-// A store frees its reserve of disk space in Open. On a full disk, any earlier write would fail the start.
-func TestStart_WritesNothingBeforeStoresOpen(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
-		options := sim.place(config.Options{NodeID: "node-1", DataDir: t.TempDir()})
-		if err := start(t, options).Stop(); err != nil {
-			t.Fatal(err)
-		}
-		before := readFiles(t, options.DataDir)
-		node := create(t, options)
-		err := node.Stores.register(localStore{
-			name: "reserve",
-			open: func() error {
-				if !maps.EqualFunc(before, readFiles(t, options.DataDir), bytes.Equal) {
-					t.Error("the node wrote to its DataDir before it opened the store")
-				}
-				return nil
-			},
-			run: func(context.Context) error { return nil },
-		})
-		if err := errors.Join(err, node.Start()); err != nil {
-			t.Fatal(err)
-		}
-	})
-}
-
-// readFiles returns the contents of the regular files in dir, by name.
-func readFiles(t *testing.T, dir string) map[string][]byte {
-	t.Helper()
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := make(map[string][]byte)
-	for _, entry := range entries {
-		if !entry.Type().IsRegular() {
-			continue
-		}
-		files[entry.Name()], err = os.ReadFile(filepath.Join(dir, entry.Name()))
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	return files
 }

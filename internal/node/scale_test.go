@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -10,50 +10,52 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 )
 
 func TestRegistration_RepeatedOneGetsNoEntry(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
-		nodes := sim.cluster(t, 3)
+	run(t, func(t *testing.T, c *cluster) {
+		nodes := c.form(3)
 		awaitTopology(t, nodes[0], "the end of the rebalance", func(topo *topology.Topology) bool {
 			return topo.Rebalance != nil && topo.Rebalance.Done
 		})
-		leader, follower := nodes[0].member.Load(), nodes[1].member.Load()
-		before := leader.store.LastIndex()
+		leader, follower := nodes[0], nodes[1]
+		before := leader.Store().LastIndex()
 		for range 10 {
-			result, err := follower.propose(t.Context(), fsm.RegisterNode{Node: follower.record})
+			result, err := follower.Propose(t.Context(), fsm.RegisterNode{Node: follower.Record()})
 			if err != nil || result.Err() != nil || result.Changed() {
 				t.Fatalf("got %+v, %v; want no change", result, err)
 			}
 		}
-		if after := leader.store.LastIndex(); after != before {
+		if after := leader.Store().LastIndex(); after != before {
 			t.Errorf("10 repeated registrations cost %d entries", after-before)
 		}
 	})
 }
 
 func TestRegistration_NodesThatStartTogetherShareEntries(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
+	run(t, func(t *testing.T, c *cluster) {
 		const joiners = 12
-		nodes := sim.cluster(t, 6) // In a smaller cluster, a batch waits only for the previous commit.
-		var starts sync.WaitGroup
+		nodes := c.form(6) // In a smaller cluster, a batch waits only for the previous commit.
+		c.configure = func(i int, o *clusterkit.Options) { o.NodeID = fmt.Sprint("joiner-", i-len(nodes)) }
+		var numbers []int
 		for i := range joiners {
-			options := sim.place(config.Options{NodeID: fmt.Sprint("joiner-", i), JoinAddr: nodes[0].httpAddr})
-			starts.Go(func() { start(t, options) })
+			numbers = append(numbers, len(nodes)+i)
 		}
-		starts.Wait()
+		c.Restart(numbers...)
 		entries := make(map[uint64]bool)
-		for _, n := range nodes[0].member.Load().store.Topology().Nodes[:joiners] {
+		for _, n := range nodes[0].Store().Topology().Nodes[:joiners] {
 			entries[n.JoinIndex] = true
 		}
 		if len(entries) > joiners/2 {
 			t.Errorf("%d nodes have registered in %d entries", joiners, len(entries))
 		}
-		if servers := nodes[0].member.Load().store.Servers(); len(servers) > 6 {
+		if servers := nodes[0].Store().Servers(); len(servers) > 6 {
 			t.Errorf("the Raft configuration has %d servers, want only the voters", len(servers))
 		}
 	})
@@ -90,21 +92,19 @@ func (c *kindCountingConn) Write(b []byte) (int, error) {
 }
 
 func TestSpares_NewLeaderReachesNonVotersWithoutDialing(t *testing.T) {
-	simulate(t, func(t *testing.T, sim *simulation) {
+	run(t, func(t *testing.T, c *cluster) {
 		var watched atomic.Pointer[string]
 		var dials atomic.Int64
-		nodes := formCluster(t, 4, func(o config.Options) config.Options {
-			o = sim.place(o)
-			o.Network = kindCountingHost{o.Network, &watched, &dials}
-			return o
-		})
-		time.Sleep(10 * spareDelay)
-		nonVoter := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return !n.member.Load().store.IsVoter() })]
-		watched.Store(&nonVoter.member.Load().record.RaftAddr)
+		c.configure = func(_ int, o *clusterkit.Options) { o.Network = kindCountingHost{o.Network, &watched, &dials} }
+		nodes := c.form(4)
+		time.Sleep(10 * node.SpareDelay)
+		nonVoter := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return !n.Store().IsVoter() })]
+		addr := nonVoter.Record().RaftAddr
+		watched.Store(&addr)
 
-		sim.network.Isolate(hostIP(t, nodes[0]))
+		c.network.Isolate(hostIP(0))
 		awaitTopology(t, nonVoter, "the failover of the leader", func(topo *topology.Topology) bool {
-			return !topo.Active(nodes[0].ID()) && nonVoter.member.Load().leases.Remaining() > 0
+			return !topo.Active(nodes[0].ID()) && nonVoter.Leases().Remaining() > 0
 		})
 		if dials.Load() != 0 {
 			t.Errorf("the new leader has opened %d Raft or lease connections to the non-voter", dials.Load())

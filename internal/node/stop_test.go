@@ -1,23 +1,23 @@
-package node
+package node_test
 
 import (
 	"fmt"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 )
 
 func TestStop_ReleasesLeaseBeforeHooksUnlessAlone(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			simulate(t, func(t *testing.T, sim *simulation) {
-				node := sim.cluster(t, size)[size-1]
-				m := node.member.Load()
-				cancelHooks := m.cancelHooks
+			run(t, func(t *testing.T, c *cluster) {
+				node := c.form(size)[size-1]
+				record := node.Record()
 				var hadLease, wasActive bool
-				m.cancelHooks = func() {
-					hadLease = node.member.hasQuorum()
-					wasActive = m.isRegistered(m.store.Topology())
-					cancelHooks()
-				}
+				node.BeforeHooksStop(func() {
+					hadLease = node.Leases().HasQuorum()
+					wasActive = membership.IsRegistered(node.Store().Topology(), &record)
+				})
 
 				if err := node.Stop(); err != nil {
 					t.Error(err)

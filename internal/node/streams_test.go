@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -13,11 +13,11 @@ import (
 // TestStreams_RejectImpersonation checks that a node cannot open a stream under another NodeID than
 // the one in its certificate.
 func TestStreams_RejectImpersonation(t *testing.T) {
-	simulate(t, testStreamsRejectImpersonation)
+	run(t, testStreamsRejectImpersonation)
 }
 
-func testStreamsRejectImpersonation(t *testing.T, sim *simulation) {
-	_, nodes := sim.startTLSCluster(t, 2, config.HTTPSMutual)
+func testStreamsRejectImpersonation(t *testing.T, c *cluster) {
+	_, nodes := c.formWithTLS(2, config.HTTPSMutual)
 	listener, err := nodes[1].Connections.ListenStream("x")
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func testStreamsRejectImpersonation(t *testing.T, sim *simulation) {
 	}()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	conn, err := nodes[0].member.Load().port.Dial(ctx, peer.App, nodes[1].member.Load().record.RaftAddr)
+	conn, err := nodes[0].PeerPort().Dial(ctx, peer.App, nodes[1].Record().RaftAddr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,9 +1,6 @@
-package node
+package node_test
 
 import (
-	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
@@ -67,46 +64,18 @@ func (p *pki) files(pair certs.Pair) *config.TLS {
 	return out
 }
 
-// client returns an HTTPS client for the node. It presents pair unless pair is nil.
-func (p *pki) client(node *Node, pair *certs.Pair) *http.Client {
-	p.t.Helper()
-	tlsConfig := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: certs.Node.Name(certs.DefaultDomain)}
-	tlsConfig.RootCAs.AppendCertsFromPEM(p.ca.Cert)
-	if pair != nil {
-		certificate, err := tls.X509KeyPair(pair.Cert, pair.Key)
-		if err != nil {
-			p.t.Fatal(err)
-		}
-		tlsConfig.Certificates = []tls.Certificate{certificate}
-	}
-	return newHTTPClient(node, tlsConfig)
-}
-
 // startTLSCluster starts n nodes on loopback. Each has its own certificate, and all share a gossip
 // key.
 func startTLSCluster(t *testing.T, n int, mode config.HTTPSecurity) (*pki, []*Node) {
 	t.Helper()
-	return formTLSCluster(t, n, mode, func(o config.Options) config.Options { return o })
-}
-
-// startTLSCluster starts a TLS cluster on new simulated hosts.
-func (sim *simulation) startTLSCluster(t *testing.T, n int, mode config.HTTPSecurity) (*pki, []*Node) {
-	t.Helper()
-	return formTLSCluster(t, n, mode, sim.place)
-}
-
-func formTLSCluster(
-	t *testing.T, n int, mode config.HTTPSecurity, place func(config.Options) config.Options,
-) (*pki, []*Node) {
-	t.Helper()
 	p := newPKI(t)
 	var nodes []*Node
 	for i := 1; i <= n; i++ {
-		o := place(config.Options{NodeID: fmt.Sprintf("node-%d", i), GossipKeys: [][]byte{make([]byte, 32)}})
-		o.TLS, o.Insecure = p.files(p.issue(certs.Node, o.NodeID)), false
+		o := config.Options{NodeID: fmt.Sprintf("node-%d", i), GossipKeys: [][]byte{make([]byte, 32)}}
+		o.TLS = p.files(p.issue(certs.Node, o.NodeID))
 		o.TLS.HTTP = mode
 		if i > 1 {
-			o.JoinAddr = nodes[0].httpAddr
+			o.JoinAddr = nodes[0].HTTPAddr()
 		}
 		nodes = append(nodes, start(t, o))
 	}
@@ -118,47 +87,18 @@ func formTLSCluster(
 	return p, nodes
 }
 
-func TestTLS_ClusterServesAndFailsOver(t *testing.T) {
-	simulate(t, testTLSClusterServesAndFailsOver)
-}
-
-func testTLSClusterServesAndFailsOver(t *testing.T, sim *simulation) {
-	authority, nodes := sim.startTLSCluster(t, 3, config.HTTPSMutual)
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	defer cancel()
-	if err := nodes[1].Operator.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
-		t.Fatal(err)
-	}
-	url := "https://" + nodes[2].httpAddr + "/cluster"
-	clientCert := authority.issue(certs.Client)
-	resp, err := authority.client(nodes[2], &clientCert).Get(url)
-	if err != nil {
-		t.Fatalf("a client with a certificate: %v", err)
-	}
-	_ = resp.Body.Close()
-	if resp, err := authority.client(nodes[2], nil).Get(url); err == nil {
-		_ = resp.Body.Close()
-		t.Errorf("a client without a certificate got %s, want an error", resp.Status)
-	}
-	if resp, err := newHTTPClient(nodes[2], nil).Get("http://" + nodes[2].httpAddr + "/cluster"); err == nil {
-		_ = resp.Body.Close()
-		if resp.StatusCode != http.StatusBadRequest { // net/http's response to plain HTTP on a TLS port
-			t.Errorf("plain HTTP got %s, want 400", resp.Status)
+// formWithTLS is like startTLSCluster, in virtual time.
+func (c *cluster) formWithTLS(n int, mode config.HTTPSecurity) (*pki, []*Node) {
+	c.t.Helper()
+	p := newPKI(c.t)
+	c.configure = func(_ int, o *clusterkit.Options) {
+		f := p.files(p.issue(certs.Node, o.NodeID))
+		o.Security = clusterkit.Security{
+			TLS:        &clusterkit.TLS{CA: f.CA, Cert: f.Cert, Key: f.Key, HTTP: clusterkit.HTTPSecurity(mode)},
+			GossipKeys: [][]byte{make([]byte, 32)},
 		}
 	}
-	if err := nodes[0].Stop(); err != nil {
-		t.Fatal(err)
-	}
-	for _, node := range nodes[1:] {
-		awaitTopology(t, node, "new primaries", func(topo *topology.Topology) bool {
-			for _, part := range topo.Partitions {
-				if part.Primary == "node-1" || part.Primary == "" {
-					return false
-				}
-			}
-			return topo.Node("node-1").State == topology.NodeDown
-		})
-	}
+	return p, c.form(n)
 }
 
 // TestTLS_JoinRequiresAllCredentials checks that a node cannot join if any one credential is missing
@@ -168,7 +108,7 @@ func TestTLS_JoinRequiresAllCredentials(t *testing.T) {
 	p, nodes := startTLSCluster(t, 1, config.HTTPSMutual)
 	foreign := newPKI(t)
 	gossipKeys := [][]byte{make([]byte, 32)}
-	addr := nodes[0].httpAddr
+	addr := nodes[0].HTTPAddr()
 	var starts sync.WaitGroup // each Start retries for five seconds
 	for _, tc := range []struct {
 		name string
@@ -221,7 +161,7 @@ func TestTLS_JoinRequiresAllCredentials(t *testing.T) {
 	if topo := nodes[0].Topology(); len(topo.Nodes) != 1 {
 		t.Errorf("the cluster has %d nodes, want 1", len(topo.Nodes))
 	}
-	if n := nodes[0].member.Load().gossip.Members(); len(n) != 1 {
+	if n := nodes[0].Gossip().Members(); len(n) != 1 {
 		t.Errorf("gossip members = %v, want one", n)
 	}
 }
@@ -231,7 +171,7 @@ func TestMetrics_ReportCertificateExpiry(t *testing.T) {
 	_, nodes := startTLSCluster(t, 1, config.HTTPPlain)
 	w := httptest.NewRecorder()
 	nodes[0].Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://127.0.0.1/metrics", nil))
-	for _, file := range []string{nodes[0].config.TLS.Cert, nodes[0].config.TLS.CA} {
+	for _, file := range []string{nodes[0].Options().TLS.Cert, nodes[0].Options().TLS.CA} {
 		want := `clusterkit_certificate_remaining_seconds{file="` + file + `"} `
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("the metrics do not contain %s", want)

@@ -1,3 +1,3 @@
 // Package node tests the members of a cluster through the API of internal/node, on clustertest in virtual time.
-// It has only tests. Those of forming a cluster, of addresses and of private state are in internal/node.
+// It has only tests. Those that need private state or real sockets are in internal/node.
 package node

@@ -3,7 +3,9 @@ package node_test
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,12 +35,14 @@ type cluster struct {
 	// configure and setUp, if set, run before each later start of a node.
 	configure func(*clusterkit.Options)
 	setUp     func(*Node)
+	// changes holds the arguments of set, by node number.
+	changes map[int][]change
 }
 
 // run runs a test in virtual time, on a cluster that has no nodes yet.
 func run(t *testing.T, test func(*testing.T, *cluster)) {
 	bubble.Test(t, func(t *testing.T) {
-		c := &cluster{t: t}
+		c := &cluster{t: t, changes: make(map[int][]change)}
 		c.Cluster = clustertest.NewCluster(t, 0, func(kit *clusterkit.ClusterKit) *Node {
 			if c.setUp != nil {
 				c.setUp(node.Of(kit))
@@ -50,17 +54,79 @@ func run(t *testing.T, test func(*testing.T, *cluster)) {
 			if c.configure != nil {
 				c.configure(o)
 			}
+			for _, apply := range c.changes[i] {
+				apply(o)
+			}
 		})
 		c.network = simnet.Of(c.Cluster)
 		test(t, c)
 	})
 }
 
-// add starts a new node.
-func (c *cluster) add() *Node {
+// runWithFixedAddresses is like run, but configures the nodes as an operator would. Node-1 has no JoinAddr, even when
+// it restarts, and the others join node-1. The cluster port is fixed, so a node listens for an existing cluster before
+// it bootstraps.
+func runWithFixedAddresses(t *testing.T, test func(*testing.T, *cluster)) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.configure = func(o *clusterkit.Options) {
+			o.RaftAddr = strings.TrimSuffix(o.RaftAddr, ":0") + ":9001"
+			o.Config, o.Bootstrap, o.JoinAddr = nil, false, ""
+			if o.NodeID != "node-1" {
+				o.JoinAddr = httpAddr(0)
+			}
+		}
+		test(t, c)
+		for _, i := range slices.Backward(c.Running()) {
+			_ = c.Stop(i) // It may fail without a quorum, but it must return in every state.
+		}
+	})
+}
+
+// A change edits the options of a node.
+type change func(*clusterkit.Options)
+
+func withID(id string) change         { return func(o *clusterkit.Options) { o.NodeID = id } }
+func withJoinAddr(addr string) change { return func(o *clusterkit.Options) { o.JoinAddr = addr } }
+
+// set changes the options of node i for all later starts.
+func (c *cluster) set(i int, changes ...change) {
+	c.network.Host(hostIP(i)) // Isolate affects only the hosts that exist.
+	c.changes[i] = append(c.changes[i], changes...)
+}
+
+// start calls set, and then starts or restarts node i.
+func (c *cluster) start(i int, changes ...change) *Node {
 	c.t.Helper()
-	c.Restart(c.Len())
-	return c.App(c.Len() - 1)
+	c.set(i, changes...)
+	return c.startAll(i)[0]
+}
+
+// startAll starts or restarts nodes at the same time.
+func (c *cluster) startAll(numbers ...int) []*Node {
+	c.t.Helper()
+	c.Restart(numbers...)
+	return c.nodes(numbers...)
+}
+
+func (c *cluster) nodes(numbers ...int) (nodes []*Node) {
+	for _, i := range numbers {
+		nodes = append(nodes, c.App(i))
+	}
+	return nodes
+}
+
+// wipe deletes the DataDir of a stopped node.
+func (c *cluster) wipe(i int) {
+	c.t.Helper()
+	if err := os.RemoveAll(c.DataDir(i)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// add starts a new node.
+func (c *cluster) add(changes ...change) *Node {
+	c.t.Helper()
+	return c.start(c.Len(), changes...)
 }
 
 // form starts nodes, and waits until the partitions are healthy and balanced.
@@ -93,7 +159,11 @@ func (c *cluster) number(n *Node) int {
 	panic(n.ID() + " is not in the cluster")
 }
 
-func (c *cluster) ip(n *Node) string { return fmt.Sprint("10.0.0.", c.number(n)+1) }
+func (c *cluster) ip(n *Node) string { return hostIP(c.number(n)) }
+
+func hostIP(i int) string   { return fmt.Sprint("10.0.0.", i+1) }
+func httpAddr(i int) string { return hostIP(i) + ":8080" }
+func raftAddr(i int) string { return hostIP(i) + ":9001" }
 
 func isLeader(n *Node) bool { return n.Consensus().State == "leader" }
 
@@ -170,4 +240,9 @@ func awaitTopology(t *testing.T, node *Node, what string, ok func(*topology.Topo
 // isReady reports whether all readiness checks pass.
 func isReady(n *Node) bool {
 	return !slices.ContainsFunc(n.Readiness.Ready(), func(check ckhttp.Check) bool { return !check.OK })
+}
+
+// failedChecks returns the names and details of the readiness checks that fail.
+func failedChecks(n *Node) string {
+	return fmt.Sprint(slices.DeleteFunc(n.Readiness.Ready(), func(check ckhttp.Check) bool { return check.OK }))
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"bytes"
@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
-	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -23,25 +23,27 @@ func gossipKey(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 // TestRollingRestart_RotatesGossipKeys checks that gossip keys can be added, rotated and removed one
 // node at a time.
 func TestRollingRestart_RotatesGossipKeys(t *testing.T) {
-	simulate(t, testRollingRestartRotatesGossipKeys)
+	runWithFixedAddresses(t, testRollingRestartRotatesGossipKeys)
 }
 
-func testRollingRestartRotatesGossipKeys(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testRollingRestartRotatesGossipKeys(t *testing.T, c *cluster) {
+	c.form(3)
 	oldKey, newKey := gossipKey(1), gossipKey(2)
 	for _, keys := range [][][]byte{{oldKey}, {oldKey, newKey}, {newKey, oldKey}, {newKey}, nil} {
-		rollingRestart(t, nodes, fmt.Sprintf("%d keys", len(keys)), func(o *config.Options) { o.GossipKeys = keys })
+		rollingRestart(t, c, fmt.Sprintf("%d keys", len(keys)), func(o *clusterkit.Options) {
+			o.Security.GossipKeys = keys
+		})
 	}
 }
 
 // TestRollingRestart_RotatesCertificates checks that TLS can be enabled, moved to another CA and
 // disabled one node at a time. With Insecure set, a node with TLS also accepts peers without it.
 func TestRollingRestart_RotatesCertificates(t *testing.T) {
-	simulate(t, testRollingRestartRotatesCertificates)
+	runWithFixedAddresses(t, testRollingRestartRotatesCertificates)
 }
 
-func testRollingRestartRotatesCertificates(t *testing.T, sim *simulation) {
-	nodes := sim.cluster(t, 3)
+func testRollingRestartRotatesCertificates(t *testing.T, c *cluster) {
+	c.form(3)
 	oldPKI, newerPKI := newPKI(t), newPKI(t)
 	bothCAs := slices.Concat(oldPKI.ca.Cert, newerPKI.ca.Cert)
 	for _, step := range []struct {
@@ -58,11 +60,11 @@ func testRollingRestartRotatesCertificates(t *testing.T, sim *simulation) {
 		{"plaintext allowed again", newerPKI, newerPKI.ca.Cert, true},
 		{"no TLS", nil, nil, true},
 	} {
-		rollingRestart(t, nodes, step.what, func(o *config.Options) {
-			o.TLS, o.Insecure, o.GossipKeys = nil, step.insecure, nil
+		rollingRestart(t, c, step.what, func(o *clusterkit.Options) {
+			o.Security.TLS, o.Security.Insecure, o.Security.GossipKeys = nil, step.insecure, nil
 			if p := step.issuer; p != nil {
-				o.TLS, o.GossipKeys = p.files(p.issue(certs.Node, o.NodeID)), [][]byte{gossipKey(1)}
-				if err := os.WriteFile(o.TLS.CA, step.trusted, 0o600); err != nil {
+				o.Security.TLS, o.Security.GossipKeys = p.files(p.issue(certs.Node, o.NodeID)), [][]byte{gossipKey(1)}
+				if err := os.WriteFile(o.Security.TLS.CA, step.trusted, 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -104,43 +106,40 @@ func keepWriting(t *testing.T, what string, entryNode *Node, byID *sync.Map) (st
 
 // rollingRestart restarts the nodes one at a time with changed options. It checks that no write fails
 // and that only the restarting node is marked down.
-func rollingRestart(t *testing.T, nodes []*Node, what string, change func(*config.Options)) {
+func rollingRestart(t *testing.T, c *cluster, what string, step change) {
 	t.Helper()
+	nodes := c.nodes(0, 1, 2)
 	var byID sync.Map
 	for _, n := range nodes {
 		byID.Store(n.ID(), n)
 	}
+	c.setUp = func(n *Node) { byID.Store(n.ID(), n) }
 	for i, node := range nodes {
-		o := restartOptions(node)
-		change(&o)
+		id := node.ID()
 		began := time.Now()
 		observer := nodes[(i+1)%len(nodes)]
 		before := make(map[string]uint64)
 		for _, n := range observer.Topology().Nodes {
 			before[n.ID] = n.StateIndex
 		}
-		stop := keepWriting(t, what+", restart of "+o.NodeID, observer, &byID)
+		stop := keepWriting(t, what+", restart of "+id, observer, &byID)
 		if err := node.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		nodes[i] = create(t, o)
-		byID.Store(o.NodeID, nodes[i])
-		if err := nodes[i].Start(); err != nil {
-			t.Fatal(err)
-		}
+		nodes[i] = c.start(i, step)
 		for _, node := range nodes {
-			awaitTopology(t, node, o.NodeID+" to be back with "+what, func(topo *topology.Topology) bool {
-				return topo.Node(o.NodeID).State == topology.NodeActive &&
-					topo.Node(o.NodeID).StateIndex != before[o.NodeID] && healthy(topo, 3)
+			awaitTopology(t, node, id+" to be back with "+what, func(topo *topology.Topology) bool {
+				return topo.Node(id).State == topology.NodeActive &&
+					topo.Node(id).StateIndex != before[id] && healthy(topo, 3)
 			})
 		}
 		time.Sleep(12 * time.Second) // long enough for nodes to probe missing peers
 		stop()
 		for _, n := range observer.Topology().Nodes {
-			if n.ID != o.NodeID && n.StateIndex != before[n.ID] {
-				t.Errorf("%s: %s was failed over while %s restarted", what, n.ID, o.NodeID)
+			if n.ID != id && n.StateIndex != before[n.ID] {
+				t.Errorf("%s: %s was failed over while %s restarted", what, n.ID, id)
 			}
 		}
-		t.Logf("%s: %s was back after %v", what, o.NodeID, time.Since(began))
+		t.Logf("%s: %s was back after %v", what, id, time.Since(began))
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -10,23 +10,23 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
-	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
-// deployment places identical nodes behind one DNS name. Host number n has the address 10.0.0.n.
+// deployment places identical nodes behind one DNS name. In DNS answers, host n is 10.0.0.n,
+// which runs the node with the number n-1.
 type deployment struct {
-	*simulation
+	*cluster
+	planned int // the number of nodes that plan has configured
+
 	mu     sync.Mutex
 	answer func(asker int) []int // returns the hosts in one DNS answer; guarded by mu
 }
 
-func simulateDeployment(t *testing.T, test func(*testing.T, *deployment)) {
-	simulate(t, func(t *testing.T, sim *simulation) {
-		d := &deployment{simulation: sim}
+func runDeployment(t *testing.T, test func(*testing.T, *deployment)) {
+	runWithFixedAddresses(t, func(t *testing.T, c *cluster) {
+		d := &deployment{cluster: c}
 		d.publish()
 		test(t, d)
 	})
@@ -41,27 +41,31 @@ func (d *deployment) setAnswer(answer func(asker int) []int) {
 	d.answer = answer
 }
 
-// options returns the options of nodes with BootstrapExpect 3, each on a new host.
-func (d *deployment) options(t *testing.T, ids ...string) []config.Options {
-	var options []config.Options
+// plan configures new nodes with BootstrapExpect 3, and returns their numbers.
+func (d *deployment) plan(ids ...string) (numbers []int) {
 	for _, id := range ids {
-		o := d.place(config.Options{NodeID: id, JoinAddr: "nodes:8080", BootstrapExpect: 3, DataDir: t.TempDir()})
-		o.Network = deploymentHost{o.Network.(*simnet.Host), d, d.hosts}
-		options = append(options, o)
+		i := d.planned
+		d.planned++
+		d.set(i, withID(id), withJoinAddr("nodes:8080"), withBootstrapExpect(3), func(o *clusterkit.Options) {
+			o.Network = deploymentHost{o.Network, d, i + 1}
+		})
+		numbers = append(numbers, i)
 	}
-	return options
+	return numbers
+}
+
+func withBootstrapExpect(count int) change {
+	return func(o *clusterkit.Options) { o.BootstrapExpect = count }
 }
 
 // kill ends a node without a message to its peers.
 func (d *deployment) kill(node *Node) {
-	ip, _, _ := net.SplitHostPort(node.config.HTTPAddr)
-	d.network.Isolate(ip)
-	node.terminate(errors.New("killed"))
-	<-node.Done()
+	d.network.Isolate(d.ip(node))
+	d.Kill(d.number(node))
 }
 
 type deploymentHost struct {
-	*simnet.Host
+	clusterkit.Network
 	deployment *deployment
 	number     int
 }
@@ -95,7 +99,7 @@ func awaitOneCluster(t *testing.T, nodes ...*Node) string {
 func expectWaiting(t *testing.T, reason string, nodes ...*Node) {
 	t.Helper()
 	for _, node := range nodes {
-		if got := describeFailures(node.Readiness.Ready()); node.ClusterID() != "" || !strings.Contains(got, reason) {
+		if got := failedChecks(node); node.ClusterID() != "" || !strings.Contains(got, reason) {
 			t.Fatalf("%s has cluster %q and readiness %q, want it to wait with %q",
 				node.ID(), node.ClusterID(), got, reason)
 		}
@@ -103,27 +107,27 @@ func expectWaiting(t *testing.T, reason string, nodes ...*Node) {
 }
 
 func TestBootstrapExpect_FormsGrowsAndRestarts(t *testing.T) {
-	simulateDeployment(t, func(t *testing.T, d *deployment) {
-		options := d.options(t, "node-1", "x7", "q2", "a0")
-		first, log := startRecorded(t, options[0])
-		nodes := []*Node{first, start(t, options[1])}
+	runDeployment(t, func(t *testing.T, d *deployment) {
+		d.plan("node-1", "x7", "q2", "a0")
+		first, log := d.startRecorded(0)
+		nodes := []*Node{first, d.start(1)}
 		expectWaiting(t, "found 1 of the 3", nodes...)
 
 		d.publish(1, 2, 3, 99) // The last record is stale.
 		log.expect(t, 1, "found 2 of the 3")
-		nodes = append(nodes, start(t, options[2]))
+		nodes = append(nodes, d.start(2))
 		id := awaitOneCluster(t, nodes...)
 		log.expect(t, 1, "found the expected nodes")
 
-		nodes = append(nodes, start(t, options[3]))
+		nodes = append(nodes, d.start(3))
 		awaitOneCluster(t, nodes...)
 
 		// All nodes restart, and the bootstrap node has lost its DataDir.
 		for _, node := range nodes {
 			_ = node.Stop()
 		}
-		options[0].DataDir = t.TempDir()
-		if got := awaitOneCluster(t, startAll(t, options)...); got != id {
+		d.wipe(0)
+		if got := awaitOneCluster(t, d.startAll(0, 1, 2, 3)...); got != id {
 			t.Errorf("the cluster is %s after the restart, want %s", got, id)
 		}
 	})
@@ -140,9 +144,9 @@ func TestBootstrapExpect_FiveNodesWithPartialAnswers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulateDeployment(t, func(t *testing.T, d *deployment) {
+			runDeployment(t, func(t *testing.T, d *deployment) {
 				d.setAnswer(answer)
-				awaitOneCluster(t, startAll(t, d.options(t, "a", "b", "c", "d", "e"))...)
+				awaitOneCluster(t, d.startAll(d.plan("a", "b", "c", "d", "e")...)...)
 			})
 		})
 	}
@@ -151,40 +155,40 @@ func TestBootstrapExpect_FiveNodesWithPartialAnswers(t *testing.T) {
 func TestBootstrapExpect_ReplacesNodeThatDies(t *testing.T) {
 	for victim, name := range []string{"candidate", "voter"} {
 		t.Run(name, func(t *testing.T) {
-			simulateDeployment(t, func(t *testing.T, d *deployment) {
+			runDeployment(t, func(t *testing.T, d *deployment) {
 				d.publish(1, 2, 3, 4)
-				nodes := startAll(t, d.options(t, "a", "b"))
+				nodes := d.startAll(d.plan("a", "b")...)
 				if nodes[1].Ballot().Vote != nodes[0].Ballot().Vote {
 					t.Fatal("b has not voted for a")
 				}
 				d.kill(nodes[victim])
-				awaitOneCluster(t, append(startAll(t, d.options(t, "c", "d")), nodes[1-victim])...)
+				awaitOneCluster(t, append(d.startAll(d.plan("c", "d")...), nodes[1-victim])...)
 			})
 		})
 	}
 }
 
 func TestBootstrapExpect_WaitsForLeaderlessCluster(t *testing.T) {
-	simulateDeployment(t, func(t *testing.T, d *deployment) {
+	runDeployment(t, func(t *testing.T, d *deployment) {
 		d.publish(1, 2, 3)
-		options := d.options(t, "x", "y", "z")
-		old := startAll(t, options)
+		d.plan("x", "y", "z")
+		old := d.startAll(0, 1, 2)
 		id := awaitOneCluster(t, old...)
 		time.Sleep(5 * time.Second) // All three become voters.
 		for _, node := range old {
 			d.kill(node)
 		}
 		d.network.Heal()
-		start(t, options[1])
+		d.start(1)
 
 		d.publish(2, 4, 5, 6)
-		fresh := startAll(t, d.options(t, "a", "b", "c"))
+		fresh := d.startAll(d.plan("a", "b", "c")...)
 		d.publish(4, 5, 6) // The new nodes must remember the member.
 		time.Sleep(2 * membership.FormationTimeout)
 		expectWaiting(t, "no leader", fresh...)
 
-		start(t, options[0])
-		start(t, options[2])
+		d.start(0)
+		d.start(2)
 		if got := awaitOneCluster(t, fresh...); got != id {
 			t.Errorf("the new nodes belong to cluster %s, want %s", got, id)
 		}
@@ -192,43 +196,38 @@ func TestBootstrapExpect_WaitsForLeaderlessCluster(t *testing.T) {
 }
 
 func TestBootstrapExpect_ExplainsWhyANodeDoesNotCount(t *testing.T) {
-	otherName := &topology.Config{ClusterName: "other"}
-	for reason, change := range map[string]func(*config.Options){
-		"use the same value":   func(o *config.Options) { o.BootstrapExpect = 2 },
-		"does not have both":   func(o *config.Options) { o.BootstrapExpect = 0 },
-		"duplicate NodeID":     func(o *config.Options) { o.NodeID = "b" },
-		"its ClusterName is":   func(o *config.Options) { o.Config = otherName },
-		"belongs to a cluster": func(o *config.Options) { o.Config, o.BootstrapExpect = otherName, 1 },
+	otherName := &clusterkit.Config{ClusterName: "other"}
+	for reason, difference := range map[string]change{
+		"use the same value":   func(o *clusterkit.Options) { o.BootstrapExpect = 2 },
+		"does not have both":   func(o *clusterkit.Options) { o.BootstrapExpect = 0 },
+		"duplicate NodeID":     func(o *clusterkit.Options) { o.NodeID = "b" },
+		"its ClusterName is":   func(o *clusterkit.Options) { o.Config = otherName },
+		"belongs to a cluster": func(o *clusterkit.Options) { o.Config, o.BootstrapExpect = otherName, 1 },
 	} {
 		t.Run(reason, func(t *testing.T) {
-			simulateDeployment(t, func(t *testing.T, d *deployment) {
+			runDeployment(t, func(t *testing.T, d *deployment) {
 				d.publish(1, 2, 3)
-				options := d.options(t, "a", "b", "c")
-				for i := range options {
-					options[i].Config = &topology.Config{ClusterName: "ours"}
+				for _, i := range d.plan("a", "b", "c") {
+					d.set(i, func(o *clusterkit.Options) { o.Config = &clusterkit.Config{ClusterName: "ours"} })
 				}
-				change(&options[2])
-				start(t, options[2])
-				expectWaiting(t, reason, startAll(t, options[:2])...)
+				d.start(2, difference)
+				expectWaiting(t, reason, d.startAll(0, 1)...)
 			})
 		})
 	}
 }
 
 func TestBootstrapExpect_CountsOnlyAuthenticatedNodes(t *testing.T) {
-	simulateDeployment(t, func(t *testing.T, d *deployment) {
+	runDeployment(t, func(t *testing.T, d *deployment) {
 		d.publish(1, 2, 3, 4)
-		options := d.options(t, "a", "b", "c", "d")
+		d.plan("a", "b", "c", "d")
 		trusted := newPKI(t)
 		for i, ca := range []*pki{newPKI(t), trusted, trusted, trusted} {
-			o := &options[i]
-			o.TLS = ca.files(ca.issue(certs.Node, o.NodeID))
-			o.GossipKeys = [][]byte{make([]byte, 32)}
-			o.Insecure = false
+			d.set(i, ca.secure)
 		}
-		nodes := startAll(t, options[:3])
+		nodes := d.startAll(0, 1, 2)
 		expectWaiting(t, "found 2 of the 3", nodes[1:]...)
-		awaitOneCluster(t, nodes[1], nodes[2], start(t, options[3]))
+		awaitOneCluster(t, nodes[1], nodes[2], d.start(3))
 		expectWaiting(t, "found 1 of the 3", nodes[0])
 	})
 }
@@ -241,9 +240,9 @@ func TestBootstrapExpect_ResolvesSplitVote(t *testing.T) {
 		"b finds only its own voter":       {1: {3, 4}, 2: {4}, 3: {1}, 4: {2, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulateDeployment(t, func(t *testing.T, d *deployment) {
+			runDeployment(t, func(t *testing.T, d *deployment) {
 				d.setAnswer(func(asker int) []int { return pairs[asker] })
-				nodes := startAll(t, d.options(t, "a", "b", "c", "d"))
+				nodes := d.startAll(d.plan("a", "b", "c", "d")...)
 				expectWaiting(t, "found 2 of the 3", nodes...)
 				d.setAnswer(func(asker int) []int { return lasting[asker] })
 				awaitOneCluster(t, nodes...)
@@ -254,33 +253,29 @@ func TestBootstrapExpect_ResolvesSplitVote(t *testing.T) {
 
 // startAndIsolateWinner starts the nodes, and isolates the first one as soon as it has stored a cluster ID.
 // It returns after the votes for that node have expired.
-func (d *deployment) startAndIsolateWinner(t *testing.T, options []config.Options) []*Node {
-	var nodes []*Node
+func (d *deployment) startAndIsolateWinner(t *testing.T, numbers ...int) []*Node {
 	var starts sync.WaitGroup
 	defer starts.Wait()
-	for _, o := range options {
-		node := create(t, o)
-		nodes = append(nodes, node)
-		starts.Go(func() {
-			if err := node.Start(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	for deadline := time.Now().Add(waitTimeout); nodes[0].ClusterID() == ""; time.Sleep(time.Millisecond) {
+	starts.Go(func() {
+		if err := d.Start(numbers...); err != nil {
+			t.Error(err)
+		}
+	})
+	hasWon := func() bool { return d.Len() > 0 && d.App(0).ClusterID() != "" }
+	for deadline := time.Now().Add(waitTimeout); !hasWon(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the first node has not bootstrapped")
 		}
 	}
 	d.network.Isolate("10.0.0.1")
 	time.Sleep(2 * membership.FormationTimeout)
-	return nodes
+	return d.nodes(numbers...)
 }
 
 // expectIdle checks that the node is not ready for the given reason, and that its cluster has no primary.
 func expectIdle(t *testing.T, reason string, node *Node) {
 	t.Helper()
-	if got := describeFailures(node.Readiness.Ready()); !strings.Contains(got, reason) {
+	if got := failedChecks(node); !strings.Contains(got, reason) {
 		t.Errorf("%s has readiness %q, want %q", node.ID(), got, reason)
 	}
 	for _, p := range node.Topology().Partitions {
@@ -291,14 +286,14 @@ func expectIdle(t *testing.T, reason string, node *Node) {
 }
 
 func TestBootstrapExpect_LoneWinnerServesNothing(t *testing.T) {
-	simulateDeployment(t, func(t *testing.T, d *deployment) {
+	runDeployment(t, func(t *testing.T, d *deployment) {
 		d.publish(1, 2, 3)
-		options := d.options(t, "a", "b", "c")
-		nodes := d.startAndIsolateWinner(t, options)
+		d.plan("a", "b", "c")
+		nodes := d.startAndIsolateWinner(t, 0, 1, 2)
 		expectIdle(t, "1 of the 3", nodes[0])
 
 		_ = nodes[0].Stop()
-		nodes[0] = start(t, options[0])
+		nodes[0] = d.start(0)
 		time.Sleep(membership.FormationTimeout)
 		expectIdle(t, "1 of the 3", nodes[0])
 
@@ -308,10 +303,10 @@ func TestBootstrapExpect_LoneWinnerServesNothing(t *testing.T) {
 }
 
 func TestBootstrapExpect_ReplacedWinnerStops(t *testing.T) {
-	simulateDeployment(t, func(t *testing.T, d *deployment) {
+	runDeployment(t, func(t *testing.T, d *deployment) {
 		d.publish(1, 2, 3, 4)
-		options := d.options(t, "a", "b", "c", "d", "e")
-		nodes := d.startAndIsolateWinner(t, options[:4])
+		d.plan("a", "b", "c", "d", "e")
+		nodes := d.startAndIsolateWinner(t, 0, 1, 2, 3)
 		awaitOneCluster(t, nodes[1:]...)
 
 		// Node e reaches only the winner.
@@ -319,7 +314,7 @@ func TestBootstrapExpect_ReplacedWinnerStops(t *testing.T) {
 		for _, ip := range []string{"10.0.0.2", "10.0.0.3", "10.0.0.4"} {
 			d.network.Isolate(ip)
 		}
-		follower := start(t, options[4])
+		follower := d.start(4)
 		time.Sleep(membership.FormationTimeout)
 		expectIdle(t, "2 of the 3", nodes[0])
 		expectIdle(t, "2 of the 3", follower)
@@ -327,29 +322,27 @@ func TestBootstrapExpect_ReplacedWinnerStops(t *testing.T) {
 		d.network.Heal()
 		time.Sleep(membership.FormationTimeout)
 		for node, fix := range map[*Node]string{nodes[0]: "wipe DataDir", follower: "restart this node"} {
-			if err := node.Err(); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), fix) {
+			if err := node.Err(); !errors.Is(err, clusterkit.ErrRefused) || !strings.Contains(err.Error(), fix) {
 				t.Fatalf("%s: Err = %v, want ErrRefused with %q", node.ID(), err, fix)
 			}
 		}
-		options[0].DataDir = t.TempDir()
-		awaitOneCluster(t, nodes[1], nodes[2], nodes[3], start(t, options[0]), start(t, options[4]))
+		d.wipe(0)
+		awaitOneCluster(t, nodes[1], nodes[2], nodes[3], d.start(0), d.start(4))
 	})
 }
 
 // TestBootstrapExpect_DoesNotAffectASmallerCluster restarts the only member of a cluster, as after a scale-down.
 func TestBootstrapExpect_DoesNotAffectASmallerCluster(t *testing.T) {
-	simulateDeployment(t, func(t *testing.T, d *deployment) {
-		o := d.options(t, "a")[0]
-		o.BootstrapExpect = 1
-		node := start(t, o)
+	runDeployment(t, func(t *testing.T, d *deployment) {
+		d.plan("a")
+		node := d.start(0, withBootstrapExpect(1))
 		awaitReady(t, node)
 		_ = node.Stop()
-		o.BootstrapExpect = 3
-		node = start(t, o)
+		node = d.start(0, withBootstrapExpect(3))
 		awaitReady(t, node)
 
 		d.publish(2, 3, 4)
-		awaitOneCluster(t, startAll(t, d.options(t, "b", "c", "d"))...)
+		awaitOneCluster(t, d.startAll(d.plan("b", "c", "d")...)...)
 		time.Sleep(5 * time.Second) // The other cluster must not stop a node that may hold data.
 		awaitReady(t, node)
 	})
