@@ -195,11 +195,12 @@ function checkConnection() {
   const now = Date.now();
   const paused = document.hidden && state.cluster;
   if (paused && !stream) return;
-  if (stream && now - Math.max(lastDataAt, connectStartedAt) > heartbeatTimeoutMs) {
+  const timedOut = stream && now - Math.max(lastDataAt, connectStartedAt) > heartbeatTimeoutMs;
+  if (timedOut) {
     stream.abort();
     stream = null;
   }
-  if (!stream && $("lock").hidden) connect();
+  if (!stream && $("lock").hidden) connect(timedOut);
   if (stream && lastDataAt >= connectStartedAt && now - lastDataAt < heartbeatTimeoutMs) {
     attempts = 0;
     staleReason = state.leader === "" ? "this node has no Raft leader, so no change can be committed" : "";
@@ -242,11 +243,20 @@ function drawIndicator() {
   }
 }
 
-async function connect() {
+// closeDeadConnections makes the browser close its idle connections that no longer work. If a stream has died
+// silently, so have they, and a new stream would wait for heartbeatTimeoutMs on each. A request that is aborted closes
+// its connection, so this sends one for each of the six. Their URLs differ, because a browser may queue equal ones.
+function closeDeadConnections() {
+  const signal = AbortSignal.timeout(500);
+  return Promise.allSettled(Array.from({length: 6}, (_, i) => apiFetch(`health?connection=${i}`, {signal})));
+}
+
+async function connect(afterTimeout) {
   const controller = new AbortController();
   stream = controller;
   connectStartedAt = Date.now();
   attempts++;
+  if (afterTimeout) await closeDeadConnections();
   try {
     const headers = lastEventID ? {"Last-Event-ID": lastEventID} : {};
     const response = await apiFetch("events", {headers, signal: controller.signal});
