@@ -132,7 +132,7 @@ linters:
       # A wrong clock cannot lower the tokens of that cluster; see internal/control/fsm/tokens.go.
       - linters: [forbidigo]
         text: "wall-timestamp:"
-        path: ^(topology/|internal/control/(fsm|topology)/|(hooks/events|http/nodes|internal/node/committer)\.go)
+        path: ^(topology/|internal/control/(fsm|topology)/|(http/nodes|internal/node/committer)\.go)
       # A new leader decides whether earlier failures were a mass failure. An error here only pauses copies.
       - linters: [forbidigo]
         text: "wall-timestamp:"

@@ -45,7 +45,7 @@ var (
 	codeOverloaded      = defineCode("overloaded", http.StatusTooManyRequests)
 	codeNotFound        = defineCode("not_found", http.StatusNotFound, fsm.OutcomeNotFound)
 	codeMethod          = defineCode("method_not_allowed", http.StatusMethodNotAllowed)
-	codeConflict        = defineCode("conflict", http.StatusConflict, fsm.OutcomeConflict, fsm.OutcomeNotPrimary)
+	_                   = defineCode("conflict", http.StatusConflict, fsm.OutcomeConflict, fsm.OutcomeNotPrimary)
 	codeWrongCluster    = defineCode("wrong_cluster", http.StatusConflict)
 	codeUnreachable     = defineCode("unreachable", http.StatusBadGateway)
 	codeBodyTooLarge    = defineCode("body_too_large", http.StatusRequestEntityTooLarge)
