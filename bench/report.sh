@@ -47,7 +47,6 @@ step loads-512 "${large[@]}" -workload write -callers 512 -system table,etcd-bat
 leases=table,table-lease-50ms,table-lease-20ms
 step failover $peers failover -keys 100000 -trials 5 -kinds kill-follower,kill-leader,lose-follower,lose-leader \
 	-system $leases,etcd-fastest,etcd
-step stability $peers stability -rounds 3 -system $leases,etcd-fastest
 step plots $peers run -system table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
 	cp bin/plots/throughput-through-a-fault-write-2000-s-kill.svg docs/failover.svg
 step lookup bin/bench lookup

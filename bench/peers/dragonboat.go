@@ -17,9 +17,8 @@ import (
 )
 
 var dragonboatSystems = []cluster.System{
-	dragonboatSystem("dragonboat", 200, nil), // the tick of its examples
-	dragonboatSystem("dragonboat-tan", 200, tan.Factory),
-	dragonboatSystem("dragonboat-fast", 20, nil),
+	dragonboatSystem("dragonboat", nil),
+	dragonboatSystem("dragonboat-tan", tan.Factory),
 }
 
 // dragonboatGroup is the ID of the only Raft group. When the nodes share a machine, one group is faster than
@@ -28,16 +27,16 @@ const dragonboatGroup = 1
 
 // dragonboatSystem has three nodes that run this binary, and the values in memory. An election takes at least ten
 // ticks. With a nil log, the Raft log is stored in pebble.
-func dragonboatSystem(name string, tickMilliseconds uint64, log config.LogDBFactory) cluster.System {
+func dragonboatSystem(name string, log config.LogDBFactory) cluster.System {
 	nodes := launcher{3, configureRPCNode(name), connectRPC}
 	return cluster.System{
 		Name: name, Durability: "2 of 3 disks", Linearizable: true, Start: nodes.start,
-		Serve: func(ctx context.Context) error { return serveDragonboat(ctx, tickMilliseconds, log) },
+		Serve: func(ctx context.Context) error { return serveDragonboat(ctx, log) },
 	}
 }
 
 // serveDragonboat serves until ctx ends.
-func serveDragonboat(ctx context.Context, tickMilliseconds uint64, log config.LogDBFactory) error {
+func serveDragonboat(ctx context.Context, log config.LogDBFactory) error {
 	node, err := readRPCNodeConfig()
 	if err != nil {
 		return err
@@ -45,6 +44,7 @@ func serveDragonboat(ctx context.Context, tickMilliseconds uint64, log config.Lo
 	for _, name := range []string{"dragonboat", "raft", "rsm", "transport", "logdb", "tan", "grpc", "config"} {
 		logger.GetLogger(name).SetLevel(logger.WARNING)
 	}
+	const tickMilliseconds = 200 // as in the examples of dragonboat
 	host, err := dragonboat.NewNodeHost(config.NodeHostConfig{
 		NodeHostDir: node.Dir, RTTMillisecond: tickMilliseconds, RaftAddress: node.Raft[node.Index],
 		Expert: config.ExpertConfig{LogDBFactory: log},

@@ -97,19 +97,6 @@ func (e etcd) WaitSettled(ctx context.Context) error {
 	})
 }
 
-// CountFailovers returns the highest Raft term. etcd uses pre-vote, so only an election raises it.
-func (e etcd) CountFailovers(ctx context.Context) (int, error) {
-	var term uint64
-	for _, n := range cluster.Running(e.nodeSet) {
-		status, err := e.admin.Status(ctx, n.Addr(cluster.KV))
-		if err != nil {
-			return 0, err
-		}
-		term = max(term, status.RaftTerm)
-	}
-	return int(term), nil //#nosec G115 -- a benchmark has few elections
-}
-
 // status returns the applied index of each running member, and the leader.
 func (e etcd) status(ctx context.Context) (indexes []uint64, leader *cluster.Node, err error) {
 	for _, n := range cluster.Running(e.nodeSet) {

@@ -41,7 +41,7 @@ func ycsbKinds() (kinds []workload.Kind) {
 			return store.operation(mix, p.Workers)
 		}
 		kinds = append(kinds, workload.Kind{
-			Name: mix.name, Keys: 100_000, Workers: 64, Data: records, Operation: operation,
+			Name: mix.name, Keys: 100_000, Data: records, Operation: operation,
 		})
 	}
 	return kinds

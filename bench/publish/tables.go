@@ -79,17 +79,6 @@ var tables = map[string]table{
 		columns: append(slices.Clone(outageColumns),
 			line{title: "a killed leader returns", metric: "outage, kill-leader, return of the node"}),
 	},
-	"stability": {
-		all:  line{title: "system", step: "stability"},
-		rows: failoverRows[:4],
-		columns: []line{
-			{title: "idle CPU per node, % of a core", metric: "idle CPU"},
-			{title: "false failovers, 64 callers", metric: "64 callers: false failovers"},
-			{title: "512 callers", metric: "512 callers: false failovers"},
-			{title: "busy CPU", metric: "busy CPU: false failovers"},
-			{title: "longest write with a busy CPU, ms", metric: "busy CPU: slowest"},
-		},
-	},
 	"machine-map": {
 		all:     line{title: "system", step: "machine-map"},
 		columns: commandColumns("overwrite, 64 callers"),

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -49,8 +50,7 @@ var jepsenCommand = command.Command{
 	Name:    "jepsen",
 	Summary: "record histories under faults and check that each is linearizable",
 	Setup: func(flags command.Flags) command.Run {
-		const faults = "none,kill,pause,partition,drop-outbound,power-failure,blackout,mixed,split,join,drain,wipe"
-		j := &jepsen{nemesis: newNemesis(flags, faults)}
+		j := &jepsen{nemesis: newNemesis(flags)}
 		flags.System(&j.system, "", "a system to check (default: 1/2 table, 1/4 state machines, 1/4 examples)")
 		flags.DurationVar(&j.budget, "budget", defaultJepsenBudget, "start no history after this time")
 		flags.IntVar(&j.histories, "histories", 200, "number of histories, if the budget allows them")
@@ -92,7 +92,7 @@ func (j *jepsen) plan() ([]jepsenBatch, error) {
 		return batches, nil
 	}
 	if !j.system.Linearizable {
-		return nil, fmt.Errorf("%s is not linearizable: choose another system, or use bench loss", j.system.Name)
+		return nil, fmt.Errorf("%s is not linearizable: choose another system", j.system.Name)
 	}
 	add(j.system, j.histories)
 	return batches, nil
@@ -291,4 +291,27 @@ func (j *jepsen) record(ctx context.Context, t *command.Trial, number int) (*che
 		t.Check(fmt.Sprint("transactions, scans, watch and backups of history ", number), err)
 	}
 	return mix.History, err
+}
+
+// minOperations is the number of successful operations below which a run proves nothing.
+const minOperations = 50
+
+var errFewOperations = errors.New("too few operations succeeded")
+
+// checkHistory returns nil if a history is linearizable and long enough to prove something.
+// If the system has broken its promise, it saves the history.
+func checkHistory(t *command.Trial, history *check.History, name string) error {
+	verdict := history.Check(time.Minute)
+	if errors.Is(verdict, check.ErrNotLinearizable) && t.System.Linearizable {
+		dir, err := t.TempDir("history")
+		if err != nil {
+			return errors.Join(verdict, err)
+		}
+		file := filepath.Join(dir, name)
+		return errors.Join(fmt.Errorf("%w: see %s.html", verdict, file), history.Save(file))
+	}
+	if succeeded, _ := history.Counts(); verdict == nil && succeeded < minOperations {
+		return fmt.Errorf("%w: %d, want at least %d", errFewOperations, succeeded, minOperations)
+	}
+	return verdict
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"runtime"
 	"sync"
 	"time"
@@ -16,11 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
-
-// minOperations is the number of successful operations below which a run proves nothing.
-const minOperations = 50
-
-var errFewOperations = errors.New("too few operations succeeded")
 
 // load is one measurement of the subcommand run. Its name starts the names of its metrics.
 type load struct {
@@ -91,7 +85,7 @@ func verifyAcknowledged(ctx context.Context, t *command.Trial, writes *check.Ack
 	return writes.Verify(ctx, t.Client)
 }
 
-// report adds the figures of the load, and checks its history if it has one.
+// report adds the figures of the load.
 func (l load) report(t *command.Trial, s workload.Summary) {
 	t.Logf("%s: %s: %s operations/s, p99 %s ms",
 		t.System.Name, l.name, report.Number(s.PerSecond), report.Number(milliseconds(s.P99)))
@@ -99,22 +93,12 @@ func (l load) report(t *command.Trial, s workload.Summary) {
 	t.AddDuration(l.name+": p50", s.P50)
 	t.Report.AddDuration(t.System.Name, report.Metric{Name: l.name + ": p99", IsTail: true}, s.P99)
 	t.Report.AddDuration(t.System.Name, report.Metric{Name: l.name + ": slowest", IsTail: true}, s.Max)
-	if l.plan.History == nil {
-		return
-	}
-	verdict := checkHistory(t, l.plan.History, "history")
-	if verdict != nil && !t.System.Linearizable {
-		t.Report.Note("%s does not promise linearizability: %v", t.System.Name, verdict)
-	} else {
-		t.Check(l.name+": linearizability", verdict)
-	}
 }
 
 // measureUnderFault runs the load, with the fault on the owner of the first key between the margins.
 func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.Fault) error {
-	if !l.kind.Recorded { // Requests that hang on a failed node must leave enough workers to keep up the rate.
-		l.plan.Workers = max(l.plan.Workers, min(int(l.plan.Rate*l.duration.Seconds()), 20*openLoopWorkers))
-	}
+	// Requests that hang on a failed node must leave enough workers to keep up the rate.
+	l.plan.Workers = max(l.plan.Workers, min(int(l.plan.Rate*l.duration.Seconds()), 20*openLoopWorkers))
 	config, operation, prepareErr := l.kind.Prepare(l.plan, t.Client)
 	owner, ownersErr := t.Owners(ctx)
 	epochsBefore, epochsErr := sumEpochs(ctx, t.Cluster)
@@ -199,22 +183,4 @@ func sumEpochs(ctx context.Context, c *cluster.Cluster) (sum uint64, err error) 
 		sum += p.Epoch
 	}
 	return sum, nil
-}
-
-// checkHistory returns nil if a history is linearizable and long enough to prove something.
-// If the system has broken its promise, it saves the history.
-func checkHistory(t *command.Trial, history *check.History, name string) error {
-	verdict := history.Check(time.Minute)
-	if errors.Is(verdict, check.ErrNotLinearizable) && t.System.Linearizable {
-		dir, err := t.TempDir("history")
-		if err != nil {
-			return errors.Join(verdict, err)
-		}
-		file := filepath.Join(dir, name)
-		return errors.Join(fmt.Errorf("%w: see %s.html", verdict, file), history.Save(file))
-	}
-	if succeeded, _ := history.Counts(); verdict == nil && succeeded < minOperations {
-		return fmt.Errorf("%w: %d, want at least %d", errFewOperations, succeeded, minOperations)
-	}
-	return verdict
 }

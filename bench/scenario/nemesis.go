@@ -17,7 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
-// nemesis runs rounds of load under repeated faults, for the jepsen and loss subcommands.
+// nemesis runs rounds of load under repeated faults, for the subcommand jepsen.
 type nemesis struct {
 	faults  []string // one for each round, in turn
 	length  time.Duration
@@ -33,7 +33,8 @@ var nemesisFaults = []fault.Fault{
 	fault.PowerFailure, blackout, splitAndKill,
 }
 
-func newNemesis(flags command.Flags, faults string) *nemesis {
+func newNemesis(flags command.Flags) *nemesis {
+	const faults = "none,kill,pause,partition,drop-outbound,power-failure,blackout,mixed,split,join,drain,wipe"
 	n := &nemesis{spec: cluster.Spec{Nodes: 5, Partitions: 16}}
 	command.List(flags, &n.faults, "fault", faults, "faults, used in turn",
 		strings.Split(faults, ","), func(name string) string { return name })

@@ -21,6 +21,8 @@ import (
 )
 
 const (
+	// defaultCallers is the size of the closed loop that runs without -callers and -rate.
+	defaultCallers = 64
 	// openLoopWorkers limits the operations in flight in a load with a fixed rate.
 	openLoopWorkers = 1024
 	// loadWarmup precedes a load without a fault, and is not measured.
@@ -202,20 +204,15 @@ func (o *runOptions) loads(kind workload.Kind, seed uint64) (loads []load) {
 			Config: config,
 			Prefix: o.prefix, KeyCount: cmp.Or(o.keys, kind.Keys), ValueSize: o.valueSize,
 		}
-		if kind.Recorded || kind.Verified {
-			plan.Prefix += rand.Text()[:8] + "-" // The checks assume that the keys start absent.
-		}
-		if kind.Recorded {
-			plan.History = check.NewHistory()
-		}
 		if kind.Verified {
+			plan.Prefix += rand.Text()[:8] + "-" // The check assumes that the keys start absent.
 			plan.Acknowledged = new(check.Acknowledged)
 		}
 		loads = append(loads, load{runOptions: o, name: kind.Name + ", " + level, kind: kind, plan: plan})
 	}
 	callers := o.callers
 	if len(callers)+len(o.rates) == 0 {
-		callers = []int{kind.Workers}
+		callers = []int{defaultCallers}
 	}
 	for _, count := range callers {
 		level := fmt.Sprint(count, " callers")
@@ -225,11 +222,7 @@ func (o *runOptions) loads(kind workload.Kind, seed uint64) (loads []load) {
 		add(level, workload.Config{Workers: count})
 	}
 	for _, rate := range o.rates {
-		config := workload.Config{Workers: openLoopWorkers, Rate: float64(rate)}
-		if kind.Recorded {
-			config.Workers = kind.Workers // The check of a history takes exponential time in the number of workers.
-		}
-		add(fmt.Sprint(rate, "/s"), config)
+		add(fmt.Sprint(rate, "/s"), workload.Config{Workers: openLoopWorkers, Rate: float64(rate)})
 	}
 	return loads
 }

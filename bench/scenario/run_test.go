@@ -124,7 +124,7 @@ func TestSuite_ReportsEveryHeadlineAndPlot(t *testing.T) {
 
 func TestMeasurements_ReportTheirMetrics(t *testing.T) {
 	for _, test := range []struct{ args, want string }{
-		{"run -workload register -fault kill -duration 4s", "kill: linearizability"},
+		{"run -workload mixed -fault kill -duration 4s", "kill: recovery"},
 		{"run -workload overwrite -rate 50 -duration 1s", "overwrite, 50/s: p99"},
 		{"run -workload write -rate 10000000 -duration 1s", "cannot sustain"},
 		{"failover -kinds stop-leader,pause-leader -trials 1", "outage, stop-leader, return of the node"},

@@ -34,12 +34,11 @@ func TestStoreCommands_Pass(t *testing.T) {
 	for args, want := range map[string]string{
 		"tour -system sync -nodes 4 -keys 150":                                   "150 keys read back: 0 missing",
 		"tour -system server-side -nodes 4 -keys 150":                            "150 keys read back: 0 missing",
-		"tour -system async -nodes 4 -keys 150":                                  "reported failovers allow",
+		"tour -system async -nodes 4 -keys 150":                                  "has reported the failover",
 		"jepsen -histories 5 -broken 0 -duration 4s -fault mixed":                "linearizability",
 		"jepsen -system sync -histories 1 -broken 0 -duration 4s -fault wipe":    "linearizability",
 		"jepsen -histories 0 -broken 8 -duration 6s -fault pause,partition,kill": "stale reads are caught",
-		"loss -rounds 3 -duration 3s":                                            "every loss was reported",
-		"demo -limit 200":                                                        "restarted, and none of the",
+		"demo -limit 200": "restarted, and none of the",
 	} {
 		t.Run(args, func(t *testing.T) {
 			t.Parallel()
@@ -55,8 +54,7 @@ func TestStoreCommands_RejectBadArguments(t *testing.T) {
 		"jepsen -fault meteor":              "use one of none, kill",
 		"jepsen -clusters 17":               "1 to 16 -clusters",
 		"jepsen -budget 0":                  "1ns or more",
-		"jepsen -system async":              "use bench loss",
-		"loss -rounds 0":                    "1 or more",
+		"jepsen -system async":              "not linearizable",
 		"tour -system paper":                `unknown system "paper"`,
 		"tour -nodes 1":                     "use 2 or more",
 		"demo -nodes 3":                     "use 5 or more",

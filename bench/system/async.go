@@ -12,7 +12,7 @@ import (
 var Async = example(
 	cluster.System{Name: "async", Durability: "the primary's disk"}, "examples/async",
 	func(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
-		client, err := DialAsync(c, 0)
+		client, err := dialAsync(c, 0)
 		return exampleClient{client, asyncclient.ErrNotFound}, err
 	})
 
@@ -21,7 +21,7 @@ var Async = example(
 var AsyncBatched = example(
 	cluster.System{Name: "async-batched", Durability: "the primary's disk"}, "examples/async",
 	func(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
-		client, err := DialAsync(c, time.Millisecond)
+		client, err := dialAsync(c, time.Millisecond)
 		return exampleClient{flushingClient{client}, asyncclient.ErrNotFound}, err
 	})
 
@@ -43,8 +43,8 @@ func (c flushingClient) DeleteContext(ctx context.Context, key string) error {
 	return c.FlushContext(ctx)
 }
 
-// DialAsync returns a client of an Async cluster, which the caller must close. With a positive
+// dialAsync returns a client of an Async cluster, which the caller must close. With a positive
 // linger, the client queues writes for that long, and only Flush acknowledges them.
-func DialAsync(c *cluster.Cluster, linger time.Duration) (*asyncclient.Client, error) {
+func dialAsync(c *cluster.Cluster, linger time.Duration) (*asyncclient.Client, error) {
 	return asyncclient.NewClient(seeds(c), asyncclient.WithLinger(linger), asyncclient.WithCluster(clientOptions(c)...))
 }

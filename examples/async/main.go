@@ -31,12 +31,7 @@ type app struct {
 	logger *slog.Logger
 }
 
-func open(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (launch.App, error) {
-	for _, name := range []string{"ACK", "LOG_KEEP", "MAX_LAG", "GATHER"} {
-		if env.Get(name) != "" {
-			logger.Warn("a variable of an earlier version has no effect", "variable", name)
-		}
-	}
+func open(ck *clusterkit.ClusterKit, _ launch.Env, logger *slog.Logger) (launch.App, error) {
 	losses := newLossLog(ck, logger)
 	ck.OnEvent(losses.recordDataLoss)
 	table := replica.New[string](ck, "kv", replica.Options{

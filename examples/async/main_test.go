@@ -29,7 +29,7 @@ func start(t *testing.T) (*app, *clusterkit.ClusterKit) {
 	o := clusterkit.Options{DataDir: t.TempDir(), Config: &clusterkit.Config{PartitionCount: 4}}
 	var a *app
 	ck := nodetest.Start(t, o, func(ck *clusterkit.ClusterKit) {
-		opened, err := open(ck, launch.Env{Options: o, Get: func(string) string { return "" }}, discard)
+		opened, err := open(ck, launch.Env{Options: o}, discard)
 		if err != nil {
 			t.Fatal(err)
 		}

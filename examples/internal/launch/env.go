@@ -32,14 +32,13 @@ type Env struct {
 	CacheBytes int64
 	// Level is the minimum log level.
 	Level slog.Level
-	// Get returns an environment variable, or "" if it is unset. Examples use it for their own settings.
-	Get func(name string) string
 }
 
 // ReadEnv reads the configuration through lookup. The error names every invalid variable.
 func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 	r := &envReader{lookup: lookup}
-	e := Env{Options: r.options(), KVAddr: r.get("KV_ADDR"), CacheBytes: int64(r.number("CACHE_BYTES")), Get: r.get}
+	e := Env{Options: r.options(), KVAddr: r.get("KV_ADDR"), CacheBytes: int64(r.number("CACHE_BYTES"))}
+	e.KVAdvertise = r.get("KV_ADVERTISE")
 	r.report(e.resolveKVAddrs()...)
 	if v := r.get("LOG_LEVEL"); v != "" {
 		if err := e.Level.UnmarshalText([]byte(v)); err != nil {
@@ -276,7 +275,6 @@ func (e *Env) resolveKVAddrs() (errs []error) {
 			errs = append(errs, fmt.Errorf("KV_ADDR %q: %w", e.KVAddr, err))
 		}
 	}
-	e.KVAdvertise = e.Get("KV_ADVERTISE")
 	if e.KVAdvertise == "" {
 		e.KVAdvertise = Advertise(e.KVAddr)
 		// If KVAddr is a wildcard address, advertise the host that peers use for Raft.

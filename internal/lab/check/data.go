@@ -51,13 +51,6 @@ func (a *Acknowledged) Len() int {
 	return len(a.values)
 }
 
-// Keys returns the keys in no particular order.
-func (a *Acknowledged) Keys() []string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return slices.Collect(maps.Keys(a.values))
-}
-
 // Missing reads every key and returns the absent ones. It retries a failed read until ctx ends.
 // A key with a wrong value is an error.
 func (a *Acknowledged) Missing(ctx context.Context, client cluster.Client) ([]string, error) {

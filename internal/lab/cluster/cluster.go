@@ -347,8 +347,8 @@ func (n *Node) WaitFailover(ctx context.Context, victim *Node, since time.Time) 
 	return found, err
 }
 
-// CountFailovers implements FailoverCounter. A node does not report its own failover, so the result combines the
-// lists of all running nodes. Each of them remembers its last 64 failovers.
+// CountFailovers returns how often a node has been failed over. A node does not report its own failover, so the result
+// combines the lists of all running nodes. Each of them remembers its last 64 failovers.
 func (c *Cluster) CountFailovers(ctx context.Context) (int, error) {
 	type identity struct {
 		node    string

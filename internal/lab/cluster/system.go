@@ -69,13 +69,6 @@ type Deployment interface {
 	Close()
 }
 
-// FailoverCounter is an optional feature of a Deployment.
-type FailoverCounter interface {
-	// CountFailovers returns a number that grows by one whenever the system fails a node over or elects a new owner of
-	// all keys.
-	CountFailovers(ctx context.Context) (int, error)
-}
-
 // Client reads and writes keys. It is safe for concurrent use. A failed write may still take effect
 // later, unless its error matches ErrNotApplied.
 type Client interface {

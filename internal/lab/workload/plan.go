@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/lab/check"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
@@ -13,12 +12,10 @@ import (
 // Kind is a workload with a name.
 type Kind struct {
 	Name string
-	// Keys and Workers are the defaults of a load.
-	Keys, Workers int
+	// Keys is the default number of keys.
+	Keys int
 	// Data is nil if the workload starts without keys. Several kinds may share it.
 	Data *Data
-	// Recorded is true if the keys must be new, and the load is slow enough for a check of its history.
-	Recorded bool
 	// Verified is true if the keys must be new, and the operation records in Plan.Acknowledged what they must contain.
 	Verified bool
 	// Operation fails if the client lacks a feature that the workload needs.
@@ -37,19 +34,17 @@ var numberedKeys = &Data{Load: func(ctx context.Context, p Plan, client cluster.
 
 // Kinds returns the kinds that need no other library.
 func Kinds() []Kind {
-	register := Mix{Reads: 5, Writes: 4, Deletes: 1}
 	numbered := func(name string, mix Mix) Kind {
 		return Kind{
-			Name: name, Keys: 10_000, Workers: 64, Data: numberedKeys, Operation: mix.operation,
+			Name: name, Keys: 10_000, Data: numberedKeys, Operation: mix.operation,
 		}
 	}
 	return []Kind{
 		numbered("write", Mix{Writes: 1}),
 		numbered("read", Mix{Reads: 1}),
 		numbered("mixed", Mix{Reads: 1, Writes: 1}),
-		{Name: "register", Keys: 5, Workers: 5, Recorded: true, Operation: register.operation},
-		{Name: "overwrite", Keys: 10_000, Workers: 64, Verified: true, Operation: overwrite},
-		{Name: "deposit", Keys: 10_000, Workers: 64, Verified: true, Operation: deposit},
+		{Name: "overwrite", Keys: 10_000, Verified: true, Operation: overwrite},
+		{Name: "deposit", Keys: 10_000, Verified: true, Operation: deposit},
 	}
 }
 
@@ -59,17 +54,12 @@ type Plan struct {
 	// Prefix starts every key. KeyCount must be positive.
 	Prefix              string
 	KeyCount, ValueSize int
-	// History must be set if the kind is Recorded.
-	History *check.History
 	// Acknowledged must be set if the kind is Verified. It is exact only if no operation has failed.
 	Acknowledged *check.Acknowledged
 }
 
 // Prepare returns the arguments for Run or Start. It fails if the client lacks a feature that the kind needs.
 func (k Kind) Prepare(p Plan, client cluster.Client) (Config, Func, error) {
-	if k.Recorded && p.Rate == 0 {
-		p.Pause = 10 * time.Millisecond
-	}
 	p.Keys = Uniform(p.Prefix, p.KeyCount)
 	if k.Verified {
 		if p.KeyCount < p.Workers {
@@ -83,7 +73,6 @@ func (k Kind) Prepare(p Plan, client cluster.Client) (Config, Func, error) {
 
 func (m Mix) operation(p Plan, client cluster.Client) (Func, error) {
 	m.ValueSize = p.ValueSize
-	m.History = p.History
-	m.Filled = p.History == nil
+	m.Filled = true
 	return m.Func(client), nil
 }
