@@ -10,7 +10,6 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
 
-	"github.com/skshohagmiah/clusterkit/examples/sqlite/internal/workload"
 	"github.com/skshohagmiah/clusterkit/examples/sqlite/ledger"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
@@ -114,8 +113,8 @@ func (b *badgerLedger) Checksum() (uint64, error) {
 	return hash.Sum64(), err
 }
 
-func (b *badgerLedger) accounts() (workload.Accounts, error) {
-	accounts := make(workload.Accounts)
+func (b *badgerLedger) accounts() (Accounts, error) {
+	accounts := make(Accounts)
 	err := b.scan(accountPrefix, func(key string, value []byte) error {
 		var account ledger.Account
 		err := json.Unmarshal(value, &account)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
-	"github.com/skshohagmiah/clusterkit/examples/sqlite/internal/workload"
 	"github.com/skshohagmiah/clusterkit/examples/sqlite/ledger"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
@@ -23,7 +22,7 @@ type (
 )
 
 func TestSQLite_KeepsReplicasEqual(t *testing.T) {
-	read := func(l *ledger.Ledger) (workload.Accounts, error) { return workload.ReadAccounts(l.DB) }
+	read := func(l *ledger.Ledger) (Accounts, error) { return ReadAccounts(l.DB) }
 	testLifecycle(t, ledger.Open, read)
 }
 
@@ -32,13 +31,13 @@ func TestBadger_KeepsReplicasEqual(t *testing.T) {
 }
 
 // testLifecycle changes the cluster under load. The clients check every result, and the test then checks every replica.
-func testLifecycle[M machine](t *testing.T, open func(string) (M, error), read func(M) (workload.Accounts, error)) {
+func testLifecycle[M machine](t *testing.T, open func(string) (M, error), read func(M) (Accounts, error)) {
 	machines := &openMachines[M]{open: open, read: read, byDir: make(map[string]M)}
 	cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) proposer {
 		// With so short a log, the commands of one step do not fit, and a new replica needs a snapshot.
 		return &statemachine.New(node, "ledger", machines.openAndRecord, statemachine.WithRetainBytes(1<<10)).Proposer
 	})
-	load := workload.Start(func(ctx context.Context, tenant, key string, change ledger.Change) (ledger.Result, error) {
+	load := startLoad(func(ctx context.Context, tenant, key string, change ledger.Change) (ledger.Result, error) {
 		return cluster.App(rand.IntN(3)).Propose(ctx, tenant, change, statemachine.WithIdempotencyKey(key))
 	})
 	defer load.Stop()
@@ -93,7 +92,7 @@ func testLifecycle[M machine](t *testing.T, open func(string) (M, error), read f
 	check(err)
 	cluster.WaitHealthy()
 	// A follower applies a command shortly after the primary has acknowledged it. A real difference stays.
-	check(workload.Retry(func() error { return machines.compare(cluster, acknowledged) }))
+	check(Retry(func() error { return machines.compare(cluster, acknowledged) }))
 	report, err := replica.Verify(t.Context(), cluster.Node(0), nil)
 	if err != nil || len(report.Findings) > 0 {
 		t.Errorf("Verify returned %+v and %v, want no findings", report.Findings, err)
@@ -103,7 +102,7 @@ func testLifecycle[M machine](t *testing.T, open func(string) (M, error), read f
 // openMachines lets a test look into the machines of all replicas, which Read does only for primaries.
 type openMachines[M machine] struct {
 	open func(dir string) (M, error)
-	read func(M) (workload.Accounts, error)
+	read func(M) (Accounts, error)
 
 	mu    sync.Mutex
 	byDir map[string]M // has the last machine that was opened in each directory
@@ -137,8 +136,8 @@ func (o *openMachines[M]) hasReceivedSnapshot(dataDir string) bool {
 	return false
 }
 
-func (o *openMachines[M]) readReplica(dataDir string, partition int) (workload.Accounts, error) {
-	dir, err := workload.StateDir(dataDir, partition)
+func (o *openMachines[M]) readReplica(dataDir string, partition int) (Accounts, error) {
+	dir, err := StateDir(dataDir, partition)
 	if err != nil {
 		return nil, err
 	}
@@ -153,10 +152,10 @@ func (o *openMachines[M]) readReplica(dataDir string, partition int) (workload.A
 
 // compare checks that all three replicas of each partition have exactly its acknowledged entries.
 func (o *openMachines[M]) compare(
-	cluster *clustertest.Cluster[proposer], acknowledged map[string]workload.Amounts,
+	cluster *clustertest.Cluster[proposer], acknowledged map[string]Amounts,
 ) error {
 	for _, p := range cluster.Node(0).Snapshot().Partitions {
-		tenants := make(map[string]workload.Amounts)
+		tenants := make(map[string]Amounts)
 		for tenant, amounts := range acknowledged {
 			home, err := cluster.Node(0).GetPartition(tenant)
 			if err != nil {
@@ -166,7 +165,7 @@ func (o *openMachines[M]) compare(
 				tenants[tenant] = amounts
 			}
 		}
-		replicas := make(map[string]workload.Accounts)
+		replicas := make(map[string]Accounts)
 		for node := range cluster.Len() {
 			if id := fmt.Sprint("node-", node); p.Replica(id) != nil {
 				accounts, err := o.readReplica(cluster.DataDir(node), p.Index)
@@ -179,7 +178,7 @@ func (o *openMachines[M]) compare(
 		if len(replicas) != 3 {
 			return fmt.Errorf("%s has %d replicas, want 3", p.ID, len(replicas))
 		}
-		if err := workload.Compare(tenants, replicas); err != nil {
+		if err := Compare(tenants, replicas); err != nil {
 			return fmt.Errorf("%s: %w", p.ID, err)
 		}
 	}

@@ -1,4 +1,4 @@
-package workload
+package engines
 
 import (
 	"context"
@@ -55,7 +55,7 @@ func TestCompare_FindsEachKindOfDifference(t *testing.T) {
 }
 
 func TestLoad_ReportsAWrongResult(t *testing.T) {
-	load := Start(func(context.Context, string, string, ledger.Change) (ledger.Result, error) {
+	load := startLoad(func(context.Context, string, string, ledger.Change) (ledger.Result, error) {
 		return ledger.Result{Outcome: ledger.Accepted, Balance: -1}, nil
 	})
 	awaitErr := load.Await(1)

@@ -1,4 +1,4 @@
-package workload
+package engines
 
 import (
 	"database/sql"

@@ -1,9 +1,4 @@
-// Package workload sends random changes to a ledger, remembers which were acknowledged, and compares the replicas
-// with them. The tests use it on a cluster in one process.
-//
-// Each tenant has one client, which repeats a change until it is acknowledged. The client therefore knows the only
-// correct result of every change, and the only correct rows at the end.
-package workload
+package engines
 
 import (
 	"context"
@@ -71,8 +66,8 @@ type Load struct {
 	tenants       map[string]Amounts // Until Stop, only a tenant's client may use its Amounts.
 }
 
-// Start starts the clients. Call Stop to end them.
-func Start(send SendFunc) *Load {
+// startLoad starts the clients. Call Stop to end them.
+func startLoad(send SendFunc) *Load {
 	l := &Load{send: send, tenants: make(map[string]Amounts)}
 	for i := range clients * tenantsPerClient {
 		l.tenants[tenantName(i)] = Amounts{}
