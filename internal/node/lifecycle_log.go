@@ -117,11 +117,22 @@ func (l *lifecycleLog) logEvents(ctx context.Context, before, after *topology.To
 			isLogged = false
 		}
 		if isLogged {
-			// The version distinguishes a peer's second failure from its first, which the logger would otherwise
-			// drop as a repetition.
-			l.logger.Log(ctx, level, event.String(), "event", string(event.Kind), "version", after.Version)
+			l.logger.Log(ctx, level, event.String(), eventAttributes(event, after.Version)...)
 		}
 	}
+}
+
+// eventAttributes returns the attributes by which an operator filters the log. The version distinguishes a peer's
+// second failure from its first, which the logger would otherwise drop as a repetition.
+func eventAttributes(event public.Event, version uint64) []any {
+	attributes := []any{"event", string(event.Kind), "version", version}
+	if event.Node != nil {
+		return append(attributes, "node", event.Node.ID)
+	}
+	if len(event.Partitions) == 1 {
+		return append(attributes, "partition", event.Partitions[0])
+	}
+	return attributes
 }
 
 // logQuorum warns when the node waits for peers to form a quorum, and logs when the wait is over.

@@ -313,7 +313,7 @@ func TestRideThrough_EndsWhenTheNodeLearnsOfItsFailover(t *testing.T) {
 func TestRideThrough_RespondsOnlyWithALease(t *testing.T) {
 	responses := map[string]func(http.ResponseWriter){
 		"nothing": func(http.ResponseWriter) {},
-		"status":  func(w http.ResponseWriter) { w.WriteHeader(http.StatusNoContent) },
+		"header":  func(w http.ResponseWriter) { w.WriteHeader(http.StatusNoContent) },
 		"body":    func(w http.ResponseWriter) { fmt.Fprint(w, "done") },
 		"hijacked": func(w http.ResponseWriter) {
 			conn, buffered, _ := http.NewResponseController(w).Hijack()

@@ -36,7 +36,7 @@ func projectionSample() *Topology {
 			},
 		},
 		Pause:     &Pause{Reason: PauseOperator, Note: "upgrade", TTL: time.Hour},
-		Rebalance: &Rebalance{Moves: 1, Done: true},
+		Rebalance: &Rebalance{Trigger: "node_join", Moves: 1, Copies: 1, Aborted: 1, Done: true},
 		Data:      []*Datum{{Key: "k"}},
 	}
 }
