@@ -1,4 +1,4 @@
-# Run with "make lint". tools/go.mod pins the version of golangci-lint.
+# Run with "make lint". internal/tools/go.mod pins the version of golangci-lint.
 # All modules share this file, and paths are relative to it. The import rules are in internal/repotest/layers_test.go.
 version: "2"
 
@@ -132,7 +132,7 @@ linters:
       # A wrong clock cannot lower the tokens of that cluster; see internal/control/fsm/tokens.go.
       - linters: [forbidigo]
         text: "wall-timestamp:"
-        path: ^(topology/|internal/control/(fsm|topology)/|(http/nodes|internal/node/committer)\.go)
+        path: ^(topology/|internal/control/(events|fsm|health|topology)/|(http/nodes|internal/node/committer)\.go)
       # A new leader decides whether earlier failures were a mass failure. An error here only pauses copies.
       - linters: [forbidigo]
         text: "wall-timestamp:"

@@ -246,7 +246,7 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 			"id": t.ClusterID, "name": t.Config.ClusterName, "version": t.Version, "leader_id": leaderID(t, c),
 		},
 		"nodes": members, "partitions": h.countPartitionsByState(t), "consensus": c, "hooks": h.node.Hooks(),
-		"streams":   h.feed.streams.open.Load(),
+		"streams": h.feed.streams.open.Load(), "below_min_in_sync": t.BelowMinInSync(),
 		"rebalance": h.describeRebalance(t), "lease": h.node.Lease(), "problems": report.Problems,
 	}
 	switch {

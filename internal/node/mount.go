@@ -34,15 +34,14 @@ func (m *mount) admit(requests *inflight.Requests, grace inflight.Grace, next ht
 			http.Error(w, "clusterkit: this node is leaving: send the request again", http.StatusServiceUnavailable)
 			return
 		}
+		defer route.AttachConn(request, w)()
 		response := &mountedResponse{w, request, route.StreamDetector{Mark: request.MarkStream}}
 		defer response.stream.Stop()
 		r = r.WithContext(request.Context())
 		defer route.RemoveMultipartFiles(r) // The server removes only those of its own copy of the request.
 		next.ServeHTTP(response, r)
-		// A canceled handler may have given up, and the server would complete its response. A route ends its own,
-		// unless middleware has hidden the connection from it, and has recovered from its panic.
-		mayHaveGivenUp := errors.Is(context.Cause(request.Context()), errRequestStopped) && !request.HasEnteredRoute()
-		if mayHaveGivenUp || request.IsBroken() {
+		// A canceled handler may have given up, and the server would complete its response. A route ends its own.
+		if errors.Is(context.Cause(request.Context()), errRequestStopped) && !request.HasEnteredRoute() {
 			panic(http.ErrAbortHandler)
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
@@ -184,4 +185,80 @@ func TestRoute_ForwardsOverTLSWithoutExposingTheNodeCertificate(t *testing.T) {
 			wantReply(t, readReply(recorder.Result(), nil), 200, fmt.Sprintf("node-1 HTTP/%d TLS=false", version))
 		}
 	})
+}
+
+// newWrappedCluster mounts a route behind the usual logging middleware, whose writer has no Unwrap method.
+func newWrappedCluster(t *testing.T, handler http.HandlerFunc) ownerCluster {
+	return newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+		route := ck.Route("test", queryKey, handler, clusterkit.WithGracePeriod(time.Second))
+		ck.Mount(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			route.ServeHTTP(struct{ http.ResponseWriter }{w}, r)
+		}))
+	}, withoutStorage)
+}
+
+// pausedUpload returns a body of 1,000,000 bytes, whose sender pauses after 50,000. The test must call finish.
+func pausedUpload(pause time.Duration) (_ io.Reader, finish func()) {
+	body, upload := io.Pipe()
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		_, _ = upload.Write(make([]byte, 50_000))
+		time.Sleep(pause)
+		_, _ = upload.Write(make([]byte, 950_000))
+		_ = upload.Close()
+	})
+	return body, sender.Wait
+}
+
+func TestRoute_MoveEndsAStalledUploadBehindAWrapper(t *testing.T) {
+	for entry := range 2 {
+		bubble.Test(t, func(t *testing.T) {
+			c := newWrappedCluster(t, func(_ http.ResponseWriter, r *http.Request) { _, _ = io.ReadAll(r.Body) })
+			key, began := c.keyOn(1), time.Now()
+			body, finish := pausedUpload(time.Minute)
+			defer finish()
+			time.AfterFunc(time.Second, func() { c.move(key, 2) })
+			wantReply(t, readReply(c.open(entry, "POST /upload?key="+key, body)), 502, "may have run")
+			if took := time.Since(began); took > 10*time.Second {
+				t.Errorf("node-%d has responded after %v", entry, took)
+			}
+		})
+	}
+}
+
+func TestRoute_ResponseOutlastsAPauseOfTheUpload(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newWrappedCluster(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Connection", "close") // The server would otherwise discard the upload.
+			_, _ = io.Copy(w, r.Body)
+		})
+		for entry := range 2 {
+			body, finish := pausedUpload(5 * time.Second)
+			if got := readReply(c.open(entry, "POST /echo?key="+c.keyOn(1), body)); len(got.body) != 1_000_000 {
+				t.Errorf("node-%d has responded with status %d and %d bytes", entry, got.status, len(got.body))
+			}
+			finish()
+		}
+	})
+}
+
+func TestRoute_WarnsOnceIfMiddlewareHidesTheConnection(t *testing.T) {
+	var log warningLog
+	var route http.Handler
+	newOwnerCluster(t, 1, func(ck *clusterkit.ClusterKit) {
+		route = ck.Route("test", queryKey, http.NotFoundHandler())
+	}, func(_ int, o *clusterkit.Options) { o.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/wrapped" {
+			w = struct{ http.ResponseWriter }{w}
+		}
+		route.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	for i, path := range []string{"/plain", "/wrapped", "/wrapped"} {
+		wantReply(t, readReply(server.Client().Get(server.URL+path+"?key=k")), 404, "")
+		if got, want := strings.Count(fmt.Sprint(log.take()), "middleware hides"), i%2; got != want {
+			t.Errorf("request %d has caused %d warnings, want %d", i, got, want)
+		}
+	}
 }

@@ -52,7 +52,7 @@ type Request struct {
 	cancel context.CancelCauseFunc
 
 	isStream atomic.Bool
-	isBroken atomic.Bool
+	conn     *Conn // see Attach
 	// A request that enters a route from a mounted handler is tracked twice. The route knows the response and the
 	// application's options better, so the outer request follows the inner one while that runs.
 	outer *Request
@@ -69,7 +69,7 @@ func (rs *Requests) Begin(ctx context.Context, grace Grace) *Request {
 	r := &Request{set: rs, grace: grace, began: time.Now()}
 	r.ctx, r.cancel = context.WithCancelCause(context.WithValue(ctx, requestKey{rs}, r))
 	if outer, ok := ctx.Value(requestKey{rs}).(*Request); ok {
-		r.outer = outer
+		r.outer, r.conn = outer, outer.conn
 		outer.inner.Store(r)
 		outer.hadInner.Store(true)
 	}
@@ -90,17 +90,6 @@ func (r *Request) MarkStream() { r.isStream.Store(true) }
 
 // IsStream reports whether MarkStream was called.
 func (r *Request) IsStream() bool { return r.isStream.Load() }
-
-// MarkBroken records that the response is incomplete, and that the server must abort it. That also holds for the
-// requests from whose contexts that of r derives.
-func (r *Request) MarkBroken() {
-	for request := r; request != nil; request = request.outer {
-		request.isBroken.Store(true)
-	}
-}
-
-// IsBroken reports whether MarkBroken was called.
-func (r *Request) IsBroken() bool { return r.isBroken.Load() }
 
 // HasEnteredRoute reports whether Begin was called for a context that derives from that of r.
 func (r *Request) HasEnteredRoute() bool { return r.hadInner.Load() }

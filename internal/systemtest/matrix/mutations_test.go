@@ -26,6 +26,7 @@ type edit struct{ file, correct, defective string }
 
 const lostWrites = `acknowledged writes are lost although a node had them`
 
+// mutations are the known defects. Their cells are part of the short run, so CI finds them too.
 var mutations = []mutation{
 	{
 		defect: "a new node is ready before an old one may stop",

@@ -57,7 +57,7 @@ const (
 	readBufferBytes = 32 << 10
 	// shortBodyBytes is the largest rest of a body that is not worth a goroutine. It usually comes with the header.
 	shortBodyBytes = 4 << 10
-	// stallTimeout is how long a response waits for its turn while the client sends nothing.
+	// stallTimeout is how long the end of a response waits for its turn while the client sends nothing.
 	stallTimeout = time.Second
 )
 
@@ -122,27 +122,32 @@ func (b *requestBody) awaitTurn() bool {
 	return false
 }
 
-// pause waits for the read in progress, and prevents further reads until endTurn. The caller may then use w.
-// After stallTimeout, or when ctx is done, it makes that read fail. The server then cancels the request.
-func (b *requestBody) pause(ctx context.Context, w http.ResponseWriter) {
+// pause waits for the read in progress, and prevents further reads until endTurn. If ctx is done first, it calls
+// failRead to end that read, and reports false.
+//
+// If the owner's response has ended, nobody needs the rest of the body, so pause waits for at most stallTimeout.
+func (b *requestBody) pause(ctx context.Context, hasEnded bool, failRead func()) bool {
 	if b.turn == nil {
-		return
+		return true
 	}
 	select {
 	case b.turn <- struct{}{}:
-		return
+		return true
 	default:
 	}
+	var stalled <-chan time.Time
+	if hasEnded {
+		stalled = time.After(stallTimeout)
+	}
 	select {
 	case b.turn <- struct{}{}:
-		return
+		return true
 	case <-ctx.Done():
-	case <-time.After(stallTimeout):
+	case <-stalled:
 	}
-	server := serverWriter(w)
-	_ = http.NewResponseController(server).SetReadDeadline(time.Now()) // Otherwise only the client can end the read.
+	failRead()
 	b.turn <- struct{}{}
-	closeAfterResponse(server)
+	return false
 }
 
 // endTurn ends a read or a pause.

@@ -17,21 +17,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
-// stalledWriter ends a read when it gets a deadline, like the writer of a server.
-type stalledWriter struct {
-	http.ResponseWriter
-	upload *io.PipeWriter
-}
-
-func (w stalledWriter) SetReadDeadline(time.Time) error {
-	return w.upload.CloseWithError(os.ErrDeadlineExceeded)
-}
-
 // http.MaxBytesReader changes the response's header from within Read, and the transport reads on other goroutines.
 func TestRequestBody_IsNotReadDuringAPause(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		source, upload := io.Pipe()
-		w := stalledWriter{httptest.NewRecorder(), upload}
 		body := requestBody{spawn: func(read func()) { go read() }}
 		body.attach(new(http.Request), httptest.NewRequest("POST", "/", source))
 		ended := make(chan error)
@@ -42,7 +31,7 @@ func TestRequestBody_IsNotReadDuringAPause(t *testing.T) {
 		wantPauseAfter := func(want time.Duration) {
 			synctest.Wait()
 			started := time.Now()
-			body.pause(t.Context(), w)
+			body.pause(t.Context(), true, func() { _ = upload.CloseWithError(os.ErrDeadlineExceeded) })
 			if waited := time.Since(started); waited != want {
 				t.Errorf("the pause has begun after %v, want %v", waited, want)
 			}
@@ -78,7 +67,8 @@ func TestRelay_TakesTurnsWithALimitedBody(t *testing.T) {
 		defer e.body.Close()
 		transport.Go(func() { _, _ = io.ReadAll(&e.body) })
 		from := &http.Response{StatusCode: http.StatusForbidden, Body: io.NopCloser(strings.NewReader("no"))}
-		e.relay(r.Context(), from, new(inflight.Request))
+		e.tracked = new(inflight.Request)
+		e.relay(r.Context(), from)
 	}
 	server := httptest.NewServer(http.MaxBytesHandler(http.HandlerFunc(handler), 3))
 	defer server.Close()

@@ -27,7 +27,7 @@ const deadlineSlack = time.Second
 func (rt *Route) forward(
 	w http.ResponseWriter, r *http.Request, primary *topology.Node, to target, tracked *inflight.Request,
 ) (newer uint64, err error) {
-	e := &exchange{client: w, request: r}
+	e := &exchange{client: w, request: r, tracked: tracked}
 	e.body.spawn = rt.router.config.Go
 	defer func() { _ = e.body.Close() }()
 	ctx, cancel := e.newContext()
@@ -54,13 +54,13 @@ func (rt *Route) forward(
 			if e.body.takeBack() {
 				return newer, errReturned
 			}
-			e.body.pause(ctx, w)
+			e.takeTurn(ctx, true)
 			e.allowEarlyResponse()
 			writeUnavailable(w, r, errReturned)
 			return 0, nil
 		}
 		rt.counts[outcomeForwarded].Add(1)
-		e.relay(ctx, from, tracked)
+		e.relay(ctx, from)
 		return 0, nil
 	}
 	rt.router.config.Logger.Debug("forwarding failed", "route", to.route, "primary", primary.ID, "error", err)
@@ -68,7 +68,7 @@ func (rt *Route) forward(
 		return 0, errUnreachable
 	}
 	bodyErr := e.body.err.Load() // The pause may cause another, which is not the client's fault.
-	e.body.pause(ctx, w)
+	e.takeTurn(ctx, true)
 	e.allowEarlyResponse()
 	if bodyErr != nil {
 		rt.counts[outcomeInvalid].Add(1)
@@ -94,6 +94,7 @@ func (rt *Route) recordForward(e *exchange, primary *topology.Node, err error) {
 type exchange struct {
 	client  http.ResponseWriter
 	request *http.Request
+	tracked *inflight.Request
 	body    requestBody
 	trace   httptrace.ClientTrace
 	// isValid is set when the transport has checked the request, and looks for a connection.
@@ -116,6 +117,13 @@ func (e *exchange) newContext() (context.Context, context.CancelFunc) {
 	return endWith(httptrace.WithClientTrace(context.Background(), &e.trace), request, deadlineSlack)
 }
 
+// takeTurn waits until the caller may use e.client. hasEnded means that nothing more will come from the owner.
+func (e *exchange) takeTurn(ctx context.Context, hasEnded bool) {
+	if !e.body.pause(ctx, hasEnded, func() { failReads(e.client, e.tracked) }) {
+		closeAfterResponse(serverWriter(e.client))
+	}
+}
+
 // allowEarlyResponse lets an HTTP/1 response begin while the client is still sending. By default, the server would
 // discard the rest of the body. The connection cannot be reused, because the transport may still read from it.
 func (e *exchange) allowEarlyResponse() {
@@ -129,13 +137,13 @@ func (e *exchange) allowEarlyResponse() {
 }
 
 // relay passes the primary's response to the client. It acts as a handler would on this node.
-func (e *exchange) relay(ctx context.Context, from *http.Response, tracked *inflight.Request) {
+func (e *exchange) relay(ctx context.Context, from *http.Response) {
 	buffer := readBuffers.Get().(*[readBufferBytes]byte)
 	defer readBuffers.Put(buffer)
 	reason := from.Header.Get(envelopeHeader)
 	size, err := readBeginning(from, reason, buffer[:])
-	e.body.pause(ctx, e.client)
-	res := newResponse(e.client, e.request, tracked)
+	e.takeTurn(ctx, err != nil)
+	res := newResponse(e.client, e.request, e.tracked)
 	defer res.release()
 	if from.StatusCode == http.StatusSwitchingProtocols {
 		tunnel(ctx, res, from)
@@ -169,7 +177,7 @@ func (e *exchange) relay(ctx context.Context, from *http.Response, tracked *infl
 		}
 		e.body.endTurn()
 		size, err = from.Body.Read(buffer[:])
-		e.body.pause(ctx, e.client)
+		e.takeTurn(ctx, err != nil)
 	}
 	if err != io.EOF && hasBody(e.request, from.StatusCode) {
 		res.fail()

@@ -69,7 +69,7 @@ type response struct {
 	detached       bool // the ResponseWriter must not be used by a timer
 }
 
-// newResponse returns the response to r. It tells tracked if the response turns out to be a stream, or broken.
+// newResponse returns the response to r. It tells tracked if the response turns out to be a stream.
 // The caller must defer release.
 func newResponse(w http.ResponseWriter, r *http.Request, tracked *inflight.Request) *response {
 	res := &response{ResponseWriter: w, request: r, tracked: tracked, length: -1}
@@ -243,12 +243,11 @@ func (r *response) interrupt() {
 	hijacked := r.hijacked
 	if !r.detached && hijacked == nil {
 		r.cutOff = true
-		server := http.NewResponseController(serverWriter(r.ResponseWriter))
 		if r.readExpired = r.mayBeReading(); r.readExpired {
-			_ = server.SetReadDeadline(time.Now()) // A writer without deadlines does not block either.
+			failReads(r.ResponseWriter, r.tracked)
 		}
 		if r.writing {
-			_ = server.SetWriteDeadline(time.Now())
+			failWrites(r.ResponseWriter, r.tracked)
 		}
 	}
 	r.mu.Unlock()
@@ -339,7 +338,6 @@ func (r *response) fail() {
 		reason = failedStream
 	}
 	server := serverWriter(r.ResponseWriter)
-	// A writer without deadlines does not block either.
 	_ = http.NewResponseController(server).SetWriteDeadline(time.Now().Add(endTimeout))
 	switch {
 	case r.status == 0 || r.withheld:
@@ -371,8 +369,7 @@ func failureOf(request context.Context) failure {
 }
 
 // breakConnection makes the client's read of the body fail, whatever middleware does afterwards.
-// It resets the stream of an HTTP/2 request, and closes the connection of an HTTP/1 request. If middleware hides the
-// server's writer, it leaves that to the node, which can do it for Mount, Run and Serve.
+// It resets the stream of an HTTP/2 request, and closes the connection of an HTTP/1 request.
 func (r *response) breakConnection() {
 	server := serverWriter(r.ResponseWriter)
 	controller := http.NewResponseController(server)
@@ -386,9 +383,7 @@ func (r *response) breakConnection() {
 			resetConnection(controller) // In HTTP/1.0, closing the connection is the normal end of a body.
 		}
 	}
-	if err := controller.SetWriteDeadline(time.Now().Add(-time.Second)); errors.Is(err, http.ErrNotSupported) {
-		r.tracked.MarkBroken()
-	}
+	failWrites(r.ResponseWriter, r.tracked)
 }
 
 func resetConnection(controller *http.ResponseController) {
@@ -414,5 +409,38 @@ func serverWriter(w http.ResponseWriter) http.ResponseWriter {
 		default:
 			return w
 		}
+	}
+}
+
+// AttachConn lets the routes that a request enters reach the server's writer, whatever middleware wraps it in.
+// The handler that received the writer from the server must defer release.
+func AttachConn(tracked *inflight.Request, server http.ResponseWriter) (release func()) {
+	conn := tracked.Attach(server)
+	return func() {
+		if isReusable := conn.Release(); !isReusable {
+			closeAfterResponse(serverWriter(server))
+		}
+	}
+}
+
+// canReachConn reports whether failReads and failWrites have an effect.
+func canReachConn(w http.ResponseWriter, tracked *inflight.Request) bool {
+	_, hasDeadlines := serverWriter(w).(interface{ SetWriteDeadline(time.Time) error })
+	return hasDeadlines || tracked.Conn() != nil
+}
+
+// failReads makes the reads of a request's body fail, including one that is blocked.
+func failReads(w http.ResponseWriter, tracked *inflight.Request) {
+	err := http.NewResponseController(serverWriter(w)).SetReadDeadline(time.Now())
+	if errors.Is(err, http.ErrNotSupported) && tracked.Conn() != nil {
+		tracked.Conn().FailReads()
+	}
+}
+
+// failWrites does the same for the response.
+func failWrites(w http.ResponseWriter, tracked *inflight.Request) {
+	err := http.NewResponseController(serverWriter(w)).SetWriteDeadline(time.Now().Add(-time.Second))
+	if errors.Is(err, http.ErrNotSupported) && tracked.Conn() != nil {
+		tracked.Conn().FailWrites()
 	}
 }

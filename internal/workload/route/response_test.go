@@ -252,12 +252,12 @@ func TestFrameWriter_DoesNotHoldALargeFrame(t *testing.T) {
 func TestRelay_ReportsAnOwnerThatFailsAfterTheHeader(t *testing.T) {
 	for version, want := range map[string]string{"": "502 clusterkit: the owner", "1": `500 {"code":"unknown"`} {
 		recorder := httptest.NewRecorder()
-		e := &exchange{client: recorder, request: httptest.NewRequest("POST", "/", nil)}
+		e := &exchange{tracked: new(inflight.Request), client: recorder, request: httptest.NewRequest("POST", "/", nil)}
 		e.request.Header.Set("Connect-Protocol-Version", version)
 		e.relay(t.Context(), &http.Response{
 			StatusCode: http.StatusOK, Header: http.Header{envelopeHeader: {sentWhole}},
 			Body: io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF)),
-		}, new(inflight.Request))
+		})
 		if got := fmt.Sprint(recorder.Code, " ", recorder.Body); !strings.HasPrefix(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -274,7 +274,8 @@ func TestRelay_TellsAStreamFromALongResponse(t *testing.T) {
 			e := &exchange{client: httptest.NewRecorder(), request: httptest.NewRequest("GET", "/", nil)}
 			from := &http.Response{StatusCode: http.StatusOK, Header: http.Header{envelopeHeader: {reason}}, Body: body}
 			var tracked inflight.Request
-			if e.relay(t.Context(), from, &tracked); tracked.IsStream() != want {
+			e.tracked = &tracked
+			if e.relay(t.Context(), from); tracked.IsStream() != want {
 				t.Errorf("%s: marked as a stream: got %t, want %t", reason, tracked.IsStream(), want)
 			}
 		})

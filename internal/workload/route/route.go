@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -60,6 +61,8 @@ type Route struct {
 	options  Options
 	handler  http.Handler
 	counts   [outcomeCount]atomic.Uint64
+
+	hiddenConnLogged sync.Once
 }
 
 // Options has the application's settings for a route.
@@ -148,6 +151,13 @@ func (rt *Route) findKey(r *http.Request) (string, *http.Request) {
 func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 	request := rt.router.config.Requests.Begin(r.Context(), rt.options.Grace)
 	defer request.End()
+	if !canReachConn(w, request) && r.Context().Value(http.LocalAddrContextKey) != nil {
+		rt.hiddenConnLogged.Do(func() {
+			rt.router.config.Logger.Warn("middleware hides the connection from a route, so an interrupted response "+
+				"may look complete: give its writer an Unwrap method, or start the server with Run or Serve",
+				"route", rt.workload.Name, "writer", fmt.Sprintf("%T", serverWriter(w)))
+		})
+	}
 	r = r.WithContext(request.Context())
 	waitingSince := time.Now()
 	err := rt.attempt(w, r, &to, request)

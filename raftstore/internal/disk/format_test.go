@@ -11,7 +11,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 )
 
-// TestReadIdentity_ReadsFormat4 covers reading.
 func TestIdentity_MatchesTheGoldenFile(t *testing.T) {
 	t.Parallel()
 	identity, err := ReadIdentity(t.TempDir(), "node-7")

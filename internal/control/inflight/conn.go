@@ -1,0 +1,56 @@
+package inflight
+
+import (
+	"net/http"
+	"sync"
+	"time"
+)
+
+// Conn is the connection of a request that the node itself has accepted. It lets a route end blocked reads and writes,
+// although middleware has hidden the server's ResponseWriter in a wrapper without an Unwrap method.
+//
+// Its methods are safe for concurrent use. They do nothing after Release, because a route may outlive its request, as
+// it does under http.TimeoutHandler.
+type Conn struct {
+	mu             sync.Mutex
+	server         http.ResponseWriter // nil after Release
+	hasFailedReads bool
+}
+
+// Attach records the server's writer for r, and for the requests that derive from its context. Call it before those
+// begin, and release the result before the handler returns.
+func (r *Request) Attach(server http.ResponseWriter) *Conn {
+	r.conn = &Conn{server: server}
+	return r.conn
+}
+
+// Conn returns the attached connection, or nil if the request came from a server that the application runs itself.
+func (r *Request) Conn() *Conn { return r.conn }
+
+// FailReads makes all reads of the request's body fail, including one that is blocked.
+func (c *Conn) FailReads() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.server != nil {
+		c.hasFailedReads = true
+		_ = http.NewResponseController(c.server).SetReadDeadline(time.Now()) // It fails only on a broken connection.
+	}
+}
+
+// FailWrites does the same for the response, so that the server cannot complete it.
+func (c *Conn) FailWrites() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.server != nil {
+		_ = http.NewResponseController(c.server).SetWriteDeadline(time.Now().Add(-time.Second))
+	}
+}
+
+// Release ends the use of the connection. It reports whether the connection can carry another request, which it
+// cannot after FailReads.
+func (c *Conn) Release() (isReusable bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.server = nil
+	return !c.hasFailedReads
+}
