@@ -36,6 +36,7 @@ func TestMovePartition_StaysThroughARollingRestartUntilItsNodeCrashes(t *testing
 			check("after the restart of "+nodeID(i), clusterkit.PinPrimary)
 		}
 		c.Kill(2)
+		eventually(t, "the cluster has seen the crash", func() bool { return !raftState(c.Node(0)).Active(nodeID(2)) })
 		must(t, c.Start(2))
 		check("after a crash", clusterkit.PinNone)
 

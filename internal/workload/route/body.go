@@ -125,7 +125,7 @@ func (b *requestBody) awaitTurn() bool {
 // pause waits for the read in progress, and prevents further reads until endTurn. If ctx is done first, it calls
 // failRead to end that read, and reports false.
 //
-// If the owner's response has ended, nobody needs the rest of the body, so pause waits for at most stallTimeout.
+// If the owner's response has ended, it needs no more of the body, so pause waits for at most stallTimeout.
 func (b *requestBody) pause(ctx context.Context, hasEnded bool, failRead func()) bool {
 	if b.turn == nil {
 		return true
