@@ -68,6 +68,7 @@ func (l rotLab) fillReconcileQueue(node int) {
 }
 
 func TestReconcile_HandlesChangesWhileARescanWaitsForARepair(t *testing.T) {
+	skipUnderRace(t)
 	const missedKey, newKey = "{rot}missed", "{rot}new"
 	var missedCalls, newCalls atomic.Int64
 	var gate atomic.Pointer[chan struct{}]

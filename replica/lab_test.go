@@ -279,3 +279,11 @@ func (b *logBuffer) Write(line []byte) (int, error) {
 	b.lines = append(b.lines, string(line))
 	return len(line), nil
 }
+
+// skipUnderRace is for a test of very many keys or of a long time, which the race detector would slow down to minutes.
+func skipUnderRace(t *testing.T) {
+	t.Helper()
+	if bubble.RaceEnabled {
+		t.Skip("the test is too slow with the race detector; CI runs it without")
+	}
+}

@@ -96,6 +96,7 @@ func TestWatchPrefix_OutlastsTrafficInAnotherTable(t *testing.T) {
 }
 
 func TestReconcile_RepeatsNoCallAfterTrafficInAnotherTable(t *testing.T) {
+	skipUnderRace(t)
 	const early, late = reconcile.MaxQueuedKeys + 100, 8000
 	var calls atomic.Int64
 	var unblocked atomic.Bool

@@ -11,6 +11,7 @@ import (
 )
 
 func TestWatermarks_LargePartitionLeavesASmallNodeBeforeItIsFull(t *testing.T) {
+	skipUnderRace(t)
 	t.Parallel()
 	const small = "node-4"
 	setup := func(node *clusterkit.ClusterKit) *Table[[]byte] {

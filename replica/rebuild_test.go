@@ -289,6 +289,7 @@ func TestStart_RebuildsAfterTheOperatorAcceptsTheLoss(t *testing.T) {
 }
 
 func TestRebuild_DeletesTheOldStoreAfterTheRetention(t *testing.T) {
+	skipUnderRace(t)
 	runRebuild(t, 3, 3, func(l rebuildLab) {
 		must(l.T, l.Running()[3].Kit.PrepareRestart(l.T.Context(), time.Minute))
 		l.Stop(3)

@@ -230,6 +230,7 @@ func TestReconcile_BlockedCallsDoNotStopOtherTables(t *testing.T) {
 }
 
 func TestReconcile_ScansMoreKeysThanTheQueueHolds(t *testing.T) {
+	skipUnderRace(t)
 	const keys = reconcile.MaxQueuedKeys + 10_000
 	var calls atomic.Int64
 	var unblocked atomic.Bool
