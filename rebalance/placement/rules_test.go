@@ -162,7 +162,7 @@ func TestConflict_String(t *testing.T) {
 	t.Parallel()
 	for kind, want := range map[placement.ConflictKind]string{
 		placement.TooFewNodes: "too_few_nodes: 5 replicas wanted, but the nodes allow only 4",
-		placement.ZonesTooSmall: "zones_too_small: zones are too small for 5 replicas of a partition each: " +
+		placement.ZonesTooSmall: "zones_too_small: zones are too small for 5 replicas of a partition each, so " +
 			"up to 4 share a zone",
 		placement.ZoneOutweighed: `zone_outweighed: zone "z" should hold 5 replicas by weight, its cap allows 4`,
 		placement.NodeOutweighed: `node_outweighed: node "n" should hold 5 replicas by weight, ` +
