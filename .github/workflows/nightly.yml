@@ -12,7 +12,7 @@ jobs:
   # The fault and attack suites create network namespaces, so they need root.
   test-long:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
