@@ -69,15 +69,18 @@ type Command struct {
 	Partitions int
 	// Time is the primary's wall clock, since 1970.
 	Time time.Duration
-	// IsChecksum means that the element has no Key and no Value, and asks for the checksum of the state.
-	IsChecksum bool
+	// Kind is that of the change which has appended the element.
+	Kind       protocol.LogChangeKind
 	Key, Value []byte
 }
 
+// IsProposed reports whether the element is a command of the application. The nodes append the others for themselves.
+func (c *Command) IsProposed() bool { return c.Kind == protocol.LogCommand }
+
 func decodeCommand(index uint64, b []byte) (Command, error) {
 	d := wire.NewDecoder(b)
-	c := Command{Index: index, Partitions: d.Int(), Time: d.Duration(), IsChecksum: d.Bool(), Key: d.Bytes()}
-	c.Value = d.Rest()
+	c := Command{Index: index, Partitions: d.Int(), Time: d.Duration(), Kind: protocol.LogChangeKind(d.Byte())}
+	c.Key, c.Value = d.Bytes(), d.Rest()
 	return c, d.Finish()
 }
 
@@ -124,7 +127,7 @@ func (l CommandLog) AddChange(entry *Builder, key string, change *protocol.LogCh
 	case protocol.LogCommand, protocol.LogChecksum:
 		var scratch [64]byte
 		header := wire.AppendDuration(wire.AppendInt(scratch[:0], l.partitions), entry.Now[WallClock])
-		header = wire.AppendBytes(wire.AppendBool(header, change.Kind == protocol.LogChecksum), key)
+		header = wire.AppendBytes(append(header, byte(change.Kind)), key)
 		entry.Add(ChangePut, l.key(sectionCommands, entry.Revision))
 		entry.data = append(append(wire.AppendInt(entry.data, len(header)+len(change.Data)), header...), change.Data...)
 	case protocol.LogTrim:
@@ -252,7 +255,7 @@ func (l CommandLog) HasCommandAfter(iterator kv.Iterator, index uint64) (bool, e
 		if index, found = l.seek(iterator, sectionCommands, index+1); !found {
 			return false, nil
 		}
-		if command, err := decodeCommand(index, iterator.Value()); err != nil || !command.IsChecksum {
+		if command, err := decodeCommand(index, iterator.Value()); err != nil || command.IsProposed() {
 			return err == nil, err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 const (
@@ -457,7 +458,7 @@ func (a *applier) applyAll(commands []format.Command) error {
 		case first.Index <= a.seen:
 		case first.Partitions > a.dir.Manifest().Partitions:
 			count, err = 0, a.splitUpTo(first.Partitions)
-		case first.IsChecksum:
+		case first.Kind == protocol.LogChecksum:
 			err = a.computeChecksum(first.Index)
 		default:
 			count, err = a.applyBatch(commands)
@@ -517,7 +518,7 @@ func (a *applier) applyEach(commands []format.Command) error {
 	a.batchResults = a.batchResults[:0]
 	for i, command := range commands[:min(len(commands), maxBatchCommands)] {
 		// A command that has failed starts a batch of its own, so that it does not roll the earlier ones back again.
-		startsBatch := command.IsChecksum || command.Partitions != commands[0].Partitions ||
+		startsBatch := !command.IsProposed() || command.Partitions != commands[0].Partitions ||
 			command.Index == a.failedCommand
 		if i > 0 && (startsBatch || time.Since(started) >= maxBatchTime) {
 			break
