@@ -300,9 +300,8 @@ func (a *applier) extract(r io.Reader) (temp string, header statedir.Header, err
 	if !a.machine.Syncs && a.machine.isDeclared() {
 		needed *= 2 // The machine runs in a copy.
 	}
-	if spare := a.manager.server.Storage().SpareBytes(); needed > spare && !a.manager.config.Options.Volatile {
-		return "", header, fmt.Errorf("the snapshot needs %d bytes, and the disk can spare %d: free some space",
-			needed, max(spare, 0))
+	if err := a.checkRoom(needed); err != nil {
+		return "", header, err
 	}
 	if temp, err = a.newTemp(); err != nil {
 		return "", header, err
