@@ -219,6 +219,15 @@ func (a *applier) commitState(temp string, header statedir.Header) error {
 	return a.dir.Commit(temp, header, a.machine.record.Created)
 }
 
+// setAside keeps the current state for an operator. The state remains the current one, and may be open. Whatever
+// replaces or deletes it later, even after a restart, moves it away instead. A repetition keeps no second copy.
+func (a *applier) setAside(reason string) error {
+	if err := a.ctx.Err(); err != nil {
+		return err
+	}
+	return a.dir.SetAside(reason)
+}
+
 // createFirstState gives a replica without a directory the state at which its log starts. The error is errUnfit if
 // only another node can have that.
 func (a *applier) createFirstState() error {

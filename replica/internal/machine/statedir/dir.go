@@ -88,16 +88,28 @@ func decodeManifest(encoded []byte) (*Manifest, error) {
 	return &manifest, nil
 }
 
-// removeEntries deletes the entries whose names have a prefix, except for the current state.
-func (d *Dir) removeEntries(prefix string) error {
+// entries returns the names that have a prefix, except for those that the manifest needs.
+func (d *Dir) entries(prefix string) (names []string, err error) {
 	entries, err := os.ReadDir(d.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return nil, nil
 	}
 	for _, entry := range entries {
 		if name := entry.Name(); strings.HasPrefix(name, prefix) && (d.manifest == nil || name != d.manifest.Dir) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(d.path, name)))
+			names = append(names, name)
 		}
+	}
+	return names, err
+}
+
+// removeEntries deletes the result of entries, except for what was set aside.
+func (d *Dir) removeEntries(prefix string) error {
+	names, err := d.entries(prefix)
+	if err := d.moveAside(names); err != nil {
+		return err
+	}
+	for _, name := range names {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(d.path, name)))
 	}
 	return err
 }
@@ -150,8 +162,9 @@ func (d *Dir) write(manifest Manifest) error {
 // Remove deletes a directory, if it exists. It renames it first, so that a crash cannot leave a manifest without some
 // of its files. IsTrash recognizes what a crash leaves instead.
 func Remove(path string) error {
-	trash := path + trashSuffix
-	if err := os.RemoveAll(trash); err != nil {
+	d, trash := Dir{path: path}, path+trashSuffix
+	states, err := d.entries(statePrefix)
+	if err := errors.Join(err, d.moveAside(states), os.RemoveAll(trash)); err != nil {
 		return err
 	}
 	if err := fsutil.Rename(path, trash); err != nil && !errors.Is(err, fs.ErrNotExist) {

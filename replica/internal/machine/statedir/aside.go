@@ -1,0 +1,55 @@
+package statedir
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+)
+
+// asidePrefix starts the name of a directory that keeps a state for an operator. This package never deletes one.
+const asidePrefix = "set-aside-"
+
+// SetAside makes sure that the current state is never deleted. Without a manifest, it does so for all states.
+//
+// Suppose that the replica in the directory 3 has state-81. SetAside creates set-aside-3-81 next to 3, with the reason
+// and the manifest. The state stays in use until something would delete it, and then moves there instead. That needs no
+// room, a repetition adds nothing, and no crash leaves the replica without a state.
+func (d *Dir) SetAside(reason string) error {
+	names, err := d.entries(statePrefix)
+	notes := map[string][]byte{"reason.txt": []byte(reason + "\n")}
+	if d.manifest != nil {
+		names = []string{d.manifest.Dir}
+		notes[manifestName], _ = json.Marshal(d.manifest) // The type always has a JSON form.
+	}
+	for _, name := range names {
+		err = errors.Join(err, fsutil.MkdirAllDurably(d.asidePath(name)))
+		for file, contents := range notes {
+			err = errors.Join(err, fsutil.WriteDurably(filepath.Join(d.asidePath(name), file), contents))
+		}
+	}
+	return err
+}
+
+func (d *Dir) asidePath(state string) string {
+	name := asidePrefix + filepath.Base(d.path) + "-" + strings.TrimPrefix(state, statePrefix)
+	return filepath.Join(filepath.Dir(d.path), name)
+}
+
+// moveAside moves away those of the entries for which SetAside was called.
+func (d *Dir) moveAside(names []string) error {
+	for _, name := range names {
+		_, err := os.Stat(d.asidePath(name))
+		if err == nil {
+			err = fsutil.Rename(filepath.Join(d.path, name), filepath.Join(d.asidePath(name), name))
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
