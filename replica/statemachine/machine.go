@@ -18,8 +18,9 @@ type Command[C any] struct {
 // Machine is the state of one partition on one node. C is the type of its commands, and R that of their results.
 // It may also implement [Syncer], [Batcher], [Pruner] and [Checksummer].
 //
-// ClusterKit calls the methods one at a time, and never while a function of Read runs. A machine therefore needs no
-// lock, except for what the save function of Snapshot uses. After an error or a panic, ClusterKit calls only Close.
+// ClusterKit calls the methods one at a time, and without [WithConcurrentReads] never during a read. A machine
+// therefore needs no lock, except for what the save function of Snapshot uses.
+// After an error or a panic, ClusterKit calls only Close.
 type Machine[C, R any] interface {
 	// Applied returns the Index of the last command in the state, or 0 for a new one. ClusterKit calls it after open,
 	// and continues with the next command.

@@ -19,6 +19,7 @@ type options struct {
 	codec                 replica.Codec
 	timeout, applyTimeout time.Duration
 	retainBytes           int64
+	concurrentReads       bool
 }
 
 func collectOptions(list []Option) (options, error) {
@@ -51,7 +52,7 @@ func WithTimeout(d time.Duration) Option { return Option{func(o *options) { o.ti
 // WithApplyTimeout sets how long one command may take, from 1 s to 24 h. The default is 5 s. Dial ignores it.
 //
 // After that time the replica counts as hanging, and another one takes over. It returns to service if the call ends.
-// The limit also applies to Sync, to Snapshot without its save function, and to a Read for which a command waits.
+// The limit also applies to Sync, and to Snapshot without its save function. It does not apply to reads.
 // Opening, Prune and Checksum may take 60 times as long. So may a save function, once the log has grown to twice what
 // WithRetainBytes keeps. A replica that waits that long for a snapshot asks another source, with twice the timeout.
 func WithApplyTimeout(d time.Duration) Option { return Option{func(o *options) { o.applyTimeout = d }} }
@@ -60,6 +61,13 @@ func WithApplyTimeout(d time.Duration) Option { return Option{func(o *options) {
 // The default is 64 MiB, and the size of the partition's directory applies if that is larger. A replica that has missed
 // more copies a snapshot. Below 4 MiB, the option also makes syncs and snapshots more frequent. Dial ignores it.
 func WithRetainBytes(bytes int64) Option { return Option{func(o *options) { o.retainBytes = bytes }} }
+
+// WithConcurrentReads lets reads run at the same time as Apply, Batch, Sync and Snapshot, so that a long report delays
+// no command. By default, those methods wait for reads. Prune, Migrate and Close always do. Dial ignores the option.
+//
+// Use it for a database that isolates its readers. A read must see every command whose Apply and Batch have returned,
+// and no part of an unfinished one, for example through a transaction of its own. It is then still linearizable.
+func WithConcurrentReads() Option { return Option{func(o *options) { o.concurrentReads = true }} }
 
 // ProposeOption changes one call of Propose. The zero value changes nothing.
 type ProposeOption struct{ apply func(*rawtable.WriteOptions) }

@@ -93,7 +93,8 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 			_, err := s.commands.DecodeAll(command)
 			return err
 		},
-		Syncs: implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: implements[M, Checksummer](),
+		ConcurrentReads: o.concurrentReads,
+		Syncs:           implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: implements[M, Checksummer](),
 		ApplyTimeout: o.applyTimeout, RetainBytes: o.retainBytes,
 	}
 	record := topology.Table{Name: name, Format: s.commands.Format()}
@@ -215,8 +216,8 @@ func (s *Set[M, C, R]) KeyIn(partition int) (string, error) {
 // up, and otherwise fails with replica.ErrUnavailable, as Propose does.
 //
 // read runs on the calling goroutine, and concurrently with other reads. It must not change the machine, keep it, or
-// call Propose or Read. The partition's commands wait for it, so it should not wait for a client. A panic becomes
-// replica.ErrPanicked.
+// call Propose or Read. The partition's commands wait for it, unless the machine has WithConcurrentReads. A panic
+// becomes replica.ErrPanicked. Neither that nor an error or a delay of read stops the machine.
 func (s *Set[M, C, R]) Read(ctx context.Context, key string, read func(M) error) error {
 	if err := cmp.Or(s.raw.Err(), policy.Authorize(ctx, protocol.OpGet, s.raw.Key(key))); err != nil {
 		return err

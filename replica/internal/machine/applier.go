@@ -85,7 +85,7 @@ func (a *applier) run() {
 		rewrites := a.logRewrites()
 		err := guard.Isolate(a.runSession)
 		switch {
-		case a.ctx.Err() != nil || err == nil:
+		case a.ctx.Err() != nil || err == nil || errors.Is(err, errReplaced):
 			a.close()
 		case errors.Is(err, errUnfit):
 			// A machine without Sync restarts from its snapshot, which may be from before the lost commands.
@@ -141,8 +141,8 @@ func (a *applier) wait(timeout <-chan time.Time) error {
 	select {
 	case <-a.wake:
 	case <-timeout:
-	case request := <-a.exports:
-		return a.export(request)
+	case work := <-a.errands:
+		return work(a)
 	case saved := <-a.checkpoints.saving:
 		return a.commitSnapshot(saved)
 	case <-a.ctx.Done():
@@ -165,8 +165,8 @@ func (a *applier) awaitLog() error {
 // serveOthers is wait for an applier that has work of its own.
 func (a *applier) serveOthers() error {
 	select {
-	case request := <-a.exports:
-		return a.export(request)
+	case work := <-a.errands:
+		return work(a)
 	case saved := <-a.checkpoints.saving:
 		return a.commitSnapshot(saved)
 	default:
@@ -196,18 +196,27 @@ func (a *applier) call(name string, f func() error) error {
 
 // exclusively calls f while no read uses the instance. If f fails, none uses it afterwards either.
 func (a *applier) exclusively(f func() error) error {
-	if !a.access.TryAcquire(exclusive) {
-		a.beginStep("a function passed to Read", 0, a.machine.ApplyTimeout)
-		if err := a.access.Acquire(a.ctx, exclusive); err != nil {
-			return err
-		}
+	if err := a.excludeReads(a.ctx); err != nil {
+		return err
 	}
+	defer a.access.Release(exclusive)
+	return a.withdrawIfFails(f)
+}
+
+// besideReads is exclusively for a call during which a machine with ConcurrentReads lets its reads continue.
+func (a *applier) besideReads(f func() error) error {
+	if a.machine.ConcurrentReads {
+		return a.withdrawIfFails(f)
+	}
+	return a.exclusively(f)
+}
+
+func (a *applier) withdrawIfFails(f func() error) error {
 	succeeded := false
 	defer func() {
 		if !succeeded {
 			a.withdrawInstance()
 		}
-		a.access.Release(exclusive)
 	}()
 	err := f()
 	succeeded = err == nil
@@ -269,7 +278,6 @@ func (a *applier) openInstance() error {
 func (a *applier) close() {
 	a.withdrawInstance()
 	if a.open != nil {
-		a.beginStep("Close, or a Read or a snapshot before it,", 0, a.machine.slowStepTimeout())
 		if err := a.closeInstance(); err != nil {
 			a.manager.logger.Warn("closing a state machine failed", a.logAttrs("error", guard.WithStack(err))...)
 		}
@@ -282,11 +290,11 @@ func (a *applier) close() {
 }
 
 func (a *applier) closeInstance() error {
-	ctx := context.WithoutCancel(a.ctx)
-	if err := a.access.Acquire(ctx, exclusive); err != nil {
+	if err := a.excludeReads(context.WithoutCancel(a.ctx)); err != nil {
 		return err
 	}
 	a.access.Release(exclusive)
+	a.beginStep("Close, or a save function before it,", 0, a.machine.slowStepTimeout())
 	a.snapshots.Wait()
 	return guard.Isolate(a.open.Close)
 }
@@ -354,8 +362,10 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 		case <-retry:
 			isDue = true
 		case <-a.wake:
-		case request := <-a.exports:
-			_ = a.export(request) // Without an instance, only the request can fail.
+		case work := <-a.errands:
+			if work(a) != nil {
+				return // It has replaced the state.
+			}
 		case <-a.ctx.Done():
 			return
 		}
@@ -486,7 +496,7 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 	if commands[0].Index <= suspectsEnd {
 		commands = commands[:1]
 	}
-	err := a.exclusively(func() error {
+	err := a.besideReads(func() error {
 		applyErr := errors.New("the function that Batch was given has not been called: call it")
 		a.beginStep("Batch", 0, a.machine.ApplyTimeout)
 		err := a.open.Batch(func() error {

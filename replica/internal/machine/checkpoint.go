@@ -96,7 +96,7 @@ func (c *checkpoints) abandon(remove func(path string)) {
 // checkpointIfDue starts a checkpoint if the state needs one.
 func (a *applier) checkpointIfDue() error {
 	c, manifest := &a.checkpoints, a.dir.Manifest()
-	if a.last == manifest.Index || c.saving != nil {
+	if a.last == manifest.Index || c.saving != nil || a.isReplacing.Load() {
 		return a.ctx.Err()
 	}
 	a.mu.Lock()
@@ -125,7 +125,7 @@ func (a *applier) checkpointIfDue() error {
 // checkpointNow makes the state durable up to the last command.
 func (a *applier) checkpointNow() error {
 	if a.machine.Syncs {
-		if err := a.exclusively(func() error { return a.callWithin("Sync", a.open.Sync) }); err != nil {
+		if err := a.besideReads(func() error { return a.callWithin("Sync", a.open.Sync) }); err != nil {
 			return err
 		}
 		a.checkpoints.reset(false)
@@ -216,7 +216,7 @@ func (a *applier) commitSnapshot(saved savedSnapshot) error {
 // returns an error. done owns the directory, even if saving has failed.
 func (a *applier) snapshot(done func(savedSnapshot)) error {
 	var save func(string) error
-	err := a.exclusively(func() error {
+	err := a.besideReads(func() error {
 		a.beginStep("Snapshot", 0, a.machine.ApplyTimeout)
 		save = a.open.Snapshot()
 		a.endStep()
@@ -227,6 +227,7 @@ func (a *applier) snapshot(done func(savedSnapshot)) error {
 	}
 	saved, dir := savedSnapshot{header: statedir.Header{State: a.currentState()}}, a.dir
 	a.snapshots.Add(1)
+	a.runningSaves.Add(1)
 	detach(func() {
 		started := time.Now()
 		// The function runs even for a replica that has ended, because it may have to release something.
@@ -234,6 +235,7 @@ func (a *applier) snapshot(done func(savedSnapshot)) error {
 		if saved.err == nil {
 			saved.err = guard.WithStack(guard.Isolate(func() error { return save(saved.path) }))
 		}
+		a.runningSaves.Add(-1)
 		a.snapshots.Done()
 		if saved.err == nil {
 			saved.header.Files, saved.err = statedir.Scan(saved.path)

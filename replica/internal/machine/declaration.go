@@ -31,6 +31,8 @@ type Declaration struct {
 	Check func(command []byte) error
 	// Syncs, Prunes and Checksums say which of the optional methods of Instance the machine has.
 	Syncs, Prunes, Checksums bool
+	// ConcurrentReads lets reads continue during Batch, Sync and Snapshot.
+	ConcurrentReads bool
 	// ApplyTimeout and RetainBytes are positive. Package statemachine describes them.
 	ApplyTimeout time.Duration
 	RetainBytes  int64

@@ -43,6 +43,11 @@ func (m *Manager) retire(ctx context.Context, r *replica) {
 		deadline, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
 		r.awaitEnd(deadline)
+		for r.awaitsRead.Load() { // The read may still open files.
+			if !wakeup.Sleep(ctx, readPatience) {
+				return
+			}
+		}
 		if isClaimed { // Otherwise the janitor is looking at the directory, and deletes it in a later round.
 			m.remove(path)
 			m.claims.release(path)

@@ -138,6 +138,8 @@ func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
 		problem = "has stopped (" + f.text + ")"
 	case r.mayDiscardLocked(t.Partitions[r.partition]):
 		problem = "is about to discard commands"
+	case r.isBlockedLocked():
+		return refusal(protocol.StatusOverloaded, "the %v %s", r, slowRead)
 	case r.phase != PhaseApplying:
 		return refusal(protocol.StatusOverloaded, "the %v is %s", r, r.phase)
 	case !r.hasCaughtUp:
@@ -185,7 +187,9 @@ func (p *Proposal) Cancel() {
 	p.isCanceled = true
 	isCommitted := p.committed.Revision != 0
 	p.mu.Unlock()
-	if isCommitted {
+	if isCommitted && p.replica.awaitsRead.Load() {
+		p.finish(protocol.StatusUnknown, Result{Problem: "the command is in the log, and " + slowRead})
+	} else if isCommitted {
 		p.finish(protocol.StatusUnknown, Result{Problem: "the command is in the log, and was not applied in time"})
 	}
 }

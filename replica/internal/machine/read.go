@@ -30,6 +30,12 @@ const (
 	maxReadPause = 50 * time.Millisecond
 )
 
+// readPatience is how long an applier that waits for a read keeps new reads out.
+const readPatience = time.Second
+
+// slowRead explains replica.awaitsRead.
+const slowRead = "waits for a slow read: shorten the function passed to Read, or use WithConcurrentReads"
+
 // ErrChanged means that a read has to start again, because the primary or its instance has changed.
 var ErrChanged = errors.New("the replica has changed")
 
@@ -101,6 +107,9 @@ func (m *Manager) tryCatchUp(
 		return View{}, response
 	}
 	if !log.IsOpenPrimary || !isUsable || !r.awaitApplied(ctx, log.Revision) {
+		if r.awaitsRead.Load() {
+			return View{}, refusal(protocol.StatusOverloaded, "the %v %s", r, slowRead)
+		}
 		return notReady()
 	}
 	return view, protocol.Response{}
@@ -118,8 +127,30 @@ func (r *replica) awaitApplied(ctx context.Context, index uint64) bool {
 	}
 }
 
-// Use calls read with the instance, while no command changes it. Other reads may run at the same time. If it has not
-// called read, the error is ErrChanged or ErrUnavailable.
+// excludeReads acquires all of access. A slow read is no fault of the machine, so that has no time limit. Other reads
+// pass between two attempts. They cannot starve a command, because they wait for it in CatchUp.
+func (a *applier) excludeReads(ctx context.Context) error {
+	if a.access.TryAcquire(exclusive) {
+		return nil
+	}
+	a.endStep()
+	defer a.awaitsRead.Store(false)
+	for {
+		attemptCtx, cancel := context.WithTimeout(ctx, readPatience)
+		err := a.access.Acquire(attemptCtx, exclusive)
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		a.awaitsRead.Store(true)
+	}
+}
+
+// isBlockedLocked reports whether calls wait for a slow read. That is not the case if only a checkpoint does.
+func (r *replica) isBlockedLocked() bool { return r.awaitsRead.Load() && !r.feed.isDrained }
+
+// Use calls read with the instance. Other reads may run at the same time, and with ConcurrentReads so may commands. If
+// it has not called read, the error is ErrChanged or ErrUnavailable.
 func (v View) Use(ctx context.Context, read func(Instance)) error {
 	r := v.replica
 	if !r.access.TryAcquire(1) {

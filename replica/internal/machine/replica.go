@@ -52,9 +52,15 @@ type replica struct {
 	done   chan struct{}
 	// wake tells the applier that anything may have changed.
 	wake    chan struct{}
-	exports chan exportRequest
+	errands chan errand
+	// isReplacing pauses the checkpoints during replace, so that the log still continues the snapshot that arrives.
+	isReplacing atomic.Bool
+	// runningSaves counts the save functions that have not returned.
+	runningSaves atomic.Int32
 	// access keeps reads from seeing the instance while the applier changes it.
 	access *semaphore.Weighted
+	// awaitsRead means that the applier has been waiting for access for more than readPatience.
+	awaitsRead atomic.Bool
 	// bytes is the size of the directory. The janitor measures it.
 	bytes atomic.Int64
 	// copied and copyTotal are the progress of the current snapshot in bytes. copies counts the installed ones.
@@ -141,7 +147,7 @@ type waiter struct {
 func newReplica(ctx context.Context, manager *Manager, m *machine, partition int) *replica {
 	r := &replica{
 		manager: manager, machine: m, partition: partition, phase: PhaseWaiting,
-		done: make(chan struct{}), wake: make(chan struct{}, 1), exports: make(chan exportRequest),
+		done: make(chan struct{}), wake: make(chan struct{}, 1), errands: make(chan errand),
 		access: semaphore.NewWeighted(exclusive),
 	}
 	r.ctx, r.cancel = context.WithCancel(ctx)

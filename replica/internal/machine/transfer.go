@@ -57,7 +57,7 @@ func (r *replica) takeExport(ctx context.Context, request exportRequest) (*Expor
 	defer context.AfterFunc(r.ctx, cancel)()
 	request.ctx, request.reply = ctx, make(chan savedSnapshot)
 	select {
-	case r.exports <- request:
+	case r.errands <- func(a *applier) error { return a.export(request) }:
 	case <-time.After(exportTimeout):
 		return nil, notReadyError{errors.New("its machine is busy")}
 	case <-ctx.Done():
@@ -213,45 +213,68 @@ func sources(t *topology.Topology, partition int, self string) []string {
 
 // copyFromPeer replaces the state by the snapshot of any replica that has reached a command. No instance may be open.
 func (a *applier) copyFromPeer(minIndex uint64) error {
-	t := a.manager.host.Topology()
-	problems := "no other replica has a usable state"
-	for _, node := range sources(t, a.partition, a.manager.host.ID()) {
+	epoch := a.manager.host.Topology().Partitions[a.partition].Epoch
+	return a.askSources("", func(node string) error {
 		err := a.copyFrom(node, minIndex)
-		if err != nil {
-			problems += fmt.Sprintf("; node %s: %v", node, err)
-			continue
+		if err == nil {
+			a.noteCopy(node, epoch)
 		}
-		a.needsCopy = false
-		a.ahead.copiedIn = t.Partitions[a.partition].Epoch
-		a.copies.Add(1)
-		a.update(func() { a.copyProblem, a.failedCopies, a.copyAttempts, a.log.fits = "", 0, 0, false })
-		wakeup.Signal(a.manager.untidy)
-		a.manager.logger.Info("copied a state machine",
-			a.logAttrs("from", node, "bytes", a.copied.Load(), "command", a.dir.Manifest().Index)...)
-		return nil
+		return err
+	})
+}
+
+// askSources calls copyFrom for the node source. If that is "", it tries all sources until one succeeds.
+func (r *replica) askSources(source string, copyFrom func(node string) error) error {
+	if source != "" {
+		return copyFrom(source)
+	}
+	problems := "no other replica has a usable state"
+	for _, node := range sources(r.manager.host.Topology(), r.partition, r.manager.host.ID()) {
+		err := copyFrom(node)
+		if err == nil {
+			return nil
+		}
+		problems += fmt.Sprintf("; node %s: %v", node, err)
 	}
 	return errors.New(problems)
 }
 
-func (a *applier) copyFrom(node string, minIndex uint64) error {
-	stream, err := a.manager.request(a.ctx, node, peerRequest{
+// noteCopy records that the state is now a snapshot which a node has sent in an epoch.
+func (a *applier) noteCopy(node string, epoch uint64) {
+	a.needsCopy = false
+	a.ahead.copiedIn = epoch
+	a.copies.Add(1)
+	a.update(func() { a.copyProblem, a.failedCopies, a.copyAttempts, a.log.fits = "", 0, 0, false })
+	wakeup.Signal(a.manager.untidy)
+	a.manager.logger.Info("copied a state machine",
+		a.logAttrs("from", node, "bytes", a.copied.Load(), "command", a.dir.Manifest().Index)...)
+}
+
+// fetch receives the snapshot of a node into a temporary directory. The caller owns that even after an error.
+func (a *applier) fetch(
+	ctx context.Context, node string, minIndex uint64,
+) (temp string, header statedir.Header, err error) {
+	stream, err := a.manager.request(ctx, node, peerRequest{
 		Kind: requestSnapshot, Storage: a.machine.storage, Created: a.machine.record.Created,
 		Partition: a.partition, Index: minIndex,
 	})
 	if err != nil {
-		return err
+		return "", header, err
 	}
 	defer stream.Close()
 	if err := a.awaitOffer(stream); err != nil {
-		return err
+		return "", header, err
 	}
 	a.update(func() { a.failedCopies = 0 })
-	var temp string
-	var header statedir.Header
 	err = server.ReceivePaced(stream.Rest(), func(r io.Reader) (err error) {
 		temp, header, err = a.extract(r)
 		return err
 	})
+	return temp, header, err
+}
+
+func (a *applier) copyFrom(node string, minIndex uint64) error {
+	temp, header, err := a.fetch(a.ctx, node, minIndex)
 	defer a.removeTemp(temp)
 	if err != nil {
 		return err
