@@ -7,6 +7,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	raftstate "github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -285,4 +286,17 @@ func (a Admin) AlterTable(ctx context.Context, name string, change TableChange) 
 // if the catalog has no such table, as when an earlier attempt with an unknown outcome has dropped it.
 func (a Admin) DropTable(ctx context.Context, name string) error {
 	return a.operator.DropTable(ctx, fsm.DropTable{Name: name})
+}
+
+// SkipCommand makes all replicas of a partition skip the command at which a state machine has stopped. They continue
+// with the next one. Health names the index. Prefer a build that can apply the command, which loses nothing.
+//
+// The error is ErrConflict if the machine has not stopped at that command, or if a running replica has applied it.
+// A replica that returns with the command applied sets its state aside, and copies that of another.
+//
+// The error is also ErrConflict if a caller may have been told that the command succeeded, unless acceptLoss is set.
+func (a Admin) SkipCommand(ctx context.Context, machine, partitionID string, index uint64, acceptLoss bool) error {
+	return a.operator.OperateMachine(ctx, httpjson.MachineOperation{
+		Action: httpjson.MachineSkip, Machine: machine, Partition: partitionID, Index: index, AcceptLoss: acceptLoss,
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/load"
 )
 
@@ -109,6 +110,8 @@ type Operator interface {
 	// AlterTable and DropTable also wait until all other active nodes have applied the change.
 	AlterTable(context.Context, fsm.AlterTable) error
 	DropTable(context.Context, fsm.DropTable) error
+	// OperateMachine runs an operation on a state machine.
+	OperateMachine(context.Context, httpjson.MachineOperation) error
 	// Preview returns the moves that a scenario would cause, without changing the cluster.
 	Preview(topology.Scenario) (topology.Preview, error)
 	// SafeToStop reports whether the node can stop without a loss of quorum or of a partition.

@@ -456,6 +456,29 @@ paths:
         "409": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
+  /tables/{table}/skip:
+    post:
+      security: [{token: []}]
+      summary: Skip the command at which a state machine has stopped
+      description: >
+        The role needs Operate and the right to write the whole machine. Status 409 means that the machine has not stopped
+        at that command, that a replica has applied it, or that it may have been acknowledged and accept_loss is not set.
+      parameters: [{name: table, in: path, required: true, schema: {type: string}}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [partition, index]
+              properties: {partition: {type: string}, index: {type: string}, accept_loss: {type: boolean}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+        "504": {$ref: "#/components/responses/Error"}
   /tables/{table}/keys:
     description: >
       The keys and values of a table, as JSON. docs/tables-http.md describes the parameters, the headers and the table's own

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 )
@@ -44,6 +45,7 @@ func (h *Handler) operationRoutes() []route {
 		{"/rebalance/plan", h.servePlan, nil},
 		{tablePath + "/alter", operationEndpoint(h, h.alterTable), nil},
 		{tablePath + "/drop", operationEndpoint(h, h.dropTable), nil},
+		{tablePath + "/skip", h.machineEndpoint(httpjson.MachineSkip), nil},
 		{"/verify", h.serveVerify, nil},
 		{"/data", h.putData, []string{"key", "if_version"}},
 		{"/data/delete", operationEndpoint(h, h.deleteData), []string{"key"}},

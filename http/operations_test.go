@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 )
 
 // recordingOperator is an Operator that records a description of its last call, and returns err.
@@ -76,6 +77,10 @@ func (o *recordingOperator) AlterTable(_ context.Context, cmd fsm.AlterTable) er
 func (o *recordingOperator) DropTable(_ context.Context, cmd fsm.DropTable) error {
 	return o.record("drop %s %d", cmd.Name, cmd.Created)
 }
+func (o *recordingOperator) OperateMachine(_ context.Context, op httpjson.MachineOperation) error {
+	encoded, _ := json.Marshal(op)
+	return o.record("%s %s %s", op.Action, op.Machine, encoded)
+}
 func (o *recordingOperator) Preview(s topology.Scenario) (topology.Preview, error) {
 	return topology.Preview{Copies: 3, Moves: []topology.PlannedMove{{Partition: "partition-0", To: "n"}}},
 		o.record("plan %v %v %v", s.Add, s.Remove, s.Weights)
@@ -127,6 +132,8 @@ func TestOperations_CallOperator(t *testing.T) {
 		{"/tables/%2E%2E/alter", `{"wall_clock_ttl":true}`, `alter {"Name":"..","WallClockTTL":true}`},
 		{"/tables/t/alter", `{"reset_format":true}`, `alter {"Name":"t","ResetFormat":true}`},
 		{"/tables/a%2F%2Fb/drop", `{"created":7}`, "drop a//b 7"},
+		{"/tables/kv/skip", `{"partition":"partition-4","index":"1798593965112108867","accept_loss":true}`,
+			`skip kv {"partition":"partition-4","index":"1798593965112108867","accept_loss":true}`},
 		{"/upgrade", `{"cluster_version":2}`, "raise 2"},
 		{"/rebalance", "", "rebalance"},
 		{"/rebalance/pause", `{"ttl":"10m","reason":"new switch"}`, "pause 10m0s new switch"},

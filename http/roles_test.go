@@ -72,6 +72,7 @@ func TestRoles_Permissions(t *testing.T) {
 		"GET /tables/carts":       "tenant backup writer ops admin",
 		"GET /tables/orders":      "backup writer ops admin",
 		"POST /tables/carts/drop": "admin",
+		"POST /tables/carts/skip": "admin",
 	} {
 		method, path, _ := strings.Cut(line, " ")
 		for _, role := range []string{"tenant", "backup", "writer", "ops", "admin", "unknown"} {

@@ -79,6 +79,17 @@ func (h *Handler) dropTable(r *http.Request, in struct {
 	return h.node.DropTable(r.Context(), fsm.DropTable{Name: r.PathValue("table"), Created: in.Created})
 }
 
+// machineEndpoint returns the endpoint of an operation on the state machine in the path.
+func (h *Handler) machineEndpoint(action httpjson.MachineAction) endpoint {
+	return operationEndpoint(h, func(r *http.Request, in httpjson.MachineOperation) error {
+		if err := checkWritesTable(r, "change the state of"); err != nil {
+			return err
+		}
+		in.Action, in.Machine = action, r.PathValue("table")
+		return h.node.OperateMachine(r.Context(), in)
+	})
+}
+
 // checkWritesTable returns an error unless an operator may also write all keys of the table in the path.
 // Operate alone grants no access to data, and both a drop and a new TTL delete keys.
 func checkWritesTable(r *http.Request, verb string) error {
@@ -101,7 +112,7 @@ var keysMethods = []string{http.MethodGet, http.MethodPut, http.MethodDelete}
 func tableAction(r *http.Request) (action string, ok bool) {
 	rest, hasPrefix := strings.CutPrefix(r.URL.EscapedPath(), "/tables/")
 	table, action, hasAction := strings.Cut(rest, "/")
-	isRoute := !hasAction || slices.Contains([]string{"keys", "alter", "drop"}, action)
+	isRoute := !hasAction || slices.Contains([]string{"keys", "alter", "drop", "skip", "repair", "upgrade"}, action)
 	return action, hasPrefix && isRoute && table != "" && table != "." && table != ".."
 }
 

@@ -38,8 +38,9 @@ type cli struct {
 	Promote  promoteCmd  `cmd:"" help:"Force a node to become primary of offline partitions. May lose data."`
 	Settings settingsCmd `cmd:"" help:"Show or change cluster settings, such as the replication factor."`
 
-	Table  tableCmd  `cmd:"" help:"List, alter and drop tables, and read, write, scan and watch their keys."`
-	Verify verifyCmd `cmd:"" help:"Read all replicas of all tables from disk, and compare their checksums."`
+	Table   tableCmd   `cmd:"" help:"List, alter and drop tables, and read, write, scan and watch their keys."`
+	Machine machineCmd `cmd:"" help:"Operate a state machine."`
+	Verify  verifyCmd  `cmd:"" help:"Read all replicas of all tables from disk, and compare their checksums."`
 
 	Restart  restartCmd `cmd:"" help:"Check that a node can restart safely, and hand over its primary roles."`
 	Upgrade  upgradeCmd `cmd:"" help:"Raise the cluster version after every node runs a new release."`

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 )
 
@@ -68,6 +69,14 @@ func (o *Operator) changeCatalog(ctx context.Context, cmd fsm.Command, event str
 			topology.ErrUnknown, err.Error())
 	}
 	return nil
+}
+
+// OperateMachine runs an operation on a state machine. It returns topology.ErrNotFound if this node has no tables.
+func (o *Operator) OperateMachine(ctx context.Context, operation httpjson.MachineOperation) error {
+	if tables := o.stores.attachedTables(); tables != nil {
+		return tables.OperateMachine(ctx, operation)
+	}
+	return fmt.Errorf("%w: this node runs no state machines: ask one that does", topology.ErrNotFound)
 }
 
 // Tables returns the size and the load of the cluster's tables. A node without tables reports only the catalog.

@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/load"
 	"github.com/skshohagmiah/clusterkit/internal/transport/pool"
 )
@@ -72,6 +73,8 @@ type Service interface {
 	// MachineProblems returns the problems of the local replicas that have stopped or fail to copy a snapshot, sorted
 	// by name. An Error may have any length and content. The caller owns the result.
 	MachineProblems() []topology.ServiceProblem
+	// OperateMachine runs an authorized operation, on any node. Its errors are those of package topology.
+	OperateMachine(context.Context, httpjson.MachineOperation) error
 	// SplitObstacle returns why this node could not split its state machines and what to do about it, or "".
 	SplitObstacle() string
 	// Collect sends the current metrics.

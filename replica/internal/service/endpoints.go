@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -70,6 +71,14 @@ func (s *Service) Verify(ctx context.Context, progress func(api.VerifyReport)) (
 		return api.VerifyReport{}, tablehost.ErrNotReady
 	}
 	return s.scrubber.Verify(ctx, progress)
+}
+
+// OperateMachine implements tablehost.Service.
+func (s *Service) OperateMachine(ctx context.Context, operation httpjson.MachineOperation) error {
+	if !s.running.Load() {
+		return errNotStarted
+	}
+	return s.machines.Operate(ctx, operation)
 }
 
 // Collect implements tablehost.Service.

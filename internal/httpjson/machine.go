@@ -1,0 +1,25 @@
+package httpjson
+
+// MachineAction is a subcommand of "clusterkit machine", and the last segment of its HTTP path.
+type MachineAction string
+
+// The actions.
+const (
+	MachineSkip    MachineAction = "skip"
+	MachineRepair  MachineAction = "repair"
+	MachineUpgrade MachineAction = "upgrade"
+)
+
+// MachineOperation is what an operator asks of a state machine. Its JSON form is the body of the HTTP request.
+type MachineOperation struct {
+	Action  MachineAction `json:"-"`
+	Machine string        `json:"-"`
+	// Partition is the ID of the partition of a skip or a repair.
+	Partition string `json:"partition,omitempty"`
+	// Index is the command to skip. JSON has it as a string, because a float64 would round it.
+	Index uint64 `json:"index,string,omitempty"`
+	// AcceptLoss allows the skip of a command that may have been acknowledged.
+	AcceptLoss bool `json:"accept_loss,omitempty"`
+	// From is the node whose state a repair copies.
+	From string `json:"from,omitempty"`
+}
