@@ -262,6 +262,8 @@ type TableChange struct {
 	// ResetFormat forgets the recorded type, so that the next node that starts records its own.
 	// The codec stays. Nothing checks that the new type can read the stored values.
 	ResetFormat bool
+	// Version raises the version of a state machine, as statemachine.Set.Upgrade does.
+	Version *int
 }
 
 // AlterTable changes the recorded options of a table, which override those that programs declare.
@@ -273,7 +275,7 @@ type TableChange struct {
 func (a Admin) AlterTable(ctx context.Context, name string, change TableChange) error {
 	return a.operator.AlterTable(ctx, fsm.AlterTable{
 		Name: name, TTL: change.TTL, PrimaryOnly: change.PrimaryOnly, WallClockTTL: change.WallClockTTL,
-		ResetFormat: change.ResetFormat,
+		ResetFormat: change.ResetFormat, Version: change.Version,
 	})
 }
 

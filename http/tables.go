@@ -54,11 +54,11 @@ func (h *Handler) alterTable(r *http.Request, in httpjson.TableChange) error {
 	}
 	if in == (httpjson.TableChange{}) {
 		return codeMissingParam.errorf(
-			`one of the fields ttl, primary_only, wall_clock_ttl and reset_format is required: {"ttl":"2h"}`)
+			`one of the fields ttl, primary_only, wall_clock_ttl, reset_format and version is required: {"ttl":"2h"}`)
 	}
 	cmd := fsm.AlterTable{
 		Name: r.PathValue("table"), PrimaryOnly: in.PrimaryOnly, WallClockTTL: in.WallClockTTL,
-		ResetFormat: in.ResetFormat,
+		ResetFormat: in.ResetFormat, Version: in.Version,
 	}
 	if in.TTL != nil {
 		ttl, err := parseTTL(in.TTL)

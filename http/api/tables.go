@@ -69,8 +69,8 @@ type TableStats struct {
 	P99Seconds float64 `json:"p99_seconds"`
 }
 
-// TableDescription is the response of GET /tables/{table}. Its slices and maps, except Replicas, are
-// never nil.
+// TableDescription is the response of GET /tables/{table}. Its slices and maps, except those of a state
+// machine, are never nil.
 type TableDescription struct {
 	TableStats
 	// Type maps each recorded position in a value, such as "value.Items[].Price", to its kind, such as "int64".
@@ -81,6 +81,10 @@ type TableDescription struct {
 	Differences map[string][]string `json:"differences"`
 	// Unreachable has the nodes whose figures and differences are missing, sorted by ID.
 	Unreachable []MissingNode `json:"unreachable"`
+	// Version is a state machine's version in force. SupportedVersions has the highest one that each node in DeclaredBy
+	// supports, by node ID. Both are zero for a table.
+	Version           int            `json:"version,omitempty"`
+	SupportedVersions map[string]int `json:"supported_versions,omitempty"`
 	// Replicas has the replicas of a state machine, sorted by partition and node. It is nil for a table.
 	Replicas []MachineReplica `json:"replicas,omitempty"`
 }
@@ -92,7 +96,8 @@ type MachineReplica struct {
 	Partition int    `json:"partition"`
 	Node      string `json:"node"`
 	Primary   bool   `json:"primary"`
-	// Phase is "applying" in the usual case, and otherwise "waiting", "copying", "opening", "stopped" or "undeclared".
+	// Phase is "applying" in the usual case, and otherwise "waiting", "copying", "opening", "migrating", "stopped"
+	// or "undeclared".
 	Phase string `json:"phase"`
 	// Applied is the index of the last command, and Synced that of the last one that the directory is known to keep
 	// through a power failure. Indexes increase, but not by one, so their difference is no count of commands.

@@ -167,4 +167,5 @@ type TableChange struct {
 	PrimaryOnly  *bool   `json:"primary_only,omitempty"`
 	WallClockTTL *bool   `json:"wall_clock_ttl,omitempty"`
 	ResetFormat  bool    `json:"reset_format,omitempty"`
+	Version      *int    `json:"version,omitempty"`
 }

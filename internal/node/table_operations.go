@@ -37,6 +37,9 @@ func (o *Operator) AlterTable(ctx context.Context, cmd fsm.AlterTable) error {
 	if cmd.WallClockTTL != nil {
 		attrs = append(attrs, "wall_clock_ttl", *cmd.WallClockTTL)
 	}
+	if cmd.Version != nil {
+		attrs = append(attrs, "machine_version", *cmd.Version)
+	}
 	if cmd.ResetFormat {
 		attrs = append(attrs, "reset_format", true)
 	}

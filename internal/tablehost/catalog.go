@@ -37,6 +37,12 @@ func DescribeTable(t *topology.Topology, name string) (api.TableDescription, err
 		Unreachable: []api.MissingNode{},
 	}
 	maps.Copy(description.Type, table.Format.Kinds)
+	if table.Options.StateMachine {
+		description.Version, description.SupportedVersions = table.Version, make(map[string]int)
+		for _, id := range description.DeclaredBy {
+			description.SupportedVersions[id] = t.Node(id).MachineVersions[name]
+		}
+	}
 	return description, nil
 }
 

@@ -10,13 +10,16 @@ type Command[C any] struct {
 	// Time is the wall clock of the primary that has accepted the command, in UTC. It is the same on all replicas and
 	// in a replay. Like any wall clock it can go back, for example after a failover.
 	Time time.Time
+	// Version is the machine's version at this place in the log, from 1 on. It is the same on all replicas and in a
+	// replay, so a build may change what a command does from some version on. See WithVersion.
+	Version int
 	// Key and Value are the arguments of Propose. The machine owns Value.
 	Key   string
 	Value C
 }
 
 // Machine is the state of one partition on one node. C is the type of its commands, and R that of their results.
-// It may also implement [Syncer], [Batcher], [Pruner] and [Checksummer].
+// It may also implement [Syncer], [Batcher], [Migrator], [Pruner] and [Checksummer].
 //
 // ClusterKit calls the methods one at a time, and without [WithConcurrentReads] never during a read. A machine
 // therefore needs no lock, except for what the save function of Snapshot uses.
@@ -61,6 +64,16 @@ type Batcher interface {
 	//
 	// The replicas form different batches, so neither a result nor the state may depend on them.
 	Batch(apply func() error) error
+}
+
+// Migrator is a Machine whose state changes with its version, for example by a new column. See [WithVersion].
+type Migrator interface {
+	// Migrate changes a state of version-1 into one of version. All replicas call it between the same two commands,
+	// once for each version from 2 on, also for a new partition. It must be deterministic, and must not change Applied.
+	//
+	// Migrate runs outside Batch, on a copy of the state. ClusterKit records the version, and keeps the copy only if it
+	// then opens, so an error, a panic or a crash loses nothing. The partition serves no calls in the meantime.
+	Migrate(version int) error
 }
 
 // Pruner is a Machine that can be split. Without it, "clusterkit split" is refused.

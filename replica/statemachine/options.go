@@ -9,8 +9,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
-// minRetainBytes is the lower limit of WithRetainBytes.
-const minRetainBytes = 1 << 10
+// The limits of WithRetainBytes and WithVersion.
+const (
+	minRetainBytes = 1 << 10
+	maxVersion     = 10_000
+)
 
 // Option changes a machine of New or Dial. The zero value changes nothing.
 type Option struct{ apply func(*options) }
@@ -20,10 +23,11 @@ type options struct {
 	timeout, applyTimeout time.Duration
 	retainBytes           int64
 	concurrentReads       bool
+	version               int
 }
 
 func collectOptions(list []Option) (options, error) {
-	o := options{applyTimeout: machine.DefaultApplyTimeout, retainBytes: machine.DefaultRetainBytes}
+	o := options{applyTimeout: machine.DefaultApplyTimeout, retainBytes: machine.DefaultRetainBytes, version: 1}
 	for _, option := range list {
 		if option.apply != nil {
 			option.apply(&o)
@@ -34,6 +38,8 @@ func collectOptions(list []Option) (options, error) {
 		return o, fmt.Errorf("%w: the timeout is %v: use a positive one, or 0 for 10 s", replica.ErrInvalid, o.timeout)
 	case o.applyTimeout < time.Second || o.applyTimeout > 24*time.Hour:
 		return o, fmt.Errorf("%w: the apply timeout is %v: use 1 s to 24 h", replica.ErrInvalid, o.applyTimeout)
+	case o.version < 1 || o.version > maxVersion:
+		return o, fmt.Errorf("%w: the version is %d: use 1 to %d", replica.ErrInvalid, o.version, maxVersion)
 	case o.retainBytes < minRetainBytes || o.retainBytes > 1<<50:
 		return o, fmt.Errorf("%w: the retained log has %d bytes: use 1 KiB to 1 PiB", replica.ErrInvalid, o.retainBytes)
 	}
@@ -45,6 +51,13 @@ func collectOptions(list []Option) (options, error) {
 //
 // The built-in codecs refuse a command that sets a field which this build lacks. Your own has to do that itself.
 func WithCodec(codec replica.Codec) Option { return Option{func(o *options) { o.codec = codec }} }
+
+// WithVersion declares the highest version of the machine that this build supports, from 1 to 10,000. The default is 1.
+// Add one whenever the state gets a new form, or a command a new effect. Dial ignores it.
+//
+// The build must still open the states of earlier versions, and follow Command.Version, because the cluster keeps its
+// version until [Set.Upgrade]. A new machine starts at the version of the first node that declares it.
+func WithVersion(n int) Option { return Option{func(o *options) { o.version = n }} }
 
 // WithTimeout limits a call whose context has no deadline. It does not limit the function of Read. The default is 10 s.
 func WithTimeout(d time.Duration) Option { return Option{func(o *options) { o.timeout = d }} }

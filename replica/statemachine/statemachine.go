@@ -44,6 +44,7 @@ type Set[M Machine[C, R], C, R any] struct {
 	Proposer[C, R]
 	node    *clusterkit.ClusterKit
 	service *service.Service
+	version int
 }
 
 // New declares a state machine on a node. Call it before Start, on every node. The name has 1 to 128 printable bytes of
@@ -75,15 +76,16 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 		err = fmt.Errorf("statemachine: %q: %w: the open function is nil", name, replica.ErrInvalid)
 	}
 	hasPointerMethod := implements[*M, Syncer]() != implements[M, Syncer]() ||
-		implements[*M, Batcher]() != implements[M, Batcher]()
+		implements[*M, Batcher]() != implements[M, Batcher]() || implements[*M, Migrator]() != implements[M, Migrator]()
 	if kind := reflect.TypeFor[M]().Kind(); err == nil && hasPointerMethod && kind == reflect.Struct {
-		err = fmt.Errorf("statemachine: %q: %w: Sync or Batch has a pointer receiver: return a pointer from open",
-			name, replica.ErrInvalid)
+		err = fmt.Errorf("statemachine: %q: %w: Sync, Batch or Migrate has a pointer receiver: "+
+			"return a pointer from open", name, replica.ErrInvalid)
 	}
 	if err != nil {
 		return s.service.Reject(err)
 	}
 	s.raw = s.service.DB().LocalTable(name, o.timeout)
+	s.version = o.version
 	declaration := &machine.Declaration{
 		Open: func(dir string) (machine.Instance, error) {
 			opened, err := open(dir)
@@ -93,11 +95,11 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 			_, err := s.commands.DecodeAll(command)
 			return err
 		},
+		Syncs: implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: implements[M, Checksummer](),
+		ApplyTimeout: o.applyTimeout, RetainBytes: o.retainBytes, Version: o.version,
 		ConcurrentReads: o.concurrentReads,
-		Syncs:           implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: implements[M, Checksummer](),
-		ApplyTimeout: o.applyTimeout, RetainBytes: o.retainBytes,
 	}
-	record := topology.Table{Name: name, Format: s.commands.Format()}
+	record := topology.Table{Name: name, Format: s.commands.Format(), Version: o.version}
 	record.Options.StateMachine = true
 	return s.service.DeclareTable(service.Declaration{Table: record, Machine: declaration})
 }
@@ -177,6 +179,21 @@ func collectProposeOptions(o rawtable.WriteOptions, options []ProposeOption) raw
 		}
 	}
 	return o
+}
+
+// Upgrade raises the machine's version to the one that this build declares with [WithVersion]. From then on, an older
+// build refuses the state. Upgrade does nothing if the machine has that version, so every node may call it.
+//
+// Each command and read that starts after Upgrade has returned sees the new version. Upgrade does not wait for Migrate,
+// but those calls do. They fail with replica.ErrUnavailable if it takes longer than their timeout.
+//
+// The error is clusterkit.ErrConflict if a node does not support the version, even one that is down, or if the machine
+// has a higher one. The other errors are those of clusterkit.Admin.AlterTable.
+func (s *Set[M, C, R]) Upgrade(ctx context.Context) error {
+	if err := s.raw.Err(); err != nil {
+		return err
+	}
+	return s.node.Admin().AlterTable(ctx, s.raw.Name(), clusterkit.TableChange{Version: &s.version})
 }
 
 // KeyIn returns a key that belongs to a partition, for a command or a read that concerns all of it. A job of
@@ -281,6 +298,13 @@ func (i *instance[M, C, R]) Prune(keep func(key string) bool) error {
 	return any(i.machine).(Pruner).Prune(keep)
 }
 
+func (i *instance[M, C, R]) Migrate(version int) error {
+	if migrator, ok := any(i.machine).(Migrator); ok {
+		return migrator.Migrate(version)
+	}
+	return nil
+}
+
 func (i *instance[M, C, R]) Batch(apply func() error) error {
 	if batcher, ok := any(i.machine).(Batcher); ok {
 		return batcher.Batch(apply)
@@ -294,7 +318,8 @@ func (i *instance[M, C, R]) Apply(command format.Command) (machine.Result, error
 		return machine.Result{}, fmt.Errorf("%w: %w", machine.ErrUndecodable, err)
 	}
 	result, err := i.machine.Apply(Command[C]{
-		Index: command.Index, Time: time.Unix(0, int64(command.Time)).UTC(), Key: string(command.Key), Value: value,
+		Index: command.Index, Time: time.Unix(0, int64(command.Time)).UTC(), Version: command.Version,
+		Key: string(command.Key), Value: value,
 	})
 	if err != nil {
 		return machine.Result{}, err

@@ -36,6 +36,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 		return invalid(err.Error())
 	}
 	n := d.newNodeRecord(c.Node)
+	n.MachineVersions = declaredVersions(c.Tables)
 	if other := d.next.NodeByUUID(n.UUID); other != nil && other.ID != n.ID {
 		return invalid("uuid belongs to node " + other.ID)
 	}

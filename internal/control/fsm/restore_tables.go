@@ -42,8 +42,8 @@ type BeginRestore struct {
 	// ID, Source and Overwrite are as in topology.Restore. ID and Source have 1 to 128 printable bytes.
 	ID, Source string
 	Overwrite  bool `json:",omitempty"`
-	// Tables is sorted by name. Only Name, Format, Options, ClockOffset and Partitions count. The Partitions of a state
-	// machine must be those of the cluster, against which the sender has checked the backup.
+	// Tables is sorted by name. Only Name, Format, Options, ClockOffset, Partitions and Version count. The Partitions
+	// of a state machine must be those of the cluster, against which the sender has checked the backup.
 	Tables []topology.Table `json:",omitempty"`
 	// Revision is the highest revision in the backup.
 	Revision uint64
@@ -129,6 +129,10 @@ func checkFit(t *topology.Topology, tables []topology.Table) error {
 			return fmt.Errorf("the backup has another type or codec for %s %q: %w: restore it under another name",
 				table.Options.Kind(), table.Name, err)
 		}
+		if supported := supportedVersion(t, table.Name, table.Version); supported < table.Version {
+			return fmt.Errorf("state machine %q has version %d in the backup, and a node supports only %d: "+
+				"deploy a newer build on all nodes first", table.Name, table.Version, supported)
+		}
 		// A split leaves a log to one child, so the other would lack its snapshot.
 		if table.Options.StateMachine && table.Partitions != len(t.Partitions) {
 			return fmt.Errorf("the partitions were split during the restore of state machine %q: restore again",
@@ -168,7 +172,7 @@ func (c BeginRestore) apply(d *draft) Outcome {
 	for i, table := range c.Tables {
 		hidden := topology.HiddenTable{Table: topology.Table{
 			Name: table.Name, Format: table.Format, Options: table.Options, ClockOffset: table.ClockOffset,
-			Partitions: table.Partitions, Created: d.index,
+			Partitions: table.Partitions, Version: table.Version, Created: d.index,
 			// No application can declare a name with a control character.
 			Storage: fmt.Sprintf("\x02%d.%d", d.index, i),
 		}}
@@ -268,12 +272,14 @@ func (c PublishRestore) apply(d *draft) Outcome {
 		return conflict(err.Error())
 	}
 	for _, hidden := range restore.Tables {
-		d.recordTable(hidden.Name, hidden.Format, hidden.Options)
+		d.recordTable(hidden.Name, hidden.Format, hidden.Options, hidden.Version)
 		table := *d.next.Table(hidden.Name)
 		d.recordDrop(topology.DroppedTable{Name: table.StorageName(), Index: d.index, Successor: hidden.Storage})
 		table.Storage = hidden.Storage
 		table.RestoredAt = d.index
 		table.Partitions = hidden.Partitions
+		// An older backup migrates to the version in force, unless the nodes were rolled back to undo an upgrade.
+		table.Version = max(hidden.Version, supportedVersion(&d.next, table.Name, table.Version))
 		table.ClockOffset = max(table.ClockOffset, hidden.ClockOffset)
 		d.putTable(&table)
 	}

@@ -28,6 +28,8 @@ type TableDeclaration struct {
 	Name    string
 	Format  topology.TableFormat  `json:",omitzero"`
 	Options topology.TableOptions `json:",omitzero"`
+	// Version is the highest version of a state machine that the node supports. A new machine starts with it.
+	Version int `json:",omitempty"`
 }
 
 // AlterTable changes the options of a table that are not nil.
@@ -38,6 +40,8 @@ type AlterTable struct {
 	WallClockTTL *bool          `json:",omitempty"`
 	// ResetFormat forgets the recorded type, so that the next node that starts records its own. The codec stays.
 	ResetFormat bool `json:",omitempty"`
+	// Version raises the version of a state machine. All nodes must support it.
+	Version *int `json:",omitempty"`
 }
 
 // DropTable removes a table from the catalog, after which the primaries delete its keys. It fails while a node
@@ -135,15 +139,16 @@ func checkTableCount(count int) error {
 // recordDeclarations adds the tables of an accepted registration to the catalog.
 func (d *draft) recordDeclarations(declarations []TableDeclaration) {
 	for _, table := range declarations {
-		d.recordTable(table.Name, table.Format, table.Options)
+		d.recordTable(table.Name, table.Format, table.Options, table.Version)
 	}
 }
 
 // recordTable creates a record, or adds the new positions of a compatible format.
-func (d *draft) recordTable(name string, format topology.TableFormat, options topology.TableOptions) {
+func (d *draft) recordTable(name string, format topology.TableFormat, options topology.TableOptions, version int) {
 	table := topology.Table{Name: name, Format: format, FormatID: formatID(format), Options: options, Created: d.index}
 	if options.StateMachine {
 		table.Partitions = len(d.next.Partitions)
+		table.Version = version
 	}
 	old := d.next.Table(name)
 	if old != nil {
@@ -202,7 +207,16 @@ func (c AlterTable) apply(d *draft) Outcome {
 	if err := validateTable(table.Name, table.Options); err != nil {
 		return invalid(err.Error())
 	}
-	if table.Options == old.Options && isSameFormat(old.Format, table.Format) {
+	if c.Version != nil && !table.Options.StateMachine {
+		return invalid(fmt.Sprintf("%q is a table, and only a state machine has a version", c.Name))
+	}
+	if c.Version != nil && *c.Version != old.Version {
+		if err := checkUpgrade(&d.next, old, *c.Version); err != nil {
+			return conflict(err.Error())
+		}
+		table.Version = *c.Version
+	}
+	if table.Options == old.Options && table.Version == old.Version && isSameFormat(old.Format, table.Format) {
 		return unchanged("the table already has these options")
 	}
 	d.putTable(&table)

@@ -57,6 +57,8 @@ type Node struct {
 	// Tables has the sorted names of the tables that the node's program declares. The node also serves all other
 	// tables in Topology.Tables.
 	Tables []string `json:",omitempty"`
+	// MachineVersions has the highest version that the program supports, for each state machine in Tables.
+	MachineVersions map[string]int `json:",omitempty"`
 	// Workloads lists the routes and jobs that the node's program has declared, in the order of their declaration.
 	Workloads []Workload `json:",omitempty"`
 	// Storage is the node's Options.Storage.

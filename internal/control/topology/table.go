@@ -45,6 +45,8 @@ type Table struct {
 	// Partitions is set for a state machine. It is the number of partitions when the machine was created or last
 	// restored, or 0 before the bootstrap. Any other partition gets its first state from a split.
 	Partitions int `json:"partitions,omitempty"`
+	// Version is set for a state machine. It is the version in force, which only a restore can lower.
+	Version int `json:"version,omitempty"`
 }
 
 // HasMachines reports whether the catalog has a state machine. It takes O(tables) time.

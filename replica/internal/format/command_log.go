@@ -67,6 +67,8 @@ type Command struct {
 	Index uint64
 	// Partitions is the number of partitions at the time of the command.
 	Partitions int
+	// Version is the machine's version in the primary's catalog. The highest one so far in the log is in force.
+	Version int
 	// Time is the primary's wall clock, since 1970.
 	Time time.Duration
 	// Kind is that of the change which has appended the element.
@@ -80,7 +82,7 @@ func (c *Command) IsProposed() bool { return c.Kind == protocol.LogCommand }
 func decodeCommand(index uint64, b []byte) (Command, error) {
 	d := wire.NewDecoder(b)
 	c := Command{Index: index, Partitions: d.Int(), Time: d.Duration(), Kind: protocol.LogChangeKind(d.Byte())}
-	c.Key, c.Value = d.Bytes(), d.Rest()
+	c.Version, c.Key, c.Value = d.Int(), d.Bytes(), d.Rest()
 	return c, d.Finish()
 }
 
@@ -124,10 +126,10 @@ func (l CommandLog) AddChange(entry *Builder, key string, change *protocol.LogCh
 		entry.addBytes(ChangePut, l.key(sectionDiscarded, entry.Revision), wire.AppendUint(nil, change.Index))
 	}
 	switch change.Kind {
-	case protocol.LogCommand, protocol.LogChecksum:
+	case protocol.LogCommand, protocol.LogChecksum, protocol.LogUpgrade:
 		var scratch [64]byte
 		header := wire.AppendDuration(wire.AppendInt(scratch[:0], l.partitions), entry.Now[WallClock])
-		header = wire.AppendBytes(append(header, byte(change.Kind)), key)
+		header = wire.AppendBytes(wire.AppendInt(append(header, byte(change.Kind)), change.Version), key)
 		entry.Add(ChangePut, l.key(sectionCommands, entry.Revision))
 		entry.data = append(append(wire.AppendInt(entry.data, len(header)+len(change.Data)), header...), change.Data...)
 	case protocol.LogTrim:

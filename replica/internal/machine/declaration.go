@@ -36,6 +36,8 @@ type Declaration struct {
 	// ApplyTimeout and RetainBytes are positive. Package statemachine describes them.
 	ApplyTimeout time.Duration
 	RetainBytes  int64
+	// Version is the highest version that the build supports.
+	Version int
 }
 
 // Instance is an open state machine, on encoded values. Package statemachine describes the methods.
@@ -44,6 +46,7 @@ type Instance interface {
 	// Apply must not keep the slices of the command.
 	Apply(format.Command) (Result, error)
 	Batch(apply func() error) error
+	Migrate(version int) error
 	Snapshot() (save func(dir string) error)
 	Close() error
 

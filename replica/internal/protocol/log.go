@@ -12,6 +12,8 @@ const (
 	LogCommand LogChangeKind = iota + 1
 	// LogChecksum appends a request that every replica compute the checksum of its state.
 	LogChecksum
+	// LogUpgrade appends an element that has only its Version, so that the replicas migrate without a command.
+	LogUpgrade
 	// LogTrim deletes the start of the log, up to and including the command Index.
 	LogTrim
 	// LogDiscard deletes the commands after Index.
@@ -28,6 +30,8 @@ type LogChange struct {
 	Index uint64
 	// Data has at most MaxValueBytes.
 	Data []byte
+	// Version is the machine's version in force. The primary sets it from its catalog, so it is not encoded.
+	Version int
 }
 
 // ChangesLog reports whether Log is set.

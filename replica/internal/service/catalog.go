@@ -121,6 +121,7 @@ func (c *catalog) apply(in *incoming) (protocol.Status, string) {
 		if misuse := table.checkKind(request); misuse != "" {
 			return protocol.StatusInvalid, misuse
 		}
+		request.Write.Log.Version = table.Version
 		first = cmp.Or(first, table)
 		hasStorageNames = hasStorageNames || table.Storage != ""
 		// The engine may be behind this catalog. It must know of the drops that have preceded the table.

@@ -18,7 +18,7 @@ import (
 
 // Declaration describes one of the application's tables.
 type Declaration struct {
-	// Table has the declared Name, Format and Options. Requests use those of the catalog instead.
+	// Table has the declared Name, Format, Options and Version. Requests use those of the catalog instead.
 	topology.Table
 	// HTTP serves the table on the node's HTTP API.
 	HTTP *tablehttp.Table
@@ -109,7 +109,9 @@ func (s *Service) Declarations() []fsm.TableDeclaration {
 	for _, name := range slices.Sorted(maps.Keys(s.declared)) {
 		table := s.declared[name]
 		format := limitFormat(table.Format, min(maxFormatBytes, maxTotalFormatBytes/len(s.declared)))
-		declarations = append(declarations, fsm.TableDeclaration{Name: name, Format: format, Options: table.Options})
+		declarations = append(declarations, fsm.TableDeclaration{
+			Name: name, Format: format, Options: table.Options, Version: table.Version,
+		})
 	}
 	return declarations
 }
