@@ -49,7 +49,7 @@ const (
 	ErrUnknownTable = tableerr.ErrUnknownTable
 	// ErrTableDropped means that an operator has dropped the table. It also matches ErrUnknownTable.
 	ErrTableDropped = tableerr.ErrTableDropped
-	// ErrUnknownMethod means that the key's primary does not declare the method.
+	// ErrUnknownMethod means that the key's primary does not declare the method, or the query of a state machine.
 	ErrUnknownMethod = tableerr.ErrUnknownMethod
 	// ErrKeyReused means that a different request has used the idempotency key.
 	ErrKeyReused = tableerr.ErrKeyReused

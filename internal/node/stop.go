@@ -42,7 +42,10 @@ const handoverPollInterval = 10 * time.Millisecond
 // stopSignals connects the callers of Stop and Shutdown to the task that stops the node.
 type stopSignals struct {
 	requested chan struct{} // closed by the first caller
-	clock     stopClock
+	// accepting is the result of tablehost.Node.Accepting.
+	accepting    context.Context
+	endAccepting context.CancelFunc
+	clock        stopClock
 
 	report        atomic.Pointer[handoverReport] // nil if the node has had no handover
 	handoverEnded chan struct{}                  // closed after report is set
@@ -51,6 +54,7 @@ type stopSignals struct {
 // init prepares the signals of a node with the given lifetime.
 func (s *stopSignals) init(lifetime context.Context) {
 	s.requested = make(chan struct{})
+	s.accepting, s.endAccepting = context.WithCancel(context.Background())
 	s.handoverEnded = make(chan struct{})
 	s.clock.init(lifetime)
 }
@@ -237,6 +241,7 @@ func (m *member) shutDown(signals *stopSignals) {
 			wakeup.Sleep(clock.inTime, time.Until(withdrawal))
 		case membership.ShutdownEndWork:
 			drain = m.workloads.requests.NewDrain(clock.drainPeriod(), errRequestStopped)
+			signals.endAccepting()
 			m.endWork(clock, drain)
 			m.handOverCaches(clock.inTime)
 			stopRenewing()

@@ -132,6 +132,9 @@ func (h tableHost) HasCurrentLease() bool {
 	return m != nil && m.leases.Valid(h.Ownership.Registration())
 }
 
+// Accepting implements tablehost.Node.
+func (h tableHost) Accepting() context.Context { return h.stop.accepting }
+
 // Logger implements tablehost.Node.
 func (h tableHost) Logger() *slog.Logger { return h.logger }
 

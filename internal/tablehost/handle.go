@@ -23,6 +23,8 @@ type Node interface {
 	AttachCache(name string, open func() error, run func(context.Context) error, handOver func(context.Context)) error
 	// Service returns the attached Service, or nil.
 	Service() Service
+	// Accepting returns a context that ends when a stopping node begins to wait for the application's requests.
+	Accepting() context.Context
 	// Logger returns the node's logger.
 	Logger() *slog.Logger
 	// DataDir returns Options.DataDir, with its default filled in.

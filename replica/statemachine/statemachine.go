@@ -106,14 +106,18 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 
 func implements[M, I any]() bool { return reflect.TypeFor[M]().Implements(reflect.TypeFor[I]()) }
 
+func checkName(name string) error {
+	if name == "" || !textcheck.IsPrintable(name, protocol.MaxTableBytes) {
+		return fmt.Errorf("%w: the name is invalid: use 1 to %d printable bytes of UTF-8",
+			replica.ErrInvalid, protocol.MaxTableBytes)
+	}
+	return nil
+}
+
 // configure checks a declaration, and sets the codecs.
 func (p *Proposer[C, R]) configure(name string, list []Option) (options, error) {
 	o, err := collectOptions(list)
-	if name == "" || !textcheck.IsPrintable(name, protocol.MaxTableBytes) {
-		err = fmt.Errorf("%w: the name is invalid: use 1 to %d printable bytes of UTF-8",
-			replica.ErrInvalid, protocol.MaxTableBytes)
-	}
-	err = cmp.Or(err, tableerr.FromFault(guard.Call(func() (err error) {
+	err = cmp.Or(checkName(name), err, tableerr.FromFault(guard.Call(func() (err error) {
 		if p.commands, err = codec.For[C](o.codec); err != nil {
 			return fmt.Errorf("the commands: %w", err)
 		}
@@ -226,7 +230,7 @@ func (s *Set[M, C, R]) KeyIn(partition int) (string, error) {
 }
 
 // Read calls read once with the machine of the key's partition, and returns its error. The machine has every command
-// that was acknowledged before the call, so the read is linearizable.
+// that was acknowledged before the call, so the read is linearizable. Prefer a [Query], which works on any node.
 //
 // Only the key's owner can read. Call Read in a handler of clusterkit.ClusterKit.Route, with clusterkit.WithHashTags if
 // keys have tags. On another node the error is a *clusterkit.NotPrimaryError. Read waits for a machine that is catching

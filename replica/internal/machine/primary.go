@@ -52,6 +52,7 @@ func (r *replica) lead(
 	}
 	if p.Primary != r.manager.host.ID() {
 		r.primary = nil
+		r.wakeQueriesLocked()
 		return
 	}
 	if r.primary == nil || r.primary.epoch != p.Epoch {

@@ -61,6 +61,8 @@ type replica struct {
 	access *semaphore.Weighted
 	// awaitsRead means that the applier has been waiting for access for more than readPatience.
 	awaitsRead atomic.Bool
+	// queries and watchQueries apply concurrentQueries.
+	queries, watchQueries *semaphore.Weighted
 	// bytes is the size of the directory. The janitor measures it.
 	bytes atomic.Int64
 	// copied and copyTotal are the progress of the current snapshot in bytes. copies counts the installed ones.
@@ -101,6 +103,8 @@ type replica struct {
 	checksum Checksum
 	// primary is nil unless this node is the primary.
 	primary *primary
+	// queriesDue is the result of nextChange, or nil.
+	queriesDue chan struct{}
 	// admitted counts the commands between Admit and Appended.
 	admitted int
 	// commandTime is a moving average of the time that the application needs for one command.
@@ -150,6 +154,7 @@ func newReplica(ctx context.Context, manager *Manager, m *machine, partition int
 		done: make(chan struct{}), wake: make(chan struct{}, 1), errands: make(chan errand),
 		access: semaphore.NewWeighted(exclusive),
 	}
+	r.queries, r.watchQueries = semaphore.NewWeighted(concurrentQueries), semaphore.NewWeighted(concurrentQueries)
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	return r
 }
@@ -180,10 +185,11 @@ func (r *replica) awaitEnd(ctx context.Context) {
 	}
 }
 
-// update changes the shared state in a way that the monitor must notice.
+// update changes the shared state in a way that the monitor and the waiting queries must notice.
 func (r *replica) update(change func()) {
 	r.mu.Lock()
 	change()
+	r.wakeQueriesLocked()
 	r.mu.Unlock()
 	r.manager.wakeMonitor()
 }

@@ -24,7 +24,7 @@ func Denial(c *access.Client, request *protocol.Request) (denial string) {
 		var allowed bool
 		verb := "read"
 		switch request.Op {
-		case protocol.OpGet, protocol.OpGetStale, protocol.OpWatchKey:
+		case protocol.OpGet, protocol.OpGetStale, protocol.OpWatchKey, protocol.OpQuery, protocol.OpWatchQuery:
 			allowed = c.CanRead(key.Table, key.Name)
 		case protocol.OpDescribe:
 			if c.CanSee(key.Table) {

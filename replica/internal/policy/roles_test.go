@@ -47,6 +47,8 @@ func TestAuthorize_Requests(t *testing.T) {
 		"lock of a reader":     {onKeys(protocol.OpGetForUpdate, readable), false},
 		"lock of a tag":        {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{a}"}), true},
 		"lock of another tag":  {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{b}"}), false},
+		"query":                {onKeys(protocol.OpQuery, hidden), false},
+		"waiting query":        {onKeys(protocol.OpWatchQuery, hidden), false},
 		"method":               {onKeys(protocol.OpMethod, writable), true},
 		"method of a reader":   {onKeys(protocol.OpMethod, readable), false},
 		"describe":             {onKeys(protocol.OpDescribe, protocol.Key{Table: "t"}), true},

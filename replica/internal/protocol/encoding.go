@@ -64,6 +64,8 @@ func (r *Request) AppendTo(b []byte) []byte {
 		b = r.Write.appendTo(b)
 	case OpMethod:
 		b = r.Write.appendTo(b)
+		fallthrough
+	case OpQuery, OpWatchQuery:
 		b = wire.AppendBytes(b, r.Method.Name)
 		b = wire.AppendBytes(b, r.Method.Argument)
 		b = wire.AppendBool(b, r.Method.NeedsRevision)
@@ -117,6 +119,8 @@ func (r *Request) Decode(b []byte) error {
 		r.Write.decode(&d)
 	case OpMethod:
 		r.Write.decode(&d)
+		fallthrough
+	case OpQuery, OpWatchQuery:
 		r.Method = Method{Name: d.Text(), Argument: d.Bytes(), NeedsRevision: d.Bool(), Codecs: d.Text()}
 	}
 	return d.Finish()

@@ -29,7 +29,7 @@ var optionalFields = map[string][]Op{
 	"LockID":   {OpGetForUpdate},
 	"Priority": {OpGetForUpdate},
 	"Export":   {OpExport},
-	"Method":   {OpMethod},
+	"Method":   {OpMethod, OpQuery, OpWatchQuery},
 
 	"ValueLimit": {OpGet, OpGetStale},
 }
@@ -120,7 +120,7 @@ func checkRoundTrip(t rapid.TB, want, got message) {
 
 func TestRequest_EveryFieldSurvivesARoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		for op := OpGet; op <= OpExport; op++ {
+		for op := OpGet; op <= OpWatchQuery; op++ {
 			checkRoundTrip(t, newRequest(op, randomSource(t)), newRequest(OpMethod, counter()))
 		}
 	})
@@ -133,7 +133,7 @@ func TestResponse_EveryFieldSurvivesARoundTrip(t *testing.T) {
 // samples returns a response, and a request for each operation.
 func samples() []message {
 	messages := []message{newResponse(counter())}
-	for op := OpGet; op <= OpExport; op++ {
+	for op := OpGet; op <= OpWatchQuery; op++ {
 		messages = append(messages, newRequest(op, counter()))
 	}
 	return messages

@@ -98,6 +98,11 @@ const (
 	// With Export.Machine, Result is a piece of an archive, and is empty while the node is still taking the snapshot.
 	// The response is StatusConflict if the machine cannot be exported.
 	OpExport
+	// OpQuery runs Method as a query of the state machine Keys[0].Table, linearizably. The response has Result.
+	// The engine does not handle it; package machine does.
+	OpQuery
+	// OpWatchQuery is OpQuery, but waits while the query has no answer.
+	OpWatchQuery
 )
 
 // Key identifies a record.

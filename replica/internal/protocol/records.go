@@ -32,4 +32,7 @@ func (r *Response) OnlyRecord() (*Record, error) {
 func (r *Response) NextStart() string { return KeyAfter(r.Records[len(r.Records)-1].Name) }
 
 // IsWatch reports whether the operation is a long poll for changes.
-func (op Op) IsWatch() bool { return op == OpWatchKey || op == OpChanges }
+func (op Op) IsWatch() bool { return op == OpWatchKey || op == OpChanges || op == OpWatchQuery }
+
+// IsQuery reports whether the operation reads a state machine.
+func (op Op) IsQuery() bool { return op == OpQuery || op == OpWatchQuery }

@@ -101,6 +101,9 @@ func (r *Request) Validate() *Error {
 		)
 	case OpWrite:
 		return r.Write.validate()
+	case OpQuery, OpWatchQuery:
+		return firstError(
+			r.requireOneKey(), checkLimit("the size of the question in bytes", len(r.Method.Argument), MaxValueBytes))
 	case OpMethod:
 		if len(r.Write.Calls) != 1 || len(r.Write.Mutations) > 0 || len(r.Write.Reads) > 0 || r.Write.ChangesLog() {
 			return invalid("a method request needs exactly one call, and no mutations or reads")

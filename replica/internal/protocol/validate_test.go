@@ -114,7 +114,7 @@ func TestValidate_RejectsMalformedRequests(t *testing.T) {
 		damage func(r *Request)
 	}{
 		"no operation":           {OpGet, func(r *Request) { r.Op = 0 }},
-		"unknown operation":      {OpGet, func(r *Request) { r.Op = OpExport + 1 }},
+		"unknown operation":      {OpGet, func(r *Request) { r.Op = OpWatchQuery + 1 }},
 		"NUL in a table":         {OpGet, func(r *Request) { r.Keys[0].Table = "a\x00" }},
 		"NUL in a scanned table": {OpScan, func(r *Request) { r.Range.Table = "\x00" }},
 		"update without a key":   {OpGetForUpdate, func(r *Request) { r.Keys = nil }},

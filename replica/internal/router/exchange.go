@@ -191,7 +191,11 @@ func (x *Exchange) handleResponse() Step {
 		x.router.RefreshRoutes()
 	case protocol.StatusRedirect, protocol.StatusNoLease:
 		x.router.RefreshRoutes()
-	case protocol.StatusOverloaded, protocol.StatusTooManyWatches, protocol.StatusTooManyBytes:
+	case protocol.StatusOverloaded, protocol.StatusTooManyBytes:
+	case protocol.StatusTooManyWatches:
+		if x.request.Op == protocol.OpWatchQuery {
+			next = StepGiveUp // Retries would look like a state without an answer.
+		}
 	case protocol.StatusStaleCall:
 		if !x.wasStale {
 			next = StepRetry

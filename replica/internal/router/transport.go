@@ -43,7 +43,7 @@ func laneOf(request *protocol.Request) int {
 	switch request.Op {
 	case protocol.OpGetStale:
 		lane |= laneAnyReplica
-	case protocol.OpWatchKey, protocol.OpChanges:
+	case protocol.OpWatchKey, protocol.OpChanges, protocol.OpWatchQuery:
 		lane |= laneWatch
 	}
 	return lane

@@ -150,7 +150,7 @@ func (c *catalog) apply(in *incoming) (protocol.Status, string) {
 	request.CatalogVersion = min(cmp.Or(request.CatalogVersion, c.topology.Version), c.topology.Version)
 	op.PrimaryOnly = tables > 0 && primaryOnly == tables
 	op.Mixed = primaryOnly > 0 && primaryOnly < tables
-	if request.Op == protocol.OpDescribe || request.Op == protocol.OpMethod {
+	if !isForEngine(request.Op) {
 		return protocol.StatusOK, ""
 	}
 	in.table = first

@@ -32,11 +32,12 @@ type Declaration struct {
 type declaredTable struct {
 	Declaration
 	methods map[string]Method
+	queries map[string]machine.Query
 	// methodSlots is a semaphore for the table's running methods. The calls of clients use clientMethodSlots.
 	methodSlots, clientMethodSlots chan struct{}
 }
 
-var errDeclaredLate = fmt.Errorf("%w: declare tables, state machines, methods and reconcilers before Start",
+var errDeclaredLate = fmt.Errorf("%w: declare tables, state machines, methods, queries and reconcilers before Start",
 	tablehost.ErrStarted)
 
 // declare calls add, which changes the declarations, unless the node has started. It returns the error of
@@ -70,7 +71,7 @@ func (s *Service) DeclareTable(table Declaration) error {
 		}
 		slots := MaxRunningMethods()
 		s.declared[name] = &declaredTable{
-			Declaration: table, methods: make(map[string]Method),
+			Declaration: table, methods: make(map[string]Method), queries: make(map[string]machine.Query),
 			methodSlots: make(chan struct{}, slots), clientMethodSlots: make(chan struct{}, slots),
 		}
 		return nil

@@ -139,7 +139,7 @@ func (s *Service) startExport(in *incoming) disposition {
 		return completed
 	}
 	ctx, cancel := context.WithCancel(s.tasks.Context())
-	in.cancelExport = cancel
+	in.cancelRead = cancel
 	finish := func(response protocol.Response) {
 		cancel()
 		<-s.exportSlots

@@ -41,8 +41,8 @@ type incoming struct {
 	method *combiner.Modification
 	// proposal is set if the request is a command of a state machine.
 	proposal *machine.Proposal
-	// cancelExport is set while the service reads the page of an OpExport.
-	cancelExport context.CancelFunc
+	// cancelRead is set while the service reads the page of an OpExport, or runs a query.
+	cancelRead context.CancelFunc
 	// awaitsCatalog means that the sender has a later topology, whose catalog applies when it arrives.
 	awaitsCatalog bool
 	// table is the first table of a request for the engine, once the catalog has accepted the request.
@@ -131,8 +131,8 @@ func (in *incoming) refuse(status protocol.Status, message string) {
 // cancel completes a request that prepare has accepted, as soon as possible.
 func (in *incoming) cancel() {
 	in.measurement.Cancel()
-	if in.cancelExport != nil {
-		in.cancelExport()
+	if in.cancelRead != nil {
+		in.cancelRead()
 		return
 	}
 	if in.method != nil {
@@ -157,6 +157,10 @@ const (
 	forEngine
 )
 
+func isForEngine(op protocol.Op) bool {
+	return op != protocol.OpDescribe && op != protocol.OpMethod && !op.IsQuery()
+}
+
 // prepare applies the catalog to a valid request, and handles it unless the engine does.
 func (s *Service) prepare(in *incoming) disposition {
 	in.Context = in
@@ -170,7 +174,7 @@ func (s *Service) prepare(in *incoming) disposition {
 	c := s.latestCatalog()
 	isBehind := c.topology.Version < in.Request.TopologyVersion
 	isCommand := in.Request.Write.Log.Kind == protocol.LogCommand
-	if isBehind && in.Request.Op != protocol.OpDescribe && in.Request.Op != protocol.OpMethod && !isCommand {
+	if isBehind && isForEngine(in.Request.Op) && !isCommand {
 		in.awaitsCatalog = true
 		return forEngine
 	}
@@ -188,6 +192,8 @@ func (s *Service) prepare(in *incoming) disposition {
 		return completed
 	case protocol.OpMethod:
 		return s.startMethod(in)
+	case protocol.OpQuery, protocol.OpWatchQuery:
+		return s.startQuery(in)
 	}
 	if isCommand {
 		return s.admitCommand(in)

@@ -69,9 +69,9 @@ func (s *Service) admitCommand(in *incoming) disposition {
 func (t *catalogTable) checkKind(request *protocol.Request) string {
 	write := &request.Write
 	switch {
-	case !t.Options.StateMachine && (write.ChangesLog() || request.Range.OfLog):
-		return fmt.Sprintf("%q is a table, and takes no commands: use package replica", t.Name)
-	case !t.Options.StateMachine || request.Op == protocol.OpDescribe || write.ChangesLog():
+	case !t.Options.StateMachine && (write.ChangesLog() || request.Range.OfLog || request.Op.IsQuery()):
+		return fmt.Sprintf("%q is a table, and takes no commands or queries: use package replica", t.Name)
+	case !t.Options.StateMachine || request.Op == protocol.OpDescribe || write.ChangesLog() || request.Op.IsQuery():
 		return ""
 	case write.IsCheck() && !request.ForClient: // A machine looks for a stored result.
 		return ""

@@ -42,22 +42,15 @@ func (s *Service) startMethod(in *incoming) disposition {
 		return completed
 	}
 	// A request with wrong routing must not join the round of valid ones.
-	routes := s.router.Cluster().Routes()
-	target := router.Shard{Partition: request.Partition, Count: request.PartitionCount}
-	if routes == nil || target != router.ShardOf(routes, key.Name) {
-		in.refuse(protocol.StatusRedirect, "the number of partitions has changed")
-		return completed
-	}
-	// The caller may know of an epoch that fences later writes.
-	if routes.Version() < request.TopologyVersion {
-		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" does not have the caller's topology yet")
+	routing, ok := s.admitRouting(in)
+	if !ok {
 		return completed
 	}
 
 	m := &combiner.Modification{
 		Key:           key,
 		Call:          request.Write.Calls[0],
-		Routing:       combiner.Routing{Shard: target, TopologyVersion: routes.Version()},
+		Routing:       routing,
 		NeedsRevision: request.Method.NeedsRevision,
 		Finish:        in.finishMethod,
 		Span:          in.span,
@@ -93,6 +86,22 @@ func (s *Service) startMethod(in *incoming) disposition {
 		return completed
 	}
 	return started
+}
+
+// admitRouting returns the current routing of a request's key. It refuses the request and reports false unless
+// that agrees with the sender's.
+func (s *Service) admitRouting(in *incoming) (combiner.Routing, bool) {
+	request, routes := &in.Request, s.router.Cluster().Routes()
+	target := router.Shard{Partition: request.Partition, Count: request.PartitionCount}
+	switch {
+	case routes == nil || target != router.ShardOf(routes, request.Keys[0].Name):
+		in.refuse(protocol.StatusRedirect, "the number of partitions has changed")
+	case routes.Version() < request.TopologyVersion: // The caller may know of an epoch that fences later writes.
+		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" does not have the caller's topology yet")
+	default:
+		return combiner.Routing{Shard: target, TopologyVersion: routes.Version()}, true
+	}
+	return combiner.Routing{}, false
 }
 
 func (in *incoming) finishMethod(outcome combiner.Outcome) {

@@ -59,7 +59,7 @@ func classify(request *protocol.Request) (_ operation, table string) {
 		return operationGetForUpdate, table
 	case protocol.OpMethod:
 		return operationMethod, table
-	case protocol.OpWatchKey:
+	case protocol.OpWatchKey, protocol.OpWatchQuery:
 		return operationWatch, table
 	case protocol.OpChanges:
 		return operationWatch, request.Range.Table

@@ -52,6 +52,7 @@ const (
 	ErrTooManyBytes    = Error("replica: too many bytes in flight")
 	ErrCrossPartition  = Error("replica: the key is outside the transaction's hash tag")
 	ErrDiscarded       = Error("replica: an operator has discarded the command")
+	ErrNoAnswer        = Error("statemachine: the query has no answer yet")
 	ErrTooManyWatches  = Error("replica: too many watches")
 )
 

@@ -33,7 +33,7 @@ const (
 // Submit until the operation appears in Effects.Completed, which happens exactly once.
 type Operation struct {
 	// Request must be valid, and have the table's default in the place of a zero Mutation.TTL.
-	// The engine does not handle OpMethod and OpDescribe.
+	// The engine does not handle OpMethod, OpDescribe and queries.
 	Request protocol.Request
 	// Timeout is how long the caller waits, from Submit. Zero means no limit.
 	Timeout time.Duration

@@ -128,7 +128,8 @@ func endSpan(span trace.Span, errorType string) {
 // or has a negative answer.
 func errorType(err error) string {
 	switch {
-	case err == nil, errors.Is(err, tableerr.ErrNotFound), errors.Is(err, tableerr.ErrConditionFailed):
+	case err == nil, errors.Is(err, tableerr.ErrNotFound), errors.Is(err, tableerr.ErrConditionFailed),
+		errors.Is(err, tableerr.ErrNoAnswer):
 		return ""
 	case errors.Is(err, tableerr.ErrDenied):
 		return "denied"
