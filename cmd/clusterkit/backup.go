@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +11,7 @@ import (
 	"reflect"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 )
 
 // backupCmd writes a backup to standard output.
@@ -20,6 +23,7 @@ func (*backupCmd) Help() string {
 		"(CustomData), and the tables of package replica with their catalog. It has each partition at one moment, " +
 		"across all tables, so it holds whole transactions. Different partitions are from different moments. " +
 		"It also has a snapshot of each state machine in each partition, with every command from before the backup. " +
+		"If a machine cannot take one, the backup has everything else, and the command exits with status 3. " +
 		"Data in your own store is not included. " +
 		`See also "clusterkit verify-backup" and "clusterkit restore".`
 }
@@ -100,12 +104,30 @@ func (c *backupCmd) printBackup(e *env, header backupHeader) error {
 			}
 		}
 		if page.Next == "" {
-			return file.Finish()
+			return cmp.Or(file.Finish(), checkLastChunk(page.backupChunk))
 		}
 		exported += int64(len(page.Data))
 		progress.update("exported %s", formatBytes(exported))
 		cursor = page.Next
 	}
+}
+
+// errBackupIncomplete means that an intact backup lacks some snapshots of state machines.
+var errBackupIncomplete = errors.New("the backup is incomplete")
+
+// checkLastChunk returns errBackupIncomplete if the catalog at the end of an export has gaps.
+func checkLastChunk(chunk backupChunk) error {
+	// The command also saves chunks that only another build can parse.
+	var last struct {
+		Catalog struct {
+			Gaps []tablebackup.Gap `json:"gaps"`
+		} `json:"catalog"`
+	}
+	if json.Unmarshal(chunk.Data, &last) == nil && len(last.Catalog.Gaps) > 0 {
+		return fmt.Errorf("%w: %v; it has everything else: repair the cause, and back up again",
+			errBackupIncomplete, last.Catalog.Gaps)
+	}
+	return nil
 }
 
 // getValue returns the value of one metadata key. The error has the code not_found unless the node has that version

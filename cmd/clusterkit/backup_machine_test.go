@@ -47,6 +47,9 @@ func (j journal) Applied() (uint64, error) {
 }
 
 func (j journal) Apply(command statemachine.Command[int64]) (uint32, error) {
+	if command.Value < 0 {
+		return 0, errors.New("the size is negative")
+	}
 	_, indexErr := j.file.WriteAt(binary.BigEndian.AppendUint64(nil, command.Index), 0)
 	end, seekErr := j.file.Seek(0, io.SeekEnd)
 	_, appendErr := io.CopyN(j.file, rand.NewChaCha8([32]byte{}), command.Value)
@@ -188,4 +191,26 @@ func TestRestore_IncludesStateMachines(t *testing.T) {
 	second := target.backUp()
 	target.restore(exitOK, "journal", second, "--table copy --as journal --overwrite")
 	wantRestored()
+}
+
+func TestBackup_SaysThatItIsIncomplete(t *testing.T) {
+	t.Parallel()
+	n := startJournalNode(t, 2)
+	if _, err := n.journal.Propose(t.Context(), "key", -1); err == nil {
+		t.Fatal("the machine has not stopped")
+	}
+	code, backup, stderr := runCLI(t.Context(), "backup", "--addr", n.addr)
+	if code != exitIncomplete {
+		t.Errorf("got exit %d, want %d", code, exitIncomplete)
+	}
+	wantContains(t, "the error", stderr, "incomplete", "the size is negative")
+	file := writeFile(t, func(out io.Writer) error {
+		_, err := io.WriteString(out, backup)
+		return err
+	})
+	_, stdout, _ := runCLI(t.Context(), "verify-backup", file)
+	wantContains(t, "the description", stdout, `incomplete: state machine "journal"`)
+	n.restore(exitIncomplete, "Restored the settings", file, "--overwrite")
+	n.restore(exitFailed, "never replaces", file, "--overwrite --partial")
+	n.restore(exitOK, "start empty", file, "--table journal --as copy --partial")
 }

@@ -28,6 +28,8 @@ type backupDocument struct {
 	Tables []tablebackup.TableSummary `json:"tables"`
 	// Restoring has the tables whose restore was unfinished when the backup ended.
 	Restoring []string `json:"restoring,omitempty"`
+	// Incomplete has the state machines that lack partitions.
+	Incomplete []tablebackup.Gap `json:"incomplete,omitempty"`
 }
 
 // Run reads the whole file, and prints its description if it is intact.
@@ -50,6 +52,7 @@ func (c *verifyBackupCmd) Run(e *env) error {
 		CustomDataKeys: len(backup.header.Data),
 		Tables:         backup.tables.Tables(),
 		Restoring:      backup.tables.Restoring,
+		Incomplete:     backup.tables.Gaps,
 	}
 	if c.wantsJSON() {
 		return printJSON(e.stdout, document)
@@ -59,7 +62,12 @@ func (c *verifyBackupCmd) Run(e *env) error {
 
 func (d *backupDocument) print(out io.Writer) error {
 	created := d.Created.Format(time.RFC3339)
-	safePrintf(out, "The backup is intact.\n")
+	if len(d.Incomplete) == 0 {
+		safePrintf(out, "The backup is intact.\n")
+	}
+	for _, gap := range d.Incomplete {
+		safePrintf(out, "The backup is undamaged, but incomplete: %s.\n", gap.String())
+	}
 	safePrintf(out, "cluster      %s\ncreated      %s\ncustom data  %d keys\n", d.ClusterID, created, d.CustomDataKeys)
 	if len(d.Restoring) > 0 {
 		safePrintf(out, "%s\n", describeRestoring(d.Restoring))

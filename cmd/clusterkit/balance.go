@@ -150,13 +150,18 @@ type splitCmd struct {
 
 // Help implements kong.HelpProvider.
 func (*splitCmd) Help() string {
-	return "Each partition is split in two on the nodes that hold it. No data is copied, and writes pause briefly. " +
+	return "Each partition is split in two on the nodes that hold it. Tables copy no data, and pause briefly. " +
+		splitNotice + " " +
 		"If the split is not possible now, for example because a replica is not in-sync, the command prints " +
 		"the reason and exits with status 1. With --wait, it retries until the split succeeds."
 }
 
+const splitNotice = "A split pauses the commands and reads of state machines until each partition has copied and " +
+	"pruned its state, which can take minutes."
+
 // Run requests the split.
 func (c *splitCmd) Run(e *env) error {
+	safePrintf(e.stderr, "%s\n", splitNotice)
 	return c.runWhenAllowed(e, c.waitFlags, "partitions/split", map[string]int{"count": c.Count})
 }
 

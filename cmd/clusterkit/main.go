@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -17,9 +18,10 @@ import (
 
 // Exit codes.
 const (
-	exitOK     = 0
-	exitFailed = 1 // the operation failed or was rejected
-	exitUsage  = 2
+	exitOK         = 0
+	exitFailed     = 1 // the operation failed or was rejected
+	exitUsage      = 2
+	exitIncomplete = 3 // a backup or a restore has everything but some state machines
 )
 
 func main() {
@@ -117,6 +119,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 	}
 	if err := command.Run(e); err != nil {
 		safePrintf(stderr, "clusterkit: %v\n", err)
+		if errors.Is(err, errBackupIncomplete) {
+			return exitIncomplete
+		}
 		return exitFailed
 	}
 	return exitOK

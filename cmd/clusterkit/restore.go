@@ -28,6 +28,7 @@ type restoreCmd struct {
 	As        string   `placeholder:"NAME" help:"Restore the table of --table under this name."`
 	DryRun    bool     `help:"Make all checks and show what would be restored, but change nothing."`
 	Overwrite bool     `help:"Replace tables that have keys and state machines that have had commands, and overwrite custom data. They lose what is not in the backup."`
+	Partial   bool     `help:"Also restore state machines that are incomplete in the backup. Their missing partitions start empty."`
 	Discard   bool     `help:"Give up an interrupted restore, and free its space. Takes no file."`
 }
 
@@ -70,7 +71,7 @@ func (c *restoreCmd) Run(e *env) error {
 
 // discard gives up the unfinished restore.
 func (c *restoreCmd) discard(e *env) error {
-	if c.File != "" || len(c.Table) > 0 || c.As != "" || c.DryRun || c.Overwrite {
+	if c.File != "" || len(c.Table) > 0 || c.As != "" || c.DryRun || c.Overwrite || c.Partial {
 		return errors.New("--discard gives up the one unfinished restore: give no file, and none of its flags")
 	}
 	var result operationResult
@@ -106,6 +107,7 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 	}
 	plan, err := backup.tables.Plan(tablebackup.Options{
 		BackupID: backup.checksum, BackupTime: backup.header.Created, Overwrite: c.Overwrite, Tables: c.Table, As: c.As,
+		Partial: c.Partial,
 	})
 	if err != nil {
 		return err
@@ -114,6 +116,9 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 	r := restoration{restoreCmd: c, backup: backup, plan: plan, equalKeys: make(map[string]bool)}
 	if restoring := backup.tables.Restoring; len(restoring) > 0 {
 		r.notes = append(r.notes, describeRestoring(restoring))
+	}
+	if gaps := backup.tables.Gaps; c.Partial && len(gaps) > 0 {
+		r.notes = append(r.notes, fmt.Sprintf("The backup is incomplete: %v. Those partitions start empty.", gaps))
 	}
 	if err := r.check(e.ctx); err != nil {
 		return err
@@ -131,7 +136,11 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 	for _, note := range r.notes {
 		safePrintf(e.stdout, "%s\n", note)
 	}
-	return printBackupTables(e.stdout, plan.Tables)
+	if err := printBackupTables(e.stdout, plan.Tables); err != nil || len(plan.Skipped) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w: %v; the restore leaves such a machine alone: restore it from another backup, "+
+		"or restore its other partitions with --table and --partial", errBackupIncomplete, plan.Skipped)
 }
 
 // restoration is the state of one restore.
@@ -280,7 +289,13 @@ func (r *restoration) write(e *env, file io.ReadSeeker) error {
 	if err := r.writeChunks(e, file); err != nil {
 		return err
 	}
-	return r.postTables(e.ctx, r.plan.Publish())
+	for {
+		err := r.postTables(e.ctx, r.plan.Publish())
+		if err == nil || !strings.Contains(err.Error(), tablebackup.StillOpening) {
+			return err
+		}
+		safePrintf(e.stderr, "Waiting: %s.\n", tablebackup.StillOpening)
+	}
 }
 
 // writeChunks reads the verified file again, and sends its chunks.

@@ -49,6 +49,21 @@ type Catalog struct {
 	Dropped []topology.DroppedTable `json:"dropped,omitempty"`
 	// Restoring has the tables of an unfinished restore. The backup lacks the keys that this restore would publish.
 	Restoring []string `json:"restoring,omitempty"`
+	// Gaps has an element for each state machine that is incomplete.
+	Gaps []Gap `json:"gaps,omitempty"`
+}
+
+// Gap names the partitions in which a state machine could not take a snapshot. Their archives hold an empty state.
+type Gap struct {
+	Machine    Machine `json:"machine"`
+	Partitions []int   `json:"partitions"`
+	// Reason is the error of the first one.
+	Reason string `json:"reason"`
+}
+
+// String describes the gap for an operator.
+func (g Gap) String() string {
+	return fmt.Sprintf("state machine %q lacks the partitions %v (%s)", g.Machine.Name, g.Partitions, g.Reason)
 }
 
 // Machine identifies a state machine. One that was dropped and created again is another one.
@@ -106,6 +121,9 @@ const (
 	// StepPublish makes the hidden tables visible. All requests of StepWrite must have succeeded.
 	StepPublish Step = "publish"
 )
+
+// StillOpening is in the error of a StepPublish that only needs more time. The sender repeats the request.
+const StillOpening = "the nodes are still opening the restored state machines"
 
 // Restore has the instructions of "clusterkit restore" for one chunk.
 type Restore struct {

@@ -22,6 +22,8 @@ type Options struct {
 	Tables []string
 	// As, unless it is empty, is the new name of the only element of Tables.
 	As string
+	// Partial includes the state machines that have a Gap. It excludes Overwrite.
+	Partial bool
 }
 
 // Plan produces the requests of one run of a restore: Begin, then Convert for each chunk of the export, and then
@@ -29,6 +31,8 @@ type Options struct {
 type Plan struct {
 	// Tables are the restored tables, with their new names.
 	Tables []TableSummary
+	// Skipped has the state machines that the restore leaves alone, because they are incomplete.
+	Skipped []Gap
 
 	summary *Summary
 	options Options
@@ -44,6 +48,9 @@ func (s *Summary) Plan(options Options) (*Plan, error) {
 	if options.As != "" && len(options.Tables) != 1 {
 		return nil, errors.New("--as renames one table: select exactly one with --table")
 	}
+	if options.Partial && options.Overwrite {
+		return nil, errors.New("an incomplete state machine never replaces a used one: omit --partial or --overwrite")
+	}
 	for _, name := range options.Tables {
 		if _, found := s.tables[name]; !found {
 			return nil, fmt.Errorf(`the backup has no table %q: "clusterkit verify-backup" lists its tables`, name)
@@ -56,6 +63,11 @@ func (s *Summary) Plan(options Options) (*Plan, error) {
 	for _, table := range s.Tables() {
 		source := table.Name
 		if len(options.Tables) > 0 && !slices.Contains(options.Tables, source) {
+			continue
+		}
+		gap := slices.IndexFunc(s.Gaps, func(g Gap) bool { return g.Machine.Name == source })
+		if gap >= 0 && !options.Partial {
+			p.Skipped = append(p.Skipped, s.Gaps[gap])
 			continue
 		}
 		table.Name = cmp.Or(options.As, source)

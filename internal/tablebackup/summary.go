@@ -33,8 +33,9 @@ type TableSummary struct {
 // Summary describes an export. Its memory does not depend on the number of keys. Call Add for all chunks in order,
 // and only then the other methods. It is not safe for concurrent use.
 type Summary struct {
-	// Restoring is the Catalog.Restoring at the end of the export.
+	// Restoring and Gaps are those of the Catalog at the end of the export.
 	Restoring []string
+	Gaps      []Gap
 
 	revision uint64
 	clock    time.Duration
@@ -68,7 +69,7 @@ func (s *Summary) Add(chunk *Chunk) error {
 	s.revision = max(s.revision, chunk.Revision)
 	s.clock = max(s.clock, chunk.Clock)
 	if catalog := chunk.Catalog; catalog != nil {
-		s.Restoring, s.hash = catalog.Restoring, catalog.Hash
+		s.Restoring, s.Gaps, s.hash = catalog.Restoring, catalog.Gaps, catalog.Hash
 		for _, dropped := range catalog.Dropped {
 			s.droppedAt[dropped.Name] = dropped.Index
 			delete(s.tables, dropped.Name)

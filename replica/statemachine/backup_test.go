@@ -318,16 +318,16 @@ func TestBackup_DeletesAnAbandonedSnapshot(t *testing.T) {
 	})
 }
 
-func TestBackup_FailsIfAMachineHasNoSnapshot(t *testing.T) {
+func TestBackup_IsIncompleteIfAMachineHasNoSnapshot(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(t, onDisk, 1, statemachine.WithApplyTimeout(time.Second))
 		c.addToAll(1)
 		c.beforeSave.Store(new(func(string, *counterState) error { return errors.New("the disk is full") }))
-		wantRefusal(t, c.finishBackup(c.beginBackup()), clusterkit.ErrConflict, "the disk is full")
+		c.wantGap(c.backUp(), 4, "the disk is full")
 
 		c.padSnapshots(70 * time.Second)
-		wantRefusal(t, c.finishBackup(c.beginBackup()), clusterkit.ErrConflict, "WithApplyTimeout")
+		c.wantGap(c.backUp(), 4, "WithApplyTimeout")
 		time.Sleep(10 * time.Second)
 		c.beforeSave.Store(nil)
 
@@ -335,13 +335,13 @@ func TestBackup_FailsIfAMachineHasNoSnapshot(t *testing.T) {
 		c.Kill(0) // The directories lack the commands since the last Sync.
 		c.undeclared.Store(nodeID(0), true)
 		c.Restart(0)
-		wantRefusal(t, c.finishBackup(c.beginBackup()), clusterkit.ErrConflict, "does not declare the machine")
+		c.wantGap(c.backUp(), 4, "does not declare the machine")
 
 		c.undeclared.Clear()
 		c.beforeApply.Store(new(func(string, *statemachine.Command[add]) error { return errors.New("a bug") }))
 		c.Kill(0)
 		c.Restart(0)
-		wantRefusal(t, c.finishBackup(c.beginBackup()), clusterkit.ErrConflict, "a bug")
+		c.wantGap(c.backUp(), 4, "a bug")
 	})
 }
 
@@ -382,8 +382,11 @@ func TestRestore_KeepsAMachineUntilTheNodesDeclareIt(t *testing.T) {
 		restartAll()
 		c.succeed(tablehost.Of(c.Node(0)).Operate(t.Context(), fsm.DropTable{Name: machineName}))
 		c.restore(b, onlyMachine)
-		// Such a machine is part of the next backup.
-		c.restore(c.backUp(), tablebackup.Options{Overwrite: true})
+		// Such a machine is part of the next backup, but no node could check its replacement.
+		b = c.backUp()
+		wantRefusal(t, c.loadBackup(b, overwrite)(), clusterkit.ErrConflict, "table drop")
+		c.succeed(tablehost.Of(c.Node(0)).Operate(t.Context(), fsm.DropTable{Name: machineName}))
+		c.restore(b, onlyMachine)
 		c.undeclared.Clear()
 		restartAll()
 		c.check()

@@ -102,6 +102,28 @@ func Example() {
 	// alice has 100
 }
 
+func ExampleWithFreesSpace() {
+	dir, err := os.MkdirTemp("", "statemachine-example")
+	exitOnError(err)
+	defer func() { exitOnError(os.RemoveAll(dir)) }()
+	node, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Logger: slog.New(slog.DiscardHandler),
+	})
+	exitOnError(err)
+	ledgers := statemachine.New(node, "ledger", openLedger)
+	exitOnError(node.Start())
+	defer func() { exitOnError(node.Stop()) }()
+	ctx := context.Background()
+	exitOnError(node.WaitReady(ctx))
+	_, err = ledgers.Propose(ctx, "alice", Deposit{Amount: 100})
+	exitOnError(err)
+
+	// Emptying an account makes the state smaller, so it should work even on a full disk.
+	receipt, err := ledgers.Propose(ctx, "alice", Deposit{Amount: -100}, statemachine.WithFreesSpace())
+	fmt.Println(receipt.Balance, err)
+	// Output: 0 <nil>
+}
+
 func exitOnError(err error) {
 	if err != nil {
 		log.Fatal(err)

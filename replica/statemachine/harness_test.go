@@ -129,11 +129,17 @@ type faults struct {
 	// openTime is a time.Duration. A slow open makes a restarted machine read its log from storage, after the trims
 	// that its node has missed. A fast one may get all commands while they arrive.
 	openTime   atomic.Int64
+	beforeOpen atomic.Pointer[func(node string) error]
 	beforeSave atomic.Pointer[func(node string, state *counterState) error]
 }
 
 func (f *faults) open(node, dir string) (*counters, error) {
 	time.Sleep(time.Duration(f.openTime.Load()))
+	if hook := f.beforeOpen.Load(); hook != nil {
+		if err := (*hook)(node); err != nil {
+			return nil, err
+		}
+	}
 	c := &counters{dir: dir, node: node, faults: f}
 	c.counterState = counterState{Totals: make(map[string]int64), Histories: make(map[string]uint64)}
 	encoded, err := os.ReadFile(filepath.Join(dir, stateFile))

@@ -85,6 +85,13 @@ func WithConcurrentReads() Option { return Option{func(o *options) { o.concurren
 // ProposeOption changes one call of Propose. The zero value changes nothing.
 type ProposeOption struct{ apply func(*rawtable.WriteOptions) }
 
+// WithFreesSpace states that a command deletes data. The primary then accepts it on a full disk, where other commands
+// fail with replica.ErrFull. ClusterKit cannot check the statement: a command that adds data can use up the last free
+// space, and stop the machine.
+func WithFreesSpace() ProposeOption {
+	return ProposeOption{func(o *rawtable.WriteOptions) { o.FreesSpace = true }}
+}
+
 // WithIdempotencyKey makes a command take effect once, however often the application proposes it within 10 minutes. Use
 // it to repeat a call after replica.ErrUnknown. The idempotency key has 1 to 256 bytes, and belongs to the command's
 // key. Such a call needs a second write, which stores its result.

@@ -43,18 +43,22 @@ type Host interface {
 	tablehost.Control
 }
 
-// Manager exports and imports the tables of the whole cluster. Its methods may be called concurrently.
-type Manager struct {
-	host   Host
-	router *router.Router
-	// lacksPrune is the argument of NewManager.
-	lacksPrune func(name string) bool
+// Machines is what a Manager needs from machine.Manager, which describes the methods.
+type Machines interface {
+	LacksPrune(name string) bool
+	TryRestore(context.Context, *topology.Topology) (refusal string, err error)
 }
 
-// NewManager returns a Manager that sends its requests through r. lacksPrune reports whether the node's program
-// declares a state machine with that name which cannot drop the keys of other partitions.
-func NewManager(host Host, r *router.Router, lacksPrune func(name string) bool) *Manager {
-	return &Manager{host: host, router: r, lacksPrune: lacksPrune}
+// Manager exports and imports the tables of the whole cluster. Its methods may be called concurrently.
+type Manager struct {
+	host     Host
+	router   *router.Router
+	machines Machines
+}
+
+// NewManager returns a Manager that sends its requests through r.
+func NewManager(host Host, r *router.Router, machines Machines) *Manager {
+	return &Manager{host: host, router: r, machines: machines}
 }
 
 // Export returns the chunk at a cursor, and the next cursor. The first cursor and the one after the last chunk
@@ -69,14 +73,11 @@ func (m *Manager) Export(ctx context.Context, cursor string) (data json.RawMessa
 	chunk := tablebackup.Chunk{Format: tablebackup.Version}
 	started := time.Now()
 	for size := 0; size < chunkBytes && !w.done() && time.Since(started) < chunkFillTime; {
-		if err := w.addPart(ctx, m.router, &chunk); err == nil {
-			part := chunk.Parts[len(chunk.Parts)-1]
-			size += partOverhead + len(part.Entries) + len(part.Archive)
-		} else if !m.hasLostMachine(ctx, &w) {
+		if err := w.addPart(ctx, m.router, &chunk); err != nil {
 			return nil, "", err
-		} else {
-			w.endPass()
 		}
+		part := chunk.Parts[len(chunk.Parts)-1]
+		size += partOverhead + len(part.Entries) + len(part.Archive)
 		if w.done() {
 			if err := m.host.WaitVersion(ctx, w.Version); err != nil {
 				return nil, "", tableerr.Outcome(false, err)
@@ -111,6 +112,11 @@ func (m *Manager) catalog(ctx context.Context, w *walk) (*tablebackup.Catalog, e
 			continue // The machine was created a moment ago.
 		}
 		catalog.Tables = append(catalog.Tables, *table)
+	}
+	for _, gap := range w.Gaps {
+		if record := t.Table(gap.Machine.Name); record != nil && tablebackup.MachineOf(record) == gap.Machine {
+			catalog.Gaps = append(catalog.Gaps, gap) // Otherwise the machine was dropped during the backup.
+		}
 	}
 	for _, dropped := range t.DroppedTables {
 		if dropped.Index > w.FirstVersion {

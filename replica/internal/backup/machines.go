@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -22,6 +23,9 @@ import (
 // archive from its own log, and calls Prune to drop the other partition's keys.
 //
 // Two archives cannot be merged, so the number of partitions must be a multiple of that in the backup.
+
+// maxTrialFailures is how often one request asks again if a node does not respond, or lacks a piece of an archive.
+const maxTrialFailures = 25
 
 // compareMachines gives the order of the passes. A machine that is created during the backup comes last, so the walk
 // does not miss it.
@@ -48,15 +52,42 @@ func (w *walk) startNextMachine(t *topology.Topology) {
 	}
 }
 
-// hasLostMachine reports whether the machine of the current pass has been dropped.
-func (m *Manager) hasLostMachine(ctx context.Context, w *walk) bool {
-	if w.Machine.Name == "" || m.host.WaitVersion(ctx, w.Version) != nil {
-		return false
+// skipSnapshot records why the current machine has no snapshot in a partition. It returns an empty state in its place.
+func (w *walk) skipSnapshot(shard router.Shard, refusal *protocol.Response) tablebackup.Part {
+	if len(w.Gaps) == 0 || w.Gaps[len(w.Gaps)-1].Machine != w.Machine {
+		w.Gaps = append(w.Gaps, tablebackup.Gap{Machine: w.Machine, Reason: fmt.Sprintf("%.1000s", refusal.Message)})
 	}
-	t := m.host.Topology()
-	w.Version = t.Version
-	record := t.Table(w.Machine.Name)
-	return record == nil || tablebackup.MachineOf(record) != w.Machine
+	gap := &w.Gaps[len(w.Gaps)-1]
+	gap.Partitions = append(gap.Partitions, shard.Partition)
+	return w.advance(shard, refusal)
+}
+
+// tryMachines returns nil when the nodes have opened the machines of a restore. If one cannot, it discards the restore.
+func (m *Manager) tryMachines(ctx context.Context, id string) error {
+	waitCtx, cancel := context.WithTimeout(ctx, chunkTimeout)
+	defer cancel()
+	for failures := 0; ; failures++ {
+		t, err := m.topologyWithRestore(ctx, id)
+		if err != nil {
+			return err
+		}
+		var reason string
+		if conflict := fsm.CheckPublication(t); conflict != nil {
+			reason = conflict.Error()
+		} else {
+			reason, err = m.machines.TryRestore(waitCtx, t)
+		}
+		switch {
+		case reason != "":
+			return cmp.Or(m.host.Operate(ctx, fsm.DiscardRestore{ID: id}), discardedError(reason))
+		case err == nil:
+			return nil
+		case waitCtx.Err() != nil:
+			return fmt.Errorf("%w: %s", topology.ErrUnavailable, tablebackup.StillOpening)
+		case failures == maxTrialFailures || !wakeup.Sleep(ctx, unsealRetryInterval):
+			return fmt.Errorf("%w: check the restored state machines: %w", topology.ErrUnavailable, err)
+		}
+	}
 }
 
 // checkLayout returns an error unless every partition of t finds all its keys in one archive of a machine, and can drop

@@ -29,6 +29,10 @@ const (
 // refusal is a reason why a restore can never be published.
 type refusal struct{ error }
 
+func discardedError(reason string) error {
+	return fsm.OutcomeConflict.Errorf("%s; the restore was discarded, and has changed no table", reason)
+}
+
 // publish makes the hidden tables of a restore visible. If that would overwrite a write or a change of the catalog, it
 // discards the restore and returns topology.ErrConflict. After any other error the restore is still unfinished.
 func (m *Manager) publish(ctx context.Context, id string) error {
@@ -39,12 +43,11 @@ func (m *Manager) publish(ctx context.Context, id string) error {
 	if m.host.Topology().PublishedRestore == id {
 		return nil
 	}
-	t, err := m.topologyWithRestore(ctx, id)
-	if err != nil {
+	if err := m.tryMachines(ctx, id); err != nil {
 		return err
 	}
 	// Such a partition still serves reads of the old tables, but needs a commit before it can serve the restored ones.
-	if count := t.BelowMinInSync(); count > 0 {
+	if count := m.host.Topology().BelowMinInSync(); count > 0 {
 		return fmt.Errorf("%w: %d partitions have too few in-sync replicas to publish the restore: "+
 			"start the nodes that are down, and run the restore again", topology.ErrUnavailable, count)
 	}
@@ -80,7 +83,7 @@ func (m *Manager) publishOrUnseal(ctx context.Context, id string) error {
 	for m.host.Operate(ctx, cleanup) != nil && wakeup.Sleep(ctx, unsealRetryInterval) {
 	}
 	if isRefused {
-		return fsm.OutcomeConflict.Errorf("%s; the restore was discarded, and has changed no table", err.Error())
+		return discardedError(err.Error())
 	}
 	return fmt.Errorf("%w: publish the restore: %s", topology.ErrUnknown, err.Error())
 }

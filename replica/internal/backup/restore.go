@@ -64,7 +64,7 @@ func (m *Manager) begin(ctx context.Context, chunk *tablebackup.Chunk) error {
 			continue
 		}
 		if table.Options.StateMachine {
-			if err := checkLayout(t, table, restore.Hash, m.lacksPrune(table.Name)); err != nil {
+			if err := checkLayout(t, table, restore.Hash, m.machines.LacksPrune(table.Name)); err != nil {
 				return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 			}
 			table.Partitions = len(t.Partitions)

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -35,6 +34,8 @@ type walk struct {
 	Position protocol.Export `json:"position"`
 	// Lost counts the incomplete snapshots since the last complete one.
 	Lost int `json:"lost"`
+	// Gaps has the snapshots that the machines so far could not take.
+	Gaps []tablebackup.Gap `json:"gaps,omitempty"`
 	// FirstVersion and Version are the first and the latest topology version that the walk has used.
 	FirstVersion uint64 `json:"first_version"`
 	Version      uint64 `json:"version"`
@@ -62,9 +63,6 @@ func (w *walk) cursor() string {
 
 func (w *walk) done() bool { return w.Count > 0 && w.Next >= w.Count && len(w.Pending) == 0 }
 
-// endPass skips the rest of the current pass.
-func (w *walk) endPass() { w.Next, w.Pending, w.Position, w.Lost = w.Count, nil, protocol.Export{}, 0 }
-
 // addPart appends the next part to a chunk. The walk must not be done.
 func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup.Chunk) error {
 	for {
@@ -85,8 +83,8 @@ func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup
 			chunk.Parts = append(chunk.Parts, w.advance(shard, &page))
 			return nil
 		case err == nil && page.Status == protocol.StatusConflict:
-			return fsm.OutcomeConflict.Errorf("the backup cannot include state machine %q: %s",
-				w.Machine.Name, page.Message)
+			chunk.Parts = append(chunk.Parts, w.skipSnapshot(shard, &page))
+			return nil
 		case err != nil || page.Status != protocol.StatusCompacted:
 			err = cmp.Or(err, tableerr.FromResponse(&page))
 			return fmt.Errorf("export %s: %w", topology.PartitionID(shard.Partition), err)

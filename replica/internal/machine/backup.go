@@ -110,3 +110,9 @@ func (r *replica) requireWholeLog(index uint64) error {
 	}
 	return err
 }
+
+// LacksPrune reports whether the program declares a state machine with that name which has no Prune method.
+func (m *Manager) LacksPrune(name string) bool {
+	declared := m.config.Declared[name]
+	return declared != nil && !declared.Prunes
+}

@@ -50,6 +50,8 @@ type savedSnapshot struct {
 	header statedir.Header
 	took   time.Duration
 	err    error
+	// returned is nil unless path is the state itself; see applier.lend. Close it instead of deleting the directory.
+	returned chan struct{}
 }
 
 // reset starts to count again. hasUnsynced means that the instance has commands that are not durable.
@@ -110,7 +112,9 @@ func (a *applier) checkpointIfDue() error {
 	}
 
 	isLarge := c.bytes >= a.machine.checkpointBytes() && c.bytes >= manifest.Bytes()
-	if !isBelowFloor && !isLarge && c.applyTime < max(minReplayTime, replayFactor*c.saveTime) {
+	// A full disk gets only commands that delete, and they free its space only through a smaller snapshot.
+	freesSpace := c.bytes > 0 && a.manager.server.Storage().Full() && !time.Now().Before(c.dueAt)
+	if !isBelowFloor && !isLarge && !freesSpace && c.applyTime < max(minReplayTime, replayFactor*c.saveTime) {
 		return a.ctx.Err()
 	}
 	select {

@@ -61,6 +61,8 @@ type Manager struct {
 
 	// registry is never nil. Only the monitor replaces it.
 	registry atomic.Pointer[registry]
+	// trials has a *trial for each distinct requestTrial.
+	trials sync.Map
 	// changed wakes the monitor, and untidy wakes the janitor.
 	changed, untidy chan struct{}
 	claims          pathClaims
@@ -207,6 +209,13 @@ func (m *Manager) SplitObstacle() string {
 			return fmt.Sprintf("its program does not declare the state machine %q: deploy or drop it", record.Name)
 		}
 	}
+	var needed int64
+	for r := range m.allReplicas {
+		needed += r.splitBytes()
+	}
+	if err := m.checkRoom(needed); err != nil {
+		return "a split copies its state machines, but " + err.Error()
+	}
 	return ""
 }
 
@@ -244,6 +253,8 @@ func (m *Manager) Serve(conn net.Conn) {
 	switch request.Kind {
 	case requestReports:
 		m.reports.receive(stream, node)
+	case requestTrial:
+		_ = stream.Send(m.awaitTrial(ctx, request)) // As above.
 	case requestSnapshot:
 		m.sendSnapshot(ctx, stream, node, request)
 	case requestChecksum:

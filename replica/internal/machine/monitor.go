@@ -137,7 +137,7 @@ func hasSameKeys(replicas map[int]*replica, logs map[int]tablestate.LogStatus) b
 	return maps.EqualFunc(replicas, logs, func(*replica, tablestate.LogStatus) bool { return true })
 }
 
-func (m *monitor) newMachine(t *topology.Topology, surveyed surveyedMachine) *machine {
+func (m *Manager) newMachine(t *topology.Topology, surveyed surveyedMachine) *machine {
 	record := surveyed.record
 	declared := cmp.Or(m.config.Declared[record.Name],
 		&Declaration{ApplyTimeout: DefaultApplyTimeout, RetainBytes: DefaultRetainBytes})

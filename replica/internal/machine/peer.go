@@ -22,6 +22,8 @@ type requestKind string
 const (
 	// requestReports is followed by any number of lists of replicaReport, in the same direction.
 	requestReports requestKind = "reports"
+	// requestTrial gets a peerResponse when the node has opened the archives of Restore in Partitions.
+	requestTrial requestKind = "trial"
 	// requestSnapshot gets a peerResponse and an archive. Index is a command that the snapshot must have.
 	requestSnapshot requestKind = "snapshot"
 	// requestChecksum gets a Checksum. Index is the element of the log that has asked for it.
@@ -30,6 +32,9 @@ const (
 
 type peerRequest struct {
 	Kind requestKind
+	// Restore is a topology.Restore.ID.
+	Restore    string `json:",omitempty"`
+	Partitions []int  `json:",omitempty"`
 	// Storage and Created identify the machine.
 	Storage   string `json:",omitempty"`
 	Created   uint64 `json:",omitempty"`
@@ -39,6 +44,8 @@ type peerRequest struct {
 
 type peerResponse struct {
 	Error string `json:",omitempty"`
+	// IsFinal means that another requestTrial would fail too.
+	IsFinal bool `json:",omitempty"`
 }
 
 // request opens a stream to a node, and sends a request. The stream fails when ctx is done. The caller must close it.

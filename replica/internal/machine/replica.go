@@ -76,6 +76,8 @@ type replica struct {
 	instance Instance
 	// state is the durable one. Its Partitions are 0 if the replica has none.
 	state statedir.State
+	// savedBytes is the size of that state, if it is a snapshot.
+	savedBytes int64
 	// applied is the last command of the instance. commands counts those of all instances.
 	applied, commands uint64
 	// fault is why the replica has stopped, until it has got past that. copyProblem is why the last copy has failed.

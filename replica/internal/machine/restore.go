@@ -194,11 +194,12 @@ func (a *applier) loadDir() error {
 
 // publishState shows the other goroutines the manifest.
 func (a *applier) publishState() {
-	var state statedir.State
+	var header statedir.Header
 	if manifest := a.dir.Manifest(); manifest != nil {
-		state = manifest.State
+		header = manifest.Header
 	}
-	a.update(func() { a.state = state })
+	a.bytes.Store(max(a.bytes.Load(), header.Bytes())) // The janitor may not have measured a new state yet.
+	a.update(func() { a.state, a.savedBytes = header.State, header.Bytes() })
 }
 
 // updateState replaces the manifest of the current state.

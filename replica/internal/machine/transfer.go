@@ -43,10 +43,20 @@ type exportRequest struct {
 	reply   chan savedSnapshot
 }
 
-// Export is a snapshot of one replica in a temporary directory. The caller must call Close.
+// send replies, and reports false if the requester has gone.
+func (r exportRequest) send(saved savedSnapshot) bool {
+	select {
+	case r.reply <- saved:
+		return true
+	case <-r.ctx.Done():
+		return false
+	}
+}
+
+// Export is a snapshot of one replica. The caller must call Close once.
 type Export struct {
 	*statedir.Archive
-	// Close deletes the directory.
+	// Close releases the directory.
 	Close func()
 }
 
@@ -65,31 +75,40 @@ func (r *replica) takeExport(ctx context.Context, request exportRequest) (*Expor
 	}
 	select {
 	case saved := <-request.reply:
+		release := func() { r.removeTemp(saved.path) }
+		if saved.returned != nil {
+			release = func() { close(saved.returned) }
+		}
 		if saved.err != nil {
-			r.removeTemp(saved.path)
+			release()
 			return nil, saved.err
 		}
 		archive := statedir.NewArchive(saved.path, saved.header)
-		return &Export{Archive: archive, Close: func() { r.removeTemp(saved.path) }}, nil
+		return &Export{Archive: archive, Close: release}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// export serves a request. It returns an error only if the instance has failed.
+// export serves a request. It returns an error only if the instance has failed or was closed.
 func (a *applier) export(request exportRequest) error {
 	reply := func(saved savedSnapshot) {
 		if saved.err == nil && request.isExact {
 			saved.err = a.makeExact(&saved)
 		}
-		select {
-		case request.reply <- saved:
-		case <-request.ctx.Done():
+		if !request.send(saved) {
 			a.removeTemp(saved.path)
 		}
 	}
 	if err := a.checkExport(request.minIndex); err != nil {
 		reply(savedSnapshot{err: notReadyError{err}})
+		return nil
+	}
+	if err := a.checkRoomForExport(); err != nil {
+		if !request.isExact && a.mayLend() {
+			return a.lend(request)
+		}
+		reply(savedSnapshot{err: err})
 		return nil
 	}
 	if a.open != nil {
@@ -319,11 +338,7 @@ func (a *applier) extract(r io.Reader) (temp string, header statedir.Header, err
 	a.copyTotal.Store(header.Bytes())
 	a.copyStart.Store(new(time.Now()))
 	defer a.copyStart.Store(nil)
-	needed := header.Bytes()
-	if !a.machine.Syncs && a.machine.isDeclared() {
-		needed *= 2 // The machine runs in a copy.
-	}
-	if err := a.checkRoom(needed); err != nil {
+	if err := a.checkRoom(a.machine.installedBytes(header.Bytes())); err != nil {
 		return "", header, err
 	}
 	if temp, err = a.newTemp(); err != nil {

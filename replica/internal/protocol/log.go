@@ -30,6 +30,8 @@ type LogChange struct {
 	Index uint64
 	// Data has at most MaxValueBytes.
 	Data []byte
+	// FreesSpace lets a LogCommand pass although a disk is full.
+	FreesSpace bool
 	// Version is the machine's version in force. The primary sets it from its catalog, so it is not encoded.
 	Version int
 }
@@ -63,11 +65,11 @@ func (c *LogChange) appendTo(b []byte) []byte {
 	if c.Kind == 0 {
 		return b
 	}
-	return wire.AppendBytes(wire.AppendUint(b, c.Index), c.Data)
+	return wire.AppendBool(wire.AppendBytes(wire.AppendUint(b, c.Index), c.Data), c.FreesSpace)
 }
 
 func (c *LogChange) decode(d *wire.Decoder) {
 	if kind := LogChangeKind(d.Byte()); kind != 0 {
-		*c = LogChange{Kind: kind, Index: d.Uint(), Data: d.Bytes()}
+		*c = LogChange{Kind: kind, Index: d.Uint(), Data: d.Bytes(), FreesSpace: d.Bool()}
 	}
 }

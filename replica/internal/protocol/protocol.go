@@ -96,7 +96,7 @@ const (
 	// node does not have the snapshot.
 	//
 	// With Export.Machine, Result is a piece of an archive, and is empty while the node is still taking the snapshot.
-	// The response is StatusConflict if the machine cannot be exported.
+	// The response is StatusConflict if the machine cannot be exported. Result is then the archive of an empty state.
 	OpExport
 	// OpQuery runs Method as a query of the state machine Keys[0].Table, linearizably. The response has Result.
 	// The engine does not handle it; package machine does.

@@ -23,6 +23,8 @@ type WriteOptions struct {
 	RequestHash uint64
 	// Codec hashes the value of a Set, or the argument of a method. Such a call needs it for an idempotency key.
 	Codec interface{ Digest(encoded []byte) uint64 }
+	// FreesSpace is as in protocol.LogChange.
+	FreesSpace bool
 	// Err is the error of an invalid setting.
 	Err error
 

@@ -148,7 +148,7 @@ func (t *Table) Propose(
 	response, err := t.Send(ctx, key, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 		Scope: t.Key(key),
 		Calls: []protocol.Call{t.router.NewCall(ctx, o.idempotencyKey, o.fingerprint("command", command))},
-		Log:   protocol.LogChange{Kind: protocol.LogCommand, Data: command},
+		Log:   protocol.LogChange{Kind: protocol.LogCommand, Data: command, FreesSpace: o.FreesSpace},
 	}})
 	if err != nil {
 		return err

@@ -65,6 +65,8 @@ func (s *Service) exportMachine(
 		refusal.Message = "the primary has changed while it took the snapshot"
 	case err != nil:
 		refusal.Status, refusal.Message = protocol.StatusConflict, err.Error()
+		empty := statedir.State{Partitions: request.PartitionCount}
+		refusal.Result = statedir.EncodeHeader(statedir.Header{State: empty})
 	case header.Status != protocol.StatusOK:
 		refusal.Message = header.Message
 	default:

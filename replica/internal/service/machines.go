@@ -80,9 +80,3 @@ func (t *catalogTable) checkKind(request *protocol.Request) string {
 	}
 	return fmt.Sprintf("%q is a state machine, and has no keys: use package statemachine", t.Name)
 }
-
-// lacksPrune reports whether the program declares a state machine with that name which has no Prune method.
-func (s *Service) lacksPrune(name string) bool {
-	table := s.declared[name]
-	return table != nil && table.Machine != nil && !table.Machine.Prunes
-}

@@ -197,7 +197,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		return err
 	}
 	s.counters = stats.NewCounters(s.node)
-	s.backups = backup.NewManager(s.node, s.router, s.lacksPrune)
+	s.backups = backup.NewManager(s.node, s.router, s.machines)
 	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
 	s.undeclaredDB.Router().Tracer().SetProvider(nodeOptions.TracerProvider)

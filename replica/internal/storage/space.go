@@ -61,6 +61,8 @@ type status struct {
 type space struct {
 	full  atomic.Bool
 	spare atomic.Int64
+	// withheld is the free space that is not spare.
+	withheld atomic.Int64
 	// recentlyFull is true if the store has been Full since the last compaction of reclaimLoop.
 	recentlyFull atomic.Bool
 
@@ -92,6 +94,9 @@ func (db *DB) SpareBytes() int64 {
 	}
 	return db.space.spare.Load()
 }
+
+// MeasureSpareBytes is like SpareBytes, but asks the file system now. It may wait for the disk.
+func (db *DB) MeasureSpareBytes() int64 { return db.freeBytes() - db.space.withheld.Load() }
 
 func (db *DB) capacity() int64 {
 	if db.config.Volatile {
@@ -191,6 +196,7 @@ func (db *DB) updateSpace(free, headroom int64) {
 		spare -= 2 * db.memtableSize // hysteresis
 	}
 	s.spare.Store(spare)
+	s.withheld.Store(free - spare)
 	full := spare < 0 || time.Since(s.lastNoSpace) < noSpaceHold
 	if free < db.memtableSize {
 		db.releaseReserve()

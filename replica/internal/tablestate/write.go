@@ -347,13 +347,18 @@ func (v *evaluation) checkSpace() bool {
 			primary.recordRefusedRenewal(v.op.keys[i], max(current.TTL, v.write.Mutations[i].TTL))
 		}
 	}
-	return v.refuse(protocol.StatusFull, "node "+node+" has no space for more data: delete keys or add space")
+	advice := "delete keys or add space"
+	if v.write.Log.Kind == protocol.LogCommand {
+		advice = "propose a command that deletes data with statemachine.WithFreesSpace, or add space or nodes"
+	}
+	return v.refuse(protocol.StatusFull, "node "+node+" has no space for more data: "+advice)
 }
 
 // addsData reports whether the write stores a value, or remembers a call without deleting a key.
 func (v *evaluation) addsData() bool {
 	if v.write.ChangesLog() {
-		return len(v.write.Log.Data) > 0 || v.write.Log.Kind == protocol.LogCommand
+		change := &v.write.Log
+		return change.Kind == protocol.LogBase || (change.Kind == protocol.LogCommand && !change.FreesSpace)
 	}
 	deletes := false
 	for i := range v.write.Mutations {

@@ -12,6 +12,7 @@
 package statedir
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -73,6 +74,9 @@ func Open(path string) (*Dir, error) {
 	d.manifest = manifest
 	return d, errors.Join(d.removeEntries(tempPrefix), d.removeEntries(statePrefix))
 }
+
+// Scratch returns an empty Dir inside the one at path, whose next Open deletes it.
+func Scratch(path string) *Dir { return &Dir{path: filepath.Join(path, tempPrefix+rand.Text())} }
 
 func decodeManifest(encoded []byte) (*Manifest, error) {
 	var manifest Manifest
