@@ -197,9 +197,23 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 		if m.hasLeft.Load() {
 			return ErrLeft
 		}
+		n.stopMachines()
 	}
 	n.terminate(ErrStopped)
 	return nil
+}
+
+// stopMachines gives the state machines the rest of the caller's time for their checkpoints.
+func (n *Node) stopMachines() {
+	ctx := n.stop.clock.exit
+	if deadline := n.stop.clock.finalLimits()().Deadline; !deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
+	}
+	if tables := n.Stores.attachedTables(); tables != nil {
+		tables.StopMachines(ctx)
+	}
 }
 
 // shutDown executes the steps of a membership.Shutdown. Afterwards the cluster can continue without

@@ -59,6 +59,8 @@ type Service interface {
 	Declarations() []fsm.TableDeclaration
 	// Run serves the tables until ctx is done, and then closes their files. An error stops the node.
 	Run(ctx context.Context) error
+	// StopMachines saves and ends the state machines, at the end of a graceful stop. It gives up when ctx is done.
+	StopMachines(ctx context.Context)
 
 	// TableReport returns the response of GET /tables. The caller may modify only its Tables.
 	TableReport(ctx context.Context) (api.TableReport, error)

@@ -105,7 +105,7 @@ func (c *counters) Checksum() (uint64, error) {
 	return digest.Sum64(), err
 }
 
-// durableCounters writes its state only in Sync. Each restart is therefore a power failure for it.
+// durableCounters writes its state only in Sync. Each kill is therefore a power failure for it.
 type durableCounters struct{ *counters }
 
 func (c durableCounters) Sync() error { return c.write(c.dir) }
@@ -131,6 +131,8 @@ type faults struct {
 	openTime   atomic.Int64
 	beforeOpen atomic.Pointer[func(node string) error]
 	beforeSave atomic.Pointer[func(node string, state *counterState) error]
+	// afterOpen sees each machine that has read a saved state.
+	afterOpen atomic.Pointer[func(*counters)]
 }
 
 func (f *faults) open(node, dir string) (*counters, error) {
@@ -145,6 +147,9 @@ func (f *faults) open(node, dir string) (*counters, error) {
 	encoded, err := os.ReadFile(filepath.Join(dir, stateFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
+	}
+	if hook := f.afterOpen.Load(); hook != nil {
+		defer (*hook)(c)
 	}
 	return c, errors.Join(err, json.Unmarshal(encoded, &c.counterState))
 }

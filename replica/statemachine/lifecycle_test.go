@@ -41,7 +41,9 @@ func TestRestart_ReplaysTheLogAndCopiesNothing(t *testing.T) {
 		c.awaitTrims()
 		c.openTime.Store(int64(2 * time.Second))
 		for node := range 3 {
-			if err := c.Stop(node); err != nil {
+			if node == 0 {
+				c.Kill(node)
+			} else if err := c.Stop(node); err != nil {
 				t.Fatal(err)
 			}
 			c.addToAll(8)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -55,6 +56,8 @@ type applier struct {
 	needsPrune bool
 	// hasFit means that the log has continued the instance at some time.
 	hasFit bool
+	// openedBehind means that the instance has not started from the checkpoint of the last stop, but before it.
+	openedBehind bool
 	// snapshots counts the running save functions of the instance.
 	snapshots   sync.WaitGroup
 	checkpoints checkpoints
@@ -231,17 +234,16 @@ func (a *applier) withdrawInstance() {
 	a.feed = feed{}
 }
 
-// openInstance opens the current state of the directory.
-func (a *applier) openInstance() error {
-	manifest := a.dir.Manifest()
-	path := a.dir.StatePath()
+// openCheckpoint opens the state that a manifest describes.
+func (a *applier) openCheckpoint(manifest *statedir.Manifest) error {
+	path := filepath.Join(a.dir.Path(), manifest.Dir)
 	var err error
 	if !a.machine.Syncs {
 		// A machine that never syncs may leave anything behind, so it never runs in the only copy.
 		path, err = a.copyState(path, manifest.Header)
 		a.workPath = path
 	} else if manifest.Files != nil {
-		err = a.updateState(statedir.Header{State: manifest.State})
+		err = a.amendHeader(func(header *statedir.Header) { header.Files = nil })
 	}
 	if err != nil {
 		return err
@@ -254,24 +256,23 @@ func (a *applier) openInstance() error {
 		}
 		return err
 	})
-	if err != nil {
+	if err := cmp.Or(err, checkApplied(&manifest.Header, a.last)); err != nil {
 		return err
 	}
+	record := a.dir.Manifest()
+	a.openedBehind = a.last < record.Index
 	a.seen, a.hasFit, a.needsPrune = a.last, false, manifest.NeedsPrune
 	a.update(func() {
 		a.applied, a.hasCaughtUp = a.last, false
-		a.log.fits = a.log.fits && a.last == manifest.Index // Otherwise only the manifest is known to fit.
+		a.log.fits = a.log.fits && a.last == record.Index // Otherwise only the manifest is known to fit.
 		a.results.forgetAfter(a.last)
 	})
-	a.checkpoints.reset(a.last > manifest.Index)
-	if a.last >= manifest.Index {
-		return nil
+	a.checkpoints.reset(a.last > record.Regular().Index)
+	a.checkpoints.bytes = manifest.LogBytes
+	if a.machine.Syncs && record.Limit != 0 {
+		return a.amendHeader(func(header *statedir.Header) { header.Limit = 0 })
 	}
-	a.manager.logger.Warn("a state machine has lost commands that were durable; check its Sync, Snapshot and Applied",
-		a.logAttrs("durable", manifest.Index, "applied", a.last)...)
-	header := a.dir.Manifest().Header
-	header.Index = a.last
-	return a.updateState(header)
+	return nil
 }
 
 // close ends the instance, if there is one. It waits for reads and snapshots, which use it.
@@ -399,6 +400,9 @@ func (a *applier) follow() error {
 			err = a.replay()
 		case len(commands) > 0:
 			err = a.applyAll(commands)
+		case a.manager.isStopping.Load():
+			a.stop()
+			return nil
 		default:
 			if err = a.checkpointIfDue(); err == nil {
 				err = a.wait(a.checkpoints.alarm())
@@ -444,6 +448,10 @@ func (a *applier) replay() error {
 		if p.floor.IsBroken() && a.hasFit {
 			// The log is going to restart from a directory, so that must have all that the instance has.
 			err = cmp.Or(a.checkpointNow(), err)
+		}
+		record := a.dir.Manifest().Index
+		if errors.Is(err, errUnfit) && !a.hasFit && a.last != record && p.floor.Index <= record {
+			return misreportError(a.last, record) // The record fits the log, and only the build says otherwise.
 		}
 		if err != nil {
 			return err

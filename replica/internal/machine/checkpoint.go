@@ -42,6 +42,8 @@ type checkpoints struct {
 	saveTime time.Duration
 	// saving delivers the snapshot in progress. It is nil if there is none.
 	saving chan savedSnapshot
+	// isForStop means that the next checkpoint is that of a graceful stop; see stop.go.
+	isForStop bool
 }
 
 // savedSnapshot is a durable snapshot in a temporary directory, or an error.
@@ -98,11 +100,11 @@ func (c *checkpoints) abandon(remove func(path string)) {
 // checkpointIfDue starts a checkpoint if the state needs one.
 func (a *applier) checkpointIfDue() error {
 	c, manifest := &a.checkpoints, a.dir.Manifest()
-	if a.last == manifest.Index || c.saving != nil || a.isReplacing.Load() {
+	if a.last == manifest.Regular().Index || a.last < manifest.Index || c.saving != nil || a.isReplacing.Load() {
 		return a.ctx.Err()
 	}
 	a.mu.Lock()
-	isBelowFloor := a.log.floor > manifest.Index // The replica may not join the in-sync set like that.
+	isBelowFloor := a.log.floor > a.synced // The replica may not join the in-sync set like that.
 	a.mu.Unlock()
 	if a.machine.Syncs {
 		if isBelowFloor || c.bytes >= a.machine.checkpointBytes() || !time.Now().Before(c.dueAt) {
@@ -128,12 +130,15 @@ func (a *applier) checkpointIfDue() error {
 
 // checkpointNow makes the state durable up to the last command.
 func (a *applier) checkpointNow() error {
+	if record := a.dir.Manifest().Index; a.last < record {
+		return misreportError(a.last, record)
+	}
 	if a.machine.Syncs {
 		if err := a.besideReads(func() error { return a.callWithin("Sync", a.open.Sync) }); err != nil {
 			return err
 		}
-		a.checkpoints.reset(false)
-		return a.updateState(statedir.Header{State: a.currentState()})
+		defer a.checkpoints.reset(false)
+		return a.updateState(a.currentHeader())
 	}
 	if err := a.awaitSnapshots(); err != nil {
 		return err
@@ -158,6 +163,15 @@ func (a *applier) currentState() statedir.State {
 	state.Index = a.last
 	state.NeedsPrune = a.needsPrune
 	return state
+}
+
+// currentHeader describes a checkpoint of the open instance, without its files.
+func (a *applier) currentHeader() statedir.Header {
+	header := statedir.Header{State: a.currentState()}
+	if a.checkpoints.isForStop {
+		header.Previous, header.LogBytes, header.Limit = a.dir.Manifest().Regular(), a.checkpoints.bytes, a.last+1
+	}
+	return header
 }
 
 // awaitSnapshots waits for all save functions, and commits the checkpoint among them.
@@ -186,10 +200,9 @@ func (a *applier) startSnapshot(release func()) error {
 	}()
 	err := a.snapshot(func(saved savedSnapshot) {
 		defer release()
-		if saved.err == nil && !a.machine.hasOpenedSnapshot.Load() {
+		if saved.err == nil {
 			// The log is about to depend on this snapshot, so a mistake in writing it must show now.
 			_, saved.err = a.tryOpen(saved.path, &saved.header)
-			a.machine.hasOpenedSnapshot.Store(saved.err == nil)
 		}
 		if saved.err == nil {
 			saved.err = statedir.Sync(saved.path)
@@ -229,7 +242,7 @@ func (a *applier) snapshot(done func(savedSnapshot)) error {
 	if err != nil {
 		return err
 	}
-	saved, dir := savedSnapshot{header: statedir.Header{State: a.currentState()}}, a.dir
+	saved, dir := savedSnapshot{header: a.currentHeader()}, a.dir
 	a.snapshots.Add(1)
 	a.runningSaves.Add(1)
 	detach(func() {
@@ -240,6 +253,9 @@ func (a *applier) snapshot(done func(savedSnapshot)) error {
 			saved.err = guard.WithStack(guard.Isolate(func() error { return save(saved.path) }))
 		}
 		a.runningSaves.Add(-1)
+		a.mu.Lock()
+		saved.header.Limit = max(saved.header.Index, a.applied, a.step.index) + 1
+		a.mu.Unlock()
 		a.snapshots.Done()
 		if saved.err == nil {
 			saved.header.Files, saved.err = statedir.Scan(saved.path)
@@ -271,7 +287,7 @@ func (a *applier) newTemp() (string, error) {
 	return a.dir.NewTemp()
 }
 
-// tryOpen checks that the application can open a snapshot, and finds at least header.Index in it. It returns the
+// tryOpen checks that the application can open a snapshot, at a command that the header allows. It returns the
 // snapshot's last command. A machine with Sync may change the files, so tryOpen then removes them from the header.
 // It may be called concurrently with the applier.
 func (a *applier) tryOpen(path string, header *statedir.Header) (last uint64, err error) {
@@ -296,9 +312,9 @@ func (a *applier) tryOpen(path string, header *statedir.Header) (last uint64, er
 	if err != nil {
 		return 0, fmt.Errorf("open the snapshot: %w", guard.WithStack(err))
 	}
-	if last < header.Index {
-		return 0, fmt.Errorf("the snapshot was taken at command %d, but opens at %d: "+
-			"it must include what Applied returns", header.Index, last)
+	if err := checkApplied(header, last); err != nil {
+		return 0, fmt.Errorf("open the snapshot: %w", err)
 	}
+	header.Limit = last + 1
 	return last, nil
 }

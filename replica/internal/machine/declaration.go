@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -62,7 +61,7 @@ type Result struct {
 	Problem string
 }
 
-// machine is a state machine of the catalog, between two drops or restores. Only hasOpenedSnapshot changes.
+// machine is a state machine of the catalog, between two drops or restores. It is immutable.
 type machine struct {
 	// Declaration has only its limits if the program lacks the machine.
 	Declaration
@@ -74,8 +73,6 @@ type machine struct {
 	roots int
 	// path is the directory that holds those of the replicas.
 	path string
-	// hasOpenedSnapshot means that a snapshot which this process has saved has passed applier.tryOpen.
-	hasOpenedSnapshot atomic.Bool
 }
 
 func (m *machine) isDeclared() bool { return m.Open != nil }

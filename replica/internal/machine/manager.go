@@ -68,6 +68,8 @@ type Manager struct {
 	claims          pathClaims
 	reports         *reportExchange
 	saves, sends    slots
+	// isStopping is set by Stop.
+	isStopping atomic.Bool
 }
 
 // registry has the running replicas, by the name of their machine in storage. It is immutable.

@@ -250,7 +250,7 @@ func (r *replica) report(p *topology.Partition, own *topology.Replica, log table
 	if !log.IsCurrent || !r.log.fits {
 		return report
 	}
-	report.Synced, report.Applied, report.Commands = r.state.Index, r.applied, r.commands
+	report.Synced, report.Applied, report.Commands = r.synced, r.applied, r.commands
 	switch {
 	case r.phase == PhaseUndeclared:
 		report.Activity = progress.Undeclared

@@ -40,6 +40,8 @@ type peerRequest struct {
 	Created   uint64 `json:",omitempty"`
 	Partition int    `json:",omitempty"`
 	Index     uint64 `json:",omitempty"`
+	// Undeclared means that the receiver cannot check that a snapshot opens, so the source has to.
+	Undeclared bool `json:",omitempty"`
 }
 
 type peerResponse struct {

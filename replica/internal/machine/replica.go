@@ -69,6 +69,8 @@ type replica struct {
 	copied, copyTotal, copies atomic.Int64
 	// copyStart is when the current snapshot began to arrive, or nil if none does.
 	copyStart atomic.Pointer[time.Time]
+	// isOverdue means that the node has given up waiting for the snapshot of its stop, which Close would wait for.
+	isOverdue atomic.Bool
 
 	mu    sync.Mutex
 	phase Phase
@@ -78,6 +80,8 @@ type replica struct {
 	state statedir.State
 	// savedBytes is the size of that state, if it is a snapshot.
 	savedBytes int64
+	// synced is the command after which the replica needs the log.
+	synced uint64
 	// applied is the last command of the instance. commands counts those of all instances.
 	applied, commands uint64
 	// fault is why the replica has stopped, until it has got past that. copyProblem is why the last copy has failed.
@@ -175,6 +179,9 @@ func (r *replica) logAttrs(others ...any) []any {
 // awaitEnd waits until the applier has returned, or ctx is done. The replica's context must be done.
 func (r *replica) awaitEnd(ctx context.Context) {
 	r.failWaiters()
+	if r.isOverdue.Load() {
+		return
+	}
 	select {
 	case <-r.done:
 	case <-ctx.Done():
@@ -225,7 +232,7 @@ func (r *replica) logChanged(change format.Change) {
 		}
 	} else if floor, ok := change.Floor(); ok {
 		r.raiseFloorLocked(floor.Index)
-		if floor.Index > r.state.Index {
+		if floor.Index > r.synced {
 			wakeup.Signal(r.wake)
 		}
 	}

@@ -194,12 +194,13 @@ func (a *applier) loadDir() error {
 
 // publishState shows the other goroutines the manifest.
 func (a *applier) publishState() {
-	var header statedir.Header
-	if manifest := a.dir.Manifest(); manifest != nil {
-		header = manifest.Header
+	manifest := cmp.Or(a.dir.Manifest(), &statedir.Manifest{})
+	synced := manifest.Regular().Index
+	if !a.machine.isDeclared() {
+		synced = manifest.Index // No regular checkpoint is going to follow.
 	}
-	a.bytes.Store(max(a.bytes.Load(), header.Bytes())) // The janitor may not have measured a new state yet.
-	a.update(func() { a.state, a.savedBytes = header.State, header.Bytes() })
+	a.bytes.Store(max(a.bytes.Load(), manifest.Bytes())) // The janitor may not have measured a new state yet.
+	a.update(func() { a.state, a.synced, a.savedBytes = manifest.State, synced, manifest.Bytes() })
 }
 
 // updateState replaces the manifest of the current state.
@@ -276,7 +277,7 @@ func (a *applier) createEmptyState(partitions int) error {
 	if err != nil {
 		return err
 	}
-	return a.commitState(temp, statedir.Header{State: statedir.State{Partitions: partitions}})
+	return a.commitState(temp, statedir.Header{State: statedir.State{Partitions: partitions}, Limit: 1})
 }
 
 // extractBase installs the snapshot of a restore. The backup may have had fewer partitions. The error is errUnfit if

@@ -86,7 +86,7 @@ func (a *applier) splitOnce() error {
 	}); err != nil {
 		return err
 	}
-	if a.last > a.dir.Manifest().Index {
+	if a.last > a.dir.Manifest().Regular().Index {
 		if err := a.checkpointNow(); err != nil {
 			return err
 		}
@@ -115,7 +115,9 @@ func (a *applier) handOver(child int, state statedir.State) error {
 	}
 	var saved savedSnapshot
 	err := a.call("a snapshot's save function", func() error {
-		saved = <-saving
+		if saved = <-saving; saved.err == nil { // The parent is about to prune the only other copy of these keys.
+			_, saved.err = a.tryOpen(saved.path, &saved.header)
+		}
 		return saved.err
 	})
 	defer a.removeTemp(saved.path)

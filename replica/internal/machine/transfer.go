@@ -194,7 +194,8 @@ func (m *Manager) sendSnapshot(ctx context.Context, stream *jsonstream.Stream, n
 	case <-ctx.Done():
 		return
 	}
-	export, err := r.takeExport(ctx, exportRequest{minIndex: request.Index})
+	mustOpen := request.Undeclared && r.machine.isDeclared()
+	export, err := r.takeExport(ctx, exportRequest{minIndex: request.Index, isExact: mustOpen})
 	if err != nil {
 		_ = stream.Send(peerResponse{Error: err.Error()}) // As above.
 		return
@@ -275,7 +276,7 @@ func (a *applier) fetch(
 ) (temp string, header statedir.Header, err error) {
 	stream, err := a.manager.request(ctx, node, peerRequest{
 		Kind: requestSnapshot, Storage: a.machine.storage, Created: a.machine.record.Created,
-		Partition: a.partition, Index: minIndex,
+		Partition: a.partition, Index: minIndex, Undeclared: !a.machine.isDeclared(),
 	})
 	if err != nil {
 		return "", header, err

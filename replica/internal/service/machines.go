@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -30,6 +31,13 @@ func (s *Service) Machines() *machine.Manager {
 		return nil
 	}
 	return s.machines
+}
+
+// StopMachines implements tablehost.Service.
+func (s *Service) StopMachines(ctx context.Context) {
+	if s.running.Load() {
+		s.machines.Stop(ctx)
+	}
 }
 
 // MachineProblems implements tablehost.Service.

@@ -64,6 +64,12 @@ type Header struct {
 	State
 	// Files has each directory before its contents.
 	Files []File `json:"files,omitempty"`
+	// Limit is higher than every command in the directory. It is 0 if the application may be adding commands.
+	Limit uint64 `json:"limit,omitempty"`
+	// Previous is the last regular checkpoint if a graceful stop has saved this state, and otherwise nil. An archive
+	// has none. LogBytes is the size of the commands since that checkpoint.
+	Previous *Manifest `json:"previous,omitempty"`
+	LogBytes int64     `json:"log_bytes,omitempty"`
 }
 
 // Bytes returns the size of all files.
@@ -130,7 +136,7 @@ func Size(dir string) (total int64) {
 
 // EncodeHeader returns the start of an archive. The contents of the files follow it.
 func EncodeHeader(header Header) []byte {
-	header.Format = Version
+	header.Format, header.Previous, header.LogBytes = Version, nil, 0
 	encoded, _ := json.Marshal(header)                            // The type always has a JSON form.
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(encoded))) //#nosec G115 -- ReadHeader refuses a wrong length
 	return append(binary.BigEndian.AppendUint64(b, xxhash.Sum64(encoded)), encoded...)
@@ -218,7 +224,7 @@ func ReadHeader(r io.Reader) (Header, error) {
 	}
 	var header Header
 	isIntact := xxhash.Sum64(encoded.Bytes()) == binary.BigEndian.Uint64(preamble[4:])
-	if !isIntact || json.Unmarshal(encoded.Bytes(), &header) != nil {
+	if !isIntact || json.Unmarshal(encoded.Bytes(), &header) != nil || header.Previous != nil {
 		return Header{}, fmt.Errorf("%w: the list of files has a wrong checksum", ErrCorrupt)
 	}
 	return header, header.validate()

@@ -12,6 +12,7 @@
 package statedir
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -39,6 +40,9 @@ type Manifest struct {
 	// Dir is the name of the state's directory.
 	Dir string `json:"dir"`
 }
+
+// Regular returns the last checkpoint that is not from a graceful stop. The log must keep the commands after it.
+func (m *Manifest) Regular() *Manifest { return cmp.Or(m.Previous, m) }
 
 // Dir is the directory of one replica. Path and NewTemp may be called concurrently with all methods. The other methods
 // are for one goroutine.
@@ -99,7 +103,9 @@ func (d *Dir) entries(prefix string) (names []string, err error) {
 		return nil, nil
 	}
 	for _, entry := range entries {
-		if name := entry.Name(); strings.HasPrefix(name, prefix) && (d.manifest == nil || name != d.manifest.Dir) {
+		name := entry.Name()
+		isNeeded := d.manifest != nil && (name == d.manifest.Dir || name == d.manifest.Regular().Dir)
+		if strings.HasPrefix(name, prefix) && !isNeeded {
 			names = append(names, name)
 		}
 	}
@@ -135,8 +141,8 @@ func (d *Dir) NewTemp() (string, error) {
 	return os.MkdirTemp(d.path, tempPrefix)
 }
 
-// Commit makes a result of NewTemp the current state, and deletes the previous one. The caller must have called Sync
-// on temp, and must have closed the files of both. After an error, the next Open finds either state.
+// Commit makes a result of NewTemp the current state, and deletes the others except for header.Previous. The caller
+// must have called Sync on temp, and must have closed all files. After an error, the next Open finds either state.
 func (d *Dir) Commit(temp string, header Header, created uint64) error {
 	name := statePrefix + strings.TrimPrefix(filepath.Base(temp), tempPrefix)
 	if err := fsutil.Rename(temp, filepath.Join(d.path, name)); err != nil {

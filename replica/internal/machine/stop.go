@@ -1,0 +1,78 @@
+package machine
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+// The checkpoint of a graceful stop
+//
+// Suppose that the last regular checkpoint has command 700, and that the node stops at 900. It saves the state, so that
+// the next build does not replay 200 commands under new rules. But the node may be stopping because its build is
+// faulty. The manifest therefore keeps the checkpoint at 700, and the replica goes on reporting 700 to its primary,
+// which keeps the log. Only the next regular checkpoint ends that.
+
+// stopPollInterval is how often Manager.Stop checks whether a replica has finished.
+const stopPollInterval = 5 * time.Millisecond
+
+// Stop lets each working replica apply the rest of its log, take a checkpoint, and end. It returns when all have done
+// so, or ctx is done. The node must no longer serve calls.
+func (m *Manager) Stop(ctx context.Context) {
+	if m.config.Options.Volatile {
+		return
+	}
+	m.isStopping.Store(true)
+	for r := range m.allReplicas {
+		wakeup.Signal(r.wake)
+	}
+	for r := range m.allReplicas {
+		for r.isWorking() {
+			if !wakeup.Sleep(ctx, stopPollInterval) {
+				m.logger.Warn("the stop leaves no time to save a state machine, so the next start replays its log; "+
+					"call Shutdown with a later deadline", r.logAttrs()...)
+				r.isOverdue.Store(!r.machine.Syncs)
+				break
+			}
+		}
+	}
+}
+
+// isWorking reports whether the applier can be expected to reach the end of its log.
+func (r *replica) isWorking() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ctx.Err() == nil && r.phase == PhaseApplying && !r.awaitsLog && r.faultLocked() == nil
+}
+
+// stop ends a replica that has applied its whole log. A machine that has failed never gets that far.
+func (a *applier) stop() {
+	defer a.cancel()
+	if !a.wantsStopCheckpoint() {
+		return
+	}
+	if !a.machine.Syncs {
+		select {
+		case a.manager.saves <- struct{}{}:
+			defer a.manager.saves.releaser()()
+		case <-a.ctx.Done():
+			return
+		}
+	}
+	a.checkpoints.isForStop = true
+	if err := guard.Isolate(a.checkpointNow); err != nil && a.ctx.Err() == nil {
+		a.manager.logger.Warn("saving a state machine for the stop failed, so the next start replays its log",
+			a.logAttrs("error", guard.WithStack(err))...)
+	}
+}
+
+// wantsStopCheckpoint reports whether the instance has anything to save, and can be trusted.
+func (a *applier) wantsStopCheckpoint() bool {
+	manifest := a.dir.Manifest()
+	if a.openedBehind && manifest.Previous != nil {
+		return false
+	}
+	return a.machine.Syncs || a.last > manifest.Index
+}
