@@ -433,11 +433,13 @@ paths:
                 ttl: {type: string, description: A duration such as 2h; 0s removes the default TTL}
                 primary_only: {type: boolean}
                 wall_clock_ttl: {type: boolean}
+                version: {type: integer, description: Raise the version of a state machine; 409 unless all nodes support it}
                 reset_format: {type: boolean, description: Forget the recorded type; the codec stays if a node declares the table}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Error"}
         "404": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
   /tables/{table}/drop:
@@ -874,6 +876,8 @@ components:
             type: {type: object, additionalProperties: {type: string}, description: The kind of each position in a value}
             differences: {type: object, additionalProperties: {type: array, items: {type: string}}, description: By node ID}
             unreachable: {type: array, items: {type: object, properties: {id: {type: string}, error: {type: string}}}}
+            version: {type: integer, description: The version in force of a state machine}
+            supported_versions: {type: object, additionalProperties: {type: integer}, description: The highest version by node ID}
             replicas: {type: array, items: {$ref: "#/components/schemas/MachineReplica"}, description: Only for a state machine}
     MachineReplica:
       type: object
@@ -882,7 +886,7 @@ components:
         partition: {type: integer}
         node: {type: string}
         primary: {type: boolean}
-        phase: {type: string, enum: [waiting, copying, opening, applying, stopped, undeclared]}
+        phase: {type: string, enum: [waiting, copying, opening, migrating, applying, stopped, undeclared]}
         applied: {type: string, description: The index of the last command}
         synced: {type: string, description: The index of the last command that the directory keeps through a power failure}
         lag_seconds: {type: number, description: How long the oldest unapplied command has been on the node}

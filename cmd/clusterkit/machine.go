@@ -4,13 +4,30 @@ import "github.com/skshohagmiah/clusterkit/internal/httpjson"
 
 // machineCmd groups the operations on a state machine.
 type machineCmd struct {
-	Skip machineSkipCmd `cmd:"" help:"Skip the one command at which a state machine has stopped."`
+	Upgrade machineUpgradeCmd `cmd:"" help:"Raise the version of a state machine, once all nodes support it."`
+	Skip    machineSkipCmd    `cmd:"" help:"Skip the one command at which a state machine has stopped."`
 }
 
 // machineFlags are the flags and the first argument of each machineCmd.
 type machineFlags struct {
 	operationFlags
 	Name string `arg:"" help:"Name of the state machine."`
+}
+
+type machineUpgradeCmd struct {
+	machineFlags
+	Target int `arg:"" name:"version" help:"New version, as the build declares it with WithVersion."`
+}
+
+// Help implements kong.HelpProvider.
+func (*machineUpgradeCmd) Help() string {
+	return "Older builds then refuse the state, so make a backup first. Each partition serves no calls until its " +
+		`primary has run Migrate. The command does not wait for that, and "clusterkit table describe" shows it.`
+}
+
+// Run raises the version.
+func (c *machineUpgradeCmd) Run(e *env) error {
+	return c.runOperation(e, tablePath(c.Name)+"/alter", httpjson.TableChange{Version: &c.Target})
 }
 
 type machineSkipCmd struct {

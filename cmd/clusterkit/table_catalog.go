@@ -69,7 +69,7 @@ func printTableFigures(w io.Writer, table api.TableStats) {
 func printTableDescription(out io.Writer, table api.TableDescription) error {
 	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
 	if table.Kind == api.KindStateMachine {
-		printMachineFigures(w, table.TableStats)
+		printMachineFigures(w, table)
 	} else {
 		printTableFigures(w, table.TableStats)
 	}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -23,8 +25,17 @@ func formatKeys(table api.TableStats) string {
 }
 
 // printMachineFigures prints the first rows of the description of a state machine.
-func printMachineFigures(w io.Writer, machine api.TableStats) {
+func printMachineFigures(w io.Writer, machine api.TableDescription) {
 	safePrintf(w, "state machine\t%s\n", machine.Name)
+	safePrintf(w, "version\t%d\n", machine.Version)
+	nodes := make(map[int][]string)
+	for _, node := range sortedKeys(machine.SupportedVersions) {
+		supported := machine.SupportedVersions[node]
+		nodes[supported] = append(nodes[supported], node)
+	}
+	for _, supported := range slices.Sorted(maps.Keys(nodes)) {
+		safePrintf(w, "supported\tup to %d by %s\n", supported, strings.Join(nodes[supported], ", "))
+	}
 	safePrintf(w, "codec\t%s\n", formatCodec(machine.Codec))
 	safePrintf(w, "size\t%s\n", formatBytes(machine.Bytes))
 	safePrintf(w, "log\t%s\n", formatBytes(machine.LogBytes))

@@ -97,7 +97,7 @@ func (s *Set[M, C, R]) declare(name string, open func(string) (M, error), list [
 		},
 		Syncs: implements[M, Syncer](), Prunes: implements[M, Pruner](), Checksums: implements[M, Checksummer](),
 		ApplyTimeout: o.applyTimeout, RetainBytes: o.retainBytes, Version: o.version,
-		ConcurrentReads: o.concurrentReads,
+		ConcurrentReads: o.concurrentReads, Migrates: implements[M, Migrator](),
 	}
 	record := topology.Table{Name: name, Format: s.commands.Format(), Version: o.version}
 	record.Options.StateMachine = true
@@ -304,10 +304,7 @@ func (i *instance[M, C, R]) Prune(keep func(key string) bool) error {
 }
 
 func (i *instance[M, C, R]) Migrate(version int) error {
-	if migrator, ok := any(i.machine).(Migrator); ok {
-		return migrator.Migrate(version)
-	}
-	return nil
+	return any(i.machine).(Migrator).Migrate(version)
 }
 
 func (i *instance[M, C, R]) Batch(apply func() error) error {

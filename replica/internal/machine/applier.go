@@ -64,6 +64,8 @@ type applier struct {
 
 	// needsCopy means that the directory must be replaced, although its manifest may fit the log.
 	needsCopy bool
+	// neededVersion is the version that this session has tried to reach, or 0. An older snapshot would not help it.
+	neededVersion int
 	// extraOfferTimeout is how much longer than usual the replica waits for a source to save a snapshot.
 	extraOfferTimeout time.Duration
 	// faults counts the recent faults. faultAt is the time of the last one, and failedCommand its command or 0.
@@ -105,6 +107,7 @@ func (a *applier) run() {
 
 // runSession finds a state that fits the log, and applies commands to it until something goes wrong.
 func (a *applier) runSession() error {
+	a.neededVersion = 0
 	a.setPhase(PhaseWaiting)
 	if err := a.findState(); err != nil {
 		return err
@@ -340,7 +343,8 @@ func (a *applier) recordFault(err error) {
 // pauseAfterFault waits until it is worth trying again. rewrites is logFacts.rewrites at the start of the session.
 func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 	// Another replica's snapshot would only hide that this build is too old.
-	needsOtherBuild := errors.Is(cause, ErrUndecodable) || errors.Is(cause, version.ErrIncompatible)
+	needsOtherBuild := errors.Is(cause, ErrUndecodable) || errors.Is(cause, version.ErrIncompatible) ||
+		errors.Is(cause, errNewerVersion)
 	var retry <-chan time.Time
 	if !needsOtherBuild {
 		timer := time.NewTimer(wakeup.Backoff(a.faults, minFaultPause, maxFaultPause))
@@ -476,6 +480,11 @@ func (a *applier) applyAll(commands []format.Command) error {
 		case first.Index <= a.seen:
 		case first.Partitions > a.dir.Manifest().Partitions:
 			count, err = 0, a.splitUpTo(first.Partitions)
+		case first.Version > a.dir.Manifest().Version():
+			err = a.upgrade(first.Version)
+		case first.Kind == protocol.LogUpgrade:
+		case first.Kind == protocol.LogChecksum && first.Version < a.dir.Manifest().Version():
+			// The request is for the state before its migration.
 		case first.Kind == protocol.LogChecksum:
 			err = a.computeChecksum(first.Index)
 		default:
@@ -534,13 +543,15 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 func (a *applier) applyEach(commands []format.Command) error {
 	started, rewrites := time.Now(), a.logRewrites()
 	a.batchResults = a.batchResults[:0]
+	inForce := a.dir.Manifest().Version()
 	for i, command := range commands[:min(len(commands), maxBatchCommands)] {
 		// A command that has failed starts a batch of its own, so that it does not roll the earlier ones back again.
 		startsBatch := !command.IsProposed() || command.Partitions != commands[0].Partitions ||
-			command.Index == a.failedCommand
+			command.Index == a.failedCommand || command.Version > inForce
 		if i > 0 && (startsBatch || time.Since(started) >= maxBatchTime) {
 			break
 		}
+		command.Version = inForce
 		a.beginStep("Apply", command.Index, a.machine.ApplyTimeout)
 		result, err := a.open.Apply(command)
 		if err != nil {

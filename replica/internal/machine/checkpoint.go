@@ -291,6 +291,9 @@ func (a *applier) newTemp() (string, error) {
 // snapshot's last command. A machine with Sync may change the files, so tryOpen then removes them from the header.
 // It may be called concurrently with the applier.
 func (a *applier) tryOpen(path string, header *statedir.Header) (last uint64, err error) {
+	if err := a.machine.checkVersion(header.Version()); err != nil {
+		return 0, err
+	}
 	if a.machine.Syncs {
 		header.Files = nil
 	} else {

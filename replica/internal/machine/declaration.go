@@ -28,8 +28,8 @@ type Declaration struct {
 	Open func(dir string) (Instance, error)
 	// Check returns an error if this build would misread a command. It may be called concurrently.
 	Check func(command []byte) error
-	// Syncs, Prunes and Checksums say which of the optional methods of Instance the machine has.
-	Syncs, Prunes, Checksums bool
+	// Syncs, Migrates, Prunes and Checksums say which of the optional methods of Instance the machine has.
+	Syncs, Migrates, Prunes, Checksums bool
 	// ConcurrentReads lets reads continue during Batch, Sync and Snapshot.
 	ConcurrentReads bool
 	// ApplyTimeout and RetainBytes are positive. Package statemachine describes them.

@@ -63,6 +63,8 @@ type Manager struct {
 	registry atomic.Pointer[registry]
 	// trials has a *trial for each distinct requestTrial.
 	trials sync.Map
+	// migratingBytes is the disk space that the running migrations may need.
+	migratingBytes atomic.Int64
 	// changed wakes the monitor, and untidy wakes the janitor.
 	changed, untidy chan struct{}
 	claims          pathClaims

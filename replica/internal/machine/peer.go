@@ -42,6 +42,8 @@ type peerRequest struct {
 	Index     uint64 `json:",omitempty"`
 	// Undeclared means that the receiver cannot check that a snapshot opens, so the source has to.
 	Undeclared bool `json:",omitempty"`
+	// Version is the lowest version that a snapshot may have.
+	Version int `json:",omitempty"`
 }
 
 type peerResponse struct {

@@ -83,6 +83,10 @@ func (r *replica) lead(
 		change = func() { r.discard(permit, protocol.LogChange{Kind: protocol.LogDiscard, Index: permit.index - 1}) }
 	} else if !r.log.fits || p.InSync() < t.MinInSyncReplicas(p) {
 		return
+	} else if r.awaitsUpgradeLocked(t) && r.feed.isDrained && r.admitted == 0 {
+		// No command waits behind the migration. After a failure, a later round tries again.
+		upgrade := protocol.LogChange{Kind: protocol.LogUpgrade}
+		change = func() { _, _ = r.manager.changeLog(r.ctx, r.machine.record, shard, role.epoch, upgrade) }
 	} else if through, ok := role.tracker.NextTrim(r.log.floor, r.log.volume.Expendable(r.retainBytes())); ok {
 		change = func() {
 			// After a failure, a later round tries again.

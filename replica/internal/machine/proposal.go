@@ -142,6 +142,8 @@ func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
 		return refusal(protocol.StatusOverloaded, "the %v %s", r, slowRead)
 	case r.phase != PhaseApplying:
 		return refusal(protocol.StatusOverloaded, "the %v is %s", r, r.phase)
+	case r.awaitsUpgradeLocked(t):
+		return refusal(protocol.StatusOverloaded, "the %v is about to migrate", r)
 	case !r.hasCaughtUp:
 		// A replay may still find that the log has lost commands. A new one would then be discarded with the rest.
 		return refusal(protocol.StatusOverloaded, "the %v is replaying its log", r)

@@ -29,6 +29,8 @@ const (
 	PhaseCopying Phase = "copying"
 	// PhaseOpening opens, splits or prunes its state.
 	PhaseOpening Phase = "opening"
+	// PhaseMigrating gives its state a new version.
+	PhaseMigrating Phase = "migrating"
 	// PhaseApplying is the usual case.
 	PhaseApplying Phase = "applying"
 	// PhaseStopped has failed. A replica whose application hangs shows this phase too.
@@ -94,6 +96,8 @@ type replica struct {
 	step         step
 	// savingSince is when the snapshot for a checkpoint has begun, or zero if none is being saved.
 	savingSince time.Time
+	// migratingSince is when PhaseMigrating has last begun.
+	migratingSince time.Time
 	// awaitsLog makes each round of the monitor wake the applier.
 	awaitsLog bool
 	// awaitedParent is the replica whose split this one waits for, or nil.

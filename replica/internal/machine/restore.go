@@ -81,6 +81,9 @@ func (a *applier) findState() error {
 	if err := a.loadDir(); err != nil {
 		return err
 	}
+	if err := a.refuseNewerVersion(); err != nil {
+		return err
+	}
 	for rounds := 0; ; {
 		err := errUnfit
 		if manifest := a.dir.Manifest(); manifest == nil {

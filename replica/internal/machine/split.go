@@ -82,7 +82,7 @@ func (a *applier) splitOnce() error {
 	count := a.dir.Manifest().Partitions
 	child := a.partition + count
 	if err := a.handOver(child, statedir.State{
-		Index: a.last, Origin: a.last, Partitions: 2 * count, NeedsPrune: true,
+		Index: a.last, Origin: a.last, Partitions: 2 * count, NeedsPrune: true, Upgrades: a.dir.Manifest().Upgrades,
 	}); err != nil {
 		return err
 	}

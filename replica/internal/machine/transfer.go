@@ -188,6 +188,10 @@ func (m *Manager) sendSnapshot(ctx context.Context, stream *jsonstream.Stream, n
 		_ = stream.Send(peerResponse{Error: errNoFittingState.Error()}) // As above.
 		return
 	}
+	if r.version() < request.Version {
+		_ = stream.Send(peerResponse{Error: "it has not migrated either"}) // As above.
+		return
+	}
 	select {
 	case m.sends <- struct{}{}:
 		defer m.sends.releaser()()
@@ -276,7 +280,7 @@ func (a *applier) fetch(
 ) (temp string, header statedir.Header, err error) {
 	stream, err := a.manager.request(ctx, node, peerRequest{
 		Kind: requestSnapshot, Storage: a.machine.storage, Created: a.machine.record.Created,
-		Partition: a.partition, Index: minIndex, Undeclared: !a.machine.isDeclared(),
+		Partition: a.partition, Index: minIndex, Version: a.neededVersion, Undeclared: !a.machine.isDeclared(),
 	})
 	if err != nil {
 		return "", header, err

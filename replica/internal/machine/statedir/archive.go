@@ -45,7 +45,12 @@ type State struct {
 	Partitions int `json:"partitions"`
 	// NeedsPrune means that the state may have the keys of other partitions.
 	NeedsPrune bool `json:"needs_prune,omitempty"`
+	// Upgrades counts the versions that the state has had before its present one.
+	Upgrades int `json:"upgrades,omitempty"`
 }
+
+// Version returns the application's version of the state. A new state has version 1.
+func (s State) Version() int { return 1 + s.Upgrades }
 
 // File is a regular file or a directory.
 type File struct {

@@ -1,0 +1,191 @@
+package machine
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+)
+
+// Versions
+//
+// Suppose that an operator raises a machine to version 2, and that a partition's last command is 900:
+//
+//  1. The primary sees the version in the catalog, and refuses calls. It logs an upgrade when 900 is applied.
+//  2. Each replica reaches that element, makes its state durable, and closes it.
+//  3. It runs Migrate in a copy, and checks that the result opens. One write of the manifest then installs the copy
+//     with its version. A failure before that leaves the state of step 2.
+//  4. The primary serves calls again.
+//
+// Every element of the log has the version, and not only the upgrade. A replica therefore migrates before the first
+// command of version 2, even if a loss has removed the upgrade.
+
+// migrationFactor times the ApplyTimeout limits one call of Migrate, which is an hour by default.
+const migrationFactor = 720
+
+// errNewerVersion means that only another build can continue.
+var errNewerVersion = errors.New("this build is too old")
+
+// versionIn returns the machine's version in force.
+func (m *machine) versionIn(t *topology.Topology) int {
+	if record := t.Table(m.record.Name); record != nil && m.isFor(record) {
+		return record.Version
+	}
+	return m.record.Version
+}
+
+// checkVersion returns errNewerVersion if the program declares the machine, but does not support a version.
+func (m *machine) checkVersion(version int) error {
+	if !m.isDeclared() || version <= m.Version {
+		return nil
+	}
+	return fmt.Errorf("%w: it supports version %d, and the machine has version %d: deploy a newer build",
+		errNewerVersion, m.Version, version)
+}
+
+// refuseNewerVersion returns errNewerVersion if the build must neither open nor replace the state.
+func (a *applier) refuseNewerVersion() error {
+	version, manifest := a.machine.versionIn(a.manager.host.Topology()), a.dir.Manifest()
+	if manifest == nil {
+		return a.machine.checkVersion(version)
+	}
+	err := a.machine.checkVersion(max(version, manifest.Version()))
+	if err != nil {
+		_, _ = a.awaitFit(manifest.Index, manifest.Index, 0) // If the state fits, a newer build can copy it from here.
+	}
+	return err
+}
+
+// version returns the version of the replica's state.
+func (r *replica) version() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state.Version()
+}
+
+// awaitsUpgradeLocked reports whether the state is older than the version in force.
+func (r *replica) awaitsUpgradeLocked(t *topology.Topology) bool {
+	return r.state.Version() < r.machine.versionIn(t)
+}
+
+// upgrade closes the instance, and gives its state a higher version. It returns errReplaced if it succeeds.
+func (a *applier) upgrade(version int) error {
+	if err := a.machine.checkVersion(version); err != nil {
+		return err
+	}
+	a.neededVersion = version
+	a.update(func() { a.phase, a.migratingSince = PhaseMigrating, time.Now() })
+	if a.last > a.dir.Manifest().Regular().Index {
+		if err := a.checkpointNow(); err != nil {
+			return err
+		}
+	}
+	a.close()
+	header := a.dir.Manifest().Header
+	header.Upgrades = version - 1
+	var err error
+	if a.machine.Migrates {
+		err = a.migrate(header.State)
+	} else {
+		err = a.updateState(header)
+	}
+	if err != nil {
+		return fmt.Errorf("the upgrade to version %d has failed, and the state is unchanged: %w", version, err)
+	}
+	a.manager.logger.Info("upgraded a state machine", a.logAttrs("version", version)...)
+	return errReplaced
+}
+
+// migrate replaces the closed state by a migrated copy, which target describes.
+func (a *applier) migrate(target statedir.State) error {
+	release, err := a.awaitMigrationSlot()
+	if err != nil {
+		return err
+	}
+	defer release()
+	if a.workPath, err = a.copyState(a.dir.StatePath(), a.dir.Manifest().Header); err != nil {
+		return err
+	}
+	if err := a.migrateCopy(target.Version()); err != nil {
+		return err
+	}
+
+	path, save := a.workPath, a.open.Sync
+	if a.machine.Syncs {
+		a.workPath = "" // It must outlast the instance.
+	} else {
+		if path, err = a.newTemp(); err != nil {
+			return err
+		}
+		save = func() error { return a.open.Snapshot()(path) }
+	}
+	defer a.removeTemp(path)
+	if err := a.call("saving the migrated state", save); err != nil {
+		return err
+	}
+	a.close()
+
+	header := statedir.Header{State: target, Limit: target.Index + 1}
+	if !a.machine.Syncs {
+		if header.Files, err = statedir.Scan(path); err != nil {
+			return err
+		}
+	}
+	err = a.call("checking the migrated state", func() error {
+		_, err := a.tryOpen(path, &header)
+		return err
+	})
+	if err := cmp.Or(err, statedir.Sync(path)); err != nil {
+		return err
+	}
+	return a.commitState(path, header)
+}
+
+// migrateCopy opens the state in workPath, and calls Migrate for each step up to a version.
+func (a *applier) migrateCopy(version int) error {
+	err := a.call("open", func() error {
+		opened, err := a.machine.Open(a.workPath)
+		if err == nil {
+			a.open = opened
+		}
+		return err
+	})
+	for next := a.dir.Manifest().Version() + 1; next <= version && err == nil; next++ {
+		name := fmt.Sprintf("Migrate(%d)", next)
+		err = a.call(name, func() error {
+			a.beginStep(name, 0, migrationFactor*a.machine.ApplyTimeout)
+			return a.open.Migrate(next)
+		})
+	}
+	return err
+}
+
+// awaitMigrationSlot waits until the node can afford another migration. A lack of room is an error only if no other
+// migration is going to free some.
+func (a *applier) awaitMigrationSlot() (release func(), err error) {
+	m := a.manager
+	needed := 2 * statedir.Size(a.dir.StatePath()) // Migrate may rewrite all of the copy.
+	for {
+		select {
+		case m.saves <- struct{}{}:
+		case <-a.ctx.Done():
+			return nil, a.ctx.Err()
+		}
+		releaseSlot, total := m.saves.releaser(), m.migratingBytes.Add(needed)
+		release = func() {
+			m.migratingBytes.Add(-needed)
+			releaseSlot()
+		}
+		if err = a.checkRoom(total); err == nil {
+			return release, nil
+		}
+		release()
+		if total == needed || !wakeup.Sleep(a.ctx, minFaultPause) {
+			return nil, err
+		}
+	}
+}
