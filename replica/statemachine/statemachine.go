@@ -192,8 +192,8 @@ func collectProposeOptions(o rawtable.WriteOptions, options []ProposeOption) raw
 // Each command and read that starts after Upgrade has returned sees the new version. Upgrade does not wait for Migrate,
 // but those calls do. They fail with replica.ErrUnavailable if it takes longer than their timeout.
 //
-// The error is clusterkit.ErrConflict if a node does not support the version, even one that is down, or if the machine
-// has a higher one. The other errors are those of clusterkit.Admin.AlterTable.
+// The error is clusterkit.ErrConflict if a node does not support the version, even one that is down, if a disk has no
+// room to copy a partition, or if the machine has a higher version. See clusterkit.Admin.AlterTable for the others.
 func (s *Set[M, C, R]) Upgrade(ctx context.Context) error {
 	if err := s.raw.Err(); err != nil {
 		return err

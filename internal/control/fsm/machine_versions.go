@@ -39,6 +39,17 @@ func checkUpgrade(t *topology.Topology, machine *topology.Table, version int) er
 			"build that declares it, or remove them from the cluster",
 			version, machine.Name, strings.Join(behind, ", "))
 	}
+	// A replica migrates a copy of its state. Without room for that it would stop, and could not even delete data.
+	usage := t.DiskUsage()
+	for i, bytes := range t.PartitionBytes {
+		for _, r := range t.Partitions[i].Replicas {
+			n := t.Node(r.Node)
+			if n.Impairment == topology.ImpairmentDiskFull || usage.Room(n, topology.WatermarkFull) < bytes {
+				return fmt.Errorf("node %s has no room for a copy of %s: free some space, or add nodes",
+					n.ID, t.Partitions[i].ID)
+			}
+		}
+	}
 	return nil
 }
 

@@ -40,7 +40,7 @@
 //	finding a state   restore.go    applying       applier.go    durability   checkpoint.go
 //	splits            split.go      snapshots      transfer.go   results      proposal.go
 //	supervision       monitor.go    reads          read.go       directories  janitor.go
-//	records           open.go       stopping       stop.go
+//	records           open.go       stopping       stop.go       versions     version.go
 //
 // # Locks
 //

@@ -79,7 +79,7 @@ func (a *applier) upgrade(version int) error {
 	}
 	a.neededVersion = version
 	a.update(func() { a.phase, a.migratingSince = PhaseMigrating, time.Now() })
-	if a.last > a.dir.Manifest().Regular().Index {
+	if manifest := a.dir.Manifest(); a.last > manifest.Index || manifest.Previous != nil {
 		if err := a.checkpointNow(); err != nil {
 			return err
 		}
@@ -167,8 +167,8 @@ func (a *applier) migrateCopy(version int) error {
 // awaitMigrationSlot waits until the node can afford another migration. A lack of room is an error only if no other
 // migration is going to free some.
 func (a *applier) awaitMigrationSlot() (release func(), err error) {
-	m := a.manager
-	needed := 2 * statedir.Size(a.dir.StatePath()) // Migrate may rewrite all of the copy.
+	m, size := a.manager, statedir.Size(a.dir.StatePath())
+	needed := 2 * size // Migrate may rewrite all of the copy.
 	for {
 		select {
 		case m.saves <- struct{}{}:
@@ -180,11 +180,15 @@ func (a *applier) awaitMigrationSlot() (release func(), err error) {
 			m.migratingBytes.Add(-needed)
 			releaseSlot()
 		}
+		isAlone := total == needed
+		if isAlone {
+			total = a.machine.installedBytes(size) // Waiting frees nothing, so try with the least that can work.
+		}
 		if err = a.checkRoom(total); err == nil {
 			return release, nil
 		}
 		release()
-		if total == needed || !wakeup.Sleep(a.ctx, minFaultPause) {
+		if isAlone || !wakeup.Sleep(a.ctx, minFaultPause) {
 			return nil, err
 		}
 	}
