@@ -17,7 +17,7 @@ func startMachineNode(t *testing.T) (addr string) {
 	respond := func(body string) http.HandlerFunc { return respondWith(http.StatusOK, "application/json", body) }
 	return startFakeNode(t, map[string]http.HandlerFunc{
 		"/tables": respond(`{"tables":[{` + ledger + `}],"copies":[` + snapshot + `]}`),
-		"/tables/ledger": respond(`{` + ledger + `,"replicas":[` +
+		"/tables/ledger": respond(`{` + ledger + `,"version":1,"supported_versions":{"node-1":2},"replicas":[` +
 			`{"partition":3,"node":"node-1","primary":true,"phase":"stopped","applied":"4611686018427387905",` +
 			`"failed_command":"4611686018427387907","problem":"a bug"},` +
 			`{"partition":3,"node":"node-2","phase":"copying","copy":` + snapshot + `}]}`),
@@ -38,6 +38,7 @@ func TestCommands_ShowStateMachines(t *testing.T) {
 		},
 		"table list": {"state machine", "3.0 KiB"},
 		"table describe ledger": {
+			"up to 2 by node-1",
 			"commands/s", "2.0 KiB", "node-1 (primary)", "4611686018427387905", "stopped: a bug", "copying: 1.0 KiB of",
 		},
 		"table describe ledger -o json":        {`"4611686018427387905"`},

@@ -83,6 +83,7 @@ func newRequest(op Op, next source) *Request {
 	v := reflect.ValueOf(r).Elem()
 	fill(v, next)
 	r.Op = op
+	r.Write.Log.Version = 0 // The receiver sets it.
 	for i := range r.Write.Mutations {
 		r.Write.Mutations[i].WallClock = false // The receiver sets these two.
 		r.Write.Mutations[i].RestoredRevision = 0
