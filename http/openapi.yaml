@@ -1098,6 +1098,7 @@ components:
                   state: {enum: [learner, in_sync, lagging, leaving, error]}
                   pin: {type: string, enum: [replica, primary], description: What a manual move has pinned on this node.}
                   damaged: {type: boolean, description: The replica has data that is unreadable or wrong.}
+                  machine_stopped: {type: boolean, description: A state machine of the replica does not apply its log.}
                   falling_behind: {type: boolean, description: The copy is slower than the writes.}
                   position:
                     type: object

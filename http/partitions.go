@@ -17,7 +17,8 @@ func describePartition(t *topology.Topology, p *topology.Partition) httpjson.Par
 	}
 	for i, r := range p.Replicas {
 		out.Replicas[i] = httpjson.Replica{
-			Node: r.Node, State: r.State.String(), Damaged: r.Damaged(), FallingBehind: r.FallingBehind,
+			Node: r.Node, State: r.State.String(), FallingBehind: r.FallingBehind,
+			Damaged: r.HasBadData(), MachineStopped: r.MachineStopped,
 		}
 		if r.Pin != topology.PinNone {
 			out.Replicas[i].Pin = r.Pin.String()

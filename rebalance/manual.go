@@ -56,7 +56,9 @@ func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart
 	case targetReplica.State != topology.ReplicaInSync:
 		return invalidMove("to: the replica of %s on %q is %s: only an in-sync replica can become primary",
 			p.ID, to, targetReplica.State)
-	case targetReplica.Damaged():
+	case targetReplica.MachineStopped:
+		return invalidMove("to: a state machine of %s has stopped on %q: see clusterkit status", p.ID, to)
+	case targetReplica.HasBadData():
 		return invalidMove("to: the replica of %s on %q is damaged: wait for its repair", p.ID, to)
 	case from != p.Primary:
 		return invalidMove("to: %q holds a replica of %s already", to, p.ID)

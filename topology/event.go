@@ -79,6 +79,8 @@ const (
 	EventImpairment EventKind = "impairment"
 	// EventDamage reports that a node has found or repaired damaged data. It sets Replicas.
 	EventDamage EventKind = "damage"
+	// EventMachine reports that a state machine has stopped on a node. Health has the cause.
+	EventMachine EventKind = "machine"
 	// EventRollback reports that a node has returned without writes that it had acknowledged. It sets Replicas.
 	EventRollback EventKind = "rollback"
 )

@@ -93,8 +93,7 @@ const (
 	ProblemOffline ProblemKind = "offline"
 	// ProblemTooFewInSync means that partitions refuse writes to tables; see Settings.MinInSyncReplicas.
 	ProblemTooFewInSync ProblemKind = "too_few_in_sync"
-	// ProblemNoIntactReplica means that every in-sync replica is damaged, so some keys may be unreadable, or a
-	// state machine serves no calls.
+	// ProblemNoIntactReplica means that every in-sync replica is damaged, so some keys may be unreadable.
 	ProblemNoIntactReplica ProblemKind = "no_intact_replica"
 )
 
@@ -120,7 +119,7 @@ const (
 	ProblemFallingBehind ProblemKind = "falling_behind"
 	// ProblemMismatch means that replicas differ without a majority.
 	ProblemMismatch ProblemKind = "mismatch"
-	// ProblemDamaged means that a node has damaged replicas. That includes those whose state machine has stopped.
+	// ProblemDamaged means that a node has damaged replicas.
 	ProblemDamaged ProblemKind = "damaged"
 	// ProblemRebuilding means that a node refills a table store that it could not open.
 	ProblemRebuilding ProblemKind = "rebuilding"
@@ -148,8 +147,13 @@ const (
 	// ProblemForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
 	ProblemForwardsFailing ProblemKind = "forwards_failing"
 	// ProblemMachineStopped means that replicas of a state machine do not apply their logs: the machine has returned an
-	// error, panics, hangs, or has lost its state. Those replicas also count as damaged.
+	// error, panics, hangs, or has lost its state. It is critical if no other replica can take over.
 	ProblemMachineStopped ProblemKind = "machine_stopped"
+	// ProblemMachineBlocked means that a primary accepts no commands although its state machine has no fault, for
+	// example because of a slow read or a full log. It is critical.
+	ProblemMachineBlocked ProblemKind = "machine_blocked"
+	// ProblemMachineSaveFailing means that replicas of a state machine cannot save a snapshot. They keep serving.
+	ProblemMachineSaveFailing ProblemKind = "machine_save_failing"
 	// ProblemMachineCopyFailing means that new or returning replicas of a state machine keep failing to get a snapshot,
 	// so they cannot join the in-sync set.
 	ProblemMachineCopyFailing ProblemKind = "machine_copy_failing"

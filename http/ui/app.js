@@ -671,7 +671,9 @@ const replicaLabels = {in_sync: "in sync", learner: "copying"};
 
 function describeReplica(r) {
   const label = isActive(r.node) ? replicaLabels[r.state] || r.state : "offline";
-  const notes = [r.damaged && "(damaged)", r.falling_behind && "(falling behind)"];
+  const notes = [
+    r.damaged && "(damaged)", r.machine_stopped && "(machine stopped)", r.falling_behind && "(falling behind)",
+  ];
   return [r.node, label, ...notes].filter(Boolean).join(" ") + describePin(r);
 }
 

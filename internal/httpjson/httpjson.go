@@ -107,10 +107,11 @@ type Partition struct {
 
 // Replica is one replica of a Partition.
 type Replica struct {
-	Node          string `json:"node"`
-	State         string `json:"state"`
-	Damaged       bool   `json:"damaged,omitempty"`
-	FallingBehind bool   `json:"falling_behind,omitempty"`
+	Node           string `json:"node"`
+	State          string `json:"state"`
+	Damaged        bool   `json:"damaged,omitempty"`
+	MachineStopped bool   `json:"machine_stopped,omitempty"`
+	FallingBehind  bool   `json:"falling_behind,omitempty"`
 	// Pin is "replica" or "primary" if a manual move has pinned the replica, and otherwise empty.
 	Pin string `json:"pin,omitempty"`
 	// Position and Incomplete are set only while the partition is offline, once the replica has reported.

@@ -98,7 +98,7 @@ func New(c *config.Config) *Node {
 	n.Operator = &Operator{config: c, logger: n.logger, ownership: &n.Ownership, member: &n.member, stores: n.Stores}
 	n.Readiness = &Readiness{
 		config: c, logger: n.logger, lifetime: n.ctx, lifecycle: &n.lifecycle,
-		ownership: &n.Ownership, member: &n.member,
+		ownership: &n.Ownership, member: &n.member, stores: n.Stores,
 	}
 	n.Ownership.Init(n.ctx, ownership.Config{
 		NodeID: c.NodeID,

@@ -28,6 +28,7 @@ type Readiness struct {
 	lifecycle *lifecycle
 	ownership *ownership.Manager
 	member    *memberSlot
+	stores    *Stores
 
 	isolated  atomic.Bool            // set by watchIsolation
 	joinError atomic.Pointer[string] // the error of the latest failed join attempt
@@ -137,8 +138,8 @@ func (r *Readiness) explainNoQuorum() string {
 	return cause
 }
 
-// replicasCheck passes when the node's replicas are in-sync. Once the node has been ready, the check
-// always passes, so that a later rebalance does not take the node out of service.
+// replicasCheck passes when the node's replicas are in-sync, and its state machines work. Once the node has been ready,
+// the check always passes, so that a later rebalance or fault does not take the node out of service.
 func (r *Readiness) replicasCheck(m *member, t *topology.Topology) ckhttp.Check {
 	check := ckhttp.Check{Name: "replicas_in_sync"}
 	switch {
@@ -152,6 +153,9 @@ func (r *Readiness) replicasCheck(m *member, t *topology.Topology) ckhttp.Check 
 		check.Detail = pendingReplicaWork(t, r.config.NodeID, isNewOwner)
 		if isNewOwner {
 			check.Detail = r.outlastCrashedSource(t, check.Detail)
+		}
+		if tables := r.stores.attachedTables(); tables != nil {
+			check.Detail = cmp.Or(tables.ReadyObstacle(), check.Detail)
 		}
 		if check.Detail == "" && isNewVoter && mustWaitForVote(t, r.config.NodeID, m.store.Consensus().Voters) {
 			check.Detail = "the node has no vote yet, and the quorum cannot survive the loss of another voter"
@@ -211,7 +215,7 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 		case p.Primary == "" && (isInSync || isNewOwner) && fsm.CanElect(t, p):
 			return p.ID + " is about to be served by its newest copy"
 		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
-		case local != nil && local.Damaged(): // The node's other replicas keep serving during the repair.
+		case local != nil && local.HasBadData(): // The node's other replicas keep serving during the repair.
 		case local != nil && local.State == topology.ReplicaLearner && !local.CopyFailed(),
 			isNewOwner && t.LacksSpareCopy(p):
 			waiting = append(waiting, p)

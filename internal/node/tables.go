@@ -98,8 +98,14 @@ func (h tableHost) DialStream(ctx context.Context, nodeID, protocol string) (net
 func (h tableHost) Peers() *pool.Pool { return h.Connections.pool }
 
 // ReportDamage implements tablehost.Host.
-func (h tableHost) ReportDamage(ctx context.Context, damaged map[int]bool) error {
-	return h.Operator.Operate(ctx, fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
+func (h tableHost) ReportDamage(ctx context.Context, damaged, stopped map[int]bool) error {
+	id, incarnation := h.ID(), h.Incarnation()
+	cmds := []fsm.Command{fsm.ReportDamage{Node: id, Incarnation: incarnation, Damaged: damaged, Stopped: stopped}}
+	if len(stopped) > 0 { // Calls may fail from now on, so health must not wait for the next regular report.
+		problems := h.ownProblems(h.Topology())
+		cmds = append(cmds, fsm.ReportProblems{Node: id, Incarnation: incarnation, Problems: problems})
+	}
+	return h.Operator.Operate(ctx, cmds...)
 }
 
 // MarkFallingBehind implements tablehost.Host.

@@ -77,6 +77,8 @@ type Service interface {
 	MachineProblems() []topology.ServiceProblem
 	// OperateMachine runs an authorized operation, on any node. Its errors are those of package topology.
 	OperateMachine(context.Context, httpjson.MachineOperation) error
+	// ReadyObstacle returns why the state machines keep a starting node from being ready, or "".
+	ReadyObstacle() string
 	// SplitObstacle returns why this node could not split its state machines and what to do about it, or "".
 	SplitObstacle() string
 	// Collect sends the current metrics.
@@ -166,9 +168,9 @@ type Stream interface {
 type Control interface {
 	// ReportImpairment publishes the state of the node's disk.
 	ReportImpairment(ctx context.Context, impairment topology.Impairment) error
-	// ReportDamage reports damage or repairs in this node's replicas, by partition index. It waits until this
-	// node has applied the change.
-	ReportDamage(ctx context.Context, damaged map[int]bool) error
+	// ReportDamage reports damage or repairs in this node's replicas, and new values of their MachineStopped, by
+	// partition index. It waits until this node has applied the change.
+	ReportDamage(ctx context.Context, damaged, stopped map[int]bool) error
 	// MarkFallingBehind sets or clears Replica.FallingBehind for a learner of the token's partition. The session must
 	// be the replica's current one. It waits until this node has applied the change.
 	MarkFallingBehind(ctx context.Context, token ownership.Token, nodeID string, session uint64, behind bool) error

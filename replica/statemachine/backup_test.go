@@ -565,7 +565,7 @@ func TestPromote_StartsAgainIfTheFirstStateIsLost(t *testing.T) {
 				c.check()
 				promotions := 0
 				for _, key := range c.loseOnlyReplicas(2) {
-					if _, err := c.App(0).Propose(t.Context(), key, add{}); errors.Is(err, replica.ErrDamaged) {
+					if _, err := c.App(0).Propose(t.Context(), key, add{}); errors.Is(err, statemachine.ErrStopped) {
 						c.promote(key)
 						promotions++
 						c.add(0, key, 1)

@@ -51,8 +51,8 @@ func TestRollback_CannotDiscardWhatTheNewerBuildHasAcknowledged(t *testing.T) {
 		isRolledBack.Store(true)
 		c.Restart(0, 1, 2)
 		_, err := must(statemachine.Dial[add, int64](c.Client(), machineName)).Propose(t.Context(), "alice", add{})
-		if !errors.Is(err, replica.ErrDamaged) || strings.Contains(err.Error(), "promote") {
-			t.Errorf("got %v, want ErrDamaged without an offer to discard", err)
+		if !errors.Is(err, statemachine.ErrStopped) || strings.Contains(err.Error(), "promote") {
+			t.Errorf("got %v, want ErrStopped without an offer to discard", err)
 		}
 		c.await("the promotion is accepted", func() bool {
 			p := must(c.Node(0).GetPartition("alice"))

@@ -28,7 +28,7 @@
 // or a panic of Apply means that this replica could not do what the others do. ClusterKit closes the machine, moves the
 // primary role to another replica, and opens the machine again a second later. It never skips a command.
 //
-// If a command fails on every replica, the machine of that partition stops, and its calls fail with replica.ErrDamaged.
+// If a command fails on every replica, the machine of that partition stops, and its calls fail with ErrStopped.
 // Deploy a build that can apply the command, which loses nothing. Or run "clusterkit promote", which discards the
 // command and those behind it. docs/state-machines.md has the steps and the limits.
 //

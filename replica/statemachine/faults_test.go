@@ -76,8 +76,8 @@ func (c *cluster) poison(key string) int {
 		return nil
 	})
 	err := c.proposePoison(key)
-	if !errors.Is(err, replica.ErrUnknown) || !errors.Is(err, replica.ErrDamaged) {
-		c.t.Fatalf("the command returned %v, want ErrUnknown and ErrDamaged", err)
+	if !errors.Is(err, replica.ErrUnknown) || !errors.Is(err, statemachine.ErrStopped) {
+		c.t.Fatalf("the command returned %v, want ErrUnknown and ErrStopped", err)
 	}
 	return c.partitionOf(key).Index
 }
@@ -94,8 +94,8 @@ func TestPanic_StopsOnlyItsPartitionUntilABuildCanApplyIt(t *testing.T) {
 		if !errors.Is(err, replica.ErrUnavailable) || !strings.Contains(err.Error(), "a bug") {
 			t.Errorf("the next command returned %v, want ErrUnavailable with the panic", err)
 		}
-		if _, err := c.total(key); !errors.Is(err, replica.ErrDamaged) {
-			t.Errorf("a read returned %v, want ErrDamaged", err)
+		if _, err := c.total(key); !errors.Is(err, statemachine.ErrStopped) {
+			t.Errorf("a read returned %v, want ErrStopped", err)
 		}
 		if status := c.status(1, partition); status.Phase != machine.PhaseStopped || status.FailedCommand == 0 {
 			t.Errorf("the status is %+v", status)
@@ -246,8 +246,8 @@ func TestPromote_StartsAgainIfEveryDirectoryIsLost(t *testing.T) {
 			}
 		}
 		c.Restart(0, 1, 2)
-		if _, err := c.App(0).Propose(t.Context(), key, add{}); !errors.Is(err, replica.ErrDamaged) {
-			t.Fatalf("a command returned %v, want ErrDamaged", err)
+		if _, err := c.App(0).Propose(t.Context(), key, add{}); !errors.Is(err, statemachine.ErrStopped) {
+			t.Fatalf("a command returned %v, want ErrStopped", err)
 		}
 		c.promote(key)
 		maps.DeleteFunc(c.totals, func(key string, _ int64) bool { return c.partitionOf(key).Index == partition })
@@ -266,11 +266,11 @@ func TestSnapshot_ThatOmitsItsIndexIsNeverTrusted(t *testing.T) {
 		key := keyName(0)
 		partition := c.partitionOf(key).Index
 		c.await("the mistake shows", func() bool {
-			_, err := c.App(0).Propose(t.Context(), key, add{})
+			c.add(0, key, 1)
 			if status := c.status(0, partition); status.Floor != 0 {
 				t.Fatalf("the log was trimmed: %+v", status)
 			}
-			return err != nil && strings.Contains(err.Error(), "it must include what Applied returns")
+			return strings.Contains(fmt.Sprint(c.Node(0).Health().Problems), "it must include what Applied returns")
 		})
 	}, smallLog)
 }

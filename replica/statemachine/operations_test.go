@@ -132,7 +132,7 @@ func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
 			if !strings.HasSuffix(p.Message, where) || index == 0 {
 				t.Errorf("got %#v, want command %d of partition %d", p, index, partition)
 			}
-			c.wantText("the problem", p.String(), "a bug", fmt.Sprint(index), "promote PRIMARY "+c.partitionOf(key).ID)
+			c.wantText("the problem", p.String(), "a bug", fmt.Sprint(index), "skip counters "+c.partitionOf(key).ID)
 		}
 		for _, path := range []string{"/status", "/health/detailed", "/tables/" + machineName} {
 			_, body := c.fetch(path, operatorToken)
@@ -143,7 +143,7 @@ func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
 			c.wantText(path, body, fmt.Sprintf(`%d"`, index))
 		}
 		_, metrics := c.fetch("/metrics", operatorToken)
-		c.wantText("the metrics", metrics, `problems{kind="machine_stopped",name="counters",severity="degraded"} 3`,
+		c.wantText("the metrics", metrics, `problems{kind="machine_stopped",name="counters",severity="critical"} 3`,
 			`machine_replicas{machine="counters",phase="stopped"} 1`)
 		c.checkMetricNames(metrics)
 
@@ -194,7 +194,7 @@ func TestHealth_SaysWhyALearnerCannotCopy(t *testing.T) {
 		c.deleteTree(machine.Dir(c.DataDir(2)))
 		c.beforeSave.Store(new(func(string, *counterState) error { return errors.New("the disk is full") }))
 		c.Restart(2)
-		problem := c.awaitProblems(topology.ProblemMachineCopyFailing, 1)[0]
+		problem := c.awaitProblem(topology.ProblemMachineCopyFailing)
 		c.wantText("the problem", problem.String(), nodeID(2)+" has failed", "the disk is full")
 
 		c.beforeSave.Store(nil)

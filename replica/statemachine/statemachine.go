@@ -31,6 +31,10 @@ import (
 // A repetition with the same idempotency key gets this error too.
 const ErrDiscarded = tableerr.ErrDiscarded
 
+// ErrStopped means that the partition's machine has stopped, and that no other replica can take over. The error's text
+// has the cause and the way out. It comes together with replica.ErrUnavailable or replica.ErrUnknown.
+const ErrStopped = tableerr.ErrMachineStopped
+
 // Proposer sends commands to a state machine. Create it with [Dial]; a [Set] has one too. Its methods may be called
 // concurrently.
 type Proposer[C, R any] struct {
@@ -155,7 +159,7 @@ func Dial[C, R any](c *client.Client, name string, options ...Option) (*Proposer
 // WithTimeout if ctx has no deadline. The errors are those of package replica:
 //
 //   - ErrUnavailable means that the command has no effect. It may come with ErrOverloaded if Apply is too slow, or with
-//     ErrDamaged if the machine has stopped on all replicas.
+//     ErrStopped if the machine has stopped on all replicas.
 //   - ErrFull means that a disk is full, and that the command has no effect. See WithFreesSpace.
 //   - ErrUnknown means that the command may take effect, now or later. See WithIdempotencyKey.
 //   - ErrAlreadyApplied means that it has taken effect, and that its result is gone or cannot be encoded.

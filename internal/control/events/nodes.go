@@ -97,6 +97,11 @@ func (d *diff) compareFaults(old, n *topology.Node) {
 		event.Replicas = int(min(count, math.MaxInt32))
 		return event
 	}
+	for _, p := range n.Problems {
+		if p.Kind == topology.ProblemMachineStopped && !old.HasMachineProblem(p.Machine, p.Kind) {
+			d.addNode(public.EventMachine, n, "stopped the state machine "+p.Machine+" after a fault", bad)
+		}
+	}
 	if n.DamageFound > old.DamageFound {
 		subject := damagedOnlyIn(d.after, d.before, n.ID)
 		add(public.EventDamage, subject, "had damaged data", bad, n.DamageFound-old.DamageFound)
@@ -119,7 +124,7 @@ func damagedOnlyIn(t, other *topology.Topology, nodeID string) string {
 			continue
 		}
 		r, otherReplica := c.After.Replica(nodeID), c.Before.Replica(nodeID)
-		if r != nil && otherReplica != nil && r.Damaged() && !otherReplica.Damaged() {
+		if r != nil && otherReplica != nil && r.HasBadData() && !otherReplica.HasBadData() {
 			return c.After.ID
 		}
 	}

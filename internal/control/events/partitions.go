@@ -111,8 +111,8 @@ func addPrimaryChange(before, after *topology.Topology, oldPart, newPart *topolo
 // addDataProblems calls add if a partition has lost its last intact replica, if a mismatch has begun or ended, for
 // each new rebuild, and for each copy that now falls behind.
 func addDataProblems(oldPart, newPart *topology.Partition, add addFunc) {
-	if newPart.NoIntactReplica() && !oldPart.NoIntactReplica() {
-		add("had no intact replica", "reads of damaged keys and calls of stopped state machines fail", "", "", bad)
+	if newPart.NoIntactData() && !oldPart.NoIntactData() {
+		add("had no intact replica", "reads of damaged keys fail", "", "", bad)
 	}
 	if newPart.Mismatch && !oldPart.Mismatch {
 		add("had replicas that differ", "no majority agrees", "", "", bad)
@@ -135,7 +135,7 @@ func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 	switch m.Reason {
 	case topology.ReasonHeal:
 		if m.RoleOnly {
-			return "the replica on " + m.From + " is damaged"
+			return "the replica on " + m.From + " cannot serve all calls"
 		}
 		return "too few replicas"
 	case topology.ReasonBalance:

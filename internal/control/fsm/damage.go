@@ -21,6 +21,8 @@ import (
 // A repair does not depend on step 3. A damaged replica therefore stays in the in-sync set, and may rejoin it, while
 // the primary is damaged too or while writes need the replica for MinInSyncReplicas. Damage never stops all writes.
 //
+// A replica whose state machine has stopped follows the same steps, with a mark of its own.
+//
 // Invariants:
 //
 //   - After each entry, no replica is due for step 3; see nextDamagedToDemote.
@@ -32,6 +34,8 @@ type ReportDamage struct {
 	Node        string
 	Incarnation uint64
 	Damaged     map[int]bool // by partition index; false reports a repair
+	// Stopped has new values of Replica.MachineStopped, by partition index.
+	Stopped map[int]bool `json:",omitempty"`
 }
 
 func (c ReportDamage) apply(d *draft) Outcome {
@@ -51,6 +55,14 @@ func (c ReportDamage) apply(d *draft) Outcome {
 		d.advanceReplica(d.mutablePartition(i).Replica(c.Node), event)
 		outcome = changed()
 	}
+	for _, i := range slices.Sorted(maps.Keys(c.Stopped)) {
+		p, ok := d.lookupPartition(i)
+		if ok && p.Replica(c.Node) != nil && p.Replica(c.Node).MachineStopped != c.Stopped[i] {
+			r := d.mutablePartition(i).Replica(c.Node)
+			r.MachineStopped, r.Missed = c.Stopped[i], false
+			outcome = changed()
+		}
+	}
 	return outcome
 }
 
@@ -64,7 +76,7 @@ func (d *draft) discardDamaged(p *topology.Partition, nodeID string) Outcome {
 		return conflict("only the primary can discard damaged keys: promote " + p.Primary)
 	case p.Serving() != nodeID:
 		return conflict("the primary is transferring its role: try again")
-	case !p.Replica(nodeID).Allows(topology.EventDiscardAllowed):
+	case p.Replica(nodeID).Discarding():
 		return unchanged("the primary already discards its damaged keys")
 	}
 	p = d.mutablePartition(p.Index)

@@ -69,7 +69,10 @@ func (d *draft) splitBlocker(p *topology.Partition) string {
 		return "has no primary"
 	}
 	for _, r := range p.Replicas {
-		if r.Damaged() {
+		if r.MachineStopped {
+			return "has a state machine that has stopped on " + r.Node + ": see clusterkit status"
+		}
+		if r.HasBadData() {
 			return "has a damaged replica on " + r.Node + ": wait for its repair"
 		}
 		isLagging := r.State == topology.ReplicaLagging

@@ -13,10 +13,10 @@ func (d *draft) advanceReplica(r *topology.Replica, event topology.ReplicaEvent)
 
 	// A rebuild counts as damage too, unless it only continues the repair of known damage.
 	startsRebuild := !before.Rebuilding() && r.Rebuilding()
-	if !before.Damaged() && (r.Damaged() || startsRebuild) {
+	if !before.HasBadData() && (r.HasBadData() || startsRebuild) {
 		d.mutableNode(d.next.Node(r.Node)).DamageFound++
 	}
-	isRepaired := event == topology.EventRepaired && before.Damaged()
+	isRepaired := event == topology.EventRepaired && before.HasBadData()
 	if isRepaired || (before.Rebuilding() && !r.Rebuilding()) {
 		d.mutableNode(d.next.Node(r.Node)).DamageRepaired++
 	}

@@ -31,7 +31,7 @@ func Of(t *topology.Topology, seen Observations) public.Health {
 		states := map[topology.PartitionState]int{topology.StateUnknown: len(t.Partitions)}
 		return summarize(states, noQuorum(seen), growingLease(seen))
 	}
-	// Causes precede their effects. For example, a state machine that has stopped makes its replicas damaged.
+	// Causes precede their effects. For example, a state machine that has stopped leaves the in-sync set.
 	return summarize(countStates(t),
 		downNodes(t), sickNodes(t), recovering(seen), serviceProblems(t, seen),
 		Offline(t), missingReplicas(t), unreliableData(t), faultyReplicas(t), noRoom(t), lowSpace(t),

@@ -106,7 +106,15 @@ func serviceProblems(t *topology.Topology, seen Observations) (problems []public
 		}
 	}
 	for _, record := range records {
-		problems = append(problems, Describe(record))
+		problem := Describe(record)
+		failsCalls := func(p *topology.Partition) bool {
+			r := p.Replica(record.Node)
+			return r != nil && r.MachineStopped && p.NoIntactReplica()
+		}
+		if record.Kind == public.ProblemMachineStopped && slices.ContainsFunc(t.Partitions, failsCalls) {
+			problem.Severity = public.SeverityCritical
+		}
+		problems = append(problems, problem)
 	}
 	return problems
 }
@@ -135,11 +143,19 @@ func Describe(s topology.ServiceProblem) public.Problem {
 			"if that node should run no work, set its Options.ForwardOnly"
 	case public.ProblemMachineStopped:
 		p.Message = fmt.Sprintf("%s has stopped on %s, in %s", what, s.Node, where)
+		p.Advice += ", and roll back or fix the build if it is the cause; after a hang, also restart " + s.Node
 		if s.Command != 0 {
 			p.Message += fmt.Sprintf(", at command %d", s.Command)
+			p.Advice += fmt.Sprintf("; if no build can apply the command, run clusterkit machine skip %s %s %d",
+				s.Machine, first, s.Command)
 		}
-		p.Advice += ", and fix the build or the disk; if no replica is intact, clusterkit promote PRIMARY " + first +
-			" discards what cannot be applied; after a hang, also restart " + s.Node
+	case public.ProblemMachineBlocked:
+		p.Severity = public.SeverityCritical
+		p.Message = fmt.Sprintf("%s accepts no commands on %s, in %s", what, s.Node, where)
+		p.Advice = "remove the cause, and it continues by itself"
+	case public.ProblemMachineSaveFailing:
+		p.Message = fmt.Sprintf("%s cannot save %s in %s, and keeps trying", s.Node, what, where)
+		p.Advice += "; if this lasts, check its free space, and roll back or fix the build"
 	case public.ProblemMachineCopyFailing:
 		p.Message = fmt.Sprintf("%s has failed %d times to copy %s in %s, and keeps trying",
 			s.Node, s.Failures, what, where)

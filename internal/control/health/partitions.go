@@ -104,7 +104,7 @@ func missingReplicas(t *topology.Topology) (problems []public.Problem) {
 func unreliableData(t *topology.Topology) (problems []public.Problem) {
 	var broken, differing []string
 	for _, p := range t.Partitions {
-		if p.NoIntactReplica() {
+		if p.NoIntactData() {
 			broken = append(broken, p.ID)
 		}
 		if p.Mismatch {
@@ -115,9 +115,8 @@ func unreliableData(t *topology.Topology) (problems []public.Problem) {
 		problems = append(problems, public.Problem{
 			Kind: public.ProblemNoIntactReplica, Severity: public.SeverityCritical,
 			Subject: public.Subject{Partitions: broken},
-			Message: "no in-sync replica of " + nameSome(broken) + " is intact, so reads of damaged keys fail, " +
-				"as do calls of a stopped state machine",
-			Advice: "start any node that is down, fix the machine, and delete no data; if this lasts, accept the " +
+			Message: "no in-sync replica of " + nameSome(broken) + " is intact, so reads of damaged keys fail",
+			Advice: "start any node that is down, and delete no data; if this lasts, accept the " +
 				"loss with clusterkit promote PRIMARY PARTITION, and restore lost data from a backup",
 		})
 	}
@@ -142,10 +141,9 @@ var replicaFaults = []struct {
 	advice   string
 }{
 	{
-		public.ProblemDamaged, public.SeverityDegraded, (*topology.Replica).Damaged,
+		public.ProblemDamaged, public.SeverityDegraded, (*topology.Replica).HasBadData,
 		"%s has damaged data in %s",
-		"keep it running so that the other replicas repair it, and check its disk, " +
-			"or the error of a state machine that has stopped there",
+		"keep it running so that the other replicas repair it, and check its disk",
 	},
 	{
 		public.ProblemRebuilding, public.SeverityDegraded, (*topology.Replica).Rebuilding,

@@ -127,7 +127,7 @@ func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied 
 			continue
 		}
 		need := t.Needs(p, nodeID, topology.AbsenceStop)
-		if need != topology.NeedLastCopy && need != topology.NeedRepair {
+		if need == topology.NeedNone || need == topology.NeedWrites {
 			continue
 		}
 		total++

@@ -12,3 +12,9 @@ func (p *Partition) HasDamage() bool {
 func (p *Partition) NoIntactReplica() bool {
 	return p.HasDamage() && !slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.Intact() })
 }
+
+// NoIntactData is NoIntactReplica without regard to state machines.
+func (p *Partition) NoIntactData() bool {
+	return slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.HasBadData() }) &&
+		!slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && !r.HasBadData() })
+}

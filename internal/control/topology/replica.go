@@ -44,6 +44,8 @@ type Replica struct {
 	State ReplicaState
 	// Integrity is the condition of the stored data. It survives a restart.
 	Integrity Integrity `json:",omitempty"`
+	// MachineStopped reports whether a state machine of the replica does not apply its log. It survives a restart.
+	MachineStopped bool `json:",omitempty"`
 	// Pin is what a manual move has fixed on this node. Package fsm sets it, and has the rules in pin.go.
 	Pin Pin `json:",omitempty"`
 	// Session is the Raft index at which the replica last started to copy or to leave. It does not change when the
@@ -97,8 +99,12 @@ const (
 	IntegrityRebuildDamaged
 )
 
-// Damaged reports whether the replica has stored data that is unreadable or wrong.
-func (r *Replica) Damaged() bool {
+// Damaged reports whether the replica cannot serve all calls. Placement treats the two causes alike. Anything that an
+// operator reads must tell them apart.
+func (r *Replica) Damaged() bool { return r.HasBadData() || r.MachineStopped }
+
+// HasBadData reports whether the replica has stored data that is unreadable or wrong.
+func (r *Replica) HasBadData() bool {
 	return r.Integrity == IntegrityDamaged || r.Discarding() || r.Integrity == IntegrityRebuildDamaged
 }
 

@@ -51,9 +51,9 @@ func (r *Replica) Allows(event ReplicaEvent) bool {
 	case EventNodeReturned, EventNodeReturnedEmpty:
 		return r.State != ReplicaLagging // The failure of its node has made it a learner.
 	case EventDamageFound:
-		return !r.Damaged()
+		return !r.HasBadData()
 	case EventRepaired:
-		return r.Damaged()
+		return r.HasBadData()
 	case EventDiscardAllowed:
 		return r.State == ReplicaInSync && r.Integrity == IntegrityDamaged
 	case EventStoreReplaced:

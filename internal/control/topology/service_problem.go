@@ -43,6 +43,12 @@ type ServiceProblem struct {
 	Error string `json:",omitempty"`
 }
 
+// HasMachineProblem reports whether the node has reported a problem with a state machine, in any partition.
+func (n *Node) HasMachineProblem(machine string, kind ProblemKind) bool {
+	matches := func(p ServiceProblem) bool { return p.Kind == kind && p.Machine == machine }
+	return slices.ContainsFunc(n.Problems, matches)
+}
+
 // ServiceProblems returns the workloads and state machines that primaries do not declare, the jobs that wait for
 // stragglers, and then the problems that the active nodes have reported and their suspensions, sorted by node. It omits
 // failing calls to nodes that are down, because a failover ends those.
@@ -194,7 +200,8 @@ func ValidateProblems(nodeID string, problems []ServiceProblem) error {
 		fitsKind := (p.Kind == ProblemJobFailing && hasWorkload && p.Peer == "") ||
 			(p.Kind == ProblemDisconnected && p.Workload == Workload{} && hasPeer) ||
 			(p.Kind == ProblemForwardsFailing && hasWorkload && hasPeer)
-		isOfMachine := p.Kind == ProblemMachineStopped || p.Kind == ProblemMachineCopyFailing
+		isOfMachine := p.Kind == ProblemMachineStopped || p.Kind == ProblemMachineCopyFailing ||
+			p.Kind == ProblemMachineSaveFailing || p.Kind == ProblemMachineBlocked
 		if isOfMachine || p.Machine != "" || p.Command != 0 {
 			hasMachine := p.Machine != "" && textcheck.IsPrintable(p.Machine, MaxTableNameBytes)
 			fitsKind = isOfMachine && hasMachine && p.Workload == Workload{} && p.Peer == ""

@@ -104,6 +104,8 @@ const (
 	ProblemJobWaiting         = public.ProblemJobWaiting
 	ProblemDisconnected       = public.ProblemDisconnected
 	ProblemForwardsFailing    = public.ProblemForwardsFailing
+	ProblemMachineBlocked     = public.ProblemMachineBlocked
+	ProblemMachineSaveFailing = public.ProblemMachineSaveFailing
 	ProblemMachineStopped     = public.ProblemMachineStopped
 	ProblemMachineCopyFailing = public.ProblemMachineCopyFailing
 	ProblemMachineUndeclared  = public.ProblemMachineUndeclared

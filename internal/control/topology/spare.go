@@ -24,6 +24,8 @@ const (
 	// NeedRepair means that the replica may have the last intact copy of a key, because the partition has damage or
 	// a mismatch.
 	NeedRepair Need = "has no other intact replica: wait for its repair"
+	// NeedMachine means that a state machine has stopped on the other replicas.
+	NeedMachine Need = "has a state machine that has stopped on the other replicas: fix or roll back those nodes first"
 	// NeedWrites means that the partition would refuse writes to tables. See [Topology.MinInSyncReplicas].
 	NeedWrites Need = "would have too few in-sync replicas to accept writes"
 	// NeedReplacement means that the partition would stay below the replication factor.
@@ -56,16 +58,29 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		return NeedNone
 	}
 	unassigns := absence == AbsenceUnassign
-	remaining := countFunc(p.Replicas, func(other Replica) bool {
-		n := t.Node(other.Node)
-		return n.ID != nodeID && other.Intact() && n.Stays() && n.Impairment != ImpairmentDiskStuck
-	})
-	othersHaveDamage := slices.ContainsFunc(p.Replicas, func(other Replica) bool {
-		return other.Node != nodeID && other.Damaged()
-	})
+	// A machine that has stopped here loses nothing by a stop, which may bring its fix. Only the tables count then.
+	ignoresMachines := r.MachineStopped && !unassigns
+	var remaining, standby int
+	var othersHaveBadData, othersHaveStopped bool
+	for _, other := range p.Replicas {
+		switch n := t.Node(other.Node); {
+		case n.ID == nodeID:
+		case other.HasBadData():
+			othersHaveBadData = true
+		case other.MachineStopped && !ignoresMachines:
+			othersHaveStopped = true
+		case !n.Stays() || n.Impairment == ImpairmentDiskStuck:
+		case other.State == ReplicaInSync:
+			remaining++
+		case other.MachineStopped && other.State == ReplicaLearner && !other.FallingBehind && !other.CopyFailed():
+			standby++ // It receives all writes, and joins the in-sync set as soon as they need it.
+		}
+	}
 	switch {
-	case remaining == 0 && othersHaveDamage:
+	case remaining == 0 && othersHaveBadData:
 		return NeedRepair
+	case remaining == 0 && othersHaveStopped:
+		return NeedMachine
 	case remaining == 0, unassigns && p.Primary == "":
 		// The replicas of an offline partition may have lost writes. Only its election shows which one is the newest.
 		return NeedLastCopy
@@ -73,7 +88,7 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		return NeedNone // The partition has never counted on this data.
 	case unassigns && !p.survivesDeletionOf(r):
 		return NeedRepair
-	case remaining < t.MinInSyncReplicas(p) && t.HasTables():
+	case remaining+standby < t.MinInSyncReplicas(p) && t.HasTables():
 		return NeedWrites
 	case unassigns && remaining < t.Config.ReplicationFactor && remaining < t.replicasToKeep(p, r):
 		return NeedReplacement

@@ -190,7 +190,7 @@ var mutations = []mutation{
 		edits: []edit{{
 			"replica/internal/machine/primary.go", "return r.primary.awaitsClear ||", "return true ||",
 		}},
-		cell: "memory-machines/rolling-update/3-nodes", symptom: "(data is damaged|the shutdown was cut short)",
+		cell: "memory-machines/rolling-update/3-nodes", symptom: "(machine has stopped|the shutdown was cut short)",
 	},
 	{
 		defect: "a checkpoint does not call Sync",

@@ -30,6 +30,7 @@ func (f *fakeTables) Open(tablehost.Config) (tablehost.Replicas, error) { return
 func (f *fakeTables) Declarations() []fsm.TableDeclaration              { return nil }
 func (f *fakeTables) AdjustForTests(func() time.Duration)               {}
 func (f *fakeTables) Run(context.Context) error                         { return nil }
+func (f *fakeTables) ReadyObstacle() string                             { return "" }
 func (f *fakeTables) MachineProblems() []topology.ServiceProblem        { return nil }
 func (f *fakeTables) SplitObstacle() string                             { return "" }
 

@@ -150,7 +150,7 @@ func (a *applier) wait(timeout <-chan time.Time) error {
 	case work := <-a.errands:
 		return work(a)
 	case saved := <-a.checkpoints.saving:
-		return a.commitSnapshot(saved)
+		return a.finishCheckpoint(saved)
 	case <-a.ctx.Done():
 	}
 	return a.ctx.Err()
@@ -174,7 +174,7 @@ func (a *applier) serveOthers() error {
 	case work := <-a.errands:
 		return work(a)
 	case saved := <-a.checkpoints.saving:
-		return a.commitSnapshot(saved)
+		return a.finishCheckpoint(saved)
 	default:
 		return a.checkpointIfDue()
 	}

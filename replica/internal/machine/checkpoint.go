@@ -105,6 +105,7 @@ func (a *applier) checkpointIfDue() error {
 	}
 	a.mu.Lock()
 	isBelowFloor := a.log.floor > a.synced // The replica may not join the in-sync set like that.
+	awaitsRetry := a.failedSave != nil
 	a.mu.Unlock()
 	if a.machine.Syncs {
 		if isBelowFloor || c.bytes >= a.machine.checkpointBytes() || !time.Now().Before(c.dueAt) {
@@ -116,7 +117,8 @@ func (a *applier) checkpointIfDue() error {
 	isLarge := c.bytes >= a.machine.checkpointBytes() && c.bytes >= manifest.Bytes()
 	// A full disk gets only commands that delete, and they free its space only through a smaller snapshot.
 	freesSpace := c.bytes > 0 && a.manager.server.Storage().Full() && !time.Now().Before(c.dueAt)
-	if !isBelowFloor && !isLarge && !freesSpace && c.applyTime < max(minReplayTime, replayFactor*c.saveTime) {
+	isDue := isBelowFloor || isLarge || freesSpace || c.applyTime >= max(minReplayTime, replayFactor*c.saveTime)
+	if !isDue || awaitsRetry {
 		return a.ctx.Err()
 	}
 	select {
@@ -189,15 +191,6 @@ func (a *applier) awaitSnapshots() error {
 // startSnapshot begins the checkpoint of a machine without Sync. It calls release when that has ended.
 func (a *applier) startSnapshot(release func()) error {
 	saving := make(chan savedSnapshot, 1)
-	setSavingSince := func(since time.Time) { a.update(func() { a.savingSince = since }) }
-	setSavingSince(time.Now())
-	hasStarted := false
-	defer func() {
-		if !hasStarted { // Snapshot may also have panicked.
-			setSavingSince(time.Time{})
-			release()
-		}
-	}()
 	err := a.snapshot(func(saved savedSnapshot) {
 		defer release()
 		if saved.err == nil {
@@ -207,15 +200,24 @@ func (a *applier) startSnapshot(release func()) error {
 		if saved.err == nil {
 			saved.err = statedir.Sync(saved.path)
 		}
-		setSavingSince(time.Time{})
 		saving <- saved
 	})
 	if err != nil {
+		release()
 		return err
 	}
-	hasStarted = true
 	a.checkpoints.saving = saving
 	a.checkpoints.reset(false)
+	return nil
+}
+
+// finishCheckpoint is commitSnapshot for a checkpoint that nothing waits for, so that its failure stops nothing.
+func (a *applier) finishCheckpoint(saved savedSnapshot) error {
+	if err := a.commitSnapshot(saved); saved.err == nil {
+		return err
+	}
+	a.noteFailedSave(saved.err)
+	a.checkpoints.bytes += max(a.machine.checkpointBytes(), a.dir.Manifest().Bytes()) // It is still due.
 	return nil
 }
 
@@ -235,7 +237,9 @@ func (a *applier) snapshot(done func(savedSnapshot)) error {
 	var save func(string) error
 	err := a.besideReads(func() error {
 		a.beginStep("Snapshot", 0, a.machine.ApplyTimeout)
-		save = a.open.Snapshot()
+		if err := guard.Isolate(func() error { save = a.open.Snapshot(); return nil }); err != nil {
+			save = func(string) error { return err }
+		}
 		a.endStep()
 		return nil
 	})
@@ -250,7 +254,7 @@ func (a *applier) snapshot(done func(savedSnapshot)) error {
 		// The function runs even for a replica that has ended, because it may have to release something.
 		saved.path, saved.err = dir.NewTemp()
 		if saved.err == nil {
-			saved.err = guard.WithStack(guard.Isolate(func() error { return save(saved.path) }))
+			saved.err = a.runSave(save, saved.path)
 		}
 		a.runningSaves.Add(-1)
 		a.mu.Lock()

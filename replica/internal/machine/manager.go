@@ -208,7 +208,11 @@ func (m *Manager) SplitObstacle() string {
 				name)
 		}
 	}
+	self := m.host.Topology().Node(m.host.ID())
 	for _, record := range m.host.Topology().Tables {
+		if self != nil && self.HasMachineProblem(record.Name, topology.ProblemMachineSaveFailing) {
+			return fmt.Sprintf("it cannot save the state machine %q: see clusterkit status", record.Name)
+		}
 		if record.Options.StateMachine && m.config.Declared[record.Name] == nil {
 			return fmt.Sprintf("its program does not declare the state machine %q: deploy or drop it", record.Name)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
-// Problems explains the damage that the monitor reports, and names the learners whose copies keep failing. It returns
+// Problems explains why local replicas have stopped, refuse commands, or fail to save or to copy. It returns
 // one problem for each machine and kind, with the cause in the first of its replicas. The result is sorted by name.
 func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 	t := m.host.Topology()
@@ -42,15 +42,29 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 		return problem, false
 	}
 	problem = topology.ServiceProblem{Node: own.Node, Machine: r.machine.record.Name, Partition: r.partition}
-	if r.health(p, own) == server.MachinesDamaged {
+	health := r.health(p, own)
+	if health == server.MachinesDamaged {
 		cause := r.causeOfDamage()
 		problem.Kind, problem.Command, problem.Error = topology.ProblemMachineStopped, cause.index, cause.text
 		return problem, true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	problem.Kind, problem.Failures, problem.Error = topology.ProblemMachineCopyFailing, r.copyAttempts, r.copyProblem
-	return problem, r.phase == PhaseCopying && r.copyAttempts >= conclusiveCopies
+	switch isPrimary := r.primary != nil; {
+	case r.phase == PhaseCopying && r.copyAttempts >= conclusiveCopies:
+		problem.Kind, problem.Error = topology.ProblemMachineCopyFailing, r.copyProblem
+		problem.Failures = r.copyAttempts
+	case isPrimary && r.isBlockedLocked():
+		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it "+slowRead
+	case isPrimary && r.isLogFullLocked():
+		problem.Kind = topology.ProblemMachineBlocked
+		problem.Error = "its log is full: " + explainLaggard(r.primary.tracker)
+	case isPrimary && own.MachineStopped && health == server.MachinesUnproven:
+		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it has not caught up since it stopped"
+	case r.failedSave != nil:
+		problem.Kind, problem.Error = topology.ProblemMachineSaveFailing, r.failedSave.text
+	}
+	return problem, problem.Kind != ""
 }
 
 // causeOfDamage returns why a replica is damaged. It is empty if the replica has just recovered.

@@ -103,7 +103,7 @@ func (r *replica) admit(t *topology.Topology) protocol.Response {
 		return refusal(protocol.StatusOverloaded, "the %v has too many commands to apply", r)
 	}
 	if r.primary != nil {
-		if r.log.volume.Bytes() > logLimitFactor*r.retainBytes()+logLimitMargin {
+		if r.isLogFullLocked() {
 			reason := explainLaggard(r.primary.tracker)
 			return refusal(protocol.StatusOverloaded, "the log of the %v is full: %s", r, reason)
 		}
@@ -113,6 +113,10 @@ func (r *replica) admit(t *topology.Topology) protocol.Response {
 	}
 	r.admitted++
 	return protocol.Response{}
+}
+
+func (r *replica) isLogFullLocked() bool {
+	return r.log.volume.Bytes() > logLimitFactor*r.retainBytes()+logLimitMargin
 }
 
 func explainLaggard(tracker *progress.Tracker) string {
@@ -160,7 +164,7 @@ func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
 	if loss != "" {
 		advice += fmt.Sprintf(`, or %s with "clusterkit promote %s %s"`, loss, p.Primary, p.ID)
 	}
-	return refusal(protocol.StatusDamaged, "the %v %s, and no other replica can take over: %s", r, problem, advice)
+	return refusal(protocol.StatusMachineStopped, "the %v %s, and no other replica can take over: %s", r, problem, advice)
 }
 
 // Appended continues with the engine's response. It does not block.

@@ -61,7 +61,7 @@ func (m *Manager) CatchUp(ctx context.Context, name string, partition int, epoch
 			return view, nil
 		case protocol.StatusUnknownTable:
 			return View{}, err
-		case protocol.StatusDamaged:
+		case protocol.StatusMachineStopped:
 			return View{}, tableerr.Outcome(false, err)
 		}
 		if stopped := m.config.Router.Tasks().Err(); stopped != nil {

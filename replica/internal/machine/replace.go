@@ -66,6 +66,11 @@ func (r *replica) replace(ctx context.Context, source string, beforeSwap errand)
 		if err != nil {
 			return err
 		}
+		r.update(func() {
+			if r.failedSave != nil {
+				r.failedSave.succeedsElsewhere = true
+			}
+		})
 		// Close waits for the save functions, and commands would wait for Close.
 		for r.runningSaves.Load() > 0 {
 			if !wakeup.Sleep(ctx, monitorInterval) {

@@ -94,10 +94,12 @@ type replica struct {
 	// copyAttempts counts the failed rounds since the last copy, whatever their reason.
 	copyAttempts uint64
 	step         step
-	// savingSince is when the snapshot for a checkpoint has begun, or zero if none is being saved.
-	savingSince time.Time
 	// migratingSince is when PhaseMigrating has last begun.
 	migratingSince time.Time
+	// failedSave is nil unless the last save has failed.
+	failedSave *failedSave
+	// bypassedCommand is a command at which this process kept failing, until it copied a later state. It may be 0.
+	bypassedCommand uint64
 	// awaitsLog makes each round of the monitor wake the applier.
 	awaitsLog bool
 	// awaitedParent is the replica whose split this one waits for, or nil.
@@ -261,11 +263,8 @@ func (r *replica) faultLocked() *fault {
 	if r.phase == PhaseUndeclared && r.log.volume.Bytes() > 2*r.retainBytes() {
 		return &fault{text: "the program does not declare the machine, and its log keeps growing: deploy the machine"}
 	}
-	// The same holds for a save function that hangs. One that is only slow does no harm while the log is small.
-	if !r.savingSince.IsZero() && r.log.volume.Bytes() > 2*r.retainBytes() {
-		if limit := r.machine.slowStepTimeout(); time.Since(r.savingSince) >= limit {
-			return &fault{text: fmt.Sprintf("a snapshot's save function has not returned for %v", limit)}
-		}
+	if r.fault == nil && r.holdsLogAloneLocked() {
+		return &fault{text: "its log keeps growing, because it cannot save a snapshot: " + r.failedSave.text}
 	}
 	return r.fault
 }

@@ -112,15 +112,7 @@ func (a *applier) export(request exportRequest) error {
 		return nil
 	}
 	if a.open != nil {
-		hasStarted := false
-		defer func() {
-			if !hasStarted {
-				reply(savedSnapshot{err: errors.New("its Snapshot has failed")})
-			}
-		}()
-		err := a.snapshot(reply)
-		hasStarted = err == nil
-		return err
+		return a.snapshot(reply)
 	}
 	saved := savedSnapshot{header: a.dir.Manifest().Header}
 	if saved.header.Files == nil {
@@ -242,6 +234,9 @@ func (a *applier) copyFromPeer(minIndex uint64) error {
 		err := a.copyFrom(node, minIndex)
 		if err == nil {
 			a.noteCopy(node, epoch)
+			if a.faults >= faultsBeforeCopy {
+				a.update(func() { a.bypassedCommand = max(a.bypassedCommand, a.failedCommand) })
+			}
 		}
 		return err
 	})

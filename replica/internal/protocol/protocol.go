@@ -445,6 +445,8 @@ const (
 	StatusUndecodable
 	// StatusDiscarded means that an operator has removed the command from the log of its state machine.
 	StatusDiscarded
+	// StatusMachineStopped means that the state machine has stopped, and that no other replica can take over.
+	StatusMachineStopped
 
 	statusCount
 )

@@ -208,7 +208,7 @@ func (x *Exchange) handleResponse() Step {
 		} else if time.Since(x.refusedSince) >= refusalRetryTime {
 			next = StepGiveUp
 		}
-	case protocol.StatusDamaged:
+	case protocol.StatusDamaged, protocol.StatusMachineStopped:
 		next = StepGiveUp
 	case protocol.StatusForgotten:
 		x.markUnknown()

@@ -82,7 +82,7 @@ func (s *Scrubber) Verify(ctx context.Context, progress func(api.VerifyReport)) 
 // intact. The index must exist.
 func (s *Scrubber) VerifyPrimary(ctx context.Context, index int) error {
 	p := s.partition(index)
-	if p.Primary == "" || p.Replica(p.Primary).Damaged() {
+	if p.Primary == "" || p.Replica(p.Primary).HasBadData() {
 		return errors.New("the partition has no undamaged primary")
 	}
 	var damage error
@@ -160,7 +160,7 @@ func (c *partitionCheck) run(ctx context.Context) {
 		if err := c.runWithRetries(ctx, schedule.Read, r.Node); err != nil {
 			c.add(api.FindingUnchecked, r.Node, "cannot read the replica: "+err.Error())
 		}
-		if r.Damaged() {
+		if r.HasBadData() {
 			c.add(api.FindingDamaged, r.Node, "the node has reported damage")
 		}
 	}

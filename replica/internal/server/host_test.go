@@ -166,7 +166,7 @@ func (h *fakeHost) WaitVersion(ctx context.Context, version uint64) error {
 }
 
 // ReportDamage implements tablehost.Host.
-func (h *fakeHost) ReportDamage(_ context.Context, damaged map[int]bool) error {
+func (h *fakeHost) ReportDamage(_ context.Context, damaged, _ map[int]bool) error {
 	return h.apply(fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
 }
 

@@ -26,7 +26,7 @@ type MachineHealth uint8
 const (
 	// MachinesSound means that every machine keeps up with its log.
 	MachinesSound MachineHealth = iota
-	// MachinesUnproven means that a machine has not caught up yet. A replica that is marked as damaged stays so.
+	// MachinesUnproven means that a machine has not caught up yet. A replica that is marked as stopped stays so.
 	MachinesUnproven
 	// MachinesDamaged means that a machine cannot apply its log.
 	MachinesDamaged
@@ -43,29 +43,21 @@ func (s *Server) SetMachineHealth(health map[int]MachineHealth) {
 	}
 }
 
-// addMachineDamage amends the engine's reports of damage. The caller holds the mutex.
-func (s *Server) addMachineDamage(reports map[int]bool) {
+// machineReports returns the right value of Replica.MachineStopped, by partition, wherever the topology has the other
+// one. The caller holds the mutex.
+func (s *Server) machineReports() map[int]bool {
 	t := s.engine.Replication.Topology()
-	if s.config.Machines == nil || t == nil || s.engine.Replication.IsSplitting() {
-		return
+	if s.machineHealth == nil || t == nil || s.engine.Replication.IsSplitting() {
+		return nil
 	}
-	if s.machineHealth == nil {
-		// After a restart, the machines have yet to show whether they are the reason for a mark.
-		maps.DeleteFunc(reports, func(_ int, damaged bool) bool { return !damaged })
-		return
-	}
-	for index, health := range s.machineHealth {
-		own := t.Partitions[index].Replica(s.config.Host.ID())
-		switch {
-		case own == nil:
-		case own.Discarding():
-			// The other replicas wait for the end of this state, and a machine needs them to discard its commands.
-		case own.Damaged():
-			delete(reports, index)
-		case health == MachinesDamaged:
-			reports[index] = true
+	reports := make(map[int]bool)
+	for index, p := range t.Partitions {
+		own, health := p.Replica(s.config.Host.ID()), s.machineHealth[index]
+		if own != nil && health != MachinesUnproven && own.MachineStopped != (health == MachinesDamaged) {
+			reports[index] = !own.MachineStopped
 		}
 	}
+	return reports
 }
 
 // mayJoin implements replication.Config.MayJoin. The caller holds the mutex.

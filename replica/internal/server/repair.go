@@ -88,14 +88,12 @@ func (s *Server) installPatch(patch *repair.Patch) error {
 // the health of the state machines. It first saves each change of the diverged spans, so that a restart does not forget
 // the reason for a flag.
 func (s *Server) reportDamage() {
-	var ofTables, reports map[int]bool
+	var reports, stopped map[int]bool
 	var divergence, savedDivergence string
 	differs := func() bool {
-		ofTables = s.engine.Replication.Repairs().Reports()
-		reports = maps.Clone(ofTables)
-		s.addMachineDamage(reports)
+		reports, stopped = s.engine.Replication.Repairs().Reports(), s.machineReports()
 		divergence = s.engine.Replication.Divergence()
-		return divergence != savedDivergence || (len(reports) > 0 && s.topology.Active(s.config.Host.ID()))
+		return divergence != savedDivergence || (len(reports)+len(stopped) > 0 && s.topology.Active(s.config.Host.ID()))
 	}
 	for s.await(s.ctx, differs) == nil {
 		if divergence != savedDivergence {
@@ -106,12 +104,12 @@ func (s *Server) reportDamage() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
-		err := s.config.Host.ReportDamage(ctx, reports)
+		err := s.config.Host.ReportDamage(ctx, reports, stopped)
 		cancel()
 		if err == nil {
-			s.logDamageReports(reports, ofTables)
+			s.logDamageReports(reports)
 		} else if s.ctx.Err() == nil {
-			s.logger.Warn("reporting damaged replicas failed", "error", err)
+			s.logger.Warn("reporting the condition of replicas failed", "error", err)
 		}
 		if !wakeup.Sleep(s.ctx, proposalInterval) {
 			return
@@ -119,22 +117,15 @@ func (s *Server) reportDamage() {
 	}
 }
 
-// logDamageReports logs the committed reports. Damage that is not in ofTables is that of a state machine.
-func (s *Server) logDamageReports(reports, ofTables map[int]bool) {
-	var damaged, stopped, repaired []int
+// logDamageReports logs the committed reports.
+func (s *Server) logDamageReports(reports map[int]bool) {
+	var damaged, repaired []int
 	for _, partition := range slices.Sorted(maps.Keys(reports)) {
-		switch {
-		case !reports[partition]:
-			repaired = append(repaired, partition)
-		case ofTables[partition]:
+		if reports[partition] {
 			damaged = append(damaged, partition)
-		default:
-			stopped = append(stopped, partition)
+		} else {
+			repaired = append(repaired, partition)
 		}
-	}
-	if len(stopped) > 0 {
-		s.logger.Warn("local replicas count as damaged, because a state machine does not apply its log",
-			"partitions", stopped)
 	}
 	if len(damaged) > 0 {
 		s.logger.Warn("local replicas are damaged, and the node repairs them", "partitions", damaged)

@@ -48,6 +48,17 @@ func (s *Service) MachineProblems() []topology.ServiceProblem {
 	return s.machines.Problems()
 }
 
+// ReadyObstacle implements tablehost.Service.
+func (s *Service) ReadyObstacle() string {
+	switch {
+	case s.running.Load():
+		return s.machines.ReadyObstacle()
+	case s.node.Topology().HasMachines():
+		return "the node has not opened its state machines"
+	}
+	return ""
+}
+
 // SplitObstacle implements tablehost.Service.
 func (s *Service) SplitObstacle() string {
 	switch {

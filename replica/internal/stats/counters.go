@@ -123,7 +123,8 @@ var failureNames = [failureCount]string{
 
 func failureOf(status protocol.Status) failure {
 	switch status {
-	case protocol.StatusUnknown, protocol.StatusNoLease, protocol.StatusForgotten, protocol.StatusDamaged:
+	case protocol.StatusUnknown, protocol.StatusNoLease, protocol.StatusForgotten, protocol.StatusDamaged,
+		protocol.StatusMachineStopped:
 		return failureUnavailable
 	case protocol.StatusOverloaded, protocol.StatusTooManyWatches, protocol.StatusTooManyBytes:
 		return failureOverloaded

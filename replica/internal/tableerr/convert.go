@@ -16,6 +16,7 @@ var statusErrors = map[protocol.Status]error{
 	protocol.StatusTooFewReplicas:         ErrTooFewReplicas,
 	protocol.StatusFull:                   ErrFull,
 	protocol.StatusDamaged:                ErrDamaged,
+	protocol.StatusMachineStopped:         ErrMachineStopped,
 	protocol.StatusConflict:               ErrConflict,
 	protocol.StatusConditionFailed:        ErrConditionFailed,
 	protocol.StatusCompacted:              ErrCompacted,

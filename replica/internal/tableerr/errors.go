@@ -48,6 +48,7 @@ const (
 	ErrTooFewReplicas  = Error("replica: too few in-sync replicas")
 	ErrFull            = Error("replica: the storage is full")
 	ErrDamaged         = Error("replica: the stored data is damaged")
+	ErrMachineStopped  = Error("replica: the state machine has stopped")
 	ErrOverloaded      = Error("replica: the primary is overloaded")
 	ErrTooManyBytes    = Error("replica: too many bytes in flight")
 	ErrCrossPartition  = Error("replica: the key is outside the transaction's hash tag")

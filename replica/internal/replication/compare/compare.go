@@ -174,7 +174,7 @@ func (p *Partition) obstacle() string {
 	}
 	for _, r := range p.assignment().Replicas {
 		switch {
-		case r.Damaged():
+		case r.HasBadData():
 			return "the replica on " + r.Node + " is damaged"
 		case r.State != topology.ReplicaInSync && r.State != topology.ReplicaLagging:
 			return "the replica on " + r.Node + " is not in sync"

@@ -137,8 +137,8 @@ func (r *Repairer) IsDamaged(index int) bool {
 func (r *Repairer) Reports() map[int]bool {
 	reports := make(map[int]bool)
 	for index := range r.env.Layout().Partitions {
-		if own := r.ownReplica(index); own != nil && own.Damaged() != r.IsDamaged(index) {
-			reports[index] = !own.Damaged()
+		if own := r.ownReplica(index); own != nil && own.HasBadData() != r.IsDamaged(index) {
+			reports[index] = !own.HasBadData()
 		}
 	}
 	return reports
@@ -155,7 +155,7 @@ func (r *Repairer) ownReplica(index int) *topology.Replica {
 // VerifyMarkedReplicas looks for the damage that an earlier process has reported. Call it after the first topology.
 func (r *Repairer) VerifyMarkedReplicas() {
 	for index := range r.env.Layout().Partitions {
-		if own := r.ownReplica(index); own != nil && own.Damaged() {
+		if own := r.ownReplica(index); own != nil && own.HasBadData() {
 			r.startVerification(index)
 		}
 	}

@@ -55,7 +55,7 @@ func (p *Partition) HasUnreportedDamage() bool {
 		return false
 	}
 	own := p.repairer.ownReplica(p.index)
-	return own != nil && own.CatchingUp() && !own.Damaged()
+	return own != nil && own.CatchingUp() && !own.HasBadData()
 }
 
 // IsDiscarding reports whether an operator has allowed the replica to delete the keys that it cannot repair.

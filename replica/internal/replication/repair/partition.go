@@ -174,7 +174,7 @@ func (p *Partition) isRequestDue() bool {
 		return false
 	}
 	own := p.repairer.ownReplica(p.index)
-	return own != nil && own.Damaged() && !p.IsPatching()
+	return own != nil && own.HasBadData() && !p.IsPatching()
 }
 
 // sources returns the other active nodes that have a replica of the partition.

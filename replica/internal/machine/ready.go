@@ -1,0 +1,80 @@
+package machine
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+)
+
+// firstReplicaTimeout is how long a new node expects a replica on which it can prove its build.
+const firstReplicaTimeout = 30 * time.Second
+
+// ReadyObstacle returns why a starting node is not ready, or "".
+//
+// Suppose that a rollout has restarted node-3, whose new build cannot open its state. The machine still works on
+// node-1, so node-3 is not ready, and the rollout stops. If the machine had stopped on all nodes, node-3 would be
+// ready, because its tables work, and because the fix must reach the other nodes.
+func (m *Manager) ReadyObstacle() string {
+	t, self := m.host.Topology(), m.host.ID()
+	for _, record := range t.Tables {
+		if m.config.Declared[record.Name] == nil {
+			continue
+		}
+		if n := t.Node(self); n != nil && n.Newcomer && time.Since(m.started) < firstReplicaTimeout {
+			return fmt.Sprintf("the node waits for its first replicas of the state machine %q", record.Name)
+		}
+		for _, p := range t.Partitions {
+			own := p.Replica(self)
+			if own == nil || !own.TakesWrites() || own.HasBadData() || p.Primary == "" {
+				continue // The log may wait for other nodes, which must not block this one.
+			}
+			r := m.replicaOf(record, p.Index)
+			if r == nil {
+				return fmt.Sprintf("the state machine %q of %s has not started", record.Name, p.ID)
+			}
+			if obstacle := r.readyObstacle(t, p, own); obstacle != "" {
+				return fmt.Sprintf("the state machine %q of %s %s", record.Name, p.ID, obstacle)
+			}
+		}
+	}
+	return ""
+}
+
+// readyObstacle leaves out the application's error, because anyone may ask whether a node is ready.
+func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own *topology.Replica) string {
+	isSound := r.health(p, own) == server.MachinesSound
+	worksElsewhere := r.hasPeer(t, func(peer *topology.Replica) bool {
+		// The mark may be that of another machine.
+		return !peer.MachineStopped ||
+			!t.Node(peer.Node).HasMachineProblem(r.machine.record.Name, topology.ProblemMachineStopped)
+	})
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	hasFault := r.faultLocked() != nil
+	isPreparing := r.phase == PhaseOpening || (r.phase == PhaseCopying && r.failedCopies < conclusiveCopies)
+	canCatchUp := own.State == topology.ReplicaInSync && p.InSync() >= t.MinInSyncReplicas(p)
+	switch {
+	case worksElsewhere && hasFault:
+		return `has stopped, and works on another node: see "clusterkit status", and roll back or fix the build`
+	case worksElsewhere && r.bypassedCommand != 0:
+		return fmt.Sprintf("cannot apply command %d, and has copied a later state: roll back or fix the build; "+
+			"if the node's log shows another cause, restart the node", r.bypassedCommand)
+	case !hasFault && isPreparing, worksElsewhere && canCatchUp && !isSound:
+		return "has not caught up with its log"
+	}
+	return ""
+}
+
+// hasPeer reports whether another running node declares the machine, and has an in-sync replica that matches.
+func (r *replica) hasPeer(t *topology.Topology, matches func(*topology.Replica) bool) bool {
+	if r.partition >= len(t.Partitions) {
+		return false // The engine has split before the node has published the topology.
+	}
+	return slices.ContainsFunc(t.Partitions[r.partition].Replicas, func(peer topology.Replica) bool {
+		return peer.Node != r.manager.host.ID() && peer.State == topology.ReplicaInSync && t.Active(peer.Node) &&
+			slices.Contains(t.Node(peer.Node).Tables, r.machine.record.Name) && matches(&peer)
+	})
+}
