@@ -52,7 +52,7 @@ type savedSnapshot struct {
 	header statedir.Header
 	took   time.Duration
 	err    error
-	// returned is nil unless path is the state itself; see applier.lend. Close it instead of deleting the directory.
+	// returned is nil unless path is the state itself; see applier.exportInPlace. Closing it releases that.
 	returned chan struct{}
 }
 

@@ -11,7 +11,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
-// errReplaced ends the session of a state that replica.replace has replaced, or that applier.lend has closed.
+// errReplaced ends the session of a state that replica.replace has replaced,
+// or that applier.exportInPlace has closed.
 var errReplaced = errors.New("the state was replaced")
 
 // errand is work that the applier does for another goroutine, between two batches. An error ends its session.

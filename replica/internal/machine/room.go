@@ -68,21 +68,21 @@ func (r *replica) checkRoomForExport() error {
 	return r.checkRoom(bytes)
 }
 
-// mayLend reports whether the replica may send its own directory. A primary leaves that to an intact follower if it
-// would have to close its machine, because calls would wait.
-func (r *replica) mayLend() bool {
+// mayExportInPlace reports whether the replica may send its own directory. A primary leaves that to an intact follower
+// if it would have to close its machine, because calls would wait.
+func (r *replica) mayExportInPlace() bool {
 	t, self := r.manager.host.Topology(), r.manager.host.ID()
 	p := t.Partitions[r.partition]
 	canSend := func(other topology.Replica) bool { return other.Node != self && other.Intact() && t.Active(other.Node) }
 	return !r.machine.Syncs || p.Primary != self || !slices.ContainsFunc(p.Replicas, canSend)
 }
 
-// lend serves a request with the directory of the state itself, so that a replica can leave a full disk.
+// exportInPlace serves a request with the directory of the state itself, so that a replica can leave a full disk.
 //
 // Without Sync, that directory is the last checkpoint, which nothing writes to. A machine with Sync stays closed until
 // the receiver is done, while its log still takes commands. If the files change early, the receiver finds a wrong
 // checksum, and asks again.
-func (a *applier) lend(request exportRequest) (err error) {
+func (a *applier) exportInPlace(request exportRequest) (err error) {
 	if a.machine.Syncs && a.open != nil {
 		if err := a.checkpointNow(); err != nil {
 			request.send(savedSnapshot{err: err})
@@ -94,18 +94,18 @@ func (a *applier) lend(request exportRequest) (err error) {
 		a.close()
 		err = errReplaced
 	}
-	lent := savedSnapshot{path: a.dir.StatePath(), header: a.dir.Manifest().Header, returned: make(chan struct{})}
-	if lent.header.Index < request.minIndex {
-		lent.err = fmt.Errorf("%w for a snapshot with command %d: free some space", errNoRoom, request.minIndex)
-	} else if lent.header.Files == nil {
-		lent.header.Files, lent.err = statedir.Scan(lent.path)
+	own := savedSnapshot{path: a.dir.StatePath(), header: a.dir.Manifest().Header, returned: make(chan struct{})}
+	if own.header.Index < request.minIndex {
+		own.err = fmt.Errorf("%w for a snapshot with command %d: free some space", errNoRoom, request.minIndex)
+	} else if own.header.Files == nil {
+		own.header.Files, own.err = statedir.Scan(own.path)
 	}
-	if !request.send(lent) || !a.machine.Syncs {
+	if !request.send(own) || !a.machine.Syncs {
 		return err
 	}
-	for a.ctx.Err() == nil && a.mayLend() {
+	for a.ctx.Err() == nil && a.mayExportInPlace() {
 		select {
-		case <-lent.returned:
+		case <-own.returned:
 			return err
 		case <-time.After(monitorInterval):
 		}

@@ -40,7 +40,9 @@ type exportRequest struct {
 	minIndex uint64
 	// isExact asks for a header whose Index is the last command in the snapshot.
 	isExact bool
-	reply   chan savedSnapshot
+	// allowsInPlace means that the requester only reads the files, so it may get those of the state itself.
+	allowsInPlace bool
+	reply         chan savedSnapshot
 }
 
 // send replies, and reports false if the requester has gone.
@@ -105,11 +107,13 @@ func (a *applier) export(request exportRequest) error {
 		return nil
 	}
 	if err := a.checkRoomForExport(); err != nil {
-		if !request.isExact && a.mayLend() {
-			return a.lend(request)
+		if request.allowsInPlace && a.mayExportInPlace() {
+			return a.exportInPlace(request)
 		}
-		reply(savedSnapshot{err: err})
-		return nil
+		if a.machine.Syncs || a.open == nil { // A state in memory may have shrunk, and only a save can show that.
+			reply(savedSnapshot{err: err})
+			return nil
+		}
 	}
 	if a.open != nil {
 		return a.snapshot(reply)
@@ -191,7 +195,9 @@ func (m *Manager) sendSnapshot(ctx context.Context, stream *jsonstream.Stream, n
 		return
 	}
 	mustOpen := request.Undeclared && r.machine.isDeclared()
-	export, err := r.takeExport(ctx, exportRequest{minIndex: request.Index, isExact: mustOpen})
+	export, err := r.takeExport(ctx, exportRequest{
+		minIndex: request.Index, isExact: mustOpen, allowsInPlace: !mustOpen,
+	})
 	if err != nil {
 		_ = stream.Send(peerResponse{Error: err.Error()}) // As above.
 		return

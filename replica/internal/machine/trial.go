@@ -153,6 +153,10 @@ func (m *Manager) runTrial(ctx context.Context, request peerRequest) error {
 
 // tryBase extracts and opens the archive in a hidden log, and returns its size. The applier does not run.
 func (a *applier) tryBase() (bytes int64, err error) {
+	// An upgrade during the backup leaves archives that are older than the machine.
+	if err := a.machine.checkVersion(a.machine.record.Version); err != nil {
+		return 0, err
+	}
 	// After a crash, the published replica or the janitor deletes this directory.
 	a.dir = statedir.Scratch(a.machine.replicaPath(a.partition))
 	defer a.removeTemp(a.dir.Path())
