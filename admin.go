@@ -119,8 +119,8 @@ func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 //
 // If every in-sync replica of a listed partition is damaged, nodeID must be its primary. That node
 // then deletes the keys that no running replica can repair, and the other replicas copy from it.
-// If a state machine has stopped there, it discards the command that it cannot apply, and all later
-// ones. A machine that has lost its state continues from what its directory holds, which may be nothing.
+// A state machine that has lost its state continues from what its directory holds, which may be nothing.
+// If a machine has only stopped, the error is ErrConflict; see SkipCommand.
 func (a Admin) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	return a.operator.PromoteReplica(ctx, nodeID, partitionIDs...)
 }

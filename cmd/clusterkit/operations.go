@@ -230,10 +230,9 @@ func (*promoteCmd) Help() string {
 		"The command first shows the position of each replica. Where another running replica is newer than the " +
 		"node's, that one becomes the primary.\n\n" +
 		"If every replica of a partition is damaged, name its primary and the partition. The primary then " +
-		"permanently discards the keys that no running replica can repair. If a state machine has stopped on " +
-		"it, it discards the command that it cannot apply, and all later ones. If the machine has lost its state, it " +
-		"continues from what its directory holds, which may be nothing. A build that can apply the command loses " +
-		"nothing, so try that first. If the machine hangs, restart its nodes after this command."
+		"permanently discards the keys that no running replica can repair. If a state machine has lost its " +
+		"state, it continues from what its directory holds, which may be nothing. For a machine that has stopped " +
+		`at a command, see "clusterkit machine skip".`
 }
 
 // Run promotes the node's replicas.

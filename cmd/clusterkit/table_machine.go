@@ -99,7 +99,8 @@ func (c *promoteCmd) showStoppedMachines(e *env) error {
 func describeDiscard(r api.MachineReplica) string {
 	switch {
 	case r.FailedCommand != 0:
-		return fmt.Sprintf("cannot apply command %d: a promotion discards it and all later ones", r.FailedCommand)
+		return fmt.Sprintf("cannot apply command %d: a promotion does not help, so fix the build, "+
+			`or see "clusterkit machine skip"`, r.FailedCommand)
 	case r.Phase == "copying":
 		return "has no state that fits its log: a promotion discards the log, and keeps only what the directory holds"
 	case r.Phase == "stopped":

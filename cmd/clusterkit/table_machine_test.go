@@ -43,7 +43,7 @@ func TestCommands_ShowStateMachines(t *testing.T) {
 		},
 		"table describe ledger -o json":        {`"4611686018427387905"`},
 		"table drop ledger":                    {`State machine "ledger" has about 3.0 KiB of state`},
-		"promote node-1 partition-3 --dry-run": {"cannot apply command 4611686018427387907: a promotion discards it"},
+		"promote node-1 partition-3 --dry-run": {"cannot apply command 4611686018427387907: a promotion does not"},
 		"verify":                               {`"ledger" were not compared`, "Everything else is intact"},
 	} {
 		code, stdout, stderr := runCLI(t.Context(), append(strings.Fields(command), "--addr", addr)...)

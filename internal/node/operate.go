@@ -194,7 +194,7 @@ func (o *Operator) partitionIndex(partitionID string) (int, error) {
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are missing
 // writes (an unclean election). Without partitionIDs, it selects every offline partition that has a
 // replica on the node or no replica at all. For a listed partition that is online and has no intact
-// replica, it accepts the loss of the damaged keys, and of the commands that a state machine cannot apply.
+// replica, it accepts the loss of the damaged keys, and of the state that a machine has lost.
 // A running replica that is newer wins instead of the node.
 func (o *Operator) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	o.awaitPositions(ctx)
@@ -205,6 +205,11 @@ func (o *Operator) PromoteReplica(ctx context.Context, nodeID string, partitionI
 		promotable := offline && (p.Replica(nodeID) != nil || len(p.Replicas) == 0)
 		if (promotable && len(partitionIDs) == 0) || slices.Contains(partitionIDs, p.ID) {
 			discard := p.Primary != "" && p.NoIntactReplica()
+			if tables := o.stores.attachedTables(); discard && tables != nil && t.HasMachines() {
+				if err := tables.CheckPromotion(ctx, p); err != nil {
+					return err
+				}
+			}
 			cmds = append(cmds, fsm.PromoteReplica{Partition: p.Index, Node: nodeID, DiscardDamaged: discard})
 		}
 	}

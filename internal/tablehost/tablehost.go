@@ -79,6 +79,9 @@ type Service interface {
 	OperateMachine(context.Context, httpjson.MachineOperation) error
 	// ReadyObstacle returns why the state machines keep a starting node from being ready, or "".
 	ReadyObstacle() string
+	// CheckPromotion returns topology.ErrConflict if a partition without an intact replica has only stopped state
+	// machines, which a promotion would not start.
+	CheckPromotion(ctx context.Context, p *topology.Partition) error
 	// SplitObstacle returns why this node could not split its state machines and what to do about it, or "".
 	SplitObstacle() string
 	// Collect sends the current metrics.

@@ -99,49 +99,15 @@ func declareStrict(node *clusterkit.ClusterKit, f *faults) app {
 }
 
 // A replay puts the acknowledged commands into one batch with the bad one.
-func TestPromote_KeepsTheCommandsBeforeOneThatFailsTheCommit(t *testing.T) {
+func TestSkip_KeepsTheCommandsBeforeOneThatFailsTheCommit(t *testing.T) {
 	runCustom(t, 3, 3, declareStrict, func(t *testing.T, c *cluster) {
 		c.addToAll(2)
 		if _, err := c.App(0).Propose(t.Context(), "alice", add{Amount: -1}); !errors.Is(err, replica.ErrUnknown) {
 			t.Fatalf("the command returned %v, want ErrUnknown", err)
 		}
 		c.Restart(0, 1, 2)
-		time.Sleep(5 * time.Second) // The replicas replay their logs.
-		c.promote("alice")
+		c.succeed(c.skip("alice", true))
 		c.awaitAllApplying()
-		c.check()
-	})
-}
-
-// The discard has to wait for a follower, and the fault ends in the meantime.
-func TestPromote_NeverDiscardsWhatThePrimaryShowsAfterIt(t *testing.T) {
-	runCustom(t, 3, 3, inMemory.with(), func(t *testing.T, c *cluster) {
-		c.add(0, "alice", 1)
-		c.poison("alice")
-		time.Sleep(5 * time.Second) // The replicas try again.
-		primary := c.ownerOf("alice")
-		admin := c.Node(primary).Admin()
-		if err := admin.Configure(t.Context(), clusterkit.Settings{MinInSyncReplicas: 3}); err != nil {
-			t.Fatal(err)
-		}
-		absent := (primary + 1) % 3
-		c.Kill(absent)
-		c.promote("alice")
-		time.Sleep(time.Second) // The primary learns of the promotion.
-		c.beforeApply.Store(nil)
-		time.Sleep(20 * time.Second) // The replicas try again.
-		shown, err := c.total("alice")
-		c.Restart(absent)
-		c.awaitAllApplying()
-		if err != nil {
-			// No read has decided the command's unknown outcome. It takes effect if a repaired follower becomes the
-			// primary before the discard commits.
-			c.WaitHealthy()
-			if shown, err = c.total("alice"); err != nil || (shown != 1 && shown != 1001) {
-				t.Fatalf("alice has the total %d, %v; want 1 or 1001", shown, err)
-			}
-		}
-		c.totals["alice"] = shown
 		c.check()
 	})
 }
@@ -291,7 +257,7 @@ func TestChecksum_ThatHangsOnAFollowerDoesNotStopThePartition(t *testing.T) {
 	})
 }
 
-func TestPromote_RollsBackAHangingCommandThatReturnsAfterItsDiscard(t *testing.T) {
+func TestSkip_RollsBackAHangingCommandThatReturnsLater(t *testing.T) {
 	runCustom(t, 3, 3, onDisk.with(smallLog), func(t *testing.T, c *cluster) {
 		c.add(0, "alice", 1)
 		resume := make(chan struct{})
@@ -305,8 +271,7 @@ func TestPromote_RollsBackAHangingCommandThatReturnsAfterItsDiscard(t *testing.T
 		if _, err := c.App(0).Propose(t.Context(), "alice", synced); !errors.Is(err, replica.ErrUnknown) {
 			t.Errorf("the command returned %v, want ErrUnknown", err)
 		}
-		c.promote("alice")
-		time.Sleep(5 * time.Second) // The discard reaches all replicas.
+		c.succeed(c.skip("alice", false))
 		close(resume)
 		c.awaitAllApplying()
 		c.add(0, "alice", 1)

@@ -48,17 +48,15 @@ func TestRollback_CannotDiscardWhatTheNewerBuildHasAcknowledged(t *testing.T) {
 		var isRolledBack atomic.Bool
 		c := newMixedCluster(t, func(string) bool { return isRolledBack.Load() })
 		c.totals["alice"] = must(c.App(0).Propose(t.Context(), "alice", add{Amount: 5, Note: "new"}))
+		index := c.status(c.ownerOf("alice"), c.partitionOf("alice").Index).Applied
 		isRolledBack.Store(true)
 		c.Restart(0, 1, 2)
 		_, err := must(statemachine.Dial[add, int64](c.Client(), machineName)).Propose(t.Context(), "alice", add{})
-		if !errors.Is(err, statemachine.ErrStopped) || strings.Contains(err.Error(), "promote") {
+		if !errors.Is(err, statemachine.ErrStopped) || strings.Contains(err.Error(), "skip") {
 			t.Errorf("got %v, want ErrStopped without an offer to discard", err)
 		}
-		c.await("the promotion is accepted", func() bool {
-			p := must(c.Node(0).GetPartition("alice"))
-			return c.Node(0).Admin().PromoteReplica(t.Context(), p.Primary, p.ID) == nil
-		})
-		time.Sleep(10 * time.Second) // A discard would take far less.
+		p := must(c.Node(0).GetPartition("alice"))
+		c.wantConflict(c.Node(0).Admin().SkipCommand(t.Context(), machineName, p.ID, index, true), "command")
 
 		isRolledBack.Store(false)
 		c.Restart(0, 1, 2)

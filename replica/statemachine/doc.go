@@ -29,8 +29,8 @@
 // primary role to another replica, and opens the machine again a second later. It never skips a command.
 //
 // If a command fails on every replica, the machine of that partition stops, and its calls fail with ErrStopped.
-// Deploy a build that can apply the command, which loses nothing. Or run "clusterkit promote", which discards the
-// command and those behind it. docs/state-machines.md has the steps and the limits.
+// Deploy a build that can apply the command, which loses nothing. Or run "clusterkit machine skip", which skips only
+// that command. docs/state-machines.md has the steps and the limits.
 //
 // Package [github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest] checks a machine in an ordinary test.
 package statemachine

@@ -111,13 +111,13 @@ func TestPanic_StopsOnlyItsPartitionUntilABuildCanApplyIt(t *testing.T) {
 	})
 }
 
-func TestPromote_DiscardsTheCommandThatNoReplicaCanApply(t *testing.T) {
+func TestSkip_RemovesTheCommandThatNoReplicaCanApply(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
 		c.addToAll(20)
 		key := keyName(0)
 		c.poison(key)
-		c.promote(key)
+		c.succeed(c.skip(key, false))
 		c.addToAll(1)
 		c.check()
 		err := c.proposePoison(key)
@@ -128,13 +128,13 @@ func TestPromote_DiscardsTheCommandThatNoReplicaCanApply(t *testing.T) {
 }
 
 // The idempotency key follows its key into a child, whose log has never had the command.
-func TestPromote_StillReportsTheDiscardAfterSplits(t *testing.T) {
+func TestSkip_IsStillReportedAfterSplits(t *testing.T) {
 	runInMemory(t, func(t *testing.T, c *cluster) {
 		keys := make([]string, 6)
 		for i := range keys {
 			keys[i] = keyName(i)
 			c.poison(keys[i])
-			c.promote(keys[i])
+			c.succeed(c.skip(keys[i], false))
 			c.addToAll(1)
 			c.check()
 		}
@@ -189,7 +189,7 @@ func TestGoexit_InApplyStopsOnlyThatReplica(t *testing.T) {
 	})
 }
 
-func TestPromote_DiscardsACommandThatHangsOnEveryReplica(t *testing.T) {
+func TestSkip_RemovesACommandThatHangsOnEveryReplica(t *testing.T) {
 	forEachKind(t, func(t *testing.T, k kind) {
 		c := newCluster(t, k, 3, smallLog)
 		c.addToAll(20)
@@ -207,8 +207,7 @@ func TestPromote_DiscardsACommandThatHangsOnEveryReplica(t *testing.T) {
 			t.Fatalf("the command returned %v, want ErrUnknown", err)
 		}
 		c.add(0, c.otherPartitionKey(key), 1)
-		c.promote(key)
-		time.Sleep(5 * time.Second) // The operator types the next command.
+		c.succeed(c.skip(key, false))
 		for node := range 3 {
 			if err := c.Stop(node); err != nil {
 				t.Log(err)

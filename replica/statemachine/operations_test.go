@@ -147,10 +147,7 @@ func TestHealth_SaysWhyAMachineHasStopped(t *testing.T) {
 			`machine_replicas{machine="counters",phase="stopped"} 1`)
 		c.checkMetricNames(metrics)
 
-		p := c.partitionOf(key)
-		if err := c.Node(0).Admin().PromoteReplica(t.Context(), p.Primary, p.ID); err != nil {
-			t.Fatal(err)
-		}
+		c.succeed(c.skip(key, false))
 		c.awaitProblems("", 0)
 	})
 }

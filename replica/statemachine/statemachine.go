@@ -27,7 +27,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 
-// ErrDiscarded means that an operator has removed the command from the log with "clusterkit promote". It has no effect.
+// ErrDiscarded means that an operator has skipped the command, or has accepted its loss. It has no effect.
 // A repetition with the same idempotency key gets this error too.
 const ErrDiscarded = tableerr.ErrDiscarded
 

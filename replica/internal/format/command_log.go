@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -16,7 +17,7 @@ import (
 const (
 	sectionBase      = 'b' // an offset; a piece of a restored snapshot
 	sectionCommands  = 'c' // an index; a Command
-	sectionDiscarded = 'd' // the revision of a discard; the last index that it has kept
+	sectionDiscarded = 'd' // a revision; the Removal
 	sectionFloor     = 'f' // zero; the Floor
 
 	logSuffixBytes = 1 + 8
@@ -32,7 +33,7 @@ const (
 // again, so an index alone identifies the whole history up to it. Raft needs a term for that.
 //
 // The log is in the first bucket of its partition. A split leaves it to the child with the parent's index. Only
-// the record of a discard is in every bucket, because a discarded call may be repeated in either child.
+// a Removal is in every bucket, because a discarded call may be repeated in either child.
 type CommandLog struct {
 	prefix []byte
 	// partitions is Layout.Partitions.
@@ -123,7 +124,8 @@ func decodeFloor(b []byte) (Floor, error) {
 func (l CommandLog) AddChange(entry *Builder, key string, change *protocol.LogChange) {
 	setFloor := func() { entry.addBytes(ChangePut, l.key(sectionFloor, 0), l.encodeFloor(change.Index)) }
 	recordDiscard := func() {
-		entry.addBytes(ChangePut, l.key(sectionDiscarded, entry.Revision), wire.AppendUint(nil, change.Index))
+		removal := wire.AppendUint([]byte{byte(change.Kind)}, change.Index)
+		entry.addBytes(ChangePut, l.key(sectionDiscarded, entry.Revision), removal)
 	}
 	switch change.Kind {
 	case protocol.LogCommand, protocol.LogChecksum, protocol.LogUpgrade:
@@ -135,8 +137,8 @@ func (l CommandLog) AddChange(entry *Builder, key string, change *protocol.LogCh
 	case protocol.LogTrim:
 		entry.addBytes(ChangeDeleteRange, l.key(sectionBase, 0), l.key(sectionCommands, change.Index+1))
 		setFloor()
-	case protocol.LogDiscard:
-		entry.addBytes(ChangeDeleteRange, l.key(sectionCommands, change.Index+1), l.key(sectionDiscarded, 0))
+	case protocol.LogSkip:
+		entry.addBytes(ChangeDeleteRange, l.key(sectionCommands, change.Index), l.key(sectionCommands, change.Index+1))
 		recordDiscard()
 	case protocol.LogRestart:
 		entry.addBytes(ChangeDeleteRange, l.key(sectionBase, 0), l.key(sectionDiscarded, 0))
@@ -174,7 +176,27 @@ func (c Change) Floor() (Floor, bool) {
 	return floor, err == nil
 }
 
-// IsDiscard reports whether a change of a CommandLog belongs to a LogDiscard or a LogRestart.
+// Removal is the record of a LogSkip or a LogRestart. No trim deletes it.
+type Removal struct {
+	// Revision is that of the entry. Kind and Index are those of its protocol.LogChange.
+	Revision uint64
+	Kind     protocol.LogChangeKind
+	Index    uint64
+}
+
+func decodeRemoval(revision uint64, b []byte) (Removal, error) {
+	d := wire.NewDecoder(b)
+	removal := Removal{Revision: revision, Kind: protocol.LogChangeKind(d.Byte()), Index: d.Uint()}
+	return removal, d.Finish()
+}
+
+// Skipped returns the command that a change with IsDiscard skips, or false.
+func (c Change) Skipped() (index uint64, ok bool) {
+	removal, err := decodeRemoval(0, c.value)
+	return removal.Index, err == nil && removal.Kind == protocol.LogSkip
+}
+
+// IsDiscard reports whether a change of a CommandLog stores a Removal.
 func (c Change) IsDiscard() bool {
 	return c.Kind == ChangePut && c.Key[len(c.Key)-logSuffixBytes] == sectionDiscarded
 }
@@ -263,17 +285,27 @@ func (l CommandLog) HasCommandAfter(iterator kv.Iterator, index uint64) (bool, e
 	}
 }
 
-// WasDiscarded reports whether a LogDiscard or a LogRestart has removed the command with an index.
-func (l CommandLog) WasDiscarded(iterator kv.Iterator, index uint64) (bool, error) {
-	_, found := l.seek(iterator, sectionDiscarded, index)
+// ReadRemovals returns all removals, oldest first.
+func (l CommandLog) ReadRemovals(iterator kv.Iterator) (removals []Removal, _ error) {
+	revision, found := l.seek(iterator, sectionDiscarded, 0)
 	for found {
-		d := wire.NewDecoder(iterator.Value())
-		if lastKept := d.Uint(); d.Finish() != nil || lastKept < index {
-			return d.Err() == nil, d.Err()
+		removal, err := decodeRemoval(revision, iterator.Value())
+		if err != nil {
+			return nil, err
 		}
-		if found = iterator.Next(); found {
-			_, found = l.numberOf(iterator.Key(), sectionDiscarded)
-		}
+		removals = append(removals, removal)
+		revision, found = l.seek(iterator, sectionDiscarded, revision+1)
 	}
-	return false, nil
+	return removals, nil
+}
+
+// WasDiscarded reports whether a Removal covers any index from first to last.
+func (l CommandLog) WasDiscarded(iterator kv.Iterator, first, last uint64) (bool, error) {
+	removals, err := l.ReadRemovals(iterator)
+	return slices.ContainsFunc(removals, func(r Removal) bool {
+		if r.Kind == protocol.LogSkip {
+			return first <= r.Index && r.Index <= last
+		}
+		return first <= r.Revision && r.Index < last
+	}), err
 }

@@ -234,6 +234,7 @@ func (a *applier) withdrawInstance() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.instance = nil
+	a.everApplied = max(a.everApplied, a.applied)
 	a.feed = feed{}
 }
 
@@ -351,17 +352,9 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 		defer timer.Stop()
 		retry = timer.C
 	}
-	for isDue := false; ; {
-		a.mu.Lock()
-		isRewritten := a.log.rewrites != rewrites
-		// If the command succeeded now, its discard would leave a state that does not fit the log.
-		awaitsDiscard := a.primary != nil && a.primary.permit != nil && a.primary.permit.index != 0
-		a.mu.Unlock()
-		if isRewritten {
-			return // An operator may have discarded the command.
-		}
-		if isDue && !awaitsDiscard {
-			break
+	for isDue := false; !isDue; {
+		if a.logRewrites() != rewrites {
+			return // An operator may have skipped the command.
 		}
 		select {
 		case <-retry:
@@ -461,6 +454,9 @@ func (a *applier) replay() error {
 			return err
 		}
 		a.hasFit = true
+		if err := a.noteSkips(p.skips.latest); err != nil {
+			return err
+		}
 		if err := a.applyAll(p.commands); err != nil {
 			return err
 		}
@@ -507,7 +503,7 @@ func (a *applier) applyAll(commands []format.Command) error {
 // applyBatch applies the first command, and some that follow it. It returns their number.
 //
 // Suppose that a replay applies 700 to 900 in one batch, and that the commit fails. Any of them may be the reason. The
-// fault names 900, so that an operator cannot discard a good command, and the next attempt applies them one by one.
+// fault names none, so that an operator cannot skip a good command, and the next attempt applies them one by one.
 func (a *applier) applyBatch(commands []format.Command) (int, error) {
 	started, suspectsEnd := time.Now(), a.suspectsEnd
 	if commands[0].Index <= suspectsEnd {
@@ -526,10 +522,10 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 			}
 			return applyErr
 		})
-		if err == nil {
-			err = applyErr
+		if err != nil && applyErr == nil && len(a.batchResults) > 1 {
+			a.beginStep("Batch", 0, a.machine.ApplyTimeout)
 		}
-		return err
+		return cmp.Or(err, applyErr, a.checkBan(commands[max(len(a.batchResults), 1)-1].Index))
 	})
 	if err != nil {
 		return 0, err
@@ -541,7 +537,7 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 
 // applyEach sets batchResults. It starts again if Batch repeats its transaction.
 func (a *applier) applyEach(commands []format.Command) error {
-	started, rewrites := time.Now(), a.logRewrites()
+	started := time.Now()
 	a.batchResults = a.batchResults[:0]
 	inForce := a.dir.Manifest().Version()
 	for i, command := range commands[:min(len(commands), maxBatchCommands)] {
@@ -553,15 +549,18 @@ func (a *applier) applyEach(commands []format.Command) error {
 		}
 		command.Version = inForce
 		a.beginStep("Apply", command.Index, a.machine.ApplyTimeout)
+		if err := a.checkBan(command.Index); err != nil {
+			return err
+		}
 		result, err := a.open.Apply(command)
 		if err != nil {
 			return fmt.Errorf("Apply: %w", err) //nolint:staticcheck // It is a name.
 		}
+		// If all replicas committed a command that was skipped while it hung, none would fit the log.
+		if err := a.checkBan(command.Index); err != nil {
+			return err
+		}
 		a.batchResults = append(a.batchResults, result)
-	}
-	// An operator may have discarded a command that hung. If all replicas committed it now, none would fit the log.
-	if time.Since(started) >= a.machine.ApplyTimeout && a.logRewrites() != rewrites {
-		return errors.New("the log has changed while the command was running")
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
@@ -98,7 +99,7 @@ func (r *replica) requireWholeLog(index uint64) error {
 		if hasLater, err = log.HasCommandAfter(iterator, index); hasLater || err != nil {
 			return err
 		}
-		hasLater, err = log.WasDiscarded(iterator, index+1)
+		hasLater, err = log.WasDiscarded(iterator, index+1, math.MaxUint64)
 		return err
 	})
 	switch {

@@ -32,8 +32,8 @@
 //
 // A replica that has stopped, hangs, or lacks a state although it is in-sync counts as damaged, like one with a bad
 // block. The cluster already knows what to do: it moves the primary role, removes the replica from the in-sync set
-// where writes can spare it, and keeps the last intact copy. If no replica is intact, "clusterkit promote" lets the
-// primary discard the commands that it cannot apply.
+// where writes can spare it, and keeps the last intact copy. If no replica is intact, an operator can skip the
+// command at which they have stopped (skip.go).
 //
 // # Overviews in this package
 //

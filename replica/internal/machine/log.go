@@ -86,9 +86,15 @@ func compare(status tablestate.LogStatus, floor format.Floor, applied, origin ui
 	if floor.IsBroken() {
 		isInLog = false
 	}
-	switch {
-	case isInLog || (floor.IsSet() && applied == floor.Index) || (!floor.IsSet() && applied == origin && !isAhead):
+	if isInLog || (floor.IsSet() && applied == floor.Index) || (!floor.IsSet() && applied == origin && !isAhead) {
 		return fitContinues
+	}
+	return misfit(status, isAhead)
+}
+
+// misfit decides for a state that the log does not continue now. isAhead means that later entries may change that.
+func misfit(status tablestate.LogStatus, isAhead bool) fit {
+	switch {
 	case !status.IsCurrent:
 		return fitUnknown
 	case isAhead && !status.IsOpenPrimary:
@@ -102,6 +108,7 @@ type page struct {
 	logView
 	fit   fit
 	floor format.Floor
+	skips skipFit
 	// commands follow the state, if it fits. more means that they are not the last ones.
 	commands []format.Command
 	more     bool
@@ -115,6 +122,11 @@ func (r *replica) readPage(state statedir.State, applied, after uint64, maxBytes
 		if p.floor, err = log.ReadFloor(iterator); err != nil {
 			return err
 		}
+		removals, err := log.ReadRemovals(iterator)
+		if err != nil {
+			return err
+		}
+		p.skips = compareSkips(removals, state, applied)
 		isInLog = log.Has(iterator, applied)
 		p.commands, p.more, err = log.ReadCommands(iterator, after, maxBytes)
 		return err
@@ -125,6 +137,9 @@ func (r *replica) readPage(state statedir.State, applied, after uint64, maxBytes
 		return page{}, err
 	}
 	p.fit = compare(p.LogStatus, p.floor, applied, state.Origin, isInLog)
+	if p.skips.violated != 0 || p.skips.isMissing {
+		p.fit = misfit(p.LogStatus, state.Skip > p.Revision)
+	}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -136,6 +151,7 @@ func (r *replica) readPage(state statedir.State, applied, after uint64, maxBytes
 		r.manager.wakeMonitor()
 	}
 	r.raiseFloorLocked(p.floor.Index)
+	r.witnessLocked(p.LogStatus) // The first command may come before the monitor's next round.
 	return p, nil
 }
 

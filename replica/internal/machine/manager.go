@@ -265,6 +265,14 @@ func (m *Manager) Serve(conn net.Conn) {
 		_ = stream.Send(m.awaitTrial(ctx, request)) // As above.
 	case requestSnapshot:
 		m.sendSnapshot(ctx, stream, node, request)
+	case requestTestimony:
+		var answer testimony
+		if r := m.replica(request.Storage, request.Partition); r != nil {
+			answer = r.testify(ctx, request.Index, nil)
+		}
+		_ = stream.Send(answer) // As above.
+	case requestSkip, requestPromotion:
+		_ = stream.Send(m.decide(ctx, request)) // As above.
 	case requestChecksum:
 		_ = stream.Send(m.localChecksum(ctx, request)) // As above.
 	}

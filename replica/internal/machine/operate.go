@@ -1,10 +1,12 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 )
@@ -18,6 +20,15 @@ func (m *Manager) Operate(ctx context.Context, operation httpjson.MachineOperati
 			topology.ErrNotFound, operation.Machine)
 	}
 	switch operation.Action {
+	case httpjson.MachineSkip:
+		p, err := findPartition(t, operation.Partition)
+		if err != nil {
+			return err
+		}
+		return m.askPrimary(ctx, p, peerRequest{
+			Kind: requestSkip, Storage: record.StorageName(), Created: record.Created,
+			Partition: p.Index, Index: operation.Index, AcceptLoss: operation.AcceptLoss,
+		})
 	default:
 		return fmt.Errorf("%w: unknown operation %q", topology.ErrInvalid, operation.Action)
 	}
@@ -27,7 +38,72 @@ func (m *Manager) Operate(ctx context.Context, operation httpjson.MachineOperati
 func findPartition(t *topology.Topology, id string) (*topology.Partition, error) {
 	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == id })
 	if i < 0 {
-		return nil, fmt.Errorf("%w: there is no partition %.40q: use an ID such as partition-0", topology.ErrNotFound, id)
+		return nil, fmt.Errorf("%w: there is no partition %.40q: use an ID such as partition-0",
+			topology.ErrNotFound, id)
 	}
 	return t.Partitions[i], nil
+}
+
+// CheckPromotion implements tablehost.Service.
+func (m *Manager) CheckPromotion(ctx context.Context, p *topology.Partition) error {
+	if p.Replica(p.Primary).HasBadData() {
+		return nil
+	}
+	return m.askPrimary(ctx, p, peerRequest{Kind: requestPromotion, Partition: p.Index})
+}
+
+// askPrimary runs decide on the primary of a partition.
+func (m *Manager) askPrimary(ctx context.Context, p *topology.Partition, request peerRequest) error {
+	var outcome fsm.Outcome
+	if p.Primary == m.host.ID() || p.Primary == "" {
+		outcome = m.decide(ctx, request)
+	} else if err := m.ask(ctx, p.Primary, request, &outcome); err != nil {
+		return fmt.Errorf("%w: node %s has not answered (%w): try again", topology.ErrUnknown, p.Primary, err)
+	}
+	if outcome.Kind.Err() == nil {
+		return nil
+	}
+	return outcome.Kind.Errorf("%s", outcome.Reason)
+}
+
+// decide serves a requestSkip or a requestPromotion.
+func (m *Manager) decide(ctx context.Context, request peerRequest) fsm.Outcome {
+	ctx, cancel := context.WithTimeout(ctx, 2*changeTimeout)
+	defer cancel()
+	t, r := m.host.Topology(), m.replica(request.Storage, request.Partition)
+	isPrimary := request.Partition < len(t.Partitions) && t.Partitions[request.Partition].Primary == m.host.ID()
+	var err error
+	switch {
+	case isPrimary && request.Kind == requestPromotion:
+		err = m.checkPromotion(t.Partitions[request.Partition])
+	case isPrimary && r != nil && r.machine.record.Created == request.Created:
+		err = r.skip(ctx, t, request.Index, request.AcceptLoss)
+	default:
+		err = fmt.Errorf("%w: the partition has no primary at the moment: try again", topology.ErrUnavailable)
+	}
+	if err == nil {
+		return fsm.Outcome{Kind: fsm.OutcomeChanged}
+	}
+	kind, _ := fsm.KindOf(err)
+	return fsm.Outcome{Kind: cmp.Or(kind, fsm.OutcomeUnavailable), Reason: err.Error()}
+}
+
+// checkPromotion returns an error unless a machine of the primary has lost its state.
+func (m *Manager) checkPromotion(p *topology.Partition) error {
+	advice := "wait until its state machines have started"
+	for r := range m.allReplicas {
+		if r.partition != p.Index {
+			continue
+		}
+		r.mu.Lock()
+		lacksState := r.phase == PhaseCopying
+		if r.faultLocked() != nil {
+			advice = fmt.Sprintf("the %v has stopped: %s", r, r.adviceLocked(p))
+		}
+		r.mu.Unlock()
+		if lacksState {
+			return nil
+		}
+	}
+	return conflict("%s has lost no data, so a promotion does not help: %s", p.ID, advice)
 }

@@ -28,6 +28,11 @@ const (
 	requestSnapshot requestKind = "snapshot"
 	// requestChecksum gets a Checksum. Index is the element of the log that has asked for it.
 	requestChecksum requestKind = "checksum"
+	// requestTestimony gets the testimony about the command Index.
+	requestTestimony requestKind = "testimony"
+	// requestSkip and requestPromotion go to a primary, and get an fsm.Outcome; see Manager.decide.
+	requestSkip      requestKind = "skip"
+	requestPromotion requestKind = "promotion"
 )
 
 type peerRequest struct {
@@ -44,6 +49,8 @@ type peerRequest struct {
 	Undeclared bool `json:",omitempty"`
 	// Version is the lowest version that a snapshot may have.
 	Version int `json:",omitempty"`
+	// AcceptLoss is the operator's consent in a requestSkip.
+	AcceptLoss bool `json:",omitempty"`
 }
 
 type peerResponse struct {
@@ -64,4 +71,14 @@ func (m *Manager) request(ctx context.Context, node string, r peerRequest) (*jso
 		return nil, err
 	}
 	return stream, nil
+}
+
+// ask sends a request to another node, and receives its one response.
+func (m *Manager) ask(ctx context.Context, node string, request peerRequest, response any) error {
+	stream, err := m.request(ctx, node, request)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	return stream.Receive(response)
 }

@@ -18,25 +18,20 @@ type primary struct {
 	tracker *progress.Tracker
 	// awaitsClear is tablestate.LogStatus.AwaitsClear.
 	awaitsClear bool
-	// isChanging means that a trim or a discard is in flight. One at a time keeps the floor from going back.
+	// isChanging means that a trim or an upgrade is in flight. One at a time keeps the floor from going back.
 	isChanging bool
 	// permit is nil unless an operator has allowed a discard that has not happened yet.
 	permit *discardPermit
 }
 
-// discardPermit is an operator's permission to give up what the primary cannot apply.
-//
-// Suppose that command 900 panics on every replica. All of them are damaged, so "clusterkit promote" starts the
-// partition's DiscardEpoch. The primary then deletes 900 and all later commands from the log. It has acknowledged none
-// of them, unless it was replaying. A replica that has applied one finds that its state no longer fits, and copies.
+// discardPermit is an operator's permission to restart the log of a primary that has no state which fits it.
+// "clusterkit promote" gives it, by starting the partition's DiscardEpoch; see applier.restartLog.
 //
 // The permit covers only the fault that the replica had when the epoch began. The primary serves no call until it has
 // used the permit, even if that fault ends, because the discard would take back what the call has seen or written.
 type discardPermit struct {
 	shard router.Shard
 	epoch uint64
-	// index is the first command to delete. It is 0 if the replica has no state that fits; see applier.restartLog.
-	index uint64
 }
 
 // lead does the work of a primary for one round of the monitor, or ends it if this node is not the primary.
@@ -47,8 +42,10 @@ func (r *replica) lead(
 	shard := router.Shard{Partition: r.partition, Count: len(t.Partitions)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.primary != nil && r.primary.epoch != p.Epoch {
-		wakeup.Signal(r.wake) // The applier may be waiting for the end of a permit.
+	r.witnessLocked(log)
+	r.primaries.observe(p, log)
+	if b := r.ban.Load(); b != nil && b.epoch != 0 && b.epoch < p.Epoch && log.IsCurrent {
+		r.ban.CompareAndSwap(b, nil) // The skip has not survived its epoch.
 	}
 	if p.Primary != r.manager.host.ID() {
 		r.primary = nil
@@ -57,14 +54,14 @@ func (r *replica) lead(
 	}
 	if r.primary == nil || r.primary.epoch != p.Epoch {
 		r.primary = &primary{epoch: p.Epoch, tracker: progress.NewTracker(r.machine.ApplyTimeout)}
-		if p.DiscardEpoch == p.Epoch {
-			r.primary.permit = r.newPermitLocked(shard, p.Epoch)
+		if p.DiscardEpoch == p.Epoch && r.phase == PhaseCopying {
+			r.primary.permit = &discardPermit{shard: shard, epoch: p.Epoch}
 			wakeup.Signal(r.wake)
 		}
 	}
 	role := r.primary
 	role.awaitsClear = log.AwaitsClear
-	if role.permit != nil && role.permit.index == 0 && r.log.fits {
+	if role.permit != nil && r.log.fits {
 		role.permit = nil // The replica has got a state after all.
 	}
 	if role.permit == nil && p.DiscardEpoch == p.Epoch && r.log.floor == format.BrokenFloor {
@@ -74,30 +71,20 @@ func (r *replica) lead(
 	}
 	reportOf := func(node string) progress.Report { return received[node][r.id()] }
 	role.tracker.Update(time.Since(r.manager.started), p, r.log.floor, own, reportOf)
-	if role.isChanging || !log.IsOpenPrimary {
+	if role.isChanging || !log.IsOpenPrimary || !r.log.fits || p.InSync() < t.MinInSyncReplicas(p) {
 		return
 	}
-
-	var change func()
-	if permit := role.permit; permit != nil && permit.index != 0 {
-		change = func() { r.discard(permit, protocol.LogChange{Kind: protocol.LogDiscard, Index: permit.index - 1}) }
-	} else if !r.log.fits || p.InSync() < t.MinInSyncReplicas(p) {
-		return
-	} else if r.awaitsUpgradeLocked(t) && r.feed.isDrained && r.admitted == 0 {
-		// No command waits behind the migration. After a failure, a later round tries again.
-		upgrade := protocol.LogChange{Kind: protocol.LogUpgrade}
-		change = func() { _, _ = r.manager.changeLog(r.ctx, r.machine.record, shard, role.epoch, upgrade) }
+	var change protocol.LogChange
+	if r.awaitsUpgradeLocked(t) && r.feed.isDrained && r.admitted == 0 {
+		change = protocol.LogChange{Kind: protocol.LogUpgrade} // No command waits behind the migration.
 	} else if through, ok := role.tracker.NextTrim(r.log.floor, r.log.volume.Expendable(r.retainBytes())); ok {
-		change = func() {
-			// After a failure, a later round tries again.
-			trim := protocol.LogChange{Kind: protocol.LogTrim, Index: through}
-			_, _ = r.manager.changeLog(r.ctx, r.machine.record, shard, role.epoch, trim)
-		}
+		change = protocol.LogChange{Kind: protocol.LogTrim, Index: through}
 	} else {
 		return
 	}
 	role.isChanging = r.manager.spawn(func() {
-		change()
+		// After a failure, a later round tries again.
+		_, _ = r.manager.changeLog(r.ctx, r.machine.record, shard, role.epoch, change)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		role.isChanging = false
@@ -108,17 +95,6 @@ func (r *replica) lead(
 // state, a replay is cheaper than a copy.
 func (r *replica) retainBytes() int64 { return max(r.machine.RetainBytes, r.bytes.Load()) }
 
-// newPermitLocked returns the permit for the replica's present trouble, or nil if a discard would not end that.
-func (r *replica) newPermitLocked(shard router.Shard, epoch uint64) *discardPermit {
-	if r.phase == PhaseCopying {
-		return &discardPermit{shard: shard, epoch: epoch}
-	}
-	if f := r.faultLocked(); f != nil && f.index != 0 {
-		return &discardPermit{shard: shard, epoch: epoch, index: f.index}
-	}
-	return nil
-}
-
 // mayDiscardLocked reports whether an operator has allowed a discard that may still happen.
 func (r *replica) mayDiscardLocked(p *topology.Partition) bool {
 	return p.DiscardEpoch == p.Epoch && (r.primary == nil || r.primary.epoch != p.Epoch || r.primary.permit != nil)
@@ -128,7 +104,7 @@ func (r *replica) mayDiscardLocked(p *topology.Partition) bool {
 func (r *replica) permittedDiscard() *discardPermit {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.primary == nil || r.primary.permit == nil || r.primary.permit.index != 0 {
+	if r.primary == nil {
 		return nil
 	}
 	return r.primary.permit
@@ -150,7 +126,7 @@ func (r *replica) discard(permit *discardPermit, change protocol.LogChange) bool
 		wakeup.Signal(r.wake)
 		// Calls wait for the applier's next attempt, and do not fail with its last one.
 		r.failedCopies = 0
-		if r.fault != nil && r.fault.index == permit.index {
+		if r.fault != nil && r.fault.index == 0 {
 			r.fault = nil
 		}
 	}

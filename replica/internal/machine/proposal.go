@@ -132,12 +132,10 @@ func explainLaggard(tracker *progress.Tracker) string {
 
 // unavailableLocked returns why the primary's machine serves no calls, or the zero Response.
 func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
-	var problem, loss string
+	var problem string
 	switch f := r.faultLocked(); {
 	case r.phase == PhaseCopying:
-		problem, loss = "has no state that fits its log", "continue from what its directory has"
-	case f != nil && f.index != 0:
-		problem, loss = "has stopped ("+f.text+")", "discard that command and all later ones"
+		problem = "has no state that fits its log"
 	case f != nil:
 		problem = "has stopped (" + f.text + ")"
 	case r.mayDiscardLocked(t.Partitions[r.partition]):
@@ -160,11 +158,21 @@ func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
 	if slices.ContainsFunc(p.Replicas, isIntactPeer) || mayCopy || r.mayDiscardLocked(p) {
 		return refusal(protocol.StatusRedirect, "the %v %s", r, problem)
 	}
-	advice := "repair the cause"
-	if loss != "" {
-		advice += fmt.Sprintf(`, or %s with "clusterkit promote %s %s"`, loss, p.Primary, p.ID)
+	return refusal(protocol.StatusMachineStopped, "the %v %s, and no other replica can take over: %s",
+		r, problem, r.adviceLocked(p))
+}
+
+// adviceLocked returns the ways out for a primary's machine that serves no calls.
+func (r *replica) adviceLocked(p *topology.Partition) string {
+	switch f := r.faultLocked(); {
+	case r.phase == PhaseCopying:
+		return fmt.Sprintf(`repair the cause, or continue from what its directory has with "clusterkit promote %s %s"`,
+			p.Primary, p.ID)
+	case f != nil && f.index != 0:
+		return fmt.Sprintf(`deploy a build that can apply the command, or run "clusterkit machine skip %s %s %d"`,
+			r.machine.record.Name, p.ID, f.index)
 	}
-	return refusal(protocol.StatusMachineStopped, "the %v %s, and no other replica can take over: %s", r, problem, advice)
+	return "repair the cause"
 }
 
 // Appended continues with the engine's response. It does not block.
@@ -248,7 +256,7 @@ func (p *Proposal) finishFromStorage(result Result, isKnown bool) {
 	}
 	var wasDiscarded bool
 	_, err := p.replica.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
-		wasDiscarded, err = log.WasDiscarded(iterator, p.committed.Revision)
+		wasDiscarded, err = log.WasDiscarded(iterator, p.committed.Revision, p.committed.Revision)
 		return err
 	})
 	var stored protocol.Response

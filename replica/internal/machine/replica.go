@@ -73,6 +73,9 @@ type replica struct {
 	copyStart atomic.Pointer[time.Time]
 	// isOverdue means that the node has given up waiting for the snapshot of its stop, which Close would wait for.
 	isOverdue atomic.Bool
+	// ban is nil until an operator skips a command. The primary holds skipping during each skip.
+	ban      atomic.Pointer[ban]
+	skipping sync.Mutex
 
 	mu    sync.Mutex
 	phase Phase
@@ -86,6 +89,8 @@ type replica struct {
 	synced uint64
 	// applied is the last command of the instance. commands counts those of all instances.
 	applied, commands uint64
+	// everApplied is the highest command of all earlier instances.
+	everApplied uint64
 	// fault is why the replica has stopped, until it has got past that. copyProblem is why the last copy has failed.
 	fault       *fault
 	copyProblem string
@@ -114,7 +119,10 @@ type replica struct {
 	// checksum is the last one that the log has asked for.
 	checksum Checksum
 	// primary is nil unless this node is the primary.
-	primary *primary
+	primary   *primary
+	primaries pastPrimaries
+	// witnessFrom is 0 until the log is current. No earlier process of the node has acknowledged a command from there.
+	witnessFrom uint64
 	// queriesDue is the result of nextChange, or nil.
 	queriesDue chan struct{}
 	// admitted counts the commands between Admit and Appended.
@@ -135,7 +143,7 @@ type logFacts struct {
 
 // fault is why a replica does not apply its log.
 type fault struct {
-	// index is the first command that the replica cannot apply. It is 0 unless an operator may discard that command.
+	// index is the first command that the replica cannot apply. It is 0 unless an operator may skip that command.
 	index uint64
 	text  string
 }
@@ -224,6 +232,9 @@ func (r *replica) logReplaced() {
 
 func (r *replica) logChanged(change format.Change) {
 	if change.IsDiscard() {
+		if index, ok := change.Skipped(); ok {
+			r.noteSkipped(index)
+		}
 		r.logReplaced()
 		return
 	}

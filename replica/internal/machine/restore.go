@@ -67,6 +67,9 @@ func (a *applier) awaitFit(applied, after uint64, maxBytes int) (page, error) {
 		switch {
 		case err != nil || p.fit == fitContinues:
 			return p, err
+		case p.fit == fitNever && p.skips.violated != 0:
+			reason := fmt.Sprintf("it has applied command %d, which an operator has skipped", p.skips.violated)
+			return p, cmp.Or(a.setAside(reason), errUnfit)
 		case p.fit == fitNever || (p.fit == fitAhead && a.ahead.hasExpired(p.logView)):
 			return p, errUnfit
 		}
@@ -294,6 +297,7 @@ func (a *applier) extractBase() error {
 		return fmt.Errorf("read the restored snapshot: %w", err)
 	}
 	header.Origin = header.Index // Manager.Export has made it exact.
+	header.Skip = 0              // It belongs to another log.
 	header.NeedsPrune = header.NeedsPrune || header.Partitions < a.machine.roots
 	header.Partitions = a.machine.roots
 	return a.commitState(temp, header)

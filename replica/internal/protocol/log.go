@@ -16,8 +16,8 @@ const (
 	LogUpgrade
 	// LogTrim deletes the start of the log, up to and including the command Index.
 	LogTrim
-	// LogDiscard deletes the commands after Index.
-	LogDiscard
+	// LogSkip deletes the command Index, and no other.
+	LogSkip
 	// LogRestart deletes all commands. The log then continues from the state whose last command is Index.
 	LogRestart
 	// LogBase stores Data at the offset Index of the snapshot from which a restored machine starts.

@@ -70,6 +70,14 @@ func (s *Service) SplitObstacle() string {
 	return ""
 }
 
+// CheckPromotion implements tablehost.Service.
+func (s *Service) CheckPromotion(ctx context.Context, p *topology.Partition) error {
+	if !s.running.Load() {
+		return errNotStarted
+	}
+	return s.machines.CheckPromotion(ctx, p)
+}
+
 // admitCommand lets a state machine decide whether the engine gets a command, and makes the response wait for it.
 func (s *Service) admitCommand(in *incoming) disposition {
 	var refusal protocol.Response

@@ -41,6 +41,8 @@ type State struct {
 	// Origin is the last command that the state had when a split or a restore gave it to its partition, or 0.
 	// That command is not in the partition's log.
 	Origin uint64 `json:"origin,omitempty"`
+	// Skip is the revision of a skip in the partition's log, or 0. The state lacks all commands skipped up to there.
+	Skip uint64 `json:"skip,omitempty"`
 	// Partitions is the number of partitions as of Index.
 	Partitions int `json:"partitions"`
 	// NeedsPrune means that the state may have the keys of other partitions.

@@ -1,0 +1,266 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
+)
+
+// Skips
+//
+// Suppose that command 900 panics on every replica, and that an operator skips it:
+//
+//  1. The primary bans 900 for its own applier. Whatever the retries of the others do, one state then lacks it.
+//  2. It collects a testimony from each running replica, and checkSkip decides.
+//  3. It commits a LogSkip, say with the revision 950, which deletes 900 and leaves a format.Removal.
+//  4. Each replica writes 950 into its manifest before it passes 900.
+//
+// A state that has passed 900 without that note has applied it. It no longer fits the log; see compareSkips.
+
+// ban keeps the applier from applying a command. It is immutable.
+type ban struct {
+	index uint64
+	// epoch is the only one in which the skip can be appended. It is 0 once the log has the skip.
+	epoch uint64
+}
+
+// checkBan returns an error if the applier must not apply or commit a command.
+func (r *replica) checkBan(index uint64) error {
+	if b := r.ban.Load(); b != nil && b.index == index {
+		return errors.New("an operator is skipping the command: repeat the skip if this lasts")
+	}
+	return nil
+}
+
+// noteSkipped bans a command that the log has just lost, because the applier may have read it before.
+func (r *replica) noteSkipped(index uint64) {
+	r.ban.Store(&ban{index: index})
+	r.update(func() {
+		if r.fault != nil && r.fault.index == index {
+			r.fault = nil // Calls wait for the applier's next attempt, and do not fail with its last one.
+		}
+	})
+}
+
+// skip removes the command at which the primary has stopped from the log of t.
+func (r *replica) skip(ctx context.Context, t *topology.Topology, index uint64, acceptLoss bool) error {
+	r.skipping.Lock()
+	defer r.skipping.Unlock()
+	p := t.Partitions[r.partition]
+	var commands []format.Command
+	var isGone bool
+	r.mu.Lock()
+	observedEpoch := r.primaries.epoch
+	r.mu.Unlock()
+	view, err := r.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+		if isGone, err = log.WasDiscarded(iterator, index, index); err == nil && log.Has(iterator, index) {
+			commands, _, err = log.ReadCommands(iterator, index-1, 1)
+		}
+		return err
+	})
+	switch {
+	case err != nil || !view.IsOpenPrimary || view.epoch != p.Epoch || observedEpoch != p.Epoch:
+		return fmt.Errorf("%w: the log of the %v is not ready: try again", topology.ErrUnavailable, r)
+	case isGone:
+		return nil
+	case len(commands) == 0 || r.status().FailedCommand != index:
+		return conflict(`the %v has not stopped at command %d: "clusterkit status" names the command`, r, index)
+	case !r.understands(&commands[0]):
+		return conflict("command %d needs another build, and cannot be skipped: deploy that build", index)
+	}
+
+	pending, previous := &ban{index: index, epoch: p.Epoch}, r.ban.Load()
+	testimonies, err := r.collectTestimonies(ctx, t, pending)
+	if err == nil {
+		r.mu.Lock()
+		err = r.primaries.checkSkip(testimonies, index, acceptLoss)
+		r.mu.Unlock()
+	}
+	if err == nil && commands[0].Partitions < len(t.Partitions) && len(testimonies) < len(p.Replicas) {
+		// An absent replica may have passed the command on to a child, whose log would not show the skip.
+		err = conflict("command %d precedes a split, and a replica is down: start or remove its node", index)
+	}
+	if err == nil {
+		shard := router.Shard{Partition: r.partition, Count: len(t.Partitions)}
+		change := protocol.LogChange{Kind: protocol.LogSkip, Index: index}
+		_, err = r.manager.changeLog(ctx, r.machine.record, shard, p.Epoch, change)
+	}
+	if err == nil {
+		r.manager.logger.Warn("an operator has skipped a command",
+			r.logAttrs("command", index, "accept_loss", acceptLoss)...)
+	} else if !errors.Is(err, topology.ErrUnknown) {
+		r.ban.CompareAndSwap(pending, previous)
+	}
+	return err
+}
+
+// understands reports whether an element of the log is a command that this build is meant to apply.
+func (r *replica) understands(command *format.Command) bool {
+	return command.IsProposed() && command.Version <= r.machine.Version &&
+		guard.Call(func() error { return r.machine.Check(command.Value) }) == nil
+}
+
+func conflict(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", topology.ErrConflict, fmt.Sprintf(format, args...))
+}
+
+// testimony is what one replica knows about a command. The zero value belongs to a node without a replica.
+type testimony struct {
+	// HasApplied means that its state has the command. MayApply means that it is still on its way there.
+	HasApplied, MayApply bool
+	// NeverAcknowledged means that the process is older than the command, and that no instance has had it.
+	NeverAcknowledged bool
+}
+
+// pastPrimaries remembers who may have been the primary of a partition. The zero value is empty.
+type pastPrimaries struct {
+	epoch uint64
+	// until has, by node, a revision after which it has acknowledged no command.
+	until map[string]uint64
+}
+
+func (h *pastPrimaries) observe(p *topology.Partition, log tablestate.LogStatus) {
+	if h.until == nil {
+		h.epoch, h.until = p.Epoch, make(map[string]uint64)
+	}
+	for _, r := range p.Replicas {
+		if r.Node == p.Primary || p.Epoch > h.epoch+1 { // Any replica may have led an epoch that passed unseen.
+			h.until[r.Node] = math.MaxUint64
+		}
+	}
+	h.epoch = p.Epoch
+	for node, until := range h.until {
+		if node != p.Primary && log.IsCurrent {
+			h.until[node] = min(until, log.Revision)
+		}
+	}
+}
+
+func (r *replica) witnessLocked(log tablestate.LogStatus) {
+	if log.IsCurrent && r.witnessFrom == 0 {
+		r.witnessFrom = log.Revision + 1
+	}
+}
+
+// testify waits for the end of a running attempt at a command, unless that hangs. Only then does it impose the
+// primary's ban, because a machine without Batch cannot undo an attempt. pending is nil on the other nodes.
+func (r *replica) testify(ctx context.Context, index uint64, pending *ban) testimony {
+	for {
+		r.mu.Lock()
+		f := r.faultLocked()
+		isTrying := r.step.index >= index && !r.step.hangs()
+		result := testimony{
+			HasApplied:        max(r.applied, r.state.Index) >= index || (f != nil && f.index > index),
+			MayApply:          isTrying || (f == nil && (r.phase == PhaseOpening || r.phase == PhaseApplying)),
+			NeverAcknowledged: r.witnessFrom != 0 && r.witnessFrom <= index && r.everApplied < index,
+		}
+		if pending != nil && !isTrying {
+			r.ban.Store(pending)
+		}
+		r.mu.Unlock()
+		if !isTrying || result.HasApplied || !wakeup.Sleep(ctx, maxReadPause) {
+			return result
+		}
+	}
+}
+
+// collectTestimonies asks all running replicas about a command, and returns their answers by node.
+func (r *replica) collectTestimonies(
+	ctx context.Context, t *topology.Topology, pending *ban,
+) (map[string]testimony, error) {
+	self := r.manager.host.ID()
+	testimonies := map[string]testimony{self: r.testify(ctx, pending.index, pending)}
+	request := peerRequest{
+		Kind: requestTestimony, Storage: r.machine.storage, Created: r.machine.record.Created,
+		Partition: r.partition, Index: pending.index,
+	}
+	for _, node := range sources(t, r.partition, self) {
+		var answer testimony
+		if err := r.manager.ask(ctx, node, request, &answer); err != nil {
+			return nil, fmt.Errorf("%w: node %s does not say whether it has applied the command (%w): try again",
+				topology.ErrUnavailable, node, err)
+		}
+		testimonies[node] = answer
+	}
+	return testimonies, nil
+}
+
+// checkSkip returns an error unless the testimonies of a partition's running replicas allow the skip of a command.
+//
+// Only a primary that has applied a command acknowledges it. A skip therefore needs no consent if all primaries since
+// the append deny that. One of them is this node, so its own denial also shows that it has seen all the others.
+func (h *pastPrimaries) checkSkip(testimonies map[string]testimony, index uint64, acceptLoss bool) error {
+	for _, node := range slices.Sorted(maps.Keys(testimonies)) {
+		switch {
+		case testimonies[node].HasApplied:
+			return conflict("node %s has applied command %d: wait until the others copy its state, or fix the build",
+				node, index)
+		case testimonies[node].MayApply:
+			return conflict("node %s may still apply command %d: try again when it has stopped", node, index)
+		}
+	}
+	for node, until := range h.until {
+		if until >= index && !testimonies[node].NeverAcknowledged && !acceptLoss {
+			return conflict("command %d may have been acknowledged, and a skip would undo it: "+
+				"deploy a build that can apply it, or give it up with --accept-loss", index)
+		}
+	}
+	return nil
+}
+
+// skipFit is how a state relates to the skips of a log.
+type skipFit struct {
+	// latest is the statedir.State.Skip with which the state may continue.
+	latest uint64
+	// violated is a skipped command that the state has applied, or 0.
+	violated uint64
+	// isMissing means that the state follows a skip which the log has not received, or has lost.
+	isMissing bool
+}
+
+// compareSkips compares the state whose last command is applied with the removals of a log.
+func compareSkips(removals []format.Removal, state statedir.State, applied uint64) skipFit {
+	result := skipFit{latest: state.Skip, isMissing: state.Skip != 0}
+	seen := make(map[uint64]bool) // An operator may repeat a skip that is still in flight.
+	for _, removal := range removals {
+		switch {
+		case removal.Revision < state.Skip:
+		case removal.Revision == state.Skip || removal.Kind == protocol.LogRestart:
+			result = skipFit{latest: state.Skip}
+		case seen[removal.Index] || removal.Index <= state.Origin:
+		case removal.Index <= max(applied, state.Index):
+			result.violated = removal.Index
+		default:
+			result.latest = removal.Revision
+		}
+		seen[removal.Index] = removal.Kind == protocol.LogSkip
+	}
+	return result
+}
+
+// noteSkips records that the open instance lacks all commands that were skipped up to a revision.
+func (a *applier) noteSkips(revision uint64) error {
+	if revision == a.dir.Manifest().Skip {
+		return nil
+	}
+	// A snapshot that is still being saved has no such note, and could include later commands.
+	if err := a.awaitSnapshots(); err != nil {
+		return err
+	}
+	header := a.dir.Manifest().Header
+	header.Skip = revision
+	return a.updateState(header)
+}
