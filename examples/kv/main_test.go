@@ -22,7 +22,7 @@ func TestDistributedKV_IsAStateMachine(t *testing.T) {
 		{Key: "empty", Value: Change{}},
 		{Key: "color", Value: Change{Delete: true}},
 		{Key: "color", Value: Change{Delete: true}},
-	})
+	}, machinetest.WithHistory("testdata/history"))
 }
 
 func put(t *testing.T, handler http.Handler, key, value string, status int) {

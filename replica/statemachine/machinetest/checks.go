@@ -26,6 +26,7 @@ type checker[M statemachine.Machine[C, R], C, R any] struct {
 	open     func(string) (M, error)
 	describe func(M) (string, error)
 	pause    time.Duration
+	history  string
 	commands *codec.Typed[C]
 	results  *codec.Typed[R]
 	log      []statemachine.Command[[]byte]
@@ -55,11 +56,14 @@ func (c *checker[M, C, R]) run() error {
 	}{
 		{"the first run", true, func() error { return c.withNew(0, (*instance[M, C, R]).recordRest) }},
 		{"determinism", true, c.checkDeterminism},
+		{"a restore after each command", true, func() error { return c.checkEach((*instance[M, C, R]).restore) }},
+		{"a restart after each command", syncs, func() error { return c.checkEach((*instance[M, C, R]).restart) }},
 		{"Snapshot", true, c.checkSnapshots},
-		{"Sync, Close and open", syncs, c.checkReopening},
+		{"Close without Sync", syncs, c.checkReopening},
 		// A machine without Sync restarts from a snapshot, so nothing remains of its failed batch.
 		{"the rollback of Batch", syncs && implements[M, statemachine.Batcher](), c.checkRollbacks},
 		{"Prune", implements[M, statemachine.Pruner](), c.checkPrune},
+		{"the history", c.history != "", c.checkHistory},
 	}
 	for _, check := range checks {
 		if !check.applies {
@@ -72,8 +76,23 @@ func (c *checker[M, C, R]) run() error {
 	return nil
 }
 
-// thirds returns two positions that divide the log into three parts, none of them empty.
-func (c *checker[M, C, R]) thirds() (int, int) { return len(c.log) / 3, 2 * len(c.log) / 3 }
+// span is the commands between two positions.
+type span struct{ from, to int }
+
+// spans returns the commands of each version after its first, and the middle third of those. None includes a migration,
+// because a node never migrates during a save or a batch.
+func (c *checker[M, C, R]) spans() (spans []span) {
+	for from := 1; from < len(c.log); from = c.endOfVersion(from) + 1 {
+		to := c.endOfVersion(from)
+		if third := (to - from) / 3; third > 0 {
+			spans = append(spans, span{from + third, to - third})
+		}
+		if from < to {
+			spans = append(spans, span{from, to})
+		}
+	}
+	return spans
+}
 
 // checkDeterminism begins with the batches of the first run, to tell a dependence on batches from other ones.
 func (c *checker[M, C, R]) checkDeterminism() error {
@@ -103,50 +122,52 @@ func (c *checker[M, C, R]) checkDeterminism() error {
 	return nil
 }
 
-// snapshotCase says when a snapshot is taken. Snapshot is called at the position from. The machine then advances to the
-// position to: before save, or while it runs.
-type snapshotCase struct {
-	name         string
-	from, to     int
-	isConcurrent bool
+// checkEach gives each command to a machine that reopen has just opened. In the first run, one machine got them all.
+func (c *checker[M, C, R]) checkEach(reopen func(*instance[M, C, R]) error) error {
+	return c.withNew(0, func(m *instance[M, C, R]) error {
+		for {
+			if err := reopen(m); err != nil {
+				return err
+			}
+			if err := m.checkState(); err != nil || m.position == len(c.log) {
+				return err
+			}
+			if err := m.advance(m.position + 1); err != nil {
+				return fmt.Errorf("%w\nApply must use only the stored state, and not the past of a connection", err)
+			}
+		}
+	})
 }
 
 func (c *checker[M, C, R]) checkSnapshots() error {
-	first, second := c.thirds()
-	for _, s := range []snapshotCase{
-		{"of a new machine", 0, 0, false},
-		{"of an idle machine", first, first, false},
-		{"after the last command", len(c.log), len(c.log), false},
-		{"with commands between Snapshot and save", first, second, false},
-		{"with all later commands between Snapshot and save", 1, len(c.log), false},
-		{"with commands while save runs", first, second, true},
-		{"with all later commands while save runs", 1, len(c.log), true},
-	} {
-		if err := c.checkSnapshot(s); err != nil {
-			return fmt.Errorf("%s: %w", s.name, err)
+	for _, s := range c.spans() {
+		if err := c.checkSnapshot(s, false); err != nil {
+			return fmt.Errorf("with commands between Snapshot and save: %w", err)
+		}
+		if err := c.checkSnapshot(s, true); err != nil {
+			return fmt.Errorf("with commands while save runs: %w", err)
 		}
 	}
 	return nil
 }
 
-func (c *checker[M, C, R]) checkSnapshot(s snapshotCase) error {
+// checkSnapshot calls Snapshot, and applies the commands of s: before save, or while it runs.
+func (c *checker[M, C, R]) checkSnapshot(s span, isConcurrent bool) error {
 	var saved []*snapshot
 	err := c.withNew(s.from, func(m *instance[M, C, R]) error {
 		saved = append(saved, &snapshot{save: m.machine.Snapshot()})
 		var saving sync.WaitGroup
 		defer saving.Wait()
-		if s.isConcurrent {
+		if isConcurrent {
 			saved = append(saved, &snapshot{save: m.machine.Snapshot()})
 			for _, one := range saved {
 				saving.Go(func() { one.write(c.root) })
 			}
 		}
-		for m.position < s.to {
-			if err := m.advance(m.position + 1); err != nil {
-				return err
-			}
+		if err := m.step(s.to); err != nil {
+			return err
 		}
-		if !s.isConcurrent {
+		if !isConcurrent {
 			saved[0].write(c.root)
 		}
 		saving.Wait()
@@ -209,7 +230,7 @@ func (c *checker[M, C, R]) checkResumes(dir string, lowest, highest int) error {
 		if err := m.checkState(); err != nil {
 			return fmt.Errorf("after open, %w\nThe state must have exactly the commands up to Applied", err)
 		}
-		if err := m.advance(len(c.log)); err != nil {
+		if err := m.step(len(c.log)); err != nil {
 			return fmt.Errorf("after open, %w", err)
 		}
 		return nil
@@ -218,11 +239,10 @@ func (c *checker[M, C, R]) checkResumes(dir string, lowest, highest int) error {
 
 // checkReopening allows Close to lose the commands that follow the last Sync.
 func (c *checker[M, C, R]) checkReopening() error {
-	first, second := c.thirds()
-	for _, synced := range []int{0, first, second} {
-		dir, err := c.syncThenClose(synced, func(m *instance[M, C, R]) error { return m.advance(second) })
+	for _, s := range c.spans() {
+		dir, err := c.syncThenClose(s.from, func(m *instance[M, C, R]) error { return m.advance(s.to) })
 		if err == nil {
-			err = c.checkResumes(dir, synced, second)
+			err = c.checkResumes(dir, s.from, s.to)
 		}
 		if err != nil {
 			return err
@@ -247,7 +267,6 @@ var errInjected = errors.New("machinetest fails this batch on purpose")
 
 // checkRollbacks does what a node does after a failed batch: it closes the machine, and opens the directory again.
 func (c *checker[M, C, R]) checkRollbacks() error {
-	first, second := c.thirds()
 	for _, failure := range []struct {
 		name string
 		fail func() error
@@ -255,23 +274,33 @@ func (c *checker[M, C, R]) checkRollbacks() error {
 		{"an error", func() error { return errInjected }},
 		{"a panic", func() error { panic(errInjected) }},
 	} {
-		dir, err := c.syncThenClose(first, func(m *instance[M, C, R]) error {
-			_, _ = m.applyBatch(second, failure.fail) // Only what remains on disk matters.
-			return nil
-		})
-		if err == nil {
-			err = c.checkResumes(dir, first, first)
-		}
-		if err != nil {
-			return fmt.Errorf("after %s in a batch: %w", failure.name, err)
+		for _, s := range c.spans() {
+			dir, err := c.syncThenClose(s.from, func(m *instance[M, C, R]) error {
+				_, _ = m.applyBatch(s.to, failure.fail) // Only what remains on disk matters.
+				return nil
+			})
+			if err == nil {
+				err = c.checkResumes(dir, s.from, s.from)
+			}
+			if err != nil {
+				return fmt.Errorf("after %s in a batch: %w", failure.name, err)
+			}
 		}
 	}
 	return nil
 }
 
-// checkPrune checks both halves of a split.
+// checkPrune checks both halves of a split, in each version.
 func (c *checker[M, C, R]) checkPrune() error {
-	_, position := c.thirds()
+	for from := 1; from <= len(c.log); from = c.endOfVersion(from) + 1 {
+		if err := c.checkPruneAt(from + 2*(c.endOfVersion(from)-from)/3); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *checker[M, C, R]) checkPruneAt(position int) error {
 	err := c.withNew(position, func(m *instance[M, C, R]) error {
 		if err := m.prune(func(string) bool { return true }); err != nil {
 			return err

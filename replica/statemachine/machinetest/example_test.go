@@ -60,9 +60,23 @@ func ExampleCheck() {
 	machinetest.Check(t, openCounter, commands, machinetest.WithState(describe))
 	// Output:
 	// machinetest: Snapshot: with commands between Snapshot and save: after open, the state after commands[0] differs:
-	//       now: total 11
+	//       now: total 111
 	// first run: total 1
 	// The state must have exactly the commands up to Applied
+}
+
+func ExampleWithHistory() {
+	dir, err := os.MkdirTemp("", "machinetest-example")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	t := printingT{dir: dir} // A test passes its *testing.T.
+
+	// This passes once a run with MACHINETEST_RECORD=1 has created the first recording.
+	machinetest.Check(t, openDatabase(""), deposits(), machinetest.WithHistory("testdata"))
+	// Output:
+	// machinetest: the history: testdata has no recording of these commands: run the test with MACHINETEST_RECORD=1
 }
 
 // printingT prints the failure that would end a test.

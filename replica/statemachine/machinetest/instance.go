@@ -20,6 +20,7 @@ type instance[M statemachine.Machine[C, R], C, R any] struct {
 	machine  M
 	dir      string
 	position int
+	isOpen   bool
 }
 
 func implements[M, I any]() bool { return reflect.TypeFor[M]().Implements(reflect.TypeFor[I]()) }
@@ -40,22 +41,28 @@ func (c *checker[M, C, R]) withNew(position int, use func(*instance[M, C, R]) er
 
 // with opens a directory whose position must be between lowest and highest, calls use, and closes the machine.
 func (c *checker[M, C, R]) with(dir string, lowest, highest int, use func(*instance[M, C, R]) error) (err error) {
-	machine, err := c.open(dir)
-	if err != nil {
+	m := &instance[M, C, R]{checker: c, dir: dir}
+	defer func() { err = cmp.Or(err, m.close()) }()
+	if err := m.open(lowest, highest); err != nil {
+		return err
+	}
+	return use(m)
+}
+
+func (m *instance[M, C, R]) open(lowest, highest int) (err error) {
+	c := m.checker
+	if m.machine, err = c.open(m.dir); err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
-	defer func() {
-		if closeErr := machine.Close(); err == nil && closeErr != nil {
-			err = fmt.Errorf("the call of Close: %w", closeErr)
-		}
-	}()
-	applied, err := machine.Applied()
+	m.isOpen = true
+	applied, err := m.machine.Applied()
 	if err != nil {
 		return fmt.Errorf("the call of Applied: %w", err)
 	}
 	for position := lowest; position <= highest; position++ {
 		if c.indexAt(position) == applied {
-			return use(&instance[M, C, R]{checker: c, machine: machine, dir: dir, position: position})
+			m.position = position
+			return nil
 		}
 	}
 	want := c.describeIndex(c.indexAt(lowest))
@@ -64,6 +71,84 @@ func (c *checker[M, C, R]) with(dir string, lowest, highest int, use func(*insta
 	}
 	return fmt.Errorf("after open, Applied returns %s, want %s\nStore all 63 bits of the Index together with the state",
 		c.describeIndex(applied), want)
+}
+
+func (m *instance[M, C, R]) close() error {
+	if !m.isOpen {
+		return nil
+	}
+	m.isOpen = false
+	return failedCall("Close", m.machine.Close())
+}
+
+// failedCall names the method that has returned err, unless that is nil.
+func failedCall(method string, err error) error {
+	if err != nil {
+		return fmt.Errorf("the call of %s: %w", method, err)
+	}
+	return nil
+}
+
+// restore continues with a machine that has opened a snapshot of this one.
+func (m *instance[M, C, R]) restore() error {
+	dir, err := m.save()
+	if err = cmp.Or(err, m.close(), os.RemoveAll(m.dir)); err != nil {
+		return err
+	}
+	m.dir = dir
+	return m.open(m.position, m.position)
+}
+
+// restart does what a node does when it stops and starts.
+func (m *instance[M, C, R]) restart() error {
+	syncer, ok := any(m.machine).(statemachine.Syncer)
+	if !ok {
+		return m.restore()
+	}
+	if err := cmp.Or(failedCall("Sync", syncer.Sync()), m.close()); err != nil {
+		return err
+	}
+	return m.open(m.position, m.position)
+}
+
+// save returns a new directory with a snapshot.
+func (m *instance[M, C, R]) save() (string, error) {
+	saved := snapshot{save: m.machine.Snapshot()}
+	saved.write(m.checker.root)
+	return saved.copy(m.checker.root)
+}
+
+// migrate brings the machine to the version of its next command. Like a node, it opens each migrated state anew.
+func (m *instance[M, C, R]) migrate() error {
+	if !implements[M, statemachine.Migrator]() {
+		return nil
+	}
+	for version := m.checker.versionAt(m.position) + 1; version <= m.checker.log[m.position].Version; version++ {
+		err := any(m.machine).(statemachine.Migrator).Migrate(version)
+		if err == nil {
+			err = m.restart()
+		}
+		if err != nil {
+			return fmt.Errorf("the call of Migrate(%d): %w", version, err)
+		}
+	}
+	return nil
+}
+
+// versionAt returns the version of the state at a position.
+func (c *checker[M, C, R]) versionAt(position int) int {
+	if position == 0 {
+		return 1
+	}
+	return c.log[position-1].Version
+}
+
+// endOfVersion returns the last position that has the same version as the given one.
+func (c *checker[M, C, R]) endOfVersion(position int) int {
+	for position < len(c.log) && c.log[position].Version == c.versionAt(position) {
+		position++
+	}
+	return position
 }
 
 // indexAt returns what Applied must return at a position.
@@ -106,12 +191,29 @@ func (m *instance[M, C, R]) recordRest() error {
 	}
 }
 
-// advance applies the commands up to a position in one batch, and compares the machine with the first run.
+// advance applies the commands up to a position, in one batch for each version.
 func (m *instance[M, C, R]) advance(to int) error {
-	c, from := m.checker, m.position
-	if from == to {
-		return nil
+	for m.position < to {
+		if err := m.checkBatch(min(to, m.checker.endOfVersion(m.position+1))); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// step is advance with one command in each batch.
+func (m *instance[M, C, R]) step(to int) error {
+	for m.position < to {
+		if err := m.checkBatch(m.position + 1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkBatch applies the commands up to a position in one batch, and compares the machine with the first run.
+func (m *instance[M, C, R]) checkBatch(to int) error {
+	c, from := m.checker, m.position
 	results, err := m.applyBatch(to, nil)
 	if err != nil {
 		return err
@@ -122,7 +224,7 @@ func (m *instance[M, C, R]) advance(to int) error {
 		}
 		// Equal values need not have the same encoding.
 		got, gotErr := c.results.Decode(encoded)
-		want, wantErr := c.results.Decode(c.wantResults[from+i])
+		want, wantErr := c.results.DecodeAll(c.wantResults[from+i])
 		if err := cmp.Or(gotErr, wantErr); err != nil {
 			return fmt.Errorf("decode the result of %s: %w", c.describeCommand(from+i), err)
 		}
@@ -135,8 +237,11 @@ func (m *instance[M, C, R]) advance(to int) error {
 }
 
 // applyBatch applies the commands up to a position, and returns their encoded results. If last is not nil, the function
-// that Batch gets ends with it.
+// that Batch gets ends with it. The commands have one version.
 func (m *instance[M, C, R]) applyBatch(to int, last func() error) (results [][]byte, err error) {
+	if err := m.migrate(); err != nil {
+		return nil, err
+	}
 	applyErr := errors.New("the function that Batch was given has not returned: call it, and do not recover its panic")
 	apply := func() error {
 		if results, applyErr = m.applyEach(to); applyErr == nil && last != nil {
@@ -163,7 +268,7 @@ func (m *instance[M, C, R]) applyEach(to int) (results [][]byte, err error) {
 			return nil, fmt.Errorf("decode %s: %w", c.describeCommand(i), err)
 		}
 		result, err := m.machine.Apply(statemachine.Command[C]{
-			Index: command.Index, Time: command.Time, Key: command.Key, Value: value,
+			Index: command.Index, Time: command.Time, Version: command.Version, Key: command.Key, Value: value,
 		})
 		if err != nil {
 			return nil, fmt.Errorf("applying %s has failed: %w\n"+

@@ -30,8 +30,9 @@ import (
 type Option struct{ apply func(*options) }
 
 type options struct {
-	codec replica.Codec
-	pause time.Duration
+	codec   replica.Codec
+	pause   time.Duration
+	history string
 	// describe is the func(M) (string, error) of WithState, or nil.
 	describe any
 }
@@ -52,22 +53,34 @@ func WithState[M any](describe func(M) (string, error)) Option {
 // finds one that stores the date, or compares a deadline with the clock. A pause of 0 or less means none.
 func WithPause(d time.Duration) Option { return Option{func(o *options) { o.pause = d }} }
 
+// WithHistory makes Check compare this build with earlier ones, whose recordings are in dir, such as
+// "testdata/history". A recording has commands, their results, the states and some snapshots. The build must open those
+// snapshots, and reproduce the results and states. That finds a renamed field, or a new library that computes otherwise.
+//
+// Check fails if no recording has its commands. Run the test once with MACHINETEST_RECORD=1 to add one, and commit it.
+// That run fails too, so that a forgotten variable cannot hide a missing file. Check never changes a recording.
+// The machine needs a Checksum method or WithState, whose output for an old version must stay the same.
+func WithHistory(dir string) Option { return Option{func(o *options) { o.history = dir }} }
+
 // Check fails the test with t.Fatal at the first rule of package statemachine that the machine breaks. open is the
 // function that the program passes to statemachine.New, and gets directories below t.TempDir.
 //
 // commands has at least 3 elements, and Check does not change it. Set their Key and Value, and Time if it matters: it
 // defaults to the present. Leave Index zero. Check assigns indexes that have gaps and need 63 bits, and passes each
-// Value through the codec, as a cluster does.
+// Value through the codec, as a cluster does. Version defaults to that of the previous command, and at first to 1.
+// Check calls Migrate before a command that raises it.
 //
 // Check first applies the commands one by one, and records each result and each state. It then expects the same of:
 //
 //   - 32 new machines, with other batches and at a later time. That finds a dependence on the clock, on random numbers,
 //     on the order of a map, or on where a batch ends.
+//   - A machine that is restored from its snapshot after each command, and a Syncer that is reopened after each. That
+//     finds a dependence on anything that is not stored, such as the LastInsertId of a connection.
 //   - Snapshots, opened in another directory. Commands are applied between Snapshot and save, and while save runs.
-//   - A Syncer that is closed and opened again, also after a Batch whose function has failed or panicked.
+//   - A Syncer that is closed without Sync, also after a Batch whose function has failed or panicked.
 //   - A Pruner, for which a second Prune must change nothing, and none may change Applied.
 //
-// Check opens about 70 machines, and takes the state after each command, so pass tens or hundreds of commands.
+// Check opens about 70 machines, and two more for each command, so pass tens or hundreds of commands.
 // It cannot cut the power, so it does not find a Sync that makes nothing durable.
 func Check[M statemachine.Machine[C, R], C, R any](
 	t testing.TB, open func(dir string) (M, error), commands []statemachine.Command[C], options ...Option,
@@ -106,9 +119,11 @@ func newChecker[M statemachine.Machine[C, R], C, R any](
 		return nil, fmt.Errorf("there are %d commands: pass at least %d", len(commands), minCommands)
 	case o.describe != nil && !isForM:
 		return nil, fmt.Errorf("the function of WithState is a %T: pass a %T", o.describe, describe)
+	case o.history != "" && describe == nil && !implements[M, statemachine.Checksummer]():
+		return nil, errors.New("a history needs the state: add a Checksum method, or pass WithState")
 	}
 
-	c := &checker[M, C, R]{root: root, open: open, describe: describe, pause: o.pause}
+	c := &checker[M, C, R]{root: root, open: open, describe: describe, pause: o.pause, history: o.history}
 	if err := c.setCodecs(o.codec); err != nil {
 		return nil, err
 	}
@@ -117,13 +132,17 @@ func newChecker[M statemachine.Machine[C, R], C, R any](
 		if command.Index != 0 {
 			return nil, fmt.Errorf("commands[%d] has an Index: leave it zero", i)
 		}
+		version := cmp.Or(command.Version, c.versionAt(i))
+		if version < c.versionAt(i) {
+			return nil, fmt.Errorf("commands[%d] lowers the Version: sort the commands by version", i)
+		}
 		value, err := c.commands.Encode(command.Value)
 		if err != nil {
 			return nil, fmt.Errorf("encode commands[%d]: %w", i, err)
 		}
 		at := cmp.Or(command.Time, now.Add(time.Duration(i)*time.Microsecond))
 		c.log = append(c.log, statemachine.Command[[]byte]{
-			Index: index, Time: at.UTC(), Key: command.Key, Value: value,
+			Index: index, Time: at.UTC(), Version: version, Key: command.Key, Value: value,
 		})
 		index += 2 + uint64(i%3)*1000
 	}

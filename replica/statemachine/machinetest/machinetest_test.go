@@ -66,7 +66,7 @@ func (l *ledger) Applied() (uint64, error)  { return l.Index, nil }
 
 func (l *ledger) Close() error {
 	if l.bug == "changes a saved snapshot" && l.lastSnapshot != "" {
-		return l.write(l.lastSnapshot)
+		_ = l.write(l.lastSnapshot) // The directory may be gone.
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (d *database) Snapshot() func(string) error {
 }
 
 func (d *database) Sync() error {
-	if d.bug == "reopens at the last Sync" {
+	if d.bug == "reopens at the last Sync" || d.bug == "reopens torn without Sync" {
 		return d.commit()
 	}
 	return nil
@@ -194,7 +194,7 @@ func (d *database) Batch(apply func() error) error {
 		}()
 	case "reopens empty", "reopens at the last Sync":
 		return apply()
-	case "reopens with only the index":
+	case "reopens with only the index", "reopens torn without Sync":
 		err := apply()
 		return errors.Join(err, ledgerState{Index: d.Index, Balances: map[string]int{}}.write(d.dir))
 	}
@@ -274,11 +274,11 @@ func TestCheck_FindsMistakesOfAMachineInMemory(t *testing.T) {
 		"stores the clock":                 {"determinism", "the state after commands[0]"},
 		"returns the clock":                {"determinism", "the result of commands[0]"},
 		"depends on map order":             {"determinism", "the state after"},
-		"does not clone":                   {"Snapshot: with commands between", "the state after commands[3]"},
-		"saves no index":                   {"Snapshot: of an idle machine", "Applied returns 0,"},
-		"saves a later index":              {"Snapshot: with commands between", "the state after commands[7]"},
-		"saves no balance of a":            {"Snapshot: of an idle machine", "the state after commands[3]"},
-		"fails to save":                    {"Snapshot", "save: no space"},
+		"does not clone":                   {"Snapshot: with commands between", "the state after commands[4]"},
+		"saves no index":                   {"a restore after each", "Applied returns 0,"},
+		"saves a later index":              {"Snapshot: with commands between", "the state after commands[8]"},
+		"saves no balance of a":            {"a restore after each", "the state after commands[0]"},
+		"fails to save":                    {"a restore after each", "save: no space"},
 		"changes a saved snapshot":         {"Snapshot", "the files have changed"},
 	} {
 		expect(t, bug, func(t testing.TB) {
@@ -295,8 +295,9 @@ func TestCheck_FindsMistakesOfADatabase(t *testing.T) {
 		"stores the clock":            {"determinism: in a new machine", "checksum"},
 		"counts batches":              {"determinism: with other batches"},
 		"does not call apply":         {"the first run", "call it"},
-		"reopens empty":               {"Sync, Close and open", "Applied returns 0,"},
-		"reopens with only the index": {"Sync, Close and open", "the state after commands[7]"},
+		"reopens empty":               {"a restart after each", "Applied returns 0,"},
+		"reopens with only the index": {"a restart after each", "the state after commands[0]"},
+		"reopens torn without Sync":   {"Close without Sync", "the state after commands[8]"},
 		"commits after an error":      {"the rollback of Batch: after an error"},
 		"commits after a panic":       {"the rollback of Batch: after a panic"},
 		"prunes the wrong half":       {"Prune: when it keeps every key"},
@@ -311,7 +312,7 @@ func TestCheck_FindsMistakesOfADatabase(t *testing.T) {
 func TestCheck_ComparesLaterResultsWithoutAState(t *testing.T) {
 	expect(t, "correct", func(t testing.TB) { machinetest.Check(t, openLedger(""), deposits()) })
 	expect(t, "wrong", func(t testing.TB) { machinetest.Check(t, openLedger("saves no balance of a"), deposits()) },
-		"Snapshot", `the result of commands[4] for the key "a"`)
+		"a restore after each", `the result of commands[4] for the key "a"`)
 }
 
 func TestCheck_LongPauseFindsADeadline(t *testing.T) {
