@@ -32,6 +32,7 @@ import (
 
 type service struct {
 	ledgers *statemachine.Set[*ledger.Ledger, ledger.Change, ledger.Result]
+	version *statemachine.Query[struct{}, int]
 }
 
 func main() {
@@ -47,7 +48,8 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	server := &http.Server{Addr: *addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+	handler := newHandler(ck, ledger.LatestVersion)
+	server := &http.Server{Addr: *addr, Handler: handler, ReadHeaderTimeout: 5 * time.Second}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
@@ -57,14 +59,20 @@ func main() {
 }
 
 // newHandler declares the state machine. Call it before the node starts.
-func newHandler(ck *clusterkit.ClusterKit) http.Handler {
-	s := service{ledgers: statemachine.New(ck, "ledger", ledger.Open)}
+func newHandler(ck *clusterkit.ClusterKit, version int) http.Handler {
+	ledgers := statemachine.New(ck, "ledger", ledger.Open,
+		statemachine.WithVersion(version), statemachine.WithConcurrentReads())
+	s := service{ledgers: ledgers, version: statemachine.NewQuery(ledgers, "version", readVersion)}
 	mux := http.NewServeMux()
 	// Propose works on any node. Read works only on the tenant's primary, so a route takes the request there.
 	mux.HandleFunc("PUT /{tenant}/entries/{id}", s.addEntry)
 	mux.HandleFunc("DELETE /{tenant}/entries/{id}", s.deleteEntry)
 	mux.Handle("GET /{tenant}", ck.Route("accounts", tenantOf, http.HandlerFunc(s.account), clusterkit.WithHashTags()))
 	return mux
+}
+
+func readVersion(_ context.Context, l *ledger.Ledger, _ string, _ struct{}) (int, error) {
+	return l.Version(), nil
 }
 
 func tenantOf(r *http.Request) string { return r.PathValue("tenant") }
@@ -75,7 +83,17 @@ func (s service) addEntry(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "invalid amount: use a whole number of cents, such as amount=-250", http.StatusBadRequest)
 		return
 	}
-	s.propose(w, r, ledger.Change{ID: r.PathValue("id"), Amount: amount})
+	parent := r.FormValue("parent")
+	if parent != "" { // Before the upgrade, this field would stop the replicas of an older build.
+		if version, err := s.version.Ask(r.Context(), tenantOf(r), struct{}{}); err != nil {
+			respondWithError(w, err)
+			return
+		} else if version < ledger.VersionWithParents {
+			http.Error(w, `parents need version 2: run "clusterkit machine upgrade ledger"`, http.StatusNotImplemented)
+			return
+		}
+	}
+	s.propose(w, r, ledger.Change{ID: r.PathValue("id"), Amount: amount, Parent: parent})
 }
 
 func (s service) deleteEntry(w http.ResponseWriter, r *http.Request) {
@@ -85,7 +103,7 @@ func (s service) deleteEntry(w http.ResponseWriter, r *http.Request) {
 // propose replicates a change, and responds with its result. A client that gets no response repeats the request with
 // the same Idempotency-Key header. It then receives the first result, and the change takes effect only once.
 func (s service) propose(w http.ResponseWriter, r *http.Request, change ledger.Change) {
-	if !utf8.ValidString(change.ID) {
+	if !utf8.ValidString(change.ID) || !utf8.ValidString(change.Parent) {
 		http.Error(w, "invalid entry ID: use UTF-8", http.StatusBadRequest)
 		return
 	}

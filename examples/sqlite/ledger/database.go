@@ -1,14 +1,13 @@
 package ledger
 
 import (
-	"cmp"
+	"context"
 	"database/sql"
-	_ "embed" // for the SQL files
+	"embed"
 	"errors"
+	"fmt"
 	"net/url"
 	"path/filepath"
-
-	_ "modernc.org/sqlite" // registers the driver "sqlite"
 )
 
 // FileName is the name of the database in a ledger's directory.
@@ -17,37 +16,52 @@ const FileName = "ledger.db"
 // In WAL mode, reads and snapshots do not block commands. With synchronous=NORMAL, a commit does not wait for the disk.
 // A power failure can then undo the commands since the last Sync, and ClusterKit applies them again from its log.
 const options = "?_journal_mode=WAL&_synchronous=NORMAL&_busy_timeout=10000" +
-	"&_txlock=immediate&_pragma=temp_store(MEMORY)"
+	"&_pragma=foreign_keys(ON)&_pragma=temp_store(MEMORY)"
 
-//go:embed schema.sql
-var schemaSQL string
+// The versions of the ledger. Each has a file in the directory schema, which must never change once it is deployed.
+const (
+	// VersionWithParents is the first one that accepts Change.Parent.
+	VersionWithParents = 2
+	// LatestVersion is the argument for statemachine.WithVersion.
+	LatestVersion = 2
+)
 
-//go:embed apply.sql
-var applySQL string
+//go:embed schema
+var schema embed.FS
 
 // Open opens the ledger in dir. The directory is empty, or holds an earlier ledger or a snapshot.
+// A new ledger has version 1. Open never migrates further, because the previous build could then not return.
 func Open(dir string) (*Ledger, error) {
 	db, err := sql.Open("sqlite", "file:"+url.PathEscape(filepath.Join(dir, FileName))+options)
 	if err != nil {
 		return nil, err
 	}
-	_, schemaErr := db.Exec(schemaSQL)
-	apply, prepareErr := db.Prepare(applySQL)
-	if err := cmp.Or(schemaErr, prepareErr); err != nil {
+	conn, err := db.Conn(context.Background())
+	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	return &Ledger{DB: db, apply: apply}, nil
+	l := &Ledger{DB: db, writer: writer{conn: conn, prepared: map[string]*sql.Stmt{}}}
+	if err = l.writer.get(&l.version, `PRAGMA user_version`); err == nil && l.version == 0 {
+		err = l.Migrate(1)
+	}
+	if err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
 }
 
-// transact calls f in a transaction, and commits that unless f fails or panics.
-func (l *Ledger) transact(f func(*sql.Tx) error) error {
-	tx, err := l.Begin()
+// Migrate changes the schema to the next version. After an upgrade, all replicas call it between the same two commands.
+func (l *Ledger) Migrate(version int) error {
+	script, err := schema.ReadFile(fmt.Sprintf("schema/%d.sql", version))
 	if err != nil {
 		return err
 	}
-	defer tx.Rollback()
-	if err := f(tx); err != nil {
-		return err
-	}
-	return tx.Commit()
+	l.version = version
+	return l.writer.migrate(version, string(script))
 }
+
+// Version returns the version of the schema.
+func (l *Ledger) Version() int { return l.version }
+
+// Close closes the database, which rolls back an unfinished transaction.
+func (l *Ledger) Close() error { return errors.Join(l.writer.close(), l.DB.Close()) }

@@ -4,7 +4,7 @@
 // [Accepted] and the balance 100. The second returns [Overdraft] and the same balance. That rejection is a [Result]
 // and not an error, because every replica decides it in the same way. An error means that one replica's storage failed.
 //
-// The state machine is in machine.go, and the ledger's rules are in apply.sql.
+// The state machine is in machine.go, and the ledger's rules are in rules.go and the directory schema.
 package ledger
 
 import (
@@ -20,6 +20,9 @@ type Change struct {
 	Amount int64
 	// Delete removes the entry, and takes its amount out of the balance.
 	Delete bool
+	// Parent is the ID of the entry that a new one belongs to, or empty. Set it only once the ledger has
+	// VersionWithParents, because an older build cannot decode the command.
+	Parent string
 }
 
 // Outcome says whether the ledger has accepted a Change, or why it has not.
@@ -37,6 +40,12 @@ const (
 	DuplicateEntry Outcome = "duplicate-entry"
 	// UnknownEntry means that the entry to delete does not exist.
 	UnknownEntry Outcome = "unknown-entry"
+	// MissingParent means that the parent does not exist, or that the entry to delete is the parent of another.
+	MissingParent Outcome = "missing-parent"
+	// NeedsUpgrade means that the Change has a Parent, but the ledger is below VersionWithParents.
+	NeedsUpgrade Outcome = "needs-upgrade"
+	// Invalid means that the Change violates any other constraint of the schema.
+	Invalid Outcome = "invalid"
 )
 
 // Result is the ledger's response to a Change.
@@ -53,6 +62,8 @@ type Entry struct {
 	Amount int64 `json:"amount"`
 	// Time is when the primary received the entry, to the millisecond. It is the same on every replica.
 	Time time.Time `json:"time"`
+	// Parent is the ID of the entry that this one belongs to, or empty.
+	Parent string `json:"parent,omitempty"`
 }
 
 // Account is the state of one tenant.
@@ -64,10 +75,15 @@ type Account struct {
 }
 
 // Account returns a tenant's balance and all its entries. An unknown tenant has an empty account.
-// It may run while commands are applied: one query reads both tables, so it sees them at the same moment.
+// It may run while commands are applied: one query reads all tables, so it sees them at the same moment.
 func (l *Ledger) Account(ctx context.Context, tenant string) (Account, error) {
-	rows, err := l.QueryContext(ctx, `
-		SELECT balance, id, amount, time FROM balances JOIN entries USING (tenant) WHERE tenant = ? ORDER BY id`, tenant)
+	query := `SELECT balance, id, amount, time, '' FROM balances JOIN entries USING (tenant)
+		WHERE tenant = ? ORDER BY id`
+	if l.version >= VersionWithParents {
+		query = `SELECT balance, id, amount, time, coalesce(parent, '') FROM balances JOIN entries USING (tenant)
+			LEFT JOIN parents USING (tenant, id) WHERE tenant = ? ORDER BY id`
+	}
+	rows, err := l.QueryContext(ctx, query, tenant)
 	if err != nil {
 		return Account{}, err
 	}
@@ -76,7 +92,7 @@ func (l *Ledger) Account(ctx context.Context, tenant string) (Account, error) {
 	for rows.Next() {
 		var entry Entry
 		var milliseconds int64
-		if err := rows.Scan(&account.Balance, &entry.ID, &entry.Amount, &milliseconds); err != nil {
+		if err := rows.Scan(&account.Balance, &entry.ID, &entry.Amount, &milliseconds, &entry.Parent); err != nil {
 			return Account{}, err
 		}
 		entry.Time = time.UnixMilli(milliseconds).UTC()

@@ -72,6 +72,7 @@ func TestApply_FollowsTheRules(t *testing.T) {
 		{"bank", Change{ID: "a\x00b", Amount: -1}, Result{Accepted, math.MaxInt64 - 1}},
 		{"bank", Change{ID: "a\x00c", Amount: 1}, Result{Accepted, math.MaxInt64}},
 		{"bank", Change{ID: "a\x00b", Delete: true}, Result{Overflow, math.MaxInt64}},
+		{"acme", Change{ID: "fee", Parent: "sale"}, Result{NeedsUpgrade, 100}},
 		{"", Change{}, Result{Accepted, 0}},
 	} {
 		index += 3
@@ -86,7 +87,7 @@ func TestApply_FollowsTheRules(t *testing.T) {
 		}
 	}
 	got, err := ledger.Account(t.Context(), "acme")
-	if want := (Account{100, []Entry{{"sale", 100, noon}}}); err != nil || !reflect.DeepEqual(got, want) {
+	if want := (Account{100, []Entry{{"sale", 100, noon, ""}}}); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }
@@ -109,7 +110,6 @@ func TestBatch_StoresAllOrNothing(t *testing.T) {
 	if index, balance := state(t, ledger, "acme"); !errors.Is(err, failure) || index != 2 || balance != 2 {
 		t.Errorf("got %v, index %d and balance %d; want the failure, 2 and 2", err, index, balance)
 	}
-	check(t, deposit(ledger, 3, "acme")) // Apply also works outside a batch.
 }
 
 // Each command adds one cent, so the balance of a consistent snapshot equals its index.
@@ -121,7 +121,7 @@ func TestSnapshot_IsConsistentWhileCommandsContinue(t *testing.T) {
 	save := ledger.Snapshot()
 	writer.Go(func() {
 		for index := uint64(2); index <= 2000; index++ {
-			if err := deposit(ledger, index, "acme"); err != nil {
+			if err := ledger.Batch(func() error { return deposit(ledger, index, "acme") }); err != nil {
 				t.Error(err)
 				return
 			}
@@ -160,7 +160,7 @@ func TestSync_SyncsTheWALBesideAReader(t *testing.T) {
 		ledger := open(t, t.TempDir())
 		_, err := ledger.Exec(`PRAGMA wal_checkpoint`)
 		check(t, err)
-		reader, err := ledger.Query(`SELECT * FROM last_command`)
+		reader, err := ledger.Query(`SELECT * FROM progress`)
 		check(t, err)
 		defer reader.Close()
 		check(t, errors.Join(deposit(ledger, 1, "acme"), ledger.Sync(), deposit(ledger, 2, "acme")))

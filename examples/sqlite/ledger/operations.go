@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"database/sql"
 	"fmt"
 	"hash/fnv"
 )
@@ -18,9 +17,10 @@ func (l *Ledger) Prune(keep func(tenant string) bool) error {
 	if err != nil {
 		return err
 	}
-	return l.transact(func(tx *sql.Tx) error {
+	return l.writer.transact(func() error {
 		for _, tenant := range foreign {
-			_, err := tx.Exec(`DELETE FROM entries WHERE tenant = ?1; DELETE FROM balances WHERE tenant = ?1`, tenant)
+			err := l.writer.exec(`DELETE FROM entries WHERE tenant = ?1; DELETE FROM balances WHERE tenant = ?1`,
+				tenant)
 			if err != nil {
 				return err
 			}
@@ -33,10 +33,15 @@ func (l *Ledger) Prune(keep func(tenant string) bool) error {
 // and not the file, because a replica that began as a snapshot has the same rows in different pages.
 func (l *Ledger) Checksum() (uint64, error) {
 	hash := fnv.New64a()
-	for _, query := range []string{
+	queries := []string{
 		`SELECT concat_ws(' ', hex(tenant), hex(id), amount, time) FROM entries ORDER BY tenant, id`,
 		`SELECT concat_ws(' ', hex(tenant), balance) FROM balances ORDER BY tenant`,
-	} {
+	}
+	if l.version >= VersionWithParents { // The checksum of an older version must equal that of an older build.
+		queries = append(queries,
+			`SELECT concat_ws(' ', hex(tenant), hex(id), hex(parent)) FROM parents ORDER BY tenant, id`)
+	}
+	for _, query := range queries {
 		if err := l.forEach(query, func(row string) { fmt.Fprintln(hash, row) }); err != nil {
 			return 0, err
 		}

@@ -35,7 +35,8 @@ func testLifecycle[M machine](t *testing.T, open func(string) (M, error), read f
 	machines := &openMachines[M]{open: open, read: read, byDir: make(map[string]M)}
 	cluster := clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) proposer {
 		// With so short a log, the commands of one step do not fit, and a new replica needs a snapshot.
-		return &statemachine.New(node, "ledger", machines.openAndRecord, statemachine.WithRetainBytes(1<<10)).Proposer
+		return &statemachine.New(node, "ledger", machines.openAndRecord,
+			statemachine.WithRetainBytes(1<<10), statemachine.WithVersion(ledger.LatestVersion)).Proposer
 	})
 	load := startLoad(func(ctx context.Context, tenant, key string, change ledger.Change) (ledger.Result, error) {
 		return cluster.App(rand.IntN(3)).Propose(ctx, tenant, change, statemachine.WithIdempotencyKey(key))

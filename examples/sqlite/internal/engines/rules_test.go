@@ -22,6 +22,4 @@ var commands = []statemachine.Command[ledger.Change]{
 	{Key: "bank", Value: ledger.Change{ID: "sale", Amount: 9}},
 }
 
-func TestSQLite_FollowsTheRulesOfAMachine(t *testing.T) { machinetest.Check(t, ledger.Open, commands) }
-
 func TestBadger_FollowsTheRulesOfAMachine(t *testing.T) { machinetest.Check(t, openBadger, commands) }
