@@ -89,7 +89,7 @@ func TestCheck_Migrates(t *testing.T) {
 	}
 	for bug, want := range map[string][]string{
 		"migrates by the clock": {"determinism", "commands[6]"},
-		"migrates the index":    {"Migrate(2)", "Applied returns 0,"},
+		"migrates the index":    {"Migrate", "Applied returns 0,"},
 		"fails to migrate to 2": {"Migrate(2)", "no such column"},
 		"fails to migrate to 3": {"Migrate(3)", "no such column"},
 	} {

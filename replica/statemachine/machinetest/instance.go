@@ -118,21 +118,21 @@ func (m *instance[M, C, R]) save() (string, error) {
 	return saved.copy(m.checker.root)
 }
 
-// migrate brings the machine to the version of its next command. Like a node, it opens each migrated state anew.
+// migrate brings the machine to the version of its next command. Like a node, it opens the state before and after.
 func (m *instance[M, C, R]) migrate() error {
-	if !implements[M, statemachine.Migrator]() {
+	from, to := m.checker.versionAt(m.position), m.checker.versionAt(m.position+1)
+	if from == to || !implements[M, statemachine.Migrator]() {
 		return nil
 	}
-	for version := m.checker.versionAt(m.position) + 1; version <= m.checker.log[m.position].Version; version++ {
-		err := any(m.machine).(statemachine.Migrator).Migrate(version)
-		if err == nil {
-			err = m.restart()
-		}
-		if err != nil {
+	if err := m.restart(); err != nil {
+		return err
+	}
+	for version := from + 1; version <= to; version++ {
+		if err := any(m.machine).(statemachine.Migrator).Migrate(version); err != nil {
 			return fmt.Errorf("the call of Migrate(%d): %w", version, err)
 		}
 	}
-	return nil
+	return failedCall("Migrate", m.restart())
 }
 
 // versionAt returns the version of the state at a position.

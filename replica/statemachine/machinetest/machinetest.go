@@ -55,7 +55,7 @@ func WithPause(d time.Duration) Option { return Option{func(o *options) { o.paus
 
 // WithHistory makes Check compare this build with earlier ones, whose recordings are in dir, such as
 // "testdata/history". A recording has commands, their results, the states and some snapshots. The build must open those
-// snapshots, and reproduce the results and states. That finds a renamed field, or a new library that computes otherwise.
+// snapshots, and reproduce the results and states. That finds a renamed field, or a library whose results changed.
 //
 // Check fails if no recording has its commands. Run the test once with MACHINETEST_RECORD=1 to add one, and commit it.
 // That run fails too, so that a forgotten variable cannot hide a missing file. Check never changes a recording.
