@@ -60,7 +60,7 @@ func TestService_RollsOutRollsBackAndUpgrades(t *testing.T) {
 	deploy(1, 0, 1, 2)
 	deploy(2, 0, 1)
 	if err := upgrade(); !errors.Is(err, clusterkit.ErrConflict) {
-		t.Fatalf("an upgrade beside an old node returned %v, want ErrConflict", err)
+		t.Fatalf("an upgrade with an old node returned %v, want ErrConflict", err)
 	}
 	deploy(2, 2)
 	if err := upgrade(); err != nil {
@@ -83,7 +83,8 @@ func TestService_RespondsAlikeOnEveryNode(t *testing.T) {
 	expect(0, "PUT /acme/entries/sale?amount=100", "first", http.StatusOK, `{"outcome":"accepted","balance":100}`)
 	expect(1, "PUT /acme/entries/sale?amount=100", "", http.StatusConflict, `"duplicate-entry"`)
 	expect(1, "PUT /acme/entries/sale?amount=200", "first", http.StatusUnprocessableEntity, "")
-	expect(2, "PUT /acme/entries/rent?amount=-130", "second", http.StatusConflict, `{"outcome":"overdraft","balance":100}`)
+	expect(2, "PUT /acme/entries/rent?amount=-130", "second", http.StatusConflict,
+		`{"outcome":"overdraft","balance":100}`)
 	expect(2, "PUT /acme/entries/gift?amount=50", "", http.StatusOK, `"balance":150`)
 	expect(0, "DELETE /acme/entries/rent", "", http.StatusNotFound, `"unknown-entry"`)
 	expect(0, "PUT /acme/entries/rent?amount=1.5", "", http.StatusBadRequest, "invalid amount")

@@ -167,7 +167,7 @@ func TestTrap_RebuildingATableDeletesItsChildren(t *testing.T) {
 	expectNumber(t, ledger, `SELECT count(*) FROM parents`, 0)
 }
 
-func TestApply_RejectsANewConstraintButNotAFullDisk(t *testing.T) {
+func TestApply_RejectsAnyConstraintButNotAFullDisk(t *testing.T) {
 	ledger := open(t, t.TempDir())
 	check(t, ledger.writer.exec(`CREATE UNIQUE INDEX amounts ON entries (amount); PRAGMA max_page_count = 1`))
 	err := ledger.Batch(func() error {
