@@ -152,7 +152,8 @@ func (s service) put(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s service) delete(w http.ResponseWriter, r *http.Request) {
-	existed, err := s.stores.Propose(r.Context(), r.PathValue("key"), Change{Delete: true}, statemachine.WithFreesSpace())
+	key := r.PathValue("key")
+	existed, err := s.stores.Propose(r.Context(), key, Change{Delete: true}, statemachine.WithFreesSpace())
 	if err != nil {
 		fail(w, err)
 	} else if !existed {
