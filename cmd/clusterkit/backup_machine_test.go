@@ -193,6 +193,16 @@ func TestRestore_IncludesStateMachines(t *testing.T) {
 	wantRestored()
 }
 
+func TestMachineUpgrade_NeedsABuildWithTheVersion(t *testing.T) {
+	t.Parallel()
+	n := startJournalNode(t, 2)
+	if code, _, stderr := runCLI(t.Context(), "machine", "upgrade", "journal", "1", "--addr", n.addr); code != exitOK {
+		t.Errorf("the version in force is refused: %s", stderr)
+	}
+	_, _, stderr := runCLI(t.Context(), "machine", "upgrade", "journal", "2", "--addr", n.addr)
+	wantContains(t, "the error", stderr, `version 2 of state machine "journal" is not supported by`)
+}
+
 func TestBackup_SaysThatItIsIncomplete(t *testing.T) {
 	t.Parallel()
 	n := startJournalNode(t, 2)

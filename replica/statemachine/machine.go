@@ -73,6 +73,7 @@ type Migrator interface {
 	//
 	// Migrate runs outside Batch, on a copy of the state. ClusterKit records the version, and keeps the copy only if it
 	// then opens, so an error, a panic or a crash loses nothing. The partition serves no calls in the meantime.
+	// Migrate counts as hanging after 720 times WithApplyTimeout, which is an hour by default.
 	Migrate(version int) error
 }
 

@@ -166,6 +166,11 @@ func TestUpgrade_NeedsAllNodesAndEndsRollbacks(t *testing.T) {
 
 		c.deployVersion(2, 2)
 		c.awaitStoppedBy("it supports version 2, and the machine has version 3", 2)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if c.Node(2).WaitReady(ctx) == nil {
+			t.Error("the older build is ready")
+		}
 		c.addToAll(1)
 		c.deployVersion(3, 2)
 		c.check()
@@ -236,6 +241,40 @@ func TestMigrate_LosesNothingIfItFails(t *testing.T) {
 	})
 }
 
+func TestMigrate_SurvivesACrashAndALoss(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newVersionedCluster(t, k, 3, 1)
+		c.deployVersion(2, 0, 1, 2)
+		c.WaitHealthy()
+		c.addToAll(1)
+		var halfDone atomic.Int32
+		restarted := make(chan struct{})
+		c.afterMigrate.Store(new(func(m *counters) error {
+			clear(m.Totals)
+			err := m.write(m.dir)
+			halfDone.Add(1)
+			<-restarted
+			return err
+		}))
+		c.succeed(c.upgrade(2))
+		c.await("all replicas are migrating", func() bool { return halfDone.Load() == 6 })
+		c.Kill(0, 1, 2)
+		c.afterMigrate.Store(nil)
+		c.Restart(0, 1, 2)
+		close(restarted)
+		c.WaitHealthy()
+		c.checkVersion(2)
+
+		// A partition that starts again from an empty state has lost its upgrade too.
+		lost := c.loseOnlyReplicas(1)
+		if len(lost) == 0 {
+			t.Fatal("node 1 had no partition")
+		}
+		c.awaitAllApplying()
+		c.checkVersion(2)
+	})
+}
+
 func TestMigrate_MayTakeMinutes(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newVersionedCluster(t, onDisk, 2, 1)
@@ -249,6 +288,7 @@ func TestMigrate_MayTakeMinutes(t *testing.T) {
 		c.succeed(c.upgrade(2))
 		_, err := c.App(0).Propose(t.Context(), keyName(0), add{Amount: 1})
 		wantRefusal(t, err, replica.ErrUnavailable, string(machine.PhaseMigrating))
+		c.wantText("the problem", c.awaitProblems(topology.ProblemMachineBlocked, 2)[0].Error, "migrating")
 
 		ctx, cancel := context.WithTimeout(t.Context(), 7*time.Minute)
 		defer cancel()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -54,6 +55,8 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 	case r.phase == PhaseCopying && r.copyAttempts >= conclusiveCopies:
 		problem.Kind, problem.Error = topology.ProblemMachineCopyFailing, r.copyProblem
 		problem.Failures = r.copyAttempts
+	case isPrimary && r.phase == PhaseMigrating && time.Since(r.migratingSince) > migrationPatience:
+		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it is migrating to a new version: wait for that"
 	case isPrimary && r.isBlockedLocked():
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it "+slowRead
 	case isPrimary && r.isLogFullLocked():

@@ -54,7 +54,8 @@ func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	hasFault := r.faultLocked() != nil
-	isPreparing := r.phase == PhaseOpening || (r.phase == PhaseCopying && r.failedCopies < conclusiveCopies)
+	isPreparing := r.phase == PhaseOpening || r.phase == PhaseMigrating ||
+		(r.phase == PhaseCopying && r.failedCopies < conclusiveCopies)
 	canCatchUp := own.State == topology.ReplicaInSync && p.InSync() >= t.MinInSyncReplicas(p)
 	switch {
 	case worksElsewhere && hasFault:

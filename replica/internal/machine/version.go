@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
@@ -24,8 +25,12 @@ import (
 // Every element of the log has the version, and not only the upgrade. A replica therefore migrates before the first
 // command of version 2, even if a loss has removed the upgrade.
 
-// migrationFactor times the ApplyTimeout limits one call of Migrate, which is an hour by default.
-const migrationFactor = 720
+const (
+	// migrationFactor times the ApplyTimeout limits one call of Migrate, which is an hour by default.
+	migrationFactor = 720
+	// migrationPatience is how long a migration may delay calls before health reports it.
+	migrationPatience = 2 * time.Second
+)
 
 // errNewerVersion means that only another build can continue.
 var errNewerVersion = errors.New("this build is too old")
@@ -94,7 +99,7 @@ func (a *applier) upgrade(version int) error {
 		err = a.updateState(header)
 	}
 	if err != nil {
-		return fmt.Errorf("the upgrade to version %d has failed, and the state is unchanged: %w", version, err)
+		return fmt.Errorf("its upgrade needs a fix and not a rollback, and the state is unchanged: %w", err)
 	}
 	a.manager.logger.Info("upgraded a state machine", a.logAttrs("version", version)...)
 	return errReplaced
@@ -158,7 +163,7 @@ func (a *applier) migrateCopy(version int) error {
 		name := fmt.Sprintf("Migrate(%d)", next)
 		err = a.call(name, func() error {
 			a.beginStep(name, 0, migrationFactor*a.machine.ApplyTimeout)
-			return a.open.Migrate(next)
+			return guard.WithStack(guard.Isolate(func() error { return a.open.Migrate(next) }))
 		})
 	}
 	return err
