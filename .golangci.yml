@@ -77,7 +77,7 @@ linters:
       # ClusterKit chooses the directories of a state machine. The manual shows the example, so it has no annotations.
       - linters: [gosec]
         text: G304
-        path: ^examples/kv/|^bench/system/\w+_machine\.go
+        path: ^examples/(kv|queue)/|^bench/system/\w+_machine\.go
       # Raw strings, struct tags and the output of examples cannot be wrapped.
       - linters: [lll]
         source: "`|// Output:"

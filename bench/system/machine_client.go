@@ -3,11 +3,7 @@ package system
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"math/rand/v2"
 	"net/http"
-	"net/url"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
@@ -24,21 +20,10 @@ func OfMachine[M statemachine.Machine[C, R], C, R any](
 	newClient func(MachineClient[C, R]) cluster.Client,
 	options ...statemachine.Option,
 ) cluster.System {
-	keyOf := func(r *http.Request) string { return r.URL.Query().Get("key") }
 	declare := func(ck *clusterkit.ClusterKit) http.Handler {
-		machines := statemachine.New(ck, name, open, options...)
-		return ck.Route(name, keyOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			var value string
-			err := machines.Read(r.Context(), keyOf(r), func(machine M) (err error) {
-				value, err = get(r.Context(), machine, keyOf(r))
-				return err
-			})
-			if err != nil {
-				http.Error(w, err.Error(), http.StatusServiceUnavailable)
-				return
-			}
-			_, _ = io.WriteString(w, value) // The client reports a broken connection.
-		}), clusterkit.WithHashTags())
+		statemachine.NewQuery(statemachine.New(ck, name, open, options...), "get",
+			func(ctx context.Context, m M, key string, _ struct{}) (string, error) { return get(ctx, m, key) })
+		return nil
 	}
 	dial := func(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
 		connection, err := client.New(seeds(c), clientOptions(c)...)
@@ -49,7 +34,11 @@ func OfMachine[M statemachine.Machine[C, R], C, R any](
 		if err != nil {
 			return nil, errors.Join(err, connection.Close())
 		}
-		return newClient(MachineClient[C, R]{Proposer: proposer, connection: connection, cluster: c}), nil
+		query, err := statemachine.DialQuery[struct{}, string](proposer, "get")
+		if err != nil {
+			return nil, errors.Join(err, connection.Close())
+		}
+		return newClient(MachineClient[C, R]{Proposer: proposer, connection: connection, get: query}), nil
 	}
 	return embedded(cluster.System{
 		Name: name, Durability: "3 disks", Linearizable: true,
@@ -61,19 +50,12 @@ func OfMachine[M statemachine.Machine[C, R], C, R any](
 type MachineClient[C, R any] struct {
 	*statemachine.Proposer[C, R]
 	connection *client.Client
-	cluster    *cluster.Cluster
+	get        *statemachine.Query[struct{}, string]
 }
 
-// Get reads a key over HTTP through any running node, which routes the request to the key's owner.
+// Get reads a key with a query.
 func (c MachineClient[C, R]) Get(ctx context.Context, key string) (string, error) {
-	nodes := c.cluster.Running()
-	if len(nodes) == 0 {
-		return "", fmt.Errorf("read %s: %w", key, cluster.ErrNotRunning)
-	}
-	var value []byte
-	n := nodes[rand.IntN(len(nodes))] //#nosec G404 -- it only spreads the load
-	err := n.Do(ctx, http.MethodGet, cluster.KV, "/?key="+url.QueryEscape(key), nil, &value)
-	return string(value), err
+	return c.get.Ask(ctx, key, struct{}{})
 }
 
 // Close closes the connections of the Proposer.

@@ -1,7 +1,7 @@
 // Command kv is a sharded, replicated key-value store whose storage engine is a Go map.
 // It keeps every acknowledged write through joins, restarts and crashes, and has no replication code.
 //
-// It shows package statemachine, and Read inside a Route. docs/own-storage.md explains it. To run it:
+// It shows the commands and queries of package statemachine. docs/own-storage.md explains it. To run it:
 //
 //	go build
 //	./kv -id node-1 -http 127.0.0.1:8080 -kv 127.0.0.1:9080 &
@@ -126,16 +126,17 @@ const maxValueBytes = 512 << 10
 // service serves the store over HTTP.
 type service struct {
 	stores *statemachine.Set[*DistributedKV, Change, bool]
+	lookup *statemachine.Query[struct{}, []byte]
 }
 
 // newHandler declares the state machine. Call it before the node starts.
 func newHandler(ck *clusterkit.ClusterKit) http.Handler {
-	s := service{stores: statemachine.New(ck, "kv", openKV)}
-	keyOf := func(r *http.Request) string { return r.PathValue("key") }
+	stores := statemachine.New(ck, "kv", openKV)
+	s := service{stores: stores, lookup: statemachine.NewQuery(stores, "lookup", lookup)}
 	mux := http.NewServeMux()
 	mux.HandleFunc("PUT /{key}", s.put)
 	mux.HandleFunc("DELETE /{key}", s.delete)
-	mux.Handle("GET /{key}", ck.Route("kv", keyOf, http.HandlerFunc(s.get), clusterkit.WithHashTags()))
+	mux.HandleFunc("GET /{key}", s.get)
 	return mux
 }
 
@@ -161,21 +162,25 @@ func (s service) delete(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// get runs on the key's owner, where Route has brought the request.
+// lookup is a query. It runs on the key's primary, between two commands.
+func lookup(_ context.Context, kv *DistributedKV, key string, _ struct{}) ([]byte, error) {
+	value, exists := kv.Store[key]
+	if !exists {
+		return nil, replica.ErrNotFound
+	}
+	return []byte(value), nil
+}
+
 func (s service) get(w http.ResponseWriter, r *http.Request) {
-	key, value, exists := r.PathValue("key"), "", false
-	err := s.stores.Read(r.Context(), key, func(kv *DistributedKV) error {
-		value, exists = kv.Store[key] // Commands wait for this function, so respond after it.
-		return nil
-	})
+	value, err := s.lookup.Ask(r.Context(), r.PathValue("key"), struct{}{})
 	switch {
+	case errors.Is(err, replica.ErrNotFound):
+		http.NotFound(w, r)
 	case err != nil:
 		fail(w, err)
-	case !exists:
-		http.NotFound(w, r)
 	default:
 		w.Header().Set("Content-Type", "application/octet-stream")
-		_, _ = io.WriteString(w, value) // The client may be gone.
+		_, _ = w.Write(value) // The client may be gone.
 	}
 }
 

@@ -2,14 +2,68 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest"
 )
+
+func TestQueues_IsAStateMachine(t *testing.T) {
+	t.Parallel()
+	later := time.Now().Add(time.Hour)
+	machinetest.Check(t, openQueues, []statemachine.Command[Change]{
+		{Key: "mail", Value: Change{Add: &Add{Work: []byte("a")}}},
+		{Key: "mail", Value: Change{Add: &Add{Work: []byte{0xff}}}},
+		{Key: "other", Value: Change{Add: &Add{}}},
+		{Key: "mail", Value: Change{Take: &Take{Receipt: "slow", Hold: time.Minute}}},
+		{Key: "mail", Value: Change{Take: &Take{Receipt: "quick", Hold: time.Minute}}},
+		{Key: "mail", Value: Change{Take: &Take{Receipt: "none", Hold: time.Minute}}},
+		{Key: "mail", Value: Change{Complete: &Complete{Receipt: "quick"}}},
+		{Key: "mail", Value: Change{Complete: &Complete{Receipt: "slow"}}, Time: later},
+		{Key: "mail", Value: Change{Take: &Take{Receipt: "again", Hold: time.Minute}}, Time: later},
+		{Key: "mail", Value: Change{Complete: &Complete{Receipt: "again"}}, Time: later},
+		{Key: "mail", Value: Change{}},
+	})
+}
+
+// Two workers wait through a failover. One gets the next job, and the other gets it when that hold has expired.
+func TestQueue_LongPollsGetNewAndExpiredJobs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := clustertest.NewCluster(t, 3, newHandler)
+		partition, err := cluster.Node(0).GetPartition("mail")
+		if err != nil {
+			t.Fatal(err)
+		}
+		owner := slices.IndexFunc(cluster.Running(), func(i int) bool { return cluster.Node(i).IsPrimary(partition) })
+		entry := cluster.App((owner + 1) % 3)
+		receipts := make(chan string, 2)
+		for range 2 {
+			go func() {
+				receipts <- strings.TrimSuffix(nodetest.Expect(t, entry, "POST /mail/take?hold=5s&wait=1m", 200), " a")
+			}()
+		}
+		nodetest.Expect(t, entry, "POST /mail/take?hold=5s&wait=long", 400)
+		nodetest.Expect(t, entry, "POST /mail/take?hold=5s&wait=1s", 204)
+		cluster.Kill(owner)
+		nodetest.Expect(t, entry, "POST /mail?work=a", 200)
+		added := time.Now()
+		stale, current := <-receipts, <-receipts
+		if took := time.Since(added); took < 5*time.Second || took > 6*time.Second {
+			t.Errorf("the second delivery came after %v, want the hold of 5 s", took)
+		}
+		nodetest.Expect(t, entry, "DELETE /mail/"+stale, 409)
+		nodetest.Expect(t, entry, "DELETE /mail/"+current, 200)
+		nodetest.Expect(t, entry, "POST /mail/take?hold=5s&wait=6s", 204)
+	})
+}
 
 // Jobs are delivered in order. After a redelivery, the first worker cannot complete the job.
 func TestQueue_RedeliversAfterHoldExpires(t *testing.T) {
@@ -35,6 +89,7 @@ func TestQueue_RedeliversAfterHoldExpires(t *testing.T) {
 
 	cluster.Kill(2)
 	cluster.AdvanceTime(11 * time.Minute)
+	nodetest.Expect(t, cluster.App(0), "DELETE /mail/"+slow, 409)
 	second := take("1h", "a")
 	nodetest.Expect(t, cluster.App(0), "DELETE /mail/"+slow, 409)
 	nodetest.Expect(t, cluster.App(0), "DELETE /mail/"+second, 200)

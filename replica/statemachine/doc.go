@@ -4,8 +4,9 @@
 // each replica of each partition, and gives all replicas of a partition the same commands in the same order:
 //
 //	ledgers := statemachine.New(ck, "ledger", openLedger)
-//	balance, err := ledgers.Propose(ctx, "alice", Deposit{Amount: 100}) // on any node
-//	err = ledgers.Read(ctx, "alice", func(l *Ledger) error { … })       // on the key's owner
+//	balances := statemachine.NewQuery(ledgers, "balance", readBalance)
+//	receipt, err := ledgers.Propose(ctx, "alice", Deposit{Amount: 100}) // on any node
+//	balance, err := balances.Ask(ctx, "alice", struct{}{})              // on any node
 //
 // Suppose that alice's partition is on node-1, node-2 and node-3. Propose sends the deposit to node-1, the primary,
 // which writes it to a log on all three disks. Each node then calls Apply on its own ledger, and node-1 returns the

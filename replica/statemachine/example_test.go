@@ -90,7 +90,7 @@ func Example() {
 	receipt, err := ledgers.Propose(ctx, "alice", Deposit{Amount: -500})
 	fmt.Printf("%+v %v\n", receipt, err)
 
-	// The only node owns every key. In a cluster, call Read in a handler of Route.
+	// The only node owns every key. In a cluster, use a Query.
 	exitOnError(ledgers.Read(ctx, "alice", func(l *Ledger) error {
 		fmt.Println("alice has", l.Balances["alice"])
 		return nil

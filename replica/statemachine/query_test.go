@@ -206,7 +206,16 @@ func TestQuery_WaitersDelayNobodyAndEndWithTheirContext(t *testing.T) {
 		}
 		cancel()
 		waiters.Wait()
-		must(query.Ask(t.Context(), "alice", totalQuestion{Takes: time.Second})) // It follows the cancellations.
+		for range 2 * 16 { // The client's slots are full, but the node has its own.
+			waiters.Go(func() { must(query.Ask(t.Context(), "alice", totalQuestion{Takes: time.Second})) })
+		}
+		synctest.Wait()
+		started := time.Now()
+		must(c.on(0).Ask(t.Context(), "alice", totalQuestion{}))
+		if took := time.Since(started); took > 10*takes {
+			t.Errorf("the node's own query took %v", took)
+		}
+		waiters.Wait()
 		runs := c.runs.Load()
 		c.add(0, "alice", 1)
 		synctest.Wait()

@@ -4,15 +4,20 @@ import (
 	"context"
 	"errors"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// concurrentQueries limits the functions of queries that run on one replica. Waiting queries get as many again. A
-// command that wakes 10,000 of them therefore puts only a few ahead of the next command, and none ahead of an OpQuery.
+// concurrentQueries limits the functions of each queryClass that run on one replica. A command that wakes 10,000
+// queries therefore puts only a few ahead of the next command, and none ahead of an OpQuery.
 const concurrentQueries = 16
+
+// queryClass separates the queries that must not queue behind each other.
+type queryClass struct{ isWatch, forClient bool }
 
 // Query reads an instance, and returns the encoded answer. It may panic or block.
 type Query func(ctx context.Context, instance Instance, key string, call protocol.Method) ([]byte, error)
@@ -32,10 +37,8 @@ func (m *Manager) Query(ctx context.Context, request *protocol.Request, query Qu
 	if response.Status != protocol.StatusOK {
 		return response
 	}
-	r, running := view.replica, view.replica.queries
-	if request.Op.IsWatch() {
-		running = r.watchQueries
-	}
+	r := view.replica
+	running := r.querySlotsOf(queryClass{isWatch: request.Op.IsWatch(), forClient: request.ForClient})
 	var queryErr error
 	read := func(instance Instance) {
 		queryErr = guard.Isolate(func() (err error) {
@@ -71,6 +74,11 @@ func (m *Manager) Query(ctx context.Context, request *protocol.Request, query Qu
 // owns reports whether this node is the primary of p with a lease, and the epoch of p has not ended.
 func (m *Manager) owns(p *topology.Partition) bool {
 	return m.host.IsPrimary(p) && m.host.Topology().Partitions[p.Index].Epoch == p.Epoch
+}
+
+func (r *replica) querySlotsOf(class queryClass) *semaphore.Weighted {
+	running, _ := r.querySlots.LoadOrStore(class, semaphore.NewWeighted(concurrentQueries))
+	return running.(*semaphore.Weighted)
 }
 
 // nextChange returns a channel that is closed when the replica's state, instance or role may have changed.

@@ -63,8 +63,8 @@ type replica struct {
 	access *semaphore.Weighted
 	// awaitsRead means that the applier has been waiting for access for more than readPatience.
 	awaitsRead atomic.Bool
-	// queries and watchQueries apply concurrentQueries.
-	queries, watchQueries *semaphore.Weighted
+	// querySlots has a semaphore for each queryClass.
+	querySlots sync.Map
 	// bytes is the size of the directory. The janitor measures it.
 	bytes atomic.Int64
 	// copied and copyTotal are the progress of the current snapshot in bytes. copies counts the installed ones.
@@ -174,7 +174,6 @@ func newReplica(ctx context.Context, manager *Manager, m *machine, partition int
 		done: make(chan struct{}), wake: make(chan struct{}, 1), errands: make(chan errand),
 		access: semaphore.NewWeighted(exclusive),
 	}
-	r.queries, r.watchQueries = semaphore.NewWeighted(concurrentQueries), semaphore.NewWeighted(concurrentQueries)
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	return r
 }
