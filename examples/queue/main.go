@@ -252,8 +252,9 @@ func (s service) take(w http.ResponseWriter, r *http.Request) {
 // poll tries to take a job until the deadline. A query reserves nothing, so another worker may get the job first.
 func (s service) poll(ctx context.Context, name string, take Take, deadline time.Time) (Result, error) {
 	for {
-		// The deadline must not interrupt the command, or it could hold a job for nobody.
-		result, err := s.queues.Propose(ctx, name, Change{Take: &take})
+		// The deadline must not interrupt the command, or it could hold a job that no worker gets.
+		// The option lets workers empty the queue of a full cluster.
+		result, err := s.queues.Propose(ctx, name, Change{Take: &take}, statemachine.WithFreesSpace())
 		if err != nil || result.OK || !time.Now().Before(deadline) {
 			return result, err
 		}
@@ -271,8 +272,8 @@ func (s service) poll(ctx context.Context, name string, take Take, deadline time
 }
 
 func (s service) complete(w http.ResponseWriter, r *http.Request) {
-	complete := Complete{Receipt: r.PathValue("receipt")}
-	result, err := s.queues.Propose(r.Context(), r.PathValue("queue"), Change{Complete: &complete})
+	change := Change{Complete: &Complete{Receipt: r.PathValue("receipt")}}
+	result, err := s.queues.Propose(r.Context(), r.PathValue("queue"), change, statemachine.WithFreesSpace())
 	if err != nil {
 		fail(w, err)
 	} else if !result.OK {

@@ -39,20 +39,36 @@ type queryCluster struct {
 	queries sync.Map
 	// runs counts the calls of the function of "total".
 	runs atomic.Int64
+	// build applies to the nodes that start from now on.
+	build statemachine.Option
 }
 
-func (c *counters) totalOf(key string) int64 { return c.Totals[key] }
+type queriedCounters struct{ *counters }
+
+func (c queriedCounters) totalOf(key string) int64 { return c.Totals[key] }
+
+func (c queriedCounters) Migrate(int) error {
+	time.Sleep(20 * time.Second) // That is longer than the default timeout of a call.
+	for key := range c.Totals {
+		c.Totals[key] *= 100
+	}
+	return nil
+}
+
+type durableQueriedCounters struct{ queriedCounters }
+
+func (c durableQueriedCounters) Sync() error { return c.write(c.dir) }
 
 type queriedMachine interface {
 	statemachine.Machine[add, int64]
 	totalOf(key string) int64
 }
 
-func declareQueries[M queriedMachine](c *queryCluster, node *clusterkit.ClusterKit, wrap func(*counters) M) app {
+func declareQueries[M queriedMachine](c *queryCluster, node *clusterkit.ClusterKit, wrap func(queriedCounters) M) app {
 	set := statemachine.New(node, machineName, func(dir string) (M, error) {
 		opened, err := c.open(node.GetMyNodeID(), dir)
-		return wrap(opened), err
-	})
+		return wrap(queriedCounters{opened}), err
+	}, c.build)
 	total := func(_ context.Context, m M, key string, question totalQuestion) (int64, error) {
 		c.runs.Add(1)
 		time.Sleep(question.Takes)
@@ -80,9 +96,11 @@ func newQueryCluster(t *testing.T, k kind, nodes int, adjust func(int, *clusterk
 	c := &queryCluster{cluster: &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}}
 	c.Cluster = clustertest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) app {
 		if k == inMemory {
-			return declareQueries(c, node, func(m *counters) *counters { return m })
+			return declareQueries(c, node, func(m queriedCounters) queriedCounters { return m })
 		}
-		return declareQueries(c, node, func(m *counters) durableCounters { return durableCounters{m} })
+		return declareQueries(c, node, func(m queriedCounters) durableQueriedCounters {
+			return durableQueriedCounters{m}
+		})
 	}, func(i int, o *clusterkit.Options) {
 		o.Config.PartitionCount = 4
 		if adjust != nil {
@@ -155,6 +173,30 @@ func TestQuery_WaitsThroughChangesOfTheCluster(t *testing.T) {
 	})
 }
 
+func TestQuery_GetsAnAnswerFromAMigration(t *testing.T) {
+	forEachKind(t, func(t *testing.T, k kind) {
+		c := newQueryCluster(t, k, 1, nil)
+		c.add(0, "alice", 1)
+		c.build = statemachine.WithVersion(2)
+		c.Restart(0)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		var waiter sync.WaitGroup
+		c.awaitWaiters(1, func() {
+			waiter.Go(func() {
+				if got, err := c.on(0).Wait(ctx, "alice", totalQuestion{AtLeast: 2}); got != 100 {
+					t.Errorf("got %d, %v; want 100", got, err)
+				}
+			})
+		})
+		must(0, c.Node(0).Admin().AlterTable(ctx, machineName, clusterkit.TableChange{Version: new(2)}))
+		waiter.Wait()
+		for i := range keyCount { // No Migrate may outlast the test.
+			must(c.on(0).Ask(ctx, keyName(i), totalQuestion{}))
+		}
+	})
+}
+
 func TestQuery_NeverAnswersFromAPrimaryThatIsCutOff(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -173,7 +215,7 @@ func TestQuery_NeverAnswersFromAPrimaryThatIsCutOff(t *testing.T) {
 	})
 }
 
-func TestQuery_WaitersDelayNobodyAndEndWithTheirContext(t *testing.T) {
+func TestQuery_WaitersDelayNoCallAndEndWithTheirContext(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		const count, takes = 500, time.Millisecond
@@ -284,10 +326,10 @@ func TestQuery_ErrorsFailOnlyTheCall(t *testing.T) {
 		if took := time.Since(started); !errors.Is(err, context.DeadlineExceeded) || took != time.Second {
 			t.Errorf("a slow query returned %v after %v, want the deadline of 1 s", err, took)
 		}
-		c.add(0, "alice", 1)
 		if problems := machineProblems(c.Node(0).Health()); len(problems) > 0 {
 			t.Errorf("got the problems %v, want none", problems)
 		}
+		c.add(0, "alice", 1)
 	})
 }
 

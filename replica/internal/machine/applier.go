@@ -584,7 +584,7 @@ func (a *applier) finishBatch(commands []format.Command, took time.Duration) {
 	a.feed.taken = max(0, a.feed.taken-len(commands))
 	a.commandTime += (took/time.Duration(len(commands)) - a.commandTime) / 4
 	a.released = a.takeWaitersLocked(a.released, a.last)
-	a.wakeQueriesLocked()
+	a.queries.wake()
 	a.mu.Unlock()
 
 	a.releaseWaiters()

@@ -49,7 +49,7 @@ func (r *replica) lead(
 	}
 	if p.Primary != r.manager.host.ID() {
 		r.primary = nil
-		r.wakeQueriesLocked()
+		r.queries.wake()
 		return
 	}
 	if r.primary == nil || r.primary.epoch != p.Epoch {

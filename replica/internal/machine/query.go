@@ -3,6 +3,7 @@ package machine
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"golang.org/x/sync/semaphore"
 
@@ -38,7 +39,7 @@ func (m *Manager) Query(ctx context.Context, request *protocol.Request, query Qu
 		return response
 	}
 	r := view.replica
-	running := r.querySlotsOf(queryClass{isWatch: request.Op.IsWatch(), forClient: request.ForClient})
+	running := r.queries.slotsOf(queryClass{isWatch: request.Op.IsWatch(), forClient: request.ForClient})
 	var queryErr error
 	read := func(instance Instance) {
 		queryErr = guard.Isolate(func() (err error) {
@@ -47,7 +48,7 @@ func (m *Manager) Query(ctx context.Context, request *protocol.Request, query Qu
 		})
 	}
 	for running.Acquire(ctx, 1) == nil {
-		changed := r.nextChange()
+		changed := r.queries.nextChange()
 		hasRead := m.owns(t.Partitions[request.Partition]) && view.Use(ctx, read) == nil
 		running.Release(1)
 		switch {
@@ -76,24 +77,37 @@ func (m *Manager) owns(p *topology.Partition) bool {
 	return m.host.IsPrimary(p) && m.host.Topology().Partitions[p.Index].Epoch == p.Epoch
 }
 
-func (r *replica) querySlotsOf(class queryClass) *semaphore.Weighted {
-	running, _ := r.querySlots.LoadOrStore(class, semaphore.NewWeighted(concurrentQueries))
+// queries decides when the queries of a replica run. The zero value is ready, and is safe for concurrent use.
+type queries struct {
+	// slots has a semaphore for each queryClass.
+	slots sync.Map
+
+	mu sync.Mutex
+	// changed is the result of nextChange, or nil.
+	changed chan struct{}
+}
+
+func (q *queries) slotsOf(class queryClass) *semaphore.Weighted {
+	running, _ := q.slots.LoadOrStore(class, semaphore.NewWeighted(concurrentQueries))
 	return running.(*semaphore.Weighted)
 }
 
-// nextChange returns a channel that is closed when the replica's state, instance or role may have changed.
-func (r *replica) nextChange() <-chan struct{} {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.queriesDue == nil {
-		r.queriesDue = make(chan struct{})
+// nextChange returns a channel that the next wake closes.
+func (q *queries) nextChange() <-chan struct{} {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.changed == nil {
+		q.changed = make(chan struct{})
 	}
-	return r.queriesDue
+	return q.changed
 }
 
-func (r *replica) wakeQueriesLocked() {
-	if r.queriesDue != nil {
-		close(r.queriesDue)
-		r.queriesDue = nil
+// wake announces that the replica's state, instance or role may have changed.
+func (q *queries) wake() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.changed != nil {
+		close(q.changed)
+		q.changed = nil
 	}
 }

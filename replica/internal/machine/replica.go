@@ -63,8 +63,7 @@ type replica struct {
 	access *semaphore.Weighted
 	// awaitsRead means that the applier has been waiting for access for more than readPatience.
 	awaitsRead atomic.Bool
-	// querySlots has a semaphore for each queryClass.
-	querySlots sync.Map
+	queries    queries
 	// bytes is the size of the directory. The janitor measures it.
 	bytes atomic.Int64
 	// copied and copyTotal are the progress of the current snapshot in bytes. copies counts the installed ones.
@@ -123,8 +122,6 @@ type replica struct {
 	primaries pastPrimaries
 	// witnessFrom is 0 until the log is current. No earlier process of the node has acknowledged a command from there.
 	witnessFrom uint64
-	// queriesDue is the result of nextChange, or nil.
-	queriesDue chan struct{}
 	// admitted counts the commands between Admit and Appended.
 	admitted int
 	// commandTime is a moving average of the time that the application needs for one command.
@@ -211,7 +208,7 @@ func (r *replica) awaitEnd(ctx context.Context) {
 func (r *replica) update(change func()) {
 	r.mu.Lock()
 	change()
-	r.wakeQueriesLocked()
+	r.queries.wake()
 	r.mu.Unlock()
 	r.manager.wakeMonitor()
 }
