@@ -271,6 +271,9 @@ func (m *Manager) Serve(conn net.Conn) {
 			answer = r.testify(ctx, request.Index, nil)
 		}
 		_ = stream.Send(answer) // As above.
+	case requestLogged:
+		r := m.replica(request.Storage, request.Partition)
+		_ = stream.Send(r != nil && r.awaitLogged(ctx, request.Index)) // As above.
 	case requestSkip, requestPromotion:
 		_ = stream.Send(m.decide(ctx, request)) // As above.
 	case requestChecksum:

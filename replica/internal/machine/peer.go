@@ -30,6 +30,8 @@ const (
 	requestChecksum requestKind = "checksum"
 	// requestTestimony gets the testimony about the command Index.
 	requestTestimony requestKind = "testimony"
+	// requestLogged gets true when the log has reached the revision Index.
+	requestLogged requestKind = "logged"
 	// requestSkip and requestPromotion go to a primary, and get an fsm.Outcome; see Manager.decide.
 	requestSkip      requestKind = "skip"
 	requestPromotion requestKind = "promotion"

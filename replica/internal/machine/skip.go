@@ -94,17 +94,29 @@ func (r *replica) skip(ctx context.Context, t *topology.Topology, index uint64, 
 		err = conflict("command %d precedes a split, and a replica is down: start or remove its node", index)
 	}
 	if err == nil {
-		shard := router.Shard{Partition: r.partition, Count: len(t.Partitions)}
-		change := protocol.LogChange{Kind: protocol.LogSkip, Index: index}
-		_, err = r.manager.changeLog(ctx, r.machine.record, shard, p.Epoch, change)
+		err = r.commitSkip(ctx, t, index)
 	}
-	if err == nil {
-		r.manager.logger.Warn("an operator has skipped a command",
-			r.logAttrs("command", index, "accept_loss", acceptLoss)...)
-	} else if !errors.Is(err, topology.ErrUnknown) {
+	if err != nil && !errors.Is(err, topology.ErrUnknown) {
 		r.ban.CompareAndSwap(pending, previous)
 	}
 	return err
+}
+
+// commitSkip also waits until the running followers know of the commit. One that restarted before would replay the
+// command, and might hang again.
+func (r *replica) commitSkip(ctx context.Context, t *topology.Topology, index uint64) error {
+	shard := router.Shard{Partition: r.partition, Count: len(t.Partitions)}
+	change := protocol.LogChange{Kind: protocol.LogSkip, Index: index}
+	revision, err := r.manager.changeLog(ctx, r.machine.record, shard, t.Partitions[r.partition].Epoch, change)
+	if err != nil {
+		return err
+	}
+	r.manager.logger.Warn("an operator has skipped a command", r.logAttrs("command", index)...)
+	request := peerRequest{Kind: requestLogged, Storage: r.machine.storage, Partition: r.partition, Index: revision}
+	for _, node := range sources(t, r.partition, r.manager.host.ID()) {
+		_ = r.manager.ask(ctx, node, request, new(bool)) // The skip holds in any case.
+	}
+	return nil
 }
 
 // understands reports whether an element of the log is a command that this build is meant to apply.
