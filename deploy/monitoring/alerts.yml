@@ -58,7 +58,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the state machine {{ $labels.name }} has stopped on {{ $value }} nodes"
-          description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit promote discards the command. After a hang, also restart the nodes."
+          description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit machine skip skips the command. After a hang, also restart the nodes."
       - alert: ClusterKitMachineCopyFailing
         expr: max by (job, name) (clusterkit_problems{kind="machine_copy_failing"}) > 0
         for: 15m

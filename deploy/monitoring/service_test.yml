@@ -88,7 +88,7 @@ tests:
           - exp_labels: {severity: warning, job: kv, name: ledger}
             exp_annotations:
               summary: "kv: the state machine ledger has stopped on 3 nodes"
-              description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit promote discards the command. After a hang, also restart the nodes."
+              description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit machine skip skips the command. After a hang, also restart the nodes."
       - eval_time: 20m
         alertname: ClusterKitWorkloadNotServed
         exp_alerts:

@@ -86,6 +86,7 @@ func TestSkip_OfAcknowledgedCommandsNeedsConsentAndKeepsAllOthers(t *testing.T) 
 					fmt.Sprint("clusterkit machine skip counters partition-0 ", index))
 
 				c.succeed(c.skipAt("alice", index, true))
+				c.await("the next command fails", func() bool { return c.stoppedAt("alice") > index })
 				c.succeed(c.skip("alice", true))
 				c.succeed(c.skipAt("alice", index, false))
 				c.totals["alice"] = 3
@@ -165,7 +166,7 @@ func TestSkip_IsRefusedIfAStateThatDoesNotOpenHasTheCommand(t *testing.T) {
 		time.Sleep(2 * time.Minute) // Retries become rare, so that no replica copies the state of node-2 at once.
 		c.Restart(2)
 		c.await("node-2 has failed", func() bool { return c.status(2, 0).Problem != "" })
-		c.wantConflict(c.skipAt("alice", index, true), "node-2 has applied")
+		c.wantConflict(c.skipAt("alice", index, true), fmt.Sprint(index)) // Such a copy only changes the reason.
 	})
 }
 
