@@ -167,6 +167,8 @@ const (
 	ProblemNodeRetired ProblemKind = "node_retired"
 	// ProblemLagging means that a node has replicas in the state ReplicaLagging.
 	ProblemLagging ProblemKind = "lagging"
+	// ProblemMachineSetAside means that a node keeps a former state of a state machine, until an operator deletes it.
+	ProblemMachineSetAside ProblemKind = "machine_set_aside"
 	// ProblemPaused means that healing and balancing are paused.
 	ProblemPaused ProblemKind = "paused"
 	// ProblemOnlyForwards means that every running node has Options.ForwardOnly. In a new cluster it is critical.

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // runEachKind is runCustom for both machines.
@@ -59,6 +61,27 @@ func TestRollback_RecoversFromABuildThatReportsAWrongIndex(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The log has both wrong indexes, so a replay from them would repeat or omit a command.
+func TestIndex_ThatIsOffByOneChangesNoData(t *testing.T) {
+	runEachKind(t, 3, 3, func(t *testing.T, c *cluster) {
+		for _, misreport := range []func(*counters){func(m *counters) { m.Last-- }, func(m *counters) { m.Last++ }} {
+			for range 3 {
+				c.add(0, "alice", 1)
+			}
+			c.succeed(c.Stop(2))
+			c.add(0, "alice", 1)
+			c.afterOpen.Store(&misreport)
+			c.Restart(2)
+			c.await("the machine has opened", func() bool {
+				phase := c.status(2, 0).Phase
+				return phase == machine.PhaseApplying || phase == machine.PhaseStopped
+			})
+			c.stopAndStart(func() { c.afterOpen.Store(nil) })
+			c.check()
+		}
+	})
 }
 
 func TestSync_ThatHasLiedHealsFromAnotherReplica(t *testing.T) {
@@ -150,5 +173,72 @@ func TestStop_EndsInTimeIfASaveHangs(t *testing.T) {
 			}
 		})
 		c.check()
+	})
+}
+
+func TestAcceptedLoss_EndsTheOutageAfterASplit(t *testing.T) {
+	runEachKind(t, 3, 1, func(t *testing.T, c *cluster) {
+		c.addToAll(1)
+		c.succeed(c.Node(0).Admin().SplitPartitions(t.Context(), 2))
+		c.check()
+		victim := c.Node(0).Snapshot().Partitions[1].Primary
+		for key := range c.totals {
+			if c.partitionOf(key).Primary == victim {
+				c.totals[key] = 0
+			}
+		}
+		c.Kill(nodeNumber(victim))
+		c.await("the node is removed", func() bool {
+			return c.Node(c.anyNode()).Admin().RemoveNode(t.Context(), victim, true) == nil
+		})
+		c.addToAll(1)
+		c.check()
+	})
+}
+
+// wantSetAside checks that a node keeps and reports exactly one state, which has a key, until that is deleted.
+func (c *cluster) wantSetAside(node int, key string) {
+	c.t.Helper()
+	isReported := func() bool {
+		return slices.ContainsFunc(c.Node(node).Health().Problems, func(p topology.Problem) bool {
+			return p.Kind == topology.ProblemMachineSetAside
+		})
+	}
+	c.await("health reports the state", isReported)
+	c.Restart(node)
+	c.check()
+	kept := c.machineFiles(node, "set-aside-*/state-*/"+stateFile)
+	if len(kept) != 1 || !strings.Contains(string(must(os.ReadFile(kept[0]))), key) {
+		c.t.Fatalf("the node keeps %v, want one state with %q", kept, key)
+	}
+	c.deleteTree(filepath.Dir(filepath.Dir(kept[0])))
+	c.await("the warning ends", func() bool { return !isReported() })
+}
+
+func TestLastCopy_ThatReturnsAfterAnAcceptedLossIsSetAside(t *testing.T) {
+	runEachKind(t, 3, 3, func(t *testing.T, c *cluster) {
+		c.add(0, "alice", 1)
+		c.awaitTrims()
+		c.Kill(2)
+		c.add(0, "alice", 1)
+		c.Kill(0, 1)
+		c.deleteTree(machine.Dir(c.DataDir(0)))
+		c.deleteTree(machine.Dir(c.DataDir(1)))
+		c.Restart(0, 1)
+		c.promote("alice")
+		clear(c.totals)
+		for range 3 {
+			c.awaitTrims() // The log no longer shows that the state has another history.
+		}
+		c.Restart(2)
+		c.wantSetAside(2, "alice")
+	})
+}
+
+func TestState_WithADamagedManifestIsSetAside(t *testing.T) {
+	runCustom(t, 1, 1, onDisk.with(), func(_ *testing.T, c *cluster) {
+		c.add(0, "alice", 1)
+		c.stopAndStart(func() { c.succeed(os.WriteFile(c.machineFiles(0, "0/manifest.json")[0], nil, 0o600)) })
+		c.wantSetAside(0, "alice")
 	})
 }

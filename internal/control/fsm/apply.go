@@ -242,6 +242,9 @@ func (c Place) apply(d *draft) Outcome {
 		addReplica(p, topology.Replica{Node: id, State: state, Session: d.index})
 	}
 	d.setPrimary(p, c.Replicas[0])
+	if p.LossIndex == d.index {
+		p.LossEpoch = p.Epoch
+	}
 	return changed()
 }
 

@@ -208,8 +208,9 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 	}
 	election, _ := d.next.Election(p)
 	trusted := d.trustedReplica(p)
+	isUnclean := trusted == nil || !hasAllWritesOf(winner, trusted)
 	switch {
-	case trusted == nil || !hasAllWritesOf(winner, trusted):
+	case isUnclean:
 		d.recordLoss(p)
 	case !winner.Position.Known: // There is nothing that a later report could be compared with.
 	case winner.Position.Compare(committed) < 0:
@@ -226,6 +227,9 @@ func (d *draft) resume(p *topology.Partition, winner *topology.Replica) {
 	removeAbsentee(p, winner.Node)
 	p.Lost = false
 	d.setPrimary(p, winner.Node)
+	if isUnclean {
+		p.LossEpoch = p.Epoch
+	}
 }
 
 // hasAllWritesOf reports whether r is known to have every acknowledged write that the trusted replica has.

@@ -159,6 +159,10 @@ func Describe(s topology.ServiceProblem) public.Problem {
 	case public.ProblemMachineCopyFailing:
 		p.Message = fmt.Sprintf("%s has failed %d times to copy %s in %s, and keeps trying",
 			s.Node, s.Failures, what, where)
+	case public.ProblemMachineSetAside:
+		p.Severity = public.SeverityWarning
+		p.Message = fmt.Sprintf("%s keeps a state of %s that may have data which the cluster lacks", s.Node, what)
+		p.Advice = "take what you need from DataDir/machines/*/set-aside-* on that node, and delete those directories"
 	case public.ProblemJobSuspended:
 		p.Message = fmt.Sprintf("%s avoids %s, where it kept failing in %s", what, s.Node, where)
 		p.Advice += "; fix the cause and restart it, or wait for the next try"

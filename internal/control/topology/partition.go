@@ -36,6 +36,9 @@ type Partition struct {
 	Losses uint64 `json:",omitempty"`
 	// LossIndex is the Raft index at which Losses last increased, or 0.
 	LossIndex uint64 `json:",omitempty"`
+	// LossEpoch is the last epoch that began with an accepted loss, or 0. A state machine of which no replica has a
+	// state starts again in it.
+	LossEpoch uint64 `json:",omitempty"`
 	// Absentees lists the replicas that have missed an election, oldest first. It has at most 16 elements.
 	Absentees []Absentee `json:",omitempty"`
 	// DiscardEpoch is the epoch that began when an operator last accepted the loss of damaged keys, or 0. A replica

@@ -201,6 +201,7 @@ func ValidateProblems(nodeID string, problems []ServiceProblem) error {
 			(p.Kind == ProblemDisconnected && p.Workload == Workload{} && hasPeer) ||
 			(p.Kind == ProblemForwardsFailing && hasWorkload && hasPeer)
 		isOfMachine := p.Kind == ProblemMachineStopped || p.Kind == ProblemMachineCopyFailing ||
+			p.Kind == ProblemMachineSetAside ||
 			p.Kind == ProblemMachineSaveFailing || p.Kind == ProblemMachineBlocked
 		if isOfMachine || p.Machine != "" || p.Command != 0 {
 			hasMachine := p.Machine != "" && textcheck.IsPrintable(p.Machine, MaxTableNameBytes)

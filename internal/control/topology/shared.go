@@ -108,6 +108,7 @@ const (
 	ProblemMachineSaveFailing = public.ProblemMachineSaveFailing
 	ProblemMachineStopped     = public.ProblemMachineStopped
 	ProblemMachineCopyFailing = public.ProblemMachineCopyFailing
+	ProblemMachineSetAside    = public.ProblemMachineSetAside
 	ProblemMachineUndeclared  = public.ProblemMachineUndeclared
 
 	ResetToDefault       = public.ResetToDefault

@@ -401,7 +401,7 @@ func (a *applier) follow() error {
 			a.stop()
 			return nil
 		default:
-			if err = a.checkpointIfDue(); err == nil {
+			if err = cmp.Or(a.noteLosses(), a.checkpointIfDue()); err == nil {
 				err = a.wait(a.checkpoints.alarm())
 			}
 		}

@@ -170,9 +170,15 @@ func (a *applier) currentState() statedir.State {
 // currentHeader describes a checkpoint of the open instance, without its files.
 func (a *applier) currentHeader() statedir.Header {
 	header := statedir.Header{State: a.currentState()}
-	if a.checkpoints.isForStop {
-		header.Previous, header.LogBytes, header.Limit = a.dir.Manifest().Regular(), a.checkpoints.bytes, a.last+1
+	if !a.checkpoints.isForStop {
+		return header
 	}
+	manifest := a.dir.Manifest()
+	previous := *manifest.Regular()
+	if a.machine.Syncs && a.last > manifest.Index {
+		previous.Limit = manifest.Index + 1 // That is where the directory opens if this Sync has had no effect.
+	}
+	header.Previous, header.LogBytes, header.Limit = &previous, a.checkpoints.bytes, a.last+1
 	return header
 }
 

@@ -41,6 +41,7 @@
 //	splits            split.go      snapshots      transfer.go   results      proposal.go
 //	supervision       monitor.go    reads          read.go       directories  janitor.go
 //	records           open.go       stopping       stop.go       versions     version.go
+//	last copies       aside.go
 //
 // # Locks
 //

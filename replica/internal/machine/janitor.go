@@ -49,7 +49,7 @@ func (m *Manager) retire(ctx context.Context, r *replica) {
 			}
 		}
 		if isClaimed { // Otherwise the janitor is looking at the directory, and deletes it in a later round.
-			m.remove(path)
+			m.remove(path, r.partition)
 			m.claims.release(path)
 		}
 		m.wakeMonitor()
@@ -57,8 +57,12 @@ func (m *Manager) retire(ctx context.Context, r *replica) {
 	})
 }
 
-func (m *Manager) remove(path string) {
-	if err := statedir.Remove(path); err != nil {
+func (m *Manager) remove(path string, partition int) {
+	err := m.keepIfLastCopy(path, partition)
+	if err == nil {
+		err = statedir.Remove(path)
+	}
+	if err != nil {
 		m.logger.Warn("deleting the directory of a state machine failed", "path", path, "error", err)
 	}
 }
@@ -70,6 +74,7 @@ func (m *Manager) runJanitor(ctx context.Context) {
 		for r := range m.allReplicas {
 			r.bytes.Store(statedir.Size(r.machine.replicaPath(r.partition)))
 		}
+		m.findSetAside()
 		hasDirs, err := m.tidy()
 		if err != nil {
 			m.logger.Warn("listing the directories of state machines failed", "error", err)
@@ -119,7 +124,7 @@ func (m *Manager) tidyEntry(machineDir, path string) {
 	}
 	defer m.claims.release(replicaPath)
 	if m.isUnneeded(machineDir, partition, isHandoff) { // From the claim on, no replica can start.
-		m.remove(path)
+		m.remove(path, partition)
 	}
 }
 

@@ -70,6 +70,8 @@ type Manager struct {
 	claims          pathClaims
 	reports         *reportExchange
 	saves, sends    slots
+	// asideWarnings is nil until the first round of the janitor.
+	asideWarnings atomic.Pointer[[]topology.ServiceProblem]
 	// isStopping is set by Stop.
 	isStopping atomic.Bool
 }

@@ -19,8 +19,8 @@ import (
 
 // misreportError says that a machine does not open at the command that its state should have.
 func misreportError(last, recorded uint64) error {
-	return fmt.Errorf("it opens at command %d, but was saved at %d: roll back a new build; "+
-		"if that has saved it, it must include what Applied returns", last, recorded)
+	return fmt.Errorf("it opens at command %d, but was saved at %d: roll back the build, or fix what it saves: "+
+		"it must include what Applied returns", last, recorded)
 }
 
 // checkApplied returns an error unless last can be the last command of a state with the given header.

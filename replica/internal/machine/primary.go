@@ -22,13 +22,16 @@ type primary struct {
 	isChanging bool
 	// permit is nil unless an operator has allowed a discard that has not happened yet.
 	permit *discardPermit
+	// statelessSince is the last time at which another replica may have had a state.
+	statelessSince time.Time
 }
 
-// discardPermit is an operator's permission to restart the log of a primary that has no state which fits it.
-// "clusterkit promote" gives it, by starting the partition's DiscardEpoch; see applier.restartLog.
-//
-// The permit covers only the fault that the replica had when the epoch began. The primary serves no call until it has
-// used the permit, even if that fault ends, because the discard would take back what the call has seen or written.
+// restartDelay is the time that the other replicas get to report a state, before the primary restarts its log.
+const restartDelay = 2 * time.Second
+
+// discardPermit lets a primary restart its log if no running replica has a state that fits; see applier.restartLog.
+// The primary gets it in the epoch that begins with an accepted loss, and keeps it until its own state fits. It serves
+// no call in the meantime, because the restart would take back what the call has seen or written.
 type discardPermit struct {
 	shard router.Shard
 	epoch uint64
@@ -54,9 +57,8 @@ func (r *replica) lead(
 	}
 	if r.primary == nil || r.primary.epoch != p.Epoch {
 		r.primary = &primary{epoch: p.Epoch, tracker: progress.NewTracker(r.machine.ApplyTimeout)}
-		if p.DiscardEpoch == p.Epoch && r.phase == PhaseCopying {
+		if p.LossEpoch == p.Epoch {
 			r.primary.permit = &discardPermit{shard: shard, epoch: p.Epoch}
-			wakeup.Signal(r.wake)
 		}
 	}
 	role := r.primary
@@ -64,13 +66,17 @@ func (r *replica) lead(
 	if role.permit != nil && r.log.fits {
 		role.permit = nil // The replica has got a state after all.
 	}
-	if role.permit == nil && p.DiscardEpoch == p.Epoch && r.log.floor == format.BrokenFloor {
-		// The engine has used the operator's permission on this log, and no state can continue from it.
+	if role.permit == nil && r.log.floor == format.BrokenFloor {
+		// The engine has used the operator's permission on this log, perhaps under another primary.
 		role.permit = &discardPermit{shard: shard, epoch: p.Epoch}
-		wakeup.Signal(r.wake)
 	}
 	reportOf := func(node string) progress.Report { return received[node][r.id()] }
 	role.tracker.Update(time.Since(r.manager.started), p, r.log.floor, own, reportOf)
+	if role.statelessSince.IsZero() || !log.IsOpenPrimary || role.tracker.HasFollowerWithState() {
+		role.statelessSince = time.Now()
+	} else if role.permit != nil {
+		wakeup.Signal(r.wake)
+	}
 	if role.isChanging || !log.IsOpenPrimary || !r.log.fits || p.InSync() < t.MinInSyncReplicas(p) {
 		return
 	}
@@ -97,14 +103,17 @@ func (r *replica) retainBytes() int64 { return max(r.machine.RetainBytes, r.byte
 
 // mayDiscardLocked reports whether an operator has allowed a discard that may still happen.
 func (r *replica) mayDiscardLocked(p *topology.Partition) bool {
-	return p.DiscardEpoch == p.Epoch && (r.primary == nil || r.primary.epoch != p.Epoch || r.primary.permit != nil)
+	if r.primary == nil || r.primary.epoch != p.Epoch {
+		return p.LossEpoch == p.Epoch || r.log.floor == format.BrokenFloor
+	}
+	return r.primary.permit != nil && r.phase != PhaseStopped
 }
 
 // permittedDiscard returns the permit for applier.restartLog, or nil.
 func (r *replica) permittedDiscard() *discardPermit {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.primary == nil {
+	if r.primary == nil || time.Since(r.primary.statelessSince) < restartDelay {
 		return nil
 	}
 	return r.primary.permit

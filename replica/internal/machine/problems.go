@@ -30,6 +30,9 @@ func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 		}
 		problems = slices.AppendSeq(problems, maps.Values(byKind))
 	}
+	if warnings := m.asideWarnings.Load(); warnings != nil {
+		problems = append(problems, *warnings...)
+	}
 	slices.SortFunc(problems, func(a, b topology.ServiceProblem) int {
 		return cmp.Or(cmp.Compare(a.Machine, b.Machine), cmp.Compare(a.Kind, b.Kind))
 	})

@@ -88,6 +88,7 @@ func (a *applier) findState() error {
 		return err
 	}
 	for rounds := 0; ; {
+		permit := a.permittedDiscard() // It counts only if createFirstState has seen it too.
 		err := errUnfit
 		if manifest := a.dir.Manifest(); manifest == nil {
 			if err = a.createFirstState(); err == nil {
@@ -108,7 +109,7 @@ func (a *applier) findState() error {
 			}
 		}
 		rounds++
-		if err := a.replaceState(); err != nil {
+		if err := a.replaceState(permit); err != nil {
 			return err
 		}
 	}
@@ -126,7 +127,7 @@ func (a *applier) pause(d time.Duration) error {
 
 // replaceState makes one attempt to end the mismatch between the directory and the log. It returns nil even if no
 // other replica has a snapshot.
-func (a *applier) replaceState() error {
+func (a *applier) replaceState(permit *discardPermit) error {
 	a.mu.Lock()
 	floor := a.log.floor
 	a.mu.Unlock()
@@ -147,7 +148,7 @@ func (a *applier) replaceState() error {
 	if isNew {
 		a.manager.logger.Warn("copying a state machine failed", a.logAttrs("error", err)...)
 	}
-	if permit := a.permittedDiscard(); permit != nil {
+	if permit != nil && permit == a.permittedDiscard() {
 		return a.restartLog(permit)
 	}
 	return nil
@@ -192,6 +193,11 @@ func (a *applier) loadDir() error {
 			return err
 		}
 		return a.loadDir()
+	}
+	if dir.Manifest() == nil {
+		if err := dir.SetAside("its manifest is missing or damaged"); err != nil {
+			return err
+		}
 	}
 	a.dir = dir
 	a.publishState()
@@ -259,7 +265,8 @@ func (a *applier) createFirstState() error {
 		case errors.Is(err, errLogUnreadable) || !view.IsCurrent: // An empty log may still be on its way.
 		case err != nil:
 			return err
-		case (isRoot || floor.IsSet()) && !a.maySplitFrom(cmp.Or(floor.Partitions, a.machine.roots)):
+		case (isRoot || floor.IsSet()) && !a.maySplitFrom(cmp.Or(floor.Partitions, a.machine.roots)) &&
+			a.permittedDiscard() == nil: // After a loss, no replica is left that could send a snapshot.
 			return errUnfit
 		case floor.IsSet() && floor.Index == 0:
 			return a.createEmptyState(floor.Partitions)

@@ -109,6 +109,10 @@ func (a *applier) handOver(child int, state statedir.State) error {
 	if r := a.manager.replicaOf(a.machine.record, child); r != nil && r.partitions() != 0 {
 		return nil
 	}
+	all := a.manager.host.Topology().Partitions
+	if a.last == 0 && child < len(all) && all[a.partition].Losses > all[child].Losses {
+		return nil // The parent has started empty after a loss that the child has not had.
+	}
 	saving := make(chan savedSnapshot, 1)
 	if err := a.snapshot(func(saved savedSnapshot) { saving <- saved }); err != nil {
 		return err

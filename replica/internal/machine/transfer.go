@@ -315,6 +315,9 @@ func (a *applier) copyFrom(node string, minIndex uint64) error {
 			return err
 		}
 	}
+	if err := a.keepIfLastCopy(); err != nil {
+		return err
+	}
 	return a.commitState(temp, header)
 }
 

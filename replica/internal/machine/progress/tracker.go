@@ -166,6 +166,16 @@ func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 	return true
 }
 
+// HasFollowerWithState reports whether another replica has a state that fits the log.
+func (t *Tracker) HasFollowerWithState() bool {
+	for _, f := range t.followers {
+		if f.report.Activity != Missing {
+			return true
+		}
+	}
+	return false
+}
+
 // Laggard returns the replica that limits the trims, and its report. It may be the primary.
 func (t *Tracker) Laggard() (node string, report Report) {
 	node, report = t.partition.Primary, t.own

@@ -45,6 +45,8 @@ type State struct {
 	Skip uint64 `json:"skip,omitempty"`
 	// Partitions is the number of partitions as of Index.
 	Partitions int `json:"partitions"`
+	// Losses is the partition's count of losses when its log was last known to continue the state.
+	Losses uint64 `json:"losses,omitempty"`
 	// NeedsPrune means that the state may have the keys of other partitions.
 	NeedsPrune bool `json:"needs_prune,omitempty"`
 	// Upgrades counts the versions that the state has had before its present one.

@@ -29,10 +29,19 @@ func (d *Dir) SetAside(reason string) error {
 	for _, name := range names {
 		err = errors.Join(err, fsutil.MkdirAllDurably(d.asidePath(name)))
 		for file, contents := range notes {
-			err = errors.Join(err, fsutil.WriteDurably(filepath.Join(d.asidePath(name), file), contents))
+			path := filepath.Join(d.asidePath(name), file)
+			if _, statErr := os.Stat(path); statErr != nil || file == manifestName { // The first reason stays.
+				err = errors.Join(err, fsutil.WriteDurably(path, contents))
+			}
 		}
 	}
 	return err
+}
+
+// HasSetAside reports whether a state has moved aside from one of the replicas whose directories are in parent.
+func HasSetAside(parent string) bool {
+	states, _ := fs.Glob(os.DirFS(parent), asidePrefix+"*/"+statePrefix+"*") // The pattern is valid.
+	return len(states) > 0
 }
 
 func (d *Dir) asidePath(state string) string {

@@ -1,0 +1,76 @@
+package machine
+
+import (
+	"path/filepath"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
+)
+
+// Last copies
+//
+// Suppose that node-3 has the only current replica and is down, and that an operator promotes node-1. When node-3
+// returns, its state may be all that is left of some commands. It copies node-1's state, but sets its own aside.
+//
+// The log may have been trimmed by then, so it cannot tell such a state from one that is merely old. Each manifest
+// therefore counts the partition's losses that its state is known to have survived.
+
+const reasonLoss = "the partition may have lost commands that this state has"
+
+// noteLosses records that the log still continues the open instance after the partition's latest loss.
+func (a *applier) noteLosses() error {
+	partitions, state := a.manager.host.Topology().Partitions, a.dir.Manifest().State
+	if a.partition >= len(partitions) || partitions[a.partition].Losses == state.Losses {
+		return nil
+	}
+	partition := partitions[a.partition]
+	p, err := a.readPage(state, a.last, a.last, 0)
+	if err != nil || p.fit != fitContinues || !p.IsCurrent || p.epoch != partition.Epoch {
+		return err
+	}
+	return a.amendHeader(func(header *statedir.Header) { header.Losses = partition.Losses })
+}
+
+// predatesLoss reports whether a directory has a state that is not known to have survived the latest loss in p.
+func predatesLoss(dir *statedir.Dir, p *topology.Partition) bool {
+	return dir.Manifest() != nil && dir.Manifest().Losses != p.Losses && statedir.Size(dir.StatePath()) > 0
+}
+
+// keepIfLastCopy sets the state aside if another replica's snapshot may lack some of its commands.
+func (a *applier) keepIfLastCopy() error {
+	p := a.manager.host.Topology().Partitions[a.partition]
+	a.mu.Lock()
+	hasLeftLog := !a.log.fits && max(a.state.Index, a.applied) > a.log.floor
+	a.mu.Unlock()
+	isFreshCopy := a.ahead.copiedIn == p.Epoch // A replica that copies again and again keeps only its own state.
+	if isFreshCopy || (!hasLeftLog && !predatesLoss(a.dir, p)) {
+		return nil
+	}
+	return a.setAside(reasonLoss)
+}
+
+// keepIfLastCopy does the same for the directory of a replica that the node no longer has.
+func (m *Manager) keepIfLastCopy(path string, partition int) error {
+	t := m.host.Topology()
+	if partition >= len(t.Partitions) || t.Partitions[partition].Losses == 0 || wasDropped(t, filepath.Dir(path)) {
+		return nil
+	}
+	dir, err := statedir.Open(path)
+	if dir != nil && (dir.Manifest() == nil || predatesLoss(dir, t.Partitions[partition])) {
+		return dir.SetAside(reasonLoss)
+	}
+	return err
+}
+
+// findSetAside updates the warnings about the states that wait for an operator.
+func (m *Manager) findSetAside() {
+	var problems []topology.ServiceProblem
+	for _, g := range *m.registry.Load() {
+		if statedir.HasSetAside(g.path) {
+			problems = append(problems, topology.ServiceProblem{
+				Kind: topology.ProblemMachineSetAside, Node: m.host.ID(), Machine: g.record.Name,
+			})
+		}
+	}
+	m.asideWarnings.Store(&problems)
+}
