@@ -115,7 +115,7 @@ func (c *versionedCluster) upgrade(version int) error {
 	return c.Node(c.anyNode()).Admin().AlterTable(c.t.Context(), machineName, clusterkit.TableChange{Version: &version})
 }
 
-// checkVersion reads the version of all partitions at once, and then checks the cluster.
+// checkVersion reads the version of all partitions immediately, and then checks the cluster.
 func (c *versionedCluster) checkVersion(version int) {
 	c.t.Helper()
 	for i := range keyCount {

@@ -58,7 +58,7 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 	case r.phase == PhaseCopying && r.copyAttempts >= conclusiveCopies:
 		problem.Kind, problem.Error = topology.ProblemMachineCopyFailing, r.copyProblem
 		problem.Failures = r.copyAttempts
-	case isPrimary && r.phase == PhaseMigrating && time.Since(r.migratingSince) > migrationPatience:
+	case isPrimary && r.phase == PhaseMigrating && time.Since(r.migratingSince) > migrationReportDelay:
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it is migrating to a new version: wait for that"
 	case isPrimary && r.isBlockedLocked():
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it "+slowRead

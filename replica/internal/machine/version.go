@@ -28,8 +28,8 @@ import (
 const (
 	// migrationFactor times the ApplyTimeout limits one call of Migrate, which is an hour by default.
 	migrationFactor = 720
-	// migrationPatience is how long a migration may delay calls before health reports it.
-	migrationPatience = 2 * time.Second
+	// migrationReportDelay is how long a migration may delay calls before health reports it.
+	migrationReportDelay = 2 * time.Second
 )
 
 // errNewerVersion means that only another build can continue.
@@ -94,7 +94,7 @@ func (a *applier) upgrade(version int) error {
 	header.Upgrades = version - 1
 	var err error
 	if a.machine.Migrates {
-		err = a.migrate(header.State)
+		err = migration{applier: a, target: header.State}.perform()
 	} else {
 		err = a.updateState(header)
 	}
@@ -105,95 +105,101 @@ func (a *applier) upgrade(version int) error {
 	return errReplaced
 }
 
-// migrate replaces the closed state by a migrated copy, which target describes.
-func (a *applier) migrate(target statedir.State) error {
-	release, err := a.awaitMigrationSlot()
+// migration replaces the closed state of an applier by a migrated copy, which target describes.
+type migration struct {
+	*applier
+	target statedir.State
+}
+
+// perform changes the directory only in its last step.
+func (m migration) perform() error {
+	release, err := m.awaitSlot()
 	if err != nil {
 		return err
 	}
 	defer release()
-	if a.workPath, err = a.copyState(a.dir.StatePath(), a.dir.Manifest().Header); err != nil {
+	if m.workPath, err = m.copyState(m.dir.StatePath(), m.dir.Manifest().Header); err != nil {
 		return err
 	}
-	if err := a.migrateCopy(target.Version()); err != nil {
+	if err := m.migrateCopy(); err != nil {
 		return err
 	}
 
-	path, save := a.workPath, a.open.Sync
-	if a.machine.Syncs {
-		a.workPath = "" // It must outlast the instance.
+	path, save := m.workPath, m.open.Sync
+	if m.machine.Syncs {
+		m.workPath = "" // It must outlast the instance.
 	} else {
-		if path, err = a.newTemp(); err != nil {
+		if path, err = m.newTemp(); err != nil {
 			return err
 		}
-		save = func() error { return a.open.Snapshot()(path) }
+		save = func() error { return m.open.Snapshot()(path) }
 	}
-	defer a.removeTemp(path)
-	if err := a.call("saving the migrated state", save); err != nil {
+	defer m.removeTemp(path)
+	if err := m.call("saving the migrated state", save); err != nil {
 		return err
 	}
-	a.close()
+	m.close()
 
-	header := statedir.Header{State: target, Limit: target.Index + 1}
-	if !a.machine.Syncs {
+	header := statedir.Header{State: m.target, Limit: m.target.Index + 1}
+	if !m.machine.Syncs {
 		if header.Files, err = statedir.Scan(path); err != nil {
 			return err
 		}
 	}
-	err = a.call("checking the migrated state", func() error {
-		_, err := a.tryOpen(path, &header)
+	err = m.call("checking the migrated state", func() error {
+		_, err := m.tryOpen(path, &header)
 		return err
 	})
 	if err := cmp.Or(err, statedir.Sync(path)); err != nil {
 		return err
 	}
-	return a.commitState(path, header)
+	return m.commitState(path, header)
 }
 
-// migrateCopy opens the state in workPath, and calls Migrate for each step up to a version.
-func (a *applier) migrateCopy(version int) error {
-	err := a.call("open", func() error {
-		opened, err := a.machine.Open(a.workPath)
+// migrateCopy opens the state in workPath, and calls Migrate for each step up to the target.
+func (m migration) migrateCopy() error {
+	err := m.call("open", func() error {
+		opened, err := m.machine.Open(m.workPath)
 		if err == nil {
-			a.open = opened
+			m.open = opened
 		}
 		return err
 	})
-	for next := a.dir.Manifest().Version() + 1; next <= version && err == nil; next++ {
+	for next := m.dir.Manifest().Version() + 1; next <= m.target.Version() && err == nil; next++ {
 		name := fmt.Sprintf("Migrate(%d)", next)
-		err = a.call(name, func() error {
-			a.beginStep(name, 0, migrationFactor*a.machine.ApplyTimeout)
-			return guard.WithStack(guard.Isolate(func() error { return a.open.Migrate(next) }))
+		err = m.call(name, func() error {
+			m.beginStep(name, 0, migrationFactor*m.machine.ApplyTimeout)
+			return guard.WithStack(guard.Isolate(func() error { return m.open.Migrate(next) }))
 		})
 	}
 	return err
 }
 
-// awaitMigrationSlot waits until the node can afford another migration. A lack of room is an error only if no other
+// awaitSlot waits until the node can afford another migration. A lack of room is an error only if no other
 // migration is going to free some.
-func (a *applier) awaitMigrationSlot() (release func(), err error) {
-	m, size := a.manager, statedir.Size(a.dir.StatePath())
+func (m migration) awaitSlot() (release func(), err error) {
+	manager, size := m.manager, statedir.Size(m.dir.StatePath())
 	needed := 2 * size // Migrate may rewrite all of the copy.
 	for {
 		select {
-		case m.saves <- struct{}{}:
-		case <-a.ctx.Done():
-			return nil, a.ctx.Err()
+		case manager.saves <- struct{}{}:
+		case <-m.ctx.Done():
+			return nil, m.ctx.Err()
 		}
-		releaseSlot, total := m.saves.releaser(), m.migratingBytes.Add(needed)
+		releaseSlot, total := manager.saves.releaser(), manager.migratingBytes.Add(needed)
 		release = func() {
-			m.migratingBytes.Add(-needed)
+			manager.migratingBytes.Add(-needed)
 			releaseSlot()
 		}
 		isAlone := total == needed
 		if isAlone {
-			total = a.machine.installedBytes(size) // Waiting frees nothing, so try with the least that can work.
+			total = m.machine.installedBytes(size) // Waiting frees nothing, so try with the least that can work.
 		}
-		if err = a.checkRoom(total); err == nil {
+		if err = m.checkRoom(total); err == nil {
 			return release, nil
 		}
 		release()
-		if isAlone || !wakeup.Sleep(a.ctx, minFaultPause) {
+		if isAlone || !wakeup.Sleep(m.ctx, minFaultPause) {
 			return nil, err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"path/filepath"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -17,6 +18,7 @@ type Receipt struct {
 
 type Ledger struct {
 	Balances map[string]int
+	Fees     map[string]int
 	Last     uint64
 }
 
@@ -26,6 +28,8 @@ type Database struct {
 }
 
 var (
-	ledgers   *statemachine.Proposer[Deposit, Receipt]
-	paymentID string
+	ledgers    *statemachine.Proposer[Deposit, Receipt]
+	paymentID  string
+	ck         *clusterkit.ClusterKit
+	openLedger func(string) (statemachine.Machine[Deposit, Receipt], error)
 )
