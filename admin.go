@@ -304,3 +304,15 @@ func (a Admin) SkipCommand(ctx context.Context, machine, partitionID string, ind
 		Action: httpjson.MachineSkip, Machine: machine, Partition: partitionID, Index: index, AcceptLoss: acceptLoss,
 	})
 }
+
+// RepairMachine makes the replicas of a state machine equal. All other running replicas of a partition copy a snapshot
+// from the node fromNodeID, and set their own states aside. Calls continue. If partitionID is "", it repairs each of
+// that node's partitions in which health reports a difference. Fix the cause first.
+//
+// The error is ErrConflict if that node has no working replica, or a copy fails. It is ErrUnknown if ctx is done first;
+// the repair then continues.
+func (a Admin) RepairMachine(ctx context.Context, machine, partitionID, fromNodeID string) error {
+	return a.operator.OperateMachine(ctx, httpjson.MachineOperation{
+		Action: httpjson.MachineRepair, Machine: machine, Partition: partitionID, From: fromNodeID,
+	})
+}

@@ -481,6 +481,26 @@ paths:
         "409": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
+  /tables/{table}/repair:
+    post:
+      security: [{token: []}]
+      summary: Replace the replicas of a state machine by the state on one node
+      description: >
+        The role needs Operate and the right to write the whole machine. Without a partition, the cluster repairs those of
+        the node whose replicas differ. The repair continues after status 504.
+      parameters: [{name: table, in: path, required: true, schema: {type: string}}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [from], properties: {from: {type: string}, partition: {type: string}}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+        "504": {$ref: "#/components/responses/Error"}
   /tables/{table}/keys:
     description: >
       The keys and values of a table, as JSON. docs/tables-http.md describes the parameters, the headers and the table's own

@@ -46,6 +46,7 @@ func (h *Handler) operationRoutes() []route {
 		{tablePath + "/alter", operationEndpoint(h, h.alterTable), nil},
 		{tablePath + "/drop", operationEndpoint(h, h.dropTable), nil},
 		{tablePath + "/skip", h.machineEndpoint(httpjson.MachineSkip), nil},
+		{tablePath + "/repair", h.machineEndpoint(httpjson.MachineRepair), nil},
 		{"/verify", h.serveVerify, nil},
 		{"/data", h.putData, []string{"key", "if_version"}},
 		{"/data/delete", operationEndpoint(h, h.deleteData), []string{"key"}},

@@ -134,6 +134,7 @@ func TestOperations_CallOperator(t *testing.T) {
 		{"/tables/a%2F%2Fb/drop", `{"created":7}`, "drop a//b 7"},
 		{"/tables/kv/skip", `{"partition":"partition-4","index":"1798593965112108867","accept_loss":true}`,
 			`skip kv {"partition":"partition-4","index":"1798593965112108867","accept_loss":true}`},
+		{"/tables/kv/repair", `{"from":"n"}`, `repair kv {"from":"n"}`},
 		{"/upgrade", `{"cluster_version":2}`, "raise 2"},
 		{"/rebalance", "", "rebalance"},
 		{"/rebalance/pause", `{"ttl":"10m","reason":"new switch"}`, "pause 10m0s new switch"},

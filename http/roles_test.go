@@ -69,10 +69,11 @@ func TestRoles_Permissions(t *testing.T) {
 		"POST /backup/begin":  "admin",
 		"POST /backup":        "admin",
 
-		"GET /tables/carts":       "tenant backup writer ops admin",
-		"GET /tables/orders":      "backup writer ops admin",
-		"POST /tables/carts/drop": "admin",
-		"POST /tables/carts/skip": "admin",
+		"GET /tables/carts":         "tenant backup writer ops admin",
+		"GET /tables/orders":        "backup writer ops admin",
+		"POST /tables/carts/drop":   "admin",
+		"POST /tables/carts/skip":   "admin",
+		"POST /tables/carts/repair": "admin",
 	} {
 		method, path, _ := strings.Cut(line, " ")
 		for _, role := range []string{"tenant", "backup", "writer", "ops", "admin", "unknown"} {

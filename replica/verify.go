@@ -14,7 +14,7 @@ import (
 // intact if the report has no findings. The caller owns the report.
 //
 // Verify also compares the states of the state machines that have a Checksum method, and names the others in the
-// report. A state that differs does not repair itself.
+// report. A state that differs stays in health until clusterkit.Admin.RepairMachine.
 //
 // Unless progress is nil, Verify calls it about once per second, on the caller's goroutine. The error is that of ctx,
 // clusterkit.ErrNotReady, clusterkit.ErrStopped, or ErrInvalid if the node declares no table.

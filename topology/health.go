@@ -157,6 +157,9 @@ const (
 	// ProblemMachineCopyFailing means that new or returning replicas of a state machine keep failing to get a snapshot,
 	// so they cannot join the in-sync set.
 	ProblemMachineCopyFailing ProblemKind = "machine_copy_failing"
+	// ProblemMachineDiffers means that replicas of a state machine have other results or checksums than they should.
+	// They keep serving, and the problem lasts until an operator repairs them.
+	ProblemMachineDiffers ProblemKind = "machine_differs"
 	// ProblemMachineUndeclared is ProblemUndeclared for a state machine.
 	ProblemMachineUndeclared ProblemKind = "machine_undeclared"
 )

@@ -6,6 +6,7 @@ import "github.com/skshohagmiah/clusterkit/internal/httpjson"
 type machineCmd struct {
 	Upgrade machineUpgradeCmd `cmd:"" help:"Raise the version of a state machine, once all nodes support it."`
 	Skip    machineSkipCmd    `cmd:"" help:"Skip the one command at which a state machine has stopped."`
+	Repair  machineRepairCmd  `cmd:"" help:"Replace the replicas of a state machine by the state on one node."`
 }
 
 // machineFlags are the flags and the first argument of each machineCmd.
@@ -48,4 +49,22 @@ func (*machineSkipCmd) Help() string {
 func (c *machineSkipCmd) Run(e *env) error {
 	body := httpjson.MachineOperation{Partition: c.Partition, Index: c.Index, AcceptLoss: c.AcceptLoss}
 	return c.runOperation(e, tablePath(c.Name)+"/skip", body)
+}
+
+type machineRepairCmd struct {
+	machineFlags
+	Partition string `arg:"" optional:"" help:"Partition ID. Default: those of the node whose replicas differ."`
+	From      string `required:"" placeholder:"NODE" help:"ID of the node whose state is right."`
+}
+
+// Help implements kong.HelpProvider.
+func (*machineRepairCmd) Help() string {
+	return "Fix the cause first. All other replicas copy a snapshot from the node, and set their own states aside. " +
+		"Calls continue. If the command times out, the repair continues too."
+}
+
+// Run repairs the replicas.
+func (c *machineRepairCmd) Run(e *env) error {
+	body := httpjson.MachineOperation{Partition: c.Partition, From: c.From}
+	return c.runOperation(e, tablePath(c.Name)+"/repair", body)
 }

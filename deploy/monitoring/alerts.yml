@@ -66,6 +66,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} nodes cannot copy the state machine {{ $labels.name }}"
           description: "clusterkit status names the nodes and the error. Check the free space of the receiver and of the sources."
+      - alert: ClusterKitMachineDiffers
+        expr: max by (job, name) (clusterkit_problems{kind="machine_differs"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the replicas of the state machine {{ $labels.name }} differ"
+          description: "Stop the rollout, and fix the build. Then run clusterkit machine repair with the node whose state is right."
       - alert: ClusterKitForwardsFailing
         expr: max by (job) (clusterkit_problems{kind=~"disconnected|forwards_failing"}) > 0
         for: 1m

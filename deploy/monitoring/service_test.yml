@@ -61,6 +61,19 @@ tests:
               summary: "kv: no node serves rooms in some partitions"
               description: "Their primaries do not declare it. Finish the rollout, or declare it on every node."
       - {eval_time: 37m, alertname: ClusterKitWorkloadNotServed}
+  - name: the replicas of a state machine differ
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="machine_differs", name="ledger"}', values: '_x5 1x30 stale'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ClusterKitMachineDiffers}
+      - eval_time: 6m
+        alertname: ClusterKitMachineDiffers
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kv, name: ledger}
+            exp_annotations:
+              summary: "kv: the replicas of the state machine ledger differ"
+              description: "Stop the rollout, and fix the build. Then run clusterkit machine repair with the node whose state is right."
   - name: 2 nodes cannot copy a state machine
     interval: 1m
     input_series:

@@ -21,7 +21,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 )
 
@@ -447,8 +449,15 @@ func TestRestore_ReplacesAUsedMachineAtOneMoment(t *testing.T) {
 		err := publish()
 		callers.Wait()
 		c.succeed(err)
-		// A comparison changes the log as a trim does. One that was meant for the old machine must miss the new one.
-		_, err = c.manager(0).Checksums(t.Context(), before, before.Table(machineName), 0)
+		// A trim that was meant for the old machine must miss the new one.
+		sender := service.Of(tablehost.Of(c.Node(0))).DB().Router()
+		trim := protocol.Write{
+			Scope: protocol.Key{Table: machineName}, Calls: []protocol.Call{{ID: sender.NewCallID()}},
+			Log: protocol.LogChange{Kind: protocol.LogTrim},
+		}
+		request := protocol.Request{Op: protocol.OpWrite, CatalogVersion: before.Table(machineName).Created, Write: trim}
+		var response protocol.Response
+		err = errors.Join(sender.SendByKey(t.Context(), "", &request, &response), tableerr.FromResponse(&response))
 		wantRefusal(t, err, replica.ErrTableDropped, "a restore has replaced")
 		for key := range c.totals {
 			c.totals[key] = inBackup + 5

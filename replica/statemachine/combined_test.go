@@ -150,17 +150,18 @@ func TestCopy_TriesAnotherSourceIfASaveHangs(t *testing.T) {
 		source, absent := (primary+1)%3, (primary+2)%3
 		c.Kill(absent)
 		c.awaitTrims()
-		testEnded := make(chan struct{})
-		defer close(testEnded)
+		hang, endHang := context.WithCancel(t.Context())
+		defer endHang()
 		c.onSave(func(node string) error {
 			if node == nodeID(source) {
-				<-testEnded
+				<-hang.Done()
 			}
 			return nil
 		})
 		c.openTime.Store(int64(time.Second))
 		c.Restart(absent)
 		c.await("the replica has a copy", func() bool { return c.copies(absent) == 1 })
+		endHang() // A comparison saves a snapshot too.
 		c.check()
 	})
 }

@@ -124,6 +124,28 @@ func ExampleWithFreesSpace() {
 	// Output: 0 <nil>
 }
 
+// After health has reported that replicas differ, an operator chooses the state that all of them get.
+func Example_repair() {
+	dir, err := os.MkdirTemp("", "statemachine-example")
+	exitOnError(err)
+	defer func() { exitOnError(os.RemoveAll(dir)) }()
+	node, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Logger: slog.New(slog.DiscardHandler),
+	})
+	exitOnError(err)
+	ledgers := statemachine.New(node, "ledger", openLedger)
+	exitOnError(node.Start())
+	defer func() { exitOnError(node.Stop()) }()
+	ctx := context.Background()
+	exitOnError(node.WaitReady(ctx))
+	_, err = ledgers.Propose(ctx, "alice", Deposit{Amount: 100})
+	exitOnError(err)
+
+	// Without a partition, the call repairs those that differ.
+	fmt.Println(node.Admin().RepairMachine(ctx, "ledger", "", "node-1"))
+	// Output: <nil>
+}
+
 func exitOnError(err error) {
 	if err != nil {
 		log.Fatal(err)

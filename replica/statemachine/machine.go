@@ -84,10 +84,12 @@ type Pruner interface {
 	Prune(keep func(key string) bool) error
 }
 
-// Checksummer is a Machine whose replicas "clusterkit verify" can compare. That finds an Apply which is not
-// deterministic.
+// Checksummer is a Machine whose states ClusterKit can compare, which it does after the binary has changed and in
+// "clusterkit verify". That finds a difference which no result has shown yet.
 type Checksummer interface {
 	// Checksum returns a hash of the logical state, such as the sorted rows. It must not depend on the layout of files.
-	// The partition's commands and reads wait for it.
+	// ClusterKit calls it on a machine that it has opened from a snapshot, so commands do not wait. All builds
+	// should return the same for one state. An error that other replicas do not have replaces the state.
+	// It may take 120 times the limit of WithApplyTimeout.
 	Checksum() (uint64, error)
 }

@@ -311,10 +311,8 @@ func TestVerify_FindsAnApplyThatIsNotDeterministic(t *testing.T) {
 
 		// Follow the advice.
 		c.beforeApply.Store(nil)
-		c.Kill(victim)
-		dir := regexp.MustCompile(`delete DataDir(\S+),`).FindStringSubmatch(want.Detail)[1]
-		c.deleteTree(filepath.Join(c.DataDir(victim), dir))
-		c.Restart(victim)
+		advice := regexp.MustCompile(`machine repair (\S+) (\S+) --from (\S+)"`).FindStringSubmatch(want.Detail)
+		c.succeed(c.Node(0).Admin().RepairMachine(t.Context(), advice[1], advice[2], advice[3]))
 		c.check()
 		wantEqualReplicas()
 	})
@@ -485,7 +483,7 @@ func TestDial_ObeysTheRoleOfTheClient(t *testing.T) {
 				{Op: protocol.OpGet, Keys: []protocol.Key{key}},
 				{Op: protocol.OpScan, Range: protocol.Range{Table: machineName, Prefix: "own/"}},
 			}
-			for kind := protocol.LogChecksum; kind <= protocol.LogBase; kind++ {
+			for kind := protocol.LogResults; kind <= protocol.LogBase; kind++ {
 				calls := []protocol.Call{{ID: table.DB().Router().NewCallID()}}
 				write := protocol.Write{Scope: key, Calls: calls, Log: protocol.LogChange{Kind: kind}}
 				requests = append(requests, &protocol.Request{Op: protocol.OpWrite, Write: write})

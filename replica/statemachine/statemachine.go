@@ -334,5 +334,6 @@ func (i *instance[M, C, R]) Apply(command format.Command) (machine.Result, error
 	if err := cmp.Or(err, tableerr.CheckSize("result", encoded)); err != nil {
 		return machine.Result{Problem: err.Error()}, nil
 	}
-	return machine.Result{Value: encoded}, nil
+	hash := uint32(i.results.ContentHash(encoded)) //#nosec G115 -- any 32 bits of a hash do
+	return machine.Result{Value: encoded, Hash: hash}, nil
 }

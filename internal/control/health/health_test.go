@@ -144,7 +144,7 @@ func TestOf_FindsEachProblem(t *testing.T) {
 func TestDescribe_KeepsTheErrorOutOfTheTexts(t *testing.T) {
 	for _, kind := range []public.ProblemKind{
 		public.ProblemJobFailing, public.ProblemJobSuspended, public.ProblemForwardsFailing,
-		public.ProblemMachineStopped, public.ProblemMachineCopyFailing,
+		public.ProblemMachineStopped, public.ProblemMachineCopyFailing, public.ProblemMachineDiffers,
 	} {
 		p := Describe(topology.ServiceProblem{Kind: kind, Node: "a", Workload: job, Error: "hunter2"})
 		if p.Error != "hunter2" || strings.Contains(p.Message+p.Advice, "hunter2") {

@@ -202,7 +202,7 @@ func ValidateProblems(nodeID string, problems []ServiceProblem) error {
 			(p.Kind == ProblemForwardsFailing && hasWorkload && hasPeer)
 		isOfMachine := p.Kind == ProblemMachineStopped || p.Kind == ProblemMachineCopyFailing ||
 			p.Kind == ProblemMachineSetAside ||
-			p.Kind == ProblemMachineSaveFailing || p.Kind == ProblemMachineBlocked
+			p.Kind == ProblemMachineSaveFailing || p.Kind == ProblemMachineBlocked || p.Kind == ProblemMachineDiffers
 		if isOfMachine || p.Machine != "" || p.Command != 0 {
 			hasMachine := p.Machine != "" && textcheck.IsPrintable(p.Machine, MaxTableNameBytes)
 			fitsKind = isOfMachine && hasMachine && p.Workload == Workload{} && p.Peer == ""

@@ -109,6 +109,7 @@ const (
 	ProblemMachineStopped     = public.ProblemMachineStopped
 	ProblemMachineCopyFailing = public.ProblemMachineCopyFailing
 	ProblemMachineSetAside    = public.ProblemMachineSetAside
+	ProblemMachineDiffers     = public.ProblemMachineDiffers
 	ProblemMachineUndeclared  = public.ProblemMachineUndeclared
 
 	ResetToDefault       = public.ResetToDefault

@@ -128,7 +128,7 @@ func (l CommandLog) AddChange(entry *Builder, key string, change *protocol.LogCh
 		entry.addBytes(ChangePut, l.key(sectionDiscarded, entry.Revision), removal)
 	}
 	switch change.Kind {
-	case protocol.LogCommand, protocol.LogChecksum, protocol.LogUpgrade:
+	case protocol.LogCommand, protocol.LogResults, protocol.LogUpgrade:
 		var scratch [64]byte
 		header := wire.AppendDuration(wire.AppendInt(scratch[:0], l.partitions), entry.Now[WallClock])
 		header = wire.AppendBytes(wire.AppendInt(append(header, byte(change.Kind)), change.Version), key)
@@ -262,7 +262,7 @@ func (l CommandLog) ReadBase(iterator kv.Iterator, offset uint64) []byte {
 }
 
 // IsUsed reports whether the machine may differ from a new one: the log has a restored snapshot or a command, or has
-// been trimmed. A request for a checksum does not count.
+// been trimmed. Other elements do not count.
 func (l CommandLog) IsUsed(iterator kv.Iterator) (bool, error) {
 	for _, section := range []byte{sectionBase, sectionFloor} {
 		if _, found := l.seek(iterator, section, 0); found {
@@ -272,7 +272,7 @@ func (l CommandLog) IsUsed(iterator kv.Iterator) (bool, error) {
 	return l.HasCommandAfter(iterator, 0)
 }
 
-// HasCommandAfter reports whether a command follows an index. A request for a checksum does not count.
+// HasCommandAfter reports whether a command follows an index. Other elements do not count.
 func (l CommandLog) HasCommandAfter(iterator kv.Iterator, index uint64) (bool, error) {
 	for {
 		var found bool

@@ -75,8 +75,6 @@ type applier struct {
 	// suspectsEnd is the last command of a batch that has failed as a whole. Up to it, each command is its own batch.
 	suspectsEnd uint64
 	ahead       aheadTimer
-	// checksumsAfter keeps a replay from serving the requests of comparisons that are over.
-	checksumsAfter uint64
 
 	// These buffers serve one batch after the other.
 	batchResults []Result
@@ -116,6 +114,9 @@ func (a *applier) runSession() error {
 		return a.keepFiles()
 	}
 	a.setPhase(PhaseOpening)
+	if err := a.compareStopChecksum(); err != nil {
+		return err
+	}
 	if err := a.openInstance(); err != nil {
 		return err
 	}
@@ -270,6 +271,7 @@ func (a *applier) openCheckpoint(manifest *statedir.Manifest) error {
 		a.applied, a.hasCaughtUp = a.last, false
 		a.log.fits = a.log.fits && a.last == record.Index // Otherwise only the manifest is known to fit.
 		a.results.forgetAfter(a.last)
+		a.hashes = nil
 	})
 	a.checkpoints.reset(a.last > record.Regular().Index)
 	a.checkpoints.bytes = manifest.LogBytes
@@ -479,10 +481,8 @@ func (a *applier) applyAll(commands []format.Command) error {
 		case first.Version > a.dir.Manifest().Version():
 			err = a.upgrade(first.Version)
 		case first.Kind == protocol.LogUpgrade:
-		case first.Kind == protocol.LogChecksum && first.Version < a.dir.Manifest().Version():
-			// The request is for the state before its migration.
-		case first.Kind == protocol.LogChecksum:
-			err = a.computeChecksum(first.Index)
+		case first.Kind == protocol.LogResults:
+			err = a.compareResults(first)
 		default:
 			count, err = a.applyBatch(commands)
 		}
@@ -575,6 +575,7 @@ func (a *applier) finishBatch(commands []format.Command, took time.Duration) {
 	a.step = step{}
 	for i := range commands {
 		a.results.add(commands[i].Index, a.batchResults[i], now)
+		a.hashes.add(commands[i].Index, a.batchResults[i].Hash)
 		a.log.volume.Add(commands[i].Index, commands[i].Size(), a.machine.checkpointBytes()/4)
 		bytes += commands[i].Size()
 	}

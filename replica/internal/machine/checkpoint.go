@@ -104,11 +104,12 @@ func (a *applier) checkpointIfDue() error {
 		return a.ctx.Err()
 	}
 	a.mu.Lock()
-	isBelowFloor := a.log.floor > a.synced // The replica may not join the in-sync set like that.
 	awaitsRetry := a.failedSave != nil
+	// A replica below the floor may not join the in-sync set.
+	isAwaited := max(a.log.floor, a.wantedCheckpoint) > a.synced
 	a.mu.Unlock()
 	if a.machine.Syncs {
-		if isBelowFloor || c.bytes >= a.machine.checkpointBytes() || !time.Now().Before(c.dueAt) {
+		if isAwaited || c.bytes >= a.machine.checkpointBytes() || !time.Now().Before(c.dueAt) {
 			return a.checkpointNow()
 		}
 		return a.ctx.Err()
@@ -117,7 +118,7 @@ func (a *applier) checkpointIfDue() error {
 	isLarge := c.bytes >= a.machine.checkpointBytes() && c.bytes >= manifest.Bytes()
 	// A full disk gets only commands that delete, and they free its space only through a smaller snapshot.
 	freesSpace := c.bytes > 0 && a.manager.server.Storage().Full() && !time.Now().Before(c.dueAt)
-	isDue := isBelowFloor || isLarge || freesSpace || c.applyTime >= max(minReplayTime, replayFactor*c.saveTime)
+	isDue := isAwaited || isLarge || freesSpace || c.applyTime >= max(minReplayTime, replayFactor*c.saveTime)
 	if !isDue || awaitsRetry {
 		return a.ctx.Err()
 	}
@@ -234,6 +235,7 @@ func (a *applier) commitSnapshot(saved savedSnapshot) error {
 	if saved.err != nil {
 		return fmt.Errorf("save a snapshot: %w", saved.err)
 	}
+	saved.header.Checks = a.dir.Manifest().Checks // They may have changed during the save.
 	return a.commitState(saved.path, saved.header)
 }
 

@@ -1,115 +1,193 @@
 package machine
 
 import (
+	"cmp"
 	"context"
-	"sync"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/format"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
-// Checksum is what one replica has computed for a request in the log.
+// Checksums
+//
+// A checksum reads the whole state, so it runs in a copy while commands continue:
+//
+//  1. Each replica saves a snapshot, and opens it. Suppose that they have the commands up to 900, 903 and 901. A common
+//     start would not help, because the snapshot of a database may include later commands.
+//  2. Each applies its log to the copy up to 903, and calls Checksum.
+//  3. Each gets a verdict (compare.go), and records it.
+
+// Checksum is a replica's answer to each step of an inspection.
 type Checksum struct {
-	// Index is that of the request.
-	Index uint64
-	Sum   uint64
-	// IsUnsupported means that the node's machine has no Checksum method. Problem is any other reason for a missing
-	// Sum.
+	// Index is the last command of the state that the step has used. Partitions and Version describe that state too.
+	Index               uint64
+	Partitions, Version int
+	Sum                 uint64
+	// Differs means that the replica had a recorded difference at the start.
+	Differs bool `json:",omitempty"`
+	// IsUnsupported means that the node's machine has no Checksum method. Problem is why the step has failed.
 	IsUnsupported bool   `json:",omitempty"`
 	Problem       string `json:",omitempty"`
+	// IsUnreadable and LacksRoom mean that the Problem lies in the state, or in the free space.
+	IsUnreadable bool `json:",omitempty"`
+	LacksRoom    bool `json:",omitempty"`
+	// IsReplaced means that the snapshot of another replica has replaced an unreadable state.
+	IsReplaced bool `json:",omitempty"`
 }
 
-// Checksums returns the checksum of each running replica that has a complete copy of a partition, by node. Any node may
-// call it. The error is tableerr.ErrSplit if the partition count of t is out of date.
-//
-// Replicas apply their commands at different times, so the request travels through the log. If it becomes element 900,
-// every replica computes its checksum after the same commands.
-func (m *Manager) Checksums(
-	ctx context.Context, t *topology.Topology, record *topology.Table, partition int,
-) (map[string]Checksum, error) {
-	shard := router.Shard{Partition: partition, Count: len(t.Partitions)}
-	index, err := m.changeLog(ctx, record, shard, 0, protocol.LogChange{Kind: protocol.LogChecksum})
-	if err != nil {
-		return nil, err
+var errLogMovedOn = errors.New("a trim, a split or an upgrade has come between")
+
+func lacksRoom(err error) bool { return errors.Is(err, errNoRoom) || errors.Is(err, syscall.ENOSPC) }
+
+// openCopy saves and opens a snapshot.
+func (in *inspected) openCopy(ctx context.Context) (err error) {
+	if in.answer.IsUnsupported {
+		return errors.ErrUnsupported
 	}
-	request := peerRequest{
-		Kind: requestChecksum, Storage: record.StorageName(), Created: record.Created,
-		Partition: partition, Index: index,
+	if err := in.checkRoom(in.bytes.Load()); err != nil {
+		return err
 	}
-	checksums := make(map[string]Checksum)
-	var mu sync.Mutex
-	var requests sync.WaitGroup
-	for _, r := range t.Partitions[partition].Replicas {
-		if t.Active(r.Node) && (r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging) {
-			requests.Go(func() {
-				checksum := m.fetchChecksum(ctx, r.Node, request)
-				mu.Lock()
-				defer mu.Unlock()
-				checksums[r.Node] = checksum
-			})
+	if in.export, err = in.exportWhenReady(ctx); err != nil {
+		_, isEarly := errors.AsType[notReadyError](err)
+		in.answer.IsUnreadable = !isEarly && ctx.Err() == nil && !lacksRoom(err)
+		return fmt.Errorf("save a snapshot: %w", err)
+	}
+	in.answer.Partitions, in.answer.Version = in.export.Partitions, in.export.Version()
+	return in.readCopy("open the snapshot", func() error {
+		opened, err := in.machine.Open(in.export.path)
+		if err != nil {
+			return err
+		}
+		in.copy = opened
+		in.answer.Index, err = opened.Applied()
+		return cmp.Or(err, checkApplied(&in.export.Header, in.answer.Index))
+	})
+}
+
+// exportWhenReady takes a snapshot, and holds the log after it. It waits for the end of a restart or a failover.
+func (r *replica) exportWhenReady(ctx context.Context) (export *Export, err error) {
+	for attempt, started := 1, time.Now(); ; attempt++ {
+		t := r.manager.host.Topology()
+		r.mu.Lock()
+		isReady, hasStopped := r.phase == PhaseApplying && !r.awaitsUpgradeLocked(t), r.faultLocked() != nil
+		r.heldLog = new(r.synced)
+		r.mu.Unlock()
+		err = notReadyError{errors.New("it does not apply its log")}
+		if isReady && !hasStopped {
+			export, err = r.takeExport(ctx, exportRequest{})
+		}
+		_, isEarly := errors.AsType[notReadyError](err)
+		mayRetry := isEarly && !hasStopped && time.Since(started) < logTimeout
+		if !mayRetry || !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minReadPause, maxReadPause)) {
+			return export, err
 		}
 	}
-	requests.Wait()
-	return checksums, ctx.Err()
 }
 
-func (m *Manager) fetchChecksum(ctx context.Context, node string, request peerRequest) (checksum Checksum) {
-	if node == m.host.ID() {
-		return m.localChecksum(ctx, request)
+// readCopy runs application code that fails if the state is corrupt.
+func (in *inspected) readCopy(name string, read func() error) error {
+	if err := guard.Isolate(read); err != nil {
+		in.answer.IsUnreadable = !lacksRoom(err)
+		return fmt.Errorf("%s: %w", name, err)
 	}
-	stream, err := m.request(ctx, node, request)
-	if err == nil {
-		defer stream.Close()
-		err = stream.Receive(&checksum)
-	}
-	if err != nil {
-		return Checksum{Problem: err.Error()}
-	}
-	return checksum
+	return nil
 }
 
-// localChecksum waits until the local replica has passed a request in the log.
-func (m *Manager) localChecksum(ctx context.Context, request peerRequest) Checksum {
-	r := m.replica(request.Storage, request.Partition)
-	switch {
-	case r == nil || r.machine.record.Created != request.Created:
-		return Checksum{Problem: "it has no replica"}
-	case !r.machine.Checksums:
-		return Checksum{IsUnsupported: true}
-	case !r.awaitLogged(ctx, request.Index) || !r.awaitApplied(ctx, request.Index):
-		return Checksum{Problem: "it does not apply its log"}
+// dropCopy undoes openCopy. It may be repeated.
+func (in *inspected) dropCopy() {
+	in.update(func() { in.heldLog = nil })
+	if in.copy != nil {
+		_ = guard.Isolate(in.copy.Close) // Its files are about to be deleted.
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.checksum.Index != request.Index {
-		return Checksum{Problem: "it has just started, or has served another comparison"}
+	if in.export != nil {
+		in.export.Close()
 	}
-	return r.checksum
+	in.copy, in.export = nil, nil
 }
 
-// computeChecksum serves the request with an index. A failure leaves the replica in service, because it has only read.
-func (a *applier) computeChecksum(index uint64) error {
-	if !a.machine.Checksums || index <= a.checksumsAfter {
-		return nil
+// computeChecksum brings the copy to a command, and calls Checksum.
+func (in *inspected) computeChecksum(ctx context.Context, index uint64) error {
+	defer in.dropCopy()
+	for in.answer.Index < index {
+		if !in.awaitLogged(ctx, index) || ctx.Err() != nil {
+			return errors.New("its log is not current")
+		}
+		if err := in.advanceCopy(index); err != nil {
+			return err
+		}
 	}
-	a.checksumsAfter = index
-	checksum := Checksum{Index: index}
-	err := a.exclusively(func() error {
-		return a.call("Checksum", func() error {
-			err := guard.Isolate(func() (err error) {
-				checksum.Sum, err = a.open.Checksum()
-				return err
-			})
-			if err != nil {
-				checksum.Problem = "Checksum: " + err.Error()
+	in.update(func() { in.heldLog = nil })
+	return in.readCopy("Checksum", func() (err error) {
+		in.answer.Sum, err = in.copy.Checksum()
+		return err
+	})
+}
+
+// advanceCopy applies a page of the log to the copy, but no command after an index.
+func (in *inspected) advanceCopy(through uint64) error {
+	var elements []format.Command
+	var floor format.Floor
+	_, err := in.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+		if floor, err = log.ReadFloor(iterator); err == nil {
+			elements, _, err = log.ReadCommands(iterator, in.answer.Index, pageBytes)
+		}
+		return err
+	})
+	elements = slices.DeleteFunc(elements, func(c format.Command) bool { return c.Index > through })
+	needsOtherState := func(c format.Command) bool {
+		return c.Partitions > in.answer.Partitions || c.Version > in.answer.Version
+	}
+	hasGap := floor.Index > in.answer.Index || len(elements) == 0
+	if err != nil || hasGap || slices.ContainsFunc(elements, needsOtherState) {
+		return cmp.Or(err, errLogMovedOn)
+	}
+	in.answer.Index = elements[len(elements)-1].Index
+	commands := slices.DeleteFunc(elements, func(c format.Command) bool { return !c.IsProposed() })
+	for batch := range slices.Chunk(commands, maxBatchCommands) {
+		err := in.copy.Batch(func() error {
+			for _, command := range batch {
+				command.Version = in.answer.Version
+				if _, err := in.copy.Apply(command); err != nil {
+					return err
+				}
 			}
 			return nil
 		})
+		if err != nil {
+			return fmt.Errorf("apply the log to a snapshot: %w", err)
+		}
+	}
+	return nil
+}
+
+// acceptVerdict records that the state was compared, and any Difference. AllAgree ends an earlier difference of the
+// checksums. With a Source, that node's snapshot replaces the state.
+func (in *inspected) acceptVerdict(ctx context.Context, verdict instruction) error {
+	in.dropCopy()
+	in.isCompared.Store(true)
+	if in.answer.Partitions == 0 {
+		return errors.New("it has no snapshot") // The retries of failedSave report and replace the state.
+	}
+	build := in.manager.config.Build()
+	err := in.recordChecks(func(checks *statedir.Checks) {
+		if in.copies.Load() != in.copiesBefore {
+			return
+		}
+		checks.Build, checks.ChecksumDiffers = build, cmp.Or(checks.ChecksumDiffers, verdict.Difference)
+		if verdict.AllAgree {
+			checks.ChecksumDiffers = ""
+		}
 	})
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.checksum = checksum
-	return err
+	if err != nil || verdict.Source == "" || in.copies.Load() != in.copiesBefore {
+		return err
+	}
+	return in.replace(ctx, verdict.Source, nil)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -16,12 +15,9 @@ import (
 )
 
 const (
-	// A comparison is repeated if a replica has no checksum, because a failover, a split or another comparison may have
-	// come between.
+	// A comparison is repeated if a replica has no checksum, because a restart or a split may have come between.
 	compareAttempts = 3
 	comparePause    = time.Second
-	// compareTimeout limits one attempt, in which each replica catches up and reads its whole state.
-	compareTimeout = 10 * time.Minute
 )
 
 var errNoRunningReplica = errors.New("no running replica has a complete copy")
@@ -53,58 +49,115 @@ func (m *Manager) Compare(ctx context.Context, partition int) (findings []api.Fi
 func (m *Manager) compareWithRetries(
 	ctx context.Context, record *topology.Table, partition int,
 ) (findings []api.Finding, isSupported bool) {
-	dir := filepath.Join(Dir("DataDir"), dirName(record), fmt.Sprint(partition))
-	isUnchecked := func(f api.Finding) bool { return f.Kind == api.FindingUnchecked }
+	mayImprove := func(c Checksum) bool {
+		return c.Problem != "" && !c.IsUnsupported && !c.LacksRoom && !c.IsUnreadable
+	}
 	for attempt := 1; ; attempt++ {
 		t := m.host.Topology()
-		attemptCtx, cancel := context.WithTimeout(ctx, compareTimeout)
-		checksums, err := m.Checksums(attemptCtx, t, record, partition)
-		cancel()
-		findings, isSupported = judgeChecksums(checksums, t.Partitions[partition].Primary, dir)
+		checksums, err := m.Checksums(ctx, t, record, partition)
+		findings, isSupported = judgeChecksums(checksums, t.Partitions[partition], record.Name)
 		if len(checksums) == 0 {
 			cause := cmp.Or(err, errNoRunningReplica)
 			findings = []api.Finding{{Kind: api.FindingUnchecked, Detail: "cannot compare: " + cause.Error()}}
 		}
-		isFinal := attempt == compareAttempts || !slices.ContainsFunc(findings, isUnchecked)
+		isComplete := len(checksums) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(checksums)), mayImprove)
+		isFinal := isComplete || attempt == compareAttempts
 		if isFinal || !wakeup.Sleep(ctx, comparePause) {
 			return findings, isSupported
 		}
 	}
 }
 
-// judgeChecksums returns a finding for each node whose checksum is missing or wrong, sorted by node. It returns false
-// if no node's machine has a Checksum method. dir is the directory of a replica.
-//
-// Suppose that three replicas have the sums 7, 7 and 9. The third is wrong, even if it is the primary. With 7, 8 and 9
-// nothing shows which is right, so the primary's counts, because callers have seen its results.
-func judgeChecksums(checksums map[string]Checksum, primary, dir string) (findings []api.Finding, isSupported bool) {
-	nodes := slices.Sorted(maps.Keys(checksums))
-	nodesBySum := make(map[uint64][]string)
-	voters := 0
-	for _, node := range nodes {
-		checksum := checksums[node]
-		isSupported = isSupported || !checksum.IsUnsupported
-		if !checksum.IsUnsupported && checksum.Problem == "" {
-			nodesBySum[checksum.Sum] = append(nodesBySum[checksum.Sum], node)
-			voters++
+// Checksums compares the replicas of a partition once, and returns the answer of each node. Any node may call it. The
+// error is that of ctx.
+func (m *Manager) Checksums(
+	ctx context.Context, t *topology.Topology, record *topology.Table, partition int,
+) (map[string]Checksum, error) {
+	p, nodes := t.Partitions[partition], comparableNodes(t, partition)
+	in := m.inspect(ctx, record, partition, nodes)
+	defer in.close()
+	in.compare(p.Primary, len(nodes) == len(p.Replicas))
+	return in.answers, ctx.Err()
+}
+
+// comparableNodes returns the running nodes that have a complete copy of a partition.
+func comparableNodes(t *topology.Topology, partition int) (nodes []string) {
+	for _, r := range t.Partitions[partition].Replicas {
+		if t.Active(r.Node) && (r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging) {
+			nodes = append(nodes, r.Node)
 		}
 	}
-	if !isSupported && len(nodes) > 0 {
+	return nodes
+}
+
+// compare leaves the checksums in the answers, and gives each replica its verdict. mayClear lets an agreement of all
+// end earlier differences. Only an operator asks for that: replicas also agree once a faulty build has reached all.
+func (in *inspection) compare(primary string, mayClear bool) {
+	in.instruct(instruction{Kind: requestCopy}, in.working()...)
+	in.instruct(instruction{Kind: requestChecksum, Index: in.highestIndex()}, in.working()...)
+	checksums, voters := maps.Clone(in.answers), in.working()
+	defer func() { in.answers = checksums }()
+	for _, node := range voters {
+		if a, b := checksums[node], checksums[voters[0]]; a.Partitions != b.Partitions || a.Version != b.Version {
+			checksums[node] = Checksum{Problem: errLogMovedOn.Error()}
+		}
+	}
+	for node, verdict := range decideVerdicts(checksums, primary, mayClear) {
+		in.instruct(verdict, node)
+		checksum := checksums[node]
+		checksum.IsReplaced = verdict.Source != "" && in.answers[node].Problem == ""
+		checksums[node] = checksum
+	}
+}
+
+// decideVerdicts returns a requestVerdict for each node about which the checksums say anything.
+func decideVerdicts(checksums map[string]Checksum, primary string, mayClear bool) map[string]instruction {
+	reference, voters := referenceNodes(checksums, primary)
+	trusted := slices.IndexFunc(reference, func(node string) bool { return !checksums[node].Differs })
+	verdicts := make(map[string]instruction)
+	for node, checksum := range checksums {
+		verdict := instruction{Kind: requestVerdict, AllAgree: mayClear && len(reference) == len(checksums)}
+		switch {
+		case checksum.IsUnreadable && voters > 0:
+			verdict.Difference = "its state cannot be read: " + checksum.Problem
+			if trusted >= 0 {
+				verdict.Source = reference[trusted]
+			}
+		case checksum.Problem != "" || (voters < 2 && !verdict.AllAgree):
+			continue
+		case !slices.Contains(reference, node):
+			verdict.Difference = "its checksum is not that of " + reference[0] + " after the same commands"
+		}
+		verdicts[node] = verdict
+	}
+	return verdicts
+}
+
+// judgeChecksums returns a finding for each node whose checksum is missing or wrong, sorted by node. It returns false
+// if no node's machine has a Checksum method. name is that of the machine.
+func judgeChecksums(
+	checksums map[string]Checksum, p *topology.Partition, name string,
+) (findings []api.Finding, isSupported bool) {
+	nodes := slices.Sorted(maps.Keys(checksums))
+	if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(node string) bool { return !checksums[node].IsUnsupported }) {
 		return nil, false
 	}
-	reference := referenceNodes(nodesBySum, voters, primary)
+	reference, voters := referenceNodes(checksums, p.Primary)
 	for _, node := range nodes {
 		finding := api.Finding{Kind: api.FindingUnchecked, Node: node}
 		switch checksum := checksums[node]; {
 		case checksum.IsUnsupported:
 			finding.Detail = "its build has no Checksum method for the machine"
+		case checksum.IsUnreadable && voters > 0:
+			finding.Kind, finding.Repaired = api.FindingDamaged, checksum.IsReplaced
+			finding.Detail = "its state cannot be read: " + checksum.Problem
 		case checksum.Problem != "":
-			finding.Detail = "cannot compute its checksum: " + checksum.Problem
+			finding.Detail = "skipped its checksum: " + checksum.Problem
 		case !slices.Contains(reference, node):
 			finding.Kind = api.FindingDiverged
-			finding.Detail = fmt.Sprintf("its state differs from that on %s after the same commands: make Apply and "+
-				"Checksum deterministic; to replace this state, stop the node, delete %s, and start it",
-				reference[0], dir)
+			finding.Detail = fmt.Sprintf("its state differs from that on %[1]s after the same commands: fix the "+
+				`cause; if %[1]s is right, run "clusterkit machine repair %[2]s %[3]s --from %[1]s"`,
+				reference[0], name, p.ID)
 		default:
 			continue
 		}
@@ -113,17 +166,27 @@ func judgeChecksums(checksums map[string]Checksum, primary, dir string) (finding
 	return findings, true
 }
 
-// referenceNodes returns the nodes whose sum counts as right: a majority of the voters, or else those that agree with
-// the primary, or else those that agree with the first voter.
-func referenceNodes(nodesBySum map[uint64][]string, voters int, primary string) (reference []string) {
+// referenceNodes returns the sorted nodes whose sum counts as right, and the number of nodes that have a sum.
+//
+// Suppose that three replicas have the sums 7, 7 and 9. The third is wrong, even if it is the primary. With 7, 8 and 9
+// nothing shows which is right, so the primary's counts, because callers have seen its results. Without that, the first
+// node's does.
+func referenceNodes(checksums map[string]Checksum, primary string) (reference []string, voters int) {
+	nodesBySum := make(map[uint64][]string)
+	for _, node := range slices.Sorted(maps.Keys(checksums)) {
+		if checksum := checksums[node]; !checksum.IsUnsupported && checksum.Problem == "" {
+			nodesBySum[checksum.Sum] = append(nodesBySum[checksum.Sum], node)
+			voters++
+		}
+	}
 	for _, nodes := range nodesBySum {
 		switch {
 		case 2*len(nodes) > voters:
-			return nodes
+			return nodes, voters
 		case slices.Contains(reference, primary):
 		case reference == nil || slices.Contains(nodes, primary) || nodes[0] < reference[0]:
 			reference = nodes
 		}
 	}
-	return reference
+	return reference, voters
 }

@@ -1,8 +1,11 @@
 package machine
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 func TestJudgeChecksums(t *testing.T) {
@@ -22,7 +25,8 @@ func TestJudgeChecksums(t *testing.T) {
 		{"a rollout adds the method", unsupported, Checksum{Sum: 7}, Checksum{Sum: 7}, "a unchecked"},
 		{"no method", unsupported, unsupported, unsupported, "unsupported"},
 	} {
-		findings, isSupported := judgeChecksums(map[string]Checksum{"a": test.a, "b": test.b, "c": test.c}, "b", "dir")
+		checksums := map[string]Checksum{"a": test.a, "b": test.b, "c": test.c}
+		findings, isSupported := judgeChecksums(checksums, &topology.Partition{Primary: "b"}, "ledger")
 		var got []string
 		for _, finding := range findings {
 			got = append(got, finding.Node+" "+string(finding.Kind))
@@ -32,6 +36,62 @@ func TestJudgeChecksums(t *testing.T) {
 		}
 		if strings.Join(got, ", ") != test.want {
 			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
+		}
+	}
+}
+
+func TestDecideVerdicts(t *testing.T) {
+	t.Parallel()
+	seven, busy, corrupt := Checksum{Sum: 7}, Checksum{Problem: "busy"}, Checksum{Problem: "bad", IsUnreadable: true}
+	for _, test := range []struct {
+		name    string
+		a, b, c Checksum // b is the primary
+		want    string
+	}{
+		{"equal", seven, seven, seven, "map[a:clear b:clear c:clear]"},
+		{"one is missing", seven, seven, busy, "map[a:ok b:ok]"},
+		{"nothing to compare with", seven, busy, busy, "map[]"},
+		{"outvoted", seven, Checksum{Sum: 9}, seven, "map[a:ok b:differs c:ok]"},
+		{"unreadable", corrupt, corrupt, seven, "map[a:copy c b:copy c]"},
+		{"unreadable everywhere", corrupt, corrupt, corrupt, "map[]"},
+		{"the only source differs", corrupt, busy, Checksum{Sum: 7, Differs: true}, "map[a:differs]"},
+	} {
+		got := make(map[string]string)
+		checksums := map[string]Checksum{"a": test.a, "b": test.b, "c": test.c}
+		for node, verdict := range decideVerdicts(checksums, "b", true) {
+			switch {
+			case verdict.Source != "":
+				got[node] = "copy " + verdict.Source
+			case verdict.Difference != "":
+				got[node] = "differs"
+			case verdict.AllAgree:
+				got[node] = "clear"
+			default:
+				got[node] = "ok"
+			}
+		}
+		if fmt.Sprint(got) != test.want {
+			t.Errorf("%s: got %v, want %s", test.name, got, test.want)
+		}
+	}
+}
+
+func TestResultHashes_Settle(t *testing.T) {
+	t.Parallel()
+	logged := resultHashes{{10, 1}, {20, 2}, {1 << 62, 3}}.appendTo(nil)
+	for _, test := range []struct {
+		name        string
+		own         resultHashes
+		after, want uint64
+		left        int
+	}{
+		{"equal", resultHashes{{5, 9}, {10, 1}, {20, 2}, {1 << 62, 3}, {1<<62 + 1, 4}}, 0, 0, 1},
+		{"opened in the middle", resultHashes{{20, 7}, {1 << 62, 7}}, 0, 20, 0},
+		{"repaired in the middle", resultHashes{{20, 7}, {1 << 62, 7}}, 20, 1 << 62, 0},
+		{"opened later", nil, 0, 0, 0},
+	} {
+		if got := test.own.settle(logged, test.after); got != test.want || len(test.own) != test.left {
+			t.Errorf("%s: got %d, and %v is left", test.name, got, test.own)
 		}
 	}
 }

@@ -57,6 +57,8 @@ type Instance interface {
 // Result is what a command has returned.
 type Result struct {
 	Value []byte
+	// Hash is the same for equal values, also in another build.
+	Hash uint32
 	// Problem, unless it is empty, says why the value could not be encoded.
 	Problem string
 }

@@ -42,6 +42,7 @@
 //	supervision       monitor.go    reads          read.go       directories  janitor.go
 //	records           open.go       stopping       stop.go       versions     version.go
 //	last copies       aside.go
+//	differences       differ.go     checksums      checksum.go   repairs      repair.go
 //
 // # Locks
 //

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -47,6 +49,8 @@ type Config struct {
 	Router  *router.Router
 	// Declared has the program's machines by name. The manager keeps the map.
 	Declared map[string]*Declaration
+	// Build identifies the binary. It may be called concurrently, and the first call may read the disk.
+	Build func() uint64
 }
 
 // Manager runs all state machines of the catalog on one node, including those that the program does not declare.
@@ -72,6 +76,9 @@ type Manager struct {
 	saves, sends    slots
 	// asideWarnings is nil until the first round of the janitor.
 	asideWarnings atomic.Pointer[[]topology.ServiceProblem]
+	// inspecting allows one inspection of a local replica. comparingBuild allows one call of compareOnce, so that an
+	// operator does not wait behind those of all partitions.
+	inspecting, comparingBuild *semaphore.Weighted
 	// isStopping is set by Stop.
 	isStopping atomic.Bool
 }
@@ -92,6 +99,7 @@ func NewManager(config Config) (*Manager, error) {
 		config: config, host: config.Host, logger: config.Options.Logger, started: time.Now(),
 		changed: make(chan struct{}, 1), untidy: make(chan struct{}, 1),
 		saves: make(slots, concurrentSaves), sends: make(slots, concurrentSends),
+		inspecting: semaphore.NewWeighted(1), comparingBuild: semaphore.NewWeighted(1),
 	}
 	m.registry.Store(&registry{})
 	m.reports = newReportExchange(m)
@@ -119,6 +127,9 @@ func (m *Manager) Run(ctx context.Context) {
 	for r := range m.allReplicas {
 		r.awaitEnd(deadline)
 	}
+	deadline, cancel = context.WithTimeout(deadline, stopChecksumTime)
+	defer cancel()
+	_ = m.inspecting.Acquire(deadline, 1) // A longer checksum ends on its own, in a temporary directory.
 }
 
 // spawn starts a goroutine that runs no application code, and that the node waits for. It reports false if the node
@@ -278,8 +289,8 @@ func (m *Manager) Serve(conn net.Conn) {
 		_ = stream.Send(r != nil && r.awaitLogged(ctx, request.Index)) // As above.
 	case requestSkip, requestPromotion:
 		_ = stream.Send(m.decide(ctx, request)) // As above.
-	case requestChecksum:
-		_ = stream.Send(m.localChecksum(ctx, request)) // As above.
+	case requestInspection:
+		m.serveInspection(ctx, stream, request)
 	}
 }
 

@@ -130,6 +130,9 @@ func (m *monitor) updateRegistry(ctx context.Context, s survey) {
 	for _, a := range added {
 		m.claims.release(a.machine.replicaPath(a.partition))
 		detach(a.run)
+		if a.machine.Checksums {
+			m.spawn(a.compareNewBuild)
+		}
 	}
 }
 
@@ -151,7 +154,7 @@ func (m *Manager) newMachine(t *topology.Topology, surveyed surveyedMachine) *ma
 // addReplicas creates the missing replicas of a group that is not in the registry yet, and claims their directories.
 // It leaves out those whose directories are still being deleted.
 func (m *monitor) addReplicas(ctx context.Context, g *group, surveyed surveyedMachine) (added []*applier) {
-	for partition, log := range surveyed.logs {
+	for partition := range surveyed.logs {
 		if g.replicas[partition] != nil || !m.claims.claim(g.replicaPath(partition)) {
 			continue
 		}
@@ -159,7 +162,7 @@ func (m *monitor) addReplicas(ctx context.Context, g *group, surveyed surveyedMa
 			g.replicas = make(map[int]*replica)
 		}
 		g.replicas[partition] = newReplica(ctx, m.Manager, g.machine, partition)
-		added = append(added, &applier{replica: g.replicas[partition], checksumsAfter: log.Revision})
+		added = append(added, &applier{replica: g.replicas[partition]})
 	}
 	return added
 }
@@ -251,6 +254,9 @@ func (r *replica) report(p *topology.Partition, own *topology.Replica, log table
 		return report
 	}
 	report.Synced, report.Applied, report.Commands = r.synced, r.applied, r.commands
+	if r.heldLog != nil && r.log.volume.Bytes() < 2*r.retainBytes()+logLimitMargin/2 { // Commands come first.
+		report.Synced = min(report.Synced, max(*r.heldLog, r.log.floor))
+	}
 	switch {
 	case r.phase == PhaseUndeclared:
 		report.Activity = progress.Undeclared

@@ -29,6 +29,8 @@ func (m *Manager) Operate(ctx context.Context, operation httpjson.MachineOperati
 			Kind: requestSkip, Storage: record.StorageName(), Created: record.Created,
 			Partition: p.Index, Index: operation.Index, AcceptLoss: operation.AcceptLoss,
 		})
+	case httpjson.MachineRepair:
+		return m.repair(ctx, record, operation.Partition, operation.From)
 	default:
 		return fmt.Errorf("%w: unknown operation %q", topology.ErrInvalid, operation.Action)
 	}

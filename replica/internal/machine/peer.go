@@ -26,8 +26,6 @@ const (
 	requestTrial requestKind = "trial"
 	// requestSnapshot gets a peerResponse and an archive. Index is a command that the snapshot must have.
 	requestSnapshot requestKind = "snapshot"
-	// requestChecksum gets a Checksum. Index is the element of the log that has asked for it.
-	requestChecksum requestKind = "checksum"
 	// requestTestimony gets the testimony about the command Index.
 	requestTestimony requestKind = "testimony"
 	// requestLogged gets true when the log has reached the revision Index.
@@ -35,6 +33,14 @@ const (
 	// requestSkip and requestPromotion go to a primary, and get an fsm.Outcome; see Manager.decide.
 	requestSkip      requestKind = "skip"
 	requestPromotion requestKind = "promotion"
+	// requestInspection gets a Checksum, and another for each instruction that follows. Those have the next six kinds.
+	requestInspection  requestKind = "inspection"
+	requestCopy        requestKind = "copy"
+	requestChecksum    requestKind = "checksum"
+	requestVerdict     requestKind = "verdict"
+	requestCheckpoint  requestKind = "checkpoint"
+	requestReplacement requestKind = "replacement"
+	requestRepaired    requestKind = "repaired"
 )
 
 type peerRequest struct {

@@ -20,6 +20,8 @@ type primary struct {
 	awaitsClear bool
 	// isChanging means that a trim or an upgrade is in flight. One at a time keeps the floor from going back.
 	isChanging bool
+	// resultsLoggedAt is the time of the last protocol.LogResults.
+	resultsLoggedAt time.Time
 	// permit is nil unless an operator has allowed a discard that has not happened yet.
 	permit *discardPermit
 	// statelessSince is the last time at which another replica may have had a state.
@@ -80,10 +82,11 @@ func (r *replica) lead(
 	if role.isChanging || !log.IsOpenPrimary || !r.log.fits || p.InSync() < t.MinInSyncReplicas(p) {
 		return
 	}
+	r.logResultsLocked(shard)
 	var change protocol.LogChange
 	if r.awaitsUpgradeLocked(t) && r.feed.isDrained && r.admitted == 0 {
 		change = protocol.LogChange{Kind: protocol.LogUpgrade} // No command waits behind the migration.
-	} else if through, ok := role.tracker.NextTrim(r.log.floor, r.log.volume.Expendable(r.retainBytes())); ok {
+	} else if through, ok := role.tracker.NextTrim(r.log.floor, r.expendableLocked()); ok {
 		change = protocol.LogChange{Kind: protocol.LogTrim, Index: through}
 	} else {
 		return
@@ -95,6 +98,12 @@ func (r *replica) lead(
 		defer r.mu.Unlock()
 		role.isChanging = false
 	})
+}
+
+// expendableLocked returns the last command that the log does not keep for replicas outside the in-sync set. They must
+// not replay what precedes a repair.
+func (r *replica) expendableLocked() uint64 {
+	return max(r.log.volume.Expendable(r.retainBytes()), r.state.Checks.RepairedAt)
 }
 
 // retainBytes returns how much of the log the primary keeps for replicas outside the in-sync set. Up to the size of the

@@ -16,17 +16,25 @@ func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 	t := m.host.Topology()
 	for _, g := range *m.registry.Load() {
 		byKind := make(map[topology.ProblemKind]topology.ServiceProblem)
+		count := func(problem topology.ServiceProblem) {
+			problem = cmp.Or(byKind[problem.Kind], problem)
+			problem.Partitions++
+			byKind[problem.Kind] = problem
+		}
 		for _, partition := range slices.Sorted(maps.Keys(g.replicas)) {
 			if partition >= len(t.Partitions) {
 				continue // The engine has split before the node has published the topology.
 			}
-			problem, exists := g.replicas[partition].problem(t.Partitions[partition])
-			if !exists {
-				continue
+			r := g.replicas[partition]
+			if problem, exists := r.problem(t.Partitions[partition]); exists {
+				count(problem)
 			}
-			problem = cmp.Or(byKind[problem.Kind], problem)
-			problem.Partitions++
-			byKind[problem.Kind] = problem
+			if difference := r.difference(); difference != "" {
+				count(topology.ServiceProblem{
+					Kind: topology.ProblemMachineDiffers, Node: m.host.ID(), Machine: g.record.Name,
+					Partition: partition, Error: difference,
+				})
+			}
 		}
 		problems = slices.AppendSeq(problems, maps.Values(byKind))
 	}

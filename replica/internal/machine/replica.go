@@ -75,6 +75,8 @@ type replica struct {
 	// ban is nil until an operator skips a command. The primary holds skipping during each skip.
 	ban      atomic.Pointer[ban]
 	skipping sync.Mutex
+	// isCompared means that this process need not start a comparison; see compareNewBuild.
+	isCompared atomic.Bool
 
 	mu    sync.Mutex
 	phase Phase
@@ -115,8 +117,11 @@ type replica struct {
 	feed    feed
 	waiters []waiter
 	results recentResults
-	// checksum is the last one that the log has asked for.
-	checksum Checksum
+	hashes  resultHashes
+	// heldLog, unless it is nil, is the command after which a comparison needs the log.
+	heldLog *uint64
+	// wantedCheckpoint is a command for whose checkpoint a repair waits, or 0.
+	wantedCheckpoint uint64
 	// primary is nil unless this node is the primary.
 	primary   *primary
 	primaries pastPrimaries

@@ -290,7 +290,8 @@ func (a *applier) createEmptyState(partitions int) error {
 	if err != nil {
 		return err
 	}
-	return a.commitState(temp, statedir.Header{State: statedir.State{Partitions: partitions}, Limit: 1})
+	state := statedir.State{Partitions: partitions, Checks: a.firstChecks()}
+	return a.commitState(temp, statedir.Header{State: state, Limit: 1})
 }
 
 // extractBase installs the snapshot of a restore. The backup may have had fewer partitions. The error is errUnfit if
@@ -303,8 +304,8 @@ func (a *applier) extractBase() error {
 	} else if err != nil {
 		return fmt.Errorf("read the restored snapshot: %w", err)
 	}
-	header.Origin = header.Index // Manager.Export has made it exact.
-	header.Skip = 0              // It belongs to another log.
+	header.Origin = header.Index                      // Manager.Export has made it exact.
+	header.Skip, header.Checks = 0, statedir.Checks{} // They belong to another log.
 	header.NeedsPrune = header.NeedsPrune || header.Partitions < a.machine.roots
 	header.Partitions = a.machine.roots
 	return a.commitState(temp, header)

@@ -83,6 +83,7 @@ func (a *applier) splitOnce() error {
 	child := a.partition + count
 	if err := a.handOver(child, statedir.State{
 		Index: a.last, Origin: a.last, Partitions: 2 * count, NeedsPrune: true, Upgrades: a.dir.Manifest().Upgrades,
+		Checks: a.dir.Manifest().Checks,
 	}); err != nil {
 		return err
 	}

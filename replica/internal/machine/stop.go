@@ -50,6 +50,11 @@ func (r *replica) isWorking() bool {
 // stop ends a replica that has applied its whole log. A machine that has failed never gets that far.
 func (a *applier) stop() {
 	defer a.cancel()
+	a.takeStopCheckpoint()
+	a.recordStopChecksum()
+}
+
+func (a *applier) takeStopCheckpoint() {
 	if !a.wantsStopCheckpoint() {
 		return
 	}
@@ -71,7 +76,7 @@ func (a *applier) stop() {
 // wantsStopCheckpoint reports whether the instance has anything to save, and can be trusted.
 func (a *applier) wantsStopCheckpoint() bool {
 	manifest := a.dir.Manifest()
-	if a.openedBehind && manifest.Previous != nil {
+	if manifest.Checks.Differs() || (a.openedBehind && manifest.Previous != nil) {
 		return false
 	}
 	return a.machine.Syncs || a.last > manifest.Index

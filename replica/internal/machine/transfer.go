@@ -60,6 +60,7 @@ type Export struct {
 	*statedir.Archive
 	// Close releases the directory.
 	Close func()
+	path  string
 }
 
 // takeExport returns a snapshot of a replica whose state fits the partition's current log.
@@ -86,7 +87,7 @@ func (r *replica) takeExport(ctx context.Context, request exportRequest) (*Expor
 			return nil, saved.err
 		}
 		archive := statedir.NewArchive(saved.path, saved.header)
-		return &Export{Archive: archive, Close: release}, nil
+		return &Export{Archive: archive, path: saved.path, Close: release}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -254,7 +255,16 @@ func (r *replica) askSources(source string, copyFrom func(node string) error) er
 		return copyFrom(source)
 	}
 	problems := "no other replica has a usable state"
-	for _, node := range sources(r.manager.host.Topology(), r.partition, r.manager.host.ID()) {
+	t := r.manager.host.Topology()
+	var trusted, differing []string
+	for _, node := range sources(t, r.partition, r.manager.host.ID()) {
+		if t.Node(node).HasMachineProblem(r.machine.record.Name, topology.ProblemMachineDiffers) {
+			differing = append(differing, node)
+		} else {
+			trusted = append(trusted, node)
+		}
+	}
+	for _, node := range slices.Concat(trusted, differing) {
 		err := copyFrom(node)
 		if err == nil {
 			return nil

@@ -10,8 +10,8 @@ const (
 	// LogCommand appends the command Data for the key Write.Scope.Name. Its index is the revision of the write.
 	// Package service responds when the primary's machine has applied it, and sets Response.Result.
 	LogCommand LogChangeKind = iota + 1
-	// LogChecksum appends a request that every replica compute the checksum of its state.
-	LogChecksum
+	// LogResults appends Data, which has the hashes of the primary's recent results.
+	LogResults
 	// LogUpgrade appends an element that has only its Version, so that the replicas migrate without a command.
 	LogUpgrade
 	// LogTrim deletes the start of the log, up to and including the command Index.

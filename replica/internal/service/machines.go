@@ -3,12 +3,15 @@ package service
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
+
+var executableBuild = sync.OnceValue(machine.ExecutableBuild)
 
 func (s *Service) openMachines(nodeOptions tablehost.Config) (err error) {
 	declared := make(map[string]*machine.Declaration)
@@ -21,6 +24,10 @@ func (s *Service) openMachines(nodeOptions tablehost.Config) (err error) {
 		return err
 	}
 	config := machine.Config{Host: s.node, Options: nodeOptions, Router: s.router, Declared: declared}
+	config.Build = executableBuild
+	if s.isNewBuild {
+		config.Build = sync.OnceValue(machine.UnknownBuild)
+	}
 	s.machines, err = machine.NewManager(config)
 	return err
 }

@@ -82,6 +82,8 @@ type Service struct {
 	options         Options
 	// serverAdjustments let tests inject faults.
 	serverAdjustments []func(*server.Config)
+	// isNewBuild makes the start count as that of another binary, because a test deploys within one process.
+	isNewBuild bool
 
 	// Open sets these fields. A method that may run earlier must check running before it uses them.
 	logger          *slog.Logger

@@ -10,6 +10,7 @@ import (
 
 // AdjustForTests implements tablehost.TestControls.
 func (s *Service) AdjustForTests(wallClockOffset func() time.Duration) {
+	s.isNewBuild = true
 	s.AdjustServer(server.AdjustForTests)
 	s.AdjustServer(func(config *server.Config) { config.WallClockOffset = wallClockOffset })
 }

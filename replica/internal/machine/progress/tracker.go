@@ -129,7 +129,7 @@ func (t *Tracker) observe(now time.Duration, f *follower, report Report) {
 		f.advancedAt = now
 	}
 	wasSlow := f.isSlow
-	// A follower that applies nothing, for example because its Checksum hangs, would stop the whole partition.
+	// A follower that applies nothing, for example because it prunes, would stop the whole partition.
 	f.isSlow = now-f.keptUpAt > t.slowTimeout && now-f.advancedAt <= t.slowTimeout
 	switch {
 	case !wasSlow:

@@ -50,7 +50,8 @@ type State struct {
 	// NeedsPrune means that the state may have the keys of other partitions.
 	NeedsPrune bool `json:"needs_prune,omitempty"`
 	// Upgrades counts the versions that the state has had before its present one.
-	Upgrades int `json:"upgrades,omitempty"`
+	Upgrades int    `json:"upgrades,omitempty"`
+	Checks   Checks `json:"checks,omitzero"`
 }
 
 // Version returns the application's version of the state. A new state has version 1.
@@ -79,6 +80,8 @@ type Header struct {
 	// has none. LogBytes is the size of the commands since that checkpoint.
 	Previous *Manifest `json:"previous,omitempty"`
 	LogBytes int64     `json:"log_bytes,omitempty"`
+	// StopChecksum is the application's checksum from a graceful stop until the next start, and otherwise 0.
+	StopChecksum uint64 `json:"stop_checksum,omitempty"`
 }
 
 // Bytes returns the size of all files.
