@@ -163,7 +163,7 @@ func TestSkip_IsRefusedIfAStateThatDoesNotOpenHasTheCommand(t *testing.T) {
 		isFaulty.Store(true)
 		c.Restart(0, 1)
 		index := c.stoppedAt("alice")
-		time.Sleep(2 * time.Minute) // Retries become rare, so that no replica copies the state of node-2 at once.
+		time.Sleep(2 * time.Minute) // Retries become rare, so that the skip precedes a copy from node-2.
 		c.Restart(2)
 		c.await("node-2 has failed", func() bool { return c.status(2, 0).Problem != "" })
 		c.wantConflict(c.skipAt("alice", index, true), fmt.Sprint(index)) // Such a copy only changes the reason.
