@@ -281,7 +281,7 @@ func (m *Manager) Serve(conn net.Conn) {
 	case requestTestimony:
 		var answer testimony
 		if r := m.replica(request.Storage, request.Partition); r != nil {
-			answer = r.testify(ctx, request.Index, nil)
+			answer = skipper{r}.testify(ctx, request.Index, nil)
 		}
 		_ = stream.Send(answer) // As above.
 	case requestLogged:

@@ -79,7 +79,7 @@ func (m *Manager) decide(ctx context.Context, request peerRequest) fsm.Outcome {
 	case isPrimary && request.Kind == requestPromotion:
 		err = m.checkPromotion(t.Partitions[request.Partition])
 	case isPrimary && r != nil && r.machine.record.Created == request.Created:
-		err = r.skip(ctx, t, request.Index, request.AcceptLoss)
+		err = skipper{r}.skip(ctx, t, request.Index, request.AcceptLoss)
 	default:
 		err = fmt.Errorf("%w: the partition has no primary at the moment: try again", topology.ErrUnavailable)
 	}

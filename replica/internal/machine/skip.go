@@ -58,8 +58,11 @@ func (r *replica) noteSkipped(index uint64) {
 	})
 }
 
+// skipper serves the requests of a skip for one replica, beside its applier.
+type skipper struct{ *replica }
+
 // skip removes the command at which the primary has stopped from the log of t.
-func (r *replica) skip(ctx context.Context, t *topology.Topology, index uint64, acceptLoss bool) error {
+func (r skipper) skip(ctx context.Context, t *topology.Topology, index uint64, acceptLoss bool) error {
 	r.skipping.Lock()
 	defer r.skipping.Unlock()
 	p := t.Partitions[r.partition]
@@ -107,7 +110,7 @@ func (r *replica) skip(ctx context.Context, t *topology.Topology, index uint64, 
 
 // commitSkip also waits until the running followers know of the commit. One that restarted before would replay the
 // command, and might hang again.
-func (r *replica) commitSkip(ctx context.Context, t *topology.Topology, index uint64) error {
+func (r skipper) commitSkip(ctx context.Context, t *topology.Topology, index uint64) error {
 	shard := router.Shard{Partition: r.partition, Count: len(t.Partitions)}
 	change := protocol.LogChange{Kind: protocol.LogSkip, Index: index}
 	revision, err := r.manager.changeLog(ctx, r.machine.record, shard, t.Partitions[r.partition].Epoch, change)
@@ -123,7 +126,7 @@ func (r *replica) commitSkip(ctx context.Context, t *topology.Topology, index ui
 }
 
 // understands reports whether an element of the log is a command that this build is meant to apply.
-func (r *replica) understands(command *format.Command) bool {
+func (r skipper) understands(command *format.Command) bool {
 	return command.IsProposed() && command.Version <= r.machine.Version &&
 		guard.Call(func() error { return r.machine.Check(command.Value) }) == nil
 }
@@ -172,7 +175,7 @@ func (r *replica) witnessLocked(log tablestate.LogStatus) {
 
 // testify waits for the end of a running attempt at a command, unless that hangs. Only then does it impose the
 // primary's ban, because a machine without Batch cannot undo an attempt. pending is nil on the other nodes.
-func (r *replica) testify(ctx context.Context, index uint64, pending *ban) testimony {
+func (r skipper) testify(ctx context.Context, index uint64, pending *ban) testimony {
 	for {
 		r.mu.Lock()
 		f := r.faultLocked()
@@ -193,7 +196,7 @@ func (r *replica) testify(ctx context.Context, index uint64, pending *ban) testi
 }
 
 // collectTestimonies asks all running replicas about a command, and returns their answers by node.
-func (r *replica) collectTestimonies(
+func (r skipper) collectTestimonies(
 	ctx context.Context, t *topology.Topology, pending *ban,
 ) (map[string]testimony, error) {
 	self := r.manager.host.ID()
