@@ -12,7 +12,7 @@ import (
 //
 // Suppose that the last regular checkpoint has command 700, and that the node stops at 900. It saves the state, so that
 // the next build does not replay 200 commands under new rules. But the node may be stopping because its build is
-// faulty. The manifest therefore keeps the checkpoint at 700, and the replica goes on reporting 700 to its primary,
+// faulty. The manifest therefore keeps the checkpoint at 700, and the replica still reports 700 to its primary,
 // which keeps the log. Only the next regular checkpoint ends that.
 
 // stopPollInterval is how often Manager.Stop checks whether a replica has finished.
@@ -63,6 +63,10 @@ func (a *applier) takeStopCheckpoint() {
 		case a.manager.saves <- struct{}{}:
 			defer a.manager.saves.releaser()()
 		case <-a.ctx.Done():
+			return
+		}
+		if err := a.checkRoom(a.machine.installedBytes(a.snapshotBytes())); err != nil {
+			a.manager.logger.Warn("a state machine is not saved for the stop", a.logAttrs("error", err)...)
 			return
 		}
 	}
