@@ -455,7 +455,8 @@ func TestRestore_ReplacesAUsedMachineAtOneMoment(t *testing.T) {
 			Scope: protocol.Key{Table: machineName}, Calls: []protocol.Call{{ID: sender.NewCallID()}},
 			Log: protocol.LogChange{Kind: protocol.LogTrim},
 		}
-		request := protocol.Request{Op: protocol.OpWrite, CatalogVersion: before.Table(machineName).Created, Write: trim}
+		created := before.Table(machineName).Created
+		request := protocol.Request{Op: protocol.OpWrite, CatalogVersion: created, Write: trim}
 		var response protocol.Response
 		err = errors.Join(sender.SendByKey(t.Context(), "", &request, &response), tableerr.FromResponse(&response))
 		wantRefusal(t, err, replica.ErrTableDropped, "a restore has replaced")

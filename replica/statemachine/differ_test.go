@@ -130,7 +130,7 @@ func forgetfulBuild(forgets *bool) func(*clusterkit.ClusterKit, *faults) app {
 	}
 }
 
-func TestDiffer_ANewBuildComparesChecksums(t *testing.T) {
+func TestDiffer_AnotherBuildComparesChecksums(t *testing.T) {
 	forgets := false
 	runCustom(t, 3, 3, forgetfulBuild(&forgets), func(t *testing.T, c *cluster) {
 		c.add(0, "alice", 1)
