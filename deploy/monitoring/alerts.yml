@@ -58,7 +58,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the state machine {{ $labels.name }} has stopped on {{ $value }} nodes"
-          description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit machine skip skips the command. After a hang, also restart the nodes."
+          description: "clusterkit status names the nodes, the partitions and the command. Roll back or fix the build. If no build can apply the command, use clusterkit machine skip. After a hang, also restart the nodes."
+      - alert: ClusterKitMachineUnavailable
+        expr: max by (job, name) (clusterkit_problems{kind=~"machine_stopped|machine_blocked", severity="critical"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: calls of the state machine {{ $labels.name }} fail"
+          description: "It has stopped on all replicas of a partition, or waits for a slow read or a full log. clusterkit status has the cause."
+      - alert: ClusterKitMachineSaveFailing
+        expr: max by (job, name) (clusterkit_problems{kind="machine_save_failing"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the state machine {{ $labels.name }} cannot save snapshots"
+          description: "clusterkit status names the nodes and the error. Check their free space, and roll back or fix the build."
       - alert: ClusterKitMachineCopyFailing
         expr: max by (job, name) (clusterkit_problems{kind="machine_copy_failing"}) > 0
         for: 15m
@@ -100,7 +114,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} partitions have no intact replica"
-          description: "Reads of damaged keys and calls of stopped state machines fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
+          description: "Reads of damaged keys fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
       - alert: ClusterKitReplicaMismatch
         expr: max by (job) (clusterkit_problems{kind="mismatch"}) > 0
         for: 1m

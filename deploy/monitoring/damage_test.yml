@@ -14,7 +14,7 @@ tests:
           - exp_labels: {severity: critical, job: kv}
             exp_annotations:
               summary: "kv: 2 partitions have no intact replica"
-              description: "Reads of damaged keys and calls of stopped state machines fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
+              description: "Reads of damaged keys fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
       - {eval_time: 70m, alertname: ClusterKitNoIntactReplica}
   - name: a repair begins and ends between two scrapes
     interval: 1m

@@ -74,6 +74,34 @@ tests:
             exp_annotations:
               summary: "kv: the replicas of the state machine ledger differ"
               description: "Stop the rollout, and fix the build. Then run clusterkit machine repair with the node whose state is right."
+  - name: calls of the state machine ledger fail
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="machine_blocked", severity="critical", name="ledger"}', values: '_x5 1x30 stale'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ClusterKitMachineUnavailable}
+      - eval_time: 6m
+        alertname: ClusterKitMachineUnavailable
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kv, name: ledger}
+            exp_annotations:
+              summary: "kv: calls of the state machine ledger fail"
+              description: "It has stopped on all replicas of a partition, or waits for a slow read or a full log. clusterkit status has the cause."
+      - {eval_time: 70m, alertname: ClusterKitMachineUnavailable}
+  - name: the state machine ledger cannot save snapshots
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="machine_save_failing", name="ledger"}', values: '_x5 1x30 stale'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ClusterKitMachineSaveFailing}
+      - eval_time: 10m
+        alertname: ClusterKitMachineSaveFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kv, name: ledger}
+            exp_annotations:
+              summary: "kv: the state machine ledger cannot save snapshots"
+              description: "clusterkit status names the nodes and the error. Check their free space, and roll back or fix the build."
+      - {eval_time: 70m, alertname: ClusterKitMachineSaveFailing}
   - name: 2 nodes cannot copy a state machine
     interval: 1m
     input_series:
@@ -101,7 +129,7 @@ tests:
           - exp_labels: {severity: warning, job: kv, name: ledger}
             exp_annotations:
               summary: "kv: the state machine ledger has stopped on 3 nodes"
-              description: "clusterkit status names the nodes, the partitions and the command. Fix the build or the disk. If no replica is intact, clusterkit machine skip skips the command. After a hang, also restart the nodes."
+              description: "clusterkit status names the nodes, the partitions and the command. Roll back or fix the build. If no build can apply the command, use clusterkit machine skip. After a hang, also restart the nodes."
       - eval_time: 20m
         alertname: ClusterKitWorkloadNotServed
         exp_alerts:

@@ -97,6 +97,9 @@ func (h tableHost) DialStream(ctx context.Context, nodeID, protocol string) (net
 // Peers implements tablehost.Host.
 func (h tableHost) Peers() *pool.Pool { return h.Connections.pool }
 
+// WasReady implements tablehost.Host.
+func (h tableHost) WasReady() bool { return h.Readiness.wasReady.Load() }
+
 // ReportDamage implements tablehost.Host.
 func (h tableHost) ReportDamage(ctx context.Context, damaged, stopped map[int]bool) error {
 	id, incarnation := h.ID(), h.Incarnation()

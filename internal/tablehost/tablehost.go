@@ -171,6 +171,8 @@ type Stream interface {
 type Control interface {
 	// ReportImpairment publishes the state of the node's disk.
 	ReportImpairment(ctx context.Context, impairment topology.Impairment) error
+	// WasReady reports whether this process has ever been ready.
+	WasReady() bool
 	// ReportDamage reports damage or repairs in this node's replicas, and new values of their MachineStopped, by
 	// partition index. It waits until this node has applied the change.
 	ReportDamage(ctx context.Context, damaged, stopped map[int]bool) error

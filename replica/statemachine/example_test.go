@@ -12,6 +12,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
@@ -144,6 +145,50 @@ func Example_repair() {
 	// Without a partition, the call repairs those that differ.
 	fmt.Println(node.Admin().RepairMachine(ctx, "ledger", "", "node-1"))
 	// Output: <nil>
+}
+
+// SharedLedger isolates its readers, as a database does: they see an immutable version of the balances.
+type SharedLedger struct {
+	*Ledger
+	committed atomic.Pointer[map[string]int]
+}
+
+func (l *SharedLedger) Apply(command statemachine.Command[Deposit]) (Receipt, error) {
+	defer l.publish()
+	return l.Ledger.Apply(command)
+}
+
+func (l *SharedLedger) publish() { l.committed.Store(new(maps.Clone(l.Balances))) }
+
+func ExampleWithConcurrentReads() {
+	dir, err := os.MkdirTemp("", "statemachine-example")
+	exitOnError(err)
+	defer func() { exitOnError(os.RemoveAll(dir)) }()
+	node, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: dir, Logger: slog.New(slog.DiscardHandler),
+	})
+	exitOnError(err)
+	ledgers := statemachine.New(node, "ledger", func(dir string) (*SharedLedger, error) {
+		ledger, err := openLedger(dir)
+		if err != nil {
+			return nil, err
+		}
+		shared := &SharedLedger{Ledger: ledger}
+		shared.publish()
+		return shared, nil
+	}, statemachine.WithConcurrentReads())
+	exitOnError(node.Start())
+	defer func() { exitOnError(node.Stop()) }()
+	ctx := context.Background()
+	exitOnError(node.WaitReady(ctx))
+	_, err = ledgers.Propose(ctx, "alice", Deposit{Amount: 100})
+	exitOnError(err)
+
+	exitOnError(ledgers.Read(ctx, "alice", func(l *SharedLedger) error {
+		fmt.Println(*l.committed.Load()) // However long this takes, commands continue.
+		return nil
+	}))
+	// Output: map[alice:100]
 }
 
 func exitOnError(err error) {

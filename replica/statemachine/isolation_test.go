@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -82,6 +83,13 @@ func TestStoppedMachine_IsNotReportedAsDamage(t *testing.T) {
 			}
 		}
 		c.succeed(c.readiness(0))
+
+		// Damage in the same replica is reported alongside the machine's fault.
+		host := tablehost.Of(c.Node(0))
+		c.succeed(host.ReportDamage(t.Context(), map[int]bool{c.partitionOf("k").Index: true}, nil))
+		if found := host.Topology().Node(nodeID(0)).DamageFound; found != 1 {
+			t.Errorf("the node has counted damage %d times, want 1", found)
+		}
 	})
 }
 
@@ -93,13 +101,27 @@ func TestReady_NotWithABuildThatFailsWhereOthersHavePassed(t *testing.T) {
 			must(c.App(0).Propose(t.Context(), "k", add{Note: "rare"}))
 			c.openTime.Store(int64(3 * time.Second))
 		})
-		c.wantText("the readiness", fmt.Sprint(err), "cannot apply command", "roll back")
+		c.wantText("the readiness", fmt.Sprint(err), "has stopped", "roll back")
 		c.succeed(c.rollTo(2, func() { c.beforeApply.Store(nil) }))
 		c.check()
 	})
 }
 
-func TestReady_NotOnANewNodeWithAFaultyBuild(t *testing.T) {
+func TestReady_WaitsAfterACopyHasPassedTheFailingCommand(t *testing.T) {
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		c.Kill(2)
+		c.failApplyOn(2, "rare")
+		must(c.App(0).Propose(t.Context(), keyName(0), add{Note: "rare"}))
+		c.Restart(2)
+		c.wantText("the readiness", fmt.Sprint(c.readiness(2)), "has stopped")
+		c.awaitTrims()
+		c.await("the node has copied", func() bool { return c.copies(2) > 0 })
+		c.wantText("the readiness", fmt.Sprint(c.readiness(2)), "only through a copy")
+		c.check()
+	}, smallLog)
+}
+
+func TestReady_NotOnAJoiningNodeWithAFaultyBuild(t *testing.T) {
 	runInMemory(t, func(t *testing.T, c *cluster) {
 		c.addToAll(1)
 		time.Sleep(time.Minute) // The cluster is no longer new.
@@ -134,6 +156,42 @@ func TestStoppedMachine_LetsItsFixRollOut(t *testing.T) {
 			})
 		})
 	}
+}
+
+// One of the two stopped replicas is in-sync only for the tables. The other one takes its place when it restarts.
+func TestStoppedMachine_RestartsWithoutFailingWritesToTables(t *testing.T) {
+	var table *replica.Table[int]
+	declare := func(node *clusterkit.ClusterKit, f *faults) app {
+		if declared := replica.New[int](node, "numbers", replica.Options{}); node.GetMyNodeID() == nodeID(0) {
+			table = declared
+		}
+		return onDisk.declare(node, f)
+	}
+	runCustom(t, 3, 3, declare, func(t *testing.T, c *cluster) {
+		c.onSave(func(string) error { return errors.New("no copy may end the fault") })
+		c.onApply(func(node string, _ *command) error {
+			if node != nodeID(0) {
+				return errors.New("a bug")
+			}
+			return nil
+		})
+		c.add(0, "k", 1)
+		c.await("both have stopped, and one has left", func() bool {
+			stopped := c.Node(0).Health().Find(topology.ProblemMachineStopped)
+			return len(stopped) == 2 && c.isInSync(1, "k") != c.isInSync(2, "k")
+		})
+		c.wantText("the check", fmt.Sprint(c.Node(0).Admin().SafeToStop(nodeID(0))), "roll back those nodes first")
+		needed, standby := 1, 2
+		if c.isInSync(standby, "k") {
+			needed, standby = standby, needed
+		}
+		c.succeed(c.Node(needed).PrepareRestart(t.Context(), time.Minute))
+		if c.Node(needed).Admin().SafeToStop(nodeID(standby)).Safe {
+			t.Error("both may stop together")
+		}
+		c.succeed(c.Stop(needed))
+		c.succeed(table.Set(t.Context(), "k", 1))
+	})
 }
 
 func TestSave_ThatFailsEverywhereStopsNoMachine(t *testing.T) {

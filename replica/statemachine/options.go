@@ -66,8 +66,8 @@ func WithTimeout(d time.Duration) Option { return Option{func(o *options) { o.ti
 //
 // After that time the replica counts as hanging, and another one takes over. It returns to service if the call ends.
 // The limit also applies to Sync, and to Snapshot without its save function. It does not apply to reads.
-// Opening and Prune may take 60 times as long. So may a save function, once the log has grown to twice what
-// WithRetainBytes keeps. A replica that waits that long for a snapshot asks another source, with twice the timeout.
+// Opening and Prune may take 60 times as long. A save function that takes longer counts as failing.
+// A replica that waits that long for a snapshot asks another source, with twice the timeout.
 func WithApplyTimeout(d time.Duration) Option { return Option{func(o *options) { o.applyTimeout = d }} }
 
 // WithRetainBytes sets how much of each partition's log is kept for a replica that is down or behind, from 1 KiB on.

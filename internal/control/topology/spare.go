@@ -54,7 +54,7 @@ func (t *Topology) CanSpare(p *Partition, nodeID string, absence Absence) bool {
 // Needs takes O(replicas) time for a healthy partition, and otherwise O(nodes).
 func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	r := p.Replica(nodeID)
-	if r == nil || (absence == AbsenceStop && r.State != ReplicaInSync) {
+	if r == nil || (absence == AbsenceStop && r.State != ReplicaInSync && !r.isStandby()) {
 		return NeedNone
 	}
 	unassigns := absence == AbsenceUnassign
@@ -72,8 +72,8 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		case !n.Stays() || n.Impairment == ImpairmentDiskStuck:
 		case other.State == ReplicaInSync:
 			remaining++
-		case other.MachineStopped && other.State == ReplicaLearner && !other.FallingBehind && !other.CopyFailed():
-			standby++ // It receives all writes, and joins the in-sync set as soon as they need it.
+		case other.isStandby():
+			standby++
 		}
 	}
 	switch {
@@ -94,6 +94,12 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		return NeedReplacement
 	}
 	return NeedNone
+}
+
+// isStandby reports whether only a stopped machine keeps r out of the in-sync set. It receives all writes, and joins as
+// soon as they need it.
+func (r *Replica) isStandby() bool {
+	return r.MachineStopped && r.State == ReplicaLearner && !r.HasBadData() && !r.FallingBehind && !r.CopyFailed()
 }
 
 // LacksSpareCopy reports whether p could not spare whichever node stops next, and another copy can change that. A new

@@ -39,7 +39,7 @@ var errUnfit = errors.New("the state does not fit the log")
 // applier is the goroutine that owns the directory and the instance of a replica.
 //
 // Suppose that Apply fails at command 900, because the disk is full. The applier closes the instance, and the monitor
-// reports the replica as damaged. A second later, the applier opens the directory again, asks the machine for its last
+// reports the replica as stopped. A second later, the applier opens the directory again, asks the machine for its last
 // command, and continues from there. It never skips a command, and never uses an instance after an error, because that
 // may be in the middle of a change. If 900 fails again, the applier asks the other replicas for a snapshot that has it.
 type applier struct {
@@ -348,6 +348,7 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 	// Another replica's snapshot would only hide that this build is too old.
 	needsOtherBuild := errors.Is(cause, ErrUndecodable) || errors.Is(cause, version.ErrIncompatible) ||
 		errors.Is(cause, errNewerVersion)
+	awaitsPeer := !needsOtherBuild && !a.worksElsewhere(a.manager.host.Topology())
 	var retry <-chan time.Time
 	if !needsOtherBuild {
 		timer := time.NewTimer(wakeup.Backoff(a.faults, minFaultPause, maxFaultPause))
@@ -361,6 +362,8 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 		select {
 		case <-retry:
 			isDue = true
+		case <-time.After(minFaultPause): // The rollout of a fix must not wait for the end of a long pause.
+			isDue = awaitsPeer && a.worksElsewhere(a.manager.host.Topology())
 		case <-a.wake:
 		case work := <-a.errands:
 			if work(a) != nil {
@@ -370,7 +373,9 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 			return
 		}
 	}
-	if a.faults >= faultsBeforeCopy && a.dir != nil && a.dir.Manifest() != nil {
+	// On a starting node, a copy that passes the command would hide a faulty build from the rollout.
+	mayCopy := a.failedCommand == 0 || a.manager.host.WasReady()
+	if mayCopy && a.faults >= faultsBeforeCopy && a.dir != nil && a.dir.Manifest() != nil {
 		// The failure is expected if every replica has this fault. The next session then tries the old state again.
 		_ = guard.Isolate(func() error { return a.copyFromPeer(max(a.failedCommand, a.dir.Manifest().Index)) })
 		a.endStep()

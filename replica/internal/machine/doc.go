@@ -30,8 +30,8 @@
 //	 │   └── copying ◀──────────────────────────────────────┘ the log no longer fits  │ after a pause
 //	 └────────▶  the log does not fit                                       waiting ◀─┘
 //
-// A replica that has stopped, hangs, or lacks a state although it is in-sync counts as damaged, like one with a bad
-// block. The cluster already knows what to do: it moves the primary role, removes the replica from the in-sync set
+// A replica that has stopped, hangs, or lacks a state although it is in-sync gets the mark MachineStopped. As after a
+// bad block, the cluster then moves the primary role, removes the replica from the in-sync set
 // where writes can spare it, and keeps the last intact copy. If no replica is intact, an operator can skip the
 // command at which they have stopped (skip.go).
 //

@@ -44,7 +44,7 @@ func (m *Manager) retire(ctx context.Context, r *replica) {
 		defer cancel()
 		r.awaitEnd(deadline)
 		for r.awaitsRead.Load() { // The read may still open files.
-			if !wakeup.Sleep(ctx, readPatience) {
+			if !wakeup.Sleep(ctx, accessTimeout) {
 				return
 			}
 		}

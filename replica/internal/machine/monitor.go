@@ -28,7 +28,7 @@ const (
 //
 // Each round derives everything from the present. Suppose that the engine has just created a replica of partition 7.
 // The next round starts an applier for each machine in it. Later rounds send the applier's progress to the primary,
-// tell the server whether it is damaged, and do the work of a primary if this node becomes one.
+// tell the server whether it has stopped, and do the work of a primary if this node becomes one.
 type monitor struct {
 	*Manager
 	lastRound time.Time
@@ -226,7 +226,7 @@ func (r *replica) observe(elapsed time.Duration) {
 	}
 }
 
-// health returns whether the replica counts as damaged. own is its record in the partition p.
+// health returns whether the replica counts as stopped. own is its record in the partition p.
 func (r *replica) health(p *topology.Partition, own *topology.Replica) server.MachineHealth {
 	r.mu.Lock()
 	hasFault, phase, parent, hasCaughtUp := r.faultLocked() != nil, r.phase, r.awaitedParent, r.hasCaughtUp

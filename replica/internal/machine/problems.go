@@ -68,7 +68,7 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 		problem.Failures = r.copyAttempts
 	case isPrimary && r.phase == PhaseMigrating && time.Since(r.migratingSince) > migrationReportDelay:
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it is migrating to a new version: wait for that"
-	case isPrimary && r.isBlockedLocked():
+	case isPrimary && r.isBlockedLocked() && (r.instance == nil || r.feed.lag() > 3*accessTimeout):
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it "+slowRead
 	case isPrimary && r.isLogFullLocked():
 		problem.Kind = topology.ProblemMachineBlocked

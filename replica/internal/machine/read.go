@@ -30,8 +30,8 @@ const (
 	maxReadPause = 50 * time.Millisecond
 )
 
-// readPatience is how long an applier that waits for a read keeps new reads out.
-const readPatience = time.Second
+// accessTimeout is how long an applier that waits for a read keeps new reads out.
+const accessTimeout = time.Second
 
 // slowRead explains replica.awaitsRead.
 const slowRead = "waits for a slow read: shorten the function passed to Read, or use WithConcurrentReads"
@@ -136,7 +136,7 @@ func (a *applier) excludeReads(ctx context.Context) error {
 	a.endStep()
 	defer a.awaitsRead.Store(false)
 	for {
-		attemptCtx, cancel := context.WithTimeout(ctx, readPatience)
+		attemptCtx, cancel := context.WithTimeout(ctx, accessTimeout)
 		err := a.access.Acquire(attemptCtx, exclusive)
 		cancel()
 		if err == nil || ctx.Err() != nil {

@@ -9,8 +9,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
-// firstReplicaTimeout is how long a new node expects a replica on which it can prove its build.
-const firstReplicaTimeout = 30 * time.Second
+const (
+	// firstReplicaTimeout is how long a new node expects a replica on which it can prove its build.
+	firstReplicaTimeout = 30 * time.Second
+	// probationTime is how long a starting node must run without a fault, if the log no longer has the command at which
+	// it has failed.
+	probationTime = 90 * time.Second
+)
 
 // ReadyObstacle returns why a starting node is not ready, or "".
 //
@@ -46,11 +51,7 @@ func (m *Manager) ReadyObstacle() string {
 // readyObstacle leaves out the application's error, because anyone may ask whether a node is ready.
 func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own *topology.Replica) string {
 	isSound := r.health(p, own) == server.MachinesSound
-	worksElsewhere := r.hasPeer(t, func(peer *topology.Replica) bool {
-		// The mark may be that of another machine.
-		return !peer.MachineStopped ||
-			!t.Node(peer.Node).HasMachineProblem(r.machine.record.Name, topology.ProblemMachineStopped)
-	})
+	worksElsewhere := r.worksElsewhere(t)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	hasFault := r.faultLocked() != nil
@@ -60,13 +61,21 @@ func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own
 	switch {
 	case worksElsewhere && hasFault:
 		return `has stopped, and works on another node: see "clusterkit status", and roll back or fix the build`
-	case worksElsewhere && r.bypassedCommand != 0:
-		return fmt.Sprintf("cannot apply command %d, and has copied a later state: roll back or fix the build; "+
-			"if the node's log shows another cause, restart the node", r.bypassedCommand)
+	case worksElsewhere && time.Since(r.bypassedAt) < probationTime:
+		return "has passed a failing command only through a copy: see the node's log, and roll back or fix the build"
 	case !hasFault && isPreparing, worksElsewhere && canCatchUp && !isSound:
 		return "has not caught up with its log"
 	}
 	return ""
+}
+
+// worksElsewhere reports whether the machine has a running replica on another node that has not stopped.
+func (r *replica) worksElsewhere(t *topology.Topology) bool {
+	return r.hasPeer(t, func(peer *topology.Replica) bool {
+		// The mark may be that of another machine.
+		return !peer.MachineStopped ||
+			!t.Node(peer.Node).HasMachineProblem(r.machine.record.Name, topology.ProblemMachineStopped)
+	})
 }
 
 // hasPeer reports whether another running node declares the machine, and has an in-sync replica that matches.

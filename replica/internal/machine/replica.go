@@ -61,7 +61,7 @@ type replica struct {
 	runningSaves atomic.Int32
 	// access keeps reads from seeing the instance while the applier changes it.
 	access *semaphore.Weighted
-	// awaitsRead means that the applier has been waiting for access for more than readPatience.
+	// awaitsRead means that the applier has been waiting for access for more than accessTimeout.
 	awaitsRead atomic.Bool
 	queries    queries
 	// bytes is the size of the directory. The janitor measures it.
@@ -104,8 +104,8 @@ type replica struct {
 	migratingSince time.Time
 	// failedSave is nil unless the last save has failed.
 	failedSave *failedSave
-	// bypassedCommand is a command at which this process kept failing, until it copied a later state. It may be 0.
-	bypassedCommand uint64
+	// bypassedAt is when a copy has last taken the replica past a command at which it kept failing.
+	bypassedAt time.Time
 	// awaitsLog makes each round of the monitor wake the applier.
 	awaitsLog bool
 	// awaitedParent is the replica whose split this one waits for, or nil.

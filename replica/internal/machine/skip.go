@@ -49,9 +49,6 @@ func (r *replica) checkBan(index uint64) error {
 func (r *replica) noteSkipped(index uint64) {
 	r.ban.Store(&ban{index: index})
 	r.update(func() {
-		if r.bypassedCommand == index {
-			r.bypassedCommand = 0 // No other build has got past it either.
-		}
 		if r.fault != nil && r.fault.index == index {
 			r.fault = nil // Calls wait for the applier's next attempt, and do not fail with its last one.
 		}

@@ -241,8 +241,8 @@ func (a *applier) copyFromPeer(minIndex uint64) error {
 		err := a.copyFrom(node, minIndex)
 		if err == nil {
 			a.noteCopy(node, epoch)
-			if a.faults >= faultsBeforeCopy && a.checkBan(a.failedCommand) == nil {
-				a.update(func() { a.bypassedCommand = max(a.bypassedCommand, a.failedCommand) })
+			if a.faults >= faultsBeforeCopy && a.failedCommand != 0 && a.checkBan(a.failedCommand) == nil {
+				a.update(func() { a.bypassedAt = time.Now() })
 			}
 		}
 		return err
