@@ -82,6 +82,7 @@ type process struct {
 	node    *clusterkit.ClusterKit
 	dataDir string
 	release release
+	build   machineBuild
 	// isKilled becomes true just before the test kills the process.
 	isKilled *atomic.Bool
 	// database is shared by all processes of a world.

@@ -39,8 +39,9 @@ type mark struct {
 }
 
 type tallyState struct {
-	Last  uint64
-	Marks map[string]mark
+	Last    uint64
+	Version int
+	Marks   map[string]mark
 }
 
 func (s tallyState) write(dir string) error {
@@ -63,6 +64,12 @@ func (m *tally) Applied() (uint64, error) { return m.state.Last, nil }
 func (m *tally) Apply(command statemachine.Command[[]byte]) (int, error) {
 	m.app.mu.Lock()
 	defer m.app.mu.Unlock()
+	if m.app.build.bug == cannotApply {
+		return 0, errFaultyBuild
+	}
+	if command.Version != m.state.Version {
+		m.app.t.Errorf("%s has version %d, and gets a command of version %d", m.dir, m.state.Version, command.Version)
+	}
 	count := m.state.Marks[command.Key].Count + 1
 	if count > 1 || command.Index <= m.state.Last {
 		m.app.t.Errorf("%s applies %s for time %d, as command %d after %d",
@@ -73,8 +80,22 @@ func (m *tally) Apply(command statemachine.Command[[]byte]) (int, error) {
 	return count, nil
 }
 
+func (m *tally) Migrate(version int) error {
+	m.app.mu.Lock()
+	defer m.app.mu.Unlock()
+	if m.app.build.bug == cannotMigrate && version == m.app.build.version {
+		clear(m.state.Marks)
+		return errors.Join(errFaultyBuild, m.state.write(m.dir))
+	}
+	if version != m.state.Version+1 {
+		m.app.t.Errorf("%s migrates from version %d to %d", m.dir, m.state.Version, version)
+	}
+	m.state.Version = version
+	return nil
+}
+
 func (m *tally) Snapshot() func(dir string) error {
-	state := tallyState{Last: m.state.Last, Marks: maps.Clone(m.state.Marks)}
+	state := tallyState{Last: m.state.Last, Version: m.state.Version, Marks: maps.Clone(m.state.Marks)}
 	return func(dir string) error { return m.app.store(state, dir, time.Duration(m.app.saveTime.Load())) }
 }
 
@@ -130,6 +151,7 @@ func declareSyncedMachines(p process) app {
 // anyTally is *tally or syncedTally.
 type anyTally interface {
 	statemachine.Machine[[]byte, int]
+	statemachine.Migrator
 	has(key string) bool
 }
 
@@ -140,7 +162,7 @@ func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 		set := statemachine.New(p.node, name, func(dir string) (M, error) {
 			m, err := a.openTally(name, dir)
 			return wrap(m), err
-		}, statemachine.WithRetainBytes(retainBytes))
+		}, statemachine.WithRetainBytes(retainBytes), statemachine.WithVersion(p.build.version))
 		keyOf := func(r *http.Request) string { return r.URL.Query().Get("key") }
 		read := p.node.Route(name, keyOf, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			err := set.Read(r.Context(), keyOf(r), func(m M) error {
@@ -151,7 +173,7 @@ func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 			}
 		}))
-		return &machineStore{proposer: &set.Proposer, read: read}
+		return &machineStore{proposer: &set.Proposer, read: read, upgrade: set.Upgrade}
 	}
 	a.entries = declare("entries")
 	if p.release != smallerRelease {
@@ -164,13 +186,19 @@ func declareMachines[M anyTally](p process, wrap func(*tally) M) app {
 }
 
 func (a *machinesApp) openTally(name, dir string) (*tally, error) {
-	m := &tally{app: a, name: name, dir: dir, state: tallyState{Marks: make(map[string]mark)}}
+	if a.build.bug == cannotOpen {
+		return nil, errFaultyBuild
+	}
+	m := &tally{app: a, name: name, dir: dir, state: tallyState{Version: 1, Marks: make(map[string]mark)}}
 	encoded, err := os.ReadFile(filepath.Join(dir, tallyFile))
-	if err == nil {
+	if err == nil && a.build.bug != opensEmpty {
 		err = json.Unmarshal(encoded, &m.state)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
+	}
+	if m.state.Version > a.build.version {
+		a.t.Errorf("a build of version %d opens %s, which has version %d", a.build.version, dir, m.state.Version)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -220,6 +248,7 @@ func (a *machinesApp) extraStore() store { return a.extra }
 type machineStore struct {
 	proposer *statemachine.Proposer[[]byte, int]
 	read     http.Handler
+	upgrade  func(context.Context) error
 }
 
 func (s *machineStore) call(ctx context.Context, key string) error {

@@ -51,6 +51,8 @@ type world struct {
 	// releases has the program for the next start of each node, and zones has its Options.Zone.
 	releases map[int]release
 	zones    map[int]string
+	// build is the code of the state machines on the nodes that start next.
+	build machineBuild
 	// webPods has the nodes with Options.ForwardOnly and Options.NonVoter.
 	webPods map[int]bool
 	// hung has the nodes that exchange no messages.
@@ -69,7 +71,7 @@ func newWorld(t *testing.T, f feature, size int, seed uint64, minLease time.Dura
 	w := &world{
 		t: t, feature: f, size: size, random: rand.New(rand.NewPCG(seed, 1)), started: time.Now(), ledger: newLedger(),
 		releases: make(map[int]release), zones: make(map[int]string), hung: make(map[int]bool),
-		webPods: make(map[int]bool), minLease: minLease,
+		webPods: make(map[int]bool), minLease: minLease, build: machineBuild{version: 1},
 	}
 	w.load = &load{world: w}
 	w.holders = &holders{t: t, latest: make(map[string]*tenure)}
@@ -88,7 +90,7 @@ func (w *world) declare(node *clusterkit.ClusterKit) app {
 	w.killed.Store(i, isKilled)
 	return w.feature.declare(process{
 		t: w.t, node: node, dataDir: w.cluster.DataDir(i), release: w.releases[i], database: &w.database,
-		holders: w.holders, copies: &w.copies, isKilled: isKilled,
+		holders: w.holders, copies: &w.copies, isKilled: isKilled, build: w.build,
 	})
 }
 

@@ -1,0 +1,141 @@
+package matrix
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// builds are deployments that change the code of the state machines.
+var builds = []event{
+	{name: "upgrade", shortSize: 3, needs: []requirement{machines}, play: upgrade},
+	{name: "early-rollback", shortSize: 2, needs: []requirement{machines}, play: rollBackBeforeUpgrade},
+	{name: "late-rollback", shortSize: 3, needs: []requirement{machines, spareVote}, play: rollBackAfterUpgrade},
+	{name: "failed-migration", shortSize: 1, needs: []requirement{machines}, play: failMigration},
+	{name: "canary-cannot-open", shortSize: 3, needs: []requirement{machines, spareVote}, play: faultyCanary},
+	{name: "all-open-empty", shortSize: 3, needs: []requirement{machines}, play: faultyEverywhere(opensEmpty)},
+	{name: "all-cannot-apply", shortSize: 2, needs: []requirement{machines}, play: faultyEverywhere(cannotApply)},
+}
+
+// machineBuild is the code of a tally.
+type machineBuild struct {
+	// version is the highest one that the build supports.
+	version int
+	bug     machineBug
+}
+
+type machineBug int
+
+const (
+	noBug machineBug = iota
+	cannotOpen
+	// opensEmpty does not find its file.
+	opensEmpty
+	cannotApply
+	// cannotMigrate erases the state and its file, and then fails.
+	cannotMigrate
+)
+
+var errFaultyBuild = errors.New("the build is faulty")
+
+// rolloutDeadline is how long a team watches a faulty build. The nodes retry several times within it.
+const rolloutDeadline = 15 * time.Second
+
+func upgrade(w *world) {
+	w.build.version++
+	rollingRestart(w)
+	w.raiseVersion()
+	w.expectMigrated()
+}
+
+func (w *world) raiseVersion() {
+	w.operate("upgrade", func() error { return w.machines(w.anyNode()).entries.upgrade(w.within(operationLimit)) })
+}
+
+// expectMigrated waits until every open replica has the version of the build.
+func (w *world) expectMigrated() {
+	w.expectService()
+	for _, i := range w.cluster.Running() {
+		a := w.machines(i)
+		w.await("the replicas have migrated", callLimit, func() error {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			for m := range a.open {
+				if m.name == "entries" && m.state.Version != w.build.version {
+					return fmt.Errorf("%s has version %d", m.dir, m.state.Version)
+				}
+			}
+			return nil
+		})
+	}
+}
+
+// rollBackBeforeUpgrade runs the next version on all nodes. That alone must not prevent a rollback.
+func rollBackBeforeUpgrade(w *world) {
+	w.build.version++
+	rollingRestart(w)
+	w.expectService()
+	w.build.version--
+	rollingRestart(w)
+}
+
+func rollBackAfterUpgrade(w *world) {
+	upgrade(w)
+	w.expectStoppedRollout(machineBuild{version: w.build.version - 1})
+}
+
+func faultyCanary(w *world) {
+	w.expectStoppedRollout(machineBuild{version: w.build.version, bug: cannotOpen})
+}
+
+// expectStoppedRollout starts one node with a build that must never become ready, and then rolls it back.
+func (w *world) expectStoppedRollout(faulty machineBuild) {
+	node, good := w.replicasOfAPartition()[0], w.build
+	w.build = faulty
+	w.stop(node)
+	w.start(node)
+	for end := time.Now().Add(rolloutDeadline); time.Now().Before(end); time.Sleep(retryPause) {
+		w.expect(w.checkReady(node) != nil, "%s is not ready with the faulty build", nodeID(node))
+	}
+	w.expectStoppedMachine(w.cluster.Node(node))
+	w.build = good
+	w.restartInTurn(node)
+}
+
+func (w *world) expectStoppedMachine(node *clusterkit.ClusterKit) {
+	health := node.Health()
+	w.expect(len(health.Find(topology.ProblemMachineStopped)) > 0, "%+v names the machine", health)
+	w.expect(len(health.Find(topology.ProblemNoIntactReplica)) == 0, "%+v blames no disk", health)
+}
+
+// faultyEverywhere restarts all nodes together with a bug, and then deploys the previous build node by node.
+func faultyEverywhere(bug machineBug) func(*world) {
+	return func(w *world) {
+		defer w.outage("no node runs a build that works")()
+		all := w.cluster.Running()
+		w.stop(all...)
+		w.build.bug = bug
+		w.start(all...)
+		w.deployFix()
+	}
+}
+
+func failMigration(w *world) {
+	w.build = machineBuild{version: w.build.version + 1, bug: cannotMigrate}
+	rollingRestart(w)
+	defer w.outage("no node can migrate")()
+	w.raiseVersion()
+	w.deployFix()
+	w.expectMigrated()
+}
+
+// deployFix replaces a build whose machines stop on all nodes.
+func (w *world) deployFix() {
+	w.pass(rolloutDeadline)
+	w.expectStoppedMachine(w.cluster.Node(w.anyNode()))
+	w.build.bug = noBug
+	rollingRestart(w)
+}
