@@ -136,7 +136,7 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 		}
 		longKey := strings.Repeat("k", MaxKeyBytes+1)
 		for want, chunk := range map[string]string{
-			"format version 4":  changed(func(c *tablebackup.Chunk) { c.Format = 4 }),
+			"format version 5":  changed(func(c *tablebackup.Chunk) { c.Format = 5 }),
 			"not a request":     changed(func(c *tablebackup.Chunk) { c.Restore = tablebackup.Restore{} }),
 			"another type":      changed(func(c *tablebackup.Chunk) { c.Restore.Tables[0].Format = otherFormat }),
 			"would overflow":    changed(func(c *tablebackup.Chunk) { c.Revision = 1<<64 - 1 }),

@@ -22,8 +22,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
-// Version is the value of Chunk.Format. Only unreleased builds wrote versions 1 and 2.
-const Version = 3
+// Version is the value of Chunk.Format. Only unreleased builds wrote versions 1 to 3.
+const Version = 4
 
 // Chunk is one response of an export, or one request of a restore.
 type Chunk struct {

@@ -21,7 +21,7 @@ func chunkOfLedger(parts ...Part) *Chunk {
 }
 
 func TestChunk_MatchesTheGoldenFileOfAMachine(t *testing.T) {
-	golden.JSON(t, "testdata/v3-machine.json", *chunkOfLedger(piece(1, 2, 4, 9, true)))
+	golden.JSON(t, "testdata/v4-machine.json", *chunkOfLedger(piece(1, 2, 4, 9, true)))
 }
 
 func TestSummary_NeedsEachPartitionOfAMachineOnce(t *testing.T) {

@@ -41,7 +41,7 @@ func TestChunk_MatchesTheGoldenFile(t *testing.T) {
 		Name: "notes", Format: topology.TableFormat{Codec: "raw", Kinds: map[string]string{"value": "string"}},
 		Options: topology.TableOptions{TTL: time.Minute, PrimaryOnly: true, WallClockTTL: true}, Created: 2,
 	}
-	golden.JSON(t, "testdata/v3-chunk.json", Chunk{
+	golden.JSON(t, "testdata/v4-chunk.json", Chunk{
 		Format: Version, Revision: 9, Clock: time.Hour,
 		Catalog: &Catalog{Tables: []topology.Table{table}, Dropped: []topology.DroppedTable{{Name: "old", Index: 3}}},
 		Parts: []Part{{

@@ -25,7 +25,7 @@ import (
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 8 // Only unreleased builds wrote formats 1 to 7.
+	identityFormat = 9 // Only unreleased builds wrote formats 1 to 8.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"

@@ -11,7 +11,7 @@ import (
 //
 // No read has a deadline, because a snapshot takes as long as the application needs; but see applier.awaitOffer. The
 // stream fails when its peer is gone.
-const Protocol = "replica/machines/2"
+const Protocol = "replica/machines/3"
 
 // streamLimits has room for the reports of all replicas that two nodes can share.
 var streamLimits = jsonstream.Limits{ReceiveBytes: 64 << 20}

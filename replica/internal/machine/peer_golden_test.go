@@ -29,6 +29,6 @@ func TestMessages_MatchTheGoldenFiles(t *testing.T) {
 		}
 		messages = append(messages, encoded.Bytes())
 	}
-	golden.Binary(t, "testdata/v2-messages.golden", messages...)
-	golden.Constants(t, "testdata/v2-requests.golden", "peer.go", "Protocol", "request")
+	golden.Binary(t, "testdata/v3-messages.golden", messages...)
+	golden.Constants(t, "testdata/v3-requests.golden", "peer.go", "Protocol", "request")
 }

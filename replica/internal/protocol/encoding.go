@@ -9,7 +9,7 @@ import (
 )
 
 // Version is the first byte of every request and response.
-const Version = 5
+const Version = 6
 
 // forClientFlag encodes Request.ForClient in the byte of the operation.
 const forClientFlag = 0x80
