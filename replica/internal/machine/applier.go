@@ -114,7 +114,7 @@ func (a *applier) runSession() error {
 		return a.keepFiles()
 	}
 	a.setPhase(PhaseOpening)
-	if err := a.compareStopChecksum(); err != nil {
+	if err := compareStopChecksum(a); err != nil {
 		return err
 	}
 	if err := a.openInstance(); err != nil {

@@ -55,7 +55,7 @@ func (in *inspected) openCopy(ctx context.Context) (err error) {
 	if err := in.checkRoom(in.bytes.Load()); err != nil {
 		return err
 	}
-	if in.export, err = in.exportWhenReady(ctx); err != nil {
+	if in.export, err = exportWhenReady(ctx, in.replica); err != nil {
 		_, isEarly := errors.AsType[notReadyError](err)
 		in.answer.IsUnreadable = !isEarly && ctx.Err() == nil && !lacksRoom(err)
 		return fmt.Errorf("save a snapshot: %w", err)
@@ -73,7 +73,7 @@ func (in *inspected) openCopy(ctx context.Context) (err error) {
 }
 
 // exportWhenReady takes a snapshot, and holds the log after it. It waits for the end of a restart or a failover.
-func (r *replica) exportWhenReady(ctx context.Context) (export *Export, err error) {
+func exportWhenReady(ctx context.Context, r *replica) (export *Export, err error) {
 	for attempt, started := 1, time.Now(); ; attempt++ {
 		t := r.manager.host.Topology()
 		r.mu.Lock()

@@ -131,7 +131,7 @@ func (m *monitor) updateRegistry(ctx context.Context, s survey) {
 		m.claims.release(a.machine.replicaPath(a.partition))
 		detach(a.run)
 		if a.machine.Checksums {
-			m.spawn(a.compareNewBuild)
+			m.spawn(func() { compareNewBuild(a.replica) })
 		}
 	}
 }

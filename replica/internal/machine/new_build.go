@@ -57,7 +57,7 @@ func ExecutableBuild() uint64 {
 }
 
 // firstChecks returns the checks of an empty state. It needs no comparison unless it is going to replay commands.
-func (r *replica) firstChecks() statedir.Checks {
+func firstChecks(r *replica) statedir.Checks {
 	var isUsed bool
 	_, err := r.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
 		isUsed, err = log.IsUsed(iterator)
@@ -70,7 +70,7 @@ func (r *replica) firstChecks() statedir.Checks {
 }
 
 // compareNewBuild returns when the replica has been compared under this binary, or has ended.
-func (r *replica) compareNewBuild() {
+func compareNewBuild(r *replica) {
 	m := r.manager
 	for failures := 0; !r.isCompared.Load() && wakeup.Sleep(r.ctx, buildPollInterval); {
 		t := m.host.Topology()
@@ -89,7 +89,7 @@ func (r *replica) compareNewBuild() {
 		if len(nodes) < 2 || !slices.Contains(nodes, m.host.ID()) {
 			continue
 		}
-		if problem := r.compareOnce(nodes); !r.isCompared.Load() && r.ctx.Err() == nil {
+		if problem := compareOnce(r, nodes); !r.isCompared.Load() && r.ctx.Err() == nil {
 			failures++
 			m.logger.Warn("skipped the comparison of a state machine under a new build, and will try again",
 				r.logAttrs("error", problem)...)
@@ -99,7 +99,7 @@ func (r *replica) compareNewBuild() {
 }
 
 // compareOnce makes one attempt for compareNewBuild, and returns the problems of the nodes.
-func (r *replica) compareOnce(nodes []string) error {
+func compareOnce(r *replica, nodes []string) error {
 	m := r.manager
 	if err := m.comparingBuild.Acquire(r.ctx, 1); err != nil {
 		return err
@@ -122,7 +122,7 @@ func (r *replica) compareOnce(nodes []string) error {
 
 // checksumClosedState copies a small state that is not open. If it can compute the checksum of the copy before ctx is
 // done, it passes that to use, on another goroutine. The result is closed afterwards.
-func (a *applier) checksumClosedState(ctx context.Context, use func(sum uint64)) <-chan struct{} {
+func checksumClosedState(ctx context.Context, a *applier, use func(sum uint64)) <-chan struct{} {
 	done, header, size := make(chan struct{}), a.dir.Manifest().Header, statedir.Size(a.dir.StatePath())
 	if !a.machine.Checksums || header.Index == 0 || size > maxStopChecksumBytes || a.checkRoom(2*size) != nil {
 		close(done)
@@ -158,7 +158,7 @@ func (a *applier) checksumClosedState(ctx context.Context, use func(sum uint64))
 }
 
 // recordStopChecksum closes the instance of a stopping replica, and adds the checksum to its last checkpoint.
-func (a *applier) recordStopChecksum() {
+func recordStopChecksum(a *applier) {
 	if manifest := a.dir.Manifest(); a.last != manifest.Index || a.openedBehind || manifest.Checks.Differs() {
 		return
 	}
@@ -167,7 +167,7 @@ func (a *applier) recordStopChecksum() {
 	defer cancel()
 	var sum atomic.Uint64
 	select {
-	case <-a.checksumClosedState(ctx, sum.Store):
+	case <-checksumClosedState(ctx, a, sum.Store):
 	case <-ctx.Done():
 	}
 	if sum.Load() != 0 {
@@ -177,7 +177,7 @@ func (a *applier) recordStopChecksum() {
 }
 
 // compareStopChecksum uses up the checksum of the last stop, before the state is opened. It does not wait.
-func (a *applier) compareStopChecksum() error {
+func compareStopChecksum(a *applier) error {
 	stopped, copies := a.dir.Manifest(), a.copies.Load()
 	if stopped.StopChecksum == 0 {
 		return nil
@@ -194,7 +194,7 @@ func (a *applier) compareStopChecksum() error {
 		}
 		return a.amendChecks(func(checks *statedir.Checks) { checks.ChecksumDiffers = difference })
 	}
-	a.checksumClosedState(a.ctx, func(sum uint64) {
+	checksumClosedState(a.ctx, a, func(sum uint64) {
 		if sum != stopped.StopChecksum {
 			_ = a.runErrand(a.ctx, noteDifference) // It fails only for a replica that has ended or hangs.
 		}

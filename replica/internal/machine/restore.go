@@ -290,7 +290,7 @@ func (a *applier) createEmptyState(partitions int) error {
 	if err != nil {
 		return err
 	}
-	state := statedir.State{Partitions: partitions, Checks: a.firstChecks()}
+	state := statedir.State{Partitions: partitions, Checks: firstChecks(a.replica)}
 	return a.commitState(temp, statedir.Header{State: state, Limit: 1})
 }
 

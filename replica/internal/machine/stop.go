@@ -51,7 +51,7 @@ func (r *replica) isWorking() bool {
 func (a *applier) stop() {
 	defer a.cancel()
 	a.takeStopCheckpoint()
-	a.recordStopChecksum()
+	recordStopChecksum(a)
 }
 
 func (a *applier) takeStopCheckpoint() {
