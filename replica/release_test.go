@@ -108,7 +108,7 @@ func TestStart_RefusesAnUnreleasedDataDirAndChangesNothing(t *testing.T) {
 		l.Healthy()
 		l.Stop(1)
 		replaceInFile(l.T, filepath.Join(l.Dir(1), "replica", "format"), "5", "4")
-		wantRefusal(1, "have format version 5")
+		wantRefusal(1, "have format version 4")
 		replaceInFile(l.T, filepath.Join(l.Dir(1), "identity.json"), `"cluster_version": 3`, `"cluster_version": 2`)
 		wantRefusal(1, "identity.json has cluster version 2")
 
