@@ -188,14 +188,14 @@ var mutations = []mutation{
 	{
 		defect: "a replica joins the in-sync set without the state of its machine",
 		edits: []edit{{
-			"replica/internal/machine/primary.go", "return r.primary.awaitsClear ||", "return true ||",
+			"replica/internal/machine/primary.go", "return l.role.awaitsClear ||", "return true ||",
 		}},
 		cell: "memory-machines/rolling-update/3-nodes", symptom: "(machine has stopped|the shutdown was cut short)",
 	},
 	{
 		defect: "a checkpoint does not call Sync",
 		edits: []edit{{
-			"replica/internal/machine/checkpoint.go", `a.callWithin("Sync", a.open.Sync)`, "nil",
+			"replica/internal/machine/checkpoint.go", `a.callWithin(a.machine.ApplyTimeout, "Sync", a.open.Sync)`, "nil",
 		}},
 		cell: "synced-machines/power-failure/3-nodes", symptom: "until all partitions accept calls",
 	},

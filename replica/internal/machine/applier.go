@@ -2,12 +2,9 @@ package machine
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"math"
-	"os"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -36,6 +33,9 @@ const (
 // errUnfit means that the log does not continue the state of the open instance.
 var errUnfit = errors.New("the state does not fit the log")
 
+// errReopen ends a session whose instance the applier has closed on purpose. The next session starts without a pause.
+var errReopen = errors.New("the state has to be opened again")
+
 // applier is the goroutine that owns the directory and the instance of a replica.
 //
 // Suppose that Apply fails at command 900, because the disk is full. The applier closes the instance, and the monitor
@@ -60,14 +60,12 @@ type applier struct {
 	openedBehind bool
 	// snapshots counts the running save functions of the instance.
 	snapshots   sync.WaitGroup
-	checkpoints checkpoints
+	checkpoints checkpointer
 
 	// needsCopy means that the directory must be replaced, although its manifest may fit the log.
 	needsCopy bool
 	// neededVersion is the version that this session has tried to reach, or 0. An older snapshot would not help it.
 	neededVersion int
-	// extraOfferTimeout is how much longer than usual the replica waits for a source to save a snapshot.
-	extraOfferTimeout time.Duration
 	// faults counts the recent faults. faultAt is the time of the last one, and failedCommand its command or 0.
 	faults        int
 	faultAt       time.Time
@@ -81,14 +79,20 @@ type applier struct {
 	released     []waiter
 }
 
+func newApplier(r *replica) *applier {
+	a := &applier{replica: r}
+	a.checkpoints.applier = a
+	return a
+}
+
 // run keeps the replica up to date until its context is done.
 func (a *applier) run() {
 	defer close(a.done)
 	for a.ctx.Err() == nil {
-		rewrites := a.logRewrites()
+		rewrites := a.log.rewriteCount()
 		err := guard.Isolate(a.runSession)
 		switch {
-		case a.ctx.Err() != nil || err == nil || errors.Is(err, errReplaced):
+		case a.ctx.Err() != nil || err == nil || errors.Is(err, errReopen):
 			a.close()
 		case errors.Is(err, errUnfit):
 			// A machine without Sync restarts from its snapshot, which may be from before the lost commands.
@@ -114,7 +118,7 @@ func (a *applier) runSession() error {
 		return a.keepFiles()
 	}
 	a.setPhase(PhaseOpening)
-	if err := compareStopChecksum(a); err != nil {
+	if err := a.compareStopChecksum(); err != nil {
 		return err
 	}
 	if err := a.openInstance(); err != nil {
@@ -151,7 +155,7 @@ func (a *applier) wait(timeout <-chan time.Time) error {
 	case work := <-a.errands:
 		return work(a)
 	case saved := <-a.checkpoints.saving:
-		return a.finishCheckpoint(saved)
+		return a.checkpoints.finish(saved)
 	case <-a.ctx.Done():
 	}
 	return a.ctx.Err()
@@ -175,9 +179,9 @@ func (a *applier) serveOthers() error {
 	case work := <-a.errands:
 		return work(a)
 	case saved := <-a.checkpoints.saving:
-		return a.finishCheckpoint(saved)
+		return a.checkpoints.finish(saved)
 	default:
-		return a.checkpointIfDue()
+		return a.checkpoints.startIfDue()
 	}
 }
 
@@ -190,10 +194,15 @@ func (a *applier) beginStep(name string, index uint64, limit time.Duration) {
 
 func (a *applier) endStep() { a.beginStep("", 0, 0) }
 
-// call runs application code whose time may depend on the size of the state. It also fails if the replica has ended
-// in the meantime, because another process may own the directory by then.
+// call is callWithin for application code whose time may depend on the size of the state.
 func (a *applier) call(name string, f func() error) error {
-	a.beginStep(name, 0, a.machine.slowStepTimeout())
+	return a.callWithin(a.machine.slowStepTimeout(), name, f)
+}
+
+// callWithin runs application code, which counts as hanging after a limit. It also fails if the replica has ended in
+// the meantime, because another process may own the directory by then.
+func (a *applier) callWithin(limit time.Duration, name string, f func() error) error {
+	a.beginStep(name, 0, limit)
 	if err := f(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -239,84 +248,6 @@ func (a *applier) withdrawInstance() {
 	a.feed = feed{}
 }
 
-// openCheckpoint opens the state that a manifest describes.
-func (a *applier) openCheckpoint(manifest *statedir.Manifest) error {
-	path := filepath.Join(a.dir.Path(), manifest.Dir)
-	var err error
-	if !a.machine.Syncs {
-		// A machine that never syncs may leave anything behind, so it never runs in the only copy.
-		path, err = a.copyState(path, manifest.Header)
-		a.workPath = path
-	} else if manifest.Files != nil {
-		err = a.amendHeader(func(header *statedir.Header) { header.Files = nil })
-	}
-	if err != nil {
-		return err
-	}
-	err = a.call("open", func() error {
-		opened, err := a.machine.Open(path)
-		if err == nil {
-			a.open = opened
-			a.last, err = opened.Applied()
-		}
-		return err
-	})
-	if err := cmp.Or(err, checkApplied(&manifest.Header, a.last)); err != nil {
-		return err
-	}
-	record := a.dir.Manifest()
-	a.openedBehind = a.last < record.Index
-	a.seen, a.hasFit, a.needsPrune = a.last, false, manifest.NeedsPrune
-	a.update(func() {
-		a.applied, a.hasCaughtUp = a.last, false
-		a.log.fits = a.log.fits && a.last == record.Index // Otherwise only the manifest is known to fit.
-		a.results.forgetAfter(a.last)
-		a.hashes = nil
-	})
-	a.checkpoints.reset(a.last > record.Regular().Index)
-	a.checkpoints.bytes = manifest.LogBytes
-	if a.machine.Syncs && record.Limit != 0 {
-		return a.amendHeader(func(header *statedir.Header) { header.Limit = 0 })
-	}
-	return nil
-}
-
-// close ends the instance, if there is one. It waits for reads and snapshots, which use it.
-func (a *applier) close() {
-	a.withdrawInstance()
-	if a.open != nil {
-		if err := a.closeInstance(); err != nil {
-			a.manager.logger.Warn("closing a state machine failed", a.logAttrs("error", guard.WithStack(err))...)
-		}
-		a.open = nil
-	}
-	a.endStep()
-	a.checkpoints.abandon(a.removeTemp)
-	a.removeTemp(a.workPath)
-	a.workPath = ""
-}
-
-func (a *applier) closeInstance() error {
-	if err := a.excludeReads(context.WithoutCancel(a.ctx)); err != nil {
-		return err
-	}
-	a.access.Release(exclusive)
-	a.beginStep("Close, or a save function before it,", 0, a.machine.slowStepTimeout())
-	a.snapshots.Wait()
-	return guard.Isolate(a.open.Close)
-}
-
-// removeTemp deletes a result of statedir.Dir.NewTemp, or does nothing for "". Its name is unique, so that is safe even
-// after the replica has ended.
-func (r *replica) removeTemp(path string) {
-	if path == "" {
-		return
-	}
-	if err := os.RemoveAll(path); err != nil {
-		r.manager.logger.Warn("deleting a temporary directory failed", r.logAttrs("error", err)...)
-	}
-}
-
 // recordFault publishes why a session has failed.
 func (a *applier) recordFault(err error) {
 	if time.Since(a.faultAt) > faultMemory {
@@ -343,7 +274,7 @@ func (a *applier) recordFault(err error) {
 		a.logAttrs("command", a.failedCommand, "error", guard.WithStack(err))...)
 }
 
-// pauseAfterFault waits until it is worth trying again. rewrites is logFacts.rewrites at the start of the session.
+// pauseAfterFault waits until it is worth trying again. rewrites is localLog.rewrites at the start of the session.
 func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 	// Another replica's snapshot would only hide that this build is too old.
 	needsOtherBuild := errors.Is(cause, ErrUndecodable) || errors.Is(cause, version.ErrIncompatible) ||
@@ -356,7 +287,7 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 		retry = timer.C
 	}
 	for isDue := false; !isDue; {
-		if a.logRewrites() != rewrites {
+		if a.log.rewriteCount() != rewrites {
 			return // An operator may have skipped the command.
 		}
 		select {
@@ -375,7 +306,7 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 	}
 	// On a starting node, a copy that passes the command would hide a faulty build from the rollout.
 	mayCopy := a.failedCommand == 0 || a.manager.host.WasReady()
-	if mayCopy && a.faults >= faultsBeforeCopy && a.dir != nil && a.dir.Manifest() != nil {
+	if mayCopy && a.faults >= faultsBeforeCopy && a.hasState() {
 		// The failure is expected if every replica has this fault. The next session then tries the old state again.
 		_ = guard.Isolate(func() error { return a.copyFromPeer(max(a.failedCommand, a.dir.Manifest().Index)) })
 		a.endStep()
@@ -408,7 +339,7 @@ func (a *applier) follow() error {
 			a.stop()
 			return nil
 		default:
-			if err = cmp.Or(a.noteLosses(), a.checkpointIfDue()); err == nil {
+			if err = cmp.Or(a.noteLosses(), a.checkpoints.startIfDue()); err == nil {
 				err = a.wait(a.checkpoints.alarm())
 			}
 		}
@@ -451,7 +382,7 @@ func (a *applier) replay() error {
 		p, err := a.awaitFit(a.last, a.seen, pageBytes)
 		if p.floor.IsBroken() && a.hasFit {
 			// The log is going to restart from a directory, so that must have all that the instance has.
-			err = cmp.Or(a.checkpointNow(), err)
+			err = cmp.Or(a.checkpoints.take(), err)
 		}
 		record := a.dir.Manifest().Index
 		if errors.Is(err, errUnfit) && !a.hasFit && a.last != record && p.floor.Index <= record {
@@ -530,7 +461,7 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 		if err != nil && applyErr == nil && len(a.batchResults) > 1 {
 			a.beginStep("Batch", 0, a.machine.ApplyTimeout)
 		}
-		return cmp.Or(err, applyErr, a.checkBan(commands[max(len(a.batchResults), 1)-1].Index))
+		return cmp.Or(err, applyErr, a.skips.checkBan(commands[max(len(a.batchResults), 1)-1].Index))
 	})
 	if err != nil {
 		return 0, err
@@ -554,7 +485,7 @@ func (a *applier) applyEach(commands []format.Command) error {
 		}
 		command.Version = inForce
 		a.beginStep("Apply", command.Index, a.machine.ApplyTimeout)
-		if err := a.checkBan(command.Index); err != nil {
+		if err := a.skips.checkBan(command.Index); err != nil {
 			return err
 		}
 		result, err := a.open.Apply(command)
@@ -562,7 +493,7 @@ func (a *applier) applyEach(commands []format.Command) error {
 			return fmt.Errorf("Apply: %w", err) //nolint:staticcheck // It is a name.
 		}
 		// If all replicas committed a command that was skipped while it hung, none would fit the log.
-		if err := a.checkBan(command.Index); err != nil {
+		if err := a.skips.checkBan(command.Index); err != nil {
 			return err
 		}
 		a.batchResults = append(a.batchResults, result)
@@ -580,7 +511,7 @@ func (a *applier) finishBatch(commands []format.Command, took time.Duration) {
 	a.step = step{}
 	for i := range commands {
 		a.results.add(commands[i].Index, a.batchResults[i], now)
-		a.hashes.add(commands[i].Index, a.batchResults[i].Hash)
+		a.comparer.hashes.add(commands[i].Index, a.batchResults[i].Hash)
 		a.log.volume.Add(commands[i].Index, commands[i].Size(), a.machine.checkpointBytes()/4)
 		bytes += commands[i].Size()
 	}

@@ -17,6 +17,15 @@ import (
 
 const reasonLoss = "the partition may have lost commands that this state has"
 
+// setAside keeps the current state for an operator. The state remains the current one, and may be open. Whatever
+// replaces or deletes it later, even after a restart, moves it away instead. A repetition keeps no second copy.
+func (a *applier) setAside(reason string) error {
+	if err := a.ctx.Err(); err != nil {
+		return err
+	}
+	return a.dir.SetAside(reason)
+}
+
 // noteLosses records that the log still continues the open instance after the partition's latest loss.
 func (a *applier) noteLosses() error {
 	partitions, state := a.manager.host.Topology().Partitions, a.dir.Manifest().State
@@ -24,7 +33,7 @@ func (a *applier) noteLosses() error {
 		return nil
 	}
 	partition := partitions[a.partition]
-	p, err := a.readPage(state, a.last, a.last, 0)
+	p, err := a.log.readPage(state, a.last, a.last, 0)
 	if err != nil || p.fit != fitContinues || !p.IsCurrent || p.epoch != partition.Epoch {
 		return err
 	}

@@ -20,9 +20,6 @@ import (
 // A machine that the program does not declare cannot be opened. Its directory still serves as the snapshot if no
 // command follows it in the log. That is the case after "clusterkit restore --as", which must not break later backups.
 
-// notReadyError is why a replica cannot start a snapshot at the moment.
-type notReadyError struct{ error }
-
 // Export returns a snapshot of a machine for a backup. This node must be the partition's primary in the given epoch, as
 // for CatchUp, and the caller must check afterwards that it still is. The snapshot has every command that was
 // acknowledged before the call, and the Index of its header is exactly its last one.
@@ -38,9 +35,8 @@ func (m *Manager) Export(ctx context.Context, name string, partition int, epoch 
 	defer cancel()
 	for attempt := 1; ; attempt++ {
 		export, err := m.tryExport(ctx, name, partition, epoch)
-		_, isEarly := errors.AsType[notReadyError](err)
 		switch {
-		case isEarly && wakeup.Sleep(ctx, wakeup.Backoff(attempt, minReadPause, monitorInterval)):
+		case isNotReady(err) && wakeup.Sleep(ctx, wakeup.Backoff(attempt, minPollPause, monitorInterval)):
 		case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 			return nil, fmt.Errorf("%w; there is no snapshot after %v: if the machine needs longer, raise its "+
 				"WithApplyTimeout", err, limit)
@@ -74,7 +70,7 @@ func (m *Manager) exportSource(
 			return nil, 0, ErrChanged
 		}
 		if r := m.replicaOf(record, partition); r != nil {
-			return r, 0, nil // See requireWholeLog.
+			return r, 0, nil // See localLog.requireEndAt.
 		}
 		return nil, 0, notReadyError{errors.New("the node has not started its replica")}
 	}
@@ -91,11 +87,11 @@ func (m *Manager) exportSource(
 	return r, r.applied, nil
 }
 
-// requireWholeLog returns an error unless index is the last command that the partition has ever had. The directory of
+// requireEndAt returns an error unless index is the last command that the partition has ever had. The directory of
 // an undeclared machine then has exactly the commands up to it. It may be called concurrently with the applier.
-func (r *replica) requireWholeLog(index uint64) error {
+func (l *localLog) requireEndAt(index uint64) error {
 	var hasLater bool
-	view, err := r.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+	view, err := l.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
 		if hasLater, err = log.HasCommandAfter(iterator, index); hasLater || err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -30,8 +29,9 @@ const (
 	slotRetryInterval = 100 * time.Millisecond
 )
 
-// checkpoints is the applier's state of its checkpoints.
-type checkpoints struct {
+// checkpointer decides when the open instance needs a checkpoint, and takes it. Only the applier calls it.
+type checkpointer struct {
+	applier *applier
 	// bytes and applyTime describe the commands since the last checkpoint began.
 	bytes     int64
 	applyTime time.Duration
@@ -52,19 +52,19 @@ type savedSnapshot struct {
 	header statedir.Header
 	took   time.Duration
 	err    error
-	// returned is nil unless path is the state itself; see applier.exportInPlace. Closing it releases that.
+	// returned is nil unless path is the state itself; see exportJob.runInPlace. Closing it releases that.
 	returned chan struct{}
 }
 
 // reset starts to count again. hasUnsynced means that the instance has commands that are not durable.
-func (c *checkpoints) reset(hasUnsynced bool) {
+func (c *checkpointer) reset(hasUnsynced bool) {
 	c.bytes, c.applyTime, c.dueAt = 0, 0, time.Time{}
 	if hasUnsynced {
 		c.setDue(syncInterval)
 	}
 }
 
-func (c *checkpoints) setDue(after time.Duration) {
+func (c *checkpointer) setDue(after time.Duration) {
 	c.dueAt = time.Now().Add(after)
 	if c.timer == nil {
 		c.timer = time.NewTimer(after)
@@ -73,14 +73,14 @@ func (c *checkpoints) setDue(after time.Duration) {
 }
 
 // alarm returns a channel that fires at dueAt.
-func (c *checkpoints) alarm() <-chan time.Time {
+func (c *checkpointer) alarm() <-chan time.Time {
 	if c.dueAt.IsZero() {
 		return nil
 	}
 	return c.timer.C
 }
 
-func (c *checkpoints) count(bytes int, took time.Duration) {
+func (c *checkpointer) count(bytes int, took time.Duration) {
 	c.bytes += int64(bytes)
 	c.applyTime += took
 	if c.dueAt.IsZero() {
@@ -89,28 +89,29 @@ func (c *checkpoints) count(bytes int, took time.Duration) {
 }
 
 // abandon drops the snapshot in progress, whose save function has returned.
-func (c *checkpoints) abandon(remove func(path string)) {
+func (c *checkpointer) abandon() {
 	if c.saving != nil {
-		remove((<-c.saving).path)
+		c.applier.temps.remove((<-c.saving).path)
 		c.saving = nil
 	}
 	c.reset(false)
 }
 
-// checkpointIfDue starts a checkpoint if the state needs one.
-func (a *applier) checkpointIfDue() error {
-	c, manifest := &a.checkpoints, a.dir.Manifest()
-	if a.last == manifest.Regular().Index || a.last < manifest.Index || c.saving != nil || a.isReplacing.Load() {
+// startIfDue starts a checkpoint if the state needs one.
+func (c *checkpointer) startIfDue() error {
+	a := c.applier
+	manifest := a.dir.Manifest()
+	if a.last == manifest.Regular().Index || a.last < manifest.Index || c.saving != nil || a.copier.isReplacing.Load() {
 		return a.ctx.Err()
 	}
 	a.mu.Lock()
-	awaitsRetry := a.failedSave != nil
+	awaitsRetry := a.saver.failure != nil
 	// A replica below the floor may not join the in-sync set.
-	isAwaited := max(a.log.floor, a.wantedCheckpoint) > a.synced
+	isAwaited := max(a.log.floor, a.comparer.wantedCheckpoint) > a.synced
 	a.mu.Unlock()
 	if a.machine.Syncs {
 		if isAwaited || c.bytes >= a.machine.checkpointBytes() || !time.Now().Before(c.dueAt) {
-			return a.checkpointNow()
+			return c.take()
 		}
 		return a.ctx.Err()
 	}
@@ -124,88 +125,73 @@ func (a *applier) checkpointIfDue() error {
 	}
 	select {
 	case a.manager.saves <- struct{}{}:
-		return a.startSnapshot(a.manager.saves.releaser())
+		return c.startSnapshot(a.manager.saves.releaser())
 	default:
 		c.setDue(slotRetryInterval)
 		return a.ctx.Err()
 	}
 }
 
-// checkpointNow makes the state durable up to the last command.
-func (a *applier) checkpointNow() error {
+// take makes the state durable up to the last command.
+func (c *checkpointer) take() error {
+	a := c.applier
 	if record := a.dir.Manifest().Index; a.last < record {
 		return misreportError(a.last, record)
 	}
 	if a.machine.Syncs {
-		if err := a.besideReads(func() error { return a.callWithin("Sync", a.open.Sync) }); err != nil {
+		err := a.besideReads(func() error { return a.callWithin(a.machine.ApplyTimeout, "Sync", a.open.Sync) })
+		if err != nil {
 			return err
 		}
-		defer a.checkpoints.reset(false)
-		return a.updateState(a.currentHeader())
+		defer c.reset(false)
+		return a.amendHeader(func(header *statedir.Header) { *header = c.currentHeader() })
 	}
-	if err := a.awaitSnapshots(); err != nil {
+	if err := c.awaitSnapshots(); err != nil {
 		return err
 	}
-	if err := a.startSnapshot(func() {}); err != nil {
+	if err := c.startSnapshot(func() {}); err != nil {
 		return err
 	}
-	return a.awaitSnapshots()
-}
-
-// callWithin is call for a step that delays commands in the usual course of things, and so must be as fast as one.
-func (a *applier) callWithin(name string, f func() error) error {
-	return a.call(name, func() error {
-		a.beginStep(name, 0, a.machine.ApplyTimeout)
-		return f()
-	})
-}
-
-// currentState describes the open instance.
-func (a *applier) currentState() statedir.State {
-	state := a.dir.Manifest().State
-	state.Index = a.last
-	state.NeedsPrune = a.needsPrune
-	return state
+	return c.awaitSnapshots()
 }
 
 // currentHeader describes a checkpoint of the open instance, without its files.
-func (a *applier) currentHeader() statedir.Header {
-	header := statedir.Header{State: a.currentState()}
-	if !a.checkpoints.isForStop {
+func (c *checkpointer) currentHeader() statedir.Header {
+	a := c.applier
+	manifest := a.dir.Manifest()
+	header := statedir.Header{State: manifest.State}
+	header.Index, header.NeedsPrune = a.last, a.needsPrune
+	if !c.isForStop {
 		return header
 	}
-	manifest := a.dir.Manifest()
 	previous := *manifest.Regular()
 	if a.machine.Syncs && a.last > manifest.Index {
 		previous.Limit = manifest.Index + 1 // That is where the directory opens if this Sync has had no effect.
 	}
-	header.Previous, header.LogBytes, header.Limit = &previous, a.checkpoints.bytes, a.last+1
+	header.Previous, header.LogBytes, header.Limit = &previous, c.bytes, a.last+1
 	return header
 }
 
 // awaitSnapshots waits for all save functions, and commits the checkpoint among them.
-func (a *applier) awaitSnapshots() error {
-	err := a.call("a snapshot's save function", func() error {
-		a.snapshots.Wait()
+func (c *checkpointer) awaitSnapshots() error {
+	err := c.applier.call("a snapshot's save function", func() error {
+		c.applier.snapshots.Wait()
 		return nil
 	})
-	if err != nil || a.checkpoints.saving == nil {
+	if err != nil || c.saving == nil {
 		return err
 	}
-	return a.commitSnapshot(<-a.checkpoints.saving)
+	return c.commitSnapshot(<-c.saving)
 }
 
 // startSnapshot begins the checkpoint of a machine without Sync. It calls release when that has ended.
-func (a *applier) startSnapshot(release func()) error {
+func (c *checkpointer) startSnapshot(release func()) error {
 	saving := make(chan savedSnapshot, 1)
-	err := a.snapshot(func(saved savedSnapshot) {
+	err := c.applier.snapshot(func(saved savedSnapshot) {
 		defer release()
 		if saved.err == nil {
 			// The log is about to depend on this snapshot, so a mistake in writing it must show now.
-			_, saved.err = a.tryOpen(saved.path, &saved.header)
-		}
-		if saved.err == nil {
-			saved.err = statedir.Sync(saved.path)
+			saved.err = c.applier.temps.verify(saved.path, &saved.header)
 		}
 		saving <- saved
 	})
@@ -213,25 +199,27 @@ func (a *applier) startSnapshot(release func()) error {
 		release()
 		return err
 	}
-	a.checkpoints.saving = saving
-	a.checkpoints.reset(false)
+	c.saving = saving
+	c.reset(false)
 	return nil
 }
 
-// finishCheckpoint is commitSnapshot for a checkpoint that nothing waits for, so that its failure stops nothing.
-func (a *applier) finishCheckpoint(saved savedSnapshot) error {
-	if err := a.commitSnapshot(saved); saved.err == nil {
+// finish is commitSnapshot for a checkpoint that nothing waits for, so that its failure stops nothing.
+func (c *checkpointer) finish(saved savedSnapshot) error {
+	a := c.applier
+	if err := c.commitSnapshot(saved); saved.err == nil {
 		return err
 	}
-	a.noteFailedSave(saved.err)
-	a.checkpoints.bytes += max(a.machine.checkpointBytes(), a.dir.Manifest().Bytes()) // It is still due.
+	a.saver.noteFailure(saved.err)
+	c.bytes += max(a.machine.checkpointBytes(), a.dir.Manifest().Bytes()) // It is still due.
 	return nil
 }
 
-func (a *applier) commitSnapshot(saved savedSnapshot) error {
-	a.checkpoints.saving = nil
-	a.checkpoints.saveTime = saved.took
-	defer a.removeTemp(saved.path)
+func (c *checkpointer) commitSnapshot(saved savedSnapshot) error {
+	a := c.applier
+	c.saving = nil
+	c.saveTime = saved.took
+	defer a.temps.remove(saved.path)
 	if saved.err != nil {
 		return fmt.Errorf("save a snapshot: %w", saved.err)
 	}
@@ -254,17 +242,17 @@ func (a *applier) snapshot(done func(savedSnapshot)) error {
 	if err != nil {
 		return err
 	}
-	saved, dir := savedSnapshot{header: a.currentHeader()}, a.dir
+	saved := savedSnapshot{header: a.checkpoints.currentHeader()}
 	a.snapshots.Add(1)
-	a.runningSaves.Add(1)
+	a.saver.running.Add(1)
 	detach(func() {
 		started := time.Now()
 		// The function runs even for a replica that has ended, because it may have to release something.
-		saved.path, saved.err = dir.NewTemp()
+		saved.path, saved.err = statedir.NewTemp(a.temps.dir)
 		if saved.err == nil {
-			saved.err = a.runSave(save, saved.path)
+			saved.err = a.saver.run(save, saved.path)
 		}
-		a.runningSaves.Add(-1)
+		a.saver.running.Add(-1)
 		a.mu.Lock()
 		saved.header.Limit = max(saved.header.Index, a.applied, a.step.index) + 1
 		a.mu.Unlock()
@@ -276,60 +264,4 @@ func (a *applier) snapshot(done func(savedSnapshot)) error {
 		done(saved)
 	})
 	return nil
-}
-
-// copyState copies a directory that nothing writes to into a temporary one. The caller owns the result even after an
-// error. It may be called concurrently with the applier.
-func (a *applier) copyState(path string, header statedir.Header) (temp string, err error) {
-	if header.Files == nil {
-		if header.Files, err = statedir.Scan(path); err != nil {
-			return "", err
-		}
-	}
-	if temp, err = a.newTemp(); err != nil {
-		return "", err
-	}
-	return temp, statedir.NewArchive(path, header).CopyTo(temp)
-}
-
-func (a *applier) newTemp() (string, error) {
-	if err := a.ctx.Err(); err != nil {
-		return "", err
-	}
-	return a.dir.NewTemp()
-}
-
-// tryOpen checks that the application can open a snapshot, at a command that the header allows. It returns the
-// snapshot's last command. A machine with Sync may change the files, so tryOpen then removes them from the header.
-// It may be called concurrently with the applier.
-func (a *applier) tryOpen(path string, header *statedir.Header) (last uint64, err error) {
-	if err := a.machine.checkVersion(header.Version()); err != nil {
-		return 0, err
-	}
-	if a.machine.Syncs {
-		header.Files = nil
-	} else {
-		path, err = a.copyState(path, *header)
-		defer a.removeTemp(path)
-		if err != nil {
-			return 0, err
-		}
-	}
-	err = guard.Isolate(func() (err error) {
-		instance, err := a.machine.Open(path)
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, instance.Close()) }()
-		last, err = instance.Applied()
-		return err
-	})
-	if err != nil {
-		return 0, fmt.Errorf("open the snapshot: %w", guard.WithStack(err))
-	}
-	if err := checkApplied(header, last); err != nil {
-		return 0, fmt.Errorf("open the snapshot: %w", err)
-	}
-	header.Limit = last + 1
-	return last, nil
 }

@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
@@ -25,71 +23,45 @@ import (
 //  2. Each applies its log to the copy up to 903, and calls Checksum.
 //  3. Each gets a verdict (compare.go), and records it.
 
-// Checksum is a replica's answer to each step of an inspection.
-type Checksum struct {
-	// Index is the last command of the state that the step has used. Partitions and Version describe that state too.
-	Index               uint64
-	Partitions, Version int
-	Sum                 uint64
-	// Differs means that the replica had a recorded difference at the start.
-	Differs bool `json:",omitempty"`
-	// IsUnsupported means that the node's machine has no Checksum method. Problem is why the step has failed.
-	IsUnsupported bool   `json:",omitempty"`
-	Problem       string `json:",omitempty"`
-	// IsUnreadable and LacksRoom mean that the Problem lies in the state, or in the free space.
-	IsUnreadable bool `json:",omitempty"`
-	LacksRoom    bool `json:",omitempty"`
-	// IsReplaced means that the snapshot of another replica has replaced an unreadable state.
-	IsReplaced bool `json:",omitempty"`
-}
-
 var errLogMovedOn = errors.New("a trim, a split or an upgrade has come between")
-
-func lacksRoom(err error) bool { return errors.Is(err, errNoRoom) || errors.Is(err, syscall.ENOSPC) }
 
 // openCopy saves and opens a snapshot.
 func (in *inspected) openCopy(ctx context.Context) (err error) {
+	r := in.replica
 	if in.answer.IsUnsupported {
 		return errors.ErrUnsupported
 	}
-	if err := in.checkRoom(in.bytes.Load()); err != nil {
+	if err := r.manager.checkRoom(r.bytes.Load()); err != nil {
 		return err
 	}
-	if in.export, err = exportWhenReady(ctx, in.replica); err != nil {
-		_, isEarly := errors.AsType[notReadyError](err)
-		in.answer.IsUnreadable = !isEarly && ctx.Err() == nil && !lacksRoom(err)
+	if in.export, err = in.exportWhenReady(ctx); err != nil {
+		in.answer.IsUnreadable = !isNotReady(err) && ctx.Err() == nil && !lacksRoom(err)
 		return fmt.Errorf("save a snapshot: %w", err)
 	}
 	in.answer.Partitions, in.answer.Version = in.export.Partitions, in.export.Version()
-	return in.readCopy("open the snapshot", func() error {
-		opened, err := in.machine.Open(in.export.path)
-		if err != nil {
-			return err
-		}
-		in.copy = opened
-		in.answer.Index, err = opened.Applied()
-		return cmp.Or(err, checkApplied(&in.export.Header, in.answer.Index))
+	return in.readCopy("open the snapshot", func() (err error) {
+		in.answer.Index, err = r.machine.openInto(&in.copy, in.export.path, &in.export.Header)
+		return err
 	})
 }
 
 // exportWhenReady takes a snapshot, and holds the log after it. It waits for the end of a restart or a failover.
-func exportWhenReady(ctx context.Context, r *replica) (export *Export, err error) {
-	for attempt, started := 1, time.Now(); ; attempt++ {
+func (in *inspected) exportWhenReady(ctx context.Context) (export *Export, err error) {
+	r := in.replica
+	started := time.Now()
+	poll(ctx, func() bool {
 		t := r.manager.host.Topology()
 		r.mu.Lock()
 		isReady, hasStopped := r.phase == PhaseApplying && !r.awaitsUpgradeLocked(t), r.faultLocked() != nil
-		r.heldLog = new(r.synced)
+		r.comparer.heldLog = new(r.synced)
 		r.mu.Unlock()
 		err = notReadyError{errors.New("it does not apply its log")}
 		if isReady && !hasStopped {
 			export, err = r.takeExport(ctx, exportRequest{})
 		}
-		_, isEarly := errors.AsType[notReadyError](err)
-		mayRetry := isEarly && !hasStopped && time.Since(started) < logTimeout
-		if !mayRetry || !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minReadPause, maxReadPause)) {
-			return export, err
-		}
-	}
+		return !isNotReady(err) || hasStopped || time.Since(started) >= logTimeout
+	})
+	return export, err
 }
 
 // readCopy runs application code that fails if the state is corrupt.
@@ -103,7 +75,7 @@ func (in *inspected) readCopy(name string, read func() error) error {
 
 // dropCopy undoes openCopy. It may be repeated.
 func (in *inspected) dropCopy() {
-	in.update(func() { in.heldLog = nil })
+	in.replica.update(func() { in.replica.comparer.heldLog = nil })
 	if in.copy != nil {
 		_ = guard.Isolate(in.copy.Close) // Its files are about to be deleted.
 	}
@@ -115,16 +87,17 @@ func (in *inspected) dropCopy() {
 
 // computeChecksum brings the copy to a command, and calls Checksum.
 func (in *inspected) computeChecksum(ctx context.Context, index uint64) error {
+	r := in.replica
 	defer in.dropCopy()
 	for in.answer.Index < index {
-		if !in.awaitLogged(ctx, index) || ctx.Err() != nil {
+		if !r.log.awaitRevision(ctx, index) || ctx.Err() != nil {
 			return errors.New("its log is not current")
 		}
 		if err := in.advanceCopy(index); err != nil {
 			return err
 		}
 	}
-	in.update(func() { in.heldLog = nil })
+	r.update(func() { r.comparer.heldLog = nil })
 	return in.readCopy("Checksum", func() (err error) {
 		in.answer.Sum, err = in.copy.Checksum()
 		return err
@@ -135,7 +108,7 @@ func (in *inspected) computeChecksum(ctx context.Context, index uint64) error {
 func (in *inspected) advanceCopy(through uint64) error {
 	var elements []format.Command
 	var floor format.Floor
-	_, err := in.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+	_, err := in.replica.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
 		if floor, err = log.ReadFloor(iterator); err == nil {
 			elements, _, err = log.ReadCommands(iterator, in.answer.Index, pageBytes)
 		}
@@ -171,14 +144,15 @@ func (in *inspected) advanceCopy(through uint64) error {
 // acceptVerdict records that the state was compared, and any Difference. AllAgree ends an earlier difference of the
 // checksums. With a Source, that node's snapshot replaces the state.
 func (in *inspected) acceptVerdict(ctx context.Context, verdict instruction) error {
+	r := in.replica
 	in.dropCopy()
-	in.isCompared.Store(true)
+	r.comparer.isCompared.Store(true)
 	if in.answer.Partitions == 0 {
-		return errors.New("it has no snapshot") // The retries of failedSave report and replace the state.
+		return errors.New("it has no snapshot") // The retries of the saver report and replace the state.
 	}
-	build := in.manager.config.Build()
-	err := in.recordChecks(func(checks *statedir.Checks) {
-		if in.copies.Load() != in.copiesBefore {
+	build := r.manager.config.Build()
+	err := r.comparer.recordChecks(func(checks *statedir.Checks) {
+		if r.copier.installed.Load() != in.copiesBefore {
 			return
 		}
 		checks.Build, checks.ChecksumDiffers = build, cmp.Or(checks.ChecksumDiffers, verdict.Difference)
@@ -186,8 +160,8 @@ func (in *inspected) acceptVerdict(ctx context.Context, verdict instruction) err
 			checks.ChecksumDiffers = ""
 		}
 	})
-	if err != nil || verdict.Source == "" || in.copies.Load() != in.copiesBefore {
+	if err != nil || verdict.Source == "" || r.copier.installed.Load() != in.copiesBefore {
 		return err
 	}
-	return in.replace(ctx, verdict.Source, nil)
+	return r.copier.replace(ctx, verdict.Source, nil)
 }

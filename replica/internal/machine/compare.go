@@ -49,18 +49,18 @@ func (m *Manager) Compare(ctx context.Context, partition int) (findings []api.Fi
 func (m *Manager) compareWithRetries(
 	ctx context.Context, record *topology.Table, partition int,
 ) (findings []api.Finding, isSupported bool) {
-	mayImprove := func(c Checksum) bool {
+	mayImprove := func(c Answer) bool {
 		return c.Problem != "" && !c.IsUnsupported && !c.LacksRoom && !c.IsUnreadable
 	}
 	for attempt := 1; ; attempt++ {
 		t := m.host.Topology()
-		checksums, err := m.Checksums(ctx, t, record, partition)
-		findings, isSupported = judgeChecksums(checksums, t.Partitions[partition], record.Name)
-		if len(checksums) == 0 {
+		answers, err := m.Checksums(ctx, t, record, partition)
+		findings, isSupported = judgeChecksums(answers, t.Partitions[partition], record.Name)
+		if len(answers) == 0 {
 			cause := cmp.Or(err, errNoRunningReplica)
 			findings = []api.Finding{{Kind: api.FindingUnchecked, Detail: "cannot compare: " + cause.Error()}}
 		}
-		isComplete := len(checksums) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(checksums)), mayImprove)
+		isComplete := len(answers) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(answers)), mayImprove)
 		isFinal := isComplete || attempt == compareAttempts
 		if isFinal || !wakeup.Sleep(ctx, comparePause) {
 			return findings, isSupported
@@ -72,7 +72,7 @@ func (m *Manager) compareWithRetries(
 // error is that of ctx.
 func (m *Manager) Checksums(
 	ctx context.Context, t *topology.Topology, record *topology.Table, partition int,
-) (map[string]Checksum, error) {
+) (map[string]Answer, error) {
 	p, nodes := t.Partitions[partition], comparableNodes(t, partition)
 	in := m.inspect(ctx, record, partition, nodes)
 	defer in.close()
@@ -95,35 +95,35 @@ func comparableNodes(t *topology.Topology, partition int) (nodes []string) {
 func (in *inspection) compare(primary string, mayClear bool) {
 	in.instruct(instruction{Kind: requestCopy}, in.working()...)
 	in.instruct(instruction{Kind: requestChecksum, Index: in.highestIndex()}, in.working()...)
-	checksums, voters := maps.Clone(in.answers), in.working()
-	defer func() { in.answers = checksums }()
+	answers, voters := maps.Clone(in.answers), in.working()
+	defer func() { in.answers = answers }()
 	for _, node := range voters {
-		if a, b := checksums[node], checksums[voters[0]]; a.Partitions != b.Partitions || a.Version != b.Version {
-			checksums[node] = Checksum{Problem: errLogMovedOn.Error()}
+		if a, b := answers[node], answers[voters[0]]; a.Partitions != b.Partitions || a.Version != b.Version {
+			answers[node] = Answer{Problem: errLogMovedOn.Error()}
 		}
 	}
-	for node, verdict := range decideVerdicts(checksums, primary, mayClear) {
+	for node, verdict := range decideVerdicts(answers, primary, mayClear) {
 		in.instruct(verdict, node)
-		checksum := checksums[node]
-		checksum.IsReplaced = verdict.Source != "" && in.answers[node].Problem == ""
-		checksums[node] = checksum
+		answer := answers[node]
+		answer.IsReplaced = verdict.Source != "" && in.answers[node].Problem == ""
+		answers[node] = answer
 	}
 }
 
 // decideVerdicts returns a requestVerdict for each node about which the checksums say anything.
-func decideVerdicts(checksums map[string]Checksum, primary string, mayClear bool) map[string]instruction {
-	reference, voters := referenceNodes(checksums, primary)
-	trusted := slices.IndexFunc(reference, func(node string) bool { return !checksums[node].Differs })
+func decideVerdicts(answers map[string]Answer, primary string, mayClear bool) map[string]instruction {
+	reference, voters := referenceNodes(answers, primary)
+	trusted := slices.IndexFunc(reference, func(node string) bool { return !answers[node].Differs })
 	verdicts := make(map[string]instruction)
-	for node, checksum := range checksums {
-		verdict := instruction{Kind: requestVerdict, AllAgree: mayClear && len(reference) == len(checksums)}
+	for node, answer := range answers {
+		verdict := instruction{Kind: requestVerdict, AllAgree: mayClear && len(reference) == len(answers)}
 		switch {
-		case checksum.IsUnreadable && voters > 0:
-			verdict.Difference = "its state cannot be read: " + checksum.Problem
+		case answer.IsUnreadable && voters > 0:
+			verdict.Difference = "its state cannot be read: " + answer.Problem
 			if trusted >= 0 {
 				verdict.Source = reference[trusted]
 			}
-		case checksum.Problem != "" || (voters < 2 && !verdict.AllAgree):
+		case answer.Problem != "" || (voters < 2 && !verdict.AllAgree):
 			continue
 		case !slices.Contains(reference, node):
 			verdict.Difference = "its checksum is not that of " + reference[0] + " after the same commands"
@@ -136,23 +136,23 @@ func decideVerdicts(checksums map[string]Checksum, primary string, mayClear bool
 // judgeChecksums returns a finding for each node whose checksum is missing or wrong, sorted by node. It returns false
 // if no node's machine has a Checksum method. name is that of the machine.
 func judgeChecksums(
-	checksums map[string]Checksum, p *topology.Partition, name string,
+	answers map[string]Answer, p *topology.Partition, name string,
 ) (findings []api.Finding, isSupported bool) {
-	nodes := slices.Sorted(maps.Keys(checksums))
-	if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(node string) bool { return !checksums[node].IsUnsupported }) {
+	nodes := slices.Sorted(maps.Keys(answers))
+	if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(node string) bool { return !answers[node].IsUnsupported }) {
 		return nil, false
 	}
-	reference, voters := referenceNodes(checksums, p.Primary)
+	reference, voters := referenceNodes(answers, p.Primary)
 	for _, node := range nodes {
 		finding := api.Finding{Kind: api.FindingUnchecked, Node: node}
-		switch checksum := checksums[node]; {
-		case checksum.IsUnsupported:
+		switch answer := answers[node]; {
+		case answer.IsUnsupported:
 			finding.Detail = "its build has no Checksum method for the machine"
-		case checksum.IsUnreadable && voters > 0:
-			finding.Kind, finding.Repaired = api.FindingDamaged, checksum.IsReplaced
-			finding.Detail = "its state cannot be read: " + checksum.Problem
-		case checksum.Problem != "":
-			finding.Detail = "skipped its checksum: " + checksum.Problem
+		case answer.IsUnreadable && voters > 0:
+			finding.Kind, finding.Repaired = api.FindingDamaged, answer.IsReplaced
+			finding.Detail = "its state cannot be read: " + answer.Problem
+		case answer.Problem != "":
+			finding.Detail = "skipped its checksum: " + answer.Problem
 		case !slices.Contains(reference, node):
 			finding.Kind = api.FindingDiverged
 			finding.Detail = fmt.Sprintf("its state differs from that on %[1]s after the same commands: fix the "+
@@ -171,11 +171,11 @@ func judgeChecksums(
 // Suppose that three replicas have the sums 7, 7 and 9. The third is wrong, even if it is the primary. With 7, 8 and 9
 // nothing shows which is right, so the primary's counts, because callers have seen its results. Without that, the first
 // node's does.
-func referenceNodes(checksums map[string]Checksum, primary string) (reference []string, voters int) {
+func referenceNodes(answers map[string]Answer, primary string) (reference []string, voters int) {
 	nodesBySum := make(map[uint64][]string)
-	for _, node := range slices.Sorted(maps.Keys(checksums)) {
-		if checksum := checksums[node]; !checksum.IsUnsupported && checksum.Problem == "" {
-			nodesBySum[checksum.Sum] = append(nodesBySum[checksum.Sum], node)
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		if answer := answers[node]; !answer.IsUnsupported && answer.Problem == "" {
+			nodesBySum[answer.Sum] = append(nodesBySum[answer.Sum], node)
 			voters++
 		}
 	}

@@ -10,22 +10,22 @@ import (
 
 func TestJudgeChecksums(t *testing.T) {
 	t.Parallel()
-	unsupported, failed := Checksum{IsUnsupported: true}, Checksum{Problem: "it has no replica"}
+	unsupported, failed := Answer{IsUnsupported: true}, Answer{Problem: "it has no replica"}
 	for _, test := range []struct {
 		name    string
-		a, b, c Checksum // b is the primary
+		a, b, c Answer // b is the primary
 		want    string
 	}{
-		{"equal", Checksum{Sum: 7}, Checksum{Sum: 7}, Checksum{Sum: 7}, ""},
-		{"a follower is outvoted", Checksum{Sum: 7}, Checksum{Sum: 7}, Checksum{Sum: 9}, "c diverged"},
-		{"the primary is outvoted", Checksum{Sum: 7}, Checksum{Sum: 9}, Checksum{Sum: 7}, "b diverged"},
-		{"no majority", Checksum{Sum: 7}, Checksum{Sum: 8}, Checksum{Sum: 9}, "a diverged, c diverged"},
-		{"no majority and no primary", Checksum{Sum: 7}, failed, Checksum{Sum: 9}, "b unchecked, c diverged"},
-		{"a missing sum is not 0", failed, Checksum{Sum: 7}, failed, "a unchecked, c unchecked"},
-		{"a rollout adds the method", unsupported, Checksum{Sum: 7}, Checksum{Sum: 7}, "a unchecked"},
+		{"equal", Answer{Sum: 7}, Answer{Sum: 7}, Answer{Sum: 7}, ""},
+		{"a follower is outvoted", Answer{Sum: 7}, Answer{Sum: 7}, Answer{Sum: 9}, "c diverged"},
+		{"the primary is outvoted", Answer{Sum: 7}, Answer{Sum: 9}, Answer{Sum: 7}, "b diverged"},
+		{"no majority", Answer{Sum: 7}, Answer{Sum: 8}, Answer{Sum: 9}, "a diverged, c diverged"},
+		{"no majority and no primary", Answer{Sum: 7}, failed, Answer{Sum: 9}, "b unchecked, c diverged"},
+		{"a missing sum is not 0", failed, Answer{Sum: 7}, failed, "a unchecked, c unchecked"},
+		{"a rollout adds the method", unsupported, Answer{Sum: 7}, Answer{Sum: 7}, "a unchecked"},
 		{"no method", unsupported, unsupported, unsupported, "unsupported"},
 	} {
-		checksums := map[string]Checksum{"a": test.a, "b": test.b, "c": test.c}
+		checksums := map[string]Answer{"a": test.a, "b": test.b, "c": test.c}
 		findings, isSupported := judgeChecksums(checksums, &topology.Partition{Primary: "b"}, "ledger")
 		var got []string
 		for _, finding := range findings {
@@ -42,22 +42,22 @@ func TestJudgeChecksums(t *testing.T) {
 
 func TestDecideVerdicts(t *testing.T) {
 	t.Parallel()
-	seven, busy, corrupt := Checksum{Sum: 7}, Checksum{Problem: "busy"}, Checksum{Problem: "bad", IsUnreadable: true}
+	seven, busy, corrupt := Answer{Sum: 7}, Answer{Problem: "busy"}, Answer{Problem: "bad", IsUnreadable: true}
 	for _, test := range []struct {
 		name    string
-		a, b, c Checksum // b is the primary
+		a, b, c Answer // b is the primary
 		want    string
 	}{
 		{"equal", seven, seven, seven, "map[a:clear b:clear c:clear]"},
 		{"one is missing", seven, seven, busy, "map[a:ok b:ok]"},
 		{"nothing to compare with", seven, busy, busy, "map[]"},
-		{"outvoted", seven, Checksum{Sum: 9}, seven, "map[a:ok b:differs c:ok]"},
+		{"outvoted", seven, Answer{Sum: 9}, seven, "map[a:ok b:differs c:ok]"},
 		{"unreadable", corrupt, corrupt, seven, "map[a:copy c b:copy c]"},
 		{"unreadable everywhere", corrupt, corrupt, corrupt, "map[]"},
-		{"the only source differs", corrupt, busy, Checksum{Sum: 7, Differs: true}, "map[a:differs]"},
+		{"the only source differs", corrupt, busy, Answer{Sum: 7, Differs: true}, "map[a:differs]"},
 	} {
 		got := make(map[string]string)
-		checksums := map[string]Checksum{"a": test.a, "b": test.b, "c": test.c}
+		checksums := map[string]Answer{"a": test.a, "b": test.b, "c": test.c}
 		for node, verdict := range decideVerdicts(checksums, "b", true) {
 			switch {
 			case verdict.Source != "":

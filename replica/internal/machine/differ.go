@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
@@ -31,6 +32,20 @@ const (
 	maxResultHashes = 1 << 16
 	resultHashBytes = 4
 )
+
+// comparer holds a replica's side of the comparisons with the others.
+type comparer struct {
+	replica *replica
+	// isCompared means that this process need not start a comparison; see compareNewBuild.
+	isCompared atomic.Bool
+
+	// replica.mu guards the rest.
+	hashes resultHashes
+	// heldLog, unless it is nil, is the command after which a comparison needs the log.
+	heldLog *uint64
+	// wantedCheckpoint is a command for whose checkpoint a repair waits, or 0.
+	wantedCheckpoint uint64
+}
 
 // resultHash stands for the result of the command with an index.
 type resultHash struct {
@@ -80,14 +95,15 @@ func (h *resultHashes) settle(encoded []byte, after uint64) (differing uint64) {
 }
 
 // logResultsLocked appends the primary's hashes if they are due. One that differs would only accuse the others.
-func (r *replica) logResultsLocked(shard router.Shard) {
-	role, since := r.primary, time.Since(r.primary.resultsLoggedAt)
-	isDue := since >= resultsInterval || (len(r.hashes) >= resultsPerElement && since >= monitorInterval)
-	if !isDue || len(r.hashes) == 0 || r.state.Checks.Differs() || r.instance == nil || r.step.hangs() {
+func (l *leader) logResultsLocked(shard router.Shard) {
+	r := l.replica
+	role, since := l.role, time.Since(l.role.resultsLoggedAt)
+	isDue := since >= resultsInterval || (len(r.comparer.hashes) >= resultsPerElement && since >= monitorInterval)
+	if !isDue || len(r.comparer.hashes) == 0 || r.state.Checks.Differs() || r.instance == nil || r.step.hangs() {
 		return
 	}
 	role.resultsLoggedAt = time.Now()
-	data := r.hashes.appendTo(wire.AppendBytes(nil, r.manager.host.ID()))
+	data := r.comparer.hashes.appendTo(wire.AppendBytes(nil, r.manager.host.ID()))
 	r.manager.spawn(func() {
 		// The hashes stay until the applier finds them in the log, so a later round makes up for a failure.
 		change := protocol.LogChange{Kind: protocol.LogResults, Data: data}
@@ -100,7 +116,7 @@ func (a *applier) compareResults(element *format.Command) error {
 	d, manifest := wire.NewDecoder(element.Value), a.dir.Manifest()
 	node := d.Bytes()
 	a.mu.Lock()
-	command := a.hashes.settle(d.Rest(), manifest.Checks.RepairedAt)
+	command := a.comparer.hashes.settle(d.Rest(), manifest.Checks.RepairedAt)
 	a.mu.Unlock()
 	// Results from before a skip may include the effect of the skipped command.
 	if command == 0 || element.Index < manifest.Skip || manifest.Checks.ResultDiffers != "" {
@@ -112,32 +128,25 @@ func (a *applier) compareResults(element *format.Command) error {
 	})
 }
 
-// difference returns why the state needs a repair, or "".
-func (r *replica) difference() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.state.Checks.Difference()
-}
-
 // amendChecks durably changes what is known about the current state, if there is one.
 func (a *applier) amendChecks(change func(*statedir.Checks)) error {
-	if a.dir == nil || a.dir.Manifest() == nil {
+	if !a.hasState() {
 		return nil
 	}
-	header := a.dir.Manifest().Header
-	before := header.Checks
-	if change(&header.Checks); header.Checks == before {
+	before := a.dir.Manifest().Checks
+	checks := before
+	if change(&checks); checks == before {
 		return nil
 	}
-	if header.Checks.Differs() && !before.Differs() {
-		a.manager.logger.Error("a state machine differs", a.logAttrs("error", header.Checks.Difference())...)
+	if checks.Differs() && !before.Differs() {
+		a.manager.logger.Error("a state machine differs", a.logAttrs("error", checks.Difference())...)
 	}
-	return a.updateState(header)
+	return a.amendHeader(func(header *statedir.Header) { header.Checks = checks })
 }
 
 // recordChecks is amendChecks for any goroutine but the applier.
-func (r *replica) recordChecks(change func(*statedir.Checks)) (err error) {
-	busy := r.runErrand(r.ctx, func(a *applier) error {
+func (c *comparer) recordChecks(change func(*statedir.Checks)) (err error) {
+	busy := c.replica.runErrand(c.replica.ctx, func(a *applier) error {
 		err = a.amendChecks(change)
 		return nil
 	})

@@ -19,30 +19,48 @@
 // durable now and then (checkpoint.go), and the node reports that index to the primary (reports.go). Package progress
 // then decides how far the primary trims, and who may join the in-sync set.
 //
-// A directory is deleted or replaced for only three reasons: the engine has deleted its replica, an operator has
-// dropped or restored the machine, or a verified snapshot of another replica takes its place.
+// # Four rules for deployments
+//
+//  1. A faulty build or a recommended command destroys nothing. What a build reports never lowers a record (open.go).
+//     A state goes only for one that has opened (temps.go), and a last copy is set aside (aside.go).
+//  2. A change of behavior has a place in the log (version.go). Replicas notice one that has none (differ.go).
+//  3. A machine's fault is not disk damage. Health names the machine and the cause (problems.go), and a rollout stops
+//     only if the machine works elsewhere (ready.go).
+//  4. A large state blocks nothing. A copy checks for room first (room.go), and a checksum runs in one (checksum.go).
+//
+// A directory is deleted only after the engine has deleted its replica, or an operator has dropped or restored the
+// machine.
 //
 // # A replica's life
 //
-//	             the log continues the state            an error or a panic
-//	waiting ───────────────────────────────▶ opening ──▶ applying ───────────────▶ stopped
-//	 │   ▲                                                  │                         │
-//	 │   └── copying ◀──────────────────────────────────────┘ the log no longer fits  │ after a pause
-//	 └────────▶  the log does not fit                                       waiting ◀─┘
+//	       the log continues the state              an error or a panic
+//	waiting ───────────▶ opening ───────▶ applying ───────────────────▶ stopped
+//	 │   ▲                                   │
+//	 ▼   │ a snapshot has arrived            └────────────────────────▶ migrating
+//	copying                                         an upgrade
+//
+// One pass from waiting onwards is a session. A migration, a replaced state and a log that no longer fits end it, and
+// the next one starts with waiting again. After a fault, it starts after a pause. If the program lacks the machine, the
+// phase after waiting is undeclared.
 //
 // A replica that has stopped, hangs, or lacks a state although it is in-sync gets the mark MachineStopped. As after a
-// bad block, the cluster then moves the primary role, removes the replica from the in-sync set
-// where writes can spare it, and keeps the last intact copy. If no replica is intact, an operator can skip the
-// command at which they have stopped (skip.go).
+// bad block, the cluster then moves the primary role, removes the replica from the in-sync set where writes can spare
+// it, and keeps the last intact copy. If no replica is intact, an operator can skip the command at which they have
+// stopped.
 //
-// # Overviews in this package
+// # Where to read on
 //
-//	finding a state   restore.go    applying       applier.go    durability   checkpoint.go
-//	splits            split.go      snapshots      transfer.go   results      proposal.go
-//	supervision       monitor.go    reads          read.go       directories  janitor.go
-//	records           open.go       stopping       stop.go       versions     version.go
-//	last copies       aside.go
-//	differences       differ.go     checksums      checksum.go   repairs      repair.go
+// Only the applier changes a replica's manifest and its instance. Other goroutines send it an errand, or work on a
+// temporary copy. They share the type replica with it, which has one part for each topic, such as copier and leader.
+//
+//	the node      manager.go   monitor.go     janitor.go    peer.go       reports.go
+//	a replica     replica.go   applier.go     log.go        feed.go       primary.go
+//	calls         proposal.go  read.go        query.go
+//	its state     restore.go   open.go        split.go      version.go    aside.go
+//	saving        stop.go      checkpoint.go  saver.go      temps.go      room.go
+//	snapshots     transfer.go  export.go      backup.go     trial.go
+//	differences   differ.go    inspection.go  checksum.go   compare.go    new_build.go
+//	operators     operate.go   skip.go        repair.go     problems.go   ready.go
 //
 // # Locks
 //

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -24,7 +23,25 @@ import (
 type inspection struct {
 	streams map[string]*jsonstream.Stream
 	// answers has the last answer of each node.
-	answers map[string]Checksum
+	answers map[string]Answer
+}
+
+// Answer is a replica's response to each step of an inspection.
+type Answer struct {
+	// Index is the last command of the state that the step has used. Partitions and Version describe that state too.
+	Index               uint64
+	Partitions, Version int
+	Sum                 uint64
+	// Differs means that the replica had a recorded difference at the start.
+	Differs bool `json:",omitempty"`
+	// IsUnsupported means that the node's machine has no Checksum method. Problem is why the step has failed.
+	IsUnsupported bool   `json:",omitempty"`
+	Problem       string `json:",omitempty"`
+	// IsUnreadable and LacksRoom mean that the Problem lies in the state, or in the free space.
+	IsUnreadable bool `json:",omitempty"`
+	LacksRoom    bool `json:",omitempty"`
+	// IsReplaced means that the snapshot of another replica has replaced an unreadable state.
+	IsReplaced bool `json:",omitempty"`
 }
 
 // instruction is one step of an inspection. The methods of inspected describe the fields.
@@ -38,13 +55,11 @@ type instruction struct {
 
 // inspect waits until it has reserved the replicas on some nodes. The caller must close the result.
 func (m *Manager) inspect(ctx context.Context, record *topology.Table, partition int, nodes []string) *inspection {
-	in := &inspection{streams: make(map[string]*jsonstream.Stream), answers: make(map[string]Checksum)}
-	request := peerRequest{
-		Kind: requestInspection, Storage: record.StorageName(), Created: record.Created, Partition: partition,
-	}
+	in := &inspection{streams: make(map[string]*jsonstream.Stream), answers: make(map[string]Answer)}
+	request := newRequest(requestInspection, record, partition, 0)
 	for _, node := range slices.Sorted(slices.Values(nodes)) {
-		var answer Checksum
-		stream, err := m.dialInspection(ctx, node, request)
+		var answer Answer
+		stream, err := m.request(ctx, node, request)
 		if err == nil {
 			in.streams[node] = stream
 			err = stream.Receive(&answer)
@@ -55,15 +70,6 @@ func (m *Manager) inspect(ctx context.Context, record *topology.Table, partition
 		in.answers[node] = answer
 	}
 	return in
-}
-
-func (m *Manager) dialInspection(ctx context.Context, node string, request peerRequest) (*jsonstream.Stream, error) {
-	if node != m.host.ID() {
-		return m.request(ctx, node, request)
-	}
-	near, far := net.Pipe()
-	detach(func() { m.serveInspection(ctx, jsonstream.Open(ctx, far, streamLimits), request) })
-	return jsonstream.Open(ctx, near, streamLimits), nil
 }
 
 func (in *inspection) close() {
@@ -88,7 +94,7 @@ func (in *inspection) highestIndex() (index uint64) {
 
 // instruct runs a step on some reserved nodes at the same time, and stores their answers.
 func (in *inspection) instruct(step instruction, nodes ...string) {
-	answers := make([]Checksum, len(nodes))
+	answers := make([]Answer, len(nodes))
 	var running sync.WaitGroup
 	for i, node := range nodes {
 		running.Go(func() {
@@ -103,51 +109,59 @@ func (in *inspection) instruct(step instruction, nodes ...string) {
 	}
 }
 
+// err returns the problems in the last answers, or nil.
+func (in *inspection) err() (err error) {
+	for _, node := range slices.Sorted(maps.Keys(in.answers)) {
+		if problem := in.answers[node].Problem; problem != "" {
+			err = errors.Join(err, fmt.Errorf("node %s: %s", node, problem))
+		}
+	}
+	return err
+}
+
 // inspected is the side of an inspection that one replica runs.
 type inspected struct {
-	*replica
-	answer Checksum
+	replica *replica
+	answer  Answer
 	// export and copy are a snapshot and the machine that runs in it. They may be nil.
 	export *Export
 	copy   Instance
-	// copiesBefore is replica.copies at the start. A verdict does not apply to a later state.
+	// copiesBefore is copier.installed at the start. A verdict does not apply to a later state.
 	copiesBefore int64
 }
 
-// serveInspection serves a requestInspection, and closes the stream.
-func (m *Manager) serveInspection(ctx context.Context, stream *jsonstream.Stream, request peerRequest) {
-	defer stream.Close()
-	r := m.replica(request.Storage, request.Partition)
-	if r == nil || r.machine.record.Created != request.Created {
-		_ = stream.Send(Checksum{Problem: "it has no replica"}) // The other node reports its own error.
+// serveInspection serves a requestInspection. r may be nil.
+func (m *Manager) serveInspection(ctx context.Context, stream *jsonstream.Stream, r *replica) {
+	if r == nil {
+		_ = stream.Send(Answer{Problem: errNoReplica.Error()}) // The other node reports its own error.
 		return
 	}
 	if m.inspecting.Acquire(ctx, 1) != nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer context.AfterFunc(r.ctx, cancel)()
+	ctx, cancel := withEndOf(ctx, r.ctx)
 	end := sync.OnceFunc(func() {
 		cancel()
 		m.inspecting.Release(1)
 	})
 	detach(func() {
 		defer end()
-		(&inspected{replica: r, copiesBefore: r.copies.Load()}).serve(ctx, stream, end)
+		(&inspected{replica: r, copiesBefore: r.copier.installed.Load()}).serve(ctx, stream, end)
 	})
 	<-ctx.Done()
 }
 
 // serve follows the instructions until the stream ends. It calls giveUp if the application hangs.
 func (in *inspected) serve(ctx context.Context, stream *jsonstream.Stream, giveUp func()) {
-	limit := 2 * in.machine.slowStepTimeout()
+	r := in.replica
+	limit := 2 * r.machine.slowStepTimeout()
 	defer func() {
 		defer time.AfterFunc(limit, giveUp).Stop()
 		in.dropCopy()
 	}()
-	in.mu.Lock()
-	in.answer = Checksum{Index: in.applied, Differs: in.state.Checks.Differs(), IsUnsupported: !in.machine.Checksums}
-	in.mu.Unlock()
+	r.mu.Lock()
+	in.answer = Answer{Index: r.applied, Differs: r.state.Checks.Differs(), IsUnsupported: !r.machine.Checksums}
+	r.mu.Unlock()
 	for {
 		var step instruction
 		if stream.Send(in.answer) != nil || stream.Receive(&step) != nil {
@@ -182,14 +196,4 @@ func (in *inspected) follow(ctx context.Context, step instruction) error {
 		return in.finishRepair(ctx, step.Index)
 	}
 	return fmt.Errorf("unknown step %q: upgrade this node", step.Kind)
-}
-
-// err returns the problems in the last answers, or nil.
-func (in *inspection) err() (err error) {
-	for _, node := range slices.Sorted(maps.Keys(in.answers)) {
-		if problem := in.answers[node].Problem; problem != "" {
-			err = errors.Join(err, fmt.Errorf("node %s: %s", node, problem))
-		}
-	}
-	return err
 }

@@ -131,7 +131,7 @@ func (m *Manager) tidyEntry(machineDir, path string) {
 func (m *Manager) isUnneeded(machineDir string, partition int, isHandoff bool) (isUnneeded bool) {
 	for storage, g := range *m.registry.Load() {
 		if r := g.replicas[partition]; r != nil && strings.HasSuffix(machineDir, dirSuffix(storage)) {
-			return isHandoff && r.partitions() != 0
+			return isHandoff && r.durableState().Partitions != 0
 		}
 	}
 	self := m.host.ID()

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
@@ -20,27 +21,102 @@ const pageBytes = 1 << 20
 // errLogUnreadable means that the engine is replacing, splitting or repairing the log. It ends by itself.
 var errLogUnreadable = errors.New("the log cannot be read at the moment")
 
+// localLog reads the log of a replica from the engine, and keeps what is known about it.
+type localLog struct {
+	replica *replica
+
+	// replica.mu guards the rest.
+
+	// rewrites counts the changes other than appends and trims. Each makes the other fields unknown.
+	rewrites uint64
+	// fits means that the log continues the replica's state.
+	fits   bool
+	floor  uint64
+	volume progress.Volume
+}
+
+// noteReplaced makes the applier compare its state with the log again.
+func (l *localLog) noteReplaced() {
+	r := l.replica
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	l.rewrites++
+	l.fits = false
+	l.floor = 0
+	r.feed.interrupt()
+	wakeup.Signal(r.wake)
+}
+
+func (l *localLog) noteChange(change format.Change) {
+	r := l.replica
+	if change.IsDiscard() {
+		if index, ok := change.Skipped(); ok {
+			r.skips.noteSkipped(index)
+		}
+		l.noteReplaced()
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if command, ok := change.Command(); ok {
+		if !r.machine.isDeclared() {
+			l.volume.Add(command.Index, command.Size(), r.machine.checkpointBytes())
+		}
+		if r.feed.add(command) {
+			wakeup.Signal(r.wake)
+		}
+	} else if floor, ok := change.Floor(); ok {
+		l.raiseFloorLocked(floor.Index)
+		if floor.Index > r.synced {
+			wakeup.Signal(r.wake)
+		}
+	}
+}
+
+func (l *localLog) raiseFloorLocked(floor uint64) {
+	l.floor = max(l.floor, floor)
+	l.volume.Trim(floor)
+}
+
+// continuesState returns localLog.fits.
+func (l *localLog) continuesState() bool {
+	l.replica.mu.Lock()
+	defer l.replica.mu.Unlock()
+	return l.fits
+}
+
+// retainBytes returns how much of the log the primary keeps for replicas outside the in-sync set. Up to the size of the
+// state, a replay is cheaper than a copy.
+func (l *localLog) retainBytes() int64 {
+	return max(l.replica.machine.RetainBytes, l.replica.bytes.Load())
+}
+
+func (l *localLog) isFullLocked() bool {
+	return l.volume.Bytes() > logLimitFactor*l.retainBytes()+logLimitMargin
+}
+
 // logView describes the local log at one moment.
 type logView struct {
 	tablestate.LogStatus
 	layout format.Layout
 	// epoch is that of the partition.
 	epoch uint64
-	// rewrites is logFacts.rewrites.
+	// rewrites is localLog.rewrites.
 	rewrites uint64
 }
 
-// logRewrites returns logFacts.rewrites.
-func (r *replica) logRewrites() uint64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.log.rewrites
+// rewriteCount returns localLog.rewrites.
+func (l *localLog) rewriteCount() uint64 {
+	l.replica.mu.Lock()
+	defer l.replica.mu.Unlock()
+	return l.rewrites
 }
 
-// readLog calls read with the local log. What it has read is valid only if the error is nil.
-func (r *replica) readLog(read func(format.CommandLog, kv.Iterator) error) (view logView, err error) {
+// read calls read with the local log. What it has read is valid only if the error is nil.
+func (l *localLog) read(read func(format.CommandLog, kv.Iterator) error) (view logView, err error) {
+	r := l.replica
 	server := r.manager.server
-	view.rewrites = r.logRewrites()
+	view.rewrites = l.rewriteCount()
 	server.Inspect(func(e *engine.Engine) {
 		view.LogStatus = e.Tables.LogStatus(r.partition, r.machine.record)
 		view.layout = e.Replication.Layout()
@@ -59,7 +135,7 @@ func (r *replica) readLog(read func(format.CommandLog, kv.Iterator) error) (view
 		server.Inspect(func(e *engine.Engine) { e.Replication.Repairs().ReportDamage(damage.Span) })
 		return view, errLogUnreadable
 	}
-	if r.logRewrites() != view.rewrites || r.ctx.Err() != nil {
+	if l.rewriteCount() != view.rewrites || r.ctx.Err() != nil {
 		return view, errLogUnreadable
 	}
 	return view, err
@@ -116,9 +192,10 @@ type page struct {
 
 // readPage compares the state whose last command is applied with the log. If it fits, readPage records that, and reads
 // up to maxBytes of the commands after the index after.
-func (r *replica) readPage(state statedir.State, applied, after uint64, maxBytes int) (p page, err error) {
+func (l *localLog) readPage(state statedir.State, applied, after uint64, maxBytes int) (p page, err error) {
+	r := l.replica
 	isInLog := false
-	p.logView, err = r.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+	p.logView, err = l.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
 		if p.floor, err = log.ReadFloor(iterator); err != nil {
 			return err
 		}
@@ -143,29 +220,29 @@ func (r *replica) readPage(state statedir.State, applied, after uint64, maxBytes
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.log.rewrites != p.rewrites {
+	if l.rewrites != p.rewrites {
 		return page{}, nil
 	}
-	if fits := p.fit == fitContinues; fits != r.log.fits {
-		r.log.fits = fits
+	if fits := p.fit == fitContinues; fits != l.fits {
+		l.fits = fits
 		r.manager.wakeMonitor()
 	}
-	r.raiseFloorLocked(p.floor.Index)
-	r.witnessLocked(p.LogStatus) // The first command may come before the monitor's next round.
+	l.raiseFloorLocked(p.floor.Index)
+	r.skips.witnessLocked(p.LogStatus) // The first command may come before the monitor's next round.
 	return p, nil
 }
 
 // baseReader reads the snapshot that a restore has stored in the log.
 type baseReader struct {
-	replica *replica
-	offset  uint64
-	unread  []byte
+	log    *localLog
+	offset uint64
+	unread []byte
 }
 
 // Read implements io.Reader.
 func (b *baseReader) Read(buffer []byte) (int, error) {
 	if len(b.unread) == 0 {
-		_, err := b.replica.readLog(func(log format.CommandLog, iterator kv.Iterator) error {
+		_, err := b.log.read(func(log format.CommandLog, iterator kv.Iterator) error {
 			b.unread = log.ReadBase(iterator, b.offset)
 			return nil
 		})
@@ -185,19 +262,16 @@ func (b *baseReader) Read(buffer []byte) (int, error) {
 // logTimeout is how long a follower may need to receive a committed entry.
 const logTimeout = 10 * time.Second
 
-// awaitLogged waits until the engine has applied the entry with a revision. It reports false if ctx is done first, or
+// awaitRevision waits until the engine has applied the entry with a revision. It reports false if ctx is done first, or
 // after logTimeout.
-func (r *replica) awaitLogged(ctx context.Context, revision uint64) bool {
+func (l *localLog) awaitRevision(ctx context.Context, revision uint64) bool {
+	r := l.replica
 	ctx, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
-	for attempt := 1; ; attempt++ {
-		var status tablestate.LogStatus
-		r.manager.server.Inspect(func(e *engine.Engine) { status = e.Tables.LogStatus(r.partition, r.machine.record) })
-		if status.Revision >= revision {
-			return true
-		}
-		if !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minReadPause, maxReadPause)) {
-			return false
-		}
-	}
+	return poll(ctx, func() (isLogged bool) {
+		r.manager.server.Inspect(func(e *engine.Engine) {
+			isLogged = e.Tables.LogStatus(r.partition, r.machine.record).Revision >= revision
+		})
+		return isLogged
+	})
 }

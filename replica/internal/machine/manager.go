@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -18,7 +17,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
-	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
@@ -136,12 +134,6 @@ func (m *Manager) Run(ctx context.Context) {
 // has stopped.
 func (m *Manager) spawn(task func()) bool { return m.config.Router.Tasks().Go(task) }
 
-// detach starts a goroutine that runs application code. The node cannot wait for it, because it may never return.
-func detach(task func()) {
-	var running sync.WaitGroup
-	running.Go(task)
-}
-
 // allReplicas yields the local replicas, in no particular order.
 func (m *Manager) allReplicas(yield func(*replica) bool) {
 	for _, g := range *m.registry.Load() {
@@ -176,12 +168,12 @@ func (m *Manager) Deliver(events []tablestate.LogEvent) {
 		if event.Replaced {
 			for _, g := range groups {
 				if r := g.replicas[event.Partition]; r != nil {
-					r.logReplaced()
+					r.log.noteReplaced()
 				}
 			}
 		} else if g := groups[string(format.OwnerOf(event.Change.Key))]; g != nil {
 			if r := g.replicas[event.Partition]; r != nil {
-				r.logChanged(event.Change)
+				r.log.noteChange(event.Change)
 			}
 		}
 	}
@@ -196,7 +188,7 @@ func (m *Manager) MayJoin(t *topology.Topology, partition int, node string) bool
 			continue
 		}
 		r := m.replicaOf(record, partition)
-		if r == nil || candidate == nil || !r.mayJoin(p.Epoch, candidate, isNeeded) {
+		if r == nil || candidate == nil || !r.leader.mayJoin(p.Epoch, candidate, isNeeded) {
 			return false
 		}
 	}
@@ -261,39 +253,6 @@ func (m *Manager) changeLog(
 	return response.Revision, cmp.Or(err, tableerr.FromResponse(&response))
 }
 
-// Serve handles a stream with the protocol Protocol, and closes it.
-func (m *Manager) Serve(conn net.Conn) {
-	ctx := m.config.Router.Tasks().Context()
-	stream := jsonstream.Open(ctx, conn, streamLimits)
-	defer stream.Close()
-	var request peerRequest
-	if err := stream.Receive(&request); err != nil {
-		return // The other node reports its own error.
-	}
-	node := conn.(tablehost.Stream).NodeID()
-	switch request.Kind {
-	case requestReports:
-		m.reports.receive(stream, node)
-	case requestTrial:
-		_ = stream.Send(m.awaitTrial(ctx, request)) // As above.
-	case requestSnapshot:
-		m.sendSnapshot(ctx, stream, node, request)
-	case requestTestimony:
-		var answer testimony
-		if r := m.replica(request.Storage, request.Partition); r != nil {
-			answer = skipper{r}.testify(ctx, request.Index, nil)
-		}
-		_ = stream.Send(answer) // As above.
-	case requestLogged:
-		r := m.replica(request.Storage, request.Partition)
-		_ = stream.Send(r != nil && r.awaitLogged(ctx, request.Index)) // As above.
-	case requestSkip, requestPromotion:
-		_ = stream.Send(m.decide(ctx, request)) // As above.
-	case requestInspection:
-		m.serveInspection(ctx, stream, request)
-	}
-}
-
 // Statuses returns the condition of the local replicas, sorted by machine and partition.
 func (m *Manager) Statuses() []Status {
 	var statuses []Status
@@ -308,23 +267,6 @@ func (m *Manager) Statuses() []Status {
 }
 
 func (m *Manager) wakeMonitor() { wakeup.Signal(m.changed) }
-
-// maxSlotTime is how long one piece of work may keep others waiting for its slot.
-const maxSlotTime = 30 * time.Second
-
-// slots is a semaphore for work that runs application code. A slot frees itself after maxSlotTime, so that a machine
-// which hangs does not stop the other partitions.
-type slots chan struct{}
-
-// releaser returns the function that frees a slot which the caller has just taken. It may be called more than once.
-func (s slots) releaser() (release func()) {
-	free := sync.OnceFunc(func() { <-s })
-	timer := time.AfterFunc(maxSlotTime, free)
-	return func() {
-		timer.Stop()
-		free()
-	}
-}
 
 // pathClaims has the directories that are being deleted. No replica starts in one of them. The zero value is empty,
 // and the methods may be called concurrently.

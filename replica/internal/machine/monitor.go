@@ -131,7 +131,7 @@ func (m *monitor) updateRegistry(ctx context.Context, s survey) {
 		m.claims.release(a.machine.replicaPath(a.partition))
 		detach(a.run)
 		if a.machine.Checksums {
-			m.spawn(func() { compareNewBuild(a.replica) })
+			m.spawn(a.comparer.compareNewBuild)
 		}
 	}
 }
@@ -162,7 +162,7 @@ func (m *monitor) addReplicas(ctx context.Context, g *group, surveyed surveyedMa
 			g.replicas = make(map[int]*replica)
 		}
 		g.replicas[partition] = newReplica(ctx, m.Manager, g.machine, partition)
-		added = append(added, &applier{replica: g.replicas[partition]})
+		added = append(added, newApplier(g.replicas[partition]))
 	}
 	return added
 }
@@ -191,7 +191,7 @@ func (m *monitor) superviseAll(ctx context.Context, s survey) {
 				health[partition] = max(health[partition], h)
 			}
 			report := r.report(p, own, log)
-			r.lead(s.topology, log, report, received)
+			r.leader.lead(s.topology, log, report, received)
 			if p.Primary != "" && p.Primary != own.Node {
 				if byPrimary[p.Primary] == nil {
 					byPrimary[p.Primary] = make(reportSet)
@@ -254,8 +254,9 @@ func (r *replica) report(p *topology.Partition, own *topology.Replica, log table
 		return report
 	}
 	report.Synced, report.Applied, report.Commands = r.synced, r.applied, r.commands
-	if r.heldLog != nil && r.log.volume.Bytes() < 2*r.retainBytes()+logLimitMargin/2 { // Commands come first.
-		report.Synced = min(report.Synced, max(*r.heldLog, r.log.floor))
+	// A comparison holds the log only while commands have room.
+	if r.comparer.heldLog != nil && r.log.volume.Bytes() < 2*r.log.retainBytes()+logLimitMargin/2 {
+		report.Synced = min(report.Synced, max(*r.comparer.heldLog, r.log.floor))
 	}
 	switch {
 	case r.phase == PhaseUndeclared:

@@ -14,7 +14,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -57,9 +56,10 @@ func ExecutableBuild() uint64 {
 }
 
 // firstChecks returns the checks of an empty state. It needs no comparison unless it is going to replay commands.
-func firstChecks(r *replica) statedir.Checks {
+func (c *comparer) firstChecks() statedir.Checks {
+	r := c.replica
 	var isUsed bool
-	_, err := r.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+	_, err := r.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
 		isUsed, err = log.IsUsed(iterator)
 		return err
 	})
@@ -70,9 +70,10 @@ func firstChecks(r *replica) statedir.Checks {
 }
 
 // compareNewBuild returns when the replica has been compared under this binary, or has ended.
-func compareNewBuild(r *replica) {
+func (c *comparer) compareNewBuild() {
+	r := c.replica
 	m := r.manager
-	for failures := 0; !r.isCompared.Load() && wakeup.Sleep(r.ctx, buildPollInterval); {
+	for failures := 0; !c.isCompared.Load() && wakeup.Sleep(r.ctx, buildPollInterval); {
 		t := m.host.Topology()
 		r.mu.Lock()
 		isReady := r.phase == PhaseApplying && r.hasCaughtUp && r.partition < len(t.Partitions)
@@ -83,13 +84,13 @@ func compareNewBuild(r *replica) {
 		}
 		build, nodes := m.config.Build(), comparableNodes(t, r.partition)
 		if isEmpty || checks.Build == build || checks.Differs() {
-			_ = r.recordChecks(func(checks *statedir.Checks) { checks.Build = build }) // The next start tries again.
+			_ = c.recordChecks(func(checks *statedir.Checks) { checks.Build = build }) // The next start tries again.
 			return
 		}
 		if len(nodes) < 2 || !slices.Contains(nodes, m.host.ID()) {
 			continue
 		}
-		if problem := compareOnce(r, nodes); !r.isCompared.Load() && r.ctx.Err() == nil {
+		if problem := c.compareOnce(nodes); !c.isCompared.Load() && r.ctx.Err() == nil {
 			failures++
 			m.logger.Warn("skipped the comparison of a state machine under a new build, and will try again",
 				r.logAttrs("error", problem)...)
@@ -99,7 +100,8 @@ func compareNewBuild(r *replica) {
 }
 
 // compareOnce makes one attempt for compareNewBuild, and returns the problems of the nodes.
-func compareOnce(r *replica, nodes []string) error {
+func (c *comparer) compareOnce(nodes []string) error {
+	r := c.replica
 	m := r.manager
 	if err := m.comparingBuild.Acquire(r.ctx, 1); err != nil {
 		return err
@@ -107,13 +109,13 @@ func compareOnce(r *replica, nodes []string) error {
 	defer m.comparingBuild.Release(1)
 	in := m.inspect(r.ctx, r.machine.record, r.partition, nodes)
 	defer in.close()
-	if r.isCompared.Load() { // Another node has been faster.
+	if c.isCompared.Load() { // Another node has been faster.
 		return nil
 	}
 	// Replicas that are known to differ must not outvote the last one of the old build.
-	maps.DeleteFunc(in.answers, func(_ string, answer Checksum) bool { return answer.Differs || answer.IsUnsupported })
+	maps.DeleteFunc(in.answers, func(_ string, answer Answer) bool { return answer.Differs || answer.IsUnsupported })
 	if len(in.answers) < 2 {
-		r.isCompared.Store(true)
+		c.isCompared.Store(true)
 		return nil
 	}
 	in.compare(m.host.Topology().Partitions[r.partition].Primary, false)
@@ -122,43 +124,35 @@ func compareOnce(r *replica, nodes []string) error {
 
 // checksumClosedState copies a small state that is not open. If it can compute the checksum of the copy before ctx is
 // done, it passes that to use, on another goroutine. The result is closed afterwards.
-func checksumClosedState(ctx context.Context, a *applier, use func(sum uint64)) <-chan struct{} {
-	done, header, size := make(chan struct{}), a.dir.Manifest().Header, statedir.Size(a.dir.StatePath())
-	if !a.machine.Checksums || header.Index == 0 || size > maxStopChecksumBytes || a.checkRoom(2*size) != nil {
+func (t *temps) checksumClosedState(ctx context.Context, dir *statedir.Dir, use func(sum uint64)) <-chan struct{} {
+	done, header, size := make(chan struct{}), dir.Manifest().Header, statedir.Size(dir.StatePath())
+	if !t.machine.Checksums || header.Index == 0 || size > maxStopChecksumBytes || t.manager.checkRoom(2*size) != nil {
 		close(done)
 		return done
 	}
-	path, err := a.copyState(a.dir.StatePath(), header)
+	path, err := t.copyState(dir.StatePath(), header)
 	detach(func() {
 		defer close(done)
-		defer a.removeTemp(path)
-		if err != nil || a.manager.inspecting.Acquire(ctx, 1) != nil {
+		defer t.remove(path)
+		if err != nil || t.manager.inspecting.Acquire(ctx, 1) != nil {
 			return
 		}
-		release := sync.OnceFunc(func() { a.manager.inspecting.Release(1) })
+		release := sync.OnceFunc(func() { t.manager.inspecting.Release(1) })
 		defer release()
-		defer time.AfterFunc(a.machine.slowStepTimeout(), release).Stop()
-		_ = guard.Isolate(func() error { // The applier or the next comparison reports a failure.
-			instance, err := a.machine.Open(path)
-			if err != nil {
-				return err
-			}
-			defer func() { _ = instance.Close() }()
-			if last, err := instance.Applied(); err != nil || last != header.Index {
-				return err
-			}
-			sum, err := instance.Checksum()
-			if err == nil {
+		defer time.AfterFunc(t.machine.slowStepTimeout(), release).Stop()
+		header.Limit = header.Index + 1
+		// The applier or the next comparison reports a failure.
+		_ = t.machine.visit(path, &header, func(instance Instance, _ uint64) {
+			if sum, err := instance.Checksum(); err == nil {
 				use(sum)
 			}
-			return err
 		})
 	})
 	return done
 }
 
 // recordStopChecksum closes the instance of a stopping replica, and adds the checksum to its last checkpoint.
-func recordStopChecksum(a *applier) {
+func (a *applier) recordStopChecksum() {
 	if manifest := a.dir.Manifest(); a.last != manifest.Index || a.openedBehind || manifest.Checks.Differs() {
 		return
 	}
@@ -167,7 +161,7 @@ func recordStopChecksum(a *applier) {
 	defer cancel()
 	var sum atomic.Uint64
 	select {
-	case <-checksumClosedState(ctx, a, sum.Store):
+	case <-a.temps.checksumClosedState(ctx, a.dir, sum.Store):
 	case <-ctx.Done():
 	}
 	if sum.Load() != 0 {
@@ -177,13 +171,13 @@ func recordStopChecksum(a *applier) {
 }
 
 // compareStopChecksum uses up the checksum of the last stop, before the state is opened. It does not wait.
-func compareStopChecksum(a *applier) error {
-	stopped, copies := a.dir.Manifest(), a.copies.Load()
+func (a *applier) compareStopChecksum() error {
+	stopped, copies := a.dir.Manifest(), a.copier.installed.Load()
 	if stopped.StopChecksum == 0 {
 		return nil
 	}
 	noteDifference := func(a *applier) error {
-		if a.copies.Load() != copies {
+		if a.copier.installed.Load() != copies {
 			return nil
 		}
 		const difference = "its checksum is not the one that the previous build had for the same files"
@@ -194,7 +188,7 @@ func compareStopChecksum(a *applier) error {
 		}
 		return a.amendChecks(func(checks *statedir.Checks) { checks.ChecksumDiffers = difference })
 	}
-	checksumClosedState(a.ctx, a, func(sum uint64) {
+	a.temps.checksumClosedState(a.ctx, a.dir, func(sum uint64) {
 		if sum != stopped.StopChecksum {
 			_ = a.runErrand(a.ctx, noteDifference) // It fails only for a replica that has ended or hangs.
 		}

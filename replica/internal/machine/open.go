@@ -1,8 +1,11 @@
 package machine
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -23,12 +26,36 @@ func misreportError(last, recorded uint64) error {
 		"it must include what Applied returns", last, recorded)
 }
 
-// checkApplied returns an error unless last can be the last command of a state with the given header.
-func checkApplied(header *statedir.Header, last uint64) error {
-	if last < header.Index || (header.Limit != 0 && last >= header.Limit) {
-		return misreportError(last, header.Index)
+// openInto opens the state in a directory, and returns its last command, which must be one that the header allows. The
+// caller has to close an instance that it finds in opened, even after an error or a panic.
+func (m *machine) openInto(opened *Instance, path string, header *statedir.Header) (last uint64, err error) {
+	instance, err := m.Open(path)
+	if err != nil {
+		return 0, err
 	}
-	return nil
+	*opened = instance
+	last, err = instance.Applied()
+	if err == nil && (last < header.Index || (header.Limit != 0 && last >= header.Limit)) {
+		err = misreportError(last, header.Index)
+	}
+	return last, err
+}
+
+// visit is openInto for an instance that lives only during one call of use. It returns a panic as an error.
+func (m *machine) visit(path string, header *statedir.Header, use func(instance Instance, last uint64)) error {
+	return guard.Isolate(func() (err error) {
+		var instance Instance
+		defer func() {
+			if instance != nil {
+				err = errors.Join(err, instance.Close())
+			}
+		}()
+		last, err := m.openInto(&instance, path, header)
+		if err == nil {
+			use(instance, last)
+		}
+		return err
+	})
 }
 
 // openInstance opens the current state of the directory. If a graceful stop has saved that and it is unusable,
@@ -51,9 +78,127 @@ func (a *applier) openInstance() error {
 	return a.openCheckpoint(manifest.Previous)
 }
 
-// amendHeader changes the description of the current state.
+// openCheckpoint opens the state that a manifest describes.
+func (a *applier) openCheckpoint(manifest *statedir.Manifest) error {
+	path := filepath.Join(a.dir.Path(), manifest.Dir)
+	var err error
+	if !a.machine.Syncs {
+		// A machine that never syncs may leave anything behind, so it never runs in the only copy.
+		path, err = a.temps.copyState(path, manifest.Header)
+		a.workPath = path
+	} else if manifest.Files != nil {
+		err = a.amendHeader(func(header *statedir.Header) { header.Files = nil })
+	}
+	if err != nil {
+		return err
+	}
+	err = a.call("open", func() (err error) {
+		a.last, err = a.machine.openInto(&a.open, path, &manifest.Header)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	record := a.dir.Manifest()
+	a.openedBehind = a.last < record.Index
+	a.seen, a.hasFit, a.needsPrune = a.last, false, manifest.NeedsPrune
+	a.update(func() {
+		a.applied, a.hasCaughtUp = a.last, false
+		a.log.fits = a.log.fits && a.last == record.Index // Otherwise only the manifest is known to fit.
+		a.results.forgetAfter(a.last)
+		a.comparer.hashes = nil
+	})
+	a.checkpoints.reset(a.last > record.Regular().Index)
+	a.checkpoints.bytes = manifest.LogBytes
+	if a.machine.Syncs && record.Limit != 0 {
+		return a.amendHeader(func(header *statedir.Header) { header.Limit = 0 })
+	}
+	return nil
+}
+
+// close ends the instance, if there is one. It waits for reads and snapshots, which use it.
+func (a *applier) close() {
+	a.withdrawInstance()
+	if a.open != nil {
+		if err := a.closeInstance(); err != nil {
+			a.manager.logger.Warn("closing a state machine failed", a.logAttrs("error", guard.WithStack(err))...)
+		}
+		a.open = nil
+	}
+	a.endStep()
+	a.checkpoints.abandon()
+	a.temps.remove(a.workPath)
+	a.workPath = ""
+}
+
+func (a *applier) closeInstance() error {
+	if err := a.excludeReads(context.WithoutCancel(a.ctx)); err != nil {
+		return err
+	}
+	a.access.Release(exclusive)
+	a.beginStep("Close, or a save function before it,", 0, a.machine.slowStepTimeout())
+	a.snapshots.Wait()
+	return guard.Isolate(a.open.Close)
+}
+
+// loadDir reads the directory in the first session.
+func (a *applier) loadDir() error {
+	if a.dir != nil {
+		return nil
+	}
+	path := a.machine.replicaPath(a.partition)
+	dir, err := statedir.Open(path)
+	if errors.Is(err, statedir.ErrCorrupt) {
+		a.manager.logger.Warn("a state machine's directory is unusable, and the node replaces it",
+			a.logAttrs("error", err)...)
+	} else if err != nil {
+		return err
+	}
+	if manifest := dir.Manifest(); manifest != nil && manifest.Created < a.machine.droppedAt {
+		if err := statedir.Remove(path); err != nil {
+			return err
+		}
+		return a.loadDir()
+	}
+	if dir.Manifest() == nil {
+		if err := dir.SetAside("its manifest is missing or damaged"); err != nil {
+			return err
+		}
+	}
+	a.dir = dir
+	a.publishState()
+	return nil
+}
+
+func (a *applier) hasState() bool { return a.dir != nil && a.dir.Manifest() != nil }
+
+// publishState shows the other goroutines the manifest.
+func (a *applier) publishState() {
+	manifest := cmp.Or(a.dir.Manifest(), &statedir.Manifest{})
+	synced := manifest.Regular().Index
+	if !a.machine.isDeclared() {
+		synced = manifest.Index // No regular checkpoint is going to follow.
+	}
+	a.bytes.Store(max(a.bytes.Load(), manifest.Bytes())) // The janitor may not have measured a new state yet.
+	a.update(func() { a.state, a.synced, a.savedBytes = manifest.State, synced, manifest.Bytes() })
+}
+
+// amendHeader durably changes the description of the current state.
 func (a *applier) amendHeader(change func(*statedir.Header)) error {
+	if err := a.ctx.Err(); err != nil {
+		return err
+	}
 	header := a.dir.Manifest().Header
 	change(&header)
-	return a.updateState(header)
+	defer a.publishState()
+	return a.dir.Update(header)
+}
+
+// commitState makes a durable temporary directory the current state.
+func (a *applier) commitState(temp string, header statedir.Header) error {
+	if err := a.ctx.Err(); err != nil {
+		return err
+	}
+	defer a.publishState()
+	return a.dir.Commit(temp, header, a.machine.record.Created)
 }

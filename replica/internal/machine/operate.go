@@ -25,10 +25,9 @@ func (m *Manager) Operate(ctx context.Context, operation httpjson.MachineOperati
 		if err != nil {
 			return err
 		}
-		return m.askPrimary(ctx, p, peerRequest{
-			Kind: requestSkip, Storage: record.StorageName(), Created: record.Created,
-			Partition: p.Index, Index: operation.Index, AcceptLoss: operation.AcceptLoss,
-		})
+		request := newRequest(requestSkip, record, p.Index, operation.Index)
+		request.AcceptLoss = operation.AcceptLoss
+		return m.askPrimary(ctx, p, request)
 	case httpjson.MachineRepair:
 		return m.repair(ctx, record, operation.Partition, operation.From)
 	default:
@@ -57,10 +56,9 @@ func (m *Manager) CheckPromotion(ctx context.Context, p *topology.Partition) err
 // askPrimary runs decide on the primary of a partition.
 func (m *Manager) askPrimary(ctx context.Context, p *topology.Partition, request peerRequest) error {
 	var outcome fsm.Outcome
-	if p.Primary == m.host.ID() || p.Primary == "" {
-		outcome = m.decide(ctx, request)
-	} else if err := m.ask(ctx, p.Primary, request, &outcome); err != nil {
-		return fmt.Errorf("%w: node %s has not answered (%w): try again", topology.ErrUnknown, p.Primary, err)
+	node := cmp.Or(p.Primary, m.host.ID())
+	if err := m.ask(ctx, node, request, &outcome); err != nil {
+		return fmt.Errorf("%w: node %s has not answered (%w): try again", topology.ErrUnknown, node, err)
 	}
 	if outcome.Kind.Err() == nil {
 		return nil
@@ -68,18 +66,18 @@ func (m *Manager) askPrimary(ctx context.Context, p *topology.Partition, request
 	return outcome.Kind.Errorf("%s", outcome.Reason)
 }
 
-// decide serves a requestSkip or a requestPromotion.
-func (m *Manager) decide(ctx context.Context, request peerRequest) fsm.Outcome {
+// decide serves a requestSkip or a requestPromotion. r may be nil.
+func (m *Manager) decide(ctx context.Context, r *replica, request peerRequest) fsm.Outcome {
 	ctx, cancel := context.WithTimeout(ctx, 2*changeTimeout)
 	defer cancel()
-	t, r := m.host.Topology(), m.replica(request.Storage, request.Partition)
+	t := m.host.Topology()
 	isPrimary := request.Partition < len(t.Partitions) && t.Partitions[request.Partition].Primary == m.host.ID()
 	var err error
 	switch {
 	case isPrimary && request.Kind == requestPromotion:
 		err = m.checkPromotion(t.Partitions[request.Partition])
-	case isPrimary && r != nil && r.machine.record.Created == request.Created:
-		err = skipper{r}.skip(ctx, t, request.Index, request.AcceptLoss)
+	case isPrimary && r != nil:
+		err = r.skips.skip(ctx, t, request.Index, request.AcceptLoss)
 	default:
 		err = fmt.Errorf("%w: the partition has no primary at the moment: try again", topology.ErrUnavailable)
 	}
@@ -100,7 +98,7 @@ func (m *Manager) checkPromotion(p *topology.Partition) error {
 		r.mu.Lock()
 		lacksState := r.phase == PhaseCopying
 		if r.faultLocked() != nil {
-			advice = fmt.Sprintf("the %v has stopped: %s", r, r.adviceLocked(p))
+			advice = fmt.Sprintf("the %v has stopped: %s", r, r.leader.adviceLocked(p))
 		}
 		r.mu.Unlock()
 		if lacksState {
@@ -108,4 +106,8 @@ func (m *Manager) checkPromotion(p *topology.Partition) error {
 		}
 	}
 	return conflict("%s has lost no data, so a promotion does not help: %s", p.ID, advice)
+}
+
+func conflict(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", topology.ErrConflict, fmt.Sprintf(format, args...))
 }

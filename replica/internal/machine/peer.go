@@ -2,14 +2,18 @@ package machine
 
 import (
 	"context"
+	"errors"
+	"net"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 )
 
 // Protocol names the streams between the machines of two nodes. The dialing node sends a peerRequest. Package
 // jsonstream frames the messages.
 //
-// No read has a deadline, because a snapshot takes as long as the application needs; but see applier.awaitOffer. The
+// No read has a deadline, because a snapshot takes as long as the application needs; but see copier.awaitOffer. The
 // stream fails when its peer is gone.
 const Protocol = "replica/machines/3"
 
@@ -33,7 +37,7 @@ const (
 	// requestSkip and requestPromotion go to a primary, and get an fsm.Outcome; see Manager.decide.
 	requestSkip      requestKind = "skip"
 	requestPromotion requestKind = "promotion"
-	// requestInspection gets a Checksum, and another for each instruction that follows. Those have the next six kinds.
+	// requestInspection gets an Answer, and another for each instruction that follows. Those have the next six kinds.
 	requestInspection  requestKind = "inspection"
 	requestCopy        requestKind = "copy"
 	requestChecksum    requestKind = "checksum"
@@ -67,8 +71,19 @@ type peerResponse struct {
 	IsFinal bool `json:",omitempty"`
 }
 
-// request opens a stream to a node, and sends a request. The stream fails when ctx is done. The caller must close it.
+// newRequest returns a request for the replica of a machine in a partition.
+func newRequest(kind requestKind, record *topology.Table, partition int, index uint64) peerRequest {
+	return peerRequest{
+		Kind: kind, Storage: record.StorageName(), Created: record.Created, Partition: partition, Index: index,
+	}
+}
+
+// request opens a stream to a node, which may be this one, and sends a request. The stream fails when ctx is done. The
+// caller must close it.
 func (m *Manager) request(ctx context.Context, node string, r peerRequest) (*jsonstream.Stream, error) {
+	if node == m.host.ID() {
+		return m.requestLocally(ctx, r)
+	}
 	conn, err := m.host.DialStream(ctx, node, Protocol)
 	if err != nil {
 		return nil, err
@@ -81,7 +96,23 @@ func (m *Manager) request(ctx context.Context, node string, r peerRequest) (*jso
 	return stream, nil
 }
 
-// ask sends a request to another node, and receives its one response.
+func (m *Manager) requestLocally(ctx context.Context, request peerRequest) (*jsonstream.Stream, error) {
+	tasks := m.config.Router.Tasks()
+	near, far := net.Pipe()
+	hasStarted := tasks.Go(func() {
+		ctx, cancel := withEndOf(ctx, tasks.Context())
+		defer cancel()
+		stream := jsonstream.Open(ctx, far, streamLimits)
+		defer stream.Close()
+		m.serve(ctx, stream, m.host.ID(), request)
+	})
+	if !hasStarted {
+		return nil, net.ErrClosed
+	}
+	return jsonstream.Open(ctx, near, streamLimits), nil
+}
+
+// ask sends a request to a node, and receives its one response.
 func (m *Manager) ask(ctx context.Context, node string, request peerRequest, response any) error {
 	stream, err := m.request(ctx, node, request)
 	if err != nil {
@@ -89,4 +120,47 @@ func (m *Manager) ask(ctx context.Context, node string, request peerRequest, res
 	}
 	defer stream.Close()
 	return stream.Receive(response)
+}
+
+// Serve handles a stream with the protocol Protocol, and closes it.
+func (m *Manager) Serve(conn net.Conn) {
+	ctx := m.config.Router.Tasks().Context()
+	stream := jsonstream.Open(ctx, conn, streamLimits)
+	defer stream.Close()
+	var request peerRequest
+	if stream.Receive(&request) == nil {
+		m.serve(ctx, stream, conn.(tablehost.Stream).NodeID(), request)
+	}
+}
+
+var errNoReplica = errors.New("it has no replica")
+
+// serve answers the request of a node. It ignores a failure of the stream, because that node reports it.
+func (m *Manager) serve(ctx context.Context, stream *jsonstream.Stream, node string, request peerRequest) {
+	r := m.replica(request.Storage, request.Partition)
+	if r != nil && r.machine.record.Created != request.Created {
+		r = nil
+	}
+	switch request.Kind {
+	case requestReports:
+		m.reports.receive(stream, node)
+	case requestTrial:
+		_ = stream.Send(m.awaitTrial(ctx, request))
+	case requestSnapshot:
+		if err := m.sendSnapshot(ctx, stream, node, r, request); err != nil {
+			_ = stream.Send(peerResponse{Error: err.Error()})
+		}
+	case requestTestimony:
+		var answer testimony
+		if r != nil {
+			answer = r.skips.testify(ctx, request.Index, nil)
+		}
+		_ = stream.Send(answer)
+	case requestLogged:
+		_ = stream.Send(r != nil && r.log.awaitRevision(ctx, request.Index))
+	case requestSkip, requestPromotion:
+		_ = stream.Send(m.decide(ctx, r, request))
+	case requestInspection:
+		m.serveInspection(ctx, stream, r)
+	}
 }

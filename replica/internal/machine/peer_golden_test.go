@@ -19,7 +19,7 @@ func TestMessages_MatchTheGoldenFiles(t *testing.T) {
 	for _, message := range []any{
 		peerRequest{Kind: requestSnapshot, Storage: "ledger", Created: 7, Partition: 3, Index: index},
 		peerResponse{Error: "it has no replica"},
-		Checksum{Index: index, Sum: 9, IsUnsupported: true, Problem: "why"},
+		Answer{Index: index, Sum: 9, IsUnsupported: true, Problem: "why"},
 		instruction{Kind: requestVerdict, Index: index, Source: "node-1", Difference: "why", AllAgree: true},
 		[]replicaReport{{ID: replicaID{Storage: "ledger", Created: 7, Partition: 3}, Report: report}},
 	} {

@@ -12,7 +12,16 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate"
 )
 
-// primary is the state of a replica during one epoch in which this node is the primary. replica.mu guards it.
+// leader does the work that a replica has while this node is the primary. replica.mu guards it.
+type leader struct {
+	replica *replica
+	// role is nil unless this node is the primary.
+	role *primary
+	// admitted counts the commands between Admit and Appended.
+	admitted int
+}
+
+// primary is the state of a replica during one epoch in which this node is the primary.
 type primary struct {
 	epoch   uint64
 	tracker *progress.Tracker
@@ -40,30 +49,27 @@ type discardPermit struct {
 }
 
 // lead does the work of a primary for one round of the monitor, or ends it if this node is not the primary.
-func (r *replica) lead(
+func (l *leader) lead(
 	t *topology.Topology, log tablestate.LogStatus, own progress.Report, received map[string]reportSet,
 ) {
+	r := l.replica
 	p := t.Partitions[r.partition]
 	shard := router.Shard{Partition: r.partition, Count: len(t.Partitions)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.witnessLocked(log)
-	r.primaries.observe(p, log)
-	if b := r.ban.Load(); b != nil && b.epoch != 0 && b.epoch < p.Epoch && log.IsCurrent {
-		r.ban.CompareAndSwap(b, nil) // The skip has not survived its epoch.
-	}
+	r.skips.observeLocked(p, log)
 	if p.Primary != r.manager.host.ID() {
-		r.primary = nil
+		l.role = nil
 		r.queries.wake()
 		return
 	}
-	if r.primary == nil || r.primary.epoch != p.Epoch {
-		r.primary = &primary{epoch: p.Epoch, tracker: progress.NewTracker(r.machine.ApplyTimeout)}
+	if l.role == nil || l.role.epoch != p.Epoch {
+		l.role = &primary{epoch: p.Epoch, tracker: progress.NewTracker(r.machine.ApplyTimeout)}
 		if p.LossEpoch == p.Epoch {
-			r.primary.permit = &discardPermit{shard: shard, epoch: p.Epoch}
+			l.role.permit = &discardPermit{shard: shard, epoch: p.Epoch}
 		}
 	}
-	role := r.primary
+	role := l.role
 	role.awaitsClear = log.AwaitsClear
 	if role.permit != nil && r.log.fits {
 		role.permit = nil // The replica has got a state after all.
@@ -82,11 +88,11 @@ func (r *replica) lead(
 	if role.isChanging || !log.IsOpenPrimary || !r.log.fits || p.InSync() < t.MinInSyncReplicas(p) {
 		return
 	}
-	r.logResultsLocked(shard)
+	l.logResultsLocked(shard)
 	var change protocol.LogChange
-	if r.awaitsUpgradeLocked(t) && r.feed.isDrained && r.admitted == 0 {
+	if r.awaitsUpgradeLocked(t) && r.feed.isDrained && l.admitted == 0 {
 		change = protocol.LogChange{Kind: protocol.LogUpgrade} // No command waits behind the migration.
-	} else if through, ok := role.tracker.NextTrim(r.log.floor, r.expendableLocked()); ok {
+	} else if through, ok := role.tracker.NextTrim(r.log.floor, l.expendableLocked()); ok {
 		change = protocol.LogChange{Kind: protocol.LogTrim, Index: through}
 	} else {
 		return
@@ -102,34 +108,32 @@ func (r *replica) lead(
 
 // expendableLocked returns the last command that the log does not keep for replicas outside the in-sync set. They must
 // not replay what precedes a repair.
-func (r *replica) expendableLocked() uint64 {
-	return max(r.log.volume.Expendable(r.retainBytes()), r.state.Checks.RepairedAt)
+func (l *leader) expendableLocked() uint64 {
+	r := l.replica
+	return max(r.log.volume.Expendable(r.log.retainBytes()), r.state.Checks.RepairedAt)
 }
 
-// retainBytes returns how much of the log the primary keeps for replicas outside the in-sync set. Up to the size of the
-// state, a replay is cheaper than a copy.
-func (r *replica) retainBytes() int64 { return max(r.machine.RetainBytes, r.bytes.Load()) }
-
 // mayDiscardLocked reports whether an operator has allowed a discard that may still happen.
-func (r *replica) mayDiscardLocked(p *topology.Partition) bool {
-	if r.primary == nil || r.primary.epoch != p.Epoch {
-		return p.LossEpoch == p.Epoch || r.log.floor == format.BrokenFloor
+func (l *leader) mayDiscardLocked(p *topology.Partition) bool {
+	if l.role == nil || l.role.epoch != p.Epoch {
+		return p.LossEpoch == p.Epoch || l.replica.log.floor == format.BrokenFloor
 	}
-	return r.primary.permit != nil && r.phase != PhaseStopped
+	return l.role.permit != nil && l.replica.phase != PhaseStopped
 }
 
 // permittedDiscard returns the permit for applier.restartLog, or nil.
-func (r *replica) permittedDiscard() *discardPermit {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.primary == nil || time.Since(r.primary.statelessSince) < restartDelay {
+func (l *leader) permittedDiscard() *discardPermit {
+	l.replica.mu.Lock()
+	defer l.replica.mu.Unlock()
+	if l.role == nil || time.Since(l.role.statelessSince) < restartDelay {
 		return nil
 	}
-	return r.primary.permit
+	return l.role.permit
 }
 
 // discard makes one attempt to commit a permitted change, and reports whether it has succeeded.
-func (r *replica) discard(permit *discardPermit, change protocol.LogChange) bool {
+func (l *leader) discard(permit *discardPermit, change protocol.LogChange) bool {
+	r := l.replica
 	// The other replicas are learners at first, so the partition may need a while until it can commit.
 	if _, err := r.manager.changeLog(r.ctx, r.machine.record, permit.shard, permit.epoch, change); err != nil {
 		return false
@@ -138,12 +142,12 @@ func (r *replica) discard(permit *discardPermit, change protocol.LogChange) bool
 		r.logAttrs("after", change.Index)...)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.primary != nil && r.primary.permit == permit {
-		r.primary.permit = nil
-		r.primary.tracker.Restart()
+	if l.role != nil && l.role.permit == permit {
+		l.role.permit = nil
+		l.role.tracker.Restart()
 		wakeup.Signal(r.wake)
 		// Calls wait for the applier's next attempt, and do not fail with its last one.
-		r.failedCopies = 0
+		r.copier.failures.unoffered = 0
 		if r.fault != nil && r.fault.index == 0 {
 			r.fault = nil
 		}
@@ -152,13 +156,13 @@ func (r *replica) discard(permit *discardPermit, change protocol.LogChange) bool
 }
 
 // mayJoin implements server.Machines.MayJoin for one machine.
-func (r *replica) mayJoin(epoch uint64, candidate *topology.Replica, isNeeded bool) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.primary == nil || r.primary.epoch != epoch {
+func (l *leader) mayJoin(epoch uint64, candidate *topology.Replica, isNeeded bool) bool {
+	l.replica.mu.Lock()
+	defer l.replica.mu.Unlock()
+	if l.role == nil || l.role.epoch != epoch {
 		return false
 	}
 	// A machine that was just created or restored starts from its log alone, and no replica can read that before the
 	// partition has enough in-sync replicas to commit.
-	return r.primary.awaitsClear || r.primary.tracker.MayJoin(candidate, isNeeded)
+	return l.role.awaitsClear || l.role.tracker.MayJoin(candidate, isNeeded)
 }

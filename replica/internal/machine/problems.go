@@ -29,7 +29,7 @@ func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 			if problem, exists := r.problem(t.Partitions[partition]); exists {
 				count(problem)
 			}
-			if difference := r.difference(); difference != "" {
+			if difference := r.durableState().Checks.Difference(); difference != "" {
 				count(topology.ServiceProblem{
 					Kind: topology.ProblemMachineDiffers, Node: m.host.ID(), Machine: g.record.Name,
 					Partition: partition, Error: difference,
@@ -62,21 +62,21 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch isPrimary := r.primary != nil; {
-	case r.phase == PhaseCopying && r.copyAttempts >= conclusiveCopies:
-		problem.Kind, problem.Error = topology.ProblemMachineCopyFailing, r.copyProblem
-		problem.Failures = r.copyAttempts
+	switch isPrimary := r.leader.role != nil; {
+	case r.phase == PhaseCopying && r.copier.failures.rounds >= conclusiveCopies:
+		problem.Kind, problem.Error = topology.ProblemMachineCopyFailing, r.copier.failures.problem
+		problem.Failures = r.copier.failures.rounds
 	case isPrimary && r.phase == PhaseMigrating && time.Since(r.migratingSince) > migrationReportDelay:
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it is migrating to a new version: wait for that"
 	case isPrimary && r.isBlockedLocked() && (r.instance == nil || r.feed.lag() > 3*accessTimeout):
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it "+slowRead
-	case isPrimary && r.isLogFullLocked():
+	case isPrimary && r.log.isFullLocked():
 		problem.Kind = topology.ProblemMachineBlocked
-		problem.Error = "its log is full: " + explainLaggard(r.primary.tracker)
+		problem.Error = "its log is full: " + explainLaggard(r.leader.role.tracker)
 	case isPrimary && own.MachineStopped && health == server.MachinesUnproven:
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it has not caught up since it stopped"
-	case r.failedSave != nil:
-		problem.Kind, problem.Error = topology.ProblemMachineSaveFailing, r.failedSave.text
+	case r.saver.failure != nil:
+		problem.Kind, problem.Error = topology.ProblemMachineSaveFailing, r.saver.failure.text
 	}
 	return problem, problem.Kind != ""
 }
@@ -84,7 +84,7 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 // causeOfDamage returns why a replica is damaged. It is empty if the replica has just recovered.
 func (r *replica) causeOfDamage() fault {
 	r.mu.Lock()
-	f, phase, copyProblem, parent := r.faultLocked(), r.phase, r.copyProblem, r.awaitedParent
+	f, phase, copyProblem, parent := r.faultLocked(), r.phase, r.copier.failures.problem, r.awaitedParent
 	r.mu.Unlock()
 	switch {
 	case f != nil:

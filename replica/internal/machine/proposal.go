@@ -32,7 +32,7 @@ const (
 	// maxBacklog commands may wait, and newBacklog before the first one has shown how long it takes.
 	maxBacklogTime                     = time.Second
 	minBacklog, newBacklog, maxBacklog = 2, 64, 8192
-	// A primary refuses commands if its log has logLimitFactor times replica.retainBytes, and logLimitMargin more.
+	// A primary refuses commands if its log has logLimitFactor times localLog.retainBytes, and logLimitMargin more.
 	logLimitFactor = 4
 	logLimitMargin = 8 << 20
 	// resultTimeout limits the write or the read of a stored result.
@@ -73,7 +73,7 @@ func (m *Manager) Admit(request *protocol.Request, respond func(protocol.Respons
 	if err := guard.Call(func() error { return r.machine.Check(write.Log.Data) }); err != nil {
 		return nil, refusal(protocol.StatusUndecodable, "node %s cannot decode the command: %v", m.host.ID(), err)
 	}
-	if response := r.admit(t); response.Status != protocol.StatusOK {
+	if response := r.leader.admit(t); response.Status != protocol.StatusOK {
 		if t.Version < request.TopologyVersion { // The caller may know of a promotion or a repair.
 			response.Status = protocol.StatusRedirect
 		}
@@ -89,34 +89,31 @@ func refusal(status protocol.Status, format string, args ...any) protocol.Respon
 }
 
 // admit counts a new command, or returns why the replica cannot take one now.
-func (r *replica) admit(t *topology.Topology) protocol.Response {
+func (l *leader) admit(t *topology.Topology) protocol.Response {
+	r := l.replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if response := r.unavailableLocked(t); response.Status != protocol.StatusOK {
+	if response := l.unavailableLocked(t); response.Status != protocol.StatusOK {
 		return response
 	}
 	limit := newBacklog
 	if r.commands > 0 {
 		limit = int(min(max(minBacklog, maxBacklogTime/max(r.commandTime, 1)), maxBacklog))
 	}
-	if r.admitted+r.feed.backlog() >= limit || r.feed.bytes >= maxFeedBytes/2 || r.feed.lag() > 2*maxBacklogTime {
+	if l.admitted+r.feed.backlog() >= limit || r.feed.bytes >= maxFeedBytes/2 || r.feed.lag() > 2*maxBacklogTime {
 		return refusal(protocol.StatusOverloaded, "the %v has too many commands to apply", r)
 	}
-	if r.primary != nil {
-		if r.isLogFullLocked() {
-			reason := explainLaggard(r.primary.tracker)
+	if l.role != nil {
+		if r.log.isFullLocked() {
+			reason := explainLaggard(l.role.tracker)
 			return refusal(protocol.StatusOverloaded, "the log of the %v is full: %s", r, reason)
 		}
-		if slow := r.primary.tracker.Admit(); slow != "" {
+		if slow := l.role.tracker.Admit(); slow != "" {
 			return refusal(protocol.StatusOverloaded, "the %v waits for node %s, which is slower", r, slow)
 		}
 	}
-	r.admitted++
+	l.admitted++
 	return protocol.Response{}
-}
-
-func (r *replica) isLogFullLocked() bool {
-	return r.log.volume.Bytes() > logLimitFactor*r.retainBytes()+logLimitMargin
 }
 
 func explainLaggard(tracker *progress.Tracker) string {
@@ -131,14 +128,15 @@ func explainLaggard(tracker *progress.Tracker) string {
 }
 
 // unavailableLocked returns why the primary's machine serves no calls, or the zero Response.
-func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
+func (l *leader) unavailableLocked(t *topology.Topology) protocol.Response {
+	r := l.replica
 	var problem string
 	switch f := r.faultLocked(); {
 	case r.phase == PhaseCopying:
 		problem = "has no state that fits its log"
 	case f != nil:
 		problem = "has stopped (" + f.text + ")"
-	case r.mayDiscardLocked(t.Partitions[r.partition]):
+	case l.mayDiscardLocked(t.Partitions[r.partition]):
 		problem = "is about to discard commands"
 	case r.isBlockedLocked():
 		return refusal(protocol.StatusOverloaded, "the %v %s", r, slowRead)
@@ -154,16 +152,17 @@ func (r *replica) unavailableLocked(t *topology.Topology) protocol.Response {
 	}
 	p := t.Partitions[r.partition]
 	isIntactPeer := func(other topology.Replica) bool { return other.Node != p.Primary && other.Intact() }
-	mayCopy := r.phase == PhaseCopying && r.failedCopies < conclusiveCopies
-	if slices.ContainsFunc(p.Replicas, isIntactPeer) || mayCopy || r.mayDiscardLocked(p) {
+	mayCopy := r.phase == PhaseCopying && r.copier.failures.unoffered < conclusiveCopies
+	if slices.ContainsFunc(p.Replicas, isIntactPeer) || mayCopy || l.mayDiscardLocked(p) {
 		return refusal(protocol.StatusRedirect, "the %v %s", r, problem)
 	}
 	return refusal(protocol.StatusMachineStopped, "the %v %s, and no other replica can take over: %s",
-		r, problem, r.adviceLocked(p))
+		r, problem, l.adviceLocked(p))
 }
 
 // adviceLocked returns the ways out for a primary's machine that serves no calls.
-func (r *replica) adviceLocked(p *topology.Partition) string {
+func (l *leader) adviceLocked(p *topology.Partition) string {
+	r := l.replica
 	switch f := r.faultLocked(); {
 	case r.phase == PhaseCopying:
 		return fmt.Sprintf(`repair the cause, or continue from what its directory has with "clusterkit promote %s %s"`,
@@ -179,7 +178,7 @@ func (r *replica) adviceLocked(p *topology.Partition) string {
 func (p *Proposal) Appended(response protocol.Response) {
 	r := p.replica
 	r.mu.Lock()
-	r.admitted--
+	r.leader.admitted--
 	r.mu.Unlock()
 	if response.Status != protocol.StatusOK && response.Status != protocol.StatusDuplicate {
 		p.respond(response)
@@ -255,7 +254,7 @@ func (p *Proposal) finishFromStorage(result Result, isKnown bool) {
 		return
 	}
 	var wasDiscarded bool
-	_, err := p.replica.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+	_, err := p.replica.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
 		wasDiscarded, err = log.WasDiscarded(iterator, p.committed.Revision, p.committed.Revision)
 		return err
 	})

@@ -24,12 +24,6 @@ import (
 //
 // The function sees 900, and perhaps later commands. All of them are committed, so the read is linearizable.
 
-// The pause between two checks of a primary that is not ready grows from minReadPause to maxReadPause.
-const (
-	minReadPause = 500 * time.Microsecond
-	maxReadPause = 50 * time.Millisecond
-)
-
 // accessTimeout is how long an applier that waits for a read keeps new reads out.
 const accessTimeout = time.Second
 
@@ -67,7 +61,7 @@ func (m *Manager) CatchUp(ctx context.Context, name string, partition int, epoch
 		if stopped := m.config.Router.Tasks().Err(); stopped != nil {
 			return View{}, tableerr.Outcome(false, stopped)
 		}
-		if !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minReadPause, maxReadPause)) {
+		if !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minPollPause, maxPollPause)) {
 			return View{}, tableerr.Outcome(false, fmt.Errorf("%w: %w", err, tableerr.Cause(ctx)))
 		}
 	}
@@ -99,7 +93,7 @@ func (m *Manager) tryCatchUp(
 		}
 	})
 	r.mu.Lock()
-	response := r.unavailableLocked(t)
+	response := r.leader.unavailableLocked(t)
 	view := View{replica: r, instance: r.instance, partitions: len(t.Partitions)}
 	isUsable := view.isUsableLocked()
 	r.mu.Unlock()

@@ -56,7 +56,7 @@ func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own
 	defer r.mu.Unlock()
 	hasFault := r.faultLocked() != nil
 	isPreparing := r.phase == PhaseOpening || r.phase == PhaseMigrating ||
-		(r.phase == PhaseCopying && r.failedCopies < conclusiveCopies)
+		(r.phase == PhaseCopying && r.copier.failures.unoffered < conclusiveCopies)
 	canCatchUp := own.State == topology.ReplicaInSync && p.InSync() >= t.MinInSyncReplicas(p)
 	switch {
 	case worksElsewhere && hasFault:

@@ -88,30 +88,31 @@ func (m *Manager) repairPartition(
 
 // checkpointThrough waits for a regular checkpoint that has a command.
 func (in *inspected) checkpointThrough(ctx context.Context, index uint64) error {
-	in.update(func() { in.wantedCheckpoint = index })
-	defer in.update(func() { in.wantedCheckpoint = 0 })
-	wakeup.Signal(in.wake)
-	for {
-		in.mu.Lock()
-		isSaved := in.synced >= index
-		works := in.faultLocked() == nil && in.failedSave == nil && in.phase != PhaseCopying && in.machine.isDeclared()
-		in.mu.Unlock()
-		switch {
-		case !works:
-			return errors.New(`its machine has stopped or cannot save: see "clusterkit status"`)
-		case isSaved:
-			return nil
-		case !wakeup.Sleep(ctx, maxReadPause):
-			return ctx.Err()
-		}
+	r := in.replica
+	r.update(func() { r.comparer.wantedCheckpoint = index })
+	defer r.update(func() { r.comparer.wantedCheckpoint = 0 })
+	wakeup.Signal(r.wake)
+	var works bool
+	hasEnded := poll(ctx, func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		works = r.faultLocked() == nil && r.saver.failure == nil && r.phase != PhaseCopying && r.machine.isDeclared()
+		return !works || r.synced >= index
+	})
+	switch {
+	case !works:
+		return errors.New(`its machine has stopped or cannot save: see "clusterkit status"`)
+	case !hasEnded:
+		return ctx.Err()
 	}
+	return nil
 }
 
 // replaceFrom replaces the state by a node's snapshot. The answer has the last command of the old state.
 func (in *inspected) replaceFrom(ctx context.Context, source string) error {
 	// Only what is on disk can be set aside. A replica that cannot save is replaced all the same.
-	_ = in.checkpointThrough(ctx, in.status().Applied)
-	return in.replace(ctx, source, func(a *applier) error {
+	_ = in.checkpointThrough(ctx, in.replica.status().Applied)
+	return in.replica.copier.replace(ctx, source, func(a *applier) error {
 		in.answer.Index = a.last
 		return a.setAside("an operator has repaired the replica from " + source)
 	})
@@ -119,13 +120,12 @@ func (in *inspected) replaceFrom(ctx context.Context, source string) error {
 
 // finishRepair forgets all differences, also those that the results up to a command are still going to show.
 func (in *inspected) finishRepair(ctx context.Context, index uint64) error {
-	err := in.recordChecks(func(checks *statedir.Checks) {
+	err := in.replica.comparer.recordChecks(func(checks *statedir.Checks) {
 		*checks = statedir.Checks{Build: checks.Build, RepairedAt: index}
 	})
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	for index != 0 && in.status().Floor == 0 && ctx.Err() == nil { // The primary keeps trying after the timeout.
-		wakeup.Sleep(ctx, maxReadPause)
-	}
+	// The primary keeps trying to trim after the timeout.
+	poll(ctx, func() bool { return index == 0 || in.replica.status().Floor != 0 })
 	return err
 }

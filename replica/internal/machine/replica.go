@@ -12,9 +12,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/format"
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
@@ -55,28 +52,24 @@ type replica struct {
 	// wake tells the applier that anything may have changed.
 	wake    chan struct{}
 	errands chan errand
-	// isReplacing pauses the checkpoints during replace, so that the log still continues the snapshot that arrives.
-	isReplacing atomic.Bool
-	// runningSaves counts the save functions that have not returned.
-	runningSaves atomic.Int32
 	// access keeps reads from seeing the instance while the applier changes it.
 	access *semaphore.Weighted
 	// awaitsRead means that the applier has been waiting for access for more than accessTimeout.
 	awaitsRead atomic.Bool
-	queries    queries
 	// bytes is the size of the directory. The janitor measures it.
 	bytes atomic.Int64
-	// copied and copyTotal are the progress of the current snapshot in bytes. copies counts the installed ones.
-	copied, copyTotal, copies atomic.Int64
-	// copyStart is when the current snapshot began to arrive, or nil if none does.
-	copyStart atomic.Pointer[time.Time]
 	// isOverdue means that the node has given up waiting for the snapshot of its stop, which Close would wait for.
 	isOverdue atomic.Bool
-	// ban is nil until an operator skips a command. The primary holds skipping during each skip.
-	ban      atomic.Pointer[ban]
-	skipping sync.Mutex
-	// isCompared means that this process need not start a comparison; see compareNewBuild.
-	isCompared atomic.Bool
+
+	// Each of these parts says which of its fields mu guards.
+	log      localLog
+	temps    temps
+	copier   copier
+	saver    saver
+	leader   leader
+	skips    skipper
+	comparer comparer
+	queries  queries
 
 	mu    sync.Mutex
 	phase Phase
@@ -92,18 +85,11 @@ type replica struct {
 	applied, commands uint64
 	// everApplied is the highest command of all earlier instances.
 	everApplied uint64
-	// fault is why the replica has stopped, until it has got past that. copyProblem is why the last copy has failed.
-	fault       *fault
-	copyProblem string
-	// failedCopies counts the rounds of requests in a row in which no replica has offered a snapshot.
-	failedCopies int
-	// copyAttempts counts the failed rounds since the last copy, whatever their reason.
-	copyAttempts uint64
-	step         step
+	// fault is why the replica has stopped, until it has got past that.
+	fault *fault
+	step  step
 	// migratingSince is when PhaseMigrating has last begun.
 	migratingSince time.Time
-	// failedSave is nil unless the last save has failed.
-	failedSave *failedSave
 	// bypassedAt is when a copy has last taken the replica past a command at which it kept failing.
 	bypassedAt time.Time
 	// awaitsLog makes each round of the monitor wake the applier.
@@ -113,34 +99,11 @@ type replica struct {
 	// hasCaughtUp means that the instance has reached the end of the log at least once.
 	hasCaughtUp bool
 
-	log     logFacts
 	feed    feed
 	waiters []waiter
 	results recentResults
-	hashes  resultHashes
-	// heldLog, unless it is nil, is the command after which a comparison needs the log.
-	heldLog *uint64
-	// wantedCheckpoint is a command for whose checkpoint a repair waits, or 0.
-	wantedCheckpoint uint64
-	// primary is nil unless this node is the primary.
-	primary   *primary
-	primaries pastPrimaries
-	// witnessFrom is 0 until the log is current. No earlier process of the node has acknowledged a command from there.
-	witnessFrom uint64
-	// admitted counts the commands between Admit and Appended.
-	admitted int
 	// commandTime is a moving average of the time that the application needs for one command.
 	commandTime time.Duration
-}
-
-// logFacts is what a replica knows about its log.
-type logFacts struct {
-	// rewrites counts the changes other than appends and trims. Each makes the other fields unknown.
-	rewrites uint64
-	// fits means that the log continues the replica's state.
-	fits   bool
-	floor  uint64
-	volume progress.Volume
 }
 
 // fault is why a replica does not apply its log.
@@ -163,6 +126,23 @@ type step struct {
 
 func (s *step) hangs() bool { return s.name != "" && s.age >= s.limit }
 
+// errand is work that the applier does for another goroutine, between two batches. An error ends its session.
+type errand func(*applier) error
+
+// runErrand waits until the applier has run an errand. It fails only if the applier has not taken it in time.
+func (r *replica) runErrand(ctx context.Context, work errand) error {
+	done := make(chan struct{})
+	select {
+	case r.errands <- func(a *applier) error { defer close(done); return work(a) }:
+		<-done
+		return nil
+	case <-time.After(r.machine.slowStepTimeout()):
+		return fmt.Errorf("the %v is busy", r)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // waiter waits until a replica has applied its log up to an index, or to the end. done must not block. Its argument is
 // false if the replica has stopped instead.
 type waiter struct {
@@ -177,6 +157,9 @@ func newReplica(ctx context.Context, manager *Manager, m *machine, partition int
 		access: semaphore.NewWeighted(exclusive),
 	}
 	r.ctx, r.cancel = context.WithCancel(ctx)
+	r.temps = temps{ctx: r.ctx, dir: m.replicaPath(partition), manager: manager, machine: m}
+	r.log.replica, r.copier.replica, r.saver.replica = r, r, r
+	r.leader.replica, r.skips.replica, r.comparer.replica = r, r, r
 	return r
 }
 
@@ -218,48 +201,14 @@ func (r *replica) update(change func()) {
 	r.manager.wakeMonitor()
 }
 
+// durableState returns replica.state.
+func (r *replica) durableState() statedir.State {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state
+}
+
 func (r *replica) setPhase(phase Phase) { r.update(func() { r.phase = phase }) }
-
-// logReplaced makes the applier compare its state with the log again.
-func (r *replica) logReplaced() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.log.rewrites++
-	r.log.fits = false
-	r.log.floor = 0
-	r.feed.interrupt()
-	wakeup.Signal(r.wake)
-}
-
-func (r *replica) logChanged(change format.Change) {
-	if change.IsDiscard() {
-		if index, ok := change.Skipped(); ok {
-			r.noteSkipped(index)
-		}
-		r.logReplaced()
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if command, ok := change.Command(); ok {
-		if !r.machine.isDeclared() {
-			r.log.volume.Add(command.Index, command.Size(), r.machine.checkpointBytes())
-		}
-		if r.feed.add(command) {
-			wakeup.Signal(r.wake)
-		}
-	} else if floor, ok := change.Floor(); ok {
-		r.raiseFloorLocked(floor.Index)
-		if floor.Index > r.synced {
-			wakeup.Signal(r.wake)
-		}
-	}
-}
-
-func (r *replica) raiseFloorLocked(floor uint64) {
-	r.log.floor = max(r.log.floor, floor)
-	r.log.volume.Trim(floor)
-}
 
 // faultLocked returns why the replica does not apply its log, or nil. A replica that only waits has no fault.
 func (r *replica) faultLocked() *fault {
@@ -272,11 +221,11 @@ func (r *replica) faultLocked() *fault {
 	}
 	// Files that never advance keep the primary from trimming, so the replica has to leave the in-sync set at some
 	// point. Doing that at the first command would stall a rolling deployment that adds or removes the machine.
-	if r.phase == PhaseUndeclared && r.log.volume.Bytes() > 2*r.retainBytes() {
+	if r.phase == PhaseUndeclared && r.log.volume.Bytes() > 2*r.log.retainBytes() {
 		return &fault{text: "the program does not declare the machine, and its log keeps growing: deploy the machine"}
 	}
-	if r.fault == nil && r.holdsLogAloneLocked() {
-		return &fault{text: "its log keeps growing, because it cannot save a snapshot: " + r.failedSave.text}
+	if r.fault == nil && r.saver.holdsLogAloneLocked() {
+		return &fault{text: "its log keeps growing, because it cannot save a snapshot: " + r.saver.failure.text}
 	}
 	return r.fault
 }
@@ -346,11 +295,12 @@ func (r *replica) status() Status {
 	s := Status{
 		Machine: r.machine.record.Name, Partition: r.partition, Phase: r.phase,
 		Applied: r.applied, Synced: r.state.Index, Floor: r.log.floor, Lag: r.feed.lag(),
-		Bytes: r.bytes.Load(), LogBytes: r.log.volume.Bytes(), Copies: r.copies.Load(),
+		Bytes: r.bytes.Load(), LogBytes: r.log.volume.Bytes(), Copies: r.copier.installed.Load(),
 	}
 	if r.phase == PhaseCopying {
-		s.CopiedBytes, s.CopyBytes, s.Problem = r.copied.Load(), r.copyTotal.Load(), r.copyProblem
-		if start := r.copyStart.Load(); start != nil {
+		s.CopiedBytes, s.CopyBytes = r.temps.extracted.Load(), r.temps.extractTotal.Load()
+		s.Problem = r.copier.failures.problem
+		if start := r.temps.extractStart.Load(); start != nil {
 			s.CopyTime = time.Since(*start)
 		}
 	} else if f := r.faultLocked(); f != nil {

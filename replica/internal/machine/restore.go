@@ -63,7 +63,7 @@ func (t *aheadTimer) hasExpired(view logView) bool {
 func (a *applier) awaitFit(applied, after uint64, maxBytes int) (page, error) {
 	defer func() { a.ahead.since = time.Time{} }()
 	for {
-		p, err := a.readPage(a.dir.Manifest().State, applied, after, maxBytes)
+		p, err := a.log.readPage(a.dir.Manifest().State, applied, after, maxBytes)
 		switch {
 		case err != nil || p.fit == fitContinues:
 			return p, err
@@ -88,7 +88,7 @@ func (a *applier) findState() error {
 		return err
 	}
 	for rounds := 0; ; {
-		permit := a.permittedDiscard() // It counts only if createFirstState has seen it too.
+		permit := a.leader.permittedDiscard() // It counts only if createFirstState has seen it too.
 		err := errUnfit
 		if manifest := a.dir.Manifest(); manifest == nil {
 			if err = a.createFirstState(); err == nil {
@@ -117,7 +117,7 @@ func (a *applier) findState() error {
 
 // pause waits for a while. An operator's permission to discard ends that early.
 func (a *applier) pause(d time.Duration) error {
-	for end := time.Now().Add(d); time.Now().Before(end) && a.permittedDiscard() == nil; {
+	for end := time.Now().Add(d); time.Now().Before(end) && a.leader.permittedDiscard() == nil; {
 		if err := a.wait(time.After(time.Until(end))); err != nil {
 			return err
 		}
@@ -140,15 +140,15 @@ func (a *applier) replaceState(permit *discardPermit) error {
 		return a.ctx.Err()
 	}
 	a.mu.Lock()
-	isNew := a.copyProblem != err.Error()
-	a.copyProblem = err.Error()
-	a.failedCopies++
-	a.copyAttempts++
+	isNew := a.copier.failures.problem != err.Error()
+	a.copier.failures.problem = err.Error()
+	a.copier.failures.unoffered++
+	a.copier.failures.rounds++
 	a.mu.Unlock()
 	if isNew {
 		a.manager.logger.Warn("copying a state machine failed", a.logAttrs("error", err)...)
 	}
-	if permit != nil && permit == a.permittedDiscard() {
+	if permit != nil && permit == a.leader.permittedDiscard() {
 		return a.restartLog(permit)
 	}
 	return nil
@@ -166,80 +166,14 @@ func (a *applier) restartLog(permit *discardPermit) error {
 		if err := a.openInstance(); err != nil {
 			return err
 		}
-		if err := a.checkpointNow(); err != nil {
+		if err := a.checkpoints.take(); err != nil {
 			return err
 		}
 		a.close()
 	}
-	a.needsCopy = !a.discard(permit, protocol.LogChange{Kind: protocol.LogRestart, Index: a.dir.Manifest().Index})
+	restart := protocol.LogChange{Kind: protocol.LogRestart, Index: a.dir.Manifest().Index}
+	a.needsCopy = !a.leader.discard(permit, restart)
 	return nil
-}
-
-// loadDir reads the directory in the first session.
-func (a *applier) loadDir() error {
-	if a.dir != nil {
-		return nil
-	}
-	path := a.machine.replicaPath(a.partition)
-	dir, err := statedir.Open(path)
-	if errors.Is(err, statedir.ErrCorrupt) {
-		a.manager.logger.Warn("a state machine's directory is unusable, and the node replaces it",
-			a.logAttrs("error", err)...)
-	} else if err != nil {
-		return err
-	}
-	if manifest := dir.Manifest(); manifest != nil && manifest.Created < a.machine.droppedAt {
-		if err := statedir.Remove(path); err != nil {
-			return err
-		}
-		return a.loadDir()
-	}
-	if dir.Manifest() == nil {
-		if err := dir.SetAside("its manifest is missing or damaged"); err != nil {
-			return err
-		}
-	}
-	a.dir = dir
-	a.publishState()
-	return nil
-}
-
-// publishState shows the other goroutines the manifest.
-func (a *applier) publishState() {
-	manifest := cmp.Or(a.dir.Manifest(), &statedir.Manifest{})
-	synced := manifest.Regular().Index
-	if !a.machine.isDeclared() {
-		synced = manifest.Index // No regular checkpoint is going to follow.
-	}
-	a.bytes.Store(max(a.bytes.Load(), manifest.Bytes())) // The janitor may not have measured a new state yet.
-	a.update(func() { a.state, a.synced, a.savedBytes = manifest.State, synced, manifest.Bytes() })
-}
-
-// updateState replaces the manifest of the current state.
-func (a *applier) updateState(header statedir.Header) error {
-	if err := a.ctx.Err(); err != nil {
-		return err
-	}
-	defer a.publishState()
-	return a.dir.Update(header)
-}
-
-// commitState makes a durable temporary directory the current state.
-func (a *applier) commitState(temp string, header statedir.Header) error {
-	if err := a.ctx.Err(); err != nil {
-		return err
-	}
-	defer a.publishState()
-	return a.dir.Commit(temp, header, a.machine.record.Created)
-}
-
-// setAside keeps the current state for an operator. The state remains the current one, and may be open. Whatever
-// replaces or deletes it later, even after a restart, moves it away instead. A repetition keeps no second copy.
-func (a *applier) setAside(reason string) error {
-	if err := a.ctx.Err(); err != nil {
-		return err
-	}
-	return a.dir.SetAside(reason)
 }
 
 // createFirstState gives a replica without a directory the state at which its log starts. The error is errUnfit if
@@ -253,7 +187,7 @@ func (a *applier) createFirstState() error {
 			return err
 		}
 		var floor format.Floor
-		view, err := a.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+		view, err := a.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
 			floor, err = log.ReadFloor(iterator)
 			return err
 		})
@@ -266,7 +200,7 @@ func (a *applier) createFirstState() error {
 		case err != nil:
 			return err
 		case (isRoot || floor.IsSet()) && !a.maySplitFrom(cmp.Or(floor.Partitions, a.machine.roots)) &&
-			a.permittedDiscard() == nil: // After a loss, no replica is left that could send a snapshot.
+			a.leader.permittedDiscard() == nil: // After a loss, no replica is left that could send a snapshot.
 			return errUnfit
 		case floor.IsSet() && floor.Index == 0:
 			return a.createEmptyState(floor.Partitions)
@@ -286,19 +220,19 @@ func (a *applier) createFirstState() error {
 }
 
 func (a *applier) createEmptyState(partitions int) error {
-	temp, err := a.dir.NewTemp()
+	temp, err := a.temps.create()
 	if err != nil {
 		return err
 	}
-	state := statedir.State{Partitions: partitions, Checks: firstChecks(a.replica)}
+	state := statedir.State{Partitions: partitions, Checks: a.comparer.firstChecks()}
 	return a.commitState(temp, statedir.Header{State: state, Limit: 1})
 }
 
 // extractBase installs the snapshot of a restore. The backup may have had fewer partitions. The error is errUnfit if
 // the log no longer has all of it.
 func (a *applier) extractBase() error {
-	temp, header, err := a.extract(&baseReader{replica: a.replica})
-	defer a.removeTemp(temp)
+	temp, header, err := a.temps.extract(&baseReader{log: &a.log})
+	defer a.temps.remove(temp)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errUnfit
 	} else if err != nil {

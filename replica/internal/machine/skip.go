@@ -7,10 +7,11 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
@@ -30,6 +31,19 @@ import (
 //
 // A state that has passed 900 without that note has applied it. It no longer fits the log; see compareSkips.
 
+// skipper serves the requests of a skip for one replica, beside its applier.
+type skipper struct {
+	replica *replica
+	// ban is nil until an operator skips a command. The primary holds skipping during each skip.
+	ban      atomic.Pointer[ban]
+	skipping sync.Mutex
+
+	// replica.mu guards the rest.
+	primaries pastPrimaries
+	// witnessFrom is 0 until the log is current. No earlier process of the node has acknowledged a command from there.
+	witnessFrom uint64
+}
+
 // ban keeps the applier from applying a command. It is immutable.
 type ban struct {
 	index uint64
@@ -38,16 +52,17 @@ type ban struct {
 }
 
 // checkBan returns an error if the applier must not apply or commit a command.
-func (r *replica) checkBan(index uint64) error {
-	if b := r.ban.Load(); b != nil && b.index == index {
+func (s *skipper) checkBan(index uint64) error {
+	if b := s.ban.Load(); b != nil && b.index == index {
 		return errors.New("an operator is skipping the command: repeat the skip if this lasts")
 	}
 	return nil
 }
 
 // noteSkipped bans a command that the log has just lost, because the applier may have read it before.
-func (r *replica) noteSkipped(index uint64) {
-	r.ban.Store(&ban{index: index})
+func (s *skipper) noteSkipped(index uint64) {
+	r := s.replica
+	s.ban.Store(&ban{index: index})
 	r.update(func() {
 		if r.fault != nil && r.fault.index == index {
 			r.fault = nil // Calls wait for the applier's next attempt, and do not fail with its last one.
@@ -55,20 +70,18 @@ func (r *replica) noteSkipped(index uint64) {
 	})
 }
 
-// skipper serves the requests of a skip for one replica, beside its applier.
-type skipper struct{ *replica }
-
 // skip removes the command at which the primary has stopped from the log of t.
-func (r skipper) skip(ctx context.Context, t *topology.Topology, index uint64, acceptLoss bool) error {
-	r.skipping.Lock()
-	defer r.skipping.Unlock()
+func (s *skipper) skip(ctx context.Context, t *topology.Topology, index uint64, acceptLoss bool) error {
+	r := s.replica
+	s.skipping.Lock()
+	defer s.skipping.Unlock()
 	p := t.Partitions[r.partition]
 	var commands []format.Command
 	var isGone bool
 	r.mu.Lock()
-	observedEpoch := r.primaries.epoch
+	observedEpoch := s.primaries.epoch
 	r.mu.Unlock()
-	view, err := r.readLog(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+	view, err := r.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
 		if isGone, err = log.WasDiscarded(iterator, index, index); err == nil && log.Has(iterator, index) {
 			commands, _, err = log.ReadCommands(iterator, index-1, 1)
 		}
@@ -81,15 +94,15 @@ func (r skipper) skip(ctx context.Context, t *topology.Topology, index uint64, a
 		return nil
 	case len(commands) == 0 || r.status().FailedCommand != index:
 		return conflict(`the %v has not stopped at command %d: "clusterkit status" names the command`, r, index)
-	case !r.understands(&commands[0]):
+	case !s.understands(&commands[0]):
 		return conflict("command %d needs another build, and cannot be skipped: deploy that build", index)
 	}
 
-	pending, previous := &ban{index: index, epoch: p.Epoch}, r.ban.Load()
-	testimonies, err := r.collectTestimonies(ctx, t, pending)
+	pending, previous := &ban{index: index, epoch: p.Epoch}, s.ban.Load()
+	testimonies, err := s.collectTestimonies(ctx, t, pending)
 	if err == nil {
 		r.mu.Lock()
-		err = r.primaries.checkSkip(testimonies, index, acceptLoss)
+		err = s.primaries.checkSkip(testimonies, index, acceptLoss)
 		r.mu.Unlock()
 	}
 	if err == nil && commands[0].Partitions < len(t.Partitions) && len(testimonies) < len(p.Replicas) {
@@ -97,17 +110,18 @@ func (r skipper) skip(ctx context.Context, t *topology.Topology, index uint64, a
 		err = conflict("command %d precedes a split, and a replica is down: start or remove its node", index)
 	}
 	if err == nil {
-		err = r.commitSkip(ctx, t, index)
+		err = s.commit(ctx, t, index)
 	}
 	if err != nil && !errors.Is(err, topology.ErrUnknown) {
-		r.ban.CompareAndSwap(pending, previous)
+		s.ban.CompareAndSwap(pending, previous)
 	}
 	return err
 }
 
-// commitSkip also waits until the running followers know of the commit. One that restarted before would replay the
+// commit also waits until the running followers know of the commit. One that restarted before would replay the
 // command, and might hang again.
-func (r skipper) commitSkip(ctx context.Context, t *topology.Topology, index uint64) error {
+func (s *skipper) commit(ctx context.Context, t *topology.Topology, index uint64) error {
+	r := s.replica
 	shard := router.Shard{Partition: r.partition, Count: len(t.Partitions)}
 	change := protocol.LogChange{Kind: protocol.LogSkip, Index: index}
 	revision, err := r.manager.changeLog(ctx, r.machine.record, shard, t.Partitions[r.partition].Epoch, change)
@@ -115,7 +129,7 @@ func (r skipper) commitSkip(ctx context.Context, t *topology.Topology, index uin
 		return err
 	}
 	r.manager.logger.Warn("an operator has skipped a command", r.logAttrs("command", index)...)
-	request := peerRequest{Kind: requestLogged, Storage: r.machine.storage, Partition: r.partition, Index: revision}
+	request := newRequest(requestLogged, r.machine.record, r.partition, revision)
 	for _, node := range sources(t, r.partition, r.manager.host.ID()) {
 		_ = r.manager.ask(ctx, node, request, new(bool)) // The skip holds in any case.
 	}
@@ -123,13 +137,9 @@ func (r skipper) commitSkip(ctx context.Context, t *topology.Topology, index uin
 }
 
 // understands reports whether an element of the log is a command that this build is meant to apply.
-func (r skipper) understands(command *format.Command) bool {
-	return command.IsProposed() && command.Version <= r.machine.Version &&
-		guard.Call(func() error { return r.machine.Check(command.Value) }) == nil
-}
-
-func conflict(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", topology.ErrConflict, fmt.Sprintf(format, args...))
+func (s *skipper) understands(command *format.Command) bool {
+	return command.IsProposed() && command.Version <= s.replica.machine.Version &&
+		guard.Call(func() error { return s.replica.machine.Check(command.Value) }) == nil
 }
 
 // testimony is what one replica knows about a command. The zero value belongs to a node without a replica.
@@ -164,44 +174,51 @@ func (h *pastPrimaries) observe(p *topology.Partition, log tablestate.LogStatus)
 	}
 }
 
-func (r *replica) witnessLocked(log tablestate.LogStatus) {
-	if log.IsCurrent && r.witnessFrom == 0 {
-		r.witnessFrom = log.Revision + 1
+// observeLocked follows the partition in each round of the monitor.
+func (s *skipper) observeLocked(p *topology.Partition, log tablestate.LogStatus) {
+	s.witnessLocked(log)
+	s.primaries.observe(p, log)
+	if b := s.ban.Load(); b != nil && b.epoch != 0 && b.epoch < p.Epoch && log.IsCurrent {
+		s.ban.CompareAndSwap(b, nil) // The skip has not survived its epoch.
+	}
+}
+
+func (s *skipper) witnessLocked(log tablestate.LogStatus) {
+	if log.IsCurrent && s.witnessFrom == 0 {
+		s.witnessFrom = log.Revision + 1
 	}
 }
 
 // testify waits for the end of a running attempt at a command, unless that hangs. Only then does it impose the
 // primary's ban, because a machine without Batch cannot undo an attempt. pending is nil on the other nodes.
-func (r skipper) testify(ctx context.Context, index uint64, pending *ban) testimony {
-	for {
+func (s *skipper) testify(ctx context.Context, index uint64, pending *ban) (result testimony) {
+	r := s.replica
+	poll(ctx, func() bool {
 		r.mu.Lock()
+		defer r.mu.Unlock()
 		f := r.faultLocked()
 		isTrying := r.step.index >= index && !r.step.hangs()
-		result := testimony{
+		result = testimony{
 			HasApplied:        max(r.applied, r.state.Index) >= index || (f != nil && f.index > index),
 			MayApply:          isTrying || (f == nil && (r.phase == PhaseOpening || r.phase == PhaseApplying)),
-			NeverAcknowledged: r.witnessFrom != 0 && r.witnessFrom <= index && r.everApplied < index,
+			NeverAcknowledged: s.witnessFrom != 0 && s.witnessFrom <= index && r.everApplied < index,
 		}
 		if pending != nil && !isTrying {
-			r.ban.Store(pending)
+			s.ban.Store(pending)
 		}
-		r.mu.Unlock()
-		if !isTrying || result.HasApplied || !wakeup.Sleep(ctx, maxReadPause) {
-			return result
-		}
-	}
+		return !isTrying || result.HasApplied
+	})
+	return result
 }
 
 // collectTestimonies asks all running replicas about a command, and returns their answers by node.
-func (r skipper) collectTestimonies(
+func (s *skipper) collectTestimonies(
 	ctx context.Context, t *topology.Topology, pending *ban,
 ) (map[string]testimony, error) {
+	r := s.replica
 	self := r.manager.host.ID()
-	testimonies := map[string]testimony{self: r.testify(ctx, pending.index, pending)}
-	request := peerRequest{
-		Kind: requestTestimony, Storage: r.machine.storage, Created: r.machine.record.Created,
-		Partition: r.partition, Index: pending.index,
-	}
+	testimonies := map[string]testimony{self: s.testify(ctx, pending.index, pending)}
+	request := newRequest(requestTestimony, r.machine.record, r.partition, pending.index)
 	for _, node := range sources(t, r.partition, self) {
 		var answer testimony
 		if err := r.manager.ask(ctx, node, request, &answer); err != nil {
@@ -272,10 +289,8 @@ func (a *applier) noteSkips(revision uint64) error {
 		return nil
 	}
 	// A snapshot that is still being saved has no such note, and could include later commands.
-	if err := a.awaitSnapshots(); err != nil {
+	if err := a.checkpoints.awaitSnapshots(); err != nil {
 		return err
 	}
-	header := a.dir.Manifest().Header
-	header.Skip = revision
-	return a.updateState(header)
+	return a.amendHeader(func(header *statedir.Header) { header.Skip = revision })
 }

@@ -76,7 +76,7 @@ var errNoPrune = errors.New("the state has the keys of other partitions: give th
 
 func (a *applier) splitOnce() error {
 	// A snapshot that is still being saved could include some of what follows.
-	if err := a.awaitSnapshots(); err != nil {
+	if err := a.checkpoints.awaitSnapshots(); err != nil {
 		return err
 	}
 	count := a.dir.Manifest().Partitions
@@ -88,13 +88,12 @@ func (a *applier) splitOnce() error {
 		return err
 	}
 	if a.last > a.dir.Manifest().Regular().Index {
-		if err := a.checkpointNow(); err != nil {
+		if err := a.checkpoints.take(); err != nil {
 			return err
 		}
 	}
-	header := a.dir.Manifest().Header
-	header.Partitions, header.NeedsPrune = 2*count, true
-	if err := a.updateState(header); err != nil {
+	err := a.amendHeader(func(header *statedir.Header) { header.Partitions, header.NeedsPrune = 2*count, true })
+	if err != nil {
 		return err
 	}
 	a.needsPrune = true
@@ -107,7 +106,7 @@ func (a *applier) handOver(child int, state statedir.State) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if r := a.manager.replicaOf(a.machine.record, child); r != nil && r.partitions() != 0 {
+	if r := a.manager.replicaOf(a.machine.record, child); r != nil && r.durableState().Partitions != 0 {
 		return nil
 	}
 	all := a.manager.host.Topology().Partitions
@@ -121,24 +120,21 @@ func (a *applier) handOver(child int, state statedir.State) error {
 	var saved savedSnapshot
 	err := a.call("a snapshot's save function", func() error {
 		if saved = <-saving; saved.err == nil { // The parent is about to prune the only other copy of these keys.
-			_, saved.err = a.tryOpen(saved.path, &saved.header)
+			saved.err = a.temps.verify(saved.path, &saved.header)
 		}
 		return saved.err
 	})
-	defer a.removeTemp(saved.path)
+	defer a.temps.remove(saved.path)
 	if err != nil {
 		return err
 	}
 
-	wrapper, err := a.newTemp()
+	wrapper, err := a.temps.create()
 	if err != nil {
 		return err
 	}
-	defer a.removeTemp(wrapper)
+	defer a.temps.remove(wrapper)
 	dir, err := statedir.Open(wrapper)
-	if err == nil {
-		err = statedir.Sync(saved.path)
-	}
 	if err == nil {
 		err = dir.Commit(saved.path, statedir.Header{State: state, Files: saved.header.Files}, a.machine.record.Created)
 	}
@@ -182,13 +178,6 @@ func (r *replica) inheritResults(origin uint64) {
 	parent.mu.Unlock()
 	results.forgetAfter(origin)
 	r.update(func() { r.results = results })
-}
-
-// partitions returns statedir.State.Partitions, or 0 if the replica has no state.
-func (r *replica) partitions() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.state.Partitions
 }
 
 // parent returns the local replica of the partition whose split has created this one, or nil. count is the number of
@@ -242,5 +231,5 @@ func (a *applier) pruneIfNeeded() error {
 		return err
 	}
 	a.needsPrune = false
-	return a.checkpointNow()
+	return a.checkpoints.take()
 }

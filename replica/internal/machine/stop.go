@@ -2,7 +2,6 @@ package machine
 
 import (
 	"context"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -15,9 +14,6 @@ import (
 // faulty. The manifest therefore keeps the checkpoint at 700, and the replica still reports 700 to its primary,
 // which keeps the log. Only the next regular checkpoint ends that.
 
-// stopPollInterval is how often Manager.Stop checks whether a replica has finished.
-const stopPollInterval = 5 * time.Millisecond
-
 // Stop lets each working replica apply the rest of its log, take a checkpoint, and end. It returns when all have done
 // so, or ctx is done. The node must no longer serve calls.
 func (m *Manager) Stop(ctx context.Context) {
@@ -29,13 +25,10 @@ func (m *Manager) Stop(ctx context.Context) {
 		wakeup.Signal(r.wake)
 	}
 	for r := range m.allReplicas {
-		for r.isWorking() {
-			if !wakeup.Sleep(ctx, stopPollInterval) {
-				m.logger.Warn("the stop leaves no time to save a state machine, so the next start replays its log; "+
-					"call Shutdown with a later deadline", r.logAttrs()...)
-				r.isOverdue.Store(!r.machine.Syncs)
-				break
-			}
+		if !poll(ctx, func() bool { return !r.isWorking() }) {
+			m.logger.Warn("the stop leaves no time to save a state machine, so the next start replays its log; "+
+				"call Shutdown with a later deadline", r.logAttrs()...)
+			r.isOverdue.Store(!r.machine.Syncs)
 		}
 	}
 }
@@ -50,35 +43,36 @@ func (r *replica) isWorking() bool {
 // stop ends a replica that has applied its whole log. A machine that has failed never gets that far.
 func (a *applier) stop() {
 	defer a.cancel()
-	a.takeStopCheckpoint()
-	recordStopChecksum(a)
+	a.checkpoints.takeForStop()
+	a.recordStopChecksum()
 }
 
-func (a *applier) takeStopCheckpoint() {
-	if !a.wantsStopCheckpoint() {
+func (c *checkpointer) takeForStop() {
+	a := c.applier
+	if !c.isWantedForStop() {
 		return
 	}
 	if !a.machine.Syncs {
-		select {
-		case a.manager.saves <- struct{}{}:
-			defer a.manager.saves.releaser()()
-		case <-a.ctx.Done():
+		release, err := a.manager.saves.acquire(a.ctx)
+		if err != nil {
 			return
 		}
-		if err := a.checkRoom(a.machine.installedBytes(a.snapshotBytes())); err != nil {
+		defer release()
+		if err := a.manager.checkRoom(a.machine.installedBytes(a.snapshotBytes())); err != nil {
 			a.manager.logger.Warn("a state machine is not saved for the stop", a.logAttrs("error", err)...)
 			return
 		}
 	}
-	a.checkpoints.isForStop = true
-	if err := guard.Isolate(a.checkpointNow); err != nil && a.ctx.Err() == nil {
+	c.isForStop = true
+	if err := guard.Isolate(c.take); err != nil && a.ctx.Err() == nil {
 		a.manager.logger.Warn("saving a state machine for the stop failed, so the next start replays its log",
 			a.logAttrs("error", guard.WithStack(err))...)
 	}
 }
 
-// wantsStopCheckpoint reports whether the instance has anything to save, and can be trusted.
-func (a *applier) wantsStopCheckpoint() bool {
+// isWantedForStop reports whether the instance has anything to save, and can be trusted.
+func (c *checkpointer) isWantedForStop() bool {
+	a := c.applier
 	manifest := a.dir.Manifest()
 	if manifest.Checks.Differs() || (a.openedBehind && manifest.Previous != nil) {
 		return false

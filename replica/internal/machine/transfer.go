@@ -30,188 +30,6 @@ import (
 // The primary keeps the log for node-4 in the meantime; see package progress. A source whose machine is closed sends
 // its directory as it is, because the application can open that just as well.
 
-// exportTimeout is how long a request for a snapshot waits for the source's applier to take it.
-const exportTimeout = 2 * time.Second
-
-// exportRequest asks an applier for a snapshot. It sends exactly one reply, unless ctx is done first.
-type exportRequest struct {
-	ctx context.Context
-	// minIndex is a command that the snapshot must have.
-	minIndex uint64
-	// isExact asks for a header whose Index is the last command in the snapshot.
-	isExact bool
-	// allowsInPlace means that the requester only reads the files, so it may get those of the state itself.
-	allowsInPlace bool
-	reply         chan savedSnapshot
-}
-
-// send replies, and reports false if the requester has gone.
-func (r exportRequest) send(saved savedSnapshot) bool {
-	select {
-	case r.reply <- saved:
-		return true
-	case <-r.ctx.Done():
-		return false
-	}
-}
-
-// Export is a snapshot of one replica. The caller must call Close once.
-type Export struct {
-	*statedir.Archive
-	// Close releases the directory.
-	Close func()
-	path  string
-}
-
-// takeExport returns a snapshot of a replica whose state fits the partition's current log.
-func (r *replica) takeExport(ctx context.Context, request exportRequest) (*Export, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(r.ctx, cancel)()
-	request.ctx, request.reply = ctx, make(chan savedSnapshot)
-	select {
-	case r.errands <- func(a *applier) error { return a.export(request) }:
-	case <-time.After(exportTimeout):
-		return nil, notReadyError{errors.New("its machine is busy")}
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	select {
-	case saved := <-request.reply:
-		release := func() { r.removeTemp(saved.path) }
-		if saved.returned != nil {
-			release = func() { close(saved.returned) }
-		}
-		if saved.err != nil {
-			release()
-			return nil, saved.err
-		}
-		archive := statedir.NewArchive(saved.path, saved.header)
-		return &Export{Archive: archive, path: saved.path, Close: release}, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-// export serves a request. It returns an error only if the instance has failed or was closed.
-func (a *applier) export(request exportRequest) error {
-	reply := func(saved savedSnapshot) {
-		if saved.err == nil && request.isExact {
-			saved.err = a.makeExact(&saved)
-		}
-		if !request.send(saved) {
-			a.removeTemp(saved.path)
-		}
-	}
-	if err := a.checkExport(request.minIndex); err != nil {
-		reply(savedSnapshot{err: notReadyError{err}})
-		return nil
-	}
-	if err := a.checkRoomForExport(); err != nil {
-		if request.allowsInPlace && a.mayExportInPlace() {
-			return a.exportInPlace(request)
-		}
-		if a.machine.Syncs || a.open == nil { // A state in memory may have shrunk, and only a save can show that.
-			reply(savedSnapshot{err: err})
-			return nil
-		}
-	}
-	if a.open != nil {
-		return a.snapshot(reply)
-	}
-	saved := savedSnapshot{header: a.dir.Manifest().Header}
-	if saved.header.Files == nil {
-		saved.header.Files, saved.err = statedir.Scan(a.dir.StatePath())
-	}
-	if saved.err == nil {
-		saved.path, saved.err = a.copyState(a.dir.StatePath(), saved.header)
-	}
-	detach(func() { reply(saved) })
-	return nil
-}
-
-var errNoFittingState = errors.New("it has no state that fits the log")
-
-func (r *replica) fitsLog() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.log.fits
-}
-
-// checkExport returns an error unless the state is one that another replica may continue from.
-func (a *applier) checkExport(minIndex uint64) error {
-	if !a.fitsLog() || a.dir == nil || a.dir.Manifest() == nil {
-		return errNoFittingState
-	}
-	state := a.dir.Manifest().State
-	if a.open != nil {
-		state.Index = a.last
-	}
-	p, err := a.readPage(state, state.Index, state.Index, 0)
-	switch {
-	case err != nil:
-		return err
-	case p.fit != fitContinues || !p.IsCurrent:
-		return errors.New("its log is not current")
-	case state.Partitions < p.layout.Partitions:
-		// The parent could otherwise move away before any node has derived the child.
-		return errors.New("it has not finished a split")
-	case state.Index < minIndex:
-		return fmt.Errorf("it has not reached command %d", minIndex)
-	}
-	return nil
-}
-
-// makeExact opens a snapshot to find its last command. It may be called concurrently with the applier.
-func (a *applier) makeExact(saved *savedSnapshot) (err error) {
-	if !a.machine.isDeclared() {
-		return a.requireWholeLog(saved.header.Index)
-	}
-	if saved.header.Index, err = a.tryOpen(saved.path, &saved.header); err != nil || saved.header.Files != nil {
-		return err
-	}
-	saved.header.Files, err = statedir.Scan(saved.path)
-	return err
-}
-
-// sendSnapshot serves a requestSnapshot. It first sends a peerResponse, and then the archive.
-func (m *Manager) sendSnapshot(ctx context.Context, stream *jsonstream.Stream, node string, request peerRequest) {
-	r := m.replica(request.Storage, request.Partition)
-	if r == nil || r.machine.record.Created != request.Created {
-		_ = stream.Send(peerResponse{Error: "it has no replica"}) // The receiver reports its own error.
-		return
-	}
-	if !r.fitsLog() { // Its applier may be waiting for a snapshot of the receiver.
-		_ = stream.Send(peerResponse{Error: errNoFittingState.Error()}) // As above.
-		return
-	}
-	if r.version() < request.Version {
-		_ = stream.Send(peerResponse{Error: "it has not migrated either"}) // As above.
-		return
-	}
-	select {
-	case m.sends <- struct{}{}:
-		defer m.sends.releaser()()
-	case <-ctx.Done():
-		return
-	}
-	mustOpen := request.Undeclared && r.machine.isDeclared()
-	export, err := r.takeExport(ctx, exportRequest{
-		minIndex: request.Index, isExact: mustOpen, allowsInPlace: !mustOpen,
-	})
-	if err != nil {
-		_ = stream.Send(peerResponse{Error: err.Error()}) // As above.
-		return
-	}
-	defer export.Close()
-	if err = stream.Send(peerResponse{}); err == nil {
-		err = m.server.SendPaced(stream.Rest(), node, export.Reader())
-	}
-	if err != nil && ctx.Err() == nil {
-		m.logger.Warn("sending the snapshot of a state machine failed", r.logAttrs("node", node, "error", err)...)
-	}
-}
-
 // sources returns the other running replicas of a partition, from the best source of a snapshot to the worst.
 func sources(t *topology.Topology, partition int, self string) []string {
 	p := t.Partitions[partition]
@@ -234,27 +52,49 @@ func sources(t *topology.Topology, partition int, self string) []string {
 	return nodes
 }
 
-// copyFromPeer replaces the state by the snapshot of any replica that has reached a command. No instance may be open.
-func (a *applier) copyFromPeer(minIndex uint64) error {
-	epoch := a.manager.host.Topology().Partitions[a.partition].Epoch
-	return a.askSources("", func(node string) error {
-		err := a.copyFrom(node, minIndex)
-		if err == nil {
-			a.noteCopy(node, epoch)
-			if a.faults >= faultsBeforeCopy && a.failedCommand != 0 && a.checkBan(a.failedCommand) == nil {
-				a.update(func() { a.bypassedAt = time.Now() })
-			}
-		}
-		return err
-	})
+// copier fetches the snapshots of other replicas. Its methods may be called concurrently.
+type copier struct {
+	replica *replica
+	// installed counts the snapshots that have replaced the state.
+	installed atomic.Int64
+	// isReplacing pauses the checkpoints during replace, so that the log still continues the snapshot that arrives.
+	isReplacing atomic.Bool
+	// extraOfferTimeout is how much longer than usual the replica waits for a source to save a snapshot.
+	extraOfferTimeout atomic.Int64
+	// replica.mu guards failures.
+	failures copyFailures
 }
 
-// askSources calls copyFrom for the node source. If that is "", it tries all sources until one succeeds.
-func (r *replica) askSources(source string, copyFrom func(node string) error) error {
-	if source != "" {
-		return copyFrom(source)
+// copyFailures describes the rounds of requests that have failed since the last copy.
+type copyFailures struct {
+	rounds uint64
+	// unoffered counts the last rounds in a row in which no replica has offered a snapshot.
+	unoffered int
+	// problem is why the last round has failed.
+	problem string
+}
+
+// copyRequest says which snapshot a replica needs. Without a source, that of any node will do.
+type copyRequest struct {
+	source     string
+	minIndex   uint64
+	minVersion int
+}
+
+// fetchedSnapshot is a durable temporary directory with the snapshot that a node has sent in an epoch.
+type fetchedSnapshot struct {
+	path   string
+	header statedir.Header
+	node   string
+	epoch  uint64
+}
+
+// fetch passes the snapshot of one source after another to use, until that succeeds.
+func (c *copier) fetch(ctx context.Context, wanted copyRequest, use func(*fetchedSnapshot) error) error {
+	if wanted.source != "" {
+		return c.fetchFrom(ctx, wanted.source, wanted, use)
 	}
-	problems := "no other replica has a usable state"
+	r := c.replica
 	t := r.manager.host.Topology()
 	var trusted, differing []string
 	for _, node := range sources(t, r.partition, r.manager.host.ID()) {
@@ -264,8 +104,9 @@ func (r *replica) askSources(source string, copyFrom func(node string) error) er
 			trusted = append(trusted, node)
 		}
 	}
+	problems := "no other replica has a usable state"
 	for _, node := range slices.Concat(trusted, differing) {
-		err := copyFrom(node)
+		err := c.fetchFrom(ctx, node, wanted, use)
 		if err == nil {
 			return nil
 		}
@@ -274,72 +115,41 @@ func (r *replica) askSources(source string, copyFrom func(node string) error) er
 	return errors.New(problems)
 }
 
-// noteCopy records that the state is now a snapshot which a node has sent in an epoch.
-func (a *applier) noteCopy(node string, epoch uint64) {
-	a.needsCopy = false
-	a.ahead.copiedIn = epoch
-	a.copies.Add(1)
-	a.update(func() { a.copyProblem, a.failedCopies, a.copyAttempts, a.log.fits = "", 0, 0, false })
-	wakeup.Signal(a.manager.untidy)
-	a.manager.logger.Info("copied a state machine",
-		a.logAttrs("from", node, "bytes", a.copied.Load(), "command", a.dir.Manifest().Index)...)
-}
-
-// fetch receives the snapshot of a node into a temporary directory. The caller owns that even after an error.
-func (a *applier) fetch(
-	ctx context.Context, node string, minIndex uint64,
-) (temp string, header statedir.Header, err error) {
-	stream, err := a.manager.request(ctx, node, peerRequest{
-		Kind: requestSnapshot, Storage: a.machine.storage, Created: a.machine.record.Created,
-		Partition: a.partition, Index: minIndex, Version: a.neededVersion, Undeclared: !a.machine.isDeclared(),
-	})
-	if err != nil {
-		return "", header, err
-	}
-	defer stream.Close()
-	if err := a.awaitOffer(stream); err != nil {
-		return "", header, err
-	}
-	a.update(func() { a.failedCopies = 0 })
-	err = server.ReceivePaced(stream.Rest(), func(r io.Reader) (err error) {
-		temp, header, err = a.extract(r)
-		return err
-	})
-	return temp, header, err
-}
-
-func (a *applier) copyFrom(node string, minIndex uint64) error {
-	temp, header, err := a.fetch(a.ctx, node, minIndex)
-	defer a.removeTemp(temp)
+func (c *copier) fetchFrom(
+	ctx context.Context, node string, wanted copyRequest, use func(*fetchedSnapshot) error,
+) error {
+	r := c.replica
+	fetched := fetchedSnapshot{node: node, epoch: r.manager.host.Topology().Partitions[r.partition].Epoch}
+	request := newRequest(requestSnapshot, r.machine.record, r.partition, wanted.minIndex)
+	request.Version, request.Undeclared = wanted.minVersion, !r.machine.isDeclared()
+	stream, err := r.manager.request(ctx, node, request)
 	if err != nil {
 		return err
 	}
-	if a.dir.Manifest() != nil && a.machine.isDeclared() {
-		// The old state goes only for one that is known to open.
-		defer a.endStep()
-		err := a.call("open", func() error {
-			_, err := a.tryOpen(temp, &header)
+	if err = c.awaitOffer(stream); err == nil {
+		r.update(func() { c.failures.unoffered = 0 })
+		err = server.ReceivePaced(stream.Rest(), func(archive io.Reader) (err error) {
+			fetched.path, fetched.header, err = r.temps.extract(archive)
 			return err
 		})
-		if err := cmp.Or(err, statedir.Sync(temp)); err != nil {
-			return err
-		}
 	}
-	if err := a.keepIfLastCopy(); err != nil {
+	stream.Close()
+	defer r.temps.remove(fetched.path)
+	if err != nil {
 		return err
 	}
-	return a.commitState(temp, header)
+	return use(&fetched)
 }
 
 // awaitOffer waits until a source has saved its snapshot. A save function may hang, so the replica gives up at some
 // point. It may also just be slow, so the next source gets twice the time.
-func (a *applier) awaitOffer(stream *jsonstream.Stream) error {
-	timeout := a.machine.slowStepTimeout() + a.extraOfferTimeout
+func (c *copier) awaitOffer(stream *jsonstream.Stream) error {
+	timeout := c.replica.machine.slowStepTimeout() + time.Duration(c.extraOfferTimeout.Load())
 	timer := time.AfterFunc(timeout, stream.Close)
 	var response peerResponse
 	err := stream.Receive(&response)
 	if !timer.Stop() {
-		a.extraOfferTimeout += timeout
+		c.extraOfferTimeout.Add(int64(timeout))
 		return fmt.Errorf("it has not saved a snapshot within %v", timeout)
 	}
 	if err == nil && response.Error != "" {
@@ -348,36 +158,102 @@ func (a *applier) awaitOffer(stream *jsonstream.Stream) error {
 	return err
 }
 
-// extract writes an archive durably into a temporary directory. The caller owns that even after an error.
-func (a *applier) extract(r io.Reader) (temp string, header statedir.Header, err error) {
-	if header, err = statedir.ReadHeader(r); err != nil {
-		return "", header, err
+// copyFromPeer replaces the state by the snapshot of any replica that has reached a command. No instance may be open.
+func (a *applier) copyFromPeer(minIndex uint64) error {
+	wanted := copyRequest{minIndex: minIndex, minVersion: a.neededVersion}
+	err := a.copier.fetch(a.ctx, wanted, func(fetched *fetchedSnapshot) error {
+		if a.hasState() && a.machine.isDeclared() { // The old state goes only for one that is known to open.
+			defer a.endStep()
+			err := a.call("open", func() error { return a.temps.verify(fetched.path, &fetched.header) })
+			if err != nil {
+				return err
+			}
+		}
+		return a.install(fetched)
+	})
+	if err == nil && a.faults >= faultsBeforeCopy && a.failedCommand != 0 && a.skips.checkBan(a.failedCommand) == nil {
+		a.update(func() { a.bypassedAt = time.Now() })
 	}
-	a.copied.Store(0)
-	a.copyTotal.Store(header.Bytes())
-	a.copyStart.Store(new(time.Now()))
-	defer a.copyStart.Store(nil)
-	if err := a.checkRoom(a.machine.installedBytes(header.Bytes())); err != nil {
-		return "", header, err
-	}
-	if temp, err = a.newTemp(); err != nil {
-		return "", header, err
-	}
-	if err := statedir.Extract(countingReader{Reader: r, count: &a.copied}, header.Files, temp); err != nil {
-		return temp, header, err
-	}
-	return temp, header, statedir.Sync(temp)
+	return err
 }
 
-// countingReader adds the bytes that it reads to count.
-type countingReader struct {
-	io.Reader
-	count *atomic.Int64
+// install makes another replica's snapshot the state. No instance may be open.
+func (a *applier) install(fetched *fetchedSnapshot) error {
+	if err := a.keepIfLastCopy(); err != nil {
+		return err
+	}
+	if err := a.commitState(fetched.path, fetched.header); err != nil {
+		return err
+	}
+	a.needsCopy, a.ahead.copiedIn = false, fetched.epoch
+	a.copier.installed.Add(1)
+	a.update(func() { a.copier.failures, a.log.fits = copyFailures{}, false })
+	wakeup.Signal(a.manager.untidy)
+	a.manager.logger.Info("copied a state machine",
+		a.logAttrs("from", fetched.node, "bytes", a.temps.extracted.Load(), "command", fetched.header.Index)...)
+	return nil
 }
 
-// Read implements io.Reader.
-func (r countingReader) Read(b []byte) (int, error) {
-	n, err := r.Reader.Read(b)
-	r.count.Add(int64(n))
-	return n, err
+// replace replaces the state by a snapshot of the node source, or of any other replica if that is "". The replica keeps
+// serving until the snapshot has arrived and has opened, so a failure changes nothing. Any goroutine but the applier
+// may call it. beforeSwap, unless it is nil, runs when the old state has been closed, and may set that aside.
+func (c *copier) replace(ctx context.Context, source string, beforeSwap errand) error {
+	r := c.replica
+	if !c.isReplacing.CompareAndSwap(false, true) {
+		return fmt.Errorf("the %v is already being replaced: wait for that", r)
+	}
+	defer wakeup.Signal(r.wake)
+	defer c.isReplacing.Store(false)
+	ctx, cancel := withEndOf(ctx, r.ctx)
+	defer cancel()
+
+	var own *statedir.Manifest
+	err := r.runErrand(ctx, func(a *applier) error {
+		if a.hasState() {
+			own = a.dir.Manifest()
+		}
+		return nil
+	})
+	if own == nil {
+		return cmp.Or(err, fmt.Errorf("the %v has no state yet: wait for its copy", r))
+	}
+	wakeup.Sleep(ctx, progressInterval) // A follower learns of the last commit a moment later.
+	return c.fetch(ctx, copyRequest{source: source, minIndex: own.Index}, func(fetched *fetchedSnapshot) error {
+		if r.machine.isDeclared() {
+			if err := r.temps.verify(fetched.path, &fetched.header); err != nil {
+				return err
+			}
+		}
+		r.update(func() {
+			if r.saver.failure != nil {
+				r.saver.failure.succeedsElsewhere = true
+			}
+		})
+		// Close waits for the save functions, and commands would wait for Close.
+		if !poll(ctx, func() bool { return r.saver.running.Load() == 0 }) {
+			return ctx.Err()
+		}
+		return c.swap(ctx, fetched, beforeSwap)
+	})
+}
+
+// swap makes the applier continue from a snapshot that is known to open.
+func (c *copier) swap(ctx context.Context, fetched *fetchedSnapshot, beforeSwap errand) error {
+	swapErr := errors.New("the local state has passed the snapshot in the meantime: try again")
+	err := c.replica.runErrand(ctx, func(a *applier) error {
+		own := a.dir.Manifest()
+		if own == nil || own.Index > fetched.header.Index || own.Partitions != fetched.header.Partitions {
+			return nil
+		}
+		a.close()
+		a.hasFit = false
+		if beforeSwap != nil {
+			if swapErr = beforeSwap(a); swapErr != nil {
+				return swapErr
+			}
+		}
+		swapErr = a.install(fetched)
+		return cmp.Or(swapErr, errReopen)
+	})
+	return cmp.Or(err, swapErr)
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
 // Trials
@@ -60,7 +59,10 @@ func (m *Manager) TryRestore(ctx context.Context, t *topology.Topology) (refusal
 		}
 		requests.Go(func() error {
 			request := peerRequest{Kind: requestTrial, Restore: t.Restore.ID, Partitions: partitions[n.ID]}
-			response := m.requestTrial(ctx, n.ID, request)
+			var response peerResponse
+			if err := m.ask(ctx, n.ID, request, &response); err != nil {
+				return fmt.Errorf("node %s: %w", n.ID, err)
+			}
 			if response.Error == "" {
 				return nil
 			}
@@ -77,21 +79,6 @@ func (m *Manager) TryRestore(ctx context.Context, t *topology.Topology) (refusal
 func hiddenMachines(restore *topology.Restore) []topology.HiddenTable {
 	isTable := func(hidden topology.HiddenTable) bool { return !hidden.Options.StateMachine }
 	return slices.DeleteFunc(slices.Clone(restore.Tables), isTable)
-}
-
-func (m *Manager) requestTrial(ctx context.Context, node string, request peerRequest) (response peerResponse) {
-	if node == m.host.ID() {
-		return m.awaitTrial(ctx, request)
-	}
-	stream, err := m.request(ctx, node, request)
-	if err == nil {
-		defer stream.Close()
-		err = stream.Receive(&response)
-	}
-	if err != nil {
-		response.Error = fmt.Sprintf("node %s: %v", node, err)
-	}
-	return response
 }
 
 // awaitTrial serves a requestTrial. It starts the trial, unless an equal request has.
@@ -131,11 +118,11 @@ func (m *Manager) runTrial(ctx context.Context, request peerRequest) error {
 	for _, hidden := range hiddenMachines(t.Restore) {
 		restored := m.newMachine(t, surveyedMachine{record: &hidden.Table})
 		for _, partition := range request.Partitions {
-			a := &applier{replica: newReplica(ctx, m, restored, partition)}
-			bytes, err := a.tryBase()
-			a.cancel()
+			r := newReplica(ctx, m, restored, partition) // It has no applier.
+			bytes, err := r.temps.tryBase(&baseReader{log: &r.log})
+			r.cancel()
 			if err != nil {
-				return fmt.Errorf("the restored %v does not open: %w", a.replica, err)
+				return fmt.Errorf("the restored %v does not open: %w", r, err)
 			}
 			growth += restored.installedBytes(bytes)
 			if record := t.Table(hidden.Name); record != nil {
@@ -151,25 +138,23 @@ func (m *Manager) runTrial(ctx context.Context, request peerRequest) error {
 	return nil
 }
 
-// tryBase extracts and opens the archive in a hidden log, and returns its size. The applier does not run.
-func (a *applier) tryBase() (bytes int64, err error) {
+// tryBase extracts and opens the archive in a hidden log, and returns its size.
+func (t *temps) tryBase(base *baseReader) (bytes int64, err error) {
 	// An upgrade during the backup leaves archives that are older than the machine.
-	if err := a.machine.checkVersion(a.machine.record.Version); err != nil {
+	if err := t.machine.checkVersion(t.machine.record.Version); err != nil {
 		return 0, err
 	}
-	// After a crash, the published replica or the janitor deletes this directory.
-	a.dir = statedir.Scratch(a.machine.replicaPath(a.partition))
-	defer a.removeTemp(a.dir.Path())
-	temp, header, err := a.extract(&baseReader{replica: a.replica})
+	temp, header, err := t.extract(base)
+	defer t.remove(temp) // After a crash, the published replica or the janitor does that.
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return 0, errLogUnreadable // A follower may not have applied the last piece yet.
 	}
-	if bytes = header.Bytes(); err != nil || !a.machine.isDeclared() {
+	if bytes = header.Bytes(); err != nil || !t.machine.isDeclared() {
 		return bytes, err
 	}
 	opened := make(chan error, 1)
 	detach(func() {
-		last, err := a.tryOpen(temp, &header)
+		last, err := t.tryOpen(temp, &header)
 		if err == nil && last != header.Index {
 			err = fmt.Errorf("the snapshot was taken at command %d, but opens at %d", header.Index, last)
 		}
@@ -181,9 +166,9 @@ func (a *applier) tryBase() (bytes int64, err error) {
 	select {
 	case err := <-opened:
 		return bytes, err
-	case <-time.After(a.machine.slowStepTimeout()):
-		return 0, fmt.Errorf("open has not returned for %v: raise WithApplyTimeout", a.machine.slowStepTimeout())
-	case <-a.ctx.Done():
-		return 0, a.ctx.Err()
+	case <-time.After(t.machine.slowStepTimeout()):
+		return 0, fmt.Errorf("open has not returned for %v: raise WithApplyTimeout", t.machine.slowStepTimeout())
+	case <-t.ctx.Done():
+		return 0, t.ctx.Err()
 	}
 }

@@ -1,7 +1,7 @@
 package machine
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -65,19 +65,12 @@ func (a *applier) refuseNewerVersion() error {
 	return err
 }
 
-// version returns the version of the replica's state.
-func (r *replica) version() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.state.Version()
-}
-
 // awaitsUpgradeLocked reports whether the state is older than the version in force.
 func (r *replica) awaitsUpgradeLocked(t *topology.Topology) bool {
 	return r.state.Version() < r.machine.versionIn(t)
 }
 
-// upgrade closes the instance, and gives its state a higher version. It returns errReplaced if it succeeds.
+// upgrade closes the instance, and gives its state a higher version. It returns errReopen if it succeeds.
 func (a *applier) upgrade(version int) error {
 	if err := a.machine.checkVersion(version); err != nil {
 		return err
@@ -85,121 +78,104 @@ func (a *applier) upgrade(version int) error {
 	a.neededVersion = version
 	a.update(func() { a.phase, a.migratingSince = PhaseMigrating, time.Now() })
 	if manifest := a.dir.Manifest(); a.last > manifest.Index || manifest.Previous != nil {
-		if err := a.checkpointNow(); err != nil {
+		if err := a.checkpoints.take(); err != nil {
 			return err
 		}
 	}
 	a.close()
-	header := a.dir.Manifest().Header
-	header.Upgrades = version - 1
 	var err error
 	if a.machine.Migrates {
-		err = migration{applier: a, target: header.State}.perform()
+		err = a.migrate(version)
 	} else {
-		err = a.updateState(header)
+		err = a.amendHeader(func(header *statedir.Header) { header.Upgrades = version - 1 })
 	}
 	if err != nil {
 		return fmt.Errorf("its upgrade needs a fix and not a rollback, and the state is unchanged: %w", err)
 	}
 	a.manager.logger.Info("upgraded a state machine", a.logAttrs("version", version)...)
-	return errReplaced
+	return errReopen
 }
 
-// migration replaces the closed state of an applier by a migrated copy, which target describes.
-type migration struct {
-	*applier
-	target statedir.State
-}
-
-// perform changes the directory only in its last step.
-func (m migration) perform() error {
-	release, err := m.awaitSlot()
+// migrate replaces the closed state by a copy with a higher version. It changes the directory only in its last step.
+func (a *applier) migrate(version int) error {
+	release, err := a.manager.admitMigration(a.ctx, a.machine, statedir.Size(a.dir.StatePath()))
 	if err != nil {
 		return err
 	}
 	defer release()
-	if m.workPath, err = m.copyState(m.dir.StatePath(), m.dir.Manifest().Header); err != nil {
-		return err
-	}
-	if err := m.migrateCopy(); err != nil {
+	if err := a.migrateCopy(version); err != nil {
 		return err
 	}
 
-	path, save := m.workPath, m.open.Sync
-	if m.machine.Syncs {
-		m.workPath = "" // It must outlast the instance.
+	path, save := a.workPath, a.open.Sync
+	if a.machine.Syncs {
+		a.workPath = "" // It must outlast the instance.
 	} else {
-		if path, err = m.newTemp(); err != nil {
+		if path, err = a.temps.create(); err != nil {
 			return err
 		}
-		save = func() error { return m.open.Snapshot()(path) }
+		save = func() error { return a.open.Snapshot()(path) }
 	}
-	defer m.removeTemp(path)
-	if err := m.call("saving the migrated state", save); err != nil {
+	defer a.temps.remove(path)
+	if err := a.call("saving the migrated state", save); err != nil {
 		return err
 	}
-	m.close()
+	a.close()
 
-	header := statedir.Header{State: m.target, Limit: m.target.Index + 1}
-	if !m.machine.Syncs {
+	header := statedir.Header{State: a.dir.Manifest().State}
+	header.Upgrades, header.Limit = version-1, header.Index+1
+	if !a.machine.Syncs {
 		if header.Files, err = statedir.Scan(path); err != nil {
 			return err
 		}
 	}
-	err = m.call("checking the migrated state", func() error {
-		_, err := m.tryOpen(path, &header)
-		return err
-	})
-	if err := cmp.Or(err, statedir.Sync(path)); err != nil {
+	if err := a.call("checking the migrated state", func() error { return a.temps.verify(path, &header) }); err != nil {
 		return err
 	}
-	return m.commitState(path, header)
+	return a.commitState(path, header)
 }
 
-// migrateCopy opens the state in workPath, and calls Migrate for each step up to the target.
-func (m migration) migrateCopy() error {
-	err := m.call("open", func() error {
-		opened, err := m.machine.Open(m.workPath)
-		if err == nil {
-			m.open = opened
-		}
+// migrateCopy opens a copy of the state in workPath, and calls Migrate for each step up to a version.
+func (a *applier) migrateCopy(version int) (err error) {
+	header := a.dir.Manifest().Header
+	if a.workPath, err = a.temps.copyState(a.dir.StatePath(), header); err != nil {
+		return err
+	}
+	err = a.call("open", func() error {
+		_, err := a.machine.openInto(&a.open, a.workPath, &header)
 		return err
 	})
-	for next := m.dir.Manifest().Version() + 1; next <= m.target.Version() && err == nil; next++ {
-		name := fmt.Sprintf("Migrate(%d)", next)
-		err = m.call(name, func() error {
-			m.beginStep(name, 0, migrationFactor*m.machine.ApplyTimeout)
-			return guard.WithStack(guard.Isolate(func() error { return m.open.Migrate(next) }))
+	for next := header.Version() + 1; next <= version && err == nil; next++ {
+		err = a.callWithin(migrationFactor*a.machine.ApplyTimeout, fmt.Sprintf("Migrate(%d)", next), func() error {
+			return guard.WithStack(guard.Isolate(func() error { return a.open.Migrate(next) }))
 		})
 	}
 	return err
 }
 
-// awaitSlot waits until the node can afford another migration. A lack of room is an error only if no other
-// migration is going to free some.
-func (m migration) awaitSlot() (release func(), err error) {
-	manager, size := m.manager, statedir.Size(m.dir.StatePath())
+// admitMigration waits until the node can afford to migrate a state of a size. A lack of room is an error only if no
+// other migration is going to free some.
+func (m *Manager) admitMigration(ctx context.Context, migrating *machine, size int64) (release func(), err error) {
 	needed := 2 * size // Migrate may rewrite all of the copy.
 	for {
-		select {
-		case manager.saves <- struct{}{}:
-		case <-m.ctx.Done():
-			return nil, m.ctx.Err()
+		releaseSlot, err := m.saves.acquire(ctx)
+		if err != nil {
+			return nil, err
 		}
-		releaseSlot, total := manager.saves.releaser(), manager.migratingBytes.Add(needed)
+		total := m.migratingBytes.Add(needed)
 		release = func() {
-			manager.migratingBytes.Add(-needed)
+			m.migratingBytes.Add(-needed)
 			releaseSlot()
 		}
 		isAlone := total == needed
 		if isAlone {
-			total = m.machine.installedBytes(size) // Waiting frees nothing, so try with the least that can work.
+			total = migrating.installedBytes(size) // Waiting frees nothing, so try with the least that can work.
 		}
 		if err = m.checkRoom(total); err == nil {
 			return release, nil
 		}
 		release()
-		if isAlone || !wakeup.Sleep(m.ctx, minFaultPause) {
+		if isAlone || !wakeup.Sleep(ctx, minFaultPause) {
 			return nil, err
 		}
 	}

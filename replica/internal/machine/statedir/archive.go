@@ -92,6 +92,14 @@ func (h *Header) Bytes() (total int64) {
 	return total
 }
 
+// ListFiles sets Files to the result of Scan, unless the header has them.
+func (h *Header) ListFiles(dir string) (err error) {
+	if h.Files == nil {
+		h.Files, err = Scan(dir)
+	}
+	return err
+}
+
 // Scan reads all files below dir, and returns their list. It refuses a symbolic link, whose target would not travel.
 func Scan(dir string) ([]File, error) {
 	var files []File

@@ -13,7 +13,6 @@ package statedir
 
 import (
 	"cmp"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -44,8 +43,7 @@ type Manifest struct {
 // Regular returns the last checkpoint that is not from a graceful stop. The log must keep the commands after it.
 func (m *Manifest) Regular() *Manifest { return cmp.Or(m.Previous, m) }
 
-// Dir is the directory of one replica. Path and NewTemp may be called concurrently with all methods. The other methods
-// are for one goroutine.
+// Dir is the directory of one replica. Its methods are for one goroutine.
 type Dir struct {
 	path string
 	// manifest is nil if there is no state.
@@ -78,9 +76,6 @@ func Open(path string) (*Dir, error) {
 	d.manifest = manifest
 	return d, errors.Join(d.removeEntries(tempPrefix), d.removeEntries(statePrefix))
 }
-
-// Scratch returns an empty Dir inside the one at path, whose next Open deletes it.
-func Scratch(path string) *Dir { return &Dir{path: filepath.Join(path, tempPrefix+rand.Text())} }
 
 func decodeManifest(encoded []byte) (*Manifest, error) {
 	var manifest Manifest
@@ -133,12 +128,13 @@ func (d *Dir) Manifest() *Manifest { return d.manifest }
 // StatePath returns the directory of the current state, which must exist.
 func (d *Dir) StatePath() string { return filepath.Join(d.path, d.manifest.Dir) }
 
-// NewTemp creates an empty directory. The caller passes it to Commit or deletes it. Otherwise the next Open does.
-func (d *Dir) NewTemp() (string, error) {
-	if err := fsutil.MkdirAllDurably(d.path); err != nil {
+// NewTemp creates an empty directory inside the Dir at path, which another goroutine may be using. The caller passes
+// the result to Commit or deletes it. Otherwise the next Open does.
+func NewTemp(path string) (string, error) {
+	if err := fsutil.MkdirAllDurably(path); err != nil {
 		return "", err
 	}
-	return os.MkdirTemp(d.path, tempPrefix)
+	return os.MkdirTemp(path, tempPrefix)
 }
 
 // Commit makes a result of NewTemp the current state, and deletes the others except for header.Previous. The caller

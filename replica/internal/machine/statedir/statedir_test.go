@@ -105,7 +105,7 @@ func TestScan_RefusesASymbolicLink(t *testing.T) {
 // commit makes a directory with one file the current state.
 func commit(t *testing.T, d *Dir, index uint64) {
 	t.Helper()
-	temp := must(d.NewTemp())
+	temp := must(NewTemp(d.Path()))
 	check(t, os.WriteFile(filepath.Join(temp, "data"), []byte("state"), 0o600))
 	check(t, d.Commit(temp, Header{State: State{Index: index, Partitions: 16}}, 5))
 }
@@ -122,7 +122,7 @@ func TestOpen_KeepsOnlyTheCommittedState(t *testing.T) {
 		t.Error("Commit has kept the previous state")
 	}
 	// One process has died during a transfer, and one between the two steps of Commit.
-	must(d.NewTemp())
+	must(NewTemp(d.Path()))
 	check(t, os.Mkdir(filepath.Join(path, statePrefix+"uncommitted"), 0o700))
 
 	d = must(Open(path))
