@@ -251,3 +251,37 @@ func TestVerify_SkipsAChecksumWithoutRoom(t *testing.T) {
 		}
 	})
 }
+
+func TestDiffer_NoAutomaticCopyDeletesTheOtherState(t *testing.T) {
+	runEachKind(t, 2, 2, func(t *testing.T, c *cluster) {
+		p, owner := c.partitionOf("alice"), c.ownerOf("alice")
+		c.doubleOn(1 - owner)
+		c.add(0, "alice", 7)
+		c.awaitProblems(topology.ProblemMachineDiffers, 1)
+
+		var failures atomic.Int64
+		failOnOwner := func(node string) error {
+			if node != nodeID(owner) {
+				return nil
+			}
+			failures.Add(1)
+			return errors.New("a bad page")
+		}
+		c.onSave(failOnOwner)
+		if _, err := c.manager(owner).Export(t.Context(), machineName, p.Index, p.Epoch); err == nil {
+			t.Fatal("the save has succeeded")
+		}
+		c.await("the node has asked for a snapshot, and saves again", func() bool { return failures.Load() >= 3 })
+		if c.copies(owner) != 0 {
+			t.Fatal("a state that differs has replaced one that still serves")
+		}
+
+		c.beforeSave.Store(nil)
+		c.onApply(func(node string, _ *command) error { return failOnOwner(node) })
+		_, _ = c.App(0).Propose(t.Context(), "alice", add{Amount: 1}) // Its outcome may be unknown.
+		c.await("the stopped replica has copied", func() bool { return c.copies(owner) == 1 })
+		if aside := c.machineFiles(owner, "set-aside-*/state-*"); len(aside) != 1 {
+			t.Errorf("the node has set aside %v, want its state", aside)
+		}
+	})
+}

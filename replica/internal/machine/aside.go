@@ -45,8 +45,12 @@ func predatesLoss(dir *statedir.Dir, p *topology.Partition) bool {
 	return dir.Manifest() != nil && dir.Manifest().Losses != p.Losses && statedir.Size(dir.StatePath()) > 0
 }
 
-// keepIfLastCopy sets the state aside if another replica's snapshot may lack some of its commands.
-func (a *applier) keepIfLastCopy() error {
+// keepIfLastCopy sets the state aside if another replica's snapshot may lack some of its commands, or if the checks of
+// that snapshot show that it may have applied them in another way.
+func (a *applier) keepIfLastCopy(replacement statedir.Checks) error {
+	if a.hasState() && replacement.Differs() && !a.dir.Manifest().Checks.Differs() {
+		return a.setAside("the snapshot that has replaced it is known to differ")
+	}
 	p := a.manager.host.Topology().Partitions[a.partition]
 	a.mu.Lock()
 	hasLeftLog := !a.log.fits && max(a.state.Index, a.applied) > a.log.floor
@@ -58,7 +62,7 @@ func (a *applier) keepIfLastCopy() error {
 	return a.setAside(reasonLoss)
 }
 
-// keepIfLastCopy does the same for the directory of a replica that the node no longer has.
+// keepIfLastCopy sets aside the state of a replica that the node no longer has, if it predates a loss.
 func (m *Manager) keepIfLastCopy(path string, partition int) error {
 	t := m.host.Topology()
 	if partition >= len(t.Partitions) || t.Partitions[partition].Losses == 0 || wasDropped(t, filepath.Dir(path)) {

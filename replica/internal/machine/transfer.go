@@ -179,7 +179,7 @@ func (a *applier) copyFromPeer(minIndex uint64) error {
 
 // install makes another replica's snapshot the state. No instance may be open.
 func (a *applier) install(fetched *fetchedSnapshot) error {
-	if err := a.keepIfLastCopy(); err != nil {
+	if err := a.keepIfLastCopy(fetched.header.Checks); err != nil {
 		return err
 	}
 	if err := a.commitState(fetched.path, fetched.header); err != nil {
@@ -219,6 +219,9 @@ func (c *copier) replace(ctx context.Context, source string, beforeSwap errand) 
 	}
 	wakeup.Sleep(ctx, progressInterval) // A follower learns of the last commit a moment later.
 	return c.fetch(ctx, copyRequest{source: source, minIndex: own.Index}, func(fetched *fetchedSnapshot) error {
+		if source == "" && fetched.header.Checks.Differs() {
+			return errors.New("its state differs, so only an operator may choose it")
+		}
 		if r.machine.isDeclared() {
 			if err := r.temps.verify(fetched.path, &fetched.header); err != nil {
 				return err
