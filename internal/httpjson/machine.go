@@ -5,9 +5,8 @@ type MachineAction string
 
 // The actions.
 const (
-	MachineSkip    MachineAction = "skip"
-	MachineRepair  MachineAction = "repair"
-	MachineUpgrade MachineAction = "upgrade"
+	MachineSkip   MachineAction = "skip"
+	MachineRepair MachineAction = "repair"
 )
 
 // MachineOperation is what an operator asks of a state machine. Its JSON form is the body of the HTTP request.

@@ -219,8 +219,8 @@ func (a *applier) exclusively(f func() error) error {
 	return a.withdrawIfFails(f)
 }
 
-// besideReads is exclusively for a call during which a machine with ConcurrentReads lets its reads continue.
-func (a *applier) besideReads(f func() error) error {
+// alongsideReads is exclusively for a call during which a machine with ConcurrentReads lets its reads continue.
+func (a *applier) alongsideReads(f func() error) error {
 	if a.machine.ConcurrentReads {
 		return a.withdrawIfFails(f)
 	}
@@ -445,7 +445,7 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 	if commands[0].Index <= suspectsEnd {
 		commands = commands[:1]
 	}
-	err := a.besideReads(func() error {
+	err := a.alongsideReads(func() error {
 		applyErr := errors.New("the function that Batch was given has not been called: call it")
 		a.beginStep("Batch", 0, a.machine.ApplyTimeout)
 		err := a.open.Batch(func() error {

@@ -139,7 +139,7 @@ func (c *checkpointer) take() error {
 		return misreportError(a.last, record)
 	}
 	if a.machine.Syncs {
-		err := a.besideReads(func() error { return a.callWithin(a.machine.ApplyTimeout, "Sync", a.open.Sync) })
+		err := a.alongsideReads(func() error { return a.callWithin(a.machine.ApplyTimeout, "Sync", a.open.Sync) })
 		if err != nil {
 			return err
 		}
@@ -231,7 +231,7 @@ func (c *checkpointer) commitSnapshot(saved savedSnapshot) error {
 // returns an error. done owns the directory, even if saving has failed.
 func (a *applier) snapshot(done func(savedSnapshot)) error {
 	var save func(string) error
-	err := a.besideReads(func() error {
+	err := a.alongsideReads(func() error {
 		a.beginStep("Snapshot", 0, a.machine.ApplyTimeout)
 		if err := guard.Isolate(func() error { save = a.open.Snapshot(); return nil }); err != nil {
 			save = func(string) error { return err }

@@ -31,7 +31,7 @@ import (
 //
 // A state that has passed 900 without that note has applied it. It no longer fits the log; see compareSkips.
 
-// skipper serves the requests of a skip for one replica, beside its applier.
+// skipper serves the requests of a skip for one replica, alongside its applier.
 type skipper struct {
 	replica *replica
 	// ban is nil until an operator skips a command. The primary holds skipping during each skip.
