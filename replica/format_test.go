@@ -41,15 +41,15 @@ func TestStart_RefusesANewerDataDirAndChangesNothing(t *testing.T) {
 		}
 		l.Stop(1)
 		for _, change := range []struct{ file, old, newer string }{
-			{"identity.json", `"format": 9`, `"format": 10`},
-			{"identity.json", `"cluster_version": 3`, `"cluster_version": 9`},
-			{"replica/format", "5", "9"},
-			{"replica/wal/segment-1.wal", "CKITWAL\n\x01", "CKITWAL\n\x09"},
+			{"identity.json", `"format": 9`, `"format": 99`},
+			{"identity.json", `"cluster_version": 3`, `"cluster_version": 99`},
+			{"replica/format", "5", "99"},
+			{"replica/wal/segment-1.wal", "CKITWAL\n\x01", "CKITWAL\n\x63"},
 		} {
 			path := filepath.Join(dir, change.file)
 			replaceInFile(t, path, change.old, change.newer)
 			before := readTree(t, dir)
-			const want = " 9, but ClusterKit " + version.Release + " supports "
+			const want = " 99, but ClusterKit " + version.Release + " supports "
 			err := l.Try(1)
 			if !errors.Is(err, clusterkit.ErrIncompatibleVersion) || !strings.Contains(err.Error(), want) ||
 				!strings.Contains(err.Error(), "use a newer release") {

@@ -180,7 +180,7 @@ func (s service) get(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 	default:
 		w.Header().Set("Content-Type", "application/octet-stream")
-		_, _ = w.Write(value) // The client may be gone.
+		_, _ = w.Write(value) //#nosec G705 -- the response is not HTML
 	}
 }
 

@@ -219,7 +219,12 @@ func newHandler(ck *clusterkit.ClusterKit) http.Handler {
 }
 
 func (s service) enqueue(w http.ResponseWriter, r *http.Request) {
-	add := Add{Work: []byte(r.FormValue("work"))}
+	// FormValue would turn a malformed form into an empty job.
+	if err := r.ParseForm(); err != nil || !r.Form.Has("work") {
+		http.Error(w, "the form is invalid or too large: send the URL-encoded field work", http.StatusBadRequest)
+		return
+	}
+	add := Add{Work: []byte(r.Form.Get("work"))}
 	if len(add.Work) > maxWorkBytes {
 		fail(w, fmt.Errorf("%w: send at most %d bytes of work", replica.ErrTooLarge, maxWorkBytes))
 		return

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest"
 )
@@ -36,7 +36,7 @@ func TestQueues_IsAStateMachine(t *testing.T) {
 // Two workers wait through a failover. One gets the next job, and the other gets it when that hold has expired.
 func TestQueue_LongPollsGetNewAndExpiredJobs(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		cluster := clustertest.NewCluster(t, 3, newHandler)
 		partition, err := cluster.Node(0).GetPartition("mail")
 		if err != nil {
@@ -79,6 +79,8 @@ func TestQueue_RedeliversAfterHoldExpires(t *testing.T) {
 	}
 	nodetest.Expect(t, cluster.App(0), "POST /mail?work=a", 200)
 	nodetest.Expect(t, cluster.App(2), "POST /mail?work=b", 200)
+	nodetest.Expect(t, cluster.App(0), "POST /mail?work=50%off", 400)
+	nodetest.Expect(t, cluster.App(0), "POST /mail", 400)
 	nodetest.Expect(t, cluster.App(0), "POST /mail/take?hold=soon", 400)
 	nodetest.Expect(t, cluster.App(0), "POST /mail%7D/take?hold=1h", 204) // another queue
 	slow := take("10m", "a")

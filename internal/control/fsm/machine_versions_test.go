@@ -20,7 +20,9 @@ func TestCheckUpgrade(t *testing.T) {
 		"gateway of older build": {topology.Node{ForwardOnly: true, MachineVersions: older}, "not supported by a"},
 		"room for a copy":        {topology.Node{MachineVersions: newer, CapacityBytes: 200}, ""},
 		"no room for a copy":     {topology.Node{MachineVersions: newer, CapacityBytes: 199}, "no room"},
-		"full":                   {topology.Node{MachineVersions: newer, Impairment: topology.ImpairmentDiskFull}, "no room"},
+		"full": {
+			topology.Node{MachineVersions: newer, Impairment: topology.ImpairmentDiskFull}, "no room",
+		},
 	} {
 		tc.node.ID = "a"
 		cluster := &topology.Topology{

@@ -143,7 +143,8 @@ func Describe(s topology.ServiceProblem) public.Problem {
 			"if that node should run no work, set its Options.ForwardOnly"
 	case public.ProblemMachineStopped:
 		p.Message = fmt.Sprintf("%s has stopped on %s, in %s", what, s.Node, where)
-		p.Advice += ", and roll back or fix the build if it is the cause; after a hang, also restart " + s.Node
+		p.Advice += ", and roll back or fix the build if it is the cause (a failed Migrate needs the fix); " +
+			"after a hang, also restart " + s.Node
 		if s.Command != 0 {
 			p.Message += fmt.Sprintf(", at command %d", s.Command)
 			p.Advice += fmt.Sprintf("; if no build can apply the command, run clusterkit machine skip %s %s %d",
