@@ -90,7 +90,7 @@ func (a *applier) upgrade(version int) error {
 		err = a.amendHeader(func(header *statedir.Header) { header.Upgrades = version - 1 })
 	}
 	if err != nil {
-		return fmt.Errorf("its upgrade has left the state unchanged, and needs a fixed build: %w", err)
+		return fmt.Errorf("its upgrade needs a fixed build, and the state is unchanged: %w", err)
 	}
 	a.manager.logger.Info("upgraded a state machine", a.logAttrs("version", version)...)
 	return errReopen
