@@ -118,7 +118,7 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 		r.notes = append(r.notes, describeRestoring(restoring))
 	}
 	if gaps := backup.tables.Gaps; c.Partial && len(gaps) > 0 {
-		r.notes = append(r.notes, fmt.Sprintf("The backup is incomplete: %v. Those partitions start empty.", gaps))
+		r.notes = append(r.notes, fmt.Sprintf("The backup is incomplete: %v. Missing partitions start empty.", gaps))
 	}
 	if err := r.check(e.ctx); err != nil {
 		return err
@@ -140,7 +140,7 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 		return err
 	}
 	return fmt.Errorf("%w: %v; the restore leaves such a machine alone: restore it from another backup, "+
-		"or restore its other partitions with --table and --partial", errBackupIncomplete, plan.Skipped)
+		"or restore what this one has with --table and --partial", errBackupIncomplete, plan.Skipped)
 }
 
 // restoration is the state of one restore.

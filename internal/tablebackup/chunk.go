@@ -16,6 +16,7 @@ package tablebackup
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -53,17 +54,27 @@ type Catalog struct {
 	Gaps []Gap `json:"gaps,omitempty"`
 }
 
-// Gap names the partitions in which a state machine could not take a snapshot. Their archives hold an empty state.
+// Gap names the partitions for which a backup has no reliable snapshot of a state machine.
 type Gap struct {
-	Machine    Machine `json:"machine"`
-	Partitions []int   `json:"partitions"`
-	// Reason is the error of the first one.
+	Machine Machine `json:"machine"`
+	// Partitions could not take a snapshot. Their archives hold an empty state.
+	Partitions []int `json:"partitions,omitempty"`
+	// Differing has the partitions whose archives hold a state that was known to differ.
+	Differing []int `json:"differing,omitempty"`
+	// Reason is the cause in the first partition of either kind.
 	Reason string `json:"reason"`
 }
 
 // String describes the gap for an operator.
 func (g Gap) String() string {
-	return fmt.Sprintf("state machine %q lacks the partitions %v (%s)", g.Machine.Name, g.Partitions, g.Reason)
+	var faults []string
+	if len(g.Partitions) > 0 {
+		faults = append(faults, fmt.Sprint("lacks the partitions ", g.Partitions))
+	}
+	if len(g.Differing) > 0 {
+		faults = append(faults, fmt.Sprint("has a state that differs in the partitions ", g.Differing))
+	}
+	return fmt.Sprintf("state machine %q %s (%s)", g.Machine.Name, strings.Join(faults, ", and "), g.Reason)
 }
 
 // Machine identifies a state machine. One that was dropped and created again is another one.

@@ -103,12 +103,6 @@ func TestDiffer_ASingleReplicaNoticesAReplayUnderNewRules(t *testing.T) {
 		c.doubleOn(0)
 		c.Restart(0)
 		c.awaitProblems(topology.ProblemMachineDiffers, 1)
-		c.succeed(c.Node(0).Admin().SplitPartitions(t.Context(), 2))
-		c.await("both halves differ", func() bool {
-			return slices.ContainsFunc(c.manager(0).Problems(), func(p topology.ServiceProblem) bool {
-				return p.Kind == topology.ProblemMachineDiffers && p.Partitions == 2
-			})
-		})
 		c.succeed(c.repairFrom(0))
 		c.totals["alice"] = 6
 		c.check()
@@ -152,7 +146,6 @@ func TestDiffer_ARollbackRecoversAFieldThatAllNodesHaveDropped(t *testing.T) {
 		c.awaitProblems(topology.ProblemMachineDiffers, 2)
 		c.add(0, "bob", 1)
 		c.stopAndStart(func() { forgets = false })
-		c.awaitOwnDifference(0, "the previous build")
 		c.add(0, "bob", 1)
 		c.await("both are in sync", func() bool { return c.isInSync(0, "bob") && c.isInSync(1, "bob") })
 		if findings := c.verifyFindings(); len(findings) > 0 {

@@ -30,6 +30,10 @@ func checkUpgrade(t *topology.Topology, machine *topology.Table, version int) er
 	}
 	var behind []string
 	for _, n := range t.Nodes {
+		if version > machine.Version && n.HasMachineProblem(machine.Name, topology.ProblemMachineDiffers) {
+			return fmt.Errorf("state machine %q differs on %s, and an upgrade would prevent a rollback: "+
+				"follow the advice of clusterkit status", machine.Name, n.ID)
+		}
 		if supported, declares := n.MachineVersions[machine.Name]; supported < version && (declares || !n.ForwardOnly) {
 			behind = append(behind, n.ID)
 		}

@@ -166,9 +166,8 @@ func Describe(s topology.ServiceProblem) public.Problem {
 		p.Advice = "take what you need from DataDir/machines/*/set-aside-* on that node, and delete those directories"
 	case public.ProblemMachineDiffers:
 		p.Message = fmt.Sprintf("%s differs on %s, in %s", what, s.Node, where)
-		p.Advice = "roll back or fix the build; then choose the node whose state is right, and run " +
-			"clusterkit machine repair " + s.Machine + " --from NODE; " +
-			"if the build has only changed Checksum, finish the rollout and run clusterkit verify"
+		p.Advice = "first roll back or fix the build, because a repair makes its state final; if the problem stays, " +
+			"choose the node whose state is right, and run clusterkit machine repair " + s.Machine + " --from NODE"
 	case public.ProblemJobSuspended:
 		p.Message = fmt.Sprintf("%s avoids %s, where it kept failing in %s", what, s.Node, where)
 		p.Advice += "; fix the cause and restart it, or wait for the next try"

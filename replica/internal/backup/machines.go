@@ -52,14 +52,12 @@ func (w *walk) startNextMachine(t *topology.Topology) {
 	}
 }
 
-// skipSnapshot records why the current machine has no snapshot in a partition. It returns an empty state in its place.
-func (w *walk) skipSnapshot(shard router.Shard, refusal *protocol.Response) tablebackup.Part {
+// currentGap returns the gap of the current machine. It adds one with the given reason if there is none.
+func (w *walk) currentGap(reason string) *tablebackup.Gap {
 	if len(w.Gaps) == 0 || w.Gaps[len(w.Gaps)-1].Machine != w.Machine {
-		w.Gaps = append(w.Gaps, tablebackup.Gap{Machine: w.Machine, Reason: fmt.Sprintf("%.1000s", refusal.Message)})
+		w.Gaps = append(w.Gaps, tablebackup.Gap{Machine: w.Machine, Reason: fmt.Sprintf("%.1000s", reason)})
 	}
-	gap := &w.Gaps[len(w.Gaps)-1]
-	gap.Partitions = append(gap.Partitions, shard.Partition)
-	return w.advance(shard, refusal)
+	return &w.Gaps[len(w.Gaps)-1]
 }
 
 // tryMachines returns nil when the nodes have opened the machines of a restore. If one cannot, it discards the restore.

@@ -34,7 +34,7 @@ type walk struct {
 	Position protocol.Export `json:"position"`
 	// Lost counts the incomplete snapshots since the last complete one.
 	Lost int `json:"lost"`
-	// Gaps has the snapshots that the machines so far could not take.
+	// Gaps has the snapshots that the machines so far could not take, or that differ.
 	Gaps []tablebackup.Gap `json:"gaps,omitempty"`
 	// FirstVersion and Version are the first and the latest topology version that the walk has used.
 	FirstVersion uint64 `json:"first_version"`
@@ -78,12 +78,18 @@ func (w *walk) addPart(ctx context.Context, r *router.Router, chunk *tablebackup
 		case errors.Is(err, tableerr.ErrSplit):
 			w.splitShard()
 		case err == nil && page.Status == protocol.StatusOK:
+			if page.Message != "" && len(page.Records) == 0 {
+				gap := w.currentGap(page.Message)
+				gap.Differing = append(gap.Differing, shard.Partition)
+			}
 			chunk.Revision = max(chunk.Revision, page.Revision)
 			chunk.Clock = max(chunk.Clock, page.Clock)
 			chunk.Parts = append(chunk.Parts, w.advance(shard, &page))
 			return nil
 		case err == nil && page.Status == protocol.StatusConflict:
-			chunk.Parts = append(chunk.Parts, w.skipSnapshot(shard, &page))
+			gap := w.currentGap(page.Message)
+			gap.Partitions = append(gap.Partitions, shard.Partition)
+			chunk.Parts = append(chunk.Parts, w.advance(shard, &page)) // The refusal has an empty state.
 			return nil
 		case err != nil || page.Status != protocol.StatusCompacted:
 			err = cmp.Or(err, tableerr.FromResponse(&page))

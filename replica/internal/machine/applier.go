@@ -118,9 +118,7 @@ func (a *applier) runSession() error {
 		return a.keepFiles()
 	}
 	a.setPhase(PhaseOpening)
-	if err := a.compareStopChecksum(); err != nil {
-		return err
-	}
+	a.compareStopChecksum()
 	if err := a.openInstance(); err != nil {
 		return err
 	}

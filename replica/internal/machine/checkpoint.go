@@ -44,6 +44,8 @@ type checkpointer struct {
 	saving chan savedSnapshot
 	// isForStop means that the next checkpoint is that of a graceful stop; see stop.go.
 	isForStop bool
+	// stopChecksum is the checksum that the snapshot of that stop must have, or 0.
+	stopChecksum uint64
 }
 
 // savedSnapshot is a durable snapshot in a temporary directory, or an error.
@@ -108,7 +110,11 @@ func (c *checkpointer) startIfDue() error {
 	awaitsRetry := a.saver.failure != nil
 	// A replica below the floor may not join the in-sync set.
 	isAwaited := max(a.log.floor, a.comparer.wantedCheckpoint) > a.synced
+	isLogLong := c.bytes >= a.log.retainBytes()
 	a.mu.Unlock()
+	if a.comparer.isSuspect() && !isAwaited && !isLogLong && !a.manager.server.Storage().Full() {
+		return a.ctx.Err() // A rollback can still start from the last checkpoint.
+	}
 	if a.machine.Syncs {
 		if isAwaited || c.bytes >= a.machine.checkpointBytes() || !time.Now().Before(c.dueAt) {
 			return c.take()
@@ -168,7 +174,7 @@ func (c *checkpointer) currentHeader() statedir.Header {
 	if a.machine.Syncs && a.last > manifest.Index {
 		previous.Limit = manifest.Index + 1 // That is where the directory opens if this Sync has had no effect.
 	}
-	header.Previous, header.LogBytes, header.Limit = &previous, c.bytes, a.last+1
+	header.Previous, header.LogBytes, header.Limit, header.StopChecksum = &previous, c.bytes, a.last+1, c.stopChecksum
 	return header
 }
 

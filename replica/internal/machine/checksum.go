@@ -141,8 +141,8 @@ func (in *inspected) advanceCopy(through uint64) error {
 	return nil
 }
 
-// acceptVerdict records that the state was compared, and any Difference. AllAgree ends an earlier difference of the
-// checksums. With a Source, that node's snapshot replaces the state.
+// acceptVerdict records that the state was compared, and any Difference. With a Source, that node's snapshot replaces
+// the state. An agreement ends no earlier difference, because replicas also agree once a faulty build has reached all.
 func (in *inspected) acceptVerdict(ctx context.Context, verdict instruction) error {
 	r := in.replica
 	in.dropCopy()
@@ -156,9 +156,6 @@ func (in *inspected) acceptVerdict(ctx context.Context, verdict instruction) err
 			return
 		}
 		checks.Build, checks.ChecksumDiffers = build, cmp.Or(checks.ChecksumDiffers, verdict.Difference)
-		if verdict.AllAgree {
-			checks.ChecksumDiffers = ""
-		}
 	})
 	if err != nil || verdict.Source == "" || r.copier.installed.Load() != in.copiesBefore {
 		return err

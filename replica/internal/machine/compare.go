@@ -73,10 +73,9 @@ func (m *Manager) compareWithRetries(
 func (m *Manager) Checksums(
 	ctx context.Context, t *topology.Topology, record *topology.Table, partition int,
 ) (map[string]Answer, error) {
-	p, nodes := t.Partitions[partition], comparableNodes(t, partition)
-	in := m.inspect(ctx, record, partition, nodes)
+	in := m.inspect(ctx, record, partition, comparableNodes(t, partition))
 	defer in.close()
-	in.compare(p.Primary, len(nodes) == len(p.Replicas))
+	in.compare(t.Partitions[partition].Primary)
 	return in.answers, ctx.Err()
 }
 
@@ -90,9 +89,8 @@ func comparableNodes(t *topology.Topology, partition int) (nodes []string) {
 	return nodes
 }
 
-// compare leaves the checksums in the answers, and gives each replica its verdict. mayClear lets an agreement of all
-// end earlier differences. Only an operator asks for that: replicas also agree once a faulty build has reached all.
-func (in *inspection) compare(primary string, mayClear bool) {
+// compare leaves the checksums in the answers, and gives each replica its verdict.
+func (in *inspection) compare(primary string) {
 	in.instruct(instruction{Kind: requestCopy}, in.working()...)
 	in.instruct(instruction{Kind: requestChecksum, Index: in.highestIndex()}, in.working()...)
 	answers, voters := maps.Clone(in.answers), in.working()
@@ -102,7 +100,7 @@ func (in *inspection) compare(primary string, mayClear bool) {
 			answers[node] = Answer{Problem: errLogMovedOn.Error()}
 		}
 	}
-	for node, verdict := range decideVerdicts(answers, primary, mayClear) {
+	for node, verdict := range decideVerdicts(answers, primary) {
 		in.instruct(verdict, node)
 		answer := answers[node]
 		answer.IsReplaced = verdict.Source != "" && in.answers[node].Problem == ""
@@ -111,19 +109,19 @@ func (in *inspection) compare(primary string, mayClear bool) {
 }
 
 // decideVerdicts returns a requestVerdict for each node about which the checksums say anything.
-func decideVerdicts(answers map[string]Answer, primary string, mayClear bool) map[string]instruction {
+func decideVerdicts(answers map[string]Answer, primary string) map[string]instruction {
 	reference, voters := referenceNodes(answers, primary)
 	trusted := slices.IndexFunc(reference, func(node string) bool { return !answers[node].Differs })
 	verdicts := make(map[string]instruction)
 	for node, answer := range answers {
-		verdict := instruction{Kind: requestVerdict, AllAgree: mayClear && len(reference) == len(answers)}
+		verdict := instruction{Kind: requestVerdict}
 		switch {
 		case answer.IsUnreadable && voters > 0:
 			verdict.Difference = "its state cannot be read: " + answer.Problem
 			if trusted >= 0 {
 				verdict.Source = reference[trusted]
 			}
-		case answer.Problem != "" || (voters < 2 && !verdict.AllAgree):
+		case answer.Problem != "" || voters < 2:
 			continue
 		case !slices.Contains(reference, node):
 			verdict.Difference = "its checksum is not that of " + reference[0] + " after the same commands"
@@ -133,8 +131,8 @@ func decideVerdicts(answers map[string]Answer, primary string, mayClear bool) ma
 	return verdicts
 }
 
-// judgeChecksums returns a finding for each node whose checksum is missing or wrong, sorted by node. It returns false
-// if no node's machine has a Checksum method. name is that of the machine.
+// judgeChecksums returns a finding for each node whose checksum is missing or wrong, or that is known to differ, sorted
+// by node. It returns false if no node's machine has a Checksum method. name is that of the machine.
 func judgeChecksums(
 	answers map[string]Answer, p *topology.Partition, name string,
 ) (findings []api.Finding, isSupported bool) {
@@ -158,6 +156,9 @@ func judgeChecksums(
 			finding.Detail = fmt.Sprintf("its state differs from that on %[1]s after the same commands: fix the "+
 				`cause; if %[1]s is right, run "clusterkit machine repair %[2]s %[3]s --from %[1]s"`,
 				reference[0], name, p.ID)
+		case answer.Differs:
+			finding.Kind = api.FindingDiverged
+			finding.Detail = `an earlier comparison has found a difference: follow the advice of "clusterkit status"`
 		default:
 			continue
 		}

@@ -23,6 +23,7 @@ func TestJudgeChecksums(t *testing.T) {
 		{"no majority and no primary", Answer{Sum: 7}, failed, Answer{Sum: 9}, "b unchecked, c diverged"},
 		{"a missing sum is not 0", failed, Answer{Sum: 7}, failed, "a unchecked, c unchecked"},
 		{"a rollout adds the method", unsupported, Answer{Sum: 7}, Answer{Sum: 7}, "a unchecked"},
+		{"a recorded difference", Answer{Sum: 7, Differs: true}, Answer{Sum: 7}, Answer{Sum: 7}, "a diverged"},
 		{"no method", unsupported, unsupported, unsupported, "unsupported"},
 	} {
 		checksums := map[string]Answer{"a": test.a, "b": test.b, "c": test.c}
@@ -48,7 +49,7 @@ func TestDecideVerdicts(t *testing.T) {
 		a, b, c Answer // b is the primary
 		want    string
 	}{
-		{"equal", seven, seven, seven, "map[a:clear b:clear c:clear]"},
+		{"equal", seven, seven, seven, "map[a:ok b:ok c:ok]"},
 		{"one is missing", seven, seven, busy, "map[a:ok b:ok]"},
 		{"nothing to compare with", seven, busy, busy, "map[]"},
 		{"outvoted", seven, Answer{Sum: 9}, seven, "map[a:ok b:differs c:ok]"},
@@ -58,14 +59,12 @@ func TestDecideVerdicts(t *testing.T) {
 	} {
 		got := make(map[string]string)
 		checksums := map[string]Answer{"a": test.a, "b": test.b, "c": test.c}
-		for node, verdict := range decideVerdicts(checksums, "b", true) {
+		for node, verdict := range decideVerdicts(checksums, "b") {
 			switch {
 			case verdict.Source != "":
 				got[node] = "copy " + verdict.Source
 			case verdict.Difference != "":
 				got[node] = "differs"
-			case verdict.AllAgree:
-				got[node] = "clear"
 			default:
 				got[node] = "ok"
 			}

@@ -45,6 +45,15 @@ type comparer struct {
 	heldLog *uint64
 	// wantedCheckpoint is a command for whose checkpoint a repair waits, or 0.
 	wantedCheckpoint uint64
+	// pending counts the unfinished comparisons with the checksum of the last stop.
+	pending int
+}
+
+// isSuspect reports whether a save might replace a good state by a wrong one.
+func (c *comparer) isSuspect() bool {
+	c.replica.mu.Lock()
+	defer c.replica.mu.Unlock()
+	return c.pending > 0 || c.replica.state.Checks.Differs()
 }
 
 // resultHash stands for the result of the command with an index.
@@ -140,6 +149,11 @@ func (a *applier) amendChecks(change func(*statedir.Checks)) error {
 	}
 	if checks.Differs() && !before.Differs() {
 		a.manager.logger.Error("a state machine differs", a.logAttrs("error", checks.Difference())...)
+		if !a.machine.Syncs && a.dir.Manifest().Index != 0 {
+			if err := a.setAside("it is the last save before a difference: " + checks.Difference()); err != nil {
+				return err
+			}
+		}
 	}
 	return a.amendHeader(func(header *statedir.Header) { header.Checks = checks })
 }

@@ -50,7 +50,6 @@ type instruction struct {
 	Index      uint64 `json:",omitempty"`
 	Source     string `json:",omitempty"`
 	Difference string `json:",omitempty"`
-	AllAgree   bool   `json:",omitempty"`
 }
 
 // inspect waits until it has reserved the replicas on some nodes. The caller must close the result.

@@ -224,6 +224,9 @@ func (m *Manager) SplitObstacle() string {
 	}
 	var needed int64
 	for r := range m.allReplicas {
+		if r.durableState().Checks.Differs() {
+			return fmt.Sprintf("the %v differs: follow the advice of clusterkit status", r)
+		}
 		needed += r.splitBytes()
 	}
 	if err := m.checkRoom(needed); err != nil {

@@ -9,11 +9,11 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -25,17 +25,20 @@ import (
 // Suppose that a new build drops a field when it opens the state. No result shows that for a while. Each replica
 // therefore starts a comparison when it first runs under another binary.
 //
-// If all nodes restart together, they all drop the field, and agree. So a graceful stop also records the checksum of a
-// small state, and the next start has to find the same.
+// If all nodes restart together, they all drop the field, and agree. So a graceful stop records the checksum of the
+// running machine, and each start from that checkpoint has to find the same. A rollback that does ends the difference.
 
 const (
 	// buildPollInterval is how often a node looks for a replica that it has to compare.
 	buildPollInterval = 250 * time.Millisecond
 	// maxComparePause is the longest pause after such a comparison has failed.
 	maxComparePause = time.Hour
-	// A stop waits stopChecksumTime for the checksums of the states that have at most maxStopChecksumBytes.
+	// A start compares the states that have at most maxStopChecksumBytes. A stop has stopChecksumTime to begin the
+	// checksums that only serve that comparison.
 	stopChecksumTime     = time.Second
 	maxStopChecksumBytes = 64 << 20
+
+	stopDifference = "its checksum is not the one that the previous build had when it stopped"
 )
 
 // UnknownBuild returns an identity that no other process has.
@@ -76,7 +79,7 @@ func (c *comparer) compareNewBuild() {
 	for failures := 0; !c.isCompared.Load() && wakeup.Sleep(r.ctx, buildPollInterval); {
 		t := m.host.Topology()
 		r.mu.Lock()
-		isReady := r.phase == PhaseApplying && r.hasCaughtUp && r.partition < len(t.Partitions)
+		isReady := r.phase == PhaseApplying && r.hasCaughtUp && r.partition < len(t.Partitions) && c.pending == 0
 		isEmpty, checks := r.applied == 0, r.state.Checks
 		r.mu.Unlock()
 		if !isReady {
@@ -118,80 +121,99 @@ func (c *comparer) compareOnce(nodes []string) error {
 		c.isCompared.Store(true)
 		return nil
 	}
-	in.compare(m.host.Topology().Partitions[r.partition].Primary, false)
+	in.compare(m.host.Topology().Partitions[r.partition].Primary)
 	return in.err()
 }
 
-// checksumClosedState copies a small state that is not open. If it can compute the checksum of the copy before ctx is
-// done, it passes that to use, on another goroutine. The result is closed afterwards.
-func (t *temps) checksumClosedState(ctx context.Context, dir *statedir.Dir, use func(sum uint64)) <-chan struct{} {
-	done, header, size := make(chan struct{}), dir.Manifest().Header, statedir.Size(dir.StatePath())
-	if !t.machine.Checksums || header.Index == 0 || size > maxStopChecksumBytes || t.manager.checkRoom(2*size) != nil {
-		close(done)
-		return done
+// liveChecksum returns the checksum of the open instance, or 0 if it has none. Commands would wait, so it is for stops.
+func (a *applier) liveChecksum() (sum uint64) {
+	if !a.machine.Checksums {
+		return 0
 	}
-	path, err := t.copyState(dir.StatePath(), header)
-	detach(func() {
-		defer close(done)
-		defer t.remove(path)
-		if err != nil || t.manager.inspecting.Acquire(ctx, 1) != nil {
-			return
-		}
-		release := sync.OnceFunc(func() { t.manager.inspecting.Release(1) })
-		defer release()
-		defer time.AfterFunc(t.machine.slowStepTimeout(), release).Stop()
-		header.Limit = header.Index + 1
-		// The applier or the next comparison reports a failure.
-		_ = t.machine.visit(path, &header, func(instance Instance, _ uint64) {
-			if sum, err := instance.Checksum(); err == nil {
-				use(sum)
-			}
+	err := a.alongsideReads(func() error {
+		return guard.Isolate(func() (err error) {
+			sum, err = a.open.Checksum()
+			return err
 		})
 	})
-	return done
+	if err != nil {
+		return 0 // The next comparison reports a Checksum that fails.
+	}
+	return sum
 }
 
-// recordStopChecksum closes the instance of a stopping replica, and adds the checksum to its last checkpoint.
+// recordStopChecksum adds the checksum to the checkpoint of a stopping replica, if that is current and lacks one.
 func (a *applier) recordStopChecksum() {
-	if manifest := a.dir.Manifest(); a.last != manifest.Index || a.openedBehind || manifest.Checks.Differs() {
+	manifest := a.dir.Manifest()
+	isCurrent := a.last != 0 && a.last == manifest.Index && !a.openedBehind
+	if !isCurrent || manifest.StopChecksum != 0 || statedir.Size(a.dir.StatePath()) > maxStopChecksumBytes {
 		return
 	}
-	a.close()
 	ctx, cancel := context.WithTimeout(a.ctx, stopChecksumTime)
 	defer cancel()
-	var sum atomic.Uint64
-	select {
-	case <-a.temps.checksumClosedState(ctx, a.dir, sum.Store):
-	case <-ctx.Done():
+	if a.manager.inspecting.Acquire(ctx, 1) != nil {
+		return
 	}
-	if sum.Load() != 0 {
+	sum := a.liveChecksum()
+	a.manager.inspecting.Release(1)
+	if sum != 0 {
 		// After a failure, the next build only has nothing to compare with.
-		_ = a.amendHeader(func(header *statedir.Header) { header.StopChecksum = sum.Load() })
+		_ = a.amendHeader(func(header *statedir.Header) { header.StopChecksum = sum })
 	}
 }
 
-// compareStopChecksum uses up the checksum of the last stop, before the state is opened. It does not wait.
-func (a *applier) compareStopChecksum() error {
-	stopped, copies := a.dir.Manifest(), a.copier.installed.Load()
-	if stopped.StopChecksum == 0 {
-		return nil
+// compareStopChecksum copies a small state before it is opened, and compares the copy on another goroutine.
+func (a *applier) compareStopChecksum() {
+	stopped, copies, size := *a.dir.Manifest(), a.copier.installed.Load(), statedir.Size(a.dir.StatePath())
+	if stopped.StopChecksum == 0 || !a.machine.Checksums || size > maxStopChecksumBytes ||
+		a.manager.checkRoom(2*size) != nil {
+		return
 	}
-	noteDifference := func(a *applier) error {
-		if a.copier.installed.Load() != copies {
-			return nil
+	stopped.Limit = stopped.Index + 1 // An engine that has stored later commands cannot be compared.
+	path, err := a.temps.copyState(a.dir.StatePath(), stopped.Header)
+	if err != nil {
+		a.temps.remove(path)
+		return
+	}
+	a.update(func() { a.comparer.pending++ })
+	detach(func() {
+		defer a.temps.remove(path)
+		if a.manager.inspecting.Acquire(a.ctx, 1) != nil {
+			return
 		}
-		const difference = "its checksum is not the one that the previous build had for the same files"
-		if !a.machine.Syncs { // The next regular checkpoint would delete what the previous build has saved.
-			if err := a.setAside(difference); err != nil {
-				return err
+		end := sync.OnceFunc(func() {
+			a.update(func() { a.comparer.pending-- })
+			a.manager.inspecting.Release(1)
+			wakeup.Signal(a.wake)
+		})
+		defer end()
+		defer time.AfterFunc(a.machine.slowStepTimeout(), end).Stop()
+		_, err := a.machine.probe(path, &stopped.Header)
+		if err != nil && !errors.Is(err, errOtherChecksum) {
+			return // The applier or the next comparison reports it.
+		}
+		_ = a.runErrand(a.ctx, func(a *applier) error { // It fails only for a replica that has ended or hangs.
+			switch {
+			case a.copier.installed.Load() != copies:
+				return nil
+			case err != nil:
+				return a.noteStopDifference(&stopped, path)
 			}
-		}
-		return a.amendChecks(func(checks *statedir.Checks) { checks.ChecksumDiffers = difference })
-	}
-	a.temps.checksumClosedState(a.ctx, a.dir, func(sum uint64) {
-		if sum != stopped.StopChecksum {
-			_ = a.runErrand(a.ctx, noteDifference) // It fails only for a replica that has ended or hangs.
-		}
+			return a.amendChecks(func(checks *statedir.Checks) {
+				if checks.ChecksumDiffers == stopDifference {
+					checks.ChecksumDiffers, checks.Build = "", 0 // It may have hidden a difference from the others.
+				}
+			})
+		})
 	})
-	return a.amendHeader(func(header *statedir.Header) { header.StopChecksum = 0 })
+}
+
+// noteStopDifference records a difference from the last stop. It keeps the copy in path of what that stop has saved,
+// unless amendChecks can keep the original.
+func (a *applier) noteStopDifference(stopped *statedir.Manifest, path string) error {
+	err := a.amendChecks(func(checks *statedir.Checks) { checks.ChecksumDiffers = stopDifference })
+	if err != nil || (!a.machine.Syncs && a.dir.Manifest().Dir == stopped.Dir) {
+		return err
+	}
+	return a.dir.SetCopyAside(path, stopped, stopDifference)
 }

@@ -41,21 +41,29 @@ func (m *machine) openInto(opened *Instance, path string, header *statedir.Heade
 	return last, err
 }
 
-// visit is openInto for an instance that lives only during one call of use. It returns a panic as an error.
-func (m *machine) visit(path string, header *statedir.Header, use func(instance Instance, last uint64)) error {
-	return guard.Isolate(func() (err error) {
+var errOtherChecksum = errors.New("its Checksum is not that of the machine that has saved it: " +
+	"roll back the build, or make save and open keep the whole state")
+
+// probe is openInto for an instance that it closes again. It also checks the header's StopChecksum, if there is one.
+// It returns a panic as an error.
+func (m *machine) probe(path string, header *statedir.Header) (last uint64, err error) {
+	err = guard.Isolate(func() (err error) {
 		var instance Instance
 		defer func() {
 			if instance != nil {
 				err = errors.Join(err, instance.Close())
 			}
 		}()
-		last, err := m.openInto(&instance, path, header)
-		if err == nil {
-			use(instance, last)
+		if last, err = m.openInto(&instance, path, header); err != nil || header.StopChecksum == 0 || !m.Checksums {
+			return err
+		}
+		sum, err := instance.Checksum()
+		if err == nil && sum != header.StopChecksum {
+			return errOtherChecksum
 		}
 		return err
 	})
+	return last, err
 }
 
 // openInstance opens the current state of the directory. If a graceful stop has saved that and it is unusable,

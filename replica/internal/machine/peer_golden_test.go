@@ -20,7 +20,7 @@ func TestMessages_MatchTheGoldenFiles(t *testing.T) {
 		peerRequest{Kind: requestSnapshot, Storage: "ledger", Created: 7, Partition: 3, Index: index},
 		peerResponse{Error: "it has no replica"},
 		Answer{Index: index, Sum: 9, IsUnsupported: true, Problem: "why"},
-		instruction{Kind: requestVerdict, Index: index, Source: "node-1", Difference: "why", AllAgree: true},
+		instruction{Kind: requestVerdict, Index: index, Source: "node-1", Difference: "why"},
 		[]replicaReport{{ID: replicaID{Storage: "ledger", Created: 7, Partition: 3}, Report: report}},
 	} {
 		var encoded bytes.Buffer

@@ -120,12 +120,18 @@ func (in *inspected) replaceFrom(ctx context.Context, source string) error {
 
 // finishRepair forgets all differences, also those that the results up to a command are still going to show.
 func (in *inspected) finishRepair(ctx context.Context, index uint64) error {
-	err := in.replica.comparer.recordChecks(func(checks *statedir.Checks) {
-		*checks = statedir.Checks{Build: checks.Build, RepairedAt: index}
+	var err error
+	busy := in.replica.runErrand(ctx, func(a *applier) error {
+		if a.hasState() {
+			err = a.amendHeader(func(header *statedir.Header) {
+				header.Checks, header.StopChecksum = statedir.Checks{Build: header.Checks.Build, RepairedAt: index}, 0
+			})
+		}
+		return nil
 	})
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	// The primary keeps trying to trim after the timeout.
 	poll(ctx, func() bool { return index == 0 || in.replica.status().Floor != 0 })
-	return err
+	return errors.Join(busy, err)
 }

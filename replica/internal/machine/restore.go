@@ -238,8 +238,12 @@ func (a *applier) extractBase() error {
 	} else if err != nil {
 		return fmt.Errorf("read the restored snapshot: %w", err)
 	}
-	header.Origin = header.Index                      // Manager.Export has made it exact.
-	header.Skip, header.Checks = 0, statedir.Checks{} // They belong to another log.
+	var checks statedir.Checks
+	if header.Checks.Differs() {
+		checks.ChecksumDiffers = "it is from a backup of a replica that differed"
+	}
+	header.Origin = header.Index           // Manager.Export has made it exact.
+	header.Skip, header.Checks = 0, checks // Their indexes belong to another log.
 	header.NeedsPrune = header.NeedsPrune || header.Partitions < a.machine.roots
 	header.Partitions = a.machine.roots
 	return a.commitState(temp, header)

@@ -12,7 +12,8 @@ import (
 // Suppose that the last regular checkpoint has command 700, and that the node stops at 900. It saves the state, so that
 // the next build does not replay 200 commands under new rules. But the node may be stopping because its build is
 // faulty. The manifest therefore keeps the checkpoint at 700, and the replica still reports 700 to its primary,
-// which keeps the log. Only the next regular checkpoint ends that.
+// which keeps the log. Only the next regular checkpoint ends that. A snapshot that opens with another checksum than the
+// running machine has is not committed at all.
 
 // Stop lets each working replica apply the rest of its log, take a checkpoint, and end. It returns when all have done
 // so, or ctx is done. The node must no longer serve calls.
@@ -43,8 +44,10 @@ func (r *replica) isWorking() bool {
 // stop ends a replica that has applied its whole log. A machine that has failed never gets that far.
 func (a *applier) stop() {
 	defer a.cancel()
-	a.checkpoints.takeForStop()
-	a.recordStopChecksum()
+	if !a.comparer.isSuspect() {
+		a.checkpoints.takeForStop()
+		a.recordStopChecksum()
+	}
 }
 
 func (c *checkpointer) takeForStop() {
@@ -62,6 +65,7 @@ func (c *checkpointer) takeForStop() {
 			a.manager.logger.Warn("a state machine is not saved for the stop", a.logAttrs("error", err)...)
 			return
 		}
+		c.stopChecksum = a.liveChecksum()
 	}
 	c.isForStop = true
 	if err := guard.Isolate(c.take); err != nil && a.ctx.Err() == nil {
@@ -74,7 +78,7 @@ func (c *checkpointer) takeForStop() {
 func (c *checkpointer) isWantedForStop() bool {
 	a := c.applier
 	manifest := a.dir.Manifest()
-	if manifest.Checks.Differs() || (a.openedBehind && manifest.Previous != nil) {
+	if a.openedBehind && manifest.Previous != nil {
 		return false
 	}
 	return a.machine.Syncs || a.last > manifest.Index

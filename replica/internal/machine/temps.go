@@ -72,8 +72,7 @@ func (t *temps) tryOpen(path string, header *statedir.Header) (last uint64, err 
 			return 0, err
 		}
 	}
-	err = t.machine.visit(path, header, func(_ Instance, applied uint64) { last = applied })
-	if err != nil {
+	if last, err = t.machine.probe(path, header); err != nil {
 		return 0, fmt.Errorf("open the snapshot: %w", guard.WithStack(err))
 	}
 	header.Limit = last + 1

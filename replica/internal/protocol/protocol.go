@@ -309,7 +309,7 @@ type Mutation struct {
 // Response is the result of a request.
 type Response struct {
 	Status Status
-	// Message gives details if the status is not StatusOK.
+	// Message gives details if the status is not StatusOK, or says why an exported state machine differs.
 	Message string
 	// TopologyVersion and Epoch are those that the responder has applied.
 	TopologyVersion, Epoch uint64

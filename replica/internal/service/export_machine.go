@@ -70,7 +70,7 @@ func (s *Service) exportMachine(
 	case header.Status != protocol.StatusOK:
 		refusal.Message = header.Message
 	default:
-		header.ReadIndex = export.Index
+		header.ReadIndex, header.Message = export.Index, export.Checks.Difference()
 		header.Revision = max(header.Revision, export.Index)
 		return export, header
 	}

@@ -3,6 +3,7 @@ package statedir
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -36,6 +37,20 @@ func (d *Dir) SetAside(reason string) error {
 		}
 	}
 	return err
+}
+
+// SetCopyAside keeps a result of NewTemp that has a copy of the state with a manifest. A repetition adds nothing.
+func (d *Dir) SetCopyAside(temp string, manifest *Manifest, reason string) error {
+	copied := *manifest
+	copied.Dir = fmt.Sprintf("%s-%d", manifest.Dir, manifest.Index)
+	target := filepath.Join(d.asidePath(copied.Dir), copied.Dir)
+	if _, err := os.Stat(target); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := errors.Join(Sync(temp), (&Dir{path: d.path, manifest: &copied}).SetAside(reason)); err != nil {
+		return err
+	}
+	return fsutil.Rename(temp, target)
 }
 
 // HasSetAside reports whether a state has moved aside from one of the replicas whose directories are in parent.
