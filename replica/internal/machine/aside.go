@@ -1,7 +1,10 @@
 package machine
 
 import (
+	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
@@ -75,14 +78,22 @@ func (m *Manager) keepIfLastCopy(path string, partition int) error {
 	return err
 }
 
-// findSetAside updates the warnings about the states that wait for an operator.
+// findSetAside updates the warnings about the states that wait for an operator. They outlast a restore and a drop, so
+// the start of a directory's name may be all that is left of the machine's name.
 func (m *Manager) findSetAside() {
 	var problems []topology.ServiceProblem
-	for _, g := range *m.registry.Load() {
-		if statedir.HasSetAside(g.path) {
-			problems = append(problems, topology.ServiceProblem{
-				Kind: topology.ProblemMachineSetAside, Node: m.host.ID(), Machine: g.record.Name,
-			})
+	root := Dir(m.config.Options.DataDir)
+	dirs, _ := os.ReadDir(root) // tidy reports the error.
+	for _, dir := range dirs {
+		name, _, _ := strings.Cut(dir.Name(), "-")
+		for _, g := range *m.registry.Load() {
+			if filepath.Base(g.path) == dir.Name() {
+				name = g.record.Name
+			}
+		}
+		problem := topology.ServiceProblem{Kind: topology.ProblemMachineSetAside, Node: m.host.ID(), Machine: name}
+		if statedir.HasSetAside(filepath.Join(root, dir.Name())) && !slices.Contains(problems, problem) {
+			problems = append(problems, problem)
 		}
 	}
 	m.asideWarnings.Store(&problems)

@@ -91,20 +91,26 @@ func comparableNodes(t *topology.Topology, partition int) (nodes []string) {
 
 // compare leaves the checksums in the answers, and gives each replica its verdict.
 func (in *inspection) compare(primary string) {
-	in.instruct(instruction{Kind: requestCopy}, in.working()...)
-	in.instruct(instruction{Kind: requestChecksum, Index: in.highestIndex()}, in.working()...)
-	answers, voters := maps.Clone(in.answers), in.working()
+	in.computeChecksums()
+	answers := maps.Clone(in.answers)
 	defer func() { in.answers = answers }()
-	for _, node := range voters {
-		if a, b := answers[node], answers[voters[0]]; a.Partitions != b.Partitions || a.Version != b.Version {
-			answers[node] = Answer{Problem: errLogMovedOn.Error()}
-		}
-	}
 	for node, verdict := range decideVerdicts(answers, primary) {
 		in.instruct(verdict, node)
 		answer := answers[node]
 		answer.IsReplaced = verdict.Source != "" && in.answers[node].Problem == ""
 		answers[node] = answer
+	}
+}
+
+// computeChecksums leaves a checksum after the same command, or a problem, in each answer.
+func (in *inspection) computeChecksums() {
+	in.instruct(instruction{Kind: requestCopy}, in.working()...)
+	in.instruct(instruction{Kind: requestChecksum, Index: in.highestIndex()}, in.working()...)
+	answers, voters := in.answers, in.working()
+	for _, node := range voters {
+		if a, b := answers[node], answers[voters[0]]; a.Partitions != b.Partitions || a.Version != b.Version {
+			answers[node] = Answer{Problem: errLogMovedOn.Error()}
+		}
 	}
 }
 

@@ -41,6 +41,9 @@ type comparer struct {
 
 	// replica.mu guards the rest.
 	hashes resultHashes
+	// build is Config.Build, or 0 until that is known. failures counts the failed comparisons of a new replica.
+	build    uint64
+	failures int
 	// heldLog, unless it is nil, is the command after which a comparison needs the log.
 	heldLog *uint64
 	// wantedCheckpoint is a command for whose checkpoint a repair waits, or 0.

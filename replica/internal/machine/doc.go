@@ -54,7 +54,7 @@
 // temporary copy. They share the type replica with it, which has one part for each topic, such as copier and leader.
 //
 //	the node      manager.go   monitor.go     janitor.go    peer.go       reports.go
-//	a replica     replica.go   applier.go     log.go        feed.go       primary.go
+//	a replica     replica.go   applier.go     log.go        feed.go       primary.go    new_replica.go
 //	calls         proposal.go  read.go        query.go
 //	its state     restore.go   open.go        split.go      version.go    aside.go
 //	saving        stop.go      checkpoint.go  saver.go      temps.go      room.go

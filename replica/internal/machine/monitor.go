@@ -130,9 +130,7 @@ func (m *monitor) updateRegistry(ctx context.Context, s survey) {
 	for _, a := range added {
 		m.claims.release(a.machine.replicaPath(a.partition))
 		detach(a.run)
-		if a.machine.Checksums {
-			m.spawn(a.comparer.compareNewBuild)
-		}
+		m.spawn(a.comparer.run)
 	}
 }
 
@@ -201,6 +199,7 @@ func (m *monitor) superviseAll(ctx context.Context, s survey) {
 		}
 	}
 	m.server.SetMachineHealth(health)
+	m.keepRoomToOpen()
 	m.reports.publish(ctx, byPrimary)
 }
 
@@ -254,6 +253,8 @@ func (r *replica) report(p *topology.Partition, own *topology.Replica, log table
 		return report
 	}
 	report.Synced, report.Applied, report.Commands = r.synced, r.applied, r.commands
+	report.IsNew, report.Differs = r.state.Checks.IsNew, r.state.Checks.Differs()
+	report.AwaitsComparison = r.comparer.holdsBackLocked()
 	// A comparison holds the log only while commands have room.
 	if r.comparer.heldLog != nil && r.log.volume.Bytes() < 2*r.log.retainBytes()+logLimitMargin/2 {
 		report.Synced = min(report.Synced, max(*r.comparer.heldLog, r.log.floor))

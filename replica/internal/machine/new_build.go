@@ -67,7 +67,7 @@ func (c *comparer) firstChecks() statedir.Checks {
 		return err
 	})
 	if err != nil || isUsed || !r.machine.Checksums {
-		return statedir.Checks{}
+		return statedir.Checks{IsNew: err != nil || isUsed}
 	}
 	return statedir.Checks{Build: r.manager.config.Build()}
 }

@@ -92,8 +92,12 @@ func (a *applier) openCheckpoint(manifest *statedir.Manifest) error {
 	var err error
 	if !a.machine.Syncs {
 		// A machine that never syncs may leave anything behind, so it never runs in the only copy.
+		a.update(func() { a.workBytes = manifest.Bytes() })
 		path, err = a.temps.copyState(path, manifest.Header)
 		a.workPath = path
+		if lacksRoom(err) {
+			return fmt.Errorf("%w to open a copy of the state: add disk space: %w", errNoRoom, err)
+		}
 	} else if manifest.Files != nil {
 		err = a.amendHeader(func(header *statedir.Header) { header.Files = nil })
 	}
@@ -137,6 +141,7 @@ func (a *applier) close() {
 	a.checkpoints.abandon()
 	a.temps.remove(a.workPath)
 	a.workPath = ""
+	a.update(func() { a.workBytes = 0 })
 }
 
 func (a *applier) closeInstance() error {

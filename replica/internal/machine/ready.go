@@ -63,6 +63,8 @@ func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own
 		return `has stopped, and works on another node: see "clusterkit status", and roll back or fix the build`
 	case worksElsewhere && time.Since(r.bypassedAt) < probationTime:
 		return "has passed a failing command only through a copy: see the node's log, and roll back or fix the build"
+	case worksElsewhere && r.state.Checks.IsNew && r.state.Checks.Differs():
+		return `differs from the other replicas: see "clusterkit status", and roll back or fix the build`
 	case !hasFault && isPreparing, worksElsewhere && canCatchUp && !isSound:
 		return "has not caught up with its log"
 	}

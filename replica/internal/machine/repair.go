@@ -124,7 +124,8 @@ func (in *inspected) finishRepair(ctx context.Context, index uint64) error {
 	busy := in.replica.runErrand(ctx, func(a *applier) error {
 		if a.hasState() {
 			err = a.amendHeader(func(header *statedir.Header) {
-				header.Checks, header.StopChecksum = statedir.Checks{Build: header.Checks.Build, RepairedAt: index}, 0
+				header.Checks.ResultDiffers, header.Checks.ChecksumDiffers = "", ""
+				header.Checks.RepairedAt, header.StopChecksum = index, 0
 			})
 		}
 		return nil

@@ -79,6 +79,8 @@ type replica struct {
 	state statedir.State
 	// savedBytes is the size of that state, if it is a snapshot.
 	savedBytes int64
+	// workBytes is the size of the copy that the open function was given, or 0 if there is none.
+	workBytes int64
 	// synced is the command after which the replica needs the log.
 	synced uint64
 	// applied is the last command of the instance. commands counts those of all instances.

@@ -26,6 +26,7 @@ import (
 //	was never trimmed, after a restore        is the snapshot that the restore has stored in the log
 //	was never trimmed, in a split's child     comes from the parent on this node; see split.go
 //	was trimmed                               is a snapshot of another replica; see transfer.go
+//	has commands, and a peer can save         is such a snapshot too; see replica.prefersCopy
 //	has a split, and the child is elsewhere   is such a snapshot too; see replica.maySplitFrom
 //
 // A directory that does not fit the log is replaced only by such a snapshot, never by an empty state. If no replica
@@ -187,8 +188,11 @@ func (a *applier) createFirstState() error {
 			return err
 		}
 		var floor format.Floor
+		var first []format.Command
 		view, err := a.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
-			floor, err = log.ReadFloor(iterator)
+			if floor, err = log.ReadFloor(iterator); err == nil {
+				first, _, err = log.ReadCommands(iterator, 0, 1)
+			}
 			return err
 		})
 		a.mu.Lock()
@@ -201,6 +205,8 @@ func (a *applier) createFirstState() error {
 			return err
 		case (isRoot || floor.IsSet()) && !a.maySplitFrom(cmp.Or(floor.Partitions, a.machine.roots)) &&
 			a.leader.permittedDiscard() == nil: // After a loss, no replica is left that could send a snapshot.
+			return errUnfit
+		case (isRoot || floor.IsSet()) && a.prefersCopy(first):
 			return errUnfit
 		case floor.IsSet() && floor.Index == 0:
 			return a.createEmptyState(floor.Partitions)
@@ -238,7 +244,7 @@ func (a *applier) extractBase() error {
 	} else if err != nil {
 		return fmt.Errorf("read the restored snapshot: %w", err)
 	}
-	var checks statedir.Checks
+	checks := statedir.Checks{IsNew: true}
 	if header.Checks.Differs() {
 		checks.ChecksumDiffers = "it is from a backup of a replica that differed"
 	}

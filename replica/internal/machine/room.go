@@ -24,6 +24,23 @@ func (m *Manager) checkRoom(bytes int64) error {
 	return nil
 }
 
+// keepRoomToOpen makes the space that the next start needs count as used.
+//
+// Suppose that a machine without Sync has started from 10 MB, and has grown to 300 MB. The copy in which it runs still
+// has 10 MB, so the next one needs 290 MB more. Without those, it could not even open to apply a command that deletes.
+func (m *Manager) keepRoomToOpen() {
+	var bytes int64
+	for r := range m.allReplicas {
+		if !r.machine.Syncs && r.machine.isDeclared() && !m.config.Options.Volatile {
+			next := r.snapshotBytes()
+			r.mu.Lock()
+			bytes += max(0, next-r.workBytes)
+			r.mu.Unlock()
+		}
+	}
+	m.server.Storage().SetPromisedBytes(bytes)
+}
+
 // installedBytes returns the space that a replica needs to run from a snapshot of the given size.
 func (m *machine) installedBytes(snapshot int64) int64 {
 	if !m.Syncs && m.isDeclared() {

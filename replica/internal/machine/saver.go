@@ -87,8 +87,12 @@ func (s *saver) holdsLogAloneLocked() bool {
 	if s.failure == nil || !s.failure.succeedsElsewhere || r.machine.Syncs {
 		return false
 	}
-	t := r.manager.host.Topology()
-	return r.log.volume.Bytes() > 2*r.log.retainBytes() && r.hasPeer(t, func(peer *topology.Replica) bool {
+	return r.log.volume.Bytes() > 2*r.log.retainBytes() && r.savesElsewhere(r.manager.host.Topology())
+}
+
+// savesElsewhere reports whether another replica can be expected to save a snapshot.
+func (r *replica) savesElsewhere(t *topology.Topology) bool {
+	return r.hasPeer(t, func(peer *topology.Replica) bool {
 		return peer.Intact() &&
 			!t.Node(peer.Node).HasMachineProblem(r.machine.record.Name, topology.ProblemMachineSaveFailing)
 	})

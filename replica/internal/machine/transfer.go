@@ -182,6 +182,7 @@ func (a *applier) install(fetched *fetchedSnapshot) error {
 	if err := a.keepIfLastCopy(fetched.header.Checks); err != nil {
 		return err
 	}
+	fetched.header.Checks.IsNew = !a.hasState() || a.dir.Manifest().Checks.IsNew
 	if err := a.commitState(fetched.path, fetched.header); err != nil {
 		return err
 	}

@@ -61,8 +61,8 @@ type status struct {
 type space struct {
 	full  atomic.Bool
 	spare atomic.Int64
-	// withheld is the free space that is not spare.
-	withheld atomic.Int64
+	// withheld is the free space that is not spare, apart from promised, which is the argument of SetPromisedBytes.
+	withheld, promised atomic.Int64
 	// recentlyFull is true if the store has been Full since the last compaction of reclaimLoop.
 	recentlyFull atomic.Bool
 
@@ -96,7 +96,12 @@ func (db *DB) SpareBytes() int64 {
 }
 
 // MeasureSpareBytes is like SpareBytes, but asks the file system now. It may wait for the disk.
-func (db *DB) MeasureSpareBytes() int64 { return db.freeBytes() - db.space.withheld.Load() }
+func (db *DB) MeasureSpareBytes() int64 {
+	return db.freeBytes() - db.space.withheld.Load() - db.space.promised.Load()
+}
+
+// SetPromisedBytes sets how much free space other files are going to need, so that it is not spare. It does not block.
+func (db *DB) SetPromisedBytes(bytes int64) { db.space.promised.Store(bytes) }
 
 func (db *DB) capacity() int64 {
 	if db.config.Volatile {
@@ -195,8 +200,9 @@ func (db *DB) updateSpace(free, headroom int64) {
 	if db.Full() {
 		spare -= 2 * db.memtableSize // hysteresis
 	}
-	s.spare.Store(spare)
 	s.withheld.Store(free - spare)
+	spare -= s.promised.Load()
+	s.spare.Store(spare)
 	full := spare < 0 || time.Since(s.lastNoSpace) < noSpaceHold
 	if free < db.memtableSize {
 		db.releaseReserve()

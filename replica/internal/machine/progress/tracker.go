@@ -16,6 +16,7 @@ package progress
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -56,6 +57,9 @@ type Report struct {
 	Commands uint64
 	// Lag is how long the oldest unapplied command has been on the node.
 	Lag time.Duration
+	// IsNew means that the replica has never been in-sync, and AwaitsComparison that it has to be compared first.
+	// Differs means that a comparison has found a difference.
+	IsNew, AwaitsComparison, Differs bool `json:",omitempty"`
 }
 
 // Tracker is the primary's view of the replicas of one machine in one partition, during one epoch.
@@ -158,12 +162,24 @@ func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 	}
 	report := f.report
 	hasState := report.Activity != Missing && report.Session == r.Session && report.Synced >= t.floor
-	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report)
+	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report) && !t.isSuspect(report)
 	if !r.Damaged() && !(hasState && (keepsUp || isNeeded || report.Activity == Undeclared)) {
 		return false
 	}
 	f.joining = r.LogSession()
 	return true
+}
+
+// isSuspect reports whether a new replica could take the place of one with a better state.
+func (t *Tracker) isSuspect(report Report) bool {
+	isTrusted := func(r topology.Replica) bool {
+		if r.Node == t.partition.Primary {
+			return !t.own.Differs
+		}
+		return r.State == topology.ReplicaInSync && !t.followers[r.Node].report.Differs
+	}
+	return report.AwaitsComparison ||
+		(report.IsNew && report.Differs && slices.ContainsFunc(t.partition.Replicas, isTrusted))
 }
 
 // HasFollowerWithState reports whether another replica has a state that fits the log.

@@ -11,6 +11,8 @@ type Checks struct {
 	RepairedAt uint64 `json:"repaired_at,omitempty"`
 	// Build identifies the last binary under which the state was compared.
 	Build uint64 `json:"build,omitempty"`
+	// IsNew means that the replica has got its first state late, and has not been in-sync since.
+	IsNew bool `json:"is_new,omitempty"`
 }
 
 // Difference returns why the state needs a repair, or "".
