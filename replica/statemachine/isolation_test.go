@@ -126,6 +126,7 @@ func TestReady_NotOnAJoiningNodeWithAFaultyBuild(t *testing.T) {
 		c.addToAll(1)
 		time.Sleep(time.Minute) // The cluster is no longer new.
 		c.failApplyOn(3, "")
+		defer c.startLoad(0)() // The node copies the states, and applies only later commands.
 		c.succeed(c.Start(3))
 		c.wantText("the readiness", fmt.Sprint(c.readiness(3)), "roll back")
 		c.beforeApply.Store(nil)

@@ -42,9 +42,11 @@ func TestMove_ToABuildThatDropsAFieldWaitsForAnOperator(t *testing.T) {
 				forgets = true
 				c.Restart(added)
 				wantHeldBack("at first")
-				c.Kill(added)
-				c.Restart(added)
-				wantHeldBack("after a restart")
+				if size.nodes == 1 { // Otherwise the drain ends with the two other old replicas.
+					c.Kill(added)
+					c.Restart(added)
+					wantHeldBack("after a restart")
+				}
 				c.succeed(c.repairFrom(0))
 				wantHeldBack("after a repair under the same build")
 

@@ -29,8 +29,9 @@ func (r *replica) prefersCopy(first []format.Command) bool {
 		return false
 	}
 	// The first command of a new machine can arrive before the followers have created their states.
-	isFounder := r.isInSync(t) && !time.Unix(0, int64(first[0].Time)).Before(r.manager.started)
-	return !isFounder && r.savesElsewhere(t)
+	loggedAt := time.Unix(0, int64(first[0].Time)) //nolint:forbidigo // wall-clock: an error costs a copy or a replay.
+	isNewMachine := r.isInSync(t) && !loggedAt.Before(r.manager.started)
+	return !isNewMachine && r.savesElsewhere(t)
 }
 
 func (r *replica) isInSync(t *topology.Topology) bool {
@@ -76,7 +77,7 @@ func (c *comparer) compareWhileNew() {
 		case isDue && r.partition < len(t.Partitions):
 			if err := c.compareWithoutVote(t); err != nil && r.ctx.Err() == nil {
 				r.update(func() { c.failures++ })
-				r.manager.logger.Warn("comparing a new replica of a state machine failed; if that lasts, it joins anyway",
+				r.manager.logger.Warn("comparing a new replica of a state machine failed, and may be skipped",
 					r.logAttrs("error", err)...)
 				wakeup.Sleep(r.ctx, comparePause)
 			}
@@ -103,7 +104,8 @@ func (c *comparer) compareWithoutVote(t *topology.Topology) error {
 	}
 	verdict := instruction{Kind: requestVerdict}
 	if own.Sum != others[reference[0]].Sum {
-		verdict.Difference = "its checksum is not that of " + reference[0] + ", so this new replica may not join"
+		verdict.Difference = "its checksum is not that of " + reference[0] +
+			", so this new replica joins only after a repair"
 	}
 	clear(in.answers) // The problems of other nodes no longer matter.
 	in.instruct(verdict, self)

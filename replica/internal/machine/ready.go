@@ -65,7 +65,8 @@ func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own
 		return "has passed a failing command only through a copy: see the node's log, and roll back or fix the build"
 	case worksElsewhere && r.state.Checks.IsNew && r.state.Checks.Differs():
 		return `differs from the other replicas: see "clusterkit status", and roll back or fix the build`
-	case !hasFault && isPreparing, worksElsewhere && canCatchUp && !isSound:
+	case !hasFault && isPreparing, worksElsewhere && canCatchUp && !isSound,
+		worksElsewhere && r.phase == PhaseApplying && r.comparer.holdsBackLocked():
 		return "has not caught up with its log"
 	}
 	return ""
