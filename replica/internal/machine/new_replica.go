@@ -5,11 +5,9 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
@@ -22,16 +20,11 @@ import (
 // A replica that has only restarted replaces no other, so it joins first and compares later (new_build.go).
 
 // prefersCopy reports whether a replica without a state should wait for a snapshot, although its log is complete. This
-// build may apply the old commands in another way. first has the first elements of the log.
-func (r *replica) prefersCopy(first []format.Command) bool {
+// build may apply the old commands in another way. An in-sync replica does not wait, because calls may depend on it.
+// It lacks a state if its machine was just created or restored.
+func (r *replica) prefersCopy() bool {
 	t := r.manager.host.Topology()
-	if len(first) == 0 {
-		return false
-	}
-	// The first command of a new machine can arrive before the followers have created their states.
-	loggedAt := time.Unix(0, int64(first[0].Time)) //nolint:forbidigo // wall-clock: an error costs a copy or a replay.
-	isNewMachine := r.isInSync(t) && !loggedAt.Before(r.manager.started)
-	return !isNewMachine && r.savesElsewhere(t)
+	return !r.isInSync(t) && r.savesElsewhere(t)
 }
 
 func (r *replica) isInSync(t *topology.Topology) bool {

@@ -188,10 +188,10 @@ func (a *applier) createFirstState() error {
 			return err
 		}
 		var floor format.Floor
-		var first []format.Command
+		var hasCommands bool
 		view, err := a.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
 			if floor, err = log.ReadFloor(iterator); err == nil {
-				first, _, err = log.ReadCommands(iterator, 0, 1)
+				hasCommands, err = log.HasCommandAfter(iterator, 0)
 			}
 			return err
 		})
@@ -206,7 +206,7 @@ func (a *applier) createFirstState() error {
 		case (isRoot || floor.IsSet()) && !a.maySplitFrom(cmp.Or(floor.Partitions, a.machine.roots)) &&
 			a.leader.permittedDiscard() == nil: // After a loss, no replica is left that could send a snapshot.
 			return errUnfit
-		case (isRoot || floor.IsSet()) && a.prefersCopy(first):
+		case (isRoot || floor.IsSet()) && hasCommands && a.prefersCopy():
 			return errUnfit
 		case floor.IsSet() && floor.Index == 0:
 			return a.createEmptyState(floor.Partitions)

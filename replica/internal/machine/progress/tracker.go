@@ -162,7 +162,8 @@ func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 	}
 	report := f.report
 	hasState := report.Activity != Missing && report.Session == r.Session && report.Synced >= t.floor
-	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report) && !t.isSuspect(report)
+	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report) &&
+		!t.isSuspect(r.Node, report)
 	if !r.Damaged() && !(hasState && (keepsUp || isNeeded || report.Activity == Undeclared)) {
 		return false
 	}
@@ -171,7 +172,10 @@ func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 }
 
 // isSuspect reports whether a new replica could take the place of one with a better state.
-func (t *Tracker) isSuspect(report Report) bool {
+func (t *Tracker) isSuspect(node string, report Report) bool {
+	if move := t.partition.Move; move != nil && move.To == node && move.Reason == topology.ReasonStop {
+		return false // Writes are about to need it, and the node that stops keeps its directory.
+	}
 	isTrusted := func(r topology.Replica) bool {
 		if r.Node == t.partition.Primary {
 			return !t.own.Differs
