@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -75,6 +76,8 @@ type machine struct {
 	roots int
 	// path is the directory that holds those of the replicas.
 	path string
+	// hasAgreed and hasDiffered record the verdicts on the new replicas of this process.
+	hasAgreed, hasDiffered atomic.Bool
 }
 
 func (m *machine) isDeclared() bool { return m.Open != nil }

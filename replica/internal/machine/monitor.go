@@ -254,7 +254,7 @@ func (r *replica) report(p *topology.Partition, own *topology.Replica, log table
 	}
 	report.Synced, report.Applied, report.Commands = r.synced, r.applied, r.commands
 	report.IsNew, report.Differs = r.state.Checks.IsNew, r.state.Checks.Differs()
-	report.AwaitsComparison = r.comparer.holdsBackLocked()
+	report.AwaitsComparison = r.comparer.holdsBackLocked() && !r.machine.mayCompareLater(p)
 	// A comparison holds the log only while commands have room.
 	if r.comparer.heldLog != nil && r.log.volume.Bytes() < 2*r.log.retainBytes()+logLimitMargin/2 {
 		report.Synced = min(report.Synced, max(*r.comparer.heldLog, r.log.floor))

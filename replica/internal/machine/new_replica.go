@@ -54,6 +54,11 @@ func (c *comparer) holdsBackLocked() bool {
 		(checks.Build == 0 || checks.Build != c.build)
 }
 
+// mayCompareLater reports whether the verdicts on other partitions have to do, because a stopping node waits for p.
+func (m *machine) mayCompareLater(p *topology.Partition) bool {
+	return p.Move != nil && p.Move.Reason == topology.ReasonStop && m.hasAgreed.Load() && !m.hasDiffered.Load()
+}
+
 // compareWhileNew returns when the replica has been in-sync, or has ended. It also compares the state from a repair.
 func (c *comparer) compareWhileNew() {
 	r := c.replica
@@ -99,6 +104,9 @@ func (c *comparer) compareWithoutVote(t *topology.Topology) error {
 	if own.Sum != others[reference[0]].Sum {
 		verdict.Difference = "its checksum is not that of " + reference[0] +
 			", so this new replica joins only after a repair"
+		r.machine.hasDiffered.Store(true)
+	} else if own.Index != 0 {
+		r.machine.hasAgreed.Store(true)
 	}
 	clear(in.answers) // The problems of other nodes no longer matter.
 	in.instruct(verdict, self)

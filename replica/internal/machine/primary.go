@@ -79,6 +79,7 @@ func (l *leader) lead(
 		role.permit = &discardPermit{shard: shard, epoch: p.Epoch}
 	}
 	reportOf := func(node string) progress.Report { return received[node][r.id()] }
+	role.tracker.PrimaryLeaves = !t.Node(p.Primary).Stays() || !t.Node(p.Primary).Eligible()
 	role.tracker.Update(time.Since(r.manager.started), p, r.log.floor, own, reportOf)
 	if role.statelessSince.IsZero() || !log.IsOpenPrimary || role.tracker.HasFollowerWithState() {
 		role.statelessSince = time.Now()

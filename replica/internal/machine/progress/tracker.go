@@ -64,6 +64,8 @@ type Report struct {
 
 // Tracker is the primary's view of the replicas of one machine in one partition, during one epoch.
 type Tracker struct {
+	// PrimaryLeaves means that the primary's node is stopping, draining, cordoned or full. The caller sets it.
+	PrimaryLeaves bool
 	// slowTimeout is how long a follower may be behind before it slows the primary.
 	slowTimeout time.Duration
 	partition   *topology.Partition
@@ -162,8 +164,10 @@ func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 	}
 	report := f.report
 	hasState := report.Activity != Missing && report.Session == r.Session && report.Synced >= t.floor
-	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report) &&
-		!t.isSuspect(r.Node, report)
+	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report)
+	if t.isSuspect(report) { // It may help the primary to commit, but must not succeed it.
+		keepsUp, isNeeded = false, isNeeded && !t.PrimaryLeaves
+	}
 	if !r.Damaged() && !(hasState && (keepsUp || isNeeded || report.Activity == Undeclared)) {
 		return false
 	}
@@ -172,10 +176,7 @@ func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 }
 
 // isSuspect reports whether a new replica could take the place of one with a better state.
-func (t *Tracker) isSuspect(node string, report Report) bool {
-	if move := t.partition.Move; move != nil && move.To == node && move.Reason == topology.ReasonStop {
-		return false // Writes are about to need it, and the node that stops keeps its directory.
-	}
+func (t *Tracker) isSuspect(report Report) bool {
 	isTrusted := func(r topology.Replica) bool {
 		if r.Node == t.partition.Primary {
 			return !t.own.Differs
