@@ -64,7 +64,7 @@ type Result struct {
 	Problem string
 }
 
-// machine is a state machine of the catalog, between two drops or restores. It is immutable.
+// machine is a state machine of the catalog, between two drops or restores. Only its atomic fields change.
 type machine struct {
 	// Declaration has only its limits if the program lacks the machine.
 	Declaration

@@ -231,3 +231,32 @@ func TestVolume(t *testing.T) {
 		t.Errorf("the empty log has %d bytes", v.Bytes())
 	}
 }
+
+func TestMayJoin_HoldsBackASuspectReplica(t *testing.T) {
+	t.Parallel()
+	sound := applying(900, 900)
+	uncompared := with(sound, func(r *Report) { r.IsNew, r.AwaitsComparison = true, true })
+	differing := with(sound, func(r *Report) { r.Differs = true })
+	newAndDiffering := with(differing, func(r *Report) { r.IsNew = true })
+	for _, tc := range []struct {
+		name                          string
+		others, learner               Report
+		isNeeded, primaryLeaves, want bool
+	}{
+		{name: "sound", others: sound, learner: sound, primaryLeaves: true, want: true},
+		{name: "not compared", others: sound, learner: uncompared},
+		{name: "differs", others: sound, learner: newAndDiffering},
+		{name: "has only restarted", others: sound, learner: differing, want: true},
+		{name: "all differ", others: differing, learner: newAndDiffering, want: true},
+		{name: "writes need it", others: sound, learner: newAndDiffering, isNeeded: true, want: true},
+		{name: "it would take over", others: sound, learner: newAndDiffering, isNeeded: true, primaryLeaves: true},
+	} {
+		s := newScene(topology.ReplicaInSync, topology.ReplicaLearner)
+		s.reports = map[string]Report{"a": tc.others, "b": tc.others, "c": tc.learner}
+		s.PrimaryLeaves = tc.primaryLeaves
+		s.update()
+		if got := s.MayJoin(s.partition.Replica("c"), tc.isNeeded); got != tc.want {
+			t.Errorf("%s: MayJoin = %v, want %v", tc.name, got, tc.want)
+		}
+	}
+}
