@@ -155,6 +155,9 @@ func lostQuorum(w *world) {
 }
 
 func powerFailure(w *world) {
+	if w.feature.hasMachines {
+		w.trimLogs() // Each replica then depends on its own checkpoint, and not on the snapshot that it has copied.
+	}
 	all, before := w.cluster.Running(), w.topology()
 	w.kill(all...)
 	w.pass(10 * time.Second)

@@ -190,7 +190,8 @@ var mutations = []mutation{
 		edits: []edit{{
 			"replica/internal/machine/primary.go", "return l.role.awaitsClear ||", "return true ||",
 		}},
-		cell: "memory-machines/rolling-update/3-nodes", symptom: "(machine has stopped|the shutdown was cut short)",
+		// The drain then ends before the state has been copied.
+		cell: "memory-machines/drain/3-nodes", symptom: "not true that a copy was slow",
 	},
 	{
 		defect: "a checkpoint does not call Sync",
