@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -135,5 +136,32 @@ func TestSetAside_StaysInHealthAfterARestore(t *testing.T) {
 					return p.Kind == topology.ProblemMachineSetAside && p.Subject.Name == machineName
 				})
 		})
+	})
+}
+
+func TestStop_DoesNotSaveANewReplicaBeforeItsComparison(t *testing.T) {
+	runCustom(t, 1, 2, onDisk.with(), func(t *testing.T, c *cluster) {
+		c.add(0, "alice", 1)
+		var dir atomic.Value
+		c.afterOpen.Store(new(func(m *counters) {
+			if m.node == nodeID(1) {
+				dir.Store(m.dir)
+				clear(m.Totals)
+			}
+		}))
+		var isComparing atomic.Bool
+		c.onSave(func(node string) error {
+			if node == nodeID(1) {
+				isComparing.Store(true)
+				<-t.Context().Done()
+			}
+			return t.Context().Err()
+		})
+		c.Restart(1)
+		c.await("the comparison has begun", isComparing.Load)
+		c.manager(1).Stop(t.Context())
+		if saved := must(new(faults).open("", dir.Load().(string))); saved.Totals["alice"] != 1 {
+			t.Errorf("the stop has saved %v", saved.Totals)
+		}
 	})
 }

@@ -56,7 +56,7 @@ type comparer struct {
 func (c *comparer) isSuspect() bool {
 	c.replica.mu.Lock()
 	defer c.replica.mu.Unlock()
-	return c.pending > 0 || c.replica.state.Checks.Differs()
+	return c.pending > 0 || c.holdsBackLocked() || c.replica.state.Checks.Differs()
 }
 
 // resultHash stands for the result of the command with an index.
