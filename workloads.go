@@ -235,8 +235,8 @@ func jobGracePeriod(call string, options []WorkloadOption) time.Duration {
 //	ck.ReportLoad(tenant, float64(len(batch))) // a job has processed a batch
 //	ck.ReportLoad(tenant, 50)                  // this request has cost as much as 50 others
 //
-// The unit of cost is one ordinary request, because all kinds of load add up. A cluster with less than 1 a second for
-// each node counts as idle. Report only work that moves with the primary of the key. Any node may report it.
+// The unit of cost is one ordinary request, because all kinds of load add up. A node with 100 a second always counts
+// as busy. Report only work that moves with the primary of the key. Any node may report it.
 //
 // The key selects its partition as in [ClusterKit.GetPartition]. For a table, or a route with [WithHashTags], pass
 // the hash tag if the key has one. A job that works on a whole partition can call [ClusterKit.ReportPartitionLoad].

@@ -52,7 +52,7 @@ func TestSummarizeLoad_NamesTheLimit(t *testing.T) {
 		{name: "even", replicas: 3, rest: 100},
 		{name: "no requests", replicas: 3},
 		{name: "idle", replicas: 3, first: []float64{2}, keyRate: 2},
-		{name: "within chance", replicas: 1, first: []float64{0.5, 0.5, 0.5}, rest: 0.33},
+		{name: "not busy", replicas: 1, first: []float64{20, 20, 20}, rest: 1},
 		{name: "a move will help", replicas: 3, first: busy, rest: 100},
 		{name: "key", replicas: 3, first: []float64{900}, rest: 100, keyRate: 500, want: load.CauseKey},
 		{name: "partition", replicas: 3, first: []float64{900}, rest: 100, keyRate: 400, want: load.CausePartition},

@@ -1,8 +1,10 @@
 package rebalance
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -65,6 +67,7 @@ func (sim *simCluster) sample(rates []float64) {
 	for _, n := range sim.topo.Nodes {
 		samples[n.ID] = load.Sample{
 			Period: load.SampleInterval, PartitionCount: len(sim.topo.Partitions), Costs: make(map[int]float64),
+			Latency: cmp.Or(sim.latencies[n.ID], 10*time.Millisecond),
 		}
 	}
 	for i, rate := range rates {
@@ -114,6 +117,17 @@ func (c *loadedCluster) skewedTo(node int, factor float64) []float64 {
 	return rates
 }
 
+// onlyOn divides a rate among the partitions of one primary.
+func (c *loadedCluster) onlyOn(node int, rate float64) []float64 {
+	rates := make([]float64, len(c.topo.Partitions))
+	for i, p := range c.topo.Partitions {
+		if p.Primary == nodeID(node) {
+			rates[i] = rate / float64(fsm.PrimaryCounts(c.topo)[p.Primary])
+		}
+	}
+	return rates
+}
+
 func (c *loadedCluster) wantMoves(want int, when string) {
 	c.t.Helper()
 	if c.roleMoves != want {
@@ -152,6 +166,19 @@ func TestLoad_MovesNothing(t *testing.T) {
 		"for an even load":      func(c *loadedCluster) { c.serve(time.Hour, c.skewedTo(1, 1)) },
 		"within the tolerance":  func(c *loadedCluster) { c.serve(time.Hour, c.skewedTo(1, 1.09)) },
 		"for very few requests": func(c *loadedCluster) { c.serve(time.Hour, []float64{1, 1, 1, 1}) },
+		"for a light load": func(c *loadedCluster) {
+			c.latencies = map[string]time.Duration{nodeID(1): time.Millisecond}
+			c.serve(time.Hour, c.onlyOn(1, 90))
+		},
+		"for a few slow requests": func(c *loadedCluster) {
+			c.latencies = map[string]time.Duration{nodeID(1): 30 * time.Second}
+			c.serve(time.Hour, c.onlyOn(1, 9))
+		},
+		"for one hot partition after another": func(c *loadedCluster) {
+			for partition := range 30 {
+				c.serve(2*time.Minute, append(make([]float64, partition), 1000))
+			}
+		},
 		"for a burst": func(c *loadedCluster) {
 			c.serve(time.Minute, nil)
 			c.serve(30*time.Second, c.skewedTo(1, 100))
@@ -177,6 +204,55 @@ func TestLoad_MovesNothing(t *testing.T) {
 			play(c)
 			c.wantMoves(0, "at the end")
 		})
+	}
+}
+
+func TestLoad_PassesOverASlowNodeUntilItRecovers(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 64, 5)
+	c.latencies = map[string]time.Duration{nodeID(1): 50 * time.Millisecond}
+	rates, before := c.skewedTo(1, 0.01), fsm.PrimaryCounts(c.topo)[nodeID(1)] // The node is almost idle.
+	c.serve(time.Hour, rates)
+	if got := fsm.PrimaryCounts(c.topo)[nodeID(1)]; got > before {
+		t.Fatalf("the slow node has %d roles, want at most %d", got, before)
+	}
+	c.latencies = nil
+	c.serve(15*time.Minute, rates)
+	if c.hottest(rates) > 1.12 {
+		t.Fatalf("got the shares %v after the recovery, want at most 1.12", c.shares(rates))
+	}
+}
+
+// After the moves, no node is busy. Even counts would make one busy again.
+func TestLoad_DoesNotOscillateAtTheThreshold(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 64, 5)
+	above, below := c.onlyOn(1, 22), c.onlyOn(1, 15)
+	c.serve(15*time.Minute, above)
+	if c.roleMoves == 0 {
+		t.Fatal("the busy node has kept its roles")
+	}
+	c.roleMoves = 0
+	c.serve(time.Hour, below)
+	c.serve(time.Hour, above)
+	c.wantMoves(0, "at the end")
+}
+
+// One of three nodes has six of 16 roles, which is 1.125 times its share. Noise must not pass the sixth role around.
+func TestLoad_IgnoresChance(t *testing.T) {
+	t.Parallel()
+	for _, rate := range []float64{4, 1000} {
+		c, random := newLoadedCluster(t, 16, 3), rand.New(rand.NewPCG(1, 2))
+		for range 3 * time.Hour / load.SampleInterval {
+			rates := make([]float64, 16)
+			for i := range rates { // A count of n independent requests has a standard deviation of √n.
+				rates[i] = rate + random.NormFloat64()*math.Sqrt(rate/load.SampleInterval.Seconds())
+			}
+			c.serve(load.SampleInterval, rates)
+		}
+		if c.roleMoves >= 3 {
+			t.Errorf("%v requests/s for each partition: got %d moves, want less than one an hour", rate, c.roleMoves)
+		}
 	}
 }
 
@@ -268,6 +344,21 @@ func TestLoad_RespectsWeights(t *testing.T) {
 	}
 }
 
+func TestLoad_MovesOneHotPartitionToALargerNode(t *testing.T) {
+	t.Parallel()
+	c := newLoadedCluster(t, 6, 3)
+	c.apply(fsm.SetWeight{Node: nodeID(2), Weight: 4})
+	c.settle()
+	rates := c.onlyOn(1, 1000)
+	c.serve(5*time.Minute, rates)
+	if shares := c.shares(rates); shares[nodeID(2)] < 1 {
+		t.Fatalf("got the shares %v, want all load on the large node", shares)
+	}
+	c.roleMoves = 0
+	c.serve(time.Hour, rates)
+	c.wantMoves(0, "afterwards")
+}
+
 func TestLoad_GivesNothingToACordonedNode(t *testing.T) {
 	t.Parallel()
 	c := newLoadedCluster(t, 64, 5)
@@ -300,9 +391,9 @@ func TestLoad_FillsANodeThatReturns(t *testing.T) {
 	}
 }
 
-// If two partitions have all the load, no other role is worth a move, and a node that returns may get none. A dry run
-// must not promise that move, or those who wait for an empty plan would wait forever.
-func TestLoad_PreviewAcceptsANodeThatThePlannerLeavesEmpty(t *testing.T) {
+// A node that returns gets a role even if two partitions have all the load. A dry run must then promise no more
+// moves, or those who wait for an empty plan would wait forever.
+func TestLoad_LeavesNoNodeEmpty(t *testing.T) {
 	t.Parallel()
 	c := newLoadedCluster(t, 6, 5)
 	rates := make([]float64, 6)
@@ -312,19 +403,17 @@ func TestLoad_PreviewAcceptsANodeThatThePlannerLeavesEmpty(t *testing.T) {
 		}
 	}
 	c.serve(15*time.Minute, rates)
-	hasLeftANodeEmpty := false
 	for node := range 5 {
 		c.setGossipState(node, fsm.MemberLeft, "")
 		c.converge()
 		c.join(node)
 		c.serve(15*time.Minute, rates)
-		hasLeftANodeEmpty = hasLeftANodeEmpty || fsm.PrimaryCounts(c.topo)[nodeID(node)] == 0
+		if fsm.PrimaryCounts(c.topo)[nodeID(node)] == 0 {
+			t.Errorf("node %d has returned to no role", node)
+		}
 		if preview, err := Preview(c.topo, topology.Scenario{}, c.settings); err != nil || len(preview.Moves) > 0 {
 			t.Fatalf("after the return of node %d: got %v and %v, want no moves", node, preview.Moves, err)
 		}
-	}
-	if !hasLeftANodeEmpty {
-		t.Fatal("every node has got a role back, so the test proves nothing")
 	}
 }
 

@@ -34,14 +34,11 @@ func (c *planCache) isValid(in *Input) bool {
 	return len(c.out.Commands) == 0 && c.out.Wait == 0 && in.Now-cached.Now < planCacheTTL &&
 		in.Topology == cached.Topology && in.Applied == cached.Applied && in.SkipJoinDelay == cached.SkipJoinDelay &&
 		slices.Equal(in.Members, cached.Members) && maps.Equal(in.Memory, cached.Memory) && isSteadyState(in.Memory) &&
-		(in.Load == cached.Load || !in.dependsOnLoad()) &&
+		(in.Load == cached.Load || !in.Topology.PrimariesFollowLoad && !in.mayRelieve()) &&
 		maps.EqualFunc(in.Leases, cached.Leases, func(a, b Lease) bool {
 			return a.Renewing && b.Renewing
 		})
 }
-
-// dependsOnLoad reports whether a new estimate of the load can change the plan.
-func (in *Input) dependsOnLoad() bool { return in.Topology.PrimariesFollowLoad || in.isBusy() }
 
 // isSteadyState reports whether m has no fact that indicates a failure or work in progress.
 func isSteadyState(m Memory) bool {

@@ -27,7 +27,7 @@ func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settin
 	settings = t.Settings.Or(settings)
 	settings.NodeCopies = len(t.Partitions)
 	settings.ClusterCopies = 100 // percent
-	run := &dryRun{start: t, topo: t, index: t.Version, settings: settings, memory: Memory{}, load: assumedLoad(t)}
+	run := &dryRun{start: t, topo: t, index: t.Version, settings: settings, memory: Memory{}}
 	for _, n := range t.Nodes {
 		if n.State != topology.NodeActive {
 			run.memory[downFact(n)] = 0 // The node has been down for all of dryRunTime.
@@ -71,7 +71,6 @@ type dryRun struct {
 	index    uint64 // the simulated Raft log index
 	settings topology.Settings
 	memory   Memory
-	load     *load.Estimate
 	owners   ownerCache
 }
 
@@ -143,19 +142,8 @@ func (d *dryRun) planAndApply() []fsm.MoveStart {
 func (d *dryRun) input() Input {
 	return Input{
 		Topology: d.topo, Now: dryRunTime, Memory: d.memory, Settings: d.settings,
-		Applied: d.topo.Version, SkipJoinDelay: true, Ideal: d.owners.get, Load: d.estimate(),
+		Applied: d.topo.Version, SkipJoinDelay: true, Ideal: d.owners.get, Load: new(load.Estimate),
 	}
-}
-
-// estimate returns the assumed load, or nil while the cluster is at rest and the dry run has changed nothing.
-//
-// Suppose that a node has no primary role in such a cluster. The assumed load would give it one. But the planner, which
-// knows the real load, has already found that no role is worth the move.
-func (d *dryRun) estimate() *load.Estimate {
-	if r := d.topo.Rebalance; d.topo == d.start && (r == nil || r.Done) {
-		return nil
-	}
-	return d.load
 }
 
 // acknowledge simulates the success of all pending hooks, and completes the moves that wait for nodes to

@@ -14,7 +14,7 @@ import (
 // This file balances the primary roles.
 //
 // Until the load shows otherwise, every partition counts as 1, and the roles are spread exactly. Suppose that one
-// tenant then gives node-2 1.6 times its share for a minute. The planner moves roles away from it, and records in
+// tenant then keeps node-2 busy with 1.6 times its share. The planner moves roles away from it, and records in
 // Topology.PrimariesFollowLoad that it has done so. From then on, neither this leader nor the next one evens out the
 // counts, which would undo those moves. That ends when the cluster has been idle for ten minutes.
 
@@ -26,6 +26,11 @@ const (
 	// minBusyRounds is in how many of the last load.RecentRounds a node must have had too much load before it is
 	// relieved. The average alone would react to a burst that is over.
 	minBusyRounds = 4
+	// indivisible is the part of a node's load from which one partition is all that matters. A move would only carry
+	// that load to another node, which helps only if that node is larger.
+	indivisible = 0.95
+	// minLatency is the latency below which all nodes count as equally fast, because the differences are noise.
+	minLatency = 250 * time.Microsecond
 )
 
 // cooldownFact holds for loadCooldown after the role of a partition has started to move because of its load.
@@ -43,12 +48,6 @@ func recordCooldowns(previous, next Memory, t *topology.Topology, now time.Durat
 			next[cooldownFact(p.Index)] = now
 		}
 	}
-}
-
-// followsLoad reports whether the primaries should stay balanced by load.
-func (in *Input) followsLoad() bool {
-	hasBeenIdle := in.Load != nil && in.Load.IdleFor >= idleTimeout
-	return in.Topology.PrimariesFollowLoad && in.Settings.BalanceBy == topology.BalanceByLoad && !hasBeenIdle
 }
 
 // primaryBalancer plans the moves of primary roles. No copy or move may be in flight.
@@ -102,17 +101,14 @@ func (in *Input) mayTakeRole(r *topology.Replica, n *topology.Node) bool {
 // plan returns the next commands. isPending is true if it cannot tell yet, because a new leader has no loads.
 func (b *primaryBalancer) plan() (cmds []fsm.Command, isPending bool) {
 	in, t := b.in, b.in.Topology
+	hasBeenIdle := in.Load != nil && in.Load.IdleFor >= idleTimeout
 	switch {
-	case t.PrimariesFollowLoad && !in.followsLoad():
+	case t.PrimariesFollowLoad && (hasBeenIdle || in.Settings.BalanceBy != topology.BalanceByLoad):
 		return []fsm.Command{fsm.SetFollowLoad{}}, false
 	case t.PrimariesFollowLoad && in.Load == nil:
 		return nil, true
-	case t.PrimariesFollowLoad:
-		cmds = b.commands(b.fill(), topology.ReasonBalance)
-	default:
-		cmds = b.commands(b.even(), topology.ReasonBalance)
 	}
-	if len(cmds) > 0 {
+	if cmds = b.commands(b.even(), topology.ReasonBalance); len(cmds) > 0 {
 		return cmds, false
 	}
 	cmds = b.commands(b.relieve(), topology.ReasonLoad)
@@ -123,62 +119,90 @@ func (b *primaryBalancer) plan() (cmds []fsm.Command, isPending bool) {
 }
 
 // even returns the moves that even out the counts.
+//
+// While the primaries follow the load, only a node that has joined or returned takes roles. Such a node has none. Its
+// first ones start a rebalance, in which it gets more until it has its share of the roles or of the load. A node that
+// has few roles in a cluster at rest gets none: it may have one hot partition, whose load a new leader has not seen.
 func (b *primaryBalancer) even() []primaries.Move {
-	return b.singletons.preserve(b.problem, func(p primaries.Problem) []primaries.Move {
+	problem := b.problem
+	if t := b.in.Topology; t.PrimariesFollowLoad {
+		isUnsettled := t.Rebalance != nil && !t.Rebalance.Done && t.Rebalance.Trigger != topology.ReasonLoad
+		roles, loads := fsm.PrimaryCounts(t), primaries.Loads(b.withLoads(b.in.Load.Resized(len(t.Partitions)).Rates))
+		problem = b.in.restrict(problem, func(node int32) bool {
+			return roles[b.nodes[node].ID] > 0 && (!isUnsettled || loads[node].Ratio >= 1-primaries.Tolerance)
+		})
+	}
+	return b.singletons.preserve(problem, func(p primaries.Problem) []primaries.Move {
 		return primaries.Even(p, b.in.limits.cluster)
 	})
 }
 
-// fill returns the moves that give load to the nodes that have joined or returned.
-//
-// Such a node has no role. Its first ones start a rebalance, in which it gets the rest. A node that has few roles in a
-// cluster at rest gets none: it may have one hot partition, whose load a new leader has not seen yet.
-func (b *primaryBalancer) fill() []primaries.Move {
-	t := b.in.Topology
-	isUnsettled := t.Rebalance != nil && !t.Rebalance.Done && t.Rebalance.Trigger != topology.ReasonLoad
-	roles := fsm.PrimaryCounts(t)
-	mayTake := func(node int32) bool { return isUnsettled || roles[b.nodes[node].ID] == 0 }
-	problem := b.withLoads(b.estimate().Smoothed(len(b.nodes)))
-	return b.singletons.preserve(problem, func(p primaries.Problem) []primaries.Move {
-		return primaries.Fill(p, mayTake, b.in.limits.cluster)
-	})
-}
-
-// relieve returns the moves that take load from the nodes that have had too much for the past minute.
+// relieve returns the moves that take load from the nodes that have been busy with more than their share for most of
+// the past minute.
 func (b *primaryBalancer) relieve() []primaries.Move {
-	if !b.in.isBusy() {
+	if !b.in.mayRelieve() || len(b.nodes) == 0 {
 		return nil
 	}
-	estimate := b.estimate()
+	estimate := b.in.Load.Resized(len(b.problem.Partitions)) // It may be from before a split.
+	recent, maxWeight := b.nodeLoads(estimate.RecentMean()), slices.Max(b.problem.Weights)
 	busyRounds := make([]int, len(b.nodes))
+	ceiling := math.Inf(1) // the lowest pressure of a node that may give
 	for _, round := range estimate.Recent {
-		for node, share := range primaries.Shares(b.withLoads(round.Rates)) {
-			if share > 1+primaries.Tolerance && !round.IsIdle {
+		for node, l := range b.nodeLoads(round) {
+			canGain := l.Hottest < indivisible*l.Total || b.nodes[node].Weight < maxWeight
+			if l.isBusy() && l.Ratio > 1+primaries.Tolerance && canGain {
 				busyRounds[node]++
+			}
+			if busyRounds[node] >= minBusyRounds {
+				ceiling = min(ceiling, recent[node].pressure())
 			}
 		}
 	}
-	problem := b.withLoads(estimate.Smoothed(len(b.nodes)))
-	for i := range problem.Partitions {
-		if _, isCoolingDown := b.in.Memory[cooldownFact(i)]; isCoolingDown {
-			problem.Partitions[i].Candidates = nil
-		}
-	}
+	problem := b.in.restrict(b.withLoads(estimate.Rates), func(k int32) bool { return recent[k].pressure() > ceiling })
 	isSustained := func(node int32) bool { return busyRounds[node] >= minBusyRounds }
 	return b.singletons.preserve(problem, func(p primaries.Problem) []primaries.Move {
 		return primaries.Relieve(p, isSustained, b.in.limits.cluster)
 	})
 }
 
-// isBusy reports whether the load can cause moves now.
-func (in *Input) isBusy() bool {
-	return in.Load != nil && in.Settings.BalanceBy != topology.BalanceByCount &&
-		len(in.Load.Recent) == load.RecentRounds && in.Load.IdleFor < load.RecentRounds*load.SampleInterval
+// nodeLoad is the load of the partitions whose primary a node is now, in requests a second.
+type nodeLoad struct {
+	id string
+	primaries.NodeLoad
+	latency time.Duration
 }
 
-// estimate returns Input.Load, which may be from before a split, for the current partitions.
-func (b *primaryBalancer) estimate() *load.Estimate {
-	return b.in.Load.Resized(len(b.problem.Partitions))
+func (l nodeLoad) isBusy() bool { return load.Work(l.Total, l.latency) >= load.Busy }
+
+// pressure says which of two nodes is busier. It is in proportion to the time in requests for each unit of weight.
+// A node below its share counts as if it had that share. A slow node, which serves few requests, would otherwise
+// attract more.
+func (l nodeLoad) pressure() float64 { return max(l.Ratio, 1) * max(l.latency, minLatency).Seconds() }
+
+// nodeLoads returns the load of each of b.nodes in a round.
+func (b *primaryBalancer) nodeLoads(round load.Round) []nodeLoad {
+	loads := make([]nodeLoad, len(b.nodes))
+	for k, l := range primaries.Loads(b.withLoads(round.Rates)) {
+		loads[k] = nodeLoad{id: b.nodes[k].ID, NodeLoad: l, latency: round.Latencies[b.nodes[k].ID]}
+	}
+	return loads
+}
+
+// restrict returns a copy of a problem in which the excluded nodes take no role, and no role moves during its cooldown.
+func (in *Input) restrict(problem primaries.Problem, isExcluded func(node int32) bool) primaries.Problem {
+	problem.Partitions = slices.Clone(problem.Partitions)
+	for i, p := range problem.Partitions {
+		_, isCoolingDown := in.Memory[cooldownFact(i)]
+		isBarred := func(node int32) bool { return isCoolingDown || isExcluded(node) }
+		problem.Partitions[i].Candidates = slices.DeleteFunc(slices.Clone(p.Candidates), isBarred)
+	}
+	return problem
+}
+
+// mayRelieve reports whether the load can cause moves now.
+func (in *Input) mayRelieve() bool {
+	return in.Load != nil && in.Settings.BalanceBy != topology.BalanceByCount &&
+		len(in.Load.Recent) == load.RecentRounds && in.Load.IdleFor < load.RecentRounds*load.SampleInterval
 }
 
 // withLoads returns a copy of the problem with the given load for each partition.
@@ -261,18 +285,4 @@ func (m *placementModel) weights() []int {
 		weights[k] = n.Weight
 	}
 	return weights
-}
-
-// assumedLoad returns the load for a dry run, which has no measurements. It assumes that the nodes with primaries are
-// equally busy for their weights, because that is what balancing by load has aimed for.
-func assumedLoad(t *topology.Topology) *load.Estimate {
-	const ratePerWeight = 1e6 // Any rate will do that is high enough for load.Estimate.Smoothed to leave it alone.
-	counts := fsm.PrimaryCounts(t)
-	estimate := &load.Estimate{Rates: make([]float64, len(t.Partitions)), Observed: dryRunTime}
-	for i, p := range t.Partitions {
-		if n := t.Node(p.Primary); n != nil {
-			estimate.Rates[i] = ratePerWeight * float64(n.Weight) / float64(counts[n.ID])
-		}
-	}
-	return estimate
 }

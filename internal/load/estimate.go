@@ -16,14 +16,18 @@ const (
 	RecentRounds = 6
 	// halfLife is the age at which a sample has half its weight in Estimate.Rates. A shorter one follows noise.
 	halfLife = 5 * time.Minute
-	// meanAge is that of the samples in an exponential average with halfLife: halfLife / ln 2.
-	meanAge = halfLife * 1443 / 1000
-	// idleRate is the load for each active node, in requests a second, below which a round counts as idle.
-	idleRate = 1
-	// priorRequests is the number of requests for each node that Estimate.Smoothed assumes on top of the measured ones.
-	// With it, the chance variation of a node's count is at most 2 % of its load, however few requests there are.
-	priorRequests = 400
+	// Busy is the [Work] from which a node is worth a role move. It is well below 1, so that the move comes before
+	// the node saturates.
+	Busy = 0.2
+	// A request counts as at least minWork, because its latency leaves out the network and the decoding. It counts as
+	// at most maxWork, because a longer one mostly waits. So 100 requests a second are always Busy, and 9 never are.
+	minWork, maxWork = 2 * time.Millisecond, 20 * time.Millisecond
 )
+
+// Work returns the seconds that a node spends in requests each second. For 30 requests a second of 10 ms, it is 0.3.
+func Work(rate float64, latency time.Duration) float64 {
+	return rate * min(max(latency, minWork), maxWork).Seconds()
+}
 
 // Estimate is what the leader knows about the load of the cluster. It is immutable. The zero Estimate has no rounds.
 // All rates are in requests a second.
@@ -34,7 +38,7 @@ type Estimate struct {
 	Recent []Round
 	// Observed is the total length of all rounds.
 	Observed time.Duration
-	// IdleFor is the total length of the rounds since the last one that was not idle.
+	// IdleFor is how long all nodes together have had less than half of Busy. No placement could then make one busy.
 	IdleFor time.Duration
 }
 
@@ -44,8 +48,8 @@ type Round struct {
 	Rates []float64
 	// Keys has the busiest keys of each node. Their Load is a rate.
 	Keys []Key
-	// IsIdle reports whether the cluster had less than one request a second for each active node.
-	IsIdle bool
+	// Latencies has Sample.Latency by node ID, for the nodes that have sent a sample.
+	Latencies map[string]time.Duration
 }
 
 // Next returns e after another round. samples has the responses by node ID, and elapsed, which must be positive, is the
@@ -55,25 +59,19 @@ type Round struct {
 // whose primary has sent no sample keeps its average. It would otherwise look idle, and attract more load.
 func (e *Estimate) Next(t *topology.Topology, samples map[string]Sample, elapsed time.Duration) *Estimate {
 	e = e.Resized(len(t.Partitions))
-	round, isMeasured := sum(t, samples)
-	total, active := 0.0, 0.0
+	round, work := sum(t, samples), 0.0
 	for i, p := range t.Partitions {
-		if !isMeasured[p.Primary] {
+		latency, isMeasured := round.Latencies[p.Primary]
+		if !isMeasured {
 			round.Rates[i] = e.Rates[i]
 		}
-		total += round.Rates[i]
+		work += Work(round.Rates[i], latency)
 	}
-	for _, n := range t.Nodes {
-		if n.State == topology.NodeActive {
-			active++
-		}
-	}
-	round.IsIdle = total < idleRate*active
 
 	kept := e.Recent[max(0, len(e.Recent)-RecentRounds+1):]
 	next := &Estimate{Rates: slices.Clone(e.Rates), Recent: append(slices.Clone(kept), round)}
 	next.Observed = e.Observed + elapsed
-	if round.IsIdle {
+	if work < Busy/2 {
 		next.IdleFor = e.IdleFor + elapsed
 	}
 	// A young estimate is the plain mean of its rounds, or the first one would count for minutes.
@@ -84,16 +82,16 @@ func (e *Estimate) Next(t *topology.Topology, samples map[string]Sample, elapsed
 	return next
 }
 
-// sum adds up the samples that fit t, and reports from which nodes they are.
-func sum(t *topology.Topology, samples map[string]Sample) (round Round, isMeasured map[string]bool) {
-	round.Rates, isMeasured = make([]float64, len(t.Partitions)), make(map[string]bool, len(samples))
+// sum adds up the samples that fit t.
+func sum(t *topology.Topology, samples map[string]Sample) Round {
+	round := Round{Rates: make([]float64, len(t.Partitions)), Latencies: make(map[string]time.Duration)}
 	exists := func(partition int) bool { return partition >= 0 && partition < len(t.Partitions) }
 	for _, node := range slices.Sorted(maps.Keys(samples)) { // The order of the additions affects their rounding.
 		sample := samples[node]
 		if sample.Period <= 0 || sample.PartitionCount != len(t.Partitions) {
 			continue
 		}
-		isMeasured[node] = true
+		round.Latencies[node] = sample.Latency
 		// One request in the first millisecond of a node is no evidence of a thousand in a second.
 		seconds := max(sample.Period, time.Second).Seconds()
 		for partition, cost := range sample.Costs {
@@ -107,39 +105,37 @@ func sum(t *topology.Topology, samples map[string]Sample) (round Round, isMeasur
 			}
 		}
 	}
-	return round, isMeasured
+	return round
 }
 
 // Resized returns e for the given number of partitions. After a split, it divides the load of each partition evenly
-// among its parts, and forgets the keys.
+// among its parts, and forgets the recent rounds.
 func (e *Estimate) Resized(partitions int) *Estimate {
 	if len(e.Rates) == partitions {
 		return e
 	}
-	divide := func(rates []float64) []float64 {
-		divided := make([]float64, partitions)
-		for i := 0; i < partitions && len(rates) > 0; i++ {
-			divided[i] = rates[i%len(rates)] * float64(len(rates)) / float64(partitions)
-		}
-		return divided
-	}
-	resized := &Estimate{Rates: divide(e.Rates), Observed: e.Observed, IdleFor: e.IdleFor}
-	for _, round := range e.Recent {
-		resized.Recent = append(resized.Recent, Round{Rates: divide(round.Rates), IsIdle: round.IsIdle})
+	resized := &Estimate{Rates: make([]float64, partitions), Observed: e.Observed, IdleFor: e.IdleFor}
+	for i := 0; i < partitions && len(e.Rates) > 0; i++ {
+		resized.Rates[i] = e.Rates[i%len(e.Rates)] * float64(len(e.Rates)) / float64(partitions)
 	}
 	return resized
 }
 
-// Smoothed returns the load by which to place each partition on the given number of nodes. e must have a round.
-//
-// It is Rates plus an equal amount for every partition. Suppose that a cluster has served five requests, all in one
-// partition. That says little about the next ones, so the partitions remain almost equal. After 100,000 requests, the
-// added amount no longer matters.
-func (e *Estimate) Smoothed(nodes int) []float64 {
-	prior := priorRequests * float64(nodes) / min(e.Observed, meanAge).Seconds() / float64(len(e.Rates))
-	smoothed := slices.Clone(e.Rates)
-	for i := range smoothed {
-		smoothed[i] += prior
+// RecentMean returns the mean of e.Recent. A key appears once for each sample that has it, and those loads add up.
+func (e *Estimate) RecentMean() Round {
+	mean := Round{Rates: make([]float64, len(e.Rates)), Latencies: make(map[string]time.Duration)}
+	rounds := len(e.Recent)
+	for _, round := range e.Recent {
+		for i, rate := range round.Rates {
+			mean.Rates[i] += rate / float64(rounds)
+		}
+		for node, latency := range round.Latencies {
+			mean.Latencies[node] += latency / time.Duration(rounds)
+		}
+		for _, key := range round.Keys {
+			key.Load /= float64(rounds)
+			mean.Keys = append(mean.Keys, key)
+		}
 	}
-	return smoothed
+	return mean
 }

@@ -66,13 +66,8 @@ func (t *topKeys) take() []Key {
 		}
 	}
 	*t = topKeys{}
-	sortKeys(keys)
-	return keys[:min(len(keys), reportedKeys)]
-}
-
-// sortKeys puts the busiest key first.
-func sortKeys(keys []Key) {
 	slices.SortFunc(keys, func(a, b Key) int {
 		return cmp.Or(cmp.Compare(b.Load, a.Load), cmp.Compare(a.Partition, b.Partition), slices.Compare(a.Key, b.Key))
 	})
+	return keys[:min(len(keys), reportedKeys)]
 }

@@ -161,18 +161,30 @@ func TestEstimate_Next(t *testing.T) {
 
 func TestEstimate_IdleFor(t *testing.T) {
 	t.Parallel()
-	idle := after(new(Estimate), time.Minute, sampleOf(1, 0), sampleOf(0, 0.9))
-	busy := after(idle, SampleInterval, sampleOf(1, 0), sampleOf(0, 1))
+	idle := after(new(Estimate), time.Minute, sampleOf(25, 0), sampleOf(0, 24))
+	busy := after(idle, SampleInterval, sampleOf(25, 0), sampleOf(0, 26))
 	if idle.IdleFor != time.Minute || busy.IdleFor != 0 {
 		t.Errorf("got %v and %v, want a minute and 0", idle.IdleFor, busy.IdleFor)
 	}
 }
 
-func TestEstimate_SmoothedTrustsOnlyManyRequests(t *testing.T) {
+func TestMeter_Latency(t *testing.T) {
 	t.Parallel()
-	few := after(new(Estimate), SampleInterval, sampleOf(0.5, 0), sampleOf(0, 0)).Smoothed(2)
-	many := after(new(Estimate), time.Hour, sampleOf(3000, 0), sampleOf(0, 1000)).Smoothed(2)
-	if few[0]/few[1] > 1.02 || many[0]/many[1] < 2.99 {
-		t.Errorf("got %v after five requests, and %v after millions", few, many)
+	m := newMeter(1)
+	for name, test := range map[string]struct {
+		requests []time.Duration
+		want     time.Duration
+	}{
+		"no request":       {nil, 0},
+		"a mean":           {[]time.Duration{time.Second, 3 * time.Second}, 2 * time.Second},
+		"a stream":         {[]time.Duration{time.Millisecond, time.Hour}, time.Millisecond},
+		"a very slow node": {[]time.Duration{time.Millisecond, time.Minute, time.Minute}, time.Minute},
+	} {
+		for _, latency := range test.requests {
+			m.Observe(latency)
+		}
+		if got := m.Take().Latency; got != test.want {
+			t.Errorf("%s: got %v, want %v", name, got, test.want)
+		}
 	}
 }

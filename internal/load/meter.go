@@ -16,12 +16,16 @@ const (
 	unitsPerRequest = 1000
 	// keySampleCost is the mean cost between two keys that a meter looks at. All other requests skip its lock.
 	keySampleCost = 32
+	// longRequest is the duration from which a request is probably a stream or a long poll, and mostly waits.
+	longRequest = 5 * time.Second
 )
 
 // Meter counts the load on one node, by partition. The zero value counts nothing until [Meter.Resize] is called.
 // Its methods are safe for concurrent use. A Meter must not be copied.
 type Meter struct {
 	counters atomic.Pointer[[]atomic.Int64] // by partition, in units
+	// short and long sum up the requests that have ended before longRequest, and the others.
+	short, long struct{ requests, microseconds atomic.Int64 }
 
 	mu    sync.Mutex
 	since time.Time // the start of the current period
@@ -38,6 +42,9 @@ type Sample struct {
 	Costs map[int]float64 `json:"costs,omitempty"`
 	// Keys has the keys with the most load, the busiest first. Their Load is in requests.
 	Keys []Key `json:"keys,omitempty"`
+	// Latency is the mean duration of the requests that have ended in the period, or 0. It leaves out streams and long
+	// polls. If most requests are that long, it is their mean instead, because the node may be very slow.
+	Latency time.Duration `json:"latency,omitempty"`
 }
 
 // Resize sets the number of partitions. If that changes, as in a split, the meter starts a new period.
@@ -80,6 +87,16 @@ func (m *Meter) add(partition int, key string, units int64) {
 	}
 }
 
+// Observe records how long this node has taken to serve a request as a primary.
+func (m *Meter) Observe(latency time.Duration) {
+	sum := &m.short
+	if latency >= longRequest {
+		sum = &m.long
+	}
+	sum.requests.Add(1)
+	sum.microseconds.Add(latency.Microseconds())
+}
+
 // Take returns the load since the previous call, and starts a new period. The caller owns the result.
 func (m *Meter) Take() Sample {
 	m.mu.Lock()
@@ -93,6 +110,11 @@ func (m *Meter) Take() Sample {
 		Period: now.Sub(m.since), PartitionCount: len(*counters), Costs: make(map[int]float64), Keys: m.keys.take(),
 	}
 	m.since = now
+	requests, microseconds := m.short.requests.Swap(0), m.short.microseconds.Swap(0)
+	if long, total := m.long.requests.Swap(0), m.long.microseconds.Swap(0); long > requests {
+		requests, microseconds = long, total
+	}
+	sample.Latency = time.Duration(microseconds/max(requests, 1)) * time.Microsecond
 	for partition := range *counters {
 		if units := (*counters)[partition].Swap(0); units > 0 {
 			sample.Costs[partition] = float64(units) / unitsPerRequest

@@ -24,7 +24,7 @@ type Summary struct {
 	BusiestPartitions []PartitionLoad `json:"busiest_partitions"`
 	// PartitionRates has the load of every partition, by index.
 	PartitionRates []float64 `json:"partition_rates,omitempty"`
-	// Limit is nil if the load is even, or if the planner can make it so.
+	// Limit is nil if no node is busy, if the load is even, or if the planner can make it so.
 	Limit *Limit `json:"limit,omitempty"`
 }
 
@@ -84,29 +84,3 @@ const (
 	// CauseNoBetterMove means that the node's roles can move, but only to nodes that would then be as busy.
 	CauseNoBetterMove Cause = "no_better_move"
 )
-
-// RecentMean returns the mean of e.Recent, which must not be empty. Its Keys are sorted, the busiest first. It is idle
-// if every round is.
-func (e *Estimate) RecentMean() Round {
-	type keyID struct {
-		partition int
-		key       string
-	}
-	mean := Round{Rates: make([]float64, len(e.Rates)), IsIdle: true}
-	rounds := float64(len(e.Recent))
-	keyRates := make(map[keyID]float64)
-	for _, round := range e.Recent {
-		mean.IsIdle = mean.IsIdle && round.IsIdle
-		for i, rate := range round.Rates {
-			mean.Rates[i] += rate / rounds
-		}
-		for _, key := range round.Keys {
-			keyRates[keyID{key.Partition, string(key.Key)}] += key.Load / rounds
-		}
-	}
-	for id, rate := range keyRates {
-		mean.Keys = append(mean.Keys, Key{Key: []byte(id.key), Partition: id.partition, Load: rate})
-	}
-	sortKeys(mean.Keys)
-	return mean
-}

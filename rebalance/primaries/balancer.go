@@ -9,10 +9,10 @@ import (
 
 // goal says which chains a balancer looks for.
 type goal struct {
-	// mayGive reports whether a chain may start at a node. mayTake reports whether one may end at a node, which would
-	// then have the given level. If it refuses a level, it refuses all higher ones.
+	// mayGive reports whether a chain may start at a node.
 	mayGive func(node int32) bool
-	mayTake func(node int32, level float64) bool
+	// ceiling is the highest level that the last node of a chain may reach.
+	ceiling float64
 	// minGain is how far each move of a chain must lower the highest level among the chain's nodes.
 	minGain float64
 	// maxChain limits the moves of one chain, and maxMoves those of all.

@@ -6,11 +6,10 @@
 // only the second node has one, that move alone would overload it. The balancer then looks for a chain: the second node
 // takes the partition, and passes one of its own on to the third.
 //
-// There is one search, and three goals for it:
+// There is one search, and two goals for it:
 //
 //	[Even]     no chain makes the nodes more equal       for counts, which are exact
 //	[Relieve]  no node is far above its share            for measured loads, which are noisy
-//	[Fill]     no node is far below its share            for a node that has joined or returned
 //
 // A node's level is its load divided by its weight. Each chain lowers the level of its first node, and raises no other
 // node to the level that the first one had. So the highest level never rises, and repeated balancing of the same loads

@@ -18,9 +18,9 @@ func ExampleRelieve() {
 			{Primary: 2, Candidates: []int32{0}, Load: 60},
 		},
 	}
-	fmt.Println(primaries.Shares(problem))
+	fmt.Println(primaries.Loads(problem)[0].Ratio)
 	fmt.Printf("%+v\n", primaries.Relieve(problem, func(int32) bool { return true }, 10))
 	// Output:
-	// [1.5 0.9 0.6]
+	// 1.5
 	// [{Partition:1 To:2}]
 }

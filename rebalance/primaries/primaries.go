@@ -1,6 +1,9 @@
 package primaries
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // Problem describes the nodes and partitions, which it identifies by index.
 type Problem struct {
@@ -55,11 +58,11 @@ const (
 func Even(p Problem, maxMoves int) []Move {
 	b := newBalancer(p)
 	b.rounding = 0.5
-	exact := goal{maxChain: math.MaxInt, maxOffers: 1, maxMoves: maxMoves, mayGive: anyNode, mayTake: anyLevel}
+	exact := goal{maxChain: math.MaxInt, maxOffers: 1, maxMoves: maxMoves, mayGive: anyNode, ceiling: math.Inf(1)}
 	// To need few moves, start with those from above a share to below one, and with single moves before chains.
 	towardShares := exact
 	towardShares.mayGive = func(node int32) bool { return b.level(node, b.rounding) > b.meanLevel }
-	towardShares.mayTake = func(_ int32, level float64) bool { return level <= b.meanLevel }
+	towardShares.ceiling = b.meanLevel
 	direct := towardShares
 	direct.maxChain = 1
 	for _, g := range []goal{direct, towardShares, exact} {
@@ -79,52 +82,38 @@ func Relieve(p Problem, mayGive func(node int32) bool, maxMoves int) []Move {
 	}
 	b.pursue(goal{
 		maxChain: 2, maxOffers: maxOffers, maxRoomMoves: maxRoomMoves, maxMoves: maxMoves, minGain: b.minGain(),
-		mayGive: isOverloaded, mayTake: anyLevel,
+		mayGive: isOverloaded, ceiling: math.Inf(1),
 	})
 	return b.moves
 }
 
-// Fill returns at most maxMoves moves for the nodes that are more than [Tolerance] below their share, both of the load
-// and of the partitions. It fills them from the busiest nodes, and only those for which mayTake returns true.
-//
-// [Relieve] would not do that in a large cluster. If one of twenty nodes has nothing, the others are only 5 % above
-// their share.
-func Fill(p Problem, mayTake func(node int32) bool, maxMoves int) []Move {
-	b := newBalancer(p)
-	isStarved := make([]bool, len(p.Weights))
-	hasStarved := false
-	for node := range b.nodes() {
-		shareOfRoles := float64(b.roles) * b.weight[node] / b.totalWeight
-		isStarved[node] = b.level(node, 0) < (1-Tolerance)*b.meanLevel &&
-			float64(len(b.partitionsOn[node])) < (1-Tolerance)*shareOfRoles && mayTake(node)
-		hasStarved = hasStarved || isStarved[node]
-	}
-	if !hasStarved {
-		return nil
-	}
-	b.pursue(goal{
-		maxChain: 1, maxMoves: maxMoves, minGain: b.minGain(),
-		mayGive: func(node int32) bool { return b.level(node, 0) > (1-Tolerance)*b.meanLevel },
-		mayTake: func(node int32, _ float64) bool {
-			return isStarved[node] && b.level(node, 0) < (1-Tolerance)*b.meanLevel
-		},
-	})
-	return b.moves
+// NodeLoad describes the load of one node.
+type NodeLoad struct {
+	// Total is the load of all its roles, Hottest that of the heaviest, and Fixed that of those that cannot move.
+	Total, Hottest, Fixed float64
+	// Share is its part of the whole load by weight. Ratio is Total divided by Share, or 0 without any load.
+	Share, Ratio float64
+	// HasShare is false for a node that has no role and can take none.
+	HasShare bool
 }
 
-// Shares returns the load of each node divided by its share of the whole load: 1 for a node that has exactly its share.
-// A node that has no role and can take none has no share, and its result is 0. So is every result without any load.
-func Shares(p Problem) []float64 {
-	b := newBalancer(p)
-	shares := make([]float64, len(p.Weights))
+// Loads returns the load of each node.
+func Loads(p Problem) []NodeLoad {
+	b, loads := newBalancer(p), make([]NodeLoad, len(p.Weights))
 	for node := range b.nodes() {
-		if b.meanLevel > 0 {
-			shares[node] = b.level(node, 0) / b.meanLevel
+		l := NodeLoad{Total: b.load[node], Share: b.meanLevel * b.weight[node], HasShare: true}
+		if l.Share > 0 {
+			l.Ratio = l.Total / l.Share
 		}
+		for _, i := range b.partitionsOn[node] {
+			l.Hottest = max(l.Hottest, p.Partitions[i].Load)
+			if !slices.ContainsFunc(p.Partitions[i].Candidates, func(other int32) bool { return other != node }) {
+				l.Fixed += p.Partitions[i].Load
+			}
+		}
+		loads[node] = l
 	}
-	return shares
+	return loads
 }
 
 func anyNode(int32) bool { return true }
-
-func anyLevel(int32, float64) bool { return true }

@@ -50,7 +50,13 @@ func converge(t rapid.TB, p Problem, plan func(Problem) []Move) (_ Problem, coun
 
 func even(p Problem) []Move    { return Even(p, math.MaxInt) }
 func relieve(p Problem) []Move { return Relieve(p, anyNode, math.MaxInt) }
-func fill(p Problem) []Move    { return Fill(p, anyNode, math.MaxInt) }
+
+func peakOf(p Problem) (peak float64) {
+	for _, l := range Loads(p) {
+		peak = max(peak, l.Ratio)
+	}
+	return peak
+}
 
 func loadsOf(p Problem) []float64 { return newBalancer(p).load }
 
@@ -94,16 +100,6 @@ func TestGoals(t *testing.T) {
 		"a large partition does not go to a small node": {
 			relieve, Problem{Weights: []int{4, 1}, Partitions: []Partition{role(50, 0), role(30, 0, 1)}},
 			[]float64{80, 0},
-		},
-		"an empty node": {
-			fill, equalNodes(3, role(10, 0), role(5, 0, 2), role(10, 1), role(5, 1, 2)), []float64{10, 10, 10},
-		},
-		"a node that may not take": {
-			func(p Problem) []Move { return Fill(p, func(node int32) bool { return node != 1 }, 10) },
-			equalNodes(2, role(10, 0, 1), role(10, 0, 1)), []float64{20, 0},
-		},
-		"many idle partitions are no starvation": {
-			fill, equalNodes(2, role(10, 0, 1), role(10, 0, 1), role(1, 1), role(1, 1)), []float64{20, 2},
 		},
 		"counts along a long chain": {
 			even, equalNodes(4, role(1, 0), role(1, 0, 1), role(1, 1, 2), role(1, 2, 3)), []float64{1, 1, 1, 1},
@@ -174,11 +170,8 @@ func TestGoals_EndAndNeverRaiseThePeak(t *testing.T) {
 		p := drawProblem(t, 40, rapid.Float64Range(0, 1000))
 		untouched := after(t, p, nil)
 		converge(t, p, func(p Problem) []Move {
-			moves := fill(p)
-			if len(moves) == 0 {
-				moves = relieve(p)
-			}
-			if before, got := slices.Max(Shares(p)), slices.Max(Shares(after(t, p, moves))); got > before+1e-9 {
+			moves := relieve(p)
+			if before, got := peakOf(p), peakOf(after(t, p, moves)); got > before+1e-9 {
 				t.Fatalf("%v raises the peak from %v to %v", moves, before, got)
 			}
 			return moves
@@ -241,7 +234,6 @@ func BenchmarkGoals(b *testing.B) {
 		for name, plan := range map[string]func(){
 			"Even":    func() { Even(counted, limit) },
 			"Relieve": func() { Relieve(measured, anyNode, limit) },
-			"Fill":    func() { Fill(measured, anyNode, limit) },
 		} {
 			b.Run(fmt.Sprintf("%s/%dx%d", name, size[0], size[1]), func(b *testing.B) {
 				for b.Loop() {

@@ -76,7 +76,7 @@ func (s *search) extend(index int, mayContinue bool) {
 // extendThrough tries the partitions of one exit. They get lighter, so it stops at the first that is too light.
 func (s *search) extendThrough(index int, e *exit, mayContinue bool) {
 	last, level := s.links[index], s.level(e.to, 0)
-	mayFinish := e.to == s.source || (level < s.limit && s.goal.mayTake(e.to, level))
+	mayFinish := e.to == s.source || (level < s.limit && level <= s.goal.ceiling)
 	for p := range s.offers(e) {
 		amount := s.partitions[p].Load
 		next := link{previous: index, partition: p, to: e.to, amount: amount, raised: last.raised}
@@ -119,7 +119,7 @@ func (s *search) finish(l link) {
 		sourceLevel = s.level(s.source, l.amount-l.given)
 		l.takerLevel = sourceLevel
 	}
-	if l.takerLevel >= s.limit || !s.goal.mayTake(l.to, l.takerLevel) {
+	if l.takerLevel >= s.limit || l.takerLevel > s.goal.ceiling {
 		return
 	}
 	l.distance = max(math.Abs(sourceLevel-s.meanLevel), max(l.raised, l.takerLevel)-s.meanLevel)

@@ -49,11 +49,6 @@ var mutations = []mutation{
 		cell:   "jobs/hang-follower/2-nodes", symptom: "has interrupted a healthy node",
 	},
 	{
-		defect: "a dry run promises a role to a node that balancing by load leaves empty",
-		edits:  []edit{{"rebalance/preview.go", "d.topo == d.start && (r == nil || r.Done)", "r == nil && false"}},
-		cell:   "routes/restarts-under-skew/5-nodes", symptom: "moves remain",
-	},
-	{
 		defect: "a node that is down loses its replicas without a replacement",
 		edits: []edit{
 			{

@@ -66,7 +66,7 @@ func restartsUnderSkew(w *world) {
 	endOutage()
 	w.expectBalanceByLoad(hot)
 
-	// The leader keeps its estimate this time, so a follower that had only idle partitions returns to no role.
+	// The leader keeps its estimate this time, so it knows the load when a follower returns.
 	w.restartInTurn(w.followers()...)
 	w.settle()
 

@@ -62,7 +62,7 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 		MeasuredBy: "node-1", Origin: failover.OriginLastContact, Detected: 1, Committed: 2, Served: 3, IsServed: true,
 	})
 	golden.JSON(t, "testdata/v16-load.json", load.Sample{
-		Period: time.Second, PartitionCount: 16, Costs: map[int]float64{3: 40},
+		Period: time.Second, PartitionCount: 16, Costs: map[int]float64{3: 40}, Latency: time.Millisecond,
 		Keys: []load.Key{{Key: []byte("user:1"), Partition: 3, Load: 32}},
 	})
 	golden.JSON(t, "testdata/v16-load-summary.json", load.Summary{

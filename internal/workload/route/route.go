@@ -225,7 +225,9 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 		w.(*linkWriter).askForBody()
 	}
 	manager.Meter().Count(hold.Token.Partition, to.key)
+	start := time.Now()
 	rt.serveLocally(w, r, hold, request)
+	manager.Meter().Observe(time.Since(start))
 	return nil
 }
 
