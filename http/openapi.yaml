@@ -942,7 +942,6 @@ components:
               disk_free_bytes: {type: integer, description: -1 if unknown}
               full: {type: boolean, description: The node refuses writes that add data}
               stalled: {type: boolean, description: Writes have recently waited for a flush or a compaction}
-              slow_followers: {type: array, items: {type: string}, description: The nodes that have delayed its commits}
         copies:
           type: array
           items:

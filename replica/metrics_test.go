@@ -184,8 +184,7 @@ func TestMetrics_AreWellFormedAndCoverTheRulesAndDocs(t *testing.T) {
 			must(l.T, err)
 			for _, metric := range name.FindAllString(string(text), -1) {
 				isRecordingRule := strings.HasSuffix(metric, ":")
-				isAbsentWhenHealthy := metric == "clusterkit_replica_on_probation"
-				if !isRecordingRule && !isAbsentWhenHealthy && !strings.Contains(exported, "\n"+metric) {
+				if !isRecordingRule && !strings.Contains(exported, "\n"+metric) {
 					l.T.Errorf("%s uses %s, which /metrics does not export", file, metric)
 				}
 			}

@@ -108,10 +108,10 @@ type NodeOptions struct {
 	// space that is left for data. A volatile node keeps them in memory, within MemoryBytes. A negative value means
 	// none. Default: no further limit.
 	CatchUpBytes int64
-	// SlowReplicaThreshold is how long one follower may block a write that all other replicas have stored.
-	// It is then lagging: out of the in-sync set until it keeps up again. Raise the threshold if one replica is
-	// much farther away than the others and must stay in sync. It has no upper limit, so with 5 s, a follower whose
-	// link is cut blocks writes for 5 s. A node that fails or reports a faulty disk leaves sooner. Default: 40 ms.
+	// SlowReplicaThreshold is how much longer than the others a replica may take to store a write. A node that often
+	// takes longer leaves the in-sync sets and loses its primary roles, until it keeps up again. To keep a replica
+	// 80 ms away in sync, set 100 ms or more on all nodes. A follower that stops blocks writes for the threshold plus
+	// about 30 ms, unless it fails or reports a faulty disk sooner. Default: 10 ms.
 	SlowReplicaThreshold time.Duration
 	// ScrubInterval is how often the node reads each of its replicas from disk, and compares the checksums of the
 	// partitions that it is the primary of. The first pass begins within a minute of Start. The minimum is one

@@ -188,7 +188,7 @@ const (
 	ProblemPlacement ProblemKind = "placement"
 	// ProblemUnevenLoad means that a node has more than its share of the load, and that balancing cannot help.
 	ProblemUnevenLoad ProblemKind = "uneven_load"
-	// ProblemSlow means that a node delays writes to tables, because of its disk or its network.
+	// ProblemSlow means that a node delays writes to tables, because its storage cannot keep up.
 	ProblemSlow ProblemKind = "slow"
 	// ProblemStorageFull means that a node refuses writes that add data, and has not reported an impairment.
 	ProblemStorageFull ProblemKind = "storage_full"

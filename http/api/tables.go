@@ -161,8 +161,6 @@ type NodeStats struct {
 	Full bool `json:"full"`
 	// Stalled means that writes have recently waited for a flush or a compaction.
 	Stalled bool `json:"stalled"`
-	// SlowFollowers has the IDs of the nodes that this one keeps out of its in-sync sets, because they delayed commits.
-	SlowFollowers []string `json:"slow_followers,omitempty"`
 }
 
 // MissingNode names a node whose figures a TableReport lacks.

@@ -111,15 +111,6 @@ func (h tableHost) ReportDamage(ctx context.Context, damaged, stopped map[int]bo
 	return h.Operator.Operate(ctx, cmds...)
 }
 
-// MarkFallingBehind implements tablehost.Host.
-func (h tableHost) MarkFallingBehind(
-	ctx context.Context, token Token, nodeID string, session uint64, behind bool,
-) error {
-	return h.Operator.Operate(ctx, fsm.MarkFallingBehind{
-		Partition: token.Partition, Epoch: token.Epoch, Node: nodeID, Session: session, FallingBehind: behind,
-	})
-}
-
 // Attach implements tablehost.Node.
 func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tablehost.Service, error) {
 	return h.Stores.attachTables(func() tablehost.Service { return create(h) })

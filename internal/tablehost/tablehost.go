@@ -176,9 +176,6 @@ type Control interface {
 	// ReportDamage reports damage or repairs in this node's replicas, and new values of their MachineStopped, by
 	// partition index. It waits until this node has applied the change.
 	ReportDamage(ctx context.Context, damaged, stopped map[int]bool) error
-	// MarkFallingBehind sets or clears Replica.FallingBehind for a learner of the token's partition. The session must
-	// be the replica's current one. It waits until this node has applied the change.
-	MarkFallingBehind(ctx context.Context, token ownership.Token, nodeID string, session uint64, behind bool) error
 	// Operate commits commands, and waits until this node has applied them.
 	Operate(ctx context.Context, commands ...fsm.Command) error
 }

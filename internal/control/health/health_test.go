@@ -111,8 +111,8 @@ var healthCases = []struct {
 	{"healthy uneven_load@a", "a has 2.00x its share", func(c *cluster) {
 		c.seen.Load = &load.Summary{Limit: &load.Limit{Cause: load.CausePaused, Node: "a", ShareRatio: 2}}
 	}},
-	{"healthy slow@a slow@b storage_full@c", "a has delayed the commits of b", func(c *cluster) {
-		stalled := api.NodeStats{ID: "b", Stalled: true, SlowFollowers: []string{"a"}}
+	{"healthy slow@b storage_full@c", "writes on b wait", func(c *cluster) {
+		stalled := api.NodeStats{ID: "b", Stalled: true}
 		c.report(api.NodeStats{ID: "a"}, stalled, api.NodeStats{ID: "c", Full: true})
 	}},
 	{"healthy not_reporting@b", "timeout", func(c *cluster) {

@@ -81,12 +81,6 @@ func slowStorage(t *topology.Topology, report *api.TableReport) (problems []publ
 	if report == nil {
 		return nil
 	}
-	delayed := make(map[string][]string) // the primaries, by their slow follower
-	for _, primary := range report.Nodes {
-		for _, follower := range primary.SlowFollowers {
-			delayed[follower] = append(delayed[follower], primary.ID)
-		}
-	}
 	for _, n := range report.Nodes {
 		switch record := t.Node(n.ID); {
 		case record == nil || record.Impaired():
@@ -94,10 +88,6 @@ func slowStorage(t *topology.Topology, report *api.TableReport) (problems []publ
 			problems = append(problems, warning(public.ProblemStorageFull, n.ID,
 				n.ID+" is full, so it refuses writes that add data", "add space, or delete data")...)
 		case record.Unreachable:
-		case len(delayed[n.ID]) > 0:
-			problems = append(problems, warning(public.ProblemSlow, n.ID,
-				n.ID+" has delayed the commits of "+strings.Join(delayed[n.ID], ", "),
-				"check its load, its disk and its link")...)
 		case n.Stalled:
 			problems = append(problems, warning(public.ProblemSlow, n.ID,
 				"writes on "+n.ID+" wait for the storage to flush or compact its files",

@@ -32,8 +32,8 @@
 //	look for damage          Effects.Verifications  SetDamage, then Verified, of Repairs
 //	use the catch-up log     Effects.CatchUpTasks   the task's Finish
 //	look for late replicas   Effects.CheckLag       Check, of Lag
-//	report a slow copy       Effects.CopyReports    SetTopology
-//	change the in-sync set   Effects.Memberships    SetTopology
+//	report a slow copy       Effects.Requests       SetTopology
+//	change the in-sync set   Effects.Requests       SetTopology
 //
 // The driver pulls the first three when it is ready for them. Work therefore forms batches under load,
 // and a slow disk or peer causes no queue. If log or storage work fails, the driver discards the engine.

@@ -1,8 +1,6 @@
 package replication
 
 import (
-	"time"
-
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
@@ -22,11 +20,9 @@ func (n *Node) newLagMonitor() *lag.Monitor {
 		IsCongested:   func(node string) bool { return n.copies.Link(node).IsCongested() },
 		MayJoin:       n.config.MayJoin,
 		ScheduleCheck: func() { n.effects.CheckLag = true },
-		Request: func(change lag.MembershipChange) {
-			n.effects.Memberships = append(n.effects.Memberships, change)
-		},
-		ProbationStarted: func(partition int, node string, duration time.Duration) {
-			n.notify(Notice{Kind: NoticeProbation, Partition: partition, Node: node, Duration: duration})
+		Request:       n.request,
+		Evicted: func(partition int, node string) {
+			n.notify(Notice{Kind: NoticeEvicted, Partition: partition, Node: node})
 		},
 		ImpairmentChanged: func() { n.effects.StateChanged = true },
 	})

@@ -3,17 +3,10 @@ package replication
 import (
 	"math"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 )
-
-// CopyReport asks the driver to set topology.Replica.FallingBehind. The driver may drop it; the node repeats it.
-type CopyReport struct {
-	Partition      int
-	Epoch, Session uint64
-	Node           string
-	FallingBehind  bool
-}
 
 // CatchUpLog returns the node's catch-up log. The driver gives it its budget.
 func (n *Node) CatchUpLog() *catchup.Log { return n.catchUpLog }
@@ -66,7 +59,7 @@ func (n *Node) measureCopies() {
 	for p, f := range n.learners {
 		r := n.topology.Partitions[p.index].Replica(f.peer.id)
 		if behind := f.copy.IsFallingBehind(); r.FallingBehind != behind {
-			n.effects.CopyReports = append(n.effects.CopyReports, CopyReport{
+			n.request(fsm.MarkFallingBehind{
 				Partition: p.index, Epoch: p.primary.epoch, Session: r.Session, Node: r.Node, FallingBehind: behind,
 			})
 		}

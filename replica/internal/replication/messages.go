@@ -124,7 +124,7 @@ func (p *Partition) scheduleMessage(node string) {
 	p.node.wakePeer(peer)
 }
 
-// SendLimit returns the last index that the primary may send to a follower.
+// SendLimit returns the last index that the primary may send to a follower, or for nil to its own log.
 //
 // Two followers may each be full of uncommitted entries that the other has no room for. With a MinInSyncReplicas of
 // at most 2, evicting one of them ends that deadlock. Otherwise the primaries prevent it by resource ordering: a node
@@ -133,7 +133,7 @@ func (p *Partition) scheduleMessage(node string) {
 func (pr *Primary) SendLimit(f *replog.Follower) uint64 {
 	p, n := pr.partition, pr.partition.node
 	limit := p.lastReleased()
-	if n.topology.EventualMinInSync() <= 2 || n.usage.proposed <= n.config.maxUnorderedBytes(n.owners) {
+	if f == nil || n.topology.EventualMinInSync() <= 2 || n.usage.proposed <= n.config.maxUnorderedBytes(n.owners) {
 		return limit
 	}
 	for _, other := range pr.followers {
@@ -333,7 +333,7 @@ func (p *Partition) handleAppend(node string, message *replog.Append) {
 		// Backpressure. The rest of the message may commit or truncate entries, which makes room.
 		needsRoom := func(entry replog.Entry) bool {
 			if len(entry.Data) == 0 {
-				// An epoch mark must pass if a commit waits for it, or if it truncates the log.
+				// An epoch mark or a test entry must pass if a commit waits for it, or if it truncates the log.
 				return entry.Index <= message.Commit && entry.Index > p.LastIndex()
 			}
 			return !p.Log().Has(entry.Position)

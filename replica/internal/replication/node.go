@@ -3,6 +3,7 @@ package replication
 import (
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -38,7 +39,7 @@ type Config struct {
 	RetainBytes int
 	// BusyCallers is the number of concurrent callers above which the node uses group commit. With 0, it never does.
 	BusyCallers int
-	// SlowThreshold is how long a replica may be behind all others; see package lag.
+	// SlowThreshold is how much longer than the others a replica may take to store an entry; see package lag.
 	SlowThreshold time.Duration
 }
 
@@ -90,9 +91,8 @@ type Effects struct {
 	// CatchUpTasks must be run. They may run concurrently with each other and with all other work.
 	CatchUpTasks []catchup.Task
 
-	// Memberships and CopyReports should be committed by the cluster. The node repeats those that the driver drops.
-	Memberships []lag.MembershipChange
-	CopyReports []CopyReport
+	// Requests should be committed by the cluster. The node repeats those that the driver drops.
+	Requests []fsm.Command
 	// Notices are for the log and the metrics.
 	Notices []Notice
 
@@ -183,6 +183,8 @@ func (n *Node) Lag() *lag.Monitor { return n.lag }
 // Rounds returns the state of group commit. The driver reports the CPU utilization to it.
 func (n *Node) Rounds() *rounds.Scheduler { return n.rounds }
 
+func (n *Node) request(c fsm.Command) { n.effects.Requests = append(n.effects.Requests, c) }
+
 // Tick does the work that depends on time. Call it every uptime.TickInterval.
 func (n *Node) Tick() {
 	n.lag.Tick()
@@ -196,6 +198,9 @@ func (n *Node) Tick() {
 		p.scheduleApply()
 		if p.primary != nil {
 			p.primary.lag.Tick()
+			if p.primary.lag.NeedsTestEntry() && p.primary.CanPropose() {
+				p.primary.Propose(nil)
+			}
 			p.ScheduleWork()
 		}
 	}

@@ -1,14 +1,11 @@
 package replication
 
-import "time"
-
 // NoticeKind identifies an event that operators should know about.
 type NoticeKind uint8
 
 const (
-	// NoticeProbation means that Node is slow or does not respond. It leaves the in-sync sets in which it
-	// delays commits, for at least Duration. Partition is the one that detected it.
-	NoticeProbation NoticeKind = iota + 1
+	// NoticeEvicted means that Node has left the in-sync set of Partition, because it is slow or does not respond.
+	NoticeEvicted NoticeKind = iota + 1
 	// NoticeLostEntries means that Node has returned without Entries entries that it had acknowledged.
 	NoticeLostEntries
 	// NoticeUncleanFailover means that this node has become the primary, and that its predecessor Node,
@@ -22,7 +19,6 @@ type Notice struct {
 	Partition int
 	Node      string
 	Entries   uint64
-	Duration  time.Duration
 }
 
 func (n *Node) notify(notice Notice) { n.effects.Notices = append(n.effects.Notices, notice) }

@@ -143,7 +143,6 @@ func (p *Partition) ScheduleWork() {
 	p.primary.lag.Measure()
 	for _, f := range p.primary.followers {
 		p.scheduleAppend(f)
-		f.lag.Update()
 	}
 	n.listener.PrimaryProgressed(p)
 	if p.primary.revoked && n.Drained(p.index) {

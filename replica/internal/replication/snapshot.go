@@ -31,7 +31,7 @@ import (
 //     entries and ignores messages, so nothing older overwrites the snapshot.
 //
 // After a failover, the new primary starts at step 1. The old one aborts its transfer (SnapshotWanted), and a learner
-// that has seen the new epoch refuses it. The cluster refuses a MembershipChange from the old epoch.
+// that has seen the new epoch refuses it. The cluster refuses a request from the old epoch.
 
 // snapshotRetryInterval is the minimum time between two snapshots of one replica.
 const snapshotRetryInterval = 250 * time.Millisecond

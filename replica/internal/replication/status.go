@@ -15,8 +15,6 @@ type Status struct {
 	RetainedBytes, UnappliedBytes int
 	// CatchUpLogBytes is the size of the catch-up log.
 	CatchUpLogBytes int64
-	// OnProbation lists the other nodes that were late recently, and may not return to the in-sync sets yet.
-	OnProbation []string
 	// Partitions has the local replicas in index order.
 	Partitions []PartitionStatus
 }
@@ -51,7 +49,7 @@ type FollowerStatus struct {
 func (n *Node) Status() Status {
 	status := Status{
 		RetainedBytes: n.usage.retained, UnappliedBytes: n.usage.unapplied,
-		CatchUpLogBytes: n.catchUpLog.Bytes(), OnProbation: n.lag.OnProbation(),
+		CatchUpLogBytes: n.catchUpLog.Bytes(),
 	}
 	for _, p := range n.partitions {
 		if p != nil {

@@ -127,7 +127,7 @@ func (r *Replica) stepDown() {
 }
 
 // Propose appends an entry and returns its position. Call it only on the primary. The log takes
-// ownership of data, which must not be empty. If the epoch ends before the entry is committed,
+// ownership of data, which only an entry without effect lacks. If the epoch ends before the entry is committed,
 // a later primary may either commit or discard it.
 func (r *Replica) Propose(data []byte) Position {
 	last := r.log.Last()

@@ -2,7 +2,6 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"io/fs"
 	"math"
@@ -10,9 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/catchup"
 )
 
@@ -60,37 +57,10 @@ func (s *Server) updateCatchUpLogSpace() {
 	s.engine.Replication.CatchUpLog().SetSpace(cmp.Or(s.config.CatchUpBytes, math.MaxInt64), s.storage.SpareBytes())
 }
 
-// dispatchCatchUp is the part of dispatch for replicas that catch up.
-func (s *Server) dispatchCatchUp(effects *engine.Effects) {
-	for _, task := range effects.CatchUpTasks {
-		s.spawn(func() { s.runCatchUpTask(task) })
-	}
-	for _, report := range effects.CopyReports {
-		s.spawn(func() { s.reportCopy(report) })
-	}
-}
-
 func (s *Server) runCatchUpTask(task catchup.Task) {
 	err := task.Run(s.catchUpLogDir(), s.storage)
 	if err != nil && s.ctx.Err() == nil {
 		s.logger.Warn("disk access for a catch-up failed; a replica may need a snapshot", "error", err)
 	}
 	s.Inspect(func(e *engine.Engine) { task.Finish(err) })
-}
-
-func (s *Server) reportCopy(report replication.CopyReport) {
-	ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
-	defer cancel()
-	if !acquire(ctx, s.membershipSlots) {
-		return
-	}
-	defer func() { <-s.membershipSlots }()
-	token := ownership.Token{Partition: report.Partition, Epoch: report.Epoch}
-	err := s.config.Host.MarkFallingBehind(ctx, token, report.Node, report.Session, report.FallingBehind)
-	if err != nil {
-		s.logger.Debug("reporting the progress of a copy failed", "partition", report.Partition, "error", err)
-	} else if report.FallingBehind {
-		s.logger.Warn("a copy is falling behind the writes; reduce the writes, or check the link, the free disk "+
-			"space and NodeOptions.CatchUpBytes", "partition", report.Partition, "node", report.Node)
-	}
 }

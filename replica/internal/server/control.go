@@ -9,7 +9,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
@@ -184,14 +183,14 @@ func (s *Server) checkLag() {
 	}
 }
 
-func (s *Server) changeMembership(change lag.MembershipChange) {
+func (s *Server) changeMembership(change fsm.Command) {
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.memberships, change)
 	}()
 	// The host sends all additions that are ready in one proposal, so only the other changes need a limit.
-	if change.State != topology.ReplicaInSync {
+	if mark, ok := change.(fsm.MarkReplica); !ok || !mark.InSync {
 		if !acquire(s.ctx, s.membershipSlots) {
 			return
 		}
@@ -200,11 +199,14 @@ func (s *Server) changeMembership(change lag.MembershipChange) {
 
 	ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
 	defer cancel()
-	err := s.config.Host.Operate(ctx, change.Command())
+	err := s.config.Host.Operate(ctx, change)
 	obsolete := errors.Is(err, topology.ErrNotPrimary) || errors.Is(err, topology.ErrConflict)
 	if err != nil && !obsolete && s.ctx.Err() == nil {
-		s.logger.Warn("changing the in-sync set failed",
-			"partition", change.Partition, "node", change.Node, "state", change.State.String(), "error", err)
+		s.logger.Warn("changing the state of a replica failed", "command", change, "error", err)
+	}
+	if mark, ok := change.(fsm.MarkFallingBehind); ok && mark.FallingBehind && err == nil {
+		s.logger.Warn("a copy is falling behind the writes; reduce the writes, or check the link, the free disk "+
+			"space and NodeOptions.CatchUpBytes", "partition", mark.Partition, "node", mark.Node)
 	}
 }
 

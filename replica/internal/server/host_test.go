@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
@@ -168,15 +167,6 @@ func (h *fakeHost) WaitVersion(ctx context.Context, version uint64) error {
 // ReportDamage implements tablehost.Host.
 func (h *fakeHost) ReportDamage(_ context.Context, damaged, _ map[int]bool) error {
 	return h.apply(fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
-}
-
-// MarkFallingBehind implements tablehost.Host.
-func (h *fakeHost) MarkFallingBehind(
-	_ context.Context, token ownership.Token, nodeID string, session uint64, behind bool,
-) error {
-	return h.apply(fsm.MarkFallingBehind{
-		Partition: token.Partition, Epoch: token.Epoch, Node: nodeID, Session: session, FallingBehind: behind,
-	})
 }
 
 func (h *fakeHost) DialStream(ctx context.Context, node, name string) (net.Conn, error) {

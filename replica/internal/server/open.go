@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
@@ -83,7 +84,7 @@ func newServer(config Config) (*Server, error) {
 		lagTimer:        time.NewTimer(lag.CheckInterval),
 		outgoing:        make(map[string]*link),
 		incoming:        make(map[string]*link),
-		memberships:     make(map[lag.MembershipChange]bool),
+		memberships:     make(map[fsm.Command]bool),
 		copySessions:    make(map[int]uint64),
 	}
 	if !switches.GroupCommit.On() {

@@ -52,6 +52,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -161,8 +162,8 @@ type Server struct {
 	shortLookups, longLookups lookupQueue
 	// outgoing and incoming are the replication connections, by node ID.
 	outgoing, incoming map[string]*link
-	// memberships are the changes in flight.
-	memberships map[lag.MembershipChange]bool
+	// memberships are the Effects.Requests in flight.
+	memberships map[fsm.Command]bool
 	// copySessions maps a partition to the last session that FinishCopy was called with.
 	copySessions map[int]uint64
 	// machineHealth is the last argument of SetMachineHealth, or nil.
@@ -235,7 +236,9 @@ func (s *Server) dispatch(effects *engine.Effects) {
 		s.queueFor(lookup).push(lookup)
 	}
 	s.dispatchComparisons(effects)
-	s.dispatchCatchUp(effects)
+	for _, task := range effects.CatchUpTasks {
+		s.spawn(func() { s.runCatchUpTask(task) })
+	}
 	for _, node := range effects.Peers {
 		s.wakeLink(node)
 	}
@@ -248,7 +251,7 @@ func (s *Server) dispatch(effects *engine.Effects) {
 	for _, drop := range effects.Drops {
 		s.spawn(func() { s.drop(drop) })
 	}
-	for _, change := range effects.Memberships {
+	for _, change := range effects.Requests {
 		if !s.memberships[change] {
 			s.memberships[change] = true
 			s.spawn(func() { s.changeMembership(change) })

@@ -15,7 +15,7 @@ const (
 	minLogBytes          = 32 << 20
 	maxLogBytes          = 2 << 30
 	defaultRetainBytes   = 32 << 20
-	defaultSlowThreshold = 40 * time.Millisecond
+	defaultSlowThreshold = 10 * time.Millisecond
 
 	defaultScrubInterval       = 24 * time.Hour
 	defaultScrubBytesPerSecond = 2 << 20

@@ -306,9 +306,9 @@ func (s *Service) accept(listener net.Listener, serve func(net.Conn)) {
 
 func (s *Service) handleNotice(notice replication.Notice) {
 	switch notice.Kind {
-	case replication.NoticeProbation:
+	case replication.NoticeEvicted:
 		s.logger.Warn("a node is slow or unreachable and leaves the in-sync sets that can spare it",
-			"node", notice.Node, "partition", notice.Partition, "for_at_least", notice.Duration)
+			"node", notice.Node, "partition", notice.Partition)
 	case replication.NoticeLostEntries:
 		s.logger.Warn("a replica returned without writes that it had acknowledged; "+
 			"check that its disk honors fsync and was not restored from a backup",

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 )
 
@@ -79,15 +78,6 @@ func (p *process) startCatchUpWork(effects *engine.Effects) {
 			s.story.tellCatchUpLog(p)
 			p.after(s.delay(20*us, 10*ms), func() { task.Finish(err) })
 		})
-	}
-	for _, report := range effects.CopyReports {
-		command := fsm.MarkFallingBehind{
-			Partition: report.Partition, Epoch: report.Epoch, Node: report.Node, Session: report.Session,
-			FallingBehind: report.FallingBehind,
-		}
-		if p.reachesControl() {
-			s.after(s.delay(ms, time.Second), func() { s.commit(command) })
-		}
 	}
 }
 

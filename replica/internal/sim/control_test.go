@@ -8,7 +8,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 
@@ -211,27 +210,28 @@ func (p *process) reportPosition(assignment *topology.Partition) {
 	})
 }
 
-func (p *process) requestMembership(change lag.MembershipChange) {
+func (p *process) requestMembership(change fsm.Command) {
 	s := p.sim
 	s.logf("%s requests %+v", p.id, change)
 	p.checkFlapping(change)
 	if !p.reachesControl() || s.chance(s.jitter) {
 		return
 	}
-	apply := func() { s.commit(change.Command()) }
+	apply := func() { s.commit(change) }
 	if !s.hold(nil, apply) {
 		s.after(s.delay(ms, time.Second), apply)
 	}
 }
 
-// maxJoinsPerSecond limits how often a primary may ask to add one follower. A probation and the interval between
+// maxJoinsPerSecond limits how often a primary may ask to add one follower. A deadline and the interval between
 // repeated requests each allow only a few, so more mean that the rules for joining and for leaving contradict each
 // other.
 const maxJoinsPerSecond = 20
 
 // checkFlapping fails the history if the primary adds and removes a follower in a loop.
-func (p *process) checkFlapping(change lag.MembershipChange) {
-	if change.State != topology.ReplicaInSync {
+func (p *process) checkFlapping(command fsm.Command) {
+	change, ok := command.(fsm.MarkReplica)
+	if !ok || !change.InSync {
 		return
 	}
 	if p.joins == nil {

@@ -60,7 +60,7 @@ func sweepDelays(t *testing.T, script func(s *simulation, writers int, delay tim
 		"disk":    func(m *machine, d time.Duration) { m.logDelay = constant(d) },
 		"network": (*machine).setDistance,
 	}
-	delays := []time.Duration{10 * ms, 100 * ms, 700 * ms, 5000 * ms}
+	delays := []time.Duration{4 * ms, 100 * ms, 700 * ms, 5000 * ms}
 	if !testing.Short() {
 		delays = append(delays, 15*ms, 20*ms, 25*ms, 30*ms, 50*ms, 200*ms, 400*ms, 1000*ms, 1500*ms, 3000*ms)
 	}
@@ -79,17 +79,17 @@ func sweepDelays(t *testing.T, script func(s *simulation, writers int, delay tim
 	}
 }
 
-// The threshold of the simulator is 20 ms. No delay holds a write for much longer, and none makes the follower flap.
+// The deadline is 40 ms. No delay holds a write for much longer, and none makes the follower flap.
 func TestDelayedFollower_HoldsNoWriteForLong(t *testing.T) {
 	sweepDelays(t, func(s *simulation, writers int, delay time.Duration) {
 		before := s.topology
 		l := s.startPacedWriters(writers, 0, 1)
 		s.requireFast(l, 5*time.Second, 65*ms)
-		if delay <= 10*ms {
+		if delay <= 4*ms {
 			s.requireSamePrimaries(before)
 		}
 		limit := 3 * ms
-		if delay < 30*ms {
+		if delay <= 4*ms {
 			limit = 65 * ms // The follower may stay.
 		}
 		settled := s.topology
@@ -105,7 +105,7 @@ func TestDelayedNode_LosesItsPrimaryRoles(t *testing.T) {
 		l := s.startPacedWriters(writers, 0, 1, 2)
 		s.runFor(12 * time.Second)
 		limit := 3 * ms
-		if delay < 50*ms {
+		if delay <= 4*ms {
 			limit = 65 * ms // The node may keep its role.
 		}
 		s.requireFast(l, 3*time.Second, limit)
@@ -119,7 +119,7 @@ func TestPausedFollower_ReturnsSoonAndKeepsItsRole(t *testing.T) {
 		before := s.topology
 		l := s.startPacedWriters(2, 0, 1)
 		s.machines[2].pause(150 * ms)
-		s.requireFast(l, 150*ms, 40*ms)
+		s.requireFast(l, 150*ms, 60*ms)
 		s.await("the return", 700*ms, s.isHealthy)
 		s.requireSamePrimaries(before)
 		if evictions := s.evictionsSince(before); evictions != 2 || s.snapshots > 0 {
@@ -131,7 +131,7 @@ func TestPausedFollower_ReturnsSoonAndKeepsItsRole(t *testing.T) {
 // One acknowledgement arrives before the pause, and the other waits behind the primary's timers.
 func TestPausedPrimary_EvictsNoFollower(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
-		s.machines[2].links[0].distance = 12 * ms
+		s.machines[2].links[0].distance = 8 * ms
 		s.startLoad(s.plainKey(0))
 		for range 20 {
 			s.machines[0].pause(80 * ms)
@@ -164,7 +164,7 @@ func TestLastFollower_StaysDuringAPause(t *testing.T) {
 	})
 }
 
-// The survivors need the follower on probation for MinInSyncReplicas.
+// The survivors need the slow follower for MinInSyncReplicas.
 func TestEvictedFollower_ReturnsWhenAnotherReplicaFails(t *testing.T) {
 	for name, victim := range map[string]int{"primary": 0, "follower": 1} {
 		t.Run(name, func(t *testing.T) {

@@ -92,7 +92,7 @@ func TestOnlyFollower_IsJudgedWithoutItsDistance(t *testing.T) {
 		p := s.topology.Partitions[0]
 		for _, r := range p.Replicas {
 			if r.Node != p.Primary {
-				s.machine(r.Node).logDelay = constant(400 * ms)
+				s.machine(r.Node).logDelay = constant(1200 * ms) // With nothing to compare, only the deadline applies.
 			}
 		}
 		s.await("the eviction", 5*time.Second, func() bool { return s.topology.Partitions[0].InSync() == 1 })
@@ -119,8 +119,8 @@ func TestDistantFollowers_DoNotHideASlowLink(t *testing.T) {
 		s.runFor(time.Second)
 		s.requireUnchanged(20 * time.Second)
 		s.machines[2].logDelay = constant(400 * ms)
-		s.await("the probation", 5*time.Second, func() bool {
-			return s.hasNotice(replication.NoticeProbation, "n2")
+		s.await("the eviction", 5*time.Second, func() bool {
+			return s.hasNotice(replication.NoticeEvicted, "n2")
 		})
 	})
 }
@@ -148,8 +148,8 @@ func TestSlowFollower_IsEvictedIfItWasNeverFast(t *testing.T) {
 		slow.logDelay = constant(100 * ms)
 		slow.crash()
 		slow.boot()
-		s.await("the probation", 5*time.Second, func() bool {
-			return s.hasNotice(replication.NoticeProbation, "n2")
+		s.await("the eviction", 5*time.Second, func() bool {
+			return s.hasNotice(replication.NoticeEvicted, "n2")
 		})
 	})
 }
@@ -195,7 +195,7 @@ func TestPacketLossOnAllLinks_BlamesNoNode(t *testing.T) {
 				loseBetween(a, b)
 			}
 		}
-		// The first node that loses packets looks like a slow one, and may be put on probation once.
+		// The first node that loses packets looks like a slow one, and may be blamed once.
 		s.runFor(10 * time.Second)
 		first := len(s.topologies)
 		s.runFor(30 * time.Second)

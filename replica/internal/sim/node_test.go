@@ -139,7 +139,7 @@ func (m *machine) boot() {
 	config := engine.Config{
 		Replication: replication.Config{
 			NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile,
-			SlowThreshold: cmp.Or(s.slowThreshold, 20*ms),
+			SlowThreshold: cmp.Or(s.slowThreshold, 10*ms),
 			BusyCallers:   cmp.Or(s.busyCallers, rounds.DefaultBusyCallers),
 			SegmentBytes:  s.segmentBytes, RetainBytes: s.retainBytes,
 			MayCopy: func(int, uint64) bool { return !m.runsHooks },
@@ -327,7 +327,7 @@ func (p *process) startReplicaWork(effects *engine.Effects) {
 	if effects.CheckLag {
 		p.after(lag.CheckInterval, p.engine.Replication.Lag().Check)
 	}
-	for _, change := range effects.Memberships {
+	for _, change := range effects.Requests {
 		p.requestMembership(change)
 	}
 	for _, n := range effects.Notices {

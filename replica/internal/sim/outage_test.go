@@ -45,10 +45,10 @@ func TestLongOutage_EvictsFirstAndMarksLater(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		s.startLoad(s.plainKey(0))
 		s.blockInbound(s.machines[2], 10*time.Second)
-		s.await("the eviction", 60*ms, func() bool { return !s.isInSync("n2") })
-		s.requireUnchanged(3 * time.Second)
+		s.await("the eviction", 80*ms, func() bool { return !s.isInSync("n2") })
+		s.requireUnchanged(2900 * ms)
 		if s.hasMarkedNode() {
-			s.failf("the node is marked after an outage of 3 s")
+			s.failf("the node is marked after an outage of less than 3 s")
 		}
 		s.await("the mark", 1200*ms, s.hasMarkedNode)
 		s.requireUnchanged(4 * time.Second)

@@ -26,7 +26,7 @@ const (
 	faultPeriod = 6 * time.Second
 	// maxFault is the longest duration of a fault.
 	maxFault = 4 * time.Second
-	// maxHealing covers the longest probation.
+	// maxHealing covers the longest impairment.
 	maxHealing = 75 * time.Second
 )
 

@@ -46,7 +46,7 @@ func TestEvictedFollower_KeepsItsRolesWhileItCatchesUp(t *testing.T) {
 	o.retainBytes = 64 << 20
 	scenario(t, o, func(s *simulation) {
 		m := s.machines[2]
-		m.logDelay = constant(8 * ms)
+		m.logDelay = constant(4 * ms)
 		s.writeEvery(10*ms, 0, 8<<10)
 		s.writeEvery(10*ms, 1, 8<<10)
 		s.requireUnchanged(time.Second)
@@ -84,7 +84,7 @@ func TestSlowFollower_StaysOutBetweenRareWrites(t *testing.T) {
 				s.failf("a disk with a delay of %v is evicted %d times", delay, evictions)
 			}
 			s.machines[2].logDelay = nil
-			s.await("the follower to return", 4*time.Second, s.isHealthy)
+			s.await("the follower to return", 6*time.Second, s.isHealthy)
 		})
 	}
 }

@@ -25,7 +25,7 @@ import (
 //
 // The nodes are n0, n1 and so on, and the keys are k0 to k7. Node i starts as the primary of partition i. A packet
 // takes 1 ms, a sync of the log 0.3 ms, and a Raft command 1 ms. The nodes tick, and the planner runs, every 50 ms.
-// SlowThreshold has its default of 40 ms. Only the commands set, get and run let time pass.
+// SlowThreshold has its default of 10 ms. Only the commands set, get and run let time pass.
 //
 //	cluster [nodes=3] [partitions=1]    start a cluster with three replicas of each partition
 //	        [retain=1048576]            the bytes of applied entries that a node keeps in memory
@@ -203,7 +203,6 @@ func (s *script) startCluster(c command) {
 	o := threeNodes()
 	o.steady = true
 	o.latency = ms
-	o.slowThreshold = 40 * ms
 	o.cacheBytes = 0 // A read then always meets the damage of its key.
 	o.nodes = c.number("nodes", o.nodes)
 	o.partitions = c.number("partitions", o.partitions)

@@ -42,7 +42,7 @@ type options struct {
 	lease time.Duration
 	// acceptLoss lets the operator promote replicas that are not in-sync.
 	acceptLoss bool
-	// slowThreshold replaces the engines' SlowThreshold of 20 ms, unless it is 0.
+	// slowThreshold replaces the engines' SlowThreshold of 10 ms, unless it is 0.
 	slowThreshold time.Duration
 	// busyCallers replaces rounds.DefaultBusyCallers, unless it is 0.
 	busyCallers int

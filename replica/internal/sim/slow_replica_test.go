@@ -13,10 +13,9 @@ func TestStallingFollower_LeavesAndStaysOut(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		l := s.startLoad(s.plainKey(0))
 		s.machines[2].logDelay = func() time.Duration { return max(100*ms-s.now%(300*ms), 0) }
-		s.await("the eviction", 60*ms, func() bool { return !s.isInSync("n2") })
-		if !s.hasNotice(replication.NoticeProbation, "n2") {
-			s.failf("no notice names the slow node")
-		}
+		s.await("the eviction in the first whole stall", 320*ms, func() bool {
+			return !s.isInSync("n2") && s.hasNotice(replication.NoticeEvicted, "n2")
+		})
 		s.runFor(time.Second)
 		s.requireFast(l, 5*time.Second, 3*ms)
 		s.requireUnchanged(20 * time.Second)
@@ -141,7 +140,7 @@ func TestStuckFollower_ReportsItsDisk(t *testing.T) {
 			return s.topology.Node("n0").Impairment == topology.ImpairmentDiskStuck
 		})
 		s.runFor(3 * time.Second)
-		s.requireUnchanged(7 * time.Second)
+		s.requireUnchanged(5 * time.Second) // Later, the primaries report that it is falling behind.
 	})
 }
 
@@ -198,7 +197,7 @@ func TestImpairment_DoublesWithEachRelapse(t *testing.T) {
 	})
 }
 
-func TestProbation_EndsWhenTheNodeIsDown(t *testing.T) {
+func TestCost_EndsWhenTheNodeIsDown(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		s.startLoad(s.plainKey(0))
 		for range 4 {

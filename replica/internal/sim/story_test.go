@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -81,8 +82,8 @@ func (st *story) tellEffects(p *process, effects *engine.Effects) {
 	}
 	for _, n := range effects.Notices {
 		switch n.Kind {
-		case replication.NoticeProbation:
-			st.tell(p.id, "p%d: finds %s late, and puts it on probation for %v", n.Partition, n.Node, n.Duration)
+		case replication.NoticeEvicted:
+			st.tell(p.id, "p%d: warns that %s is slow or unreachable", n.Partition, n.Node)
 		case replication.NoticeLostEntries:
 			st.tell(p.id, "p%d: warns that %s has lost entries", n.Partition, n.Node)
 		case replication.NoticeUncleanFailover:
@@ -90,13 +91,18 @@ func (st *story) tellEffects(p *process, effects *engine.Effects) {
 		}
 	}
 	st.tellChanges(p)
-	for _, change := range effects.Memberships {
-		blame := ""
-		if change.State != topology.ReplicaInSync && !change.Transient {
-			blame = ", and blames the node"
+	blame := map[bool]string{false: ", and blames the node"} // by Transient
+	for _, request := range effects.Requests {
+		switch c := request.(type) {
+		case fsm.MarkLagging:
+			st.tell(p.id, "p%d: asks the cluster to mark %s as lagging%s", c.Partition, c.Node, blame[c.Transient])
+		case fsm.MarkReplica:
+			state := "learner" + blame[c.Transient]
+			if c.InSync {
+				state = "in-sync"
+			}
+			st.tell(p.id, "p%d: asks the cluster to mark %s as %s", c.Partition, c.Node, state)
 		}
-		st.tell(p.id, "p%d: asks the cluster to mark %s as %s%s",
-			change.Partition, change.Node, strings.ReplaceAll(fmt.Sprint(change.State), "_", "-"), blame)
 	}
 	for _, snapshot := range effects.Snapshots {
 		st.tell(p.id, "p%d: starts a snapshot for %s", snapshot.Partition, snapshot.Node)
@@ -114,11 +120,6 @@ func (st *story) tellEffects(p *process, effects *engine.Effects) {
 // tellChanges compares the status of a node with the last one.
 func (st *story) tellChanges(p *process) {
 	seen, status := st.observed(p), p.engine.Replication.Status()
-	for _, node := range seen.status.OnProbation {
-		if !slices.Contains(status.OnProbation, node) {
-			st.tell(p.id, "ends the probation of %s", node)
-		}
-	}
 	for _, after := range status.Partitions {
 		before := replication.PartitionStatus{Applied: after.Applied, Last: after.Last}
 		isSame := func(old replication.PartitionStatus) bool { return old.Index == after.Index }
@@ -269,9 +270,6 @@ func (st *story) tellStatus() {
 			span, _ := m.process.engine.Replication.Span(r.Index)
 			st.tell(m.id, "p%d: has %s, and stores %s%s",
 				r.Index, describeLog(r), st.describeKeys(m.process, span), describeFollowers(r))
-		}
-		for _, node := range status.OnProbation {
-			st.tell(m.id, "has %s on probation", node)
 		}
 	}
 }

@@ -120,10 +120,6 @@ func (r *Reporter) collectReplication(out metricWriter, status *engine.Status) {
 		float64(status.Tables.CachedBytes))
 	out.gauge("replica_log_bytes", "Size of the log entries in memory.",
 		float64(status.RetainedBytes+status.UnappliedBytes))
-	for _, node := range status.OnProbation {
-		out.gauge("replica_on_probation", "1 for each node that this node keeps out of its in-sync sets.",
-			1, "node", node)
-	}
 	out.gauge("replica_possible_losses", "Failovers to this node that may have lost writes of a PrimaryOnly table, "+
 		"counted once per table and partition since the node started.", float64(r.counters.possibleLosses.Load()))
 }

@@ -234,7 +234,6 @@ func (r *Reporter) localReport(request reportRequest) nodeReport {
 			ReplicationLagSeconds: replicationLag(&status).Seconds(),
 			DiskBytes:             storage.DiskBytes,
 			DiskFreeBytes:         storage.FreeBytes,
-			SlowFollowers:         status.OnProbation,
 			Full:                  r.server.Storage().Full(),
 			Stalled:               recent.writeStalls > 0,
 		},

@@ -18,7 +18,7 @@ func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
 	request := reportRequest{MinVersion: 7, VersionOnly: true, Compare: "carts"}
 	golden.JSON(t, "testdata/v5-report.json", map[string]exchange{ReportProtocol: {request, nodeReport{
 		WindowSeconds: 10, Tables: []tableReport{{LogBytes: 9}}, Partitions: []api.PartitionStats{{}},
-		Node:        api.NodeStats{SlowFollowers: []string{"node-2"}, Full: true, Stalled: true},
+		Node:        api.NodeStats{Full: true, Stalled: true},
 		Differences: []string{"TTL"},
 		Replicas: []api.MachineReplica{{
 			Applied: 1<<62 + 1, Problem: "a bug", FailedCommand: 1<<62 + 2,

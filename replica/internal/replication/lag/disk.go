@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -20,14 +21,11 @@ const (
 // Disk is what this node knows about its own disk.
 //
 // A primary cannot remove its own replica from the in-sync set. Suppose each of its syncs takes 200 ms, and those of
-// its followers take 2 ms. Its own replica is then late for every write. The node reports a slow disk after three
-// separate late writes, or under steady load after about a second. The cluster moves its primary roles, and the new
-// primaries remove it from their in-sync sets. The report ends 4 s after the last slow sync.
+// its followers take 2 ms. The node is then slow by the same rule as a follower, and reports a slow disk. The cluster
+// moves its primary roles, and the new primaries remove it from their in-sync sets. The report ends 4 s after the last
+// slow sync.
 type Disk struct {
 	monitor *Monitor
-	// history is that of the replicas that this node is the primary of. limit is the last one that they exceeded.
-	history history
-	limit   time.Duration
 	isFull  bool
 
 	// logWrite and storageWrite are the writes in flight.
@@ -61,15 +59,14 @@ func (d *Disk) LogWriteStarted() { d.logWrite = diskWork{isRunning: true, starte
 
 // LogWriteFinished reports that the write is durable.
 //
-// A slow write extends the report of a slow disk, because an impaired node has no primary roles and thus no samples.
-// A sample spans up to two log writes, so the node would be late again if one write takes over half of the limit.
+// A node with a slow disk has no primary roles and thus no samples, so its log writes stand in for them. A sample
+// spans up to two of them.
 func (d *Disk) LogWriteFinished() {
-	elapsed := d.elapsed(d.logWrite)
-	d.logWrite = diskWork{}
-	if d.impairment == topology.ImpairmentDiskSlow && 2*elapsed > d.limit {
-		d.history.lateness += elapsed
-		d.checkLateness(d.limit)
+	if m := d.monitor; m.own.isSlow() {
+		m.own.addWait(m.delay(2*d.elapsed(d.logWrite)), m.now())
+		m.own.hasEvidence = true
 	}
+	d.logWrite = diskWork{}
 }
 
 // StorageWriteStarted reports that the node has started a write to storage that should not need the disk.
@@ -138,14 +135,6 @@ func (d *Disk) Tick() {
 	}
 }
 
-// checkLateness reports a slow disk if this node's lateness is high. A local replica has just exceeded limit.
-func (d *Disk) checkLateness(limit time.Duration) {
-	d.limit = limit
-	if d.history.lateness >= Timeout || d.history.isAlwaysLate(d.monitor.now()) {
-		d.impair(topology.ImpairmentDiskSlow)
-	}
-}
-
 // impair starts or extends the report of an impairment. Within one report, the reason can only get worse.
 func (d *Disk) impair(reason topology.Impairment) {
 	now := d.monitor.now()
@@ -162,11 +151,12 @@ func (d *Disk) impair(reason topology.Impairment) {
 	}
 }
 
-// isSuspected reports whether this node is impaired, was late as a primary, or is out of an in-sync set.
+// isSuspected reports whether this node is impaired, is late as a primary, or is out of an in-sync set.
 // A disk that all nodes share can block every log, so a node blames its own log only then.
 func (d *Disk) isSuspected() bool {
 	m := d.monitor
-	if d.impairment != topology.ImpairmentNone || d.history.isOnProbation(m.now()) {
+	isLate := func(g *Group) bool { return g.own().sample.isOverdue() }
+	if d.impairment != topology.ImpairmentNone || slices.ContainsFunc(slices.Collect(maps.Values(m.groups)), isLate) {
 		return true
 	}
 	isOut := func(p *topology.Partition) bool {

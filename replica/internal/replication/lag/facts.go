@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// openTimeout is how long a follower may keep an epoch from opening or draining. It is then removed, even if
-	// that leaves fewer than MinInSyncReplicas. The partition can then serve reads again.
-	openTimeout = 3 * time.Second
+	// silenceTimeout is how long a follower may store nothing before that counts against its node. If it keeps the
+	// partition from serving reads, it is then removed even if that leaves fewer than MinInSyncReplicas.
+	silenceTimeout = 3 * time.Second
 	// stallTimeout is how long a lagging replica may store nothing. It then becomes a learner again.
 	stallTimeout = time.Minute
 )
@@ -28,14 +28,11 @@ func (f *Follower) facts() Facts {
 
 // standing judges the follower's speed. The past of an awaited follower does not count.
 func (f *Follower) standing() Standing {
-	now, past := f.group.monitor.now(), &f.node.history
 	switch {
-	case f.isImpaired() || (f.isFaulty() && !f.isAwaited):
+	case f.isImpaired() || f.sample.isOverdue() || (f.node.isSlow() && !f.isAwaited):
 		return Unfit
-	case f.sample.stage == late:
-		return Late
-	case (past.isOnProbation(now) || past.isAlwaysLate(now)) && !f.isAwaited:
-		return OnProbation
+	case f.node.isKeptOut() && !f.isAwaited:
+		return Suspect
 	}
 	return Timely
 }
@@ -73,10 +70,6 @@ func (f *Follower) isNeeded() bool {
 			remaining++
 		}
 	}
-	// A partition cannot fail over without a follower, so the last one does not leave for a short delay.
-	if remaining == 1 && f.node.history.lateness < Timeout && !f.isBlocking() && !f.isImpaired() {
-		return true
-	}
 	return remaining < g.monitor.topology.MinInSyncReplicas(g.assignment()) && !f.blocksReads()
 }
 
@@ -97,12 +90,12 @@ func (f *Follower) isBlocking() bool {
 	return f.commitsWait() && f.hasStoppedFor(f.group.monitor.config.timeout())
 }
 
-// blocksReads reports whether the follower has kept the partition from serving for openTimeout.
+// blocksReads reports whether the follower has kept the partition from serving for silenceTimeout.
 // A partition serves nothing until its epoch mark is committed, or while its revoked primary drains.
 func (f *Follower) blocksReads() bool {
 	g := f.group
 	isOpening := g.log.Commit() < g.log.Mark()
-	return (isOpening || g.primary.RevokedFor() >= openTimeout) && f.hasStoppedFor(openTimeout)
+	return (isOpening || g.primary.RevokedFor() >= silenceTimeout) && f.hasStoppedFor(silenceTimeout)
 }
 
 // isImpaired reports whether the follower's disk keeps it out of the in-sync sets. A full disk counts only if this
@@ -114,14 +107,9 @@ func (f *Follower) isImpaired() bool {
 	return f.node.impairment != topology.ImpairmentNone
 }
 
-// isFaulty reports whether the follower's node is late so often that its removal counts against it. The cluster takes
-// the primary roles from a node that most primaries find faulty. Packet loss, or a fault of this node's own network,
-// makes all followers late. A follower that makes progress is therefore faulty only if it is an outlier.
-func (f *Follower) isFaulty() bool {
-	if f.node.history.lateness < faultyLateness {
-		return false
-	}
-	return f.group.monitor.isOutlier(f.node) || (f.sample.stage == late && f.hasStoppedFor(latenessDecayTime))
+// isToBlame reports whether the follower's removal counts against its node, as one missed deadline does not.
+func (f *Follower) isToBlame() bool {
+	return f.isImpaired() || f.node.isSlow() || (f.hasStoppedFor(silenceTimeout) && f.match < f.group.own().match)
 }
 
 // awaitsRepair reports whether the follower must stay out of the in-sync set because it is damaged.

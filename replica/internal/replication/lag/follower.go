@@ -11,7 +11,7 @@ import (
 // Follower is what the primary knows about one replica in one session. It times its own replica with a Follower too.
 type Follower struct {
 	group *Group
-	// progress and node are nil for the primary's own replica.
+	// progress is nil for the primary's own replica.
 	progress *replog.Follower
 	node     *node
 	// state is always InSync for the primary's own replica.
@@ -30,9 +30,10 @@ type Follower struct {
 	match      uint64
 	progressAt uptime.Time
 	probedAt   uptime.Time
-	sample     sample
-	// latency is a moving average of the samples.
-	latency time.Duration
+	// sample is the entry that is being timed, and newest the last one that the replica may have been sent.
+	sample, newest sample
+	// timedFrom is when the primary last started to time the replica. Entries may have been in flight by then.
+	timedFrom uptime.Time
 	// isPrompt reports whether the last sample took at most Config.catchUpLatency.
 	isPrompt bool
 }
@@ -48,13 +49,6 @@ func (f *Follower) commitsWait() bool { return f.isOwn() || f.progress.Required 
 // replica returns the follower's replica in the topology.
 func (f *Follower) replica() *topology.Replica { return f.group.assignment().Replica(f.node.id) }
 
-func (f *Follower) history() *history {
-	if f.isOwn() {
-		return &f.group.monitor.disk.history
-	}
-	return &f.node.history
-}
-
 // IsPrompt reports whether the follower stores new entries within half of the timeout.
 func (f *Follower) IsPrompt() bool { return f.isPrompt }
 
@@ -63,7 +57,7 @@ func (f *Follower) ProgressAt() uptime.Time { return f.progressAt }
 
 // Waited returns how long the primary has been waiting for the entry that it is timing, or 0.
 func (f *Follower) Waited() time.Duration {
-	if f.sample.stage == idle {
+	if !f.sample.isRunning() {
 		return 0
 	}
 	return f.group.monitor.now() - f.sample.started
@@ -88,14 +82,6 @@ func (f *Follower) HasBacklog() bool {
 // not if the partition needs that replica or refuses to grow anyway, because deletes must reach the replica.
 func (f *Follower) IsOutOfSpace() bool {
 	return f.node.isFull() && !f.commitsWait() && !f.group.monitor.disk.isFull && !f.group.needsReplica()
-}
-
-// Update lets a follower join that has become ready. Call it after each Group.Measure. Only time makes an in-sync
-// follower leave, so the usual case costs one comparison.
-func (f *Follower) Update() {
-	if f.state != InSync || f.recorded != InSync {
-		f.step()
-	}
 }
 
 // step applies Next until the state stays the same. A follower that is up to date thus changes from Lagging to

@@ -17,7 +17,7 @@ type Primary interface {
 	RevokedFor() time.Duration
 	// HasLease reports whether the node holds a lease for the epoch now.
 	HasLease() bool
-	// SendLimit returns the last index that the primary may send to a follower now.
+	// SendLimit returns the last index that the primary may send to a follower now, or for nil to its own log.
 	SendLimit(*replog.Follower) uint64
 }
 
@@ -36,7 +36,7 @@ type Group struct {
 // The group changes log only by probing followers and by making commits wait for them.
 func (m *Monitor) AddGroup(partition int, log *replog.Replica, primary Primary) *Group {
 	g := &Group{monitor: m, partition: partition, epoch: log.Epoch(), primary: primary, log: log}
-	g.replicas = []*Follower{{group: g, state: InSync, recorded: InSync}}
+	g.replicas = []*Follower{{group: g, node: &m.own, state: InSync, recorded: InSync}}
 	m.groups[partition] = g
 	return g
 }
@@ -57,8 +57,12 @@ func (g *Group) SetFollowers() []*Follower {
 	for _, progress := range g.log.Followers() {
 		recorded := recordedState(g.assignment().Replica(progress.Node))
 		f := &Follower{group: g, progress: progress, node: g.monitor.node(progress.Node), state: recorded}
+		f.restartSample()
 		if i := slices.IndexFunc(g.replicas, func(old *Follower) bool { return old.progress == progress }); i >= 0 {
 			f = g.replicas[i]
+		} else if recorded == Lagging && !f.node.isUnproven {
+			g.monitor.env.Evicted(g.partition, f.node.id)
+			f.node.isUnproven = true
 		}
 		f.recorded = recorded
 		f.isAwaited = awaitsFollower(g.monitor.topology, g.assignment(), progress.Node)
@@ -92,6 +96,16 @@ func (g *Group) Tick() {
 		f.tick(canJudge)
 	}
 	g.stepFollowers()
+}
+
+// NeedsTestEntry reports whether the primary should append an empty entry, to time a node that gets no writes.
+// While any replica lags, all primaries test all their followers: the cluster needs the verdict of most primaries, and
+// each of them needs other nodes to compare with.
+func (g *Group) NeedsTestEntry() bool {
+	isDue := func(f *Follower) bool {
+		return f.IsTimed() && !f.sample.isRunning() && g.monitor.now() >= f.node.testAt
+	}
+	return g.monitor.hasLagging && g.log.Commit() == g.lastIndex() && slices.ContainsFunc(g.followers(), isDue)
 }
 
 // IsBlocked reports whether commits have been waiting for a replica that makes no progress. It may be this node's.

@@ -2,12 +2,12 @@ package lag
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
@@ -34,25 +34,25 @@ type cluster struct {
 	proposedAt []time.Duration
 	checkAt    time.Duration
 	// changes wait for the control plane, which takes 3 ms.
-	changes map[time.Duration][]MembershipChange
+	changes map[time.Duration][]fsm.Command
 	// story has the changes of state, and origin is the time 0 of its lines.
 	story  []string
 	origin time.Duration
 	states map[string]State
 }
 
-func (*cluster) IsOpen() bool                      { return true }
-func (*cluster) IsRevoked() bool                   { return false }
-func (*cluster) RevokedFor() time.Duration         { return 0 }
-func (c *cluster) HasLease() bool                  { return !c.noLease }
-func (*cluster) SendLimit(*replog.Follower) uint64 { return math.MaxUint64 }
+func (*cluster) IsOpen() bool                        { return true }
+func (*cluster) IsRevoked() bool                     { return false }
+func (*cluster) RevokedFor() time.Duration           { return 0 }
+func (c *cluster) HasLease() bool                    { return !c.noLease }
+func (c *cluster) SendLimit(*replog.Follower) uint64 { return c.log.Log().Last().Index }
 
 // newCluster returns three in-sync replicas with MinInSyncReplicas 2, which have taken writes of 2 ms for a second.
 func newCluster() *cluster {
 	c := &cluster{
 		log: replog.New(replog.Log{}, 0), interval: 10 * ms, proposedAt: []time.Duration{0, 0},
 		latency: make(map[string]time.Duration), pausedUntil: make(map[string]time.Duration),
-		changes: make(map[time.Duration][]MembershipChange), states: make(map[string]State),
+		changes: make(map[time.Duration][]fsm.Command), states: make(map[string]State),
 	}
 	partition := &topology.Partition{Epoch: 1, Primary: "node-1", ReachedThreeReplicas: true}
 	c.topology = &topology.Topology{Partitions: []*topology.Partition{partition}}
@@ -65,14 +65,14 @@ func newCluster() *cluster {
 		partition.Replicas = append(partition.Replicas, replica)
 		c.latency[id] = 2 * ms
 	}
-	c.monitor = NewMonitor(Config{NodeID: "node-1", SlowThreshold: 40 * ms, WindowBytes: 1 << 20}, Env{
+	c.monitor = NewMonitor(Config{NodeID: "node-1", SlowThreshold: 10 * ms, WindowBytes: 1 << 20}, Env{
 		Clock:         &c.clock,
 		IsCongested:   func(string) bool { return false },
 		ScheduleCheck: func() { c.checkAt = c.clock.Now() + CheckInterval },
-		Request: func(change MembershipChange) {
+		Request: func(change fsm.Command) {
 			c.changes[c.clock.Now()+3*ms] = append(c.changes[c.clock.Now()+3*ms], change)
 		},
-		ProbationStarted:  func(int, string, time.Duration) {},
+		Evicted:           func(int, string) {},
 		ImpairmentChanged: func() {},
 	})
 	c.applyTopology()
@@ -99,15 +99,19 @@ func (c *cluster) applyTopology() {
 	}
 }
 
-func (c *cluster) commit(change MembershipChange) {
-	r := c.topology.Partitions[0].Replica(change.Node)
-	if change.Session != r.LogSession() && change.State != topology.ReplicaLearner {
-		return
-	}
-	r.State = change.State
-	if change.State != topology.ReplicaInSync {
-		r.EvictedAt = r.LogSession() + 1
-		r.Missed = !change.Transient
+func (c *cluster) commit(command fsm.Command) {
+	partition := c.topology.Partitions[0]
+	switch change := command.(type) {
+	case fsm.MarkLagging:
+		if r := partition.Replica(change.Node); change.LogSession == r.LogSession() {
+			r.State, r.EvictedAt, r.Missed = topology.ReplicaLagging, r.LogSession()+1, !change.Transient
+		}
+	case fsm.MarkReplica:
+		if r := partition.Replica(change.Node); !change.InSync {
+			r.State, r.EvictedAt = topology.ReplicaLearner, r.LogSession()+1
+		} else if change.Session == r.LogSession() {
+			r.State = topology.ReplicaInSync
+		}
 	}
 	c.applyTopology()
 }
@@ -144,11 +148,14 @@ func (c *cluster) run(d time.Duration) {
 		if now%uptime.TickInterval == 0 {
 			c.monitor.Tick()
 			c.group.Tick()
+			if c.group.NeedsTestEntry() {
+				c.log.Propose(nil)
+				c.proposedAt = append(c.proposedAt, now)
+			}
 			c.monitor.Disk().Tick()
 		}
 		c.group.Measure()
 		for _, f := range c.group.followers() {
-			f.Update()
 			if c.states[f.node.id] != f.State() {
 				c.states[f.node.id] = f.State()
 				c.story = append(c.story, fmt.Sprintf("%v %s %v", now-c.origin, f.node.id, f.State()))
@@ -178,15 +185,22 @@ func TestFollower_LeavesForAPauseAndReturns(t *testing.T) {
 		t.Error("commits still wait for node-3 after its removal")
 	}
 	c.run(time.Second)
-	c.wantStory(t, "52ms node-3 leaving", "55ms node-3 lagging", "152ms node-3 joining", "155ms node-3 in-sync")
+	c.wantStory(t, "52ms node-3 leaving", "55ms node-3 lagging", "200ms node-3 joining", "203ms node-3 in-sync")
 }
 
-// So is this one.
-func TestFollower_EarnsMoreProbationWhileItIsLagging(t *testing.T) {
-	c := newCluster()
-	c.pause("node-3", 300*ms)
-	c.run(2 * time.Second)
-	c.wantStory(t, "52ms node-3 leaving", "55ms node-3 lagging", "822ms node-3 joining", "825ms node-3 in-sync")
+func TestJudge(t *testing.T) {
+	for _, test := range []struct {
+		previous Standing
+		excess   time.Duration
+		want     Standing
+	}{
+		{Timely, maxCharge, Timely}, {Timely, 250 * ms, Suspect}, {Suspect, 499 * ms, Suspect},
+		{Timely, 500 * ms, Unfit}, {Unfit, 250 * ms, Unfit}, {Unfit, 249 * ms, Timely},
+	} {
+		if got := judge(test.previous, test.excess); got != test.want {
+			t.Errorf("got %d for %+v", got, test)
+		}
+	}
 }
 
 func TestFollower_StaysForAShortPause(t *testing.T) {
@@ -248,7 +262,7 @@ func TestFollowers_ThatStopTogetherAreLateAfterTheTimeout(t *testing.T) {
 	c.pause("node-2", time.Hour)
 	c.pause("node-3", time.Hour)
 	c.run(5 * time.Second)
-	c.wantStory(t, "1.01s node-2 leaving", "1.013s node-2 lagging") // The partition needs the other one.
+	c.wantStory(t, "1.02s node-2 leaving", "1.023s node-2 lagging") // The partition needs the other one.
 }
 
 func TestFollower_WithAnImpairedDiskLeavesAnIdlePartition(t *testing.T) {
@@ -294,9 +308,8 @@ func TestDisk_IsSlowAfterThreeLateWrites(t *testing.T) {
 	c.wantStory(t)
 }
 
-// These are the cases in the comment of history.
 func TestFollower_ThatPausesOftenStaysOut(t *testing.T) {
-	for period, wantReturns := range map[time.Duration]int{1500 * ms: 10, 300 * ms: 1} {
+	for period, wantReturns := range map[time.Duration]int{1500 * ms: 10, 300 * ms: 3} {
 		c := newCluster()
 		for range 10 {
 			c.pause("node-3", 100*ms)

@@ -2,9 +2,9 @@ package lag
 
 import (
 	"maps"
-	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 	"github.com/skshohagmiah/clusterkit/replica/internal/worklist"
@@ -24,7 +24,7 @@ const (
 type Config struct {
 	// NodeID is the ID of this node in the topology.
 	NodeID string
-	// SlowThreshold is the shortest time for which a replica must be behind all others before it is late.
+	// SlowThreshold is how much longer than usual a replica may take to store an entry, at no cost to its node.
 	SlowThreshold time.Duration
 	// WindowBytes is the most that a primary sends without an acknowledgement. A follower that lacks more has a
 	// backlog.
@@ -48,9 +48,9 @@ type Env struct {
 	// ScheduleCheck asks for one call of Monitor.Check after CheckInterval.
 	ScheduleCheck func()
 	// Request asks the cluster for a change. It may be lost. The monitor repeats it while it still wants the change.
-	Request func(MembershipChange)
-	// ProbationStarted reports that a partition has found a node late, which now joins no in-sync set for a while.
-	ProbationStarted func(partition int, node string, duration time.Duration)
+	Request func(fsm.Command)
+	// Evicted reports that a node has left an in-sync set, for the first time since it stored an entry on time.
+	Evicted func(partition int, node string)
 	// ImpairmentChanged reports that Disk.Impairment may have a new result.
 	ImpairmentChanged func()
 }
@@ -64,12 +64,16 @@ type Monitor struct {
 	nodes    map[string]*node
 	groups   map[int]*Group
 	disk     Disk
+	// own has the cost of this node's log, which is judged like a follower.
+	own node
+	// usualLatency and usualCost are the results of measureUsual. storedAt is the latest one of all followers.
+	usualLatency, usualCost time.Duration
+	storedAt                uptime.Time
+	// hasLagging means that a replica lags somewhere in the cluster, for another reason than a full disk.
+	hasLagging bool
 
-	// toCheck are the partitions that may have a replica that is behind. Unless it is empty, a check is scheduled.
+	// toCheck are the partitions that may have a deadline. Unless it is empty, a check is scheduled.
 	toCheck worklist.Queue
-	// checkTime advances by CheckInterval with each check. It leaves out the time in which this process gets no CPU,
-	// because an acknowledgement may be waiting in a socket then.
-	checkTime time.Duration
 	// catchUpTime estimates how long a follower needs to copy what this node has proposed in the last second.
 	// A follower may be behind for that long. A lagging one exerts no backpressure, so one that left during a bulk
 	// load would not catch up before the load ends.
@@ -102,16 +106,22 @@ func (m *Monitor) SetTopology(t *topology.Topology) {
 	m.topology = t
 	maps.DeleteFunc(m.nodes, func(id string, _ *node) bool { return t.Node(id) == nil })
 	for _, recorded := range t.Nodes {
-		m.node(recorded.ID).update(recorded)
+		n := m.node(recorded.ID)
+		// The control plane handles a node that is down. Its silence must not delay its return.
+		if n.incarnation != recorded.Incarnation || recorded.State == topology.NodeDown {
+			*n = node{id: n.id, incarnation: recorded.Incarnation}
+		}
+		n.impairment, n.isCopying = recorded.Impairment, false
 	}
+	m.hasLagging = false
 	for _, p := range t.Partitions {
-		if p.Primary != m.config.NodeID {
-			continue
-		}
 		for _, r := range p.Replicas {
-			m.node(r.Node).isFollower = r.Node != p.Primary && t.Active(r.Node)
+			n := m.node(r.Node)
+			n.isCopying = n.isCopying || r.State == topology.ReplicaLearner
+			m.hasLagging = m.hasLagging || (r.State == topology.ReplicaLagging && !n.isFull())
 		}
 	}
+	m.own.isCopying = m.node(m.config.NodeID).isCopying
 }
 
 // ObserveProposal reports that a primary on this node has appended an entry of that many bytes.
@@ -119,18 +129,21 @@ func (m *Monitor) ObserveProposal(bytes int) {
 	m.catchUpTime += time.Duration(bytes) * catchUpTimePerByte
 }
 
-// Tick ages the histories of all nodes. Call it every uptime.TickInterval, before Group.Tick.
+// Tick judges all nodes. Call it every uptime.TickInterval, before Group.Tick.
 func (m *Monitor) Tick() {
 	m.catchUpTime -= m.catchUpTime / (time.Second / uptime.TickInterval)
-	m.disk.history.decay()
+	m.measureUsual()
+	wasDelayed := m.own.charge > 0
+	if m.own.tick(m.usualCost); wasDelayed && m.own.isSlow() {
+		m.disk.impair(topology.ImpairmentDiskSlow)
+	}
 	for _, n := range m.nodes {
-		n.history.decay()
+		n.tick(m.usualCost)
 	}
 }
 
 // Check finds the late replicas, and asks for their removal. Call it once for each call of Env.ScheduleCheck.
 func (m *Monitor) Check() {
-	m.checkTime += CheckInterval
 	for range m.toCheck.Len() {
 		if g := m.groups[m.toCheck.Pop()]; g != nil {
 			g.check()
@@ -141,15 +154,9 @@ func (m *Monitor) Check() {
 	}
 }
 
-// OnProbation returns the sorted IDs of the nodes that are serving a probation. It leaves out a node that has served
-// it, and only lacks a timely write.
-func (m *Monitor) OnProbation() []string {
-	var ids []string
-	for id, n := range m.nodes {
-		if n.history.isOnProbation(m.now()) {
-			ids = append(ids, id)
-		}
+func (m *Monitor) scheduleCheck(g *Group) {
+	if m.toCheck.Len() == 0 {
+		m.env.ScheduleCheck()
 	}
-	slices.Sort(ids)
-	return ids
+	m.toCheck.Push(g.partition)
 }

@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -8,133 +9,97 @@ import (
 )
 
 const (
-	// latenessDecayTime is the time constant with which the lateness of a node decays. It is also the lateness of a
-	// node that is always late.
-	latenessDecayTime = 5 * time.Second
-	// faultyLateness is the lateness of a node that is late half of the time, or for 3.5 s in a row.
-	faultyLateness = latenessDecayTime / 2
-	// outlierRatio is how many times the lateness of a faulty node exceeds that of other followers.
-	outlierRatio = 16
-
-	// Each wait for a node adds probationFactor times its duration to the node's probation, up to maxProbation.
-	// The probation that it has earned shrinks by probationLeak per tick. It therefore grows only while the node is
-	// late for more than an eighth of the time.
-	probationFactor = 2
-	maxProbation    = 2 * time.Second
-	probationLeak   = probationFactor * uptime.TickInterval / 8
-	// A delay that starts within relapseWindow of the previous one adds relapsePenalty to the probation. A node whose
-	// latency is close to the threshold is late only briefly, but often, and would otherwise flap.
-	relapseWindow  = 500 * time.Millisecond
-	relapsePenalty = 400 * time.Millisecond
-	// From maxLateStreak on, a follower returns only after a timely write, or after latenessDecayTime without a write.
-	maxLateStreak = 3
+	// decayTime is the time constant of a cost. A node that keeps writers waiting a tenth of the time reaches 300 ms.
+	decayTime = 3 * time.Second
+	// slowCost is the excess cost of a slow node, which keeps writers waiting a sixth of the time.
+	slowCost = 500 * time.Millisecond
+	// maxCharge is the most that a cost grows in one tick, so that one long pause does not make a node slow.
+	maxCharge = 200 * time.Millisecond
 )
 
-// node is what the monitor knows about another node, from all partitions together.
+// node is what the monitor knows about one process, from all partitions together.
 type node struct {
-	id string
-	// incarnation identifies the process that history and lowestLatency are about.
+	id          string
 	incarnation uint64
 	// impairment is what the node reports about its own disk.
 	impairment topology.Impairment
-	// isFollower means that the node has a replica of a partition that this node is the primary of.
-	isFollower bool
-	history    history
-	// lowestLatency is the shortest time in which the process has stored a new entry, or 0 if it is unknown.
-	lowestLatency time.Duration
-	// copyingUntil is in the future while the node receives a snapshot or a backlog.
-	copyingUntil uptime.Time
+	// isCopying means that the node has a learner, whose copy may delay its other replicas.
+	isCopying bool
+
+	// latency is a moving average of its samples, the last of which ended at storedAt.
+	latency  time.Duration
+	storedAt uptime.Time
+	// testAt is when the node is due for a test entry. Each sample postpones that.
+	testAt uptime.Time
+
+	// cost is the decaying sum of the waits for the node. The next tick that hasEvidence, which is a finished sample,
+	// adds charge to it. chargedUntil keeps a wait in several partitions from counting twice.
+	cost, charge time.Duration
+	chargedUntil uptime.Time
+	hasEvidence  bool
+	// verdict is the result of judge.
+	verdict Standing
+	// isUnproven means that the node has stored no entry on time since it last left an in-sync set.
+	isUnproven bool
 }
 
-func (n *node) update(recorded *topology.Node) {
-	n.isFollower = false
-	n.impairment = recorded.Impairment
-	// The control plane handles a node that is down. Its silence must not delay its return.
-	if n.incarnation != recorded.Incarnation || recorded.State == topology.NodeDown {
-		n.incarnation = recorded.Incarnation
-		n.history = history{}
-		n.lowestLatency = 0
+func (n *node) isFull() bool    { return n.impairment == topology.ImpairmentDiskFull }
+func (n *node) isSlow() bool    { return n.verdict == Unfit }
+func (n *node) isKeptOut() bool { return n.verdict != Timely || n.isUnproven }
+
+// addWait charges the node for a wait that ends now.
+func (n *node) addWait(wait time.Duration, now uptime.Time) {
+	if wait > 0 {
+		n.charge += min(wait, now-n.chargedUntil)
+		n.chargedUntil = now
 	}
 }
 
-func (n *node) isFull() bool { return n.impairment == topology.ImpairmentDiskFull }
+// tick updates the cost and the verdict. Time alone changes neither, because an idle node may still be slow.
+func (n *node) tick(usualCost time.Duration) {
+	if !n.hasEvidence {
+		return
+	}
+	n.cost += min(n.charge, maxCharge) - n.cost/(decayTime/uptime.TickInterval)
+	n.cost = min(n.cost, 2*usualCost+2*slowCost) // A recovery takes about 4 s, however bad the fault was.
+	n.verdict = judge(n.verdict, n.cost-2*usualCost)
+	if n.charge == 0 && n.isKeptOut() {
+		n.isUnproven, n.testAt = false, 0 // It may have recovered, so test it in every tick.
+	}
+	n.charge, n.hasEvidence = 0, false
+}
 
-// isOutlier reports whether at least half of the other followers' nodes are late much less than a node. That
-// is true if there are no others, because nothing then suggests a fault on this side.
-func (m *Monitor) isOutlier(n *node) bool {
-	var others, better int
-	for _, other := range m.nodes {
-		if other != n && other.isFollower {
-			others++
-			if outlierRatio*other.history.lateness <= n.history.lateness {
-				better++
-			}
+// judge returns the standing of a node whose cost is excess above twice the usual one.
+func judge(previous Standing, excess time.Duration) Standing {
+	switch {
+	case excess >= slowCost:
+		return Unfit
+	case excess >= slowCost/2:
+		return max(previous, Suspect)
+	}
+	return Timely
+}
+
+// measureUsual takes the medians of the followers' nodes that have stored an entry recently. Of two, it takes the
+// better one. If this node is the distant one, all its followers seem slow, so that is usual and costs them nothing.
+func (m *Monitor) measureUsual() {
+	var latencies, costs []time.Duration
+	for _, n := range m.nodes {
+		if n.latency > 0 && m.storedAt-n.storedAt < m.config.timeout() {
+			latencies, costs = append(latencies, n.latency), append(costs, n.cost)
 		}
 	}
-	return 2*better >= others
-}
-
-// history remembers how long a node has kept the primaries on this node waiting, in two sums:
-//
-//   - The probation is a leaky bucket, which the waits fill, and which drains at an eighth of real time. A node that
-//     freezes for 100 ms every 1.5 s starts each freeze with an empty bucket, and returns about 50 ms after it. One
-//     that freezes every 300 ms returns once. It then fills the bucket, and stays out until the freezes end.
-//   - The lateness decays over several seconds. It shows a node that is late most of the time; see Follower.isFaulty.
-//
-// Rare writes add little to either sum, so lateStreak also counts how many of them were late in a row.
-type history struct {
-	lateness time.Duration
-	// countedUntil is a value of Monitor.checkTime. It keeps a wait in several partitions from counting twice.
-	countedUntil time.Duration
-	// probation is the level of the leaky bucket: how long the node stays out after it was last late.
-	probation    time.Duration
-	probationEnd uptime.Time
-	// lateAt is when the node was last found late, or 0. storedAt is when it last finished a sample.
-	lateAt, storedAt uptime.Time
-	// lateStreak counts the probations that have started since the node last stored an entry on time.
-	lateStreak int
-}
-
-func (r *history) isOnProbation(now uptime.Time) bool { return now < r.probationEnd }
-
-// isAlwaysLate reports whether the node has been late for each of its recent writes.
-func (r *history) isAlwaysLate(now uptime.Time) bool {
-	return r.lateStreak >= maxLateStreak && now < r.probationEnd+latenessDecayTime
-}
-
-// addWait records that a check has found a sample late. It starts or extends the probation.
-func (r *history) addWait(s *sample, checkTime time.Duration, now uptime.Time) {
-	// A starved process checks so rarely that a probation can end during one write. That write counts only once.
-	if !r.isOnProbation(now) && r.lateAt <= s.started {
-		r.lateStreak++
-	}
-	waited := checkTime - max(s.since, r.countedUntil)
-	r.countedUntil = checkTime
-	r.lateness += waited
-
-	earned := probationFactor * waited
-	// Many checks find a node late during one delay. A new delay follows progress, and a gap in the lateness.
-	gap := now - r.lateAt
-	isNewDelay := r.storedAt > r.lateAt && gap > 2*CheckInterval
-	if isNewDelay && r.lateAt != 0 && gap < relapseWindow {
-		earned += relapsePenalty
-	}
-	r.probation = min(r.probation+earned, maxProbation)
-	r.probationEnd = now + r.probation.Round(time.Millisecond)
-	r.lateAt = now
-}
-
-// observeStored records that the node has stored the entry of a sample.
-func (r *history) observeStored(s *sample, now uptime.Time) {
-	r.storedAt = now
-	// During a probation, a sample may cover only the end of a slow write.
-	if !r.isOnProbation(s.started) {
-		r.lateStreak = 0
+	if len(costs) > 0 {
+		slices.Sort(latencies)
+		slices.Sort(costs)
+		m.usualLatency, m.usualCost = latencies[(len(costs)-1)/2], costs[(len(costs)-1)/2]
 	}
 }
 
-// decay ages the history by one tick.
-func (r *history) decay() {
-	r.lateness -= r.lateness / (latenessDecayTime / uptime.TickInterval)
-	r.probation = max(r.probation-probationLeak, 0)
+// delay returns by how much a latency exceeds the usual one, or 0 if the entry was on time.
+func (m *Monitor) delay(latency time.Duration) time.Duration {
+	if delay := latency - m.usualLatency; delay > max(m.config.SlowThreshold, 2*m.usualLatency) {
+		return delay
+	}
+	return 0
 }

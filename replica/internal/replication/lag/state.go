@@ -26,20 +26,14 @@ func (s State) String() string {
 }
 
 // Standing is the verdict on a follower's speed, from best to worst.
-//
-// Only a Timely follower joins, and one that is at least Late leaves. OnProbation lies between the two, so a follower
-// that has left does not return with its next fast write.
 type Standing uint8
 
 const (
-	// Timely means that none of the following applies.
+	// Timely means that the follower may join.
 	Timely Standing = iota
-	// OnProbation means that the follower's node was late recently, in any partition; see history.
-	OnProbation
-	// Late means that the follower has been behind for longer than its limit, and still is. It is behind while it is
-	// the only replica without an entry, or when it has stored nothing for Timeout.
-	Late
-	// Unfit means that the follower's node reports an impaired disk, or is late so often that it counts as faulty.
+	// Suspect means that the follower neither joins nor leaves, so one that has left does not return too easily.
+	Suspect
+	// Unfit means that the follower leaves: it has missed its deadline, or its node is slow or has an impaired disk.
 	Unfit
 )
 
@@ -123,7 +117,7 @@ func nextOutside(state State, facts Facts) (State, Request) {
 // nextInside is Next for a follower that commits wait for, and that the primary counts on.
 func nextInside(state State, facts Facts) (State, Request) {
 	switch {
-	case facts.Progress == NeedsSnapshot || (facts.Standing >= Late && !facts.Needed):
+	case facts.Progress == NeedsSnapshot || (facts.Standing == Unfit && !facts.Needed):
 		return Leaving, removal(facts)
 	case facts.Recorded == InSync:
 		return InSync, AskNothing

@@ -10,11 +10,11 @@ func TestNext(t *testing.T) {
 		request Request
 	}{
 		"a timely follower stays": {InSync, Facts{Recorded: InSync, Progress: CaughtUp}, InSync, AskNothing},
-		"probation removes no follower": {
-			InSync, Facts{Recorded: InSync, Standing: OnProbation, Progress: CaughtUp}, InSync, AskNothing,
+		"suspicion removes no follower": {
+			InSync, Facts{Recorded: InSync, Standing: Suspect, Progress: CaughtUp}, InSync, AskNothing,
 		},
 		"a late follower leaves": {
-			InSync, Facts{Recorded: InSync, Standing: Late, Progress: CaughtUp}, Leaving, AskLagging,
+			InSync, Facts{Recorded: InSync, Standing: Unfit, Progress: CaughtUp}, Leaving, AskLagging,
 		},
 		"a needed follower stays": {
 			InSync, Facts{Recorded: InSync, Standing: Unfit, Progress: CaughtUp, Needed: true}, InSync, AskNothing,
@@ -32,8 +32,8 @@ func TestNext(t *testing.T) {
 			Leaving, Facts{Recorded: Lagging, Progress: Complete, Needed: true}, Joining, AskNothing,
 		},
 		"a timely follower joins": {Lagging, Facts{Recorded: Lagging, Progress: CaughtUp}, Joining, AskNothing},
-		"probation keeps a follower out": {
-			Lagging, Facts{Recorded: Lagging, Standing: OnProbation, Progress: CaughtUp}, Lagging, AskNothing,
+		"suspicion keeps a follower out": {
+			Lagging, Facts{Recorded: Lagging, Standing: Suspect, Progress: CaughtUp}, Lagging, AskNothing,
 		},
 		"congestion keeps a follower out": {
 			Learner, Facts{Recorded: Learner, Progress: CaughtUp, Congested: true}, Learner, AskNothing,
@@ -46,7 +46,7 @@ func TestNext(t *testing.T) {
 		},
 		"a stalled follower copies again": {Lagging, Facts{Recorded: Lagging, Progress: Stalled}, Lagging, AskLearner},
 		"a slow learner with a complete copy becomes lagging": {
-			Learner, Facts{Recorded: Learner, Standing: OnProbation, Progress: CaughtUp}, Learner, AskLagging,
+			Learner, Facts{Recorded: Learner, Standing: Suspect, Progress: CaughtUp}, Learner, AskLagging,
 		},
 		"the target of a move stays a learner": {
 			Learner, Facts{Recorded: Learner, Standing: Unfit, Progress: CaughtUp, Awaited: true}, Learner, AskNothing,

@@ -9,48 +9,37 @@ import (
 )
 
 const (
-	// copyingGrace is how long a node still counts as the receiver of a copy after the last sign of one.
-	copyingGrace = 500 * time.Millisecond
-	// copyLatency is the latency that a paced copy may add to the other traffic to its node.
-	copyLatency = 100 * time.Millisecond
-	// probeInterval is how long a primary waits for an acknowledgement before it probes the follower.
+	// deadlineMargin is the time from Config.SlowThreshold to the deadline. It covers a hiccup of a healthy node.
+	deadlineMargin = 30 * time.Millisecond
+	// copyDelay is the delay that a paced copy may add to the other traffic to its node.
+	copyDelay = 200 * time.Millisecond
+	// probeInterval is the time between the probes of a silent follower, and between the test entries for an idle one.
 	probeInterval = 250 * time.Millisecond
 )
 
-// stage says how far a sample has come. A sample starts over when the replica has stored its entry.
-type stage uint8
-
-const (
-	// idle means that the replica has the whole log.
-	idle stage = iota
-	// storing means that the replica lacks the entry, and is not the only one or is not timed.
-	storing
-	// behind means that the replica is the only one that lacks the entry, or has made no progress for the timeout.
-	behind
-	// late means that the replica has been behind for longer than the limit of the sample.
-	late
-)
-
-// sample measures how long one replica takes to store one entry.
+// sample measures how long one replica takes to store one entry. The zero value means that it has nothing to store.
 type sample struct {
-	stage stage
-	// index is that entry.
 	index   uint64
 	started uptime.Time
-	// isRoundTrip means that the entry was not yet in flight when the sample started.
-	isRoundTrip bool
-	// The replica has been behind since that value of Monitor.checkTime. It is late after limit.
-	since, limit time.Duration
+	// deadline is 0 until the replica is the only one without the entry. waited counts the checks since then. That
+	// leaves out the time in which this process gets no CPU, when the acknowledgement may be waiting in a socket.
+	deadline, waited time.Duration
 }
 
-// Measure updates the samples of all replicas. Call it after each change of the log or of a follower's progress.
+func (s *sample) isRunning() bool { return s.index != 0 }
+func (s *sample) isOverdue() bool { return s.waited > s.deadline }
+
+// Measure times all replicas, and lets those join that are ready. Call it when the log or a follower has progressed.
 func (g *Group) Measure() {
 	for _, f := range g.replicas {
 		f.updateSample()
 	}
 	for _, f := range g.replicas {
-		if f.sample.stage == storing {
-			f.compareWithOthers()
+		if f.sample.isRunning() && f.sample.deadline == 0 && f.commitsWait() {
+			f.setDeadlineIfAlone()
+		}
+		if f.state != InSync || f.recorded != InSync { // Only time makes an in-sync follower leave.
+			f.step()
 		}
 	}
 }
@@ -61,118 +50,97 @@ func (f *Follower) updateSample() {
 	if !f.isOwn() {
 		match = f.progress.Match
 	}
-	wasIdle := f.sample.stage == idle
-	if match > f.match || wasIdle || f.isWithheld() {
+	if match > f.match || !f.sample.isRunning() {
 		f.progressAt = now
 	}
-	if match > f.match && f.HasBacklog() {
-		f.sample.since = g.monitor.checkTime // A replica that catches up is late only if it stops.
-	}
 	f.match = match
-	if !wasIdle && match >= f.sample.index {
+	if limit := g.primary.SendLimit(f.progress); limit != f.newest.index {
+		f.newest = sample{index: limit, started: now}
+	}
+	if f.sample.isRunning() && match >= min(f.sample.index, f.newest.index) {
 		f.finishSample()
+		f.sample = sample{}
 	}
-	if f.sample.stage == idle && match < g.lastIndex() {
-		f.sample = sample{stage: storing, index: g.lastIndex(), started: now, isRoundTrip: wasIdle}
+	if !f.sample.isRunning() && match < f.newest.index {
+		f.sample = f.newest
+		f.node.testAt = now + probeInterval
 	}
 }
 
-// isWithheld reports whether the follower lacks only entries that the primary may not send yet.
-func (f *Follower) isWithheld() bool {
-	g := f.group
-	return !f.isOwn() && f.progress.Match < g.lastIndex() && f.progress.Match >= g.primary.SendLimit(f.progress)
-}
-
+// finishSample records that the replica has stored the entry of its sample, and charges any delay to its node.
 func (f *Follower) finishSample() {
-	m := f.group.monitor
-	f.history().observeStored(&f.sample, m.now())
-	latency := max(m.now()-f.sample.started, 1)
+	m, n := f.group.monitor, f.node
+	latency := max(f.Waited(), 1)
 	f.isPrompt = latency <= m.config.catchUpLatency()
-	f.latency += (latency - f.latency) / 4
-	if !f.isOwn() && f.sample.isRoundTrip {
-		f.node.lowestLatency = min(cmp.Or(f.node.lowestLatency, latency), latency)
+	if !f.IsTimed() || f.HasBacklog() || (f.isOwn() && f.group.assignment().InSync() == 1) {
+		f.timedFrom = m.now()
+		return
 	}
-	f.sample = sample{}
+	isWhole := f.sample.started > f.timedFrom // The end of a wait can show that a node is slow, but not that it is fast.
+	if isWhole && !f.isOwn() {
+		n.latency = (3*cmp.Or(n.latency, latency) + latency) / 4
+		n.storedAt, m.storedAt = m.now(), m.now()
+	}
+	if delay := m.delay(latency); delay > f.expectedDelay() || (delay == 0 && isWhole) {
+		n.hasEvidence = true
+		n.addWait(delay, m.now())
+	}
 }
 
 // restartSample discards the time for which the primary has waited for the replica.
 func (f *Follower) restartSample() {
 	now := f.group.monitor.now()
-	f.sample = sample{stage: min(f.sample.stage, storing), index: f.sample.index, started: now}
-	f.progressAt = now
+	f.sample = sample{index: f.sample.index, started: now}
+	f.progressAt, f.timedFrom, f.newest.started = now, now, now
 }
 
-// compareWithOthers marks the replica as behind if all others that commits wait for have the entry of its sample. The
-// limit is twice the time that they took, and at least Config.SlowThreshold. It is higher where a delay is expected,
-// or where the return would be expensive.
-func (f *Follower) compareWithOthers() {
-	g, m := f.group, f.group.monitor
-	baseline := m.now() - f.sample.started
-	others := 0
-	for _, other := range g.replicas {
-		if other == f || !other.commitsWait() {
-			continue
-		}
-		if other.match < f.sample.index {
-			return
-		}
-		// A sample may start when the others have the entry already, so their usual latency counts too.
-		baseline = max(baseline, other.latency)
-		others++
-	}
-	isJoining := f.commitsWait() && f.recorded != InSync
+// expectedDelay returns the longest delay that says nothing about the replica's node.
+func (f *Follower) expectedDelay() time.Duration {
+	g := f.group
 	switch {
-	case others == 0:
-		return
-	case !g.primary.IsOpen() || g.primary.IsRevoked() || isJoining || f.isAwaited:
+	case !g.primary.IsOpen() || g.primary.IsRevoked() || f.state == Joining || f.isAwaited:
 		// The replica may have to finish a split or a backlog first, and its removal would abort a move or a split.
-		baseline = Timeout
-	case others == 1 && !f.isOwn():
-		// The primary's own latency includes no network, so an only follower is compared with its own best.
-		baseline = max(baseline, f.node.lowestLatency)
+		return Timeout
+	case f.node.isSlow():
+		return 0
+	case f.node.isCopying:
+		return max(copyDelay, g.monitor.catchUpTime)
 	}
-	if !f.isOwn() && m.now() < f.node.copyingUntil {
-		baseline = max(baseline, copyLatency)
-	}
-	limit := max(m.config.SlowThreshold, 2*baseline)
-	if f.commitsWait() {
-		limit = max(limit, m.catchUpTime)
-	}
-	f.markBehind(min(limit, m.config.timeout()))
+	return g.monitor.catchUpTime
 }
 
-// markBehind makes the replica late unless it finishes its sample within limit.
-func (f *Follower) markBehind(limit time.Duration) {
-	if !f.IsTimed() {
+// setDeadlineIfAlone sets a deadline if all other replicas that commits wait for have the entry of the sample. One of
+// them must be a follower that stays, because a partition cannot fail over without one.
+func (f *Follower) setDeadlineIfAlone() {
+	m, hasStandIn := f.group.monitor, false
+	for _, other := range f.group.replicas {
+		if other != f && other.commitsWait() {
+			if other.match < f.sample.index {
+				return
+			}
+			hasStandIn = hasStandIn || (!other.isOwn() && other.state == InSync)
+		}
+	}
+	if !hasStandIn {
 		return
 	}
-	m := f.group.monitor
-	f.sample.stage = behind
-	f.sample.since = m.checkTime
-	f.sample.limit = limit
-	if m.toCheck.Len() == 0 {
-		m.env.ScheduleCheck()
-	}
-	m.toCheck.Push(f.group.partition)
+	deadline := max(m.config.SlowThreshold+deadlineMargin, 2*f.Waited(), 2*m.usualLatency, f.expectedDelay())
+	f.sample.deadline = min(deadline, m.config.timeout())
+	m.scheduleCheck(f.group)
 }
 
-// check updates the samples of the replicas that are behind.
+// check counts one CheckInterval toward each deadline.
 func (g *Group) check() {
 	m := g.monitor
 	for _, f := range g.replicas {
-		switch {
-		case f.sample.stage < behind:
+		if f.sample.deadline == 0 || f.sample.isOverdue() || !g.canJudge() {
 			continue
-		case !f.IsTimed():
-			f.sample.stage = storing
-			continue
-		case m.checkTime-f.sample.since > f.sample.limit && g.canJudge():
-			f.sample.stage = late
-			f.recordWait()
-		default:
-			f.sample.stage = behind
 		}
-		m.toCheck.Push(g.partition)
+		if f.sample.waited += CheckInterval; f.sample.isOverdue() {
+			f.node.addWait(f.sample.waited, m.now()) // The removal ends the session, so the sample never finishes.
+		} else {
+			m.toCheck.Push(g.partition)
+		}
 	}
 	g.stepFollowers()
 }
@@ -181,23 +149,10 @@ func (g *Group) check() {
 // A revoked primary has no lease by design, and must still remove a follower that keeps it from draining.
 func (g *Group) canJudge() bool { return g.primary.IsRevoked() || g.primary.HasLease() }
 
-// recordWait charges the wait for a late replica to its node.
-func (f *Follower) recordWait() {
-	m, r := f.group.monitor, f.history()
-	wasOnProbation := r.isOnProbation(m.now())
-	r.addWait(&f.sample, m.checkTime, m.now())
-	if f.isOwn() {
-		m.disk.checkLateness(f.sample.limit)
-	} else if !wasOnProbation {
-		m.env.ProbationStarted(f.group.partition, f.node.id, r.probationEnd-m.now())
-	}
-}
-
 // tick handles the waits that no acknowledgement ends. It probes a silent follower, because a packet may be lost.
 func (f *Follower) tick(canJudge bool) {
 	g, m := f.group, f.group.monitor
-	isWaiting := f.sample.stage != idle
-	if !f.isOwn() && isWaiting && m.now()-max(f.progressAt, f.probedAt) >= probeInterval {
+	if !f.isOwn() && f.hasStoppedFor(probeInterval) && m.now()-f.probedAt >= probeInterval {
 		f.probedAt = m.now()
 		if f.progress.State == replog.Replicating {
 			g.log.Probe(f.progress)
@@ -206,22 +161,17 @@ func (f *Follower) tick(canJudge bool) {
 	if f.Waited() > m.config.catchUpLatency() {
 		f.isPrompt = false
 	}
-	if isWaiting && !f.isPrompt && !f.IsTimed() {
-		f.node.copyingUntil = m.now() + copyingGrace
-	}
-	if f.state == Lagging && !f.IsTimed() {
-		f.progressAt = m.now() // The primary sends it no entries, so it cannot stall.
-	}
-	if !canJudge {
+	if !canJudge || (f.state == Lagging && !f.IsTimed()) { // A replica that gets no entries cannot stall.
 		f.restartSample()
 	}
 	// If two followers stop, neither is the only one that lacks an entry.
-	if f.sample.stage == storing && f.match < g.own().match && f.hasStoppedFor(m.config.timeout()) {
-		f.markBehind(0)
+	if f.sample.deadline == 0 && f.match < g.own().match && f.isBlocking() {
+		f.sample.deadline = CheckInterval
+		m.scheduleCheck(g)
 	}
 }
 
 // hasStoppedFor reports whether the replica lacks an entry, and has stored none for that long.
 func (f *Follower) hasStoppedFor(d time.Duration) bool {
-	return f.sample.stage != idle && f.group.monitor.now()-f.progressAt >= d
+	return f.sample.isRunning() && f.group.monitor.now()-f.progressAt >= d
 }
