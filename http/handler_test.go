@@ -69,7 +69,7 @@ func (f *fakeNode) Observations() health.Observations {
 	lease := f.Lease()
 	return health.Observations{
 		Node: f.ID(), NoQuorum: !lease.Valid && !lease.InGap, NoQuorumCause: f.noQuorumCause,
-		Recovering: f.failovers.IsRecovering(), LeaseWarning: lease.Warning,
+		Recovering: f.failovers.IsRecovering(),
 	}
 }
 

@@ -134,6 +134,10 @@ func TestStatus_WarnsOfAGrowingLease(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.lease = func() Lease { return Lease{Valid: true, Duration: 0.1, MinDuration: 0.05, Warning: "it grows"} }
+	leader := f.Topology().Nodes[0]
+	f.commit(fsm.ReportProblems{Node: leader.ID, Incarnation: leader.Incarnation, Problems: []topology.ServiceProblem{
+		{Kind: topology.ProblemLeaseGrowing, Node: leader.ID, Error: "it grows"},
+	}})
 	h := newTestHandler(f)
 	for path, wants := range map[string][]string{
 		"/metrics": {

@@ -256,7 +256,7 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, r *http.Request) er
 		detail["status"] = "refusing_writes"
 	case report.Has(public.ProblemRecovering):
 		detail["status"] = "recovering"
-	case len(t.ServiceProblems()) > 0:
+	case len(t.ServiceProblems()) > len(report.Find(public.ProblemLeaseGrowing)): // A long lease fails no call.
 		detail["status"] = "service_problems"
 	}
 	return writeOK(w, detail)

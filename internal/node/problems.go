@@ -61,5 +61,12 @@ func (n *Node) ownProblems(t *topology.Topology) (problems []topology.ServicePro
 		return hasEnded || slices.Contains(disconnected, path.Peer)
 	}
 	problems = append(problems, n.workloads.forwards.Problems(time.Now(), self, isExplained)...)
+	if warning, m := n.Lease().Warning, n.member.Load(); warning != "" && m.isLeader() {
+		problem := topology.ServiceProblem{Kind: topology.ProblemLeaseGrowing, Node: self, Error: warning}
+		if slow := t.NodeByUUID(m.leases.SlowNode()); slow != nil {
+			problem.Peer = slow.ID
+		}
+		problems = append(problems, problem)
+	}
 	return problems[:min(len(problems), topology.MaxNodeProblems)]
 }

@@ -100,7 +100,7 @@ func (n *Node) Disconnected() []string {
 func (n *Node) Observations() health.Observations {
 	seen := health.Observations{
 		Node: n.ID(), NoQuorum: !n.member.hasQuorum(), Recovering: n.failovers.IsRecovering(),
-		Disconnected: n.Disconnected(), LeaseWarning: n.Lease().Warning,
+		Disconnected: n.Disconnected(),
 	}
 	if seen.NoQuorum {
 		seen.NoQuorumCause = n.Readiness.explainNoQuorum()

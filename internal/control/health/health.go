@@ -29,13 +29,13 @@ func Of(t *topology.Topology, seen Observations) public.Health {
 	if seen.NoQuorum || isUnconfirmed {
 		// The problems in t may have ended long ago, and following their advice would need a quorum.
 		states := map[topology.PartitionState]int{topology.StateUnknown: len(t.Partitions)}
-		return summarize(states, noQuorum(seen), growingLease(seen))
+		return summarize(states, noQuorum(seen))
 	}
 	// Causes precede their effects. For example, a state machine that has stopped leaves the in-sync set.
 	return summarize(countStates(t),
 		downNodes(t), sickNodes(t), recovering(seen), serviceProblems(t, seen),
 		Offline(t), missingReplicas(t), unreliableData(t), faultyReplicas(t), noRoom(t), lowSpace(t),
-		unfinishedRestore(t), paused(t), onlyForwards(t), fewVoters(t), growingLease(seen),
+		unfinishedRestore(t), paused(t), onlyForwards(t), fewVoters(t),
 		slowStorage(t, seen.Tables), missingReports(t, seen.Measurements), conflicts(seen.Conflicts),
 		unevenLoad(seen.Load),
 	)

@@ -106,7 +106,14 @@ var healthCases = []struct {
 	{"healthy paused", "many nodes", func(c *cluster) { c.Pause = &topology.Pause{Reason: topology.PauseMassFailure} }},
 	{"healthy only_forwards", "", (*cluster).forwardOnly},
 	{"healthy few_voters", "only 2 of 3", func(c *cluster) { c.c.NonVoter = true }},
-	{"healthy lease_growing", "it grows: look", func(c *cluster) { c.seen.LeaseWarning = "it grows: look" }},
+	{"healthy lease_growing", "it grows: look", func(c *cluster) {
+		c.b.Problems = []topology.ServiceProblem{{Kind: topology.ProblemLeaseGrowing, Error: "it grows: look"}}
+	}},
+	{"healthy lease_growing@c", "the leader b finds the link of c slow, and it grows: look", func(c *cluster) {
+		c.b.Problems = []topology.ServiceProblem{
+			{Kind: topology.ProblemLeaseGrowing, Node: "b", Peer: "c", Error: "it grows: look"},
+		}
+	}},
 	{"healthy placement", "uneven: check the zones", func(c *cluster) { c.seen.Conflicts = []string{"uneven"} }},
 	{"healthy uneven_load@a", "a has 2.00x its share", func(c *cluster) {
 		c.seen.Load = &load.Summary{Limit: &load.Limit{Cause: load.CausePaused, Node: "a", ShareRatio: 2}}

@@ -19,15 +19,16 @@ func degradedNode(kind public.ProblemKind, node, predicate, advice string) publi
 }
 
 func downNodes(t *topology.Topology) (problems []public.Problem) {
+	const ifRunning = "; if it runs, it is cut off or too slow to hold a lease"
 	retired := t.RetiredNodes()
 	for _, n := range t.Nodes {
 		switch {
 		case retired[n.ID]:
 			problems = append(problems, warning(public.ProblemNodeRetired, n.ID,
-				n.ID+" is down, and holds nothing", "start it, unless it was meant to go")...)
+				n.ID+" is down, and holds nothing", "start it, unless it was meant to go"+ifRunning)...)
 		case n.State != topology.NodeActive:
 			problems = append(problems, degradedNode(public.ProblemNodeDown, n.ID,
-				"is down ("+string(n.Reason)+")", "start it, or replace it"))
+				"is down ("+string(n.Reason)+")", "start it, or replace it"+ifRunning))
 		}
 	}
 	return problems
@@ -177,6 +178,12 @@ func Describe(s topology.ServiceProblem) public.Problem {
 	case public.ProblemDisconnected:
 		p.Message = fmt.Sprintf("%s cannot connect to %s, so those calls fail", s.Node, s.Peer)
 		p.Advice = fmt.Sprintf("open the RaftAddr of %s to %s", s.Peer, s.Node)
+	case public.ProblemLeaseGrowing:
+		message, advice, _ := strings.Cut(s.Error, ": ")
+		if s.Peer != "" {
+			message = fmt.Sprintf("the leader %s finds the link of %s slow, and %s", s.Node, s.Peer, message)
+		}
+		return warning(s.Kind, s.Peer, message, advice)[0]
 	case public.ProblemForwardsFailing:
 		p.Message = fmt.Sprintf("%s has failed to forward %d times from %s to %s", what, s.Failures, s.Node, s.Peer)
 	default:

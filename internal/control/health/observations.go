@@ -23,8 +23,6 @@ type Observations struct {
 	Recovering bool
 	// Disconnected has the IDs of the active nodes to which it cannot connect.
 	Disconnected []string
-	// LeaseWarning is "condition: fix" while the lease keeps growing, and otherwise "".
-	LeaseWarning string
 	Measurements
 }
 
@@ -57,14 +55,6 @@ func recovering(seen Observations) []public.Problem {
 		Message: "the quorum has returned, but not every primary has confirmed that it serves",
 		Advice:  "if this lasts, see GET /failovers",
 	}}
-}
-
-func growingLease(seen Observations) []public.Problem {
-	if seen.LeaseWarning == "" {
-		return nil
-	}
-	message, advice, _ := strings.Cut(seen.LeaseWarning, ": ")
-	return warning(public.ProblemLeaseGrowing, "", message, advice)
 }
 
 func conflicts(texts []string) (problems []public.Problem) {

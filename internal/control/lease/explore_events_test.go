@@ -163,8 +163,11 @@ func (m *model) leaderEvents(leader int, rates clockRates, mutation mutant, yiel
 	m.failoverEvents(leader, rates, mutation, yield)
 }
 
-// mutatePong applies the anyPongConfirms mutant to a pong that the granter has just recorded.
+// mutatePong applies a mutant to a pong that the granter has just recorded.
 func (m *model) mutatePong(g *granter, from int, msg packet, mutation mutant) {
+	if held := g.holders[incarnationOf(from)]; mutation == lateEndsAtOnce && held != nil {
+		held.ended = held.ended || held.latePongs > maxLatePongs
+	}
 	if mutation == anyPongConfirms && uint64(msg.term) == g.term {
 		g.ackedRounds[uuidOf(from)] = g.round
 	}

@@ -60,11 +60,13 @@ type limits struct {
 	restarts int
 	// shortest starts the history with leases of MinDuration. In other histories the long lease is MaxDuration.
 	shortest bool
+	// late starts the history one late pong before a ignores the requests of b.
+	late bool
 }
 
 // suitsShortestLease reports whether the histories test a failover with the shortest lease too. The full wait of a new
-// leader does not shrink with the lease, and would outlast them.
-func (l limits) suitsShortestLease() bool { return l.granted || l.elections == 0 }
+// leader does not shrink with the lease, and would outlast them. So would a late pong.
+func (l limits) suitsShortestLease() bool { return !l.late && (l.granted || l.elections == 0) }
 
 // longLease returns the lease duration, or the longer of the two in a history that changes it.
 func (l limits) longLease() time.Duration {
@@ -193,6 +195,7 @@ const (
 	noReports           mutant = "a new leader uses only its own record"
 	noOwnRecord         mutant = "a leader does not record that it confirms its own rounds"
 	unconfirmedIncrease mutant = "a longer lease is granted before a quorum confirms it"
+	lateEndsAtOnce      mutant = "a late node is failed before its last grant has expired"
 	forgetfulRestart    mutant = "a restarted voter assumes that it has confirmed nothing"
 )
 
@@ -320,6 +323,11 @@ func (m *model) key() uint64 {
 					for round := held.grantedRound + 1; round <= g.round; round++ {
 						put(uint64(g.roundStart(round)))
 					}
+					if m.bounds.late {
+						put(uint64(held.latePongs))
+						put(uint64(g.quorumRTT))
+						put(g.confirmed)
+					}
 					put(held.grantedRound)
 					put(uint64(held.expiry))
 					put(uint64(held.priorExpiry))
@@ -359,6 +367,10 @@ func initialModel(budget limits, rates clockRates, mutation mutant) *model {
 	}
 	if budget.granted {
 		m = m.afterGrant(rates, mutation)
+	}
+	if budget.late {
+		held := m.nodes[nodeA].granter.holders[incarnationOf(holderIndex)]
+		held.latePongs, held.priorExpiry = maxLatePongs, 0
 	}
 	return m
 }
@@ -427,6 +439,9 @@ func (m *model) setNodes(i int, rates clockRates) {
 	var nodes []Node
 	if reg := registered[holderIndex]; reg != 0 {
 		nodes = append(nodes, Node{Incarnation: incarnationOf(holderIndex), Registration: reg})
+	}
+	if m.bounds.late { // Otherwise b alone would be most nodes.
+		nodes = append(nodes, Node{Incarnation: incarnationOf(i), Registration: registered[i]})
 	}
 	n.granter.SetNodes(nodes, uuidOf(holderIndex), m.clock(i, rates))
 }
@@ -503,6 +518,7 @@ func TestNoTwoPrimaries(t *testing.T) {
 		{granted: true, rounds: 1, elections: 1, entries: 1, partners: [2]int{nodeD, nodeA}},
 		{granted: true, rounds: 1, elections: 1, entries: 1, partners: [2]int{nodeD, nodeD}, changes: 2},
 		{granted: true, elections: 1, entries: 1, partners: [2]int{nodeD, nodeD}, restarts: 1},
+		{granted: true, late: true, rounds: 2, entries: 1},
 	}
 	if reducedSearch() {
 		all = []limits{{rounds: 2, entries: 1}}
@@ -555,6 +571,7 @@ func TestModel_DetectsEveryMutant(t *testing.T) {
 		noQuorum:          {rounds: 1, elections: 1, entries: 1},
 		noReports:         {granted: true, rounds: 1, elections: 1, entries: 1, partners: [2]int{nodeD, nodeD}},
 		noOwnRecord:       {granted: true, rounds: 1, elections: 1, entries: 1, partners: [2]int{nodeD, nodeA}},
+		lateEndsAtOnce:    {granted: true, late: true, rounds: 1, entries: 1},
 		forgetfulRestart:  {granted: true, elections: 1, entries: 1, partners: [2]int{nodeD, nodeD}, restarts: 1},
 		unconfirmedIncrease: {
 			granted: true, rounds: 1, elections: 1, entries: 1, partners: [2]int{nodeD, nodeD}, changes: 1,

@@ -100,6 +100,7 @@ type holderState struct {
 	connectedAt  time.Duration             // when a stream to the node was last opened
 	ended        bool                      // the lease was reported as ended, so no more are granted
 	rtts         [rttSamples]time.Duration // recent round-trip times, newest first
+	latePongs    int                       // consecutive pongs that were late through the node's own fault
 }
 
 // rttSamples is the number of consecutive slow responses after which a node counts as distant.
@@ -287,6 +288,13 @@ func (g *granter) HandlePong(from Incarnation, term, round, number uint64, prior
 		// The ping was sent when the round started, or when the stream opened if that was later.
 		g.maxLatency = max(g.maxLatency, h.estimateLatency(now-max(h.connectedAt, g.roundStart(round))))
 		h.ackedRound = max(h.ackedRound, min(round, g.round))
+		h.latePongs++
+		if h.rtts[0] <= maxRoundTrip || g.quorumRTT > maxRoundTrip || g.areMostSlowerThan(maxRoundTrip) {
+			h.latePongs = 0
+		}
+		if h.latePongs > maxLatePongs {
+			number = 0 // The node cannot serve, so its lease runs out as if it had requested none.
+		}
 	}
 	if h := g.holders[from]; h != nil && !h.responded {
 		h.responded = true
@@ -294,6 +302,17 @@ func (g *granter) HandlePong(from Incarnation, term, round, number uint64, prior
 	}
 	g.endGrace(from, now)
 	g.HandleRequest(from, number, now)
+}
+
+// areMostSlowerThan reports whether the last round trips to most nodes exceeded limit, which points to the leader.
+func (g *granter) areMostSlowerThan(limit time.Duration) bool {
+	slow := 0
+	for _, h := range g.holders {
+		if h.rtts[0] > limit {
+			slow++
+		}
+	}
+	return slow > len(g.holders)/2
 }
 
 // endGrace ends the grace period of a node that has responded. A node that cannot serve responds without a request,

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -191,6 +192,49 @@ func TestGranter_GraceLastsWhileOtherNodesFirstRespond(t *testing.T) {
 		g.HandlePong(joiner.Incarnation, 3, round, 1, 0, now+step)
 		if !g.State(nodes[5], now+gracePeriod).Expired {
 			t.Errorf("election %t: the failed node outlasts the grace period after its last peer", isElection)
+		}
+	}
+}
+
+// Node a leads, and a, b and c vote.
+func TestGranter_EndsOnlyTheLeaseOfALateMinority(t *testing.T) {
+	t.Parallel()
+	const interval = MaxDuration / retriesPerLease
+	for name, c := range map[string]struct {
+		slow          string
+		delay, rounds uint64 // the round trip of the slow nodes, and how long the history lasts, in rounds
+		wantEnded     string
+	}{
+		"distant":       {"b", 3, 100, ""},
+		"late":          {"b", 4, 30, "b"},
+		"briefly late":  {"b", 4, 28, ""},
+		"two are late":  {"bd", 4, 30, "bd"},
+		"a late quorum": {"bc", 4, 100, ""},
+		"most are late": {"cde", 4, 100, ""},
+	} {
+		g, nodes := newGranter(1, MaxDuration), registeredNodes(1, 2, 3, 4, 5)
+		g.SetNodes(nodes, "", 0)
+		var now time.Duration
+		for range c.rounds {
+			now += interval
+			round, _ := g.StartRound(now)
+			for _, n := range nodes[1:] {
+				if !strings.Contains(c.slow, n.UUID) {
+					g.HandlePong(n.Incarnation, 1, round, round, 0, now)
+				} else if round > c.delay {
+					g.HandlePong(n.Incarnation, 1, round-c.delay, round, 0, now)
+				}
+			}
+			g.Confirm(voterState{Voters: []string{"a", "b", "c"}, Self: "a", OwnTerm: 1}, now)
+		}
+		ended := ""
+		for _, n := range nodes[1:] {
+			if g.State(n, now).Expired {
+				ended += n.UUID
+			}
+		}
+		if ended != c.wantEnded {
+			t.Errorf("%s: the leases of %q have ended, want %q", name, ended, c.wantEnded)
 		}
 	}
 }

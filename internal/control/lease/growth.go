@@ -1,8 +1,8 @@
 package lease
 
 import (
-	"context"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -19,9 +19,8 @@ type growthMonitor struct {
 	isWarning bool
 }
 
-// observe records a ping that announced the duration d, and arrived elapsed after the previous one. It reports whether
-// the warning has begun or ended.
-func (m *growthMonitor) observe(d, base, elapsed time.Duration) (changed bool) {
+// observe records a ping that announced the duration d, and arrived elapsed after the previous one.
+func (m *growthMonitor) observe(d, base, elapsed time.Duration) {
 	elapsed = min(elapsed, d) // The time without a leader says nothing about the lease.
 	if d > base {
 		m.level = min(m.level+elapsed, growthWarningTime)
@@ -29,9 +28,7 @@ func (m *growthMonitor) observe(d, base, elapsed time.Duration) (changed bool) {
 	} else {
 		m.level = max(m.level-elapsed, 0)
 	}
-	wasWarning := m.isWarning
-	m.isWarning = m.level == growthWarningTime || (wasWarning && m.level > 0)
-	return m.isWarning != wasWarning
+	m.isWarning = m.level == growthWarningTime || (m.isWarning && m.level > 0)
 }
 
 // Durations compares the duration of the leases with the configured one.
@@ -49,11 +46,9 @@ func (d Durations) Warning() string {
 	if d.KeepsGrowingTo == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the lease keeps growing to %v instead of %v, so replacing a node that hangs takes longer: %s",
-		d.KeepsGrowingTo, d.Base, growthAdvice)
+	return fmt.Sprintf("the lease keeps growing to %v instead of %v, so replacing a node that hangs takes longer: "+
+		"look for busy CPUs or a slow network, or raise Failover.MinLease on all nodes", d.KeepsGrowingTo, d.Base)
 }
-
-const growthAdvice = "look for busy CPUs or a slow network, or raise Failover.MinLease on all nodes"
 
 // Durations returns the current and the configured duration of the leases.
 func (l *Leases) Durations() Durations {
@@ -66,20 +61,19 @@ func (l *Leases) Durations() Durations {
 	return d
 }
 
-// logGrowth logs when the warning begins and ends, until ctx is canceled. It has its own goroutine, so that a slow log
-// delays no pong.
-func (l *Leases) logGrowth(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.growthChanged:
-		}
-		if d := l.Durations(); d.KeepsGrowingTo > 0 {
-			l.config.Logger.Warn("lease keeps growing, which slows the failover of a node that hangs: "+growthAdvice,
-				"lease", d.KeepsGrowingTo, "min_lease", d.Base)
-		} else {
-			l.config.Logger.Info("lease is back at Failover.MinLease", "min_lease", d.Base)
+// SlowNode returns the UUID of a node whose round trips keep lengthening the leases, or "". That is the leader itself
+// if most round trips do. Only the leader knows it.
+func (l *Leases) SlowNode() string {
+	l.leader.mu.Lock()
+	defer l.leader.mu.Unlock()
+	limit := l.config.BaseDuration / latencyFactor / 2 // see estimateLatency
+	for _, n := range l.leader.nodes {
+		if slices.Min(l.leader.granter.holders[n.Incarnation].rtts[:]) > limit {
+			if l.leader.granter.areMostSlowerThan(limit) {
+				return l.config.Self.UUID
+			}
+			return n.UUID
 		}
 	}
+	return ""
 }

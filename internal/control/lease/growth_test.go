@@ -36,7 +36,8 @@ func TestGrowthMonitor_WarnsOnlyOfLastingGrowth(t *testing.T) {
 				interval = p.length
 			}
 			for range p.length / interval {
-				if m.observe(p.duration, base, interval) {
+				wasWarning := m.isWarning
+				if m.observe(p.duration, base, interval); m.isWarning != wasWarning {
 					got = append(got, m.isWarning)
 				}
 			}

@@ -30,7 +30,7 @@ type ServiceProblem struct {
 	Machine string `json:",omitempty"`
 	// Command is the index of the command that the machine of Partition cannot apply, or 0 if no command is the cause.
 	Command uint64 `json:",omitempty"`
-	// Peer is the ID of the node that is called, for ProblemDisconnected and ProblemForwardsFailing.
+	// Peer is the ID of the node that is called (ProblemDisconnected, ProblemForwardsFailing), or that is slow.
 	Peer string `json:",omitempty"`
 	// Partitions counts the affected partitions, for the kinds that have no Peer.
 	Partitions int `json:",omitempty"`
@@ -199,6 +199,7 @@ func ValidateProblems(nodeID string, problems []ServiceProblem) error {
 		hasWorkload, hasPeer := validateWorkloads([]Workload{p.Workload}) == nil, textcheck.IsID(p.Peer)
 		fitsKind := (p.Kind == ProblemJobFailing && hasWorkload && p.Peer == "") ||
 			(p.Kind == ProblemDisconnected && p.Workload == Workload{} && hasPeer) ||
+			(p.Kind == ProblemLeaseGrowing && p.Workload == Workload{} && (hasPeer || p.Peer == "")) ||
 			(p.Kind == ProblemForwardsFailing && hasWorkload && hasPeer)
 		isOfMachine := p.Kind == ProblemMachineStopped || p.Kind == ProblemMachineCopyFailing ||
 			p.Kind == ProblemMachineSetAside ||

@@ -103,6 +103,7 @@ const (
 	ProblemJobSuspended       = public.ProblemJobSuspended
 	ProblemJobWaiting         = public.ProblemJobWaiting
 	ProblemDisconnected       = public.ProblemDisconnected
+	ProblemLeaseGrowing       = public.ProblemLeaseGrowing
 	ProblemForwardsFailing    = public.ProblemForwardsFailing
 	ProblemMachineBlocked     = public.ProblemMachineBlocked
 	ProblemMachineSaveFailing = public.ProblemMachineSaveFailing
