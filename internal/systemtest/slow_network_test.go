@@ -145,7 +145,7 @@ func (s congestion) expectNoChange(c ownerCluster) {
 }
 
 // No other leader or primary would do better.
-func TestSlowNetwork_ReplacesNobody(t *testing.T) {
+func TestSlowNetwork_ReplacesNoNode(t *testing.T) {
 	for _, nonVoters := range []int{0, 2} {
 		s := congestion{
 			nodes: 3, nonVoters: nonVoters, slow: []int{0, 1, 2}, delay: 400 * time.Millisecond, ramp: 20 * time.Second,

@@ -91,14 +91,14 @@
 //   - When D grows, the leader waits the longer expiry bound also for the nodes that are silent at that moment.
 //   - While several nodes lose packets, the leader waits longer before it reports a lease as ended (loss.go).
 //   - A leader reports no lease as ended while the quorum for a round is D/4 later than usual, or after it has had
-//     none for D. If that lasts, the node transfers its Raft leadership.
+//     none for D.
 //   - The leader replaces a stream that carries no pong for 3/4 of D, and uses it until the new one
 //     is ready. A node that receives no ping for that long dials the leader (reverse_dial.go), so a
 //     firewall that rejects inbound connections at one end costs no lease. A voter then also considers
 //     the leader silent, and a majority of such voters replaces it.
 //   - Only a timely lease is a sign of life. With a round trip of 800 ms, grants arrive expired. After 3 s of that, the
 //     leader ignores the node's requests, unless its quorum or most nodes are late too. A voter likewise considers the
-//     leader silent after 3 s without a timely grant.
+//     leader silent after 3 s without a timely grant, even if Raft's heartbeats arrive.
 //   - Some pings and their pongs are padded to a full packet. A path that drops only large packets (an
 //     MTU black hole) cannot carry application data, so it must not keep a lease alive.
 //   - If a pong is missing after D/8, the leader starts another round. For a distant node the rounds

@@ -165,7 +165,7 @@ func (m *model) leaderEvents(leader int, rates clockRates, mutation mutant, yiel
 
 // mutatePong applies a mutant to a pong that the granter has just recorded.
 func (m *model) mutatePong(g *granter, from int, msg packet, mutation mutant) {
-	if held := g.holders[incarnationOf(from)]; mutation == lateEndsAtOnce && held != nil {
+	if held := g.holders[incarnationOf(from)]; mutation == lateEndsEarly && held != nil {
 		held.ended = held.ended || held.latePongs > maxLatePongs
 	}
 	if mutation == anyPongConfirms && uint64(msg.term) == g.term {

@@ -195,7 +195,7 @@ const (
 	noReports           mutant = "a new leader uses only its own record"
 	noOwnRecord         mutant = "a leader does not record that it confirms its own rounds"
 	unconfirmedIncrease mutant = "a longer lease is granted before a quorum confirms it"
-	lateEndsAtOnce      mutant = "a late node is failed before its last grant has expired"
+	lateEndsEarly       mutant = "a late node is failed before its last grant has expired"
 	forgetfulRestart    mutant = "a restarted voter assumes that it has confirmed nothing"
 )
 
@@ -571,7 +571,7 @@ func TestModel_DetectsEveryMutant(t *testing.T) {
 		noQuorum:          {rounds: 1, elections: 1, entries: 1},
 		noReports:         {granted: true, rounds: 1, elections: 1, entries: 1, partners: [2]int{nodeD, nodeD}},
 		noOwnRecord:       {granted: true, rounds: 1, elections: 1, entries: 1, partners: [2]int{nodeD, nodeA}},
-		lateEndsAtOnce:    {granted: true, late: true, rounds: 1, entries: 1},
+		lateEndsEarly:     {granted: true, late: true, rounds: 1, entries: 1},
 		forgetfulRestart:  {granted: true, elections: 1, entries: 1, partners: [2]int{nodeD, nodeD}, restarts: 1},
 		unconfirmedIncrease: {
 			granted: true, rounds: 1, elections: 1, entries: 1, partners: [2]int{nodeD, nodeD}, changes: 1,

@@ -450,10 +450,9 @@ func TestLeases_MTUBlackHoleEndsLease(t *testing.T) {
 			}
 			return true
 		})
-		if cluster.nodes[0].SinceQuorumConfirmed() < testDuration {
-			t.Errorf("time since the last confirmed round = %v, want at least one lease duration",
-				cluster.nodes[0].SinceQuorumConfirmed())
-		}
+		cluster.eventually(grantTimeout, "the voters would replace the leader", func() bool {
+			return cluster.nodes[1].LeaderSilent(1) && cluster.nodes[2].LeaderSilent(1)
+		})
 	})
 }
 
@@ -517,6 +516,25 @@ func TestLeader_RedialsFollowTheLease(t *testing.T) {
 		time.Sleep(10 * redialInterval)
 		if dials := leader.dials.Load() - before; dials < 9 || dials > 11 {
 			t.Errorf("got %d dials in 10 intervals, want one in each", dials)
+		}
+	})
+}
+
+// The leader's heartbeats arrive, but its pings never do.
+func TestLeaderSilent_EachLeaderHasTimeForItsFirstGrant(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		registered, unregistered := cluster.nodes[1], cluster.nodes[2]
+		unregistered.registration.Store(0)
+		for term := uint64(1); term <= 2; term++ {
+			cluster.elect(0, term)
+			cluster.consistently(grantTimeout, "the voters wait", func() bool {
+				return !registered.LeaderSilent(term) && !unregistered.LeaderSilent(term)
+			})
+			if !registered.LeaderSilent(term) || !unregistered.LeaderSilent(term) {
+				t.Errorf("the voters keep the leader of term %d", term)
+			}
 		}
 	})
 }

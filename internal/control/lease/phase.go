@@ -56,19 +56,6 @@ func (l *leader) phase(now time.Duration) phase {
 	return granting
 }
 
-// SinceQuorumConfirmed returns the time since a quorum last confirmed a round, or since this node's
-// term began. It returns 0 if this node is not the leader. It can grow while Raft is healthy, on a path
-// that delivers small heartbeats but drops large packets.
-func (l *Leases) SinceQuorumConfirmed() time.Duration {
-	now := l.config.Clock.Now()
-	l.leader.mu.Lock()
-	defer l.leader.mu.Unlock()
-	if l.leader.phase(now) == following {
-		return 0
-	}
-	return now - l.leader.confirmedAt
-}
-
 // detectMTUBlackHole retries a handshake without padding after a padded one timed out. If that
 // succeeds, and another padded one fails, it logs a warning and returns true.
 func (l *Leases) detectMTUBlackHole(ctx context.Context, n Node, timeout time.Duration) bool {
