@@ -204,6 +204,7 @@ func (c *ClusterKit) Leave(ctx context.Context) error {
 // the cluster marks it as down.
 //
 // The report lasts until the next report or until this process exits. Repeating it has no effect.
+// The roles return 1 s after a recovery, or up to 64 s after it if the node keeps relapsing.
 // ReportImpairment returns when the report is committed, and does not wait for the roles to move.
 // Concurrent reports commit in any order, so make them from one goroutine.
 // Retry after an error: ErrNotReady and ErrConflict mean that the node has not registered yet.

@@ -208,9 +208,11 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 		float64(t.BelowMinInSync()))
 	s.gauge("node_partitions_served", "Partitions for which this node accepts writes: it is their primary, it holds "+
 		"a lease, and they have enough in-sync replicas.", float64(s.handler.countServed(t)))
-	for _, n := range t.ImpairedNodes() {
-		s.send(prometheus.GaugeValue, "node_impaired", "1 for each active node that has reported an impairment.", 1,
-			[]string{"node", "reason"}, []string{n.Node, string(n.Reason)})
+	for _, n := range t.Nodes {
+		if n.State == topology.NodeActive && n.Suspension.InForce() {
+			s.send(prometheus.GaugeValue, "node_suspended", "1 for each active node that primary roles avoid.", 1,
+				[]string{"node", "reason"}, []string{n.ID, string(n.Suspension.Reason)})
+		}
 	}
 	losses := uint64(0)
 	for _, p := range t.Partitions {
@@ -266,7 +268,7 @@ func (s scrape) collectOperations(t *topology.Topology) {
 	s.gauge("cluster_version", "Cluster version, which selects the formats in use.", float64(t.ClusterVersion))
 	s.gauge("cluster_version_highest", "Highest cluster version that every node supports.",
 		float64(t.HighestClusterVersion()))
-	intents := map[topology.NodeIntent]int{"cordon": 0, "drain": 0, "leave": 0, "restart": 0, "flapping": 0}
+	intents := map[topology.NodeIntent]int{"cordon": 0, "drain": 0, "leave": 0, "restart": 0}
 	for _, n := range t.Nodes {
 		if n.Intent != topology.IntentNone {
 			intents[n.Intent]++
@@ -274,12 +276,8 @@ func (s scrape) collectOperations(t *topology.Topology) {
 		if n.RestartTTL > 0 {
 			intents["restart"]++
 		}
-		if n.Flapping {
-			intents["flapping"]++
-		}
 	}
-	gauges(s, "node_intents", "Nodes by operator intent, plus flapping and restarting nodes.",
-		"intent", intents)
+	gauges(s, "node_intents", "Nodes by operator intent, plus restarting nodes.", "intent", intents)
 	rebalance := s.handler.describeRebalance(t)
 	s.gauge("replicas_in_error", "Replicas whose data copy was abandoned.", float64(len(rebalance.InError)))
 	s.gauge("placement_conflicts", "Placement rules that the current nodes cannot satisfy; "+

@@ -19,7 +19,6 @@ type nodeStatusJSON struct {
 	Intent         string  `json:"intent"`     // "", cordon, drain or leave
 	WeightSet      bool    `json:"weight_set"` // an operator has overridden the weight
 	RestartSeconds float64 `json:"restart_seconds"`
-	Flapping       bool    `json:"flapping"`
 	SinceUnix      float64 `json:"since_unix_seconds"` // time of the last status change; 0 if unknown
 	Primaries      int     `json:"primaries"`
 	Replicas       int     `json:"replicas"`
@@ -45,7 +44,7 @@ func describeNode(t *topology.Topology, n *topology.Node) any {
 	primaries, replicas := t.ReplicaCounts(n.ID)
 	return nodeStatusJSON{
 		NodeRecord: newNodeRecord(n), Intent: string(n.Intent), WeightSet: n.WeightSet,
-		RestartSeconds: n.RestartTTL.Seconds(), Flapping: n.Flapping, SinceUnix: float64(n.Since) / millisPerSecond,
+		RestartSeconds: n.RestartTTL.Seconds(), SinceUnix: float64(n.Since) / millisPerSecond,
 		Primaries: primaries, Replicas: replicas,
 	}
 }

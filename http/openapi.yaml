@@ -122,7 +122,7 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /nodes/{id}:
     get:
-      summary: The intent, weight, announced restart, flapping state and load of one node
+      summary: The intent, weight, announced restart and load of one node
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
         "200": {description: The node's status, content: {application/json: {}}}
@@ -1028,7 +1028,7 @@ components:
             marks:
               type: array
               description: Why a live node receives no new partitions or no vote, or is losing its partitions; absent if none applies
-              items: {enum: [forwards only, declines to vote, cordoned, draining, drained, leaves, may restart, flaps, slow or unreachable, disk full, disk slow, disk stuck]}
+              items: {enum: [forwards only, declines to vote, cordoned, draining, drained, leaves, may restart, suspended, flapping, lagging, unreachable, job failing, disk full, disk slow, disk stuck]}
     Load:
       type: object
       required: [primaries, replicas, learners]

@@ -181,8 +181,8 @@ func nodeMarks(n *topology.Node, load httpjson.ReplicaCounts) (marks []string) {
 		{n.ForwardOnly, "forwards only"}, {n.NonVoter, "declines to vote"},
 		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentLeave, "leaves"},
 		{drains && !isEmpty, "draining"}, {drains && isEmpty, "drained"},
-		{n.RestartTTL > 0, "may restart"}, {n.Flapping, "flaps"}, {n.Unreachable, "slow or unreachable"},
-		{n.Impaired(), string(n.Impairment)},
+		{n.RestartTTL > 0, "may restart"},
+		{n.Suspension.InForce(), "suspended"}, {n.Suspension.InForce(), string(n.Suspension.Reason)},
 	} {
 		if m.applies {
 			marks = append(marks, m.text)
@@ -219,11 +219,7 @@ func suffrage(c fsm.RaftStatus, uuid string) string {
 // serveHealth serves GET /health, the liveness probe. Its status never depends on the cluster.
 // Otherwise a loss of quorum would make the orchestrator restart the very nodes that could restore it.
 func (h *Handler) serveHealth(w http.ResponseWriter, _ *http.Request) error {
-	body := map[string]any{"status": "ok", "node_id": h.node.ID(), "uptime_seconds": h.uptimeSeconds()}
-	if impaired := h.node.Topology().ImpairedNodes(); len(impaired) > 0 {
-		body["impaired"] = impaired
-	}
-	return writeOK(w, body)
+	return writeOK(w, map[string]any{"status": "ok", "node_id": h.node.ID(), "uptime_seconds": h.uptimeSeconds()})
 }
 
 // uptimeSeconds returns the uptime in seconds, truncated to milliseconds.

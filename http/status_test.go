@@ -26,14 +26,13 @@ func TestStatus_NamesImpairedNodesAndPartitionsBelowMinimum(t *testing.T) {
 	f.commit(withTables, fsm.ReportImpairment{Node: "node-2", Incarnation: 1, Impairment: topology.ImpairmentDiskFull})
 	h := newTestHandler(f)
 	for _, tc := range []struct{ path, want string }{
-		{"/health", `"impaired":[{"node":"node-2","reason":"disk full"}]`},
-		{"/health/detailed", "node-2 is impaired (disk full)"},
+		{"/health/detailed", "node-2 is suspended (disk full)"},
 		{"/status", `{"status":"critical"`},
 		{"/health/detailed", `"status":"refusing_writes"`},
 		{"/status", `{"kind":"too_few_in_sync","severity":"critical","subject":{"partitions":["partition-1"]}`},
-		{"/nodes", `"marks":["disk full"]`},
+		{"/nodes", `"marks":["suspended","disk full"]`},
 		{"/settings", `"min_in_sync_replicas":2`},
-		{"/metrics", `clusterkit_node_impaired{node="node-2",reason="disk full"} 1`},
+		{"/metrics", `clusterkit_node_suspended{node="node-2",reason="disk full"} 1`},
 		{"/metrics", `clusterkit_partitions_below_min_in_sync 1`},
 	} {
 		w := get(h, tc.path)

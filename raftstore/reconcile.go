@@ -85,10 +85,10 @@ func (s *Store) voterState(live func(uuid string) bool) VoterState {
 		state.Nodes = append(state.Nodes, VoterNode{
 			UUID: n.UUID, Address: n.RaftAddr, Zone: n.Zone, Live: alive, CaughtUp: caughtUp,
 			ForwardOnly: n.ForwardOnly, JoinIndex: n.JoinIndex,
-			Flapping: n.Flapping,
-			Failed:   (!alive && silence >= voterFailureTimeout) || (isShrinking && n.State == topology.NodeDown),
-			Stopping: (alive && restartAnnounced) || resigns,
-			Resigns:  resigns,
+			Suspended: n.Suspension.Fitness() < topology.Fit,
+			Failed:    (!alive && silence >= voterFailureTimeout) || (isShrinking && n.State == topology.NodeDown),
+			Stopping:  (alive && restartAnnounced) || resigns,
+			Resigns:   resigns,
 		})
 	}
 	return state

@@ -26,8 +26,8 @@ type VoterNode struct {
 	Live bool
 	// CaughtUp is true if the node is live and its log is close to the leader's.
 	CaughtUp bool
-	// Flapping is true if the node has recently failed and returned too often.
-	Flapping bool
+	// Suspended is true if the node as a whole is suspended; see topology.Suspension.
+	Suspended bool
 	// Failed is true if the node has been down for long enough to be replaced.
 	Failed bool
 	// Stopping is true if the node should stop voting, because it has announced a restart or Resigns.
@@ -70,7 +70,7 @@ type VoterChange struct {
 	Address string // empty for Demote
 }
 
-// minResilientVoters is the smallest number of voters that tolerates a failure. Below it, even flapping nodes
+// minResilientVoters is the smallest number of voters that tolerates a failure. Below it, even suspended nodes
 // are promoted.
 const minResilientVoters = 3
 
@@ -160,7 +160,7 @@ func newVoterPlan(s VoterState) *voterPlan {
 	}
 	for _, n := range s.Nodes {
 		votes := slices.ContainsFunc(p.servers, func(server Server) bool { return server.UUID == n.UUID })
-		if !votes && n.Live && !n.Stopping && n.CaughtUp && (!n.Flapping || len(p.staying) < minResilientVoters) {
+		if !votes && n.Live && !n.Stopping && n.CaughtUp && (!n.Suspended || len(p.staying) < minResilientVoters) {
 			p.eligible = append(p.eligible, n)
 		}
 	}

@@ -21,9 +21,9 @@ func voter(uuid string) Server { return Server{UUID: uuid, Address: uuid + ":1"}
 
 func TestPlanVoters(t *testing.T) {
 	t.Parallel()
-	flapping := func(uuid string) VoterNode {
+	suspended := func(uuid string) VoterNode {
 		n := healthy(uuid, "")
-		n.Flapping = true
+		n.Suspended = true
 		return n
 	}
 	lagging := func(uuid string) VoterNode {
@@ -71,15 +71,15 @@ func TestPlanVoters(t *testing.T) {
 			want:    "none",
 		},
 		{
-			name:    "a second voter is promoted even if it is flapping",
+			name:    "a second voter is promoted even if it is suspended",
 			servers: []Server{voter("a")},
-			nodes:   []VoterNode{healthy("a", ""), flapping("b")},
+			nodes:   []VoterNode{healthy("a", ""), suspended("b")},
 			want:    "promote b",
 		},
 		{
-			name:    "a third voter is promoted even if it is flapping",
+			name:    "a third voter is promoted even if it is suspended",
 			servers: []Server{voter("a"), voter("b")},
-			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), flapping("c")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), suspended("c")},
 			want:    "promote c",
 		},
 		{
@@ -97,9 +97,9 @@ func TestPlanVoters(t *testing.T) {
 			want: "promote d",
 		},
 		{
-			name:    "a flapping fifth server does not count",
+			name:    "a suspended fifth server does not count",
 			servers: []Server{voter("a"), voter("b"), voter("c")},
-			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), flapping("e")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), suspended("e")},
 			want:    "none",
 		},
 		{
@@ -189,13 +189,13 @@ func TestPlanVoters(t *testing.T) {
 		{
 			name:    "the replacement for a restarting voter is promoted first",
 			servers: []Server{voter("a"), voter("b"), voter("c")},
-			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), restarting("c"), flapping("d")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), restarting("c"), suspended("d")},
 			want:    "promote d",
 		},
 		{
 			name:    "a restarting voter is demoted once it is replaced",
 			servers: []Server{voter("a"), voter("b"), voter("c"), voter("d")},
-			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), restarting("c"), flapping("d")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), restarting("c"), suspended("d")},
 			want:    "demote c",
 		},
 		{
@@ -286,7 +286,7 @@ func TestPlanVoters_Converges(t *testing.T) {
 			}
 			node.Live = i == 0 || rapid.IntRange(0, 3).Draw(t, "live") > 0
 			node.CaughtUp = node.Live && rapid.Bool().Draw(t, "caught up")
-			node.Flapping = rapid.IntRange(0, 3).Draw(t, "flapping") == 0
+			node.Suspended = rapid.IntRange(0, 3).Draw(t, "suspended") == 0
 			node.Failed = !node.Live && rapid.Bool().Draw(t, "failed")
 			node.Stopping = rapid.IntRange(0, 3).Draw(t, "stopping") == 0
 			node.Resigns = node.Stopping && rapid.Bool().Draw(t, "drained")
@@ -416,8 +416,8 @@ func TestPlanVoters_FollowsStanding(t *testing.T) {
 			[]string{"promote d", "demote b"},
 		},
 		{
-			"a flapping node displaces no voter",
-			func(_, _, _, d *VoterNode) { d.JoinIndex, d.Flapping = 0, true },
+			"a suspended node displaces no voter",
+			func(_, _, _, d *VoterNode) { d.JoinIndex, d.Suspended = 0, true },
 			nil,
 		},
 	}

@@ -154,7 +154,7 @@ func TestDamage_PrimaryDoesNotWaitForAnotherMove(t *testing.T) {
 		sim.setDamaged(0, p.Primary, true)
 		for range 2 {
 			in := &Input{Topology: sim.topo} // No node has applied the move.
-			sim.apply(append(advanceMoves(in, &Output{}), planHandovers(in, &Output{})...)...)
+			sim.apply(append(advanceMoves(in, &Output{}), planHandovers(in)...)...)
 		}
 		if move := sim.topo.Partitions[0].Move; move == nil || !move.RoleOnly {
 			t.Errorf("%s: got the move %+v, want a handover", stage, move)

@@ -28,14 +28,14 @@
 //
 //	failover      mark failed incarnations down and promote replicas; never throttled
 //	placement     assign replicas to partitions that have none
-//	housekeeping  update flapping marks, suspensions, announced restarts, pauses and node records
+//	housekeeping  update suspensions, announced restarts, pauses and node records
 //	moves         complete or abort the moves in flight
-//	handover      move primaries off nodes that drain, restart or flap; copies no data
+//	handover      move primaries off nodes that drain, restart or are unfit; copies no data
 //	urgent        copy partitions that refuse writes, or that keep a new node from being ready; throttled separately
 //	healing       restore the replica count, least replicated partition first; throttled
 //	drain         move replicas off draining nodes; throttled
 //	balance       even out replicas; throttled, and delayed to batch joins
-//	work          move primaries to replicas that declare their singleton, or on which no job keeps failing
+//	work          move primaries to replicas that declare their singleton, or that are not suspended
 //	pins          return primary roles to the nodes on which an operator has pinned them
 //	singletons    even out the singletons, by moving the primary roles of their home partitions
 //	primaries     even out the load of the primaries, or their counts in an idle cluster; copies no data

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/ring/hashring"
 )
 
@@ -35,7 +36,8 @@ func TestInitialPlacement_FlappingNodeLeadsOnlyWithoutAlternative(t *testing.T) 
 	t.Parallel()
 	for nodes, want := range map[int]int{5: 0, 1: 128} {
 		sim := newSimCluster(t, 128, 3, nodes)
-		sim.apply(fsm.SetFlapping{Node: nodeID(0), Flapping: true})
+		flapping := topology.Suspension{Phase: topology.PhaseFailing, Reason: topology.SuspendedFlapping}
+		sim.apply(fsm.SetSuspension{Node: nodeID(0), Incarnation: 1, Suspension: flapping})
 		sim.apply(sim.plan().Commands...)
 		if got := sim.load(0).Primaries; got != want {
 			t.Errorf("among %d nodes, the flapping one leads %d partitions, want %d", nodes, got, want)

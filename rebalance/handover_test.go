@@ -40,7 +40,7 @@ func TestHandover_ImpairedNodeLosesAllRolesInOnePlan(t *testing.T) {
 		t.Errorf("got %+v, want no primaries and still %d replicas", got, before.Replicas)
 	}
 	sim.impair(1, topology.ImpairmentNone)
-	sim.converge()
+	sim.runWith(onNodes(), 2*time.Second)
 	sim.checkHealthy(t, "after the recovery")
 }
 
@@ -88,7 +88,7 @@ func TestPlan_FullDiskGetsNoNewReplicas(t *testing.T) {
 	}
 }
 
-func TestHandover_SlowNodeRegainsRolesOnlyAfterProbation(t *testing.T) {
+func TestHandover_SlowNodeRegainsRolesOnlyAfterItsWait(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 64, 3, 3)
 	sim.evict(1)
@@ -96,7 +96,7 @@ func TestHandover_SlowNodeRegainsRolesOnlyAfterProbation(t *testing.T) {
 	sim.advance(time.Second) // The mark takes 1.3 s, and the roles must have moved after 3 s.
 	for range 5 {
 		sim.converge() // The node catches up, which clears the mark.
-		sim.advance(probationPeriod / 2)
+		sim.advance(laggingWait / 2)
 		sim.converge()
 		if got := sim.load(1).Primaries; got != 0 {
 			t.Fatalf("the slow node has %d primaries, want 0", got)
@@ -104,18 +104,20 @@ func TestHandover_SlowNodeRegainsRolesOnlyAfterProbation(t *testing.T) {
 		sim.evict(1)
 	}
 	sim.converge()
-	sim.advance(probationPeriod)
+	sim.advance(laggingWait)
 	sim.converge()
-	sim.checkHealthy(t, "after the probation")
+	sim.checkHealthy(t, "after the wait")
 }
 
-func TestHandover_SecondMarkGetsNoGracePeriod(t *testing.T) {
+func TestHandover_RepeatedEvictionsCountAsLasting(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 16, 3, 3)
 	sim.evict(1)
-	sim.converge() // The node catches up within the grace period.
+	sim.converge() // The node catches up before it is suspended.
+	sim.advance(time.Second)
 	primaries := sim.load(1).Primaries
 	sim.evict(1)
+	sim.apply(sim.plan().Commands...)
 	if got := len(sim.plan().Commands); got != primaries || got == 0 {
 		t.Errorf("got %d commands, want a handover for each of %d primaries", got, primaries)
 	}

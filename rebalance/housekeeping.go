@@ -24,10 +24,10 @@ const (
 	massFailurePause = 10 * time.Minute
 )
 
-// planHousekeeping returns the commands that update flapping marks, suspensions, settings, intents, pauses, failed
+// planHousekeeping returns the commands that update suspensions, settings, intents, pauses, failed
 // copies and node records. None of them starts a move.
 func planHousekeeping(in *Input, out *Output) []fsm.Command {
-	cmds := append(planFlapMarks(in, out), planSuspensions(in, out)...)
+	cmds := planSuspensions(in, out)
 	if in.Adopt != (topology.Settings{}) {
 		cmds = append(cmds, fsm.Configure{Settings: in.Adopt})
 	}
@@ -172,8 +172,8 @@ func recordRetention(in *Input, n *topology.Node, retired bool) time.Duration {
 		return 0
 	case n.Intent != topology.IntentNone || n.WeightSet:
 		return markedNodeRetention // The operator's decision still applies if the node returns.
-	case !retired || n.Flapping || t.Pause != nil || isMissedAsReplica:
-		// The record counts toward the quorum, flap damping or a mass failure.
+	case !retired || n.Suspension.InForce() || t.Pause != nil || isMissedAsReplica:
+		// The record counts toward the quorum, a suspension or a mass failure.
 		return downNodeRetention
 	case in.Settings.HealAfter < 0:
 		return max(topology.Settings{}.WithDefaults().HealAfter, n.RestartTTL)

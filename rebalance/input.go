@@ -38,7 +38,7 @@ const (
 	// settleTimeout bounds the wait for all nodes to apply a move.
 	settleTimeout = 10 * time.Second
 	// downNodeRetention is how long the record of a down node without replicas is kept if the cluster is
-	// short of nodes, or if the node is flapping.
+	// short of nodes, or if the node is suspended.
 	downNodeRetention = 24 * time.Hour
 	// markedNodeRetention replaces it for a node that an operator has cordoned, drained or weighted.
 	markedNodeRetention = 7 * 24 * time.Hour
@@ -126,8 +126,6 @@ const (
 	factActive
 	// factFlap: the node failed without an announcement. Session is the log index of its last activation.
 	factFlap
-	// factFlapping: the node is marked as flapping.
-	factFlapping
 	// factRestart: the node has announced a restart but is still active. Session is the announced duration.
 	factRestart
 	// factPause: moves are paused. Session identifies the pause.
@@ -141,10 +139,6 @@ const (
 	// factFastCopies: Session is the number of consecutive fast copies to or from the node, or in the whole
 	// cluster for allNodes.
 	factFastCopies
-	// factUnreachable: primaries on other nodes cannot reach the incarnation.
-	factUnreachable
-	// factProbation: the incarnation was recently unreachable. Its age is the time since the mark last cleared.
-	factProbation
 	// factDiskFull: the incarnation reports a full disk, or has had learners ever since it did.
 	factDiskFull
 	// factOffline: the partition has no primary. Session is its epoch.
@@ -155,10 +149,10 @@ const (
 	factCooldown
 	// factDeclared: the incarnation is active. Session is the number of workloads that it has declared.
 	factDeclared
-	// factVerdict: the reports justify the start or the end of a suspension. The fields are those of factSuspended.
-	factVerdict
-	// factSuspended: the incarnation is suspended from Workload. Session is the Count of the suspension.
-	factSuspended
+	// factEvidence: the reports justify a suspension of the node. Label is the reason.
+	factEvidence
+	// factPhase: the node has a suspension. Label is its phase.
+	factPhase
 )
 
 // fact is a condition whose age the planner needs to know. Facts are map keys, so a change to any field
@@ -170,7 +164,7 @@ type fact struct {
 	Partition   int
 	Session     uint64
 	Stage       topology.MoveStage
-	Workload    topology.Workload
+	Label       string
 }
 
 func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Process()} }
@@ -227,11 +221,10 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		}
 	}
 	recordFastCopies(allNodes)
-	suitability := t.Suitability()
 	for _, n := range t.Nodes {
 		incarnation := n.Process()
-		if n.Flapping {
-			record(fact{Kind: factFlapping, Incarnation: Incarnation{UUID: n.UUID}})
+		if n.Suspension.Phase != "" {
+			record(phaseFact(n))
 		}
 		if n.State == topology.NodeDown {
 			record(downFact(n))
@@ -240,22 +233,25 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		record(activeFact(n))
 		record(declaredFact(n))
 		recordFastCopies(incarnation)
-		if n.Unreachable {
-			record(unreachableFact(n))
-		}
 		if isFullOrRecovering(m, t, n) {
 			record(diskFullFact(n))
 		}
-		recordProbation(m, next, n, now)
 		if n.RestartTTL > 0 {
 			record(restartFact(n))
 		}
-		if !holdsReplicas[n.ID] && n.Eligible() && suitability.GeneralShortfall(n) == 0 {
+		if !holdsReplicas[n.ID] && n.Eligible() && n.Suspension.Fitness() == topology.Fit {
 			record(fact{Kind: factEmptyNode, Incarnation: incarnation})
 		}
 	}
-	recordSuspensions(t, record)
+	for f, since := range m {
+		if (f.Kind == factFlap && now-since < flapWindow) || (f.Kind == factEvidence && now-since < evidenceMemory) {
+			next[f] = since
+		}
+	}
 	recordFlaps(m, next, t, now)
+	for id, evidence := range findEvidence(t, next, now) {
+		record(evidenceFact(t.Node(id), evidence))
+	}
 	recordCooldowns(m, next, t, now)
 	return next
 }

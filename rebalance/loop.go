@@ -210,7 +210,7 @@ func (l *Loop) logCommand(c fsm.Command) {
 
 // logProblems logs each problem when it appears, and periodically until it is resolved.
 func (l *Loop) logProblems(t *topology.Topology, out Output) {
-	// The type of a key identifies the kind of problem. Only an unreachable node has a string key: its ID.
+	// The type of a key identifies the kind of problem.
 	present := make(map[any]bool)
 	warn := func(interval time.Duration, key any, text string, args ...any) {
 		present[key] = true
@@ -228,10 +228,6 @@ func (l *Loop) logProblems(t *topology.Topology, out Output) {
 		warn(time.Hour, n.Process(), "gossip reports a node as dead, but it renews its lease: is UDP blocked?",
 			"node", n.ID, "gossip_addr", n.GossipAddr)
 	}
-	for _, u := range t.UnreachableNodes() {
-		warn(time.Hour, u.Node, "node is slow or unreachable; its primaries will move if this persists: "+
-			"check its load, and open its ports to all nodes", "node", u.Node, "by", u.MissedFrom)
-	}
 	for _, c := range out.Conflicts {
 		// Too few nodes are normal while a cluster forms, and the health report already shows them.
 		if c.Kind != placement.TooFewNodes && c.Kind != placement.ReplicasUneven {
@@ -245,9 +241,6 @@ func (l *Loop) logProblems(t *topology.Topology, out Output) {
 			continue // Not every plan reports conflicts, so keep their log times.
 		}
 		delete(l.lastLogged, key)
-		if node, ok := key.(string); ok {
-			l.config.Logger.Info("node is reachable again", "node", node)
-		}
 	}
 }
 

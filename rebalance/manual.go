@@ -46,7 +46,7 @@ func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart
 		return invalidMove("to: the program of node %q declares no store, so it would lose the data: "+
 			"choose another node", to)
 	case from == p.Primary && !fsm.CanBecomePrimary(target):
-		return invalidMove("to: node %q is about to restart, flapping, impaired or unreachable: "+
+		return invalidMove("to: node %q is about to restart, or suspended: "+
 			"it cannot become primary until it is stable", to)
 	case targetReplica == nil && t.SizeOf(p) > t.DiskUsage().Room(target, topology.WatermarkLow):
 		return invalidMove("to: the %d bytes of %s would take node %q above its low disk watermark: "+

@@ -34,10 +34,16 @@ func TestFlapping_Detection(t *testing.T) {
 			sim.crashAndRestart(1)
 			sim.crashAndRestart(1)
 		}, true},
-		{"three crashes, a minute apart", func(sim *simCluster) {
+		{"three crashes, four minutes apart", func(sim *simCluster) {
+			for range 3 {
+				sim.advance(4 * time.Minute)
+				sim.crashAndRestart(1)
+			}
+		}, true},
+		{"three crashes, six minutes apart", func(sim *simCluster) {
 			for range 3 {
 				sim.crashAndRestart(1)
-				sim.advance(time.Minute)
+				sim.advance(6 * time.Minute)
 			}
 		}, false},
 		{"four crashes, some of them close", func(sim *simCluster) {
@@ -88,7 +94,7 @@ func TestFlapping_Detection(t *testing.T) {
 			t.Parallel()
 			sim := newBalancedCluster(t, 8, 2, 5)
 			tc.events(sim)
-			if got := sim.topo.Node(nodeID(1)).Flapping; got != tc.want {
+			if got := sim.topo.Node(nodeID(1)).Suspension.InForce(); got != tc.want {
 				t.Errorf("Flapping = %v, want %v; memory: %v", got, tc.want, sim.memory)
 			}
 		})
@@ -109,14 +115,14 @@ func TestFlapping_ClearsAfterQuietPeriod(t *testing.T) {
 		for range tc.crashes {
 			sim.crashAndRestart(1)
 		}
-		sim.advance(tc.stillMarked)
+		sim.runWith(onNodes(), tc.stillMarked)
 		sim.converge()
-		if !sim.topo.Node(nodeID(1)).Flapping {
+		if !sim.topo.Node(nodeID(1)).Suspension.InForce() {
 			t.Errorf("%d crashes: mark cleared too early, within %s", tc.crashes, tc.stillMarked)
 		}
 		sim.advance(tc.cleared - tc.stillMarked)
 		sim.converge()
-		if sim.topo.Node(nodeID(1)).Flapping {
+		if sim.topo.Node(nodeID(1)).Suspension.InForce() {
 			t.Errorf("%d crashes: mark not cleared within %s", tc.crashes, tc.cleared)
 		}
 	}
@@ -126,7 +132,7 @@ func TestFlapping_ClearsAfterQuietPeriod(t *testing.T) {
 func TestObserve_IsBoundedAndPure(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 8, 2, 4)
-	for range 200 {
+	for range 700 {
 		before, size := sim.memory, len(sim.memory)
 		sim.crashAndRestart(1)
 		if len(before) != size {
@@ -139,7 +145,7 @@ func TestObserve_IsBoundedAndPure(t *testing.T) {
 			flaps++
 		}
 	}
-	const maxFlaps = int(flapQuietPeriod / time.Second) // the node crashes once per second
+	const maxFlaps = int(flapWindow / time.Second) // the node crashes once per second
 	if flaps > maxFlaps || len(sim.memory) > 4*len(sim.topo.Nodes)+maxFlaps {
 		t.Errorf("memory is not bounded: %d flaps and %d facts for %d nodes",
 			flaps, len(sim.memory), len(sim.topo.Nodes))

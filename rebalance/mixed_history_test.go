@@ -169,7 +169,7 @@ func (h *mixedHistory) checkPreviewAgrees() {
 		h.t.Fatal(err)
 	}
 	isUnwell := func(n *topology.Node) bool {
-		return n.State != topology.NodeActive || n.Flapping || n.RestartTTL != 0 || n.Impaired()
+		return n.State != topology.NodeActive || n.RestartTTL != 0 || n.Impaired()
 	}
 	isCatchingUp := func(p *topology.Partition) bool { return p.Primary == "" || p.InSync() < len(p.Replicas) }
 	awaitsJoins := joinDelay(&Input{Topology: h.topo, Memory: h.memory, Now: h.now}) > 0 // A suspension has just ended.

@@ -2,7 +2,6 @@ package rebalance
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -271,20 +270,18 @@ func TestFlapping_NodeHasNoPrimaries(t *testing.T) {
 		sim.advance(2 * time.Second)
 	}
 	sim.converge()
-	if !sim.topo.Node(nodeID(1)).Flapping || sim.load(1).Primaries != 0 || sim.load(1).Replicas == 0 {
+	if !sim.topo.Node(nodeID(1)).Suspension.InForce() || sim.load(1).Primaries != 0 || sim.load(1).Replicas == 0 {
 		t.Fatalf("got Flapping = %v and load %+v, want a flapping node with replicas but no primaries",
-			sim.topo.Node(nodeID(1)).Flapping, sim.load(1))
+			sim.topo.Node(nodeID(1)).Suspension.InForce(), sim.load(1))
 	}
 	sim.memory = nil // simulates a new leader
-	sim.plan()
-	sim.advance(30 * time.Second)
-	sim.converge()
-	if !sim.topo.Node(nodeID(1)).Flapping {
+	sim.runWith(onNodes(), 25*time.Second)
+	if !sim.topo.Node(nodeID(1)).Suspension.InForce() {
 		t.Fatal("a new leader cleared the flapping mark too early")
 	}
 	sim.advance(3 * time.Minute)
 	sim.converge()
-	if sim.topo.Node(nodeID(1)).Flapping {
+	if sim.topo.Node(nodeID(1)).Suspension.InForce() {
 		t.Error("the flapping mark was not cleared")
 	}
 	sim.converge()
@@ -297,7 +294,7 @@ func TestFlapping_NodeHasNoPrimaries(t *testing.T) {
 		sim.join(2)
 		sim.converge()
 	}
-	if sim.topo.Node(nodeID(2)).Flapping {
+	if sim.topo.Node(nodeID(2)).Suspension.InForce() {
 		t.Error("graceful stops marked the node as flapping")
 	}
 }
@@ -528,51 +525,4 @@ func TestPreview_Scenarios(t *testing.T) {
 	if sim.topo != before {
 		t.Error("Preview modified the topology")
 	}
-}
-
-// A primary removes a replica that it cannot reach from the in-sync set. When most primaries report the
-// same node, that node is unreachable and its own primary roles move.
-func TestHandover_FromUnreachableNode(t *testing.T) {
-	t.Parallel()
-	sim := newBalancedCluster(t, 64, 3, 5)
-	reportUnreachable := func(reporter string) {
-		for _, p := range sim.topo.Partitions {
-			if r := p.Replica(nodeID(1)); r != nil && p.Primary == reporter && r.State == topology.ReplicaInSync {
-				sim.apply(fsm.MarkReplica{Partition: p.Index, Epoch: p.Epoch, Node: nodeID(1), Session: r.Session})
-				return
-			}
-		}
-		t.Fatalf("%s leads no partition with an in-sync replica of %s", reporter, nodeID(1))
-	}
-	reportUnreachable(nodeID(0))
-	reportUnreachable(nodeID(2))
-	if out := sim.plan(); len(out.Commands) > 0 || len(sim.topo.UnreachableNodes()) > 0 {
-		t.Errorf("two of four nodes report the node: got %v, %+v; want no change",
-			sim.topo.UnreachableNodes(), out.Commands)
-	}
-	reportUnreachable(nodeID(3))
-	want := []topology.UnreachableNode{{Node: nodeID(1), MissedFrom: []string{nodeID(0), nodeID(2), nodeID(3)}}}
-	if got := sim.topo.UnreachableNodes(); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %v, want %v", got, want)
-	}
-	if out := sim.plan(); len(out.Commands) > 0 || out.Wait <= 0 || out.Wait > unreachableGrace {
-		t.Errorf("got %+v during the grace period, want only a deadline", out)
-	}
-	sim.now += unreachableGrace
-	out := sim.plan()
-	for _, c := range out.Commands {
-		if m, ok := c.(fsm.MoveStart); !ok || !m.RoleOnly || m.From != nodeID(1) {
-			t.Errorf("got %+v, want only primary moves off the unreachable node", c)
-		}
-	}
-	if primaries := sim.load(1).Primaries; len(out.Commands) != primaries {
-		t.Errorf("got %d primary moves, want %d", len(out.Commands), primaries)
-	}
-	sim.converge() // Its copies succeed, which makes it reachable again.
-	if remaining := sim.topo.UnreachableNodes(); len(remaining) > 0 {
-		t.Errorf("unreachable nodes = %v after all copies succeeded, want none", remaining)
-	}
-	sim.advance(probationPeriod)
-	sim.converge()
-	sim.checkHealthy(t, "reachable again")
 }

@@ -125,7 +125,7 @@ func TestPin_RoleLeavesWhileTheNodeCannotServeAndReturns(t *testing.T) {
 				t.Errorf("the primary is %q, want another node", primary)
 			}
 			c.end(sim, pinned[0])
-			sim.converge()
+			sim.runWith(onNodes(), 2*time.Second)
 			for _, partition := range pinned {
 				sim.checkPinnedPrimary(partition, nodeID(1), "after the node has recovered")
 			}

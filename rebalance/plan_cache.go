@@ -44,7 +44,7 @@ func (c *planCache) isValid(in *Input) bool {
 func isSteadyState(m Memory) bool {
 	for f := range m {
 		switch f.Kind {
-		case factLeading, factActive, factDeclared, factFastCopies, factCooldown:
+		case factLeading, factActive, factDeclared, factFastCopies, factCooldown, factPhase:
 		default:
 			return false
 		}

@@ -81,21 +81,26 @@ func primaryCandidates(in *Input, model *placementModel, p *topology.Partition) 
 	candidates := make([]int32, 0, len(p.Replicas))
 	for _, r := range p.Replicas {
 		k, ok := model.index[r.Node]
-		if ok && in.mayTakeRole(&r, model.nodes[k]) {
+		if ok && mayTakeRole(&r, model.nodes[k]) {
 			candidates = append(candidates, k)
 		}
 	}
 	if primary := in.Topology.Node(p.Primary); primary != nil {
-		current := model.suitability.Shortfall(p, primary)
-		isLessSuitable := func(k int32) bool { return model.suitability.Shortfall(p, model.nodes[k]) > current }
+		current := model.topo.Shortfall(p, primary)
+		isLessSuitable := func(k int32) bool {
+			// A node that has lost one partition gets no other in exchange, which would restart a healthy job.
+			n := model.nodes[k]
+			return model.topo.Shortfall(p, n) > current ||
+				(n.Suspension.InForce() && !primary.Suspension.InForce())
+		}
 		candidates = slices.DeleteFunc(candidates, isLessSuitable)
 	}
 	return candidates
 }
 
 // mayTakeRole reports whether the replica r on the node n may get a primary role that could also stay where it is.
-func (in *Input) mayTakeRole(r *topology.Replica, n *topology.Node) bool {
-	return r.State == topology.ReplicaInSync && !r.Damaged() && fsm.CanBecomePrimary(n) && !in.onProbation(n)
+func mayTakeRole(r *topology.Replica, n *topology.Node) bool {
+	return r.State == topology.ReplicaInSync && !r.Damaged() && fsm.CanBecomePrimary(n)
 }
 
 // plan returns the next commands. isPending is true if it cannot tell yet, because a new leader has no loads.
@@ -230,7 +235,7 @@ func (m *placementModel) firstPrimaries(t *topology.Topology, replicas [][]int32
 	for i, nodes := range replicas {
 		p := primaries.Partition{Primary: m.problem.Primary[i], Load: 1}
 		if p.Primary < 0 {
-			p.Candidates = m.mostSuitable(t.Partitions[i], m.preferredAsPrimary(nodes))
+			p.Candidates = m.mostSuitable(t.Partitions[i], nodes)
 		}
 		for k, node := range p.Candidates {
 			if k == 0 || (m.problem.Ideal != nil && node == m.problem.Ideal[i]) {
@@ -256,25 +261,12 @@ func evenOut(problem primaries.Problem) {
 	}
 }
 
-// preferredAsPrimary returns those of the nodes that should become primaries, or all if none should.
-func (m *placementModel) preferredAsPrimary(nodes []int32) []int32 {
-	var preferred []int32
-	for _, k := range nodes {
-		if fsm.CanBecomePrimary(m.nodes[k]) {
-			preferred = append(preferred, k)
-		}
-	}
-	if len(preferred) == 0 {
-		return nodes
-	}
-	return preferred
-}
-
-// mostSuitable returns those of the nodes that have the lowest shortfall in p.
+// mostSuitable returns those of the nodes that would be the best primaries of p.
 func (m *placementModel) mostSuitable(p *topology.Partition, nodes []int32) []int32 {
-	shortfall := func(k int32) topology.Shortfall { return m.suitability.Shortfall(p, m.nodes[k]) }
 	return slices.DeleteFunc(slices.Clone(nodes), func(k int32) bool {
-		return slices.ContainsFunc(nodes, func(other int32) bool { return shortfall(other) < shortfall(k) })
+		return slices.ContainsFunc(nodes, func(other int32) bool {
+			return fsm.IsBetterPrimary(m.topo, p, nil, m.nodes[other], m.nodes[k])
+		})
 	})
 }
 

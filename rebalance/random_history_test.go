@@ -106,12 +106,11 @@ func (h *randomHistory) checkRolesFollowWork() {
 	if r := h.topo.Rebalance; r == nil || !r.Done || h.topo.Pause != nil || h.plan().Wait > 0 {
 		return
 	}
-	suitability, in := h.topo.Suitability(), Input{Memory: h.memory}
 	for _, p := range h.topo.Partitions {
 		for _, r := range p.Replicas {
 			n, primary := h.topo.Node(r.Node), h.topo.Node(p.Primary)
-			if primary != nil && !hasPinnedPrimary(p) && in.mayTakeRole(&r, n) &&
-				suitability.Shortfall(p, n) < suitability.Shortfall(p, primary) {
+			if primary != nil && !hasPinnedPrimary(p) && mayTakeRole(&r, n) &&
+				h.topo.Shortfall(p, n) < h.topo.Shortfall(p, primary) {
 				h.t.Fatalf("%s stays on %s, although %s is more suitable", p.ID, p.Primary, n.ID)
 			}
 		}
@@ -262,7 +261,8 @@ func (h *randomHistory) recoverFromFaults() {
 	}
 	h.repairAll()
 	h.apply(fsm.ResumeMoves{})
-	for range 6 { // let join delays and flapping marks expire
+	// Let join delays and suspensions expire.
+	for round := 0; round < 6 || (round < 200 && h.hasSuspension()); round++ {
 		h.convergeWithFaults()
 		h.readmitLagging()
 		h.advance(2 * time.Minute)

@@ -5,31 +5,31 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
-// planStatelessRestarts starts each offline partition that has nothing to lose on the node that fsm.Ranking prefers.
+// planStatelessRestarts starts each offline partition that has nothing to lose on the best node.
 // It does not wait for the nodes that had the partition, because they have no advantage.
 func planStatelessRestarts(in *Input) []fsm.Command {
 	t := in.Topology
 	var cmds []fsm.Command
-	var ranking fsm.Ranking
+	var roles map[string]int
 	var candidates []*topology.Node
 	for _, p := range t.Partitions {
 		if !fsm.CanStartAnywhere(t, p) {
 			continue
 		}
-		if ranking.Primaries == nil {
-			ranking = fsm.NewRanking(t)
+		if roles == nil {
+			roles = fsm.PrimaryCounts(t)
 			candidates = restartCandidates(in)
 		}
 		var best *topology.Node
 		for _, n := range candidates {
-			if best == nil || ranking.IsBetterPrimary(p, n, best) {
+			if best == nil || fsm.IsBetterPrimary(t, p, roles, n, best) {
 				best = n
 			}
 		}
 		if best == nil {
 			break
 		}
-		ranking.Primaries[best.ID]++
+		roles[best.ID]++
 		cmds = append(cmds, fsm.ReassignStateless{Partition: p.Index, Version: p.Version, Node: best.ID})
 	}
 	return cmds

@@ -30,16 +30,16 @@ func planHandoverCopies(in *Input) []fsm.Command {
 	}
 	model := newPlacementModel(in)
 	s := newScheduler(in, model, model.problem.Replicas)
-	ranking := fsm.NewRanking(t)
+	roles := fsm.PrimaryCounts(t)
 	for _, p := range waiting {
 		if s.recentCopies.bySource[p.Primary] >= handoverSendLimit(in.limits, t, p) {
 			continue
 		}
 		from := fsm.HandoverSource(t, p)
-		for _, to := range successorsByPreference(t, p, from, ranking) {
+		for _, to := range successorsByPreference(t, p, from, roles) {
 			if s.recentCopies.byTarget[to.ID] < in.limits.forNode(to) && s.hasRoom(to, p) {
 				s.addCopy(p, from.ID, to.ID, topology.ReasonStop)
-				ranking.Primaries[to.ID]++
+				roles[to.ID]++
 				break
 			}
 		}
@@ -65,7 +65,7 @@ func isReachingSuccessor(t *topology.Topology, p *topology.Partition, stopping *
 
 // successorsByPreference returns the nodes that lack p and can take over from the stopping one, best first.
 func successorsByPreference(
-	t *topology.Topology, p *topology.Partition, stopping *topology.Node, ranking fsm.Ranking,
+	t *topology.Topology, p *topology.Partition, stopping *topology.Node, roles map[string]int,
 ) []*topology.Node {
 	var nodes []*topology.Node
 	for _, n := range t.Nodes {
@@ -75,9 +75,9 @@ func successorsByPreference(
 	}
 	slices.SortStableFunc(nodes, func(a, b *topology.Node) int {
 		switch {
-		case ranking.IsBetterPrimary(p, a, b):
+		case fsm.IsBetterPrimary(t, p, roles, a, b):
 			return -1
-		case ranking.IsBetterPrimary(p, b, a):
+		case fsm.IsBetterPrimary(t, p, roles, b, a):
 			return 1
 		}
 		return 0

@@ -10,235 +10,89 @@ import (
 
 // Suspensions
 //
-// A job that fails should move if its node is the cause, and stay if its database or its data is. The leader tells
-// these apart by where the job fails. Suppose that three nodes run it in 16 partitions:
+// A node that cannot serve gives its primary roles and the Raft leadership to nodes that can. Suppose that node-3 is
+// 80 ms away, so the primaries evict it whenever they have writes. After 0.5 s the leader suspends it. When the writes
+// end, it catches up, and 10 s later it gets its roles back on trial. The next writes cause a relapse, after which it
+// waits for 40 s, and then for 160 s. Writes that come every minute now keep it suspended.
 //
-//	it fails in                       the likely cause   the leader
-//	all 5 partitions of node-3        node-3             suspends node-3 from the job
-//	all partitions of two nodes       the database       does nothing
-//	all partitions of all nodes       the database       ends the suspensions from the job
-//	1 of the 5 partitions of node-3   that partition     does nothing
+//	       evidence lasts            it ends             the wait ends           good service
+//	none ────────────────▶ failing ──────────▶ waiting ───────────────▶ trial ────────────────▶ none
+//	                          ▲───── evidence ────┘                       │
+//	                          └───── evidence lasts: a relapse ───────────┘
 //
-// If the job runs in only one partition of a node, as a singleton always does, the cause may be either. The suspension
-// then covers only that partition, which tries at most maxTries nodes.
-//
-// A suspension moves nothing by itself. It lowers the node's topology.Suitability, and work.go does the rest.
+// The phase and the relapses are committed, so a new leader restarts only the timer of the phase. See evidence.go for
+// what counts. The roles then move in handover.go if the node is topology.Unfit, and otherwise in work.go.
 
 const (
-	// suspensionDelay is how long the evidence must point at a node. It equals the longest pause between two calls of a
-	// failing job, so all nodes have seen a database return before the last of them is blamed.
-	suspensionDelay = 30 * time.Second
-	// A first suspension lasts firstSuspension. Each further one lasts twice as long, up to maxSuspension, because each
-	// try on a broken node interrupts the job for suspensionDelay.
-	firstSuspension = 10 * time.Minute
-	maxSuspension   = 32 * firstSuspension
-	// maxTries is the number of nodes on which a job may fail in one partition before it stays where it is.
-	maxTries = 3
+	// Each of the first maxRelapses relapses multiplies the wait by relapseFactor.
+	relapseFactor = 4
+	maxRelapses   = 3
+	// trialPeriod is how long a node must serve before the leader forgets its relapses.
+	trialPeriod = 30 * time.Minute
+	// evidenceMemory is how long after its start evidence may pause and still count as lasting. A slow node can catch
+	// up and fall behind several times a second.
+	evidenceMemory = 10 * time.Second
 )
 
-// verdictFact holds while the reports of the nodes justify a command.
-func verdictFact(t *topology.Topology, verdict fsm.SetSuspension) fact {
-	f := suspensionFact(t.Node(verdict.Node), verdict.Suspension)
-	f.Kind = factVerdict
-	return f
-}
-
-func suspensionFact(n *topology.Node, s topology.Suspension) fact {
-	count := uint64(s.Count) //#nosec G115 -- at least 1
-	return fact{Kind: factSuspended, Incarnation: n.Process(), Workload: s.Workload, Session: count}
-}
-
-// recordSuspensions records the facts of the verdicts, and of the suspensions that have not ended.
-func recordSuspensions(t *topology.Topology, record func(fact)) {
-	for _, verdict := range findVerdicts(t) {
-		record(verdictFact(t, verdict))
+// timing returns how long evidence must last to suspend a node, and the wait before its first trial.
+func timing(reason topology.SuspensionReason) (delay, firstWait time.Duration) {
+	switch reason {
+	case topology.SuspendedLagging: // The primaries have already waited for the node.
+		return 500 * time.Millisecond, 10 * time.Second
+	case topology.SuspendedUnreachable: // A peer takes a second to withdraw its report.
+		return 2 * time.Second, 10 * time.Second
+	case topology.SuspendedFlapping:
+		return 0, 30 * time.Second
+	case topology.SuspendedJob:
+		// A failing job pauses for up to 30 s, so all nodes see a database return before the last of them is blamed.
+		// Each failed trial interrupts the job for that long, so trials are rare.
+		return 30 * time.Second, 5 * time.Minute
 	}
-	for _, n := range t.Nodes {
-		for _, s := range n.Suspensions {
-			if !s.IsLifted && n.State == topology.NodeActive {
-				record(suspensionFact(n, s))
-			}
+	return 0, time.Second // The node has withdrawn an impairment, which is evidence of its recovery.
+}
+
+func evidenceFact(n *topology.Node, evidence topology.Suspension) fact {
+	return fact{Kind: factEvidence, Incarnation: Incarnation{UUID: n.UUID}, Label: string(evidence.Reason)}
+}
+
+func phaseFact(n *topology.Node) fact {
+	return fact{Kind: factPhase, Incarnation: Incarnation{UUID: n.UUID}, Label: string(n.Suspension.Phase)}
+}
+
+// planSuspensions returns the changes to suspensions that are due.
+func planSuspensions(in *Input, out *Output) (cmds []fsm.Command) {
+	evidence := findEvidence(in.Topology, in.Memory, in.Now)
+	for _, n := range in.Topology.Nodes {
+		if next, isDue := nextSuspension(in, n, evidence[n.ID], out); isDue {
+			cmds = append(cmds, fsm.SetSuspension{Node: n.ID, Incarnation: n.Incarnation, Suspension: next})
 		}
 	}
+	return cmds
 }
 
-// planSuspensions begins or ends a suspension that is due. It returns at most one command, because each suspension
-// counts toward the limits for the next.
-func planSuspensions(in *Input, out *Output) []fsm.Command {
-	t := in.Topology
-	for _, verdict := range findVerdicts(t) {
-		if in.hasHeldFor(verdictFact(t, verdict), suspensionDelay, out) {
-			return []fsm.Command{verdict}
+// nextSuspension takes one step in the diagram above. The evidence is zero if there is none.
+func nextSuspension(
+	in *Input, n *topology.Node, evidence topology.Suspension, out *Output,
+) (next topology.Suspension, isDue bool) {
+	s := n.Suspension
+	delay, _ := timing(evidence.Reason)
+	switch {
+	case n.Impairment != topology.ImpairmentNone: // The report itself has suspended the node, which saves a commit.
+		return s, false
+	case s.InForce() && s.Reason == evidence.Reason && slices.Equal(s.Partitions, evidence.Partitions):
+		return s.Renewed(evidence), s.Phase == topology.PhaseWaiting
+	case evidence.Reason != "" && in.hasHeldFor(evidenceFact(n, evidence), delay, out):
+		return s.Renewed(evidence), true
+	case s.Phase == topology.PhaseFailing:
+		s.Phase = topology.PhaseWaiting
+		return s, true
+	case s.Phase == topology.PhaseWaiting:
+		_, wait := timing(s.Reason)
+		for range min(s.Relapses, maxRelapses) {
+			wait *= relapseFactor
 		}
+		s.Phase = topology.PhaseTrial
+		return s, in.hasHeldFor(phaseFact(n), wait, out) && !hasFailureFollowed(in.Topology, s)
 	}
-	for _, n := range t.Nodes {
-		for _, s := range n.Suspensions {
-			if s.IsLifted || n.State != topology.NodeActive || isStillFailing(t, s) {
-				continue
-			}
-			if in.hasHeldFor(suspensionFact(n, s), suspensionLength(s), out) {
-				return []fsm.Command{endSuspension(n, s)}
-			}
-		}
-	}
-	return nil
-}
-
-func setSuspension(n *topology.Node, s topology.Suspension) fsm.SetSuspension {
-	return fsm.SetSuspension{Node: n.ID, Incarnation: n.Incarnation, Suspension: s}
-}
-
-func endSuspension(n *topology.Node, s topology.Suspension) fsm.SetSuspension {
-	s.IsLifted = true
-	return setSuspension(n, s)
-}
-
-func suspensionLength(s topology.Suspension) time.Duration {
-	length := firstSuspension
-	for count := 1; count < s.Count && length < maxSuspension; count++ {
-		length *= 2
-	}
-	return length
-}
-
-// isStillFailing reports whether s covers one partition, whose current primary also fails at the job. Such a suspension
-// does not end. The partition would get a further try each time, and so circulate.
-func isStillFailing(t *topology.Topology, s topology.Suspension) bool {
-	if s.AllPartitions {
-		return false
-	}
-	p := t.SuspendedPartition(s)
-	return p != nil && p.Primary != "" && jobProblem(t.Node(p.Primary), s.Workload).Partitions > 0
-}
-
-// jobProblem returns what n reports about the failures of w. It is zero if there is no such report.
-func jobProblem(n *topology.Node, w topology.Workload) topology.ServiceProblem {
-	for _, problem := range n.Problems {
-		if problem.Kind == topology.ProblemJobFailing && problem.Workload == w {
-			return problem
-		}
-	}
-	return topology.ServiceProblem{}
-}
-
-// findVerdicts returns the commands that the current reports justify, if they last for suspensionDelay. It reads the
-// partitions only if a job is failing.
-func findVerdicts(t *topology.Topology) (verdicts []fsm.SetSuspension) {
-	var jobs []topology.Workload
-	for _, n := range t.Nodes {
-		for _, problem := range n.Problems {
-			if problem.Kind == topology.ProblemJobFailing && !slices.Contains(jobs, problem.Workload) {
-				jobs = append(jobs, problem.Workload)
-			}
-		}
-	}
-	for _, job := range jobs {
-		survey := surveyJob(t, job)
-		verdicts = slices.Concat(verdicts, survey.blame(), survey.acquit())
-	}
-	return verdicts
-}
-
-// jobSurvey sorts the active nodes that declare a job by how it does there.
-type jobSurvey struct {
-	topo *topology.Topology
-	job  topology.Workload
-	// failing has the nodes that run the job, and on which it fails in every partition.
-	failing []*topology.Node
-	// suspended counts the nodes that all partitions avoid, because of any job.
-	suspended int
-	// working counts the other nodes on which the job works in some partition, and idle those that do not run it.
-	working, idle int
-}
-
-func surveyJob(t *topology.Topology, job topology.Workload) *jobSurvey {
-	runs := make(map[string]int)
-	for _, p := range t.PartitionsOf(job) {
-		runs[p.Primary]++
-	}
-	survey := &jobSurvey{topo: t, job: job}
-	for _, n := range t.Nodes {
-		isFailing := runs[n.ID] > 0 && jobProblem(n, job).Partitions == runs[n.ID]
-		switch {
-		case n.State != topology.NodeActive || !n.Declares(job):
-		case isFailing:
-			survey.failing = append(survey.failing, n)
-		case slices.ContainsFunc(n.Suspensions, coversAll):
-			survey.suspended++
-		case runs[n.ID] > 0:
-			survey.working++
-		case n.InService():
-			survey.idle++
-		}
-	}
-	return survey
-}
-
-// blame returns the suspensions of the failing nodes, unless the job is at fault.
-//
-// The job must work on at least as many nodes as the cluster would then avoid. However slowly the nodes notice that a
-// database is down, half of them therefore keep their roles. A singleton runs nowhere else, so it needs only another
-// node to try.
-func (s *jobSurvey) blame() (verdicts []fsm.SetSuspension) {
-	hasAlternative := s.working >= len(s.failing)+s.suspended
-	if len(s.topo.PartitionsOf(s.job)) == 1 {
-		hasAlternative = s.idle > 0
-	}
-	if !hasAlternative {
-		return nil
-	}
-	for _, n := range s.failing {
-		if suspension, ok := s.nextSuspension(n); ok {
-			verdicts = append(verdicts, setSuspension(n, suspension))
-		}
-	}
-	return verdicts
-}
-
-// acquit ends the suspensions of whole nodes if the job works on no node. They were only the first to notice.
-func (s *jobSurvey) acquit() (verdicts []fsm.SetSuspension) {
-	if s.working > 0 || len(s.failing) == 0 {
-		return nil
-	}
-	for _, n := range s.topo.Nodes {
-		if last := n.Suspension(s.job); last != nil && n.State == topology.NodeActive && coversAll(*last) {
-			verdicts = append(verdicts, endSuspension(n, *last))
-		}
-	}
-	return verdicts
-}
-
-// coversAll reports whether all partitions avoid a node because of s.
-func coversAll(s topology.Suspension) bool { return s.AllPartitions && !s.IsLifted }
-
-// nextSuspension returns the suspension of a failing node. It returns false if the node already has it, or if the
-// partition has used up its tries.
-func (s *jobSurvey) nextSuspension(n *topology.Node) (next topology.Suspension, ok bool) {
-	problem := jobProblem(n, s.job)
-	next = topology.Suspension{
-		Workload: s.job, AllPartitions: problem.Partitions > 1, Count: 1,
-		Partition: problem.Partition, Partitions: problem.Partitions, Failures: problem.Failures, Error: problem.Error,
-	}
-	if last := n.Suspension(s.job); last != nil {
-		next.Count = last.Count + 1
-		if !last.IsLifted {
-			// Balancing has given the node another partition. If that fails too, the node is to blame.
-			hasSpread := next.AllPartitions || s.topo.SuspendedPartition(next) != s.topo.SuspendedPartition(*last)
-			next.AllPartitions = true
-			return next, hasSpread && !last.AllPartitions
-		}
-	}
-	return next, next.AllPartitions || s.earlierTries(s.topo.SuspendedPartition(next))+1 < maxTries
-}
-
-// earlierTries counts the active nodes that p avoids because the job has failed there in p alone.
-func (s *jobSurvey) earlierTries(p *topology.Partition) (tries int) {
-	for _, n := range s.topo.Nodes {
-		last := n.Suspension(s.job)
-		isLocal := n.State == topology.NodeActive && last != nil && !last.IsLifted && !last.AllPartitions
-		if isLocal && s.topo.SuspendedPartition(*last) == p {
-			tries++
-		}
-	}
-	return tries
+	return topology.Suspension{}, s.Phase == topology.PhaseTrial && in.age(phaseFact(n)) >= trialPeriod
 }

@@ -10,6 +10,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
+var (
+	suspensionDelay, firstSuspension = timing(topology.SuspendedJob)
+	_, laggingWait                   = timing(topology.SuspendedLagging)
+)
+
 // fault says whether the jobs fail on a node in a partition.
 type fault func(node, partition int) bool
 
@@ -73,7 +78,7 @@ func TestSuspension_RolesLeaveABrokenNodeUntilItRestarts(t *testing.T) {
 			sim.apply(fsm.RegisterNode{Node: *sim.topo.Node(nodeID(1))})
 			changes := sim.roleChanges()
 			sim.runWith(onNodes(1), firstSuspension-time.Minute)
-			if changes() > 0 || !sim.hasServiceProblem(topology.ProblemJobSuspended) {
+			if changes() > 0 || !sim.hasSuspension() {
 				t.Fatalf("got %d changes of primary and the problems %v", changes(), sim.topo.ServiceProblems())
 			}
 
@@ -88,11 +93,11 @@ func TestSuspension_RolesLeaveABrokenNodeUntilItRestarts(t *testing.T) {
 func TestSuspension_TriesTheNodeAgainLessAndLessOften(t *testing.T) {
 	t.Parallel()
 	sim := newWorkCluster(t, 6, 3, 3, importJob)
-	sim.runWith(onNodes(1), 2*time.Hour) // The tries are after about 10, 30 and 70 minutes.
-	if s := sim.topo.Node(nodeID(1)).Suspension(importJob); s.Count != 4 || s.IsLifted {
+	sim.runWith(onNodes(1), 2*time.Hour) // The tries are after about 5, 25 and 105 minutes.
+	if s := sim.topo.Node(nodeID(1)).Suspension; s.Relapses != 3 || !s.InForce() {
 		t.Fatalf("got %+v, want the fourth suspension", s)
 	}
-	sim.runWith(onNodes(), time.Hour)
+	sim.runWith(onNodes(), 6*time.Hour)
 	if sim.wantPrimaries([]int{1}, 2); len(sim.topo.ServiceProblems()) > 0 {
 		t.Errorf("got %v after the repair", sim.topo.ServiceProblems())
 	}
@@ -109,13 +114,12 @@ func TestSuspension_NothingMoves(t *testing.T) {
 			sim.runWith(onNodes(2), 28*time.Second)
 			sim.runWith(onNodes(), time.Minute)
 		},
-		"most nodes fail":     func(sim *simCluster) { sim.runWith(onNodes(0, 1), time.Hour) },
-		"one partition fails": func(sim *simCluster) { sim.runWith(func(_, p int) bool { return p == 4 }, time.Hour) },
+		"most nodes fail": func(sim *simCluster) { sim.runWith(onNodes(0, 1), time.Hour) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim := newWorkCluster(t, 9, 3, 3, importJob)
 			changes := sim.roleChanges()
-			if run(sim); changes() > 0 || sim.hasServiceProblem(topology.ProblemJobSuspended) {
+			if run(sim); changes() > 0 || sim.hasSuspension() {
 				t.Errorf("got %d changes of primary and the problems %v", changes(), sim.topo.ServiceProblems())
 			}
 		})
@@ -132,6 +136,7 @@ func TestSuspension_SlowlyNoticedOutageEndsBalanced(t *testing.T) {
 				t.Fatalf("only %d of %d nodes have primaries", busy, len(nodes))
 			}
 		}
+		sim.runWith(everywhere, firstSuspension)
 		sim.wantPrimaries(nodes, slices.Repeat([]int{12 / len(nodes)}, len(nodes))...)
 		changes := sim.roleChanges()
 		if sim.runWith(everywhere, time.Hour); changes() > 0 {
@@ -173,7 +178,7 @@ func TestSuspension_SingletonTriesThreeNodes(t *testing.T) {
 				return fails(node)
 			}
 		}
-		sim.runWith(record(func(node int) bool { return node == tried[0] }), 5*time.Minute)
+		sim.runWith(record(func(node int) bool { return node == tried[0] }), 2*time.Minute)
 		if len(tried) != 2 || sim.hasServiceProblem(topology.ProblemJobFailing) {
 			t.Fatalf("the singleton has tried %v, want it to run on the second node", tried)
 		}
@@ -181,6 +186,7 @@ func TestSuspension_SingletonTriesThreeNodes(t *testing.T) {
 		if len(tried) != maxTries {
 			t.Errorf("the singleton has tried %v, want %d nodes", tried, maxTries)
 		}
+		sim.runWith(onNodes(), time.Minute)
 		sim.wantPrimaries([]int{0, 1, 2, 3, 4}, 2, 2, 2, 2, 2)
 	}
 }
@@ -194,4 +200,151 @@ func TestSuspension_SingletonStaysOnTheOnlyNodeThatDeclaresIt(t *testing.T) {
 	if p := sim.topo.PartitionsOf(billing)[0]; p.Primary != nodeID(1) {
 		t.Errorf("the singleton has moved to %s", p.Primary)
 	}
+}
+
+func (sim *simCluster) hasSuspension() bool {
+	return slices.ContainsFunc(sim.topo.Nodes, func(n *topology.Node) bool { return n.Suspension.InForce() })
+}
+
+func (sim *simCluster) suspendedNodes() (nodes []int) {
+	for i := range len(sim.topo.Nodes) {
+		if sim.topo.Node(nodeID(i)).Suspension.InForce() {
+			nodes = append(nodes, i)
+		}
+	}
+	return nodes
+}
+
+func TestSuspension_FailingJobMovesOnlyItsPartition(t *testing.T) {
+	t.Parallel()
+	for _, follows := range []bool{false, true} {
+		sim := newWorkCluster(t, 9, 3, 3, importJob)
+		before := sim.topo
+		fails := func(node, p int) bool { return p == 4 && (follows || nodeID(node) == before.Partitions[4].Primary) }
+		wantMoves := uint64(1)
+		if sim.runWith(fails, 3*time.Minute); follows {
+			sim.runWith(fails, 3*time.Hour)
+			wantMoves = maxTries - 1
+		}
+		for i, p := range sim.topo.Partitions {
+			if moves := p.Epoch - before.Partitions[i].Epoch; (i == 4 && moves != wantMoves) || (i != 4 && moves > 0) {
+				t.Errorf("the failure follows: %v: %s has moved %d times", follows, p.ID, moves)
+			}
+		}
+		sim.runWith(onNodes(), firstSuspension)
+		sim.wantPrimaries([]int{0, 1, 2}, 3, 3, 3)
+	}
+}
+
+// accuse commits that a node cannot call its peers, or without a kind that it has evicted them.
+func (sim *simCluster) accuse(node int, kind topology.ProblemKind, peers ...int) {
+	report := fsm.ReportProblems{Node: nodeID(node), Incarnation: 1}
+	for _, peer := range peers {
+		problem := topology.ServiceProblem{Kind: kind, Node: report.Node, Peer: nodeID(peer)}
+		if kind == topology.ProblemForwardsFailing {
+			problem.Workload = topology.Workload{Kind: topology.WorkloadRoute, Name: "rooms"}
+		}
+		report.Problems = append(report.Problems, problem)
+		for _, p := range sim.topo.Partitions {
+			if r := p.Replica(problem.Peer); kind == "" && r != nil && p.Primary == report.Node {
+				sim.apply(fsm.MarkReplica{Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session})
+			}
+		}
+	}
+	if kind != "" {
+		sim.apply(report)
+	}
+}
+
+func TestSuspension_WhomTheReportsOfPeersSuspend(t *testing.T) {
+	t.Parallel()
+	const evicted, cut, failing = "", topology.ProblemDisconnected, topology.ProblemForwardsFailing
+	for name, test := range map[string]struct {
+		nodes   int
+		kind    topology.ProblemKind
+		accused [][]int // by accuser
+		want    []int
+	}{
+		"a cut between two nodes":      {3, cut, [][]int{{1}, {0}}, nil},
+		"a cut from half of the peers": {5, cut, [][]int{{1, 2}, {0}, {0}}, nil},
+		"a cut from most peers":        {5, cut, [][]int{{1, 2, 3}, {0}, {0}, {0}}, []int{0}},
+		"most peers fail to forward":   {3, failing, [][]int{{2}, {2}}, []int{2}},
+		"one primary evicts all nodes": {3, evicted, [][]int{{1, 2}}, nil},
+		"most primaries evict a node":  {3, evicted, [][]int{{2}, {2}, {0, 1}}, []int{2}},
+		"only two primaries have load": {10, evicted, [][]int{{2}, {2}}, []int{2}},
+		"two slow nodes evict another": {5, evicted, [][]int{{2}, {2}, {0, 1}, {0, 1}, {0, 1}}, []int{0, 1}},
+	} {
+		sim := newBalancedCluster(t, 20, test.nodes, test.nodes)
+		for node, peers := range test.accused {
+			sim.accuse(node, test.kind, peers...)
+		}
+		if out := sim.plan(); len(out.Commands) > 0 {
+			t.Errorf("%s: got %+v before the evidence has lasted", name, out.Commands)
+		}
+		sim.advance(2 * time.Second)
+		if sim.converge(); !slices.Equal(sim.suspendedNodes(), test.want) {
+			t.Errorf("%s: the nodes %v are suspended, want %v", name, sim.suspendedNodes(), test.want)
+		}
+		sim.wantPrimaries(test.want, make([]int, len(test.want))...)
+	}
+}
+
+func TestSuspension_FailingRequestsDoNotChaseTheRoles(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 6, 3, 3)
+	for _, owner := range []int{0, 1} {
+		sim.accuse(1-owner, topology.ProblemForwardsFailing, owner)
+		sim.accuse(2, topology.ProblemForwardsFailing, owner)
+		sim.converge()
+		sim.advance(3 * time.Second)
+		if sim.converge(); !slices.Equal(sim.suspendedNodes(), []int{0}) {
+			t.Fatalf("the nodes %v are suspended, want only the first owner", sim.suspendedNodes())
+		}
+	}
+}
+
+func TestSuspension_WaitGrowsAcrossLeadersUntilGoodService(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 6, 3, 3)
+	relapse := func(wait time.Duration) {
+		t.Helper()
+		sim.memory = nil // Another node becomes the leader.
+		sim.evict(1)
+		sim.plan()
+		for _, step := range []time.Duration{time.Second, wait - time.Second} {
+			sim.advance(step)
+			sim.converge()
+			sim.wantPrimaries([]int{1}, 0)
+		}
+		sim.advance(time.Second)
+		sim.converge()
+		sim.wantPrimaries([]int{1}, 2)
+	}
+	for _, seconds := range []int{10, 40, 160, 640, 640} {
+		relapse(time.Duration(seconds) * time.Second)
+	}
+	sim.advance(trialPeriod)
+	sim.converge()
+	relapse(laggingWait)
+}
+
+func TestSuspension_FullDiskRemainsTheReasonForMissedWrites(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 6, 3, 3)
+	sim.impair(1, topology.ImpairmentDiskFull)
+	sim.evict(1)
+	sim.plan()
+	sim.advance(time.Second)
+	if sim.converge(); sim.topo.Node(nodeID(1)).Suspension.Reason != "disk full" {
+		t.Errorf("got %+v", sim.topo.Node(nodeID(1)).Suspension)
+	}
+}
+
+func TestSuspension_StuckDiskYieldsToASlowOne(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 6, 2, 2)
+	sim.impair(0, topology.ImpairmentDiskSlow)
+	sim.impair(1, topology.ImpairmentDiskStuck)
+	sim.converge()
+	sim.wantPrimaries([]int{0, 1}, 6, 0)
 }

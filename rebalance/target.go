@@ -14,13 +14,13 @@ import (
 // placementModel translates the topology into a placement.Problem. It treats every move in flight as
 // complete.
 type placementModel struct {
+	topo    *topology.Topology
 	nodes   []*topology.Node
 	index   map[string]int32 // node ID to index in nodes
 	problem placement.Problem
 	usage   topology.DiskUsage // the scheduler adds the copies that it starts
 	byRoom  [2][]nodeRoom      // by watermark: the result of nodesByRoom before those copies
 
-	suitability topology.Suitability
 	// manualPins has the nodes that an operator has pinned, for each partition with pins. problem.Pinned also has
 	// those that the planner adds.
 	manualPins [][]int32
@@ -38,7 +38,7 @@ func mayKeepReplicas(in *Input, n *topology.Node) bool {
 // newPlacementModel returns the model for the nodes that may keep replicas.
 func newPlacementModel(in *Input) *placementModel {
 	t := in.Topology
-	m := &placementModel{index: make(map[string]int32), usage: t.DiskUsage(), suitability: t.Suitability()}
+	m := &placementModel{index: make(map[string]int32), usage: t.DiskUsage(), topo: t}
 	slow := slowNodes(in)
 	for _, n := range t.Nodes {
 		if !mayKeepReplicas(in, n) {
@@ -73,7 +73,7 @@ func newPlacementModel(in *Input) *placementModel {
 // makes them uneven. That is then a conflict only if the pins of an operator would cause it too.
 func (m *placementModel) solve() placement.Placement {
 	target := placement.Replicas(m.problem)
-	if !m.suitability.IsUniform() {
+	if m.topo.HasShortfall() {
 		target.Conflicts = slices.DeleteFunc(target.Conflicts, func(c placement.Conflict) bool {
 			mayBeIntended := c.Kind == placement.ReplicasUneven || c.Kind == placement.PinsShareZone
 			return mayBeIntended && !m.manualPinsCause(c)
@@ -213,7 +213,7 @@ func planInitialPlacement(in *Input) []fsm.Command {
 // freeing disks, draining, replica balancing, following the work and primary balancing. When nothing is left to do,
 // it marks the rebalance complete.
 func planNewMoves(in *Input, out *Output) []fsm.Command {
-	cmds := append(planHandovers(in, out), planHandoverCopies(in)...)
+	cmds := append(planHandovers(in), planHandoverCopies(in)...)
 	pause := in.Topology.Pause
 	if pause != nil && pause.Reason != topology.PauseMassFailure {
 		return cmds

@@ -10,7 +10,7 @@ import (
 
 // Primaries leave unsuitable nodes
 //
-// topology.Suitability ranks the nodes for each partition. Suppose that a job keeps failing on one node, and the leader
+// topology.Shortfall ranks the nodes for each partition. Suppose that a job keeps failing on one node, and the leader
 // has suspended it. Three rules bring its partitions to the other nodes:
 //
 //  1. A primary role moves to a more suitable in-sync replica, and balancing never gives it to a less suitable one.
@@ -30,11 +30,11 @@ func declaredFact(n *topology.Node) fact {
 
 // awaitsDeclarations reports whether the nodes differ in their suitability, and may be about to declare more.
 func (s *scheduler) awaitsDeclarations(out *Output) bool {
-	if s.in.SkipJoinDelay || s.model.suitability.IsUniform() {
+	if s.in.SkipJoinDelay || !s.topo.HasShortfall() {
 		return false
 	}
 	return slices.ContainsFunc(s.model.nodes, func(n *topology.Node) bool {
-		return n.State == topology.NodeActive && !n.Flapping &&
+		return n.State == topology.NodeActive && !n.Suspension.InForce() &&
 			!s.in.hasHeldFor(declaredFact(n), declarationQuietPeriod, out)
 	})
 }
@@ -42,8 +42,7 @@ func (s *scheduler) awaitsDeclarations(out *Output) bool {
 // leaveUnsuitableNodes moves primary roles to more suitable replicas. Unlike balancing, it does not wait for the
 // copies of other partitions, because the work is not being done until then.
 func (s *scheduler) leaveUnsuitableNodes() {
-	suitability := s.model.suitability
-	if suitability.IsUniform() {
+	if !s.topo.HasShortfall() {
 		return
 	}
 	leaving := make(map[int][]string, len(s.diffs))
@@ -56,30 +55,28 @@ func (s *scheduler) leaveUnsuitableNodes() {
 			budget--
 		}
 	}
-	ranking := fsm.NewRanking(s.topo)
+	roles := fsm.PrimaryCounts(s.topo)
 	for _, p := range s.topo.Partitions {
 		if budget <= 0 || p.Move != nil || p.Primary == "" || hasPinnedPrimary(p) {
 			continue
 		}
-		current := suitability.Shortfall(p, s.topo.Node(p.Primary))
-		to := fsm.BestPrimary(s.topo, p, ranking, func(r *topology.Replica, n *topology.Node) bool {
-			return suitability.Shortfall(p, n) < current && s.in.mayTakeRole(r, n) &&
+		current := s.topo.Shortfall(p, s.topo.Node(p.Primary))
+		to := fsm.BestPrimary(s.topo, p, roles, func(r *topology.Replica, n *topology.Node) bool {
+			return s.topo.Shortfall(p, n) < current && mayTakeRole(r, n) &&
 				!slices.Contains(leaving[p.Index], n.ID)
 		})
 		if to != nil {
-			ranking.Primaries[p.Primary]--
-			ranking.Primaries[to.ID]++
+			roles[p.Primary]--
+			roles[to.ID]++
 			s.cmds = append(s.cmds, primaryMove(p, to.ID, topology.ReasonWork))
 			budget--
 		}
 	}
 }
 
-// workConstraints adds the rules 2 and 3 to a placement model. Its slices are indexed like placementModel.nodes.
+// workConstraints adds the rules 2 and 3 to a placement model.
 type workConstraints struct {
 	model *placementModel
-	// general has the shortfall of each node in every partition.
-	general []topology.Shortfall
 	// attracts reports whether rule 3 applies.
 	attracts bool
 }
@@ -87,15 +84,12 @@ type workConstraints struct {
 // constrainByWork applies workConstraints to all replicas that no operator has pinned. It must run after all other
 // constraints are in the model.
 func (m *placementModel) constrainByWork(t *topology.Topology) {
-	if m.suitability.IsUniform() || len(m.nodes) == 0 {
+	if !m.topo.HasShortfall() || len(m.nodes) == 0 {
 		return
 	}
 	// One node with data ends rule 3 for all partitions. Otherwise each move could change whether the rule applies.
 	hasData := func(n *topology.Node) bool { return n.Storage != topology.StorageNone && !n.ForwardOnly }
 	c := workConstraints{model: m, attracts: !slices.ContainsFunc(t.Nodes, hasData)}
-	for _, n := range m.nodes {
-		c.general = append(c.general, m.suitability.GeneralShortfall(n))
-	}
 	if m.problem.Pinned == nil {
 		m.problem.Pinned = make([][]int32, len(t.Partitions))
 	}
@@ -135,14 +129,11 @@ func (c *workConstraints) constrain(p *topology.Partition) {
 	}
 }
 
-// shortfalls returns the shortfall of each node in p. The caller must not modify it.
+// shortfalls returns the shortfall of each of placementModel.nodes in p.
 func (c *workConstraints) shortfalls(p *topology.Partition) []topology.Shortfall {
-	if !c.model.suitability.HasLocalShortfall(p) {
-		return c.general
-	}
 	shortfalls := make([]topology.Shortfall, len(c.model.nodes))
 	for k, n := range c.model.nodes {
-		shortfalls[k] = c.model.suitability.Shortfall(p, n)
+		shortfalls[k] = c.model.topo.Shortfall(p, n)
 	}
 	return shortfalls
 }

@@ -45,7 +45,7 @@ func TestSlowReplica_LeavesTheInSyncSetsWithoutFlapping(t *testing.T) {
 		l.Await(3*time.Second, "node 3 has left all in-sync sets", isOut)
 		health := l.kit(1).Health()
 		isOfNode3 := func(p public.Problem) bool { return p.Subject.Node == "node-3" }
-		if !slices.ContainsFunc(health.Find(public.ProblemUnreachable), isOfNode3) {
+		if !slices.ContainsFunc(health.Find(public.ProblemSuspended), isOfNode3) {
 			l.T.Errorf("the health does not name node 3: %+v", health)
 		}
 		if len(l.Logged("level=WARN", "slow", " node=node-3")) == 0 {
@@ -106,7 +106,7 @@ func TestFullDisk_ServesReadsAndDeletesThroughARestart(t *testing.T) {
 			l.disks[i].full.Store(true)
 		}
 		l.Await(3*time.Second, "all nodes report a full disk", func() bool {
-			return len(l.kit(1).Health().Find(public.ProblemImpaired)) == 3
+			return len(l.kit(1).Health().Find(public.ProblemSuspended)) == 3
 		})
 		l.restartAll(0)
 		err := a.numbers.Set(l.ctx, "new", 1)

@@ -181,23 +181,17 @@ func (l *lab[A]) Split(count int) {
 }
 
 // Copies waits until every partition has exactly want in-sync replicas, or one on every node if there are fewer
-// nodes. It allows one minute, plus the flap damping period while a node is marked as flapping: a primary cannot
-// drop its surplus replica until another node may take its role.
+// nodes. It allows one minute.
 func (l *lab[A]) Copies(want int) {
 	l.T.Helper()
 	const pollInterval = 100 * time.Millisecond
 	timeLeft := time.Minute
-	dampingLeft := 90 * time.Second
 	for timeLeft > 0 {
 		healthy := true
-		flapping := false
 		nodes := l.Running()
 		for _, n := range nodes {
 			t := raftState(n.Kit)
 			healthy = healthy && t.Bootstrapped() && len(t.Nodes) >= len(nodes)
-			for _, member := range t.Nodes {
-				flapping = flapping || member.Flapping
-			}
 			for _, p := range t.Partitions {
 				healthy = healthy && p.Primary != "" && p.Move == nil && p.InSync() == min(want, len(nodes))
 			}
@@ -206,11 +200,7 @@ func (l *lab[A]) Copies(want int) {
 			return
 		}
 		time.Sleep(pollInterval)
-		if flapping && dampingLeft > 0 {
-			dampingLeft -= pollInterval
-		} else {
-			timeLeft -= pollInterval
-		}
+		timeLeft -= pollInterval
 	}
 	for _, n := range l.Running() {
 		for _, p := range n.Kit.Snapshot().Partitions {

@@ -321,7 +321,7 @@ func TestTableReport_NamesASlowNode(t *testing.T) {
 				_ = l.on(1).numbers.Set(l.ctx, strconv.Itoa(i), i) // It may fail while the roles move.
 			}
 			nodes = l.tableReport(1).Nodes
-			slow := l.status(1).Find(topology.ProblemSlow, topology.ProblemImpaired, topology.ProblemUnreachable)
+			slow := l.status(1).Find(topology.ProblemSlow, topology.ProblemSuspended)
 			isOfNode3 := func(p topology.Problem) bool { return p.Subject.Node == "node-3" }
 			return len(nodes) == 3 && slices.ContainsFunc(slow, isOfNode3)
 		})

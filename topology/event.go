@@ -75,8 +75,8 @@ const (
 	EventNodeLeave EventKind = "node_leave"
 	// EventNodeChange reports that a condition of a node has begun or ended, such as a drain or a lack of disk space.
 	EventNodeChange EventKind = "node_change"
-	// EventImpairment reports a change of Node.Impairment.
-	EventImpairment EventKind = "impairment"
+	// EventSuspension reports that a suspension has begun, has a new reason, or has ended; see [ProblemSuspended].
+	EventSuspension EventKind = "suspension"
 	// EventDamage reports that a node has found or repaired damaged data. It sets Replicas.
 	EventDamage EventKind = "damage"
 	// EventMachine reports that a state machine has stopped on a node. Health has the cause.

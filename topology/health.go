@@ -101,11 +101,10 @@ const (
 const (
 	// ProblemNodeDown means that a member is down, and that the cluster misses its replicas or its vote.
 	ProblemNodeDown ProblemKind = "node_down"
-	// ProblemImpaired means that an active node has reported an [Impairment].
-	ProblemImpaired ProblemKind = "impaired"
-	// ProblemUnreachable means that primaries cannot replicate to an active node. Typical causes are a blocked service
-	// port and a slow store.
-	ProblemUnreachable ProblemKind = "unreachable"
+	// ProblemSuspended means that an active node cannot serve, so primary roles and the Raft leadership prefer other
+	// nodes. The message has the reason: an [Impairment], "lagging", "unreachable", "flapping" or "job failing".
+	// It is only a warning while the node seems to work again, and waits for its trial.
+	ProblemSuspended ProblemKind = "suspended"
 	// ProblemDisconnected means that a node has failed to connect to an active node for a second, or has missed its
 	// heartbeats for three, so all calls to that node fail.
 	ProblemDisconnected ProblemKind = "disconnected"
@@ -138,9 +137,6 @@ const (
 	ProblemUndeclared ProblemKind = "undeclared"
 	// ProblemJobFailing means that a job or singleton keeps returning errors or panicking.
 	ProblemJobFailing ProblemKind = "job_failing"
-	// ProblemJobSuspended means that a job or singleton kept failing on a node, so primary roles now prefer other
-	// nodes. It lasts until the node restarts, or the cluster tries it again.
-	ProblemJobSuspended ProblemKind = "job_suspended"
 	// ProblemJobWaiting means that a job or singleton cannot start yet, because a node has failed without proof of its
 	// exit, and may still be running it. The wait ends by itself; see Failover.RideThrough.
 	ProblemJobWaiting ProblemKind = "job_waiting"

@@ -38,15 +38,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} nodes are down"
           description: "Restart or remove the nodes. clusterkit status lists them."
-      - alert: ClusterKitNodeImpaired
-        expr: max by (job, node, reason) (clusterkit_node_impaired) > 0
+      - alert: ClusterKitNodeSuspended
+        expr: max by (job, node, reason) (clusterkit_node_suspended) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.node }} is impaired ({{ $labels.reason }})"
-          description: "The node has transferred its primary roles. Free disk space, or check the disk."
+          summary: "{{ $labels.job }}: {{ $labels.node }} is suspended ({{ $labels.reason }})"
+          description: "Primary roles prefer other nodes. clusterkit status says what to do."
       - alert: ClusterKitJobFailing
-        expr: max by (job, name) (clusterkit_problems{kind=~"job_failing|job_suspended"}) > 0
+        expr: max by (job, name) (clusterkit_problems{kind="job_failing"}) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -184,13 +184,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a hook has been working on one partition for {{ $value | humanizeDuration }}"
           description: "The copy is large or stuck. It is canceled after copy-timeout (see clusterkit settings)."
-      - alert: ClusterKitNodeFlaps
-        expr: max by (job) (clusterkit_node_intents{intent="flapping"}) > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.job }}: {{ $value }} nodes are flapping"
-          description: "The nodes receive no partitions until they are stable. Check for restarts, memory exhaustion and network faults."
       - alert: ClusterKitPlacementConflict
         expr: max by (job) (clusterkit_placement_conflicts) > 0
         for: 30m

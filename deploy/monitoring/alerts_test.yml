@@ -79,16 +79,16 @@ tests:
   - name: a disk is full, and partitions have too few in-sync replicas
     interval: 15s
     input_series:
-      - {series: 'clusterkit_node_impaired{job="kv", instance="a", node="n2", reason="disk full"}', values: '1x20'}
+      - {series: 'clusterkit_node_suspended{job="kv", instance="a", node="n2", reason="disk full"}', values: '1x20'}
       - {series: 'clusterkit_partitions_below_min_in_sync{job="kv", instance="a"}', values: '4x20'}
     alert_rule_test:
       - eval_time: 2m
-        alertname: ClusterKitNodeImpaired
+        alertname: ClusterKitNodeSuspended
         exp_alerts:
           - exp_labels: {severity: warning, job: kv, node: n2, reason: disk full}
             exp_annotations:
-              summary: "kv: n2 is impaired (disk full)"
-              description: "The node has transferred its primary roles. Free disk space, or check the disk."
+              summary: "kv: n2 is suspended (disk full)"
+              description: "Primary roles prefer other nodes. clusterkit status says what to do."
       - eval_time: 2m
         alertname: ClusterKitTooFewInSync
         exp_alerts:

@@ -14,7 +14,7 @@ const (
 	// stepDownTimeout limits the wait for a leadership transfer, which continues in the background. On a stuck disk
 	// the transfer never reports its end, because the old leader cannot store the new term.
 	stepDownTimeout = 150 * time.Millisecond
-	// stepDownRetryInterval is the delay between the attempts of an impaired leader to transfer the leadership.
+	// stepDownRetryInterval is the delay between the attempts of a suspended leader to transfer the leadership.
 	stepDownRetryInterval = time.Second
 	// reportAttemptTimeout limits the first attempt to commit an impairment. This node may still be the leader,
 	// and its own log write may never return.
@@ -35,7 +35,7 @@ func (n *Node) ReportImpairment(ctx context.Context, impairment topology.Impairm
 	defer cancel()
 	m.store.SetDiskStuck(impairment == topology.ImpairmentDiskStuck)
 	if impairment != topology.ImpairmentNone {
-		m.stepDownImpaired(ctx)
+		m.yieldLeadership(ctx, topology.SuspensionFor(impairment))
 	}
 	report := fsm.ReportImpairment{Node: m.record.ID, Incarnation: m.record.Incarnation, Impairment: impairment}
 	result, err := m.proposeWithin(ctx, reportAttemptTimeout, report)
@@ -45,27 +45,28 @@ func (n *Node) ReportImpairment(ctx context.Context, impairment topology.Impairm
 	return result.Err()
 }
 
-// stepDownImpaired transfers the Raft leadership to a voter that is not impaired, if this node has it.
-func (m *member) stepDownImpaired(ctx context.Context) {
+// yieldLeadership transfers the Raft leadership to a fitter voter, if this node has it.
+func (m *member) yieldLeadership(ctx context.Context, own topology.Suspension) {
 	if !m.isLeader() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
-	if err := m.store.TransferToUnimpaired(ctx); err != nil {
-		m.logger.Debug("impaired leader has not transferred the leadership yet", "error", err)
+	if err := m.store.TransferToFitter(ctx, own.Fitness()); err != nil {
+		m.logger.Debug("suspended leader has not transferred the leadership yet", "error", err)
 	}
 }
 
-// avoidImpairedLeadership transfers the leadership whenever this node has it while it is impaired. The node may win
+// avoidSuspendedLeadership transfers the leadership whenever this node has it while it is suspended. The node may win
 // a later election, or another voter may recover.
-func (m *member) avoidImpairedLeadership(ctx context.Context) error {
+func (m *member) avoidSuspendedLeadership(ctx context.Context) error {
 	changed, unsubscribe := m.clusterChanged.Subscribe()
 	defer unsubscribe()
 	for ctx.Err() == nil {
 		self := m.store.Topology().Node(m.record.ID)
-		if self != nil && self.Process() == m.record.Process() && self.Impaired() && m.isLeader() {
-			m.stepDownImpaired(ctx)
+		isRegistered := self != nil && self.Process() == m.record.Process()
+		if isRegistered && self.Suspension.Fitness() < topology.Fit && m.isLeader() {
+			m.yieldLeadership(ctx, self.Suspension)
 			wakeup.Sleep(ctx, stepDownRetryInterval)
 			continue
 		}

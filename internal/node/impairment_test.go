@@ -42,9 +42,9 @@ func testReportImpairment(t *testing.T, c *cluster, leader bool) {
 	if took := time.Since(started); took > 500*time.Millisecond {
 		t.Errorf("the transfer took %v", took)
 	}
-	want := victim.ID() + " is impaired (disk stuck)"
+	want := victim.ID() + " is suspended (disk stuck)"
 	health := observer.Health()
-	impaired := health.Find(public.ProblemImpaired)
+	impaired := health.Find(public.ProblemSuspended)
 	if health.Status != public.Degraded || len(impaired) != 1 || !strings.HasPrefix(impaired[0].Message, want) {
 		t.Errorf("Health = %+v, want degraded with %v", health, want)
 	}
@@ -97,7 +97,7 @@ func (s stuckLogScenario) run(t *testing.T, c *cluster) {
 	nodes := c.form(3)
 	if s.afterTransfer {
 		first, _ := pickVictim(t, nodes, true)
-		if err := first.Store().TransferToUnimpaired(t.Context()); err != nil {
+		if err := first.Store().TransferToFitter(t.Context(), topology.Unfit); err != nil {
 			t.Fatal(err)
 		}
 		awaitCondition(t, "another node to lead", func() bool {
@@ -122,8 +122,9 @@ func (s stuckLogScenario) run(t *testing.T, c *cluster) {
 	if took := time.Since(started); took > 800*time.Millisecond {
 		t.Errorf("the failover took %v", took)
 	}
+	failedAt := observer.Topology().Node(victim.ID()).StateIndex
 	time.Sleep(15 * time.Second)
-	if observer.Topology().Node(victim.ID()).Flapping {
+	if observer.Topology().Node(victim.ID()).StateIndex != failedAt {
 		t.Error("the node registers repeatedly while its log is stuck")
 	}
 

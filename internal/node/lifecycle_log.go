@@ -103,7 +103,7 @@ func (l *lifecycleLog) logEvents(ctx context.Context, before, after *topology.To
 		switch event.Kind {
 		case public.EventNodeJoin, public.EventNodeRejoin, public.EventNodeLeave:
 			isLogged = hasJoined && event.Node.ID != l.self.ID
-		case public.EventImpairment:
+		case public.EventSuspension:
 			isLogged = hasJoined
 			if event.Effect == public.EffectBad {
 				level = slog.LevelWarn

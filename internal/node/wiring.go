@@ -114,7 +114,7 @@ func (n *Node) startMemberTasks(m *member) {
 	n.startTask("elect", m.runElector)
 	n.startTask("voters", m.reconcileVoters)
 	n.startTask("spares", m.keepSpares)
-	n.startTask("impairment", m.avoidImpairedLeadership)
+	n.startTask("suspension", m.avoidSuspendedLeadership)
 	n.startTask("recall", join.Recaller{
 		Self: m.record.UUID, Port: m.port, Gossip: m.gossip, Store: m.store, Changed: &m.clusterChanged,
 		Storage: m.config.Storage,

@@ -59,7 +59,7 @@ func TestHealth_ShowsAFailingJobOnEveryNode(t *testing.T) {
 				t.Errorf("GET %s shows the error to anyone", path)
 			}
 		}
-		wantReply(t, c.send(0, "GET /timeline", ""), 200, "a job keeps failing on node-1")
+		wantReply(t, c.send(0, "GET /timeline", ""), 200, "node-1 is suspended (job failing)")
 		version := c.Node(0).Snapshot().Version
 		time.Sleep(40 * time.Second)
 		if got := c.Node(0).Snapshot().Version; got != version {
@@ -68,7 +68,7 @@ func TestHealth_ShowsAFailingJobOnEveryNode(t *testing.T) {
 
 		failuresLeft.Store(0)
 		time.Sleep(40 * time.Second)
-		c.wantProblems("avoids", "avoids")
+		c.wantProblems("is suspended", "is suspended")
 		time.Sleep(10 * time.Minute)
 		c.wantProblems()
 	})

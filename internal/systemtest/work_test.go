@@ -61,7 +61,7 @@ func TestWork_JobLeavesTheNodeOnWhichItFails(t *testing.T) {
 				c := newOwnerCluster(t, 3, job.declare, withStorage(noStorage, replicas))
 				job.awaitAllPartitions(t, 45*time.Second)
 				time.Sleep(time.Minute) // The node's own report ends, and the roles must not return.
-				c.wantProblems(`job "import" avoids node-2`)
+				c.wantProblems(`node-2 is suspended (job failing): job "import"`)
 				if slices.Contains(c.primaries(), nodeID(2)) {
 					t.Fatalf("the primaries are %v", c.primaries())
 				}

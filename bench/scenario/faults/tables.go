@@ -60,27 +60,24 @@ func waitExcluded(t *trial, n *cluster.Node) {
 	t.addDuration("excluded", time.Since(t.start))
 }
 
-// impairedNode is an entry of the health report.
-type impairedNode struct{ Node, Reason string }
-
 // requireImpaired requires that the health report, the metrics and the log of another node name n.
 func requireImpaired(t *trial, n *cluster.Node, reason string) {
 	observer := t.Running(n)[0]
+	want := fmt.Sprintf("%s is suspended (%s)", n.ID, reason)
 	t.must(t.poll(time.Second, "the report of the impairment", func() error {
-		var health struct{ Impaired []impairedNode }
-		var metrics []byte
-		err := errors.Join(observer.Get(t.ctx, "/health", &health), observer.Get(t.ctx, "/metrics", &metrics))
+		var health, metrics []byte
+		err := errors.Join(observer.Get(t.ctx, "/status", &health), observer.Get(t.ctx, "/metrics", &metrics))
 		if err != nil {
 			return err
 		}
-		_, gauge, _ := strings.Cut(string(metrics), "\nclusterkit_node_impaired{")
+		_, gauge, _ := strings.Cut(string(metrics), "\nclusterkit_node_suspended{")
 		gauge, _, _ = strings.Cut(gauge, "\n")
 		switch {
-		case !slices.Equal(health.Impaired, []impairedNode{{Node: n.ID, Reason: reason}}):
-			return fmt.Errorf("the health report names %v", health.Impaired)
+		case !strings.Contains(string(health), want):
+			return fmt.Errorf("the health report is %s", health)
 		case !strings.Contains(gauge, strconv.Quote(n.ID)):
-			return fmt.Errorf("the metric node_impaired has the labels %q", gauge)
-		case !strings.Contains(observer.Output(), fmt.Sprintf(`msg="%s is impaired (%s)"`, n.ID, reason)):
+			return fmt.Errorf("the metric node_suspended has the labels %q", gauge)
+		case !strings.Contains(observer.Output(), want):
 			return errors.New("the log does not name the node")
 		}
 		return nil

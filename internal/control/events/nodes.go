@@ -81,15 +81,15 @@ func partitionsOf(t *topology.Topology, n *topology.Node) []string {
 	return ids
 }
 
-// compareFaults reports a node's impairment, and the damage that it has found and repaired. It uses the node's
+// compareFaults reports a node's suspension, and the damage that it has found and repaired. It uses the node's
 // counters, because the caller can skip every version in which a replica was damaged.
 func (d *diff) compareFaults(old, n *topology.Node) {
-	switch n.Impairment {
-	case old.Impairment:
-	case topology.ImpairmentNone:
-		d.addNode(public.EventImpairment, n, "is no longer impaired", good)
+	switch action := describeSuspension(n); action {
+	case describeSuspension(old):
+	case "":
+		d.addNode(public.EventSuspension, n, "is no longer suspended", good)
 	default:
-		d.addNode(public.EventImpairment, n, describeImpairment(n), bad)
+		d.addNode(public.EventSuspension, n, action, bad).Cause = n.Suspension.Detail
 	}
 	add := func(kind public.EventKind, subject, action string, effect public.Effect, count uint64) *public.Event {
 		event := d.addNode(kind, n, action+" on "+n.ID, effect)
@@ -158,7 +158,7 @@ func describeDownReason(reason topology.DownReason) string {
 }
 
 // nodeCondition describes the condition that keeps partitions away from a live node, or returns "".
-// It omits an impairment, which has its own event.
+// It omits a suspension, which has its own event.
 func nodeCondition(n *topology.Node) string {
 	switch {
 	case n.Intent == topology.IntentDrain:
@@ -167,22 +167,21 @@ func nodeCondition(n *topology.Node) string {
 		return "is leaving the cluster"
 	case n.RestartTTL > 0:
 		return "is about to restart"
-	case n.Flapping:
-		return "is flapping"
-	case n.Unreachable:
-		return "is slow or unreachable"
 	case n.Intent == topology.IntentCordon:
 		return "is cordoned"
 	}
 	return ""
 }
 
-func describeImpairment(n *topology.Node) string { return "is impaired (" + string(n.Impairment) + ")" }
+// describeSuspension returns "" unless a suspension is in force.
+func describeSuspension(n *topology.Node) string {
+	if !n.Suspension.InForce() {
+		return ""
+	}
+	return "is suspended (" + string(n.Suspension.Reason) + ")"
+}
 
 // describeUnfitness says why partitions leave a live node, or returns "".
 func describeUnfitness(n *topology.Node) string {
-	if n.Impaired() && !n.Draining() {
-		return describeImpairment(n)
-	}
-	return nodeCondition(n)
+	return cmp.Or(nodeCondition(n), describeSuspension(n))
 }

@@ -145,8 +145,8 @@ func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 	case topology.ReasonLoad:
 		return "a node has more than its share of the load"
 	case topology.ReasonWork:
-		if n := t.Node(m.From); n != nil && n.IsSuspended() {
-			return "a job keeps failing on " + m.From
+		if n := t.Node(m.From); n != nil && n.Suspension.InForce() {
+			return n.ID + " " + describeSuspension(n)
 		}
 		return m.To + " declares a singleton that " + m.From + " does not"
 	case topology.ReasonDisk:

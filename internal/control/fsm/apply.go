@@ -60,8 +60,6 @@ type draft struct {
 	nodesCloned         bool           // whether next.Nodes is a private slice
 	partitionsCloned    bool           // whether next.Partitions is a private slice
 	cachedPrimaryCounts map[string]int // nil until primaryCounts is first called
-	// cachedSuitability is nil until ranking is first called, and again after a change of the nodes or a split.
-	cachedSuitability *topology.Suitability
 }
 
 func newDraft(t *topology.Topology, index uint64, timestamp int64) *draft {
@@ -82,7 +80,6 @@ func (d *draft) applyCommand(c Command) Outcome {
 // completeEntry applies the rules that depend on the result of a whole entry. No node sees the states between its
 // commands, so those states enable no store and clear no mark.
 func (d *draft) completeEntry() {
-	d.clearUnreachableIfCaughtUp()
 	d.completeEnabledStores()
 	d.forgetUndeclaredSingletons()
 	d.completePartitions()
@@ -171,7 +168,6 @@ func (d *draft) putNode(n *topology.Node) {
 
 // cloneNodes makes d.next.Nodes safe to modify.
 func (d *draft) cloneNodes() {
-	d.cachedSuitability = nil
 	if !d.nodesCloned {
 		d.next.Nodes = slices.Clone(d.next.Nodes)
 		d.nodesCloned = true

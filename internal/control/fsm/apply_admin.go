@@ -105,18 +105,6 @@ func (c ExpectRestart) apply(d *draft) Outcome {
 	return changed()
 }
 
-func (c SetFlapping) apply(d *draft) Outcome {
-	n, rejection := d.lookupNode(c.Node, c.UUID)
-	switch {
-	case n == nil:
-		return rejection
-	case n.Flapping == c.Flapping:
-		return unchanged("the node already has this flapping state")
-	}
-	d.mutableNode(n).Flapping = c.Flapping
-	return changed()
-}
-
 func (c RemoveNode) apply(d *draft) Outcome {
 	isFormerBootstrapNode := c.Node != "" && c.Node == d.next.BootstrapNode.ID && d.next.Node(c.Node) == nil
 	if isFormerBootstrapNode && c.Force {
@@ -238,7 +226,6 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		d.advanceReplica(r, topology.EventRestarted)
 		r.Missed = r.Missed || (!c.Transient && !r.Damaged())
 		d.cancelMoveIfInvalid(p)
-		d.markUnreachableIfMajorityMissed(c.Node)
 		return changed()
 	}
 	return conflict("the replica is " + r.State.String())

@@ -118,11 +118,9 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Intent = topology.IntentNone
 	n.WeightSet = false
 	n.RestartTTL = 0
-	n.Flapping = false
-	n.Unreachable = false
 	n.Impairment = topology.ImpairmentNone
 	n.Problems = nil
-	n.Suspensions = nil
+	n.Suspension = topology.Suspension{}
 	n.RecoveredIndex = 0
 	n.DamageFound = 0
 	n.DamageRepaired = 0
@@ -134,11 +132,13 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 // inheritOverrides copies the decisions of operators and the leader that persist across restarts from old to n.
 func inheritOverrides(n, old *topology.Node) {
 	n.Intent = old.Intent
-	n.Flapping = old.Flapping
+	if old.Suspension.Reason == topology.SuspendedFlapping && old.Reason != topology.DownStopped {
+		n.Suspension = old.Suspension
+	}
 	// A stuck disk can cost a node its lease. The process is still impaired or suspended when it registers again.
 	if n.Incarnation == old.Incarnation {
 		n.Impairment = old.Impairment
-		n.Suspensions = old.Suspensions
+		n.Suspension = old.Suspension
 	}
 	if old.WeightSet {
 		n.WeightSet = true
@@ -159,7 +159,6 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	n.StateIndex = old.StateIndex
 	n.Since = old.Since
 	n.RestartTTL = old.RestartTTL
-	n.Unreachable = old.Unreachable
 	n.Problems = old.Problems
 	n.RecoveredIndex = old.RecoveredIndex
 	n.ReportsPositions = old.ReportsPositions // An election in progress depends on it.
@@ -210,9 +209,13 @@ func (c ReportImpairment) apply(d *draft) Outcome {
 	}
 	n = d.mutableNode(n)
 	n.Impairment = c.Impairment
+	next := n.Suspension
 	if c.Impairment == topology.ImpairmentNone {
-		n.RecoveredIndex = d.index
+		next.Phase = topology.PhaseWaiting
+	} else {
+		next = next.Renewed(topology.SuspensionFor(c.Impairment))
 	}
+	d.setSuspension(n, next)
 	return changed()
 }
 
@@ -335,35 +338,4 @@ func SameRecord(n, other *topology.Node) bool {
 		n.Release == other.Release && clusterVersions(n) == clusterVersions(other) &&
 		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores) &&
 		slices.Equal(n.Tables, other.Tables)
-}
-
-// markUnreachableIfMajorityMissed marks an active node as unreachable if it has missed writes from a majority of the
-// primaries that replicate to it. Requiring a majority avoids blaming the node for one faulty primary.
-func (d *draft) markUnreachableIfMajorityMissed(nodeID string) {
-	n := d.next.Node(nodeID)
-	if n.Unreachable || n.State != topology.NodeActive {
-		return
-	}
-	missedFrom, total := d.next.MissedWrites(nodeID)
-	if 2*len(missedFrom) > total {
-		d.mutableNode(n).Unreachable = true
-	}
-}
-
-// clearUnreachableIfCaughtUp clears the mark of each unreachable node whose replicas no longer miss any write.
-func (d *draft) clearUnreachableIfCaughtUp() {
-	for _, n := range d.next.Nodes {
-		if !n.Unreachable {
-			continue
-		}
-		missesWrites := slices.ContainsFunc(d.next.Partitions, func(p *topology.Partition) bool {
-			r := p.Replica(n.ID)
-			return r != nil && r.Missed
-		})
-		if !missesWrites {
-			n = d.mutableNode(n)
-			n.Unreachable = false
-			n.RecoveredIndex = d.index
-		}
-	}
 }

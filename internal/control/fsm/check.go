@@ -107,7 +107,7 @@ func checkNodes(t *topology.Topology, report reportFunc) {
 		if err := topology.ValidateProblems(n.ID, n.Problems); err != nil {
 			report("%w", err)
 		}
-		if err := topology.ValidateSuspensions(n.Suspensions); err != nil {
+		if err := n.Suspension.Validate(len(t.Partitions)); err != nil {
 			report("%w", err)
 		}
 		if !topology.IsValidImpairment(n.Impairment) {

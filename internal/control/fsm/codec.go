@@ -126,7 +126,6 @@ var commandsByKind = map[string]Command{
 	"expect_restart":   ExpectRestart{},
 	"remove_node":      RemoveNode{},
 	"set_suspension":   SetSuspension{},
-	"set_flapping":     SetFlapping{},
 	"pause_moves":      PauseMoves{},
 	"resume_moves":     ResumeMoves{},
 	"reset_replica":    ResetReplica{},

@@ -45,10 +45,9 @@ func sampleCommands() []Command {
 		SetWeight{Node: "node-1", UUID: "u-1", Weight: 3},
 		ExpectRestart{Node: "node-1", UUID: "u-1", TTL: 5 * time.Minute},
 		RemoveNode{Node: "node-1", UUID: "u-1", Force: true},
-		SetFlapping{Node: "node-1", UUID: "u-1", Flapping: true},
 		SetSuspension{Node: "node-1", Incarnation: 2, Suspension: topology.Suspension{
-			Workload: topology.Workload{Kind: topology.WorkloadJob, Name: "import"}, AllPartitions: true,
-			Partition: 1, Partitions: 2, Failures: 9, Error: "no volume", Count: 1, IsLifted: true,
+			Phase: topology.PhaseWaiting, Reason: topology.SuspendedJob, Detail: "it kept failing",
+			Job: "import", Error: "no volume", Partitions: []int{1}, Relapses: 1,
 		}},
 		PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: "new switch", TTL: time.Hour}},
 		ResumeMoves{Session: 9},
@@ -116,7 +115,7 @@ func sampleWithAdminChanges(tb testing.TB) *topology.Topology {
 		{
 			SetIntent{Node: "node-1", Intent: topology.IntentDrain}, SetWeight{Node: "node-2", Weight: 7},
 			ExpectRestart{Node: "node-3", TTL: time.Minute},
-			SetFlapping{Node: "node-2", Flapping: true},
+			suspendIf(true, t, "node-2", topology.SuspendedFlapping),
 			PauseMoves{Pause: topology.Pause{Reason: topology.PauseMassFailure}},
 			PutData{Key: "k", Value: []byte{0, 255}},
 		},

@@ -50,13 +50,6 @@ type RemoveNode struct {
 	Expired bool `json:",omitempty"`
 }
 
-// SetFlapping sets or clears Node.Flapping.
-type SetFlapping struct {
-	Node     string
-	UUID     string
-	Flapping bool
-}
-
 // PauseMoves pauses healing and balancing until ResumeMoves. Moves in progress finish, and failover continues.
 type PauseMoves struct {
 	// Pause describes the pause. Apply ignores and overwrites its Session.
@@ -83,7 +76,7 @@ type MarkReplica struct {
 	Node      string
 	Session   uint64 // must be the replica's current Session for a removal, and its LogSession for an addition
 	InSync    bool
-	// Transient keeps a removal from counting toward the node's unreachable mark.
+	// Transient keeps a removal from counting toward a suspension of the node.
 	Transient bool `json:",omitempty"`
 }
 

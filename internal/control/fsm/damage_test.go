@@ -102,13 +102,13 @@ func TestDamage_LastsAsLongAsTheData(t *testing.T) {
 	c.wantReplicas("n0* n1(learner) n2")
 }
 
-func TestDamage_DoesNotMakeANodeUnreachable(t *testing.T) {
+func TestDamage_IsNoEvidenceAgainstTheNode(t *testing.T) {
 	c := newDamageCluster(t)
 	c.setInSync(false, "n1")
 	c.setDamaged(true, "n1")
 	c.setInSync(false, "n1")
-	if c.topo.Node("n1").Unreachable {
-		t.Error("the node is marked as unreachable")
+	if c.topo.Partitions[0].Replica("n1").Missed {
+		t.Error("the damage counts as a missed write")
 	}
 }
 

@@ -130,7 +130,7 @@ func mayWin(r *topology.Replica, n *topology.Node) bool {
 
 // bestReplica returns the best primary among the running replicas that match, or nil.
 func (d *draft) bestReplica(p *topology.Partition, match func(*topology.Replica) bool) *topology.Replica {
-	best := BestPrimary(&d.next, p, d.ranking(), func(r *topology.Replica, n *topology.Node) bool {
+	best := BestPrimary(&d.next, p, d.primaryCounts(), func(r *topology.Replica, n *topology.Node) bool {
 		return mayWin(r, n) && match(r)
 	})
 	if best == nil {

@@ -11,15 +11,6 @@ func (d *draft) primaryCounts() map[string]int {
 	return d.cachedPrimaryCounts
 }
 
-// ranking returns the ranking of the nodes as primaries. A failover rates the nodes once for all its partitions.
-func (d *draft) ranking() Ranking {
-	if d.cachedSuitability == nil {
-		suitability := d.next.Suitability()
-		d.cachedSuitability = &suitability
-	}
-	return Ranking{Primaries: d.primaryCounts(), Suitability: *d.cachedSuitability}
-}
-
 // setPrimary makes the node the primary of p in a new epoch.
 func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	d.clearPrimary(p)

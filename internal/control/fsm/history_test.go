@@ -251,7 +251,8 @@ func (h *history) randomAdminCommand(p *topology.Partition, node string) Command
 	case 5, 6:
 		return RemoveNode{Node: node, Force: coinFlip}
 	case 7:
-		return SetFlapping{Node: node, Flapping: coinFlip}
+		reasons := []topology.SuspensionReason{topology.SuspendedFlapping, topology.SuspendedLagging}
+		return suspendIf(coinFlip, h.topo, node, reasons[p.Index%len(reasons)])
 	case 8:
 		if coinFlip {
 			return PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, TTL: time.Duration(h.pick(2))}}
@@ -503,10 +504,8 @@ func checkRecoveriesAreRecorded(before, after *topology.Topology) error {
 		if prev == nil || prev.StateIndex != next.StateIndex {
 			continue
 		}
-		reachableAgain := prev.Unreachable && !next.Unreachable
-		repaired := prev.Impairment != topology.ImpairmentNone && next.Impairment == topology.ImpairmentNone
 		want := prev.RecoveredIndex
-		if reachableAgain || repaired {
+		if prev.IsUnfit() && !next.IsUnfit() {
 			want = after.Version
 		}
 		if next.RecoveredIndex != want {

@@ -32,7 +32,7 @@ type MarkLagging struct {
 	// LogSession must be the replica's current Replica.LogSession. A delayed command then cannot affect a replica that
 	// has started to copy again, and whose copy is not complete.
 	LogSession uint64
-	// Transient keeps the command from counting toward the node's unreachable mark.
+	// Transient keeps the command from counting toward a suspension of the node.
 	Transient bool `json:",omitempty"`
 }
 
@@ -63,6 +63,5 @@ func (c MarkLagging) apply(d *draft) Outcome {
 	}
 	r.Missed = r.Missed || (!c.Transient && !r.Damaged())
 	d.cancelMoveIfInvalid(p)
-	d.markUnreachableIfMajorityMissed(c.Node)
 	return changed()
 }

@@ -56,7 +56,7 @@ func (s *script) parseAdminCommand(line string, number func(string, uint64) uint
 	case "expect-restart":
 		return ExpectRestart{Node: subject, UUID: opts["uuid"], TTL: duration(value)}, true
 	case "flapping":
-		return SetFlapping{Node: subject, UUID: opts["uuid"], Flapping: value == "on"}, true
+		return suspendIf(value == "on", s.topo, subject, topology.SuspendedFlapping), true
 	case "remove":
 		return RemoveNode{Node: subject, UUID: opts["uuid"], Force: value == "force"}, true
 	case "pause":
@@ -140,7 +140,7 @@ func formatOverrides(n *topology.Node) string {
 	if n.RestartTTL > 0 {
 		overrides = append(overrides, "restarts within "+n.RestartTTL.String())
 	}
-	if n.Flapping {
+	if n.Suspension.Reason == topology.SuspendedFlapping {
 		overrides = append(overrides, "flapping")
 	}
 	if overrides == nil {

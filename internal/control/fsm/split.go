@@ -118,7 +118,6 @@ func (d *draft) completeSplit() {
 			d.cachedPrimaryCounts[child.Primary]++
 		}
 	}
-	d.cachedSuitability = nil
 	d.next.PartitionBytes = splitSizes(d.next.PartitionBytes)
 	d.splitFormerReplicas(count)
 	d.splitStragglers(count)

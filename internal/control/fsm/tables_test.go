@@ -148,11 +148,23 @@ func TestReportImpairment_BelongsToOneIncarnation(t *testing.T) {
 func TestFailover_ChoosesImpairedNodeLast(t *testing.T) {
 	c := newCheckedCluster(t, topology.Config{PartitionCount: 4, ReplicationFactor: 3}, 3)
 	c.apply(ReportImpairment{"n1", 1, topology.ImpairmentDiskSlow})
-	c.apply(SetFlapping{Node: "n2", Flapping: true})
+	c.apply(suspendIf(true, c.topo, "n2", topology.SuspendedFlapping))
 	for _, step := range []struct{ failed, successor string }{{"n0", "n2"}, {"n2", "n1"}} {
 		c.apply(FailNode{Node: step.failed, UUID: step.failed, Incarnation: 1})
 		if counts := PrimaryCounts(c.topo); counts[step.successor] != 4 {
 			t.Errorf("after %s failed: got primaries %v, want all on %s", step.failed, counts, step.successor)
 		}
 	}
+}
+
+// suspendIf returns the command that suspends the current incarnation of a node, or else clears its record.
+func suspendIf(suspend bool, t *topology.Topology, nodeID string, reason topology.SuspensionReason) SetSuspension {
+	c := SetSuspension{Node: nodeID}
+	if n := t.Node(nodeID); n != nil {
+		c.Incarnation = n.Incarnation
+	}
+	if suspend {
+		c.Suspension = topology.Suspension{Phase: topology.PhaseFailing, Reason: reason}
+	}
+	return c
 }

@@ -33,7 +33,7 @@ func Of(t *topology.Topology, seen Observations) public.Health {
 	}
 	// Causes precede their effects. For example, a state machine that has stopped leaves the in-sync set.
 	return summarize(countStates(t),
-		downNodes(t), sickNodes(t), recovering(seen), serviceProblems(t, seen),
+		downNodes(t), suspendedNodes(t), recovering(seen), serviceProblems(t, seen),
 		Offline(t), missingReplicas(t), unreliableData(t), faultyReplicas(t), noRoom(t), lowSpace(t),
 		unfinishedRestore(t), paused(t), onlyForwards(t), fewVoters(t),
 		slowStorage(t, seen.Tables), missingReports(t, seen.Measurements), conflicts(seen.Conflicts),

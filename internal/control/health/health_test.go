@@ -82,11 +82,14 @@ var healthCases = []struct {
 	{"degraded falling_behind@b", "reduce the writes", func(c *cluster) { c.follower.FallingBehind = true }},
 	{"degraded rebuilding@b", "partition-0", func(c *cluster) { c.follower.Integrity = topology.IntegrityRebuilding }},
 	{"degraded mismatch", "clusterkit verify", func(c *cluster) { c.partition.Mismatch = true }},
-	{"degraded impaired@b", "disk full", func(c *cluster) {
+	{"degraded suspended@b", "disk full", func(c *cluster) {
 		c.b.Impairment = topology.ImpairmentDiskFull
+		c.b.Suspension = topology.SuspensionFor(c.b.Impairment)
 		c.report(api.NodeStats{ID: "b", Full: true})
 	}},
-	{"degraded unreachable@b", "the writes of a", func(c *cluster) { c.b.Unreachable, c.follower.Missed = true, true }},
+	{"healthy suspended@b", "(lagging)", func(c *cluster) {
+		c.b.Suspension = topology.Suspension{Phase: topology.PhaseWaiting, Reason: topology.SuspendedLagging}
+	}},
 	{"degraded no_room low_space@b", "add disk space", func(c *cluster) {
 		c.PartitionBytes, c.b.CapacityBytes, c.c.CapacityBytes, c.b.Intent = []int64{95}, 100, 100, topology.IntentDrain
 	}},
@@ -150,7 +153,7 @@ func TestOf_FindsEachProblem(t *testing.T) {
 // The HTTP API hides only the field Error from a client that is no operator.
 func TestDescribe_KeepsTheErrorOutOfTheTexts(t *testing.T) {
 	for _, kind := range []public.ProblemKind{
-		public.ProblemJobFailing, public.ProblemJobSuspended, public.ProblemForwardsFailing,
+		public.ProblemJobFailing, public.ProblemForwardsFailing,
 		public.ProblemMachineStopped, public.ProblemMachineCopyFailing, public.ProblemMachineDiffers,
 	} {
 		p := Describe(topology.ServiceProblem{Kind: kind, Node: "a", Workload: job, Error: "hunter2"})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -34,18 +33,36 @@ func downNodes(t *topology.Topology) (problems []public.Problem) {
 	return problems
 }
 
-// sickNodes reports the nodes that run, but cannot keep up with their replicas.
-func sickNodes(t *topology.Topology) (problems []public.Problem) {
-	for _, n := range t.ImpairedNodes() {
-		problems = append(problems, degradedNode(public.ProblemImpaired, n.Node,
-			"is impaired ("+string(n.Reason)+"), so its primary roles move to other nodes",
-			"free disk space, or check the disk"))
-	}
-	for _, n := range t.UnreachableNodes() {
-		problems = append(problems, degradedNode(public.ProblemUnreachable, n.Node,
-			"is slow or unreachable and misses the writes of "+strings.Join(n.MissedFrom, ", ")+
-				", so its primary roles move to other nodes",
-			"open its service ports to all nodes, or check why it is slow"))
+// suspensionAdvice omits the impairments, which all have the same advice.
+var suspensionAdvice = map[topology.SuspensionReason]string{
+	topology.SuspendedUnreachable: "open its RaftAddr to all nodes",
+	topology.SuspendedLagging:     "if this lasts, check for a slow disk or link, and for a blocked service port",
+	topology.SuspendedFlapping:    "check it for crashes, a lack of memory and network faults",
+	topology.SuspendedJob:         "see its log, and fix the cause",
+}
+
+// suspendedNodes only warns of a node that seems to work again, so that its wait does not block a rollout.
+// Nothing shows that for a job, which no longer runs there.
+func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
+	for _, n := range t.Nodes {
+		s := n.Suspension
+		if n.State != topology.NodeActive || !s.InForce() {
+			continue
+		}
+		p := degradedNode(public.ProblemSuspended, n.ID,
+			fmt.Sprintf("is suspended (%s): %s, so primary roles prefer other nodes", s.Reason, s.Detail),
+			cmp.Or(suspensionAdvice[s.Reason], "free disk space, or check the disk"))
+		p.Subject.Name, p.Error = s.Job, s.Error
+		for _, index := range s.Partitions {
+			p.Subject.Partitions = append(p.Subject.Partitions, topology.PartitionID(index))
+		}
+		if s.Phase == topology.PhaseWaiting {
+			p.Advice += "; then wait for its next trial, or restart it"
+		}
+		if !n.IsUnfit() && s.Reason != topology.SuspendedJob {
+			p.Severity = public.SeverityWarning
+		}
+		problems = append(problems, p)
 	}
 	return problems
 }
@@ -169,9 +186,6 @@ func Describe(s topology.ServiceProblem) public.Problem {
 		p.Message = fmt.Sprintf("%s differs on %s, in %s", what, s.Node, where)
 		p.Advice = "first roll back or fix the build, because a repair makes its state final; if the problem stays, " +
 			"choose the node whose state is right, and run clusterkit machine repair " + s.Machine + " --from NODE"
-	case public.ProblemJobSuspended:
-		p.Message = fmt.Sprintf("%s avoids %s, where it kept failing in %s", what, s.Node, where)
-		p.Advice += "; fix the cause and restart it, or wait for the next try"
 	case public.ProblemJobWaiting:
 		p.Message = fmt.Sprintf("%s waits in %s until it has certainly ended on %s", what, where, s.Node)
 		p.Advice = "wait for up to that node's Failover.RideThrough"

@@ -66,7 +66,7 @@ func conflicts(texts []string) (problems []public.Problem) {
 	return problems
 }
 
-// slowStorage reports the nodes that refuse or delay writes, unless sickNodes already does.
+// slowStorage reports the nodes that refuse or delay writes, unless suspendedNodes already does.
 func slowStorage(t *topology.Topology, report *api.TableReport) (problems []public.Problem) {
 	if report == nil {
 		return nil
@@ -77,7 +77,7 @@ func slowStorage(t *topology.Topology, report *api.TableReport) (problems []publ
 		case n.Full:
 			problems = append(problems, warning(public.ProblemStorageFull, n.ID,
 				n.ID+" is full, so it refuses writes that add data", "add space, or delete data")...)
-		case record.Unreachable:
+		case record.IsUnfit():
 		case n.Stalled:
 			problems = append(problems, warning(public.ProblemSlow, n.ID,
 				"writes on "+n.ID+" wait for the storage to flush or compact its files",

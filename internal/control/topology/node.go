@@ -106,25 +106,19 @@ type Node struct {
 	// RestartTTL is the maximum expected downtime of an announced restart, or 0 if no restart is announced. The node's
 	// next start clears it.
 	RestartTTL time.Duration `json:",omitempty"`
-	// Flapping reports whether the node has recently failed and returned too often. A flapping node keeps its
-	// replicas, but is a primary only where no other node can be.
-	Flapping bool `json:",omitempty"`
-	// Unreachable reports whether the node is alive but most primaries cannot replicate to it. Such a node is a
-	// primary only where no other node can be. See [Topology.UnreachableNodes].
-	Unreachable bool `json:",omitempty"`
-	// Impairment is the fault that this incarnation has reported about itself. An impaired node is a primary only where
-	// no other node can be. While its disk is full, it gets no new replicas and loses those that stay out of sync.
+	// Suspension says why roles avoid the node. A restart clears it, unless a flapping node has failed again.
+	Suspension Suspension `json:",omitzero"`
+	// Impairment is the fault that this incarnation has reported about itself, which suspends it. While its disk is
+	// full, it also gets no new replicas and loses those that stay out of sync.
 	Impairment Impairment `json:",omitempty"`
 	// Problems lists the jobs and the calls to other nodes that keep failing in this incarnation.
 	// See [Topology.ServiceProblems].
 	Problems []ServiceProblem `json:",omitempty"`
-	// Suspensions has the last suspension of this incarnation from each job that has kept failing in it.
-	Suspensions []Suspension `json:",omitempty"`
 	// CapacityBytes is the total size of the replicas that the node's tables can hold, or 0 if it is unknown. It
 	// excludes the space of other programs and the room for compactions. It survives a restart. See [Watermark].
 	CapacityBytes int64 `json:",omitempty"`
-	// RecoveredIndex is the Raft index at which Unreachable or Impairment was last cleared, or 0 if neither was
-	// cleared since the node became active. It reveals a fault that began and ended between two observed topologies.
+	// RecoveredIndex is the Raft index at which [Node.IsUnfit] last became false, or 0 if it has not since the node
+	// became active. It reveals a fault that began and ended between two observed topologies.
 	RecoveredIndex uint64 `json:",omitempty"`
 	// DamageFound and DamageRepaired count how often the node has reported damage and a repair. They survive a
 	// restart, and reveal a repair that began and ended between two observed topologies.

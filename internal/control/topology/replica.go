@@ -62,7 +62,7 @@ type Replica struct {
 	// each serves another decision. Package fsm sets them, and Next clears them when they no longer apply.
 
 	// Missed reports whether the replica missed a write, so that the primary removed it from the in-sync set.
-	// It counts toward Node.Unreachable. A removal for a short network outage or for damage does not set it.
+	// It counts toward a Suspension. A removal for a short network outage or for damage does not set it.
 	Missed bool `json:",omitempty"`
 	// FallingBehind reports whether the replica is catching up, but more slowly than the partition's writes arrive.
 	// The primary sets and clears it, to warn the operator. A new epoch also clears it.
@@ -158,7 +158,7 @@ func (r *Replica) Validate() error {
 	case r.FallingBehind && !r.CatchingUp():
 		return errors.New("is falling behind, but is not copying")
 	case r.Missed && r.Damaged():
-		return errors.New("is damaged, and counts toward its node's unreachable mark")
+		return errors.New("is damaged, and counts toward a suspension of its node")
 	}
 	return nil
 }

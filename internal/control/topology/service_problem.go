@@ -50,7 +50,7 @@ func (n *Node) HasMachineProblem(machine string, kind ProblemKind) bool {
 }
 
 // ServiceProblems returns the workloads and state machines that primaries do not declare, the jobs that wait for
-// stragglers, and then the problems that the active nodes have reported and their suspensions, sorted by node. It omits
+// stragglers, and then the problems that the active nodes have reported, sorted by node. It omits
 // failing calls to nodes that are down, because a failover ends those.
 func (t *Topology) ServiceProblems() []ServiceProblem {
 	problems := slices.Concat(t.undeclaredWorkloads(), t.undeclaredMachines(), t.waitingJobs())
@@ -63,7 +63,6 @@ func (t *Topology) ServiceProblems() []ServiceProblem {
 				problems = append(problems, p)
 			}
 		}
-		problems = append(problems, n.suspensionProblems()...)
 	}
 	return problems
 }

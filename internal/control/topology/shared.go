@@ -100,7 +100,6 @@ const (
 
 	ProblemUndeclared         = public.ProblemUndeclared
 	ProblemJobFailing         = public.ProblemJobFailing
-	ProblemJobSuspended       = public.ProblemJobSuspended
 	ProblemJobWaiting         = public.ProblemJobWaiting
 	ProblemDisconnected       = public.ProblemDisconnected
 	ProblemLeaseGrowing       = public.ProblemLeaseGrowing

@@ -11,9 +11,8 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 	both := []Workload{route, job}
 	billing := Singleton{Name: "billing", Home: 1}
 	singleton := []Workload{billing.Workload()}
-	suspended := func(s Suspension) Node {
-		s.Workload = job
-		return Node{Workloads: both, Suspensions: []Suspension{s}}
+	in := func(phase SuspensionPhase, partitions ...int) Node {
+		return Node{Workloads: both, Suspension: Suspension{Phase: phase, Partitions: partitions}}
 	}
 	for name, test := range map[string]struct {
 		node, other Node
@@ -34,13 +33,13 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 			Node{}, Node{Tables: []string{"ledger"}}, []Shortfall{0, 0},
 		},
 		"a suspension": {
-			suspended(Suspension{AllPartitions: true}), Node{}, []Shortfall{suspendedJob, suspendedJob},
+			in(PhaseFailing), Node{}, []Shortfall{suspended, suspended},
 		},
 		"a singleton of a node that only forwards": {
 			Node{}, Node{Workloads: singleton, ForwardOnly: true}, []Shortfall{0, 0},
 		},
-		"a suspension in one partition": {suspended(Suspension{Partition: 1}), Node{}, []Shortfall{0, suspendedJob}},
-		"a suspension that has ended":   {suspended(Suspension{IsLifted: true}), Node{}, []Shortfall{0, 0}},
+		"a suspension in one partition": {in(PhaseWaiting, 1), Node{}, []Shortfall{0, suspended}},
+		"a suspension that has ended":   {in(PhaseTrial), Node{}, []Shortfall{0, 0}},
 	} {
 		test.node.ID, test.node.State, test.other.ID = "a", NodeActive, "b"
 		if test.other.State != NodeDown {
@@ -54,7 +53,7 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 		}
 		var got []Shortfall
 		for _, p := range topo.Partitions {
-			got = append(got, topo.Suitability().Shortfall(p, &test.node))
+			got = append(got, topo.Shortfall(p, &test.node))
 		}
 		if !slices.Equal(got, test.want) {
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
@@ -69,7 +68,8 @@ func TestSuitability_AllocatesNothingForEqualNodes(t *testing.T) {
 		workloads := []Workload{{Kind: WorkloadJob, Name: "import"}}
 		topo.Nodes = append(topo.Nodes, &Node{ID: id, State: NodeActive, Workloads: workloads})
 	}
-	if allocations := testing.AllocsPerRun(10, func() { topo.Suitability() }); allocations > 0 {
+	p := &Partition{}
+	if allocations := testing.AllocsPerRun(10, func() { topo.Shortfall(p, topo.Nodes[0]) }); allocations > 0 {
 		t.Errorf("got %v allocations", allocations)
 	}
 }

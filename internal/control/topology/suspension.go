@@ -3,90 +3,113 @@ package topology
 import (
 	"fmt"
 	"slices"
-
-	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
-// Suspension records that a job or singleton kept failing in one process, so that primary roles prefer other nodes.
+// Suspension records that a node cannot serve, so that primary roles and the Raft leadership prefer other nodes.
+// The zero value means that the node has no record. Package rebalance has the rule that sets it.
 //
-// The node's own report cannot do that. Suppose that a job fails on node-3, and that its roles move. No run is left to
-// fail there, so the report ends, and balancing would return the roles. The leader therefore records a suspension,
-// which lasts until the process exits or the leader gives it another try. Package rebalance has those rules.
+// Reports alone cannot do that. Suppose that a job fails on node-3, and that its roles move. No run is left to fail
+// there, so the report ends, and balancing would return the roles.
 //
-// A suspension forbids nothing. A suspended node still runs the job in the partitions that have no better node.
+// A suspension forbids nothing. The node keeps the roles for which there is no better node.
 type Suspension struct {
-	// Workload is the job or singleton.
-	Workload Workload
-	// AllPartitions reports whether the node is to blame, so that every partition avoids it. Otherwise the job has
-	// failed in only one partition, and only that one does.
-	AllPartitions bool `json:",omitempty"`
-	// Partition is the first of the partitions in which the job has failed, and Partitions is their number.
-	Partition  int `json:",omitempty"`
-	Partitions int `json:",omitempty"`
-	// Failures and Error are those of the node's last ServiceProblem.
-	Failures uint64 `json:",omitempty"`
-	Error    string `json:",omitempty"`
-	// Count is how often the process has been suspended from the job, including this time.
-	Count int
-	// IsLifted reports whether the node is being tried again. The record then only keeps Count.
-	IsLifted bool `json:",omitempty"`
+	Phase  SuspensionPhase
+	Reason SuspensionReason
+	// Detail describes the first evidence for people, such as "the calls of 3 of its 4 peers failed".
+	Detail string `json:",omitempty"`
+	// Job and Error are the name and the last error of a failing job. Error may contain the application's secrets.
+	Job, Error string `json:",omitempty"`
+	// Partitions has the indexes of the partitions that avoid the node. If it is empty, they all do.
+	Partitions []int `json:",omitempty"`
+	// Relapses counts the trials that the node has failed.
+	Relapses int `json:",omitempty"`
 }
 
-// Suspension returns the node's last suspension from w, which may have ended, or nil if there is none.
-// The result points into n.Suspensions.
-func (n *Node) Suspension(w Workload) *Suspension {
-	for i := range n.Suspensions {
-		if n.Suspensions[i].Workload == w {
-			return &n.Suspensions[i]
-		}
+// SuspensionPhase says how far a suspended node is on its way back.
+type SuspensionPhase string
+
+// The phases, in their order. New evidence leads back to the first.
+const (
+	PhaseFailing SuspensionPhase = "failing" // The evidence lasts.
+	PhaseWaiting SuspensionPhase = "waiting" // It has ended, but perhaps only because the roles or the load have.
+	PhaseTrial   SuspensionPhase = "trial"   // The node serves again. The record remains to count a relapse.
+)
+
+// SuspensionReason is the kind of evidence against a node: its own [Impairment], or one of the constants.
+type SuspensionReason string
+
+// The reasons other than impairments.
+const (
+	SuspendedUnreachable SuspensionReason = "unreachable" // Most of its peers cannot call it.
+	SuspendedLagging     SuspensionReason = "lagging"     // Primaries have removed it from their in-sync sets.
+	SuspendedFlapping    SuspensionReason = "flapping"    // It fails and returns repeatedly.
+	SuspendedJob         SuspensionReason = "job failing" // A job or singleton keeps failing on it.
+)
+
+// InForce reports whether some or all partitions avoid the node.
+func (s Suspension) InForce() bool { return s.Phase == PhaseFailing || s.Phase == PhaseWaiting }
+
+// Covers reports whether the partition with the given index avoids the node.
+func (s Suspension) Covers(partition int) bool {
+	return s.InForce() && (len(s.Partitions) == 0 || slices.Contains(s.Partitions, partition))
+}
+
+// Renewed returns the suspension that follows s because of new evidence, whose Phase and Relapses it ignores.
+func (s Suspension) Renewed(evidence Suspension) Suspension {
+	evidence.Phase, evidence.Relapses = PhaseFailing, s.Relapses
+	if s.Phase == PhaseTrial {
+		evidence.Relapses++
+	}
+	return evidence
+}
+
+// Validate checks the value of Node.Suspension in a cluster with the given number of partitions.
+func (s Suspension) Validate(partitions int) error {
+	isUnknown := func(index int) bool { return index < 0 || index >= partitions }
+	hasPhase := s.InForce() || s.Phase == PhaseTrial
+	if hasPhase != (s.Reason != "") || s.Relapses < 0 || slices.ContainsFunc(s.Partitions, isUnknown) {
+		return fmt.Errorf("suspension for %.80q: give it a phase, a reason, a count and existing partitions", s.Reason)
 	}
 	return nil
 }
 
-// IsSuspended reports whether the node has a suspension that has not ended.
-func (n *Node) IsSuspended() bool {
-	return slices.ContainsFunc(n.Suspensions, func(s Suspension) bool { return !s.IsLifted })
+// Fitness says how well a node as a whole can serve. Higher is better. A suspension moves a primary role or the Raft
+// leadership only to a fitter node, so nothing circulates among nodes that have the same trouble.
+type Fitness int
+
+// The values of Fitness.
+const (
+	Stuck   Fitness = iota // Its disk does not respond, so it cannot even read.
+	Unfit                  // Its disk or its network fails or delays requests right now.
+	Doubted                // It answers requests, but is suspended.
+	Fit                    // It is suspended in single partitions at most.
+)
+
+// Fitness returns the fitness of a node with this suspension.
+func (s Suspension) Fitness() Fitness {
+	switch {
+	case !s.InForce() || len(s.Partitions) > 0:
+		return Fit
+	case s.Phase == PhaseWaiting || s.Reason == SuspendedFlapping || s.Reason == SuspendedJob:
+		return Doubted
+	case s.Reason == SuspensionReason(ImpairmentDiskStuck):
+		return Stuck
+	}
+	return Unfit
 }
 
-// SuspendedPartition returns the partition that avoids a node because of s, which does not have AllPartitions. For a
-// singleton that is its current home. The result is nil if the partition does not exist.
-func (t *Topology) SuspendedPartition(s Suspension) *Partition {
-	index, partitions := s.Partition, t.PartitionsOf(s.Workload)
-	if s.Workload.Kind == WorkloadSingleton {
-		index = 0
-	}
-	if index >= len(partitions) {
-		return nil
-	}
-	return partitions[index]
+// IsUnfit reports whether the node is [Unfit] or worse, so that its roles must leave immediately.
+func (n *Node) IsUnfit() bool { return n.Suspension.Fitness() <= Unfit }
+
+// SuspensionFor returns the suspension of a node that reports i, which is not ImpairmentNone.
+func SuspensionFor(i Impairment) Suspension {
+	return Suspension{Phase: PhaseFailing, Reason: SuspensionReason(i), Detail: "it has reported that impairment"}
 }
 
-// suspensionProblems returns a problem of the kind ProblemJobSuspended for each suspension of n that has not ended.
-func (n *Node) suspensionProblems() (problems []ServiceProblem) {
-	for _, s := range n.Suspensions {
-		if !s.IsLifted {
-			problems = append(problems, ServiceProblem{
-				Kind: ProblemJobSuspended, Node: n.ID, Workload: s.Workload,
-				Partition: s.Partition, Partitions: s.Partitions, Failures: s.Failures, Error: s.Error,
-			})
-		}
-	}
-	return problems
+// IsValidImpairment reports whether i is one of the constants of its type.
+func IsValidImpairment(i Impairment) bool {
+	return i == ImpairmentNone || i == ImpairmentDiskFull || i == ImpairmentDiskSlow || i == ImpairmentDiskStuck
 }
 
-// ValidateSuspensions checks the value of Node.Suspensions.
-func ValidateSuspensions(suspensions []Suspension) error {
-	workloads := make([]Workload, 0, len(suspensions))
-	for _, s := range suspensions {
-		switch {
-		case s.Workload.Kind == WorkloadRoute || slices.Contains(workloads, s.Workload):
-			return fmt.Errorf("suspension from %v: name each job or singleton at most once", s.Workload)
-		case s.Count < 1 || s.Partition < 0 || s.Partitions < 1:
-			return fmt.Errorf("suspension from %v: give it a count, and the partitions that have failed", s.Workload)
-		case !textcheck.IsPrintable(s.Error, MaxProblemErrorBytes):
-			return fmt.Errorf("suspension Error %.80q: use at most %d printable bytes", s.Error, MaxProblemErrorBytes)
-		}
-		workloads = append(workloads, s.Workload)
-	}
-	return validateWorkloads(workloads)
-}
+// Impaired reports whether the node is active and has reported an impairment.
+func (n *Node) Impaired() bool { return n.State == NodeActive && n.Impairment != ImpairmentNone }

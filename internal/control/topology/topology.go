@@ -256,3 +256,17 @@ type Offsets struct {
 	// Revision is the table revision at which Epoch starts. Later epochs start above it.
 	Revision uint64 `json:"revision"`
 }
+
+// PrimariesOf returns the IDs of the primaries that replicate to the matching followers, by the follower's node ID.
+func (t *Topology) PrimariesOf(matches func(*Replica) bool) map[string][]string {
+	primaries := make(map[string][]string)
+	for _, p := range t.Partitions {
+		for i := range p.Replicas {
+			r := &p.Replicas[i]
+			if matches(r) && p.Primary != "" && p.Primary != r.Node && !slices.Contains(primaries[r.Node], p.Primary) {
+				primaries[r.Node] = append(primaries[r.Node], p.Primary)
+			}
+		}
+	}
+	return primaries
+}

@@ -247,12 +247,12 @@ func (c *Cluster) WaitSettled(ctx context.Context) error {
 	})
 }
 
-// WaitRecovered is like WaitSettled, but accepts an unbalanced cluster while a node is marked as flapping. Such a node
-// gets no primaries until it has run for 90 s without a failure.
+// WaitRecovered is like WaitSettled, but accepts an unbalanced cluster while a node is suspended. Such a node
+// gets no primaries until its next trial.
 func (c *Cluster) WaitRecovered(ctx context.Context) error {
 	return c.Wait(ctx, "the cluster to recover", func(v Views) bool {
 		// A new mark changes the topology's version, so the watcher evaluates this again.
-		return v.Agree() && v.Healthy() && (v.isBalancedByCountOrLoad(ctx) || c.hasFlappingNode(ctx))
+		return v.Agree() && v.Healthy() && (v.isBalancedByCountOrLoad(ctx) || c.hasSuspendedNode(ctx))
 	})
 }
 
@@ -273,10 +273,10 @@ func (v Views) isBalancedByCountOrLoad(ctx context.Context) bool {
 	return false
 }
 
-// hasFlappingNode returns false if no node responds.
-func (c *Cluster) hasFlappingNode(ctx context.Context) bool {
+// hasSuspendedNode returns false if no node responds.
+func (c *Cluster) hasSuspendedNode(ctx context.Context) bool {
 	type node struct{ Marks []string }
 	var response struct{ Nodes []node }
 	return c.Get(ctx, "/nodes", &response) == nil &&
-		slices.ContainsFunc(response.Nodes, func(n node) bool { return slices.Contains(n.Marks, "flaps") })
+		slices.ContainsFunc(response.Nodes, func(n node) bool { return slices.Contains(n.Marks, "suspended") })
 }

@@ -365,9 +365,9 @@ func (w *world) describe() string {
 		out += fmt.Sprintf("%s at version %d:", nodeID(i), t.Version)
 		for _, n := range t.Nodes {
 			out += fmt.Sprintf(" %s.%d %s", n.ID, n.Incarnation, n.State)
-			if n.Intent != "" || n.Flapping || n.RestartTTL != 0 || n.Weight != 1 {
-				out += fmt.Sprintf("(intent %q, flapping %v, restart %v, weight %d)",
-					n.Intent, n.Flapping, n.RestartTTL, n.Weight)
+			if n.Intent != "" || n.Suspension.InForce() || n.RestartTTL != 0 || n.Weight != 1 {
+				out += fmt.Sprintf("(intent %q, suspended %v, restart %v, weight %d)",
+					n.Intent, n.Suspension.InForce(), n.RestartTTL, n.Weight)
 			}
 		}
 		if t.Pause != nil {

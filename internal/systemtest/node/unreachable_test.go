@@ -103,8 +103,8 @@ func testMarkDemotesUnreachableNode(t *testing.T, c *cluster) {
 		time.Sleep(time.Second)
 	}
 	topo := nodes[0].Topology()
-	if u := topo.UnreachableNodes(); len(u) != 1 || u[0].Node != victim || len(u[0].MissedFrom) != 2 {
-		t.Errorf("UnreachableNodes = %v, want %s reported by both other nodes", u, victim)
+	if s := topo.Node(victim).Suspension; s.Phase != topology.PhaseFailing || s.Reason != topology.SuspendedLagging {
+		t.Errorf("%s has the suspension %+v, want it to be lagging", victim, s)
 	}
 	for _, p := range topo.Partitions {
 		if r := p.Replica(victim); r != nil && r.State == topology.ReplicaInSync {
@@ -113,6 +113,6 @@ func testMarkDemotesUnreachableNode(t *testing.T, c *cluster) {
 	}
 	s.blocked.Store(nil)
 	awaitTopology(t, nodes[0], "the cluster to recover", func(topo *topology.Topology) bool {
-		return healthy(topo, 3) && primariesBalanced(topo) && len(topo.UnreachableNodes()) == 0
+		return healthy(topo, 3) && primariesBalanced(topo) && !topo.Node(victim).Suspension.InForce()
 	})
 }

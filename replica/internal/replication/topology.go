@@ -344,18 +344,13 @@ func (n *Node) reportUncleanFailover(previous *topology.Topology, index int) {
 	}
 }
 
-// drainTimeout is how long an impaired primary waits for its writes in flight before it transfers its role.
+// drainTimeout is how long an unfit primary waits for its writes in flight before it transfers its role.
 const drainTimeout = 200 * time.Millisecond
 
-// maySkipDrain reports whether a node may be unable to commit its writes in flight.
-func maySkipDrain(n *topology.Node) bool {
-	return n.Unreachable || n.Impairment != topology.ImpairmentNone
-}
-
-// mayHaveSkippedDrain reports whether maySkipDrain was true in any topology from version on. A node can stop
+// mayHaveSkippedDrain reports whether the node was unfit in any topology from version on. A node can stop
 // draining, and then recover before its transfer commits. Its successor may see none of the topologies in between.
 func mayHaveSkippedDrain(n *topology.Node, version uint64) bool {
-	return maySkipDrain(n) || n.RecoveredIndex > version
+	return n.IsUnfit() || n.RecoveredIndex > version
 }
 
 // IsOpen reports whether this node is the primary of a partition, and has applied all entries that it has inherited.
@@ -379,5 +374,5 @@ func (n *Node) Drained(index int) bool {
 	}
 	// A transfer with writes in flight is as safe as a failover. A split is not.
 	timedOut := n.clock.Since(p.primary.revokedAt) >= drainTimeout
-	return timedOut && n.topology.Splitting == nil && maySkipDrain(n.topology.Node(n.config.NodeID))
+	return timedOut && n.topology.Splitting == nil && n.topology.Node(n.config.NodeID).IsUnfit()
 }

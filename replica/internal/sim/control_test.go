@@ -65,6 +65,9 @@ func (s *simulation) commit(commands ...fsm.Command) bool {
 	if next == previous {
 		return false
 	}
+	if more := suspensions(next); len(more) > 0 {
+		next, _ = fsm.Apply(previous, s.raftIndex, fsm.Entry{Commands: slices.Concat(commands, more)})
+	}
 	if s.trace != nil {
 		s.logf("commit %T%+v: %s", commands[0], commands, describeTopology(next))
 	}

@@ -200,7 +200,7 @@ func TestPacketLossOnAllLinks_BlamesNoNode(t *testing.T) {
 		first := len(s.topologies)
 		s.runFor(30 * time.Second)
 		for _, t := range s.topologies[first:] {
-			if marked := t.UnreachableNodes(); len(marked) > 0 {
+			if marked := laggingNodes(t); len(marked) > 0 {
 				s.failf("%s", marked[0])
 			}
 		}
@@ -212,8 +212,8 @@ func TestPacketLossOfOneNode_BlamesThatNode(t *testing.T) {
 		for _, m := range s.machines {
 			loseBetween(m, s.machines[1])
 		}
-		s.await("a mark", 10*time.Second, func() bool { return len(s.topology.UnreachableNodes()) > 0 })
-		if marked := s.topology.UnreachableNodes(); len(marked) != 1 || marked[0].Node != "n1" {
+		s.await("a mark", 10*time.Second, func() bool { return len(laggingNodes(s.topology)) > 0 })
+		if marked := laggingNodes(s.topology); len(marked) != 1 || marked[0] != "n1" {
 			s.failf("the marked nodes are %v, want n1", marked)
 		}
 	})

@@ -13,7 +13,7 @@ func (s *simulation) blockInbound(to *machine, d time.Duration) {
 	}
 }
 
-func (s *simulation) hasMarkedNode() bool { return len(s.topology.UnreachableNodes()) > 0 }
+func (s *simulation) hasMarkedNode() bool { return len(laggingNodes(s.topology)) > 0 }
 
 // Each machine in turn is unreachable for over a second.
 func TestShortOutages_MarkNoNode(t *testing.T) {
@@ -32,7 +32,7 @@ func TestShortOutages_MarkNoNode(t *testing.T) {
 					s.failf("no replica has left an in-sync set")
 				}
 				for _, t := range s.topologies[first:] {
-					if marked := t.UnreachableNodes(); len(marked) > 0 {
+					if marked := laggingNodes(t); len(marked) > 0 {
 						s.failf("%s", marked[0])
 					}
 				}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -59,7 +60,9 @@ func TestStuckFollowers_LeaveOnlyDownToTheMinimum(t *testing.T) {
 		s.machines[1].logStuck = s.now + 5*time.Second
 		s.machines[2].logStuck = s.now + 5*time.Second
 		s.await("an eviction", 1500*ms, func() bool { return s.topology.Partitions[0].InSync() == 2 })
-		s.await("the report", 200*ms, func() bool { return len(s.topology.ImpairedNodes()) == 1 })
+		s.await("the report", 200*ms, func() bool {
+			return slices.ContainsFunc(s.topology.Nodes, (*topology.Node).Impaired)
+		})
 		s.requireUnchanged(3 * time.Second)
 	})
 }

@@ -298,8 +298,8 @@ func describeNode(n *topology.Node) string {
 	if n.Impaired() {
 		text += fmt.Sprintf(", reports %v", n.Impairment)
 	}
-	if n.Unreachable {
-		text += ", marked as slow or unreachable"
+	if n.Suspension.Reason == topology.SuspendedLagging {
+		text += ", suspended as lagging"
 	}
 	return text
 }

@@ -1,0 +1,202 @@
+package rebalance
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+)
+
+const (
+	// A node that has failed flapThreshold times within flapWindow is flapping, until flapQuietPeriod has passed
+	// without a failure.
+	flapThreshold   = 3
+	flapWindow      = 10 * time.Minute
+	flapQuietPeriod = time.Minute
+	// maxTries is the number of nodes on which a job may fail in one partition before it stays where it is.
+	maxTries = 3
+)
+
+// findings has the suspensions that the current reports justify if they last, by node ID.
+type findings map[string]topology.Suspension
+
+// findEvidence returns the gravest evidence against each node: each step overwrites the earlier ones.
+func findEvidence(t *topology.Topology, m Memory, now time.Duration) findings {
+	found := make(findings)
+	found.addFailingJobs(t)
+	found.addFlapping(t, m, now)
+	found.addLagging(t)
+	found.addUnreachable(t)
+	return found
+}
+
+func (f findings) add(nodeID string, reason topology.SuspensionReason, format string, args ...any) {
+	f[nodeID] = topology.Suspension{Reason: reason, Detail: fmt.Sprintf(format, args...)}
+}
+
+// addUnreachable finds the nodes that most of their peers cannot call. One node is no majority, so neither a cut
+// between two nodes nor the reports of a node that is cut off suspend a healthy one.
+//
+// Failed forwards count against only one node at a time. The requests may be their cause, and would follow the roles.
+func (f findings) addUnreachable(t *topology.Topology) {
+	peers, blamed, callers := -1, "", make(map[string][]string)
+	for _, n := range t.Nodes {
+		if n.Suspension.Reason == topology.SuspendedUnreachable {
+			blamed = n.ID
+		}
+	}
+	for _, n := range t.Nodes {
+		if n.State != topology.NodeActive {
+			continue
+		}
+		peers++
+		for _, p := range n.Problems {
+			counts := p.Kind == topology.ProblemDisconnected || blamed == "" || blamed == p.Peer
+			if counts && t.Active(p.Peer) && !slices.Contains(callers[p.Peer], n.ID) {
+				callers[p.Peer] = append(callers[p.Peer], n.ID)
+			}
+		}
+	}
+	for id, failed := range callers {
+		if 2*len(failed) > peers {
+			f.add(id, topology.SuspendedUnreachable, "the calls of %d of its %d peers failed", len(failed), peers)
+		}
+	}
+}
+
+// addLagging finds the nodes that miss the writes of most of the primaries that replicate to them. One primary alone
+// may itself be at fault. An idle primary evicts no node, so two also suffice if they miss no writes themselves.
+// The evidence lasts until the node has caught up everywhere.
+func (f findings) addLagging(t *topology.Topology) {
+	evictors := t.PrimariesOf(func(r *topology.Replica) bool { return r.Missed && t.Active(r.Node) })
+	if len(evictors) == 0 {
+		return
+	}
+	all := t.PrimariesOf(func(r *topology.Replica) bool { return evictors[r.Node] != nil })
+	for id, primaries := range evictors {
+		sound := slices.DeleteFunc(slices.Clone(primaries), func(other string) bool { return evictors[other] != nil })
+		if 2*len(primaries) > len(all[id]) || len(sound) >= 2 || t.Node(id).IsUnfit() {
+			f.add(id, topology.SuspendedLagging, "it fell behind %d of its %d primaries", len(primaries), len(all[id]))
+		}
+	}
+}
+
+// recordFlaps adds a factFlap to next for each node that has failed since the previous observation. A graceful stop or
+// an announced restart is not a flap.
+func recordFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
+	announced := make(map[Incarnation]bool)
+	for f := range before {
+		if f.Kind == factRestart {
+			announced[f.Incarnation] = true
+		}
+	}
+	for f := range before {
+		if _, holds := next[f]; holds || f.Kind != factActive || announced[f.Incarnation] {
+			continue
+		}
+		n := t.NodeByUUID(f.Incarnation.UUID)
+		if n != nil && (n.State != topology.NodeDown || (n.Reason != topology.DownStopped && n.RestartTTL == 0)) {
+			next[fact{Kind: factFlap, Incarnation: Incarnation{UUID: n.UUID}, Session: f.Session}] = now
+		}
+	}
+}
+
+// addFlapping finds the nodes that this leader has seen fail repeatedly.
+func (f findings) addFlapping(t *topology.Topology, m Memory, now time.Duration) {
+	ages := make(map[string][]time.Duration) // by UUID
+	for flap, since := range m {
+		if flap.Kind == factFlap {
+			ages[flap.Incarnation.UUID] = append(ages[flap.Incarnation.UUID], now-since)
+		}
+	}
+	for _, n := range t.Nodes {
+		if flaps := ages[n.UUID]; len(flaps) >= flapThreshold && slices.Min(flaps) < flapQuietPeriod {
+			f.add(n.ID, topology.SuspendedFlapping, "it failed %d times within %v", len(flaps), flapWindow)
+		}
+	}
+}
+
+// addFailingJobs finds the nodes that may be the cause of a job's failures. Suppose that three nodes run a job:
+//
+//	it fails in                       the likely cause         what avoids node-3
+//	1 of the 5 partitions of node-3   node-3, or the data      that partition, which tries at most maxTries nodes
+//	all 5 partitions of node-3        node-3                   every partition
+//	partitions of two or all nodes    the database             nothing
+func (f findings) addFailingJobs(t *topology.Topology) {
+	for _, n := range t.Nodes {
+		for _, p := range n.Problems {
+			if p.Kind != topology.ProblemJobFailing || n.State != topology.NodeActive {
+				continue
+			}
+			evidence := topology.Suspension{
+				Reason: topology.SuspendedJob, Detail: p.Workload.String() + " kept failing there",
+				Job: p.Workload.Name, Error: p.Error, Partitions: []int{p.Partition},
+			}
+			isNew := !n.Suspension.Covers(p.Partition)
+			if isNew && n.Suspension.InForce() { // A report names one partition. The next follows once that has left.
+				evidence.Partitions = append(evidence.Partitions, n.Suspension.Partitions...)
+			}
+			switch isOutlier, failsInAll := compareWithPeers(t, n, p.Workload); {
+			case isOutlier && failsInAll && max(p.Partitions, len(evidence.Partitions)) > 1:
+				evidence.Partitions = nil
+				f[n.ID] = evidence
+			case isOutlier && isNew && f[n.ID].Reason == "" && hasTriesLeft(t, p.Partition):
+				f[n.ID] = evidence
+			}
+		}
+	}
+}
+
+// compareWithPeers reports whether at least half of the nodes that declare a job are fit, and do better at it than n.
+// However slowly the nodes notice that a database is down, half of them therefore keep their roles. It also reports
+// whether the job fails in all partitions of n.
+func compareWithPeers(t *topology.Topology, n *topology.Node, job topology.Workload) (isOutlier, failsInAll bool) {
+	runs := make(map[string]int)
+	for _, p := range t.PartitionsOf(job) {
+		runs[p.Primary]++
+	}
+	failsInAll = failingPartitions(n, job.Name) == runs[n.ID]
+	better, total := 0, 0
+	for _, peer := range t.Nodes {
+		if !peer.InService() || !peer.Declares(job) {
+			continue
+		}
+		total++
+		failing := failingPartitions(peer, job.Name)
+		if peer.Suspension.Fitness() == topology.Fit && (failing == 0 || (failsInAll && failing < runs[peer.ID])) {
+			better++
+		}
+	}
+	return 2*better >= total, failsInAll
+}
+
+// failingPartitions returns the number of partitions in which n reports that the named job fails.
+func failingPartitions(n *topology.Node, job string) int {
+	for _, p := range n.Problems {
+		if p.Kind == topology.ProblemJobFailing && p.Workload.Name == job {
+			return p.Partitions
+		}
+	}
+	return 0
+}
+
+// hasTriesLeft reports whether a partition exists, and may leave one more node because its job fails there.
+func hasTriesLeft(t *topology.Topology, partition int) bool {
+	tries := 1
+	for _, n := range t.Nodes {
+		if n.Suspension.InForce() && slices.Contains(n.Suspension.Partitions, partition) {
+			tries++
+		}
+	}
+	return tries < maxTries && partition < len(t.Partitions)
+}
+
+// hasFailureFollowed reports whether the job also fails on the current primary of one of s.Partitions. The suspension
+// must then stay in force. The partition would otherwise get a further try each time, and so circulate.
+func hasFailureFollowed(t *topology.Topology, s topology.Suspension) bool {
+	return slices.ContainsFunc(s.Partitions, func(index int) bool {
+		primary := t.Node(t.Partitions[index].Primary)
+		return primary != nil && failingPartitions(primary, s.Job) > 0
+	})
+}
