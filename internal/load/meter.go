@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/puzpuzpuz/xsync/v4"
 )
 
 const (
@@ -20,10 +22,34 @@ const (
 	longRequest = 5 * time.Second
 )
 
+// Counter is an exact sum that many cores can add to in parallel. Like Java's LongAdder, it is one integer until two
+// additions collide, and then takes a cache line for each core. The zero value is 0. It is safe for concurrent use.
+type Counter struct {
+	base    atomic.Int64
+	striped atomic.Pointer[xsync.Counter]
+}
+
+// Add adds n, which may be negative. Adding 0, as for the microseconds of a cached read, writes nothing.
+func (c *Counter) Add(n int64) {
+	if striped := c.striped.Load(); n != 0 && striped != nil {
+		striped.Add(n)
+	} else if before := c.base.Load(); n != 0 && c.base.Add(n) != before+n {
+		c.striped.CompareAndSwap(nil, xsync.NewCounter())
+	}
+}
+
+// Load returns the sum. It includes every call of Add that has returned.
+func (c *Counter) Load() int64 {
+	if striped := c.striped.Load(); striped != nil {
+		return c.base.Load() + striped.Value()
+	}
+	return c.base.Load()
+}
+
 // Meter counts the load on one node, by partition. The zero value counts nothing until [Meter.Resize] is called.
 // Its methods are safe for concurrent use. A Meter must not be copied.
 type Meter struct {
-	counters atomic.Pointer[[]atomic.Int64] // by partition, in units
+	counters atomic.Pointer[[]Counter] // by partition, in units
 	// short and long sum up the requests that have ended before longRequest, and the others.
 	short, long struct{ requests, microseconds atomic.Int64 }
 
@@ -54,7 +80,7 @@ func (m *Meter) Resize(partitions int) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	counters := make([]atomic.Int64, partitions)
+	counters := make([]Counter, partitions)
 	m.counters.Store(&counters)
 	m.since, m.keys = time.Now(), topKeys{}
 }
@@ -116,7 +142,8 @@ func (m *Meter) Take() Sample {
 	}
 	sample.Latency = time.Duration(microseconds/max(requests, 1)) * time.Microsecond
 	for partition := range *counters {
-		if units := (*counters)[partition].Swap(0); units > 0 {
+		if units := (*counters)[partition].Load(); units > 0 {
+			(*counters)[partition].Add(-units)
 			sample.Costs[partition] = float64(units) / unitsPerRequest
 		}
 	}

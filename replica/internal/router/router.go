@@ -72,7 +72,7 @@ type Router struct {
 	routesChanged chan struct{}
 	refreshedAt   time.Time
 	hints         map[Shard]partitionHints
-	fresh         map[tableShard]freshness
+	fresh         sync.Map // from tableShard to freshness; only writers hold mu
 }
 
 // Shard identifies a partition until the next split.
@@ -117,7 +117,6 @@ func New(config Config) *Router {
 		onGiveUp:      config.OnGiveUp,
 		routesChanged: make(chan struct{}),
 		hints:         make(map[Shard]partitionHints),
-		fresh:         make(map[tableShard]freshness),
 	}
 	rand.Read(r.callPrefix[:]) //#nosec G104 -- it never returns an error
 	return r

@@ -27,9 +27,8 @@ type freshness struct {
 // freshPosition returns a position that covers every write that was acknowledged more than maxAge ago. It reports
 // false if the router knows of none.
 func (r *Router) freshPosition(part tableShard, maxAge time.Duration) (replog.Position, bool) {
-	r.mu.Lock()
-	fresh := r.fresh[part]
-	r.mu.Unlock()
+	stored, _ := r.fresh.Load(part)
+	fresh, _ := stored.(freshness)
 	return fresh.position, time.Since(fresh.at) < maxAge
 }
 
@@ -73,11 +72,12 @@ func (r *Router) SendStale(
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// Followers learn of a commit late, so a position that is renewed too often would never be reached.
-	if request.PartitionCount == target.Count && started.Sub(r.fresh[part].at) > maxAge/2 {
+	_, wasRecent := r.freshPosition(part, time.Since(started)+maxAge/2)
+	if request.PartitionCount == target.Count && !wasRecent {
 		// A PrimaryOnly table acknowledges writes beyond the committed position. ReadIndex covers them.
 		position := response.Position
 		position.Index = max(position.Index, response.ReadIndex)
-		r.fresh[part] = freshness{position: position, at: started}
+		r.fresh.Store(part, freshness{position: position, at: started})
 	}
 	return nil
 }

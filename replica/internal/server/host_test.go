@@ -90,6 +90,8 @@ type fakeHost struct {
 	leaseLost   atomic.Bool
 	logFails    atomic.Bool
 	server      *Server
+	// onLeaseCheck, if set, runs in IsPrimary.
+	onLeaseCheck atomic.Pointer[func()]
 	// stop ends Run, and returns its error.
 	stop func() error
 }
@@ -150,6 +152,9 @@ func (h *fakeHost) Incarnation() uint64          { return h.incarnation }
 func (h *fakeHost) Topology() *topology.Topology { return h.topology.Load() }
 
 func (h *fakeHost) IsPrimary(p *topology.Partition) bool {
+	if hook := h.onLeaseCheck.Load(); hook != nil {
+		(*hook)()
+	}
 	return p.Serving() == h.id && !h.leaseLost.Load()
 }
 

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/puzpuzpuz/xsync/v4"
+
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -73,6 +75,7 @@ func newServer(config Config) (*Server, error) {
 		config:          config,
 		logger:          config.Options.Logger,
 		started:         time.Now(),
+		mu:              xsync.NewRBMutex(),
 		wakeTimer:       time.NewTimer(0),
 		logReady:        make(chan struct{}, 1),
 		storageReady:    make(chan struct{}, 1),

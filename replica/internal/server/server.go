@@ -8,7 +8,7 @@
 //
 // One mutex serializes the inputs of the engine. The goroutine that has an input delivers it, and no
 // goroutine blocks or runs application code while it holds the mutex. All slow work runs on other
-// goroutines, which report their results as further inputs.
+// goroutines, which report their results as further inputs. Cached reads are not inputs, so they share the mutex.
 //
 // # Inputs and effects
 //
@@ -52,11 +52,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/puzpuzpuz/xsync/v4"
+
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/lag"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
@@ -146,7 +149,8 @@ type Server struct {
 	// snapshotLackedRoom is set when an incoming snapshot does not fit on the disk.
 	snapshotLackedRoom atomic.Bool
 
-	mu     sync.Mutex
+	// mu has a slot for the readers of each core. Lock visits the slots only if a reader has come since the last Lock.
+	mu     *xsync.RBMutex
 	engine *engine.Engine
 	// topology is the last topology that the engine was given, or nil.
 	topology *topology.Topology
@@ -178,14 +182,22 @@ type earlyOperation struct {
 // Now returns the time since Open. It is the clock of the engine.
 func (s *Server) Now() time.Duration { return time.Since(s.started) }
 
-// lock acquires the mutex and prepares the engine for inputs. It returns the engine's time.
-func (s *Server) lock() time.Duration {
+// clocks returns Now, and the wall clock as the time since the Unix epoch.
+func (s *Server) clocks() (now, wallTime time.Duration) {
+	t := time.Now()
+	now = t.Sub(s.started)
+	if s.config.WallClockOffset != nil {
+		t = t.Add(s.config.WallClockOffset())
+	}
+	return now, t.Sub(time.Unix(0, 0)) // UnixNano would overflow in a distant year.
+}
+
+// lock acquires the mutex and prepares the engine for inputs.
+func (s *Server) lock() {
 	s.mu.Lock()
-	now := time.Now()
-	elapsed := now.Sub(s.started)
-	s.engine.Advance(elapsed)
-	s.engine.Tables.SetWallTime(s.wallTime(now))
-	return elapsed
+	now, wallTime := s.clocks()
+	s.engine.Advance(now)
+	s.engine.Tables.SetWallTime(wallTime)
 }
 
 // unlock starts the work that the inputs have caused, and releases the mutex.
@@ -355,6 +367,14 @@ func (s *Server) Cancel(op *tablestate.Operation) {
 		s.engine.Tables.Refuse(op, "the request was canceled")
 	}
 	s.engine.Tables.Cancel(op)
+}
+
+// ReadCached calls tablestate.Evaluator.ReadCached on the caller's goroutine, in parallel with other such calls.
+func (s *Server) ReadCached(read *protocol.CachedRead) (protocol.Record, bool) {
+	token := s.mu.RLock()
+	defer s.mu.RUnlock(token)
+	record, ok := s.engine.Tables.ReadCached(read, s.clocks)
+	return record, ok && !s.stopped
 }
 
 // Inspect calls f with exclusive access to the engine. The function must not block.

@@ -247,10 +247,10 @@ func (s *Service) readCached(read protocol.CachedRead) (protocol.Record, bool) {
 	read.TopologyVersion = max(read.TopologyVersion, table.Created, table.RestoredAt)
 	read.Key.Table = cmp.Or(table.Storage, name)
 	read.PrimaryOnly = table.Options.PrimaryOnly
-	record, readAt, ok := s.server.ReadCached(&read)
+	record, ok := s.server.ReadCached(&read)
 	if ok {
 		read.Key.Table = name
-		s.counters.CountCachedRead(&read, readAt-arrived)
+		s.counters.CountCachedRead(&read, s.server.Now()-arrived)
 	}
 	return record, ok
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -20,7 +21,7 @@ func (s *simulation) checkCachedRead(p *process, submitted *exchange) {
 	record, hit := p.engine.Tables.ReadCached(&protocol.CachedRead{
 		Key: request.Keys[0], Partition: request.Partition, PartitionCount: request.PartitionCount,
 		TopologyVersion: p.view.Version, Stale: isStale, After: request.After, PrimaryOnly: submitted.PrimaryOnly,
-	})
+	}, func() (_, _ time.Duration) { return s.now - p.booted, p.wallTime() })
 	if !hit {
 		return
 	}

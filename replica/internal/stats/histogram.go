@@ -2,8 +2,9 @@ package stats
 
 import (
 	"math/bits"
-	"sync/atomic"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/load"
 )
 
 // The upper bounds of a histogram's buckets double from firstBucketBound to about 17 s. One more bucket has
@@ -18,8 +19,8 @@ const (
 // It costs two atomic additions per duration. A prometheus.Histogram costs more, and cannot be subtracted to
 // get the percentiles of a recent period.
 type histogram struct {
-	buckets [boundedBuckets + 1]atomic.Int64
-	sum     atomic.Int64 // in microseconds, because nanoseconds would overflow on a node with many watches
+	buckets [boundedBuckets + 1]load.Counter
+	sum     load.Counter // in microseconds, because nanoseconds would overflow on a node with many watches
 }
 
 func (h *histogram) observe(d time.Duration) {

@@ -2,6 +2,7 @@ package tablestate
 
 import (
 	"math"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -165,42 +166,47 @@ func (p *partition) cacheRange(s *scanLookup) {
 }
 
 // ReadCached performs an OpGet or an OpGetStale of one key, if the cache has the answer. Otherwise it reports false,
-// and the driver submits an Operation. ReadCached has no Effects. The driver must not modify the value.
-func (e *Evaluator) ReadCached(read *protocol.CachedRead) (protocol.Record, bool) {
+// and the driver submits an Operation. The driver must not modify the value.
+//
+// ReadCached changes nothing, so calls may run in parallel between two inputs. It leaves the first use of a row to an
+// Operation, which marks the row. Only for a deadline does it ask clocks for the monotonic time and the wall time.
+func (e *Evaluator) ReadCached(read *protocol.CachedRead, clocks func() (_, _ time.Duration)) (protocol.Record, bool) {
 	p := e.route(read.Partition, read.PartitionCount)
 	if p == nil || e.node.Topology().Version < read.TopologyVersion || p.Applied().ClearedDrop < e.drops.newest {
 		return protocol.Record{}, false
 	}
 	r := p.cachedRow(read.Key)
-	if r == nil || (read.ValueLimit > 0 && len(r.Value) > read.ValueLimit) {
+	if r == nil || !r.Used || (read.ValueLimit > 0 && len(r.Value) > read.ValueLimit) {
 		return protocol.Record{}, false
+	}
+	var now format.Clocks
+	clock := *e.clock
+	if r.Deadline != 0 {
+		monotonic, wall := clocks()
+		clock.Advance(monotonic)
+		now[format.WallClock] = max(wall, 0)
 	}
 	if read.Stale {
-		serves := p.hasReached(read.After) && !p.isAheadOfCatalog() && !e.isPastWallDeadline(r.Record)
-		return r.Export(e.clocks(p.Applied().Clock)), serves
-	}
-	if p.primary == nil || !p.primary.IsOpen() || p.mayHaveRevealedChange(read) {
-		return protocol.Record{}, false
+		now[format.PartitionClock] = p.Applied().Clock
+		isPastWallDeadline := r.Deadline.Clock() == format.WallClock && r.IsOverdue(now)
+		return r.Export(now), p.hasReached(read.After) && !p.isAheadOfCatalog() && !isPastWallDeadline
 	}
 	// The lease must be valid after the read. Otherwise a successor may have acknowledged newer writes.
-	if p.primary.IsRevoked() || !p.primary.HasLease() {
+	if !p.IsOpenPrimary() || p.mayHaveRevealedChange(read) || p.primary.IsRevoked() || !p.primary.HasLease() {
 		return protocol.Record{}, false
 	}
-	if r.Deadline != 0 {
-		p.advanceClock(true)
-	}
-	now := e.clocks(p.primary.clock)
+	// advanceClock would add this much, or nothing during an outage. A record that seems overdue is only a miss.
+	now[format.PartitionClock] = p.primary.clock + clock.Since(p.primary.clockAt)
 	return r.Export(now), !r.IsOverdue(now)
 }
 
 // cachedRow returns the row that has the whole record of a key, or nil.
 func (p *partition) cachedRow(key protocol.Key) *rowcache.Row {
-	rows := p.usableRows()
-	if rows == nil {
+	if p.rows == nil || p.usableRows() == nil { // The first check keeps usableRows from creating a set.
 		return nil
 	}
 	var buffer [inlineKeyBytes]byte
-	return rows.Get(format.AppendQualifiedName(buffer[:0], key.Table, key.Name))
+	return p.rows.Get(format.AppendQualifiedName(buffer[:0], key.Table, key.Name))
 }
 
 // mayHaveRevealedChange reports whether a response may have shown a change of the key that the cache lacks.
@@ -219,6 +225,9 @@ func (p *partition) mayHaveRevealedChange(read *protocol.CachedRead) bool {
 // completeFromCache completes an OpGet or an OpGetStale of one key, and reports whether the cache had the answer.
 func (e *Evaluator) completeFromCache(op *Operation) bool {
 	p, request := op.partition, &op.Request
+	if r := p.cachedRow(request.Keys[0]); r != nil {
+		r.Used = true
+	}
 	if op.PrimaryOnly && p.Applied().Index < p.LastIndex() {
 		return false // Response.ReadIndex must cover the writes to other keys that were acknowledged early.
 	}
@@ -226,7 +235,7 @@ func (e *Evaluator) completeFromCache(op *Operation) bool {
 		Key: request.Keys[0], Partition: request.Partition, PartitionCount: request.PartitionCount,
 		ValueLimit: request.ValueLimit, Stale: request.Op == protocol.OpGetStale, After: request.After,
 	}
-	cached, ok := e.ReadCached(&read)
+	cached, ok := e.ReadCached(&read, func() (_, _ time.Duration) { return e.clock.Monotonic(), e.wallTime })
 	if !ok {
 		return false
 	}

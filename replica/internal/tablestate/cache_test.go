@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replication/replicationtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog/replogtest"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablestate/rowcache"
+	"github.com/skshohagmiah/clusterkit/replica/internal/uptime"
 )
 
 // cachingNode is a primary without followers that has a row cache.
@@ -51,8 +52,12 @@ func (n *cachingNode) setRequest(name, value string) protocol.Request {
 	return writeRequest(call, mutation)
 }
 
+// isCached reports whether the cache serves a key without a TTL. Like an Operation, it first marks the row as used.
 func (n *cachingNode) isCached(name string, primaryOnly bool) bool {
-	_, hit := n.ReadCached(&protocol.CachedRead{Key: tableKey(name), PartitionCount: 1, PrimaryOnly: primaryOnly})
+	if r := n.partitions[0].cachedRow(tableKey(name)); r != nil {
+		r.Used = true
+	}
+	_, hit := n.ReadCached(&protocol.CachedRead{Key: tableKey(name), PartitionCount: 1, PrimaryOnly: primaryOnly}, nil)
 	return hit
 }
 
@@ -227,6 +232,53 @@ func TestReadCached_MissesWhileAnotherReadMaySeeANewerValue(t *testing.T) {
 	require("in storage", false, false)
 	n.StorageWritten()
 	require("applied", true, true)
+}
+
+func TestReadCached_LeavesEveryChangeToAnOperation(t *testing.T) {
+	n := newCachingNode(t, 1<<20)
+	read := &protocol.CachedRead{Key: tableKey("a"), PartitionCount: 1}
+	if n.ReadCached(read, nil); n.partitions[0].rows != nil {
+		t.Error("a miss has created a set of rows")
+	}
+	for operations, want := range []bool{false, false, true} { // One adds the row, and the next marks it.
+		for range 2 {
+			if _, hit := n.ReadCached(read, nil); hit != want {
+				t.Errorf("after %d operations, the hit is %v", operations, hit)
+			}
+		}
+		n.submit(getRequest("a"))
+	}
+}
+
+func TestReadCached_CountsTheTimeSinceTheLastInput(t *testing.T) {
+	const ms = time.Millisecond
+	for _, test := range []struct {
+		wallClock, stale bool
+		// remaining is 0 for a miss.
+		ttl, elapsed, remaining time.Duration
+	}{
+		{ttl: 30 * ms, elapsed: 10 * ms, remaining: 20 * ms},
+		{ttl: 30 * ms, elapsed: 30 * ms},
+		{ttl: time.Second, elapsed: time.Hour, remaining: time.Second - uptime.MaxStep}, // a paused process
+		{stale: true, ttl: 30 * ms, elapsed: time.Hour, remaining: 30 * ms},
+		{wallClock: true, ttl: 30 * ms, elapsed: 10 * ms, remaining: 20 * ms},
+		{wallClock: true, ttl: time.Second, elapsed: time.Second},
+		{wallClock: true, stale: true, ttl: 30 * ms, elapsed: 10 * ms, remaining: 20 * ms},
+		{wallClock: true, stale: true, ttl: time.Second, elapsed: time.Second},
+	} {
+		n, key := newCachingNode(t, 1<<20), tableKey("a")
+		n.submit(writeRequest(protocol.Call{}, protocol.Mutation{Key: key, TTL: test.ttl, WallClock: test.wallClock}))
+		n.submit(getRequest("a"))
+		n.submit(getRequest("a"))
+		before := *n.Evaluator.clock
+		clocks := func() (_, _ time.Duration) { return before.Monotonic() + test.elapsed, n.wallTime + test.elapsed }
+
+		got, hit := n.ReadCached(&protocol.CachedRead{Key: key, PartitionCount: 1, Stale: test.stale}, clocks)
+
+		if hit != (test.remaining > 0) || (hit && got.Remaining != test.remaining) || *n.Evaluator.clock != before {
+			t.Errorf("%+v: the hit is %v, with %v remaining at %+v", test, hit, got.Remaining, *n.Evaluator.clock)
+		}
+	}
 }
 
 func TestRowCache_KeepsAUsedRowDuringOtherReads(t *testing.T) {

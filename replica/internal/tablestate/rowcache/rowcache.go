@@ -37,8 +37,8 @@ type Row struct {
 	format.Record
 	// ValueOmitted means that only storage has the value.
 	ValueOmitted bool
-	// used means that a read has used the row since it last entered the eviction queue.
-	used bool
+	// Used means that a read has used the row since it last entered the eviction queue. The caller of Get sets it.
+	Used bool
 	// unreadSplits counts the puts that have divided the range since a scan has last used it.
 	unreadSplits uint8
 	// size is the row's part of Cache.bytes.
@@ -92,9 +92,9 @@ func (c *Cache) Evict() {
 			oldest.set.unlink(oldest)
 			continue
 		}
-		if oldest.used && skipped < maxSecondChances {
+		if oldest.Used && skipped < maxSecondChances {
 			skipped++
-			oldest.used = false
+			oldest.Used = false
 			oldest.dequeue()
 			c.enqueue(oldest)
 			continue
@@ -162,13 +162,12 @@ func (c *Cache) NewSet() *Set {
 // Len returns the number of rows.
 func (s *Set) Len() int { return len(s.byName) }
 
-// Get returns the row that has the whole record of a qualified name, or nil. It marks the row as used.
+// Get returns the row that has the whole record of a qualified name, or nil. It changes nothing.
 func (s *Set) Get(name []byte) *Row {
 	r := s.byName[string(name)]
 	if r == nil || r.ValueOmitted {
 		return nil
 	}
-	r.used = true
 	return r
 }
 
@@ -379,7 +378,7 @@ func (s *Set) FirstRecord(names NameRange) (first *Row, emptyUntil string) {
 		r = s.rangeBefore(at)
 	}
 	for r != nil && at < r.End && at < names.End {
-		r.used = true
+		r.Used = true
 		r.unreadSplits = 0
 		if r.Name == at && r.Exists() {
 			return r, at
