@@ -52,7 +52,8 @@ func (f findings) addUnreachable(t *topology.Topology) {
 		}
 		peers++
 		for _, p := range n.Problems {
-			counts := p.Kind == topology.ProblemDisconnected || blamed == "" || blamed == p.Peer
+			counts := p.Kind == topology.ProblemDisconnected ||
+				(p.Kind == topology.ProblemForwardsFailing && (blamed == "" || blamed == p.Peer))
 			if counts && t.Active(p.Peer) && !slices.Contains(callers[p.Peer], n.ID) {
 				callers[p.Peer] = append(callers[p.Peer], n.ID)
 			}
