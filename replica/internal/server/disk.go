@@ -67,6 +67,11 @@ func (s *Server) writeStorage() {
 			if batch.Flush {
 				s.spawn(func() { s.saveCheckpoint() })
 			}
+			if pause := s.storage.TakePause(); pause > 0 {
+				s.unlock()
+				wakeup.Sleep(s.ctx, pause) // No batch is in flight, so the engine cannot take this for a stuck disk.
+				s.lock()
+			}
 			batch = s.engine.Replication.NextStorageBatch()
 			s.unlock()
 		}

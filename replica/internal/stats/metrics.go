@@ -138,7 +138,7 @@ func (r *Reporter) collectStorage(out metricWriter) {
 			float64(stats.FreeBytes))
 	}
 	out.gauge("replica_memtable_bytes", "Size of pebble's memtables.", float64(stats.MemtableBytes))
-	out.gauge("replica_l0_sublevels", "Sublevels in level 0 of pebble. Writes stall above 16.",
+	out.gauge("replica_l0_sublevels", "Sublevels in level 0 of pebble. Writes slow down above 8.",
 		float64(stats.L0Sublevels))
 	out.gauge("replica_compaction_debt_bytes", "Estimated size of the data that pebble has yet to compact.",
 		float64(stats.CompactionDebtBytes))

@@ -575,7 +575,7 @@ func TestPebbleAssumption_FailedCompactionsAreRetried(t *testing.T) {
 				a.requireNoError(s.compactL0())
 			} else {
 				time.Sleep(salvage.ProblemSpanLifetime + salvage.RecheckInterval) // The healer has stopped helping.
-				for range maxL0Sublevels / 2 {
+				for range backlogSublevels {
 					s.overwrite(25)
 				}
 			}

@@ -255,12 +255,12 @@ func TestInstall_RepairsPartOfUnknownDamage(t *testing.T) {
 
 func TestCompactions_ContinueWithUnrepairedDamage(t *testing.T) {
 	forEachRot(t, func(t *testing.T, s *rotStore, _ int) {
-		for range 2 * maxL0Sublevels {
+		for range maxL0Sublevels + 4 {
 			s.overwrite(99)
 			time.Sleep(time.Second) // the interval of the writes
 		}
 		stats, failures := s.Stats(), s.pebble.Metrics().Compact.FailedCount
-		if stats.L0Sublevels > maxL0Sublevels || stats.WriteStalls > 0 || failures > 8 || len(s.Damage()) == 0 {
+		if stats.L0Sublevels > 2*backlogSublevels || stats.WriteStalls > 0 || failures > 8 || len(s.Damage()) == 0 {
 			t.Errorf("%d failed compactions, %d damaged spans, %+v", failures, len(s.Damage()), stats)
 		}
 		s.checkReads()

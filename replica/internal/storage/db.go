@@ -9,8 +9,8 @@
 //
 // Pebble would block or end the process in three situations that a node has to survive:
 //
-//   - The disk is slow. With more than 48 MiB of memtables, or more than 16 sublevels in L0, Commit waits in DB.admit.
-//     Close interrupts that wait, as it does every other.
+//   - The disk is slow. DB.TakePause slows the writer to the rate of compactions. As a last resort, Commit stalls
+//     above 48 MiB of memtables or 32 sublevels in L0. Close interrupts that wait, as it does every other.
 //   - The disk is full. DB.Full asks the caller to stop adding data while deletes and compactions still fit. A write
 //     that meets a full disk waits for space, and any other write error stops only the store; see guardFS.
 //   - An sstable has a bad block. Reads of its keys return a *kv.DamageError until Drop or Install replaces them, and
@@ -121,6 +121,7 @@ type DB struct {
 	status        atomic.Pointer[status]
 	wake          chan struct{} // asks the monitor for a new status
 	uncounted     atomic.Int64  // bytes written since the status was taken
+	unpaced       atomic.Int64  // bytes committed since TakePause
 	stalls        atomic.Int64
 	deletes       atomic.Int64  // deletes that the reclaimer has not seen
 	rangeDeleted  chan struct{} // wakes the reclaimer
@@ -227,7 +228,7 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		LBaseMaxBytes:         4 * db.memtableSize,
 		L0CompactionThreshold: 8, // four sublevels
 		MaxManifestFileSize:   db.memtableSize / 4,
-		// DB.admit applies the backpressure.
+		// DB.TakePause and DB.admit apply the backpressure.
 		MemTableStopWritesThreshold: math.MaxInt32,
 		L0StopWritesThreshold:       math.MaxInt32,
 		EventListener: &pebble.EventListener{

@@ -28,7 +28,7 @@ func (db *DB) startSalvage() (err error) {
 		return err
 	}
 	db.exciser = salvage.NewExciser(db.damage, host, db.memtableSize)
-	db.healer = salvage.NewHealer(db.exciser, host, maxL0Sublevels)
+	db.healer = salvage.NewHealer(db.exciser, host, backlogSublevels)
 	db.options.EventListener.CompactionEnd = db.healer.CompactionEnded
 	return nil
 }

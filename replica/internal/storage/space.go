@@ -21,9 +21,13 @@ const (
 	noSpaceHold = 2 * time.Second
 	// unlimited stands for the size of a file system that does not report one.
 	unlimited = math.MaxInt64 / 4
+	// Writes slow down above backlogSublevels in L0, twice the number at which a compaction starts.
+	backlogSublevels = 8
+	// maxWritePause is below the second after which a primary gives up on a follower that stores nothing.
+	maxWritePause = 900 * time.Millisecond
 	// Writes stall above these limits.
 	maxMemtables   = 3
-	maxL0Sublevels = 16
+	maxL0Sublevels = 32
 )
 
 // Stats describes a store. Counters start at zero in Open.
@@ -50,6 +54,8 @@ type status struct {
 
 	// allMemtables is MemtableBytes plus the flushed memtables that are still allocated.
 	allMemtables int64
+	// pacedSublevels is L0Sublevels, or 0 if slower writes would not help compactions.
+	pacedSublevels int
 }
 
 // space is the state of the disk.
@@ -136,6 +142,9 @@ func (db *DB) monitor() {
 	timer := time.NewTimer(idleInterval)
 	defer timer.Stop()
 	for {
+		if db.status.Load().stalled {
+			timer.Reset(busyInterval / 10) // Writers wait for the next status.
+		}
 		select {
 		case <-db.ctx.Done():
 			return
@@ -178,8 +187,10 @@ func (db *DB) refreshStatus() {
 	db.updateSpace(next.FreeBytes, db.headroom(next.DiskBytes-compacting)-compacting)
 	// On a full disk, compactions may depend on the deletes that a stall would block.
 	// A stall cannot help compactions that damage blocks.
-	next.stalled = next.MemtableBytes > maxMemtables*db.memtableSize ||
-		next.L0Sublevels > maxL0Sublevels && !db.Full() && !db.healer.IsBlocked()
+	if !db.Full() && !db.healer.IsBlocked() {
+		next.pacedSublevels = next.L0Sublevels
+	}
+	next.stalled = next.MemtableBytes > maxMemtables*db.memtableSize || next.pacedSublevels > maxL0Sublevels
 	next.stalled = next.stalled || db.config.Volatile && db.backlogThreatensBudget(next, metrics)
 	previous := db.status.Swap(next)
 	db.uncounted.Add(-counted)

@@ -80,7 +80,7 @@ func (b *Batch) addRangeDelete(span kv.Span) {
 }
 
 // Commit applies the batch atomically, even while the store is Full. The changes are visible when it
-// returns, and durable after the next Flush. Commit blocks while flushes or compactions are behind,
+// returns, and durable after the next Flush. Commit blocks while flushes or compactions are far behind,
 // until the store fails or closes. The batch cannot be used again.
 func (b *Batch) Commit() error {
 	if b.err != nil {
@@ -95,6 +95,7 @@ func (b *Batch) Commit() error {
 	if err := db.admit(batchBytes(b.batch)); err != nil {
 		return err
 	}
+	db.unpaced.Add(batchBytes(b.batch))
 	db.commitMu.RLock()
 	for db.fence != nil && db.fence.blocks(b.batch) {
 		lifted := db.fence.lifted
@@ -116,30 +117,43 @@ func (b *Batch) Commit() error {
 	return errors.Join(b.batch.Close(), db.stopError())
 }
 
+// writePause returns how long a writer pauses after some bytes, so that compactions keep up with it.
+//
+// Suppose that compactions absorb 28 MB/s. A faster writer makes L0 grow. At 9 sublevels it pauses for 1 ms per MB,
+// at 10 for 4 ms, and at 14 for 36 ms, which is 28 MB/s, so L0 stops growing. The square covers a wide range of disks
+// in small steps: one that is ten times faster settles at 10 sublevels, and one that is ten times slower at 27.
+func writePause(bytes int64, sublevels int) time.Duration {
+	excess := int64(max(0, sublevels-backlogSublevels))
+	return min(time.Duration(bytes*excess*excess), maxWritePause)
+}
+
+// TakePause returns how long the writer should pause for the commits since the last call, usually 0. Commit does not
+// pause by itself, so that the caller can tell this deliberate wait from a disk that blocks.
+func (db *DB) TakePause() time.Duration {
+	pause := writePause(db.unpaced.Swap(0), db.status.Load().pacedSublevels)
+	if pause > 0 {
+		db.stalls.Add(1)
+	}
+	return pause
+}
+
 // admit accounts for a write. It waits while the store is stalled, or while the status is so old
 // that it could hide a stall or a full disk.
 func (db *DB) admit(size int64) error {
-	stalled := false
-	for delay := time.Millisecond; ; delay = min(2*delay, busyInterval) {
+	if db.status.Load().stalled {
+		db.stalls.Add(1)
+	}
+	for {
 		uncounted, status := db.uncounted.Load(), db.status.Load()
-		if status.stalled || uncounted >= db.memtableSize/8 || time.Since(status.time) >= busyInterval/2 {
+		if !status.stalled && (uncounted >= db.memtableSize/8 || time.Since(status.time) >= busyInterval/2) {
 			wakeup.Signal(db.wake)
 		}
 		if !status.stalled && uncounted < db.memtableSize {
 			db.uncounted.Add(size)
 			return nil
 		}
-		if status.stalled && !stalled {
-			stalled = true
-			db.stalls.Add(1)
-		}
 		if _, err := receive(db.ctx, db, status.replaced); err != nil {
 			return err
-		}
-		if db.status.Load().stalled {
-			if err := db.sleep(delay); err != nil {
-				return err
-			}
 		}
 	}
 }

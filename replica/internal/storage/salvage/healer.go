@@ -26,7 +26,7 @@ const (
 
 // Healer keeps compactions going while sstables are damaged.
 //
-// Suppose that a compaction meets a bad block, in a store whose writes stall above 16 sublevels of L0. The Healer
+// Suppose that a compaction meets a bad block, in a store whose writes slow down above 8 sublevels of L0. The Healer
 // pauses compactions for 1 s, then for 2 s, and so on up to a minute, so that they do not fail in a loop. Each further
 // flush adds a sublevel. If no repair has come at 8 sublevels, the Healer quarantines the defect, and compactions
 // resume.
@@ -51,11 +51,11 @@ type Healer struct {
 	compactionErr error
 }
 
-// NewHealer returns the Healer of a store whose writes stall above a number of sublevels in L0.
-func NewHealer(exciser *Exciser, compactor Compactor, stallSublevels int) *Healer {
+// NewHealer returns the Healer of a store whose writes slow down above a number of sublevels in L0.
+func NewHealer(exciser *Exciser, compactor Compactor, backlogSublevels int) *Healer {
 	return &Healer{
 		tracker: exciser.tracker, exciser: exciser, compactor: compactor,
-		backlogSublevels: stallSublevels / 2, ioErrorSublevels: 4 * stallSublevels,
+		backlogSublevels: backlogSublevels, ioErrorSublevels: 8 * backlogSublevels,
 		wake: make(chan struct{}, 1), suspects: make(map[string]bool), blockers: make(map[string]bool),
 	}
 }

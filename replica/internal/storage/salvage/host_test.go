@@ -26,8 +26,8 @@ import (
 const (
 	allKeys = "abcdefghijkl"
 	// valueBytes gives each key a block of its own.
-	valueBytes     = 5000
-	stallSublevels = 16
+	valueBytes       = 5000
+	backlogSublevels = 8
 )
 
 func check(t *testing.T, err error) {

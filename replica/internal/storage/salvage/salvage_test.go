@@ -207,7 +207,7 @@ func TestHoles_KeepTheirFormat(t *testing.T) {
 
 // runHealer starts a Healer, and tells it that a compaction has failed to read the oldest sstable.
 func (s *plainStore) runHealer() *Healer {
-	healer := NewHealer(s.exciser, s, stallSublevels)
+	healer := NewHealer(s.exciser, s, backlogSublevels)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { healer.Run(ctx) })
@@ -255,7 +255,7 @@ func TestHealer_NoticesTheEndOfAnIOErrorAndClearsTheBacklog(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newPlainStore(t)
 		s.unreadable.Store(true)
-		s.sublevels.Store(stallSublevels)
+		s.sublevels.Store(2 * backlogSublevels)
 		healer := s.runHealer()
 		time.Sleep(RecheckInterval / 2)
 		s.want("???????????? defect al")
@@ -271,7 +271,7 @@ func TestHealer_NoticesTheEndOfAnIOErrorAndClearsTheBacklog(t *testing.T) {
 func TestHealer_DoublesThePauseOfCompactionsUpToAMinute(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newPlainStore(t)
-		healer := NewHealer(s.exciser, s, stallSublevels)
+		healer := NewHealer(s.exciser, s, backlogSublevels)
 		failure := &sstables.ReadError{Path: s.oldest.Path, Err: syscall.EIO}
 		for _, want := range []int{1, 2, 4, 8, 16, 32, 60, 60} {
 			healer.CompactionEnded(pebble.CompactionInfo{Err: failure})
