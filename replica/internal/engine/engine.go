@@ -41,9 +41,7 @@ func Recover(config Config, recovery *replication.Recovery, store kv.Reader, rem
 
 // Advance sets the monotonic time of the following inputs. The time must not decrease.
 func (e *Engine) Advance(now time.Duration) {
-	if gap := e.clock.Advance(now); gap > 0 {
-		e.Replication.Lag().Disk().Exclude(gap)
-	}
+	e.Replication.Lag().Disk().Advance(e.clock.Advance(now))
 }
 
 // SetTopology applies a topology; see replication.Node.SetTopology. An error means that the topology does not fit the

@@ -98,7 +98,7 @@ func (n *Node) NextStorageBatch() *StorageBatch {
 		batch = n.collectApplies()
 	}
 	if batch != nil && !batch.Flush {
-		n.lag.Disk().StorageWriteStarted()
+		n.lag.Disk().StorageWrites.Start()
 	}
 	n.storage.inFlight = batch
 	return batch
@@ -130,11 +130,11 @@ func (n *Node) collectApplies() *StorageBatch {
 func (n *Node) StorageWritten() {
 	batch := n.storage.inFlight
 	n.storage.inFlight = nil
-	n.lag.Disk().StorageWriteFinished()
 	if batch.Flush {
 		n.finishLayoutChange(batch.layout)
 		return
 	}
+	n.lag.Disk().StorageWrites.Finish()
 	for _, a := range batch.applies {
 		p := n.partitions[a.index]
 		before := p.applied
@@ -292,12 +292,12 @@ type Lookup interface {
 
 // StartLookup adds a read to Effects.Lookups. The node times all reads, to notice a stuck disk.
 func (n *Node) StartLookup(l Lookup) {
-	n.lag.Disk().ReadStarted()
+	n.lag.Disk().Reads.Start()
 	n.effects.Lookups = append(n.effects.Lookups, l)
 }
 
 // LookupDone reports that Run has succeeded.
 func (n *Node) LookupDone(l Lookup) {
-	n.lag.Disk().ReadFinished()
+	n.lag.Disk().Reads.Finish()
 	l.Finish()
 }

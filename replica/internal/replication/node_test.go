@@ -67,7 +67,7 @@ func (n *node) settle() error {
 
 // tick lets time pass, and ticks once.
 func (n *node) tick(d time.Duration) {
-	n.Lag().Disk().Exclude(n.clock.Advance(n.clock.Monotonic() + d))
+	n.Lag().Disk().Advance(n.clock.Advance(n.clock.Monotonic() + d))
 	n.Tick()
 }
 

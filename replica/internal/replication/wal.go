@@ -169,7 +169,7 @@ func (n *Node) NextLogBatch() *LogBatch {
 	}
 	n.wal.inFlight = batch
 	n.wal.idleTicks = 0
-	n.lag.Disk().LogWriteStarted()
+	n.lag.Disk().LogWrites.Start()
 	n.rounds.LogWriteStarted(n.wal.unwritten.Len() > 0)
 	return batch
 }

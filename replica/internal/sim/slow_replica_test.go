@@ -176,24 +176,21 @@ func TestSlowDisk_IsReportedAsStuckWhenItBlocks(t *testing.T) {
 	})
 }
 
-func TestImpairment_DoublesWithEachRelapse(t *testing.T) {
+// The cluster, not the node, makes the return of roles wait longer after a relapse.
+func TestImpairment_EndsAsSoonAfterARelapse(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		s.keepRoles = true
-		relapses := []struct{ healthy, impaired time.Duration }{
-			{0, 4 * time.Second}, {time.Second, 8 * time.Second}, {time.Second, 16 * time.Second},
-			{70 * time.Second, 4 * time.Second},
-		}
 		isImpaired := func() bool { return s.topology.Node("n0").Impaired() }
-		for _, relapse := range relapses {
-			s.runFor(relapse.healthy)
+		for range 3 {
+			s.runFor(time.Second)
 			l := s.startLoad(s.plainKey(0))
 			s.machines[0].logDelay = constant(100 * ms)
 			s.await("the report", 1500*ms, isImpaired)
 			l.stopped = true
 			s.machines[0].logDelay = nil
-			s.runFor(relapse.impaired - 500*ms)
+			s.runFor(3500 * ms)
 			if !isImpaired() {
-				s.failf("the report ends before %v", relapse.impaired)
+				s.failf("the report ends before 4 s")
 			}
 			s.await("the recovery", time.Second, s.isHealthy)
 		}

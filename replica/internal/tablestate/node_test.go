@@ -27,7 +27,7 @@ type singleNode struct {
 }
 
 func (n *singleNode) Advance(now time.Duration) {
-	n.Lag().Disk().Exclude(n.Evaluator.clock.Advance(now))
+	n.Lag().Disk().Advance(n.Evaluator.clock.Advance(now))
 }
 
 func (n *singleNode) now() time.Duration { return n.Evaluator.clock.Monotonic() }

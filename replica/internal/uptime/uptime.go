@@ -25,16 +25,16 @@ type Clock struct {
 	uptime    Time
 }
 
-// Advance sets the monotonic time, which must not decrease. If the process seems to have lacked the CPU since the last
-// call, Advance returns how much uptime has passed in that gap. Otherwise it returns 0.
-func (c *Clock) Advance(monotonic time.Duration) (gap time.Duration) {
+// Advance sets the monotonic time, which must not decrease. It returns the time since the last call, or 0 if the
+// process seems to have lacked the CPU in that time.
+func (c *Clock) Advance(monotonic time.Duration) (running time.Duration) {
 	step := min(monotonic-c.monotonic, MaxStep)
 	c.uptime += step
 	c.monotonic = monotonic
 	if step > maxInputGap {
-		return step
+		return 0
 	}
-	return 0
+	return step
 }
 
 // Now returns the uptime.

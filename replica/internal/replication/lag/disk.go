@@ -12,10 +12,8 @@ import (
 const (
 	// storageTimeout is how long storage may block before the node reports a stuck disk.
 	storageTimeout = 1500 * time.Millisecond
-	// The report of a slow or stuck disk outlasts the fault by minImpairment. The time doubles with each relapse, up
-	// to maxImpairment. It starts at the minimum again after the disk has been healthy for maxImpairment.
-	minImpairment = 4 * time.Second
-	maxImpairment = 64 * time.Second
+	// reportTime is how long the report of a slow or stuck disk outlasts the last sign of the fault.
+	reportTime = 4 * time.Second
 )
 
 // Disk is what this node knows about its own disk.
@@ -25,128 +23,81 @@ const (
 // moves its primary roles, and the new primaries remove it from their in-sync sets. The report ends 4 s after the last
 // slow sync.
 type Disk struct {
+	// LogWrites, StorageWrites and Reads time the node's I/O. StorageWrites are those that should not need the disk.
+	// They exclude the pauses with which storage slows its writer down, because a deliberate wait is no fault.
+	LogWrites, StorageWrites, Reads Work
+
 	monitor *Monitor
 	isFull  bool
-
-	// logWrite and storageWrite are the writes in flight.
-	logWrite, storageWrite diskWork
-	// reads counts the reads of storage in flight. readProgressAt is when one last finished, or the first one started.
-	reads          int
-	readProgressAt uptime.Time
-
-	// impairment ends at impairedUntil, which is holdTime after the last sign of the fault.
-	impairment    topology.Impairment
-	impairedUntil uptime.Time
-	holdTime      time.Duration
+	// The reports of a stuck and of a slow disk end at these times. reported is the last announced Impairment.
+	stuckUntil, slowUntil uptime.Time
+	reported              topology.Impairment
 }
 
-// diskWork times one write. The zero value means that none is in flight.
-type diskWork struct {
-	isRunning bool
-	started   uptime.Time
+// Work times the operations of one kind. Many may be in flight.
+type Work struct {
+	inFlight int
+	// blocked is the time since one of them last finished, or the first one started.
+	blocked time.Duration
 }
 
-// elapsed returns how long the write has been in flight, or 0.
-func (d *Disk) elapsed(w diskWork) time.Duration {
-	if !w.isRunning {
-		return 0
-	}
-	return d.monitor.now() - w.started
-}
+// Start reports the start of one operation.
+func (w *Work) Start() { w.inFlight++ }
 
-// LogWriteStarted reports that the node has started to write its log.
-func (d *Disk) LogWriteStarted() { d.logWrite = diskWork{isRunning: true, started: d.monitor.now()} }
+// Finish reports the end of one operation.
+func (w *Work) Finish() { *w = Work{inFlight: w.inFlight - 1} }
 
-// LogWriteFinished reports that the write is durable.
-//
-// A node with a slow disk has no primary roles and thus no samples, so its log writes stand in for them. A sample
-// spans up to two of them.
+// LogWriteFinished finishes one of LogWrites. A node with a slow disk has no primary roles and thus no samples, so its
+// log writes stand in for them. A sample spans up to two of them.
 func (d *Disk) LogWriteFinished() {
 	if m := d.monitor; m.own.isSlow() {
-		m.own.addWait(m.delay(2*d.elapsed(d.logWrite)), m.now())
+		m.own.addWait(m.delay(2*d.LogWrites.blocked), m.now())
 		m.own.hasEvidence = true
 	}
-	d.logWrite = diskWork{}
+	d.LogWrites.Finish()
 }
 
-// StorageWriteStarted reports that the node has started a write to storage that should not need the disk.
-func (d *Disk) StorageWriteStarted() {
-	d.storageWrite = diskWork{isRunning: true, started: d.monitor.now()}
-}
-
-// StorageWriteFinished reports that no write to storage is in flight.
-func (d *Disk) StorageWriteFinished() { d.storageWrite = diskWork{} }
-
-// ReadStarted reports that the node has started a read of storage. Many may be in flight.
-func (d *Disk) ReadStarted() {
-	if d.reads == 0 {
-		d.readProgressAt = d.monitor.now()
+// Advance reports that time has passed. The caller leaves out a gap in which the process did not run, because it could
+// then neither start its I/O nor report the results.
+func (d *Disk) Advance(elapsed time.Duration) {
+	for _, w := range [...]*Work{&d.LogWrites, &d.StorageWrites, &d.Reads} {
+		if w.inFlight > 0 {
+			w.blocked += elapsed
+		}
 	}
-	d.reads++
-}
-
-// ReadFinished reports the end of one read.
-func (d *Disk) ReadFinished() {
-	d.reads--
-	d.readProgressAt = d.monitor.now()
-}
-
-// Exclude removes a gap between two inputs from the measurements. The process did not run during the gap, so it could
-// neither start its I/O nor report the results.
-func (d *Disk) Exclude(gap time.Duration) {
-	d.readProgressAt += gap
-	d.logWrite.started += gap
-	d.storageWrite.started += gap
 }
 
 // IsStorageStuck reports whether a write or the reads of storage have blocked for 1.5 s.
 func (d *Disk) IsStorageStuck() bool {
-	readsAreStuck := d.reads > 0 && d.monitor.now()-d.readProgressAt >= storageTimeout
-	return readsAreStuck || d.elapsed(d.storageWrite) >= storageTimeout
+	return max(d.StorageWrites.blocked, d.Reads.blocked) >= storageTimeout
 }
 
 // IsLogBlocked reports whether the log write in flight has taken so long that no primary should count on this node.
-func (d *Disk) IsLogBlocked() bool { return d.elapsed(d.logWrite) > d.monitor.config.catchUpLatency() }
+func (d *Disk) IsLogBlocked() bool { return d.LogWrites.blocked > d.monitor.config.catchUpLatency() }
 
 // SetFull reports whether storage is too full for writes that add data.
-func (d *Disk) SetFull(isFull bool) {
-	if isFull != d.isFull {
-		d.isFull = isFull
-		d.monitor.env.ImpairmentChanged()
-	}
-}
+func (d *Disk) SetFull(isFull bool) { d.isFull = isFull }
 
 // Impairment returns what the node should report to the cluster.
 func (d *Disk) Impairment() topology.Impairment {
-	if d.isFull {
+	switch now := d.monitor.now(); {
+	case d.isFull:
 		return topology.ImpairmentDiskFull
+	case now < d.stuckUntil:
+		return topology.ImpairmentDiskStuck
+	case now < d.slowUntil:
+		return topology.ImpairmentDiskSlow
 	}
-	return d.impairment
+	return topology.ImpairmentNone
 }
 
-// Tick detects a stuck disk, and ends the report of an impairment. Call it every uptime.TickInterval.
+// Tick detects a stuck disk, and announces a new Impairment. Call it every uptime.TickInterval.
 func (d *Disk) Tick() {
-	switch {
-	case d.IsStorageStuck() || (d.elapsed(d.logWrite) >= Timeout && d.isSuspected()):
-		d.impair(topology.ImpairmentDiskStuck)
-	case d.impairment != topology.ImpairmentNone && d.monitor.now() >= d.impairedUntil:
-		d.impairment = topology.ImpairmentNone
-		d.monitor.env.ImpairmentChanged()
+	if d.IsStorageStuck() || (d.LogWrites.blocked >= Timeout && d.isSuspected()) {
+		d.stuckUntil = d.monitor.now() + reportTime
 	}
-}
-
-// impair starts or extends the report of an impairment. Within one report, the reason can only get worse.
-func (d *Disk) impair(reason topology.Impairment) {
-	now := d.monitor.now()
-	if d.impairment == topology.ImpairmentNone {
-		if now-d.impairedUntil > maxImpairment {
-			d.holdTime = 0
-		}
-		d.holdTime = min(max(2*d.holdTime, minImpairment), maxImpairment)
-	}
-	d.impairedUntil = now + d.holdTime
-	if d.impairment != reason && d.impairment != topology.ImpairmentDiskStuck {
-		d.impairment = reason
+	if d.reported != d.Impairment() {
+		d.reported = d.Impairment()
 		d.monitor.env.ImpairmentChanged()
 	}
 }
@@ -156,7 +107,7 @@ func (d *Disk) impair(reason topology.Impairment) {
 func (d *Disk) isSuspected() bool {
 	m := d.monitor
 	isLate := func(g *Group) bool { return g.own().sample.isOverdue() }
-	if d.impairment != topology.ImpairmentNone || slices.ContainsFunc(slices.Collect(maps.Values(m.groups)), isLate) {
+	if m.now() < max(d.stuckUntil, d.slowUntil) || slices.ContainsFunc(slices.Collect(maps.Values(m.groups)), isLate) {
 		return true
 	}
 	isOut := func(p *topology.Partition) bool {

@@ -301,7 +301,7 @@ func TestDisk_IsSlowAfterThreeLateWrites(t *testing.T) {
 		}
 	}
 	c.latency["node-1"] = 2 * ms
-	c.run(minImpairment)
+	c.run(reportTime)
 	if got := disk.Impairment(); got != topology.ImpairmentNone {
 		t.Errorf("the impairment is %q after timely writes", got)
 	}

@@ -135,7 +135,7 @@ func (m *Monitor) Tick() {
 	m.measureUsual()
 	wasDelayed := m.own.charge > 0
 	if m.own.tick(m.usualCost); wasDelayed && m.own.isSlow() {
-		m.disk.impair(topology.ImpairmentDiskSlow)
+		m.disk.slowUntil = m.now() + reportTime
 	}
 	for _, n := range m.nodes {
 		n.tick(m.usualCost)
