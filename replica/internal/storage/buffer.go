@@ -1,8 +1,6 @@
 package storage
 
 import (
-	"bufio"
-	"cmp"
 	"errors"
 	"io"
 
@@ -12,44 +10,6 @@ import (
 // fileBufferBytes is the size of the writes and sequential reads of an sstable. Pebble itself makes a system call for
 // every 4 KiB. In a profile, these calls took more than half of the CPU time of flushes and compactions.
 const fileBufferBytes = 256 << 10
-
-// bufferedWriteFile is a new sstable. Pebble only appends to it, and reads it after it has closed it.
-type bufferedWriteFile struct {
-	vfs.File
-	writer *bufio.Writer
-}
-
-func newBufferedWriteFile(file vfs.File) vfs.File {
-	return bufferedWriteFile{File: file, writer: bufio.NewWriterSize(file, fileBufferBytes)}
-}
-
-func (f bufferedWriteFile) Write(p []byte) (int, error) { return f.writer.Write(p) }
-
-func (f bufferedWriteFile) Sync() error {
-	if err := f.writer.Flush(); err != nil {
-		return err
-	}
-	return f.File.Sync()
-}
-
-func (f bufferedWriteFile) SyncData() error {
-	if err := f.writer.Flush(); err != nil {
-		return err
-	}
-	return f.File.SyncData()
-}
-
-func (f bufferedWriteFile) SyncTo(length int64) (fullSync bool, err error) {
-	if err := f.writer.Flush(); err != nil {
-		return false, err
-	}
-	return f.File.SyncTo(length)
-}
-
-func (f bufferedWriteFile) Close() error {
-	flushErr := f.writer.Flush()
-	return cmp.Or(flushErr, f.File.Close())
-}
 
 // readAheadFile is an sstable that pebble has opened for sequential reads. Pebble opens such a file for one iterator,
 // so the calls are not concurrent.

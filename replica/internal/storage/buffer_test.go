@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"io"
@@ -51,7 +52,8 @@ func newCountingFile(t *testing.T, size int) (*countingFile, []byte) {
 	return &countingFile{File: file}, content
 }
 
-func TestBufferedWriteFile_WritesOnceBeforeItSyncsOrCloses(t *testing.T) {
+func TestSSTableFile_WritesOnceBeforeItSyncsOrCloses(t *testing.T) {
+	db := open(t, newDisk(unlimited).config())
 	finishers := map[string]func(vfs.File) error{
 		"Sync":     vfs.File.Sync,
 		"SyncData": vfs.File.SyncData,
@@ -65,7 +67,7 @@ func TestBufferedWriteFile_WritesOnceBeforeItSyncsOrCloses(t *testing.T) {
 		for _, writeErr := range []error{nil, syscall.ENOSPC} {
 			file, _ := newCountingFile(t, 0)
 			file.err = writeErr
-			buffered := newBufferedWriteFile(file)
+			buffered := sstableFile{file, db, bufio.NewWriterSize(file, fileBufferBytes)}
 			for range 10 {
 				if _, err := buffered.Write(make([]byte, 4096)); err != nil {
 					t.Fatal(err)

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -172,10 +173,11 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	if err := db.tryWrite(create); err != nil {
 		return nil, err
 	}
+	bufferBytes := fileBufferBytes
 	if db.config.Volatile {
-		return sstableFile{file, db}, nil // Buffers only save system calls.
+		bufferBytes = 1 // Buffers only save system calls.
 	}
-	return newBufferedWriteFile(sstableFile{file, db}), nil
+	return sstableFile{file, db, bufio.NewWriterSize(file, bufferBytes)}, nil
 }
 
 func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
@@ -224,22 +226,32 @@ func (db *DB) pauseRead() {
 	}
 }
 
-// sstableFile is an sstable that is open for writing.
+// sstableFile is a new sstable. Pebble only appends to it, and reads it after it has closed it.
 type sstableFile struct {
 	vfs.File
-	db *DB
+	db     *DB
+	buffer *bufio.Writer
 }
 
 func (f sstableFile) Write(p []byte) (n int, err error) {
 	err = f.db.tryWrite(func() error {
-		n, err = f.File.Write(p)
+		n, err = f.buffer.Write(p)
 		return err
 	})
 	return n, err
 }
 
-func (f sstableFile) Sync() error     { return f.db.tryWrite(f.File.Sync) }
-func (f sstableFile) SyncData() error { return f.db.tryWrite(f.File.SyncData) }
+func (f sstableFile) flush() error    { return f.db.tryWrite(f.buffer.Flush) }
+func (f sstableFile) Sync() error     { return cmp.Or(f.flush(), f.db.tryWrite(f.File.Sync)) }
+func (f sstableFile) SyncData() error { return cmp.Or(f.flush(), f.db.tryWrite(f.File.SyncData)) }
+func (f sstableFile) Close() error    { return cmp.Or(f.flush(), f.File.Close()) }
+
+func (f sstableFile) SyncTo(length int64) (fullSync bool, err error) {
+	if err := f.flush(); err != nil {
+		return false, err
+	}
+	return f.File.SyncTo(length)
+}
 
 // blockFile is an sstable that is open for reading. Each call of ReadAt must ask for one block with its trailer, or
 // for the footer.
