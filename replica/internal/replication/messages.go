@@ -22,6 +22,7 @@ const (
 	messageCopyRequest             // format.SpanSet
 	messageCopy                    // repair.Piece
 	messageCompare                 // compare.Message
+	messagePacedAck                // replog.Ack, from a node whose storage slows writes down on purpose
 )
 
 // peer is this node's record of another node.
@@ -255,7 +256,11 @@ func (n *Node) appendFollowerMessages(b []byte, p *Partition, node string) []byt
 		if p.isBlockedCatchUp() || p.repair.HasUnreportedDamage() {
 			ack.Match = 0 // The primary keeps probing until it learns the real index.
 		}
-		b = ack.AppendTo(appendMessageHeader(b, p, messageAck))
+		kind := byte(messageAck)
+		if n.lag.Disk().IsPacing() {
+			kind = messagePacedAck
+		}
+		b = ack.AppendTo(appendMessageHeader(b, p, kind))
 	}
 	if f.probeFrom == node {
 		f.probeFrom = ""
@@ -282,7 +287,7 @@ func (n *Node) Receive(node string, packet []byte) error {
 		switch kind {
 		case messageAppend:
 			message = replog.DecodeAppend(&d)
-		case messageAck:
+		case messageAck, messagePacedAck:
 			ack = replog.DecodeAck(&d)
 		case messageCompare:
 			comparison = compare.DecodeMessage(&d)
@@ -300,8 +305,8 @@ func (n *Node) Receive(node string, packet []byte) error {
 		switch kind {
 		case messageAppend:
 			p.handleAppend(node, &message)
-		case messageAck:
-			p.handleAck(node, &ack)
+		case messageAck, messagePacedAck:
+			p.handleAck(node, &ack, kind == messagePacedAck)
 		case messageCompare:
 			p.compare.Handle(node, comparison)
 		case messageCopyRequest:
@@ -368,17 +373,17 @@ func (n *Node) resumeStarved() {
 	}
 }
 
-func (p *Partition) handleAck(node string, ack *replog.Ack) {
+func (p *Partition) handleAck(node string, ack *replog.Ack, isPaced bool) {
 	n := p.node
 	if p.primary == nil {
 		return
 	}
 	f := p.primary.follower(node)
-	if f == nil {
+	if f == nil || !p.replica.HandleAck(f.progress, ack) {
 		return
 	}
-	if !p.replica.HandleAck(f.progress, ack) {
-		return
+	if isPaced {
+		f.lag.ObservePacing()
 	}
 	confirmed, known := p.confirmed[node]
 	if !known || (ack.Rejection == nil && ack.Match < confirmed.Index) {

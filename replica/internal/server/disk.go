@@ -68,6 +68,7 @@ func (s *Server) writeStorage() {
 				s.spawn(func() { s.saveCheckpoint() })
 			}
 			if pause := s.storage.TakePause(); pause > 0 {
+				s.engine.Replication.Lag().Disk().ObservePacing()
 				s.unlock()
 				wakeup.Sleep(s.ctx, pause) // No batch is in flight, so the engine cannot take this for a stuck disk.
 				s.lock()

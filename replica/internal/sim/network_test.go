@@ -111,6 +111,7 @@ const (
 	messageCopyRequest
 	messageCopy
 	messageCompare
+	messagePacedAck
 )
 
 // message is one part of a packet. Only the bodies of messageAppend, messageAck and messageCopy are decoded.
@@ -130,8 +131,8 @@ func decodePacket(packet []byte) iter.Seq[message] {
 			switch m.kind {
 			case messageAppend:
 				m.append = replog.DecodeAppend(&d)
-			case messageAck:
-				m.ack = replog.DecodeAck(&d)
+			case messageAck, messagePacedAck:
+				m.kind, m.ack = messageAck, replog.DecodeAck(&d)
 			case messageCopyRequest:
 				for range 2 * d.Int() { // the bounds of the spans
 					d.Bytes()

@@ -35,6 +35,7 @@ type machine struct {
 	diskFull, wiped       bool
 	logDelay              func() time.Duration // nil for a healthy disk
 	logStuck, writesStuck time.Duration        // the times until which the disk blocks
+	storagePause          time.Duration        // the deliberate wait between two storage batches
 	readsStuck            time.Duration
 	flushesStuck          time.Duration
 	rot                   []rot
@@ -269,7 +270,10 @@ func (p *process) startEffects() {
 	}
 	if effects.StorageReady && !p.pullingStorage {
 		p.pullingStorage = true
-		p.after(s.delay(10*us, 5*ms), p.writeStorage)
+		if p.storagePause > 0 {
+			p.engine.Replication.Lag().Disk().ObservePacing()
+		}
+		p.after(p.storagePause+s.delay(10*us, 5*ms), p.writeStorage)
 	}
 	if effects.Flush {
 		batches := p.acknowledgedBatches

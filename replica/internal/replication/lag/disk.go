@@ -75,6 +75,14 @@ func (d *Disk) IsStorageStuck() bool {
 // IsLogBlocked reports whether the log write in flight has taken so long that no primary should count on this node.
 func (d *Disk) IsLogBlocked() bool { return d.LogWrites.blocked > d.monitor.config.catchUpLatency() }
 
+// ObservePacing reports that this node starts a pause, with which its storage slows writes down on purpose.
+func (d *Disk) ObservePacing() { d.monitor.own.pacedUntil = d.monitor.now() + Timeout }
+
+// IsPacing reports whether a recent pause explains this node's delays. It then says so with each acknowledgement.
+func (d *Disk) IsPacing() bool {
+	return d.monitor.now() < d.monitor.own.pacedUntil && !d.IsLogBlocked()
+}
+
 // SetFull reports whether storage is too full for writes that add data.
 func (d *Disk) SetFull(isFull bool) { d.isFull = isFull }
 

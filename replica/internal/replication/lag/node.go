@@ -25,6 +25,8 @@ type node struct {
 	impairment topology.Impairment
 	// isCopying means that the node has a learner, whose copy may delay its other replicas.
 	isCopying bool
+	// pacedUntil is in the future while the node's storage slows writes down on purpose.
+	pacedUntil uptime.Time
 
 	// latency is a moving average of its samples, the last of which ended at storedAt.
 	latency  time.Duration

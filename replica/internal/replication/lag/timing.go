@@ -94,6 +94,15 @@ func (f *Follower) restartSample() {
 	f.progressAt, f.timedFrom, f.newest.started = now, now, now
 }
 
+// ObservePacing reports that the follower has responded, and that its storage slows writes down on purpose. It soon has
+// no room for entries, which is how the backpressure reaches the writers, so the wait says nothing against it.
+func (f *Follower) ObservePacing() {
+	f.node.pacedUntil = f.group.monitor.now() + Timeout
+	if f.commitsWait() {
+		f.restartSample()
+	}
+}
+
 // expectedDelay returns the longest delay that says nothing about the replica's node.
 func (f *Follower) expectedDelay() time.Duration {
 	g := f.group
@@ -103,6 +112,8 @@ func (f *Follower) expectedDelay() time.Duration {
 		return Timeout
 	case f.node.isSlow():
 		return 0
+	case g.monitor.now() < f.node.pacedUntil:
+		return Timeout
 	case f.node.isCopying:
 		return max(copyDelay, g.monitor.catchUpTime)
 	}
