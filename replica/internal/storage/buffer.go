@@ -1,8 +1,7 @@
 package storage
 
 import (
-	"errors"
-	"io"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -27,28 +26,14 @@ func (f *readAheadFile) ReadAt(p []byte, offset int64) (int, error) {
 		return f.File.ReadAt(p, offset)
 	}
 	if offset < f.start || offset+int64(len(p)) > f.start+int64(len(f.buffer)) {
-		if err := f.fill(offset); err != nil {
-			return f.File.ReadAt(p, offset) // The bad sector may be outside the requested range.
-		}
+		f.buffer = slices.Grow(f.buffer[:0], fileBufferBytes)
+		n, _ := f.File.ReadAt(f.buffer[:fileBufferBytes], offset) // The first n bytes are valid even after an error.
+		f.start, f.buffer = offset, f.buffer[:n]
 	}
 	n := copy(p, f.buffer[offset-f.start:])
 	if n < len(p) {
-		return f.File.ReadAt(p, offset) // The file ends too early, and reports that itself.
+		// The file ends too early, and reports that itself, or it has a bad sector, which may be outside of p.
+		return f.File.ReadAt(p, offset)
 	}
 	return n, nil
-}
-
-// fill reads the bytes at offset into the buffer. After an error the buffer is empty.
-func (f *readAheadFile) fill(offset int64) error {
-	if f.buffer == nil {
-		f.buffer = make([]byte, fileBufferBytes)
-	}
-	n, err := f.File.ReadAt(f.buffer[:fileBufferBytes], offset)
-	f.start = offset
-	if err != nil && !errors.Is(err, io.EOF) {
-		f.buffer = f.buffer[:0]
-		return err
-	}
-	f.buffer = f.buffer[:n]
-	return nil
 }

@@ -79,10 +79,7 @@ func (db *DB) findLostSSTable() string {
 
 // hasFile reports whether Open found a file whose name has the prefix and the suffix.
 func (db *DB) hasFile(prefix, suffix string) bool {
-	for _, name := range db.initialFiles {
-		if strings.HasPrefix(name, prefix) && strings.HasSuffix(name, suffix) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(db.initialFiles, func(name string) bool {
+		return strings.HasPrefix(name, prefix) && strings.HasSuffix(name, suffix)
+	})
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -50,12 +51,8 @@ func (c *wasteCounter) add(span kv.Span, steps int64) {
 func (c *wasteCounter) candidates(minimum int64) map[spanKey]int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	found := make(map[spanKey]int64)
-	for span, steps := range c.steps {
-		if steps >= minimum {
-			found[span] = steps
-		}
-	}
+	found := maps.Clone(c.steps)
+	maps.DeleteFunc(found, func(_ spanKey, steps int64) bool { return steps < minimum })
 	return found
 }
 
