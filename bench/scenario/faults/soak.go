@@ -21,7 +21,7 @@ import (
 const (
 	// maxGrowth is the factor by which resource usage may grow. One leak per fault exceeds it.
 	maxGrowth = 1.1
-	// maxImpairment is how long the table engine keeps a node out of the in-sync sets after repeated disk faults.
+	// maxImpairment is how much longer a node may need to get its roles back after repeated faults.
 	maxImpairment = 64 * time.Second
 	// idleTimeout is longer than any unused connection stays open.
 	idleTimeout = 75 * time.Second
