@@ -87,9 +87,9 @@ func newApplier(r *replica) *applier {
 
 // run keeps the replica up to date until its context is done.
 func (a *applier) run() {
-	defer close(a.done)
+	defer a.hasEnded.Store(true)
 	for a.ctx.Err() == nil {
-		rewrites := a.log.rewriteCount()
+		rewrites := a.log.rewrites.Load()
 		err := guard.Isolate(a.runSession)
 		switch {
 		case a.ctx.Err() != nil || err == nil || errors.Is(err, errReopen):
@@ -161,13 +161,8 @@ func (a *applier) wait(timeout <-chan time.Time) error {
 
 // awaitLog is wait for an applier that has found its log not ready. The engine does not announce every change of that.
 func (a *applier) awaitLog() error {
-	set := func(awaitsLog bool) {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.awaitsLog = awaitsLog
-	}
-	set(true)
-	defer set(false)
+	a.awaitsLog.Store(true)
+	defer a.awaitsLog.Store(false)
 	return a.wait(nil)
 }
 
@@ -285,7 +280,7 @@ func (a *applier) pauseAfterFault(cause error, rewrites uint64) {
 		retry = timer.C
 	}
 	for isDue := false; !isDue; {
-		if a.log.rewriteCount() != rewrites {
+		if a.log.rewrites.Load() != rewrites {
 			return // An operator may have skipped the command.
 		}
 		select {
@@ -519,7 +514,7 @@ func (a *applier) finishBatch(commands []format.Command, took time.Duration) {
 	a.feed.taken = max(0, a.feed.taken-len(commands))
 	a.commandTime += (took/time.Duration(len(commands)) - a.commandTime) / 4
 	a.released = a.takeWaitersLocked(a.released, a.last)
-	a.queries.wake()
+	a.queries.changed.Wake()
 	a.mu.Unlock()
 
 	a.releaseWaiters()

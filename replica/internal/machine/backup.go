@@ -1,12 +1,12 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/format"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
@@ -26,24 +26,19 @@ import (
 //
 // Export waits for a replica that is not ready, and may take as long in all as opening the machine may. After
 // ErrChanged, the caller should start again.
-func (m *Manager) Export(ctx context.Context, name string, partition int, epoch uint64) (*Export, error) {
-	limit := slowStepFactor * DefaultApplyTimeout
-	if declared := m.config.Declared[name]; declared != nil {
-		limit = slowStepFactor * declared.ApplyTimeout
-	}
+func (m *Manager) Export(ctx context.Context, name string, partition int, epoch uint64) (export *Export, err error) {
+	limit := slowStepFactor * cmp.Or(m.config.Declared[name], &undeclared).ApplyTimeout
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for attempt := 1; ; attempt++ {
-		export, err := m.tryExport(ctx, name, partition, epoch)
-		switch {
-		case isNotReady(err) && wakeup.Sleep(ctx, wakeup.Backoff(attempt, minPollPause, monitorInterval)):
-		case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-			return nil, fmt.Errorf("%w; there is no snapshot after %v: if the machine needs longer, raise its "+
-				"WithApplyTimeout", err, limit)
-		default:
-			return export, err
-		}
+	poll(ctx, func() bool {
+		export, err = m.tryExport(ctx, name, partition, epoch)
+		return !isNotReady(err)
+	})
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("%w; there is no snapshot after %v: if the machine needs longer, raise its "+
+			"WithApplyTimeout", err, limit)
 	}
+	return export, err
 }
 
 func (m *Manager) tryExport(ctx context.Context, name string, partition int, epoch uint64) (*Export, error) {

@@ -107,18 +107,15 @@ func (in *inspected) computeChecksum(ctx context.Context, index uint64) error {
 // advanceCopy applies a page of the log to the copy, but no command after an index.
 func (in *inspected) advanceCopy(through uint64) error {
 	var elements []format.Command
-	var floor format.Floor
-	_, err := in.replica.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
-		if floor, err = log.ReadFloor(iterator); err == nil {
-			elements, _, err = log.ReadCommands(iterator, in.answer.Index, pageBytes)
-		}
+	view, err := in.replica.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
+		elements, _, err = log.ReadCommands(iterator, in.answer.Index, pageBytes)
 		return err
 	})
 	elements = slices.DeleteFunc(elements, func(c format.Command) bool { return c.Index > through })
 	needsOtherState := func(c format.Command) bool {
 		return c.Partitions > in.answer.Partitions || c.Version > in.answer.Version
 	}
-	hasGap := floor.Index > in.answer.Index || len(elements) == 0
+	hasGap := view.floor.Index > in.answer.Index || len(elements) == 0
 	if err != nil || hasGap || slices.ContainsFunc(elements, needsOtherState) {
 		return cmp.Or(err, errLogMovedOn)
 	}

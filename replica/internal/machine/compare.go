@@ -30,10 +30,6 @@ func (m *Manager) Compare(ctx context.Context, partition int) (findings []api.Fi
 		if !record.Options.StateMachine {
 			continue
 		}
-		if !slices.ContainsFunc(t.DeclaringNodes(record.Name), t.Active) {
-			uncompared = append(uncompared, record.Name)
-			continue
-		}
 		found, isSupported := m.compareWithRetries(ctx, record, partition)
 		if !isSupported {
 			uncompared = append(uncompared, record.Name)
@@ -49,6 +45,9 @@ func (m *Manager) Compare(ctx context.Context, partition int) (findings []api.Fi
 func (m *Manager) compareWithRetries(
 	ctx context.Context, record *topology.Table, partition int,
 ) (findings []api.Finding, isSupported bool) {
+	if t := m.host.Topology(); !slices.ContainsFunc(t.DeclaringNodes(record.Name), t.Active) {
+		return nil, false
+	}
 	mayImprove := func(c Answer) bool {
 		return c.Problem != "" && !c.IsUnsupported && !c.LacksRoom && !c.IsUnreadable
 	}

@@ -20,6 +20,8 @@ const (
 	DefaultRetainBytes  = 64 << 20
 )
 
+var undeclared = Declaration{ApplyTimeout: DefaultApplyTimeout, RetainBytes: DefaultRetainBytes}
+
 // ErrUndecodable means that this build would misread a command. Repeating Instance.Apply cannot help.
 var ErrUndecodable = errors.New("this build cannot decode the command")
 

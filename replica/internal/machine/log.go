@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -24,11 +25,11 @@ var errLogUnreadable = errors.New("the log cannot be read at the moment")
 // localLog reads the log of a replica from the engine, and keeps what is known about it.
 type localLog struct {
 	replica *replica
+	// rewrites counts the changes other than appends and trims. Each makes the other fields unknown, under replica.mu.
+	rewrites atomic.Uint64
 
 	// replica.mu guards the rest.
 
-	// rewrites counts the changes other than appends and trims. Each makes the other fields unknown.
-	rewrites uint64
 	// fits means that the log continues the replica's state.
 	fits   bool
 	floor  uint64
@@ -40,7 +41,7 @@ func (l *localLog) noteReplaced() {
 	r := l.replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l.rewrites++
+	l.rewrites.Add(1)
 	l.fits = false
 	l.floor = 0
 	r.feed.interrupt()
@@ -99,24 +100,18 @@ func (l *localLog) isFullLocked() bool {
 type logView struct {
 	tablestate.LogStatus
 	layout format.Layout
+	floor  format.Floor
 	// epoch is that of the partition.
 	epoch uint64
 	// rewrites is localLog.rewrites.
 	rewrites uint64
 }
 
-// rewriteCount returns localLog.rewrites.
-func (l *localLog) rewriteCount() uint64 {
-	l.replica.mu.Lock()
-	defer l.replica.mu.Unlock()
-	return l.rewrites
-}
-
 // read calls read with the local log. What it has read is valid only if the error is nil.
 func (l *localLog) read(read func(format.CommandLog, kv.Iterator) error) (view logView, err error) {
 	r := l.replica
 	server := r.manager.server
-	view.rewrites = l.rewriteCount()
+	view.rewrites = l.rewrites.Load()
 	server.Inspect(func(e *engine.Engine) {
 		view.LogStatus = e.Tables.LogStatus(r.partition, r.machine.record)
 		view.layout = e.Replication.Layout()
@@ -130,12 +125,17 @@ func (l *localLog) read(read func(format.CommandLog, kv.Iterator) error) (view l
 		return view, errLogUnreadable
 	}
 	log := view.layout.CommandLog(r.partition, r.machine.storage)
-	err = kv.WithIterator(server.Storage(), log.Span(), func(iterator kv.Iterator) error { return read(log, iterator) })
+	err = kv.WithIterator(server.Storage(), log.Span(), func(iterator kv.Iterator) (err error) {
+		if view.floor, err = log.ReadFloor(iterator); err != nil {
+			return err
+		}
+		return read(log, iterator)
+	})
 	if damage, _ := kv.SplitDamage(err); damage != nil {
 		server.Inspect(func(e *engine.Engine) { e.Replication.Repairs().ReportDamage(damage.Span) })
 		return view, errLogUnreadable
 	}
-	if l.rewriteCount() != view.rewrites || r.ctx.Err() != nil {
+	if l.rewrites.Load() != view.rewrites || r.ctx.Err() != nil {
 		return view, errLogUnreadable
 	}
 	return view, err
@@ -183,7 +183,6 @@ func misfit(status tablestate.LogStatus, isAhead bool) fit {
 type page struct {
 	logView
 	fit   fit
-	floor format.Floor
 	skips skipFit
 	// commands follow the state, if it fits. more means that they are not the last ones.
 	commands []format.Command
@@ -196,9 +195,6 @@ func (l *localLog) readPage(state statedir.State, applied, after uint64, maxByte
 	r := l.replica
 	isInLog := false
 	p.logView, err = l.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
-		if p.floor, err = log.ReadFloor(iterator); err != nil {
-			return err
-		}
 		removals, err := log.ReadRemovals(iterator)
 		if err != nil {
 			return err
@@ -220,7 +216,7 @@ func (l *localLog) readPage(state statedir.State, applied, after uint64, maxByte
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if l.rewrites != p.rewrites {
+	if l.rewrites.Load() != p.rewrites {
 		return page{}, nil
 	}
 	if fits := p.fit == fitContinues; fits != l.fits {

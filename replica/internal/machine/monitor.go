@@ -140,12 +140,10 @@ func hasSameKeys(replicas map[int]*replica, logs map[int]tablestate.LogStatus) b
 
 func (m *Manager) newMachine(t *topology.Topology, surveyed surveyedMachine) *machine {
 	record := surveyed.record
-	declared := cmp.Or(m.config.Declared[record.Name],
-		&Declaration{ApplyTimeout: DefaultApplyTimeout, RetainBytes: DefaultRetainBytes})
 	return &machine{
-		Declaration: *declared, record: record, storage: record.StorageName(), droppedAt: surveyed.droppedAt,
-		roots: cmp.Or(record.Partitions, t.InitialPartitions),
-		path:  filepath.Join(Dir(m.config.Options.DataDir), dirName(record)),
+		Declaration: *cmp.Or(m.config.Declared[record.Name], &undeclared), record: record, storage: record.StorageName(),
+		droppedAt: surveyed.droppedAt, roots: cmp.Or(record.Partitions, t.InitialPartitions),
+		path: filepath.Join(Dir(m.config.Options.DataDir), dirName(record)),
 	}
 }
 
@@ -185,7 +183,7 @@ func (m *monitor) superviseAll(ctx context.Context, s survey) {
 				continue
 			}
 			r.observe(elapsed)
-			if h := r.health(p, own); h != server.MachinesSound {
+			if h, _ := r.health(p, own); h != server.MachinesSound {
 				health[partition] = max(health[partition], h)
 			}
 			report := r.report(p, own, log)
@@ -213,7 +211,7 @@ func (r *replica) observe(elapsed time.Duration) {
 	r.step.isObserved = true
 	startsToHang := r.step.hangs() && !hung
 	f := r.faultLocked()
-	if r.awaitsLog {
+	if r.awaitsLog.Load() {
 		wakeup.Signal(r.wake)
 	}
 	r.results.prune(time.Now())
@@ -225,23 +223,26 @@ func (r *replica) observe(elapsed time.Duration) {
 	}
 }
 
-// health returns whether the replica counts as stopped. own is its record in the partition p.
-func (r *replica) health(p *topology.Partition, own *topology.Replica) server.MachineHealth {
+// health returns whether the replica counts as stopped, and if so why. own is its record in the partition p.
+func (r *replica) health(p *topology.Partition, own *topology.Replica) (health server.MachineHealth, cause fault) {
 	r.mu.Lock()
-	hasFault, phase, parent, hasCaughtUp := r.faultLocked() != nil, r.phase, r.awaitedParent, r.hasCaughtUp
+	f, phase, parent, hasCaughtUp := r.faultLocked(), r.phase, r.awaitedParent, r.hasCaughtUp
+	copyProblem := cmp.Or(r.copier.failures.problem, "it is copying a snapshot")
 	r.mu.Unlock()
 	switch {
-	case hasFault:
-		return server.MachinesDamaged
+	case f != nil:
+		return server.MachinesDamaged, *f
 	case phase == PhaseCopying && (own.State == topology.ReplicaInSync || p.NoIntactReplica()):
 		// A learner that copies is ordinary, unless it can expect no snapshot.
-		return server.MachinesDamaged
+		return server.MachinesDamaged, fault{text: "its directory does not fit its log: " + copyProblem}
 	case parent != nil:
-		return max(parent.health(p, own), server.MachinesUnproven)
+		health, cause = parent.health(p, own)
+		cause = fault{text: "it waits for the split of " + topology.PartitionID(parent.partition) + ": " + cause.text}
+		return max(health, server.MachinesUnproven), cause
 	case phase == PhaseUndeclared || (phase == PhaseApplying && hasCaughtUp):
-		return server.MachinesSound
+		return server.MachinesSound, cause
 	}
-	return server.MachinesUnproven
+	return server.MachinesUnproven, cause
 }
 
 // report returns what the primary needs to know about the replica. log must be from before the call.

@@ -28,10 +28,7 @@ func (r *replica) prefersCopy() bool {
 }
 
 func (r *replica) isInSync(t *topology.Topology) bool {
-	if r.partition >= len(t.Partitions) {
-		return false // The engine has split before the node has published the topology.
-	}
-	own := t.Partitions[r.partition].Replica(r.manager.host.ID())
+	own := r.partitionIn(t).Replica(r.manager.host.ID())
 	return own != nil && own.State == topology.ReplicaInSync
 }
 

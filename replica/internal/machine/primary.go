@@ -60,7 +60,7 @@ func (l *leader) lead(
 	r.skips.observeLocked(p, log)
 	if p.Primary != r.manager.host.ID() {
 		l.role = nil
-		r.queries.wake()
+		r.queries.changed.Wake()
 		return
 	}
 	if l.role == nil || l.role.epoch != p.Epoch {

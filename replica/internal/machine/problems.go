@@ -22,14 +22,11 @@ func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 			byKind[problem.Kind] = problem
 		}
 		for _, partition := range slices.Sorted(maps.Keys(g.replicas)) {
-			if partition >= len(t.Partitions) {
-				continue // The engine has split before the node has published the topology.
-			}
 			r := g.replicas[partition]
-			if problem, exists := r.problem(t.Partitions[partition]); exists {
+			if problem, exists := r.problem(r.partitionIn(t)); exists {
 				count(problem)
 			}
-			if difference := r.durableState().Checks.Difference(); difference != "" {
+			if difference := r.durableState().Checks.Difference(); difference != "" && partition < len(t.Partitions) {
 				count(topology.ServiceProblem{
 					Kind: topology.ProblemMachineDiffers, Node: m.host.ID(), Machine: g.record.Name,
 					Partition: partition, Error: difference,
@@ -54,9 +51,8 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 		return problem, false
 	}
 	problem = topology.ServiceProblem{Node: own.Node, Machine: r.machine.record.Name, Partition: r.partition}
-	health := r.health(p, own)
+	health, cause := r.health(p, own)
 	if health == server.MachinesDamaged {
-		cause := r.causeOfDamage()
 		problem.Kind, problem.Command, problem.Error = topology.ProblemMachineStopped, cause.index, cause.text
 		return problem, true
 	}
@@ -79,21 +75,4 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 		problem.Kind, problem.Error = topology.ProblemMachineSaveFailing, r.saver.failure.text
 	}
 	return problem, problem.Kind != ""
-}
-
-// causeOfDamage returns why a replica is damaged. It is empty if the replica has just recovered.
-func (r *replica) causeOfDamage() fault {
-	r.mu.Lock()
-	f, phase, copyProblem, parent := r.faultLocked(), r.phase, r.copier.failures.problem, r.awaitedParent
-	r.mu.Unlock()
-	switch {
-	case f != nil:
-		return *f
-	case phase == PhaseCopying:
-		return fault{text: "its directory does not fit its log: " + cmp.Or(copyProblem, "it is copying a snapshot")}
-	case parent != nil:
-		return fault{text: "it waits for the split of " + topology.PartitionID(parent.partition) + ": " +
-			parent.causeOfDamage().text}
-	}
-	return fault{}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -47,8 +48,9 @@ func (m *Manager) Query(ctx context.Context, request *protocol.Request, query Qu
 			return err
 		})
 	}
+	changed, unsubscribe := r.queries.changed.Subscribe()
+	defer unsubscribe()
 	for running.Acquire(ctx, 1) == nil {
-		changed := r.queries.nextChange()
 		hasRead := m.owns(t.Partitions[request.Partition]) && view.Use(ctx, read) == nil
 		running.Release(1)
 		switch {
@@ -81,33 +83,11 @@ func (m *Manager) owns(p *topology.Partition) bool {
 type queries struct {
 	// slots has a semaphore for each queryClass.
 	slots sync.Map
-
-	mu sync.Mutex
-	// changed is the result of nextChange, or nil.
-	changed chan struct{}
+	// changed announces that the replica's state, instance or role may have changed.
+	changed wakeup.Set
 }
 
 func (q *queries) slotsOf(class queryClass) *semaphore.Weighted {
 	running, _ := q.slots.LoadOrStore(class, semaphore.NewWeighted(concurrentQueries))
 	return running.(*semaphore.Weighted)
-}
-
-// nextChange returns a channel that the next wake closes.
-func (q *queries) nextChange() <-chan struct{} {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.changed == nil {
-		q.changed = make(chan struct{})
-	}
-	return q.changed
-}
-
-// wake announces that the replica's state, instance or role may have changed.
-func (q *queries) wake() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.changed != nil {
-		close(q.changed)
-		q.changed = nil
-	}
 }

@@ -50,7 +50,7 @@ func (m *Manager) ReadyObstacle() string {
 
 // readyObstacle leaves out the application's error, because anyone may ask whether a node is ready.
 func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own *topology.Replica) string {
-	isSound := r.health(p, own) == server.MachinesSound
+	health, _ := r.health(p, own)
 	worksElsewhere := r.worksElsewhere(t)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -65,7 +65,7 @@ func (r *replica) readyObstacle(t *topology.Topology, p *topology.Partition, own
 		return "has passed a failing command only through a copy: see the node's log, and roll back or fix the build"
 	case worksElsewhere && r.state.Checks.IsNew && r.state.Checks.Differs():
 		return `differs from the other replicas: see "clusterkit status", and roll back or fix the build`
-	case !hasFault && isPreparing, worksElsewhere && canCatchUp && !isSound,
+	case !hasFault && isPreparing, worksElsewhere && canCatchUp && health != server.MachinesSound,
 		worksElsewhere && r.phase == PhaseApplying && r.comparer.holdsBackLocked():
 		return "has not caught up with its log"
 	}
@@ -83,10 +83,7 @@ func (r *replica) worksElsewhere(t *topology.Topology) bool {
 
 // hasPeer reports whether another running node declares the machine, and has an in-sync replica that matches.
 func (r *replica) hasPeer(t *topology.Topology, matches func(*topology.Replica) bool) bool {
-	if r.partition >= len(t.Partitions) {
-		return false // The engine has split before the node has published the topology.
-	}
-	return slices.ContainsFunc(t.Partitions[r.partition].Replicas, func(peer topology.Replica) bool {
+	return slices.ContainsFunc(r.partitionIn(t).Replicas, func(peer topology.Replica) bool {
 		return peer.Node != r.manager.host.ID() && peer.State == topology.ReplicaInSync && t.Active(peer.Node) &&
 			slices.Contains(t.Node(peer.Node).Tables, r.machine.record.Name) && matches(&peer)
 	})

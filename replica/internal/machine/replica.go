@@ -45,10 +45,10 @@ type replica struct {
 	machine   *machine
 	partition int
 
-	// ctx ends when the node stops or deletes the replica. done is closed when the applier has returned.
-	ctx    context.Context
-	cancel context.CancelFunc
-	done   chan struct{}
+	// ctx ends when the node stops or deletes the replica. hasEnded means that the applier has returned.
+	ctx      context.Context
+	cancel   context.CancelFunc
+	hasEnded atomic.Bool
 	// wake tells the applier that anything may have changed.
 	wake    chan struct{}
 	errands chan errand
@@ -56,6 +56,8 @@ type replica struct {
 	access *semaphore.Weighted
 	// awaitsRead means that the applier has been waiting for access for more than accessTimeout.
 	awaitsRead atomic.Bool
+	// awaitsLog makes each round of the monitor wake the applier.
+	awaitsLog atomic.Bool
 	// bytes is the size of the directory. The janitor measures it.
 	bytes atomic.Int64
 	// isOverdue means that the node has given up waiting for the snapshot of its stop, which Close would wait for.
@@ -94,8 +96,6 @@ type replica struct {
 	migratingSince time.Time
 	// bypassedAt is when a copy has last taken the replica past a command at which it kept failing.
 	bypassedAt time.Time
-	// awaitsLog makes each round of the monitor wake the applier.
-	awaitsLog bool
 	// awaitedParent is the replica whose split this one waits for, or nil.
 	awaitedParent *replica
 	// hasCaughtUp means that the instance has reached the end of the log at least once.
@@ -155,7 +155,7 @@ type waiter struct {
 func newReplica(ctx context.Context, manager *Manager, m *machine, partition int) *replica {
 	r := &replica{
 		manager: manager, machine: m, partition: partition, phase: PhaseWaiting,
-		done: make(chan struct{}), wake: make(chan struct{}, 1), errands: make(chan errand),
+		wake: make(chan struct{}, 1), errands: make(chan errand),
 		access: semaphore.NewWeighted(exclusive),
 	}
 	r.ctx, r.cancel = context.WithCancel(ctx)
@@ -171,6 +171,14 @@ func (r *replica) String() string {
 		r.machine.record.Name, topology.PartitionID(r.partition), r.manager.host.ID())
 }
 
+// partitionIn returns the replica's partition. It is empty if the engine has split before the node has published that.
+func (r *replica) partitionIn(t *topology.Topology) *topology.Partition {
+	if r.partition >= len(t.Partitions) {
+		return &topology.Partition{}
+	}
+	return t.Partitions[r.partition]
+}
+
 // logAttrs returns the attributes of a log record about the replica.
 func (r *replica) logAttrs(others ...any) []any {
 	return append([]any{"machine", r.machine.record.Name, "partition", r.partition}, others...)
@@ -182,15 +190,8 @@ func (r *replica) awaitEnd(ctx context.Context) {
 	if r.isOverdue.Load() {
 		return
 	}
-	select {
-	case <-r.done:
-	case <-ctx.Done():
-		select {
-		case <-r.done:
-		default:
-			r.manager.logger.Warn("a state machine has not closed in time; its methods should not block",
-				r.logAttrs()...)
-		}
+	if !poll(ctx, r.hasEnded.Load) {
+		r.manager.logger.Warn("a state machine has not closed in time; its methods should not block", r.logAttrs()...)
 	}
 }
 
@@ -198,7 +199,7 @@ func (r *replica) awaitEnd(ctx context.Context) {
 func (r *replica) update(change func()) {
 	r.mu.Lock()
 	change()
-	r.queries.wake()
+	r.queries.changed.Wake()
 	r.mu.Unlock()
 	r.manager.wakeMonitor()
 }

@@ -187,18 +187,15 @@ func (a *applier) createFirstState() error {
 		if adopted, err := a.adoptHandoff(); adopted || err != nil {
 			return err
 		}
-		var floor format.Floor
 		var hasCommands bool
 		view, err := a.log.read(func(log format.CommandLog, iterator kv.Iterator) (err error) {
-			if floor, err = log.ReadFloor(iterator); err == nil {
-				hasCommands, err = log.HasCommandAfter(iterator, 0)
-			}
+			hasCommands, err = log.HasCommandAfter(iterator, 0)
 			return err
 		})
 		a.mu.Lock()
 		a.awaitedParent = parent
 		a.mu.Unlock()
-		isRoot := a.partition < a.machine.roots
+		floor, isRoot := view.floor, a.partition < a.machine.roots
 		switch {
 		case errors.Is(err, errLogUnreadable) || !view.IsCurrent: // An empty log may still be on its way.
 		case err != nil:

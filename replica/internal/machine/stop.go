@@ -38,7 +38,7 @@ func (m *Manager) Stop(ctx context.Context) {
 func (r *replica) isWorking() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.ctx.Err() == nil && r.phase == PhaseApplying && !r.awaitsLog && r.faultLocked() == nil
+	return r.ctx.Err() == nil && r.phase == PhaseApplying && !r.awaitsLog.Load() && r.faultLocked() == nil
 }
 
 // stop ends a replica that has applied its whole log. A machine that has failed never gets that far.
