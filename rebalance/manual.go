@@ -2,7 +2,6 @@ package rebalance
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -13,12 +12,10 @@ import (
 // in-sync replica, only the primary role moves. The move pins its target when it takes effect.
 // Errors wrap [topology.ErrInvalid] or [topology.ErrNotFound]. The function is pure.
 func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart, error) {
-	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == partition })
-	if i < 0 {
-		return fsm.MoveStart{}, fmt.Errorf("%w: there is no partition %q: use partition-0 to partition-%d",
-			topology.ErrNotFound, partition, len(t.Partitions)-1)
+	p, err := t.FindPartition(partition)
+	if err != nil {
+		return fsm.MoveStart{}, err
 	}
-	p := t.Partitions[i]
 	if from == "" {
 		from = p.Primary
 	}

@@ -162,33 +162,29 @@ func (o *Operator) MovePartition(ctx context.Context, partitionID, from, to stri
 
 // UnpinPartition releases the pins of a partition.
 func (o *Operator) UnpinPartition(ctx context.Context, partitionID string) error {
-	i, err := o.partitionIndex(partitionID)
+	p, err := o.partition(partitionID)
 	if err != nil {
 		return err
 	}
-	return o.Operate(ctx, fsm.Unpin{Partition: i})
+	return o.Operate(ctx, fsm.Unpin{Partition: p.Index})
 }
 
 // ResetReplica clears the error of a failed replica, so that it copies the partition again.
 func (o *Operator) ResetReplica(ctx context.Context, partitionID, nodeID string) error {
-	i, err := o.partitionIndex(partitionID)
+	p, err := o.partition(partitionID)
 	if err != nil {
 		return err
 	}
-	return o.Operate(ctx, fsm.ResetReplica{Partition: i, Node: nodeID})
+	return o.Operate(ctx, fsm.ResetReplica{Partition: p.Index, Node: nodeID})
 }
 
-// partitionIndex returns the index of the partition with the given ID.
-func (o *Operator) partitionIndex(partitionID string) (int, error) {
+// partition returns the partition with the given ID.
+func (o *Operator) partition(partitionID string) (*topology.Partition, error) {
 	t := o.ownership.Topology()
 	if !t.Bootstrapped() {
-		return 0, ErrNotReady
+		return nil, ErrNotReady
 	}
-	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == partitionID })
-	if i < 0 {
-		return 0, fmt.Errorf("%w: there is no partition %q", topology.ErrNotFound, partitionID)
-	}
-	return i, nil
+	return t.FindPartition(partitionID)
 }
 
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are missing

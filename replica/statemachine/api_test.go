@@ -258,10 +258,13 @@ func (c *cluster) flood(d, interval time.Duration, command add) int64 {
 }
 
 func TestSlowApply_CausesBackpressure(t *testing.T) {
-	for _, slowOne := range []string{"every replica", "a follower"} {
+	for _, slowOne := range []string{"every replica", "a needed follower"} {
 		t.Run(slowOne, func(t *testing.T) {
 			runInMemory(t, func(t *testing.T, c *cluster) {
 				follower := (c.ownerOf("alice") + 1) % 3
+				if slowOne != "every replica" {
+					c.Kill((follower + 1) % 3)
+				}
 				c.onApply(func(node string, _ *command) error {
 					if slowOne == "every replica" || node == nodeID(follower) {
 						time.Sleep(100 * time.Millisecond)
@@ -276,6 +279,9 @@ func TestSlowApply_CausesBackpressure(t *testing.T) {
 				}
 				c.beforeApply.Store(nil)
 				c.totals["alice"] = accepted
+				if slowOne != "every replica" {
+					c.Restart((follower + 1) % 3)
+				}
 				c.check()
 			})
 		})

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -269,4 +270,13 @@ func (t *Topology) PrimariesOf(matches func(*Replica) bool) map[string][]string 
 		}
 	}
 	return primaries
+}
+
+// FindPartition returns the partition with an ID, or ErrNotFound.
+func (t *Topology) FindPartition(id string) (*Partition, error) {
+	if i := slices.IndexFunc(t.Partitions, func(p *Partition) bool { return p.ID == id }); i >= 0 {
+		return t.Partitions[i], nil
+	}
+	return nil, fmt.Errorf("%w: there is no partition %.40q: use partition-0 to partition-%d",
+		ErrNotFound, id, len(t.Partitions)-1)
 }

@@ -203,24 +203,19 @@ func (a *applier) callWithin(limit time.Duration, name string, f func() error) e
 	return a.ctx.Err()
 }
 
-// exclusively calls f while no read uses the instance. If f fails, none uses it afterwards either.
-func (a *applier) exclusively(f func() error) error {
-	if err := a.excludeReads(a.ctx); err != nil {
-		return err
-	}
-	defer a.access.Release(exclusive)
-	return a.withdrawIfFails(f)
-}
-
-// alongsideReads is exclusively for a call during which a machine with ConcurrentReads lets its reads continue.
+// alongsideReads is useInstance for a call during which a machine with ConcurrentReads lets its reads continue.
 func (a *applier) alongsideReads(f func() error) error {
-	if a.machine.ConcurrentReads {
-		return a.withdrawIfFails(f)
-	}
-	return a.exclusively(f)
+	return a.useInstance(a.machine.ConcurrentReads, f)
 }
 
-func (a *applier) withdrawIfFails(f func() error) error {
+// useInstance calls f while no read uses the instance, unless it allowsReads. If f fails, none uses it afterwards.
+func (a *applier) useInstance(allowsReads bool, f func() error) error {
+	if !allowsReads {
+		if err := a.excludeReads(a.ctx); err != nil {
+			return err
+		}
+		defer a.access.Release(exclusive)
+	}
 	succeeded := false
 	defer func() {
 		if !succeeded {
@@ -405,6 +400,8 @@ func (a *applier) applyAll(commands []format.Command) error {
 		var err error
 		switch {
 		case first.Index <= a.seen:
+		case a.mustCopyNow():
+			err = errUnfit
 		case first.Partitions > a.dir.Manifest().Partitions:
 			count, err = 0, a.splitUpTo(first.Partitions)
 		case first.Version > a.dir.Manifest().Version():
@@ -427,6 +424,16 @@ func (a *applier) applyAll(commands []format.Command) error {
 		}
 	}
 	return nil
+}
+
+// mustCopyNow reports whether writes need a slow replica that the trims have passed. It would otherwise first apply the
+// commands that it has in memory, which saves copies while it is slow, but may take hours.
+func (a *applier) mustCopyNow() bool {
+	t := a.manager.host.Topology()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.log.fits && a.last < a.log.floor && a.feed.lag() > a.machine.ApplyTimeout &&
+		a.partitionIn(t).InSync() < t.MinInSyncReplicas(a.partitionIn(t))
 }
 
 // applyBatch applies the first command, and some that follow it. It returns their number.
@@ -513,6 +520,7 @@ func (a *applier) finishBatch(commands []format.Command, took time.Duration) {
 	a.commands += uint64(len(commands))
 	a.feed.taken = max(0, a.feed.taken-len(commands))
 	a.commandTime += (took/time.Duration(len(commands)) - a.commandTime) / 4
+	a.pace.Add(now.Sub(a.manager.started), len(commands), took)
 	a.released = a.takeWaitersLocked(a.released, a.last)
 	a.queries.changed.Wake()
 	a.mu.Unlock()

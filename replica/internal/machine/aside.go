@@ -31,11 +31,10 @@ func (a *applier) setAside(reason string) error {
 
 // noteLosses records that the log still continues the open instance after the partition's latest loss.
 func (a *applier) noteLosses() error {
-	partitions, state := a.manager.host.Topology().Partitions, a.dir.Manifest().State
-	if a.partition >= len(partitions) || partitions[a.partition].Losses == state.Losses {
+	partition, state := a.partitionIn(a.manager.host.Topology()), a.dir.Manifest().State
+	if partition.ID == "" || partition.Losses == state.Losses {
 		return nil
 	}
-	partition := partitions[a.partition]
 	p, err := a.log.readPage(state, a.last, a.last, 0)
 	if err != nil || p.fit != fitContinues || !p.IsCurrent || p.epoch != partition.Epoch {
 		return err

@@ -108,8 +108,8 @@ func (c *checkpointer) startIfDue() error {
 	}
 	a.mu.Lock()
 	awaitsRetry := a.saver.failure != nil
-	// A replica below the floor may not join the in-sync set.
-	isAwaited := max(a.log.floor, a.comparer.wantedCheckpoint) > a.synced
+	// A replica below the floor may not join the in-sync set. A checkpoint helps once it has got that far.
+	isAwaited := max(a.log.floor, a.comparer.wantedCheckpoint) > a.synced && a.last >= a.log.floor
 	isLogLong := c.bytes >= a.log.retainBytes()
 	a.mu.Unlock()
 	if a.comparer.isSuspect() && !isAwaited && !isLogLong && !a.manager.server.Storage().Full() {

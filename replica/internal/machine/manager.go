@@ -163,18 +163,15 @@ func (m *Manager) replicaOf(record *topology.Table, partition int) *replica {
 
 // Deliver implements server.Machines.
 func (m *Manager) Deliver(events []tablestate.LogEvent) {
-	groups := *m.registry.Load()
 	for _, event := range events {
 		if event.Replaced {
-			for _, g := range groups {
+			for _, g := range *m.registry.Load() {
 				if r := g.replicas[event.Partition]; r != nil {
 					r.log.noteReplaced()
 				}
 			}
-		} else if g := groups[string(format.OwnerOf(event.Change.Key))]; g != nil {
-			if r := g.replicas[event.Partition]; r != nil {
-				r.log.noteChange(event.Change)
-			}
+		} else if r := m.replica(string(format.OwnerOf(event.Change.Key)), event.Partition); r != nil {
+			r.log.noteChange(event.Change)
 		}
 	}
 }
@@ -259,8 +256,7 @@ func (m *Manager) changeLog(
 // Statuses returns the condition of the local replicas, sorted by machine and partition.
 func (m *Manager) Statuses() []Status {
 	var statuses []Status
-	groups := *m.registry.Load()
-	for _, g := range groups {
+	for _, g := range *m.registry.Load() {
 		for _, partition := range slices.Sorted(maps.Keys(g.replicas)) {
 			statuses = append(statuses, g.replicas[partition].status())
 		}

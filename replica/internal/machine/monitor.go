@@ -141,7 +141,8 @@ func hasSameKeys(replicas map[int]*replica, logs map[int]tablestate.LogStatus) b
 func (m *Manager) newMachine(t *topology.Topology, surveyed surveyedMachine) *machine {
 	record := surveyed.record
 	return &machine{
-		Declaration: *cmp.Or(m.config.Declared[record.Name], &undeclared), record: record, storage: record.StorageName(),
+		Declaration: *cmp.Or(m.config.Declared[record.Name], &undeclared), record: record,
+		storage:   record.StorageName(),
 		droppedAt: surveyed.droppedAt, roots: cmp.Or(record.Partitions, t.InitialPartitions),
 		path: filepath.Join(Dir(m.config.Options.DataDir), dirName(record)),
 	}
@@ -170,7 +171,7 @@ func (m *monitor) superviseAll(ctx context.Context, s survey) {
 	elapsed := min(now.Sub(m.lastRound), 2*monitorInterval)
 	m.lastRound = now
 
-	received := m.reports.latest()
+	received, costs := m.reports.latest(), make(map[string]time.Duration)
 	health := make(map[int]server.MachineHealth)
 	byPrimary := make(map[string]reportSet)
 	for _, surveyed := range s.machines {
@@ -182,7 +183,7 @@ func (m *monitor) superviseAll(ctx context.Context, s survey) {
 				health[partition] = max(health[partition], server.MachinesUnproven)
 				continue
 			}
-			r.observe(elapsed)
+			r.observe(elapsed, costs)
 			if h, _ := r.health(p, own); h != server.MachinesSound {
 				health[partition] = max(health[partition], h)
 			}
@@ -197,12 +198,13 @@ func (m *monitor) superviseAll(ctx context.Context, s survey) {
 		}
 	}
 	m.server.SetMachineHealth(health)
+	m.server.Inspect(func(e *engine.Engine) { e.Replication.Lag().Charge(costs) })
 	m.keepRoomToOpen()
 	m.reports.publish(ctx, byPrimary)
 }
 
-// observe ages the current step, and wakes an applier that waits for its log.
-func (r *replica) observe(elapsed time.Duration) {
+// observe ages the current step, wakes an applier that waits for its log, and adds to the costs of the followers.
+func (r *replica) observe(elapsed time.Duration, costs map[string]time.Duration) {
 	r.mu.Lock()
 	hung := r.step.hangs()
 	if r.step.isObserved {
@@ -213,6 +215,9 @@ func (r *replica) observe(elapsed time.Duration) {
 	f := r.faultLocked()
 	if r.awaitsLog.Load() {
 		wakeup.Signal(r.wake)
+	}
+	if r.leader.role != nil {
+		r.leader.role.tracker.Charge(elapsed, costs)
 	}
 	r.results.prune(time.Now())
 	r.mu.Unlock()
@@ -228,6 +233,7 @@ func (r *replica) health(p *topology.Partition, own *topology.Replica) (health s
 	r.mu.Lock()
 	f, phase, parent, hasCaughtUp := r.faultLocked(), r.phase, r.awaitedParent, r.hasCaughtUp
 	copyProblem := cmp.Or(r.copier.failures.problem, "it is copying a snapshot")
+	behind := max(r.feed.lag(), time.Duration(r.feed.backlog())*r.commandTime)
 	r.mu.Unlock()
 	switch {
 	case f != nil:
@@ -235,6 +241,10 @@ func (r *replica) health(p *topology.Partition, own *topology.Replica) (health s
 	case phase == PhaseCopying && (own.State == topology.ReplicaInSync || p.NoIntactReplica()):
 		// A learner that copies is ordinary, unless it can expect no snapshot.
 		return server.MachinesDamaged, fault{text: "its directory does not fit its log: " + copyProblem}
+	case phase == PhaseApplying && hasCaughtUp && behind > minBacklog*r.machine.ApplyTimeout && own.Node != p.Primary &&
+		own.State == topology.ReplicaInSync && p.InSync() <= r.manager.host.Topology().MinInSyncReplicas(p):
+		// A slow follower that writes need cannot leave. As the primary, it would serve nothing until it has caught up.
+		return server.MachinesDamaged, fault{text: "it is far behind its log: find out why Apply is slow there"}
 	case parent != nil:
 		health, cause = parent.health(p, own)
 		cause = fault{text: "it waits for the split of " + topology.PartitionID(parent.partition) + ": " + cause.text}
@@ -249,11 +259,11 @@ func (r *replica) health(p *topology.Partition, own *topology.Replica) (health s
 func (r *replica) report(p *topology.Partition, own *topology.Replica, log tablestate.LogStatus) progress.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	report := progress.Report{Epoch: p.Epoch, Session: own.Session}
+	report := progress.Report{Epoch: p.Epoch, Session: own.Session, Commands: r.commands, Pace: r.pace.Means}
 	if !log.IsCurrent || !r.log.fits {
 		return report
 	}
-	report.Synced, report.Applied, report.Commands = r.synced, r.applied, r.commands
+	report.Synced, report.Applied = r.synced, r.applied
 	report.IsNew, report.Differs = r.state.Checks.IsNew, r.state.Checks.Differs()
 	report.AwaitsComparison = r.comparer.holdsBackLocked() && !r.machine.mayCompareLater(p)
 	// A comparison holds the log only while commands have room.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -21,7 +20,7 @@ func (m *Manager) Operate(ctx context.Context, operation httpjson.MachineOperati
 	}
 	switch operation.Action {
 	case httpjson.MachineSkip:
-		p, err := findPartition(t, operation.Partition)
+		p, err := t.FindPartition(operation.Partition)
 		if err != nil {
 			return err
 		}
@@ -33,16 +32,6 @@ func (m *Manager) Operate(ctx context.Context, operation httpjson.MachineOperati
 	default:
 		return fmt.Errorf("%w: unknown operation %q", topology.ErrInvalid, operation.Action)
 	}
-}
-
-// findPartition returns the partition with an ID, or topology.ErrNotFound.
-func findPartition(t *topology.Topology, id string) (*topology.Partition, error) {
-	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == id })
-	if i < 0 {
-		return nil, fmt.Errorf("%w: there is no partition %.40q: use an ID such as partition-0",
-			topology.ErrNotFound, id)
-	}
-	return t.Partitions[i], nil
 }
 
 // CheckPromotion implements tablehost.Service.

@@ -27,7 +27,7 @@ func (m *Manager) repair(ctx context.Context, record *topology.Table, partitionI
 	t := m.host.Topology()
 	partitions := slices.Clone(t.Partitions)
 	if partitionID != "" {
-		p, err := findPartition(t, partitionID)
+		p, err := t.FindPartition(partitionID)
 		if err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/replica/internal/machine/progress"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
 )
 
@@ -106,6 +107,7 @@ type replica struct {
 	results recentResults
 	// commandTime is a moving average of the time that the application needs for one command.
 	commandTime time.Duration
+	pace        progress.Pace
 }
 
 // fault is why a replica does not apply its log.

@@ -129,10 +129,7 @@ func (a *applier) pause(d time.Duration) error {
 // replaceState makes one attempt to end the mismatch between the directory and the log. It returns nil even if no
 // other replica has a snapshot.
 func (a *applier) replaceState(permit *discardPermit) error {
-	a.mu.Lock()
-	floor := a.log.floor
-	a.mu.Unlock()
-	err := a.copyFromPeer(floor)
+	err := a.copyFromPeer(a.status().Floor)
 	if err == nil {
 		a.setPhase(PhaseWaiting)
 		return nil

@@ -36,17 +36,13 @@ func (a *applier) splitUpTo(partitions int) error {
 			return errNoPrune
 		}
 		// A log that the partition has abandoned may end differently, and the child's log could never show that.
-		for {
-			p, err := a.awaitFit(a.last, a.last, 0)
-			if err != nil {
-				return err
-			}
-			if p.IsCurrent {
-				break
-			}
+		if p, err := a.awaitFit(a.last, a.last, 0); err != nil {
+			return err
+		} else if !p.IsCurrent {
 			if err := a.awaitLog(); err != nil {
 				return err
 			}
+			continue
 		}
 		a.setPhase(PhaseOpening)
 		if err := a.splitOnce(); err != nil {
@@ -226,7 +222,7 @@ func (a *applier) pruneIfNeeded() error {
 		partition, _ := layout.Locate(hash, key)
 		return partition == a.partition
 	}
-	err = a.exclusively(func() error { return a.call("Prune", func() error { return a.open.Prune(keep) }) })
+	err = a.useInstance(false, func() error { return a.call("Prune", func() error { return a.open.Prune(keep) }) })
 	if err != nil {
 		return err
 	}

@@ -208,14 +208,9 @@ func (c *copier) replace(ctx context.Context, source string, beforeSwap errand) 
 	ctx, cancel := withEndOf(ctx, r.ctx)
 	defer cancel()
 
-	var own *statedir.Manifest
-	err := r.runErrand(ctx, func(a *applier) error {
-		if a.hasState() {
-			own = a.dir.Manifest()
-		}
-		return nil
-	})
-	if own == nil {
+	var own statedir.State // An errand reads it, so that no checkpoint with Sync is in progress.
+	err := r.runErrand(ctx, func(a *applier) error { own = a.durableState(); return nil })
+	if own.Partitions == 0 {
 		return cmp.Or(err, fmt.Errorf("the %v has no state yet: wait for its copy", r))
 	}
 	wakeup.Sleep(ctx, progressInterval) // A follower learns of the last commit a moment later.

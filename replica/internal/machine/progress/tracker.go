@@ -30,6 +30,8 @@ const (
 	sampleInterval = 500 * time.Millisecond
 	// The primary admits three commands for each four that a slow follower applies, so that it catches up.
 	creditPerApplied, creditPerAdmitted = 3, 4
+	// maxOwed is how long a slower follower can keep costing without another command.
+	maxOwed = 30 * time.Second
 )
 
 // Activity is what a replica does with its log.
@@ -53,8 +55,9 @@ type Report struct {
 	Activity       Activity
 	// Synced is the command up to which the state survives a power failure. Applied is the last command.
 	Synced, Applied uint64
-	// Commands counts the commands that the replica has applied in this process.
+	// Commands counts the commands that the replica has applied in this process. Pace is its Pace.Means.
 	Commands uint64
+	Pace     [3]time.Duration `json:",omitzero"`
 	// Lag is how long the oldest unapplied command has been on the node.
 	Lag time.Duration
 	// IsNew means that the replica has never been in-sync, and AwaitsComparison that it has to be compared first.
@@ -89,6 +92,8 @@ type follower struct {
 	// credit limits the new commands while isSlow is true.
 	isSlow bool
 	credit uint64
+	// owed is the cost that Charge has not passed on yet.
+	owed time.Duration
 }
 
 // NewTracker returns a tracker that knows no replica. Call Update before any other method.
@@ -121,12 +126,22 @@ func (t *Tracker) Update(
 		if t.followers[r.Node] == nil {
 			t.followers[r.Node] = &follower{keptUpAt: now}
 		}
-		t.observe(now, t.followers[r.Node], report)
+		t.observe(now, &r, report)
 	}
 }
 
-func (t *Tracker) observe(now time.Duration, f *follower, report Report) {
-	earned := creditPerApplied * (report.Commands - min(report.Commands, f.report.Commands))
+func (t *Tracker) observe(now time.Duration, r *topology.Replica, report Report) {
+	f := t.followers[r.Node]
+	commands := report.Commands - min(report.Commands, f.report.Commands)
+	earned, extra := creditPerApplied*commands, t.extraTime(report)
+	switch {
+	case extra == 0 || f.report.Commands == 0: // A first report has the commands of an unknown time.
+		f.owed = 0
+	case r.Missed && commands > 0: // It is out for its slowness, and must not return between two commands.
+		f.owed = maxOwed
+	default:
+		f.owed = min(f.owed+time.Duration(commands)*extra, maxOwed) //#nosec G115 -- it is far below 2^63
+	}
 	f.report = report
 	if !t.isBehind(report) {
 		f.keptUpAt = now
@@ -135,13 +150,36 @@ func (t *Tracker) observe(now time.Duration, f *follower, report Report) {
 		f.advancedAt = now
 	}
 	wasSlow := f.isSlow
+	// An equally fast replica can catch up only if commands wait for it. A slower one would only fall behind again.
+	isAwaited := extra == 0 || mustRebuild(r, f) || (t.partition.Move != nil && t.partition.Move.To == r.Node)
 	// A follower that applies nothing, for example because it prunes, would stop the whole partition.
-	f.isSlow = now-f.keptUpAt > t.slowTimeout && now-f.advancedAt <= t.slowTimeout
+	f.isSlow = isAwaited && now-f.keptUpAt > t.slowTimeout && now-f.advancedAt <= t.slowTimeout
 	switch {
 	case !wasSlow:
 		f.credit = earned
 	case earned > 0:
 		f.credit = min(f.credit, creditPerAdmitted) + earned // An idle period must not save up for a burst.
+	}
+}
+
+// extraTime returns how much longer a follower needs for a command in its best period than the primary in its worst.
+// Up to twice the primary's time and a millisecond, that counts as 0, because hardware and batches differ.
+func (t *Tracker) extraTime(report Report) time.Duration {
+	best, usual := slices.Min(report.Pace[:]), slices.Max(t.own.Pace[:])
+	if t.own.Commands == 0 || best <= 2*usual+time.Millisecond {
+		return 0
+	}
+	return best - usual
+}
+
+// Charge adds what each follower has cost in the elapsed time to costs, by node. Package lag judges the sum.
+//
+// Suppose that node-3 needs 21 ms for a command, and the primary 1 ms. Ten commands then cost 200 ms, even if node-3
+// keeps up: callers wait that long wherever node-3 is the primary, and so never send enough for a backlog here.
+func (t *Tracker) Charge(elapsed time.Duration, costs map[string]time.Duration) {
+	for node, f := range t.followers {
+		costs[node] += min(f.owed, elapsed)
+		f.owed -= min(f.owed, elapsed)
 	}
 }
 

@@ -121,7 +121,9 @@ func (f *Follower) awaitsRepair() bool {
 // awaitsMachines reports whether the follower must not start to join, because its state machines are not ready.
 func (f *Follower) awaitsMachines() bool {
 	mayJoin := f.group.monitor.env.MayJoin
-	return mayJoin != nil && !f.commitsWait() && !mayJoin(f.group.partition, f.node.id)
+	// The machines keep their logs for a follower that they accept, so do not ask about one that stays out anyway.
+	staysOut := f.state == Lagging && f.standing() != Timely && !f.isNeeded()
+	return mayJoin != nil && !f.commitsWait() && !staysOut && !mayJoin(f.group.partition, f.node.id)
 }
 
 // needsReplica reports whether the partition lacks MinInSyncReplicas replicas that make progress.

@@ -129,6 +129,13 @@ func (m *Monitor) ObserveProposal(bytes int) {
 	m.catchUpTime += time.Duration(bytes) * catchUpTimePerByte
 }
 
+// Charge adds delays that the log does not show, such as those of a slow state machine, to the costs of nodes.
+func (m *Monitor) Charge(delays map[string]time.Duration) {
+	for id, delay := range delays {
+		m.node(id).charge += delay
+	}
+}
+
 // Tick judges all nodes. Call it every uptime.TickInterval, before Group.Tick.
 func (m *Monitor) Tick() {
 	m.catchUpTime -= m.catchUpTime / (time.Second / uptime.TickInterval)

@@ -1,0 +1,132 @@
+package statemachine_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+)
+
+// slowDown makes each command take a time on some nodes, and none on the others.
+func (c *cluster) slowDown(delay time.Duration, nodes ...int) {
+	c.onApply(func(node string, _ *command) error {
+		if slices.Contains(nodes, nodeNumber(node)) {
+			time.Sleep(delay)
+		}
+		return nil
+	})
+}
+
+// serve returns how many commands four callers complete in a time. Each takes all keys in turn, so one slow primary
+// stalls all callers, and no follower builds up a backlog.
+func (c *cluster) serve(duration, pause time.Duration) int64 {
+	var served atomic.Int64
+	var callers sync.WaitGroup
+	end := time.Now().Add(duration)
+	for caller := range 4 {
+		callers.Go(func() {
+			for i := 0; time.Now().Before(end) && !c.t.Failed(); i++ {
+				c.add(0, keyName(caller*keyCount+i%keyCount), 1)
+				served.Add(1)
+				time.Sleep(pause)
+			}
+		})
+	}
+	callers.Wait()
+	return served.Load()
+}
+
+// replicasOn returns a node's replicas that are in a state.
+func (c *cluster) replicasOn(node int, state topology.ReplicaState) (replicas []topology.Replica) {
+	for _, p := range tablehost.Of(c.Node(0)).Topology().Partitions {
+		if r := p.Replica(nodeID(node)); r.State == state {
+			replicas = append(replicas, *r)
+		}
+	}
+	return replicas
+}
+
+func TestSlowApply_OneNodeLeavesUntilItRecovers(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for _, tc := range []struct{ delay, pause, period time.Duration }{
+		{2 * ms, 4 * ms, 7 * time.Second}, {20 * ms, 80 * ms, 16 * time.Second}, {500 * ms, 100 * ms, 30 * time.Second},
+	} {
+		delay, pause := tc.delay, tc.pause
+		t.Run(delay.String(), func(t *testing.T) {
+			t.Parallel()
+			bubble.Test(t, func(t *testing.T) {
+				c := newCluster(t, inMemory, 3, smallLog)
+				before := c.serve(tc.period/10, pause)
+				c.slowDown(delay, 2)
+				var left []topology.Replica
+				for end := time.Now().Add(20 * time.Second); len(left) < 4 && time.Now().Before(end); {
+					c.serve(tc.period/10, pause)
+					left = c.replicasOn(2, topology.ReplicaLagging)
+				}
+				if len(left) != 4 {
+					t.Fatalf("the slow node has left %d of 4 partitions", len(left))
+				}
+				c.wantText("the health", fmt.Sprint(c.Node(0).Health().Problems), nodeID(2))
+				if after := c.serve(tc.period/2, pause) / 5; after < before*9/10 {
+					t.Errorf("callers complete %d commands, and formerly %d", after, before)
+				}
+				if now := c.replicasOn(2, topology.ReplicaLagging); !slices.Equal(left, now) || c.copies(2) > 0 {
+					t.Errorf("its replicas have changed from %+v to %+v, with %d copies", left, now, c.copies(2))
+				}
+				if bytes := c.status(0, 0).LogBytes; bytes > 16<<10 {
+					t.Errorf("the log has grown to %d bytes", bytes)
+				}
+				c.slowDown(0)
+				c.check()
+			})
+		})
+	}
+}
+
+func TestSlowApply_ReturnsWhenWritesNeedIt(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newCluster(t, inMemory, 3, smallLog)
+		c.slowDown(500*time.Millisecond, 2)
+		c.serve(50*time.Second, 100*time.Millisecond)
+		if applied, floor := c.status(2, 0).Applied, c.status(0, 0).Floor; applied >= floor {
+			t.Fatalf("the log starts after %d, and still continues the slow replica at %d", floor, applied)
+		}
+		c.Kill(1)
+		c.serve(20*time.Second, 100*time.Millisecond)
+		if inSync := len(c.replicasOn(2, topology.ReplicaInSync)); inSync != 4 {
+			t.Errorf("the slow node is in-sync in %d of 4 partitions", inSync)
+		}
+		c.slowDown(0)
+	})
+}
+
+func TestSlowApply_EvictsOnlyANodeThatStaysSlower(t *testing.T) {
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		before := c.replicasOn(2, topology.ReplicaInSync)
+		var commands atomic.Int64
+		c.onApply(func(node string, command *command) error {
+			if node == nodeID(2) && commands.Add(1) == 100 {
+				time.Sleep(4 * time.Second)
+			} else if strings.HasSuffix(command.Key, "7") {
+				time.Sleep(300 * time.Millisecond)
+			}
+			return nil
+		})
+		c.serve(15*time.Second, 100*time.Millisecond)
+		c.slowDown(500*time.Millisecond, 0, 1, 2)
+		c.serve(15*time.Second, 0)
+		if now := c.replicasOn(2, topology.ReplicaInSync); !slices.Equal(before, now) {
+			t.Errorf("the replicas have changed from %+v to %+v", before, now)
+		}
+		c.check()
+	})
+}
