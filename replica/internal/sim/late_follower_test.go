@@ -62,7 +62,7 @@ func sweepDelays(t *testing.T, script func(s *simulation, writers int, delay tim
 	}
 	delays := []time.Duration{4 * ms, 100 * ms, 700 * ms, 5000 * ms}
 	if !testing.Short() {
-		delays = append(delays, 15*ms, 20*ms, 25*ms, 30*ms, 50*ms, 200*ms, 400*ms, 1000*ms, 1500*ms, 3000*ms)
+		delays = append(delays, 15*ms, 20*ms, 25*ms, 30*ms, 60*ms, 200*ms, 400*ms, 1000*ms, 1500*ms, 3000*ms)
 	}
 	for name, inject := range faults {
 		for _, delay := range delays {

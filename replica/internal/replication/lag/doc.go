@@ -6,9 +6,9 @@
 //
 // # The rule
 //
-// An entry is on time unless a node takes Config.SlowThreshold longer to store it than the median follower, and three
+// An entry is on time unless a node takes Config.SlowThreshold longer to store it than followers usually do, and three
 // times as long. Otherwise the delay adds to the node's cost, a sum that fades over 3 s, but only while the node
-// stores entries. A node is slow from when its cost is 500 ms above twice the median cost, until it is 250 ms above.
+// stores entries. A node is slow from when its cost is 500 ms above twice the usual cost, until it is 250 ms above.
 // It leaves the in-sync sets, and that counts against it, so the cluster moves its primary roles. A follower that stops
 // cannot wait for a sum: it leaves a partition at the deadline, when it alone has lacked an entry for the threshold
 // plus 30 ms. A node returns when it stores entries on time, and its cost is below that lower mark. While any replica
@@ -54,7 +54,7 @@
 //   - Each primary's node keeps its own costs, in memory. A node that restarts or goes down starts without a cost.
 //   - Some delays are expected, cost nothing and extend the deadline; see expectedDelay.
 //   - The deadline is [Timeout] for the last follower, and for several that stop together.
-//   - A primary finds no follower slow if it writes to only one, or if most of them are slow.
+//   - A primary finds no follower slow if it writes to only one, or if over two thirds of them are slow.
 //   - Even a needed follower leaves if it needs a snapshot, or has kept the partition from serving reads for 3 s.
 //   - A follower is awaited while a move or a drain cannot end without it. It is then timely unless it is later than
 //     Timeout, or its disk is impaired; see awaitsFollower.

@@ -188,6 +188,20 @@ func TestFollower_LeavesForAPauseAndReturns(t *testing.T) {
 	c.wantStory(t, "52ms node-3 leaving", "55ms node-3 lagging", "200ms node-3 joining", "203ms node-3 in-sync")
 }
 
+func TestUsualLatency_IsThatOfTheBestThird(t *testing.T) {
+	for want, latencies := range map[time.Duration][]time.Duration{
+		1: {30, 1}, 2: {30, 2, 30}, 5: {1, 5, 30, 30}, 30: {30, 31},
+	} {
+		m := NewMonitor(Config{}, Env{})
+		for i, latency := range latencies {
+			m.node(fmt.Sprint(i)).latency = latency
+		}
+		if m.measureUsual(); m.usualLatency != want {
+			t.Errorf("got %v of %v, want %v", m.usualLatency, latencies, want)
+		}
+	}
+}
+
 func TestJudge(t *testing.T) {
 	for _, test := range []struct {
 		previous Standing

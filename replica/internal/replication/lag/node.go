@@ -82,8 +82,8 @@ func judge(previous Standing, excess time.Duration) Standing {
 	return Timely
 }
 
-// measureUsual takes the medians of the followers' nodes that have stored an entry recently. Of two, it takes the
-// better one. If this node is the distant one, all its followers seem slow, so that is usual and costs them nothing.
+// measureUsual ranks the followers' nodes that have stored an entry recently. What the best third achieves is usual, so
+// two slow ones of three stand out. If this node is the distant one, all seem slow, which costs them nothing.
 func (m *Monitor) measureUsual() {
 	var latencies, costs []time.Duration
 	for _, n := range m.nodes {
@@ -94,7 +94,7 @@ func (m *Monitor) measureUsual() {
 	if len(costs) > 0 {
 		slices.Sort(latencies)
 		slices.Sort(costs)
-		m.usualLatency, m.usualCost = latencies[(len(costs)-1)/2], costs[(len(costs)-1)/2]
+		m.usualLatency, m.usualCost = latencies[(len(costs)-1)/3], costs[(len(costs)-1)/3]
 	}
 }
 

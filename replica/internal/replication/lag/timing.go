@@ -135,7 +135,8 @@ func (f *Follower) setDeadlineIfAlone() {
 	if !hasStandIn {
 		return
 	}
-	deadline := max(m.config.SlowThreshold+deadlineMargin, 2*f.Waited(), 2*m.usualLatency, f.expectedDelay())
+	others := max(m.now()-f.progressAt, m.usualLatency) // how long they took
+	deadline := max(m.config.SlowThreshold+deadlineMargin, 2*others, f.expectedDelay())
 	f.sample.deadline = min(deadline, m.config.timeout())
 	m.scheduleCheck(f.group)
 }
