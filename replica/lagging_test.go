@@ -22,7 +22,7 @@ const farNode, farNodeID = 2, "node-2"
 type farCluster struct {
 	*clustertest.Cluster[*replica.Table[int]]
 	t *testing.T
-	// copies counts the calls of all copy hooks.
+	// copies counts the calls of hooks that ask their node to copy.
 	copies atomic.Int64
 }
 
@@ -31,7 +31,11 @@ func runWithFarNode(t *testing.T, test func(c *farCluster)) {
 	bubble.Test(t, func(t *testing.T) {
 		c := &farCluster{t: t}
 		c.Cluster = clustertest.NewCluster(t, 4, func(node *clusterkit.ClusterKit) *replica.Table[int] {
-			node.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) { c.copies.Add(1) })
+			node.OnPartitionChange(func(_ string, _, copyTo *clusterkit.Node) {
+				if copyTo.ID == node.GetMyNodeID() { // Other nodes also hear of a primary that becomes a follower.
+					c.copies.Add(1)
+				}
+			})
 			node.OnSplit(func(context.Context, clusterkit.Split) error { return nil })
 			c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))
 			return replica.New[int](node, "numbers", replica.Options{})
