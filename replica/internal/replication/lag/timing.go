@@ -76,7 +76,7 @@ func (f *Follower) finishSample() {
 		f.timedFrom = m.now()
 		return
 	}
-	isWhole := f.sample.started > f.timedFrom // The end of a wait can show that a node is slow, but not that it is fast.
+	isWhole := f.sample.started > f.timedFrom // The end of a wait cannot show that a node is fast.
 	if isWhole && !f.isOwn() {
 		n.latency = (3*cmp.Or(n.latency, latency) + latency) / 4
 		n.storedAt, m.storedAt = m.now(), m.now()
