@@ -61,7 +61,7 @@ func TestSuspension_TakesTheRaftLeadership(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var job importJob
 		job.isBroken[0].Store(true) // Node 0 is the leader.
-		c := newOwnerCluster(t, 3, job.declare)
+		c := newOwnerCluster(t, 3, job.declare, withStorage(noStorage, 3))
 		job.awaitAllPartitions(t, 45*time.Second)
 		time.Sleep(time.Second)
 		if leader := c.leader(1); leader == nodeID(0) || leader == "" {
