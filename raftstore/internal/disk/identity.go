@@ -25,7 +25,7 @@ import (
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 9 // Only unreleased builds wrote formats 1 to 8.
+	identityFormat = 10 // Only unreleased builds wrote formats 1 to 9.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"
