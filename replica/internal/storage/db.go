@@ -10,7 +10,7 @@
 // Pebble would block or end the process in three situations that a node has to survive:
 //
 //   - The disk is slow. DB.TakePause slows the writer to the rate of compactions. As a last resort, Commit stalls
-//     above 48 MiB of memtables or 32 sublevels in L0. Close interrupts that wait, as it does every other.
+//     above 48 MiB of memtables or 52 sublevels in L0. Close interrupts that wait, as it does every other.
 //   - The disk is full. DB.Full asks the caller to stop adding data while deletes and compactions still fit. A write
 //     that meets a full disk waits for space, and any other write error stops only the store; see guardFS.
 //   - An sstable has a bad block. Reads of its keys return a *kv.DamageError until Drop or Install replaces them, and

@@ -15,10 +15,10 @@ func TestWritePause(t *testing.T) {
 	}{
 		{1e6, 0, 0},
 		{1e6, 8, 0},
-		{1e6, 9, time.Millisecond},
-		{1e6, 14, 36 * time.Millisecond},
-		{1e6, 32, 576 * time.Millisecond},
-		{100, 18, 10 * time.Microsecond},
+		{1e6, 10, time.Millisecond},
+		{1e6, 20, 36 * time.Millisecond},
+		{1e6, 52, 484 * time.Millisecond},
+		{100, 28, 10 * time.Microsecond},
 		{0, 32, 0},
 		{64e6, 32, maxWritePause},
 	} {

@@ -27,7 +27,7 @@ const (
 	maxWritePause = 900 * time.Millisecond
 	// Writes stall above these limits.
 	maxMemtables   = 3
-	maxL0Sublevels = 32
+	maxL0Sublevels = 52
 )
 
 // Stats describes a store. Counters start at zero in Open.

@@ -119,12 +119,12 @@ func (b *Batch) Commit() error {
 
 // writePause returns how long a writer pauses after some bytes, so that compactions keep up with it.
 //
-// Suppose that compactions absorb 28 MB/s. A faster writer makes L0 grow. At 9 sublevels it pauses for 1 ms per MB,
-// at 10 for 4 ms, and at 14 for 36 ms, which is 28 MB/s, so L0 stops growing. The square covers a wide range of disks
-// in small steps: one that is ten times faster settles at 10 sublevels, and one that is ten times slower at 27.
+// Suppose that compactions absorb 28 MB/s. A faster writer makes L0 grow. At 10 sublevels it pauses for 1 ms per MB,
+// at 12 for 4 ms, and at 20 for 36 ms, which is 28 MB/s, so L0 stops growing. The square covers a wide range of disks
+// in small steps: one that is ten times faster settles at 12 sublevels, and one that is ten times slower at 46.
 func writePause(bytes int64, sublevels int) time.Duration {
 	excess := int64(max(0, sublevels-backlogSublevels))
-	return min(time.Duration(bytes*excess*excess), maxWritePause)
+	return min(time.Duration(bytes*excess*excess/4), maxWritePause)
 }
 
 // TakePause returns how long the writer should pause for the commits since the last call, usually 0. Commit does not
