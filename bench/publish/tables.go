@@ -79,6 +79,11 @@ var tables = map[string]table{
 		columns: append(slices.Clone(outageColumns),
 			line{title: "a killed leader returns", metric: "outage, kill-leader, return of the node"}),
 	},
+	"slow": {all: line{title: "system", step: "slow"}, columns: []line{
+		{title: "impaired / healthy rate", metric: "slow node: impaired / healthy rate"},
+		{title: "roles moved, s", metric: "slow node: roles moved"},
+		{title: "roles returned, s", metric: "slow node: roles returned"},
+	}},
 	"machine-map": {
 		all:     line{title: "system", step: "machine-map"},
 		columns: commandColumns("overwrite, 64 callers"),

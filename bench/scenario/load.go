@@ -106,17 +106,6 @@ func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.F
 		return err
 	}
 	victim := owner(l.plan.Prefix + "0")
-	if followers := cluster.Running(t.Nodes(), victim); l.follower && len(followers) > 0 {
-		victim = followers[len(followers)-1] // The first node usually leads the control plane.
-		anyKey := config.Keys
-		config.Keys = func(op *workload.Op) string {
-			for { // The loop ends, because another node owns the first key.
-				if key := anyKey(op); owner(key) != victim {
-					return key
-				}
-			}
-		}
-	}
 	config.Warmup = loadWarmup // It hides the start of the workers.
 	running := workload.Start(ctx, config, operation)
 	defer running.Stop()
@@ -139,7 +128,7 @@ func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.F
 	l.report(t, result.Summary())
 	t.AddDuration(l.name+": longest gap", result.LongestGap())
 	t.AddCost(l.name+": failed", "ops", float64(result.Failed().Count()))
-	l.plotTimeline(t, result, injected, faultDuration)
+	plotTimeline(t, l.name, result, injected, faultDuration)
 	if f.Name == fault.CPULoad.Name && t.Cluster != nil {
 		epochs, err := sumEpochs(ctx, t.Cluster)
 		if err != nil {
@@ -154,7 +143,7 @@ func (l load) measureUnderFault(ctx context.Context, t *command.Trial, f fault.F
 }
 
 // plotTimeline plots the throughput and the latency in equal intervals. An operation counts when it completes.
-func (l load) plotTimeline(t *command.Trial, result workload.Result, injected time.Time, faultDuration time.Duration) {
+func plotTimeline(t *command.Trial, name string, result workload.Result, injected time.Time, lasted time.Duration) {
 	const intervals = 90
 	width := result.To.Sub(result.From) / intervals
 	var throughput, latency [][2]float64
@@ -165,9 +154,11 @@ func (l load) plotTimeline(t *command.Trial, result workload.Result, injected ti
 		throughput = append(throughput, [2]float64{x, completed.PerSecond()})
 		latency = append(latency, [2]float64{x, milliseconds(completed.Percentile(99))})
 	}
-	x := fmt.Sprintf("seconds since the fault, which is healed after %v", faultDuration.Round(time.Millisecond))
-	t.AddCurve(report.Plot{Title: "Throughput through a fault: " + l.name, X: x, Y: "operations/s"}, "", throughput)
-	t.AddCurve(report.Plot{Title: "Latency through a fault: " + l.name, X: x, Y: "p99, ms", LogY: true}, "", latency)
+	plot := report.Plot{X: "seconds since the fault began; it lasts for the shaded time", ShadeUntil: lasted.Seconds()}
+	plot.Title, plot.Y = "Throughput through a fault: "+name, "operations/s"
+	t.AddCurve(plot, "", throughput)
+	plot.Title, plot.Y, plot.LogY = "Latency through a fault: "+name, "p99, ms", true
+	t.AddCurve(plot, "", latency)
 }
 
 // sumEpochs adds up the epochs of all partitions. Every failover raises one. A nil cluster has none.

@@ -58,7 +58,6 @@ type runOptions struct {
 	keys, valueSize  int
 	duration, margin time.Duration
 	roundTrip        time.Duration
-	follower         bool
 	// prefix starts every key.
 	prefix string
 }
@@ -80,7 +79,6 @@ func setUpRun(flags command.Flags, kinds []workload.Kind) command.Run {
 		kinds, func(k workload.Kind) string { return k.Name })
 	command.List(flags, &o.faults, "fault", "none", "faults for the middle of each load",
 		fault.All(), func(f fault.Fault) string { return f.Name })
-	flags.BoolVar(&o.follower, "follower", false, "inject the fault into a node that owns none of the keys in use")
 	flags.Numbers(&o.callers, "callers", "", "numbers of callers in a closed loop (default without -rate: 64)")
 	flags.Numbers(&o.rates, "rate", "", "operations per second in an open loop")
 	flags.BoolVar(&o.Spec.TLS, "tls", false, "secure ClusterKit nodes with TLS")

@@ -113,7 +113,7 @@ func TestSuite_ReportsEveryHeadlineAndPlot(t *testing.T) {
 	html, err := os.ReadFile(page)
 	must(t, err)
 	for _, title := range []string{
-		"Throughput through a fault", "Latency through a fault",
+		"Throughput through a fault", "Latency through a fault", "Throughput through a fault: slow node",
 		"Distribution of failover times", "Latency against load",
 	} {
 		if !strings.Contains(string(html), title) {
@@ -129,7 +129,7 @@ func TestMeasurements_ReportTheirMetrics(t *testing.T) {
 		{"run -workload write -rate 10000000 -duration 1s", "cannot sustain"},
 		{"failover -kinds stop-leader,pause-leader -trials 1", "outage, stop-leader, return of the node"},
 		{"form -nodes 1 -joins 3", "join, p99"},
-		{"run -workload write -rate 200 -fault stall -follower -duration 3s", "stall: p99"},
+		{"run -workload write -rate 200 -fault stall -duration 3s", "stall: p99"},
 		{"failover -kinds kill-all -trials 1", "outage, kill-all"},
 		{"scale -nodes 4 -kills 2 -idle 1s", "failover of a follower"},
 		{"balance -nodes 3 -partitions 16 -rounds 1 -warmup 1s -stage 1s", "advantage over limited-by-count"},

@@ -13,7 +13,7 @@ func All(peers Peers) []command.Group {
 		{Title: "Start here", Commands: []command.Command{suiteCommand(peers), runCommand(peers), failoverCommand}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{
-			lookupCommand, formCommand, balanceCommand, scaleCommand,
+			lookupCommand, formCommand, slowCommand, balanceCommand, scaleCommand,
 		}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
 			faults.Command, faults.SoakCommand, jepsenCommand, upgradeCommand, kubernetes.Command,

@@ -30,6 +30,7 @@ var suiteHeadlines = []string{
 	"outage, kill-follower",
 	"outage, kill-leader",
 	"outage, pause-follower",
+	"slow node: impaired / healthy rate",
 	"write, 64 callers: throughput",
 	"write, 64 callers: p99",
 	"write, 1 caller: p50",
@@ -46,6 +47,7 @@ func suiteCommand(peers Peers) command.Command {
 		"form -rounds 3",
 		"failover " + systems(peers.Faults) + " -kinds kill-follower,kill-leader,pause-follower -trials 5",
 		"run " + systems(peers.Faults) + " -workload write -rate 2000 -fault kill,pause -duration 4500ms",
+		"slow",
 		"run " + systems(peers.Loads) + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
 	}
 	run := func(ctx context.Context, env *command.Env) error {
@@ -60,7 +62,7 @@ func suiteCommand(peers Peers) command.Command {
 	}
 	return command.Command{
 		Name:    "suite",
-		Summary: "measure lookups, formation, joins, failovers, throughput and latency, and write a report",
+		Summary: "measure lookups, formation, joins, failovers, a slow node, throughput and latency, and write a report",
 		Setup: func(flags command.Flags) command.Run {
 			if html := flags.Lookup("html"); html.Value.String() == "" {
 				root, _ := cluster.Root() // Outside a checkout, the path is relative to the working directory.

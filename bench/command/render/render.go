@@ -137,7 +137,13 @@ func drawPlot(r *report.Report, description report.Plot) (string, error) {
 	canvas := vgsvg.New(width, height)
 	area := draw.New(canvas)
 	area.FillPolygon(p.BackgroundColor, []vg.Point{{}, {X: width}, {X: width, Y: height}, {Y: height}})
-	p.Draw(draw.Crop(area, 6, -legendWidth, 6, -6))
+	chart := draw.Crop(area, 6, -legendWidth, 6, -6)
+	p.Draw(chart)
+	if band := p.DataCanvas(chart); description.ShadeUntil > 0 {
+		band.Min.X, band.Max.X = band.X(p.X.Norm(0)), band.X(p.X.Norm(description.ShadeUntil))
+		band.SetColor(color.NRGBA{A: 32}) // translucent black
+		band.Fill(band.Path())
+	}
 	legend.Draw(draw.Crop(area, width-legendWidth+8, 0, 0, -24))
 	var svg strings.Builder
 	if _, err := canvas.WriteTo(&svg); err != nil {

@@ -50,6 +50,17 @@ func TestSaveHTML_IsSelfContained(t *testing.T) {
 	}
 }
 
+func TestDrawPlot_ShadesOnlyOnRequest(t *testing.T) {
+	for until, want := range map[float64]bool{0: false, 2: true} {
+		r, plot := report.New("bench"), report.Plot{ShadeUntil: until}
+		r.AddCurve(report.Curve{Plot: plot, Points: [][2]float64{{-1, 5}, {3, 4}}})
+		svg, err := drawPlot(r, plot)
+		if got := strings.Contains(svg, "fill-opacity"); err != nil || got != want {
+			t.Errorf("with ShadeUntil %v, got a shade: %v, and the error %v", until, got, err)
+		}
+	}
+}
+
 func TestSavePlots_WritesValidXML(t *testing.T) {
 	dir := t.TempDir()
 	if err := SavePlots(sampleReport(), dir); err != nil {

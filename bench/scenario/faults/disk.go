@@ -31,21 +31,6 @@ func commit(ctx context.Context, n *cluster.Node) error {
 	return n.Do(ctx, http.MethodPost, cluster.HTTP, "/data?key=disks", time.Now().UnixNano(), nil)
 }
 
-func slowDisk(t *trial) {
-	// A write and its sync together stay below the 50 ms at which tables evict a replica; see disk-slow-store.
-	const delay = 15 * time.Millisecond
-	n := t.follower()
-	defer startCommits(t, t.Running(n)...).Stop()
-	t.inject(fault.SlowDisk(delay), n)
-	t.start = time.Now()
-	t.sleep(8 * time.Second)
-	// The node holds three fifths of the partitions, and their writes wait for its table log.
-	latency := t.clients.since(t.start).Writes().Percentile(75)
-	t.require(latency >= delay, "the fault did not slow the table log: 75 %% of writes took at most %v", latency)
-	t.addDuration("write latency p75", latency)
-	t.addSlowestWrite()
-}
-
 func hungRaftLog(t *trial) {
 	leader := t.leader()
 	others := t.Running(leader)

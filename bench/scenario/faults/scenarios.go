@@ -128,8 +128,6 @@ var membershipScenarios = []scenario{
 }
 
 var diskScenarios = []scenario{
-	{name: "disk-slow", summary: "delay a follower's disk writes and syncs by 15 ms", tool: "strace",
-		run: slowDisk, maxEpochs: 0, keepsProcesses: true},
 	{name: "disk-hung-leader", summary: "block the syncs of the leader's Raft log", tool: "strace", quick: true,
 		run: hungRaftLog, maxEpochs: 2 * partitions, keepsProcesses: true},
 	{name: "disk-hung-node", summary: "block a follower's disk writes and syncs", tool: "strace", quick: true,

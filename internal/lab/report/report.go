@@ -87,6 +87,8 @@ type Plot struct {
 	// LogX and LogY select logarithmic axes, which omit the points that are not positive.
 	LogX bool `json:"log_x,omitempty"`
 	LogY bool `json:"log_y,omitempty"`
+	// ShadeUntil, if positive, shades the background from x = 0 to this value, such as the time of a fault.
+	ShadeUntil float64 `json:"shade_until,omitempty"`
 }
 
 // FileName returns the name of the plot's SVG file, such as "latency-against-load.svg".
