@@ -14,7 +14,10 @@ import (
 var degradations = []event{
 	{name: "follower-delay-grows", shortSize: 3, needs: []requirement{spareVote}, play: delayGrows(aFollower)},
 	{name: "leader-delay-grows", shortSize: 3, needs: []requirement{spareVote}, play: delayGrows(theLeader)},
-	{name: "reaches-only-leader", shortSize: 5, needs: []requirement{threeFollowers, peerCalls}, play: reachesOnlyLeader},
+	{
+		name: "reaches-only-leader", shortSize: 5, needs: []requirement{threeFollowers, peerCalls},
+		play: reachesOnlyLeader,
+	},
 }
 
 var threeFollowers = nodes(4, 5, "at most one link is cut, which is the event cut-between-followers")
