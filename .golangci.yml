@@ -119,7 +119,7 @@ linters:
       # The deadlines of tables with WallClockTTL. A jump changes when their keys expire, but the replicas still agree.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^replica/internal/(backup/restore|server/wallclock)\.go
+        path: ^replica/internal/(backup/restore|server/server)\.go
       # The time of a command is a number in the log, and the same on every replica.
       - linters: [forbidigo]
         text: "wall-clock:"

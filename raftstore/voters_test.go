@@ -99,8 +99,10 @@ func TestPlanVoters(t *testing.T) {
 		{
 			name:    "a suspended fifth server does not count",
 			servers: []Server{voter("a"), voter("b"), voter("c")},
-			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), suspended("e")},
-			want:    "none",
+			nodes: []VoterNode{
+				healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), suspended("e"),
+			},
+			want: "none",
 		},
 		{
 			name:    "a lagging fifth server does not count",
