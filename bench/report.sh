@@ -90,7 +90,7 @@ step upgrade bin/bench upgrade
 # State machines.
 step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,table,dragonboat
 step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger
-# More trials in a round would make a node fail three times in a minute, and wait for the end of its probation.
+# More trials in a round would make a node fail three times in a minute, and wait for the end of its suspension.
 step machine-failover bin/bench failover -kinds kill-follower,kill-leader -trials 2 -rounds 3 -system statemachine,table
 
 # The remaining steps run only by name.

@@ -85,7 +85,7 @@ func (s *Store) voterState(live func(uuid string) bool) VoterState {
 		state.Nodes = append(state.Nodes, VoterNode{
 			UUID: n.UUID, Address: n.RaftAddr, Zone: n.Zone, Live: alive, CaughtUp: caughtUp,
 			ForwardOnly: n.ForwardOnly, JoinIndex: n.JoinIndex,
-			Suspended: n.Suspension.Fitness() < topology.Fit,
+			Suspended: n.Suspension.Phase == topology.PhaseFailing,
 			Failed:    (!alive && silence >= voterFailureTimeout) || (isShrinking && n.State == topology.NodeDown),
 			Stopping:  (alive && restartAnnounced) || resigns,
 			Resigns:   resigns,

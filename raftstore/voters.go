@@ -26,7 +26,7 @@ type VoterNode struct {
 	Live bool
 	// CaughtUp is true if the node is live and its log is close to the leader's.
 	CaughtUp bool
-	// Suspended is true if the node as a whole is suspended; see topology.Suspension.
+	// Suspended is true while the evidence for the node's suspension lasts. A vote does not wait for its trial.
 	Suspended bool
 	// Failed is true if the node has been down for long enough to be replaced.
 	Failed bool

@@ -9,11 +9,10 @@ import (
 )
 
 const (
-	// A node that has failed flapThreshold times within flapWindow is flapping, until flapQuietPeriod has passed
+	// A node that has failed flapThreshold times within flapWindow is flapping, until a whole window has passed
 	// without a failure.
-	flapThreshold   = 3
-	flapWindow      = 10 * time.Minute
-	flapQuietPeriod = time.Minute
+	flapThreshold = 3
+	flapWindow    = time.Minute
 	// maxTries is the number of nodes on which a job may fail in one partition before it stays where it is.
 	maxTries = 3
 )
@@ -105,15 +104,16 @@ func recordFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
 
 // addFlapping finds the nodes that this leader has seen fail repeatedly.
 func (f findings) addFlapping(t *topology.Topology, m Memory, now time.Duration) {
-	ages := make(map[string][]time.Duration) // by UUID
+	failures := make(map[string]int) // by UUID
 	for flap, since := range m {
-		if flap.Kind == factFlap {
-			ages[flap.Incarnation.UUID] = append(ages[flap.Incarnation.UUID], now-since)
+		if flap.Kind == factFlap && now-since < flapWindow {
+			failures[flap.Incarnation.UUID]++
 		}
 	}
 	for _, n := range t.Nodes {
-		if flaps := ages[n.UUID]; len(flaps) >= flapThreshold && slices.Min(flaps) < flapQuietPeriod {
-			f.add(n.ID, topology.SuspendedFlapping, "it failed %d times within %v", len(flaps), flapWindow)
+		wasFlapping := n.Suspension.InForce() && n.Suspension.Reason == topology.SuspendedFlapping
+		if count := failures[n.UUID]; count >= flapThreshold || (wasFlapping && count > 0) {
+			f.add(n.ID, topology.SuspendedFlapping, "it failed %d times within %v", flapThreshold, flapWindow)
 		}
 	}
 }

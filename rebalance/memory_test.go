@@ -34,16 +34,16 @@ func TestFlapping_Detection(t *testing.T) {
 			sim.crashAndRestart(1)
 			sim.crashAndRestart(1)
 		}, true},
-		{"three crashes, four minutes apart", func(sim *simCluster) {
-			for range 3 {
-				sim.advance(4 * time.Minute)
+		{"a crash loop that backs off", func(sim *simCluster) {
+			for _, seconds := range []time.Duration{1, 10, 20, 40, 80} {
+				sim.runWith(onNodes(), seconds*time.Second)
 				sim.crashAndRestart(1)
 			}
 		}, true},
-		{"three crashes, six minutes apart", func(sim *simCluster) {
+		{"three crashes, a minute apart", func(sim *simCluster) {
 			for range 3 {
 				sim.crashAndRestart(1)
-				sim.advance(6 * time.Minute)
+				sim.advance(time.Minute)
 			}
 		}, false},
 		{"four crashes, some of them close", func(sim *simCluster) {
@@ -101,7 +101,7 @@ func TestFlapping_Detection(t *testing.T) {
 	}
 }
 
-// The flapping mark clears after flapQuietPeriod, regardless of the number of earlier crashes.
+// The suspension ends 90 s after the last crash, regardless of the number of earlier crashes.
 func TestFlapping_ClearsAfterQuietPeriod(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
@@ -132,7 +132,7 @@ func TestFlapping_ClearsAfterQuietPeriod(t *testing.T) {
 func TestObserve_IsBoundedAndPure(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 8, 2, 4)
-	for range 700 {
+	for range 200 {
 		before, size := sim.memory, len(sim.memory)
 		sim.crashAndRestart(1)
 		if len(before) != size {

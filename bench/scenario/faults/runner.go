@@ -135,8 +135,7 @@ func (r *runner) prepareCluster(ctx context.Context, s scenario) error {
 		}
 	}
 	r.uses++
-	// A node that earlier scenarios have marked as flapping gets no vote for 90 s.
-	// Each new leader starts that time again.
+	// A node that earlier scenarios have marked as flapping gets no vote for a minute.
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	c := cluster.Of(r.deployment)
