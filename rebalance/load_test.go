@@ -67,7 +67,7 @@ func (sim *simCluster) sample(rates []float64) {
 	for _, n := range sim.topo.Nodes {
 		samples[n.ID] = load.Sample{
 			Period: load.SampleInterval, PartitionCount: len(sim.topo.Partitions), Costs: make(map[int]float64),
-			Latency: cmp.Or(sim.latencies[n.ID], 10*time.Millisecond),
+			Latency: cmp.Or(sim.latencies[n.ID], 10*time.Millisecond), Active: sim.active,
 		}
 	}
 	for i, rate := range rates {
@@ -241,8 +241,9 @@ func TestLoad_DoesNotOscillateAtTheThreshold(t *testing.T) {
 // One of three nodes has six of 16 roles, which is 1.125 times its share. Noise must not pass the sixth role around.
 func TestLoad_IgnoresChance(t *testing.T) {
 	t.Parallel()
-	for _, rate := range []float64{4, 1000} {
+	for _, rate := range []float64{0.25, 4, 1000} {
 		c, random := newLoadedCluster(t, 16, 3), rand.New(rand.NewPCG(1, 2))
+		c.active = 2 * time.Second // Every node has a queue.
 		for range 3 * time.Hour / load.SampleInterval {
 			rates := make([]float64, 16)
 			for i := range rates { // A count of n independent requests has a standard deviation of √n.

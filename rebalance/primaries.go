@@ -154,8 +154,10 @@ func (b *primaryBalancer) relieve() []primaries.Move {
 	ceiling := math.Inf(1) // the lowest pressure of a node that may give
 	for _, round := range estimate.Recent {
 		for node, l := range b.nodeLoads(round) {
+			// A count of n random requests deviates by √n. With a share of 100 a minute, up to 140 may be chance.
+			chance := 4 * math.Sqrt(recent[node].Share/(load.RecentRounds*load.SampleInterval.Seconds()))
 			canGain := l.Hottest < indivisible*l.Total || b.nodes[node].Weight < maxWeight
-			if l.isBusy() && l.Ratio > 1+primaries.Tolerance && canGain {
+			if l.isBusy() && l.Ratio > 1+primaries.Tolerance && canGain && recent[node].Total > recent[node].Share+chance {
 				busyRounds[node]++
 			}
 			if busyRounds[node] >= minBusyRounds {
@@ -174,10 +176,10 @@ func (b *primaryBalancer) relieve() []primaries.Move {
 type nodeLoad struct {
 	id string
 	primaries.NodeLoad
-	latency time.Duration
+	latency, active time.Duration
 }
 
-func (l nodeLoad) isBusy() bool { return load.Work(l.Total, l.latency) >= load.Busy }
+func (l nodeLoad) isBusy() bool { return load.Work(l.Total, l.latency, l.active) >= load.Busy }
 
 // pressure says which of two nodes is busier. It is in proportion to the time in requests for each unit of weight.
 // A node below its share counts as if it had that share. A slow node, which serves few requests, would otherwise
@@ -188,7 +190,8 @@ func (l nodeLoad) pressure() float64 { return max(l.Ratio, 1) * max(l.latency, m
 func (b *primaryBalancer) nodeLoads(round load.Round) []nodeLoad {
 	loads := make([]nodeLoad, len(b.nodes))
 	for k, l := range primaries.Loads(b.withLoads(round.Rates)) {
-		loads[k] = nodeLoad{id: b.nodes[k].ID, NodeLoad: l, latency: round.Latencies[b.nodes[k].ID]}
+		id := b.nodes[k].ID
+		loads[k] = nodeLoad{id: id, NodeLoad: l, latency: round.Latencies[id], active: round.Active[id]}
 	}
 	return loads
 }

@@ -20,13 +20,16 @@ const (
 	// the node saturates.
 	Busy = 0.2
 	// A request counts as at least minWork, because its latency leaves out the network and the decoding. It counts as
-	// at most maxWork, because a longer one mostly waits. So 100 requests a second are always Busy, and 9 never are.
+	// at most maxWork, because a longer one mostly waits. So 100 requests a second are always Busy.
 	minWork, maxWork = 2 * time.Millisecond, 20 * time.Millisecond
+	// busyInFlight is the mean number of active requests that is Busy at any rate. Above 1, they may be queuing.
+	busyInFlight = 1.2
 )
 
 // Work returns the seconds that a node spends in requests each second. For 30 requests a second of 10 ms, it is 0.3.
-func Work(rate float64, latency time.Duration) float64 {
-	return rate * min(max(latency, minWork), maxWork).Seconds()
+// A node with slow handlers saturates at a low rate, so a queue counts too. active is Sample.Active.
+func Work(rate float64, latency, active time.Duration) float64 {
+	return rate * max(min(max(latency, minWork), maxWork).Seconds(), active.Seconds()*Busy/busyInFlight)
 }
 
 // Estimate is what the leader knows about the load of the cluster. It is immutable. The zero Estimate has no rounds.
@@ -48,8 +51,8 @@ type Round struct {
 	Rates []float64
 	// Keys has the busiest keys of each node. Their Load is a rate.
 	Keys []Key
-	// Latencies has Sample.Latency by node ID, for the nodes that have sent a sample.
-	Latencies map[string]time.Duration
+	// Latencies and Active have Sample.Latency and Sample.Active by node ID, for the nodes that have sent a sample.
+	Latencies, Active map[string]time.Duration
 }
 
 // Next returns e after another round. samples has the responses by node ID, and elapsed, which must be positive, is the
@@ -65,7 +68,7 @@ func (e *Estimate) Next(t *topology.Topology, samples map[string]Sample, elapsed
 		if !isMeasured {
 			round.Rates[i] = e.Rates[i]
 		}
-		work += Work(round.Rates[i], latency)
+		work += Work(round.Rates[i], latency, round.Active[p.Primary])
 	}
 
 	kept := e.Recent[max(0, len(e.Recent)-RecentRounds+1):]
@@ -84,14 +87,15 @@ func (e *Estimate) Next(t *topology.Topology, samples map[string]Sample, elapsed
 
 // sum adds up the samples that fit t.
 func sum(t *topology.Topology, samples map[string]Sample) Round {
-	round := Round{Rates: make([]float64, len(t.Partitions)), Latencies: make(map[string]time.Duration)}
+	round := Round{Rates: make([]float64, len(t.Partitions))}
+	round.Latencies, round.Active = make(map[string]time.Duration), make(map[string]time.Duration)
 	exists := func(partition int) bool { return partition >= 0 && partition < len(t.Partitions) }
 	for _, node := range slices.Sorted(maps.Keys(samples)) { // The order of the additions affects their rounding.
 		sample := samples[node]
 		if sample.Period <= 0 || sample.PartitionCount != len(t.Partitions) {
 			continue
 		}
-		round.Latencies[node] = sample.Latency
+		round.Latencies[node], round.Active[node] = sample.Latency, sample.Active
 		// One request in the first millisecond of a node is no evidence of a thousand in a second.
 		seconds := max(sample.Period, time.Second).Seconds()
 		for partition, cost := range sample.Costs {
@@ -123,7 +127,8 @@ func (e *Estimate) Resized(partitions int) *Estimate {
 
 // RecentMean returns the mean of e.Recent. A key appears once for each sample that has it, and those loads add up.
 func (e *Estimate) RecentMean() Round {
-	mean := Round{Rates: make([]float64, len(e.Rates)), Latencies: make(map[string]time.Duration)}
+	mean := Round{Rates: make([]float64, len(e.Rates))}
+	mean.Latencies, mean.Active = make(map[string]time.Duration), make(map[string]time.Duration)
 	rounds := len(e.Recent)
 	for _, round := range e.Recent {
 		for i, rate := range round.Rates {
@@ -131,6 +136,7 @@ func (e *Estimate) RecentMean() Round {
 		}
 		for node, latency := range round.Latencies {
 			mean.Latencies[node] += latency / time.Duration(rounds)
+			mean.Active[node] += round.Active[node] / time.Duration(rounds)
 		}
 		for _, key := range round.Keys {
 			key.Load /= float64(rounds)

@@ -168,6 +168,30 @@ func TestEstimate_IdleFor(t *testing.T) {
 	}
 }
 
+func TestWork_Busy(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		rate             float64
+		latency, overrun time.Duration
+		want             bool
+	}{
+		"a light load":               {5, 150 * time.Millisecond, 0, false},
+		"one slow request at a time": {0.5, 2 * time.Second, 0, false},
+		"long polls":                 {9, 30 * time.Second, 0, false},
+		"streams that clean up":      {5, time.Hour, 50 * time.Millisecond, false},
+		"a short queue":              {2, time.Second, 0, true},
+		"a queue up to the timeout":  {2, 5 * time.Second, 0, true},
+		"a queue beyond the timeout": {2, time.Minute, 30 * time.Second, true},
+	} {
+		m := newMeter(1)
+		m.Observe(test.latency, test.overrun)
+		sample := m.Take()
+		if got := Work(test.rate, sample.Latency, sample.Active) >= Busy; got != test.want {
+			t.Errorf("%s: got %t, want %t", name, got, test.want)
+		}
+	}
+}
+
 func TestMeter_Latency(t *testing.T) {
 	t.Parallel()
 	m := newMeter(1)
@@ -181,7 +205,7 @@ func TestMeter_Latency(t *testing.T) {
 		"a very slow node": {[]time.Duration{time.Millisecond, time.Minute, time.Minute}, time.Minute},
 	} {
 		for _, latency := range test.requests {
-			m.Observe(latency)
+			m.Observe(latency, 0)
 		}
 		if got := m.Take().Latency; got != test.want {
 			t.Errorf("%s: got %v, want %v", name, got, test.want)

@@ -18,8 +18,8 @@ const (
 	unitsPerRequest = 1000
 	// keySampleCost is the mean cost between two keys that a meter looks at. All other requests skip its lock.
 	keySampleCost = 32
-	// longRequest is the duration from which a request is probably a stream or a long poll, and mostly waits.
-	longRequest = 5 * time.Second
+	// longRequest separates streams and long polls, which wait for 10 s or more, from requests that time out at 5 s.
+	longRequest = 8 * time.Second
 )
 
 // Counter is an exact sum that many cores can add to in parallel. Like Java's LongAdder, it is one integer until two
@@ -52,6 +52,7 @@ type Meter struct {
 	counters atomic.Pointer[[]Counter] // by partition, in units
 	// short and long sum up the requests that have ended before longRequest, and the others.
 	short, long struct{ requests, microseconds atomic.Int64 }
+	overrun     atomic.Int64 // of the long requests, in microseconds
 
 	mu    sync.Mutex
 	since time.Time // the start of the current period
@@ -71,6 +72,8 @@ type Sample struct {
 	// Latency is the mean duration of the requests that have ended in the period, or 0. It leaves out streams and long
 	// polls. If most requests are that long, it is their mean instead, because the node may be very slow.
 	Latency time.Duration `json:"latency,omitempty"`
+	// Active is the mean duration of all those requests, where a long one counts only with its overrun.
+	Active time.Duration `json:"active,omitempty"`
 }
 
 // Resize sets the number of partitions. If that changes, as in a split, the meter starts a new period.
@@ -113,11 +116,13 @@ func (m *Meter) add(partition int, key string, units int64) {
 	}
 }
 
-// Observe records how long this node has taken to serve a request as a primary.
-func (m *Meter) Observe(latency time.Duration) {
+// Observe records how long this node has taken to serve a request as a primary. overrun is the part of that time
+// after the caller gave up. It tells a queue from a long poll, which ends with its caller.
+func (m *Meter) Observe(latency, overrun time.Duration) {
 	sum := &m.short
 	if latency >= longRequest {
 		sum = &m.long
+		m.overrun.Add(overrun.Microseconds())
 	}
 	sum.requests.Add(1)
 	sum.microseconds.Add(latency.Microseconds())
@@ -137,7 +142,9 @@ func (m *Meter) Take() Sample {
 	}
 	m.since = now
 	requests, microseconds := m.short.requests.Swap(0), m.short.microseconds.Swap(0)
-	if long, total := m.long.requests.Swap(0), m.long.microseconds.Swap(0); long > requests {
+	long, total := m.long.requests.Swap(0), m.long.microseconds.Swap(0)
+	sample.Active = time.Duration((microseconds+m.overrun.Swap(0))/max(requests+long, 1)) * time.Microsecond
+	if long > requests {
 		requests, microseconds = long, total
 	}
 	sample.Latency = time.Duration(microseconds/max(requests, 1)) * time.Microsecond

@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -51,4 +52,55 @@ func TestBalanceByLoad_GivesASaturatedNodeNoRoles(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Forty clients call one node, and give up after 10 s. That is only four requests a second, which all time out.
+func TestBalanceByLoad_TellsAQueueFromLongPolls(t *testing.T) {
+	t.Parallel()
+	for name, isQueue := range map[string]bool{"a queue": true, "long polls": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			bubble.Test(t, func(t *testing.T) {
+				var routes sync.Map // by node ID
+				c := newOwnerCluster(t, 3, func(ck *clusterkit.ClusterKit) {
+					core := make(chan struct{}, 1)
+					work := func(_ http.ResponseWriter, r *http.Request) {
+						if !isQueue {
+							<-r.Context().Done()
+							return
+						}
+						core <- struct{}{}
+						time.Sleep(400 * time.Millisecond)
+						<-core
+					}
+					routes.Store(ck.GetMyNodeID(), ck.Route("work", queryKey, http.HandlerFunc(work)))
+				}, func(_ int, o *clusterkit.Options) { o.Config.PartitionCount = 16 })
+				route, _ := routes.Load(nodeID(1))
+				var clients sync.WaitGroup
+				for n, started := 0, 0; started < 40; n++ {
+					if c.partitionOf(fmt.Sprint(n)).Primary != nodeID(1) {
+						continue
+					}
+					started++
+					request := httptest.NewRequest(http.MethodGet, fmt.Sprint("/?key=", n), http.NoBody)
+					clients.Go(func() {
+						for start := time.Now(); time.Since(start) < 90*time.Second; time.Sleep(time.Millisecond) {
+							ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+							route.(http.Handler).ServeHTTP(httptest.NewRecorder(), request.WithContext(ctx))
+							cancel()
+						}
+					})
+				}
+				before := c.Node(0).Snapshot()
+				clients.Wait()
+				hasMoved := false
+				for i, p := range c.Node(0).Snapshot().Partitions {
+					hasMoved = hasMoved || p.Primary != before.Partitions[i].Primary
+				}
+				if hasMoved != isQueue {
+					t.Errorf("roles have moved: got %t, want %t", hasMoved, isQueue)
+				}
+			})
+		})
+	}
 }

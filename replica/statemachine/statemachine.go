@@ -264,7 +264,7 @@ func (s *Set[M, C, R]) Read(ctx context.Context, key string, read func(M) error)
 			if err == nil {
 				hashed, _ := ring.HashTag(key)
 				s.node.ReportLoad(hashed, 1) // A read sends no request that the service could count.
-				tablehost.Of(s.node).Meter().Observe(time.Since(start))
+				tablehost.Of(s.node).Meter().Observe(time.Since(start), 0)
 				return tableerr.FromFault(readErr)
 			}
 		}

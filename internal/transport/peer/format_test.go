@@ -63,7 +63,8 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	})
 	golden.JSON(t, "testdata/v17-load.json", load.Sample{
 		Period: time.Second, PartitionCount: 16, Costs: map[int]float64{3: 40}, Latency: time.Millisecond,
-		Keys: []load.Key{{Key: []byte("user:1"), Partition: 3, Load: 32}},
+		Active: time.Millisecond,
+		Keys:   []load.Key{{Key: []byte("user:1"), Partition: 3, Load: 32}},
 	})
 	golden.JSON(t, "testdata/v17-load-summary.json", load.Summary{
 		WindowSeconds: 60, RequestsPerSecond: 9, Imbalance: 2, BalanceBy: "load", BalancedBy: "count",

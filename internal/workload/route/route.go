@@ -2,6 +2,7 @@ package route
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -226,8 +227,11 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 	}
 	manager.Meter().Count(hold.Token.Partition, to.key)
 	start := time.Now()
+	var canceledAfter atomic.Int64 // a time.Duration, which is 0 while the caller waits
+	defer context.AfterFunc(r.Context(), func() { canceledAfter.Store(int64(time.Since(start))) })()
 	rt.serveLocally(w, r, hold, request)
-	manager.Meter().Observe(time.Since(start))
+	waited, latency := time.Duration(canceledAfter.Load()), time.Since(start)
+	manager.Meter().Observe(latency, latency-cmp.Or(waited, latency))
 	return nil
 }
 

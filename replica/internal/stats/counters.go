@@ -237,7 +237,7 @@ func (c *Counters) Finish(m *Measurement, op *tablestate.Operation, now time.Dur
 	}
 	if m.isLoad(op.Request.Op, failure) {
 		c.countLoad(op.Request.Partition, op.Request.PartitionCount, loadKey(&op.Request))
-		c.meter.Observe(latency)
+		c.meter.Observe(latency, 0)
 	}
 }
 
