@@ -155,9 +155,9 @@ func (b *primaryBalancer) relieve() []primaries.Move {
 	for _, round := range estimate.Recent {
 		for node, l := range b.nodeLoads(round) {
 			// A count of n random requests deviates by √n. With a share of 100 a minute, up to 140 may be chance.
-			chance := 4 * math.Sqrt(recent[node].Share/(load.RecentRounds*load.SampleInterval.Seconds()))
+			byChance := recent[node].Share + 4*math.Sqrt(recent[node].Share/time.Minute.Seconds())
 			canGain := l.Hottest < indivisible*l.Total || b.nodes[node].Weight < maxWeight
-			if l.isBusy() && l.Ratio > 1+primaries.Tolerance && canGain && recent[node].Total > recent[node].Share+chance {
+			if l.isBusy() && l.Ratio > 1+primaries.Tolerance && canGain && recent[node].Total > byChance {
 				busyRounds[node]++
 			}
 			if busyRounds[node] >= minBusyRounds {
