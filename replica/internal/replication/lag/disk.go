@@ -86,8 +86,11 @@ func (d *Disk) IsPacing() bool {
 // SetFull reports whether storage is too full for writes that add data.
 func (d *Disk) SetFull(isFull bool) { d.isFull = isFull }
 
-// Impairment returns what the node should report to the cluster.
-func (d *Disk) Impairment() topology.Impairment {
+// Impairment returns what the node should report to the cluster. Only Tick changes the result, so the caller never
+// sees an impairment whose end is not announced.
+func (d *Disk) Impairment() topology.Impairment { return d.reported }
+
+func (d *Disk) diagnose() topology.Impairment {
 	switch now := d.monitor.now(); {
 	case d.isFull:
 		return topology.ImpairmentDiskFull
@@ -104,8 +107,8 @@ func (d *Disk) Tick() {
 	if d.IsStorageStuck() || (d.LogWrites.blocked >= Timeout && d.isSuspected()) {
 		d.stuckUntil = d.monitor.now() + reportTime
 	}
-	if d.reported != d.Impairment() {
-		d.reported = d.Impairment()
+	if impairment := d.diagnose(); impairment != d.reported {
+		d.reported = impairment
 		d.monitor.env.ImpairmentChanged()
 	}
 }

@@ -202,6 +202,29 @@ func TestUsualLatency_IsThatOfTheBestThird(t *testing.T) {
 	}
 }
 
+// A node that was the only follower has set the usual cost itself. A new follower lowers that, long after the fault.
+func TestNode_BecomesSlowOnlyThroughADelay(t *testing.T) {
+	for charge, want := range map[time.Duration]Standing{0: Timely, 20 * ms: Unfit} {
+		n := node{cost: 2 * slowCost, charge: charge, hasEvidence: true}
+		if n.tick(0); n.verdict != want {
+			t.Errorf("got the standing %d after a delay of %v, want %d", n.verdict, charge, want)
+		}
+	}
+}
+
+// The driver also reads the impairment between two ticks, and the cluster keeps what it read until the next report.
+func TestDisk_AnnouncesEveryChangeThatTheDriverCanSee(t *testing.T) {
+	c := newCluster()
+	disk := c.monitor.Disk()
+	disk.SetFull(true)
+	reported, isAnnounced := disk.Impairment(), false
+	c.monitor.env.ImpairmentChanged = func() { isAnnounced = true }
+	disk.SetFull(false)
+	if c.run(time.Second); disk.Impairment() != reported && !isAnnounced {
+		t.Errorf("the cluster never learns that %q has ended", reported)
+	}
+}
+
 func TestJudge(t *testing.T) {
 	for _, test := range []struct {
 		previous Standing

@@ -64,7 +64,10 @@ func (n *node) tick(usualCost time.Duration) {
 	}
 	n.cost += min(n.charge, maxCharge) - n.cost/(decayTime/uptime.TickInterval)
 	n.cost = min(n.cost, 2*usualCost+2*slowCost) // A recovery takes about 4 s, however bad the fault was.
-	n.verdict = judge(n.verdict, n.cost-2*usualCost)
+	// Only a delay makes the verdict worse. The excess of a node that has recovered also grows if the usual cost falls.
+	if verdict := judge(n.verdict, n.cost-2*usualCost); n.charge > 0 || verdict < n.verdict {
+		n.verdict = verdict
+	}
 	if n.charge == 0 && n.isKeptOut() {
 		n.isUnproven, n.testAt = false, 0 // It may have recovered, so test it in every tick.
 	}
