@@ -83,6 +83,7 @@ func (d *draft) discardDamaged(p *topology.Partition, nodeID string) Outcome {
 	d.restartCopies(p, func(r topology.Replica) bool { return r.Node != nodeID && r.TakesWrites() })
 	d.setPrimary(p, nodeID)
 	d.advanceReplica(p.Replica(nodeID), topology.EventDiscardAllowed)
+	p.PreviousDiscardEpoch = p.DiscardEpoch
 	p.DiscardEpoch, p.LossEpoch = p.Epoch, p.Epoch
 	d.recordLoss(p)
 	d.cancelMoveIfInvalid(p)

@@ -269,4 +269,9 @@ func TestDiscardDamaged_NeedsThePrimaryAndEndsWithTheDamage(t *testing.T) {
 	if p := c.topo.Partitions[0]; p.Losses != 1 || p.DiscardEpoch != p.Epoch || p.Replica("n0").Discarding() {
 		t.Fatalf("got %+v, want one loss in this epoch, and no permission for another", p)
 	}
+	first := c.topo.Partitions[0].DiscardEpoch
+	c.apply(discard)
+	if p := c.topo.Partitions[0]; p.PreviousDiscardEpoch != first || p.DiscardEpoch <= first {
+		t.Fatalf("got %+v, want a second discard after that of epoch %d", p, first)
+	}
 }

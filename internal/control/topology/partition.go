@@ -44,6 +44,8 @@ type Partition struct {
 	// DiscardEpoch is the epoch that began when an operator last accepted the loss of damaged keys, or 0. A replica
 	// with tables from an earlier epoch must copy them again, because the log does not describe the loss.
 	DiscardEpoch uint64 `json:",omitempty"`
+	// PreviousDiscardEpoch is the DiscardEpoch before that one, or 0.
+	PreviousDiscardEpoch uint64 `json:",omitempty"`
 	// Mismatch reports whether a scrub has found that the replicas' tables differ, and that no majority agrees. All
 	// replicas keep their data and keep serving. The next complete comparison that finds them equal clears the flag.
 	Mismatch bool `json:",omitempty"`

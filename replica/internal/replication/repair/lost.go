@@ -88,7 +88,11 @@ func (p *Partition) PrecedesDiscard(position replog.Position) bool {
 	return isKnown && position.Epoch < t.Partitions[p.index].DiscardEpoch
 }
 
-// undoesDiscard reports whether a piece could restore discarded keys on this replica alone.
+// undoesDiscard reports whether a piece could restore discarded keys. A discard in progress still tries to save
+// its keys, so it refuses only the pieces from before the previous one.
 func (p *Partition) undoesDiscard(piece *Piece) bool {
-	return p.PrecedesDiscard(piece.earliest) && !p.PrecedesDiscard(p.replica.Applied().Position) && !p.IsDiscarding()
+	if p.IsDiscarding() {
+		return piece.earliest.Epoch < p.repairer.env.Topology().Partitions[p.index].PreviousDiscardEpoch
+	}
+	return p.PrecedesDiscard(piece.earliest) && !p.PrecedesDiscard(p.replica.Applied().Position)
 }

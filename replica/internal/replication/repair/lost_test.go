@@ -30,7 +30,8 @@ func (c *cluster) acceptLoss() {
 	previous := c.topology
 	c.topology = replogtest.Topology("node-1", "node-2", "node-3")
 	p := c.topology.Partitions[0]
-	p.Epoch, p.DiscardEpoch = 2, 2
+	p.Epoch = previous.Partitions[0].Epoch + 1
+	p.DiscardEpoch, p.PreviousDiscardEpoch = p.Epoch, previous.Partitions[0].DiscardEpoch
 	for i := range p.Replicas {
 		p.Replicas[i].State, p.Replicas[i].Integrity = topology.ReplicaLearner, topology.IntegrityDamaged
 	}
@@ -38,7 +39,7 @@ func (c *cluster) acceptLoss() {
 	for _, n := range c.nodes() {
 		n.VerifyBeforeDiscard(previous)
 	}
-	c.node1.apply(891)
+	c.node1.apply(c.node1.applied.Index + 1)
 }
 
 func TestLostSpan_IsRepairedByAReplicaThatReturns(t *testing.T) {
@@ -113,5 +114,21 @@ func TestDiscard_IsNotUndoneByAnEarlierPiece(t *testing.T) {
 	n.damage(keys("c", "f"))
 	if c.run(time.Second); n.patches > 0 {
 		t.Error("the primary installs a piece from before the discard")
+	}
+}
+
+func TestDiscard_IsNotUndoneDuringTheNextOne(t *testing.T) {
+	c := newLostCluster(t)
+	n, absent := c.node1, c.newNode("node-3")
+	c.acceptLoss()
+	n.repairer.Verified(n.verifications[0])
+	c.run(2 * time.Second)
+
+	c.node3 = absent // It returns with the keys from before the first discard.
+	n.damage(keys("c", "f"))
+	c.acceptLoss()
+	n.repairer.Verified(n.verifications[1])
+	if c.run(2 * time.Second); n.IsDamaged() || n.store[string(key("c"))] != nil {
+		t.Errorf("got the damage %q and the discarded value %q", n.DamagedSpans(), n.store[string(key("c"))])
 	}
 }
