@@ -71,6 +71,8 @@ const (
 	ImpairmentDiskSlow = topology.ImpairmentDiskSlow
 	// ImpairmentDiskStuck means that a write to the node's disk does not return.
 	ImpairmentDiskStuck = topology.ImpairmentDiskStuck
+	// ImpairmentApplySlow means that a state machine applies commands much more slowly here than on the followers.
+	ImpairmentApplySlow = topology.ImpairmentApplySlow
 )
 
 // Partition is one part of the key space and its assignment to nodes. It is immutable and shared:

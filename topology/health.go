@@ -145,8 +145,8 @@ const (
 	// ProblemMachineStopped means that replicas of a state machine do not apply their logs: the machine has returned an
 	// error, panics, hangs, or has lost its state. It is critical if no other replica can take over.
 	ProblemMachineStopped ProblemKind = "machine_stopped"
-	// ProblemMachineBlocked means that a primary accepts no commands although its state machine has no fault, for
-	// example because of a slow read or a full log. It is critical.
+	// ProblemMachineBlocked means that a primary refuses commands although its state machine has no fault, for
+	// example because of a slow read, a lasting overload or a full log. It is critical.
 	ProblemMachineBlocked ProblemKind = "machine_blocked"
 	// ProblemMachineSaveFailing means that replicas of a state machine cannot save a snapshot. They keep serving.
 	ProblemMachineSaveFailing ProblemKind = "machine_save_failing"

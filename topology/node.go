@@ -85,6 +85,8 @@ const (
 	ImpairmentDiskSlow Impairment = "disk slow"
 	// ImpairmentDiskStuck means that a write to the node's disk does not return.
 	ImpairmentDiskStuck Impairment = "disk stuck"
+	// ImpairmentApplySlow means that a state machine applies commands much more slowly here than on the followers.
+	ImpairmentApplySlow Impairment = "apply slow"
 )
 
 // Storage says what becomes of a node's replicas when its process exits.

@@ -1,6 +1,7 @@
 package statemachine_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
@@ -128,5 +130,65 @@ func TestSlowApply_EvictsOnlyANodeThatStaysSlower(t *testing.T) {
 			t.Errorf("the replicas have changed from %+v to %+v", before, now)
 		}
 		c.check()
+	})
+}
+
+func TestSlowApply_RollingRestart(t *testing.T) {
+	for name, start := range map[string]func(*testing.T) *cluster{
+		"the log continues it": func(t *testing.T) *cluster { return newCluster(t, inMemory, 3) },
+		"trims have passed it": func(t *testing.T) *cluster { return newCluster(t, inMemory, 3, smallLog) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			bubble.Test(t, func(t *testing.T) {
+				c := start(t)
+				c.slowDown(500*time.Millisecond, 2)
+				c.serve(50*time.Second, 100*time.Millisecond)
+				for _, node := range []int{1, 2} {
+					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+					if err := c.Node(node).Shutdown(ctx); err != nil {
+						t.Errorf("the stop of %s: %v", nodeID(node), err)
+					}
+					cancel()
+					c.Kill(node)
+					c.serve(2*time.Second, 100*time.Millisecond)
+					c.Restart(node)
+					c.serve(25*time.Second, 100*time.Millisecond)
+					c.wantText("the health", fmt.Sprint(c.Node(0).Health().Problems), nodeID(2)+" is suspended")
+					if roles := fsm.PrimaryCounts(tablehost.Of(c.Node(0)).Topology()); roles[nodeID(1)] != 2 {
+						t.Errorf("after the restart of %s, the roles are %v", nodeID(node), roles)
+					}
+				}
+				c.slowDown(0)
+			})
+		})
+	}
+}
+
+func TestSlowApply_PrimaryOfTheOnlyBusyPartition(t *testing.T) {
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		slow := c.ownerOf("alice")
+		c.slowDown(time.Second, slow)
+		for range 4 {
+			c.flood(10*time.Second, 500*time.Millisecond, add{Amount: 1})
+			if c.ownerOf("alice") == slow {
+				t.Fatal("the slow node is the primary")
+			}
+			c.wantText("the health", fmt.Sprint(c.Node(0).Health().Problems), nodeID(slow)+" is suspended")
+		}
+		c.slowDown(0)
+	})
+}
+
+func TestSlowApply_HealthReportsLastingOverload(t *testing.T) {
+	runInMemory(t, func(t *testing.T, c *cluster) {
+		c.slowDown(time.Second, 0, 1, 2)
+		c.flood(15*time.Second, 500*time.Millisecond, add{Amount: 1})
+		c.wantText("the health", fmt.Sprint(c.Node(0).Health().Problems), "Apply is too slow")
+		c.slowDown(0)
+		time.Sleep(30 * time.Second)
+		if problems := c.Node(0).Health().Problems; len(problems) > 0 {
+			t.Errorf("after the overload, health reports %v", problems)
+		}
 	})
 }

@@ -37,7 +37,7 @@ func downNodes(t *topology.Topology) (problems []public.Problem) {
 // suspensionAdvice omits the impairments, which all have the same advice.
 var suspensionAdvice = map[topology.SuspensionReason]string{
 	topology.SuspendedUnreachable: "open its RaftAddr to all nodes",
-	topology.SuspendedLagging:     "if this lasts, check for a slow disk or link, and for a blocked service port",
+	topology.SuspendedLagging:     "if this lasts, check for a slow disk, link or Apply, and for a blocked service port",
 	topology.SuspendedFlapping:    "check it for crashes, a lack of memory and network faults",
 	topology.SuspendedJob:         "see its log, and fix the cause",
 }
@@ -52,7 +52,7 @@ func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
 		}
 		p := degradedNode(public.ProblemSuspended, n.ID,
 			fmt.Sprintf("is suspended (%s): %s, so primary roles prefer other nodes", s.Reason, s.Detail),
-			cmp.Or(suspensionAdvice[s.Reason], "free disk space, or check the disk"))
+			cmp.Or(suspensionAdvice[s.Reason], "free disk space, or check the disk and the CPU"))
 		p.Subject.Name, p.Error = s.Job, s.Error
 		for _, index := range s.Partitions {
 			p.Subject.Partitions = append(p.Subject.Partitions, topology.PartitionID(index))
@@ -171,7 +171,7 @@ func Describe(s topology.ServiceProblem) public.Problem {
 		}
 	case public.ProblemMachineBlocked:
 		p.Severity = public.SeverityCritical
-		p.Message = fmt.Sprintf("%s accepts no commands on %s, in %s", what, s.Node, where)
+		p.Message = fmt.Sprintf("%s refuses commands on %s, in %s", what, s.Node, where)
 		p.Advice = "remove the cause, and it continues by itself"
 	case public.ProblemMachineSaveFailing:
 		p.Message = fmt.Sprintf("%s cannot save %s in %s, and keeps trying", s.Node, what, where)

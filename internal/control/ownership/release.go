@@ -91,7 +91,8 @@ func (m *Manager) shortenIfUnwritable(limits func() Limits) func() Limits {
 	var deadline time.Time
 	return func() Limits {
 		self := m.Topology().Node(m.config.NodeID)
-		if deadline.IsZero() && self != nil && self.Impaired() && self.Impairment != topology.ImpairmentDiskSlow {
+		if deadline.IsZero() && self != nil && self.Impaired() &&
+			(self.Impairment == topology.ImpairmentDiskFull || self.Impairment == topology.ImpairmentDiskStuck) {
 			deadline = time.Now().Add(unwritableGrace)
 		}
 		l := limits()

@@ -43,6 +43,7 @@ const (
 	ImpairmentDiskFull  = public.ImpairmentDiskFull
 	ImpairmentDiskSlow  = public.ImpairmentDiskSlow
 	ImpairmentDiskStuck = public.ImpairmentDiskStuck
+	ImpairmentApplySlow = public.ImpairmentApplySlow
 
 	StorageNone     = public.StorageNone
 	StorageVolatile = public.StorageVolatile

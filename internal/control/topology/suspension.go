@@ -108,7 +108,8 @@ func SuspensionFor(i Impairment) Suspension {
 
 // IsValidImpairment reports whether i is one of the constants of its type.
 func IsValidImpairment(i Impairment) bool {
-	return i == ImpairmentNone || i == ImpairmentDiskFull || i == ImpairmentDiskSlow || i == ImpairmentDiskStuck
+	return i == ImpairmentNone || i == ImpairmentApplySlow ||
+		i == ImpairmentDiskFull || i == ImpairmentDiskSlow || i == ImpairmentDiskStuck
 }
 
 // Impaired reports whether the node is active and has reported an impairment.

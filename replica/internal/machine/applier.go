@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -430,10 +431,11 @@ func (a *applier) applyAll(commands []format.Command) error {
 // commands that it has in memory, which saves copies while it is slow, but may take hours.
 func (a *applier) mustCopyNow() bool {
 	t := a.manager.host.Topology()
+	p := a.partitionIn(t)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.log.fits && a.last < a.log.floor && a.feed.lag() > a.machine.ApplyTimeout &&
-		a.partitionIn(t).InSync() < t.MinInSyncReplicas(a.partitionIn(t))
+		(p.InSync() < t.MinInSyncReplicas(p) || stopNeeds(t, p) != topology.NeedNone)
 }
 
 // applyBatch applies the first command, and some that follow it. It returns their number.
@@ -446,6 +448,7 @@ func (a *applier) applyBatch(commands []format.Command) (int, error) {
 		commands = commands[:1]
 	}
 	err := a.alongsideReads(func() error {
+		started = time.Now() // Only the primary waits for reads, which must not make it look slower.
 		applyErr := errors.New("the function that Batch was given has not been called: call it")
 		a.beginStep("Batch", 0, a.machine.ApplyTimeout)
 		err := a.open.Batch(func() error {

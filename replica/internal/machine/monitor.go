@@ -203,7 +203,7 @@ func (m *monitor) superviseAll(ctx context.Context, s survey) {
 	m.reports.publish(ctx, byPrimary)
 }
 
-// observe ages the current step, wakes an applier that waits for its log, and adds to the costs of the followers.
+// observe ages the current step, wakes an applier that waits for its log, and adds to the costs of the nodes.
 func (r *replica) observe(elapsed time.Duration, costs map[string]time.Duration) {
 	r.mu.Lock()
 	hung := r.step.hangs()

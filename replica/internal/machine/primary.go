@@ -19,6 +19,8 @@ type leader struct {
 	role *primary
 	// admitted counts the commands between Admit and Appended.
 	admitted int
+	// The primary has been refusing commands for a slow Apply from overloadedSince to overloadedAt.
+	overloadedSince, overloadedAt time.Time
 }
 
 // primary is the state of a replica during one epoch in which this node is the primary.
@@ -80,6 +82,7 @@ func (l *leader) lead(
 	}
 	reportOf := func(node string) progress.Report { return received[node][r.id()] }
 	role.tracker.PrimaryLeaves = !t.Node(p.Primary).Stays() || !t.Node(p.Primary).Eligible()
+	role.tracker.StopNeeds = stopNeeds(t, p)
 	role.tracker.Update(time.Since(r.manager.started), p, r.log.floor, own, reportOf)
 	if role.statelessSince.IsZero() || !log.IsOpenPrimary || role.tracker.HasFollowerWithState() {
 		role.statelessSince = time.Now()
@@ -105,6 +108,16 @@ func (l *leader) lead(
 		defer r.mu.Unlock()
 		role.isChanging = false
 	})
+}
+
+// stopNeeds returns why p cannot spare an in-sync replica whose node is stopping or draining.
+func stopNeeds(t *topology.Topology, p *topology.Partition) topology.Need {
+	for _, r := range p.Replicas {
+		if n := t.Node(r.Node); r.State == topology.ReplicaInSync && (!n.Stays() || n.Draining()) {
+			return t.Needs(p, r.Node, topology.AbsenceStop)
+		}
+	}
+	return topology.NeedNone
 }
 
 // expendableLocked returns the last command that the log does not keep for replicas outside the in-sync set. They must

@@ -73,6 +73,9 @@ func (r *replica) problem(p *topology.Partition) (problem topology.ServiceProble
 		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "it has not caught up since it stopped"
 	case r.saver.failure != nil:
 		problem.Kind, problem.Error = topology.ProblemMachineSaveFailing, r.saver.failure.text
+	case isPrimary && time.Since(r.leader.overloadedAt) <= overloadTime &&
+		r.leader.overloadedAt.Sub(r.leader.overloadedSince) >= overloadTime:
+		problem.Kind, problem.Error = topology.ProblemMachineBlocked, "Apply is too slow, here or on a follower"
 	}
 	return problem, problem.Kind != ""
 }

@@ -35,6 +35,8 @@ const (
 	// A primary refuses commands if its log has logLimitFactor times localLog.retainBytes, and logLimitMargin more.
 	logLimitFactor = 4
 	logLimitMargin = 8 << 20
+	// Health reports refusals that have recurred for overloadTime, until there has been none for that long.
+	overloadTime = 10 * time.Second
 	// resultTimeout limits the write or the read of a stored result.
 	resultTimeout = 2 * time.Second
 )
@@ -101,7 +103,7 @@ func (l *leader) admit(t *topology.Topology) protocol.Response {
 		limit = int(min(max(minBacklog, maxBacklogTime/max(r.commandTime, 1)), maxBacklog))
 	}
 	if l.admitted+r.feed.backlog() >= limit || r.feed.bytes >= maxFeedBytes/2 || r.feed.lag() > 2*maxBacklogTime {
-		return refusal(protocol.StatusOverloaded, "the %v has too many commands to apply", r)
+		return l.shedLocked("has too many commands to apply")
 	}
 	if l.role != nil {
 		if r.log.isFullLocked() {
@@ -109,11 +111,20 @@ func (l *leader) admit(t *topology.Topology) protocol.Response {
 			return refusal(protocol.StatusOverloaded, "the log of the %v is full: %s", r, reason)
 		}
 		if slow := l.role.tracker.Admit(); slow != "" {
-			return refusal(protocol.StatusOverloaded, "the %v waits for node %s, which is slower", r, slow)
+			return l.shedLocked("waits for node " + slow + ", which is slower")
 		}
 	}
 	l.admitted++
 	return protocol.Response{}
+}
+
+// shedLocked refuses a command because of a slow Apply, and records that for health.
+func (l *leader) shedLocked(reason string) protocol.Response {
+	if time.Since(l.overloadedAt) > overloadTime {
+		l.overloadedSince = time.Now()
+	}
+	l.overloadedAt = time.Now()
+	return refusal(protocol.StatusOverloaded, "the %v %s", l.replica, reason)
 }
 
 func explainLaggard(tracker *progress.Tracker) string {

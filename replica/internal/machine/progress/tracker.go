@@ -15,6 +15,7 @@
 package progress
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -48,7 +49,7 @@ const (
 	Undeclared
 )
 
-// Report is what a replica tells its primary. Unless Activity is Missing, its indexes are in the primary's history.
+// Report is what a replica tells its primary. Its indexes are in the primary's history, or 0 if Activity is Missing.
 type Report struct {
 	// Epoch is the partition's, and Session is the replica's. The primary ignores a report with earlier ones.
 	Epoch, Session uint64
@@ -69,10 +70,13 @@ type Report struct {
 type Tracker struct {
 	// PrimaryLeaves means that the primary's node is stopping, draining, cordoned or full. The caller sets it.
 	PrimaryLeaves bool
+	// StopNeeds is why the partition cannot spare a node that is stopping or draining. The caller sets it.
+	StopNeeds topology.Need
 	// slowTimeout is how long a follower may be behind before it slows the primary.
 	slowTimeout time.Duration
 	partition   *topology.Partition
 	own         Report
+	owed        time.Duration // like follower.owed, for the primary
 	// floor includes the trims in flight.
 	floor     uint64
 	followers map[string]*follower
@@ -112,7 +116,9 @@ func (t *Tracker) Update(
 		t.recent, t.latest, t.sampledAt = t.latest, own.Applied, now
 	}
 	t.partition = p
+	commands := own.Commands - min(own.Commands, cmp.Or(t.own.Commands, own.Commands))
 	t.own = own
+	var ownExtras []time.Duration
 	t.floor = max(t.floor, floor)
 	maps.DeleteFunc(t.followers, func(node string, _ *follower) bool { return p.Replica(node) == nil })
 	for _, r := range p.Replicas {
@@ -127,13 +133,20 @@ func (t *Tracker) Update(
 			t.followers[r.Node] = &follower{keptUpAt: now}
 		}
 		t.observe(now, &r, report)
+		if r.Intact() {
+			ownExtras = append(ownExtras, extraTime(own, report))
+		}
+	}
+	// The primary costs only what each possible successor would save, so one fast node does not attract all roles.
+	if len(ownExtras) > 0 {
+		t.owed += min(time.Duration(commands)*slices.Min(ownExtras), maxOwed-t.owed) //#nosec G115 -- far below 2^63
 	}
 }
 
 func (t *Tracker) observe(now time.Duration, r *topology.Replica, report Report) {
 	f := t.followers[r.Node]
 	commands := report.Commands - min(report.Commands, f.report.Commands)
-	earned, extra := creditPerApplied*commands, t.extraTime(report)
+	earned, extra := creditPerApplied*commands, extraTime(report, t.own)
 	switch {
 	case extra == 0 || f.report.Commands == 0: // A first report has the commands of an unknown time.
 		f.owed = 0
@@ -151,7 +164,8 @@ func (t *Tracker) observe(now time.Duration, r *topology.Replica, report Report)
 	}
 	wasSlow := f.isSlow
 	// An equally fast replica can catch up only if commands wait for it. A slower one would only fall behind again.
-	isAwaited := extra == 0 || mustRebuild(r, f) || (t.partition.Move != nil && t.partition.Move.To == r.Node)
+	isAwaited := extra == 0 || mustRebuild(r, f) || t.StopNeeds != topology.NeedNone ||
+		(t.partition.Move != nil && t.partition.Move.To == r.Node)
 	// A follower that applies nothing, for example because it prunes, would stop the whole partition.
 	f.isSlow = isAwaited && now-f.keptUpAt > t.slowTimeout && now-f.advancedAt <= t.slowTimeout
 	switch {
@@ -162,21 +176,23 @@ func (t *Tracker) observe(now time.Duration, r *topology.Replica, report Report)
 	}
 }
 
-// extraTime returns how much longer a follower needs for a command in its best period than the primary in its worst.
-// Up to twice the primary's time and a millisecond, that counts as 0, because hardware and batches differ.
-func (t *Tracker) extraTime(report Report) time.Duration {
-	best, usual := slices.Min(report.Pace[:]), slices.Max(t.own.Pace[:])
-	if t.own.Commands == 0 || best <= 2*usual+time.Millisecond {
+// extraTime returns how much longer a replica needs for a command in its best period than the other in its worst.
+// Up to twice the other's time and a millisecond, that counts as 0, because hardware and batches differ.
+func extraTime(report, other Report) time.Duration {
+	best, usual := slices.Min(report.Pace[:]), slices.Max(other.Pace[:])
+	if other.Commands == 0 || best <= 2*usual+time.Millisecond {
 		return 0
 	}
 	return best - usual
 }
 
-// Charge adds what each follower has cost in the elapsed time to costs, by node. Package lag judges the sum.
+// Charge adds what each replica has cost in the elapsed time to costs, by node. Package lag judges the sum.
 //
 // Suppose that node-3 needs 21 ms for a command, and the primary 1 ms. Ten commands then cost 200 ms, even if node-3
 // keeps up: callers wait that long wherever node-3 is the primary, and so never send enough for a backlog here.
 func (t *Tracker) Charge(elapsed time.Duration, costs map[string]time.Duration) {
+	costs[t.partition.Primary] += min(t.owed, elapsed)
+	t.owed -= min(t.owed, elapsed)
 	for node, f := range t.followers {
 		costs[node] += min(f.owed, elapsed)
 		f.owed -= min(f.owed, elapsed)
@@ -194,7 +210,8 @@ func (t *Tracker) Restart() { t.floor, t.recent, t.latest = 0, 0, 0 }
 //
 // A damaged replica may always join, because the cluster adds it only if writes need it or no replica is intact. The
 // partition's tables must not stop for a machine. For the same reason, a replica with a state need not keep up, or even
-// have opened it, if isNeeded says that the partition lacks MinInSyncReplicas.
+// have opened it, if isNeeded says that the partition lacks MinInSyncReplicas. A slower replica may be hours behind,
+// so it counts as needed even before a stop causes that lack, if another replica remains to be the primary.
 func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 	f := t.followers[r.Node]
 	if f == nil {
@@ -203,6 +220,7 @@ func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 	report := f.report
 	hasState := report.Activity != Missing && report.Session == r.Session && report.Synced >= t.floor
 	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report)
+	isNeeded = isNeeded || (t.StopNeeds == topology.NeedWrites && extraTime(report, t.own) > 0)
 	if t.isSuspect(report) { // It may help the primary to commit, but must not succeed it.
 		keepsUp, isNeeded = false, isNeeded && !t.PrimaryLeaves
 	}
@@ -239,11 +257,7 @@ func (t *Tracker) HasFollowerWithState() bool {
 func (t *Tracker) Laggard() (node string, report Report) {
 	node, report = t.partition.Primary, t.own
 	for _, r := range t.partition.Replicas {
-		f := t.followers[r.Node]
-		if r.Node == t.partition.Primary || !mustRebuild(&r, f) {
-			continue
-		}
-		if durableIndex(f.report) < durableIndex(report) {
+		if f := t.followers[r.Node]; f != nil && mustRebuild(&r, f) && f.report.Synced < report.Synced {
 			node, report = r.Node, f.report
 		}
 	}
@@ -255,21 +269,14 @@ func mustRebuild(r *topology.Replica, f *follower) bool {
 	return r.State == topology.ReplicaInSync || (f.joining != 0 && f.joining >= r.LogSession())
 }
 
-func durableIndex(report Report) uint64 {
-	if report.Activity == Missing {
-		return 0
-	}
-	return report.Synced
-}
-
 // NextTrim returns the command through which the primary may trim a log with the given floor, or false. The log keeps
 // the commands that a replica outside the in-sync set may lack, except for those up to the index expendable.
 func (t *Tracker) NextTrim(floor, expendable uint64) (through uint64, ok bool) {
 	_, laggard := t.Laggard()
-	through = durableIndex(laggard)
+	through = laggard.Synced
 	for _, r := range t.partition.Replicas {
 		if r.Node != t.partition.Primary && r.State != topology.ReplicaLeaving {
-			through = min(through, max(durableIndex(t.followers[r.Node].report), expendable))
+			through = min(through, max(t.followers[r.Node].report.Synced, expendable))
 		}
 	}
 	if through <= floor {
@@ -286,8 +293,8 @@ func (t *Tracker) Admit() (slowNode string) {
 			return r.Node
 		}
 	}
-	for _, r := range t.partition.Replicas {
-		if f := t.followers[r.Node]; f != nil && f.isSlow {
+	for _, f := range t.followers {
+		if f.isSlow {
 			f.credit -= creditPerAdmitted
 		}
 	}

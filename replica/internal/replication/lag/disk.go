@@ -98,6 +98,8 @@ func (d *Disk) diagnose() topology.Impairment {
 		return topology.ImpairmentDiskStuck
 	case now < d.slowUntil:
 		return topology.ImpairmentDiskSlow
+	case d.monitor.node(d.monitor.config.NodeID).isSlow():
+		return topology.ImpairmentApplySlow
 	}
 	return topology.ImpairmentNone
 }

@@ -122,7 +122,8 @@ func (f *Follower) awaitsRepair() bool {
 func (f *Follower) awaitsMachines() bool {
 	mayJoin := f.group.monitor.env.MayJoin
 	// The machines keep their logs for a follower that they accept, so do not ask about one that stays out anyway.
-	staysOut := f.state == Lagging && f.standing() != Timely && !f.isNeeded()
+	// A slow learner thus becomes a lagging replica, although its machines may never catch up.
+	staysOut := (f.state == Lagging || f.node.isSlow()) && f.standing() != Timely && !f.isNeeded()
 	return mayJoin != nil && !f.commitsWait() && !staysOut && !mayJoin(f.group.partition, f.node.id)
 }
 

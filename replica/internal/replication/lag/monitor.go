@@ -132,7 +132,8 @@ func (m *Monitor) ObserveProposal(bytes int) {
 // Charge adds delays that the log does not show, such as those of a slow state machine, to the costs of nodes.
 func (m *Monitor) Charge(delays map[string]time.Duration) {
 	for id, delay := range delays {
-		m.node(id).charge += delay
+		n := m.node(id)
+		n.charge, n.hasEvidence = n.charge+delay, n.hasEvidence || delay > 0 // A learner has no other evidence.
 	}
 }
 
@@ -144,6 +145,7 @@ func (m *Monitor) Tick() {
 	if m.own.tick(m.usualCost); wasDelayed && m.own.isSlow() {
 		m.disk.slowUntil = m.now() + reportTime
 	}
+	m.node(m.config.NodeID).hasEvidence = true // Only Charge adds to this cost, so no sample would let it decay.
 	for _, n := range m.nodes {
 		n.tick(m.usualCost)
 	}
