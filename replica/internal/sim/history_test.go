@@ -483,7 +483,12 @@ func (s *simulation) checkRecovery(p *process) {
 		if r == nil || r.State != topology.ReplicaInSync {
 			continue
 		}
-		if last, head := p.engine.Replication.Position(i), s.histories[i].head; last.Compare(head.Position) < 0 {
+		// An elected stand-in may lack the marks of earlier epochs, which have no data. See observeStandIn.
+		head := s.histories[i].head
+		for head.Index > 0 && head.Epoch < s.histories[i].lossEpoch && len(head.data) == 0 {
+			head = head.parent
+		}
+		if last := p.engine.Replication.Position(i); last.Compare(head.Position) < 0 {
 			s.failf("%s recovers p%d up to %v, but %v is committed", p.id, i, last, head.Position)
 		}
 		stored := p.store.current()
