@@ -239,9 +239,15 @@ func hasAllWritesOf(r, trusted *topology.Replica) bool {
 }
 
 // lastCommitted returns the last position that a replica of the offline partition p has reported as committed.
+//
+// It ignores an epoch mark that a stand-in was elected without. The stand-in is in-sync from then on, and may fail
+// before it has stored a mark of its own. It has lost nothing, although the former primary is one entry ahead.
 func lastCommitted(p *topology.Partition) (last topology.Position) {
 	for _, r := range p.Replicas {
-		if r.Committed.Compare(last) > 0 {
+		stoodIn := func(other topology.Replica) bool {
+			return other.State == topology.ReplicaInSync && topology.OnlyBeginsEpoch(r.Committed, other.Position)
+		}
+		if r.Committed.Compare(last) > 0 && (!r.UpToDate || !slices.ContainsFunc(p.Replicas, stoodIn)) {
 			last = r.Committed
 		}
 	}

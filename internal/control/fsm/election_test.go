@@ -122,19 +122,24 @@ func TestElection_ComparesAStandInWithTheLastInSyncReplica(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		epoch, sequence uint64 // of c
+		restarts        bool   // b, before it has begun its own epoch
 		wantLoss        bool
+		wantPrimary     string
 	}{
-		"c has only begun its epoch":               {2, 6, false},
-		"b has an older disk":                      {2, 7, true},
-		"b has an older disk, and c lacks epoch 2": {1, 6, true},
+		"c has only begun its epoch":                 {2, 6, false, false, "b"},
+		"c has only begun its epoch, and b restarts": {2, 6, true, false, "c"},
+		"b has an older disk":                        {2, 7, false, true, "b"},
+		"b has an older disk, and restarts":          {2, 7, true, true, "c"},
+		"b has an older disk, and c lacks epoch 2":   {1, 6, false, true, "b"},
 	} {
 		s := &script{t: t, topo: &topology.Topology{}}
 		report := func(node string, epoch, sequence uint64) {
-			s.run("register " + node + " inc=2 positions stores=replica")
+			incarnation := s.topo.Node(node).Incarnation + 1
+			s.run(fmt.Sprintf("register %s inc=%d positions stores=replica", node, incarnation))
 			last := topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
 			s.index++
 			s.topo, _ = Apply(s.topo, s.index, Entry{Commands: []Command{ReportPositions{
-				Node: node, Incarnation: 2,
+				Node: node, Incarnation: incarnation,
 				Reports: map[int]PositionReport{0: {Epoch: s.topo.Partitions[0].Epoch, Last: last, Committed: last}},
 			}}})
 		}
@@ -147,9 +152,15 @@ func TestElection_ComparesAStandInWithTheLastInSyncReplica(t *testing.T) {
 		report("a", 1, 2)
 		report("b", 1, 5)
 		s.run("promote 0")
+		if test.restarts {
+			s.run("fail-together a b")
+			report("a", 1, 2)
+			report("b", 1, 5)
+		}
 		report("c", test.epoch, test.sequence)
-		if p := s.topo.Partitions[0]; p.Primary != "b" || (p.Losses > 0) != test.wantLoss {
-			t.Errorf("%s: want b as the primary, and a loss: %v\n%s", name, test.wantLoss, formatTopology(s.topo))
+		p, isBlamed := s.topo.Partitions[0], s.topo.Node("b").Rollbacks > 0
+		if p.Primary != test.wantPrimary || (p.Losses > 0) != test.wantLoss || isBlamed != test.wantLoss {
+			t.Errorf("%s: want %+v, got\n%s", name, test, formatTopology(s.topo))
 		}
 	}
 }

@@ -157,12 +157,16 @@ type Absentee struct {
 }
 
 // IsAhead reports whether the absentee's log, up to the position last, may have a write that the winner lacked.
+func (a *Absentee) IsAhead(last Position) bool {
+	return last.Compare(a.Resumed) > 0 && (!a.StandIn || !OnlyBeginsEpoch(last, a.Resumed))
+}
+
+// OnlyBeginsEpoch reports whether a log that ends at last adds only an epoch mark to the log of a stand-in.
 //
 // Each epoch begins with an empty entry, which even a primary that refuses writes commits. Suppose that a stand-in has
 // failed as the primary at 7:100. Its successor is then at 8:101, without having a further write.
-func (a *Absentee) IsAhead(last Position) bool {
-	onlyBeginsEpoch := a.StandIn && last.Epoch == a.Resumed.Epoch+1 && last.Sequence <= a.Resumed.Sequence+1
-	return last.Compare(a.Resumed) > 0 && !onlyBeginsEpoch
+func OnlyBeginsEpoch(last, standIn Position) bool {
+	return standIn.Known && last.Epoch == standIn.Epoch+1 && last.Sequence <= standIn.Sequence+1
 }
 
 // Absentee returns the node's element of p.Absentees, or nil if there is none.
