@@ -292,6 +292,7 @@ func (d *draft) examineAbsentee(p *topology.Partition, absentee topology.Absente
 		d.countRollback(absentee.Trusted)
 	case !report.Committed.Known && report.Last.Compare(absentee.Resumed) > 0:
 		d.recordLoss(p) // OnPosition cannot tell acknowledged writes from those in flight, so no disk is blamed.
+	case absentee.StandIn && topology.OnlyBeginsEpoch(absentee.Acknowledged, report.Last): // See lastCommitted.
 	case report.Last.Compare(absentee.Acknowledged) < 0 && r != nil && !r.Rebuilding():
 		d.countRollback(absentee.Node)
 	}

@@ -117,6 +117,46 @@ func TestElection_NeverLosesAWriteSilently(t *testing.T) {
 	}
 }
 
+// electStandIn elects b at 1:5, while c, the primary of epoch 2, is down. report restarts a node at a position.
+func electStandIn(t *testing.T) (s *script, report func(node string, epoch, sequence uint64)) {
+	s = &script{t: t, topo: &topology.Topology{}}
+	report = func(node string, epoch, sequence uint64) {
+		incarnation := s.topo.Node(node).Incarnation + 1
+		s.run(fmt.Sprintf("register %s inc=%d positions stores=replica", node, incarnation))
+		last := topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
+		s.index++
+		s.topo, _ = Apply(s.topo, s.index, Entry{Commands: []Command{ReportPositions{
+			Node: node, Incarnation: incarnation,
+			Reports: map[int]PositionReport{0: {Epoch: s.topo.Partitions[0].Epoch, Last: last, Committed: last}},
+		}}})
+	}
+	for _, line := range []string{
+		"bootstrap", "register a b c positions stores=replica", "place 0 b a c", "ack 0 a copied", "ack 0 c copied",
+		"fail a", "fail b", "fail c",
+	} {
+		s.run(line)
+	}
+	report("a", 1, 2)
+	report("b", 1, 5)
+	s.run("promote 0")
+	return s, report
+}
+
+// b fails before it has begun its epoch, and c stands in for it in turn.
+func TestElection_BlamesAnAbsentStandInOnlyForAWrite(t *testing.T) {
+	t.Parallel()
+	for sequence, want := range map[uint64]uint64{5: 0, 4: 1} {
+		s, report := electStandIn(t)
+		s.run("fail-together a b")
+		report("a", 1, 2)
+		report("c", 2, 6)
+		s.run("promote 0")
+		if report("b", 1, sequence); s.topo.Node("b").Rollbacks != want {
+			t.Errorf("want %d rollbacks at 1:%d, got\n%s", want, sequence, formatTopology(s.topo))
+		}
+	}
+}
+
 // b has failed as the primary at 1:5, and c has refused writes in epoch 2. b then stands in, and c returns late.
 func TestElection_ComparesAStandInWithTheLastInSyncReplica(t *testing.T) {
 	t.Parallel()
@@ -132,26 +172,7 @@ func TestElection_ComparesAStandInWithTheLastInSyncReplica(t *testing.T) {
 		"b has an older disk, and restarts":          {2, 7, true, true, "c"},
 		"b has an older disk, and c lacks epoch 2":   {1, 6, false, true, "b"},
 	} {
-		s := &script{t: t, topo: &topology.Topology{}}
-		report := func(node string, epoch, sequence uint64) {
-			incarnation := s.topo.Node(node).Incarnation + 1
-			s.run(fmt.Sprintf("register %s inc=%d positions stores=replica", node, incarnation))
-			last := topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
-			s.index++
-			s.topo, _ = Apply(s.topo, s.index, Entry{Commands: []Command{ReportPositions{
-				Node: node, Incarnation: incarnation,
-				Reports: map[int]PositionReport{0: {Epoch: s.topo.Partitions[0].Epoch, Last: last, Committed: last}},
-			}}})
-		}
-		for _, line := range []string{
-			"bootstrap", "register a b c positions stores=replica", "place 0 b a c", "ack 0 a copied", "ack 0 c copied",
-			"fail a", "fail b", "fail c",
-		} {
-			s.run(line)
-		}
-		report("a", 1, 2)
-		report("b", 1, 5)
-		s.run("promote 0")
+		s, report := electStandIn(t)
 		if test.restarts {
 			s.run("fail-together a b")
 			report("a", 1, 2)

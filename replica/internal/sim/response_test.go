@@ -165,6 +165,14 @@ func (s *simulation) checkRead(p *process, x *exchange) {
 
 func (s *simulation) checkStaleRead(x *exchange) {
 	h := s.histories[x.Request.Partition]
+	if h.head.Epoch < h.lossEpoch {
+		// A stand-in commits its own writes in flight before its mark, so the head is still on the former branch.
+		for _, e := range h.entries {
+			if e.Index >= h.head.Index && e.Compare(x.Request.After) >= 0 && s.recordsMatch(x, e) {
+				return
+			}
+		}
+	}
 	if !s.lossy && h.oldestMatch(x.Request.After, func(e *entry) bool { return s.recordsMatch(x, e) }) == nil {
 		s.failf("%v matches no committed state from %v on: %+v", x, x.Request.After, x.Response)
 	}
