@@ -179,7 +179,7 @@ func (c *ClusterKit) Err() error {
 //
 // The error is ErrConflict if stopping the node is unsafe, given the nodes that are down or have
 // announced a restart. The check and the announcement are atomic, so concurrent calls on different
-// nodes account for each other. See Admin for the other errors.
+// nodes account for each other. Lagging replicas get 5 s to rejoin. See Admin for the other errors.
 func (c *ClusterKit) PrepareRestart(ctx context.Context, ttl time.Duration) error {
 	return c.node.Operator.AnnounceRestart(ctx, ttl)
 }

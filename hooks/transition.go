@@ -217,30 +217,24 @@ type copyID struct {
 // copies are included because a copy may start and finish between two reconciliations. A learner that
 // is down is left out, because it gets a new session when it returns.
 func remoteCopies(t *topology.Topology, p *topology.Partition, self string) []copyID {
-	return filterCopies(p, self, func(r topology.Replica) bool {
-		return isCopyComplete(r) || (r.State == topology.ReplicaLearner && t.Active(r.Node))
-	})
+	return filterCopies(p, self, t.Active)
 }
 
 // completedCopies returns the copies of p to nodes other than self that are already complete.
 func completedCopies(p *topology.Partition, self string) []copyID {
-	return filterCopies(p, self, isCopyComplete)
+	return filterCopies(p, self, func(string) bool { return false })
 }
 
-// isCopyComplete reports whether the replica's hooks have copied the application's data. Only tables can lag.
-func isCopyComplete(r topology.Replica) bool {
-	return r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging
-}
-
-// filterCopies returns the copies of the replicas that satisfy include. It leaves out self, and the
-// primary, which has nothing to copy. p may be nil.
-func filterCopies(p *topology.Partition, self string, include func(topology.Replica) bool) []copyID {
+// filterCopies returns the complete copies, and those of the learners whose nodes satisfy include. It leaves out self,
+// but not the primary, whose replica would otherwise look like a new copy after a handover. p may be nil.
+func filterCopies(p *topology.Partition, self string, include func(nodeID string) bool) []copyID {
 	if p == nil {
 		return nil
 	}
 	var out []copyID
 	for _, r := range p.Replicas {
-		if r.Node != self && r.Node != p.Primary && include(r) {
+		isComplete := r.State == topology.ReplicaInSync || r.State == topology.ReplicaLagging // Only tables can lag.
+		if r.Node != self && (isComplete || (r.State == topology.ReplicaLearner && include(r.Node))) {
 			out = append(out, copyID{node: r.Node, session: r.Session})
 		}
 	}

@@ -131,7 +131,7 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 	j.notifyHooks = d.changeHooks
 	copies := remoteCopies(t, p, self)
 	for _, remoteCopy := range copies {
-		if !slices.Contains(progress.notified, remoteCopy) {
+		if remoteCopy.node != p.Primary && !slices.Contains(progress.notified, remoteCopy) {
 			j.notifications = append(j.notifications, newCopyRequest(t, p, remoteCopy.node))
 		}
 	}

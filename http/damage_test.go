@@ -37,7 +37,7 @@ func TestDamage_ShowsUntilItIsRepaired(t *testing.T) {
 	wantHealth(topology.Degraded)
 	wantInResponse(t, f, "/health/detailed", "node-1 has damaged data in partition-0", "keep it running")
 	wantInResponse(t, f, "/partitions", `{"node":"node-1","state":"in_sync","damaged":true}`)
-	if f.Topology().SafeToStop("node-2").Safe || f.Topology().SafeToRestart("node-2").Safe {
+	if f.Topology().SafeToStop("node-2").Safe || f.Topology().SafeToRestart("node-2", topology.AbsencePlannedStop).Safe {
 		t.Error("the node with the only intact replica may stop")
 	}
 

@@ -34,8 +34,32 @@ func (f findings) add(nodeID string, reason topology.SuspensionReason, format st
 	f[nodeID] = topology.Suspension{Reason: reason, Detail: fmt.Sprintf(format, args...)}
 }
 
-// addUnreachable finds the nodes that most of their peers cannot call. One node is no majority, so neither a cut
-// between two nodes nor the reports of a node that is cut off suspend a healthy one.
+// isAtFault reports whether most of a node's peers accuse it. Idle peers report nothing, so two sound ones suffice too.
+//
+// Either end of a link may be the cause. A node that is cut off from three peers has three bad links, and each of them
+// has one, so an accuser is sound if it has fewer. Any other accuser counts only if the node does not accuse it back.
+func isAtFault(id string, accusersOf map[string][]string, peers int) bool {
+	badLinks := make(map[string]int)
+	for accused, accusers := range accusersOf {
+		badLinks[accused] += len(accusers)
+		for _, accuser := range accusers {
+			if !slices.Contains(accusersOf[accuser], accused) {
+				badLinks[accuser]++
+			}
+		}
+	}
+	sound, unopposed := 0, 0
+	for _, accuser := range accusersOf[id] {
+		if badLinks[accuser] < badLinks[id] {
+			sound++
+		} else if !slices.Contains(accusersOf[accuser], id) {
+			unopposed++
+		}
+	}
+	return sound >= 2 || 2*(sound+unopposed) > peers
+}
+
+// addUnreachable finds the nodes that their peers cannot call.
 //
 // Failed forwards count against only one node at a time. The requests may be their cause, and would follow the roles.
 func (f findings) addUnreachable(t *topology.Topology) {
@@ -59,24 +83,18 @@ func (f findings) addUnreachable(t *topology.Topology) {
 		}
 	}
 	for id, failed := range callers {
-		if 2*len(failed) > peers {
+		if isAtFault(id, callers, peers) {
 			f.add(id, topology.SuspendedUnreachable, "the calls of %d of its %d peers failed", len(failed), peers)
 		}
 	}
 }
 
-// addLagging finds the nodes that miss the writes of most of the primaries that replicate to them. One primary alone
-// may itself be at fault. An idle primary evicts no node, so two also suffice if they miss no writes themselves.
-// The evidence lasts until the node has caught up everywhere.
+// addLagging finds the nodes that miss the writes of their primaries, until they have caught up everywhere.
 func (f findings) addLagging(t *topology.Topology) {
 	evictors := t.PrimariesOf(func(r *topology.Replica) bool { return r.Missed && t.Active(r.Node) })
-	if len(evictors) == 0 {
-		return
-	}
 	all := t.PrimariesOf(func(r *topology.Replica) bool { return evictors[r.Node] != nil })
 	for id, primaries := range evictors {
-		sound := slices.DeleteFunc(slices.Clone(primaries), func(other string) bool { return evictors[other] != nil })
-		if 2*len(primaries) > len(all[id]) || len(sound) >= 2 || t.Node(id).IsUnfit() {
+		if isAtFault(id, evictors, len(all[id])) || t.Node(id).IsUnfit() {
 			f.add(id, topology.SuspendedLagging, "it fell behind %d of its %d primaries", len(primaries), len(all[id]))
 		}
 	}

@@ -266,7 +266,12 @@ func TestSuspension_WhomTheReportsOfPeersSuspend(t *testing.T) {
 		want    []int
 	}{
 		"a cut between two nodes":      {3, cut, [][]int{{1}, {0}}, nil},
-		"a cut from half of the peers": {5, cut, [][]int{{1, 2}, {0}, {0}}, nil},
+		"a cut from half of the peers": {5, cut, [][]int{{1, 2}, {0}, {0}}, []int{0}},
+		"only two peers call a node":   {5, cut, [][]int{{2}, {2}}, []int{2}},
+		"only two cut-off nodes call":  {6, cut, [][]int{{2, 3, 4}, {2, 3, 4}}, nil},
+		"two nodes are cut off":        {6, cut, [][]int{{2, 3, 4}, {2, 3, 4}, {0, 1}, {0, 1}, {0, 1}}, []int{0, 1}},
+		"two zones evict each other":   {4, evicted, [][]int{{2, 3}, {2, 3}, {0, 1}, {0, 1}}, nil},
+		"two of four nodes are slow":   {4, evicted, [][]int{{2, 3}, {2, 3}}, []int{2, 3}},
 		"a cut from most peers":        {5, cut, [][]int{{1, 2, 3}, {0}, {0}, {0}}, []int{0}},
 		"most peers fail to forward":   {3, failing, [][]int{{2}, {2}}, []int{2}},
 		"one primary evicts all nodes": {3, evicted, [][]int{{1, 2}}, nil},

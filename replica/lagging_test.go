@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -22,7 +23,7 @@ const farNode, farNodeID = 2, "node-2"
 type farCluster struct {
 	*clustertest.Cluster[*replica.Table[int]]
 	t *testing.T
-	// copies counts the calls of hooks that ask their node to copy.
+	// copies counts the calls of all copy hooks.
 	copies atomic.Int64
 }
 
@@ -31,11 +32,7 @@ func runWithFarNode(t *testing.T, test func(c *farCluster)) {
 	bubble.Test(t, func(t *testing.T) {
 		c := &farCluster{t: t}
 		c.Cluster = clustertest.NewCluster(t, 4, func(node *clusterkit.ClusterKit) *replica.Table[int] {
-			node.OnPartitionChange(func(_ string, _, copyTo *clusterkit.Node) {
-				if copyTo.ID == node.GetMyNodeID() { // Other nodes also hear of a primary that becomes a follower.
-					c.copies.Add(1)
-				}
-			})
+			node.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) { c.copies.Add(1) })
 			node.OnSplit(func(context.Context, clusterkit.Split) error { return nil })
 			c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))
 			return replica.New[int](node, "numbers", replica.Options{})
@@ -126,5 +123,45 @@ func TestLaggingReplica_StillNeedsTheWritesOfTheApplication(t *testing.T) {
 			return
 		}
 		c.t.Fatal("no key is in a partition with a lagging replica")
+	})
+}
+
+func TestFarNode_AllowsARollingRestart(t *testing.T) {
+	runWithFarNode(t, func(c *farCluster) {
+		for _, node := range []int{1, farNode, 3} {
+			c.must(c.Node(node).PrepareRestart(c.t.Context(), time.Minute))
+			if check := tablehost.Of(c.Node(node)).Topology().SafeToStop(c.Node(node).GetMyNodeID()); !check.Safe {
+				c.t.Fatalf("PrepareRestart has returned too early: %v", check.Reasons)
+			}
+			c.must(c.Stop(node))
+			c.Restart(node)
+			time.Sleep(3 * time.Second)
+		}
+	})
+}
+
+func TestLaggingReplica_ThatCannotReturnRefusesARestart(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := &farCluster{t: t}
+		c.Cluster = clustertest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[int] {
+			return replica.New[int](node, "numbers", replica.Options{})
+		})
+		c.Delay(farNode, 80*time.Millisecond)
+		for i := range 100 {
+			c.must(c.App(0).Set(t.Context(), fmt.Sprint("key-", i), i))
+			time.Sleep(50 * time.Millisecond)
+		}
+		c.Cut(farNode, 0)
+		c.Cut(farNode, 1)
+		for i := range 20 {
+			c.must(c.App(0).Set(t.Context(), fmt.Sprint("key-", i), i))
+		}
+		if err := c.Node(1).PrepareRestart(t.Context(), time.Minute); !errors.Is(err, clusterkit.ErrConflict) {
+			t.Errorf("got %v, want ErrConflict", err)
+		}
+		if tablehost.Of(c.Node(1)).Topology().Node("node-1").RestartTTL != 0 {
+			t.Error("the refused restart is still announced")
+		}
 	})
 }

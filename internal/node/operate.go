@@ -26,6 +26,8 @@ const (
 	operateTimeout = 10 * time.Second
 	// splitRetryInterval is how long writes continue after a split has waited in vain for a lagging replica.
 	splitRetryInterval = 2 * time.Second
+	// rejoinTimeout is how long an announced restart waits for lagging replicas.
+	rejoinTimeout = 5 * time.Second
 )
 
 // Operator executes the operations behind clusterkit.Admin and the POST endpoints. To drain node-3, for example, it
@@ -55,8 +57,31 @@ func (o *Operator) Operate(ctx context.Context, cmds ...fsm.Command) error {
 	}
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
+	before, voters := o.ownership.Topology(), m.store.Voters()
 	result, err := m.propose(ctx, cmds...)
-	return o.awaitApplied(ctx, result, err)
+	err = o.awaitApplied(ctx, result, err)
+	for _, cmd := range cmds {
+		if restart, ok := cmd.(fsm.ExpectRestart); ok && err == nil && restart.TTL > 0 && !restart.Force {
+			err = o.confirmRestart(ctx, restart.Node, before, voters)
+		}
+	}
+	return err
+}
+
+// confirmRestart waits for the lagging replicas that an announced restart counts on. Only their return shows that they
+// are slow, and not stuck. If they stay out, it withdraws the announcement, unless that existed before.
+func (o *Operator) confirmRestart(ctx context.Context, id string, before *topology.Topology, voters []string) error {
+	ctx, cancel := context.WithTimeout(ctx, rejoinTimeout)
+	defer cancel()
+	var refusal error
+	err := o.ownership.WaitUntil(ctx, func() (bool, error) {
+		refusal = admission.CheckAbsence(o.ownership.Topology(), voters, id, topology.AbsenceStop)
+		return refusal == nil, nil
+	})
+	if n := before.Node(id); err != nil && (n == nil || n.RestartTTL == 0) {
+		_ = o.Operate(context.WithoutCancel(ctx), fsm.ExpectRestart{Node: id}) // Otherwise it ends with its TTL.
+	}
+	return cmp.Or(refusal, err)
 }
 
 // acknowledge is like Operate for one acknowledgement, which shares its proposal with others. It may give up after

@@ -126,20 +126,25 @@ func isProposable(cmd fsm.Command) bool {
 // CheckRestart returns topology.ErrConflict, with the reasons, if the announced restart would take
 // a partition offline or break the Raft quorum. voters lists the UUIDs of the Raft voters.
 // A forced or repeated announcement always passes. So does one for an unknown node, which the state
-// machine rejects later.
+// machine rejects later. Lagging replicas count, so the proposer must then wait until they are in-sync.
 func CheckRestart(t *topology.Topology, voters []string, cmd fsm.ExpectRestart) error {
 	if n := t.Node(cmd.Node); cmd.Force || n == nil || n.RestartTTL != 0 {
 		return nil
 	}
-	reasons := t.SafeToRestart(cmd.Node).Reasons
+	return CheckAbsence(t, voters, cmd.Node, topology.AbsencePlannedStop)
+}
+
+// CheckAbsence is the check behind CheckRestart. It also applies to a node that has already announced its restart.
+func CheckAbsence(t *topology.Topology, voters []string, nodeID string, absence topology.Absence) error {
+	reasons := t.SafeToRestart(nodeID, absence).Reasons
 	// The node gives up its vote before it stops, so the quorum is a majority of the other voters.
 	quorum := (len(voters) + 1) / 2
-	if reason := quorumLossReason(t, voters, cmd.Node, quorum); reason != "" {
+	if reason := quorumLossReason(t, voters, nodeID, quorum); reason != "" {
 		reasons = append(reasons, reason)
 	}
 	// Waiting helps the only voter if another node that may vote is expected back.
-	mayReturn := func(n *topology.Node) bool { return n.ID != cmd.Node && !n.NonVoter && !n.DrainRequested() }
-	if isIrreplaceableVoter(t, voters, cmd.Node) && slices.ContainsFunc(t.Nodes, mayReturn) {
+	mayReturn := func(n *topology.Node) bool { return n.ID != nodeID && !n.NonVoter && !n.DrainRequested() }
+	if isIrreplaceableVoter(t, voters, nodeID) && slices.ContainsFunc(t.Nodes, mayReturn) {
 		reasons = append(reasons, reasonIrreplaceableVoter)
 	}
 	if len(reasons) == 0 {

@@ -10,6 +10,8 @@ const (
 	AbsenceStop Absence = iota + 1
 	// AbsenceUnassign means that the replica is removed from the topology, so that its node deletes the data.
 	AbsenceUnassign
+	// AbsencePlannedStop is an AbsenceStop that first waits for the lagging replicas, which rejoin for it.
+	AbsencePlannedStop
 )
 
 // Need is the reason why a partition cannot spare a replica. The value completes a sentence that starts with the ID
@@ -54,7 +56,7 @@ func (t *Topology) CanSpare(p *Partition, nodeID string, absence Absence) bool {
 // Needs takes O(replicas) time for a healthy partition, and otherwise O(nodes).
 func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 	r := p.Replica(nodeID)
-	if r == nil || (absence == AbsenceStop && r.State != ReplicaInSync && !r.isStandby()) {
+	if r == nil || (absence != AbsenceUnassign && r.State != ReplicaInSync && !r.isStandby()) {
 		return NeedNone
 	}
 	unassigns := absence == AbsenceUnassign
@@ -70,7 +72,8 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		case other.MachineStopped && !ignoresMachines:
 			othersHaveStopped = true
 		case !n.Stays() || n.Impairment == ImpairmentDiskStuck:
-		case other.State == ReplicaInSync:
+		case other.State == ReplicaInSync, absence == AbsencePlannedStop && other.State == ReplicaLagging &&
+			!other.FallingBehind && n.Impairment != ImpairmentDiskFull:
 			remaining++
 		case other.isStandby():
 			standby++

@@ -138,7 +138,7 @@ func TestSafeToRestart_AcceptsOnlyUnavoidableDowntime(t *testing.T) {
 	} {
 		topo, _ := sparePartition(t, test.factor, true, test.nodes, "")
 		topo.Settings.MinInSyncReplicas = test.minimum
-		if got := topo.SafeToRestart("b"); got.Safe != test.want {
+		if got := topo.SafeToRestart("b", AbsenceStop); got.Safe != test.want {
 			t.Errorf("%+v: got %+v", test, got)
 		}
 	}

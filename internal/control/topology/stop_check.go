@@ -30,23 +30,21 @@ func (t *Topology) SafeToStop(nodeID string) StopCheck {
 
 // SafeToRestart is like SafeToStop for a node that will return soon. It ignores moves. It also accepts downtime that
 // waiting cannot avoid. For example, with a replication factor of 1 no partition can ever spare its replica.
-func (t *Topology) SafeToRestart(nodeID string) StopCheck {
+func (t *Topology) SafeToRestart(nodeID string, absence Absence) StopCheck {
 	return t.checkStop(nodeID, func(p *Partition) string {
-		need := t.Needs(p, nodeID, AbsenceStop)
+		need := t.Needs(p, nodeID, absence)
 		if need == NeedNone {
 			return ""
 		}
 		mostRemaining := min(t.Config.ReplicationFactor, t.InServiceCountFor(p)) - 1
-		isUnavoidable := (need == NeedLastCopy && mostRemaining < 1) ||
-			(need == NeedWrites && mostRemaining < t.MinInSyncReplicas(p))
-		if isUnavoidable {
-			return ""
+		if need == NeedLastCopy && mostRemaining < 1 || need == NeedWrites && mostRemaining < t.MinInSyncReplicas(p) {
+			return "" // The downtime is unavoidable.
 		}
 		return string(need)
 	})
 }
 
-// checkStop calls unsafeReason for each partition with a replica on the node, and collects the non-empty results.
+// checkStop collects the non-empty results of unsafeReason for the partitions with a replica on the node.
 func (t *Topology) checkStop(nodeID string, unsafeReason func(p *Partition) string) StopCheck {
 	if t.Node(nodeID) == nil {
 		return StopCheck{Node: nodeID, Reasons: []string{"no such node"}}
@@ -55,23 +53,13 @@ func (t *Topology) checkStop(nodeID string, unsafeReason func(p *Partition) stri
 		return StopCheck{Node: nodeID, Safe: true}
 	}
 	var reasons []string
-	omitted := 0
 	for _, p := range t.Partitions {
-		if p.Replica(nodeID) == nil {
-			continue
+		if reason := unsafeReason(p); reason != "" && p.Replica(nodeID) != nil {
+			reasons = append(reasons, p.ID+" "+reason)
 		}
-		reason := unsafeReason(p)
-		if reason == "" {
-			continue
-		}
-		if len(reasons) == maxStopReasons {
-			omitted++
-			continue
-		}
-		reasons = append(reasons, p.ID+" "+reason)
 	}
-	if omitted > 0 {
-		reasons = append(reasons, fmt.Sprintf("and %d more partitions", omitted))
+	if omitted := len(reasons) - maxStopReasons; omitted > 0 {
+		reasons = append(reasons[:maxStopReasons], fmt.Sprintf("and %d more partitions", omitted))
 	}
 	return StopCheck{Node: nodeID, Safe: len(reasons) == 0, Reasons: reasons}
 }

@@ -40,7 +40,7 @@ type SuspensionReason string
 
 // The reasons other than impairments.
 const (
-	SuspendedUnreachable SuspensionReason = "unreachable" // Most of its peers cannot call it.
+	SuspendedUnreachable SuspensionReason = "unreachable" // Its peers cannot call it.
 	SuspendedLagging     SuspensionReason = "lagging"     // Primaries have removed it from their in-sync sets.
 	SuspendedFlapping    SuspensionReason = "flapping"    // It fails and returns repeatedly.
 	SuspendedJob         SuspensionReason = "job failing" // A job or singleton keeps failing on it.

@@ -62,7 +62,8 @@ func sweepDelays(t *testing.T, script func(s *simulation, writers int, delay tim
 	}
 	delays := []time.Duration{4 * ms, 100 * ms, 700 * ms, 5000 * ms}
 	if !testing.Short() {
-		delays = append(delays, 15*ms, 20*ms, 25*ms, 30*ms, 60*ms, 200*ms, 400*ms, 1000*ms, 1500*ms, 3000*ms)
+		delays = append(delays, 15*ms, 20*ms, 25*ms, 30*ms, 40*ms, 50*ms, 60*ms)
+		delays = append(delays, 200*ms, 400*ms, 1000*ms, 1500*ms, 3000*ms)
 	}
 	for name, inject := range faults {
 		for _, delay := range delays {
@@ -84,6 +85,10 @@ func TestDelayedFollower_HoldsNoWriteForLong(t *testing.T) {
 	sweepDelays(t, func(s *simulation, writers int, delay time.Duration) {
 		before := s.topology
 		l := s.startPacedWriters(writers, 0, 1)
+		if delay > 30*ms && delay <= 50*ms {
+			// Until its cost adds up, a disk may just meet each deadline. A write also waits for the sync before.
+			s.requireFast(l, time.Second, 2*delay+5*ms)
+		}
 		s.requireFast(l, 5*time.Second, 65*ms)
 		if delay <= 4*ms {
 			s.requireSamePrimaries(before)

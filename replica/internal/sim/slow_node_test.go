@@ -217,3 +217,30 @@ func TestDistance_WithinTheThresholdIsNotSlow(t *testing.T) {
 		})
 	}
 }
+
+// A failover needs a follower, even if writes do not.
+func TestLastFollower_StaysAndReturnsAlthoughItIsSlow(t *testing.T) {
+	for _, fault := range []string{"disk", "far"} {
+		for _, replicas := range []int{2, 3} {
+			t.Run(fmt.Sprint(fault, "/", replicas), func(t *testing.T) {
+				o := clusterOf(4)
+				o.replicationFactor, o.minInSync = replicas, 1
+				scenario(t, o, func(s *simulation) {
+					isAlone := func(p *topology.Partition) bool { return p.InSync() == 1 }
+					isAtRisk := func(t *topology.Topology) bool { return slices.ContainsFunc(t.Partitions, isAlone) }
+					start := len(s.topologies)
+					s.startWritersOf(10*ms, 0, 1, 2, 3)
+					for _, m := range s.machines[1:replicas] {
+						defer slightFaults[fault](m)()
+					}
+					if s.runFor(5 * time.Second); slices.ContainsFunc(s.topologies[start:], isAtRisk) {
+						s.failf("a partition has lost its last follower: %s", describeTopology(s.topology))
+					}
+					s.machines[1].logStuck = s.now + 1500*ms
+					s.runFor(1500 * ms)
+					s.await("the return", 10*time.Second, func() bool { return !isAtRisk(s.topology) })
+				})
+			})
+		}
+	}
+}

@@ -53,11 +53,11 @@
 //
 //   - Each primary's node keeps its own costs, in memory. A node that restarts or goes down starts without a cost.
 //   - Some delays are expected, cost nothing and extend the deadline; see expectedDelay.
-//   - The deadline is [Timeout] for the last follower, and for several that stop together.
+//   - The deadline is [Timeout] for followers that stop together, and for the last one, which stays whatever it costs.
 //   - A primary finds no follower slow if it writes to only one, or if over two thirds of them are slow.
 //   - Even a needed follower leaves if it needs a snapshot, or has kept the partition from serving reads for 3 s.
 //   - A follower is awaited while a move or a drain cannot end without it. It is then timely unless it is later than
-//     Timeout, or its disk is impaired; see awaitsFollower.
+//     Timeout, or its disk is full or stuck; see awaitsFollower.
 //   - A primary without a lease finds no follower late, because it may be the one that is cut off; see canJudge.
 //   - A primary cannot remove itself. If its own disk is the slow one, it reports that to the cluster; see [Disk].
 package lag

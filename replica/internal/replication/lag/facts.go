@@ -26,15 +26,27 @@ func (f *Follower) facts() Facts {
 	}
 }
 
-// standing judges the follower's speed. The past of an awaited follower does not count.
+// standing judges the follower's speed. A follower that a planned change or a failover needs is worth its cost.
 func (f *Follower) standing() Standing {
+	config, hasSlowDisk := &f.group.monitor.config, f.node.impairment == topology.ImpairmentDiskSlow
+	isBearable := f.node.latency <= config.catchUpLatency() || (f.commitsWait() && f.node.latency <= config.timeout())
 	switch {
-	case f.isImpaired() || f.sample.isOverdue() || (f.node.isSlow() && !f.isAwaited):
+	case f.sample.isOverdue() || (f.isImpaired() && !hasSlowDisk):
 		return Unfit
-	case f.node.isKeptOut() && !f.isAwaited:
+	case f.isAwaited || (isBearable && f.isLast()):
+		return Timely
+	case f.node.isSlow() || hasSlowDisk:
+		return Unfit
+	case f.node.isKeptOut():
 		return Suspect
 	}
 	return Timely
+}
+
+// isLast reports whether no other follower stays in-sync, so that a failover would have no other replica to promote.
+func (f *Follower) isLast() bool {
+	stays := func(other *Follower) bool { return other != f && other.state == InSync }
+	return !slices.ContainsFunc(f.group.followers(), stays)
 }
 
 func (f *Follower) logProgress() Progress {

@@ -2,6 +2,7 @@ package lag
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -123,16 +124,9 @@ func (f *Follower) expectedDelay() time.Duration {
 // setDeadlineIfAlone sets a deadline if all other replicas that commits wait for have the entry of the sample. One of
 // them must be a follower that stays, because a partition cannot fail over without one.
 func (f *Follower) setDeadlineIfAlone() {
-	m, hasStandIn := f.group.monitor, false
-	for _, other := range f.group.replicas {
-		if other != f && other.commitsWait() {
-			if other.match < f.sample.index {
-				return
-			}
-			hasStandIn = hasStandIn || (!other.isOwn() && other.state == InSync)
-		}
-	}
-	if !hasStandIn {
+	m := f.group.monitor
+	isBehind := func(other *Follower) bool { return other != f && other.commitsWait() && other.match < f.sample.index }
+	if slices.ContainsFunc(f.group.replicas, isBehind) || f.isLast() {
 		return
 	}
 	others := max(m.now()-f.progressAt, m.usualLatency) // how long they took
@@ -150,6 +144,7 @@ func (g *Group) check() {
 		}
 		if f.sample.waited += CheckInterval; f.sample.isOverdue() {
 			f.node.addWait(f.sample.waited, m.now()) // The removal ends the session, so the sample never finishes.
+			f.node.latency = max(f.node.latency, f.Waited())
 		} else {
 			m.toCheck.Push(g.partition)
 		}
