@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/health"
+	control "github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -37,7 +38,7 @@ func TestDamage_ShowsUntilItIsRepaired(t *testing.T) {
 	wantHealth(topology.Degraded)
 	wantInResponse(t, f, "/health/detailed", "node-1 has damaged data in partition-0", "keep it running")
 	wantInResponse(t, f, "/partitions", `{"node":"node-1","state":"in_sync","damaged":true}`)
-	if f.Topology().SafeToStop("node-2").Safe || f.Topology().SafeToRestart("node-2", topology.AbsencePlannedStop).Safe {
+	if f.Topology().SafeToStop("node-2").Safe || f.Topology().SafeToRestart("node-2", control.AbsencePlannedStop).Safe {
 		t.Error("the node with the only intact replica may stop")
 	}
 

@@ -119,6 +119,9 @@ func TestDistantFollowers_DoNotHideASlowLink(t *testing.T) {
 		s.runFor(time.Second)
 		s.requireUnchanged(20 * time.Second)
 		s.machines[2].logDelay = constant(400 * ms)
+		s.runFor(5 * time.Second)
+		s.await("the last follower to stay", 0, func() bool { return !s.hasNotice(replication.NoticeEvicted, "n2") })
+		s.machines[2].logDelay = constant(1200 * ms)
 		s.await("the eviction", 5*time.Second, func() bool {
 			return s.hasNotice(replication.NoticeEvicted, "n2")
 		})
