@@ -37,7 +37,7 @@ func downNodes(t *topology.Topology) (problems []public.Problem) {
 // suspensionAdvice omits the impairments, which all have the same advice.
 var suspensionAdvice = map[topology.SuspensionReason]string{
 	topology.SuspendedUnreachable: "open its RaftAddr to all nodes",
-	topology.SuspendedLagging:     "check its disk, link and service port; if it is far, raise SlowReplicaThreshold",
+	topology.SuspendedLagging:     "check its disk, link, Apply and service port, or raise SlowReplicaThreshold",
 	topology.SuspendedFlapping:    "check it for crashes, a lack of memory and network faults",
 	topology.SuspendedJob:         "see its log, and fix the cause",
 }

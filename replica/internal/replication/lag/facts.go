@@ -28,14 +28,15 @@ func (f *Follower) facts() Facts {
 
 // standing judges the follower's speed. A follower that a planned change or a failover needs is worth its cost.
 func (f *Follower) standing() Standing {
-	config, hasSlowDisk := &f.group.monitor.config, f.node.impairment == topology.ImpairmentDiskSlow
+	config, impairment := &f.group.monitor.config, f.node.impairment
+	reportsSlow := impairment == topology.ImpairmentDiskSlow || impairment == topology.ImpairmentApplySlow
 	isBearable := f.node.latency <= config.catchUpLatency() || (f.commitsWait() && f.node.latency <= config.timeout())
 	switch {
-	case f.sample.isOverdue() || (f.isImpaired() && !hasSlowDisk):
+	case f.sample.isOverdue() || (f.isImpaired() && !reportsSlow):
 		return Unfit
 	case f.isAwaited || (isBearable && f.isLast()):
 		return Timely
-	case f.node.isSlow() || hasSlowDisk:
+	case f.node.isSlow() || reportsSlow:
 		return Unfit
 	case f.node.isKeptOut():
 		return Suspect
@@ -45,8 +46,7 @@ func (f *Follower) standing() Standing {
 
 // isLast reports whether no other follower stays in-sync, so that a failover would have no other replica to promote.
 func (f *Follower) isLast() bool {
-	stays := func(other *Follower) bool { return other != f && other.state == InSync }
-	return !slices.ContainsFunc(f.group.followers(), stays)
+	return !slices.ContainsFunc(f.group.followers(), func(o *Follower) bool { return o != f && o.state == InSync })
 }
 
 func (f *Follower) logProgress() Progress {

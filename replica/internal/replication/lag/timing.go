@@ -124,11 +124,11 @@ func (f *Follower) expectedDelay() time.Duration {
 // setDeadlineIfAlone sets a deadline if all other replicas that commits wait for have the entry of the sample. One of
 // them must be a follower that stays, because a partition cannot fail over without one.
 func (f *Follower) setDeadlineIfAlone() {
-	m := f.group.monitor
 	isBehind := func(other *Follower) bool { return other != f && other.commitsWait() && other.match < f.sample.index }
 	if slices.ContainsFunc(f.group.replicas, isBehind) || f.isLast() {
 		return
 	}
+	m := f.group.monitor
 	others := max(m.now()-f.progressAt, m.usualLatency) // how long they took
 	deadline := max(m.config.SlowThreshold+deadlineMargin, 2*others, f.expectedDelay())
 	f.sample.deadline = min(deadline, m.config.timeout())
