@@ -65,6 +65,8 @@ type history struct {
 	earlyRevision, earlyEpoch uint64
 	// lossEpoch is the last epoch that has started with a loss or a stand-in.
 	lossEpoch uint64
+	// standInDisk is the bit in disks of the last elected stand-in.
+	standInDisk uint
 	// service is an upper bound of the time in which the partition has accepted writes.
 	service, servedAt time.Duration
 }
@@ -167,7 +169,7 @@ func (s *simulation) observeStandIn(p *topology.Partition) {
 		}
 		s.lossy = s.lossy || len(e.data) > 0
 	}
-	h.lossEpoch = p.Epoch
+	h.lossEpoch, h.standInDisk = p.Epoch, disk
 }
 
 // checkLossHasACause verifies that a report from a returning replica records no loss while all disks are honest.
@@ -271,6 +273,8 @@ func (s *simulation) commitEntry(partition int, e *entry) {
 	e.clock, e.revision, e.state = e.parent.clock, e.parent.revision, e.parent.state
 	e.drops = e.parent.drops
 	if len(e.data) > 0 {
+		// A former primary may apply a write in flight only after the election, so observeStandIn has not seen it.
+		s.lossy = s.lossy || (e.Epoch < h.lossEpoch && h.disks[e.Position]&h.standInDisk == 0)
 		s.evaluateEntry(partition, e)
 	}
 	if s.trace != nil {
