@@ -36,7 +36,7 @@ func (c *planCache) isValid(in *Input) bool {
 		slices.Equal(in.Members, cached.Members) && maps.Equal(in.Memory, cached.Memory) && isSteadyState(in.Memory) &&
 		(in.Load == cached.Load || !in.Topology.PrimariesFollowLoad && !in.mayRelieve()) &&
 		maps.EqualFunc(in.Leases, cached.Leases, func(a, b Lease) bool {
-			return a.Renewing && b.Renewing
+			return a.Renewing && b.Renewing && a.Slow == b.Slow
 		})
 }
 

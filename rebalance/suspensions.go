@@ -41,7 +41,7 @@ func timing(reason topology.SuspensionReason) (delay, firstWait time.Duration) {
 		return 500 * time.Millisecond, 10 * time.Second
 	case topology.SuspendedUnreachable: // A peer takes a second to withdraw its report.
 		return 2 * time.Second, 10 * time.Second
-	case topology.SuspendedFlapping:
+	case topology.SuspendedFlapping, topology.SuspendedSlowLink: // Such evidence has already lasted.
 		return 0, 30 * time.Second
 	case topology.SuspendedJob:
 		// A failing job pauses for up to 30 s, so all nodes see a database return before the last of them is blamed.
@@ -63,6 +63,9 @@ func phaseFact(n *topology.Node) fact {
 func planSuspensions(in *Input, out *Output) (cmds []fsm.Command) {
 	evidence := findEvidence(in.Topology, in.Memory, in.Now)
 	for _, n := range in.Topology.Nodes {
+		if in.Leases[n.Process()].Slow {
+			evidence.add(n.ID, topology.SuspendedSlowLink, "it kept responding slowly to the Raft leader")
+		}
 		if next, isDue := nextSuspension(in, n, evidence[n.ID], out); isDue {
 			cmds = append(cmds, fsm.SetSuspension{Node: n.ID, Incarnation: n.Incarnation, Suspension: next})
 		}

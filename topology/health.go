@@ -102,7 +102,7 @@ const (
 	// ProblemNodeDown means that a member is down, and that the cluster misses its replicas or its vote.
 	ProblemNodeDown ProblemKind = "node_down"
 	// ProblemSuspended means that an active node cannot serve, so primary roles and the Raft leadership prefer other
-	// nodes. The message has the reason: an [Impairment], "lagging", "unreachable", "flapping" or "job failing".
+	// nodes. The message has the reason, such as an [Impairment], "lagging", "slow link", "flapping" or "job failing".
 	// It is only a warning while the node seems to work again, and waits for its trial.
 	ProblemSuspended ProblemKind = "suspended"
 	// ProblemDisconnected means that a node has failed to connect to an active node for a second, or has missed its

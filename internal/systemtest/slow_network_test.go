@@ -153,3 +153,37 @@ func TestSlowNetwork_ReplacesNoNode(t *testing.T) {
 		s.run(t, s.expectNoChange)
 	}
 }
+
+// The quorum needs the slow node once another has died. At 680 ms, the leader has already failed the slow one by then.
+func TestSlowVoter_CompletesTheQuorum(t *testing.T) {
+	for victim, delay := range map[int]time.Duration{0: 550 * time.Millisecond, 2: 680 * time.Millisecond} {
+		congestion{nodes: 3, slow: []int{1}, delay: delay, ramp: 20 * time.Second}.run(t, func(c ownerCluster) {
+			time.Sleep(10 * time.Second)
+			c.Kill(victim)
+			c.Delay(1, 550*time.Millisecond)
+			time.Sleep(2 * time.Minute) // The slow node gets its roles back.
+			c.expectSteadyService(1)
+			c.expectSlowNodesNamed(1, nil) // Either end of the only link may be the slow one.
+		})
+	}
+}
+
+func TestSlowNode_HandsOverBeforeItsLeasesAreLate(t *testing.T) {
+	const ms = time.Millisecond
+	for slow := range 2 {
+		for delay, keepsRoles := range map[time.Duration]bool{100 * ms: true, 400 * ms: false} {
+			congestion{nodes: 3, slow: []int{slow}, delay: delay, ramp: 10 * time.Second}.run(t, func(c ownerCluster) {
+				time.Sleep(10 * time.Second)
+				state, hasRoles := raftState(c.Node(2)), false
+				for _, p := range state.Partitions {
+					hasRoles = hasRoles || p.Primary == nodeID(slow)
+				}
+				if hasRoles != keepsRoles || !state.Active(nodeID(slow)) {
+					c.t.Errorf("the slow node has roles: %t, in %s", hasRoles, c.membership(2))
+				}
+				c.Heal()
+				c.WaitHealthy()
+			})
+		}
+	}
+}

@@ -13,6 +13,8 @@ type Lease struct {
 	Expired bool
 	// Renewing reports whether the node has renewed its lease recently.
 	Renewing bool
+	// Slow reports whether the node's round trips keep taking hundreds of milliseconds, unlike those of most nodes.
+	Slow bool
 	// Remaining is the time until the lease expires, unless it is renewed.
 	Remaining time.Duration
 	// Duration is the current duration of all leases.

@@ -38,6 +38,7 @@ func downNodes(t *topology.Topology) (problems []public.Problem) {
 var suspensionAdvice = map[topology.SuspensionReason]string{
 	topology.SuspendedUnreachable: "open its RaftAddr to all nodes",
 	topology.SuspendedLagging:     "check its disk, link, Apply and service port, or raise SlowReplicaThreshold",
+	topology.SuspendedSlowLink:    "check it for a congested network and busy CPUs",
 	topology.SuspendedFlapping:    "check it for crashes, a lack of memory and network faults",
 	topology.SuspendedJob:         "see its log, and fix the cause",
 }

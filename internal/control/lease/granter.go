@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -101,6 +102,8 @@ type holderState struct {
 	ended        bool                      // the lease was reported as ended, so no more are granted
 	rtts         [rttSamples]time.Duration // recent round-trip times, newest first
 	latePongs    int                       // consecutive pongs that were late through the node's own fault
+	slowSince    time.Duration             // when its own fault began to make all its pongs slow, or 0
+	reportedSlow bool                      // the last State.Slow that Config.Changed has announced
 }
 
 // rttSamples is the number of consecutive slow responses after which a node counts as distant.
@@ -288,8 +291,12 @@ func (g *granter) HandlePong(from Incarnation, term, round, number uint64, prior
 		// The ping was sent when the round started, or when the stream opened if that was later.
 		g.maxLatency = max(g.maxLatency, h.estimateLatency(now-max(h.connectedAt, g.roundStart(round))))
 		h.ackedRound = max(h.ackedRound, min(round, g.round))
+		h.slowSince = cmp.Or(h.slowSince, now)
+		if h.rtts[0] <= slowRoundTrip || !g.canCompareLinks() || g.isLeaderSlowerThan(FastRoundTrip) {
+			h.slowSince = 0
+		}
 		h.latePongs++
-		if h.rtts[0] <= maxRoundTrip || g.quorumRTT > maxRoundTrip || g.areMostSlowerThan(maxRoundTrip) {
+		if h.rtts[0] <= maxRoundTrip || g.isLeaderSlowerThan(maxRoundTrip) {
 			h.latePongs = 0
 		}
 		if h.latePongs > maxLatePongs {
@@ -304,15 +311,18 @@ func (g *granter) HandlePong(from Incarnation, term, round, number uint64, prior
 	g.HandleRequest(from, number, now)
 }
 
-// areMostSlowerThan reports whether the last round trips to most nodes exceeded limit, which points to the leader.
-func (g *granter) areMostSlowerThan(limit time.Duration) bool {
+// canCompareLinks reports whether the leader has several peers. Either end of a single link may be the slow one.
+func (g *granter) canCompareLinks() bool { return len(g.holders) > 2 }
+
+// isLeaderSlowerThan reports whether the last round trips to the quorum or to most nodes exceeded limit.
+func (g *granter) isLeaderSlowerThan(limit time.Duration) bool {
 	slow := 0
 	for _, h := range g.holders {
 		if h.rtts[0] > limit {
 			slow++
 		}
 	}
-	return slow > len(g.holders)/2
+	return g.quorumRTT > limit || slow > len(g.holders)/2
 }
 
 // endGrace ends the grace period of a node that has responded. A node that cannot serve responds without a request,
@@ -531,6 +541,7 @@ func (g *granter) State(n Node, now time.Duration) State {
 	return State{
 		Expired: h.ended, Remaining: max(0, endsAt-now), Duration: g.announced,
 		Renewing: !h.ended && h.lastRequest.number != 0 && now-h.lastRequest.arrived <= g.duration*3/4,
+		Slow:     h.slowSince != 0 && h.lastRequest.arrived-h.slowSince >= slowTimeout,
 	}
 }
 

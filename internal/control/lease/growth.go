@@ -68,8 +68,8 @@ func (l *Leases) SlowNode() string {
 	defer l.leader.mu.Unlock()
 	limit := l.config.BaseDuration / latencyFactor / 2 // see estimateLatency
 	for _, n := range l.leader.nodes {
-		if slices.Min(l.leader.granter.holders[n.Incarnation].rtts[:]) > limit {
-			if l.leader.granter.areMostSlowerThan(limit) {
+		if l.leader.granter.canCompareLinks() && slices.Min(l.leader.granter.holders[n.Incarnation].rtts[:]) > limit {
+			if l.leader.granter.isLeaderSlowerThan(limit) {
 				return l.config.Self.UUID
 			}
 			return n.UUID
