@@ -37,8 +37,10 @@ func (t *Topology) SafeToRestart(nodeID string, absence Absence) StopCheck {
 			return ""
 		}
 		mostRemaining := min(t.Config.ReplicationFactor, t.InServiceCountFor(p)) - 1
-		if need == NeedLastCopy && mostRemaining < 1 || need == NeedWrites && mostRemaining < t.MinInSyncReplicas(p) {
-			return "" // The downtime is unavoidable.
+		isUnavoidable := (need == NeedLastCopy && mostRemaining < 1) ||
+			(need == NeedWrites && mostRemaining < t.MinInSyncReplicas(p))
+		if isUnavoidable {
+			return ""
 		}
 		return string(need)
 	})
