@@ -173,7 +173,19 @@ func (s *simulation) observeStandIn(p *topology.Partition) {
 }
 
 // checkLossHasACause verifies that a report from a returning replica records no loss while all disks are honest.
+// The exception is a write in flight that the replica has committed, and that a stand-in had not stored when it
+// reported its position. The cluster cannot know that no client has seen it, or that the stand-in has stored it since.
 func (s *simulation) checkLossHasACause(before, after *topology.Partition) {
+	h := s.histories[after.Index]
+	for _, a := range before.Absentees {
+		resumed := replog.Position{Epoch: a.Resumed.Epoch, Index: a.Resumed.Sequence}
+		for at, e := range h.entries {
+			hasWrite := len(e.data) > 0 && h.disks[at]&(1<<s.machine(a.Node).index) != 0
+			if a.StandIn && hasWrite && at.Compare(resumed) > 0 {
+				return
+			}
+		}
+	}
 	isWiped := func(m *machine) bool { return m.wiped }
 	if before.Epoch == after.Epoch && !s.lossy && !slices.ContainsFunc(s.machines, isWiped) {
 		s.failf("p%d records a loss, but no disk has lost anything", after.Index)
