@@ -62,7 +62,7 @@ func suiteCommand(peers Peers) command.Command {
 	}
 	return command.Command{
 		Name:    "suite",
-		Summary: "measure lookups, formation, joins, failovers, a slow node, throughput and latency, and write a report",
+		Summary: "report on lookups, formation, joins, failovers, a slow node, throughput and latency",
 		Setup: func(flags command.Flags) command.Run {
 			if html := flags.Lookup("html"); html.Value.String() == "" {
 				root, _ := cluster.Root() // Outside a checkout, the path is relative to the working directory.

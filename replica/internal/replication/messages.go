@@ -336,9 +336,12 @@ func (p *Partition) handleAppend(node string, message *replog.Append) {
 	}
 	if !n.hasLogRoom() {
 		// Backpressure. The rest of the message may commit or truncate entries, which makes room.
+		// A test entry is empty like an epoch mark, but waits like a write, because test entries keep coming.
+		epoch := message.Prev.Epoch
 		needsRoom := func(entry replog.Entry) bool {
-			if len(entry.Data) == 0 {
-				// An epoch mark or a test entry must pass if a commit waits for it, or if it truncates the log.
+			isMark := len(entry.Data) == 0 && entry.Epoch != epoch
+			epoch = entry.Epoch
+			if isMark { // It must pass if a commit waits for it, or if it truncates the log.
 				return entry.Index <= message.Commit && entry.Index > p.LastIndex()
 			}
 			return !p.Log().Has(entry.Position)
