@@ -303,7 +303,7 @@ func TestSplit_LosesNoWritesUnderLoad(t *testing.T) {
 	}
 	for _, count := range []string{"32", "64"} {
 		waitForWrites()
-		// On a busy machine a write can take more than 150 ms, which aborts the split. ctx limits the attempts.
+		// On a busy machine a write can take too long, which aborts the split. ctx limits the attempts.
 		for {
 			code, out, stderr := runCLI(ctx, "split", count, "--wait", "--addr", c.Nodes()[1].Addr(cluster.HTTP))
 			if code == exitOK {

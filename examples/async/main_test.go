@@ -187,7 +187,7 @@ func TestClient_KeepsWriteOrder(t *testing.T) {
 	}
 }
 
-// splitPartitions repeats a split that was aborted, as a write of more than 150 ms does on a busy machine.
+// splitPartitions repeats a split that was aborted, as a slow write does on a busy machine.
 func splitPartitions(ctx context.Context, ck *clusterkit.ClusterKit, count int) (err error) {
 	for range 50 {
 		if err = ck.Admin().SplitPartitions(ctx, count); !errors.Is(err, clusterkit.ErrConflict) {
