@@ -37,7 +37,7 @@ bench-peers: ## like bench, with etcd, dragonboat and Redis in the same report
 	@scripts/build-peers.sh
 	@bin/peers/bench $(ARGS)
 
-compose-up: ## start five nodes of examples/server-side in containers, with new certificates and keys
+compose-up: ## start five nodes of examples/tableserver in containers, with new certificates and keys
 	@scripts/compose.sh up
 
 compose-down: ## remove these containers with their volumes, image and keys

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Starts five nodes of examples/server-side in containers, or removes them.
+# Starts five nodes of examples/tableserver in containers, or removes them.
 # usage: compose.sh up|down
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 compose=(docker compose)
 docker compose version >/dev/null 2>&1 || compose=(docker-compose)
-compose+=(-p clusterkit -f examples/server-side/docker-compose.yml)
+compose+=(-p clusterkit -f examples/tableserver/docker-compose.yml)
 
 wait_until_healthy() {
 	local container=$1 state
@@ -23,7 +23,7 @@ wait_until_healthy() {
 case ${1:-} in
 up)
 	scripts/image.sh
-	examples/server-side/secrets.sh bin/secrets
+	examples/tableserver/secrets.sh bin/secrets
 	"${compose[@]}" up -d
 	for container in $("${compose[@]}" ps -q); do
 		wait_until_healthy "$container"

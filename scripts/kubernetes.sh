@@ -6,8 +6,8 @@ export CGO_ENABLED=0
 
 image=$PWD/bin/kubernetes/image
 mkdir -p "$image/data"
-cp examples/server-side/Dockerfile "$image"
-go build -C examples -o "$image/server-side" ./server-side
+cp examples/tableserver/Dockerfile "$image"
+go build -C examples -o "$image/tableserver" ./tableserver
 go build -o "$image/clusterkit" ./cmd/clusterkit
 go build -C bench -o "$image/kubernetes" .
 exec "$image/kubernetes" kubernetes "$@"

@@ -62,7 +62,7 @@ in_modules() {
 	return $status
 }
 
-build_node() { go build -C examples -o ../bin/server-side ./server-side; }
+build_node() { go build -C examples -o ../bin/tableserver ./tableserver; }
 
 # The quick tier
 
@@ -211,12 +211,12 @@ step_monitoring() { ## the alert rules, with promtool and a real Prometheus
 	cd deploy/monitoring
 	promtool check config prometheus.yml
 	promtool test rules ./*_test.yml
-	go test -count=1 -timeout 5m . -args -node "$bin/server-side" -prometheus "$(command -v prometheus)"
+	go test -count=1 -timeout 5m . -args -node "$bin/tableserver" -prometheus "$(command -v prometheus)"
 }
 
 step_attack() { ## the threats of docs/security.md, on real processes; needs root
 	build_node
-	go test -count=1 -timeout 5m -v ./internal/lab/attack -args -node "$PWD/bin/server-side" | sed '/^=== /d'
+	go test -count=1 -timeout 5m -v ./internal/lab/attack -args -node "$PWD/bin/tableserver" | sed '/^=== /d'
 }
 
 step_page() { ## the dashboard in Chromium (SCREENSHOT=docs/dashboard.png updates the manual)

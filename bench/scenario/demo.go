@@ -23,7 +23,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
-// demo stores one entry per file in a cluster of the server-side example. Under a live load, it kills and
+// demo stores one entry per file in a cluster of the tableserver example. Under a live load, it kills and
 // restarts a primary and then the Raft leader. It then reads every entry back. Only one node is down at
 // a time, because the cluster immediately copies a partition that is left with one live replica.
 type demo struct {
@@ -72,7 +72,7 @@ func (d *demo) run(ctx context.Context, env *command.Env) error {
 	env.Logf = d.detail
 	d.step("Building and starting %d nodes on loopback: %d partitions, 3 replicas each",
 		d.spec.Nodes, d.spec.Partitions)
-	return env.WithClient(ctx, system.ServerSide, d.spec, d.runSteps)
+	return env.WithClient(ctx, system.TableServer, d.spec, d.runSteps)
 }
 
 func (d *demo) runSteps(ctx context.Context, t *command.Trial) error {

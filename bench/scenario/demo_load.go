@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// demoTable is the table of examples/server-side.
+	// demoTable is the table of examples/tableserver.
 	demoTable = "kv"
 	// demoWorkers is enough to keep up the rate while some requests wait for a failover.
 	demoWorkers = 128

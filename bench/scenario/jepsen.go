@@ -83,7 +83,7 @@ func (j *jepsen) plan() ([]jepsenBatch, error) {
 	}
 	if j.system.Name == "" {
 		share := (j.histories + 3) / 8
-		others := []cluster.System{system.SnapshotMachine, system.JournalMachine, system.ServerSide, system.Sync}
+		others := []cluster.System{system.SnapshotMachine, system.JournalMachine, system.TableServer, system.Sync}
 		add(system.Table, j.histories-len(others)*share)
 		for _, s := range others {
 			add(s, share)
@@ -243,7 +243,7 @@ func (j *jepsen) record(ctx context.Context, t *command.Trial, number int) (*che
 	clients := make([]cluster.Client, j.clients)
 	var multiKeyClients []multiKeyClient
 	for i := range clients {
-		if t.System.Name == system.ServerSide.Name && i%2 == 1 {
+		if t.System.Name == system.TableServer.Name && i%2 == 1 {
 			clients[i] = system.HTTPClient(t.Nodes())
 			continue
 		}

@@ -29,7 +29,7 @@ func TestRun_DrivesADeployedCluster(t *testing.T) {
 	for name, secure := range map[string]bool{"token": false, "token and TLS": true} {
 		t.Run(name, func(t *testing.T) {
 			spec := cluster.Spec{Dir: t.TempDir(), Nodes: 3, TLS: secure, Env: map[string]string{"AUTH_TOKEN": token}}
-			d, err := system.ServerSide.Start(t.Context(), spec)
+			d, err := system.TableServer.Start(t.Context(), spec)
 			must(t, err)
 			defer d.Close()
 			client, err := system.DialExampleTable(cluster.Of(d))

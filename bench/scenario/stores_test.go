@@ -33,7 +33,7 @@ func runStoreCommand(t *testing.T, args string, env ...string) (output string, e
 func TestStoreCommands_Pass(t *testing.T) {
 	for args, want := range map[string]string{
 		"tour -system sync -nodes 4 -keys 150":                                   "150 keys read back: 0 missing",
-		"tour -system server-side -nodes 4 -keys 150":                            "150 keys read back: 0 missing",
+		"tour -system tableserver -nodes 4 -keys 150":                            "150 keys read back: 0 missing",
 		"tour -system async -nodes 4 -keys 150":                                  "has reported the failover",
 		"jepsen -histories 5 -broken 0 -duration 4s -fault mixed":                "linearizability",
 		"jepsen -system sync -histories 1 -broken 0 -duration 4s -fault wipe":    "linearizability",
@@ -78,7 +78,7 @@ func TestJepsenPlan_FavorsTable(t *testing.T) {
 		got[batch.system.Name] += batch.end - batch.first
 	}
 	want := map[string]int{
-		"table": 100, "machine-snapshot": 25, "machine-journal": 25, "server-side": 25, "sync": 25, "sync-broken": 8,
+		"table": 100, "machine-snapshot": 25, "machine-journal": 25, "tableserver": 25, "sync": 25, "sync-broken": 8,
 	}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
@@ -90,7 +90,7 @@ func TestJepsenPlan_StartsWithEverySystem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"sync-broken", "table", "machine-snapshot", "machine-journal", "server-side", "sync", "table"}
+	want := []string{"sync-broken", "table", "machine-snapshot", "machine-journal", "tableserver", "sync", "table"}
 	var got []string
 	for _, batch := range batches[:len(want)] {
 		got = append(got, batch.system.Name)

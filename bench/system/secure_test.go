@@ -16,8 +16,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/client"
 	asyncclient "github.com/skshohagmiah/clusterkit/examples/async/client"
-	serverside "github.com/skshohagmiah/clusterkit/examples/server-side/client"
 	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
+	tableserver "github.com/skshohagmiah/clusterkit/examples/tableserver/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
@@ -72,7 +72,7 @@ func dialWithCertificate(t *testing.T, s cluster.System, c *cluster.Cluster, fil
 		result.contextClient, err = asyncclient.NewClient(seeds(c),
 			asyncclient.WithLinger(0), asyncclient.WithCluster(option))
 	default:
-		result.contextClient, err = serverside.NewClient(seeds(c), option)
+		result.contextClient, err = tableserver.NewClient(seeds(c), option)
 	}
 	must(t, err)
 	t.Cleanup(func() { _ = result.Close() })
@@ -92,7 +92,7 @@ func fetch(url string, config *tls.Config) (status int, body string) {
 }
 
 func TestExamples_ReplicateWithCertificatesAndProtectInternalPaths(t *testing.T) {
-	for _, s := range []cluster.System{Sync, Async, ServerSide} {
+	for _, s := range []cluster.System{Sync, Async, TableServer} {
 		t.Run(s.Name, func(t *testing.T) {
 			ctx, c, files := newSecuredCluster(t, s, 3)
 			must(t, c.Form(ctx))
@@ -138,8 +138,8 @@ func waitForReplicas(ctx context.Context, t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-func TestServerSide_MutualTLSCoversStoreAndHealthCheck(t *testing.T) {
-	ctx, c, files := newSecuredCluster(t, ServerSide, 1)
+func TestTableServer_MutualTLSCoversStoreAndHealthCheck(t *testing.T) {
+	ctx, c, files := newSecuredCluster(t, TableServer, 1)
 	n := c.Nodes()[0]
 	n.Setenv("TLS_HTTP", "mutual")
 	must(t, n.Start())
@@ -154,7 +154,7 @@ func TestServerSide_MutualTLSCoversStoreAndHealthCheck(t *testing.T) {
 	if healthCheck("") == nil {
 		t.Error("a health check without TLS succeeded")
 	}
-	must(t, dialWithCertificate(t, ServerSide, c, files).Set(ctx, "key", "value"))
+	must(t, dialWithCertificate(t, TableServer, c, files).Set(ctx, "key", "value"))
 
 	ca, cert, key := files.Paths("ops")
 	config, err := certs.LoadClientConfig(ca, cert, key, certs.DefaultDomain)

@@ -49,7 +49,7 @@ func dialTable(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
 	return dialNamedTable(c, tableName)
 }
 
-// DialExampleTable returns a client of the table that examples/server-side and examples/async declare.
+// DialExampleTable returns a client of the table that examples/tableserver and examples/async declare.
 func DialExampleTable(c *cluster.Cluster) (cluster.Client, error) { return dialNamedTable(c, "kv") }
 
 func dialForwarded(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {

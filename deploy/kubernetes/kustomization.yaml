@@ -4,5 +4,5 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [services.yaml, statefulset.yaml, disruption.yaml, network.yaml]
 images:
-  - name: clusterkit-server-side # built by scripts/image.sh; set newName to the image in your registry
+  - name: clusterkit-tableserver # built by scripts/image.sh; set newName to the image in your registry
     newTag: latest

@@ -24,7 +24,7 @@ spec:
       terminationGracePeriodSeconds: 40 # 20 s for preStop, 4 s for WITHDRAW, and time for the handover
       containers:
         - name: node
-          image: clusterkit-server-side
+          image: clusterkit-tableserver
           imagePullPolicy: IfNotPresent
           env:
             # A pod keeps its name and volume across restarts, but gets a new IP address. The name is therefore

@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	node       = flag.String("node", "", "path of the node binary (examples/server-side)")
+	node       = flag.String("node", "", "path of the node binary (examples/tableserver)")
 	prometheus = flag.String("prometheus", "", "path of the prometheus binary")
 )
 

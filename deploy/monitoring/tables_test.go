@@ -17,7 +17,7 @@ import (
 // loadKeys is the number of keys that startLoad writes. It is small enough for an exact count.
 const loadKeys = 48
 
-// startLoad keeps writing the table of examples/server-side through one node, until the test ends.
+// startLoad keeps writing the table of examples/tableserver through one node, until the test ends.
 func startLoad(t *testing.T, ctx context.Context, n *cluster.Node) {
 	ctx, cancel := context.WithCancel(ctx)
 	var writers sync.WaitGroup

@@ -139,7 +139,7 @@ func TestSetAside_StaysInHealthAfterARestore(t *testing.T) {
 	})
 }
 
-func TestStop_DoesNotSaveANewReplicaBeforeItsComparison(t *testing.T) {
+func TestStop_DoesNotSaveNewReplicasBeforeTheirComparison(t *testing.T) {
 	runCustom(t, 1, 2, onDisk.with(), func(t *testing.T, c *cluster) {
 		c.add(0, "alice", 1)
 		var dir atomic.Value

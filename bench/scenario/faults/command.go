@@ -1,5 +1,5 @@
 // Package faults implements the subcommands faults and soak. They inject faults into a cluster of
-// examples/server-side on emulated hosts, and check the guarantees that docs/faults.md lists.
+// examples/tableserver on emulated hosts, and check the guarantees that docs/faults.md lists.
 //
 // To add a scenario, add an entry to a table in scenarios.go and a row to docs/faults.md.
 package faults
@@ -60,7 +60,7 @@ func selectScenarios(only []scenario, everything bool) []scenario {
 // withRunner calls run with a runner on emulated hosts.
 // If this machine cannot emulate hosts, it only adds a note to the report.
 func withRunner(ctx context.Context, env *command.Env, run func(*runner) error) error {
-	hosts, err := env.Network(ctx, append([]string{cluster.CLIProgram}, system.ServerSideHTTP.Programs...)...)
+	hosts, err := env.Network(ctx, append([]string{cluster.CLIProgram}, system.TableServerHTTP.Programs...)...)
 	if errors.Is(err, command.ErrNoNetwork) {
 		env.Report.Note("SKIPPED, no fault was injected: %v", err)
 		return nil

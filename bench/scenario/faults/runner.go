@@ -172,7 +172,7 @@ func (r *runner) startCluster(ctx context.Context, s scenario) (err error) {
 	r.uses = 0
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	r.deployment, err = r.env.Start(ctx, system.ServerSideHTTP, spec)
+	r.deployment, err = r.env.Start(ctx, system.TableServerHTTP, spec)
 	return err
 }
 

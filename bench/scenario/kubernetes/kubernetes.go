@@ -147,7 +147,7 @@ const volumeCount = 5 + 1 + 3
 
 // overlay sets the image of the manifests in a directory of deploy.
 const overlay = `resources: [../../../deploy/%s]
-images: [{name: clusterkit-server-side, newName: test.local/server-side, newTag: "1"}]
+images: [{name: clusterkit-tableserver, newName: test.local/tableserver, newTag: "1"}]
 `
 
 // prepare creates the secrets and volumes that the manifests need, and the Kustomize overlays in the

@@ -108,9 +108,9 @@ configure() {
 # images builds the images from the directory image, and imports them into containerd.
 images() {
 	printf 'FROM scratch\nCOPY kubernetes /pause\nENTRYPOINT ["/pause", "kubernetes", "-pause"]\n' | docker build -q -t test.local/pause:1 -f - image
-	docker build -q -t test.local/server-side:1 image
-	docker save -o images.tar test.local/pause:1 test.local/server-side:1
-	docker rmi test.local/pause:1 test.local/server-side:1 >/dev/null
+	docker build -q -t test.local/tableserver:1 image
+	docker save -o images.tar test.local/pause:1 test.local/tableserver:1
+	docker rmi test.local/pause:1 test.local/tableserver:1 >/dev/null
 	for _ in {1..40}; do [ -S run/containerd.sock ] && break; sleep 0.25; done
 	ctr -a run/containerd.sock -n k8s.io images import images.tar
 	rm images.tar

@@ -28,7 +28,7 @@ type Env struct {
 	// KVAdvertise is the address at which clients reach the store: KV_ADVERTISE, or KVAddr by
 	// default. If KVAddr is a wildcard address, the host comes from RAFT_ADDR.
 	KVAdvertise string
-	// CacheBytes is the size of the cache of the server-side store, or 0 for the default.
+	// CacheBytes is the size of the cache of the tableserver store, or 0 for the default.
 	CacheBytes int64
 	// Level is the minimum log level.
 	Level slog.Level

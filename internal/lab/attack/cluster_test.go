@@ -21,7 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster/network"
 )
 
-var binary = flag.String("node", "", "path of the node binary (examples/server-side); scripts/test.sh attack sets it")
+var binary = flag.String("node", "", "path of the node binary (examples/tableserver); scripts/test.sh attack sets it")
 
 // testNetwork connects this program to the hosts of all tests. It is nil if the tests are skipped.
 var testNetwork *network.Network

@@ -103,7 +103,7 @@ func readWithRetries(ctx context.Context, client cluster.Client, key string) (va
 }
 
 // ReplicasAgree waits until all in-sync replicas of each partition hold the same number of records.
-// The nodes must serve /kv/stats, as examples/server-side does.
+// The nodes must serve /kv/stats, as examples/tableserver does.
 func ReplicasAgree(ctx context.Context, c *cluster.Cluster) error {
 	return cluster.Poll(ctx, "the replicas to agree", func() error {
 		records := make(map[string][]int)

@@ -143,7 +143,7 @@ func (l *Ledger) Err() error {
 }
 
 // Observe feeds the ledger from all nodes, including those added later, until ctx ends.
-// The nodes must serve /kv/primaries, as examples/server-side does.
+// The nodes must serve /kv/primaries, as examples/tableserver does.
 func (l *Ledger) Observe(ctx context.Context, c *cluster.Cluster) {
 	var observers sync.WaitGroup
 	defer observers.Wait()

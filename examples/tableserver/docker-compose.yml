@@ -1,4 +1,4 @@
-# Five nodes of the server-side example, each with its own volume:
+# Five nodes of the tableserver example, each with its own volume:
 #
 #   make compose-up      builds the image, starts the nodes, and waits until they are healthy
 #   make compose-down    removes the containers, the network and the volumes
@@ -17,7 +17,7 @@
 # not see the replacement of an individually mounted file.
 
 x-node: &node
-  image: ${CLUSTERKIT_IMAGE:-clusterkit-server-side} # made by scripts/image.sh
+  image: ${CLUSTERKIT_IMAGE:-clusterkit-tableserver} # made by scripts/image.sh
   restart: unless-stopped
   env_file: ${CLUSTERKIT_SECRETS:-../../bin/secrets}/nodes.env # GOSSIP_KEYS, AUTH_TOKEN
   stop_grace_period: 20s # time to hand over primary roles

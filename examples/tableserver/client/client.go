@@ -1,4 +1,4 @@
-// Package client is a Go client for the server-side example. It sends each request directly to
+// Package client is a Go client for the tableserver example. It sends each request directly to
 // the key's primary. It keeps one stream per node and batches concurrent requests on it.
 // The HTTP API of any node offers the same operations, but is slower.
 //

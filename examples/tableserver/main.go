@@ -1,4 +1,4 @@
-// Command server-side is a replicated, durable key-value store on one replica.Table.
+// Command tableserver is a replicated, durable key-value store on one replica.Table.
 // Every node accepts requests for every key. A write is acknowledged when all in-sync replicas
 // have it on disk. See README.md.
 package main
@@ -22,7 +22,7 @@ import (
 // requestTimeout limits a request, including its retries during a failover.
 const requestTimeout = 5 * time.Second
 
-func main() { os.Exit(launch.Main("server-side", open)) }
+func main() { os.Exit(launch.Main("tableserver", open)) }
 
 // app is the store on one node. It implements launch.App and kvapi.Store.
 type app struct {

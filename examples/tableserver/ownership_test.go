@@ -26,7 +26,7 @@ func form(t *testing.T, nodes, partitions int) (context.Context, *cluster.Cluste
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	program, err := cluster.Build(t.Context(), "examples/server-side")
+	program, err := cluster.Build(t.Context(), "examples/tableserver")
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)

@@ -10,23 +10,23 @@ import (
 	"net/http"
 	"net/url"
 
-	serverside "github.com/skshohagmiah/clusterkit/examples/server-side/client"
+	tableserver "github.com/skshohagmiah/clusterkit/examples/tableserver/client"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 )
 
-const serverSideProgram = "examples/server-side"
+const tableServerProgram = "examples/tableserver"
 
-// ServerSide is examples/server-side with its Go client.
-var ServerSide = example(
-	cluster.System{Name: "server-side", Durability: "3 disks", Linearizable: true}, serverSideProgram,
+// TableServer is examples/tableserver with its Go client.
+var TableServer = example(
+	cluster.System{Name: "tableserver", Durability: "3 disks", Linearizable: true}, tableServerProgram,
 	func(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
-		client, err := serverside.NewClient(seeds(c), clientOptions(c)...)
-		return exampleClient{client, serverside.ErrNotFound}, err
+		client, err := tableserver.NewClient(seeds(c), clientOptions(c)...)
+		return exampleClient{client, tableserver.ErrNotFound}, err
 	})
 
-// ServerSideHTTP is examples/server-side with an HTTPClient.
-var ServerSideHTTP = example(
-	cluster.System{Name: "server-side-http", Durability: "3 disks", Linearizable: true}, serverSideProgram,
+// TableServerHTTP is examples/tableserver with an HTTPClient.
+var TableServerHTTP = example(
+	cluster.System{Name: "tableserver-http", Durability: "3 disks", Linearizable: true}, tableServerProgram,
 	func(_ context.Context, c *cluster.Cluster) (cluster.Client, error) { return HTTPClient(c.Nodes()), nil })
 
 // contextClient holds the methods that the clients of all example stores share.

@@ -104,7 +104,7 @@ func (c *composeCluster) build() {
 		c.t.Fatal(err)
 	}
 	c.env = []string{"CGO_ENABLED=0"}
-	c.mustRun("go", "build", "-o", filepath.Join(dir, "server-side"), ".")
+	c.mustRun("go", "build", "-o", filepath.Join(dir, "tableserver"), ".")
 	c.mustRun("go", "build", "-C", "../..", "-o", filepath.Join(dir, "clusterkit"), "./cmd/clusterkit")
 	c.t.Cleanup(func() { _, _ = c.run(context.Background(), "docker", "image", "rm", c.image) }) // if it was built
 	c.mustRun("docker", "build", "-q", "-t", c.image, "-f", "Dockerfile", dir)

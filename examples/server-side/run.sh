@@ -1,6 +1,0 @@
-#!/usr/bin/env bash
-# Runs a cluster of the server-side example: write, join a node, kill a node, verify.
-# usage: run.sh [nodes] [operations]
-set -euo pipefail
-cd "$(dirname "$0")/../../bench"
-exec go run . tour -system server-side -nodes "${1:-6}" -keys "${2:-1000}"

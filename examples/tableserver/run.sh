@@ -1,0 +1,6 @@
+#!/usr/bin/env bash
+# Runs a cluster of the tableserver example: write, join a node, kill a node, verify.
+# usage: run.sh [nodes] [operations]
+set -euo pipefail
+cd "$(dirname "$0")/../../bench"
+exec go run . tour -system tableserver -nodes "${1:-6}" -keys "${2:-1000}"
