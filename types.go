@@ -73,6 +73,8 @@ const (
 	ImpairmentDiskStuck = topology.ImpairmentDiskStuck
 	// ImpairmentApplySlow means that a state machine applies commands much more slowly here than on the followers.
 	ImpairmentApplySlow = topology.ImpairmentApplySlow
+	// ImpairmentStoreDown means that the program's own store, such as a server beside the node, does not respond.
+	ImpairmentStoreDown = topology.ImpairmentStoreDown
 )
 
 // Partition is one part of the key space and its assignment to nodes. It is immutable and shared:

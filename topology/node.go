@@ -87,6 +87,8 @@ const (
 	ImpairmentDiskStuck Impairment = "disk stuck"
 	// ImpairmentApplySlow means that a state machine applies commands much more slowly here than on the followers.
 	ImpairmentApplySlow Impairment = "apply slow"
+	// ImpairmentStoreDown means that the program's own store, such as a server beside the node, does not respond.
+	ImpairmentStoreDown Impairment = "store down"
 )
 
 // Storage says what becomes of a node's replicas when its process exits.

@@ -201,7 +201,7 @@ func (c ReportImpairment) apply(d *draft) Outcome {
 	n := d.next.Node(c.Node)
 	switch {
 	case !topology.IsValidImpairment(c.Impairment):
-		return invalid(`Impairment: use "", "disk full", "disk slow", "disk stuck" or "apply slow"`)
+		return invalid(`Impairment: use "", "disk full", "disk slow", "disk stuck", "apply slow" or "store down"`)
 	case n == nil || n.Incarnation != c.Incarnation:
 		return conflict("the incarnation is not registered")
 	case n.Impairment == c.Impairment:

@@ -44,6 +44,7 @@ const (
 	ImpairmentDiskSlow  = public.ImpairmentDiskSlow
 	ImpairmentDiskStuck = public.ImpairmentDiskStuck
 	ImpairmentApplySlow = public.ImpairmentApplySlow
+	ImpairmentStoreDown = public.ImpairmentStoreDown
 
 	StorageNone     = public.StorageNone
 	StorageVolatile = public.StorageVolatile

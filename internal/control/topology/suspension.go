@@ -109,7 +109,7 @@ func SuspensionFor(i Impairment) Suspension {
 
 // IsValidImpairment reports whether i is one of the constants of its type.
 func IsValidImpairment(i Impairment) bool {
-	return i == ImpairmentNone || i == ImpairmentApplySlow ||
+	return i == ImpairmentNone || i == ImpairmentApplySlow || i == ImpairmentStoreDown ||
 		i == ImpairmentDiskFull || i == ImpairmentDiskSlow || i == ImpairmentDiskStuck
 }
 
