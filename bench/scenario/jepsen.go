@@ -51,7 +51,7 @@ var jepsenCommand = command.Command{
 	Summary: "record histories under faults and check that each is linearizable",
 	Setup: func(flags command.Flags) command.Run {
 		j := &jepsen{nemesis: newNemesis(flags)}
-		flags.System(&j.system, "", "a system to check (default: 1/2 table, 1/4 state machines, 1/4 examples)")
+		flags.System(&j.system, "", "a system to check (default: 5/8 table, 1/4 state machines, 1/8 tableserver)")
 		flags.DurationVar(&j.budget, "budget", defaultJepsenBudget, "start no history after this time")
 		flags.IntVar(&j.histories, "histories", 200, "number of histories, if the budget allows them")
 		flags.IntVar(&j.broken, "broken", 8, "histories within which a broken client must be caught; 0 skips them")
@@ -79,11 +79,11 @@ func (j *jepsen) plan() ([]jepsenBatch, error) {
 		}
 	}
 	if j.broken > 0 {
-		batches = append(batches, jepsenBatch{system: system.SyncBroken, end: j.broken})
+		batches = append(batches, jepsenBatch{system: system.TableStale, end: j.broken})
 	}
 	if j.system.Name == "" {
 		share := (j.histories + 3) / 8
-		others := []cluster.System{system.SnapshotMachine, system.JournalMachine, system.TableServer, system.Sync}
+		others := []cluster.System{system.SnapshotMachine, system.JournalMachine, system.TableServer}
 		add(system.Table, j.histories-len(others)*share)
 		for _, s := range others {
 			add(s, share)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -88,8 +87,6 @@ func (n *nemesis) choose(t *command.Trial, round int) []fault.Fault {
 			f.Name == splitAndKill.Name && !isBuiltIn(t.System),
 			t.Cluster == nil && slices.Contains([]string{"join", "drain", "wipe"}, f.Name):
 			chosen = append(chosen, fault.Kill)
-		case f.Name == "wipe" && slices.Equal(t.System.Programs, system.Sync.Programs):
-			chosen = append(chosen, wipeDatabase)
 		default:
 			chosen = append(chosen, f)
 		}
@@ -181,9 +178,4 @@ var splitAndKill = fault.Fault{Name: "split", Apply: func(ctx context.Context, t
 var wipeAndRecover = fault.Fault{Name: "wipe", Apply: func(ctx context.Context, t fault.Target) (fault.Heal, error) {
 	_, err := fault.Wipe.Apply(ctx, t)
 	return nil, errors.Join(err, t.Start(), waitRecovered(ctx, t.Deployment))
-}}
-
-// wipeDatabase is like wipeAndRecover, but deletes only the database of examples/sync.
-var wipeDatabase = fault.Fault{Name: "wipe", Apply: func(ctx context.Context, t fault.Target) (fault.Heal, error) {
-	return nil, errors.Join(t.Kill(), os.RemoveAll(t.DataPath("kv")), t.Start(), waitRecovered(ctx, t.Deployment))
 }}

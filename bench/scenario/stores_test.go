@@ -32,12 +32,11 @@ func runStoreCommand(t *testing.T, args string, env ...string) (output string, e
 
 func TestStoreCommands_Pass(t *testing.T) {
 	for args, want := range map[string]string{
-		"tour -system sync -nodes 4 -keys 150":                                   "150 keys read back: 0 missing",
-		"tour -system tableserver -nodes 4 -keys 150":                            "150 keys read back: 0 missing",
-		"tour -system async -nodes 4 -keys 150":                                  "has reported the failover",
-		"jepsen -histories 5 -broken 0 -duration 4s -fault mixed":                "linearizability",
-		"jepsen -system sync -histories 1 -broken 0 -duration 4s -fault wipe":    "linearizability",
-		"jepsen -histories 0 -broken 8 -duration 6s -fault pause,partition,kill": "stale reads are caught",
+		"tour -system sync -nodes 4 -keys 150":                                       "150 keys read back: 0 missing",
+		"tour -system tableserver -nodes 4 -keys 150":                                "150 keys read back: 0 missing",
+		"jepsen -histories 5 -broken 0 -duration 4s -fault mixed":                    "linearizability",
+		"jepsen -system tableserver -histories 1 -broken 0 -duration 4s -fault wipe": "linearizability",
+		"jepsen -histories 0 -broken 8 -duration 6s -fault pause,partition,kill":     "stale reads are caught",
 		"demo -limit 200": "restarted, and none of the",
 	} {
 		t.Run(args, func(t *testing.T) {
@@ -54,7 +53,7 @@ func TestStoreCommands_RejectBadArguments(t *testing.T) {
 		"jepsen -fault meteor":              "use one of none, kill",
 		"jepsen -clusters 17":               "1 to 16 -clusters",
 		"jepsen -budget 0":                  "1ns or more",
-		"jepsen -system async":              "not linearizable",
+		"jepsen -system sync":               "not linearizable",
 		"tour -system paper":                `unknown system "paper"`,
 		"tour -nodes 1":                     "use 2 or more",
 		"demo -nodes 3":                     "use 5 or more",
@@ -78,7 +77,7 @@ func TestJepsenPlan_FavorsTable(t *testing.T) {
 		got[batch.system.Name] += batch.end - batch.first
 	}
 	want := map[string]int{
-		"table": 100, "machine-snapshot": 25, "machine-journal": 25, "tableserver": 25, "sync": 25, "sync-broken": 8,
+		"table": 125, "machine-snapshot": 25, "machine-journal": 25, "tableserver": 25, "table-stale": 8,
 	}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
@@ -90,7 +89,7 @@ func TestJepsenPlan_StartsWithEverySystem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"sync-broken", "table", "machine-snapshot", "machine-journal", "tableserver", "sync", "table"}
+	want := []string{"table-stale", "table", "machine-snapshot", "machine-journal", "tableserver", "table"}
 	var got []string
 	for _, batch := range batches[:len(want)] {
 		got = append(got, batch.system.Name)

@@ -2,17 +2,11 @@ package scenario
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"net/http"
 	"os"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
-	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/internal/lab/check"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
@@ -71,9 +65,6 @@ func runTour(ctx context.Context, t *command.Trial, say func(string, ...any), ke
 	say("%s joined while %d more were written, and holds its share", t.Nodes()[nodes].ID, third)
 
 	victim := t.Nodes()[1]
-	if err := waitReplicated(ctx, t); err != nil {
-		return err
-	}
 	if err := victim.Kill(); err != nil {
 		return err
 	}
@@ -92,54 +83,6 @@ func runTour(ctx context.Context, t *command.Trial, say func(string, ...any), ke
 		return nil
 	}
 	say("all %d keys read back: 0 missing", keys)
-	if t.System.Name == system.Async.Name {
-		if !slices.ContainsFunc(t.Nodes(), hasReportedFailover) {
-			return errors.New("a node was killed, but no failover was reported")
-		}
-		say("the store has reported the failover as a possible loss")
-	}
-	return nil
-}
-
-// hasReportedFailover reports whether a node of examples/async has logged that a failover may have lost writes.
-func hasReportedFailover(n *cluster.Node) bool {
-	return strings.Contains(n.Output(), `msg="writes may be lost" event=failover partition=`)
-}
-
-// waitReplicated lets examples/async replicate its writes, so that the death of a node must lose none.
-// The other stores replicate a write before they acknowledge it.
-func waitReplicated(ctx context.Context, t *command.Trial) error {
-	if t.System.Name != system.Async.Name {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
-	defer cancel()
-	return cluster.Poll(ctx, "replication", func() error { return checkNoLag(ctx, t.Cluster) })
-}
-
-// checkNoLag returns an error unless every in-sync replica of examples/async has all entries of its primary.
-func checkNoLag(ctx context.Context, c *cluster.Cluster) error {
-	for _, n := range c.Running() {
-		var stats struct {
-			Partitions []struct {
-				Partition string
-				Followers map[string]struct {
-					InSync     bool   `json:"in_sync"`
-					LagEntries uint64 `json:"lag_entries"`
-				}
-			}
-		}
-		if err := n.Do(ctx, http.MethodGet, cluster.KV, "/kv/stats", nil, &stats); err != nil {
-			return err
-		}
-		for _, p := range stats.Partitions {
-			for id, follower := range p.Followers {
-				if follower.InSync && follower.LagEntries > 0 {
-					return fmt.Errorf("%s lags by %d entries of %s", id, follower.LagEntries, p.Partition)
-				}
-			}
-		}
-	}
 	return nil
 }
 

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	asyncclient "github.com/skshohagmiah/clusterkit/examples/async/client"
 	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
 	tableserver "github.com/skshohagmiah/clusterkit/examples/tableserver/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
@@ -68,9 +67,6 @@ func dialWithCertificate(t *testing.T, s cluster.System, c *cluster.Cluster, fil
 	switch s.Name {
 	case Sync.Name:
 		result.contextClient, err = syncclient.NewClient(seeds(c), option)
-	case Async.Name:
-		result.contextClient, err = asyncclient.NewClient(seeds(c),
-			asyncclient.WithLinger(0), asyncclient.WithCluster(option))
 	default:
 		result.contextClient, err = tableserver.NewClient(seeds(c), option)
 	}
@@ -92,7 +88,7 @@ func fetch(url string, config *tls.Config) (status int, body string) {
 }
 
 func TestExamples_ReplicateWithCertificatesAndProtectInternalPaths(t *testing.T) {
-	for _, s := range []cluster.System{Sync, Async, TableServer} {
+	for _, s := range []cluster.System{Sync, TableServer} {
 		t.Run(s.Name, func(t *testing.T) {
 			ctx, c, files := newSecuredCluster(t, s, 3)
 			must(t, c.Form(ctx))
@@ -112,10 +108,6 @@ func TestExamples_ReplicateWithCertificatesAndProtectInternalPaths(t *testing.T)
 					}
 				}
 			}
-			if s.Name == Async.Name {
-				waitForReplicas(ctx, t, c)
-				return
-			}
 			must(t, c.Nodes()[1].Kill())
 			for i := range securedKeys {
 				if value, err := store.Get(ctx, fmt.Sprint("key-", i)); err != nil || value != fmt.Sprint(i) {
@@ -123,18 +115,6 @@ func TestExamples_ReplicateWithCertificatesAndProtectInternalPaths(t *testing.T)
 				}
 			}
 		})
-	}
-}
-
-// waitForReplicas waits until every node of the async example serves every key from its own copy.
-func waitForReplicas(ctx context.Context, t *testing.T, c *cluster.Cluster) {
-	t.Helper()
-	for _, n := range c.Nodes() {
-		for i := range securedKeys {
-			path := fmt.Sprintf("/kv/get?key=key-%d&max_lag=1m", i)
-			read := func() error { return n.Do(ctx, http.MethodGet, cluster.KV, path, nil, nil) }
-			must(t, cluster.Poll(ctx, path, read))
-		}
 	}
 }
 

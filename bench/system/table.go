@@ -28,6 +28,30 @@ var (
 	TableLease20ms = tableWithLease(20 * time.Millisecond)
 )
 
+// TableStale is like Table, but its client reads with GetStale. It shows that the linearizability check can fail.
+var TableStale = embedded(cluster.System{Name: "table-stale", Durability: Table.Durability, Serve: Table.Serve},
+	func(ctx context.Context, c *cluster.Cluster) (cluster.Client, error) {
+		dialed, err := dialTable(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		return staleReader{dialed, dialed.(tableClient).table}, nil
+	})
+
+// staleReader reads any replica. It hides the optional features of its client, whose checks need current values.
+type staleReader struct {
+	cluster.Client
+	table *replica.Table[string]
+}
+
+func (r staleReader) Get(ctx context.Context, key string) (string, error) {
+	value, err := r.table.GetStale(ctx, key, time.Minute)
+	if errors.Is(err, replica.ErrNotFound) {
+		return "", nil
+	}
+	return value, err
+}
+
 func tableWithLease(lease time.Duration) cluster.System {
 	options := clusterkit.Options{Failover: clusterkit.Failover{MinLease: lease}}
 	return tableSystem("table-lease-"+lease.String(), "3 disks", options, dialTable)
@@ -49,7 +73,7 @@ func dialTable(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
 	return dialNamedTable(c, tableName)
 }
 
-// DialExampleTable returns a client of the table that examples/tableserver and examples/async declare.
+// DialExampleTable returns a client of the table that examples/tableserver declares.
 func DialExampleTable(c *cluster.Cluster) (cluster.Client, error) { return dialNamedTable(c, "kv") }
 
 func dialForwarded(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {

@@ -66,9 +66,9 @@ func TestListener_ClosesConnectionWhenCAIsRemoved(t *testing.T) {
 	if err := <-serverReads; err == nil { // the client is idle
 		t.Error("a read from the untrusted client succeeded")
 	}
-	tableServer := <-accepted
-	defer func() { _ = tableServer.Close() }()
-	if _, err := tableServer.Write([]byte{1}); err == nil {
+	serverSide := <-accepted
+	defer func() { _ = serverSide.Close() }()
+	if _, err := serverSide.Write([]byte{1}); err == nil {
 		t.Error("a write to the untrusted client succeeded")
 	}
 }
