@@ -38,6 +38,8 @@ type Partition struct {
 	Primary *Node
 	// Replicas are the other in-sync replicas on active nodes.
 	Replicas []*Node
+	// Learners are the other replicas on active nodes that must get every write: those that are copying or lagging.
+	Learners []*Node
 }
 
 // Routes is the client's routing table for one version of the topology. It is immutable and
@@ -146,12 +148,21 @@ func newRoutes(doc *api.Document, service string) (*Routes, error) {
 		if !ok {
 			return nil, incompatibleError("%s is missing", topology.PartitionID(i))
 		}
-		routes.Partitions[i] = Partition{ID: p.ID, Index: i, Epoch: p.Epoch, Primary: routes.Node(p.PrimaryNode)}
-		for _, id := range p.ReplicaNodes {
-			if n := routes.Node(id); n != nil && n.Active {
-				routes.Partitions[i].Replicas = append(routes.Partitions[i].Replicas, n)
-			}
+		routes.Partitions[i] = Partition{
+			ID: p.ID, Index: i, Epoch: p.Epoch, Primary: routes.Node(p.PrimaryNode),
+			Replicas: routes.activeNodes(p.ReplicaNodes),
+			Learners: routes.activeNodes(slices.Concat(p.Learners, p.Lagging)),
 		}
 	}
 	return routes, nil
+}
+
+// activeNodes returns the active nodes among those with the given IDs.
+func (r *Routes) activeNodes(ids []string) (nodes []*Node) {
+	for _, id := range ids {
+		if n := r.Node(id); n != nil && n.Active {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
 }

@@ -1,64 +1,123 @@
-// Command sync is a node of a leaderless key-value store built on ClusterKit. Each key is an ABD
-// register: reads and writes go to a quorum of replicas, and stay linearizable through crashes and
-// rebalancing. See README.md.
+// Command sync is a key-value store whose client writes to all nodes of a partition, and waits for a quorum.
+// A node only stores what it gets, and copies the partitions that move to it. See README.md.
 package main
 
 import (
+	"context"
 	"errors"
-	"log/slog"
-	"net/http"
 	"os"
-	"path/filepath"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
-	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
-	"github.com/skshohagmiah/clusterkit/examples/sync/internal/register"
-	"github.com/skshohagmiah/clusterkit/examples/sync/internal/store"
+	"github.com/skshohagmiah/clusterkit/examples/internal/mapstore"
+	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/quorum"
 )
 
-func main() {
-	var p program
-	os.Exit(launch.Main("sync", p.open, p.prepare))
+// maxClockLead limits how far a version may be ahead of the node's clock, so that a higher one always exists.
+const maxClockLead = 100 * 365 * 24 * time.Hour
+
+func main() { os.Exit(mapstore.Main("sync", open)) }
+
+type node struct {
+	ck    *clusterkit.ClusterKit
+	store *mapstore.Store
+	peers *wire.Pool
 }
 
-// program is the launch.App of one node.
-type program struct {
-	*register.Node
-	data   *store.Store
-	logger *slog.Logger
+func open(ctx context.Context, ck *clusterkit.ClusterKit) (mapstore.API, error) {
+	store := mapstore.New(ck)
+	n := &node{ck: ck, store: store, peers: wire.NewPool(ctx, store.Dial)}
+
+	ck.OnPartitionChange(func(partitionID string, _, copyTo *clusterkit.Node) {
+		if copyTo.ID != ck.GetMyNodeID() {
+			return
+		}
+		if err := n.copyPartition(ctx, partitionID); err != nil {
+			panic(err) // Returning would declare the copy complete. ClusterKit recovers, and calls the hook again.
+		}
+	})
+
+	err := errors.Join(store.ServeClients(n.handle), store.ServeNodes(n.handle))
+	return mapstore.API{Store: store, Route: n.route}, err
 }
 
-// prepare opens the store and publishes its ID. The ID lets other nodes detect that this node has
-// lost its disk.
-func (p *program) prepare(env *launch.Env, logger *slog.Logger) (err error) {
-	p.data, err = store.Open(filepath.Join(env.Options.DataDir, "kv"), logger)
+// handle reads or stores one record.
+func (n *node) handle(_ context.Context, request wire.Request) (response wire.Response, err error) {
+	record := request.Record
+	if record.Epoch != 0 || record.Version > time.Now().Add(maxClockLead).UnixNano() {
+		return response, errors.New("the version is too far in the future: check the client's clock")
+	}
+	err = n.store.With(request.Partition, func(partition *clusterkit.Partition, records mapstore.Records) error {
+		switch stored := records[record.Key]; {
+		case request.Topology < partition.Version:
+			return wire.ErrStale // The client may have left out a new node that has already copied from this one.
+		case request.Op == wire.Get:
+			response.Record = records.Get(request)
+		case stored.Newer(record):
+			response.Record.Version = stored.Version
+		default:
+			records.Merge(record)
+		}
+		return nil
+	})
+	return response, err
+}
+
+// copyPartition merges the records of all in-sync replicas. The hook's copyFrom alone would not do, because it may
+// be the node that a quorum did not wait for.
+func (n *node) copyPartition(ctx context.Context, partitionID string) error {
+	partition, err := n.ck.PartitionByID(partitionID)
 	if err != nil {
 		return err
 	}
-	id, err := p.data.ID()
+	nodes, err := n.nodesOf(partition)
 	if err != nil {
-		return errors.Join(err, p.data.Close())
+		return err
 	}
-	env.Options.Services[register.StoreService] = id
-	return nil
+	var copied []wire.Record
+	for _, source := range nodes.InSync {
+		records, err := n.store.Fetch(ctx, partition, source)
+		if err != nil {
+			return err
+		}
+		copied = append(copied, records...)
+	}
+	return n.store.With(partitionID, func(_ *clusterkit.Partition, records mapstore.Records) error {
+		records.Merge(copied...)
+		return nil
+	})
 }
 
-func (p *program) open(ck *clusterkit.ClusterKit, _ launch.Env, logger *slog.Logger) (_ launch.App, err error) {
-	p.logger = logger
-	p.Node, err = register.NewNode(ck, p.data, logger)
+// route does for an HTTP request what the Go client does for itself. After an error, the API calls it again.
+func (n *node) route(ctx context.Context, request *wire.Request) (wire.Response, error) {
+	partition, err := n.ck.GetPartition(request.Record.Key)
 	if err != nil {
-		return nil, errors.Join(err, p.data.Close())
+		return wire.Response{}, err
 	}
-	ck.OnTransition(p.Transition)
-	return p, nil
+	nodes, err := n.nodesOf(partition)
+	if err != nil {
+		return wire.Response{}, err
+	}
+	request.Partition, request.Topology = partition.ID, partition.Version
+	return nodes.Do(ctx, n.peers, request)
 }
 
-// Handler returns the key-value HTTP API.
-func (p *program) Handler() http.Handler { return kvapi.NewMux(p.Node, p.logger) }
-
-// Close stops the node and closes the store.
-func (p *program) Close() error {
-	p.Node.Close()
-	return p.data.Close()
+// nodesOf divides the running nodes of a partition into in-sync replicas and learners.
+func (n *node) nodesOf(partition *clusterkit.Partition) (nodes quorum.Nodes, err error) {
+	members := n.ck.GetNodes(partition)
+	if n.ck.Snapshot().Partitions[partition.Index].Version != partition.Version {
+		return nodes, wire.ErrStale // GetNodes has answered from a newer topology.
+	}
+	if partition.Primary == "" || len(members) == 0 {
+		return nodes, wire.ErrNoPrimary
+	}
+	for _, member := range members {
+		if partition.Replica(member.ID).State == clusterkit.ReplicaInSync {
+			nodes.InSync = append(nodes.InSync, member.ID)
+		} else {
+			nodes.Learners = append(nodes.Learners, member.ID)
+		}
+	}
+	return nodes, nil
 }

@@ -19,14 +19,14 @@ import (
 func newAPI(t *testing.T) http.Handler {
 	t.Helper()
 	o := clusterkit.Options{DataDir: t.TempDir(), Config: &clusterkit.Config{PartitionCount: 4}}
-	var a launch.App
+	var a http.Handler
 	nodetest.Start(t, o, func(ck *clusterkit.ClusterKit) {
 		var err error
 		if a, err = open(ck, launch.Env{Options: o}, slog.New(slog.DiscardHandler)); err != nil {
 			t.Fatal(err)
 		}
 	})
-	return a.Handler()
+	return a
 }
 
 func serveRequest(h http.Handler, method, target, body string) (status int, response string) {
@@ -135,7 +135,7 @@ func TestRun_KeepsDataAcrossRestart(t *testing.T) {
 	for run := range 2 { // the second run must find the key that the first one stored
 		ctx, stop := contextWithTestTimeout(t)
 		exited := make(chan error, 1)
-		go func() { exited <- launch.Run(ctx, open) }()
+		go func() { exited <- launch.Run(ctx, clusterkit.StorageDurable, open) }()
 		if run == 0 {
 			postUntilOK(t, "http://"+addr+"/kv/set", `{"key":"k","value":"v"}`)
 		}

@@ -15,39 +15,30 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
-	"github.com/skshohagmiah/clusterkit/examples/internal/tablestats"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
 // requestTimeout limits a request, including its retries during a failover.
 const requestTimeout = 5 * time.Second
 
-func main() { os.Exit(launch.Main("tableserver", open)) }
+func main() { os.Exit(launch.Main("tableserver", clusterkit.StorageDurable, open)) }
 
-// app is the store on one node. It implements launch.App and kvapi.Store.
+// app is the store on one node. It implements kvapi.Store.
 type app struct {
-	ck     *clusterkit.ClusterKit
-	table  *replica.Table[string]
-	logger *slog.Logger
+	ck    *clusterkit.ClusterKit
+	table *replica.Table[string]
 }
 
-func open(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (launch.App, error) {
+func open(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (http.Handler, error) {
 	if err := replica.Configure(ck, replica.NodeOptions{CacheBytes: env.CacheBytes}); err != nil {
 		return nil, err
 	}
 	table := replica.New[string](ck, "kv", replica.Options{Timeout: requestTimeout})
-	return &app{ck: ck, table: table, logger: logger}, nil
-}
-
-// Handler implements launch.App.
-func (a *app) Handler() http.Handler {
-	mux := kvapi.NewMux(a, a.logger)
+	a := &app{ck: ck, table: table}
+	mux := kvapi.NewMux(a, logger)
 	mux.HandleFunc("GET /kv/primaries", a.servePrimaries)
-	return mux
+	return mux, nil
 }
-
-// Close implements launch.App. The node closes the table when it stops.
-func (*app) Close() error { return nil }
 
 // Set implements kvapi.Store.
 func (a *app) Set(ctx context.Context, key string, value []byte) (kvapi.WriteResponse, error) {
@@ -88,7 +79,25 @@ func (a *app) Get(ctx context.Context, key string) ([]byte, bool, error) {
 }
 
 // Stats implements kvapi.Store.
-func (a *app) Stats() (any, error) { return tablestats.Collect(context.Background(), a.ck, a.table) }
+func (a *app) Stats() (any, error) {
+	counts, err := a.table.CountLocal(context.Background())
+	if err != nil {
+		return nil, err
+	}
+	local, err := replica.Stats(a.ck)
+	if err != nil {
+		return nil, err
+	}
+	stats := kvapi.Stats{Node: a.ck.GetMyNodeID(), DiskBytes: local.DiskBytes, Partitions: []kvapi.PartitionStats{}}
+	for _, p := range a.ck.Snapshot().Partitions {
+		followers := make(map[string]kvapi.Follower)
+		for _, follower := range local.Followers[p.Index] {
+			followers[follower.Node] = kvapi.Follower{InSync: follower.InSync, LagEntries: follower.LagEntries}
+		}
+		stats.Add(p, kvapi.PartitionStats{Keys: counts[p.Index], Followers: followers})
+	}
+	return stats, nil
+}
 
 // claims is the response to GET /kv/primaries.
 type claims struct {

@@ -14,20 +14,11 @@ import (
 	"errors"
 )
 
-// Errors of a Store that a client can act on. The API treats clusterkit.ErrUnknown and
-// clusterkit.ErrUnavailable like their namesakes, and reports other errors with status 500.
-var (
-	// ErrUnknown means that the write may or may not have been applied. A retry is a new
-	// write, which is safe only if no other client writes the key.
-	ErrUnknown = errors.New("the outcome is unknown, the write may have been applied: " +
-		"read the key, or retry if no other client writes it")
-	// ErrUnavailable means that too few nodes responded in time. Nothing was changed.
-	ErrUnavailable = errors.New("the partition is unavailable: try again")
-	// ErrBusy means that the node rejected the request to apply backpressure. Nothing was changed.
-	ErrBusy = errors.New("too many requests in flight: try again later")
-)
+// ErrBusy means that the node rejected the request to apply backpressure. Nothing was changed. The API reports it,
+// clusterkit.ErrUnknown and clusterkit.ErrUnavailable with status 503, and unexpected errors with status 500.
+var ErrBusy = errors.New("too many requests in flight: try again later")
 
-// CodeUnknown is the error code of ErrUnknown in a response.
+// CodeUnknown is the error code of clusterkit.ErrUnknown in a response.
 const CodeUnknown = "outcome_unknown"
 
 // WriteResponse is the response to a successful set or delete.

@@ -119,9 +119,8 @@ func (p apiError) response() response {
 	return jsonResponse(p.status, map[string]any{"error": e})
 }
 
-// RejectParameter writes a 400 response for an invalid request parameter.
-// Stores that add their own parameters use it.
-func RejectParameter(w http.ResponseWriter, field, message string) {
+// rejectParameter writes a 400 response for an invalid request parameter.
+func rejectParameter(w http.ResponseWriter, field, message string) {
 	apiError{http.StatusBadRequest, "invalid_parameter", field, message}.response().send(w)
 }
 
@@ -250,10 +249,10 @@ func (a *api) get(w http.ResponseWriter, r *http.Request) {
 	key := r.URL.Query().Get("key")
 	switch {
 	case !validKey(key):
-		RejectParameter(w, "key", keyRule+": GET /kv/get?key=…")
+		rejectParameter(w, "key", keyRule+": GET /kv/get?key=…")
 		return
 	case !utf8.ValidString(key):
-		RejectParameter(w, "key", "key is not UTF-8")
+		rejectParameter(w, "key", "key is not UTF-8")
 		return
 	}
 
@@ -262,7 +261,7 @@ func (a *api) get(w http.ResponseWriter, r *http.Request) {
 		a.errorResponse(err).send(w)
 		return
 	}
-	value, found, err := a.store.Get(WithSizeLimit(ctx), key)
+	value, found, err := a.store.Get(withSizeLimit(ctx), key)
 	if errors.Is(err, ErrLargeValue) || len(value) > LargeValue {
 		release, busy := a.downloads.acquire(r)
 		if busy != nil {
@@ -307,10 +306,9 @@ func (a *api) errorResponse(err error) response {
 	switch {
 	case errors.Is(err, clusterkit.ErrDenied):
 		return apiError{http.StatusForbidden, "denied", "", err.Error()}.response()
-	case errors.Is(err, ErrUnknown), errors.Is(err, clusterkit.ErrUnknown):
+	case errors.Is(err, clusterkit.ErrUnknown):
 		code = CodeUnknown
-	case errors.Is(err, ErrUnavailable), errors.Is(err, clusterkit.ErrUnavailable),
-		errors.Is(err, clusterkit.ErrNotReady):
+	case errors.Is(err, clusterkit.ErrUnavailable):
 		code = "unavailable"
 	case errors.Is(err, ErrBusy):
 		code = "busy"

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -25,7 +26,8 @@ type memoryStore struct {
 }
 
 var storeErrors = map[string]error{
-	"unknown": ErrUnknown, "unavailable": fmt.Errorf("%w: timeout", ErrUnavailable), "busy": ErrBusy,
+	"unknown":     clusterkit.ErrUnknown,
+	"unavailable": fmt.Errorf("%w: timeout", clusterkit.ErrUnavailable), "busy": ErrBusy,
 	"broken": errors.New("disk failure"),
 }
 

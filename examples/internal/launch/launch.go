@@ -27,14 +27,10 @@ import (
 // Service is the service under which a node registers its KV address.
 const Service = "kv"
 
-const (
-	// closeTimeout limits App.Close.
-	closeTimeout = 5 * time.Second
-	// healthTimeout limits a health check.
-	healthTimeout = 2 * time.Second
-)
+// healthTimeout limits a health check.
+const healthTimeout = 2 * time.Second
 
-// Limits of the HTTP server at KV_ADDR. A handler that streams events extends its own deadlines.
+// Limits of the HTTP server at KV_ADDR.
 const (
 	readHeaderTimeout = 5 * time.Second
 	readTimeout       = 30 * time.Second
@@ -43,28 +39,17 @@ const (
 	maxHeaderBytes    = 16 << 10 // fits a 4 KiB key in which every byte is escaped
 )
 
-// App is a store on one node.
-type App interface {
-	// Handler returns the handler for KV_ADDR. It receives requests from before ClusterKit starts
-	// until other nodes have taken over during a shutdown. A request's context may carry a role,
-	// so a handler must pass it to a table or to clusterkit.CheckAccess.
-	Handler() http.Handler
-	// Close is called after the HTTP server has shut down.
-	Close() error
-}
-
-// OpenFunc opens the store and registers its hooks; ClusterKit starts after it.
-type OpenFunc func(ck *clusterkit.ClusterKit, env Env, logger *slog.Logger) (App, error)
-
-// PrepareFunc may modify env before ClusterKit is created, for example to add services.
-type PrepareFunc func(env *Env, logger *slog.Logger) error
+// OpenFunc opens the store and registers its hooks; ClusterKit starts after it. It returns the handler for KV_ADDR,
+// which receives requests from before that start until other nodes have taken over during a shutdown.
+// A request's context may carry a role, so the handler must pass it to a table or to clusterkit.CheckAccess.
+type OpenFunc func(ck *clusterkit.ClusterKit, env Env, logger *slog.Logger) (http.Handler, error)
 
 // Main runs a node until SIGINT or SIGTERM and returns the exit code. With
 // -healthcheck it checks the health of a running node instead.
-func Main(name string, open OpenFunc, prepare ...PrepareFunc) int {
+func Main(name string, storage clusterkit.Storage, open OpenFunc) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	run := func(ctx context.Context) error { return Run(ctx, open, prepare...) }
+	run := func(ctx context.Context) error { return Run(ctx, storage, open) }
 	switch {
 	case len(os.Args) == 2 && (os.Args[1] == "-healthcheck" || os.Args[1] == "--healthcheck"):
 		run = Healthcheck
@@ -92,7 +77,7 @@ func printable(text string) string {
 }
 
 // Run serves until ctx is done or the node stops.
-func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
+func Run(ctx context.Context, storage clusterkit.Storage, open OpenFunc) error {
 	env, err := ReadEnv(os.LookupEnv)
 	if err != nil {
 		return err
@@ -100,11 +85,7 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: env.Level}))
 	env.Options.Logger = logger
 	env.Options.Services = map[string]string{Service: env.KVAdvertise}
-	for _, p := range prepare {
-		if err := p(&env, logger); err != nil {
-			return err
-		}
-	}
+	env.Options.Storage = storage
 	ck, err := clusterkit.NewClusterKit(env.Options)
 	if err != nil {
 		return err
@@ -116,11 +97,10 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 		}
 		return fmt.Errorf("KV_ADDR %s: %w (is another process using it? choose another KV_ADDR)", env.KVAddr, err)
 	}
-	app, err := open(ck, env, logger)
+	handler, err := open(ck, env, logger)
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
-	handler := app.Handler()
 	if len(env.Options.Security.Roles) > 0 {
 		handler = ck.Authenticate(handler) // Otherwise a client could escape its role by sending no credentials.
 	}
@@ -147,7 +127,7 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 	if serveErr := <-served; !errors.Is(serveErr, http.ErrServerClosed) {
 		err = errors.Join(err, serveErr)
 	}
-	return errors.Join(err, closeApp(app))
+	return err
 }
 
 // errWindowsAddrUnavailable is WSAEADDRNOTAVAIL, which Windows returns instead of EADDRNOTAVAIL.
@@ -171,19 +151,6 @@ func listen(ctx context.Context, addr string, logger *slog.Logger) (net.Listener
 		case <-time.After(time.Second):
 		case <-ctx.Done():
 		}
-	}
-}
-
-// closeApp closes the store with a timeout, so that the process exits with an error even if
-// the disk hangs.
-func closeApp(app App) error {
-	closed := make(chan error, 1)
-	go func() { closed <- app.Close() }()
-	select {
-	case err := <-closed:
-		return err
-	case <-time.After(closeTimeout):
-		return fmt.Errorf("closing the store timed out after %v: check the disk", closeTimeout)
 	}
 }
 

@@ -1,0 +1,204 @@
+// Package replicator is the background replication of the examples async and server-side.
+//
+// The primary's map is the truth. The primary stores a write, answers, and sends it to the other replicas a moment
+// later. A replica that may differ from the primary copies the partition: when it is new, when it has missed a batch,
+// and when the primary changes.
+package replicator
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/examples/internal/mapstore"
+	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
+)
+
+const (
+	// batchInterval is how long the primary collects writes before it sends them.
+	batchInterval = 10 * time.Millisecond
+	// retryPause follows a batch that a replica has missed, if the cluster could not record that.
+	retryPause = 100 * time.Millisecond
+)
+
+// Replicator replicates the store of one node. It is safe for concurrent use.
+type Replicator struct {
+	ctx   context.Context
+	ck    *clusterkit.ClusterKit
+	store *mapstore.Store
+	pool  *wire.Pool
+
+	mu       sync.Mutex
+	backlogs map[string]*backlog // by partition ID; each has a goroutine in drain
+	copiedIn map[string]uint64   // the epoch of the last copy, by partition ID
+}
+
+// backlog has the keys that the primary has yet to send. It holds a key once, so it never outgrows the partition.
+type backlog struct {
+	keys    map[string]bool
+	drained chan struct{}
+}
+
+// New returns a Replicator that works until ctx is done.
+func New(ctx context.Context, ck *clusterkit.ClusterKit, store *mapstore.Store) *Replicator {
+	return &Replicator{
+		ctx: ctx, ck: ck, store: store, pool: wire.NewPool(ctx, store.Dial),
+		backlogs: make(map[string]*backlog), copiedIn: make(map[string]uint64),
+	}
+}
+
+// Execute runs a Get or a Put on the primary. Write and Read fail unless this node is the primary for the whole call.
+func (r *Replicator) Execute(ctx context.Context, request wire.Request) (response wire.Response, err error) {
+	record := request.Record
+	if request.Op == wire.Get {
+		err = r.ck.Read(ctx, record.Key, func(p *clusterkit.Partition) error {
+			return r.inEpoch(p.ID, p.Epoch, func(records mapstore.Records) { response.Record = records.Get(request) })
+		})
+		return response, err
+	}
+	return response, r.ck.Write(ctx, record.Key, func(_ context.Context, token clusterkit.FencingToken) error {
+		return r.put(token, record)
+	})
+}
+
+func (r *Replicator) put(token clusterkit.FencingToken, record wire.Record) error {
+	err := r.inEpoch(token.PartitionID, token.Epoch, func(records mapstore.Records) {
+		record.Epoch, record.Version = token.Epoch, records[record.Key].Version+1
+		records.Merge(record)
+		r.enqueue(token.PartitionID, record.Key)
+	})
+	if r.ck.Snapshot().Partitions[token.Partition].Serving() == "" {
+		return wire.ErrStale // A handover has begun, and Transition may have found no backlog. The sender retries.
+	}
+	return err
+}
+
+// Accept stores a batch from the primary.
+func (r *Replicator) Accept(request wire.Request) error {
+	return r.inEpoch(request.Partition, request.Epoch, func(records mapstore.Records) { records.Merge(request.Batch...) })
+}
+
+// inEpoch calls f with the store locked, unless the epoch has ended. This fences a former primary.
+func (r *Replicator) inEpoch(partitionID string, epoch uint64, f func(mapstore.Records)) error {
+	return r.store.With(partitionID, func(p *clusterkit.Partition, records mapstore.Records) error {
+		if p.Epoch != epoch {
+			return wire.ErrStale
+		}
+		f(records)
+		return nil
+	})
+}
+
+// Copy makes this node's replica equal to that of the primary.
+func (r *Replicator) Copy(ctx context.Context, partitionID string, primary *clusterkit.Node) error {
+	p, err := r.ck.PartitionByID(partitionID)
+	if err != nil || primary == nil || primary.ID != p.Primary {
+		return wire.ErrStale
+	}
+	copied, err := r.store.Fetch(ctx, p, primary.ID)
+	if err != nil {
+		return err
+	}
+	return r.inEpoch(p.ID, p.Epoch, func(records mapstore.Records) {
+		// A record of this epoch may have overtaken the copy. An older one counts only if the primary has it.
+		maps.DeleteFunc(records, func(_ string, record wire.Record) bool { return record.Epoch < p.Epoch })
+		records.Merge(copied...)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.copiedIn[p.ID] = p.Epoch
+	})
+}
+
+// Transition is the OnTransition hook. It handles a change of the primary.
+func (r *Replicator) Transition(ctx context.Context, t clusterkit.Transition) error {
+	r.mu.Lock()
+	unsent, copiedIn := r.backlogs[t.PartitionID], r.copiedIn[t.PartitionID]
+	r.mu.Unlock()
+	switch {
+	case t.After == clusterkit.RoleRevoked && unsent != nil:
+		// The role moves when the hook returns, so the next primary has every write.
+		select {
+		case <-unsent.drained:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	case t.After == clusterkit.RoleReplica && t.Primary != nil && copiedIn != t.Epoch:
+		// A primary that crashed may have sent its last batch to only some of the replicas.
+		return r.Copy(ctx, t.PartitionID, t.Primary)
+	}
+	return nil
+}
+
+func (r *Replicator) enqueue(partitionID, key string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.backlogs[partitionID] == nil {
+		r.backlogs[partitionID] = &backlog{keys: make(map[string]bool), drained: make(chan struct{})}
+		go r.drain(partitionID)
+	}
+	r.backlogs[partitionID].keys[key] = true
+}
+
+// drain sends one batch after another, until the backlog is empty.
+func (r *Replicator) drain(partitionID string) {
+	for wire.Sleep(r.ctx, batchInterval) {
+		keys := r.takeKeys(partitionID)
+		if len(keys) == 0 {
+			return
+		}
+		for r.replicate(partitionID, keys) != nil {
+			if !wire.Sleep(r.ctx, retryPause) {
+				return
+			}
+		}
+	}
+}
+
+// takeKeys empties a backlog, or ends it if it is already empty.
+func (r *Replicator) takeKeys(partitionID string) map[string]bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	unsent := r.backlogs[partitionID]
+	keys := unsent.keys
+	unsent.keys = make(map[string]bool)
+	if len(keys) == 0 {
+		close(unsent.drained)
+		delete(r.backlogs, partitionID)
+	}
+	return keys
+}
+
+// replicate sends the records of keys to all replicas. It returns nil when each has them or is out of sync.
+func (r *Replicator) replicate(partitionID string, keys map[string]bool) error {
+	p, err := r.ck.PartitionByID(partitionID)
+	if err != nil || p.Primary != r.ck.GetMyNodeID() {
+		return err // Another node has taken over, and these writes are lost.
+	}
+	request := wire.Request{Op: wire.Replicate, Partition: p.ID, Epoch: p.Epoch}
+	err = r.inEpoch(p.ID, p.Epoch, func(records mapstore.Records) {
+		for key := range keys {
+			request.Batch = append(request.Batch, records[key])
+		}
+	})
+	if err != nil {
+		return err
+	}
+	var replicas []string
+	for _, replica := range r.ck.GetReplicas(p) {
+		replicas = append(replicas, replica.ID)
+	}
+	request.Topology = r.ck.Snapshot().Version
+	next := r.pool.Send(request, replicas...)
+	token := clusterkit.FencingToken{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch}
+	for range replicas {
+		// A replica with a gap must not become the primary. Its OnPartitionChange hook copies the partition again.
+		if result := next(r.ctx); result.Err != nil {
+			if err := r.ck.MarkOutOfSync(r.ctx, token, result.Node); err != nil {
+				return err
+			}
+		}
+	}
+	return r.ctx.Err()
+}
