@@ -39,6 +39,25 @@ func TestParseRoutes_AcceptsServerResponse(t *testing.T) {
 	}
 }
 
+func TestNewRoutes_ListsActiveLearners(t *testing.T) {
+	t.Parallel()
+	var d api.Document
+	if err := json.Unmarshal(goldenTopology(t), &d); err != nil {
+		t.Fatal(err)
+	}
+	d.Cluster.Nodes = []api.NodeDocument{{ID: "a", Status: "active"}, {ID: "b", Status: "active"}, {ID: "down"}}
+	d.Cluster.PartitionMap.Partitions["partition-0"] = api.PartitionDocument{
+		Learners: []string{"a", "down"}, Lagging: []string{"b"},
+	}
+	routes, err := newRoutes(&d, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := routes.Partitions[0].Learners; len(got) != 2 || got[0].ID != "a" || got[1].ID != "b" {
+		t.Errorf("got %v, want a and b", got)
+	}
+}
+
 func TestParseRoutes_OnlyAClusterIsIncompatible(t *testing.T) {
 	t.Parallel()
 	for body, wantPermanent := range map[string]bool{`{"format":2}`: false, `{"format":2,"cluster":{"id":"c"}}`: true} {

@@ -2,6 +2,7 @@ package mapstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"log/slog"
@@ -21,7 +22,10 @@ type OpenFunc func(ctx context.Context, ck *clusterkit.ClusterKit) (API, error)
 func Main(name string, open OpenFunc) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	handler := func(ck *clusterkit.ClusterKit, _ launch.Env, logger *slog.Logger) (http.Handler, error) {
+	handler := func(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (http.Handler, error) {
+		if env.Options.Failover.OnQuorumLoss == clusterkit.Serve {
+			return nil, errors.New("ON_QUORUM_LOSS would let a restarted node serve its empty map: unset it")
+		}
 		api, err := open(ctx, ck)
 		return kvapi.NewMux(api, logger), err
 	}

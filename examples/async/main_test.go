@@ -1,0 +1,71 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit"
+	sdk "github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/examples/async/client"
+	"github.com/skshohagmiah/clusterkit/examples/internal/storetest"
+	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+)
+
+var must = storetest.Must
+
+// The tests of server-side cover the replication that both examples share.
+
+func TestAsync_PlannedChangesLoseNothing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := storetest.Start(t, 3, open)
+		kv := client.New(c.Client())
+		c.UnderLoad(storetest.PutWith(kv),
+			func() { must(t, c.Start(3, 4)) },
+			func() { must(t, c.Stop(0)) },
+			func() { c.Restart(0) },
+			func() { must(t, c.Node(1).Leave(t.Context())) },
+		)
+		must(t, kv.Close())
+		if err := kv.Set("k", "v"); !errors.Is(err, sdk.ErrClosed) {
+			t.Errorf("after Close: got %v", err)
+		}
+	})
+}
+
+func TestAsync_ClientCannotActAsANode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := storetest.Start(t, 3, open)
+		p, nodes := c.Locate("k")
+		pool := wire.NewPool(t.Context(), c.Client().DialStream)
+		for _, node := range nodes {
+			for _, op := range []wire.Op{wire.Replicate, wire.Fetch} {
+				request := wire.Request{Op: op, Partition: p.ID, Epoch: p.Epoch}
+				if _, err := pool.Call(t.Context(), c.Node(node).GetMyNodeID(), request); err == nil {
+					t.Errorf("node %d has accepted %+v", node, request)
+				}
+			}
+		}
+	})
+}
+
+func TestAsync_RoleMustListTheStream(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		reader, writer := strings.Repeat("reader", 6), strings.Repeat("writer", 6)
+		c := storetest.Start(t, 1, open, func(_ int, o *clusterkit.Options) {
+			o.Security.AuthToken = strings.Repeat("admin", 7)
+			o.Security.Roles = []clusterkit.ClientRole{
+				{Name: "reader", Tokens: []string{reader}, Grants: []clusterkit.Grant{{Table: "kv"}}},
+				{Name: "writer", Tokens: []string{writer}, Streams: []string{wire.Protocol}},
+			}
+		})
+		for token, want := range map[string]error{reader: sdk.ErrDenied, writer: nil} {
+			kv := client.New(c.Client(sdk.WithAuthToken(token), sdk.WithInsecureToken()))
+			if err := kv.Set("k", "v"); !errors.Is(err, want) {
+				t.Errorf("%s: got %v, want %v", token, err, want)
+			}
+			must(t, kv.Close())
+		}
+	})
+}
