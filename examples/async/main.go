@@ -1,5 +1,5 @@
 // Command async is a key-value store whose client knows the topology, and sends each request straight to the key's
-// primary. The primary answers at once and replicates in the background. See README.md.
+// primary. The primary answers immediately and replicates in the background. See README.md.
 package main
 
 import (

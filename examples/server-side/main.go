@@ -1,5 +1,5 @@
 // Command server-side is a key-value store for simple clients, which send plain HTTP to any node. That node forwards
-// the request to the key's primary, which answers at once and replicates in the background. See README.md.
+// the request to the key's primary, which answers immediately and replicates in the background. See README.md.
 package main
 
 import (

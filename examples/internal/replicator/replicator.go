@@ -77,7 +77,9 @@ func (r *Replicator) put(token clusterkit.FencingToken, record wire.Record) erro
 
 // Accept stores a batch from the primary.
 func (r *Replicator) Accept(request wire.Request) error {
-	return r.inEpoch(request.Partition, request.Epoch, func(records mapstore.Records) { records.Merge(request.Batch...) })
+	return r.inEpoch(request.Partition, request.Epoch, func(records mapstore.Records) {
+		records.Merge(request.Batch...)
+	})
 }
 
 // inEpoch calls f with the store locked, unless the epoch has ended. This fences a former primary.

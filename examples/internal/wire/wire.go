@@ -26,7 +26,8 @@ type Record struct {
 
 // Newer reports whether r replaces old. The contents break a tie, so that all nodes choose the same record.
 func (r Record) Newer(old Record) bool {
-	order := cmp.Or(cmp.Compare(r.Epoch, old.Epoch), cmp.Compare(r.Version, old.Version), cmp.Compare(r.Value, old.Value))
+	order := cmp.Or(cmp.Compare(r.Epoch, old.Epoch), cmp.Compare(r.Version, old.Version),
+		cmp.Compare(r.Value, old.Value))
 	return order > 0 || (order == 0 && r.Exists && !old.Exists)
 }
 

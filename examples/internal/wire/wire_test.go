@@ -55,7 +55,8 @@ func TestRetry_DoesNotRepeatAWriteThatMayRunLate(t *testing.T) {
 			attempts++
 			return pool.Call(ctx, "a", *r)
 		}
-		if _, err := Retry(t.Context(), Request{Op: Put}, attempt); !errors.Is(err, topology.ErrUnknown) || attempts > 1 {
+		_, err := Retry(t.Context(), Request{Op: Put}, attempt)
+		if !errors.Is(err, topology.ErrUnknown) || attempts > 1 {
 			t.Errorf("Put: got %v after %d attempts", err, attempts)
 		}
 		if _, err := Retry(t.Context(), Request{}, attempt); !errors.Is(err, topology.ErrUnavailable) || attempts < 3 {
