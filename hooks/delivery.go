@@ -3,13 +3,13 @@ package hooks
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
 )
 
 // deliveryState is the scheduling state of one partition.
@@ -39,6 +39,9 @@ type delivery struct {
 	resumed      bool                // the application may have seen the next assignment before
 	awaitingAck  bool                // an acknowledgement was sent, and is resent until the assignment changes
 	pendingSince time.Time           // when an undelivered assignment was first seen; zero if there is none
+
+	calls      failures.Run  // the attempts since the last delivery, for any assignment
+	failedRole topology.Role // the role against which their failures count
 
 	// current is the assignment being delivered. The fields after it describe the progress of that
 	// delivery, and setCurrent resets them.
@@ -77,6 +80,7 @@ func (progress *delivery) setCurrent(assignment topology.Assignment) {
 func (progress *delivery) markDelivered(assignment topology.Assignment) {
 	progress.delivered = assignment
 	progress.attempted = topology.Assignment{}
+	progress.calls, progress.failedRole = failures.Run{}, ""
 	progress.resumed = false
 	progress.attempts = 0
 	progress.pendingSince = time.Time{}
@@ -90,6 +94,7 @@ func (d *Dispatcher) beginAttempt(j *job, progress *delivery) {
 		progress.previousRole = j.assignment.Role // the role is unchanged; a new hook is catching up
 	}
 	progress.attempts++
+	progress.calls.Begin(time.Now())
 	hasHooks := len(j.transitionHooks)+len(j.changeHooks) > 0
 	if progress.attempts > 1 && hasHooks {
 		d.stats.Retries++
@@ -114,16 +119,8 @@ func (d *Dispatcher) shouldAbandonCopy(progress *delivery, j job) bool {
 // summarizeError returns an error's text in a form that can be stored in the topology: one printable,
 // non-empty line of at most 256 bytes.
 func summarizeError(err error) string {
-	const maxBytes = 256
-	text, _, _ := strings.Cut(err.Error(), "\n")
-	text = strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) || r == utf8.RuneError {
-			return -1
-		}
-		return r
-	}, text)
-	text = strings.ToValidUTF8(text[:min(len(text), maxBytes)], "") // drops a rune that the truncation split
-	return cmp.Or(text, "the hook failed")
+	text, _, _ := strings.Cut(fmt.Sprint(err), "\n") // Unlike a call of Error, Sprint survives a panic.
+	return cmp.Or(failures.PrintableError(text), "the hook failed")
 }
 
 // retryDelay returns the exponential backoff, with jitter, after the given failed attempt.

@@ -80,7 +80,8 @@ type Transition struct {
 // than once, so the hook must be idempotent.
 //
 // For the role learner, returning nil confirms that this node has the partition's data. For the role
-// revoked, it confirms that this node rejects new writes and has none in flight.
+// revoked, it confirms that this node rejects new writes and has none in flight. A node that has
+// reported its store as down skips that call, and a suspended node gives up if it keeps failing.
 type TransitionFunc func(ctx context.Context, t Transition) error
 
 // Split describes how one partition divides into two. The data stays on the same nodes.

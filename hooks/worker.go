@@ -122,6 +122,11 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 		j.deliver = false
 		j.ack = fsm.AckFailed
 		j.ackDetail = progress.abandonReason
+	} else if d.skipsRevocation(j.partition, progress) {
+		j.deliver = false
+	}
+	if !t.Active(self) {
+		j.ack = "" // The cluster would refuse it, and gives the node new assignments when it returns.
 	}
 
 	if len(d.changeHooks) == 0 {
@@ -145,6 +150,7 @@ func (d *Dispatcher) finishJob(progress *delivery, j job, result jobResult) (kee
 		d.config.Logger.Warn("hook failed", "partition", j.transition.PartitionID,
 			"role", string(j.assignment.Role), "attempt", j.transition.Attempt, "error", result.hookErr)
 	}
+	errorText := summarizeError(result.hookErr) // Error is the application's code, so it runs without the lock.
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	progress.cancel = nil
@@ -156,11 +162,12 @@ func (d *Dispatcher) finishJob(progress *delivery, j job, result jobResult) (kee
 		if superseded {
 			return true
 		}
+		progress.recordFailure(errorText)
 		if progress.failingSince.IsZero() {
 			progress.failingSince = time.Now()
 		}
 		if d.shouldAbandonCopy(progress, j) {
-			progress.abandonReason = summarizeError(result.hookErr)
+			progress.abandonReason = errorText
 			d.stats.Abandoned++
 			return true // the next job reports the failure to the leader
 		}

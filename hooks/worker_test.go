@@ -83,7 +83,7 @@ func TestDispatcher_AbandonsFailingCopy(t *testing.T) {
 		}
 		advance(2 * time.Minute)
 		r := cluster.Topology().Partitions[0].Replica("b")
-		if r.State != topology.ReplicaError || r.Problem != "disk [31mfull" {
+		if r.State != topology.ReplicaError || r.Problem != `disk \x1b[31mfull` {
 			t.Fatalf("replica after %d calls = %+v, want the error state with the sanitized text", calls.Load(), r)
 		}
 		if n := d.Stats().Abandoned; n != 1 || calls.Load() < 10 {
@@ -158,6 +158,23 @@ func TestDispatcher_AcksAfterBothHookKindsSucceed(t *testing.T) {
 		expectEqual(t, "calls", calls, []string{"transition learner", "change b", "change b", "transition replica"})
 		if !inSync() || cluster.Topology().Node("a") == nil {
 			t.Errorf("b is %s, want in-sync with node a unchanged", cluster.Topology().Partitions[0].Replica("b").State)
+		}
+	})
+}
+
+func TestDispatcher_FailedNodeSendsNoAck(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t, 1, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		cluster.acksToReject = 3
+		recordTransitions(t, cluster, "b", 1)
+		advance(time.Millisecond)
+		b := cluster.Topology().Node("b")
+		cluster.commit(fsm.FailNode{Node: b.ID, UUID: b.UUID, Incarnation: 1, Reason: topology.DownCrash})
+		advance(20 * time.Second)
+		if len(cluster.acks) > 0 {
+			t.Errorf("the node has sent %d acknowledgements while it was down", len(cluster.acks))
 		}
 	})
 }

@@ -1028,7 +1028,7 @@ components:
             marks:
               type: array
               description: Why a live node receives no new partitions or no vote, or is losing its partitions; absent if none applies
-              items: {enum: [forwards only, declines to vote, cordoned, draining, drained, leaves, may restart, suspended, flapping, lagging, unreachable, slow link, job failing, disk full, disk slow, disk stuck, apply slow]}
+              items: {enum: [forwards only, declines to vote, cordoned, draining, drained, leaves, may restart, suspended, flapping, lagging, unreachable, slow link, job failing, hook failing, disk full, disk slow, disk stuck, apply slow, store down]}
     Load:
       type: object
       required: [primaries, replicas, learners]

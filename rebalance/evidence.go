@@ -142,22 +142,29 @@ func (f findings) addFlapping(t *topology.Topology, m Memory, now time.Duration)
 //	1 of the 5 partitions of node-3   node-3, or the data      that partition, which tries at most maxTries nodes
 //	all 5 partitions of node-3        node-3                   every partition
 //	partitions of two or all nodes    the database             nothing
+//
+// The hook that promotes a store counts as a job. But it runs only in the partitions that a node has just gained, so
+// two failing partitions suffice to blame the node.
 func (f findings) addFailingJobs(t *topology.Topology) {
 	for _, n := range t.Nodes {
 		for _, p := range n.Problems {
-			if p.Kind != topology.ProblemJobFailing || n.State != topology.NodeActive {
+			if !failsOnPrimary(p) || n.State != topology.NodeActive {
 				continue
 			}
 			evidence := topology.Suspension{
 				Reason: topology.SuspendedJob, Detail: p.Workload.String() + " kept failing there",
 				Job: p.Workload.Name, Error: p.Error, Partitions: []int{p.Partition},
 			}
+			isHook := p.Kind == topology.ProblemHookFailing
+			if isHook {
+				evidence.Reason = topology.SuspendedHook
+			}
 			isNew := !n.Suspension.Covers(p.Partition)
 			if isNew && n.Suspension.InForce() { // A report names one partition. The next follows once that has left.
 				evidence.Partitions = append(evidence.Partitions, n.Suspension.Partitions...)
 			}
 			switch isOutlier, failsInAll := compareWithPeers(t, n, p.Workload); {
-			case isOutlier && failsInAll && max(p.Partitions, len(evidence.Partitions)) > 1:
+			case isOutlier && (failsInAll || isHook) && max(p.Partitions, len(evidence.Partitions)) > 1:
 				evidence.Partitions = nil
 				f[n.ID] = evidence
 			case isOutlier && isNew && f[n.ID].Reason == "" && hasTriesLeft(t, p.Partition):
@@ -165,6 +172,15 @@ func (f findings) addFailingJobs(t *topology.Topology) {
 			}
 		}
 	}
+}
+
+// promotion is the only hook whose failures are evidence. Those of a follower may be the fault of its primary.
+var promotion = topology.HookFor(topology.RolePrimary)
+
+func isFailingHook(p topology.ServiceProblem) bool { return p.Kind == topology.ProblemHookFailing }
+
+func failsOnPrimary(p topology.ServiceProblem) bool {
+	return p.Kind == topology.ProblemJobFailing || (isFailingHook(p) && p.Workload == promotion)
 }
 
 // compareWithPeers reports whether at least half of the nodes that declare a job are fit, and do better at it than n.
@@ -178,7 +194,8 @@ func compareWithPeers(t *topology.Topology, n *topology.Node, job topology.Workl
 	failsInAll = failingPartitions(n, job.Name) == runs[n.ID]
 	better, total := 0, 0
 	for _, peer := range t.Nodes {
-		if !peer.InService() || !peer.Declares(job) {
+		runsJob := peer.Declares(job) || (job == promotion && !peer.ForwardOnly)
+		if !peer.InService() || !runsJob {
 			continue
 		}
 		total++
@@ -193,7 +210,7 @@ func compareWithPeers(t *topology.Topology, n *topology.Node, job topology.Workl
 // failingPartitions returns the number of partitions in which n reports that the named job fails.
 func failingPartitions(n *topology.Node, job string) int {
 	for _, p := range n.Problems {
-		if p.Kind == topology.ProblemJobFailing && p.Workload.Name == job {
+		if failsOnPrimary(p) && p.Workload.Name == job {
 			return p.Partitions
 		}
 	}

@@ -47,6 +47,8 @@ func timing(reason topology.SuspensionReason) (delay, firstWait time.Duration) {
 		// A failing job pauses for up to 30 s, so all nodes see a database return before the last of them is blamed.
 		// Each failed trial interrupts the job for that long, so trials are rare.
 		return 30 * time.Second, 5 * time.Minute
+	case topology.SuspendedHook: // Likewise, but a hook pauses for up to 10 s.
+		return 12 * time.Second, time.Minute
 	}
 	return 0, time.Second // The node has withdrawn an impairment, which is evidence of its recovery.
 }
@@ -89,7 +91,7 @@ func nextSuspension(
 	case s.Phase == topology.PhaseFailing:
 		s.Phase = topology.PhaseWaiting
 		return s, true
-	case s.Phase == topology.PhaseWaiting:
+	case s.Phase == topology.PhaseWaiting && !slices.ContainsFunc(n.Problems, isFailingHook): // A trial would fail.
 		_, wait := timing(s.Reason)
 		for range min(s.Relapses, maxRelapses) {
 			wait *= relapseFactor

@@ -137,6 +137,10 @@ const (
 	ProblemUndeclared ProblemKind = "undeclared"
 	// ProblemJobFailing means that a job or singleton keeps returning errors or panicking.
 	ProblemJobFailing ProblemKind = "job_failing"
+	// ProblemHookFailing means that an OnTransition hook keeps returning errors or panicking. Subject.Name is the role.
+	ProblemHookFailing ProblemKind = "hook_failing"
+	// ProblemHookSlow means that a primary cannot serve, because it has waited for its hooks for several seconds.
+	ProblemHookSlow ProblemKind = "hook_slow"
 	// ProblemJobWaiting means that a job or singleton cannot start yet, because a node has failed without proof of its
 	// exit, and may still be running it. The wait ends by itself; see Failover.RideThrough.
 	ProblemJobWaiting ProblemKind = "job_waiting"

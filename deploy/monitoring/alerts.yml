@@ -52,6 +52,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.name }} keeps failing"
           description: "clusterkit status names the nodes and the partitions. The log of each node has the errors."
+      - alert: ClusterKitHookFailing
+        expr: max by (job, name) (clusterkit_problems{kind=~"hook_failing|hook_slow"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the hook for the role {{ $labels.name }} keeps failing, or does not return"
+          description: "clusterkit status names the nodes and the partitions. Check the store of each node."
       - alert: ClusterKitMachineStopped
         expr: max by (job, name) (clusterkit_problems{kind="machine_stopped"}) > 0
         for: 2m

@@ -41,6 +41,7 @@ var suspensionAdvice = map[topology.SuspensionReason]string{
 	topology.SuspendedSlowLink:    "check it for a congested network and busy CPUs",
 	topology.SuspendedFlapping:    "check it for crashes, a lack of memory and network faults",
 	topology.SuspendedJob:         "see its log, and fix the cause",
+	topology.SuspendedHook:        "see its log, and check its store",
 }
 
 // suspendedNodes only warns of a node that seems to work again, so that its wait does not block a rollout.
@@ -53,7 +54,7 @@ func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
 		}
 		p := degradedNode(public.ProblemSuspended, n.ID,
 			fmt.Sprintf("is suspended (%s): %s, so primary roles prefer other nodes", s.Reason, s.Detail),
-			cmp.Or(suspensionAdvice[s.Reason], "free disk space, or check the disk and the CPU"))
+			cmp.Or(suspensionAdvice[s.Reason], "free disk space, or check the disk, the store and the CPU"))
 		p.Subject.Name, p.Error = s.Job, s.Error
 		for _, index := range s.Partitions {
 			p.Subject.Partitions = append(p.Subject.Partitions, topology.PartitionID(index))
@@ -188,6 +189,9 @@ func Describe(s topology.ServiceProblem) public.Problem {
 		p.Message = fmt.Sprintf("%s differs on %s, in %s", what, s.Node, where)
 		p.Advice = "first roll back or fix the build, because a repair makes its state final; if the problem stays, " +
 			"choose the node whose state is right, and run clusterkit machine repair " + s.Machine + " --from NODE"
+	case public.ProblemHookSlow:
+		p.Message = fmt.Sprintf("%s cannot serve %s until its hooks return", s.Node, where)
+		p.Advice = "check its store, and give the calls in the hooks a timeout"
 	case public.ProblemJobWaiting:
 		p.Message = fmt.Sprintf("%s waits in %s until it has certainly ended on %s", what, where, s.Node)
 		p.Advice = "wait for up to that node's Failover.RideThrough"

@@ -92,7 +92,7 @@ func (m *Manager) shortenIfUnwritable(limits func() Limits) func() Limits {
 	return func() Limits {
 		self := m.Topology().Node(m.config.NodeID)
 		if deadline.IsZero() && self != nil && self.Impaired() &&
-			(self.Impairment == topology.ImpairmentDiskFull || self.Impairment == topology.ImpairmentDiskStuck) {
+			(self.Impairment == topology.ImpairmentDiskFull || self.Suspension.Fitness() == topology.Stuck) {
 			deadline = time.Now().Add(unwritableGrace)
 		}
 		l := limits()

@@ -24,7 +24,7 @@ type ServiceProblem struct {
 	// Node is the ID of the node that has the problem. For ProblemUndeclared and ProblemMachineUndeclared, it is
 	// the primary of Partition. For ProblemJobWaiting, it is a former primary.
 	Node string
-	// Workload is the route, job or singleton. It is zero for ProblemDisconnected and for a state machine.
+	// Workload is the route, job, singleton or hook. It is zero for ProblemDisconnected and for a state machine.
 	Workload Workload `json:",omitzero"`
 	// Machine is the name of the state machine, for the kinds that begin with ProblemMachine.
 	Machine string `json:",omitempty"`
@@ -196,7 +196,9 @@ func ValidateProblems(nodeID string, problems []ServiceProblem) error {
 	}
 	for _, p := range problems {
 		hasWorkload, hasPeer := validateWorkloads([]Workload{p.Workload}) == nil, textcheck.IsID(p.Peer)
+		hasHook := p.Workload == HookFor(Role(p.Workload.Name)) && textcheck.IsID(p.Workload.Name)
 		fitsKind := (p.Kind == ProblemJobFailing && hasWorkload && p.Peer == "") ||
+			((p.Kind == ProblemHookFailing || p.Kind == ProblemHookSlow) && hasHook && p.Peer == "") ||
 			(p.Kind == ProblemDisconnected && p.Workload == Workload{} && hasPeer) ||
 			(p.Kind == ProblemLeaseGrowing && p.Workload == Workload{} && (hasPeer || p.Peer == "")) ||
 			(p.Kind == ProblemForwardsFailing && hasWorkload && hasPeer)

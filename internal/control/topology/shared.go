@@ -101,6 +101,8 @@ const (
 	PauseMassFailure = public.PauseMassFailure
 
 	ProblemUndeclared         = public.ProblemUndeclared
+	ProblemHookFailing        = public.ProblemHookFailing
+	ProblemHookSlow           = public.ProblemHookSlow
 	ProblemJobFailing         = public.ProblemJobFailing
 	ProblemJobWaiting         = public.ProblemJobWaiting
 	ProblemDisconnected       = public.ProblemDisconnected

@@ -71,7 +71,7 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 			othersHaveBadData = true
 		case other.MachineStopped && !ignoresMachines:
 			othersHaveStopped = true
-		case !n.Stays() || n.Impairment == ImpairmentDiskStuck:
+		case !n.Stays() || n.Impairment == ImpairmentDiskStuck || n.Impairment == ImpairmentStoreDown:
 		case other.State == ReplicaInSync, absence == AbsencePlannedStop && other.State == ReplicaLagging &&
 			!other.FallingBehind && n.Impairment != ImpairmentDiskFull:
 			remaining++

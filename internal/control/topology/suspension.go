@@ -17,7 +17,7 @@ type Suspension struct {
 	Reason SuspensionReason
 	// Detail describes the first evidence for people, such as "the calls of 3 of its 4 peers failed".
 	Detail string `json:",omitempty"`
-	// Job and Error are the name and the last error of a failing job. Error may contain the application's secrets.
+	// Job and Error are the name and the last error of a failing job or hook. Error may contain secrets.
 	Job, Error string `json:",omitempty"`
 	// Partitions has the indexes of the partitions that avoid the node. If it is empty, they all do.
 	Partitions []int `json:",omitempty"`
@@ -40,11 +40,12 @@ type SuspensionReason string
 
 // The reasons other than impairments.
 const (
-	SuspendedUnreachable SuspensionReason = "unreachable" // Its peers cannot call it.
-	SuspendedLagging     SuspensionReason = "lagging"     // Primaries have removed it from their in-sync sets.
-	SuspendedSlowLink    SuspensionReason = "slow link"   // Its round trips to the Raft leader endanger its lease.
-	SuspendedFlapping    SuspensionReason = "flapping"    // It fails and returns repeatedly.
-	SuspendedJob         SuspensionReason = "job failing" // A job or singleton keeps failing on it.
+	SuspendedUnreachable SuspensionReason = "unreachable"  // Its peers cannot call it.
+	SuspendedLagging     SuspensionReason = "lagging"      // Primaries have removed it from their in-sync sets.
+	SuspendedSlowLink    SuspensionReason = "slow link"    // Its round trips to the Raft leader endanger its lease.
+	SuspendedFlapping    SuspensionReason = "flapping"     // It fails and returns repeatedly.
+	SuspendedJob         SuspensionReason = "job failing"  // A job or singleton keeps failing on it.
+	SuspendedHook        SuspensionReason = "hook failing" // Its hooks keep failing to promote its store.
 )
 
 // InForce reports whether some or all partitions avoid the node.
@@ -80,7 +81,7 @@ type Fitness int
 
 // The values of Fitness.
 const (
-	Stuck   Fitness = iota // Its disk does not respond, so it cannot even read.
+	Stuck   Fitness = iota // Its disk or its store does not respond, so it cannot even read.
 	Unfit                  // Its disk or its network fails or delays requests right now.
 	Doubted                // It answers requests, but is suspended.
 	Fit                    // It is suspended in single partitions at most.
@@ -91,9 +92,10 @@ func (s Suspension) Fitness() Fitness {
 	switch {
 	case !s.InForce() || len(s.Partitions) > 0:
 		return Fit
-	case s.Phase == PhaseWaiting || s.Reason == SuspendedFlapping || s.Reason == SuspendedJob:
+	case s.Phase == PhaseWaiting || s.Reason == SuspendedFlapping || s.Reason == SuspendedJob ||
+		s.Reason == SuspendedHook:
 		return Doubted
-	case s.Reason == SuspensionReason(ImpairmentDiskStuck):
+	case s.Reason == SuspensionReason(ImpairmentDiskStuck) || s.Reason == SuspensionReason(ImpairmentStoreDown):
 		return Stuck
 	}
 	return Unfit

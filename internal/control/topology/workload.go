@@ -27,6 +27,9 @@ const (
 	WorkloadSingleton WorkloadKind = "singleton"
 )
 
+// HookFor names the OnTransition hooks for a role in a ServiceProblem. Nodes do not declare such workloads.
+func HookFor(role Role) Workload { return Workload{Kind: "hook for the role", Name: string(role)} }
+
 // String returns the kind and the quoted name, such as `route "rooms"`.
 func (w Workload) String() string { return fmt.Sprintf("%s %.80q", w.Kind, w.Name) }
 

@@ -38,6 +38,9 @@ func (r *Run) Fail(now time.Time, errorText string) {
 	r.callStart = time.Time{}
 }
 
+// IsFailing reports whether the failures are a problem.
+func (r *Run) IsFailing(now time.Time) bool { return r.streak.isProblem() && !r.hasRecovered(now) }
+
 func (r *Run) hasRecovered(now time.Time) bool {
 	needed := min(max(minRecovery, 2*r.lasted[0], 2*r.lasted[1]), maxRecovery)
 	return !r.callStart.IsZero() && now.Sub(r.callStart) >= needed
@@ -50,7 +53,7 @@ func JobProblem(
 	problem = topology.ServiceProblem{Kind: topology.ProblemJobFailing, Node: nodeID, Workload: job}
 	for _, partition := range slices.Sorted(maps.Keys(runs)) {
 		run := runs[partition]
-		if !run.streak.isProblem() || run.hasRecovered(now) {
+		if !run.IsFailing(now) {
 			continue
 		}
 		if problem.Partitions == 0 {

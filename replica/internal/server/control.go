@@ -229,7 +229,8 @@ func (s *Server) reportImpairments() {
 			return false
 		}
 		self := s.config.Host.Topology().Node(s.config.Host.ID())
-		return self != nil && self.State == topology.NodeActive && self.Impairment != impairment
+		return self != nil && self.State == topology.NodeActive && self.Impairment != impairment &&
+			self.Impairment != topology.ImpairmentStoreDown // Only the program knows when that ends.
 	}
 	for s.await(s.ctx, differs) == nil {
 		ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
