@@ -27,7 +27,8 @@ func (progress *delivery) recordFailure(errorText string) {
 // would never give. As in a failover, the fencing token keeps late writes out. The caller must hold d.mu.
 func (d *Dispatcher) skipsRevocation(index int, progress *delivery) bool {
 	self := d.topology.Node(d.config.NodeID)
-	keepsFailing := progress.attempts > 0 && progress.calls.IsFailing(time.Now())
+	keepsFailing := progress.attempts > 0 &&
+		(self.Suspension.Reason == topology.SuspendedHook || progress.calls.IsFailing(time.Now()))
 	isBroken := self.Impairment == topology.ImpairmentStoreDown || (keepsFailing && self.Suspension.Covers(index))
 	return progress.current.Role == topology.RoleRevoked && isBroken
 }

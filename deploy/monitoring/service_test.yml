@@ -16,6 +16,19 @@ tests:
               summary: "kv: billing keeps failing"
               description: "clusterkit status names the nodes and the partitions. The log of each node has the errors."
       - {eval_time: 37m, alertname: ClusterKitJobFailing}
+  - name: a hook keeps failing
+    interval: 1m
+    input_series:
+      - {series: 'clusterkit_problems{job="kv", instance="a", kind="hook_failing", name="primary"}', values: '_x5 1x30 stale'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ClusterKitHookFailing}
+      - eval_time: 7m
+        alertname: ClusterKitHookFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kv, name: primary}
+            exp_annotations:
+              summary: "kv: the hook for the role primary keeps failing, or does not return"
+              description: "clusterkit status names the nodes and the partitions. Check the store of each node."
   - name: a link is cut
     interval: 1m
     input_series:
