@@ -82,10 +82,10 @@
 //
 // [ClusterKit.Route] serves each HTTP request on the primary of its key, so all
 // members of a chat room meet in one process. For background work there are
-// [ClusterKit.Singleton], [ClusterKit.RunOnPrimary], [ClusterKit.Acquire], the
+// [ClusterKit.Singleton], [ClusterKit.RunOnPrimary], the
 // Reconcile method of a table, and the locks of package
 // [github.com/skshohagmiah/clusterkit/replica/lock]. The table [Which call to choose]
-// compares the five by need, guarantee and failover time.
+// compares the four by need, guarantee and failover time.
 //
 // # If you operate the cluster
 //

@@ -192,32 +192,6 @@ func ExampleClusterKit_Snapshot() {
 	// Output: clusterkit-cluster 16 partitions on 1 node
 }
 
-func ExampleClusterKit_Acquire() {
-	ck, stop := newExampleNode()
-	defer stop()
-	if err := ck.Start(); err != nil {
-		log.Fatal(err)
-	}
-	if err := ck.WaitReady(context.Background()); err != nil {
-		log.Fatal(err)
-	}
-	p, err := ck.GetPartition("user:123")
-	if err != nil {
-		log.Fatal(err)
-	}
-	token, ownedCtx, err := ck.Acquire(context.Background(), p) // waits until this node owns p
-	if err != nil {
-		log.Fatal(err)
-	}
-	fmt.Println(token.PartitionID, token.Epoch == p.Epoch)
-	// Do the work with ownedCtx, which is canceled when the node loses the partition.
-	// The receiver of a write compares the epoch with the highest one that it has seen.
-	fmt.Println(ownedCtx.Err())
-	// Output:
-	// partition-3 true
-	// <nil>
-}
-
 func ExampleAdmin_Plan() {
 	ck, stop := newExampleNode()
 	defer stop()

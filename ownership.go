@@ -37,9 +37,12 @@ type FencingToken struct {
 // Errors:
 //   - A *NotPrimaryError if another node owns the partition, or if it has no owner for five
 //     seconds. The write function was not called.
+//   - ErrNotReady, ErrStopped or ctx.Err() while waiting. The write function was not called.
 //   - ErrUnknown if the node lost the partition during the call. The value may or may not be
 //     stored, so retry the write.
-//   - ErrNotReady, the error of write, or ctx.Err() while waiting.
+//   - The error of write. If that claims that nothing was done, as ErrUnavailable, ErrNotPrimary,
+//     ErrConflict and ErrInvalid do, it matches ErrUnknown instead, because write may have stored
+//     the value before that step failed. Your own errors still match.
 func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.Context, FencingToken) error) error {
 	return c.node.Ownership.Write(ctx, key, func(ctx context.Context, token node.Token) error {
 		return write(ctx, FencingToken(token))
@@ -61,25 +64,6 @@ func (c *ClusterKit) Read(ctx context.Context, key string, read func(*Partition)
 func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 	token, err := c.node.Ownership.Lookups().Token(p)
 	return FencingToken(token), err
-}
-
-// Acquire waits until this node owns the partition. It does not request ownership; use
-// Admin.MovePartition for that. A planned move does not wait for the caller. If it must, use
-// [ClusterKit.RunOnPrimary] or [ClusterKit.Singleton].
-//
-// Acquire returns the fencing token and a context derived from ctx. That context is canceled when
-// the node loses the partition: the epoch changes, a move revokes the role, the lease expires, or
-// the node stops. Cancel ctx when you no longer need it. A paused process observes the cancellation
-// late, so protect side effects with the token.
-//
-// The context never outlasts the lease, so a slow election of the Raft leader cancels it too, and so
-// does any gap in a short lease. Use a job for work that should continue; see Failover.RideThrough.
-//
-// The error is ctx.Err(), ErrStopped, or ErrConflict if the partition has been split.
-// After an error the returned context is nil.
-func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (FencingToken, context.Context, error) {
-	token, owned, err := c.node.Ownership.Lookups().Acquire(ctx, p)
-	return FencingToken(token), owned, err
 }
 
 // MarkOutOfSync removes a replica from the in-sync set of a partition that this node owns. Call it

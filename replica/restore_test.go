@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablebackup"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -81,8 +82,9 @@ func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
 			}
 			return nil
 		})
-		partition := node.Kit.Snapshot().Partitions[0]
-		before, owned, err := node.Kit.Acquire(ctx, partition)
+		host := tablehost.Of(node.Kit)
+		partition := host.Topology().Partitions[0]
+		before, owned, err := host.Acquire(ctx, partition)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +98,7 @@ func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
 		}
 		l.Await(time.Second, "the end of the ownership", func() bool { return owned.Err() != nil })
 
-		after, _, err := node.Kit.Acquire(ctx, partition)
+		after, _, err := host.Acquire(ctx, partition)
 		if err != nil || after.Epoch <= before.Epoch {
 			t.Fatalf("got epoch %d, %v; want more than %d", after.Epoch, err, before.Epoch)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 )
 
 func TestShutdown_ReturnsWhenContextIsDone(t *testing.T) {
@@ -58,12 +59,13 @@ func TestAcquire_ContextIsCanceledWhenNodeStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	token, ownedCtx, err := ck.Acquire(t.Context(), p)
+	token, ownedCtx, err := tablehost.Of(ck).Acquire(t.Context(), raftState(ck).Partitions[p.Index])
 	if err != nil {
 		t.Fatal(err)
 	}
 	firstEpoch := raftState(ck).Offsets.Epoch
-	if want := (clusterkit.FencingToken{PartitionID: "partition-3", Partition: 3, Epoch: firstEpoch}); token != want {
+	want := clusterkit.FencingToken{PartitionID: "partition-3", Partition: 3, Epoch: firstEpoch}
+	if clusterkit.FencingToken(token) != want {
 		t.Errorf("got token %+v, want %+v", token, want)
 	}
 	if err := ck.Stop(); err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
@@ -130,7 +131,8 @@ func TestSingleton_ContextEndsBeforeTheLease(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := newOwnerCluster(t, 5, noSetup, withoutRideThrough)
 				p := c.partitionOf(c.keyOn(1))
-				_, acquired, err := c.Node(1).Acquire(t.Context(), p)
+				host := tablehost.Of(c.Node(1))
+				_, acquired, err := host.Acquire(t.Context(), host.Topology().Partitions[p.Index])
 				if err != nil {
 					t.Fatal(err)
 				}

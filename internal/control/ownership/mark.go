@@ -18,7 +18,7 @@ const removalTimeout = 5 * time.Second
 func (m *Manager) MarkOutOfSync(ctx context.Context, token Token, nodeID string) error {
 	t := m.Topology()
 	if token.Partition < 0 || token.Partition >= len(t.Partitions) {
-		return fmt.Errorf("%w: the token names no partition: take it from Token or Acquire", topology.ErrInvalid)
+		return fmt.Errorf("%w: the token names no partition: take it from Write or Token", topology.ErrInvalid)
 	}
 	p := t.Partitions[token.Partition]
 	if p.Epoch != token.Epoch || p.Primary != m.config.NodeID {

@@ -35,9 +35,10 @@ func (l Lookups) Token(p *public.Partition) (Token, error) {
 // Acquire waits until this node owns the partition, and returns its fencing token. The returned
 // context derives from ctx, and is canceled when the node loses the partition.
 // Acquire returns topology.ErrConflict if the partition has been split.
-func (l Lookups) Acquire(ctx context.Context, p *public.Partition) (Token, context.Context, error) {
+func (m *Manager) Acquire(ctx context.Context, partition *topology.Partition) (Token, context.Context, error) {
+	l, p := m.Lookups(), partition.Public()
 	var token Token
-	err := l.m.WaitUntil(ctx, func() (bool, error) {
+	err := m.WaitUntil(ctx, func() (bool, error) {
 		if v := l.viewContaining(p); v != nil && v.predatesSplit(p.Version) {
 			return false, fsm.OutcomeConflict.Errorf("%s was split: look the key up again", p.ID)
 		}
@@ -50,16 +51,11 @@ func (l Lookups) Acquire(ctx context.Context, p *public.Partition) (Token, conte
 	}
 
 	ownedCtx, cancel := context.WithCancelCause(ctx)
-	l.m.config.Go(func() {
-		err := l.m.WaitUntil(ownedCtx, func() (bool, error) {
-			return !l.m.view.Load().ownsInEpoch(token.Partition, token.Epoch), nil
+	m.config.Go(func() {
+		err := m.WaitUntil(ownedCtx, func() (bool, error) {
+			return !m.view.Load().ownsInEpoch(token.Partition, token.Epoch), nil
 		})
 		cancel(cmp.Or(err, error(topology.ErrNotPrimary)))
 	})
 	return token, ownedCtx, nil
-}
-
-// Acquire is [Lookups.Acquire] for the library's own record of a partition.
-func (m *Manager) Acquire(ctx context.Context, p *topology.Partition) (Token, context.Context, error) {
-	return m.Lookups().Acquire(ctx, p.Public())
 }

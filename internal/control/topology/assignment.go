@@ -5,7 +5,8 @@ package topology
 type Assignment struct {
 	// Role is the node's role in the partition.
 	Role Role
-	// Epoch is the partition's epoch for RolePrimary and RoleRevoked, and 0 for the other roles.
+	// Epoch is the partition's epoch for RolePrimary, RoleRevoked and RoleReplica, and 0 for the other roles.
+	// A learner has none, because a second copy in one session could be taken for the first, acknowledged one.
 	Epoch uint64
 	// Session is the move's session for RoleRevoked, 0 for RoleNone, and the replica's session otherwise.
 	Session uint64
@@ -32,7 +33,7 @@ func (t *Topology) Assignment(node *Node, p *Partition) Assignment {
 	case r.State == ReplicaError:
 		a.Role = RoleError
 	case p.Primary != node.ID:
-		a.Role = RoleReplica
+		a.Role, a.Epoch = RoleReplica, p.Epoch
 	case p.Serving() == "":
 		a.Role, a.Epoch, a.Session = RoleRevoked, p.Epoch, p.Move.Session
 	default:

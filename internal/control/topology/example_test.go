@@ -26,7 +26,7 @@ func ExampleTopology_Assignment() {
 	}
 	// Output:
 	// a primary 1
-	// b replica 0
+	// b replica 1
 }
 
 func ExampleTopology_Sources() {
