@@ -53,6 +53,10 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 // The server accepts requests before the node is ready, so point the load balancer's probe at GET /ready of
 // Options.HTTPAddr. Until the node is ready, Run logs the reason every ten seconds.
 //
+// Run publishes the server's address as the service "http", where client.Transport finds it. A wildcard host becomes
+// the node's advertised host. An entry "http" in Options.Services wins. Set it if you call Start first, if you use
+// Serve, or if clients reach the server through a proxy.
+//
 // If plain HTTP requests arrive for a name such as shop.example.com, add it to Security.HTTPNames, or they get status
 // 421. Do not return ctx from server.BaseContext: the signal would then cancel the requests that Run waits for.
 //

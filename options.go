@@ -70,7 +70,7 @@ type Options struct {
 	DataDir string
 
 	// Services maps the name of each service of the application to its address on this node.
-	// Other nodes and clients read it from Node.Services.
+	// Other nodes and clients read it from Node.Services. [ClusterKit.Run] adds the entry "http" for its server.
 	Services map[string]string
 	// Zone is the node's failure domain. The planner spreads the replicas of each partition
 	// across zones. Default: none.

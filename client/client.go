@@ -30,9 +30,8 @@ import (
 
 // Defaults of the options.
 const (
-	defaultPollInterval   = 30 * time.Second
-	defaultAttemptTimeout = 2 * time.Second
-	defaultMaxIdleConns   = 64
+	defaultPollInterval = 30 * time.Second
+	defaultMaxIdleConns = 256
 )
 
 // Settings of the HTTP transport.
@@ -52,33 +51,32 @@ type Client struct {
 	// sharedResources holds the connections of the tables that package replica has dialed through this client.
 	sharedResources //nolint:unused // package resources uses it through a promoted method
 
-	opts        options
-	dnsCache    *dial.Resolver // remembers resolved addresses, in case DNS fails
-	seeds       []string
-	routes      atomic.Pointer[Routes]
-	refresh     chan struct{} // capacity 1; tells pollLoop that the routes are stale
-	createdAt   time.Time
-	readCounter atomic.Uint64 // selects replicas round-robin for ReadAny
+	opts      options
+	dnsCache  *dial.Resolver // remembers resolved addresses, in case DNS fails
+	seeds     []string
+	routes    atomic.Pointer[Routes]
+	refresh   chan struct{} // capacity 1; tells pollLoop that the routes are stale
+	createdAt time.Time
 
-	http            *http.Client // for the application; it uses DialContext
-	plain           apiClient    // dials an address without a check: for seeds, and for the check itself
-	verified        apiClient    // dials a node's advertised address after a check
-	tunneled        apiClient    // reaches a node through a seed
-	firstSeed       atomic.Int64 // the index of the seed to ask for the next tunnel
-	reachedDirectly atomic.Bool  // a node has responded at its advertised address
+	http            *http.Client    // for the application; it uses DialContext
+	owners          *http.Transport // for Transport
+	plain           apiClient       // dials an address without a check: for seeds, and for the check itself
+	verified        apiClient       // dials a node's advertised address after a check
+	tunneled        apiClient       // reaches a node through a seed
+	firstSeed       atomic.Int64    // the index of the seed to ask for the next tunnel
+	reachedDirectly atomic.Bool     // a node has responded at its advertised address
 
 	clusterChanged atomic.Pointer[ClusterChangedError] // see Err
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	tasks  sync.WaitGroup // background goroutines and requests in flight
+	tasks  sync.WaitGroup // background goroutines and dials
 
 	mu       sync.Mutex
-	changed  chan struct{}              // closed and replaced by notifyWaiters
-	fetchErr error                      // the result of the last fetch in pollLoop
-	breakers map[string]*circuitBreaker // by node ID
-	budget   retryBudget
-	watches  [2]watch // the long polls, one for each watchLoop
+	changed  chan struct{}         // closed and replaced by notifyWaiters
+	fetchErr error                 // the result of the last fetch in pollLoop
+	inFlight map[*attempt]struct{} // the attempts of Transport, until their responses end
+	watches  [2]watch              // the long polls, one for each watchLoop
 	// forwardedSince has the nodes whose latest connection was forwarded, by ID. The value is the last time at
 	// which a direct connection lost despite its head start.
 	forwardedSince map[string]time.Duration
@@ -93,8 +91,7 @@ type options struct {
 	insecureToken  bool // allows sending the token over plain HTTP
 	logger         *slog.Logger
 	pollInterval   time.Duration
-	attemptTimeout time.Duration
-	readPolicy     ReadPolicy
+	hashTags       bool
 	maxIdleConns   int
 	dial           func(ctx context.Context, network, addr string) (net.Conn, error)
 	pollOnly       bool
@@ -105,11 +102,11 @@ type options struct {
 // Option configures a Client. Pass options to New.
 type Option func(*options)
 
-// WithService selects the entry of the nodes' Options.Services that becomes Target.Addr.
-// Default: the address of the nodes' HTTP API.
+// WithService selects the entry of the nodes' Options.Services that becomes Node.Addr. Default: the entry "http",
+// which ClusterKit.Run publishes for its server, or else the node's HTTPAddr, which ClusterKit.Mount serves.
 func WithService(name string) Option { return func(o *options) { o.service = name } }
 
-// WithTLS uses HTTPS with the given configuration for the nodes' HTTP API and for Client.HTTP.
+// WithTLS uses HTTPS with the given configuration for the nodes' HTTP API, Transport and Client.HTTP.
 // Do not modify the configuration afterwards. Certificates from "clusterkit cert" may not contain
 // the nodes' addresses, so use WithCertificates for those.
 func WithTLS(c *tls.Config) Option { return func(o *options) { o.tls = guardTLS(c) } }
@@ -160,14 +157,11 @@ func (c *Client) TracerProvider() trace.TracerProvider { return c.opts.tracerPro
 // The client adds up to 20% of jitter. Default: 30 s.
 func WithPollInterval(d time.Duration) Option { return func(o *options) { o.pollInterval = d } }
 
-// WithAttemptTimeout sets the timeout of each attempt of Do. Default: 2 s.
-func WithAttemptTimeout(d time.Duration) Option { return func(o *options) { o.attemptTimeout = d } }
-
-// WithReadPolicy selects the replicas that serve reads. Default: ReadPrimary.
-func WithReadPolicy(p ReadPolicy) Option { return func(o *options) { o.readPolicy = p } }
+// WithHashTags makes Transport hash only the hash tag of a key. Use it if the route has clusterkit.WithHashTags.
+func WithHashTags() Option { return func(o *options) { o.hashTags = true } }
 
 // WithConnections sets the maximum number of idle HTTP connections to each node. Use about the
-// number of concurrent requests. Default: 64.
+// number of concurrent requests. Default: 256.
 func WithConnections(n int) Option { return func(o *options) { o.maxIdleConns = n } }
 
 // WithDialer replaces the function that opens TCP connections. The client calls it concurrently.
@@ -179,16 +173,6 @@ func WithDialer(dial func(ctx context.Context, network, addr string) (net.Conn, 
 // then refreshes its routes only at the poll interval and after a failed attempt.
 func WithoutEvents() Option { return func(o *options) { o.pollOnly = true } }
 
-// ReadPolicy selects the replicas that serve reads.
-type ReadPolicy uint8
-
-const (
-	// ReadPrimary sends all reads to the primary.
-	ReadPrimary ReadPolicy = iota
-	// ReadAny distributes reads round-robin over the in-sync replicas, including the primary.
-	ReadAny
-)
-
 // New returns a client for the cluster that the seeds belong to. A seed is the host:port of any
 // node's HTTP API, or of a load balancer or port mapping that leads to one; see [Forwarding].
 //
@@ -196,10 +180,9 @@ const (
 // describes an invalid argument. The caller must close the client.
 func New(seeds []string, opts ...Option) (*Client, error) {
 	o := options{
-		pollInterval:   defaultPollInterval,
-		attemptTimeout: defaultAttemptTimeout,
-		maxIdleConns:   defaultMaxIdleConns,
-		logger:         slog.New(slog.DiscardHandler),
+		pollInterval: defaultPollInterval,
+		maxIdleConns: defaultMaxIdleConns,
+		logger:       slog.New(slog.DiscardHandler),
 	}
 	for _, opt := range opts {
 		opt(&o)
@@ -233,11 +216,11 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		refresh:        make(chan struct{}, 1),
 		createdAt:      time.Now(),
 		changed:        make(chan struct{}),
-		breakers:       make(map[string]*circuitBreaker),
-		budget:         retryBudget{tokens: maxRetryTokens},
+		inFlight:       make(map[*attempt]struct{}),
 		forwardedSince: make(map[string]time.Duration),
 	}
 	c.http = c.newServiceClient()
+	c.owners = c.newOwnerPool()
 	c.plain = c.newAPIClient(c.dialTCP, false)
 	c.verified = c.newAPIClient(c.dialVerified, false)
 	c.tunneled = c.newAPIClient(c.dialTunneled, true)
@@ -259,6 +242,20 @@ func (c *Client) newServiceClient() *http.Client {
 	transport := pool.Transport.(*http.Transport)
 	transport.ForceAttemptHTTP2 = c.opts.tls != nil
 	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingInterval, PingTimeout: pingInterval}
+	return pool
+}
+
+// newOwnerPool returns the pool for Transport. It avoids HTTP/2, which repeats requests by rules of its own.
+func (c *Client) newOwnerPool() *http.Transport {
+	// A dial sends requests of its own. With the attempt's context, they would trigger the attempt's trace.
+	dial := func(_ context.Context, network, addr string) (net.Conn, error) {
+		return c.DialContext(c.ctx, network, addr)
+	}
+	pool := c.newAPIClient(dial, false).Transport.(*http.Transport)
+	pool.ExpectContinueTimeout = ownerTimeout
+	if pool.TLSClientConfig != nil {
+		pool.TLSClientConfig.NextProtos = nil
+	}
 	return pool
 }
 
@@ -292,6 +289,7 @@ func (c *Client) dialTCP(ctx context.Context, network, addr string) (net.Conn, e
 
 // closeIdleConnections closes the idle connections of all pools.
 func (c *Client) closeIdleConnections() {
+	c.owners.CloseIdleConnections()
 	for _, pool := range []*http.Client{c.http, c.plain.Client, c.verified.Client, c.tunneled.Client} {
 		pool.CloseIdleConnections()
 	}
@@ -302,12 +300,8 @@ func (o *options) validate() error {
 	switch {
 	case o.pollInterval <= 0:
 		return fmt.Errorf("client: WithPollInterval(%v): use a positive duration", o.pollInterval)
-	case o.attemptTimeout <= 0:
-		return fmt.Errorf("client: WithAttemptTimeout(%v): use a positive duration", o.attemptTimeout)
 	case o.maxIdleConns <= 0:
 		return fmt.Errorf("client: WithConnections(%d): use a positive number", o.maxIdleConns)
-	case o.readPolicy > ReadAny:
-		return fmt.Errorf("client: WithReadPolicy(%d): use ReadPrimary or ReadAny", o.readPolicy)
 	case o.forwarding > ForwardNever:
 		return fmt.Errorf("client: WithForwarding(%d): use ForwardAuto, ForwardAlways or ForwardNever", o.forwarding)
 	case strings.ContainsAny(o.token, "\r\n"):
@@ -324,12 +318,27 @@ func (o *options) validate() error {
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.cancel() // No request can start after this point.
+	for a := range c.inFlight {
+		a.cancel(ErrClosed)
+	}
 	c.mu.Unlock()
 	err := resources.Close(c)
 	c.tasks.Wait()
 	c.closeIdleConnections()
 	c.dnsCache.Close()
 	return err
+}
+
+// beginRequest registers a dial that Close must wait for. It returns false after Close.
+// Otherwise the caller must call c.tasks.Done when the dial finishes.
+func (c *Client) beginRequest() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ctx.Err() != nil {
+		return false
+	}
+	c.tasks.Add(1)
+	return true
 }
 
 // sharedResources gives the embedded resources.Slot an unexported field name.
@@ -431,7 +440,9 @@ func (c *Client) publish(routes *Routes) error {
 			w.cancel()
 		}
 	}
-	maps.DeleteFunc(c.breakers, func(id string, _ *circuitBreaker) bool { return routes.Node(id) == nil })
+	for a := range c.inFlight {
+		a.review(routes)
+	}
 	maps.DeleteFunc(c.forwardedSince, func(id string, _ time.Duration) bool { return routes.Node(id) == nil })
 	c.notifyWaiters()
 	return nil

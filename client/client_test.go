@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -176,13 +175,11 @@ func connect(t *testing.T, c *fakeCluster, opts ...client.Option) *client.Client
 func TestNew_ErrorNamesInvalidArgument(t *testing.T) {
 	t.Parallel()
 	for want, call := range map[string]func() (*client.Client, error){
-		"seeds is empty":     func() (*client.Client, error) { return client.New(nil) },
-		`seed "10.0.0.1"`:    func() (*client.Client, error) { return client.New([]string{"10.0.0.1"}) },
-		"WithPollInterval":   func() (*client.Client, error) { return newWithOption(client.WithPollInterval(-1)) },
-		"WithAttemptTimeout": func() (*client.Client, error) { return newWithOption(client.WithAttemptTimeout(0)) },
-		"WithConnections":    func() (*client.Client, error) { return newWithOption(client.WithConnections(0)) },
-		"WithReadPolicy(9)":  func() (*client.Client, error) { return newWithOption(client.WithReadPolicy(9)) },
-		"WithAuthToken":      func() (*client.Client, error) { return newWithOption(client.WithAuthToken("secret\n")) },
+		"seeds is empty":   func() (*client.Client, error) { return client.New(nil) },
+		`seed "10.0.0.1"`:  func() (*client.Client, error) { return client.New([]string{"10.0.0.1"}) },
+		"WithPollInterval": func() (*client.Client, error) { return newWithOption(client.WithPollInterval(-1)) },
+		"WithConnections":  func() (*client.Client, error) { return newWithOption(client.WithConnections(0)) },
+		"WithAuthToken":    func() (*client.Client, error) { return newWithOption(client.WithAuthToken("secret\n")) },
 	} {
 		if _, err := call(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error that contains %q", err, want)
@@ -198,29 +195,6 @@ func TestNew_RejectsInvalidSwitch(t *testing.T) {
 }
 
 func newWithOption(o client.Option) (*client.Client, error) { return client.New([]string{"h:1"}, o) }
-
-// A write goes to the primary's service address, and the target has the partition's epoch.
-func TestDo_RoutesWriteToPrimary(t *testing.T) {
-	t.Parallel()
-	c := startTestCluster(t, 4, "a", "b", "c")
-	cl := connect(t, c)
-	routes := cl.Routes()
-	for i := range 50 {
-		key := fmt.Sprint("key-", i)
-		want := routes.Locate(key)
-		err := cl.Do(t.Context(), client.Request{Key: key, Write: true},
-			func(_ context.Context, got client.Target) error {
-				if got.Node != want.Primary.ID || got.Addr != "kv-"+got.Node || got.Epoch != want.Epoch ||
-					got.Partition != want.ID || !got.Primary || got.Attempt != 1 {
-					t.Errorf("%s: got %+v, want %+v", key, got, want)
-				}
-				return nil
-			})
-		if err != nil {
-			t.Error(err)
-		}
-	}
-}
 
 // The client learns of a change long before the next periodic poll.
 func TestLongPoll_DeliversChanges(t *testing.T) {
@@ -255,123 +229,6 @@ func TestPoll_DeliversChangesWhenLongPollsAreRejected(t *testing.T) {
 	cl := connect(t, c, client.WithPollInterval(10*time.Millisecond))
 	c.setPrimaries("b")
 	awaitPrimary(t, cl, "b")
-}
-
-// Do follows one redirect immediately. After a second one in a row, it uses refreshed routes.
-func TestDo_FollowsOneRedirect(t *testing.T) {
-	t.Parallel()
-	c := startTestCluster(t, 1, "a")
-	cl := connect(t, c)
-	write := client.Request{Key: "k", Write: true}
-	var visited []string
-	err := cl.Do(t.Context(), write, func(_ context.Context, target client.Target) error {
-		visited = append(visited, target.Node)
-		if target.Node == "b" {
-			return nil
-		}
-		return client.Redirect("b")
-	})
-	if err != nil || !slices.Equal(visited, []string{"a", "b"}) {
-		t.Errorf("got attempts on %v and error %v, want [a b] and nil", visited, err)
-	}
-
-	visited = nil
-	err = cl.Do(t.Context(), write, func(_ context.Context, target client.Target) error {
-		visited = append(visited, target.Node)
-		switch len(visited) {
-		case 1:
-			return client.Redirect("b")
-		case 2:
-			c.setPrimaries("c") // Nodes a and b redirect to each other, so only new routes help.
-			return client.Redirect("a")
-		}
-		if target.Node == "c" {
-			return nil
-		}
-		return client.Redirect("")
-	})
-	if err != nil || len(visited) < 3 || visited[1] != "b" || visited[len(visited)-1] != "c" {
-		t.Errorf("got attempts on %v and error %v, want b second, c last and nil", visited, err)
-	}
-}
-
-// Do retries an attempt only if it had no effect or the request is idempotent.
-func TestDo_RetriesOnlyWhenSafe(t *testing.T) {
-	t.Parallel()
-	c := startTestCluster(t, 1, "a")
-	cl := connect(t, c)
-	errNotFound := errors.New("no such key")
-	errReset := errors.New("connection reset")
-	for name, tc := range map[string]struct {
-		request  client.Request
-		firstErr error
-		attempts int
-		want     error
-	}{
-		"unknown write":    {client.Request{Write: true}, errReset, 1, client.ErrUnknown},
-		"idempotent write": {client.Request{Write: true, Idempotent: true}, errReset, 2, nil},
-		"read":             {client.Request{}, errReset, 2, nil},
-		"retryable":        {client.Request{Write: true}, client.Retryable(errReset), 2, nil},
-		"permanent":        {client.Request{}, client.Permanent(errNotFound), 1, errNotFound},
-	} {
-		attempts := 0
-		tc.request.Key = "k"
-		err := cl.Do(t.Context(), tc.request, func(context.Context, client.Target) error {
-			attempts++
-			if attempts == 1 {
-				return tc.firstErr
-			}
-			return nil
-		})
-		if attempts != tc.attempts || !errors.Is(err, tc.want) {
-			t.Errorf("%s: got %d attempts and %v, want %d and %v", name, attempts, err, tc.attempts, tc.want)
-		}
-	}
-}
-
-// If every attempt fails, Do stops after a bounded number and reports the last failure.
-func TestDo_LimitsAttempts(t *testing.T) {
-	t.Parallel()
-	c := startTestCluster(t, 1, "a")
-	cl := connect(t, c)
-	attempts := 0
-	err := cl.Do(t.Context(), client.Request{Key: "k", Write: true}, func(context.Context, client.Target) error {
-		attempts++
-		return client.Retryable(errors.New("too busy"))
-	})
-	if !errors.Is(err, client.ErrUnavailable) ||
-		(!strings.Contains(err.Error(), "a: too busy") && !strings.Contains(err.Error(), "circuit breaker open")) {
-		t.Errorf("got %v, want ErrUnavailable with the last failure", err)
-	}
-	if attempts == 0 || attempts > 16 {
-		t.Errorf("got %d attempts, want 1 to 16", attempts)
-	}
-}
-
-func TestClose_FailsCurrentAndLaterRequests(t *testing.T) {
-	t.Parallel()
-	c := startTestCluster(t, 1, "a")
-	cl := connect(t, c)
-	started := make(chan struct{})
-	result := make(chan error, 1)
-	go func() {
-		result <- cl.Do(context.Background(),
-			client.Request{Key: "k", Write: true}, func(ctx context.Context, _ client.Target) error {
-				close(started)
-				<-ctx.Done()
-				return ctx.Err()
-			})
-	}()
-	<-started
-	if err := cl.Close(); err != nil {
-		t.Errorf("Close() = %v, want nil", err)
-	}
-	if err := <-result; !errors.Is(err, client.ErrClosed) || !errors.Is(err, client.ErrUnknown) {
-		t.Errorf("request in flight: got %v, want ErrClosed and ErrUnknown", err)
-	}
-	if err := cl.Do(t.Context(), client.Request{Key: "k"}, nil); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("request after Close: got %v, want ErrClosed", err)
-	}
 }
 
 func TestClose_CancelsDialStream(t *testing.T) {

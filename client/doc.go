@@ -1,29 +1,20 @@
-// Package client routes requests from programs outside a ClusterKit cluster. It finds the primary
-// of a key's partition, learns of topology changes within milliseconds, and retries when that is safe.
+// Package client routes requests from programs outside a ClusterKit cluster. [Client.Transport] sends each HTTP
+// request to the primary of its key:
 //
-//	c, err := client.New([]string{"10.0.0.1:8080"}, client.WithService("kv"))
+//	c, err := client.New([]string{"10.0.0.1:8080"})
 //	if err != nil {
 //		return err
 //	}
 //	defer c.Close()
-//	err = c.Do(ctx, client.Request{Key: "user:123", Write: true}, func(ctx context.Context, t client.Target) error {
-//		return post(ctx, "http://"+t.Addr+"/kv/set", body)
-//	})
+//	userOf := func(r *http.Request) string { return r.URL.Query().Get("user") }
+//	carts := &http.Client{Transport: c.Transport(userOf)}
+//	response, err := carts.Get("http://carts/items?user=alice")
 //
-// Suppose that node-3 is the primary of "user:123", and has just crashed. Do calls the function with the address of
-// node-3. The connection is refused, so the function returns its error through [Retryable]. Do backs off for a few
-// milliseconds, and tries again. As soon as the client has the topology with the failover, it calls the function with
-// the address of node-1, and the write succeeds.
+// Suppose that node-3 is the primary of "alice", and has just crashed. The connection is refused, so the request has
+// not run. The transport waits for the failover, and sends it to the new primary. Had node-3 crashed during the
+// request, the error would be [ErrUnknown], because only the caller knows whether a second run is harmless.
 //
-// The function may use HTTP, gRPC or any other protocol. Its error tells [Client.Do] how to continue:
-//
-//   - [Redirect]: the node is not the primary. Do retries on the primary.
-//   - [Retryable]: the request had no effect. Do retries it.
-//   - [Permanent]: the error is the response. Do returns it.
-//   - Any other error: the outcome is unknown. Do retries only reads and idempotent writes.
-//
-// Retries use exponential backoff with jitter. A retry budget and a circuit breaker for each node
-// keep them from overloading the cluster.
+// For another protocol, such as gRPC, find the node with [Routes.Locate], and connect with [Client.DialContext].
 //
 // A client needs to reach only one address, such as a load balancer or a published port. If the nodes' own
 // addresses are unreachable, the node at that address forwards its connections; see [Forwarding]. If the cluster

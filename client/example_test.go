@@ -4,11 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
+	"io"
 	"log"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
@@ -24,9 +25,8 @@ func ExampleNew() {
 	seed, stop := exampleCluster()
 	defer stop()
 	c, err := client.New([]string{seed}, // the HTTP addresses of one or more nodes
-		client.WithService("kv"),              // requests go to the address of this service
-		client.WithReadPolicy(client.ReadAny), // reads go round-robin to the in-sync replicas
-		client.WithConnections(256),           // about the number of concurrent requests
+		client.WithService("kv"),    // requests go to the address of this service
+		client.WithConnections(256), // about the number of concurrent requests
 	)
 	if err != nil {
 		log.Fatal(err)
@@ -37,76 +37,29 @@ func ExampleNew() {
 	// Output: 3 nodes <nil>
 }
 
-func ExampleClient_Do() {
-	seed, stop := exampleCluster()
-	defer stop()
-	c, err := client.New([]string{seed}, client.WithService("kv"))
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
-	err = c.Do(context.Background(), client.Request{Key: "user:123", Write: true},
-		func(_ context.Context, t client.Target) error {
-			fmt.Println("write to", t.Node, "at", t.Addr, "under epoch", t.Epoch)
-			return nil
-		})
-	fmt.Println(err)
-	// Output:
-	// write to a at kv-a under epoch 2
-	// <nil>
-}
+func ExampleClient_Transport() {
+	cluster := startFakeCluster(1, "a")
+	defer cluster.Close()
+	owner := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintln(w, "node a serves", r.URL)
+	}))
+	defer owner.Close()
+	cluster.doc.Cluster.Nodes[0].Services["http"] = owner.Listener.Addr().String() // as ClusterKit.Run does
 
-// The error of each attempt tells Do whether and where to retry.
-func ExampleClient_Do_outcomes() {
-	seed, stop := exampleCluster()
-	defer stop()
-	c, err := client.New([]string{seed})
+	c, err := client.New([]string{cluster.addr()})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	results := []error{
-		client.Redirect("b"),                                // Do retries on b immediately
-		client.Retryable(errors.New("too busy")),            // no effect, so a retry is safe
-		client.Permanent(errors.New("the key is too long")), // Do returns this error
-	}
-	err = c.Do(context.Background(), client.Request{Key: "user:123", Write: true},
-		func(_ context.Context, t client.Target) error {
-			result := results[t.Attempt-1]
-			fmt.Printf("%s: %v\n", t.Node, result)
-			return result
-		})
-	fmt.Println("Do:", err)
-	// Output:
-	// a: client: the node is not the primary: try b
-	// b: too busy
-	// a: the key is too long
-	// Do: the key is too long
-}
-
-// A write whose response was lost may have taken effect. Do retries it only if it is idempotent.
-func ExampleRequest() {
-	seed, stop := exampleCluster()
-	defer stop()
-	c, err := client.New([]string{seed})
+	userOf := func(r *http.Request) string { return r.URL.Query().Get("user") }
+	carts := &http.Client{Transport: c.Transport(userOf)}
+	response, err := carts.Get("http://carts/items?user=alice")
 	if err != nil {
-		log.Fatal(err)
+		log.Fatal(err) // ErrUnavailable if the request has not run, ErrUnknown if it may have
 	}
-	defer c.Close()
-	loseFirstResponse := func(_ context.Context, t client.Target) error {
-		if t.Attempt == 1 {
-			return errors.New("connection reset")
-		}
-		return nil
-	}
-	err = c.Do(context.Background(), client.Request{Key: "balance", Write: true}, loseFirstResponse)
-	fmt.Println(errors.Is(err, client.ErrUnknown))
-	err = c.Do(context.Background(), client.Request{Key: "name", Write: true, Idempotent: true},
-		loseFirstResponse)
-	fmt.Println(err)
-	// Output:
-	// true
-	// <nil>
+	defer response.Body.Close()
+	_, _ = io.Copy(os.Stdout, response.Body)
+	// Output: node a serves /items?user=alice
 }
 
 func ExampleClient_Ready() {
@@ -134,7 +87,7 @@ func ExampleClient_Ready() {
 	// and the in-sync replica c kv-c
 }
 
-// The HTTP client keeps its connections to the nodes open between requests.
+// The HTTP client reaches a node of your choice.
 func ExampleClient_HTTP() {
 	seed, stop := exampleCluster()
 	defer stop()
@@ -143,23 +96,17 @@ func ExampleClient_HTTP() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	err = c.Do(context.Background(), client.Request{Key: "user:123"},
-		func(ctx context.Context, t client.Target) error {
-			req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+t.Addr+"/cluster", nil)
-			if err != nil {
-				return client.Permanent(err)
-			}
-			resp, err := c.HTTP().Do(req)
-			if err != nil {
-				return err
-			}
-			fmt.Println(resp.StatusCode)
-			return resp.Body.Close()
-		})
-	fmt.Println(err)
-	// Output:
-	// 200
-	// <nil>
+	routes, err := c.Ready(context.Background())
+	if err != nil {
+		log.Fatal(err)
+	}
+	response, err := c.HTTP().Get("http://" + routes.Node("b").HTTP + "/cluster")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer response.Body.Close()
+	fmt.Println(response.StatusCode)
+	// Output: 200
 }
 
 func ExampleWithTLS() {

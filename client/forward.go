@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
@@ -55,7 +57,7 @@ var errWrongNode = errors.New("the address belongs to another node or another cl
 // dialFunc opens a connection in one particular way. It returns promptly when ctx is done.
 type dialFunc func(ctx context.Context) (net.Conn, error)
 
-// DialContext connects to Target.Addr or Node.HTTP, directly or through a seed; see [Forwarding]. It dials any
+// DialContext connects to Node.Addr or Node.HTTP, directly or through a seed; see [Forwarding]. It dials any
 // other address directly, as well as one that several active nodes share. Client.HTTP uses it. Pass it to the
 // clients of other protocols, such as gRPC. The caller must close the connection.
 //
@@ -64,6 +66,8 @@ func (c *Client) DialContext(ctx context.Context, network, addr string) (net.Con
 	routes := c.Routes()
 	nodes := routes.nodesAt(addr)
 	if len(nodes) != 1 {
+		ctx, cancel := c.dialScope(ctx)
+		defer cancel()
 		return c.dialTCP(ctx, network, addr)
 	}
 	conn, err := c.dialNode(ctx, routes, nodes[0], addr)
@@ -80,7 +84,7 @@ func (c *Client) dialNode(ctx context.Context, routes *Routes, node *Node, addr 
 		return c.connect(ctx, routes, node, direct, c.tunnelDialer(routes, node))
 	}
 	conn, err := c.connect(ctx, routes, node, direct, func(ctx context.Context) (net.Conn, error) {
-		path := tunnel.Path + "?service=" + url.QueryEscape(c.opts.service)
+		path := tunnel.Path + "?service=" + url.QueryEscape(cmp.Or(c.opts.service, keyed.Service))
 		return c.upgradeInTunnel(ctx, routes, node, path, tunnel.Upgrade)
 	})
 	// A firewall may open the service and hide the API. Without forwarding, the service's address is the only

@@ -390,12 +390,12 @@ func TestForwarding_ProtectsToken(t *testing.T) {
 	})
 }
 
-func TestDo_ConnectionTimeoutHasNoEffect(t *testing.T) {
+func TestTransport_ConnectionTimeoutHasNoEffect(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		s.deploy(nil)
 		c := s.connect(unchanged)
 		s.network.Isolate(siteClient)
-		if _, err := write(t.Context(), c); !errors.Is(err, client.ErrUnavailable) {
+		if _, err := send(t.Context(), c, "POST", "/?key=k", nil); !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("got %v, want ErrUnavailable", err)
 		}
 		s.network.Heal()

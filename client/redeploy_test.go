@@ -11,16 +11,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 )
 
-// write sends a request to the service with Do, and returns the cluster of the last attempt.
-func write(ctx context.Context, c *client.Client) (clusterID string, err error) {
-	err = c.Do(ctx, client.Request{Key: "k", Write: true}, func(ctx context.Context, to client.Target) error {
-		clusterID = to.ClusterID
-		_, _, err := get(ctx, c, "http://"+to.Addr)
-		return err
-	})
-	return clusterID, err
-}
-
 func TestRedeploy_IsReported(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		ctx := t.Context()
@@ -38,34 +28,14 @@ func TestRedeploy_IsReported(t *testing.T) {
 		newID := s.cluster.Node(0).Snapshot().ClusterID
 
 		for _, c := range clients {
-			_, err := write(ctx, c)
+			_, err := send(ctx, c, "POST", "/?key=k", nil)
 			changed, ok := errors.AsType[*client.ClusterChangedError](err)
 			if !ok || changed.OldID != oldID || changed.NewID != newID || !errors.Is(err, client.ErrUnavailable) {
-				t.Errorf("Do: got %v, want ErrUnavailable and a change from %s to %s", err, oldID, newID)
+				t.Errorf("Transport: got %v, want ErrUnavailable and a change from %s to %s", err, oldID, newID)
 			}
 			if _, err := streamName(ctx, c, "node-1"); !errors.Is(err, client.ErrClusterChanged) {
 				t.Errorf("DialStream: got %v, want ErrClusterChanged", err)
 			}
-		}
-	})
-}
-
-func TestRedeploy_DoesNotRepeatUncertainWriteInNewCluster(t *testing.T) {
-	runSite(t, func(t *testing.T, s *site) {
-		s.deploy(nil)
-		c := s.connect(unchanged)
-		request := client.Request{Key: "k", Write: true, Idempotent: true}
-		err := c.Do(t.Context(), request, func(_ context.Context, to client.Target) error {
-			if to.Attempt > 1 {
-				t.Errorf("the write was repeated in cluster %s", to.ClusterID)
-				return nil
-			}
-			s.deploy(nil)
-			time.Sleep(time.Minute)
-			return errors.New("no response")
-		})
-		if !errors.Is(err, client.ErrUnknown) || !errors.Is(err, client.ErrClusterChanged) {
-			t.Errorf("got %v, want ErrUnknown and ErrClusterChanged", err)
 		}
 	})
 }

@@ -55,7 +55,7 @@ func (c *Client) pollLoop() {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 	needWatchers := !c.opts.pollOnly
-	backoff := minFetchBackoff
+	failures := 0
 	for c.ctx.Err() == nil {
 		from, err := c.fetchHedged(c.sources())
 		if replaced, ok := errors.AsType[replacedError](err); ok {
@@ -66,10 +66,11 @@ func (c *Client) pollLoop() {
 		c.setFetchError(err)
 		if err != nil {
 			c.opts.logger.Debug("topology fetch failed on all nodes", "error", err)
-			wakeup.Sleep(c.ctx, nextBackoff(&backoff, maxFetchBackoff))
+			failures++
+			wakeup.Sleep(c.ctx, wakeup.Backoff(failures, minFetchBackoff, maxFetchBackoff))
 			continue
 		}
-		backoff = minFetchBackoff
+		failures = 0
 		if needWatchers {
 			needWatchers = false
 			c.mu.Lock()
@@ -100,7 +101,7 @@ type watch struct {
 // selects a node again whenever a long poll ends without a change. It backs off if long polls
 // end early, so that it does not turn into a busy loop.
 func (c *Client) watchLoop(slot int, from source) {
-	backoff := minWatchBackoff
+	failures := 0
 	for c.ctx.Err() == nil {
 		oldRoutes := c.Routes()
 		start := c.now()
@@ -120,11 +121,12 @@ func (c *Client) watchLoop(slot int, from source) {
 		}
 		if updated || c.now()-start >= healthyWatchDuration {
 			// Continue quickly. If the node has just crashed, a failover is about to follow.
-			backoff = minWatchBackoff
+			failures = 0
 			wakeup.Sleep(ctx, minFetchInterval)
 		} else {
+			failures++
 			// If this watch has no node, publish cancels ctx, because new routes may offer one.
-			wakeup.Sleep(ctx, nextBackoff(&backoff, maxWatchBackoff))
+			wakeup.Sleep(ctx, wakeup.Backoff(failures, minWatchBackoff, maxWatchBackoff))
 		}
 		cancel()
 		if !updated {

@@ -145,25 +145,16 @@ func TestLongPoll_Latency(t *testing.T) {
 	})
 }
 
-// A redirect shows that the routes are stale, so the client fetches them before the next poll.
-func TestDo_RedirectRefreshesRoutes(t *testing.T) {
+// A failed attempt suggests that the routes are stale, so the client fetches them before the next poll.
+func TestTransport_FailureRefreshesRoutes(t *testing.T) {
 	withVirtualCluster(t, func(t *testing.T, c *fakeCluster, opts []client.Option) {
-		cl := connectVirtual(t, append(opts, client.WithoutEvents()))
+		cl := connectVirtual(t, append(opts, client.WithoutEvents(), client.WithService("missing")))
 		c.setPrimaries("b")
-		startTime := time.Now()
-		err := cl.Do(t.Context(), client.Request{Key: "k", Write: true},
-			func(_ context.Context, target client.Target) error {
-				if target.Node == "a" {
-					return client.Redirect("b")
-				}
-				return nil
-			})
-		if err != nil || time.Since(startTime) != 0 {
-			t.Errorf("got %v after %v, want nil without a delay", err, time.Since(startTime))
-		}
-		time.Sleep(20 * time.Millisecond)
-		if cl.Routes().Locate("k").Primary.ID != "b" {
-			t.Error("the routes were not refreshed")
+		start := time.Now()
+		_, err := send(t.Context(), cl, "GET", "/?key=k", nil)
+		if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), `b has no service "missing"`) ||
+			time.Since(start) != 10*time.Second {
+			t.Errorf("got %v after %v, want ErrUnavailable from b after 10s", err, time.Since(start))
 		}
 	})
 }
@@ -191,8 +182,8 @@ func TestAuthToken_SentWithEveryFetch(t *testing.T) {
 	})
 }
 
-// Retrying cannot fix an unknown hash, so Do must fail although its context has no deadline.
-func TestDo_FailsImmediatelyOnUnknownHash(t *testing.T) {
+// Retrying cannot fix an unknown hash, so a request must fail although its context has no deadline.
+func TestTransport_FailsImmediatelyOnUnknownHash(t *testing.T) {
 	withVirtualCluster(t, func(t *testing.T, c *fakeCluster, opts []client.Option) {
 		c.doc.HashConfig.Algorithm = "crc32"
 		cl, err := client.New([]string{"10.0.0.1:80"}, opts...)
@@ -200,7 +191,7 @@ func TestDo_FailsImmediatelyOnUnknownHash(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer cl.Close()
-		err = cl.Do(t.Context(), client.Request{Key: "k"}, nil)
+		_, err = send(t.Context(), cl, "GET", "/?key=k", nil)
 		if !errors.Is(err, client.ErrIncompatible) || !strings.Contains(err.Error(), `"crc32"`) {
 			t.Errorf("got %v, want ErrIncompatible with the name of the hash", err)
 		}

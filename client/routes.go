@@ -1,12 +1,14 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -18,12 +20,14 @@ type Node struct {
 	// HTTP is the host:port of the node's HTTP API.
 	HTTP string
 	// Addr is the node's address for the service of WithService, or "" if the node does not offer
-	// that service. Without WithService it equals HTTP.
+	// that service. Without WithService it is the address of the server of ClusterKit.Run, or else equals HTTP.
 	Addr string
 	// Zone is the node's failure domain, or "".
 	Zone string
 	// Active is false while the cluster considers the node down.
 	Active bool
+
+	hasFailed bool // it is down, and has not stopped gracefully
 }
 
 // Partition is one part of the key space and the nodes that serve it.
@@ -136,7 +140,10 @@ func newRoutes(doc *api.Document, service string) (*Routes, error) {
 		return nil, incompatibleError("%w", err)
 	}
 	for _, n := range doc.Cluster.Nodes {
-		node := &Node{ID: n.ID, HTTP: n.IP, Addr: n.IP, Zone: n.Zone, Active: n.Status == topology.NodeActive.String()}
+		node := &Node{
+			ID: n.ID, HTTP: n.IP, Addr: cmp.Or(n.Services[keyed.Service], n.IP), Zone: n.Zone,
+			Active: n.Status == topology.NodeActive.String(), hasFailed: n.Failed,
+		}
 		if service != "" {
 			node.Addr = n.Services[service]
 		}

@@ -3,7 +3,7 @@
 //
 //	service Counters { rpc Increment(google.protobuf.StringValue) returns (google.protobuf.Int64Value); }
 //
-// It shows Options.Services, client.Do, replica.Method and idempotency keys. To run it:
+// It shows Options.Services, Routes.Locate, replica.Method and idempotency keys. To run it:
 //
 //	go build
 //	./grpc-routing -id node-1 -http 127.0.0.1:8080 -grpc 127.0.0.1:9080 &
@@ -21,6 +21,7 @@ import (
 	"net"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -32,6 +33,12 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica"
+)
+
+const (
+	attemptTimeout = 2 * time.Second
+	retryDelay     = 250 * time.Millisecond
+	maxAttempts    = 16
 )
 
 func main() {
@@ -133,20 +140,39 @@ func increment(ctx context.Context, router *client.Client, key string, options .
 	dial := func(ctx context.Context, addr string) (net.Conn, error) { return router.DialContext(ctx, "tcp", addr) }
 	plaintext := grpc.WithTransportCredentials(insecure.NewCredentials())
 	options = append([]grpc.DialOption{grpc.WithContextDialer(dial), plaintext}, options...)
+	for attempt := 1; ; attempt++ {
+		count, err := callPrimary(ctx, router, key, options)
+		code := status.Code(err)
+		if (code != codes.Unavailable && code != codes.DeadlineExceeded) || attempt == maxAttempts {
+			return count, err
+		}
+		select {
+		case <-time.After(retryDelay): // The router learns of a failover in the meantime.
+		case <-ctx.Done():
+			return 0, err
+		}
+	}
+}
+
+// callPrimary makes one attempt.
+func callPrimary(ctx context.Context, router *client.Client, key string, options []grpc.DialOption) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	routes, err := router.Ready(ctx)
+	if err != nil {
+		return 0, status.Error(codes.Unavailable, err.Error())
+	}
+	primary := routes.Locate(key).Primary
+	if primary == nil {
+		return 0, status.Error(codes.Unavailable, "the key has no primary")
+	}
+	// A long-running client would keep one connection per address.
+	conn, err := grpc.NewClient("passthrough:///"+primary.Addr, options...)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = conn.Close() }()
 	var count wrapperspb.Int64Value
-	request := client.Request{Key: key, Write: true, Idempotent: true}
-	err := router.Do(ctx, request, func(ctx context.Context, target client.Target) error {
-		// A long-running client would keep one connection per address.
-		conn, err := grpc.NewClient("passthrough:///"+target.Addr, options...)
-		if err != nil {
-			return client.Permanent(err)
-		}
-		defer func() { _ = conn.Close() }()
-		err = conn.Invoke(ctx, "/Counters/Increment", wrapperspb.String(key), &count)
-		if code := status.Code(err); code == codes.InvalidArgument || code == codes.Unknown {
-			return client.Permanent(err)
-		}
-		return err
-	})
+	err = conn.Invoke(ctx, "/Counters/Increment", wrapperspb.String(key), &count)
 	return count.GetValue(), err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 
@@ -193,7 +194,7 @@ func (c *Config) setIdentity(reject rejectFunc) {
 	c.Services = maps.Clone(c.Services)
 	c.ForwardServices = slices.Clone(c.ForwardServices)
 	for _, name := range c.ForwardServices {
-		if _, ok := c.Services[name]; !ok {
+		if _, ok := c.Services[name]; !ok && name != keyed.Service {
 			reject("Security.ForwardServices has the unknown service %q: use a key of Services", name)
 		}
 	}

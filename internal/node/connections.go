@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
@@ -25,6 +26,9 @@ type Connections struct {
 	ownership *ownership.Manager
 	member    *memberSlot
 
+	// services has Options.Services, and the address that Run has published. The map is immutable.
+	services atomic.Pointer[map[string]string]
+
 	peerStreams   streams.Mux      // application streams from other nodes
 	clientStreams streams.Mux      // application streams from programs outside the cluster
 	tunnels       *tunnel.Listener // the connections that other nodes forward to the HTTP API
@@ -44,6 +48,7 @@ func newConnections(
 		lifetime: lifetime, config: config, ports: ports, ownership: ownership, member: member,
 		tunnels: tunnel.NewListener(), tasks: tasks.NewGroup(ErrStopped),
 	}
+	c.services.Store(&config.Services)
 	c.heartbeats, _ = c.peerStreams.Listen(pool.HeartbeatProtocol) // A new Mux has no other listener.
 	c.callers = pool.NewCallers(c.tasks)
 	c.pool = pool.New(pool.Config{

@@ -149,7 +149,7 @@ func (n *Node) Serve(server *http.Server, l net.Listener, grace inflight.Grace) 
 	}
 
 	hosts := append([]string{server.Addr}, n.config.HTTPNames...)
-	hosts = slices.AppendSeq(hosts, maps.Values(n.config.Services))
+	hosts = slices.AppendSeq(hosts, maps.Values(*n.Connections.services.Load()))
 	handler := server.Handler
 	if handler == nil {
 		handler = http.DefaultServeMux //nolint:forbidigo // the application chose this mux by leaving Handler nil

@@ -8,8 +8,10 @@ import (
 	"net"
 	"net/http"
 	"sync/atomic"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
+	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 )
 
@@ -21,14 +23,24 @@ type mount struct {
 	own     appServers                   // the servers of Serve
 	// refuses is true while a node that leaves is being removed. That can be canceled, so the listener stays open.
 	refuses atomic.Bool
+	// hasRoutingClients is true once a request has come from a client that follows the topology.
+	hasRoutingClients atomic.Bool
 }
+
+// reroutingDelay is how long a stopping node gives such clients to learn of its handover. If it closed an idle
+// connection just as a client sends on it, that client could not tell whether its request has run.
+const reroutingDelay = 250 * time.Millisecond
 
 // admit returns a handler that tracks the requests of next, so that a stopping node can wait for them.
 func (m *mount) admit(requests *inflight.Requests, grace inflight.Grace, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		request := requests.Begin(r.Context(), grace)
 		defer request.End()
+		if r.Header[keyed.AttemptHeader] != nil {
+			m.hasRoutingClients.Store(true)
+		}
 		if m.refuses.Load() {
+			keyed.MarkRefused(w, r.Header.Get(keyed.AttemptHeader))
 			w.Header().Set("Connection", "close")
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "clusterkit: this node is leaving: send the request again", http.StatusServiceUnavailable)
@@ -37,7 +49,7 @@ func (m *mount) admit(requests *inflight.Requests, grace inflight.Grace, next ht
 		defer route.AttachConn(request, w)()
 		response := &mountedResponse{w, request, route.StreamDetector{Mark: request.MarkStream}}
 		defer response.stream.Stop()
-		r = r.WithContext(request.Context())
+		r = keyed.HideAttempt(r.WithContext(request.Context()))
 		defer route.RemoveMultipartFiles(r) // The server removes only those of its own copy of the request.
 		next.ServeHTTP(response, r)
 		// A canceled handler may have given up, and the server would complete its response. A route ends its own.

@@ -8,13 +8,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
@@ -43,6 +46,9 @@ func (n *Node) Run(ctx context.Context, server *http.Server, grace inflight.Grac
 			return errors.Join(err, n.endRun())
 		}
 		n.logger.Info("server is listening", "addr", listener.Addr().String())
+		if err := n.publishServer(server.Addr, listener.Addr()); err != nil {
+			n.logger.Info(`client.Transport cannot find the server: to use it, set Services["http"]`, "reason", err)
+		}
 		tasks.Go(func() {
 			defer end()
 			if err := n.Serve(server, listener, grace); !errors.Is(err, http.ErrServerClosed) {
@@ -110,6 +116,29 @@ func (n *Node) listenForServer(server *http.Server) (listener net.Listener, err 
 		return nil, fmt.Errorf("clusterkit: %w (is another process using it? choose another server.Addr)", err)
 	}
 	return listener, nil
+}
+
+// publishServer adds the address of the server to the node's services, unless the application has set that entry.
+func (n *Node) publishServer(configured string, bound net.Addr) error {
+	addr := n.ports.AdvertisedHTTPAddr(bound.String())
+	host, _, _ := net.SplitHostPort(configured) // Listen has accepted the address, or it is empty.
+	switch {
+	case n.config.Services[keyed.Service] != "":
+		return nil
+	case n.lifecycle.state() != stateNew:
+		return errors.New("the program has called Start before Run")
+	case len(n.config.Services) == topology.MaxServices:
+		return errors.New("the node has too many other services")
+	case config.IsExposed(addr) && !config.IsExposed(bound.String()):
+		return errors.New("the server listens on loopback, which would lead a client to its own machine")
+	case host != "" && !net.ParseIP(host).IsUnspecified():
+		_, port, _ := net.SplitHostPort(addr)
+		addr = net.JoinHostPort(host, port)
+	}
+	services := map[string]string{keyed.Service: addr}
+	maps.Copy(services, n.config.Services)
+	n.Connections.services.Store(&services)
+	return nil
 }
 
 // ensureStarted starts the node, unless the application has done so.

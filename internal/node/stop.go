@@ -252,6 +252,9 @@ func (m *member) shutDown(signals *stopSignals) {
 		case membership.ShutdownAwaitWithdrawal:
 			signals.report.Store(m.concludeHandover(clock.inTime, handover, observation.Announced))
 			close(signals.handoverEnded)
+			if m.workloads.mount.hasRoutingClients.Load() {
+				wakeup.Sleep(clock.inTime, reroutingDelay)
+			}
 			wakeup.Sleep(clock.inTime, time.Until(withdrawal))
 		case membership.ShutdownEndWork:
 			drain = m.workloads.requests.NewDrain(clock.drainPeriod(), errRequestStopped)

@@ -136,7 +136,7 @@ func (c *Connections) DialTunnel(ctx context.Context, header tunnel.Header) (net
 
 // DialService connects to one of this node's Options.Services.
 func (c *Connections) DialService(ctx context.Context, name string) (net.Conn, error) {
-	addr, ok := c.config.Services[name]
+	addr, ok := (*c.services.Load())[name]
 	if !ok {
 		return nil, fmt.Errorf("%s has not registered that service", c.config.NodeID)
 	}

@@ -192,7 +192,7 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Weight:        n.config.Weight,
 		ForwardOnly:   n.config.ForwardOnly,
 		NonVoter:      n.config.NonVoter,
-		Services:      n.config.Services,
+		Services:      *n.Connections.services.Load(),
 		Stores:        n.Stores.names,
 		EnabledStores: n.Stores.onDisk,
 		RideThrough:   n.config.RideThrough,

@@ -92,7 +92,7 @@ var layers = []layer{
 		"transport/rpc  transport/streams  transport/tunnel  transport/jsonstream",
 		"auth/...",
 		"transport/connlimit  transport/dial  transport/rawconn  transport/timelimit",
-		"transport/netutil",
+		"transport/netutil  transport/keyed",
 		"util/fsutil  util/guard  util/resources  util/sanitize  util/switches  util/tasks  util/wakeup",
 	}},
 	{name: "decisions", pure: true, rows: []string{

@@ -28,6 +28,7 @@ const (
 
 	fieldRoute   = "route"
 	fieldKey     = "key"
+	fieldAttempt = "attempt"
 	fieldVersion = "version"
 	fieldReturn  = "return" // present if the sender can take the request back
 
@@ -98,6 +99,7 @@ func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.
 	fields.text.Grow(256)
 	fields.add(fieldRoute, to.route)
 	fields.add(fieldKey, to.key)
+	fields.add(fieldAttempt, to.attemptID)
 	fields.add(fieldVersion, strconv.FormatUint(to.version, 10))
 	if to.isReturnable {
 		fields.add(fieldReturn, "1")
@@ -254,6 +256,8 @@ func (e *envelope) set(field, value string) (err error) {
 	switch field {
 	case fieldRoute:
 		e.to.route = value
+	case fieldAttempt:
+		e.to.attemptID = value
 	case fieldKey:
 		e.to.key = value
 	case fieldVersion:

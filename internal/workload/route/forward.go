@@ -56,7 +56,7 @@ func (rt *Route) forward(
 			}
 			e.takeTurn(ctx, true)
 			e.allowEarlyResponse()
-			writeUnavailable(w, r, errReturned)
+			writeUnavailable(w, r, to.attemptID, errReturned)
 			return 0, nil
 		}
 		rt.counts[outcomeForwarded].Add(1)

@@ -1,12 +1,10 @@
 package route
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -15,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 
@@ -26,8 +25,6 @@ const (
 	retryInterval = 100 * time.Millisecond
 	// maxKeyBytes equals the limit of a table.
 	maxKeyBytes = 4 << 10
-	// maxPeekBytes limits how much of a body the key function may read.
-	maxPeekBytes = 1 << 20
 )
 
 // The reasons why a request has no owner. Clients see them, so they name no node or address.
@@ -82,6 +79,8 @@ type target struct {
 	version uint64
 	// isReturnable is true if the node that forwards the request can take it back; see returnRequest.
 	isReturnable bool
+	// attemptID is the ID that the client has given this attempt, or "". See package keyed.
+	attemptID string
 }
 
 // Workload returns the kind and the name of the route.
@@ -104,12 +103,14 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		failure{http.StatusInternalServerError, text}.respond(w, r)
 		return
 	}
+	r = keyed.HideAttempt(r)
+	attemptID := keyed.ClaimAttempt(r)
 	if rt.router.refusesClients.Load() {
 		rt.counts[outcomeUnavailable].Add(1)
-		writeUnavailable(w, r, errStopping)
+		writeUnavailable(w, r, attemptID, errStopping)
 		return
 	}
-	key, r := rt.findKey(normalize(r))
+	key, r := keyed.FindKey(normalize(r), rt.keyOf)
 	if key == "" || len(key) > maxKeyBytes {
 		rt.counts[outcomeInvalid].Add(1)
 		failure{http.StatusBadRequest, fmt.Sprintf("the request has no valid key for %v: send a key of 1 to %d bytes",
@@ -124,28 +125,7 @@ func (rt *Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if rt.options.HashTags {
 		key, _ = ring.HashTag(key)
 	}
-	rt.dispatch(w, r, target{route: rt.workload.Name, key: key})
-}
-
-// findKey calls the key function. The returned request has the whole body, even if the function has read from it.
-func (rt *Route) findKey(r *http.Request) (string, *http.Request) {
-	if r.Body == nil || r.Body == http.NoBody {
-		return rt.keyOf(r), r
-	}
-	var peeked bytes.Buffer
-	probe := *r
-	probe.Body = http.MaxBytesReader(nil, io.NopCloser(io.TeeReader(r.Body, &peeked)), maxPeekBytes)
-	key := rt.keyOf(&probe)
-	RemoveMultipartFiles(&probe)
-	if peeked.Len() == 0 {
-		return key, r
-	}
-	restored := *r
-	restored.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(&peeked, r.Body), r.Body}
-	return key, &restored
+	rt.dispatch(w, r, target{route: rt.workload.Name, key: key, attemptID: attemptID})
 }
 
 // dispatch serves or forwards a request. It waits for up to ownerTimeout while it can do neither.
@@ -183,7 +163,7 @@ func (rt *Route) dispatch(w http.ResponseWriter, r *http.Request, to target) {
 		}
 	}
 	rt.counts[outcomeUnavailable].Add(1)
-	writeUnavailable(w, r, err)
+	writeUnavailable(w, r, to.attemptID, err)
 }
 
 // isPartOfMove reports whether an attempt has failed because a planned move is making progress.
@@ -210,7 +190,7 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 		return nil
 	}
 	if primary.ID != router.config.NodeID {
-		next := target{route: to.route, key: to.key, version: t.Version}
+		next := target{route: to.route, key: to.key, version: t.Version, attemptID: to.attemptID}
 		next.isReturnable = p.Move.IsReleasing()
 		newer, err := rt.forward(w, r, primary, next, request)
 		to.version = max(to.version, newer)
@@ -294,6 +274,7 @@ func RemoveMultipartFiles(r *http.Request) {
 }
 
 // writeUnavailable responds to a request that no handler has seen.
-func writeUnavailable(w http.ResponseWriter, r *http.Request, reason error) {
+func writeUnavailable(w http.ResponseWriter, r *http.Request, attemptID string, reason error) {
+	keyed.MarkRefused(w, attemptID)
 	failure{http.StatusServiceUnavailable, reason.Error() + ": send the request again"}.respond(w, r)
 }

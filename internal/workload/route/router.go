@@ -124,13 +124,13 @@ func (r *Router) serveEnvelope(w http.ResponseWriter, e envelope) {
 	route := r.routes[e.to.route]
 	r.mu.RUnlock()
 	if route == nil || route.handler == nil { // The sender's topology describes an earlier process of this node.
-		writeUnavailable(w, request, errUndeclared)
+		writeUnavailable(w, request, e.to.attemptID, errUndeclared)
 		return
 	}
 	release, err := r.shares.admit(request)
 	if err != nil {
 		route.counts[outcomeUnavailable].Add(1)
-		writeUnavailable(w, request, err)
+		writeUnavailable(w, request, e.to.attemptID, err)
 		return
 	}
 	defer release()

@@ -2,9 +2,7 @@
 package snippets
 
 import (
-	"context"
+	"net/http"
 
 	"github.com/skshohagmiah/clusterkit/client"
 )
-
-var post func(ctx context.Context, url string) error

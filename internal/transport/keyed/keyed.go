@@ -1,0 +1,84 @@
+// Package keyed has what a client's transport and a node's routes must agree on: how they find the key of a request,
+// and how a node proves that a request has not run.
+//
+// Status 503 is no such proof. A handler may charge a card, call another route, and relay the 503 of that call. The
+// client therefore gives each attempt an ID, and a node repeats that ID when it refuses the attempt. The node hides
+// the ID from the application, so a handler cannot pass it on to a nested call.
+package keyed
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"maps"
+	"net/http"
+	"sync/atomic"
+)
+
+const (
+	// Service is the entry of Options.Services that Run publishes, and that a client uses by default.
+	Service = "http"
+	// AttemptHeader has the ID of an attempt in a request.
+	AttemptHeader = "Clusterkit-Attempt"
+	// RefusedHeader has that ID in a response, if the node has refused the attempt before its handler.
+	RefusedHeader = "Clusterkit-Refused"
+
+	// maxPeekBytes limits how much of a body the key function may read.
+	maxPeekBytes = 1 << 20
+)
+
+// FindKey calls keyOf. The returned request has the whole body, even if the function has read from it.
+func FindKey(r *http.Request, keyOf func(*http.Request) string) (string, *http.Request) {
+	if r.Body == nil || r.Body == http.NoBody {
+		return keyOf(r), r
+	}
+	var peeked bytes.Buffer
+	probe := *r
+	probe.Body = http.MaxBytesReader(nil, io.NopCloser(io.TeeReader(r.Body, &peeked)), maxPeekBytes)
+	key := keyOf(&probe)
+	if probe.MultipartForm != nil {
+		_ = probe.MultipartForm.RemoveAll() // The request does not depend on these temporary files.
+	}
+	if peeked.Len() == 0 {
+		return key, r
+	}
+	restored := *r
+	restored.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(&peeked, r.Body), r.Body}
+	return key, &restored
+}
+
+// attemptKey is the context key of an *atomic.Value, which holds the ID of an attempt until ClaimAttempt takes it.
+type attemptKey struct{}
+
+// HideAttempt returns a request that has the ID of the attempt in its context, and not in its header.
+func HideAttempt(r *http.Request) *http.Request {
+	id := r.Header.Get(AttemptHeader)
+	if id == "" {
+		return r
+	}
+	var hidden atomic.Value
+	hidden.Store(id)
+	r = r.WithContext(context.WithValue(r.Context(), attemptKey{}, &hidden))
+	r.Header = maps.Clone(r.Header)
+	delete(r.Header, AttemptHeader)
+	return r
+}
+
+// ClaimAttempt returns the ID that HideAttempt has hidden, or "". Only the first call gets it: if a request passes
+// through two routes, a refusal by the second says nothing about the first.
+func ClaimAttempt(r *http.Request) string {
+	if hidden, ok := r.Context().Value(attemptKey{}).(*atomic.Value); ok {
+		return hidden.Swap("").(string)
+	}
+	return ""
+}
+
+// MarkRefused tells the client that its attempt has not run. It does nothing if id is "".
+func MarkRefused(w http.ResponseWriter, id string) {
+	if id != "" {
+		w.Header().Set(RefusedHeader, id)
+	}
+}
