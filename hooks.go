@@ -32,9 +32,18 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 // [Transition] lists what the hook must do for each role. Unlike OnPartitionChange, it reports
 // every kind of role change, and only on the affected node.
 //
+// Write, Read, routes and jobs wait until the hook has succeeded for RolePrimary in the current
+// epoch, and they end before it is called for another role. The hook itself may pass its context to
+// Write and Read for the keys of its partition. IsPrimary, Token, tables and locks do not wait.
+//
+// A primary that is cut off gets RoleRevoked when its jobs end (see Failover.RideThrough), unless it
+// may serve without a quorum. It gets another transition when it reaches the cluster again. A node
+// that stops revokes its remaining primaries, and gives those calls one attempt and 1.5 s in total.
+//
 // Calls for one partition run one at a time, and calls for different partitions run concurrently.
 // The hook may block. Its context is canceled when the transition is superseded or the node stops.
 // If the hook fails or panics, the node calls it again after a backoff, so it must be idempotent.
+// Any transition but the newest may be skipped, so a primary can get RoleReplica without RoleRevoked.
 //
 // Register the hook before Start. You may register several OnTransition and OnPartitionChange
 // hooks. A replica becomes in-sync when all of them have succeeded. Like OnPartitionChange, the hook
@@ -100,10 +109,12 @@ func (c *ClusterKit) OnEvent(f func(topology.Event)) {
 //	RoleLearner  Copy the data from Sources and also accept new writes.
 //	             Returning nil makes the replica in-sync. Keep any older data until the copy has
 //	             arrived: if the sources are lost first, that data is the last copy.
-//	RoleReplica  Accept writes from the primary.
+//	             A new primary cancels the call, and causes another.
+//	RoleReplica  Accept writes from Primary. Each new epoch causes another call.
 //	RolePrimary  Accept writes under Epoch and replicate them.
 //	RoleRevoked  Reject new writes and finish those in flight.
-//	             Returning nil transfers the primary role.
+//	             In a planned move, returning nil transfers the primary role. The move does not
+//	             wait for a store that is reported as down, or whose hook keeps failing.
 //	RoleLeaving  Keep the data. Another node has replaced this one, but not all nodes know yet.
 //	RoleError    Copying failed too many times and is not retried. Keep any older data.
 //	RoleNone     Delete the data.
@@ -115,7 +126,7 @@ type Transition struct {
 	// Epoch is the fencing token of the partition's primary.
 	Epoch uint64
 	// Session identifies one attempt to copy the partition. Partition, Epoch and Session
-	// together make an idempotency key.
+	// together identify a copy. They do not identify a promotion, which can recur within an epoch.
 	Session uint64
 	// Version is the topology version that caused the transition. A learner sends it to its
 	// source, which passes it to WaitVersion before it reads. From that version on, GetReplicas

@@ -35,8 +35,8 @@ type FencingToken struct {
 // A planned move waits up to three seconds for the writes in flight.
 //
 // Errors:
-//   - A *NotPrimaryError if another node owns the partition, or if it has no owner for five
-//     seconds. The write function was not called.
+//   - A *NotPrimaryError if another node owns the partition, or if for five seconds it has no
+//     owner or OnTransition has not succeeded for RolePrimary. The write function was not called.
 //   - ErrNotReady, ErrStopped or ctx.Err() while waiting. The write function was not called.
 //   - ErrUnknown if the node lost the partition during the call. The value may or may not be
 //     stored, so retry the write.

@@ -29,6 +29,7 @@ const (
 // delivery tracks what the hooks have received for one partition. Dispatcher.mu guards all fields.
 type delivery struct {
 	state      deliveryState
+	lane       *lane              // while queued or running
 	dirty      bool               // while running: the partition was scheduled again after the job was planned
 	cancel     context.CancelFunc // while running: cancels the job's context
 	retryTimer *time.Timer        // during backoff: schedules the partition again
@@ -37,6 +38,7 @@ type delivery struct {
 	attempted    topology.Assignment // last assignment attempted but not delivered; zero if there is none
 	notified     []copyID            // copies to other nodes that need no further notification
 	resumed      bool                // the application may have seen the next assignment before
+	mayBePrimary bool                // a promotion was attempted, and no other role was delivered since
 	awaitingAck  bool                // an acknowledgement was sent, and is resent until the assignment changes
 	pendingSince time.Time           // when an undelivered assignment was first seen; zero if there is none
 
@@ -82,6 +84,7 @@ func (progress *delivery) markDelivered(assignment topology.Assignment) {
 	progress.attempted = topology.Assignment{}
 	progress.calls, progress.failedRole = failures.Run{}, ""
 	progress.resumed = false
+	progress.mayBePrimary = assignment.Role == topology.RolePrimary
 	progress.attempts = 0
 	progress.pendingSince = time.Time{}
 }
@@ -100,6 +103,7 @@ func (d *Dispatcher) beginAttempt(j *job, progress *delivery) {
 		d.stats.Retries++
 	}
 	progress.attempted = j.assignment
+	progress.mayBePrimary = progress.mayBePrimary || j.assignment.Role == topology.RolePrimary
 	j.transition.Before = progress.previousRole
 	j.transition.Attempt = progress.attempts
 	j.transition.Resumed = progress.resumed

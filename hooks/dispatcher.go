@@ -40,10 +40,13 @@ type Config struct {
 	Incarnation uint64
 	// Source provides the topology.
 	Source Source
+	// MayLead reports whether the node's lease lets its stores be primaries. Source must signal each
+	// change of the result. By default they always may.
+	MayLead func() bool
 	// Acker proposes this node's acknowledgements. It may be set later, with SetSelf.
 	Acker Acker
-	// Parallel is the number of worker slots: the maximum number of partitions whose hooks run
-	// concurrently. The default is 16.
+	// Parallel is the number of worker slots for role changes, and also that for all other calls. Each
+	// slot runs the hooks of one partition. The default is 16.
 	Parallel int
 	// AbandonAfterAttempts and AbandonAfter limit the retries of a failing copy. The dispatcher
 	// abandons the copy once it has made that many attempts and that much time has passed since the
@@ -72,6 +75,9 @@ const (
 	// worker slot while the cluster has no leader.
 	ackTimeout = 5 * time.Second
 
+	// lastRevocationTimeout limits the revocations of a stopping node. The hooks have the rest of StopTimeout to return.
+	lastRevocationTimeout = StopTimeout * 3 / 4
+
 	// startCountShift is the position of the start count, the upper 32 bits of an incarnation.
 	startCountShift = 32
 )
@@ -88,11 +94,20 @@ type Dispatcher struct {
 
 	topology   *topology.Topology // last reconciled topology; nil until this incarnation is registered
 	deliveries map[int]*delivery  // by partition index; created on first use and never removed
-	queue      []int              // indexes of the partitions that are waiting for a worker slot
-	running    int                // number of occupied worker slots
-	workers    *sync.WaitGroup    // nil before Run starts and once it begins to shut down
-	ctx        context.Context    // the context passed to Run
+	mayLead    bool               // last reconciled result of Config.MayLead
+	stopping   bool               // Run is delivering its last revocations
+	roleLane   lane               // for role changes, which requests wait for
+	dataLane   lane               // for copies, deletions and notifications, which can take hours
+	workers    sync.WaitGroup
+	ctx        context.Context // the parent context of all calls
+	cancel     context.CancelFunc
 	stats      fsm.HookStats
+}
+
+// lane is a set of Config.Parallel worker slots.
+type lane struct {
+	queue   []int // indexes of the partitions that are waiting for a slot
+	running int   // number of occupied slots
 }
 
 // New returns a Dispatcher with no hooks. It delivers nothing until Run is called.
@@ -100,8 +115,13 @@ func New(config Config) *Dispatcher {
 	config.Parallel = cmp.Or(config.Parallel, defaultParallel)
 	config.AbandonAfterAttempts = cmp.Or(config.AbandonAfterAttempts, defaultAbandonAfterAttempts)
 	config.AbandonAfter = cmp.Or(config.AbandonAfter, defaultAbandonAfter)
-	return &Dispatcher{config: config, deliveries: make(map[int]*delivery)}
+	d := &Dispatcher{config: config, deliveries: make(map[int]*delivery)}
+	d.ctx, d.cancel = context.WithCancel(context.Background())
+	return d
 }
+
+// Abort cancels the running calls and prevents all others, including the last revocations of Run, as a crash would.
+func (d *Dispatcher) Abort() { d.cancel() }
 
 // SetSelf sets the Config fields that are known only once the node has started. It must be called
 // before Run.
@@ -146,7 +166,7 @@ func (d *Dispatcher) OnPartitionChange(hook ChangeFunc) {
 // catchUpNewHook schedules the partitions again, so that a newly registered hook receives their
 // current state. The caller must hold d.mu.
 func (d *Dispatcher) catchUpNewHook() {
-	if d.workers == nil || d.topology == nil {
+	if d.stopping || d.topology == nil {
 		return
 	}
 	for index, progress := range d.deliveries {
@@ -168,7 +188,7 @@ func (d *Dispatcher) Stats() fsm.HookStats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	stats := d.stats
-	stats.Running = d.running
+	stats.Running = d.roleLane.running + d.dataLane.running
 	for _, progress := range d.deliveries {
 		if progress.state == stateQueued || (progress.state == stateBackoff && !progress.awaitingAck) {
 			stats.Waiting++
@@ -180,18 +200,13 @@ func (d *Dispatcher) Stats() fsm.HookStats {
 	return stats
 }
 
-// Run delivers assignments until ctx is canceled. It then waits up to StopTimeout for running hooks to
-// return, and logs the partitions of those that do not. Run must be called only once. It always
-// returns nil.
+// Run delivers assignments until ctx is canceled. It then revokes the remaining primary roles, waits up
+// to StopTimeout for running hooks to return, and logs the partitions of those that do not. Run must be
+// called only once. It always returns nil.
 func (d *Dispatcher) Run(ctx context.Context) error {
 	changed, unsubscribe := d.config.Source.Subscribe()
 	defer unsubscribe()
-	var workers sync.WaitGroup
-	d.mu.Lock()
-	d.workers = &workers
-	d.ctx = ctx
-	d.mu.Unlock()
-	defer d.shutdown(&workers)
+	defer d.shutdown(ctx)
 	d.reconcile()
 	for wakeup.Wait(ctx, changed) {
 		d.reconcile()
@@ -199,47 +214,59 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	return nil
 }
 
-// shutdown stops scheduling, cancels the retry timers and waits for the workers.
-func (d *Dispatcher) shutdown(workers *sync.WaitGroup) {
+// shutdown supersedes every assignment with localRevocation, and waits for the workers. ctx must be done.
+func (d *Dispatcher) shutdown(ctx context.Context) {
+	defer d.cancel()
+	defer time.AfterFunc(lastRevocationTimeout, d.cancel).Stop()
 	d.mu.Lock()
-	d.workers = nil
-	d.queue = nil
+	d.stopping = true
+	for index := range d.deliveries {
+		d.schedule(index)
+	}
+	d.mu.Unlock()
+	if runWithGracePeriod(ctx, d.workers.Wait) {
+		return
+	}
 	var running []string
+	d.mu.Lock()
 	for index, progress := range d.deliveries {
-		switch progress.state {
-		case stateBackoff:
-			progress.retryTimer.Stop()
-		case stateRunning:
+		if progress.state == stateRunning {
 			running = append(running, topology.PartitionID(index))
 		}
 	}
 	d.mu.Unlock()
-	if !runWithGracePeriod(d.ctx, workers.Wait) {
-		slices.Sort(running)
-		d.config.Logger.Warn("hooks are still running at shutdown; return from a hook when its context is canceled",
-			"partitions", running)
-	}
+	slices.Sort(running)
+	d.config.Logger.Warn("hooks are still running at shutdown; return from a hook when its context is canceled",
+		"partitions", running)
 }
 
 // reconcile reads the newest topology and schedules the partitions that have changed.
 //
-// It does nothing until this incarnation is registered, because earlier assignments belong to a
-// previous run of the node. The first call after the registration examines every partition.
+// It ignores a topology in which this incarnation is not registered, whose assignments belong to
+// another run of the node. The first call after the registration examines every partition.
 func (d *Dispatcher) reconcile() {
 	latest := d.config.Source.Topology()
 	self := topology.Node{ID: d.config.NodeID, UUID: d.config.UUID, Incarnation: d.config.Incarnation}
-	if !isRegistered(latest, self) {
-		return
-	}
+	mayLead := d.config.MayLead == nil || d.config.MayLead()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	previous := d.topology
-	d.topology = latest
-	if previous == nil {
-		d.resumeAfterRestart()
+	previous, couldLead := d.topology, d.mayLead
+	d.mayLead = mayLead
+	if isRegistered(latest, self) {
+		d.topology = latest
+		if previous == nil {
+			d.resumeAfterRestart()
+		}
 	}
-	for _, change := range topology.Diff(previous, latest) {
+	for _, change := range topology.Diff(previous, d.topology) {
 		d.reconcilePartition(change.Before, change.After)
+	}
+	if mayLead != couldLead && previous != nil {
+		for _, p := range d.topology.Partitions {
+			if p.Primary == self.ID {
+				d.schedule(p.Index)
+			}
+		}
 	}
 }
 
@@ -255,8 +282,7 @@ func (d *Dispatcher) resumeAfterRestart() {
 	}
 }
 
-// reconcilePartition schedules p if there may be something to deliver, and cancels a running call
-// whose assignment is out of date.
+// reconcilePartition schedules p if there may be something to deliver.
 //
 // before is the previously reconciled version of p. If it is nil, copies that have already completed
 // are not reported to ChangeFuncs. The caller must hold d.mu.
@@ -281,22 +307,42 @@ func (d *Dispatcher) reconcilePartition(before, p *topology.Partition) {
 		progress = &delivery{delivered: topology.Assignment{Role: topology.RoleNone}, notified: notified}
 		d.deliveries[p.Index] = progress
 	}
-	if progress.cancel != nil && d.latestAssignment(p) != progress.current {
-		progress.cancel()
+	isCopying := progress.current.Role == topology.RoleLearner && progress.transitionsDone < len(d.transitionHooks)
+	if isCopying && progress.cancel != nil && before != nil && before.Primary != p.Primary {
+		progress.cancel() // A handover keeps the learner's assignment. The next attempt names the new primary.
 	}
 	d.schedule(p.Index)
 }
 
 // latestAssignment returns this node's assignment for p. The caller must hold d.mu.
 func (d *Dispatcher) latestAssignment(p *topology.Partition) topology.Assignment {
-	return d.topology.Assignment(d.topology.Node(d.config.NodeID), p)
+	assignment := d.topology.Assignment(d.topology.Node(d.config.NodeID), p)
+	if d.stopping || (assignment.Role == topology.RolePrimary && !d.mayLead) {
+		return localRevocation
+	}
+	if d.deliveries[p.Index].mayBePrimary && mustKeepData(p, d.config.NodeID, assignment) {
+		return localRevocation // The next role has to wait, but the primary role has ended.
+	}
+	return assignment
 }
 
-// schedule makes sure that a worker will examine the partition. The caller must hold d.mu.
-func (d *Dispatcher) schedule(index int) {
-	if d.workers == nil {
-		return
+// laneFor returns the lane for the next job of a partition. The caller must hold d.mu.
+func (d *Dispatcher) laneFor(index int) *lane {
+	progress := d.deliveries[index]
+	latest := d.latestAssignment(d.topology.Partitions[index])
+	switch latest.Role {
+	case topology.RolePrimary, topology.RoleRevoked, topology.RoleReplica:
+		count := len(d.transitionHooks)
+		if count > 0 && (latest != progress.current || progress.transitionsDone < count) {
+			return &d.roleLane
+		}
 	}
+	return &d.dataLane
+}
+
+// schedule makes sure that a worker will examine the partition, and cancels a running call whose
+// assignment is out of date. The caller must hold d.mu.
+func (d *Dispatcher) schedule(index int) {
 	progress := d.deliveries[index]
 	latest := d.latestAssignment(d.topology.Partitions[index])
 	if progress.pendingSince.IsZero() && latest != progress.delivered {
@@ -305,30 +351,37 @@ func (d *Dispatcher) schedule(index int) {
 	switch progress.state {
 	case stateRunning:
 		progress.dirty = true
+		if progress.cancel != nil && latest != progress.current {
+			progress.cancel()
+		}
 		return
 	case stateQueued:
-		return
+		if progress.lane == d.laneFor(index) {
+			return
+		}
+		progress.lane.queue = slices.DeleteFunc(progress.lane.queue, func(queued int) bool { return queued == index })
 	case stateBackoff:
-		if latest == progress.current {
+		if latest == progress.current && !d.stopping {
 			return // only a new assignment interrupts the backoff
 		}
 		progress.retryTimer.Stop()
 	}
 	progress.state = stateQueued
-	d.queue = append(d.queue, index)
-	d.startWorkers()
+	progress.lane = d.laneFor(index)
+	progress.lane.queue = append(progress.lane.queue, index)
+	d.startWorkers(progress.lane)
 }
 
 // startWorkers starts a worker for each queued partition while slots are free. The caller must hold
 // d.mu.
-func (d *Dispatcher) startWorkers() {
-	for d.workers != nil && d.running < d.config.Parallel && len(d.queue) > 0 {
-		index := d.queue[0]
-		d.queue = d.queue[1:]
+func (d *Dispatcher) startWorkers(l *lane) {
+	for l.running < d.config.Parallel && len(l.queue) > 0 {
+		index := l.queue[0]
+		l.queue = l.queue[1:]
 		progress := d.deliveries[index]
 		progress.state = stateRunning
 		progress.dirty = false
-		d.running++
+		l.running++
 		d.workers.Go(func() { d.runWorker(index, progress) })
 	}
 }
@@ -338,6 +391,6 @@ func (d *Dispatcher) startWorkers() {
 func (d *Dispatcher) releaseSlot(progress *delivery, next deliveryState) {
 	progress.state = next
 	progress.cancel = nil
-	d.running--
-	d.startWorkers()
+	progress.lane.running--
+	d.startWorkers(progress.lane)
 }

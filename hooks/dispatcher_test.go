@@ -421,16 +421,16 @@ func TestDispatcher_LimitsConcurrency(t *testing.T) {
 			cluster.commit(fsm.Place{Partition: i, Replicas: []string{"a", "b"}})
 		}
 		var mu sync.Mutex
-		running, maxRunning := 0, 0
+		running, maxRunning := map[topology.Role]int{}, 0 // Learners and replicas have separate slots.
 		config := cluster.config("b", 1)
 		config.Parallel = 4
 		d := hooks.New(config)
 		d.OnTransition(func(ctx context.Context, tr hooks.Transition) error {
 			mu.Lock()
-			running++
-			maxRunning = max(maxRunning, running)
+			running[tr.After]++
+			maxRunning = max(maxRunning, running[tr.After])
 			mu.Unlock()
-			defer func() { mu.Lock(); running--; mu.Unlock() }()
+			defer func() { mu.Lock(); running[tr.After]--; mu.Unlock() }()
 			if tr.Partition%100 == 7 { // 5 of the 500 partitions
 				return errors.New("permanent failure")
 			}

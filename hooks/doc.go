@@ -36,7 +36,8 @@
 //
 // For each node and partition, the dispatcher guarantees the following:
 //
-//   - It delivers only committed assignments, in increasing order of epoch and session.
+//   - It delivers only committed assignments, in increasing order of epoch and session. The exception
+//     is the role revoked, which a primary also gets while [Config.MayLead] is false, and at a stop.
 //   - It makes one call at a time.
 //   - It delivers the newest assignment at least once. After an error or a panic it retries until a
 //     call succeeds or the assignment changes. A change also cancels the running call's context.
@@ -46,7 +47,8 @@
 //     call succeeded. A failed copy may have left data that the application must delete.
 //
 // A slow hook delays only its own partition, unless slow hooks occupy all [Config.Parallel] worker
-// slots. A partition that is waiting to retry does not occupy a slot.
+// slots. The roles primary, revoked and replica have slots of their own, so that a failover does not wait
+// for the copies of other partitions. A partition that is waiting to retry does not occupy a slot.
 //
 // # Restarts
 //

@@ -180,7 +180,11 @@ func (h *history) start() {
 	})
 	d.OnTransition(h.onTransition)
 	d.OnPartitionChange(h.onPartitionChange)
-	h.stop = startDispatcher(h.t, d)
+	stop := startDispatcher(h.t, d)
+	h.stop = func() {
+		d.Abort() // A history ends each process with a crash.
+		stop()
+	}
 }
 
 // onTransition checks each call against the dispatcher's guarantees, and then injects a random fault.
@@ -193,6 +197,7 @@ func (h *history) onTransition(ctx context.Context, tr hooks.Transition) error {
 	switch {
 	case t == nil:
 		h.t.Errorf("%s: received version %d, which was never committed", tr.PartitionID, tr.Version)
+	case tr.After == topology.RoleRevoked && tr.Primary == nil: // A former primary waits for its next role.
 	case t.Assignment(t.Node(self), t.Partitions[p]).Role != tr.After:
 		h.t.Errorf("%s: received role %s, but version %d assigns %s",
 			tr.PartitionID, tr.After, tr.Version, t.Assignment(t.Node(self), t.Partitions[p]).Role)

@@ -10,78 +10,31 @@ import (
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Transition describes a change of this node's assignment for one partition. Each call receives its
-// own deep copy, which the hook may keep or modify.
-//
-// The role in After determines what the application must do:
-//
-//	learner   Copy the data from Sources, and accept replicated writes during the copy.
-//	          Returning nil marks the replica in sync. The call waits until the partition has a primary.
-//	          Keep any older data until the copy has arrived.
-//	replica   Accept replicated writes from the primary.
-//	primary   Accept writes under Epoch, and replicate each one to the current replicas.
-//	revoked   Reject new writes and finish those in flight. Returning nil transfers the primary role.
-//	leaving   Keep the data. The replica has been replaced, but some nodes may not know that yet.
-//	error     Stop copying. The copy was abandoned after repeated failures. Keep any older data.
-//	none      Delete the partition's data.
+// Transition describes a change of this node's assignment for one partition. It is converted to
+// clusterkit.Transition, which documents the fields and what each role asks of the application.
 type Transition struct {
-	// PartitionID is the partition's name, such as "partition-3".
-	PartitionID string
-	// Partition is the partition's index, starting at 0.
-	Partition int
-	// Epoch is the partition's current epoch. It is the fencing token of the primary.
-	Epoch uint64
-	// Session distinguishes successive copies of the partition on this node. Use (Partition, Epoch,
-	// Session) as an idempotency key.
-	Session uint64
-	// Version is the topology version from which this transition was derived. A learner sends it to
-	// its source, and the source must apply that version (see WaitVersion) before it reads the data.
-	// From that version on, the source also replicates new writes to the learner, so none are missed.
-	Version uint64
-	// Before is the role most recently passed to the hooks, even if no call for it succeeded. It is
-	// empty after a restart, when the previous role is unknown.
-	Before topology.Role
-	// After is the role that the application must now take.
-	After topology.Role
-	// Sources lists the nodes to copy from: the active in-sync replicas other than this node, with the
-	// primary first.
-	Sources []public.Node
-	// Primary is the partition's primary, or nil if there is none. It may be this node, or a node
-	// whose role is being revoked.
-	Primary *public.Node
-	// Targets is set when After is primary. It lists the active in-sync replicas, lagging replicas and
-	// learners, which must receive the primary's writes. The list is a snapshot: adding a replica later
-	// does not call the primary's hook again. Call GetReplicas for each write to get the current list.
-	Targets []public.Node
-	// Reason is why the partition is moving: a topology.MoveReason, such as "heal" or "load". It is empty if no
-	// move is in flight.
-	Reason string
-	// Stage is the stage of the move, or 0 if no move is in flight.
-	Stage topology.MoveStage
-	// Resumed reports that the application may have handled this assignment before. It is set after a
-	// restart, and for a hook that was registered after the assignment was delivered.
-	Resumed bool
-	// Attempt counts the attempts to deliver this assignment, starting at 1.
-	Attempt int
+	PartitionID   string
+	Partition     int
+	Epoch         uint64
+	Session       uint64
+	Version       uint64
+	Before, After topology.Role
+	Sources       []public.Node
+	Primary       *public.Node
+	Targets       []public.Node
+	Reason        string
+	Stage         topology.MoveStage
+	Resumed       bool
+	Attempt       int
 }
 
+// localRevocation is the assignment of a primary that has lost its lease, and of every partition on a stopping node.
+// The cluster does not know it, so it needs no acknowledgement. Only a store that may be a primary receives it.
+var localRevocation = topology.Assignment{Role: topology.RoleRevoked}
+
 // TransitionFunc is a hook that applies a change of this node's role for a partition.
-//
-// When: after the change has been committed and this node has applied it. After an error or a panic,
-// the hook is called again with exponential backoff.
-//
-// Goroutine: a background goroutine. Calls for one partition run one at a time, in registration
-// order. Calls for different partitions run concurrently, up to Config.Parallel.
-//
-// Blocking: allowed, for as long as a copy takes. ctx is canceled when the assignment is superseded
-// or the node stops, and the hook should then return promptly.
-//
-// Skipping: any assignment except the newest may be skipped. An assignment may also be delivered more
-// than once, so the hook must be idempotent.
-//
-// For the role learner, returning nil confirms that this node has the partition's data. For the role
-// revoked, it confirms that this node rejects new writes and has none in flight. A node that has
-// reported its store as down skips that call, and a suspended node gives up if it keeps failing.
+// ClusterKit.OnTransition documents how it is called. The hooks of one partition run in registration
+// order, and each receives its own deep copy of t.
 type TransitionFunc func(ctx context.Context, t Transition) error
 
 // Split describes how one partition divides into two. The data stays on the same nodes.

@@ -76,11 +76,16 @@ func (d *Dispatcher) runWorker(index int, progress *delivery) {
 	}
 }
 
-// nextJob returns the partition's next job. If there is no work, it releases the worker slot and
+// nextJob returns the partition's next job. If there is no work for this lane, it releases the worker slot and
 // returns false.
 func (d *Dispatcher) nextJob(index int, progress *delivery, cancel context.CancelFunc) (job, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if progress.lane != d.laneFor(index) {
+		d.releaseSlot(progress, stateIdle)
+		d.schedule(index)
+		return job{}, false
+	}
 	progress.dirty = false
 	j := job{partition: index}
 	if d.ctx.Err() == nil {
@@ -115,7 +120,10 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 	if j.deliver || progress.awaitingAck {
 		j.ack = ackStepFor(j.assignment)
 	}
-	if mustKeepData(p, self, j.assignment) {
+	if j.assignment == localRevocation {
+		j.deliver = progress.mayBePrimary
+		j.ack = ""
+	} else if mustKeepData(p, self, j.assignment) {
 		j.deliver = false
 		j.ack = ""
 	} else if progress.abandonReason != "" {
@@ -129,7 +137,10 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 		j.ack = "" // The cluster would refuse it, and gives the node new assignments when it returns.
 	}
 
-	if len(d.changeHooks) == 0 {
+	// A notification may block, so the first attempt at a role change goes ahead of it. A handover does not, because
+	// the notified node could then become the primary, whose copy is not reported.
+	goesFirst := progress.lane == &d.roleLane && j.deliver && progress.attempts == 0 && j.ack == ""
+	if len(d.changeHooks) == 0 || goesFirst || d.stopping {
 		return
 	}
 	j.localCopy = newCopyRequest(t, p, self)
@@ -199,7 +210,7 @@ func (d *Dispatcher) finishJob(progress *delivery, j job, result jobResult) (kee
 // retryAfter releases the worker slot and schedules the partition again after a delay. The caller
 // must hold d.mu.
 func (d *Dispatcher) retryAfter(index int, progress *delivery, delay time.Duration) {
-	if d.workers == nil {
+	if d.stopping {
 		d.releaseSlot(progress, stateIdle) // Run is returning, and no timer may outlive it
 		return
 	}
@@ -269,11 +280,13 @@ func (d *Dispatcher) deliverAssignment(ctx context.Context, j job) (result jobRe
 	}
 	for _, hook := range j.changeHooks {
 		err := d.callChangeHook(hook, j.localCopy)
+		if err == nil {
+			result.changesDone++ // It cannot see ctx, so its copy is complete for this assignment.
+		}
 		result.hookErr = cmp.Or(err, ctx.Err())
 		if result.hookErr != nil {
 			return result
 		}
-		result.changesDone++
 	}
 	return result
 }

@@ -148,7 +148,7 @@ const (
 	RoleReplica Role = "replica"
 	// RolePrimary means that the node accepts writes.
 	RolePrimary Role = "primary"
-	// RoleRevoked means that the node is the primary, but must stop accepting writes for a move or a split.
+	// RoleRevoked means that the primary must stop accepting writes: for a move, a split, a stop or a lost lease.
 	RoleRevoked Role = "revoked"
 	// RoleError means that the node failed to copy the partition. See [ReplicaError].
 	RoleError Role = "error"

@@ -235,8 +235,8 @@ func (m *member) WaitServing(ctx context.Context, request peer.ServingRequest) e
 		if i < 0 || i >= len(m.topology().Partitions) {
 			return fsm.OutcomeInvalid.Errorf("the cluster has no partition %d", i)
 		}
-		isPrimary := func() (bool, error) { return m.ownership.IsPrimary(m.topology().Partitions[i]), nil }
-		if err := m.ownership.WaitUntil(ctx, isPrimary); err != nil {
+		serves := func() (bool, error) { return m.ownership.Serves(i), nil }
+		if err := m.ownership.WaitUntil(ctx, serves); err != nil {
 			return err
 		}
 		if m.tables == nil {

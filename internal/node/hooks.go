@@ -24,7 +24,7 @@ func (n *Node) OnPartitionChange(f hooks.ChangeFunc) {
 // OnTransition adds a hook that is called when this node's role in a partition changes.
 func (n *Node) OnTransition(f hooks.TransitionFunc) {
 	n.splitter.countDataHook()
-	n.hooks.OnTransition(f)
+	n.Ownership.AddTransitionHook(n.hooks, f)
 	n.declareDataHook()
 }
 

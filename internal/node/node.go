@@ -106,7 +106,9 @@ func New(c *config.Config) *Node {
 		Go:     goDetached,
 		Logger: n.logger,
 	})
-	n.hooks = hooks.New(hooks.Config{NodeID: c.NodeID, Source: &n.Ownership, Logger: n.logger})
+	n.hooks = hooks.New(hooks.Config{
+		NodeID: c.NodeID, Source: &n.Ownership, MayLead: n.Ownership.AllowsWork, Logger: n.logger,
+	})
 	n.Connections = newConnections(n.ctx, c, n.logger, n.ports, &n.Ownership, &n.member)
 	n.workloads.router = n.newRouter()
 	n.handler = ckhttp.New(ckhttp.Config{

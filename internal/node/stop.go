@@ -223,7 +223,7 @@ func (n *Node) stopMachines() {
 //     It also copies the partitions that cannot spare the node; see fsm.MustCopyBeforeStop.
 //  2. It waits for that handover, and for load balancers to notice that it is not ready.
 //  3. It closes its mounted handler and the servers of Serve to new requests, and waits for the requests in flight.
-//  4. It ends its remaining jobs, routed requests and locks, releases its lease, and stops its hooks.
+//  4. It ends its remaining jobs, routed requests and locks, releases its lease, and demotes its stores.
 //  5. It commits that it is down, and leaves gossip. Any remaining primary roles fail over.
 //  6. It forwards the requests that have waited for those roles.
 //

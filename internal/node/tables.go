@@ -142,7 +142,10 @@ func (h tableHost) Logger() *slog.Logger { return h.logger }
 func (h tableHost) DataDir() string { return h.config.DataDir }
 
 // Abort implements tablehost.Node.
-func (h tableHost) Abort(cause error) { h.terminate(cause) }
+func (h tableHost) Abort(cause error) {
+	h.hooks.Abort()
+	h.terminate(cause)
+}
 
 // AdvancePlanner implements tablehost.Node.
 func (h tableHost) AdvancePlanner(d time.Duration) {

@@ -4,10 +4,15 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
@@ -69,6 +74,179 @@ func TestTransition_FollowerHearsOfEachPrimary(t *testing.T) {
 					tr.Primary.ID == nodeID(primary)
 			})
 			eventually(t, "the end of the move", func() bool { return c.partitionOf(key).Move == nil })
+		}
+	})
+}
+
+// roleStore is a store that takes a second to promote. It fails the test if work uses it while it is demoted.
+type roleStore struct {
+	t         *testing.T
+	ck        *clusterkit.ClusterKit
+	route     http.Handler
+	writable  [6]atomic.Bool
+	demotions atomic.Int32
+}
+
+func newRoleCluster(t *testing.T, nodes int, options ...clustertest.Option) *clustertest.Cluster[*roleStore] {
+	c := clustertest.NewCluster(t, nodes, func(ck *clusterkit.ClusterKit) *roleStore {
+		s := &roleStore{t: t, ck: ck}
+		ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
+		ck.OnTransition(s.transition)
+		s.route = ck.Route("use", queryKey, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			p, _ := ck.GetPartition(queryKey(r))
+			s.use("a request", p.Index)
+		}))
+		ck.RunOnPrimary("job", func(ctx context.Context, _ int, token clusterkit.FencingToken) error {
+			s.use("a job", token.Partition)
+			<-ctx.Done()
+			time.Sleep(50 * time.Millisecond)
+			s.use("a canceled job", token.Partition)
+			return nil
+		})
+		return s
+	}, options...)
+	time.Sleep(15 * time.Second)
+	return c
+}
+
+func (s *roleStore) transition(_ context.Context, tr clusterkit.Transition) error {
+	if tr.After == clusterkit.RolePrimary {
+		time.Sleep(time.Second)
+		s.writable[tr.Partition].Store(true)
+	} else if s.writable[tr.Partition].Swap(false) {
+		s.demotions.Add(1)
+	}
+	return nil
+}
+
+func (s *roleStore) use(work string, partition int) {
+	if !s.writable[partition].Load() {
+		s.t.Errorf("%s used partition %d on %s, which is not promoted", work, partition, s.ck.GetMyNodeID())
+	}
+}
+
+func (s *roleStore) primaries() (count int) {
+	for i := range s.writable {
+		if s.writable[i].Load() {
+			count++
+		}
+	}
+	return count
+}
+
+// callAll makes a write, a read and a request at the same time, which must all succeed.
+func (s *roleStore) callAll(key string) {
+	ctx, results := s.t.Context(), make(chan error, 2)
+	go func() {
+		results <- s.ck.Write(ctx, key, func(_ context.Context, token clusterkit.FencingToken) error {
+			s.use("a write", token.Partition)
+			return nil
+		})
+	}()
+	go func() {
+		results <- s.ck.Read(ctx, key, func(p *clusterkit.Partition) error {
+			s.use("a read", p.Index)
+			return nil
+		})
+	}()
+	response := httptest.NewRecorder()
+	s.route.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/?key="+key, nil))
+	if err := errors.Join(<-results, <-results); err != nil || response.Code != http.StatusOK {
+		s.t.Errorf("got %v and status %d, want success", err, response.Code)
+	}
+}
+
+// awaitOwner returns the first running node that owns the key "k".
+func awaitOwner(t *testing.T, c *clustertest.Cluster[*roleStore]) (owner int) {
+	t.Helper()
+	eventually(t, "an owner", func() bool {
+		for _, owner = range c.Running() {
+			if p, _ := c.Node(owner).GetPartition("k"); c.Node(owner).IsPrimary(p) {
+				return true
+			}
+		}
+		return false
+	})
+	return owner
+}
+
+func TestTransition_WorkWaitsForPromotion(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newRoleCluster(t, 3)
+		c.Kill(awaitOwner(t, c))
+		c.App(awaitOwner(t, c)).callAll("k")
+	})
+}
+
+func TestTransition_OnlyTheHookPassesItsPromotion(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 1, noSetup)
+		ck, partition := c.Node(0), c.partitionOf("k").Index
+		write := func(context.Context, clusterkit.FencingToken) error { return nil }
+		fromHook := make(chan error)
+		ck.OnTransition(func(ctx context.Context, tr clusterkit.Transition) error {
+			if tr.Partition == partition && tr.After == clusterkit.RolePrimary {
+				fromHook <- ck.Write(ctx, "k", write)
+			}
+			return nil
+		})
+		err := ck.Write(t.Context(), "k", write)
+		if !errors.Is(err, clusterkit.ErrNotPrimary) || !strings.Contains(err.Error(), "OnTransition") {
+			t.Errorf("got %v, want an ErrNotPrimary that names the hook", err)
+		}
+		must(t, <-fromHook)
+		must(t, ck.Write(t.Context(), "k", write))
+	})
+}
+
+func TestTransition_RevokedWithoutQuorum(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newRoleCluster(t, 3)
+		owner := awaitOwner(t, c)
+		c.Kill((owner + 1) % 3)
+		time.Sleep(5 * time.Second)
+		c.Partition(owner)
+		time.Sleep(4 * time.Second)
+		if count := c.App(owner).primaries(); count > 0 {
+			t.Errorf("%d stores are primaries without a quorum", count)
+		}
+		c.Heal()
+		c.App(awaitOwner(t, c)).callAll("k")
+	})
+}
+
+func TestTransition_ToleratedLossOfLeaseDemotesNothing(t *testing.T) {
+	serve := func(_ int, o *clusterkit.Options) { o.Failover.OnQuorumLoss = clusterkit.Serve }
+	for name, test := range map[string]struct {
+		isolated int
+		options  []clustertest.Option
+	}{"election": {0, nil}, "serving without a quorum": {1, []clustertest.Option{serve}}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newRoleCluster(t, 3, test.options...)
+				c.App(1).demotions.Store(0)
+				c.Partition(test.isolated)
+				time.Sleep(10 * time.Second)
+				if count := c.App(1).demotions.Load(); count > 0 {
+					t.Errorf("%d stores were demoted", count)
+				}
+			})
+		})
+	}
+}
+
+func TestTransition_StopRevokesWithoutSuccessor(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newRoleCluster(t, 1)
+		crashed := c.App(0)
+		c.Kill(0)
+		c.Restart(0)
+		time.Sleep(5 * time.Second)
+		stopped := c.App(0)
+		must(t, c.Stop(0))
+		if crashed.demotions.Load() != 0 || int(stopped.demotions.Load()) != len(stopped.writable) {
+			t.Errorf("a crash demoted %d stores and a stop %d, want none and all",
+				crashed.demotions.Load(), stopped.demotions.Load())
 		}
 	})
 }

@@ -99,10 +99,11 @@ func (ws *Writes) End(w *Write) bool {
 }
 
 // Wait blocks until the writes to partition that are in flight at the time of the call have finished.
-// It does not wait for later writes. If ctx is done first, it returns ctx.Err().
+// It does not wait for later or abandoned writes. If ctx is done first, it returns ctx.Err().
 func (ws *Writes) Wait(ctx context.Context, partition int) error {
 	ws.mu.Lock()
 	inFlight := slices.Collect(maps.Keys(ws.running[partition]))
+	inFlight = slices.DeleteFunc(inFlight, func(w *Write) bool { return w.abandoned })
 	ws.mu.Unlock()
 	for _, w := range inFlight {
 		select {

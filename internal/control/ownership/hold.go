@@ -73,6 +73,11 @@ func (h *Hold) partitionIn(v *view) *topology.Partition {
 	return v.topology.Partitions[h.Token.Partition]
 }
 
+// uses reports whether the work may touch keys of a partition of v.
+func (h *Hold) uses(v *view, partition int) bool {
+	return h.Covers(partition) && (h.key == "" || h.partitionIn(v).Index == partition)
+}
+
 // survivesIn reports whether v lets the work continue, provided that v.allowsWork.
 //
 // A request ignores the epoch. Within one registration, only Release lets another node become the primary. Any other
@@ -191,6 +196,9 @@ func (m *Manager) beginHold(ctx context.Context, h *Hold) (*Hold, error) {
 	p := h.partitionIn(v)
 	if v.roles[p.Index] != rolePrimary || !v.mayBegin(h.workload, p.Index) {
 		return nil, errNotOwner
+	}
+	if !m.isPromoted(ctx, v, p.Index) {
+		return nil, errNotPromoted
 	}
 	if err := m.holds.admit(h, p); err != nil {
 		return nil, err

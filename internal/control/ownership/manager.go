@@ -17,6 +17,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -59,6 +60,9 @@ type Manager struct {
 	leaseHolds  leaseHoldSet    // the locks that this node holds
 	meter       load.Meter
 	stranded    atomic.Bool
+
+	hookCount atomic.Int32 // the application's OnTransition hooks
+	addHookMu sync.Mutex   // makes hookCount number the hooks in the order of their calls
 
 	config   Config
 	lifetime context.Context // canceled when the node stops

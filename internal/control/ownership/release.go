@@ -69,7 +69,7 @@ func (m *Manager) Release(ctx context.Context, p *topology.Partition, limits fun
 	m.holds.gates[p.Index] = g
 	v := m.view.Load()
 	for h := range m.holds.holds {
-		if h.Covers(p.Index) && (h.key == "" || h.partitionIn(v).Index == p.Index) {
+		if h.uses(v, p.Index) {
 			g.holds = append(g.holds, h)
 		}
 	}

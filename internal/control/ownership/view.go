@@ -14,7 +14,7 @@ import (
 )
 
 // view is one applied topology plus the values that this node derives from it.
-// A published view is immutable, except for nodeCache.
+// A published view is immutable, except for nodeCache and promotions.
 type view struct {
 	nodeID   string
 	topology *topology.Topology
@@ -23,6 +23,8 @@ type view struct {
 	locator ring.Locator
 	// roles holds this node's role in each partition.
 	roles []localRole
+	// promotions has the latest promotion of each partition, or nil after a demotion. All views share the elements.
+	promotions []*atomic.Pointer[promotion]
 	// registration is the log index at which this process became active, or 0 if it is not active.
 	// A lease is valid only if the leader granted it for this registration.
 	registration uint64
@@ -73,6 +75,10 @@ func newView(t *topology.Topology, prev *view, nodeID string, process Process) (
 		projection = topology.Projection{State: prev.topology, Public: prev.public}
 		v.locator = prev.locator
 		copy(v.roles, prev.roles)
+		v.promotions = prev.promotions
+	}
+	for len(v.promotions) < len(t.Partitions) {
+		v.promotions = append(v.promotions, new(atomic.Pointer[promotion]))
 	}
 	v.public = projection.Next(t).Public
 	if v.locator.Partitions() != len(t.Partitions) {

@@ -54,7 +54,7 @@ func (m *Manager) tryWrite(
 	// The write is now registered, so any later handover waits for it. Check ownership again to
 	// catch a handover that began before the registration.
 	before := m.view.Load()
-	if !before.owns(partition) || before.locator.Locate(key) != partition {
+	if !m.serves(ctx, before, partition) || before.locator.Locate(key) != partition {
 		return false, nil
 	}
 	p := before.topology.Partitions[partition]
@@ -119,22 +119,27 @@ func (m *Manager) Read(ctx context.Context, key string, read func(*public.Partit
 		if err != nil {
 			return err
 		}
+		latest := m.view.Load().promotions[p.Index]
+		before := latest.Load() // A store can be demoted and promoted again within one epoch.
+		if !m.isPromoted(ctx, m.view.Load(), p.Index) {
+			continue
+		}
 		err = read(p)
-		if m.view.Load().ownsInEpoch(p.Index, p.Epoch) {
+		if m.view.Load().ownsInEpoch(p.Index, p.Epoch) && latest.Load() == before {
 			return err
 		}
 	}
 }
 
-// awaitOwnership returns the key's partition if this node owns it, and a *topology.NotPrimaryError
-// if another node does. While no node owns it, awaitOwnership waits for up to primaryWaitTimeout.
+// awaitOwnership returns the key's partition if this node serves it, and a *topology.NotPrimaryError
+// if another node owns it. Otherwise awaitOwnership waits for up to primaryWaitTimeout.
 func (m *Manager) awaitOwnership(ctx context.Context, key string) (*public.Partition, error) {
 	v := m.view.Load()
 	if v == nil {
 		return nil, ErrNotReady
 	}
 	p := v.public.Partitions[v.locator.Locate(key)]
-	if v.owns(p.Index) {
+	if m.serves(ctx, v, p.Index) {
 		return p, nil
 	}
 
@@ -145,12 +150,14 @@ func (m *Manager) awaitOwnership(ctx context.Context, key string) (*public.Parti
 		v := m.view.Load()
 		p = v.public.Partitions[v.locator.Locate(key)]
 		redirect = v.notPrimaryError(p.Index)
-		return v.owns(p.Index) || redirect.Primary != nil, m.StrandedErr()
+		return m.serves(ctx, v, p.Index) || redirect.Primary != nil, m.StrandedErr()
 	})
 	waitTimedOut := ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded)
 	switch {
 	case err == nil && redirect.Primary == nil:
 		return p, nil
+	case waitTimedOut && m.view.Load().owns(p.Index):
+		return nil, fmt.Errorf("%w: %w", errNotPromoted, redirect)
 	case err == nil || waitTimedOut:
 		return nil, redirect
 	}
