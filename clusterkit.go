@@ -217,6 +217,25 @@ func (c *ClusterKit) ReportImpairment(ctx context.Context, impairment Impairment
 	return c.node.ReportImpairment(ctx, impairment)
 }
 
+// ReportDataLoss tells the cluster that this node's own store has lost its data, as when a Redis server has restarted
+// empty. Keep a marker in the store. Whenever it is missing, call ReportDataLoss, and write the marker after a result
+// of nil. Until then, neither serve from the store nor let another node copy from it. Check first between registering
+// the hooks and Start, where the call has no effect on a new node.
+//
+// The node stops serving at once, even without a quorum: calls of Write in flight fail, and its jobs, routed requests
+// and locks end. In-sync replicas take over its primary roles, and its hooks copy every partition again. Its tables
+// keep their data. A partition without another in-sync replica is treated as after a lost disk; see Options.Storage.
+//
+// A result of nil means that the report survives a crash. After Start, it also means that the report is committed. If
+// ctx is done first, the error is ErrUnknown, and the node keeps trying. A canceled ctx still gets 2 s, because the
+// report cancels the contexts of writes and hooks. The error is ErrInvalid if the program has no hook for its data.
+//
+// Any goroutine may call ReportDataLoss, also in a Write or in a hook other than OnSplit. Each call discards what the
+// node has copied so far.
+func (c *ClusterKit) ReportDataLoss(ctx context.Context) error {
+	return c.node.ReportDataLoss(ctx)
+}
+
 // Health returns the health of the cluster according to this node's latest topology. On a node that
 // cannot reach a quorum, the status is Critical, with a topology.ProblemNoQuorum. Health does not block, and the caller
 // owns the result.

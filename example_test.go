@@ -715,6 +715,39 @@ func ExampleClusterKit_Read() {
 	// Output: Ann <nil>
 }
 
+func ExampleClusterKit_ReportDataLoss() {
+	ck, stop := newExampleNode()
+	defer stop()
+	store := map[string]string{} // stands for a server that can restart empty
+	ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
+	checkMarker := func() {
+		if store["marker"] != "" {
+			return
+		}
+		if err := ck.ReportDataLoss(context.Background()); err != nil {
+			log.Fatal(err)
+		}
+		store["marker"] = "present"
+	}
+
+	checkMarker() // A new node has nothing to lose.
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	partition, _ := ck.GetPartition("user:123")
+	fmt.Println("serves:", ck.IsPrimary(partition))
+
+	clear(store)
+	checkMarker()
+	fmt.Println("serves:", ck.IsPrimary(partition))
+	// Output:
+	// serves: true
+	// serves: false
+}
+
 func ExampleClusterKit_Health() {
 	ck, stop := newExampleNode()
 	defer stop()

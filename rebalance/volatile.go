@@ -62,7 +62,7 @@ func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string 
 		if storage == topology.StorageDurable {
 			disks++
 		}
-		if oldest, ok := oldestActive[storage]; n.State == topology.NodeActive && (!ok || r.Session < oldest.Session) {
+		if oldest, ok := oldestActive[storage]; n.State == topology.NodeActive && (!ok || hasMoreData(&r, &oldest)) {
 			oldestActive[storage] = r
 		}
 	}
@@ -75,6 +75,14 @@ func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string 
 		return oldestActive[topology.StorageNone].Node
 	}
 	return ""
+}
+
+// hasMoreData reports whether a probably has more data than b. Neither is in-sync.
+func hasMoreData(a, b *topology.Replica) bool {
+	if a.Emptied != b.Emptied {
+		return b.Emptied
+	}
+	return a.Session < b.Session
 }
 
 // hasExited reports whether the process of a down node has ended. Gossip may know more than the committed reason. For

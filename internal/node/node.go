@@ -70,6 +70,9 @@ type Node struct {
 	joiner    atomic.Pointer[join.Joiner] // nil until Start
 	member    memberSlot
 
+	// dataDirMu orders the calls of ReportDataLoss with the opening and closing of DataDir. Lock it before mu.
+	dataDirMu sync.Mutex
+
 	mu       sync.Mutex
 	identity *raftstore.Identity // set once by Start, under mu
 
@@ -157,6 +160,8 @@ func (n *Node) cleanUp() {
 	<-n.ctx.Done()
 	n.workloads.mount.closeOwnServers(&n.workloads.requests)
 	n.tasks.Wait()
+	n.dataDirMu.Lock()
+	defer n.dataDirMu.Unlock()
 	if n.identity != nil {
 		if err := n.identity.Close(); err != nil {
 			n.logger.Warn("cannot release DataDir", "error", err)

@@ -90,7 +90,8 @@ func (m *member) maintainMembership(ctx context.Context) error {
 // isRecordCurrent reports whether t lists this process as active, with everything that it has declared.
 func (m *member) isRecordCurrent(t *topology.Topology) bool {
 	record := t.Node(m.record.ID)
-	return m.isRegistered(t) && m.workloads.areListedIn(record) && record.HasOwnStore == m.hasOwnStore.Load()
+	return m.isRegistered(t) && m.workloads.areListedIn(record) && record.HasOwnStore == m.hasOwnStore.Load() &&
+		record.StoreGeneration >= m.ownership.StoreGeneration()
 }
 
 // registration holds the state that a node keeps between registration attempts.
@@ -158,6 +159,7 @@ func (r *registration) submit(ctx context.Context) error {
 	record := m.record
 	record.Workloads = m.workloads.list()
 	record.ReportsPositions = m.positions.isSet()
+	record.StoreGeneration = m.ownership.StoreGeneration()
 	record.HasOwnStore = m.hasOwnStore.Load()
 	result, err := m.proposeWithin(ctx, r.registrar.Timeout(), fsm.RegisterNode{
 		Node: record, Leaving: r.leaveRequested, Bootstraps: m.joiner.MayBootstrap(), Tables: m.declarations,

@@ -98,9 +98,12 @@ func (n *Node) start() error {
 
 // openDataDir locks DataDir, opens the stores, and begins a new incarnation.
 func (n *Node) openDataDir() error {
+	n.dataDirMu.Lock()
+	defer n.dataDirMu.Unlock()
 	if err := n.loadIdentity(); err != nil {
 		return err
 	}
+	n.Ownership.SetStoreGeneration(n.identity.StoreGeneration())
 	// A store may free its reserve of disk space when it opens. Some file systems need that to overwrite a file.
 	if err := n.Stores.open(n.startTask); err != nil {
 		return err

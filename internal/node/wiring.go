@@ -105,6 +105,7 @@ func (n *Node) startMemberTasks(m *member) {
 		}
 		return err
 	})
+	n.startTask("data loss", m.commitDataLosses)
 
 	// Raft commits the commands and applies them. The other tasks keep one cluster with a working leader and voters.
 	n.startTask("raft", func(ctx context.Context) error {

@@ -68,6 +68,10 @@ func (d *diff) addRejoin(old, n *topology.Node) {
 	} else if old.Incarnation != n.Incarnation {
 		event.Cause = describeDownReason(topology.DownRestarted)
 	}
+	if n.StoreGeneration > old.StoreGeneration {
+		event.Cause = "its store has lost its data"
+		event.Effect = bad
+	}
 }
 
 // partitionsOf returns the IDs of the partitions of which n holds a replica in t.

@@ -94,6 +94,8 @@ func addPrimaryChange(before, after *topology.Topology, oldPart, newPart *topolo
 			why = oldPart.Primary + " is down: " + describeDownReason(oldPrimary.Reason)
 		}
 		add("failed over", why, oldPart.Primary, newPart.Primary, bad)
+	case oldPrimary.StoreGeneration > before.Node(oldPart.Primary).StoreGeneration:
+		add("failed over", oldPart.Primary+" lost its data", oldPart.Primary, newPart.Primary, bad)
 	case newPart.HandoverReason != "":
 		// This node may not have seen the move in flight. One that copies data has a later stage, so it is still there.
 		move := topology.Move{

@@ -49,9 +49,12 @@ func (c RegisterNode) register(d *draft) Outcome {
 	// A volatile process leaves no data behind, and ignores the data of an earlier process.
 	lostData := sameDataDir && n.Incarnation > old.Incarnation &&
 		(old.Storage == topology.StorageVolatile || n.Storage == topology.StorageVolatile)
-	n.Newcomer = (!sameDataDir || lostData || old.Newcomer) && !n.ForwardOnly && n.Storage != topology.StorageNone
+	lostStore := sameDataDir && n.StoreGeneration > old.StoreGeneration
+	n.Newcomer = (!sameDataDir || lostData || lostStore || old.Newcomer) &&
+		!n.ForwardOnly && n.Storage != topology.StorageNone
 	if sameDataDir {
 		inheritOverrides(n, old)
+		n.StoreGeneration = max(n.StoreGeneration, old.StoreGeneration)
 		n.DamageFound = old.DamageFound
 		n.DamageRepaired = old.DamageRepaired
 		n.Rollbacks = old.Rollbacks
@@ -75,7 +78,11 @@ func (c RegisterNode) register(d *draft) Outcome {
 	case n.Incarnation < old.Incarnation:
 		return conflict("a higher incarnation is registered")
 	case n.Incarnation == old.Incarnation && old.State == topology.NodeActive:
-		return d.updateNodeRecord(n, old)
+		if !lostStore {
+			return d.updateNodeRecord(n, old)
+		}
+		n.RestartTTL = old.RestartTTL // The process may be stopping.
+		d.failNodes([]FailNode{{Node: old.ID, Reason: topology.DownRestarted}})
 	case old.State == topology.NodeActive:
 		// The node restarted before its failure was detected. Fail over first, so that no epoch spans two incarnations.
 		d.failNodes([]FailNode{{Node: old.ID, Reason: topology.DownRestarted}})
@@ -94,7 +101,7 @@ func (c RegisterNode) register(d *draft) Outcome {
 		d.forgetAbsentee(n.ID, "")
 	}
 	d.reassignFormerReplicas(n)
-	d.reactivateReplicas(n.ID, lostData)
+	d.reactivateReplicas(n, returnEvent(lostData, lostStore))
 	for _, partition := range takenOver {
 		d.reassignStateless(partition, n.ID)
 	}
@@ -166,25 +173,41 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	return changed()
 }
 
+// returnEvent returns what a registration means for the node's replicas.
+func returnEvent(lostAllData, lostStore bool) topology.ReplicaEvent {
+	switch {
+	case lostAllData:
+		return topology.EventNodeReturnedEmpty
+	case lostStore:
+		return topology.EventStoreEmptied
+	}
+	return topology.EventNodeReturned
+}
+
 // reactivateReplicas updates the replicas of a node that has just registered, and tries to bring their offline
 // partitions online. An in-sync replica stays in-sync unless the node has lost its data. Every other replica starts
 // a new session.
-func (d *draft) reactivateReplicas(nodeID string, lostData bool) {
-	event := topology.EventNodeReturned
-	if lostData {
-		event = topology.EventNodeReturnedEmpty
-	}
+func (d *draft) reactivateReplicas(n *topology.Node, event topology.ReplicaEvent) {
+	isEmptied := event == topology.EventStoreEmptied
+	needsNoOperator := n.Storage == topology.StorageVolatile || d.next.Config.AllowUncleanPromotion
 	for i, p := range d.next.Partitions {
-		if p.Replica(nodeID) == nil {
+		if p.Replica(n.ID) == nil {
 			continue
 		}
 		p = d.mutablePartition(i)
-		r := p.Replica(nodeID)
+		r := p.Replica(n.ID)
 		hadLastCopy := r.State == topology.ReplicaInSync && p.InSync() == 1
 		d.advanceReplica(r, event)
+		if isEmptied && p.Primary != "" { // A copy in flight may have read from the empty store.
+			d.restartCopies(p, func(r topology.Replica) bool { return r.State == topology.ReplicaLearner })
+		}
+		if isEmptied && hadLastCopy && needsNoOperator && slices.Contains(n.Stores, topology.TableStore) {
+			d.resume(p, r) // Any other winner could lose writes to the tables as well.
+			d.cancelMoveIfInvalid(p)
+		}
 		if p.Primary == "" {
 			// After a loss of data, the planner promotes only volatile nodes.
-			becameDurable := lostData && d.next.Node(nodeID).Storage == topology.StorageDurable
+			becameDurable := event == topology.EventNodeReturnedEmpty && n.Storage == topology.StorageDurable
 			d.tryBringOnline(p, onlineOptions{lossAccepted: becameDurable && hadLastCopy})
 			d.cancelMoveIfInvalid(p)
 		}

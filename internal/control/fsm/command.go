@@ -69,6 +69,9 @@ func (c Bootstrap) Validate() error {
 // A higher incarnation replaces the registered one, whose partitions first fail over as with FailNode. A known ID
 // with a new UUID means that the node lost its data directory. That is accepted only if the old node is down, and it
 // removes the old node's replicas.
+//
+// A higher Node.StoreGeneration means that the application's store has lost its data. The node fails over and returns
+// in one step, like a volatile node that has restarted. It must stop serving before it proposes that.
 type RegisterNode struct {
 	// Node must pass Node.Validate and CheckClusterVersion. A Weight of 0 is stored as 1.
 	Node topology.Node

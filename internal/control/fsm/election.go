@@ -102,10 +102,11 @@ func (d *draft) tryBringOnline(p *topology.Partition, opts onlineOptions) {
 // whether they have reported their positions.
 func CanElect(t *topology.Topology, p *topology.Partition) bool {
 	e, comparesPositions := t.Election(p)
+	isCandidate := func(r topology.Replica) bool { return mayWin(&r, t.Node(r.Node)) && !p.HasFullerReplica(&r) }
 	switch {
 	case !comparesPositions:
 		return t.ActiveInSync(p) > 0
-	case !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool { return mayWin(&r, t.Node(r.Node)) }):
+	case !slices.ContainsFunc(p.Replicas, isCandidate):
 		return false
 	case t.Config.AllowUncleanPromotion:
 		return true
@@ -147,7 +148,7 @@ func (d *draft) bestByState(p *topology.Partition, allowUnclean bool) *topology.
 		topology.ReplicaInSync, topology.ReplicaLagging, topology.ReplicaLeaving, topology.ReplicaLearner,
 	}
 	for _, state := range preference {
-		best := d.bestReplica(p, func(r *topology.Replica) bool { return r.State == state })
+		best := d.bestReplica(p, func(r *topology.Replica) bool { return r.State == state && !p.HasFullerReplica(r) })
 		if best != nil || !allowUnclean {
 			return best
 		}
@@ -169,7 +170,7 @@ func (d *draft) newestReplica(p *topology.Partition) *topology.Replica {
 	if complete := d.bestReplica(p, (*topology.Replica).MayBeComplete); complete != nil {
 		return complete
 	}
-	return d.bestReplica(p, func(*topology.Replica) bool { return true })
+	return d.bestReplica(p, func(r *topology.Replica) bool { return !p.HasFullerReplica(r) })
 }
 
 // newerOrSame returns the newest running replica that is known to be newer than r, or else r. An incomplete replica
@@ -182,7 +183,8 @@ func (d *draft) newerOrSame(p *topology.Partition, r *topology.Replica) *topolog
 			position = other.Committed
 		}
 		isAsComplete := other.MayBeComplete() || !r.MayBeComplete()
-		return isAsComplete && r.Position.Known && position.Compare(r.Position) > 0
+		isAsFull := !other.Emptied || r.Emptied
+		return isAsComplete && isAsFull && r.Position.Known && position.Compare(r.Position) > 0
 	})
 	if newer == nil {
 		return r
@@ -293,7 +295,7 @@ func (d *draft) examineAbsentee(p *topology.Partition, absentee topology.Absente
 	case !report.Committed.Known && report.Last.Compare(absentee.Resumed) > 0:
 		d.recordLoss(p) // OnPosition cannot tell acknowledged writes from those in flight, so no disk is blamed.
 	case absentee.StandIn && topology.OnlyBeginsEpoch(absentee.Acknowledged, report.Last): // See lastCommitted.
-	case report.Last.Compare(absentee.Acknowledged) < 0 && r != nil && !r.Rebuilding():
+	case report.Last.Compare(absentee.Acknowledged) < 0 && r != nil && !r.Rebuilding() && !r.Emptied:
 		d.countRollback(absentee.Node)
 	}
 }

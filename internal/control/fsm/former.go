@@ -72,6 +72,7 @@ func (d *draft) markFormerReplicasAsRebuilding(uuid string) bool {
 	for i, former := range before {
 		after[i] = topology.FormerReplica{
 			Partition: former.Partition, Integrity: topology.IntegrityRebuilding, Partial: former.Partial,
+			Emptied: former.Emptied,
 		}
 	}
 	if slices.Equal(before, after) {

@@ -153,6 +153,9 @@ func (h *history) randomCommand() Command {
 		if h.pick(4) == 0 {
 			return h.randomRebuild(node)
 		}
+		if h.pick(4) == 0 {
+			return h.randomDataLoss(node)
+		}
 		return h.randomRegistration(node)
 	case 2, 3:
 		n := t.Node(node)
@@ -545,6 +548,9 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 		if err := checkInSyncReplicaSurvives(before, after, prev, next); err != nil {
 			return err
 		}
+		if err := checkDataLoss(before, after, prev, next); err != nil {
+			return err
+		}
 		if err := checkRebuilds(before, prev, next, c); err != nil {
 			return err
 		}
@@ -614,7 +620,8 @@ func checkInSyncReplicaSurvives(before, after *topology.Topology, prev, next *to
 		}
 		oldNode, newNode := before.Node(r.Node), after.Node(r.Node)
 		volatile := oldNode.Storage == topology.StorageVolatile || newNode.Storage == topology.StorageVolatile
-		if oldNode.UUID != newNode.UUID || (volatile && newNode.Incarnation > oldNode.Incarnation) {
+		lostStore := newNode.StoreGeneration > oldNode.StoreGeneration
+		if oldNode.UUID != newNode.UUID || lostStore || (volatile && newNode.Incarnation > oldNode.Incarnation) {
 			return nil
 		}
 		if current := next.Replica(r.Node); current != nil && current.State == topology.ReplicaInSync {

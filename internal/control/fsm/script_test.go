@@ -28,6 +28,7 @@ import (
 //	         [stores=x,y] [enabled=x,y]          set Node.Stores, Node.EnabledStores
 //	         [positions]                         set Node.ReportsPositions
 //	         [forwards] [nonvoter]               set Node.ForwardOnly, Node.NonVoter
+//	         [generation=1]                      set Node.StoreGeneration
 //	position a 5 [committed=4] [epoch=1]         a reports sequence 5 for partition 0
 //	fail a [reason] [inc=1]
 //	fail-together a b                            FailNodes
@@ -123,7 +124,7 @@ func (s *script) parse(line string) []Command {
 		for _, id := range words[1:] {
 			n := topology.Node{
 				ID: id, UUID: "u-" + id, Incarnation: number("inc", 1), Weight: int(number("weight", 1)),
-				RaftAddr: id + ":9001",
+				RaftAddr: id + ":9001", StoreGeneration: number("generation", 0),
 			}
 			if u, ok := opts["uuid"]; ok {
 				n.UUID = u

@@ -64,6 +64,9 @@ type Manager struct {
 	hookCount atomic.Int32 // the application's OnTransition hooks
 	addHookMu sync.Mutex   // makes hookCount number the hooks in the order of their calls
 
+	publishMu       sync.Mutex // held while view is replaced
+	storeGeneration atomic.Uint64
+
 	config   Config
 	lifetime context.Context // canceled when the node stops
 }
@@ -92,14 +95,31 @@ type Process struct {
 // the hash function or the partition count is invalid. It does not wake subscribers, so that the
 // caller can update its own state before it calls NotifySubscribers. Calls must not overlap.
 func (m *Manager) Publish(t *topology.Topology, process Process) error {
+	m.publishMu.Lock()
+	defer m.publishMu.Unlock()
 	v, err := newView(t, m.view.Load(), m.config.NodeID, process)
 	if err != nil {
 		return err
 	}
 	m.meter.Resize(len(t.Partitions))
-	m.view.Store(v)
+	m.view.Store(v.forStore(m.StoreGeneration()))
 	return nil
 }
+
+// SetStoreGeneration ends the node's registration locally, until a topology has this topology.Node.StoreGeneration.
+// The node then acts as if it had failed: it owns nothing, and cancels its writes, jobs, requests and locks.
+func (m *Manager) SetStoreGeneration(generation uint64) {
+	m.publishMu.Lock()
+	defer m.publishMu.Unlock()
+	if v := m.view.Load(); v != nil {
+		m.view.Store(v.forStore(generation))
+	}
+	m.storeGeneration.Store(generation) // Only now may the node ask the cluster to promote others.
+	m.NotifySubscribers()
+}
+
+// StoreGeneration returns the latest argument of SetStoreGeneration.
+func (m *Manager) StoreGeneration() uint64 { return m.storeGeneration.Load() }
 
 // Meter returns the meter of the work that this node does as a primary. It has the partitions of the published
 // topology.

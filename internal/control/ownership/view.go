@@ -97,6 +97,18 @@ func newView(t *topology.Topology, prev *view, nodeID string, process Process) (
 	return v, nil
 }
 
+// forStore returns v if its roles were given to this generation of the application's store. Otherwise it returns a
+// copy without a registration or a lease.
+func (v *view) forStore(generation uint64) *view {
+	if self := v.topology.Node(v.nodeID); self == nil || self.StoreGeneration >= generation {
+		return v
+	}
+	fenced := *v
+	fenced.registration = 0
+	fenced.leases = new(lease.Leases) // This also stops a node that serves without a quorum.
+	return &fenced
+}
+
 // roleIn returns the role that one incarnation of a node has in p.
 // A primary that is handing the partition over has no role.
 func roleIn(p *topology.Partition, nodeID string, incarnation uint64) localRole {

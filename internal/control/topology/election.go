@@ -39,8 +39,14 @@ func (p Position) String() string {
 // and of one that has only fallen behind. It is false of one that is known to be empty or half copied. A rebuilt table
 // store counts as empty until it reports a position, which it has only after it has installed a whole copy.
 func (r *Replica) MayBeComplete() bool {
-	isEmpty := r.Position == Position{Known: true} || (r.Rebuilding() && !r.Position.Known)
+	isEmpty := r.Emptied || r.Position == Position{Known: true} || (r.Rebuilding() && !r.Position.Known)
 	return r.State == ReplicaInSync || (!r.Partial && !isEmpty)
+}
+
+// HasFullerReplica reports whether r is [Replica.Emptied], and another replica of p is not. Promoting r would then
+// erase the data that is left.
+func (p *Partition) HasFullerReplica(r *Replica) bool {
+	return r.Emptied && slices.ContainsFunc(p.Replicas, func(other Replica) bool { return !other.Emptied })
 }
 
 // Election is the evidence that an offline partition has collected to choose its next primary.

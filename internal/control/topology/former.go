@@ -26,20 +26,23 @@ type AbsentDisk struct {
 type FormerReplica struct {
 	// Partition is the index of the partition.
 	Partition int
-	// Integrity and Partial describe the data that the [Replica] has left on the disk.
+	// The other fields describe the data that the [Replica] has left on the disk.
 	Integrity Integrity `json:",omitempty"`
 	Partial   bool      `json:",omitempty"`
+	Emptied   bool      `json:",omitempty"`
 }
 
 // Former returns the record of r, a replica of the given partition, for the time in which it is unassigned.
 func (r Replica) Former(partition int) FormerReplica {
 	r.enter(ReplicaLearner)
-	return FormerReplica{Partition: partition, Integrity: r.Integrity, Partial: r.Partial}
+	return FormerReplica{Partition: partition, Integrity: r.Integrity, Partial: r.Partial, Emptied: r.Emptied}
 }
 
 // Reassign returns the learner that f becomes when its node registers at the given Raft index.
 func (f FormerReplica) Reassign(nodeID string, index uint64) Replica {
-	return Replica{Node: nodeID, State: ReplicaLearner, Integrity: f.Integrity, Session: index, Partial: f.Partial}
+	return Replica{
+		Node: nodeID, State: ReplicaLearner, Integrity: f.Integrity, Session: index, Partial: f.Partial, Emptied: f.Emptied,
+	}
 }
 
 // FormerReplicas returns the unassigned replicas in the data directory with the given UUID, sorted by partition.

@@ -65,6 +65,8 @@ type Node struct {
 	Storage Storage `json:",omitempty"`
 	// HasOwnStore reports whether the program has OnTransition, OnPartitionChange or OnPosition.
 	HasOwnStore bool `json:",omitempty"`
+	// StoreGeneration increases each time the program reports that this store has lost its data.
+	StoreGeneration uint64 `json:",omitempty"`
 	// ReportsPositions reports whether the program has durable tables or OnPosition. See [Election].
 	ReportsPositions bool `json:",omitempty"`
 	// RideThrough is how long the process's jobs, locks and routed requests continue without a lease, or 0 if they
@@ -84,7 +86,7 @@ type Node struct {
 	// JoinIndex is the Raft index at which the node's ID got this record. It survives a restart, even with a new data
 	// directory. The nodes with the lowest values are preferred as voters.
 	JoinIndex uint64 `json:",omitempty"`
-	// StateIndex is the Raft index at which State or Incarnation last changed. A lease is valid for one StateIndex.
+	// StateIndex is the Raft index at which the node last registered or failed. A lease is valid for one StateIndex.
 	StateIndex uint64 `json:",omitempty"`
 	// Since is the time of that change in Unix milliseconds, by the leader's wall clock. Use it only for display and
 	// for approximate durations.

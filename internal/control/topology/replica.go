@@ -58,7 +58,7 @@ type Replica struct {
 	// until the replica has a complete copy.
 	Problem string `json:",omitempty"`
 
-	// The next four fields are not states. They are independent observations about a replica that is not in-sync, and
+	// The next five fields are not states. They are independent observations about a replica that is not in-sync, and
 	// each serves another decision. Package fsm sets them, and Next clears them when they no longer apply.
 
 	// Missed reports whether the replica missed a write, so that the primary removed it from the in-sync set.
@@ -71,6 +71,8 @@ type Replica struct {
 	// position then proves nothing in an election, because it stores new writes while it lacks older ones. It is set
 	// only for programs with OnPosition.
 	Partial bool `json:",omitempty"`
+	// Emptied reports whether the application's store has lost the replica's data, and has not finished a copy since.
+	Emptied bool `json:",omitempty"`
 	// UpToDate reports whether the replica should still have every acknowledged write: since it left the
 	// in-sync set, the partition has had too few in-sync replicas to accept one. KIP-966 calls it an eligible leader.
 	UpToDate bool `json:",omitempty"`
@@ -149,7 +151,7 @@ func (r *Replica) Validate() error {
 		return errors.New("has an unknown pin")
 	case r.Pin != PinNone && r.State == ReplicaLeaving:
 		return errors.New("is leaving, but is pinned")
-	case (isInSync || r.State == ReplicaLagging) && (r.Rebuilding() || r.Partial):
+	case (isInSync || r.State == ReplicaLagging) && (r.Rebuilding() || r.Partial || r.Emptied):
 		return errors.New("is in-sync or lagging, but is being rebuilt or is partly copied")
 	case isInSync && (r.Missed || r.UpToDate):
 		return errors.New("is in-sync, but has missed a write or is marked as up to date")

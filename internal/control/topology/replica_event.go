@@ -26,6 +26,9 @@ const (
 	EventNodeReturned
 	// EventNodeReturnedEmpty means that the replica's node has registered again, and was or is volatile.
 	EventNodeReturnedEmpty
+	// EventStoreEmptied means that the replica's node has registered again, with its tables but without the data of
+	// the application's own store.
+	EventStoreEmptied
 
 	// EventDamageFound means that the node has found unreadable or wrong data in a replica without known damage.
 	EventDamageFound
@@ -48,7 +51,7 @@ func (r *Replica) Allows(event ReplicaEvent) bool {
 		return r.TakesWrites()
 	case EventReplaced:
 		return r.State != ReplicaLeaving
-	case EventNodeReturned, EventNodeReturnedEmpty:
+	case EventNodeReturned, EventNodeReturnedEmpty, EventStoreEmptied:
 		return r.State != ReplicaLagging // The failure of its node has made it a learner.
 	case EventDamageFound:
 		return !r.HasBadData()
@@ -97,10 +100,10 @@ func (r Replica) Next(event ReplicaEvent, index uint64) (Replica, bool) {
 		r.rejoin(index)
 	case EventNodeReturnedEmpty:
 		r.Integrity = r.Integrity.withoutDamage()
-		if r.State == ReplicaInSync {
-			r.restart(index)
-		}
-		r.rejoin(index)
+		r.rejoinEmpty(index)
+	case EventStoreEmptied:
+		r.Emptied = true
+		r.rejoinEmpty(index)
 	case EventDamageFound:
 		// The primary may have removed the replica before this report. Damage does not make a node unreachable.
 		r.Integrity, r.Missed = r.Integrity.withDamage(), false
@@ -109,7 +112,10 @@ func (r Replica) Next(event ReplicaEvent, index uint64) (Replica, bool) {
 	case EventDiscardAllowed:
 		r.Integrity = IntegrityDiscarding
 	case EventStoreReplaced:
-		r = Replica{Node: r.Node, State: ReplicaLearner, Integrity: IntegrityRebuilding, Pin: r.Pin, Session: index}
+		r = Replica{
+			Node: r.Node, State: ReplicaLearner, Integrity: IntegrityRebuilding, Pin: r.Pin, Session: index,
+			Emptied: r.Emptied,
+		}
 	}
 	return r, true
 }
@@ -119,6 +125,7 @@ func (r *Replica) enter(state ReplicaState) {
 	r.State = state
 	if state == ReplicaInSync || state == ReplicaLagging { // The copy is complete.
 		r.Integrity, r.Partial, r.Problem = r.Integrity.afterCopy(), false, ""
+		r.Emptied = false
 	}
 	if state == ReplicaInSync {
 		r.Missed, r.UpToDate = false, false
@@ -158,6 +165,14 @@ func (r *Replica) rejoin(index uint64) {
 	r.interrupt(index)
 	r.Missed = false
 	r.ClearPositions()
+}
+
+// rejoinEmpty is rejoin for a replica that has lost data, and so cannot stay in-sync.
+func (r *Replica) rejoinEmpty(index uint64) {
+	if r.State == ReplicaInSync {
+		r.restart(index)
+	}
+	r.rejoin(index)
 }
 
 // ClearPositions forgets what the replica has reported to an election.

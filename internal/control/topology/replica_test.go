@@ -44,6 +44,7 @@ func TestReplica_NextState(t *testing.T) {
 		EventInterrupted:       "learner*  in_sync   learner*  leaving*  error*",
 		EventNodeReturned:      "learner*  in_sync   -         leaving*  learner*",
 		EventNodeReturnedEmpty: "learner*  learner*  -         leaving*  learner*",
+		EventStoreEmptied:      "learner*  learner*  -         leaving*  learner*",
 		EventDamageFound:       "learner   in_sync   lagging   leaving   error",
 		EventStoreReplaced:     "learner*  learner*  learner*  learner*  learner*",
 	} {
@@ -83,6 +84,7 @@ func TestReplica_NextIntegrity(t *testing.T) {
 		EventElected:           {sound, damaged, discarding, sound, damaged},
 		EventRestarted:         {sound, damaged, damaged, rebuilding, both},
 		EventNodeReturned:      {sound, damaged, discarding, rebuilding, both},
+		EventStoreEmptied:      {sound, damaged, damaged, rebuilding, both},
 		EventNodeReturnedEmpty: {sound, sound, sound, rebuilding, rebuilding},
 	} {
 		for i, want := range row {
@@ -97,14 +99,15 @@ func TestReplica_NextIntegrity(t *testing.T) {
 	}
 }
 
-// allReplicas returns every combination of a state, an integrity and the four observations.
+// allReplicas returns every combination of a state, an integrity and the five observations.
 func allReplicas() (replicas []Replica) {
 	for state := ReplicaLearner; state <= ReplicaLagging; state++ {
 		for integrity := range IntegrityRebuildDamaged + 1 {
-			for bits := range 16 {
+			for bits := range 32 {
 				replicas = append(replicas, Replica{
 					State: state, Integrity: integrity, Session: 1, EvictedAt: 2,
 					Missed: bits&1 != 0, FallingBehind: bits&2 != 0, Partial: bits&4 != 0, UpToDate: bits&8 != 0,
+					Emptied: bits&16 != 0,
 				})
 			}
 		}
@@ -115,8 +118,8 @@ func allReplicas() (replicas []Replica) {
 func TestReplica_NextKeepsEveryValidReplicaValid(t *testing.T) {
 	t.Parallel()
 	valid := slices.DeleteFunc(allReplicas(), func(r Replica) bool { return r.Validate() != nil })
-	if len(valid) != 111 {
-		t.Errorf("%d of %d combinations are valid, want 111", len(valid), len(allReplicas()))
+	if len(valid) != 207 {
+		t.Errorf("%d of %d combinations are valid, want 207", len(valid), len(allReplicas()))
 	}
 	for _, before := range valid {
 		for event := range EventStoreReplaced + 2 { // including two that do not exist

@@ -58,6 +58,8 @@ type identityRecord struct {
 	Left uint64 `json:"left,omitempty"`
 	// Partitions is the partition count of the application's data on disk. See SetPartitions.
 	Partitions int `json:"partitions,omitempty"`
+	// StoreGeneration is the value of topology.Node.StoreGeneration.
+	StoreGeneration uint64 `json:"store_generation,omitempty"`
 	// ClusterVersion is the newest cluster version whose formats the DataDir may contain. A newer release may add
 	// fields to this file only after it has raised this one, because parseIdentity reads it first.
 	ClusterVersion int `json:"cluster_version"`
@@ -70,6 +72,9 @@ type identityRecord struct {
 func (record identityRecord) computeChecksum() string {
 	b := fmt.Appendf(nil, "%d %q %q %q %d %t %d %d", record.Format, record.UUID, record.NodeID, record.ClusterID,
 		record.Incarnation, record.HasLog, record.Partitions, record.ClusterVersion)
+	if record.StoreGeneration != 0 {
+		b = fmt.Appendf(b, " %d", record.StoreGeneration)
+	}
 	return fmt.Sprintf("%08x", crc32.Checksum(b, castagnoli))
 }
 
@@ -307,6 +312,14 @@ func (i *Identity) Partitions() int { return i.record.Load().Partitions }
 // SetPartitions durably records the partition count of the application's data in this DataDir.
 func (i *Identity) SetPartitions(n int) error {
 	return i.update(func(record *identityRecord) { record.Partitions = n })
+}
+
+// StoreGeneration returns the value stored by SetStoreGeneration, or 0 if there is none.
+func (i *Identity) StoreGeneration() uint64 { return i.record.Load().StoreGeneration }
+
+// SetStoreGeneration durably records that the application's store has lost its data.
+func (i *Identity) SetStoreGeneration(generation uint64) error {
+	return i.update(func(record *identityRecord) { record.StoreGeneration = generation })
 }
 
 func (i *Identity) markLogCreated() error {

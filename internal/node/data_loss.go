@@ -1,0 +1,92 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore"
+)
+
+var errNoOwnStore = fmt.Errorf("%w: the program has no store whose data it could lose: register OnTransition or "+
+	"OnPartitionChange before ReportDataLoss, and use StorageDurable or StorageVolatile", topology.ErrInvalid)
+
+// ReportDataLoss begins a new generation of the application's store. The node serves nothing until it has registered
+// with that generation, and fsm.RegisterNode then takes its replicas out of the in-sync sets.
+func (n *Node) ReportDataLoss(ctx context.Context) error {
+	if n.config.Storage == topology.StorageNone || !n.Stores.hasOwnStore.Load() {
+		return errNoOwnStore
+	}
+	generation, err := n.beginStoreGeneration()
+	if err != nil || generation == 0 {
+		return err
+	}
+	n.logger.Warn("the program reports that its store has lost its data; the replicas will copy again")
+	isCommitted := func() (bool, error) {
+		self := n.Topology().NodeByUUID(n.identity.UUID())
+		return self != nil && self.StoreGeneration >= generation, nil
+	}
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	err = n.Ownership.WaitUntil(ctx, isCommitted)
+	if errors.Is(err, context.Canceled) { // The report itself cancels the context of a write or a hook that makes it.
+		graceCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), proposeTimeout)
+		defer cancel()
+		if n.Ownership.WaitUntil(graceCtx, isCommitted) == nil {
+			return nil
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%w: the loss of data is not committed yet: report it again: %w", topology.ErrUnknown, err)
+	}
+	return nil
+}
+
+// beginStoreGeneration records a loss in DataDir, and returns the generation to wait for. That is 0 before Start.
+func (n *Node) beginStoreGeneration() (uint64, error) {
+	n.dataDirMu.Lock()
+	defer n.dataDirMu.Unlock()
+	if n.lifecycle.state().isTerminated() {
+		return 0, ErrStopped
+	}
+	if n.identity == nil {
+		return 0, n.recordLossBeforeStart()
+	}
+	// The run ID exceeds the generations of earlier processes, even one that they could not write to DataDir.
+	generation := max(n.Ownership.StoreGeneration()+1, n.identity.RunID())
+	n.Ownership.SetStoreGeneration(generation)
+	return generation, n.identity.SetStoreGeneration(generation)
+}
+
+// recordLossBeforeStart leaves a new generation in DataDir, where Start finds it.
+func (n *Node) recordLossBeforeStart() (err error) {
+	identity, err := raftstore.ReadIdentity(n.config.DataDir, n.config.NodeID)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, identity.Close()) }()
+	if identity.Incarnation() == 0 {
+		return nil // The node has never run, so nobody relies on its store.
+	}
+	if err := identity.BeginRun(); err != nil {
+		return err
+	}
+	return identity.SetStoreGeneration(identity.RunID())
+}
+
+// commitDataLosses registers an active node again after ReportDataLoss. maintainMembership does that too, but it also
+// runs OnPosition, which may be the caller that waits.
+func (m *member) commitDataLosses(ctx context.Context) error {
+	isPending := func() (bool, error) {
+		t := m.topology()
+		return m.isRegistered(t) && t.Node(m.record.ID).StoreGeneration < m.ownership.StoreGeneration(), nil
+	}
+	reg := registration{member: m}
+	for ctx.Err() == nil && m.ownership.WaitUntil(ctx, isPending) == nil {
+		_ = reg.submit(ctx) // maintainMembership handles a refusal.
+		wakeup.Sleep(ctx, membershipRetryInterval)
+	}
+	return nil
+}

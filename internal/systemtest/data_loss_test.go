@@ -1,0 +1,271 @@
+package systemtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+)
+
+// sidecar is a store that outlives its node, and can lose its data while the node runs.
+type sidecar struct {
+	rows   sync.Map // has the IDs of the partitions whose data is present
+	marked atomic.Bool
+}
+
+func (s *sidecar) erase() {
+	s.marked.Store(false)
+	s.rows.Clear()
+}
+
+func (s *sidecar) checkMarker(ctx context.Context, ck *clusterkit.ClusterKit) error {
+	if s.marked.Load() {
+		return nil
+	}
+	if err := ck.ReportDataLoss(ctx); err != nil {
+		return err
+	}
+	s.marked.Store(true)
+	return nil
+}
+
+// sidecarCluster has three nodes, whose sidecars have the data of all partitions.
+type sidecarCluster struct {
+	*clustertest.Cluster[*sidecar]
+	t *testing.T
+}
+
+// newSidecarCluster calls setup, unless it is nil, before each start of a node.
+func newSidecarCluster(
+	t *testing.T, setup func(*clusterkit.ClusterKit, *sidecar), options ...clustertest.Option,
+) sidecarCluster {
+	t.Helper()
+	stores := map[string]*sidecar{"node-0": {}, "node-1": {}, "node-2": {}}
+	c := clustertest.NewCluster(t, len(stores), func(ck *clusterkit.ClusterKit) *sidecar {
+		own := stores[ck.GetMyNodeID()]
+		ck.OnPartitionChange(func(id string, from, to *clusterkit.Node) {
+			if to.ID != ck.GetMyNodeID() {
+				return
+			}
+			if !stores[from.ID].marked.Load() {
+				panic("the source has no marker")
+			}
+			own.rows.Delete(id)
+			if row, ok := stores[from.ID].rows.Load(id); ok {
+				own.rows.Store(id, row)
+			}
+		})
+		if setup != nil {
+			setup(ck, own)
+		}
+		if err := own.checkMarker(t.Context(), ck); err != nil {
+			t.Fatal(err)
+		}
+		return own
+	}, options...)
+	for _, store := range stores {
+		for _, p := range c.Node(0).Snapshot().Partitions {
+			store.rows.Store(p.ID, true)
+		}
+	}
+	return sidecarCluster{c, t}
+}
+
+// lose erases the stores together, and reports them one after another.
+func (c sidecarCluster) lose(nodes ...int) {
+	c.t.Helper()
+	for _, i := range nodes {
+		c.App(i).erase()
+	}
+	for _, i := range nodes {
+		if err := c.App(i).checkMarker(c.t.Context(), c.Node(i)); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+// expect waits for a healthy cluster, and checks the data and the recorded losses of every partition.
+func (c sidecarCluster) expect(hasData, hasLoss bool) {
+	c.t.Helper()
+	c.WaitHealthy()
+	for _, i := range c.Running() {
+		for _, p := range c.Node(i).Snapshot().Partitions {
+			if _, ok := c.App(i).rows.Load(p.ID); ok != hasData || (p.Losses > 0) != hasLoss {
+				c.t.Errorf("node-%d, %s: has data: %t, losses: %d", i, p.ID, ok, p.Losses)
+			}
+		}
+	}
+}
+
+// promote checks that all partitions wait for an operator, and then promotes a node.
+func (c sidecarCluster) promote(nodeID string) {
+	c.t.Helper()
+	time.Sleep(time.Minute)
+	ck := c.Node(0)
+	if health := ck.Health(); health.Status != clusterkit.Critical {
+		c.t.Errorf("got %+v, want critical health", health)
+	}
+	c.t.Log(ck.Health().Problems)
+	for _, p := range ck.Snapshot().Partitions {
+		if err := ck.Admin().PromoteReplica(c.t.Context(), nodeID, p.ID); err != nil || p.Primary != "" {
+			c.t.Fatalf("%s had the primary %q; promotion: %v", p.ID, p.Primary, err)
+		}
+	}
+}
+
+func (c sidecarCluster) keyOwnedBy(i int) string {
+	for k := range 1000 {
+		if p, _ := c.Node(i).GetPartition(fmt.Sprint(k)); c.Node(i).IsPrimary(p) {
+			return fmt.Sprint(k)
+		}
+	}
+	c.t.Fatalf("node-%d owns no key", i)
+	return ""
+}
+
+func TestReportDataLoss_CopiesFromTheIntactStore(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newSidecarCluster(t, nil)
+		for _, nodes := range [][]int{{0}, {1}, {2}, {0, 1}, {2, 0}} {
+			c.lose(nodes...)
+			c.expect(true, false)
+		}
+		var reports sync.WaitGroup
+		c.App(1).erase()
+		for range 8 {
+			reports.Go(func() {
+				if err := c.App(1).checkMarker(t.Context(), c.Node(1)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		reports.Wait()
+		c.expect(true, false)
+	})
+}
+
+func TestReportDataLoss_BeforeStartSurvivesACrash(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newSidecarCluster(t, nil)
+		c.Kill(0, 1, 2)
+		for i := range 2 { // Alone, neither node can commit its report.
+			c.App(i).erase()
+			c.Restart(i)
+			c.Kill(i)
+		}
+		c.Restart(0, 1)
+		time.Sleep(time.Minute)
+		c.Restart(2)
+		c.expect(true, false)
+		c.Restart(0, 1, 2)
+		c.expect(true, false)
+	})
+}
+
+func TestReportDataLoss_FailsTheWriteThatReports(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newSidecarCluster(t, nil)
+		key := c.keyOwnedBy(1)
+		err := c.Node(1).Write(t.Context(), key, func(ctx context.Context, _ clusterkit.FencingToken) error {
+			c.App(1).erase()
+			return c.App(1).checkMarker(ctx, c.Node(1))
+		})
+		if !errors.Is(err, clusterkit.ErrUnknown) || !c.App(1).marked.Load() {
+			t.Errorf("got %v, want ErrUnknown after a successful report", err)
+		}
+		c.expect(true, false)
+	})
+}
+
+func TestReportDataLoss_StopsServingWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newSidecarCluster(t, nil, func(_ int, o *clusterkit.Options) { o.Failover.OnQuorumLoss = clusterkit.Serve })
+		key := c.keyOwnedBy(1)
+		c.Partition(1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		err := c.Node(1).Read(t.Context(), key, func(*clusterkit.Partition) error {
+			if err := c.Node(1).ReportDataLoss(ctx); !errors.Is(err, clusterkit.ErrUnknown) {
+				t.Errorf("report: got %v, want ErrUnknown", err)
+			}
+			c.App(1).rows.Clear()
+			return nil
+		})
+		if !errors.Is(err, clusterkit.ErrNotPrimary) {
+			t.Errorf("read: got %v, want ErrNotPrimary", err)
+		}
+		c.Heal()
+		c.expect(true, false)
+		c.keyOwnedBy(1)
+	})
+}
+
+func TestReportDataLoss_LastReplicaWaitsForAnOperator(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newSidecarCluster(t, nil)
+		c.Kill(2)
+		c.WaitHealthy()
+		c.lose(0, 1)
+		c.Restart(2)
+		c.promote("node-2")
+		c.expect(true, true)
+		c.lose(0, 1, 2)
+		c.promote("node-0")
+		c.expect(false, true)
+	})
+}
+
+func TestReportDataLoss_VolatilePartitionStartsEmpty(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newSidecarCluster(t, nil, func(_ int, o *clusterkit.Options) { o.Storage = clusterkit.StorageVolatile })
+		c.lose(0, 1)
+		c.expect(true, false)
+		c.lose(0, 1, 2)
+		c.expect(false, true)
+	})
+}
+
+func TestReportDataLoss_FromOnPosition(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		var once sync.Once
+		c := newSidecarCluster(t, func(ck *clusterkit.ClusterKit, own *sidecar) {
+			ck.OnPosition(func(int) (uint64, uint64) {
+				if ck.GetMyNodeID() != "node-0" {
+					return 1, 1
+				}
+				once.Do(own.erase)
+				if err := own.checkMarker(t.Context(), ck); err != nil {
+					t.Error(err)
+				}
+				return 1, 2 // A position from before the loss must not win.
+			})
+		})
+		c.Restart(0, 1, 2)
+		c.expect(true, false)
+		once.Do(func() { t.Error("OnPosition was not called") })
+	})
+}
+
+func TestReportDataLoss_NeedsAStore(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 1, func(*clusterkit.ClusterKit) any { return nil })
+		if err := c.Node(0).ReportDataLoss(t.Context()); !errors.Is(err, clusterkit.ErrInvalid) {
+			t.Errorf("got %v, want ErrInvalid", err)
+		}
+	})
+}
