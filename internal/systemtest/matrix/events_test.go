@@ -7,7 +7,7 @@ import (
 
 // events are the columns of the matrix.
 var events = slices.Concat(
-	failures, degradations, absences, planned(slices.Concat(deployments, builds, operations, shifts)),
+	failures, degradations, storeFailures, absences, planned(slices.Concat(deployments, builds, operations, shifts)),
 )
 
 // event is something that happens to a cluster.

@@ -44,6 +44,8 @@ type hookStore struct {
 	copies       *copies
 	// lastSequence counts the writes of this process. A restarted primary has a new epoch, so it may start at 0.
 	lastSequence atomic.Uint64
+	// isDown makes the store refuse all calls, like a server beside the node that has stopped.
+	isDown atomic.Bool
 
 	mu      sync.Mutex
 	records map[string]record
@@ -190,7 +192,7 @@ func (s *hookStore) handle(ctx context.Context, r request) (result response, err
 	case "read":
 		err = s.node.Read(ctx, r.Key, func(*clusterkit.Partition) error {
 			result.Value, result.Found = s.get(r.Key)
-			return nil
+			return s.ping()
 		})
 	case "replicate":
 		// After a split, the wait lets OnSplit run before the first write of a new partition.
@@ -253,11 +255,14 @@ func (s *hookStore) serveCopy(ctx context.Context, partition int, version uint64
 	if !s.node.IsPrimary(s.node.Snapshot().Partitions[partition]) {
 		return nil, clusterkit.ErrNotPrimary
 	}
-	return s.partition(partition), nil
+	return s.partition(partition), s.ping()
 }
 
 // transition is the OnTransition hook.
 func (s *hookStore) transition(ctx context.Context, t clusterkit.Transition) error {
+	if err := s.ping(); err != nil {
+		return err
+	}
 	switch t.After {
 	case clusterkit.RoleLearner:
 		return s.copyPartition(ctx, t)
@@ -292,6 +297,13 @@ func (s *hookStore) copyPartition(ctx context.Context, t clusterkit.Transition) 
 	}
 	for key, r := range copied.Records {
 		s.put(key, r)
+	}
+	return s.ping()
+}
+
+func (s *hookStore) ping() error {
+	if s.isDown.Load() {
+		return errors.New("the store refuses connections")
 	}
 	return nil
 }
@@ -339,6 +351,9 @@ func (s *hookStore) partition(index int) map[string]record {
 func (s *hookStore) putFenced(key string, r record) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := s.ping(); err != nil {
+		return err
+	}
 	if r.Epoch < s.highestEpochs[r.Partition] {
 		return clusterkit.ErrNotPrimary
 	}

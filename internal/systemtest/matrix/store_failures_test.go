@@ -1,0 +1,69 @@
+package matrix
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+// storeFailures are events in which the store fails, but its node does not.
+var storeFailures = []event{
+	{name: "store-down", shortSize: 3, needs: []requirement{ownStore}, play: storeDown},
+	{name: "store-down-unreported", shortSize: 3, needs: []requirement{ownStore, allOnAll}, play: storeDownUnreported},
+	{name: "all-stores-down", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: allStoresDown},
+}
+
+func ownStore(f feature, _ int) string {
+	if !f.hasHooks {
+		return "the feature has no store apart from its node"
+	}
+	return ""
+}
+
+// probeInterval is how long a program takes to notice that its store has stopped or returned.
+const probeInterval = time.Second
+
+func (w *world) hookStore(node int) *hookStore { return w.cluster.App(node).(*hookStore) }
+
+// setStores stops or starts stores, which their programs then report, as docs/own-storage.md says.
+func (w *world) setStores(state clusterkit.Impairment, nodes ...int) {
+	w.t.Helper()
+	w.begin("the stores of %v have the impairment %q", nodes, state)
+	for _, i := range nodes {
+		w.hookStore(i).isDown.Store(state == clusterkit.ImpairmentStoreDown)
+	}
+	time.Sleep(probeInterval)
+	for _, i := range nodes {
+		w.must("ReportImpairment", w.cluster.Node(i).ReportImpairment(w.within(operationLimit), state))
+	}
+}
+
+// storeDown lasts long enough for the node to abandon its copies. The store then returns with its data.
+func storeDown(w *world) {
+	node := w.replicasOfAPartition()[0]
+	w.setStores(clusterkit.ImpairmentStoreDown, node)
+	if w.size > 1 {
+		w.expectService()
+	}
+	w.pass(90 * time.Second)
+	w.setStores(clusterkit.ImpairmentNone, node)
+	w.expectService()
+}
+
+// storeDownUnreported has a program without a probe. The other primaries notice that the node misses their writes.
+func storeDownUnreported(w *world) {
+	node := w.replicasOfAPartition()[0]
+	w.begin("the store of %s stops", nodeID(node))
+	w.hookStore(node).isDown.Store(true)
+	w.expectService()
+	w.pass(30 * time.Second)
+	w.expectService()
+	w.setStores(clusterkit.ImpairmentNone, node)
+}
+
+func allStoresDown(w *world) {
+	w.setStores(clusterkit.ImpairmentStoreDown, w.cluster.Running()...)
+	w.pass(30 * time.Second)
+	w.setStores(clusterkit.ImpairmentNone, w.cluster.Running()...)
+	w.expectService()
+}
