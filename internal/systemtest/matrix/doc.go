@@ -18,6 +18,7 @@
 //   - A planned change fails no call, unless its event calls world.outage with the reason.
 //   - The event has had its effect. For example, a drained node has no replicas.
 //   - The replicas end equal, and a state machine applies no command twice.
+//   - No Write or Read runs on a store before its hook has promoted it.
 //   - A job or a lock has one holder, and its tokens rise. A failure that leaves a quorum interrupts none elsewhere.
 //   - With a quorum, all partitions accept calls again within recoveryLimit, and without an operator.
 //   - A node does not report "healthy" while its calls fail, and GET /failovers does not understate an outage.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -25,6 +26,8 @@ const (
 	storeProtocol = "records"
 	// fastCopy is the least time that the copy of a partition takes, so that events can happen in the middle of one.
 	fastCopy = 100 * time.Millisecond
+	// promotionDuration gives a request the chance to overtake the promotion of the store.
+	promotionDuration = 10 * time.Millisecond
 	// replicaLimit is how long a primary tries to send a write before it marks the replica out of sync.
 	replicaLimit = time.Second
 	// attemptLimit is how long a caller waits for one node, and retryPause how long it waits before the next attempt.
@@ -36,6 +39,7 @@ const (
 // write, and sends it to each replica or marks that replica out of sync. A replica rejects former primaries by their
 // epochs. A learner replaces its data with that of the primary, and a node without a role deletes the partition.
 type hookStore struct {
+	t    *testing.T
 	node *clusterkit.ClusterKit
 	// dir is "" if the store is volatile.
 	dir string
@@ -51,6 +55,8 @@ type hookStore struct {
 	records map[string]record
 	// highestEpochs has the highest epoch that this node has stored for each partition.
 	highestEpochs map[int]uint64
+	// promotions has the epoch in which the hook has last promoted the store, for each partition.
+	promotions map[int]uint64
 }
 
 // record is the value of a key. Partition is the key's current partition. Epoch and Sequence order the writes.
@@ -75,8 +81,8 @@ func declareDurableStore(p process) app {
 
 func newHookStore(p process, dir string, copyDuration time.Duration) *hookStore {
 	s := &hookStore{
-		node: p.node, dir: dir, copyDuration: copyDuration, copies: p.copies,
-		records: make(map[string]record), highestEpochs: make(map[int]uint64),
+		t: p.t, node: p.node, dir: dir, copyDuration: copyDuration, copies: p.copies,
+		records: make(map[string]record), highestEpochs: make(map[int]uint64), promotions: make(map[int]uint64),
 	}
 	p.node.OnTransition(s.transition)
 	if p.release != smallerRelease {
@@ -187,10 +193,12 @@ func (s *hookStore) handle(ctx context.Context, r request) (result response, err
 	switch r.Op {
 	case "write":
 		err = s.node.Write(ctx, r.Key, func(ctx context.Context, token clusterkit.FencingToken) error {
+			s.expectPromotion(token.Partition, token.Epoch)
 			return s.write(ctx, token, r.Key, r.Record.Value)
 		})
 	case "read":
-		err = s.node.Read(ctx, r.Key, func(*clusterkit.Partition) error {
+		err = s.node.Read(ctx, r.Key, func(p *clusterkit.Partition) error {
+			s.expectPromotion(p.Index, p.Epoch)
 			result.Value, result.Found = s.get(r.Key)
 			return s.ping()
 		})
@@ -266,12 +274,33 @@ func (s *hookStore) transition(ctx context.Context, t clusterkit.Transition) err
 	switch t.After {
 	case clusterkit.RoleLearner:
 		return s.copyPartition(ctx, t)
+	case clusterkit.RolePrimary:
+		return s.promote(ctx, t)
 	case clusterkit.RoleNone:
 		for key := range s.partition(t.Partition) {
 			s.remove(key)
 		}
 	}
 	return nil
+}
+
+func (s *hookStore) promote(ctx context.Context, t clusterkit.Transition) error {
+	if !wakeup.Sleep(ctx, promotionDuration) {
+		return ctx.Err()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.promotions[t.Partition] = t.Epoch
+	return nil
+}
+
+func (s *hookStore) expectPromotion(partition int, epoch uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if last := s.promotions[partition]; last < epoch {
+		s.t.Errorf("a request of epoch %d runs in partition %d on %s, whose store was last promoted in epoch %d",
+			epoch, partition, s.node.GetMyNodeID(), last)
+	}
 }
 
 // copyPartition replaces the local records of a partition with those of the primary.

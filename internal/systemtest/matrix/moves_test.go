@@ -70,7 +70,7 @@ func TestPlannedMovesLoseNothing(t *testing.T) {
 
 func newMovingCluster(t *testing.T) *movingCluster {
 	declare := func(node *clusterkit.ClusterKit) *hookStore {
-		return newHookStore(process{node: node, copies: new(copies)}, "", 0)
+		return newHookStore(process{t: t, node: node, copies: new(copies)}, "", 0)
 	}
 	cluster := clustertest.NewCluster(t, movingNodes, declare, func(_ int, o *clusterkit.Options) {
 		o.Storage = clusterkit.StorageVolatile

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // storeFailures are events in which the store fails, but its node does not.
@@ -11,6 +12,7 @@ var storeFailures = []event{
 	{name: "store-down", shortSize: 3, needs: []requirement{ownStore}, play: storeDown},
 	{name: "store-down-unreported", shortSize: 3, needs: []requirement{ownStore, allOnAll}, play: storeDownUnreported},
 	{name: "all-stores-down", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: allStoresDown},
+	{name: "store-restarts-empty", shortSize: 3, needs: []requirement{ownStore}, play: storeRestartsEmpty},
 }
 
 func ownStore(f feature, _ int) string {
@@ -66,4 +68,32 @@ func allStoresDown(w *world) {
 	w.pass(30 * time.Second)
 	w.setStores(clusterkit.ImpairmentNone, w.cluster.Running()...)
 	w.expectService()
+}
+
+// storeRestartsEmpty ends with a rolling restart, in which an empty store that still counted as in sync would become
+// the source of the others. The program does not use the store until it has reported the loss.
+func storeRestartsEmpty(w *world) {
+	node := w.replicasOfAPartition()[0]
+	s := w.hookStore(node)
+	w.begin("the store of %s restarts empty", nodeID(node))
+	s.isDown.Store(true)
+	for _, p := range w.topology().Partitions {
+		for key := range s.partition(p.Index) {
+			s.remove(key)
+		}
+	}
+	w.must("ReportDataLoss", s.node.ReportDataLoss(w.within(operationLimit)))
+	if w.size == 1 {
+		w.ledger.destroyAll()
+	}
+	w.ledger.release(node)
+	s.isDown.Store(false)
+	if w.size == 1 && !w.feature.isVolatile() {
+		w.pass(callLimit)
+		offline := s.node.Health().Find(topology.ProblemOffline)
+		w.expect(len(offline) > 0, "the partitions wait until an operator accepts the loss")
+		w.acceptLoss(offline[0])
+	}
+	w.expectService()
+	rollingRestart(w)
 }
