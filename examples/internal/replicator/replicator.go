@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// batchInterval is how long the primary collects writes before it sends them.
-	batchInterval = 10 * time.Millisecond
+	// batchInterval is how often the primary sends its writes. A shorter one loses less in a crash, and costs more.
+	batchInterval = 25 * time.Millisecond
 	// retryPause follows a batch that a replica has missed, if the cluster could not record that.
 	retryPause = 100 * time.Millisecond
 )
@@ -59,20 +59,12 @@ func (r *Replicator) Execute(ctx context.Context, request wire.Request) (respons
 		return response, err
 	}
 	return response, r.ck.Write(ctx, record.Key, func(_ context.Context, token clusterkit.FencingToken) error {
-		return r.put(token, record)
+		return r.inEpoch(token.PartitionID, token.Epoch, func(records mapstore.Records) {
+			record.Epoch, record.Version = token.Epoch, records[record.Key].Version+1
+			records.Merge(record)
+			r.enqueue(token.PartitionID, record.Key)
+		})
 	})
-}
-
-func (r *Replicator) put(token clusterkit.FencingToken, record wire.Record) error {
-	err := r.inEpoch(token.PartitionID, token.Epoch, func(records mapstore.Records) {
-		record.Epoch, record.Version = token.Epoch, records[record.Key].Version+1
-		records.Merge(record)
-		r.enqueue(token.PartitionID, record.Key)
-	})
-	if r.ck.Snapshot().Partitions[token.Partition].Serving() == "" {
-		return wire.ErrStale // A handover has begun, and Transition may have found no backlog. The sender retries.
-	}
-	return err
 }
 
 // Accept stores a batch from the primary.
@@ -120,7 +112,7 @@ func (r *Replicator) Transition(ctx context.Context, t clusterkit.Transition) er
 	r.mu.Unlock()
 	switch {
 	case t.After == clusterkit.RoleRevoked && unsent != nil:
-		// The role moves when the hook returns, so the next primary has every write.
+		// Write has ended, and the role moves when the hook returns. The next primary thus has every write.
 		select {
 		case <-unsent.drained:
 		case <-ctx.Done():
@@ -145,7 +137,8 @@ func (r *Replicator) enqueue(partitionID, key string) {
 
 // drain sends one batch after another, until the backlog is empty.
 func (r *Replicator) drain(partitionID string) {
-	for wire.Sleep(r.ctx, batchInterval) {
+	// All partitions wake together, so that their batches for one node share a message.
+	for wire.Sleep(r.ctx, time.Until(time.Now().Truncate(batchInterval).Add(batchInterval))) {
 		keys := r.takeKeys(partitionID)
 		if len(keys) == 0 {
 			return
