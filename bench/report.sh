@@ -52,6 +52,7 @@ step plots $peers run -system table,etcd -workload write -rate 2000 -fault kill,
 step slow bin/bench slow -rounds 3 -plots bin/plots &&
 	cp bin/plots/throughput-through-a-fault-slow-node.svg docs/slow-node.svg
 step lookup bin/bench lookup
+step hook bin/bench form -system plain -joins 1 -kill -rounds 3
 
 # Large clusters, and many partitions.
 step scale bin/bench scale -nodes 10,30 -kills 6 -idle 5s
@@ -71,17 +72,10 @@ step ycsb-latency "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c -rate 2000 -durati
 step ycsb-large "${ycsb[@]}" -workload ycsb-c-uniform,ycsb-a-uniform -keys 700000 -duration 5s
 step ycsb-20ms "${ycsb[@]}" -workload ycsb-c,ycsb-a -round-trip 20ms -keys 10000 -duration 3s
 
-# The three examples, with the numbers of nodes that their run.sh starts. In memory, their data is on tmpfs.
-for place in disk memory; do
-	case $place in
-	disk) examples=() ;;
-	memory) examples=(env TMPDIR=/dev/shm) ;;
-	esac
-	examples+=(bin/bench run -workload write -partitions 16 -duration 3s)
-	step "clients-$place" "${examples[@]}" -nodes 10 -system sync,async
-	step "batches-$place" "${examples[@]}" -nodes 10 -system async-batched -callers 1024 -keys 100000
-	step "server-side-$place" "${examples[@]}" -nodes 6 -system server-side-http,server-side
-done
+# The three examples, with the numbers of nodes that their run.sh starts.
+examples=(bin/bench run -workload write -partitions 16 -duration 3s -rounds 3)
+step clients "${examples[@]}" -nodes 10 -system sync,async
+step server-side "${examples[@]}" -nodes 6 -system server-side,tableserver-http
 
 # Restarts and upgrades.
 step restart bin/bench failover -system table -keys 1000000 -kinds kill-all -trials 3

@@ -140,27 +140,24 @@ var tables = map[string]table{
 		},
 	},
 	"examples": {
-		all: line{title: "writes/s", metric: " callers: throughput"},
+		all: line{title: "example", metric: "write, 64 callers: throughput"},
 		rows: []line{
-			{title: "`sync`; claim: 1,500", step: "clients-", system: "sync", metric: "write, 64"},
-			{
-				title: "`async`, one request per write; claim: 50,000",
-				step:  "clients-", system: "async", metric: "write, 64",
-			},
-			{
-				title: "`async`, batches of 1,024 callers; claim: 50,000",
-				step:  "batches-", system: "async-batched", metric: "write, 1024",
-			},
-			{
-				title: "`server-side`, HTTP to any node; claim: 10,000",
-				step:  "server-side-", system: "server-side-http", metric: "write, 64",
-			},
-			{title: "`server-side`, Go client", step: "server-side-", system: "server-side", metric: "write, 64"},
+			{title: "`sync`; claim: 1,500", step: "clients", system: "sync"},
+			{title: "`async`; claim: 50,000", step: "clients", system: "async"},
+			{title: "`server-side`; claim: 10,000", step: "server-side", system: "server-side"},
+			{title: "`tableserver`, over HTTP", step: "server-side", system: "tableserver-http"},
 		},
+		columns: []line{{title: "writes/s"}, durabilityColumn},
+	},
+	"hook": {
+		all:  line{title: "event", step: "hook", system: "plain"},
+		rows: []line{{title: "a sixth node joins", metric: "join"}, {title: "one of six is killed", metric: "kill"}},
 		columns: []line{
-			{title: "in memory", step: "memory"},
-			{title: "durable", step: "disk"},
-			{title: "a durable write is on", step: "disk", show: durability},
+			{title: "new primaries, ms", metric: ": new primaries on every node"},
+			{title: "the hook has fired on every node, s", metric: ": OnPartitionChange on every node"},
+			{title: "balanced and in sync, s", metric: ": balanced and in sync"},
+			{title: "replicas moved, %", metric: ": replicas moved"},
+			{title: "minimum, %", metric: ": replicas that must move"},
 		},
 	},
 	"restart": {

@@ -16,8 +16,8 @@ const (
 	quietPeriod = 10 * time.Second
 )
 
-// timeKill kills a node, and starts it again after its failover. It returns the milliseconds until each survivor had
-// applied the failover. All nodes run on this machine, so they share its clock.
+// timeKill kills a node, and returns the milliseconds until each survivor had applied the failover.
+// All nodes run on this machine, so they share its clock.
 func timeKill(ctx context.Context, t *command.Trial, victim *cluster.Node) (delays []float64, err error) {
 	start := time.Now()
 	// The survivors record the time themselves. Requests during the failover would take CPU time from it.
@@ -31,5 +31,5 @@ func timeKill(ctx context.Context, t *command.Trial, victim *cluster.Node) (dela
 		}
 		delays = append(delays, milliseconds(failover.At.Sub(start)))
 	}
-	return delays, victim.Start()
+	return delays, nil
 }

@@ -148,7 +148,9 @@ func (d *demo) readFiles(ctx context.Context) error {
 
 // set writes the entry of a file.
 func (d *demo) set(ctx context.Context, key string) error {
-	return setWithRetries(ctx, d.Client, &d.written, key, d.values[key])
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	return d.written.Write(ctx, d.Client.Set, key, d.values[key])
 }
 
 func (d *demo) write(ctx context.Context) error {

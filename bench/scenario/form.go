@@ -25,7 +25,12 @@ var formCommand = command.Command{
 		joins := flags.Int("joins", 2, "nodes that join afterwards, one after another")
 		flags.AtLeast("joins", 0)
 		rounds := flags.Int("rounds", 1, "number of clusters")
+		kill := flags.Bool("kill", false, "with -system plain, kill a node at the end, and wait until it is replaced")
+		healAfter := flags.Duration("heal-after", 0, "HealAfter for -kill; 0 keeps the default of a minute")
 		return func(ctx context.Context, env *command.Env) (err error) {
+			if *kill && (chosen.Name != system.Plain.Name || spec.Nodes < 4) {
+				return errors.New("-kill needs the hook and a spare node: use -system plain, and 4 or more -nodes")
+			}
 			for round := 0; round < *rounds && err == nil; round++ {
 				start := time.Now()
 				err = env.With(ctx, chosen, spec, func(ctx context.Context, t *command.Trial) error {
@@ -36,8 +41,14 @@ var formCommand = command.Command{
 					if err := reportFormationWork(ctx, t, 0); err != nil {
 						return err
 					}
-					return measureJoins(ctx, t, *joins)
+					if err := measureJoins(ctx, t, *joins); err != nil || !*kill {
+						return err
+					}
+					return measureHealing(ctx, t, *healAfter)
 				})
+			}
+			if *kill {
+				env.Report.Note("After a kill, OnPartitionChange waits for HealAfter, because the node may return.")
 			}
 			if err == nil && *joins > 0 {
 				env.Report.AddPercentile(chosen.Name, "join", 99, 3)
@@ -84,6 +95,12 @@ func measureJoins(ctx context.Context, t *command.Trial, joins int) error {
 			return err
 		}
 		t.AddCost("join", "s", time.Since(start).Seconds())
+		if t.System.Name == system.Plain.Name {
+			share := countReplicas(t.Cluster) / len(t.Nodes())
+			if err := reportHook(ctx, t, "join", start, share); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

@@ -45,6 +45,7 @@ var runTargets = []struct {
 	{"table", "etcd-batched", "ycsb-f, 64 callers", 0, 2},
 	{"table-forwarded", "table", "write, 64 callers", 0, 0.5},
 	{"table-forwarded", "table", "read, 64 callers", 0, 0.5},
+	{"server-side", "tableserver-http", "write, 64 callers", 0, 2},
 	{"statemachine", "dragonboat", "overwrite, 64 callers", 0, 1},
 	{"statemachine", "table", "overwrite, 64 callers", 0, 0.8},
 }

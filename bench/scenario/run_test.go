@@ -106,7 +106,11 @@ func TestSuite_ReportsEveryHeadlineAndPlot(t *testing.T) {
 	}
 	for _, metric := range suiteHeadlines {
 		_, row, _ := strings.Cut(output, "\n| "+metric+" ")
-		if cells := strings.Split(row, "|"); len(cells) < 2 || strings.TrimSpace(cells[1]) == "" {
+		column := 1
+		if strings.HasPrefix(metric, "join: ") || strings.HasPrefix(metric, "kill: ") {
+			column = 2 // that of the system plain
+		}
+		if cells := strings.Split(row, "|"); len(cells) <= column || strings.TrimSpace(cells[column]) == "" {
 			t.Errorf("the table has no figure for %q:\n%s", metric, output)
 		}
 	}

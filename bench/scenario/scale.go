@@ -156,6 +156,9 @@ func (r *scaleRun) measureFailovers(ctx context.Context) error {
 			return err
 		}
 		r.AddCost(metric, "ms", delays...)
+		if err := victim.Start(); err != nil {
+			return err
+		}
 		if _, err := system.WaitPlainSettled(ctx, c.Nodes()); err != nil {
 			return err
 		}

@@ -32,8 +32,7 @@ func runStoreCommand(t *testing.T, args string, env ...string) (output string, e
 
 func TestStoreCommands_Pass(t *testing.T) {
 	for args, want := range map[string]string{
-		"tour -system sync -nodes 4 -keys 150":                                       "150 keys read back: 0 missing",
-		"tour -system tableserver -nodes 4 -keys 150":                                "150 keys read back: 0 missing",
+		"tour -system tableserver -nodes 4 -keys 150":                                "node-2 has returned",
 		"jepsen -histories 5 -broken 0 -duration 4s -fault mixed":                    "linearizability",
 		"jepsen -system tableserver -histories 1 -broken 0 -duration 4s -fault wipe": "linearizability",
 		"jepsen -histories 0 -broken 8 -duration 6s -fault pause,partition,kill":     "stale reads are caught",
@@ -55,7 +54,9 @@ func TestStoreCommands_RejectBadArguments(t *testing.T) {
 		"jepsen -budget 0":                  "1ns or more",
 		"jepsen -system sync":               "not linearizable",
 		"tour -system paper":                `unknown system "paper"`,
-		"tour -nodes 1":                     "use 2 or more",
+		"tour -nodes 1":                     "use 3 or more",
+		"tour -system table":                "not an example",
+		"form -kill":                        "use -system plain",
 		"demo -nodes 3":                     "use 5 or more",
 		"faults -only stop,typo":            `unknown name "typo"`,
 		"run -callers 0":                    "not a positive integer",

@@ -27,6 +27,12 @@ var suiteHeadlines = []string{
 	cachedGetMetric,
 	"formation",
 	"join",
+	"join: OnPartitionChange on every node",
+	"join: replicas moved",
+	"join: replicas that must move",
+	"kill: OnPartitionChange on every node",
+	"kill: replicas moved",
+	"kill: replicas that must move",
 	"outage, kill-follower",
 	"outage, kill-leader",
 	"outage, pause-follower",
@@ -45,6 +51,7 @@ func suiteCommand(peers Peers) command.Command {
 	lines := []string{
 		"lookup",
 		"form -rounds 3",
+		"form -system plain -joins 1 -kill",
 		"failover " + systems(peers.Faults) + " -kinds kill-follower,kill-leader,pause-follower -trials 5",
 		"run " + systems(peers.Faults) + " -workload write -rate 2000 -fault kill,pause -duration 4500ms",
 		"slow",
@@ -62,7 +69,7 @@ func suiteCommand(peers Peers) command.Command {
 	}
 	return command.Command{
 		Name:    "suite",
-		Summary: "report on lookups, formation, joins, failovers, a slow node, throughput and latency",
+		Summary: "report on lookups, formation, joins, the hook, failovers, a slow node, throughput and latency",
 		Setup: func(flags command.Flags) command.Run {
 			if html := flags.Lookup("html"); html.Value.String() == "" {
 				root, _ := cluster.Root() // Outside a checkout, the path is relative to the working directory.

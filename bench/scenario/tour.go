@@ -2,94 +2,133 @@ package scenario
 
 import (
 	"context"
-	"os"
-	"strconv"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/internal/lab/check"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
-	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
+)
+
+const (
+	tourWorkers = 16
+	// tourPause is the mean pause of a worker. The nodes need the rest of a small machine to handle the events.
+	tourPause = 20 * time.Millisecond
+	// tourMargin is the number of writes that are acknowledged before an event, and again after it.
+	tourMargin = 100
 )
 
 var tourCommand = command.Command{
 	Name:    "tour",
-	Summary: "write keys, add a node, kill a node, and read every key back (the examples' run.sh)",
+	Summary: "write while nodes of an example join, restart and are killed, and check every key (the examples' run.sh)",
 	Setup: func(flags command.Flags) command.Run {
 		var s cluster.System
-		flags.System(&s, "table", "a ClusterKit system")
+		flags.System(&s, system.TableServer.Name, "sync, async, server-side or tableserver")
 		nodes := flags.Int("nodes", 6, "initial number of nodes")
-		flags.AtLeast("nodes", 2)
-		keys := flags.Int("keys", 1000, "number of keys to write")
+		flags.AtLeast("nodes", 3)
+		keys := flags.Int("keys", 1000, "number of keys to write before the first event")
 		return func(ctx context.Context, env *command.Env) error {
-			say := report.Progress(os.Stdout)
+			if len(s.Programs) == 0 {
+				return fmt.Errorf("%s is not an example: choose another system", s.Name)
+			}
 			spec := cluster.Spec{Nodes: *nodes}
 			return env.WithClient(ctx, s, spec, func(ctx context.Context, t *command.Trial) error {
-				return runTour(ctx, t, say, *keys)
+				t.Check("the store keeps its promise", (&tour{Trial: t}).run(ctx, *keys, t.Nodes()[1:2]))
+				return nil
 			})
 		}
 	},
 }
 
-func runTour(ctx context.Context, t *command.Trial, say func(string, ...any), keys int) error {
-	nodes := len(t.Nodes())
-	say("%d nodes of %s are serving", nodes, t.System.Name)
-	var written check.Acknowledged
-	writeUpTo := func(end int) error {
-		first := written.Len()
-		return workload.ForEach(ctx, 16, end-first, func(ctx context.Context, i int) error {
-			number := strconv.Itoa(first + i)
-			return setWithRetries(ctx, t.Client, &written, "run-"+number, "value-"+number)
-		})
-	}
+// tour checks what the README of an example promises. It causes one event at a time under load. After each, the
+// replicas must converge, and every key must have its last acknowledged value.
+type tour struct {
+	*command.Trial
+	changes check.Changes
+}
 
-	third := keys / 3
-	if err := writeUpTo(third); err != nil {
-		return err
-	}
-	say("%d keys written", third)
+// tourEvent is something that happens to the cluster.
+type tourEvent struct {
+	name  string
+	cause func() error
+	// killed is the node that cause kills, or nil.
+	killed *cluster.Node
+}
 
-	if _, err := t.Inject(ctx, fault.Join, t.Nodes()[0]); err != nil {
-		return err
-	}
-	if err := writeUpTo(2 * third); err != nil {
-		return err
-	}
-	settling, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
+// run writes the first keys and adds a node. It then restarts each of the victims in turn, and kills it twice.
+func (t *tour) run(ctx context.Context, keys int, victims []*cluster.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
 	defer cancel()
-	if err := t.WaitSettled(settling); err != nil {
+	err := workload.ForEach(ctx, tourWorkers, keys, func(ctx context.Context, _ int) error {
+		return t.changes.Make(ctx, t.Client)
+	})
+	if err != nil {
 		return err
 	}
-	say("%s joined while %d more were written, and holds its share", t.Nodes()[nodes].ID, third)
-
-	victim := t.Nodes()[1]
-	if err := victim.Kill(); err != nil {
+	if err := t.verify(ctx, fmt.Sprint(len(t.Nodes()), " nodes are serving"), nil); err != nil {
 		return err
 	}
-	killed := time.Now()
-	if err := writeUpTo(2*third + 1); err != nil {
+	newcomer, err := t.Cluster.AddNode(ctx)
+	if err != nil {
 		return err
 	}
-	say("%s killed; the next write was acknowledged after %v", victim.ID, time.Since(killed).Round(time.Millisecond))
-	if err := writeUpTo(keys); err != nil {
-		return err
+	events := []tourEvent{{name: newcomer.ID + " has joined", cause: newcomer.Start}}
+	for _, n := range victims {
+		events = append(events,
+			tourEvent{name: n.ID + " has restarted", cause: func() error { return errors.Join(n.Stop(), n.Start()) }},
+			tourEvent{name: n.ID + " was killed", cause: n.Kill, killed: n},
+			tourEvent{name: n.ID + " has returned", cause: n.Start},
+			tourEvent{
+				name: n.ID + " was killed and has returned immediately", killed: n,
+				cause: func() error { return errors.Join(n.Kill(), n.Start()) },
+			})
 	}
-	say("%d more written without it", keys-2*third)
-
-	if err := verifyAcknowledged(ctx, t, &written); err != nil {
-		t.Check("no lost writes", err)
-		return nil
+	for _, event := range events {
+		if err := t.visit(ctx, event); err != nil {
+			return fmt.Errorf("%s: %w", event.name, err)
+		}
 	}
-	say("all %d keys read back: 0 missing", keys)
 	return nil
 }
 
-// setWithRetries writes a key for up to 30 s and records the acknowledgement. A retry is safe
-// only if the key never gets another value.
-func setWithRetries(ctx context.Context, client cluster.Client, written *check.Acknowledged, key, value string) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	return written.Write(ctx, client.Set, key, value)
+// visit causes an event under load, and verifies the store.
+func (t *tour) visit(ctx context.Context, event tourEvent) error {
+	primaryOf, err := t.Owners(ctx)
+	if err != nil {
+		return err
+	}
+	config := workload.Config{Workers: tourWorkers, Pause: tourPause, Timeout: time.Minute}
+	load := workload.Start(ctx, config, func(ctx context.Context, _ *workload.Op) error {
+		return t.changes.Make(ctx, t.Client)
+	})
+	defer load.Stop()
+	if err := errors.Join(t.changes.Wait(ctx, tourMargin), event.cause()); err != nil {
+		return err
+	}
+	caused := time.Now()
+	if event.killed == nil || event.killed.Running() { // Replacing a node that stays down can take a minute.
+		if err := t.Settle(ctx); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(t.changes.Wait(ctx, tourMargin), load.Stop().Err()); err != nil {
+		return err
+	}
+	return t.verify(ctx, event.name, func(key string, sent time.Time) bool {
+		return t.System.Asynchronous && event.killed != nil && primaryOf(key) == event.killed && sent.Before(caused)
+	})
+}
+
+func (t *tour) verify(ctx context.Context, event string, mayLose func(key string, sent time.Time) bool) error {
+	if err := check.ReplicasAgree(ctx, t.Cluster); err != nil {
+		return err
+	}
+	made, lost, err := t.changes.Verify(ctx, t.Client, mayLose)
+	if err == nil {
+		t.Logf("%s: %d operations, %d lost; the replicas agree, and every key was read back", event, made, lost)
+	}
+	return err
 }

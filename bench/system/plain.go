@@ -17,7 +17,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Plain is the library without a store. Its nodes serve a PlainStatus at the root of their KV port.
+// Plain is the library without a store. Its nodes register OnPartitionChange, with nothing to copy. On their KV port,
+// they serve a PlainStatus and the calls of that hook.
 var Plain = withEnv(
 	cluster.System{Name: plainName, Durability: "stores no data", Start: startPlain, Serve: servePlain},
 	cluster.ServeVariable, plainName)
@@ -93,13 +94,51 @@ func servePlain(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	return serve(ctx, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) http.Handler {
-		ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
+		mux := http.NewServeMux()
+		mux.Handle("/calls", recordHookCalls(ck))
 		var status atomic.Pointer[PlainStatus]
 		tracker.Go(func() { trackStatus(ctx, ck, &status) })
-		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 			_ = json.NewEncoder(w).Encode(status.Load()) // the client retries
 		})
+		return mux
 	})
+}
+
+// HookCall is a call of OnPartitionChange on a Plain node.
+type HookCall struct {
+	At time.Time
+	// CopyTo is the ID of the node that must copy the partition.
+	CopyTo string
+}
+
+// recordHookCalls registers OnPartitionChange, and returns a handler that lists its calls.
+func recordHookCalls(ck *clusterkit.ClusterKit) http.HandlerFunc {
+	var mu sync.Mutex
+	var calls []HookCall
+	ck.OnPartitionChange(func(_ string, _, copyTo *clusterkit.Node) {
+		mu.Lock()
+		defer mu.Unlock()
+		calls = append(calls, HookCall{At: time.Now(), CopyTo: copyTo.ID})
+	})
+	return func(w http.ResponseWriter, _ *http.Request) {
+		mu.Lock()
+		defer mu.Unlock()
+		_ = json.NewEncoder(w).Encode(calls) // the client retries
+	}
+}
+
+// WaitHookCalls waits until a Plain node has called its hook since the given time, and returns these calls in order.
+func WaitHookCalls(ctx context.Context, n *cluster.Node, since time.Time) (calls []HookCall, err error) {
+	err = cluster.Poll(ctx, "OnPartitionChange on "+n.ID, func() error {
+		err := n.Do(ctx, http.MethodGet, cluster.KV, "/calls", nil, &calls)
+		calls = slices.DeleteFunc(calls, func(call HookCall) bool { return call.At.Before(since) })
+		if err == nil && len(calls) == 0 {
+			return errors.New("it has not fired")
+		}
+		return err
+	})
+	return calls, err
 }
 
 // trackStatus publishes a new status after each change of the topology.

@@ -15,9 +15,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
+	asyncclient "github.com/skshohagmiah/clusterkit/examples/async/client"
 	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
 	tableserver "github.com/skshohagmiah/clusterkit/examples/tableserver/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/lab/check"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
@@ -67,6 +69,10 @@ func dialWithCertificate(t *testing.T, s cluster.System, c *cluster.Cluster, fil
 	switch s.Name {
 	case Sync.Name:
 		result.contextClient, err = syncclient.NewClient(seeds(c), option)
+	case Async.Name:
+		result.contextClient, err = asyncclient.NewClient(seeds(c), option)
+	case ServerSide.Name:
+		return HTTPClient(c.Nodes()[:1])
 	default:
 		result.contextClient, err = tableserver.NewClient(seeds(c), option)
 	}
@@ -88,7 +94,7 @@ func fetch(url string, config *tls.Config) (status int, body string) {
 }
 
 func TestExamples_ReplicateWithCertificatesAndProtectInternalPaths(t *testing.T) {
-	for _, s := range []cluster.System{Sync, TableServer} {
+	for _, s := range []cluster.System{Sync, Async, ServerSide, TableServer} {
 		t.Run(s.Name, func(t *testing.T) {
 			ctx, c, files := newSecuredCluster(t, s, 3)
 			must(t, c.Form(ctx))
@@ -108,6 +114,7 @@ func TestExamples_ReplicateWithCertificatesAndProtectInternalPaths(t *testing.T)
 					}
 				}
 			}
+			must(t, check.ReplicasAgree(ctx, c))
 			must(t, c.Nodes()[1].Kill())
 			for i := range securedKeys {
 				if value, err := store.Get(ctx, fmt.Sprint("key-", i)); err != nil || value != fmt.Sprint(i) {

@@ -115,12 +115,12 @@ func TestAcknowledged_FindsMissingAndWrongValues(t *testing.T) {
 	}
 }
 
-func TestCompareRecordCounts(t *testing.T) {
-	equal, unequal := map[string][]int{"p": {2, 2}}, map[string][]int{"p": {2, 3}}
-	if err := compareRecordCounts(equal, 1); err != nil {
+func TestCompareContents(t *testing.T) {
+	equal, unequal := map[string][]string{"p": {"a", "a"}}, map[string][]string{"p": {"a", "b"}}
+	if err := compareContents(equal, 1); err != nil {
 		t.Error(err)
 	}
-	if compareRecordCounts(unequal, 1) == nil || compareRecordCounts(equal, 2) == nil {
-		t.Error("unequal counts or a missing partition were accepted")
+	if compareContents(unequal, 1) == nil || compareContents(equal, 2) == nil {
+		t.Error("unequal contents or a missing partition were accepted")
 	}
 }

@@ -54,30 +54,22 @@ func (a *Acknowledged) Len() int {
 // Missing reads every key and returns the absent ones. It retries a failed read until ctx ends.
 // A key with a wrong value is an error.
 func (a *Acknowledged) Missing(ctx context.Context, client cluster.Client) ([]string, error) {
-	const readers = 16
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	keys := slices.Collect(maps.Keys(a.values))
-	missing := make([][]string, readers)
-	errs := make([]error, readers)
-	var wg sync.WaitGroup
-	for reader := range readers {
-		wg.Go(func() {
-			for i := reader; i < len(keys) && errs[reader] == nil; i += readers {
-				value, err := readWithRetries(ctx, client, keys[i])
-				switch {
-				case err != nil:
-					errs[reader] = err
-				case value == "":
-					missing[reader] = append(missing[reader], keys[i])
-				case value != a.values[keys[i]]:
-					errs[reader] = fmt.Errorf("%s is %.40q, want %.40q", keys[i], value, a.values[keys[i]])
-				}
-			}
-		})
+	values, err := readAll(ctx, client, keys)
+	if err != nil {
+		return nil, err
 	}
-	wg.Wait()
-	return slices.Concat(missing...), errors.Join(errs...)
+	var missing []string
+	for i, key := range keys {
+		if values[i] == "" {
+			missing = append(missing, key)
+		} else if values[i] != a.values[key] {
+			err = fmt.Errorf("%s is %.40q, want %.40q", key, values[i], a.values[key])
+		}
+	}
+	return missing, err
 }
 
 // Verify is like Missing, but an absent key is an error too. So is an empty set of writes, which proves nothing.
@@ -92,6 +84,23 @@ func (a *Acknowledged) Verify(ctx context.Context, client cluster.Client) error 
 	return err
 }
 
+// readAll returns the value of each key.
+func readAll(ctx context.Context, client cluster.Client, keys []string) ([]string, error) {
+	const readers = 16
+	values := make([]string, len(keys))
+	errs := make([]error, readers)
+	var wg sync.WaitGroup
+	for reader := range readers {
+		wg.Go(func() {
+			for i := reader; i < len(keys) && errs[reader] == nil; i += readers {
+				values[i], errs[reader] = readWithRetries(ctx, client, keys[i])
+			}
+		})
+	}
+	wg.Wait()
+	return values, errors.Join(errs...)
+}
+
 func readWithRetries(ctx context.Context, client cluster.Client, key string) (value string, err error) {
 	err = cluster.Poll(ctx, "a read of "+key, func() (err error) {
 		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -102,16 +111,16 @@ func readWithRetries(ctx context.Context, client cluster.Client, key string) (va
 	return value, err
 }
 
-// ReplicasAgree waits until all in-sync replicas of each partition hold the same number of records.
-// The nodes must serve /kv/stats, as examples/tableserver does.
+// ReplicasAgree waits until all in-sync replicas of each partition hold the same number of keys, and have the same
+// digest if they report one. The nodes must serve /kv/stats, as the examples do.
 func ReplicasAgree(ctx context.Context, c *cluster.Cluster) error {
 	return cluster.Poll(ctx, "the replicas to agree", func() error {
-		records := make(map[string][]int)
+		contents := make(map[string][]string)
 		for _, n := range c.Running() {
 			var stats struct {
 				Partitions []struct {
-					Partition, Role  string
-					Keys, Tombstones int
+					Partition, Role, Digest string
+					Keys                    int
 				}
 			}
 			if err := n.Do(ctx, http.MethodGet, cluster.KV, "/kv/stats", nil, &stats); err != nil {
@@ -119,22 +128,22 @@ func ReplicasAgree(ctx context.Context, c *cluster.Cluster) error {
 			}
 			for _, p := range stats.Partitions {
 				if p.Role == "primary" || p.Role == topology.ReplicaInSync.String() {
-					records[p.Partition] = append(records[p.Partition], p.Keys+p.Tombstones)
+					contents[p.Partition] = append(contents[p.Partition], fmt.Sprintf("%d keys %s", p.Keys, p.Digest))
 				}
 			}
 		}
-		return compareRecordCounts(records, c.Spec.Partitions)
+		return compareContents(contents, c.Spec.Partitions)
 	})
 }
 
-func compareRecordCounts(records map[string][]int, partitions int) error {
-	for partition, counts := range records {
-		if slices.Min(counts) != slices.Max(counts) {
-			return fmt.Errorf("the replicas of %s hold %v records", partition, counts)
+func compareContents(contents map[string][]string, partitions int) error {
+	for partition, replicas := range contents {
+		if slices.Min(replicas) != slices.Max(replicas) {
+			return fmt.Errorf("the replicas of %s hold %q", partition, replicas)
 		}
 	}
-	if len(records) != partitions {
-		return fmt.Errorf("only %d of %d partitions have an in-sync replica", len(records), partitions)
+	if len(contents) != partitions {
+		return fmt.Errorf("only %d of %d partitions have an in-sync replica", len(contents), partitions)
 	}
 	return nil
 }

@@ -22,6 +22,8 @@ type System struct {
 	Durability string
 	// Linearizable is true if the system promises linearizable reads and writes.
 	Linearizable bool
+	// Asynchronous is true for an example whose primary acknowledges a write before it replicates it.
+	Asynchronous bool
 	// Programs lists the directories that Start passes to Build.
 	Programs []string
 	// Start starts the nodes and waits until they serve. On failure it leaves no process running.
