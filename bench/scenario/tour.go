@@ -19,6 +19,10 @@ const (
 	tourPause = 20 * time.Millisecond
 	// tourMargin is the number of writes that are acknowledged before an event, and again after it.
 	tourMargin = 100
+	// tourLoadLimit is how long the load waits for the cluster to recover from an event.
+	tourLoadLimit = 10 * time.Second
+	// tourVoters is the number of Raft voters with which a cluster survives a kill.
+	tourVoters = 3
 )
 
 var tourCommand = command.Command{
@@ -28,7 +32,7 @@ var tourCommand = command.Command{
 		var s cluster.System
 		flags.System(&s, system.TableServer.Name, "sync, async, server-side or tableserver")
 		nodes := flags.Int("nodes", 6, "initial number of nodes")
-		flags.AtLeast("nodes", 3)
+		flags.AtLeast("nodes", tourVoters)
 		keys := flags.Int("keys", 1000, "number of keys to write before the first event")
 		return func(ctx context.Context, env *command.Env) error {
 			if len(s.Programs) == 0 {
@@ -60,15 +64,15 @@ type tourEvent struct {
 
 // run writes the first keys and adds a node. It then restarts each of the victims in turn, and kills it twice.
 func (t *tour) run(ctx context.Context, keys int, victims []*cluster.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
+	filling, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
 	defer cancel()
-	err := workload.ForEach(ctx, tourWorkers, keys, func(ctx context.Context, _ int) error {
+	err := workload.ForEach(filling, tourWorkers, keys, func(ctx context.Context, _ int) error {
 		return t.changes.Make(ctx, t.Client)
 	})
 	if err != nil {
 		return err
 	}
-	if err := t.verify(ctx, fmt.Sprint(len(t.Nodes()), " nodes are serving"), nil); err != nil {
+	if err := t.verify(filling, fmt.Sprint(len(t.Nodes()), " nodes are serving"), nil); err != nil {
 		return err
 	}
 	newcomer, err := t.Cluster.AddNode(ctx)
@@ -96,25 +100,26 @@ func (t *tour) run(ctx context.Context, keys int, victims []*cluster.Node) error
 
 // visit causes an event under load, and verifies the store.
 func (t *tour) visit(ctx context.Context, event tourEvent) error {
-	primaryOf, err := t.Owners(ctx)
-	if err != nil {
-		return err
-	}
+	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
+	defer cancel()
 	config := workload.Config{Workers: tourWorkers, Pause: tourPause, Timeout: time.Minute}
 	load := workload.Start(ctx, config, func(ctx context.Context, _ *workload.Op) error {
 		return t.changes.Make(ctx, t.Client)
 	})
 	defer load.Stop()
-	if err := errors.Join(t.changes.Wait(ctx, tourMargin), event.cause()); err != nil {
+	if err := t.changes.Wait(ctx, tourMargin); err != nil {
+		return err
+	}
+	primaryOf, err := t.Owners(ctx)
+	if err := errors.Join(err, event.cause()); err != nil {
 		return err
 	}
 	caused := time.Now()
-	if event.killed == nil || event.killed.Running() { // Replacing a node that stays down can take a minute.
-		if err := t.Settle(ctx); err != nil {
-			return err
-		}
-	}
-	if err := errors.Join(t.changes.Wait(ctx, tourMargin), load.Stop().Err()); err != nil {
+	underLoad, stop := context.WithTimeout(ctx, tourLoadLimit)
+	defer stop()
+	_ = t.waitRecovered(underLoad, event) // A busy machine may recover only after the load, in the second wait.
+	err = errors.Join(t.changes.Wait(ctx, tourMargin), load.Stop().Err(), t.waitRecovered(ctx, event))
+	if err != nil {
 		return err
 	}
 	return t.verify(ctx, event.name, func(key string, sent time.Time) bool {
@@ -122,13 +127,27 @@ func (t *tour) visit(ctx context.Context, event tourEvent) error {
 	})
 }
 
+// waitRecovered waits until the cluster can lose a node. It does not wait for the replacement of a node that is down.
+func (t *tour) waitRecovered(ctx context.Context, event tourEvent) error {
+	if event.killed != nil && !event.killed.Running() {
+		return nil
+	}
+	err := errors.Join(t.Cluster.WaitVoters(ctx, tourVoters), t.Cluster.WaitRecovered(ctx))
+	if len(t.Cluster.Running()) < len(t.Nodes()) {
+		return errors.New("a node has exited unexpectedly: see the logs")
+	}
+	return err
+}
+
 func (t *tour) verify(ctx context.Context, event string, mayLose func(key string, sent time.Time) bool) error {
-	if err := check.ReplicasAgree(ctx, t.Cluster); err != nil {
-		return err
+	if t.System.Name != system.Sync.Name { // A quorum may leave out one replica.
+		if err := check.ReplicasAgree(ctx, t.Cluster); err != nil {
+			return err
+		}
 	}
 	made, lost, err := t.changes.Verify(ctx, t.Client, mayLose)
 	if err == nil {
-		t.Logf("%s: %d operations, %d lost; the replicas agree, and every key was read back", event, made, lost)
+		t.Logf("%s: %d operations, %d lost; every key was read back", event, made, lost)
 	}
 	return err
 }

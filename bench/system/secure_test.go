@@ -114,7 +114,9 @@ func TestExamples_ReplicateWithCertificatesAndProtectInternalPaths(t *testing.T)
 					}
 				}
 			}
-			must(t, check.ReplicasAgree(ctx, c))
+			if s.Asynchronous {
+				must(t, check.ReplicasAgree(ctx, c))
+			}
 			must(t, c.Nodes()[1].Kill())
 			for i := range securedKeys {
 				if value, err := store.Get(ctx, fmt.Sprint("key-", i)); err != nil || value != fmt.Sprint(i) {

@@ -99,13 +99,17 @@ func Sleep(ctx context.Context, d time.Duration) error {
 // Poll calls try every 10 ms until it returns nil. If ctx ends first, the error names the
 // awaited condition and includes the last error of try.
 func Poll(ctx context.Context, condition string, try func() error) error {
+	var last error
 	for {
 		err := try()
 		if err == nil {
 			return nil
 		}
+		if last == nil || ctx.Err() == nil { // An interrupted try says nothing about the condition.
+			last = err
+		}
 		if Sleep(ctx, 10*time.Millisecond) != nil {
-			return fmt.Errorf("waiting for %s: %w: %w", condition, ctx.Err(), err)
+			return fmt.Errorf("waiting for %s: %w: %w", condition, ctx.Err(), last)
 		}
 	}
 }
