@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a cluster of the async example: write, join a node, kill a node, verify.
+# Runs a cluster of the async example: adds, restarts and kills nodes under load, and checks every key.
 # usage: run.sh [nodes] [operations]
 set -euo pipefail
 cd "$(dirname "$0")/../../bench"

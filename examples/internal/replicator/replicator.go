@@ -188,8 +188,13 @@ func (r *Replicator) replicate(partitionID string, keys map[string]bool) error {
 	next := r.pool.Send(request, replicas...)
 	token := clusterkit.FencingToken{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch}
 	for range replicas {
+		result := next(r.ctx)
+		if result.Err != nil && r.ctx.Err() == nil {
+			// The connection may be from before the replica's restart. The pool now dials a new one.
+			_, result.Err = r.pool.Call(r.ctx, result.Node, request)
+		}
 		// A replica with a gap must not become the primary. Its OnPartitionChange hook copies the partition again.
-		if result := next(r.ctx); result.Err != nil {
+		if result.Err != nil {
 			if err := r.ck.MarkOutOfSync(r.ctx, token, result.Node); err != nil {
 				return err
 			}

@@ -1,0 +1,6 @@
+#!/usr/bin/env bash
+# Runs a cluster of the server-side example: adds, restarts and kills nodes under load, and checks every key.
+# usage: run.sh [nodes] [operations]
+set -euo pipefail
+cd "$(dirname "$0")/../../bench"
+exec go run . tour -system server-side -nodes "${1:-6}" -keys "${2:-1000}"
