@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,10 +59,20 @@ func TestTour_PrimaryOnlyTableLosesOnlyRecentWritesAndSaysSo(t *testing.T) {
 	must(t, tour.Cluster.Post(t.Context(), "/tables/kv/alter", map[string]bool{"primary_only": true}))
 	tour.System.Asynchronous = true
 	must(t, tour.run(t.Context(), tourKeys, tour.Nodes()[1:2]))
+
+	// On a busy machine, the tour's victim may have been too slow to be a primary.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	primary, err := tour.Cluster.Primary(ctx, "first")
+	must(t, err)
+	must(t, primary.Kill())
 	hasWarned := func(n *cluster.Node) bool { return strings.Contains(n.Output(), "may have lost the last writes") }
-	if !slices.ContainsFunc(tour.Nodes(), hasWarned) {
-		t.Error("no node has reported a possible loss")
-	}
+	must(t, cluster.Poll(ctx, "the report of a possible loss", func() error {
+		if !slices.ContainsFunc(tour.Nodes(), hasWarned) {
+			return errors.New("no node has logged one")
+		}
+		return nil
+	}))
 }
 
 // forgetsDeletes acknowledges deletes without sending them.

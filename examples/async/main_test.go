@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	sdk "github.com/skshohagmiah/clusterkit/client"
@@ -11,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/internal/storetest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var must = storetest.Must
@@ -31,6 +33,26 @@ func TestAsync_PlannedChangesLoseNothing(t *testing.T) {
 		if err := kv.Set("k", "v"); !errors.Is(err, sdk.ErrClosed) {
 			t.Errorf("after Close: got %v", err)
 		}
+	})
+}
+
+// The primaries still have connections to the node's previous process.
+func TestAsync_RestartedReplicaDoesNotCountAsLagging(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := storetest.Start(t, 3, open)
+		c.Node(0).OnEvent(func(event topology.Event) {
+			if event.Kind == topology.EventSuspension {
+				t.Errorf("got the event %+v", event)
+			}
+		})
+		kv := client.New(c.Client())
+		c.UnderLoad(storetest.PutWith(kv), func() {})
+		time.Sleep(time.Second)
+		must(t, c.Stop(2))
+		c.Restart(2)
+		c.WaitHealthy()
+		c.UnderLoad(storetest.PutWith(kv), func() {}, func() { time.Sleep(time.Second) })
+		must(t, kv.Close())
 	})
 }
 
