@@ -12,7 +12,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/internal/storetest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var must = storetest.Must
@@ -40,18 +39,17 @@ func TestAsync_PlannedChangesLoseNothing(t *testing.T) {
 func TestAsync_RestartedReplicaDoesNotCountAsLagging(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := storetest.Start(t, 3, open)
-		c.Node(0).OnEvent(func(event topology.Event) {
-			if event.Kind == topology.EventSuspension {
-				t.Errorf("got the event %+v", event)
-			}
-		})
 		kv := client.New(c.Client())
 		c.UnderLoad(storetest.PutWith(kv), func() {})
 		time.Sleep(time.Second)
 		must(t, c.Stop(2))
 		c.Restart(2)
 		c.WaitHealthy()
-		c.UnderLoad(storetest.PutWith(kv), func() {}, func() { time.Sleep(time.Second) })
+		time.Sleep(time.Second)
+		c.Node(2).OnPartitionChange(func(partitionID string, _, copyTo *clusterkit.Node) {
+			t.Errorf("%s must copy %s again", copyTo.ID, partitionID)
+		})
+		c.UnderLoad(storetest.PutWith(kv), func() {})
 		must(t, kv.Close())
 	})
 }
