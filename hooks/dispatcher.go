@@ -75,7 +75,7 @@ const (
 	// worker slot while the cluster has no leader.
 	ackTimeout = 5 * time.Second
 
-	// lastRevocationTimeout limits the revocations of a stopping node. The hooks have the rest of StopTimeout to return.
+	// lastRevocationTimeout limits the revocations of a stopping node. It leaves the hooks time to return.
 	lastRevocationTimeout = StopTimeout * 3 / 4
 
 	// startCountShift is the position of the start count, the upper 32 bits of an incarnation.

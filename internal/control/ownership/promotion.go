@@ -13,8 +13,8 @@ import (
 // The application's work runs only on a store that its OnTransition hooks have promoted.
 //
 // Suppose that this node becomes the primary of partition-3, and that the hook needs a second to make a database
-// writable. The node owns the partition at once, so its tables serve. Writes, reads, requests and jobs wait for that
-// second. When the role ends, they end first, and the hook then demotes the database.
+// writable. The node owns the partition immediately, so its tables serve. Writes, reads, requests and jobs wait for
+// that second. When the role ends, they end first, and the hook then demotes the database.
 
 var errNotPromoted = errors.New("the primary's OnTransition hook has not succeeded yet")
 
