@@ -4,6 +4,7 @@ version: "2"
 
 run:
   relative-path-mode: cfg
+  build-tags: [redis] # the tests that need redis-server
 
 issues:
   max-issues-per-linter: 0

@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 quick="vet components features"
-ci="lint system models race crashes"
+ci="lint system models race crashes redis"
 long="full matrix matrix-short-lease sequences mutations histories engine-histories race-system race-tables race-rest
 	portable peers gin sqlite cross release-check faults upgrade monitoring attack page"
 
@@ -106,6 +106,10 @@ step_race() { ## the race detector on the concurrent components, and on each fea
 
 step_crashes() { ## four faults on real processes; skipped where network namespaces are not allowed
 	make -s faults ONLY=kill-leader,cut-leader,restart-all,disk-eio-store
+}
+
+step_redis() { ## examples/redis on real processes; needs redis-server
+	in_modules examples run_tests -count=1 -tags redis ./redis
 }
 
 # The long tier. Some steps measure time, CPU or memory, and need an idle machine.

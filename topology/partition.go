@@ -66,8 +66,8 @@ type Replica struct {
 	Node string
 	// State is the replication state.
 	State ReplicaState
-	// Session identifies the replica's latest attempt to copy the partition, or to leave it. A later attempt has a
-	// higher number. The cluster uses it to reject the result of an earlier attempt.
+	// Session identifies the replica's latest attempt to copy the partition, or to leave it. It is the topology
+	// version in which the attempt began. The cluster uses it to reject the result of an earlier attempt.
 	Session uint64
 	// Problem is the error that last put the replica into ReplicaError. It stays set while the copy is retried.
 	Problem string

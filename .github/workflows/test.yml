@@ -26,7 +26,8 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: make test
-      - run: scripts/test.sh system models race
+      - run: sudo apt-get update && sudo apt-get install -y redis-server
+      - run: scripts/test.sh system models race redis
       - run: TIMING=false scripts/test.sh peers gin sqlite upgrade cross release-check
 
   # Windows has no make, so this job calls go test itself.

@@ -1,0 +1,79 @@
+// Command redis shards and replicates keys over Redis servers, one beside each node. README.md explains it.
+package main
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+// maxValueBytes keeps the pages of a copy small.
+const maxValueBytes = 64 << 10
+
+func main() {
+	self := clusterkit.Node{ID: os.Getenv("NODE_ID"), Services: map[string]string{"redis": os.Getenv("REDIS_ADDR")}}
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: self.ID, Services: self.Services, DataDir: os.Getenv("DATA_DIR"), JoinAddr: os.Getenv("JOIN_ADDR"),
+		HTTPAddr: os.Getenv("HTTP_ADDR"), RaftAddr: os.Getenv("RAFT_ADDR"), GossipAddr: os.Getenv("GOSSIP_ADDR"),
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	s := &store{ck: ck, self: self}
+	ck.OnTransition(s.onTransition)
+	if err := s.check(context.Background()); err != nil { // The server may have restarted while the node was down.
+		log.Fatalf("cannot use the server at REDIS_ADDR: %v", err)
+	}
+	go s.watch(context.Background())
+
+	mux := http.NewServeMux()
+	mux.Handle("GET /{key}", ck.Route("get", keyOf, http.HandlerFunc(s.get)))
+	mux.Handle("PUT /{key}", ck.Route("put", keyOf, http.HandlerFunc(s.put)))
+	mux.Handle("DELETE /{key}", ck.Route("delete", keyOf, http.HandlerFunc(s.delete)))
+	addr := cmp.Or(os.Getenv("KV_ADDR"), "127.0.0.1:9080")
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := ck.Run(ctx, &http.Server{Addr: addr, Handler: mux, ReadHeaderTimeout: 5 * time.Second}); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func keyOf(r *http.Request) string { return r.PathValue("key") }
+
+func (s *store) get(w http.ResponseWriter, r *http.Request) {
+	value, found, err := s.read(r.Context(), keyOf(r))
+	switch {
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	case !found:
+		http.NotFound(w, r)
+	default:
+		w.Header().Set("Content-Type", "application/octet-stream")
+		_, _ = io.WriteString(w, value) //#nosec G705 -- the response is not HTML
+	}
+}
+
+// put and delete fail with 502, because a route's 503 promises that nothing was done.
+func (s *store) put(w http.ResponseWriter, r *http.Request) {
+	value, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxValueBytes))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	} else if err := s.write(r.Context(), keyOf(r), valueMark+string(value)); err != nil {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+	}
+}
+
+func (s *store) delete(w http.ResponseWriter, r *http.Request) {
+	if err := s.write(r.Context(), keyOf(r), tombstone); err != nil {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+	}
+}

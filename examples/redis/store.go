@@ -1,0 +1,164 @@
+package main
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"log"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	minCopies     = 2
+	redisTimeout  = time.Second
+	checkInterval = 100 * time.Millisecond
+	// A record is a version, followed by valueMark and the value, or by tombstone.
+	valueMark = "="
+	tombstone = "-"
+)
+
+//go:embed store.lua
+var scriptSource string
+var script = redis.NewScript(scriptSource)
+
+// store replicates partitions between the Redis servers of all nodes.
+type store struct {
+	ck       *clusterkit.ClusterKit
+	self     clusterkit.Node
+	sequence atomic.Uint64 // orders the writes of an epoch, which has only one primary process
+	clients  sync.Map      // a *redis.Client for each address
+}
+
+// call runs an operation of store.lua on the server beside a node.
+func (s *store) call(
+	ctx context.Context, node clusterkit.Node, operation, partition string, epoch uint64, args ...any,
+) *redis.Cmd {
+	addr := node.Service("redis")
+	client, ok := s.clients.Load(addr)
+	if !ok { // Retries are off, because a write should leave a failed replica behind instead of waiting for it.
+		options := &redis.Options{Addr: addr, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true}
+		client, _ = s.clients.LoadOrStore(addr, redis.NewClient(options))
+	}
+	ctx, cancel := context.WithTimeout(ctx, redisTimeout)
+	defer cancel()
+	keys := []string{node.ID + ":state", node.ID + ":" + partition}
+	return script.Run(ctx, client.(*redis.Client), keys, append([]any{operation, partition, digits(epoch)}, args...)...)
+}
+
+// digits formats numbers so that they compare correctly as strings.
+func digits(n uint64) string { return fmt.Sprintf("%020d", n) }
+
+func (s *store) read(ctx context.Context, key string) (value string, found bool, err error) {
+	err = s.ck.Read(ctx, key, func(p *clusterkit.Partition) error {
+		content, err := s.call(ctx, s.self, "read", p.ID, p.Epoch, key).Text()
+		value, found = strings.CutPrefix(content, valueMark)
+		return err
+	})
+	return value, found, err
+}
+
+// write stores a value or a tombstone on all replicas, even if the client hangs up between two of them.
+func (s *store) write(ctx context.Context, key, content string) error {
+	return s.ck.Write(context.WithoutCancel(ctx), key, func(ctx context.Context, token clusterkit.FencingToken) error {
+		record := digits(token.Epoch) + digits(s.sequence.Add(1)) + content
+		lastCopy, err := s.call(ctx, s.self, "merge", token.PartitionID, token.Epoch, key, record).Uint64()
+		if err != nil {
+			return err
+		}
+		return s.replicate(ctx, token, lastCopy, key, record)
+	})
+}
+
+// replicate sends a stored record to the replicas. lastCopy is the topology version of the last copy that may lack it.
+func (s *store) replicate(ctx context.Context, t clusterkit.FencingToken, lastCopy uint64, key, record string) error {
+	if err := s.ck.WaitVersion(ctx, lastCopy); err != nil { // GetReplicas must include the learner of that copy.
+		return err
+	}
+	partition := s.ck.Snapshot().Partitions[t.Partition]
+	copies := 1
+	for _, node := range s.ck.GetReplicas(partition) {
+		switch replica := partition.Replica(node.ID); {
+		case replica == nil || replica.State == topology.ReplicaLearner && replica.Session > lastCopy:
+			// Its copy had not begun, and so will bring the record. This keeps writes fast while its server is down.
+		case s.call(ctx, node, "merge", t.PartitionID, t.Epoch, key, record).Err() != nil:
+			if err := s.ck.MarkOutOfSync(ctx, t, node.ID); err != nil {
+				return err
+			}
+		case replica.State == topology.ReplicaInSync: // A learner does not count, because it could not take over.
+			copies++
+		}
+	}
+	if copies < minCopies {
+		return errors.New("the write is on too few servers, and may be lost: repeat it when more are in sync")
+	}
+	return nil
+}
+
+// onTransition needs no server to give up a role, so the roles can leave a node whose server is down.
+func (s *store) onTransition(ctx context.Context, t clusterkit.Transition) error {
+	switch t.After {
+	case clusterkit.RoleLearner:
+		return s.copyPartition(ctx, t)
+	case clusterkit.RolePrimary:
+		return s.call(ctx, s.self, "promote", t.PartitionID, t.Epoch, digits(t.Version)).Err()
+	case clusterkit.RoleNone:
+		return s.call(ctx, s.self, "drop", t.PartitionID, t.Epoch).Err()
+	}
+	return nil
+}
+
+// copyPartition merges the primary's records into those that this node has, one page at a time.
+func (s *store) copyPartition(ctx context.Context, t clusterkit.Transition) error {
+	if err := s.call(ctx, s.self, "check", "", 0).Err(); err != nil {
+		return err // A scan would make the primary send its writes to a broken server.
+	}
+	for cursor := "0"; ; {
+		page, err := s.call(ctx, *t.Primary, "scan", t.PartitionID, t.Epoch, digits(t.Version), cursor).Slice()
+		if err != nil {
+			return err
+		}
+		cursor = page[0].(string)
+		err = s.call(ctx, s.self, "merge", t.PartitionID, t.Epoch, page[1].([]any)...).Err()
+		if err != nil || cursor == "0" {
+			return err
+		}
+	}
+}
+
+// check returns nil if this node's server works. One that has lost data refuses all calls until the loss is reported.
+func (s *store) check(ctx context.Context) error {
+	if err := s.call(ctx, s.self, "check", "", 0).Err(); !redis.HasErrorPrefix(err, "LOST") {
+		return err
+	}
+	if err := s.ck.ReportDataLoss(ctx); err != nil {
+		return err
+	}
+	return s.call(ctx, s.self, "adopt", "", 0).Err()
+}
+
+// watch tells the cluster when this node's server fails or recovers, until ctx is done.
+func (s *store) watch(ctx context.Context) {
+	reported, confirmed := clusterkit.ImpairmentNone, true
+	for ; ctx.Err() == nil; time.Sleep(checkInterval) {
+		impairment := clusterkit.ImpairmentNone
+		if err := s.check(ctx); err != nil {
+			impairment = clusterkit.ImpairmentStoreDown
+			if impairment != reported {
+				log.Printf("cannot use Redis: %v", err)
+			}
+		}
+		if impairment != reported || !confirmed {
+			reported = impairment
+			confirmed = s.ck.ReportImpairment(ctx, impairment) == nil
+		}
+	}
+}
