@@ -99,7 +99,7 @@ func (a *attempt) send(request *http.Request, body io.ReadCloser) (*http.Respons
 		out.URL.Scheme = "https"
 	}
 
-	response, err := a.client.owners.RoundTrip(out)
+	response, err := a.client.http.Transport.RoundTrip(out)
 	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	switch {
 	case isUntrusted, a.state.Load() == attemptNew && a.ctx.Err() == nil:

@@ -17,8 +17,8 @@ type requestBody struct {
 	loan   *bodyLoan     // the latest loan, if the request has no GetBody
 }
 
-// lend returns the body for the attempt that ends with ctx.
-func (b *requestBody) lend(ctx context.Context, request *http.Request) io.ReadCloser {
+// forAttempt returns the body for the attempt that ends with ctx.
+func (b *requestBody) forAttempt(ctx context.Context, request *http.Request) io.ReadCloser {
 	body := b.unread
 	if body == noBody {
 		return body

@@ -28,11 +28,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// Defaults of the options.
-const (
-	defaultPollInterval = 30 * time.Second
-	defaultMaxIdleConns = 256
-)
+const defaultPollInterval = 30 * time.Second
 
 // Settings of the HTTP transport.
 const (
@@ -40,9 +36,8 @@ const (
 	tcpKeepAlive        = 15 * time.Second
 	tlsHandshakeTimeout = 5 * time.Second
 	idleConnTimeout     = 90 * time.Second
-	// pingInterval is how long an HTTP/2 connection may be silent before a ping, and then before it is closed.
-	// A request that times out leaves the connection open, so later ones would use it after a firewall has dropped it.
-	pingInterval = 5 * time.Second
+	// maxIdleConns is the limit for each node. A pool grows only to the number of concurrent requests.
+	maxIdleConns = 1024
 )
 
 // Client routes requests to the nodes of one cluster. Create it with New and release it with
@@ -58,13 +53,12 @@ type Client struct {
 	refresh   chan struct{} // capacity 1; tells pollLoop that the routes are stale
 	createdAt time.Time
 
-	http            *http.Client    // for the application; it uses DialContext
-	owners          *http.Transport // for Transport
-	plain           apiClient       // dials an address without a check: for seeds, and for the check itself
-	verified        apiClient       // dials a node's advertised address after a check
-	tunneled        apiClient       // reaches a node through a seed
-	firstSeed       atomic.Int64    // the index of the seed to ask for the next tunnel
-	reachedDirectly atomic.Bool     // a node has responded at its advertised address
+	http            *http.Client // for the application; it uses DialContext
+	plain           apiClient    // dials an address without a check: for seeds, and for the check itself
+	verified        apiClient    // dials a node's advertised address after a check
+	tunneled        apiClient    // reaches a node through a seed
+	firstSeed       atomic.Int64 // the index of the seed to ask for the next tunnel
+	reachedDirectly atomic.Bool  // a node has responded at its advertised address
 
 	clusterChanged atomic.Pointer[ClusterChangedError] // see Err
 
@@ -92,7 +86,6 @@ type options struct {
 	logger         *slog.Logger
 	pollInterval   time.Duration
 	hashTags       bool
-	maxIdleConns   int
 	dial           func(ctx context.Context, network, addr string) (net.Conn, error)
 	pollOnly       bool
 	tracerProvider trace.TracerProvider
@@ -160,10 +153,6 @@ func WithPollInterval(d time.Duration) Option { return func(o *options) { o.poll
 // WithHashTags makes Transport hash only the hash tag of a key. Use it if the route has clusterkit.WithHashTags.
 func WithHashTags() Option { return func(o *options) { o.hashTags = true } }
 
-// WithConnections sets the maximum number of idle HTTP connections to each node. Use about the
-// number of concurrent requests. Default: 256.
-func WithConnections(n int) Option { return func(o *options) { o.maxIdleConns = n } }
-
 // WithDialer replaces the function that opens TCP connections. The client calls it concurrently.
 func WithDialer(dial func(ctx context.Context, network, addr string) (net.Conn, error)) Option {
 	return func(o *options) { o.dial = dial }
@@ -181,7 +170,6 @@ func WithoutEvents() Option { return func(o *options) { o.pollOnly = true } }
 func New(seeds []string, opts ...Option) (*Client, error) {
 	o := options{
 		pollInterval: defaultPollInterval,
-		maxIdleConns: defaultMaxIdleConns,
 		logger:       slog.New(slog.DiscardHandler),
 	}
 	for _, opt := range opts {
@@ -220,7 +208,6 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		forwardedSince: make(map[string]time.Duration),
 	}
 	c.http = c.newServiceClient()
-	c.owners = c.newOwnerPool()
 	c.plain = c.newAPIClient(c.dialTCP, false)
 	c.verified = c.newAPIClient(c.dialVerified, false)
 	c.tunneled = c.newAPIClient(c.dialTunneled, true)
@@ -236,25 +223,17 @@ type apiClient struct {
 	isTunnel bool
 }
 
-// newServiceClient returns the pool for the application's services. Over TLS, it uses HTTP/2 where a server offers it.
+// newServiceClient returns the application's pool. It avoids HTTP/2, which repeats requests by rules of its own.
 func (c *Client) newServiceClient() *http.Client {
-	pool := c.newAPIClient(c.DialContext, false).Client
-	transport := pool.Transport.(*http.Transport)
-	transport.ForceAttemptHTTP2 = c.opts.tls != nil
-	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingInterval, PingTimeout: pingInterval}
-	return pool
-}
-
-// newOwnerPool returns the pool for Transport. It avoids HTTP/2, which repeats requests by rules of its own.
-func (c *Client) newOwnerPool() *http.Transport {
 	// A dial sends requests of its own. With the attempt's context, they would trigger the attempt's trace.
 	dial := func(_ context.Context, network, addr string) (net.Conn, error) {
 		return c.DialContext(c.ctx, network, addr)
 	}
-	pool := c.newAPIClient(dial, false).Transport.(*http.Transport)
-	pool.ExpectContinueTimeout = ownerTimeout
-	if pool.TLSClientConfig != nil {
-		pool.TLSClientConfig.NextProtos = nil
+	pool := c.newAPIClient(dial, false).Client
+	transport := pool.Transport.(*http.Transport)
+	transport.ExpectContinueTimeout = ownerTimeout
+	if transport.TLSClientConfig != nil {
+		transport.TLSClientConfig.NextProtos = nil
 	}
 	return pool
 }
@@ -265,7 +244,7 @@ func (c *Client) newAPIClient(
 ) apiClient {
 	transport := &http.Transport{
 		TLSClientConfig: c.opts.tls.Clone(), DialContext: dial,
-		MaxIdleConnsPerHost: c.opts.maxIdleConns, IdleConnTimeout: idleConnTimeout,
+		MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: idleConnTimeout,
 		TLSHandshakeTimeout: tlsHandshakeTimeout,
 	}
 	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -289,7 +268,6 @@ func (c *Client) dialTCP(ctx context.Context, network, addr string) (net.Conn, e
 
 // closeIdleConnections closes the idle connections of all pools.
 func (c *Client) closeIdleConnections() {
-	c.owners.CloseIdleConnections()
 	for _, pool := range []*http.Client{c.http, c.plain.Client, c.verified.Client, c.tunneled.Client} {
 		pool.CloseIdleConnections()
 	}
@@ -300,8 +278,6 @@ func (o *options) validate() error {
 	switch {
 	case o.pollInterval <= 0:
 		return fmt.Errorf("client: WithPollInterval(%v): use a positive duration", o.pollInterval)
-	case o.maxIdleConns <= 0:
-		return fmt.Errorf("client: WithConnections(%d): use a positive number", o.maxIdleConns)
 	case o.forwarding > ForwardNever:
 		return fmt.Errorf("client: WithForwarding(%d): use ForwardAuto, ForwardAlways or ForwardNever", o.forwarding)
 	case strings.ContainsAny(o.token, "\r\n"):
@@ -344,7 +320,7 @@ func (c *Client) beginRequest() bool {
 // sharedResources gives the embedded resources.Slot an unexported field name.
 type sharedResources = resources.Slot //nolint:unused // Client embeds it
 
-// HTTP returns an HTTP client for the application's requests to the nodes. It uses this client's
+// HTTP returns an HTTP/1.1 client for requests to a node of the caller's choice. It uses this client's
 // TLS settings and DialContext, follows no redirects, and has no timeout. Close closes its
 // idle connections.
 func (c *Client) HTTP() *http.Client { return c.http }

@@ -178,7 +178,6 @@ func TestNew_ErrorNamesInvalidArgument(t *testing.T) {
 		"seeds is empty":   func() (*client.Client, error) { return client.New(nil) },
 		`seed "10.0.0.1"`:  func() (*client.Client, error) { return client.New([]string{"10.0.0.1"}) },
 		"WithPollInterval": func() (*client.Client, error) { return newWithOption(client.WithPollInterval(-1)) },
-		"WithConnections":  func() (*client.Client, error) { return newWithOption(client.WithConnections(0)) },
 		"WithAuthToken":    func() (*client.Client, error) { return newWithOption(client.WithAuthToken("secret\n")) },
 	} {
 		if _, err := call(); err == nil || !strings.Contains(err.Error(), want) {

@@ -25,8 +25,7 @@ func ExampleNew() {
 	seed, stop := exampleCluster()
 	defer stop()
 	c, err := client.New([]string{seed}, // the HTTP addresses of one or more nodes
-		client.WithService("kv"),    // requests go to the address of this service
-		client.WithConnections(256), // about the number of concurrent requests
+		client.WithService("kv"), // requests go to the address of this service
 	)
 	if err != nil {
 		log.Fatal(err)

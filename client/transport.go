@@ -141,7 +141,7 @@ func (d *delivery) attempt() (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	response, err := a.send(d.request, d.body.lend(a.ctx, d.request))
+	response, err := a.send(d.request, d.body.forAttempt(a.ctx, d.request))
 	if err != nil {
 		a.end()
 		d.mayHaveRun = a.state.Load() == attemptSent
