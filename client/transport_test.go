@@ -320,7 +320,9 @@ func TestTransport_GivesUpOnAFailedOwner(t *testing.T) {
 			runService(t, func(t *testing.T, s *service) {
 				inFlight := make(chan error)
 				go func() {
-					_, err := send(t.Context(), s.client, "GET", "/plain?key=k&wait=1m", nil)
+					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+					defer cancel()
+					_, err := send(ctx, s.client, "GET", "/plain?key=k&wait=1m", nil)
 					inFlight <- err
 				}()
 				time.Sleep(time.Second)
