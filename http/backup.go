@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // BackupService exports and imports the application data that the nodes store, for backup and restore.
@@ -29,6 +31,8 @@ type BackupChunk struct {
 	Data json.RawMessage `json:"data,omitempty"`
 	// Next is the cursor of the next chunk, or "" if this chunk is the last.
 	Next string `json:"next,omitempty"`
+	// OmitsOwnStore reports that the program of a node has a store of its own, which no chunk includes.
+	OmitsOwnStore bool `json:"omits_own_store,omitempty"`
 }
 
 // maxBackupChunkBytes limits the request body of the export and import endpoints.
@@ -55,6 +59,11 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	t, err := h.bootstrappedTopology()
+	if err != nil {
+		return err
+	}
+	chunk.OmitsOwnStore = slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool { return n.HasOwnStore })
 	body, err := encodeChunk(chunk)
 	if err != nil {
 		return err
@@ -75,7 +84,7 @@ func encodeChunk(chunk BackupChunk) ([]byte, error) {
 	if len(chunk.Data) == 0 {
 		return json.Marshal(chunk)
 	}
-	envelope, err := json.Marshal(BackupChunk{Store: chunk.Store, Next: chunk.Next})
+	envelope, err := json.Marshal(BackupChunk{Store: chunk.Store, Next: chunk.Next, OmitsOwnStore: chunk.OmitsOwnStore})
 	return fmt.Appendf(bytes.TrimSuffix(envelope, []byte("}")), `,"data":%s}`, chunk.Data), err
 }
 

@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // exportingNode exports one fixed chunk.
@@ -14,6 +16,8 @@ type exportingNode struct {
 }
 
 func (n exportingNode) Export(context.Context, string) (BackupChunk, error) { return n.chunk, nil }
+
+func (exportingNode) Topology() *topology.Topology { return &topology.Topology{ClusterID: "c"} }
 
 func TestExport_RefusesAChunkThatIsTooLargeToRestore(t *testing.T) {
 	t.Parallel()

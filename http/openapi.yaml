@@ -965,6 +965,7 @@ components:
         store: {type: string, description: "replica, or empty if the program has no tables"}
         data: {description: "Data in a format that the store defines."}
         next: {type: string, description: The cursor of the next chunk}
+        omits_own_store: {type: boolean, description: "The program of a node has a store of its own, which no chunk includes"}
     Settings:
       type: object
       properties:

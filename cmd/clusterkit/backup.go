@@ -81,11 +81,8 @@ func (c *backupCmd) Run(e *env) error {
 }
 
 // printBackup prints the backup file, with the chunks of the tables.
-func (c *backupCmd) printBackup(e *env, header backupHeader) error {
-	file, err := newBackupWriter(e.stdout, header)
-	if err != nil {
-		return err
-	}
+func (c *backupCmd) printBackup(e *env, header backupHeader) (err error) {
+	var file *backupWriter
 	progress := e.startProgress()
 	defer progress.clear()
 	cursor := ""
@@ -93,10 +90,18 @@ func (c *backupCmd) printBackup(e *env, header backupHeader) error {
 	for {
 		var page struct {
 			backupChunk
-			Next string `json:"next"` // empty in the last page
+			Next          string `json:"next"` // empty in the last page
+			OmitsOwnStore bool   `json:"omits_own_store"`
 		}
 		if err := c.post(e.ctx, "backup/export", map[string]string{"from": cursor}, &page); err != nil {
 			return err
+		}
+		if file == nil { // The first page completes the header.
+			header.OmitsOwnStore = page.OmitsOwnStore
+			noteOwnStore(e.stderr, header.OmitsOwnStore)
+			if file, err = newBackupWriter(e.stdout, header); err != nil {
+				return err
+			}
 		}
 		if len(page.Data) > 0 { // A node without tables returns one empty page.
 			if err := file.Add(page.backupChunk); err != nil {
@@ -109,6 +114,14 @@ func (c *backupCmd) printBackup(e *env, header backupHeader) error {
 		exported += int64(len(page.Data))
 		progress.update("exported %s", formatBytes(exported))
 		cursor = page.Next
+	}
+}
+
+// noteOwnStore tells the operator if a backup omits the program's own store.
+func noteOwnStore(out io.Writer, isOmitted bool) {
+	if isOmitted {
+		safePrintf(out, "The backup does not include the program's own store (it uses OnPartitionChange, "+
+			"OnTransition or OnPosition). Back up and restore that store with its own tools.\n")
 	}
 }
 

@@ -42,6 +42,8 @@ type backupHeader struct {
 	Created   time.Time            `json:"created"` // when the backup began
 	Settings  api.SettingsDocument `json:"settings"`
 	Data      map[string][]byte    `json:"data"` // the replicated metadata
+	// OmitsOwnStore reports that the program had a store of its own.
+	OmitsOwnStore bool `json:"omits_own_store,omitempty"`
 }
 
 // backupChunk is one page of the data of the tables and state machines.

@@ -24,6 +24,7 @@ type backupDocument struct {
 	Created        time.Time `json:"created"`
 	SHA256         string    `json:"sha256"`
 	CustomDataKeys int       `json:"custom_data_keys"`
+	OmitsOwnStore  bool      `json:"omits_own_store,omitempty"`
 	// Tables includes the state machines.
 	Tables []tablebackup.TableSummary `json:"tables"`
 	// Restoring has the tables whose restore was unfinished when the backup ended.
@@ -50,6 +51,7 @@ func (c *verifyBackupCmd) Run(e *env) error {
 	document := backupDocument{
 		ClusterID: backup.header.ClusterID, Created: backup.header.Created, SHA256: backup.checksum,
 		CustomDataKeys: len(backup.header.Data),
+		OmitsOwnStore:  backup.header.OmitsOwnStore,
 		Tables:         backup.tables.Tables(),
 		Restoring:      backup.tables.Restoring,
 		Incomplete:     backup.tables.Gaps,
@@ -72,6 +74,7 @@ func (d *backupDocument) print(out io.Writer) error {
 	if len(d.Restoring) > 0 {
 		safePrintf(out, "%s\n", describeRestoring(d.Restoring))
 	}
+	noteOwnStore(out, d.OmitsOwnStore)
 	return printBackupTables(out, d.Tables)
 }
 

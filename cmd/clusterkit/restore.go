@@ -133,6 +133,7 @@ func (c *restoreCmd) restore(e *env, first io.Reader, file io.ReadSeeker) error 
 		}
 		safePrintf(e.stdout, "Done (topology version %d). Restored %s.\n", r.result.Version, r.describe())
 	}
+	noteOwnStore(e.stdout, backup.header.OmitsOwnStore)
 	for _, note := range r.notes {
 		safePrintf(e.stdout, "%s\n", note)
 	}

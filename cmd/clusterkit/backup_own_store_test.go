@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/cache"
+	"github.com/skshohagmiah/clusterkit/replica"
+)
+
+func TestBackup_SaysWhenItOmitsTheOwnStore(t *testing.T) {
+	t.Parallel()
+	table := func(ck *clusterkit.ClusterKit) { replica.New[int](ck, "table", replica.Options{}) }
+	for name, program := range map[string]struct {
+		omits bool
+		setup func(*clusterkit.ClusterKit)
+	}{
+		"OnPartitionChange": {true, func(ck *clusterkit.ClusterKit) {
+			ck.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) {})
+		}},
+		"OnTransition and a table": {true, func(ck *clusterkit.ClusterKit) {
+			table(ck)
+			ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
+		}},
+		"a table": {false, table},
+		"a route, a job and a cache": {false, func(ck *clusterkit.ClusterKit) {
+			ck.Route("route", (*http.Request).UserAgent, http.NotFoundHandler())
+			ck.Singleton("job", func(ctx context.Context, _ clusterkit.FencingToken) error {
+				<-ctx.Done()
+				return nil
+			})
+			cache.New(ck, "cache", cache.Options{MaxBytes: 1 << 20},
+				func(context.Context, string) (int, error) { return 1, nil })
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			config := &clusterkit.Config{PartitionCount: 2, ReplicationFactor: 1}
+			ck := startNode(t, clusterkit.Options{NodeID: "node-1", Config: config}, program.setup)
+			if err := ck.WaitReady(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			run := func(notice string, args ...string) string {
+				code, stdout, stderr := runCLI(t.Context(), args...)
+				if code != 0 || strings.Contains(stdout+stderr, notice) != program.omits {
+					t.Errorf("%q: got exit %d and %q, want a notice: %t", args, code, stdout+stderr, program.omits)
+				}
+				return stdout
+			}
+			const notice = "does not include the program's own store"
+			addr := ck.Snapshot().Node("node-1").IP
+			file := writeFile(t, func(w io.Writer) error {
+				_, err := io.WriteString(w, run(notice, "backup", "--addr", addr))
+				return err
+			})
+			run(notice, "verify-backup", file)
+			run("omits_own_store", "verify-backup", file, "--json")
+			run(notice, "restore", file, "--addr", addr)
+		})
+	}
+}
