@@ -33,6 +33,32 @@ func TestQueues_IsAStateMachine(t *testing.T) {
 	})
 }
 
+// A node that stops ends its polls without a job, wherever their queues are.
+func TestQueue_StopEndsLongPolls(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := clustertest.NewCluster(t, 3, newHandler)
+		node := cluster.Node(0)
+		node.Mount(cluster.App(0))
+		web, addr := cluster.Client().HTTP(), node.Snapshot().Node(node.GetMyNodeID()).IP
+		var polls sync.WaitGroup
+		for i := range 20 {
+			polls.Go(func() {
+				response, err := web.PostForm(fmt.Sprintf("http://%s/mail%d/take?hold=5s&wait=1m", addr, i), nil)
+				if err != nil || response.StatusCode != 204 {
+					t.Errorf("got %v and %v, want status 204", response, err)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		started := time.Now()
+		if err := cluster.Stop(0); err != nil || time.Since(started) > 2*time.Second {
+			t.Errorf("the stop returned %v after %v", err, time.Since(started))
+		}
+		polls.Wait()
+	})
+}
+
 // Two workers wait through a failover. One gets the next job, and the other gets it when that hold has expired.
 func TestQueue_LongPollsGetNewAndExpiredJobs(t *testing.T) {
 	t.Parallel()

@@ -2,12 +2,12 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 )
 
 const (
@@ -16,9 +16,6 @@ const (
 	// flushTimeout limits how long a stopping node waits for its servers to send the responses of finished requests.
 	flushTimeout = time.Second
 )
-
-// errRequestStopped is the cause of the requests that a stopping node cancels. A routed handler also loses its key.
-var errRequestStopped = fmt.Errorf("%w: %w", ErrStopped, topology.ErrNotPrimary)
 
 // drainAsMember waits for the application's requests while the node is still a member with a lease, so that they can
 // use tables, caches and locks until they end. closeAdmission keeps new requests away from its handlers.
@@ -72,5 +69,5 @@ func (m *member) awaitPeersCaughtUp(ctx context.Context) {
 
 // newLeaveDrain begins the wait for the requests of a node that leaves. No caller limits that wait.
 func (m *member) newLeaveDrain() *inflight.Drain {
-	return m.workloads.requests.NewDrain(inflight.DefaultGracePeriod, errRequestStopped)
+	return m.workloads.requests.NewDrain(inflight.DefaultGracePeriod, route.ErrStopped)
 }

@@ -53,7 +53,7 @@ func (m *mount) admit(requests *inflight.Requests, grace inflight.Grace, next ht
 		defer route.RemoveMultipartFiles(r) // The server removes only those of its own copy of the request.
 		next.ServeHTTP(response, r)
 		// A canceled handler may have given up, and the server would complete its response. A route ends its own.
-		if errors.Is(context.Cause(request.Context()), errRequestStopped) && !request.HasEnteredRoute() {
+		if errors.Is(context.Cause(request.Context()), route.ErrStopped) && !request.HasEnteredRoute() {
 			panic(http.ErrAbortHandler)
 		}
 	})
@@ -87,7 +87,7 @@ func (m *mount) closeOwnServers(requests *inflight.Requests) {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	m.own.Shutdown(ctx)
-	requests.NewDrain(0, errRequestStopped).CancelAll() // A server does not close hijacked connections.
+	requests.NewDrain(0, route.ErrStopped).CancelAll() // A server does not close hijacked connections.
 }
 
 // mountedResponse notices when a response becomes a stream. It has all optional methods of net/http's writer for

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/workload/route"
 )
 
 // The caller limits a stop; see stopClock. The steps that do not depend on the application have timeouts of their own.
@@ -257,7 +258,7 @@ func (m *member) shutDown(signals *stopSignals) {
 			}
 			wakeup.Sleep(clock.inTime, time.Until(withdrawal))
 		case membership.ShutdownEndWork:
-			drain = m.workloads.requests.NewDrain(clock.drainPeriod(), errRequestStopped)
+			drain = m.workloads.requests.NewDrain(clock.drainPeriod(), route.ErrStopped)
 			signals.endAccepting()
 			m.endWork(clock, drain)
 			m.handOverCaches(clock.inTime)

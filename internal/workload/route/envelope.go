@@ -25,7 +25,10 @@ const (
 	envelopeHeader = "Clusterkit-Route"
 	// pathPrefix precedes the path, which may be empty or relative after http.StripPrefix.
 	pathPrefix = "/route"
+	// stopPath is the path of the request of passStopOn. Its query is the fieldID of the request to cancel.
+	stopPath = "/stop"
 
+	fieldID      = "id"
 	fieldRoute   = "route"
 	fieldKey     = "key"
 	fieldAttempt = "attempt"
@@ -97,6 +100,7 @@ func hasControlCharacter(value string) bool { return strings.ContainsFunc(value,
 func sealEnvelope(ctx context.Context, in *http.Request, to target, preset http.Header) *http.Request {
 	var fields envelopeFields
 	fields.text.Grow(256)
+	fields.add(fieldID, to.id)
 	fields.add(fieldRoute, to.route)
 	fields.add(fieldKey, to.key)
 	fields.add(fieldAttempt, to.attemptID)
@@ -254,6 +258,8 @@ func openEnvelope(r *http.Request) (envelope, error) {
 func (e *envelope) set(field, value string) (err error) {
 	r := e.request
 	switch field {
+	case fieldID:
+		e.to.id = value
 	case fieldRoute:
 		e.to.route = value
 	case fieldAttempt:

@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"net/http"
@@ -27,7 +28,16 @@ const deadlineSlack = time.Second
 func (rt *Route) forward(
 	w http.ResponseWriter, r *http.Request, primary *topology.Node, to target, tracked *inflight.Request,
 ) (newer uint64, err error) {
-	e := &exchange{client: w, request: r, tracked: tracked}
+	transports := rt.router.peerFor(primary)
+	to.id = rand.Text()
+	e := &exchange{client: w, tracked: tracked}
+	relayCtx, release := endWith(context.Background(), r.Context(), 0, func(relay context.Context) {
+		if e.maybeSent.Load() {
+			transports.passStopOn(relay, to.id)
+		}
+	})
+	defer release()
+	e.request = r.WithContext(relayCtx)
 	e.body.spawn = rt.router.config.Go
 	defer func() { _ = e.body.Close() }()
 	ctx, cancel := e.newContext()
@@ -38,7 +48,7 @@ func (rt *Route) forward(
 	if to.isReturnable && hasRequestBody(r) {
 		withholdBody(out)
 	}
-	transport := rt.router.peerFor(primary).transports.acquire(r)
+	transport := transports.acquire(r)
 	defer transport.release()
 
 	from, err := transport.RoundTrip(out)
@@ -80,6 +90,22 @@ func (rt *Route) forward(
 	return 0, nil
 }
 
+// stopTimeout is how long a stopping node waits for the response to a request that it has canceled. The rest of the
+// node's wait is for ending the response without the owner.
+const stopTimeout = inflight.CancelTimeout - interruptDelay - closeTimeout
+
+// passStopOn asks the owner to cancel a forwarded request with ErrStopped, and waits until relay or stopTimeout ends.
+// Closing the request's connection would cancel it too, but would lose the response, such as the 204 of a long poll.
+func (t *transports) passStopOn(relay context.Context, id string) {
+	ctx, cancel := context.WithTimeout(relay, stopTimeout)
+	defer cancel()
+	stop, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://primary"+stopPath+"?"+id, nil) // It is valid.
+	if response, err := t.stops.RoundTrip(stop); err == nil {
+		_ = response.Body.Close()
+	}
+	<-ctx.Done() // Even after an error: an owner that stops too refuses new requests, but ends its own.
+}
+
 // recordForward records whether the primary has responded. It ignores the failures that the client has caused.
 func (rt *Route) recordForward(e *exchange, primary *topology.Node, err error) {
 	forwards, path := rt.router.config.Forwards, failures.PathTo(rt.workload.Name, primary)
@@ -93,7 +119,7 @@ func (rt *Route) recordForward(e *exchange, primary *topology.Node, err error) {
 // exchange is the state of one attempt to forward a request.
 type exchange struct {
 	client  http.ResponseWriter
-	request *http.Request
+	request *http.Request // Its context has no values, and outlasts a stop; see passStopOn.
 	tracked *inflight.Request
 	body    requestBody
 	trace   httptrace.ClientTrace
@@ -111,10 +137,10 @@ func (e *exchange) newContext() (context.Context, context.CancelFunc) {
 		e.body.begin(got.Conn)
 	}
 	request := e.request.Context()
-	if _, hasDeadline := request.Deadline(); !hasDeadline && httptrace.ContextClientTrace(request) == nil {
+	if _, hasDeadline := request.Deadline(); !hasDeadline {
 		return httptrace.WithClientTrace(request, &e.trace), func() {}
 	}
-	return endWith(httptrace.WithClientTrace(context.Background(), &e.trace), request, deadlineSlack)
+	return endWith(httptrace.WithClientTrace(context.Background(), &e.trace), request, deadlineSlack, nil)
 }
 
 // takeTurn waits until the caller may use e.client. hasEnded means that nothing more will come from the owner.

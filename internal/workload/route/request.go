@@ -73,8 +73,11 @@ func handlerValues(ctx context.Context, provider trace.TracerProvider) context.C
 var serverValue = context.WithValue(context.Background(), http.ServerContextKey, new(http.Server))
 
 // endWith returns a child of values that is canceled when request is, with the same cause. Its deadline is that of
-// request plus slack. The caller must call release.
-func endWith(values, request context.Context, slack time.Duration) (_ context.Context, release func()) {
+// request plus slack. If the cause is ErrStopped, the child lasts until onStop returns, unless that is nil.
+// The caller must call release.
+func endWith(
+	values, request context.Context, slack time.Duration, onStop func(child context.Context),
+) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancelCause(values)
 	stopTimer := func() {}
 	deadline, hasDeadline := request.Deadline()
@@ -83,6 +86,9 @@ func endWith(values, request context.Context, slack time.Duration) (_ context.Co
 	}
 	follow := func() {
 		if err := request.Err(); err == context.Canceled || (err != nil && !hasDeadline) {
+			if onStop != nil && context.Cause(request) == ErrStopped {
+				onStop(ctx)
+			}
 			cancel(context.Cause(request))
 		}
 	}

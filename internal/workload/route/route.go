@@ -37,6 +37,9 @@ var (
 	errStopping    = errors.New("this node is stopping")
 )
 
+// ErrStopped is the cause of the requests that a stopping node cancels. A routed handler also loses its key.
+var ErrStopped = fmt.Errorf("%w: %w", ownership.ErrStopped, topology.ErrNotPrimary)
+
 // outcome is what a node has done with a request.
 type outcome uint8
 
@@ -81,6 +84,8 @@ type target struct {
 	isReturnable bool
 	// attemptID is the ID that the client has given this attempt, or "". See package keyed.
 	attemptID string
+	// id identifies one exchange between two nodes; see passStopOn. No client can choose it.
+	id string
 }
 
 // Workload returns the kind and the name of the route.
@@ -196,7 +201,7 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 		to.version = max(to.version, newer)
 		return err
 	}
-	ctx, release := endWith(handlerValues(r.Context(), router.config.TracerProvider), r.Context(), 0)
+	ctx, release := endWith(handlerValues(r.Context(), router.config.TracerProvider), r.Context(), 0, nil)
 	defer release()
 	hold, err := manager.HoldRequest(ctx, rt.workload, to.key, request)
 	if err != nil {

@@ -54,17 +54,18 @@ type Router struct {
 	lifetime context.Context
 	server   *http.Server // serves the requests that other nodes forward
 	shares   *shares
+	cancels  sync.Map // the context.CancelCauseFunc of each request that server is serving, by target.id
 	// stopping is set by BeginStop, and refusesClients by RefuseClients.
 	stopping, refusesClients atomic.Bool
 
 	mu     sync.RWMutex
 	routes map[string]*Route
-	peers  map[string]*peer
+	peers  map[string]*transports
 }
 
 // NewRouter returns a Router without routes. Its connections close when lifetime is canceled.
 func NewRouter(lifetime context.Context, c Config) *Router {
-	r := &Router{config: c, lifetime: lifetime, routes: make(map[string]*Route), peers: make(map[string]*peer)}
+	r := &Router{config: c, lifetime: lifetime, routes: make(map[string]*Route), peers: make(map[string]*transports)}
 	r.shares = newShares(c.MaxConns)
 	//#nosec G112 -- only authenticated nodes connect. They close idle connections, which avoids a race with a request.
 	r.server = &http.Server{
@@ -107,6 +108,12 @@ func (r *Router) Serve(l net.Listener) {
 
 // serveForwarded serves a request from another node.
 func (r *Router) serveForwarded(w http.ResponseWriter, request *http.Request) {
+	if request.URL.Path == stopPath { // A client's path follows pathPrefix, so only a node can send this one.
+		if cancel, isRunning := r.cancels.Load(request.URL.RawQuery); isRunning {
+			cancel.(context.CancelCauseFunc)(ErrStopped)
+		}
+		return
+	}
 	e, err := openEnvelope(request)
 	if err != nil {
 		failure{http.StatusBadRequest, err.Error()}.respond(w, request)
@@ -147,7 +154,11 @@ func (r *Router) serveEnvelope(w http.ResponseWriter, e envelope) {
 		defer cancel()
 		request = request.WithContext(ctx)
 	}
-	route.dispatch(w, request, e.to)
+	ctx, cancel := context.WithCancelCause(request.Context())
+	defer cancel(nil)
+	r.cancels.Store(e.to.id, cancel)
+	defer r.cancels.Delete(e.to.id)
+	route.dispatch(w, request.WithContext(ctx), e.to)
 }
 
 // BeginStop tells the router that the node is about to release its lease. The router then forwards without one.

@@ -49,6 +49,7 @@ type transports struct {
 	dial func(context.Context) (net.Conn, error)
 
 	mu       sync.Mutex
+	stops    *transport   // for passStopOn
 	upgrades *transport   // for requests that may take over their connection
 	http1    *transport   // for other HTTP/1 requests
 	http2    []*transport // Each keeps one connection.
@@ -64,7 +65,9 @@ type transport struct {
 // newTransports returns the transports for a node that accepts maxConns connections.
 func newTransports(maxConns int, dial func(context.Context) (net.Conn, error)) *transports {
 	t := &transports{dial: dial}
-	t.upgrades, t.http1 = t.newTransport(), t.newTransport()
+	t.stops, t.upgrades, t.http1 = t.newTransport(), t.newTransport(), t.newTransport()
+	t.stops.Protocols.SetUnencryptedHTTP2(true)
+	t.stops.MaxConnsPerHost = 1 // A stop ends all polls together, and each would otherwise dial.
 	t.upgrades.Protocols.SetHTTP1(true)
 	t.http1.Protocols.SetHTTP1(true)
 	t.http1.MaxIdleConnsPerHost = max(1, min(maxHTTP1Conns, maxConns/http1ConnsDivisor))
