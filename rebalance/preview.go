@@ -27,7 +27,7 @@ func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settin
 	settings = t.Settings.Or(settings)
 	settings.NodeCopies = len(t.Partitions)
 	settings.ClusterCopies = 100 // percent
-	run := &dryRun{start: t, topo: t, index: t.Version, settings: settings, memory: Memory{}}
+	run := &dryRun{topo: t, index: t.Version, settings: settings, memory: Memory{}}
 	for _, n := range t.Nodes {
 		if n.State != topology.NodeActive {
 			run.memory[downFact(n)] = 0 // The node has been down for all of dryRunTime.
@@ -66,7 +66,6 @@ const dryRunTime = 365 * 24 * time.Hour
 
 // dryRun applies plans to a private topology.
 type dryRun struct {
-	start    *topology.Topology // the real topology
 	topo     *topology.Topology
 	index    uint64 // the simulated Raft log index
 	settings topology.Settings

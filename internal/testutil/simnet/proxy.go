@@ -2,11 +2,12 @@ package simnet
 
 import (
 	"context"
-	"io"
 	"net"
 	"net/netip"
 	"strconv"
 	"sync"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 )
 
 // Proxy publishes a port of its host, as a load balancer or Docker's userland proxy does. It terminates
@@ -87,17 +88,7 @@ func (p *Proxy) relayStream(ctx context.Context, front net.Conn, backend string)
 		_ = front.Close()
 		return
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for _, ends := range [][2]net.Conn{{front, back}, {back, front}} {
-		p.tasks.Go(func() {
-			defer cancel()
-			_, _ = io.Copy(ends[0], ends[1])
-		})
-	}
-	<-ctx.Done()
-	_ = front.Close()
-	_ = back.Close()
+	tunnel.Relay(ctx, front, back)
 }
 
 func relayPackets(packets net.PacketConn, backend net.Addr) {

@@ -82,10 +82,18 @@ func MkdirAllDurably(path string) error {
 	return SyncDir(parent)
 }
 
-// SyncFile makes the content of a file durable.
-func SyncFile(path string) error {
-	// Windows syncs only a file that is open for writing.
-	return openAndSync(path, os.O_WRONLY)
+// SyncTree makes dir and everything below it durable.
+func SyncTree(dir string) error {
+	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir():
+			return SyncDir(path)
+		}
+		// Windows syncs only a file that is open for writing.
+		return openAndSync(path, os.O_WRONLY)
+	})
 }
 
 func openAndSync(path string, flag int) error {
@@ -102,4 +110,17 @@ func IsDiskFull(err error) bool {
 	return err != nil && slices.ContainsFunc(diskFullErrors, func(errno syscall.Errno) bool {
 		return errors.Is(err, errno) || strings.Contains(err.Error(), errno.Error())
 	})
+}
+
+// TreeBytes returns the size of the files under dir. It omits those that it cannot examine, such as the files
+// that a running node removes during the walk.
+func TreeBytes(dir string) int64 {
+	var total int64
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error { // The callback never fails.
+		if err == nil && info.Mode().IsRegular() {
+			total += info.Size()
+		}
+		return nil
+	})
+	return total
 }

@@ -49,15 +49,7 @@ func copyRaftFiles(dir, to string) error {
 	if err := copySnapshots(filepath.Join(dir, snapshotDir), filepath.Join(to, snapshotDir)); err != nil {
 		return err
 	}
-	return filepath.WalkDir(to, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if entry.IsDir() {
-			return fsutil.SyncDir(path)
-		}
-		return fsutil.SyncFile(path)
-	})
+	return fsutil.SyncTree(to)
 }
 
 func copySnapshots(from, to string) error {

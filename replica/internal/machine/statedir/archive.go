@@ -126,19 +126,6 @@ func Scan(dir string) ([]File, error) {
 	return files, err
 }
 
-// Sync makes dir and everything below it durable.
-func Sync(dir string) error {
-	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case entry.IsDir():
-			return fsutil.SyncDir(path)
-		}
-		return fsutil.SyncFile(path)
-	})
-}
-
 // Size returns the bytes of the files below dir, which may be changing. It skips what it cannot read, and the holes of
 // sparse files, which engines that map their files create far ahead of their data.
 func Size(dir string) (total int64) {

@@ -47,7 +47,8 @@ func (d *Dir) SetCopyAside(temp string, manifest *Manifest, reason string) error
 	if _, err := os.Stat(target); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := errors.Join(Sync(temp), (&Dir{path: d.path, manifest: &copied}).SetAside(reason)); err != nil {
+	aside := &Dir{path: d.path, manifest: &copied}
+	if err := errors.Join(fsutil.SyncTree(temp), aside.SetAside(reason)); err != nil {
 		return err
 	}
 	return fsutil.Rename(temp, target)
