@@ -1,4 +1,4 @@
-// Command redis shards and replicates keys over Redis servers, one beside each node. README.md explains it.
+// Command redis shards and replicates keys over Redis servers, one alongside each node. README.md explains it.
 package main
 
 import (

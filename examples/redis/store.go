@@ -38,7 +38,7 @@ type store struct {
 	clients  sync.Map      // a *redis.Client for each address
 }
 
-// call runs an operation of store.lua on the server beside a node.
+// call runs an operation of store.lua on the server alongside a node.
 func (s *store) call(
 	ctx context.Context, node clusterkit.Node, operation, partition string, epoch uint64, args ...any,
 ) *redis.Cmd {
