@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 )
 
 // Usage holds the resources that a set of nodes uses in total. Sizes are in bytes. CPU,
@@ -38,7 +38,7 @@ func ReadUsage(nodes []*Node) (Usage, error) {
 		total.Resident += 1024 * resident
 		total.PeakResident += 1024 * peak
 		total.Written += written
-		total.Stored += float64(fsutil.TreeBytes(n.DataPath()))
+		total.Stored += directorySize(n.DataPath())
 	}
 	return total, nil
 }
@@ -130,4 +130,16 @@ func procField(pid int, file, name string) (float64, error) {
 	var value float64
 	_, err = fmt.Sscan(rest, &value)
 	return value, err
+}
+
+// directorySize ignores errors, because a running node removes files during the walk.
+func directorySize(dir string) float64 {
+	var size int64
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && info.Mode().IsRegular() {
+			size += info.Size()
+		}
+		return nil
+	})
+	return float64(size)
 }
