@@ -222,7 +222,7 @@ func (c *ClusterKit) ReportImpairment(ctx context.Context, impairment Impairment
 // of nil. Until then, neither serve from the store nor let another node copy from it. Check first between registering
 // the hooks and Start, where the call has no effect on a new node.
 //
-// The node stops serving at once, even without a quorum: calls of Write in flight fail, and its jobs, routed requests
+// The node stops serving immediately, even without a quorum: writes in flight fail, and its jobs, routed requests
 // and locks end. In-sync replicas take over its primary roles, and its hooks copy every partition again. Its tables
 // keep their data. A partition without another in-sync replica is treated as after a lost disk; see Options.Storage.
 //

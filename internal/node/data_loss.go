@@ -68,7 +68,7 @@ func (n *Node) recordLossBeforeStart() (err error) {
 	}
 	defer func() { err = errors.Join(err, identity.Close()) }()
 	if identity.Incarnation() == 0 {
-		return nil // The node has never run, so nobody relies on its store.
+		return nil // The node has never run, so no partition relies on its store.
 	}
 	if err := identity.BeginRun(); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
 )
 
 // sidecar is a store that outlives its node, and can lose its data while the node runs.
@@ -112,7 +114,6 @@ func (c sidecarCluster) promote(nodeID string) {
 	if health := ck.Health(); health.Status != clusterkit.Critical {
 		c.t.Errorf("got %+v, want critical health", health)
 	}
-	c.t.Log(ck.Health().Problems)
 	for _, p := range ck.Snapshot().Partitions {
 		if err := ck.Admin().PromoteReplica(c.t.Context(), nodeID, p.ID); err != nil || p.Primary != "" {
 			c.t.Fatalf("%s had the primary %q; promotion: %v", p.ID, p.Primary, err)
@@ -190,7 +191,9 @@ func TestReportDataLoss_FailsTheWriteThatReports(t *testing.T) {
 func TestReportDataLoss_StopsServingWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		c := newSidecarCluster(t, nil, func(_ int, o *clusterkit.Options) { o.Failover.OnQuorumLoss = clusterkit.Serve })
+		c := newSidecarCluster(t, nil, func(_ int, o *clusterkit.Options) {
+			o.Failover.OnQuorumLoss = clusterkit.Serve
+		})
 		key := c.keyOwnedBy(1)
 		c.Partition(1)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -218,6 +221,12 @@ func TestReportDataLoss_LastReplicaWaitsForAnOperator(t *testing.T) {
 		c.Kill(2)
 		c.WaitHealthy()
 		c.lose(0, 1)
+		if problems := fmt.Sprint(c.Node(1).Health().Problems); !strings.Contains(problems, "wait for node-2") {
+			t.Errorf("got %s, want the advice to start node-2", problems)
+		}
+		if err := c.Node(1).Admin().PromoteReplica(t.Context(), "node-1", "partition-0"); err == nil {
+			t.Error("an empty store was promoted, although node-2 has data")
+		}
 		c.Restart(2)
 		c.promote("node-2")
 		c.expect(true, true)
@@ -267,5 +276,76 @@ func TestReportDataLoss_NeedsAStore(t *testing.T) {
 		if err := c.Node(0).ReportDataLoss(t.Context()); !errors.Is(err, clusterkit.ErrInvalid) {
 			t.Errorf("got %v, want ErrInvalid", err)
 		}
+	})
+}
+
+func TestReportDataLoss_KeepsTheTables(t *testing.T) {
+	t.Parallel()
+	for _, storage := range []clusterkit.Storage{clusterkit.StorageDurable, clusterkit.StorageVolatile} {
+		bubble.Test(t, func(t *testing.T) {
+			tables := map[string]*replica.Table[int]{}
+			c := newSidecarCluster(t, func(ck *clusterkit.ClusterKit, _ *sidecar) {
+				tables[ck.GetMyNodeID()] = replica.New[int](ck, "numbers", replica.Options{})
+			}, func(_ int, o *clusterkit.Options) { o.Storage = storage })
+			c.lose(1)
+			c.expect(true, false)
+
+			c.App(1).erase()
+			c.App(2).erase()
+			c.lose(0) // It finds no source, so its tables miss the next writes.
+			const keys = 30
+			for k := range keys {
+				if err := tables["node-1"].Set(t.Context(), fmt.Sprint(k), k); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.lose(1, 2)
+			if storage == clusterkit.StorageDurable {
+				c.promote("node-0")
+			}
+			c.expect(false, true)
+			for k := range keys {
+				if got, err := tables["node-0"].Get(t.Context(), fmt.Sprint(k)); got != k || err != nil {
+					t.Errorf("%v: key %d: got %d, %v", storage, k, got, err)
+				}
+			}
+		})
+	}
+}
+
+func TestReportDataLoss_EndsJobsAndDemotesTheStoreImmediately(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		var jobs, revocations atomic.Int32 // of node-1
+		c := newSidecarCluster(t, func(ck *clusterkit.ClusterKit, own *sidecar) {
+			isObserved := ck.GetMyNodeID() == "node-1"
+			ck.OnTransition(func(ctx context.Context, tr clusterkit.Transition) error {
+				if isObserved && tr.After == clusterkit.RoleRevoked {
+					revocations.Add(1)
+				}
+				return own.checkMarker(ctx, ck)
+			})
+			ck.RunOnPrimary("job", func(ctx context.Context, _ int, _ clusterkit.FencingToken) error {
+				if isObserved {
+					jobs.Add(1)
+					defer jobs.Add(-1)
+				}
+				<-ctx.Done()
+				return nil
+			})
+		})
+		time.Sleep(time.Minute)
+		roles := jobs.Load()
+		revocations.Store(0)
+		c.Partition(1)
+		c.App(1).erase()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		err := c.Node(1).ReportDataLoss(ctx)
+		if err == nil || roles == 0 || jobs.Load() != 0 || revocations.Load() != roles {
+			t.Errorf("got %v, %d jobs and %d revocations for %d roles", err, jobs.Load(), revocations.Load(), roles)
+		}
+		c.Heal() // The hooks report again, and write the marker.
+		c.expect(true, false)
 	})
 }

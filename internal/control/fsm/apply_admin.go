@@ -259,6 +259,8 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return invalid("node " + c.Node + " holds no replica of the partition")
 	case c.Node != "" && p.Replica(c.Node) == nil && d.next.Node(c.Node).ForwardOnly:
 		return invalid(reasonForwardOnly(c.Node))
+	case d.next.IsLostDisk(p, c.Node):
+		return invalid("node " + c.Node + " has lost its data: promote another replica, or remove the others")
 	case c.Node == "" && !CanElect(&d.next, p):
 		return conflict("too few replicas are running to elect one")
 	}

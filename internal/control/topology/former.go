@@ -41,7 +41,8 @@ func (r Replica) Former(partition int) FormerReplica {
 // Reassign returns the learner that f becomes when its node registers at the given Raft index.
 func (f FormerReplica) Reassign(nodeID string, index uint64) Replica {
 	return Replica{
-		Node: nodeID, State: ReplicaLearner, Integrity: f.Integrity, Session: index, Partial: f.Partial, Emptied: f.Emptied,
+		Node: nodeID, State: ReplicaLearner, Integrity: f.Integrity, Session: index,
+		Partial: f.Partial, Emptied: f.Emptied,
 	}
 }
 

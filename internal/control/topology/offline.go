@@ -30,7 +30,9 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 	var down, inSyncDown []string
 	for _, r := range p.Replicas {
 		if t.Active(r.Node) {
-			status.Candidates = append(status.Candidates, r.Node)
+			if !t.IsLostDisk(p, r.Node) {
+				status.Candidates = append(status.Candidates, r.Node)
+			}
 			continue
 		}
 		down = append(down, r.Node)
@@ -40,6 +42,8 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 	}
 	e, comparesPositions := t.Election(p)
 	switch {
+	case len(status.Candidates) == 0 && len(down) < len(p.Replicas) && p.InSync() == 0: // Only emptied stores run.
+		status.AwaitedNodes = append(status.AwaitedNodes, down...)
 	case !e.HasInSync && e.StandIn == "" && !p.Lost:
 		status.AwaitedNodes = append(status.AwaitedNodes, inSyncDown...)
 	case !comparesPositions:
@@ -58,6 +62,13 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 		}
 	}
 	return status, true
+}
+
+// IsLostDisk reports whether a durable node has lost all its data of p, so that promoting it could only erase that of
+// other replicas. A node with tables still has those, and they may be the newest.
+func (t *Topology) IsLostDisk(p *Partition, nodeID string) bool {
+	r, n := p.Replica(nodeID), t.Node(nodeID)
+	return r != nil && p.HasFullerReplica(r) && n.Storage == StorageDurable && !slices.Contains(n.Stores, TableStore)
 }
 
 // OfflinePartitions returns the offline partitions, grouped by the nodes that can bring them back. The result
