@@ -41,7 +41,7 @@ var layers = []layer{
 		"internal/node",
 		"internal/node/join",
 		"internal/node/listen  internal/workload/route",
-		"internal/config  internal/workload/failures",
+		"internal/config",
 	}},
 
 	// Tables reach their node only through internal/tablehost. A client runs only their calls.
@@ -87,7 +87,7 @@ var layers = []layer{
 	}},
 	{name: "support", dir: "internal", rows: []string{
 		"codec  httpjson  tablebackup  transport/pool",
-		"control/health",
+		"control/health  workload/failures",
 		"control/events  control/failover  control/history  control/inflight  load",
 		"transport/rpc  transport/streams  transport/tunnel  transport/jsonstream",
 		"auth/...",
