@@ -71,9 +71,9 @@ type Client struct {
 	fetchErr error                 // the result of the last fetch in pollLoop
 	inFlight map[*attempt]struct{} // the attempts of Transport, until their responses end
 	watches  [2]watch              // the long polls, one for each watchLoop
-	// forwardedSince has the nodes whose latest connection was forwarded, by ID. The value is the last time at
-	// which a direct connection lost despite its head start.
-	forwardedSince map[string]time.Duration
+	// forwarded has the nodes whose latest connection was forwarded, by ID. The value is the time from
+	// which direct connections get their head start again.
+	forwarded map[string]time.Duration
 }
 
 // options holds the values that Option functions set.
@@ -198,14 +198,14 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		}
 	}
 	c := &Client{
-		opts:           o,
-		dnsCache:       dial.NewResolver(dial.SystemLookup),
-		seeds:          slices.Clone(seeds),
-		refresh:        make(chan struct{}, 1),
-		createdAt:      time.Now(),
-		changed:        make(chan struct{}),
-		inFlight:       make(map[*attempt]struct{}),
-		forwardedSince: make(map[string]time.Duration),
+		opts:      o,
+		dnsCache:  dial.NewResolver(dial.SystemLookup),
+		seeds:     slices.Clone(seeds),
+		refresh:   make(chan struct{}, 1),
+		createdAt: time.Now(),
+		changed:   make(chan struct{}),
+		inFlight:  make(map[*attempt]struct{}),
+		forwarded: make(map[string]time.Duration),
 	}
 	c.http = c.newServiceClient()
 	c.plain = c.newAPIClient(c.dialTCP, false)
@@ -419,7 +419,7 @@ func (c *Client) publish(routes *Routes) error {
 	for a := range c.inFlight {
 		a.review(routes)
 	}
-	maps.DeleteFunc(c.forwardedSince, func(id string, _ time.Duration) bool { return routes.Node(id) == nil })
+	maps.DeleteFunc(c.forwarded, func(id string, _ time.Duration) bool { return routes.Node(id) == nil })
 	c.notifyWaiters()
 	return nil
 }

@@ -124,7 +124,7 @@ func (c *Client) connect(
 	}
 	headStart := c.headStartFor(node)
 	conn, winner, errs := hedge(ctx, headStart, verifyAndDial, forwarded)
-	c.recordPath(node, winner == 1, headStart)
+	c.recordPath(node, winner == 1, headStart > 0 && errors.Is(errs[0], context.Canceled))
 	switch {
 	case conn != nil:
 		return conn, nil
@@ -238,20 +238,24 @@ func (c *Client) dialTunneled(ctx context.Context, _, addr string) (net.Conn, er
 func (c *Client) headStartFor(node *Node) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if since, ok := c.forwardedSince[node.ID]; ok && c.now()-since < headStartInterval {
+	if c.now() < c.forwarded[node.ID] {
 		return 0
 	}
 	return directHeadStart
 }
 
-// recordPath records whether a connection to a node was forwarded.
-func (c *Client) recordPath(node *Node, forwarded bool, headStart time.Duration) {
+// recordPath records whether a connection to a node was forwarded. Only a direct connection that was too slow costs
+// the next ones their head start. A restarting node refuses at once, and must not be reached through others afterwards.
+func (c *Client) recordPath(node *Node, forwarded, wasTooSlow bool) {
 	c.mu.Lock()
-	_, wasForwarded := c.forwardedSince[node.ID]
-	if !forwarded {
-		delete(c.forwardedSince, node.ID)
-	} else if headStart > 0 {
-		c.forwardedSince[node.ID] = c.now()
+	_, wasForwarded := c.forwarded[node.ID]
+	switch {
+	case !forwarded:
+		delete(c.forwarded, node.ID)
+	case wasTooSlow:
+		c.forwarded[node.ID] = c.now() + headStartInterval
+	case !wasForwarded:
+		c.forwarded[node.ID] = 0
 	}
 	c.mu.Unlock()
 	if forwarded && !wasForwarded {
@@ -320,7 +324,7 @@ func (c *Client) upgradeInTunnel(
 
 // hedge returns the first connection that one of the attempts opens, and the index of that attempt. It starts
 // them in order, each when the previous one has failed or has taken longer than delay. After a permanent error it
-// starts no further attempt. If all fail, the index is -1, and errs has the error of each attempt that started.
+// starts no further attempt. If all fail, the index is -1. errs has the error of each attempt that failed.
 func hedge(ctx context.Context, delay time.Duration, attempts ...dialFunc) (_ net.Conn, winner int, errs []error) {
 	ctx, cancelAll := context.WithCancel(ctx)
 	defer cancelAll()
@@ -355,5 +359,5 @@ func hedge(ctx context.Context, delay time.Duration, attempts ...dialFunc) (_ ne
 			_ = conn.Close()
 		}
 	}
-	return conns[winner], winner, nil
+	return conns[winner], winner, errs
 }

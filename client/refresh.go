@@ -168,7 +168,7 @@ func (c *Client) sources() []source {
 		rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
 	}
 	c.mu.Lock()
-	usesTunnels := len(c.forwardedSince) > 0 || c.opts.forwarding == ForwardAlways
+	usesTunnels := len(c.forwarded) > 0 || c.opts.forwarding == ForwardAlways
 	c.mu.Unlock()
 
 	var sources []source

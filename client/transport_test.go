@@ -346,7 +346,7 @@ func TestTransport_FailsNoRequestInAJoinOrARollingRestart(t *testing.T) {
 		var callers sync.WaitGroup
 		var stop atomic.Bool
 		var sent atomic.Int64
-		simnet.Of(s.Cluster).SetDelay(5*time.Millisecond, time.Millisecond)
+		simnet.Of(s.Cluster).SetSendDelay("10.0.2.1", 40*time.Millisecond) // The client learns of handovers late.
 		for i := range 16 {
 			path := fmt.Sprint("/echo?key=", i)
 			if i >= 12 {
