@@ -245,7 +245,7 @@ func (c *Client) headStartFor(node *Node) time.Duration {
 }
 
 // recordPath records whether a connection to a node was forwarded. Only a direct connection that was too slow costs
-// the next ones their head start. A restarting node refuses at once, and must not be reached through others afterwards.
+// the next ones their head start. A restarting node refuses immediately, and is reachable again soon.
 func (c *Client) recordPath(node *Node, forwarded, wasTooSlow bool) {
 	c.mu.Lock()
 	_, wasForwarded := c.forwarded[node.ID]
