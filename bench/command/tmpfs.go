@@ -8,9 +8,6 @@ func durabilityOnTmpfs(durability string) string {
 	if count, ok := strings.CutSuffix(durability, " disks"); ok {
 		return memory + count + " nodes"
 	}
-	if owner, ok := strings.CutSuffix(durability, "'s disk"); ok {
-		return memory + owner
-	}
 	if durability == "1 disk" {
 		return memory + "1 node"
 	}
