@@ -37,7 +37,7 @@ func TestHello_MatchesTheGoldenFile(t *testing.T) {
 	if err := writeHello(&encoded, want); err != nil {
 		t.Fatal(err)
 	}
-	golden.Binary(t, "testdata/v17-hello.golden", encoded.Bytes())
+	golden.Binary(t, "testdata/v18-hello.golden", encoded.Bytes())
 	if got, err := readHello(&encoded); got != want || err != nil {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}

@@ -35,38 +35,38 @@ func TestPreamble_MatchesTheGoldenFiles(t *testing.T) {
 		}
 	}
 	messages = append(messages, append(port.preamble(spareKind), byte(Raft)))
-	golden.Binary(t, "testdata/v17-preambles.golden", messages...)
+	golden.Binary(t, "testdata/v18-preambles.golden", messages...)
 }
 
 func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	t.Parallel()
-	golden.Constants(t, "testdata/v17-methods.golden", "rpc.go", "method")
-	golden.JSON(t, "testdata/v17-request.json", callRequest{Method: methodWait, Argument: []byte("70")})
-	golden.JSON(t, "testdata/v17-response.json", callResponse{
+	golden.Constants(t, "testdata/v18-methods.golden", "rpc.go", "method")
+	golden.JSON(t, "testdata/v18-request.json", callRequest{Method: methodWait, Argument: []byte("70")})
+	golden.JSON(t, "testdata/v18-response.json", callResponse{
 		Result: []byte("7"), Error: &wireError{Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2"},
 	})
-	golden.JSON(t, "testdata/v17-proposal.json", proposal{Format: 3, Entry: []byte("{}")})
-	golden.Constants(t, "testdata/v17-outcomes.golden", "../../control/fsm/outcome.go", "Outcome")
-	golden.JSON(t, "testdata/v17-identity.json", Identity{
+	golden.JSON(t, "testdata/v18-proposal.json", proposal{Format: 3, Entry: []byte("{}")})
+	golden.Constants(t, "testdata/v18-outcomes.golden", "../../control/fsm/outcome.go", "Outcome")
+	golden.JSON(t, "testdata/v18-identity.json", Identity{
 		NodeID: "node-1", UUID: "u-1", Incarnation: 7, GossipAddr: "10.0.0.1:10001",
 		Splits: true, SplitObstacle: "no Prune", MinLease: time.Second, Stopping: true,
 	})
-	golden.JSON(t, "testdata/v17-crash.json", fsm.CrashReport{UUID: "u-1", Incarnation: 7, Witness: "u-2", Link: 3})
-	golden.JSON(t, "testdata/v17-result.json", fsm.Result{
+	golden.JSON(t, "testdata/v18-crash.json", fsm.CrashReport{UUID: "u-1", Incarnation: 7, Witness: "u-2", Link: 3})
+	golden.JSON(t, "testdata/v18-result.json", fsm.Result{
 		Index: 9, Outcomes: []fsm.Outcome{{}, {Kind: fsm.OutcomeInvalid, Reason: "no such node"}},
 	})
-	golden.JSON(t, "testdata/v17-serving.json", ServingRequest{Version: 9, Partitions: []int{0, 5}})
-	golden.JSON(t, "testdata/v17-failover.json", failover.ID{Node: "node-3", Version: 9})
-	golden.Constants(t, "testdata/v17-origins.golden", "../../control/failover/failover.go", "Origin")
-	golden.JSON(t, "testdata/v17-timing.json", failover.Timing{
+	golden.JSON(t, "testdata/v18-serving.json", ServingRequest{Version: 9, Partitions: []int{0, 5}})
+	golden.JSON(t, "testdata/v18-failover.json", failover.ID{Node: "node-3", Version: 9})
+	golden.Constants(t, "testdata/v18-origins.golden", "../../control/failover/failover.go", "Origin")
+	golden.JSON(t, "testdata/v18-timing.json", failover.Timing{
 		MeasuredBy: "node-1", Origin: failover.OriginLastContact, Detected: 1, Committed: 2, Served: 3, IsServed: true,
 	})
-	golden.JSON(t, "testdata/v17-load.json", load.Sample{
+	golden.JSON(t, "testdata/v18-load.json", load.Sample{
 		Period: time.Second, PartitionCount: 16, Costs: map[int]float64{3: 40}, Latency: time.Millisecond,
 		Active: time.Millisecond,
 		Keys:   []load.Key{{Key: []byte("user:1"), Partition: 3, Load: 32}},
 	})
-	golden.JSON(t, "testdata/v17-load-summary.json", load.Summary{
+	golden.JSON(t, "testdata/v18-load-summary.json", load.Summary{
 		WindowSeconds: 60, RequestsPerSecond: 9, Imbalance: 2, BalanceBy: "load", BalancedBy: "count",
 		Nodes:             []load.NodeLoad{{ID: "node-1", RequestsPerSecond: 9, ShareRatio: 2}},
 		BusiestPartitions: []load.PartitionLoad{{ID: "partition-1", Primary: "node-1", RequestsPerSecond: 9}},
@@ -144,7 +144,7 @@ func TestPort_RefusesAnotherVersion(t *testing.T) {
 		defer func() { _ = raw.Close() }()
 		_, _ = raw.Write(port.preamble(Raft)) // A failure leaves the refusal empty.
 		refusal, _ := io.ReadAll(raw)
-		golden.Binary(t, "testdata/v17-refusal.golden", refusal)
+		golden.Binary(t, "testdata/v18-refusal.golden", refusal)
 	})
 }
 
@@ -158,9 +158,9 @@ func (c readerConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
 func TestDialedStream_ReportsBothVersions(t *testing.T) {
 	t.Parallel()
-	const refusal = "\xff\x12\x13"
-	const want = "version 18 to 19 of the cluster protocol, but ClusterKit " + version.Release +
-		" supports 17; upgrade this"
+	const refusal = "\xff\x13\x14"
+	const want = "version 19 to 20 of the cluster protocol, but ClusterKit " + version.Release +
+		" supports 18; upgrade this"
 	for _, reader := range []io.Reader{strings.NewReader(refusal), iotest.OneByteReader(strings.NewReader(refusal))} {
 		stream := &dialedStream{Conn: readerConn{reader: reader}}
 		for range 2 {

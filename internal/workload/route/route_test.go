@@ -132,5 +132,5 @@ func TestEnvelope_RejectsMissingFields(t *testing.T) {
 }
 
 func TestEnvelope_MatchesTheGoldenFile(t *testing.T) {
-	golden.Constants(t, "testdata/v17-envelope.golden", "envelope.go", "")
+	golden.Constants(t, "testdata/v18-envelope.golden", "envelope.go", "")
 }

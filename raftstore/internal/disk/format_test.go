@@ -27,7 +27,7 @@ func TestIdentity_MatchesTheGoldenFile(t *testing.T) {
 	if err := errors.Join(err, readErr, identity.Close()); err != nil {
 		t.Fatal(err)
 	}
-	golden.Format(t, "testdata/identity-10.json", content)
+	golden.Format(t, "testdata/identity-11.json", content)
 }
 
 func sampleConfiguration() raft.Configuration {

@@ -25,7 +25,7 @@ import (
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 10 // Only unreleased builds wrote formats 1 to 9.
+	identityFormat = 11 // Only unreleased builds wrote formats 1 to 10.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"

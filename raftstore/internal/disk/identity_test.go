@@ -96,16 +96,16 @@ func TestReadIdentity_RejectsInvalidDataDir(t *testing.T) {
 	t.Run("damaged", func(t *testing.T) {
 		t.Parallel()
 		dir := dirWithIdentity(t)
-		write(t, dir, identityFile, `{"format":10,"uu`)
+		write(t, dir, identityFile, `{"format":11,"uu`)
 		_, err := loadAndClose(t, dir, "node-1")
 		wantError(t, err, identityFile, "damaged", "wipe")
 	})
 	t.Run("newer format", func(t *testing.T) {
 		t.Parallel()
 		dir := dirWithIdentity(t)
-		write(t, dir, identityFile, `{"format":11,"uuid":"u","node_id":"node-1"}`)
+		write(t, dir, identityFile, `{"format":12,"uuid":"u","node_id":"node-1"}`)
 		_, err := loadAndClose(t, dir, "node-1")
-		wantError(t, err, "format 11", "supports 10", "newer release")
+		wantError(t, err, "format 12", "supports 11", "newer release")
 	})
 	t.Run("log without identity", func(t *testing.T) {
 		t.Parallel()
@@ -177,7 +177,7 @@ func TestIdentity_BindsToOneCluster(t *testing.T) {
 func TestReadIdentity_ReadsTheGoldenFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	copyFile(t, filepath.Join("testdata", "identity-10.json"), filepath.Join(dir, identityFile))
+	copyFile(t, filepath.Join("testdata", "identity-11.json"), filepath.Join(dir, identityFile))
 	id, err := loadAndClose(t, dir, "node-7")
 	if err != nil {
 		t.Fatal(err)
@@ -193,7 +193,7 @@ func TestReadIdentity_RefusesDataDirOfUnreleasedBuild(t *testing.T) {
 	dir := t.TempDir()
 	copyFile(t, filepath.Join("testdata", "identity-2.json"), filepath.Join(dir, identityFile))
 	_, err := loadAndClose(t, dir, "node-7")
-	wantError(t, err, "format 2", "supports 10", "unreleased build")
+	wantError(t, err, "format 2", "supports 11", "unreleased build")
 	if !errors.Is(err, topology.ErrIncompatibleVersion) {
 		t.Errorf("got %v, want ErrIncompatibleVersion", err)
 	}
