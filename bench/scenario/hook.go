@@ -12,7 +12,7 @@ import (
 )
 
 // measureHealing kills a node of system.Plain permanently, and reports how the others replace it. With a healAfter
-// of 0, the cluster keeps its default.
+// 0, of 0, the cluster keeps its default.
 func measureHealing(ctx context.Context, t *command.Trial, healAfter time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, healAfter+command.RecoveryTimeout)
 	defer cancel()
