@@ -205,7 +205,7 @@ func (c *ClusterKit) Leave(ctx context.Context) error {
 // primary roles to in-sync replicas that are not impaired, even while rebalancing is paused. It keeps
 // a role that no such replica can take. It keeps its replicas, but gets no new ones while its disk
 // is full. If a stuck disk also blocks the node's Raft log, the node loses its lease instead, and
-// the cluster marks it as down.
+// the cluster marks it as down. A node with ImpairmentStoreDown wins no failover.
 //
 // The report lasts until the next report or until this process exits. Repeating it has no effect.
 // The roles return 1 s after a recovery, or up to 64 s after it if the node keeps relapsing.

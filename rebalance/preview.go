@@ -234,6 +234,8 @@ func shortageAdvice(t *topology.Topology) string {
 		}
 		if n.State != topology.NodeActive {
 			down = append(down, n.ID)
+		} else if !n.Electable() {
+			down = append(down, "the store of "+n.ID)
 		}
 		if n.Intent != topology.IntentNone {
 			cordoned = append(cordoned, n.ID)

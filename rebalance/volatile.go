@@ -62,7 +62,7 @@ func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string 
 		if storage == topology.StorageDurable {
 			disks++
 		}
-		if oldest, ok := oldestActive[storage]; n.State == topology.NodeActive && (!ok || hasMoreData(&r, &oldest)) {
+		if oldest, ok := oldestActive[storage]; n.Electable() && (!ok || hasMoreData(&r, &oldest)) {
 			oldestActive[storage] = r
 		}
 	}

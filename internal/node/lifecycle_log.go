@@ -198,7 +198,7 @@ func (l *lifecycleLog) logRefusedWrites(ctx context.Context) error {
 			}
 			continue
 		}
-		l.logger.Warn("partitions refuse writes: start the nodes that are down, or see clusterkit status",
+		l.logger.Warn("partitions refuse writes: see clusterkit status for the cause and the fix",
 			"partitions", refusal.Count(), "offline", refusal.Offline, "too_few_in_sync", refusal.TooFewInSync,
 			"version", t.Version)
 		if l.ownership.WaitUntil(ctx, isAccepting) != nil {

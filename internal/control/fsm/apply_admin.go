@@ -255,6 +255,8 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return conflict("the partition was never placed")
 	case c.Node != "" && !d.next.Active(c.Node):
 		return invalid("node " + c.Node + " is down: start it, or choose another node")
+	case c.Node != "" && !d.next.Node(c.Node).Electable():
+		return invalid("the store of node " + c.Node + " is down: start it, or choose another node")
 	case c.Node != "" && p.Replica(c.Node) == nil && len(p.Replicas) > 0:
 		return invalid("node " + c.Node + " holds no replica of the partition")
 	case c.Node != "" && p.Replica(c.Node) == nil && d.next.Node(c.Node).ForwardOnly:

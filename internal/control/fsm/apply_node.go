@@ -201,8 +201,9 @@ func (d *draft) reactivateReplicas(n *topology.Node, event topology.ReplicaEvent
 		if isEmptied && p.Primary != "" { // A copy in flight may have read from the empty store.
 			d.restartCopies(p, func(r topology.Replica) bool { return r.State == topology.ReplicaLearner })
 		}
-		if isEmptied && hadLastCopy && needsNoOperator && slices.Contains(n.Stores, topology.TableStore) {
-			d.resume(p, r) // Any other winner could lose writes to the tables as well.
+		hasNewestTables := hadLastCopy && slices.Contains(n.Stores, topology.TableStore)
+		if isEmptied && hasNewestTables && needsNoOperator && !p.HasFullerReplica(r) {
+			d.resume(p, r) // Every store is empty, and any other winner could lose writes to the tables as well.
 			d.cancelMoveIfInvalid(p)
 		}
 		if p.Primary == "" {
@@ -230,6 +231,7 @@ func (c ReportImpairment) apply(d *draft) Outcome {
 	case n.Impairment == c.Impairment:
 		return unchanged("the node already has this impairment")
 	}
+	wasElectable := n.Electable()
 	n = d.mutableNode(n)
 	n.Impairment = c.Impairment
 	next := n.Suspension
@@ -239,7 +241,25 @@ func (c ReportImpairment) apply(d *draft) Outcome {
 		next = next.Renewed(topology.SuspensionFor(c.Impairment))
 	}
 	d.setSuspension(n, next)
+	if n.Electable() != wasElectable {
+		d.retryElections(n)
+	}
 	return changed()
+}
+
+// retryElections tries to bring the offline partitions of a node online, after its store has stopped or returned.
+func (d *draft) retryElections(n *topology.Node) {
+	for i, p := range d.next.Partitions {
+		if p.Primary != "" || p.Replica(n.ID) == nil {
+			continue
+		}
+		p = d.mutablePartition(i)
+		if n.Electable() {
+			p.Replica(n.ID).ClearPositions() // OnPosition could not ask the store.
+		}
+		d.tryBringOnline(p, onlineOptions{})
+		d.cancelMoveIfInvalid(p)
+	}
 }
 
 func (c FailNode) apply(d *draft) Outcome { return FailNodes{Nodes: []FailNode{c}}.apply(d) }

@@ -195,7 +195,9 @@ func (h *history) randomCommandWithDamage() Command {
 	case 4:
 		return PromoteReplica{Partition: p.Index, Node: r.Node, DiscardDamaged: true}
 	case 5:
-		impairment := []topology.Impairment{topology.ImpairmentNone, topology.ImpairmentDiskStuck}[h.pick(2)]
+		impairment := []topology.Impairment{
+			topology.ImpairmentNone, topology.ImpairmentDiskStuck, topology.ImpairmentStoreDown,
+		}[h.pick(3)]
 		return ReportImpairment{Node: r.Node, Incarnation: incarnation, Impairment: impairment}
 	}
 	return h.randomCommand()

@@ -105,7 +105,7 @@ func CanElect(t *topology.Topology, p *topology.Partition) bool {
 	isCandidate := func(r topology.Replica) bool { return mayWin(&r, t.Node(r.Node)) && !p.HasFullerReplica(&r) }
 	switch {
 	case !comparesPositions:
-		return t.ActiveInSync(p) > 0
+		return hasElectableInSync(t, p)
 	case !slices.ContainsFunc(p.Replicas, isCandidate):
 		return false
 	case t.Config.AllowUncleanPromotion:
@@ -116,17 +116,23 @@ func CanElect(t *topology.Topology, p *topology.Partition) bool {
 	return e.Running >= e.Needed && (hasAllWrites || p.Lost) && !slices.ContainsFunc(e.Down, isNeeded)
 }
 
+func hasElectableInSync(t *topology.Topology, p *topology.Partition) bool {
+	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+		return r.State == topology.ReplicaInSync && t.Node(r.Node).Electable()
+	})
+}
+
 // hasOnlyCopy reports whether a replica has reported committed writes that no running replica has reported, and has
 // failed again before the election could end.
 func hasOnlyCopy(t *topology.Topology, p *topology.Partition, down *topology.Replica) bool {
 	return !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		return t.Active(r.Node) && r.Position.Compare(down.Committed) >= 0
+		return t.Node(r.Node).Electable() && r.Position.Compare(down.Committed) >= 0
 	})
 }
 
 // mayWin reports whether a replica can be promoted without an operator who names it.
 func mayWin(r *topology.Replica, n *topology.Node) bool {
-	return n.State == topology.NodeActive && (!r.Rebuilding() || r.MayBeComplete())
+	return n.Electable() && (!r.Rebuilding() || r.MayBeComplete())
 }
 
 // bestReplica returns the best primary among the running replicas that match, or nil.
@@ -398,7 +404,7 @@ func checkElection(t *topology.Topology, p *topology.Partition, report reportFun
 	if len(p.Absentees) > maxAbsentees {
 		report("%d absentees, at most %d", len(p.Absentees), maxAbsentees)
 	}
-	if p.Primary != "" || t.ActiveInSync(p) == 0 {
+	if p.Primary != "" || !hasElectableInSync(t, p) {
 		return
 	}
 	if e, _ := t.Election(p); len(e.Silent)+len(e.Down) == 0 {

@@ -69,6 +69,12 @@ var healthCases = []struct {
 	{"critical no_intact_replica damaged@a damaged@b", "delete no data", func(c *cluster) {
 		c.primary.Integrity, c.follower.Integrity = topology.IntegrityDamaged, topology.IntegrityDamaged
 	}},
+	{"critical suspended@a suspended@b", "start its store", func(c *cluster) {
+		for _, n := range []*topology.Node{c.a, c.b} {
+			n.Impairment = topology.ImpairmentStoreDown
+			n.Suspension = topology.SuspensionFor(n.Impairment)
+		}
+	}},
 	{"critical only_forwards under_replicated", "ForwardOnly", func(c *cluster) {
 		c.forwardOnly()
 		*c.partition = topology.Partition{}

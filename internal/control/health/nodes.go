@@ -65,6 +65,10 @@ func suspendedNodes(t *topology.Topology) (problems []public.Problem) {
 		if !n.IsUnfit() && s.Reason != topology.SuspendedJob {
 			p.Severity = public.SeverityWarning
 		}
+		leads := func(partition *topology.Partition) bool { return partition.Primary == n.ID }
+		if !n.Electable() && slices.ContainsFunc(t.Partitions, leads) {
+			p.Severity, p.Advice = public.SeverityCritical, "start its store, because it still leads partitions"
+		}
 		problems = append(problems, p)
 	}
 	return problems

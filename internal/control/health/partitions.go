@@ -15,12 +15,12 @@ import (
 // Offline returns a problem for each group of offline partitions that wait for the same nodes.
 func Offline(t *topology.Topology) (problems []public.Problem) {
 	for _, group := range t.OfflinePartitions() {
-		problems = append(problems, describeOffline(group))
+		problems = append(problems, describeOffline(t, group))
 	}
 	return problems
 }
 
-func describeOffline(g topology.OfflineGroup) public.Problem {
+func describeOffline(t *topology.Topology, g topology.OfflineGroup) public.Problem {
 	p := public.Problem{
 		Kind: public.ProblemOffline, Severity: public.SeverityCritical,
 		Subject: public.Subject{Partitions: g.Partitions}, Message: g.Partitions[0] + " waits",
@@ -35,7 +35,13 @@ func describeOffline(g topology.OfflineGroup) public.Problem {
 	case !slices.ContainsFunc(g.AwaitedNodes, isDown):
 		p.Message += " for " + strings.Join(g.AwaitedNodes, " and ") + " to find the newest data"
 	default:
-		p.Message += " for " + strings.Join(g.AwaitedNodes, " or ")
+		awaited := slices.Clone(g.AwaitedNodes)
+		for i, id := range awaited {
+			if t.Node(id).Impairment == topology.ImpairmentStoreDown && t.Active(id) {
+				awaited[i] = "the store of " + id
+			}
+		}
+		p.Message += " for " + strings.Join(awaited, " or ")
 		if g.Since != 0 {
 			p.Message += ", down since " + formatTimeOfDay(g.Since)
 		}

@@ -58,7 +58,7 @@ func (p *Partition) HasFullerReplica(r *Replica) bool {
 type Election struct {
 	// Silent lists the running nodes that have a replica and have not reported its position yet.
 	Silent []string
-	// Down lists the nodes that are down, and whose disks may have a complete replica.
+	// Down lists the nodes that are not [Node.Electable], and whose disks may have a complete replica.
 	Down []string
 	// Running is the number of running replicas that may be complete.
 	Running int
@@ -81,7 +81,7 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 	for _, r := range p.Replicas {
 		n := t.Node(r.Node)
 		comparesPositions = comparesPositions || n.ReportsPositions
-		if n.State != NodeActive {
+		if !n.Electable() {
 			if r.MayBeComplete() && n.Storage == StorageDurable {
 				e.Down = append(e.Down, r.Node)
 			}
@@ -108,7 +108,8 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 	}
 	e.Needed = e.Running + countFunc(e.Down, func(id string) bool { return !t.Node(id).Abandoned })
 	if e.HasTrusted { // Otherwise any replica that is down may be the newest.
-		e.Needed = min(e.Needed, t.MinInSyncReplicas(p))
+		// A node that runs without its store has already reported what it can.
+		e.Needed = min(e.Needed, t.MinInSyncReplicas(p)-countFunc(e.Down, t.Active))
 	}
 	return e, true
 }

@@ -115,5 +115,9 @@ func IsValidImpairment(i Impairment) bool {
 		i == ImpairmentDiskFull || i == ImpairmentDiskSlow || i == ImpairmentDiskStuck
 }
 
+// Electable reports whether the node is active, and has not reported that its store is down. Failovers and elections
+// treat any other node as down, because the remaining replicas could not copy from it.
+func (n *Node) Electable() bool { return n.State == NodeActive && n.Impairment != ImpairmentStoreDown }
+
 // Impaired reports whether the node is active and has reported an impairment.
 func (n *Node) Impaired() bool { return n.State == NodeActive && n.Impairment != ImpairmentNone }
