@@ -202,6 +202,14 @@ func TestConflicts_AdviceFitsTheShortage(t *testing.T) {
 	}
 }
 
+func TestShortageAdvice_NamesAStoreThatIsDown(t *testing.T) {
+	n := &topology.Node{ID: "a", State: topology.NodeActive, Impairment: topology.ImpairmentStoreDown}
+	const want = "start the store of a (down), or add nodes"
+	if got := shortageAdvice(&topology.Topology{Nodes: []*topology.Node{n}}); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // A node whose weight calls for more than one replica per partition is named in a conflict.
 func TestConflicts_NamesOverweightNode(t *testing.T) {
 	t.Parallel()

@@ -67,7 +67,8 @@ func TestStoreDown_FailoverWaitsForAWorkingStore(t *testing.T) {
 			t.Run(name+"/"+returning, func(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
 					c := newSidecarCluster(t, program.setup, program.options...)
-					c.setStores(clusterkit.ImpairmentStoreDown, 1, 2)
+					c.setStores(clusterkit.ImpairmentStoreDown, 1) // Tables let the first one lag.
+					c.setStores(clusterkit.ImpairmentStoreDown, 2)
 					c.Partition(0)
 					c.expectPrimary("")
 					if got := fmt.Sprint(c.Node(1).Health().Problems); !strings.Contains(got, "the store of node-2") {
@@ -78,7 +79,7 @@ func TestStoreDown_FailoverWaitsForAWorkingStore(t *testing.T) {
 						c.expectPrimary("node-0")
 						c.lose(1, 2)
 					} else {
-						c.setStores(clusterkit.ImpairmentNone, 2) // Tables have left node-1 lagging.
+						c.setStores(clusterkit.ImpairmentNone, 2)
 						c.expectPrimary("node-2")
 						c.Heal()
 					}
