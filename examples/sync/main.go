@@ -17,6 +17,9 @@ import (
 // maxClockLead limits how far a version may be ahead of the node's clock, so that a higher one always exists.
 const maxClockLead = 100 * 365 * 24 * time.Hour
 
+// mergeInterval is how often mergePairs looks at the topology.
+const mergeInterval = 100 * time.Millisecond
+
 func main() { os.Exit(mapstore.Main("sync", open)) }
 
 type node struct {
@@ -37,6 +40,7 @@ func open(ctx context.Context, ck *clusterkit.ClusterKit) (mapstore.API, error) 
 			panic(err) // Returning would declare the copy complete. ClusterKit recovers, and calls the hook again.
 		}
 	})
+	go n.mergePairs(ctx)
 
 	err := errors.Join(store.ServeClients(n.handle), store.ServeNodes(n.handle))
 	return mapstore.API{Store: store, Route: n.route}, err
@@ -87,6 +91,20 @@ func (n *node) copyPartition(ctx context.Context, partitionID string) error {
 		records.Merge(copied...)
 		return nil
 	})
+}
+
+// mergePairs merges the replicas of each partition that has shrunk to two. The node that has left may have had
+// the second copy of a write, and no hook fires, because no node replaces it.
+func (n *node) mergePairs(ctx context.Context) {
+	merged := make(map[string]uint64) // the partition's version at its last merge
+	for wire.Sleep(ctx, mergeInterval) {
+		for _, p := range n.ck.Snapshot().Partitions {
+			inPair := len(p.Replicas) == 2 && p.Replica(n.ck.GetMyNodeID()) != nil
+			if inPair && merged[p.ID] != p.Version && n.copyPartition(ctx, p.ID) == nil {
+				merged[p.ID] = p.Version
+			}
+		}
+	}
 }
 
 // route does for an HTTP request what the Go client does for itself. After an error, the API calls it again.

@@ -147,3 +147,18 @@ func TestSync_LoneNodeRefusesWrites(t *testing.T) {
 		}
 	})
 }
+
+func TestSync_KeepsWritesWhenTheClusterShrinks(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, kv := start(t, 3)
+		p, _ := c.Locate("k")
+		leaving := []int{1, 2} // They were the quorum of a write.
+		for _, node := range leaving {
+			c.Merge(node, p, wire.Record{Key: "k", Value: "v", Exists: true, Version: 1})
+		}
+		for _, node := range leaving {
+			must(t, c.Node(node).Leave(t.Context()))
+		}
+		wantValue(t, kv, "k", "v")
+	})
+}

@@ -171,20 +171,31 @@ func (r *Replicator) replicate(partitionID string, keys map[string]bool) error {
 	if err != nil || p.Primary != r.ck.GetMyNodeID() {
 		return err // Another node has taken over, and these writes are lost.
 	}
-	request := wire.Request{Op: wire.Replicate, Partition: p.ID, Epoch: p.Epoch}
+	var changed []wire.Record
 	err = r.inEpoch(p.ID, p.Epoch, func(records mapstore.Records) {
 		for key := range keys {
-			request.Batch = append(request.Batch, records[key])
+			changed = append(changed, records[key])
 		}
 	})
 	if err != nil {
 		return err
 	}
+	for _, batch := range wire.Chunks(changed) {
+		if err := r.sendBatch(p, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Replicator) sendBatch(p *clusterkit.Partition, batch []wire.Record) error {
 	var replicas []string
 	for _, replica := range r.ck.GetReplicas(p) {
 		replicas = append(replicas, replica.ID)
 	}
-	request.Topology = r.ck.Snapshot().Version
+	request := wire.Request{
+		Op: wire.Replicate, Partition: p.ID, Epoch: p.Epoch, Topology: r.ck.Snapshot().Version, Batch: batch,
+	}
 	next := r.pool.Send(request, replicas...)
 	token := clusterkit.FencingToken{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch}
 	for range replicas {

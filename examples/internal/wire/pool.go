@@ -121,8 +121,10 @@ func (p *Pool) nextBatch(queue <-chan *call) []*call {
 	case first := <-queue:
 		runtime.Gosched() // Callers that are ready to run join this batch.
 		calls := []*call{first}
-		for range len(queue) {
-			calls = append(calls, <-queue)
+		for bytes := 0; bytes < messageBytes && len(queue) > 0; {
+			next := <-queue
+			calls = append(calls, next)
+			bytes += sizeOf(next.request.Record) + sizeOf(next.request.Batch...)
 		}
 		return calls
 	}

@@ -5,11 +5,7 @@ import (
 	"context"
 	"encoding/gob"
 	"net"
-	"slices"
 )
-
-// frameRecords limits a frame, so that the receiver of a large partition sees progress.
-const frameRecords = 256
 
 // Handler answers a request. It should not block, because the rest of the batch waits for it.
 type Handler func(context.Context, Request) (Response, error)
@@ -68,7 +64,7 @@ func (s *stream) writeResponse(response Response, failure error) error {
 	if failure != nil {
 		return s.Encode(frame{Error: failure.Error()})
 	}
-	for records := range slices.Chunk(response.Batch, frameRecords) {
+	for _, records := range Chunks(response.Batch) {
 		if err := s.Encode(frame{Response: Response{Batch: records}, More: true}); err != nil {
 			return err
 		}

@@ -31,6 +31,29 @@ func (r Record) Newer(old Record) bool {
 	return order > 0 || (order == 0 && r.Exists && !old.Exists)
 }
 
+// messageBytes is the size at which a message is full. A much larger one would take so long that a node seems silent.
+const messageBytes = 256 << 10
+
+func sizeOf(records ...Record) (bytes int) {
+	for _, record := range records {
+		bytes += len(record.Key) + len(record.Value)
+	}
+	return bytes
+}
+
+// Chunks divides records into subslices that each fill one message.
+func Chunks(records []Record) (chunks [][]Record) {
+	start, bytes := 0, 0
+	for i, record := range records {
+		bytes += sizeOf(record)
+		if bytes >= messageBytes || i == len(records)-1 {
+			chunks = append(chunks, records[start:i+1])
+			start, bytes = i+1, 0
+		}
+	}
+	return chunks
+}
+
 // Op is the kind of a request.
 type Op uint8
 
