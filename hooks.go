@@ -34,7 +34,8 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 //
 // Write, Read, routes and jobs wait until the hook has succeeded for RolePrimary in the current
 // epoch, and they end before it is called for another role. The hook itself may pass its context to
-// Write and Read for the keys of its partition. IsPrimary, Token, tables and locks do not wait.
+// Write, Read and a route's ServeHTTP for the keys of its partition. Its calls for another partition
+// wait for that promotion, and fail like any other. IsPrimary, Token, tables and locks do not wait.
 //
 // A primary that is cut off gets RoleRevoked when its jobs end (see Failover.RideThrough), unless it
 // may serve without a quorum. It gets another transition when it reaches the cluster again. A node

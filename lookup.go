@@ -46,7 +46,8 @@ func (c *ClusterKit) GetPrimary(p *Partition) *Node {
 
 // GetReplicas returns the nodes other than the primary that must receive the partition's writes.
 // These are the active in-sync replicas and learners; p.Replicas has the state of each. The result
-// is empty until this process has registered with the leader.
+// is empty until this process has registered with the leader. It omits a learner whose node reports
+// ImpairmentStoreDown, because that copy begins again when the store is back.
 //
 // The result is shared: do not modify it. GetReplicas allocates at most once for each partition
 // and topology version.

@@ -72,6 +72,7 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 //
 // The replica's hook is then called to copy the partition again, and the replica is back in sync when the hook
 // succeeds. A learner restarts its copy, because the data that it has copied may be missing the write.
+// Each restart is a Raft commit. A node avoids them by reporting ImpairmentStoreDown.
 //
 // The error is ErrNotPrimary if the token's epoch has ended, ErrInvalid, ErrUnavailable or
 // ErrUnknown. It is safe to repeat the call, and concurrent writes may all make it for one replica.

@@ -42,21 +42,28 @@ type delivery struct {
 	awaitingAck  bool                // an acknowledgement was sent, and is resent until the assignment changes
 	pendingSince time.Time           // when an undelivered assignment was first seen; zero if there is none
 
-	calls      failures.Run  // the attempts since the last delivery, for any assignment
-	failedRole topology.Role // the role against which their failures count
+	calls        failures.Run  // the attempts since the last delivery, for any assignment
+	failedRole   topology.Role // the role against which their failures count
+	failedCopies copyFailures
 
 	// current is the assignment being delivered. The fields after it describe the progress of that
 	// delivery, and setCurrent resets them.
-	current       topology.Assignment
-	previousRole  topology.Role // the value of Transition.Before
-	attempts      int
-	ackFailures   int
-	failingSince  time.Time // time of the first failure; zero if there was none
-	abandonReason string    // the hook's last error if the copy was abandoned, otherwise empty
+	current      topology.Assignment
+	previousRole topology.Role // the value of Transition.Before
+	attempts     int
+	ackFailures  int
 
 	// Hooks run in registration order, so these counts identify the hooks that have succeeded.
 	transitionsDone int
 	changesDone     int
+}
+
+// copyFailures describes a learner's consecutive failed attempts. It spans sessions, because each write that a broken
+// store refuses begins a new one.
+type copyFailures struct {
+	count         int
+	since         time.Time
+	abandonReason string // the hook's last error if the copy was abandoned, otherwise empty
 }
 
 // setCurrent switches the delivery to an assignment. It keeps the progress if the assignment is
@@ -72,8 +79,6 @@ func (progress *delivery) setCurrent(assignment topology.Assignment) {
 	}
 	progress.attempts = 0
 	progress.ackFailures = 0
-	progress.failingSince = time.Time{}
-	progress.abandonReason = ""
 	progress.transitionsDone = 0
 	progress.changesDone = 0
 }
@@ -83,6 +88,7 @@ func (progress *delivery) markDelivered(assignment topology.Assignment) {
 	progress.delivered = assignment
 	progress.attempted = topology.Assignment{}
 	progress.calls, progress.failedRole = failures.Run{}, ""
+	progress.failedCopies = copyFailures{}
 	progress.resumed = false
 	progress.mayBePrimary = assignment.Role == topology.RolePrimary
 	progress.attempts = 0
@@ -109,15 +115,16 @@ func (d *Dispatcher) beginAttempt(j *job, progress *delivery) {
 	j.transition.Resumed = progress.resumed
 }
 
-// shouldAbandonCopy reports whether the failed job is a copy that has exhausted its retries. Other
+// countFailedCopy records a failed attempt, and abandons a copy that has exhausted its retries. Other
 // assignments are retried indefinitely, because no other node can do their work.
 // The caller must hold d.mu.
-func (d *Dispatcher) shouldAbandonCopy(progress *delivery, j job) bool {
-	if j.assignment.Role != topology.RoleLearner {
-		return false
+func (d *Dispatcher) countFailedCopy(failed *copyFailures, errorText string) {
+	failed.count++
+	failed.since = cmp.Or(failed.since, time.Now())
+	if failed.count >= d.config.AbandonAfterAttempts && time.Since(failed.since) >= d.config.AbandonAfter {
+		failed.abandonReason = errorText
+		d.stats.Abandoned++
 	}
-	return progress.attempts >= d.config.AbandonAfterAttempts &&
-		time.Since(progress.failingSince) >= d.config.AbandonAfter
 }
 
 // summarizeError returns an error's text in a form that can be stored in the topology: one printable,

@@ -63,7 +63,8 @@
 // The dispatcher abandons a copy when its hook has failed [Config.AbandonAfterAttempts] times, over
 // at least [Config.AbandonAfter], although a source replica was available. The topology then puts the
 // replica in the error state and records the hook's error text, and the hook receives the role
-// error. The copy starts again when an operator resets the replica or the node restarts.
+// error. The copy starts again when an operator resets the replica or the node restarts. An attempt that
+// a new session interrupts counts as failed. So does each one while the node reports its store as down.
 //
 // The dispatcher retries every other assignment indefinitely, because no other node can do that
 // work. [Dispatcher.Stats] reports the retries and the age of the oldest undelivered assignment.

@@ -12,6 +12,9 @@ import (
 // handover waits for writes.
 const slowHook = 3500 * time.Millisecond
 
+// slowFollowerHook is longer, because no call waits for a follower's hook, and the hook may copy from the new primary.
+const slowFollowerHook = 30 * time.Second
+
 // recordFailure notes that the hooks have failed for the current assignment.
 //
 // The cluster aborts a handover whose revocation fails, and soon tries again. A broken store thus alternates between
@@ -33,7 +36,7 @@ func (d *Dispatcher) skipsRevocation(index int, progress *delivery) bool {
 	return progress.current.Role == topology.RoleRevoked && isBroken
 }
 
-// Problems returns one problem for each role whose hooks keep failing, and one for the primaries whose hooks are slow.
+// Problems returns one problem for each role whose hooks keep failing, and one for each role whose hooks are slow.
 // It covers the in-sync replicas. A copy may take hours, and one that keeps failing is abandoned.
 func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 	d.mu.Lock()
@@ -51,18 +54,27 @@ func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 			problems = append(problems, problem)
 		}
 	}
+	return slices.Concat(problems,
+		d.slowHooks(topology.RolePrimary, slowHook), d.slowHooks(topology.RoleReplica, slowFollowerHook))
+}
+
+// slowHooks returns one problem if partitions have waited too long for the hooks of a role. A revoked primary counts
+// as a primary. The caller must hold d.mu.
+func (d *Dispatcher) slowHooks(role topology.Role, limit time.Duration) []topology.ServiceProblem {
 	var slow []int
 	for index, progress := range d.deliveries {
-		isLate := !progress.pendingSince.IsZero() && now.Sub(progress.pendingSince) >= slowHook
-		if isLate && !progress.calls.IsFailing(now) && d.topology.Partitions[index].Primary == d.config.NodeID {
+		p := d.topology.Partitions[index]
+		hasRole := d.latestAssignment(p).Role == role || (role == topology.RolePrimary && p.Primary == d.config.NodeID)
+		isLate := !progress.pendingSince.IsZero() && time.Since(progress.pendingSince) >= limit
+		if hasRole && isLate && !progress.calls.IsFailing(time.Now()) {
 			slow = append(slow, index)
 		}
 	}
-	if len(slow) > 0 && len(d.transitionHooks) > 0 {
-		problems = append(problems, topology.ServiceProblem{
-			Kind: topology.ProblemHookSlow, Node: d.config.NodeID, Workload: topology.HookFor(topology.RolePrimary),
-			Partition: slices.Min(slow), Partitions: len(slow),
-		})
+	if len(slow) == 0 || len(d.transitionHooks) == 0 {
+		return nil
 	}
-	return problems
+	return []topology.ServiceProblem{{
+		Kind: topology.ProblemHookSlow, Node: d.config.NodeID, Workload: topology.HookFor(role),
+		Partition: slices.Min(slow), Partitions: len(slow),
+	}}
 }

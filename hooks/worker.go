@@ -3,6 +3,7 @@ package hooks
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -23,6 +24,7 @@ type job struct {
 
 	// Step 2: if deliver is set, call the hooks that have not yet succeeded for the assignment.
 	deliver         bool
+	awaitsStore     bool // the step fails without a call, because the copy would lack writes
 	transitionHooks []TransitionFunc
 	transition      Transition // the argument for transitionHooks
 	changeHooks     []ChangeFunc
@@ -112,6 +114,11 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 
 	j.assignment = d.latestAssignment(p)
 	progress.setCurrent(j.assignment)
+	isLearner := j.assignment.Role == topology.RoleLearner
+	j.awaitsStore = isLearner && t.AwaitsStore(p.Replica(self))
+	if !isLearner || p.Primary == "" || !t.Active(self) { // The next copy gets all its attempts.
+		progress.failedCopies = copyFailures{}
+	}
 	j.transitionHooks, j.changeHooks = applicableHooks(j.assignment,
 		d.transitionHooks[progress.transitionsDone:], d.changeHooks[progress.changesDone:])
 	pendingHooks := len(j.transitionHooks) + len(j.changeHooks)
@@ -126,10 +133,10 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 	} else if mustKeepData(p, self, j.assignment) {
 		j.deliver = false
 		j.ack = ""
-	} else if progress.abandonReason != "" {
+	} else if progress.failedCopies.abandonReason != "" {
 		j.deliver = false
 		j.ack = fsm.AckFailed
-		j.ackDetail = progress.abandonReason
+		j.ackDetail = progress.failedCopies.abandonReason
 	} else if d.skipsRevocation(j.partition, progress) {
 		j.deliver = false
 	}
@@ -170,16 +177,14 @@ func (d *Dispatcher) finishJob(progress *delivery, j job, result jobResult) (kee
 	superseded := d.latestAssignment(d.topology.Partitions[j.partition]) != j.assignment
 
 	if result.hookErr != nil {
+		if j.assignment.Role == topology.RoleLearner {
+			d.countFailedCopy(&progress.failedCopies, errorText)
+		}
 		if superseded {
 			return true
 		}
 		progress.recordFailure(errorText)
-		if progress.failingSince.IsZero() {
-			progress.failingSince = time.Now()
-		}
-		if d.shouldAbandonCopy(progress, j) {
-			progress.abandonReason = errorText
-			d.stats.Abandoned++
+		if progress.failedCopies.abandonReason != "" {
 			return true // the next job reports the failure to the leader
 		}
 		d.retryAfter(j.partition, progress, retryDelay(progress.attempts))
@@ -269,6 +274,9 @@ func (d *Dispatcher) runJob(ctx context.Context, j job) (result jobResult) {
 // returns nil after ctx was canceled counts as failed, because it may have copied the data for an
 // assignment that has since been superseded.
 func (d *Dispatcher) deliverAssignment(ctx context.Context, j job) (result jobResult) {
+	if j.awaitsStore {
+		return jobResult{hookErr: errors.New("the node reports that its store is down")}
+	}
 	for _, hook := range j.transitionHooks {
 		transition := j.transition.clone()
 		err := d.callHook(func() error { return hook(ctx, transition) })

@@ -140,7 +140,7 @@ const (
 	ProblemJobFailing ProblemKind = "job_failing"
 	// ProblemHookFailing means that an OnTransition hook keeps returning errors or panicking. Subject.Name is the role.
 	ProblemHookFailing ProblemKind = "hook_failing"
-	// ProblemHookSlow means that a primary cannot serve, because it has waited for its hooks for several seconds.
+	// ProblemHookSlow means that a primary has waited 3.5 s for its hooks, and so cannot serve, or a follower 30 s.
 	ProblemHookSlow ProblemKind = "hook_slow"
 	// ProblemJobWaiting means that a job or singleton cannot start yet, because a node has failed without proof of its
 	// exit, and may still be running it. The wait ends by itself; see Failover.RideThrough.

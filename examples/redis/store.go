@@ -87,8 +87,7 @@ func (s *store) replicate(ctx context.Context, t clusterkit.FencingToken, lastCo
 	copies := 1
 	for _, node := range s.ck.GetReplicas(partition) {
 		switch replica := partition.Replica(node.ID); {
-		case replica == nil || replica.State == topology.ReplicaLearner && replica.Session > lastCopy:
-			// Its copy had not begun, and so will bring the record. This keeps writes fast while its server is down.
+		case replica == nil: // It is newer than the record, so its copy will bring it.
 		case s.call(ctx, node, "merge", t.PartitionID, t.Epoch, key, record).Err() != nil:
 			if err := s.ck.MarkOutOfSync(ctx, t, node.ID); err != nil {
 				return err
@@ -118,9 +117,6 @@ func (s *store) onTransition(ctx context.Context, t clusterkit.Transition) error
 
 // copyPartition merges the primary's records into those that this node has, one page at a time.
 func (s *store) copyPartition(ctx context.Context, t clusterkit.Transition) error {
-	if err := s.call(ctx, s.self, "check", "", 0).Err(); err != nil {
-		return err // A scan would make the primary send its writes to a broken server.
-	}
 	for cursor := "0"; ; {
 		page, err := s.call(ctx, *t.Primary, "scan", t.PartitionID, t.Epoch, digits(t.Version), cursor).Slice()
 		if err != nil {

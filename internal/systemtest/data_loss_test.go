@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -275,6 +277,47 @@ func TestReportDataLoss_NeedsAStore(t *testing.T) {
 		c := clustertest.NewCluster(t, 1, func(*clusterkit.ClusterKit) any { return nil })
 		if err := c.Node(0).ReportDataLoss(t.Context()); !errors.Is(err, clusterkit.ErrInvalid) {
 			t.Errorf("got %v, want ErrInvalid", err)
+		}
+	})
+}
+
+func TestReportDataLoss_RefusesStorageNone(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		report := func(ck *clusterkit.ClusterKit) error { return ck.ReportDataLoss(t.Context()) }
+		c := clustertest.NewCluster(t, 1, report, func(_ int, o *clusterkit.Options) {
+			o.Storage = clusterkit.StorageNone
+		})
+		before, after := c.App(0), report(c.Node(0))
+		if !errors.Is(before, clusterkit.ErrInvalid) || !errors.Is(after, clusterkit.ErrInvalid) {
+			t.Errorf("got %v before Start and %v after it, want ErrInvalid", before, after)
+		}
+		must(t, c.Node(0).Write(t.Context(), "k", writeNothing))
+	})
+}
+
+// The node is cut off, so its topology still names it as the primary.
+func TestReportDataLoss_StopsRoutes(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		routes := map[string]http.Handler{}
+		c := newSidecarCluster(t, func(ck *clusterkit.ClusterKit, _ *sidecar) {
+			routes[ck.GetMyNodeID()] = ck.Route("get", queryKey, http.NotFoundHandler())
+		}, func(_ int, o *clusterkit.Options) { o.Failover.OnQuorumLoss = clusterkit.Serve })
+		target := "/?key=" + c.keyOwnedBy(1)
+		call := func() int {
+			response := httptest.NewRecorder()
+			request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, target, nil)
+			routes["node-1"].ServeHTTP(response, request)
+			return response.Code
+		}
+		c.Partition(1)
+		before := call()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		err := c.Node(1).ReportDataLoss(ctx)
+		if after := call(); before != http.StatusNotFound || after != http.StatusServiceUnavailable {
+			t.Errorf("got %d before the report (%v) and %d after it, want 404 and 503", before, err, after)
 		}
 	})
 }

@@ -201,6 +201,31 @@ func TestFailingHook_SlowPromotionIsReportedAndStays(t *testing.T) {
 	})
 }
 
+// A follower may copy in its hook, so it gets more time than a primary.
+func TestFailingHook_SlowFollowerIsReported(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newFaultyHooks(t)
+		hang, release := context.WithCancel(t.Context())
+		defer release()
+		c.setFault(func(_ context.Context, node string, tr clusterkit.Transition) error {
+			if node == nodeID(1) && tr.After == clusterkit.RoleReplica {
+				<-hang.Done()
+			}
+			return nil
+		})
+		c.Kill(2)
+		time.Sleep(20 * time.Second)
+		if health := c.Node(0).Health(); health.Has(topology.ProblemHookSlow) {
+			t.Errorf("health is %+v, want no slow hook yet", health)
+		}
+		time.Sleep(20 * time.Second)
+		c.wantProblem(topology.ProblemHookSlow, clusterkit.RoleReplica, "")
+		release()
+		c.Restart(2)
+		c.repair(30 * time.Second)
+	})
+}
+
 // The hook may have writes that it cannot pass on yet, so a planned move must not take the role by force.
 func TestFailingHook_RefusedRevocationKeepsTheRole(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

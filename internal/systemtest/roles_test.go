@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,9 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/lock"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestWrite_NeverDeniesItsEffect(t *testing.T) {
@@ -196,6 +200,106 @@ func TestTransition_OnlyTheHookPassesItsPromotion(t *testing.T) {
 		}
 		must(t, <-fromHook)
 		must(t, ck.Write(t.Context(), "k", write))
+	})
+}
+
+// keyOfPartition returns a key of the partition with the given index.
+func keyOfPartition(ck *clusterkit.ClusterKit, index int) string {
+	for k := range 1000 {
+		if p, err := ck.GetPartition(strconv.Itoa(k)); err == nil && p.Index == index {
+			return strconv.Itoa(k)
+		}
+	}
+	return ""
+}
+
+func writeNothing(context.Context, clusterkit.FencingToken) error { return nil }
+
+func TestTransition_PromotionCallsRouteTableAndLock(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
+			table, locks := replica.New[int](ck, "numbers", replica.Options{}), lock.New(ck, "locks")
+			route := ck.Route("write", queryKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if err := ck.Write(r.Context(), queryKey(r), writeNothing); err != nil {
+					http.Error(w, err.Error(), http.StatusBadGateway)
+				}
+			}))
+			ck.OnTransition(func(ctx context.Context, tr clusterkit.Transition) error {
+				if tr.After != clusterkit.RolePrimary {
+					return nil
+				}
+				key, response := keyOfPartition(ck, tr.Partition), httptest.NewRecorder()
+				route.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/?key="+key, nil))
+				if response.Code != http.StatusOK {
+					return errors.New(response.Body.String())
+				}
+				held, err := locks.Lock(ctx, key)
+				if err != nil {
+					return err
+				}
+				return errors.Join(table.Set(ctx, key, 1), held.Unlock(ctx))
+			})
+			return nil
+		})
+		time.Sleep(15 * time.Second)
+		c.Kill(2)
+		time.Sleep(3 * time.Second)
+		for _, p := range c.Node(0).Snapshot().Partitions {
+			owner := c.Node(0)
+			if !owner.IsPrimary(p) {
+				owner = c.Node(1)
+			}
+			must(t, owner.Write(t.Context(), keyOfPartition(owner, p.Index), writeNothing))
+		}
+	})
+}
+
+// Neither store is promoted, so neither call may run. Both must end, and health must show why.
+func TestTransition_PromotionsThatNeedEachOtherFail(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ck := newOwnerCluster(t, 1, noSetup).Node(0)
+		var isOptional atomic.Bool
+		ck.OnTransition(func(ctx context.Context, tr clusterkit.Transition) error {
+			switch {
+			case tr.After == clusterkit.RolePrimary && tr.Partition == 0:
+				return ck.Write(ctx, keyOfPartition(ck, 1), writeNothing)
+			case tr.After == clusterkit.RolePrimary && tr.Partition == 1 && !isOptional.Load():
+				return ck.Read(ctx, keyOfPartition(ck, 0), func(*clusterkit.Partition) error { return nil })
+			}
+			return nil
+		})
+		time.Sleep(20 * time.Second)
+		problems := ck.Health().Find(topology.ProblemHookFailing)
+		if len(problems) != 1 || !strings.Contains(problems[0].Error, "OnTransition") {
+			t.Errorf("health is %+v, want a failing hook that names the other", ck.Health())
+		}
+		isOptional.Store(true)
+		time.Sleep(10 * time.Second)
+		must(t, ck.Write(t.Context(), keyOfPartition(ck, 0), writeNothing))
+	})
+}
+
+// This node may serve without a quorum, so only the news of its removal can demote its stores.
+func TestTransition_RemovedNodeIsRevoked(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newRoleCluster(t, 3, func(_ int, o *clusterkit.Options) { o.Failover.OnQuorumLoss = clusterkit.Serve })
+		removed := c.App(1)
+		var revocations atomic.Int32
+		removed.ck.OnTransition(func(_ context.Context, tr clusterkit.Transition) error {
+			if tr.After == clusterkit.RoleRevoked {
+				revocations.Add(1)
+			}
+			return nil
+		})
+		c.Partition(1)
+		time.Sleep(10 * time.Second)
+		must(t, c.Node(0).Admin().RemoveNode(t.Context(), nodeID(1), true))
+		roles := removed.primaries()
+		c.Heal()
+		time.Sleep(30 * time.Second)
+		if roles == 0 || int(revocations.Load()) != roles || removed.primaries() > 0 {
+			t.Errorf("got %d revocations for %d roles, and %d remain", revocations.Load(), roles, removed.primaries())
+		}
 	})
 }
 

@@ -242,6 +242,7 @@ func (c ReportImpairment) apply(d *draft) Outcome {
 	}
 	d.setSuspension(n, next)
 	if n.Electable() != wasElectable {
+		d.interruptLearners(n.ID)
 		d.retryElections(n)
 	}
 	return changed()
@@ -259,6 +260,17 @@ func (d *draft) retryElections(n *topology.Node) {
 		}
 		d.tryBringOnline(p, onlineOptions{})
 		d.cancelMoveIfInvalid(p)
+	}
+}
+
+// interruptLearners gives each learner of a node a new session. See [topology.Topology.AwaitsStore].
+func (d *draft) interruptLearners(nodeID string) {
+	for i, p := range d.next.Partitions {
+		if r := p.Replica(nodeID); r != nil && r.State == topology.ReplicaLearner {
+			p = d.mutablePartition(i)
+			d.advanceReplica(p.Replica(nodeID), topology.EventInterrupted)
+			d.cancelMoveIfInvalid(p)
+		}
 	}
 }
 

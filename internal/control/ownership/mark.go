@@ -14,7 +14,7 @@ import (
 const removalTimeout = 5 * time.Second
 
 // MarkOutOfSync removes a replica from the in-sync set of the token's partition. It returns topology.ErrNotPrimary if
-// the token is stale. It commits nothing if the replica is gone, leaving or in the error state.
+// the token is stale. It commits nothing if the replica is gone, leaving, in the error state or awaits its store.
 func (m *Manager) MarkOutOfSync(ctx context.Context, token Token, nodeID string) error {
 	t := m.Topology()
 	if token.Partition < 0 || token.Partition >= len(t.Partitions) {
@@ -28,7 +28,7 @@ func (m *Manager) MarkOutOfSync(ctx context.Context, token Token, nodeID string)
 		return fmt.Errorf("%w: %s is the primary of %s, and in-sync by definition", topology.ErrInvalid, nodeID, p.ID)
 	}
 	replica := p.Replica(nodeID)
-	if replica == nil || !replica.TakesWrites() {
+	if replica == nil || !replica.TakesWrites() || t.AwaitsStore(replica) {
 		return nil
 	}
 	command := fsm.MarkReplica{Partition: p.Index, Epoch: p.Epoch, Node: nodeID, Session: replica.Session}

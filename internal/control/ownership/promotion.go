@@ -18,11 +18,21 @@ import (
 
 var errNotPromoted = errors.New("the primary's OnTransition hook has not succeeded yet")
 
-// promotion is one call of a hook for RolePrimary. It is also the key that marks the context of that call.
+// promotion is one call of a hook for RolePrimary. The context of that call has it under promotionKey.
 type promotion struct {
 	epoch uint64
 	// confirmedBy is 0 until the call succeeds. It then counts this hook and those before it, which have succeeded too.
 	confirmedBy atomic.Int32
+}
+
+type promotionKey struct{}
+
+// InheritPromotion returns a context like ctx. If caller belongs to a hook, the result does not wait for that hook.
+func InheritPromotion(ctx, caller context.Context) context.Context {
+	if call := caller.Value(promotionKey{}); call != nil {
+		return context.WithValue(ctx, promotionKey{}, call)
+	}
+	return ctx
 }
 
 // isPromoted reports whether work with the given context may use the application's store for a partition of v.
@@ -33,7 +43,7 @@ func (m *Manager) isPromoted(ctx context.Context, v *view, partition int) bool {
 	}
 	latest := v.promotions[partition].Load()
 	return latest != nil && latest.epoch == v.topology.Partitions[partition].Epoch &&
-		(latest.confirmedBy.Load() == hookCount || ctx.Value(latest) != nil)
+		(latest.confirmedBy.Load() == hookCount || ctx.Value(promotionKey{}) == latest)
 }
 
 // serves reports whether a read or a write with the given context may start in a partition of v.
@@ -65,7 +75,7 @@ func (m *Manager) AddTransitionHook(dispatcher *hooks.Dispatcher, hook hooks.Tra
 		}
 		call := &promotion{epoch: t.Epoch}
 		latest.Store(call)
-		err := hook(context.WithValue(ctx, call, true), t)
+		err := hook(context.WithValue(ctx, promotionKey{}, call), t)
 		if err == nil && ctx.Err() == nil {
 			call.confirmedBy.Store(position)
 			m.NotifySubscribers()

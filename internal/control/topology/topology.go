@@ -184,19 +184,19 @@ func (t *Topology) Sources(p *Partition, target string) []*Node {
 	return sources
 }
 
-// ReceivesWrites reports whether writes to p must be replicated to the node. That is the case if the node is active and
-// its replica takes writes; see [Replica.TakesWrites].
-func (t *Topology) ReceivesWrites(p *Partition, nodeID string) bool {
-	r := p.Replica(nodeID)
-	return r != nil && r.TakesWrites() && t.Active(nodeID)
+// AwaitsStore reports whether r is a learner whose node reports that the application's store is down. Writes skip such
+// a learner. That is safe, because its node fails the copy, and the session begins and ends with the report.
+func (t *Topology) AwaitsStore(r *Replica) bool {
+	n := t.Node(r.Node)
+	return r.State == ReplicaLearner && n.HasOwnStore && n.Impairment == ImpairmentStoreDown
 }
 
 // WriteTargets returns the nodes to which the primary of p must replicate its writes: the other active nodes whose
-// replica is in-sync, lagging or a learner.
+// replica is in-sync, lagging or a learner that does not await its store.
 func (t *Topology) WriteTargets(p *Partition) []Node {
 	var targets []Node
 	for _, r := range p.Replicas {
-		if r.Node != p.Primary && t.ReceivesWrites(p, r.Node) {
+		if r.Node != p.Primary && r.TakesWrites() && t.Active(r.Node) && !t.AwaitsStore(&r) {
 			targets = append(targets, *t.Node(r.Node))
 		}
 	}

@@ -203,7 +203,7 @@ func (rt *Route) attempt(w http.ResponseWriter, r *http.Request, to *target, req
 	}
 	ctx, release := endWith(handlerValues(r.Context(), router.config.TracerProvider), r.Context(), 0, nil)
 	defer release()
-	hold, err := manager.HoldRequest(ctx, rt.workload, to.key, request)
+	hold, err := manager.HoldRequest(ownership.InheritPromotion(ctx, r.Context()), rt.workload, to.key, request)
 	if err != nil {
 		return err
 	}
