@@ -8,12 +8,12 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
 )
 
-// slowHook is how long a primary may wait for its hooks before that is a problem. It outlasts the 3 s for which a
-// handover waits for writes.
-const slowHook = 3500 * time.Millisecond
-
-// slowFollowerHook is longer, because no call waits for a follower's hook, and the hook may copy from the new primary.
-const slowFollowerHook = 30 * time.Second
+// slowHook is how long each role may wait for its hooks before that is a problem.
+var slowHook = map[topology.Role]time.Duration{
+	topology.RolePrimary: 3500 * time.Millisecond,
+	topology.RoleRevoked: 3500 * time.Millisecond, // A handover waits up to 3 s for writes.
+	topology.RoleReplica: 30 * time.Second,        // No call waits for it, and it may copy from the new primary.
+}
 
 // recordFailure notes that the hooks have failed for the current assignment.
 //
@@ -44,37 +44,27 @@ func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 	now := time.Now()
 	for _, role := range []topology.Role{topology.RolePrimary, topology.RoleRevoked, topology.RoleReplica} {
 		runs := make(map[int]*failures.Run)
+		var slow []int
 		for index, progress := range d.deliveries {
 			if progress.failedRole == role {
 				runs[index] = &progress.calls
+			}
+			isLate := !progress.pendingSince.IsZero() && now.Sub(progress.pendingSince) >= slowHook[role]
+			if isLate && !progress.calls.IsFailing(now) &&
+				d.latestAssignment(d.topology.Partitions[index]).Role == role {
+				slow = append(slow, index)
 			}
 		}
 		if problem, isFailing := failures.JobProblem(now, d.config.NodeID, topology.HookFor(role), runs); isFailing {
 			problem.Kind = topology.ProblemHookFailing
 			problems = append(problems, problem)
 		}
-	}
-	return slices.Concat(problems,
-		d.slowHooks(topology.RolePrimary, slowHook), d.slowHooks(topology.RoleReplica, slowFollowerHook))
-}
-
-// slowHooks returns one problem if partitions have waited too long for the hooks of a role. A revoked primary counts
-// as a primary. The caller must hold d.mu.
-func (d *Dispatcher) slowHooks(role topology.Role, limit time.Duration) []topology.ServiceProblem {
-	var slow []int
-	for index, progress := range d.deliveries {
-		p := d.topology.Partitions[index]
-		hasRole := d.latestAssignment(p).Role == role || (role == topology.RolePrimary && p.Primary == d.config.NodeID)
-		isLate := !progress.pendingSince.IsZero() && time.Since(progress.pendingSince) >= limit
-		if hasRole && isLate && !progress.calls.IsFailing(time.Now()) {
-			slow = append(slow, index)
+		if len(slow) > 0 && len(d.transitionHooks) > 0 {
+			problems = append(problems, topology.ServiceProblem{
+				Kind: topology.ProblemHookSlow, Node: d.config.NodeID, Workload: topology.HookFor(role),
+				Partition: slices.Min(slow), Partitions: len(slow),
+			})
 		}
 	}
-	if len(slow) == 0 || len(d.transitionHooks) == 0 {
-		return nil
-	}
-	return []topology.ServiceProblem{{
-		Kind: topology.ProblemHookSlow, Node: d.config.NodeID, Workload: topology.HookFor(role),
-		Partition: slices.Min(slow), Partitions: len(slow),
-	}}
+	return problems
 }
