@@ -194,7 +194,7 @@ func Describe(s topology.ServiceProblem) public.Problem {
 		p.Advice = "first roll back or fix the build, because a repair makes its state final; if the problem stays, " +
 			"choose the node whose state is right, and run clusterkit machine repair " + s.Machine + " --from NODE"
 	case public.ProblemHookSlow:
-		p.Message = fmt.Sprintf("%s still waits for %s, in %s", s.Node, what, where)
+		p.Message = fmt.Sprintf("%s still waits for its %s, in %s", s.Node, what, where)
 		p.Advice = "check its store, and give the calls in the hooks a timeout"
 	case public.ProblemJobWaiting:
 		p.Message = fmt.Sprintf("%s waits in %s until it has certainly ended on %s", what, where, s.Node)
