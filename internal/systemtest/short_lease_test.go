@@ -162,8 +162,8 @@ func TestShortLease_IsolatedNodeCancelsItsWrites(t *testing.T) {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		})
-		if took := time.Since(began); !errors.Is(err, clusterkit.ErrNotPrimary) || took > lease.DefaultDuration {
-			t.Errorf("Write returned %v after %v, want ErrNotPrimary as soon as with the default lease", err, took)
+		if took := time.Since(began); !errors.Is(err, clusterkit.ErrUnknown) || took > lease.DefaultDuration {
+			t.Errorf("Write returned %v after %v, want ErrUnknown as soon as with the default lease", err, took)
 		}
 	})
 }
