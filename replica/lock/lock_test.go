@@ -221,7 +221,11 @@ func TestStop_EndsHoldersAndWaiters(t *testing.T) {
 		_, err := table.Lock(c.ctx, "b")
 		c.expect(err, clusterkit.ErrStopped)
 		c.Restart(1)
-		c.take(c.on(1), "a")
+		// The lock is free one commit after the restart, when the leader has ended the former process as a straggler.
+		ctx, cancel := context.WithTimeout(c.ctx, 100*time.Millisecond)
+		defer cancel()
+		_, err = c.on(1).Lock(ctx, "a")
+		c.expect(err, nil)
 	})
 }
 
