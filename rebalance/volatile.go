@@ -9,39 +9,37 @@ import (
 
 // shouldStartEmpty reports whether all replicas of the offline partition p were volatile and are gone, and another
 // node can take the partition.
-//
-// A process that has exited has lost its data. The planner waits only promotionDelay, so that a
-// quick restart moves nothing. Any other node may be behind a network partition, with its data. It gets HealAfter to
-// return. If its replica is in-sync, giving up discards acknowledged writes, which requires AllowUncleanPromotion.
 func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]fsm.Member, out *Output) bool {
 	t := in.Topology
-	if !fsm.HasOnlyDownVolatileReplicas(t, p) || !slices.ContainsFunc(t.Nodes, (*topology.Node).Eligible) {
-		return false
+	return fsm.HasOnlyDownVolatileReplicas(t, p) && slices.ContainsFunc(t.Nodes, (*topology.Node).Eligible) &&
+		!slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool { return awaitsReturn(in, &r, members, out) })
+}
+
+// awaitsReturn reports whether it is too early to give up the data of r, whose node is down.
+//
+// A volatile process that has exited has lost its data. The planner waits only promotionDelay, so that a
+// quick restart moves nothing. Any other node may be behind a network partition, with its data. It gets HealAfter to
+// return. If its replica is in-sync, giving up discards acknowledged writes, which requires AllowUncleanPromotion.
+func awaitsReturn(in *Input, r *topology.Replica, members map[string]fsm.Member, out *Output) bool {
+	n := in.Topology.Node(r.Node)
+	delay := healDelay(in, n)
+	switch {
+	case n.Storage == topology.StorageNone, hasExited(n, members[n.UUID]):
+		delay = promotionDelay
+	case delay < 0, r.State == topology.ReplicaInSync && !in.Topology.Config.AllowUncleanPromotion:
+		return true
 	}
-	for _, r := range p.Replicas {
-		n := t.Node(r.Node)
-		delay := healDelay(in, n)
-		switch {
-		case n.Storage == topology.StorageNone, hasExited(n, members[n.UUID]):
-			delay = promotionDelay
-		case delay < 0, r.State == topology.ReplicaInSync && !t.Config.AllowUncleanPromotion:
-			return false
-		}
-		if !in.hasHeldFor(downFact(n), delay, out) {
-			return false
-		}
-	}
-	return true
+	return !in.hasHeldFor(downFact(n), delay, out)
 }
 
 // primaryAfterDataLoss handles an offline partition whose in-sync replicas are all on nodes that are down and keep
 // nothing on disk. It returns the active replica that becomes the primary although it may lack writes, or "" if better
-// data may still exist. It waits promotionDelay, because the down nodes may only be behind a network partition.
+// data may still exist. See awaitsReturn.
 //
-// It prefers the volatile replica with the oldest session, which has had the most time to copy. Next is a durable
+// It prefers the volatile replica with the most data. Next is a durable
 // replica, if it is the only one and the in-sync replicas had no data. That is a canary with a store among stateless
 // nodes. A replica without data is promoted only if no disk would have to copy from it.
-func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string {
+func primaryAfterDataLoss(in *Input, p *topology.Partition, members map[string]fsm.Member, out *Output) string {
 	t := in.Topology
 	if t.IsStateless(p) {
 		return "" // planStatelessRestarts starts it without recording a loss.
@@ -53,7 +51,7 @@ func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string 
 		storage := n.Storage
 		if r.State == topology.ReplicaInSync {
 			if n.State == topology.NodeActive || storage == topology.StorageDurable ||
-				!in.hasHeldFor(downFact(n), promotionDelay, out) {
+				awaitsReturn(in, &r, members, out) {
 				return ""
 			}
 			inSyncIsStateless = inSyncIsStateless && storage == topology.StorageNone
@@ -66,9 +64,14 @@ func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string 
 			oldestActive[storage] = r
 		}
 	}
-	switch {
-	case oldestActive[topology.StorageVolatile].Node != "":
-		return oldestActive[topology.StorageVolatile].Node
+	mayReturnWithData := func(r topology.Replica) bool {
+		return !r.Emptied && !t.Active(r.Node) && awaitsReturn(in, &r, members, out)
+	}
+	switch volatile := oldestActive[topology.StorageVolatile]; {
+	case volatile.Node != "" && !volatile.MayBeComplete() && slices.ContainsFunc(p.Replicas, mayReturnWithData):
+		return ""
+	case volatile.Node != "":
+		return volatile.Node
 	case disks == 1 && inSyncIsStateless:
 		return oldestActive[topology.StorageDurable].Node
 	case disks == 0:
@@ -77,7 +80,8 @@ func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string 
 	return ""
 }
 
-// hasMoreData reports whether a probably has more data than b. Neither is in-sync.
+// hasMoreData reports whether a probably has more data than b. Neither is in-sync. A replica that has once been
+// complete wins over one that has not. Otherwise the oldest session has had the most time to copy.
 func hasMoreData(a, b *topology.Replica) bool {
 	if a.Emptied != b.Emptied {
 		return b.Emptied

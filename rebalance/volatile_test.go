@@ -94,3 +94,24 @@ func TestVolatile_LostPartitionTakesNoSpace(t *testing.T) {
 		t.Errorf("got primary %q and %d bytes, want an empty partition", p.Primary, sim.topo.SizeOf(p))
 	}
 }
+
+func TestVolatile_EmptyReplicaWaitsForASilentOneWithOlderData(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 1, 2, 2)
+	sim.settings.HealAfter = time.Minute
+	sim.setStorage(topology.StorageVolatile, 0, 1)
+	silent := sim.topo.Node(nodeID(1))
+	sim.apply(fsm.FailNode{Node: silent.ID, UUID: silent.UUID, Incarnation: 1, Reason: topology.DownSilence})
+	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
+	restarted := *sim.topo.Node(nodeID(0))
+	restarted.Incarnation++
+	restarted.HasOwnStore = true
+	sim.apply(fsm.RegisterNode{Node: restarted})
+	for _, want := range []string{"", "", restarted.ID} {
+		sim.converge()
+		if got := sim.topo.Partitions[0].Primary; got != want {
+			t.Fatalf("at %v: got primary %q, want %q", sim.now, got, want)
+		}
+		sim.advance(40 * time.Second)
+	}
+}

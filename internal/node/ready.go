@@ -33,7 +33,7 @@ type Readiness struct {
 	isolated  atomic.Bool            // set by watchIsolation
 	joinError atomic.Pointer[string] // the error of the latest failed join attempt
 	wasReady  atomic.Bool            // true once all checks have passed
-	// lastCopyWait is when this node, as a new owner, last found that it has to wait for a copy.
+	// lastCopyWait is when this node, having started empty, last found that it has to wait for a copy.
 	lastCopyWait atomic.Pointer[time.Time]
 }
 
@@ -151,7 +151,7 @@ func (r *Readiness) replicasCheck(m *member, t *topology.Topology) ckhttp.Check 
 		isNewNode := m != nil && m.identity.Incarnation() == 1
 		isNewOwner, isNewVoter := isNewNode && !r.config.ForwardOnly, isNewNode && !r.config.NonVoter
 		check.Detail = pendingReplicaWork(t, r.config.NodeID, isNewOwner)
-		if isNewOwner {
+		if isNewOwner || r.config.Storage == topology.StorageVolatile || hasEmptiedReplica(t, r.config.NodeID) {
 			check.Detail = r.outlastCrashedSource(t, check.Detail)
 		}
 		if tables := r.stores.attachedTables(); tables != nil {
@@ -165,8 +165,15 @@ func (r *Readiness) replicasCheck(m *member, t *topology.Topology) ckhttp.Check 
 	return check
 }
 
-// outlastCrashedSource extends the wait of a new owner if a partition goes offline during it. pending is the result
-// of pendingReplicaWork, which ignores such a partition.
+func hasEmptiedReplica(t *topology.Topology, nodeID string) bool {
+	return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+		r := p.Replica(nodeID)
+		return r != nil && r.Emptied
+	})
+}
+
+// outlastCrashedSource extends the wait of a node that has started empty, if a partition goes offline during it.
+// pending is the result of pendingReplicaWork, which ignores such a partition.
 //
 // Suppose that the last old pod crashes while it is being copied. If this node became ready, the rollout would delete
 // that pod's disk. The node therefore gives it HealAfter to return, but no longer, so that readiness cannot deadlock.

@@ -27,11 +27,17 @@ func withInitialMembers(all []int) clustertest.Option {
 // A StatefulSet with the policy OrderedReady starts a pod only while all earlier ones are ready. The first two of five
 // have no quorum.
 func TestReady_LetsFiveNodesStartInOrderAfterAPowerFailure(t *testing.T) {
+	t.Run("durable", func(t *testing.T) { startInOrder(t, clusterkit.StorageDurable) })
+	t.Run("volatile", func(t *testing.T) { startInOrder(t, clusterkit.StorageVolatile) })
+}
+
+func startInOrder(t *testing.T, storage clusterkit.Storage) {
+	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		all := []int{0, 1, 2, 3, 4}
 		c := clustertest.NewCluster(t, 0, func(ck *clusterkit.ClusterKit) *replica.Table[int] {
 			return replica.New[int](ck, "numbers", replica.Options{})
-		}, withInitialMembers(all))
+		}, withInitialMembers(all), func(_ int, o *clusterkit.Options) { o.Storage = storage })
 		c.Restart(all...)
 		c.WaitHealthy()
 		time.Sleep(15 * time.Second) // All nodes get their votes.

@@ -231,17 +231,24 @@ func (c Place) apply(d *draft) Outcome {
 		d.clearSize(c.Partition)
 	}
 	for i, id := range c.Replicas {
-		state := topology.ReplicaLearner
+		r := d.newLearner(id, c.Replicas[0])
 		if i == 0 {
-			state = topology.ReplicaInSync
+			d.advanceReplica(&r, topology.EventCaughtUp)
 		}
-		addReplica(p, topology.Replica{Node: id, State: state, Session: d.index})
+		addReplica(p, r)
 	}
 	d.setPrimary(p, c.Replicas[0])
 	if p.LossIndex == d.index {
 		p.LossEpoch = p.Epoch
 	}
 	return changed()
+}
+
+// newLearner returns a replica that has yet to copy everything from the primary.
+func (d *draft) newLearner(nodeID, primary string) topology.Replica {
+	return topology.Replica{
+		Node: nodeID, State: topology.ReplicaLearner, Session: d.index, Emptied: d.next.Node(primary).HasOwnStore,
+	}
 }
 
 // addReplica inserts r into p.Replicas in sorted order.

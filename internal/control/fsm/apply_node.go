@@ -198,6 +198,9 @@ func (d *draft) reactivateReplicas(n *topology.Node, event topology.ReplicaEvent
 		r := p.Replica(n.ID)
 		hadLastCopy := r.State == topology.ReplicaInSync && p.InSync() == 1
 		d.advanceReplica(r, event)
+		if event == topology.EventNodeReturnedEmpty && n.HasOwnStore {
+			d.advanceReplica(r, topology.EventStoreEmptied)
+		}
 		if isEmptied && p.Primary != "" { // A copy in flight may have read from the empty store.
 			d.restartCopies(p, func(r topology.Replica) bool { return r.State == topology.ReplicaLearner })
 		}
@@ -209,7 +212,7 @@ func (d *draft) reactivateReplicas(n *topology.Node, event topology.ReplicaEvent
 		if p.Primary == "" {
 			// After a loss of data, the planner promotes only volatile nodes.
 			becameDurable := event == topology.EventNodeReturnedEmpty && n.Storage == topology.StorageDurable
-			d.tryBringOnline(p, onlineOptions{lossAccepted: becameDurable && hadLastCopy})
+			d.tryBringOnline(p, onlineOptions{lossAccepted: becameDurable && p.InSync() == 0})
 			d.cancelMoveIfInvalid(p)
 		}
 	}

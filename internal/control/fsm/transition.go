@@ -50,7 +50,7 @@ func (d *draft) advanceMove(p *topology.Partition, event topology.MoveEvent) {
 		}
 		p.Move = nil
 	case topology.StagePrepare:
-		addReplica(p, topology.Replica{Node: move.To, State: topology.ReplicaLearner, Session: d.index})
+		addReplica(p, d.newLearner(move.To, p.Primary))
 	case topology.StageSettle:
 		d.advanceReplica(p.Replica(move.From), topology.EventReplaced)
 	case topology.StageRelease, topology.StageRevoke, topology.StageDrained: // The source sees the stage, and acts.

@@ -71,7 +71,8 @@ type Replica struct {
 	// position then proves nothing in an election, because it stores new writes while it lacks older ones. It is set
 	// only for programs with OnPosition.
 	Partial bool `json:",omitempty"`
-	// Emptied reports whether the application's store has lost the replica's data, and has not finished a copy since.
+	// Emptied reports whether the application's store has not finished a copy since it was last empty: the replica is
+	// new, its volatile node has restarted, or the program has reported a loss. For tables, the position tells.
 	Emptied bool `json:",omitempty"`
 	// UpToDate reports whether the replica should still have every acknowledged write: since it left the
 	// in-sync set, the partition has had too few in-sync replicas to accept one. KIP-966 calls it an eligible leader.

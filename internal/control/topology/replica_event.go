@@ -26,8 +26,8 @@ const (
 	EventNodeReturned
 	// EventNodeReturnedEmpty means that the replica's node has registered again, and was or is volatile.
 	EventNodeReturnedEmpty
-	// EventStoreEmptied means that the replica's node has registered again, with its tables but without the data of
-	// the application's own store.
+	// EventStoreEmptied means that the replica's node has registered again without the data of the application's own
+	// store. The event says nothing about its tables.
 	EventStoreEmptied
 
 	// EventDamageFound means that the node has found unreadable or wrong data in a replica without known damage.
