@@ -152,7 +152,7 @@ func (r *Readiness) replicasCheck(m *member, t *topology.Topology) ckhttp.Check 
 		isNewOwner, isNewVoter := isNewNode && !r.config.ForwardOnly, isNewNode && !r.config.NonVoter
 		check.Detail = pendingReplicaWork(t, r.config.NodeID, isNewOwner)
 		if isNewOwner || r.config.Storage == topology.StorageVolatile || hasEmptiedReplica(t, r.config.NodeID) {
-			check.Detail = r.outlastCrashedSource(t, check.Detail)
+			check.Detail = r.outlastCrashedSource(m, t, check.Detail)
 		}
 		if tables := r.stores.attachedTables(); tables != nil {
 			check.Detail = cmp.Or(tables.ReadyObstacle(), check.Detail)
@@ -177,13 +177,20 @@ func hasEmptiedReplica(t *topology.Topology, nodeID string) bool {
 //
 // Suppose that the last old pod crashes while it is being copied. If this node became ready, the rollout would delete
 // that pod's disk. The node therefore gives it HealAfter to return, but no longer, so that readiness cannot deadlock.
-func (r *Readiness) outlastCrashedSource(t *topology.Topology, pending string) string {
+// It does not wait for a node that it has never seen: after a power failure, that node may be the next to start.
+func (r *Readiness) outlastCrashedSource(m *member, t *topology.Topology, pending string) string {
 	if pending != "" {
 		r.lastCopyWait.Store(new(time.Now()))
 		return pending
 	}
+	isUnseen := func(nodeID string) bool {
+		_, seen := m.peers.gossip.Member(t.Node(nodeID).UUID)
+		return !seen
+	}
+	lostSource := func(g topology.OfflineGroup) bool { return !slices.ContainsFunc(g.AwaitedNodes, isUnseen) }
 	last := r.lastCopyWait.Load()
-	if last != nil && time.Since(*last) < t.Settings.WithDefaults().HealAfter && len(t.OfflinePartitions()) > 0 {
+	if m != nil && last != nil && time.Since(*last) < t.Settings.WithDefaults().HealAfter &&
+		slices.ContainsFunc(t.OfflinePartitions(), lostSource) {
 		return "partitions are offline, and cannot be copied: start their nodes"
 	}
 	return ""

@@ -43,7 +43,7 @@ func startInOrder(t *testing.T, storage clusterkit.Storage) {
 		time.Sleep(15 * time.Second) // All nodes get their votes.
 		c.Kill(all...)
 
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second) // No node may wait for HealAfter.
 		defer cancel()
 		for _, i := range all {
 			c.Restart(i)
