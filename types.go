@@ -73,7 +73,7 @@ const (
 	ImpairmentDiskStuck = topology.ImpairmentDiskStuck
 	// ImpairmentApplySlow means that a state machine applies commands much more slowly here than on the followers.
 	ImpairmentApplySlow = topology.ImpairmentApplySlow
-	// ImpairmentStoreDown means that the program's own store, such as a server beside the node, does not respond.
+	// ImpairmentStoreDown means that the program's own store, such as a server next to the node, does not respond.
 	ImpairmentStoreDown = topology.ImpairmentStoreDown
 )
 

@@ -87,7 +87,7 @@ const (
 	ImpairmentDiskStuck Impairment = "disk stuck"
 	// ImpairmentApplySlow means that a state machine applies commands much more slowly here than on the followers.
 	ImpairmentApplySlow Impairment = "apply slow"
-	// ImpairmentStoreDown means that the program's own store, such as a server beside the node, does not respond.
+	// ImpairmentStoreDown means that the program's own store, such as a server next to the node, does not respond.
 	ImpairmentStoreDown Impairment = "store down"
 )
 

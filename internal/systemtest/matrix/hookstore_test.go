@@ -48,7 +48,7 @@ type hookStore struct {
 	copies       *copies
 	// lastSequence counts the writes of this process. A restarted primary has a new epoch, so it may start at 0.
 	lastSequence atomic.Uint64
-	// isDown makes the store refuse all calls, like a server beside the node that has stopped.
+	// isDown makes the store refuse all calls, like a server next to the node that has stopped.
 	isDown atomic.Bool
 
 	mu      sync.Mutex
