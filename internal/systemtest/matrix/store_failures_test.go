@@ -1,6 +1,7 @@
 package matrix
 
 import (
+	"errors"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -54,6 +55,16 @@ func storeDown(w *world) {
 
 // storeDownUnreported has a program without a probe. The other primaries notice that the node misses their writes.
 func storeDownUnreported(w *world) {
+	// After an earlier suspension, one node may still lead everything. No other primary could then notice its store.
+	w.await("the primary roles are spread", settleLimit, func() error {
+		partitions := w.topology().Partitions
+		for _, p := range partitions {
+			if p.Primary != partitions[0].Primary {
+				return w.checkSettled()
+			}
+		}
+		return errors.New("one node leads all partitions")
+	})
 	node := w.replicasOfAPartition()[0]
 	w.begin("the store of %s stops", nodeID(node))
 	w.hookStore(node).isDown.Store(true)
