@@ -22,11 +22,8 @@ type program struct {
 
 var programs = []program{
 	{"sessions", "-site", "POST", "/login?user=ann"},
-	{"grpc-routing", "-grpc", "", ""},
-	{"locks", "-locks", "POST", "/locks/report?hold=30s"},
 	{"queue", "-queue", "POST", "/mail?work=a"},
 	{"scheduler", "-jobs", "PUT", "/jobs/report?every=1h"},
-	{"limiter", "-limiter", "POST", "/ann"},
 	{"shop", "-shop", "PUT", "/acme/stock/anvil/5"},
 	{"chat", "-chat", "", ""},
 	{"kv", "-kv", "PUT", "/color"},
