@@ -1,2 +1,2 @@
-// Package interop has only tests. They use routes with Connect and gRPC, and singletons with gocron.
+// Package interop has only tests. They use routes with Connect, gRPC and common HTTP routers.
 package interop
