@@ -34,6 +34,9 @@ type tableHandle tablehost.Handle
 // to fix it.
 func NewClusterKit(o Options) (*ClusterKit, error) {
 	c, err := config.New(internalOptions(o))
+	if o.fromEnv {
+		err = nameVariables(err, func(string) bool { return true })
+	}
 	if err != nil {
 		return nil, err
 	}

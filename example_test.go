@@ -767,3 +767,27 @@ func ExampleClusterKit_Health() {
 	// under_replicated
 	// 16 of 16 partitions have fewer than 3 in-sync replicas: add nodes, because the cluster has only 1
 }
+
+func ExampleOptionsFromEnv() {
+	// A shell or a manifest sets these.
+	for name, value := range map[string]string{"NODE_ID": "node-2", "HTTP_ADDR": ":8081", "PARTITION_COUNT": "64"} {
+		_ = os.Setenv(name, value)
+		defer func() { _ = os.Unsetenv(name) }()
+	}
+
+	options, err := clusterkit.OptionsFromEnv()
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	options.Storage = clusterkit.StorageNone // This describes the program, so it has no variable.
+	_, err = clusterkit.NewClusterKit(options)
+	fmt.Println(options.NodeID, options.Config.PartitionCount, err)
+
+	_ = os.Setenv("PARTITION_COUNT", "many")
+	_, err = clusterkit.OptionsFromEnv()
+	fmt.Println(err)
+	// Output:
+	// node-2 64 <nil>
+	// clusterkit: PARTITION_COUNT: "many" is invalid: use a whole number above 0
+}

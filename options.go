@@ -18,7 +18,7 @@ import (
 )
 
 // Options configure a node. Only NodeID and HTTPAddr are required. The zero value of any other
-// field selects its default.
+// field selects its default. [OptionsFromEnv] reads them from environment variables.
 type Options struct {
 	// NodeID identifies the node. It has 1 to 64 characters from A-Z, a-z, 0-9, ".", "_" and "-".
 	// It must be unique in the cluster, and must never change for a given DataDir. Required.
@@ -138,6 +138,8 @@ type Options struct {
 	// Clock replaces the clock that measures this node's lease, for tests and simulations.
 	// Default: the system's boot clock, which advances while the machine is suspended.
 	Clock Clock
+
+	fromEnv bool // OptionsFromEnv made these options, so errors name its variables
 }
 
 // Config holds the parameters with which a cluster is bootstrapped. A zero field selects its default.

@@ -150,10 +150,7 @@ func (c *Config) setBindAddresses(gossipIsDefault bool, reject rejectFunc) {
 		{"Raft", c.RaftAddr, &c.RaftBindAddr},
 		{"Gossip", c.GossipAddr, &c.GossipBindAddr},
 	} {
-		advertisedPort, err := parsePort(option.advertised)
-		if err != nil {
-			continue // setAddresses has reported it.
-		}
+		advertisedPort, _ := parsePort(option.advertised) // setAddresses has reported an error.
 		if *option.bind == "" {
 			// AllowedCIDRs shows that the operator expects NAT. Without that signal, a mistyped address
 			// would open the port on all interfaces.

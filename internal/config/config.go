@@ -116,43 +116,32 @@ func New(o Options) (*Config, error) {
 
 // setAddresses validates the addresses and derives the default RaftAddr and GossipAddr.
 func (c *Config) setAddresses(reject rejectFunc) {
-	if c.HTTPAddr == "" {
-		reject("HTTPAddr is required: the host:port of the HTTP API, for example \":8080\"")
-		return
-	}
 	httpPort, err := parsePort(c.HTTPAddr)
-	if err != nil {
+	switch port := derivePort(httpPort, raftPortOffset); {
+	case c.HTTPAddr == "":
+		reject("HTTPAddr is required: the host:port of the HTTP API, for example \":8080\"")
+	case err != nil:
 		reject("HTTPAddr %q: %w", c.HTTPAddr, err)
-		return
-	}
-	if c.RaftAddr == "" {
-		port := derivePort(httpPort, raftPortOffset)
-		if port > maxPort {
-			reject("RaftAddr is required with HTTPAddr %q: the default port %d does not exist", c.HTTPAddr, port)
-			return
-		}
+	case c.RaftAddr == "" && port > maxPort:
+		reject("RaftAddr is required with HTTPAddr %q: the default port %d does not exist", c.HTTPAddr, port)
+	case c.RaftAddr == "":
 		c.RaftAddr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	}
 	raftPort, err := parsePort(c.RaftAddr)
 	host, _, _ := net.SplitHostPort(c.RaftAddr)
-	if err != nil {
+	switch port := derivePort(raftPort, gossipPortOffset); {
+	case c.RaftAddr == "": // An error above says why it has no default.
+	case err != nil:
 		reject("RaftAddr %q: %w", c.RaftAddr, err)
-		return
-	}
-	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
+	case host == "" || net.ParseIP(host).IsUnspecified():
 		reject("RaftAddr %q: no host is specified: use an address that other nodes can dial, such as "+
 			"10.0.0.5:%d, and set Bind.RaftAddr to listen on all interfaces", c.RaftAddr, raftPort)
-		return
-	}
-	if c.GossipAddr == "" {
-		port := derivePort(raftPort, gossipPortOffset)
-		if port > maxPort {
-			reject("GossipAddr is required with RaftAddr %q: the default port %d does not exist", c.RaftAddr, port)
-			return
-		}
+	case c.GossipAddr == "" && port > maxPort:
+		reject("GossipAddr is required with RaftAddr %q: the default port %d does not exist", c.RaftAddr, port)
+	case c.GossipAddr == "":
 		c.GossipAddr = net.JoinHostPort(host, strconv.Itoa(port))
 	}
-	if _, err := parsePort(c.GossipAddr); err != nil {
+	if _, err := parsePort(c.GossipAddr); c.GossipAddr != "" && err != nil {
 		reject("GossipAddr %q: %w", c.GossipAddr, err)
 	}
 	if c.JoinAddr != "" {
@@ -176,7 +165,7 @@ func derivePort(port, offset int) int {
 
 // setIdentity fills in and validates the fields that go into the node's record.
 func (c *Config) setIdentity(reject rejectFunc) {
-	if c.NodeName == "" {
+	if c.NodeName == "" && validateNodeID(c.NodeID) == nil {
 		c.NodeName = c.NodeID
 		prefix := strings.TrimRight(c.NodeID, "0123456789")
 		if digits := c.NodeID[len(prefix):]; digits != "" {
@@ -198,16 +187,19 @@ func (c *Config) setIdentity(reject rejectFunc) {
 			reject("Security.ForwardServices has the unknown service %q: use a key of Services", name)
 		}
 	}
-	if validateNodeID(c.NodeID) != nil {
-		return // New reports the invalid NodeID.
+	// Validate sample records, so that the options have the same limits as the topology. Validate stops at the first
+	// invalid field, so each option gets its own record.
+	records := map[string]topology.Node{
+		"NodeName": {Name: c.NodeName}, "Zone": {Zone: c.Zone}, "Weight": {Weight: c.Weight},
+		"HTTPAddr": {IP: c.HTTPAddr}, "RaftAddr": {RaftAddr: c.RaftAddr}, "GossipAddr": {GossipAddr: c.GossipAddr},
+		"Services": {Services: c.Services},
 	}
-	// Validate a sample record, so that the options have the same limits as the topology.
-	record := topology.Node{
-		ID: c.NodeID, UUID: "probe", Incarnation: 1, Name: c.NodeName, IP: c.HTTPAddr,
-		RaftAddr: c.RaftAddr, GossipAddr: c.GossipAddr, Zone: c.Zone, Weight: c.Weight, Services: c.Services,
-	}
-	if err := record.Validate(); err != nil {
-		reject("%w", err)
+	for _, option := range slices.Sorted(maps.Keys(records)) {
+		record := records[option]
+		record.ID, record.UUID, record.Incarnation = "probe", "probe", 1
+		if err := record.Validate(); err != nil {
+			reject("%s: %w", option, err)
+		}
 	}
 }
 
@@ -227,8 +219,14 @@ func (c *Config) setCluster(reject rejectFunc) {
 	c.Cluster.ClusterName = cmp.Or(c.Cluster.ClusterName, defaultClusterName)
 	c.Cluster.PartitionCount = cmp.Or(c.Cluster.PartitionCount, defaultPartitionCount)
 	c.Cluster.ReplicationFactor = cmp.Or(c.Cluster.ReplicationFactor, defaultReplicationFactor)
-	if err := c.Cluster.Validate(); err != nil {
-		reject("Config.%w", err)
+	for _, sample := range []topology.Config{ // as in setIdentity
+		{ClusterName: c.Cluster.ClusterName, PartitionCount: 1, ReplicationFactor: 1},
+		{ClusterName: "a", PartitionCount: c.Cluster.PartitionCount, ReplicationFactor: 1, Buckets: c.Cluster.Buckets},
+		{ClusterName: "a", PartitionCount: 1, ReplicationFactor: c.Cluster.ReplicationFactor},
+	} {
+		if err := sample.Validate(); err != nil {
+			reject("Config.%w", err)
+		}
 	}
 	if _, err := ring.ParseHash(c.Hash); err != nil {
 		reject("Config.Hash: %w", err)

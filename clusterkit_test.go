@@ -7,6 +7,7 @@ import (
 	"go/token"
 	"log/slog"
 	"net/http"
+	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -129,7 +130,9 @@ func fillNonZero(v reflect.Value, path string) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			fillNonZero(v.Field(i), path+"."+v.Type().Field(i).Name)
+			if field := v.Type().Field(i); field.IsExported() {
+				fillNonZero(v.Field(i), path+"."+field.Name)
+			}
 		}
 	default:
 	}
@@ -167,6 +170,9 @@ func TestOptions_ConversionKeepsEveryField(t *testing.T) {
 func checkCopied(t *testing.T, group reflect.Value, internal config.Options) {
 	t.Helper()
 	for field, want := range group.Fields() {
+		if !field.IsExported() {
+			continue
+		}
 		name := field.Name
 		if slices.Contains([]string{"Bind", "Config", "Failover", "Security"}, name) {
 			checkCopied(t, reflect.Indirect(want), internal)
@@ -219,5 +225,165 @@ func TestClusterKit_HasFewMethods(t *testing.T) {
 	const limit = 45
 	if got := reflect.TypeFor[*ClusterKit]().NumMethod(); got > limit {
 		t.Errorf("ClusterKit has %d exported methods, want at most %d", got, limit)
+	}
+}
+
+// optionsFrom calls OptionsFromEnv with only the required variables and the given NAME=value pairs.
+func optionsFrom(t *testing.T, pairs ...string) (Options, error) {
+	t.Helper()
+	for _, v := range envVariables(&Options{Config: &Config{}}, &TLS{}) {
+		t.Setenv(v.name, "")
+		t.Setenv(v.name+"_FILE", "")
+	}
+	for _, pair := range append([]string{"NODE_ID=n", "HTTP_ADDR=:8080"}, pairs...) {
+		name, value, _ := strings.Cut(pair, "=")
+		t.Setenv(name, value)
+	}
+	return OptionsFromEnv()
+}
+
+func fileWith(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestOptionsFromEnv_SetsFields(t *testing.T) {
+	const secret, encoded = "0123456789abcdef", "MDEyMzQ1Njc4OWFiY2RlZg=="
+	ca, cert, key := fileWith(t, "ca"), fileWith(t, "cert"), fileWith(t, "key")
+	for name, test := range map[string]struct {
+		env  []string
+		want Options
+	}{
+		"defaults": {},
+		"node": {
+			[]string{"NODE_NAME=two", "DATA_DIR=/data", "ZONE=z", "WEIGHT=3", "BOOTSTRAP=true", "NON_VOTER=1"},
+			Options{NodeName: "two", DataDir: "/data", Zone: "z", Weight: 3, Bootstrap: true, NonVoter: true},
+		},
+		"cluster": {
+			[]string{"CLUSTER_NAME=c", "PARTITION_COUNT=64", "REPLICATION_FACTOR=2", "HASH=md5"},
+			Options{Config: &Config{ClusterName: "c", PartitionCount: 64, ReplicationFactor: 2, Hash: "md5"}},
+		},
+		"failover": {
+			[]string{"MIN_LEASE=50ms", "ON_QUORUM_LOSS=serve", "FORWARD_ONLY=true"},
+			Options{Failover: Failover{MinLease: 50 * time.Millisecond, OnQuorumLoss: Serve}, ForwardOnly: true},
+		},
+		"long withdrawal": {[]string{"WITHDRAW=1m"}, Options{Withdraw: time.Minute, ShutdownTimeout: 81 * time.Second}},
+		"IPv6": {
+			[]string{"RAFT_ADDR=fd00::5:9001", "GOSSIP_ADDR=[fd00::5]:7946", "JOIN_ADDR=fd00::6:80, db:80"},
+			Options{RaftAddr: "[fd00::5]:9001", GossipAddr: "[fd00::5]:7946", JoinAddr: "[fd00::6]:80,db:80"},
+		},
+		"members": {
+			[]string{"INITIAL_MEMBERS=n=10.0.0.1:80,\n m=fd00::6:80", "BOOTSTRAP_EXPECT=2"},
+			Options{InitialMembers: []string{"n=10.0.0.1:80", "m=[fd00::6]:80"}, BootstrapExpect: 2},
+		},
+		"bind": {
+			[]string{"HTTP_BIND_ADDR=:1", "RAFT_BIND_ADDR=:2", "GOSSIP_BIND_ADDR=:3", "INSECURE=true"},
+			Options{Bind: Bind{":1", ":2", ":3"}, Security: Security{Insecure: true}},
+		},
+		"TLS": {
+			[]string{"TLS_CA=" + ca, "TLS_CERT=" + cert, "TLS_KEY=" + key, "TLS_DOMAIN=d", "TLS_HTTP=mutual"},
+			Options{Security: Security{TLS: &TLS{CA: ca, Cert: cert, Key: key, Domain: "d", HTTP: HTTPSMutual}}},
+		},
+		"secrets": {
+			[]string{"AUTH_TOKEN_FILE=" + fileWith(t, secret+"\n"), "GOSSIP_KEYS=" + encoded + ", " + encoded},
+			Options{Security: Security{AuthToken: secret, GossipKeys: [][]byte{[]byte(secret), []byte(secret)}}},
+		},
+		"access": {
+			[]string{"ALLOWED_CIDRS=127.0.0.0/8", "HTTP_NAMES=a, b", "FORWARD_SERVICES=kv", "AUTH_READS=true"},
+			Options{Security: Security{
+				AllowedCIDRs: []string{"127.0.0.0/8"}, HTTPNames: []string{"a", "b"},
+				ForwardServices: []string{"kv"}, AuthReads: true,
+			}},
+		},
+		"roles": {
+			[]string{
+				`ROLES=[{"name":"app","grants":[{"table":"kv","prefix":"a/","write":true}]}]`,
+				`CLIENT_LIMITS={"watches":5}`, `TOTAL_CLIENT_LIMITS={"watches":6}`,
+			},
+			Options{Security: Security{
+				Roles:        []ClientRole{{Name: "app", Grants: []Grant{{Table: "kv", Prefix: "a/", Write: true}}}},
+				ClientLimits: ClientLimits{Watches: 5}, TotalClientLimits: ClientLimits{Watches: 6},
+			}},
+		},
+	} {
+		want := test.want
+		want.NodeID, want.HTTPAddr, want.fromEnv = "n", ":8080", true
+		if want.Config == nil {
+			want.Config = &Config{}
+		}
+		if got, err := optionsFrom(t, test.env...); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, %v, want %+v", name, got, err, want)
+		}
+	}
+	o, err := optionsFrom(t, "LOG_LEVEL=warn")
+	if err != nil || o.Logger.Enabled(t.Context(), slog.LevelInfo) || !o.Logger.Enabled(t.Context(), slog.LevelWarn) {
+		t.Errorf("LOG_LEVEL=warn did not set that level: %v", err)
+	}
+}
+
+func TestOptionsFromEnv_NamesEveryBadVariable(t *testing.T) {
+	long := strings.Repeat("x", 2000)
+	check := func(pairs ...string) {
+		t.Helper()
+		_, err := optionsFrom(t, pairs...)
+		for _, pair := range pairs {
+			name, _, _ := strings.Cut(pair, "=")
+			if !regexp.MustCompile(`\b` + name + `\b`).MatchString(fmt.Sprint(err)) {
+				t.Errorf("%.40s, one of %d: the error does not name it: %.200v", pair, len(pairs), err)
+			}
+		}
+		if strings.Contains(fmt.Sprint(err), "s3cret") {
+			t.Errorf("the error quotes a secret: %v", err)
+		}
+	}
+	bad := []string{
+		"NODE_ID=a b", "HTTP_ADDR=8080", "RAFT_ADDR=:9001", "GOSSIP_ADDR=a:b", "JOIN_ADDR=a:1,b", "HTTP_BIND_ADDR=1",
+		"RAFT_BIND_ADDR=2", "GOSSIP_BIND_ADDR=3", "BOOTSTRAP=maybe", "INITIAL_MEMBERS=a:1", "BOOTSTRAP_EXPECT=0",
+		"NODE_NAME=" + long, "ZONE=" + long, "WEIGHT=99999999", "FORWARD_ONLY=y", "NON_VOTER=y", "WITHDRAW=-1s",
+		"LOG_LEVEL=loud", "CLUSTER_NAME=" + long, "PARTITION_COUNT=99999", "REPLICATION_FACTOR=99", "HASH=crc",
+		"MIN_LEASE=1h", "ON_QUORUM_LOSS=pray", "TLS_CA=missing", "TLS_CERT=missing", "TLS_KEY=s3cret", "TLS_DOMAIN=a b",
+		"TLS_HTTP=yes", "GOSSIP_KEYS=s3cret!", "AUTH_TOKEN=s3cret", "AUTH_READS=y", "INSECURE=y", "ALLOWED_CIDRS=10",
+		`ROLES=[{"name":"app","tokens":["s3cret"]}]`, `CLIENT_LIMITS={"bytes":1}`, "TOTAL_CLIENT_LIMITS=5",
+	}
+	for _, pair := range append(bad,
+		"NODE_ID=", "HTTP_ADDR=", "WITHDRAW=soon", "WEIGHT=-1", "GOSSIP_KEYS=s3cretAA", "GOSSIP_KEYS_FILE=s3cret",
+		"AUTH_TOKEN_FILE="+fileWith(t, "\n"), "AUTH_TOKEN_FILE="+fileWith(t, "s3cret"), "ROLES=[] []", "ROLES={}",
+		`ROLES=[{"s3cret":"app"}]`, `ROLES=[{"name":"app","grants":[{"table":"kv","prefx":"a/"}]}]`,
+	) {
+		check(pair)
+	}
+	check(bad...)
+	check("AUTH_TOKEN=s3cret-of-valid-length", "AUTH_TOKEN_FILE="+fileWith(t, "s3cret-of-valid-length"))
+}
+
+// The program could still complete these options, so only NewClusterKit can reject them.
+func TestOptionsFromEnv_NewClusterKitNamesVariables(t *testing.T) {
+	for pair, want := range map[string]string{
+		"RAFT_ADDR=10.0.0.5:9001": "TLS_CERT", "TLS_HTTP=mutual": "TLS_KEY",
+		"FORWARD_SERVICES=kv": "FORWARD_SERVICES", "AUTH_READS=true": "AUTH_READS",
+	} {
+		o, err := optionsFrom(t, pair)
+		if err != nil {
+			t.Fatalf("%s: %v", pair, err)
+		}
+		if _, err := NewClusterKit(o); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want an error that names %s", pair, err, want)
+		}
+	}
+}
+
+func TestOptionsFromEnv_DocumentsEveryVariable(t *testing.T) {
+	source, err := os.ReadFile("env.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, v := range envVariables(&Options{Config: &Config{}}, &TLS{}) {
+		if !strings.Contains(string(source), "//\t"+v.name+" ") {
+			t.Errorf("the doc comment does not list %s", v.name)
+		}
 	}
 }
