@@ -59,8 +59,8 @@ type Options struct {
 	// JoinAddr must resolve to, or list, all nodes, including those that are not ready. A node joins
 	// the cluster of any of them. If none has a cluster, they choose one node to bootstrap it. Use the
 	// same value on all nodes, and more than half of the number that you start: 3 suits three to five
-	// nodes. Two groups of this size that cannot find each other form two clusters;
-	// docs/design/membership.md has the exact condition. No node is ready or a primary until this many
+	// nodes. Two groups of this size that cannot find each other form two clusters, which
+	// fewer than twice as many processes never do. No node is ready or a primary until this many
 	// nodes have reached the new cluster. Default: 0, so the node only joins.
 	//
 	// With InitialMembers, it must be a majority of them. Default: the smallest majority.
@@ -499,7 +499,7 @@ type ClientRole struct {
 	Grants []Grant
 	// Operate allows the operations of the HTTP API, such as draining a node and changing custom data.
 	// It grants no access to tables. A restore needs Operate and a grant to write all tables and keys.
-	// Altering or dropping a table needs Operate and a grant to write all its keys.
+	// Altering or dropping a table needs Operate and a grant to write all its keys. So does "clusterkit machine".
 	Operate bool
 	// Streams lists the protocols of ListenClients that the role may open, or "*" for all. Grants do not
 	// apply within such a stream. Tables need no entry.
@@ -511,7 +511,7 @@ type ClientRole struct {
 // Grant allows access to the keys of a table that start with a prefix. A scan or a watch must lie
 // within a single grant.
 type Grant struct {
-	// Table is the name of a table, or "*" for all tables. Required.
+	// Table is the name of a table or a state machine, or "*" for all of them. Required.
 	Table string
 	// Prefix is compared byte by byte, so "user/1" includes "user/10". It must not end in "*".
 	// Default: all keys.

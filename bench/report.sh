@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Measures the figures of the manual. It writes bench/results/STEP.json for each step, and then the tables in README.md,
-# docs/benchmarks.md and docs/scale.md.
+# Measures the figures of the manual. It writes bench/results/STEP.json for each step, and then the tables in README.md
+# and docs/benchmarks.md.
 #
-#   bench/report.sh               # all steps, except those at the end that run only by name; takes an hour
+#   bench/report.sh               # all steps, except those at the end that run only by name
 #   bench/report.sh loads ycsb    # some steps
 #   bench/report.sh publish       # only the tables
 #
-# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The steps failover and ycsb-20ms
-# need root. A step that fails does not stop the others, but makes the exit status 1.
+# Run it on an otherwise idle Linux machine, with TMPDIR on a disk. The step failover needs root.
+# A step that fails does not stop the others, but makes the exit status 1.
 set -u
 cd "$(dirname "$0")/.." || exit
 
@@ -49,49 +49,33 @@ step failover $peers failover -keys 100000 -trials 5 -kinds kill-follower,kill-l
 	-system $leases,etcd-fastest,etcd
 step plots $peers run -system table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
 	cp bin/plots/throughput-through-a-fault-write-2000-s-kill.svg docs/failover.svg
-step slow bin/bench slow -rounds 3 -plots bin/plots &&
-	cp bin/plots/throughput-through-a-fault-slow-node.svg docs/slow-node.svg
+step slow bin/bench slow -rounds 3
 step lookup bin/bench lookup
 step hook bin/bench form -system plain -joins 1 -kill -rounds 3
 
-# Large clusters, and many partitions.
+# Large clusters.
 step scale bin/bench scale -nodes 10,30 -kills 6 -idle 5s
 step scale-100 bin/bench scale -nodes 100 -kills 6 -idle 5s
-step scale-together bin/bench scale -nodes 100 -together 100 -kills 0 -idle 0
-step form bin/bench form -rounds 3
-step form-1 bin/bench form -nodes 1 -joins 4
-step form-16384 bin/bench form -system plain -nodes 4 -partitions 16384 -joins 0
 
 # Further systems and workloads, in short runs.
-step systems $peers run -workload write,read -callers 1,64 -duration 2s -system \
-	table,table-forwarded,table-volatile,etcd,etcd-leader,etcd-batched,dragonboat-tan,redis-fast-sync
-ycsb=("$peers" run -system "table,etcd-batched,redis")
-step ycsb "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c,ycsb-f,ycsb-d,ycsb-e -duration 3s -rounds 2
-step ycsb-latency "${ycsb[@]}" -workload ycsb-a,ycsb-b,ycsb-c -rate 2000 -duration 5s
-# 700,000 records of 1 kB are ten times the cache of a table.
-step ycsb-large "${ycsb[@]}" -workload ycsb-c-uniform,ycsb-a-uniform -keys 700000 -duration 5s
-step ycsb-20ms "${ycsb[@]}" -workload ycsb-c,ycsb-a -round-trip 20ms -keys 10000 -duration 3s
+step systems $peers run -workload write -callers 1,64 -duration 2s -system table,table-volatile,etcd,redis-fast-sync
+step ycsb $peers run -system table,etcd-batched,redis -workload ycsb-a,ycsb-b,ycsb-c,ycsb-f,ycsb-d,ycsb-e \
+	-duration 3s -rounds 2
 
 # The three examples, with the numbers of nodes that their run.sh starts.
 examples=(bin/bench run -workload write -partitions 16 -duration 3s -rounds 3)
 step clients "${examples[@]}" -nodes 10 -system sync,async
 step server-side "${examples[@]}" -nodes 6 -system server-side,tableserver-http
 
-# Restarts and upgrades.
-step restart bin/bench failover -system table -keys 1000000 -kinds kill-all -trials 3
-step upgrade bin/bench upgrade
-
 # State machines.
 step machine-map $peers run -workload overwrite -rounds 3 -duration 6s -system statemachine,table,dragonboat
 step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system ledger
-# More trials in a round would make a node fail three times in a minute, and wait for the end of its suspension.
-step machine-failover bin/bench failover -kinds kill-follower,kill-leader -trials 2 -rounds 3 -system statemachine,table
 
 # The remaining steps run only by name.
 [[ $selected == "  " ]] && selected=" publish "
 
 # Balancing by load, with the seeds 0, 1 and 2. Its capacity is simulated, so only a change of the planner affects it.
-step balance bin/bench balance -seed 0 -rounds 3 -plots bin/plots && cp bin/plots/load-per-node-limited-by-*.svg docs/
+step balance bin/bench balance -seed 0 -rounds 3
 
 # The nightly build compares its results with these.
 step nightly-loads $peers run -system table,etcd -workload write,read -rounds 3 -duration 2s

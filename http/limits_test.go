@@ -222,7 +222,7 @@ func TestThrottle_LimitsUnauthenticatedClients(t *testing.T) {
 	}
 }
 
-// A burst gets the stored tokens and those of the next 10 s. The numbers are those of docs/security.md.
+// A burst gets the stored tokens and those of the next 10 s.
 func TestThrottle_AdmitsTheDocumentedBurst(t *testing.T) {
 	for path, tc := range map[string]struct {
 		requests, rejected int64

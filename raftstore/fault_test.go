@@ -61,7 +61,7 @@ func newFaultyCluster(t *testing.T) (*cluster, map[*member]*faultyStore) {
 }
 
 // A leader with a stalled disk stops sending heartbeats, so the other voters elect a new leader. Real nodes
-// notice sooner through their leases; see disk-hung-leader in docs/faults.md.
+// notice sooner through their leases; see disk-hung-leader in bench/scenario/faults.
 func TestDiskStall_LeaderIsReplaced(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c, stores := newFaultyCluster(t)

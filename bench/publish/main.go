@@ -25,7 +25,7 @@ import (
 
 const resultsPath = "bench/results"
 
-var pages = []string{"README.md", "docs/benchmarks.md", "docs/scale.md"}
+var pages = []string{"README.md", "docs/benchmarks.md"}
 
 // place matches a table with its markers. It captures the first marker, the name in it, and the last marker.
 var place = regexp.MustCompile(`(?s)(<!-- bench/publish: (\S+) -->\n).*?(<!-- end -->)`)
@@ -88,50 +88,51 @@ func (r results) renderPage(path string) (string, error) {
 	return text, err
 }
 
-// renderTable returns a declared table, or one of the two that list all steps.
+// renderTable returns a declared table, or one of the two that cover all steps.
 func (r results) renderTable(name string) (_ report.Table, ok bool) {
 	switch name {
 	case "steps":
 		return r.listSteps(), true
-	case "targets":
-		return r.listTargets(), true
+	case "missed-targets":
+		return r.listMissedTargets(), true
 	}
 	declared, ok := tables[name]
 	rendered, _ := declared.render(r)
 	return rendered, ok
 }
 
-// listSteps says when, where and how each step was measured.
+// listSteps says when and where the steps were measured. Those of one day and one machine share a row.
 func (r results) listSteps() report.Table {
-	list := report.Table{{"step", "date", "machine", "CPU time of other programs", "command"}}
+	steps := make(map[string][]string)
 	for _, step := range slices.Sorted(maps.Keys(r)) {
-		run, others := r[step], ""
-		if run.Load != nil {
-			others = fmt.Sprintf("%.0f %%", run.Load.OtherCPU)
+		run := r[step]
+		conditions := run.Date.Format("2006-01-02") + ", " + run.Machine
+		if run.Load != nil && run.Load.Busy() {
+			conditions += ", **busy with other programs**"
 		}
-		command, _, _ := strings.Cut(run.Command, " -o ")
-		list = append(list, []string{code(step), run.Date.Format("2006-01-02"), run.Machine, others, code(command)})
+		steps[conditions] = append(steps[conditions], code(step))
+	}
+	list := report.Table{{"measured on", "steps"}}
+	for _, conditions := range slices.Sorted(maps.Keys(steps)) {
+		list = append(list, []string{conditions, strings.Join(steps[conditions], ", ")})
 	}
 	return list
 }
 
-// listTargets judges every ratio that has a target. It lists the other targets only if they are missed.
-func (r results) listTargets() report.Table {
-	list := report.Table{{"step", "system", "figure", "median", "target", "result"}}
+// listMissedTargets lists every figure that has missed its target.
+func (r results) listMissedTargets() report.Table {
+	list := report.Table{{"system", "figure", "median", "target"}}
 	for _, step := range slices.Sorted(maps.Keys(r)) {
 		for _, s := range r[step].Series {
-			if s.Target == nil || s.Unit != "×" && !s.Missed() {
+			if s.Target == nil || !s.Missed() {
 				continue
 			}
-			bound, outcome := "≤ ", "met"
+			bound := "≤ "
 			if s.HigherIsBetter {
 				bound = "≥ "
 			}
-			if s.Missed() {
-				outcome = "**missed**"
-			}
 			figure, target := number(s.Median())+" "+s.Unit, bound+number(*s.Target)
-			list = append(list, []string{code(step), code(s.System), s.Name, figure, target, outcome})
+			list = append(list, []string{code(s.System), s.Name, figure, target})
 		}
 	}
 	return list

@@ -66,13 +66,22 @@ func TestRender_ShowsOnlyWhatWasMeasured(t *testing.T) {
 	}
 }
 
-func TestListTargets_MarksTheMissedOnes(t *testing.T) {
-	for target, want := range map[float64]string{2: "met", 3: "**missed**"} {
+func TestListMissedTargets_OmitsThoseThatAreMet(t *testing.T) {
+	for target, wantRows := range map[float64]int{2: 0, 3: 1} {
 		run := twoRounds()
 		run.AddAdvantage("ours", "peer", "write: rate", target)
-		if list := (results{"loads": run}).listTargets(); len(list) != 2 || !slices.Contains(list[1], want) {
-			t.Errorf("with the target %v, got a list without %q:\n%s", target, want, list)
+		if list := (results{"loads": run}).listMissedTargets(); len(list[1:]) != wantRows {
+			t.Errorf("with the target %v, want %d rows, got:\n%s", target, wantRows, list)
 		}
+	}
+}
+
+func TestListSteps_SetsABusyMachineApart(t *testing.T) {
+	idle := twoRounds()
+	busy := &report.Report{Date: idle.Date, Machine: idle.Machine, Load: &report.MachineLoad{OtherCPU: 90}}
+	list := results{"a": idle, "b": busy, "c": idle}.listSteps()
+	if len(list) != 3 || list[1][1] != "`a`, `c`" || !strings.Contains(list[2][0], "busy") {
+		t.Errorf("want a row for a and c, and a busy one for b, got:\n%s", list)
 	}
 }
 

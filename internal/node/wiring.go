@@ -20,7 +20,7 @@ import (
 )
 
 // This file connects the components of a member. startMember creates them in the order of their dependencies.
-// startMemberTasks runs them in the order of the first diagram in ARCHITECTURE.md.
+// startMemberTasks runs them in the order of the diagram in ARCHITECTURE.md.
 
 // startMember opens the cluster port, gossip and the Raft log, and starts the member's tasks.
 // If it fails, it closes what it has opened.

@@ -141,7 +141,7 @@ func TestDocs_PagesStartWithCode(t *testing.T) {
 		openingLines = 20 // about one screen
 		lastSection  = "\n## Limits and exceptions\n"
 	)
-	describeNoFeature := []string{"README.md", "getting-started.md", "benchmarks.md", "dependencies.md"}
+	describeNoFeature := []string{"README.md", "getting-started.md"}
 	for _, page := range markdownPages(t) {
 		if path.Dir(page) != "docs" {
 			continue

@@ -1,7 +1,7 @@
 // Package faults implements the subcommands faults and soak. They inject faults into a cluster of
-// examples/tableserver on emulated hosts, and check the guarantees that docs/faults.md lists.
+// examples/tableserver on emulated hosts, and check the guarantees that bench/README.md describes.
 //
-// To add a scenario, add an entry to a table in scenarios.go and a row to docs/faults.md.
+// To add a scenario, add an entry to a table in scenarios.go.
 package faults
 
 import (

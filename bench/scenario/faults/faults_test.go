@@ -3,7 +3,6 @@ package faults
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,11 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
-func TestScenarios_MatchTheDocumentation(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/faults.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestScenarios_AreWellFormed(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, s := range all() {
 		if seen[s.name] || s.summary == "" || s.run == nil {
@@ -24,21 +19,6 @@ func TestScenarios_MatchTheDocumentation(t *testing.T) {
 		seen[s.name] = true
 		if !s.exclusive && (s.env != nil || s.smallDisks || s.caughtBy != "") {
 			t.Errorf("%s changes its cluster, so it must be exclusive", s.name)
-		}
-		_, rest, found := strings.Cut(string(page), "| `"+s.name+"`")
-		row, _, _ := strings.Cut(rest, "\n")
-		lastCell := fmt.Sprint(s.maxEpochs)
-		if s.caughtBy != "" {
-			lastCell = s.caughtBy
-		} else if s.maxEpochs == unlimited {
-			lastCell = "any"
-		}
-		matches := found && strings.HasPrefix(row, " *") == s.quick && strings.HasSuffix(row, "| "+lastCell+" |")
-		if s.tls {
-			matches = strings.Contains(string(page), "`"+s.name+"`")
-		}
-		if !matches {
-			t.Errorf("the row of %s is %q, want quick=%v and the last cell %s", s.name, row, s.quick, lastCell)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func Format(t testing.TB, path string, got []byte) []byte {
 	want := read(t, path)
 	if !bytes.Equal(got, want) {
 		t.Errorf("the format differs from %s: a released format must not change, so add a new version "+
-			"(see docs/design/formats.md). It is now:\n%s", path, got)
+			"(see .github/CONTRIBUTING.md). It is now:\n%s", path, got)
 	}
 	return want
 }

@@ -39,5 +39,6 @@
 // and a slow disk or peer causes no queue. If log or storage work fails, the driver discards the engine.
 // Damaged data is not such a failure.
 //
-// docs/design/tables.md records why each mechanism was chosen.
+// One mutex in the driver serializes the inputs. An event loop would give the same guarantee, but add two goroutine
+// switches to every request. docs/design.md has the decisions that users notice, with their costs.
 package engine

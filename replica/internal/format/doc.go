@@ -11,6 +11,6 @@
 // anything, so replication need not know what the write meant, and applying an entry twice does no harm. The same
 // storage batch stores the partition's [AppliedState], which says where in the log the replica is.
 //
-// A [Layout] orders the buckets so that each partition is one span of keys. docs/design/formats.md lists the versions
-// and the golden files.
+// A [Layout] orders the buckets so that each partition is one span of keys. Golden files freeze these bytes;
+// .github/CONTRIBUTING.md says how to change a format.
 package format

@@ -1,15 +1,13 @@
 package storage
 
 // Each TestPebbleAssumption checks one thing that this package relies on, and that pebble does not promise.
-// docs/dependencies.md lists them, with what would happen if one broke.
+// Its comment says what would happen to a node if the assumption broke.
 
 import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -41,7 +39,7 @@ type assumption struct {
 func (a assumption) require(holds bool, format string, args ...any) {
 	a.t.Helper()
 	if !holds {
-		a.t.Fatalf("this version of pebble breaks the assumption that %s: %s (see docs/dependencies.md)",
+		a.t.Fatalf("this version of pebble breaks the assumption that %s: %s (see docs/design.md)",
 			a.statement, fmt.Sprintf(format, args...))
 	}
 }
@@ -64,19 +62,6 @@ func (a assumption) requireReturns(call func()) {
 	case <-returned:
 	case <-time.After(time.Minute):
 		a.require(false, "the call blocks")
-	}
-}
-
-func TestPebbleAssumptions_AreDocumented(t *testing.T) {
-	namesIn := func(file string) []string {
-		content, err := os.ReadFile(file)
-		check(t, err)
-		names := regexp.MustCompile(`TestPebbleAssumption_\w+`).FindAllString(string(content), -1)
-		return slices.Compact(slices.Sorted(slices.Values(names)))
-	}
-	tested, documented := namesIn("assumptions_test.go"), namesIn("../../../docs/dependencies.md")
-	if !slices.Equal(tested, documented) {
-		t.Errorf("the tests are\n%v\nbut docs/dependencies.md lists\n%v", tested, documented)
 	}
 }
 
@@ -137,6 +122,7 @@ func manualOptions(fs vfs.FS) *pebble.Options {
 	return options
 }
 
+// If this broke, Start would refuse an intact DataDir, or miss that a file is lost.
 func TestPebbleAssumption_FileNames(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "its files have the names that the store knows"}
@@ -162,6 +148,7 @@ func TestPebbleAssumption_FileNames(t *testing.T) {
 	})
 }
 
+// If this broke, flushes of a volatile node would fail, and buffered writes could be reordered.
 func TestPebbleAssumption_SSTablesAreOnlyAppendedTo(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "it writes an sstable from start to end, and neither renames nor reuses it"}
@@ -172,6 +159,7 @@ func TestPebbleAssumption_SSTablesAreOnlyAppendedTo(t *testing.T) {
 	})
 }
 
+// If this broke, after a power failure, Start could report an intact manifest as damaged.
 func TestPebbleAssumption_ManifestIsSyncedBeforeItsMarker(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "it only appends to a manifest, and syncs it before it creates the marker that names it"}
@@ -193,6 +181,7 @@ func TestPebbleAssumption_ManifestIsSyncedBeforeItsMarker(t *testing.T) {
 	})
 }
 
+// If this broke, a node with a full disk could not start.
 func TestPebbleAssumption_OpenNeedsNeitherLogsNorOptions(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "Open needs no logs and only an empty OPTIONS file, and writes nothing else"}
@@ -249,6 +238,7 @@ func (fs *observedFS) Open(name string, options ...vfs.OpenOption) (vfs.File, er
 	return metered, nil
 }
 
+// If this broke, flushes would retry without a pause while the disk is full.
 func TestPebbleAssumption_FlushesHaveTheirOwnCategory(t *testing.T) {
 	a := assumption{t, fmt.Sprintf("flushes, and only they, create files in the category %q", flushCategory)}
 	fs := &observedFS{FS: vfs.NewMem()}
@@ -260,6 +250,7 @@ func TestPebbleAssumption_FlushesHaveTheirOwnCategory(t *testing.T) {
 		"two flushes and a compaction have used %q", got)
 }
 
+// If this broke, scans would share a buffer, and report damage that is not there.
 func TestPebbleAssumption_SequentialHandlesAreNotShared(t *testing.T) {
 	a := assumption{t, "each iterator opens its own handle for sequential reads"}
 	fs := &observedFS{FS: vfs.NewMem()}
@@ -286,6 +277,7 @@ func TestPebbleAssumption_SequentialHandlesAreNotShared(t *testing.T) {
 	}
 }
 
+// If this broke, intact blocks would be reported as damaged, from the first read on.
 func TestPebbleAssumption_ReadsOneBlockAtATime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "each read of an sstable asks for the footer, or for one block that ends with its CRC-32C"}
@@ -310,6 +302,7 @@ func TestPebbleAssumption_ReadsOneBlockAtATime(t *testing.T) {
 	})
 }
 
+// If this broke, the intact keys between two bad blocks of an sstable would count as damaged.
 func TestPebbleAssumption_IndexBlocksAreColumnar(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "package colblk decodes the index blocks, so that the store can skip a bad block"}
@@ -320,6 +313,7 @@ func TestPebbleAssumption_IndexBlocksAreColumnar(t *testing.T) {
 	})
 }
 
+// If this broke, an unreadable sstable would stop the node, instead of being repaired.
 func TestPebbleAssumption_ErrorsOfTheFileSystemKeepTheirType(t *testing.T) {
 	a := assumption{t, "errors.Is and errors.As find the error of the file system in the error of a read"}
 	disk := newDisk(unlimited)
@@ -347,6 +341,7 @@ type fatalLogger struct {
 
 func (l fatalLogger) Fatalf(string, ...any) { l.count.Add(1) }
 
+// If this broke, a full disk or a bad block would stop the node.
 func TestPebbleAssumption_FailedSSTablesAreNotFatal(t *testing.T) {
 	a := assumption{t, "it repeats a flush whose sstable cannot be written, and survives a compaction that fails"}
 	disk := newDisk(unlimited)
@@ -373,6 +368,7 @@ func TestPebbleAssumption_FailedSSTablesAreNotFatal(t *testing.T) {
 	a.require(has(t, db, "a"), "a key is lost")
 }
 
+// If this broke, a quarantine would give up values that are newer than the damage. They would be reported as damaged.
 func TestPebbleAssumption_LookupStopsAtTheNewestVersion(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "Get reads no older sstable once it has found its key"}
@@ -389,6 +385,7 @@ func TestPebbleAssumption_LookupStopsAtTheNewestVersion(t *testing.T) {
 	})
 }
 
+// If this broke, the error of Start would name the manifest, or no file.
 func TestPebbleAssumption_ProbeNamesALostSSTable(t *testing.T) {
 	for name, lose := range fileLosses {
 		bubble.Test(t, func(t *testing.T) {
@@ -424,6 +421,8 @@ func (s *rotStore) checkExcise(span kv.Span) map[string][]int64 {
 	return offsets
 }
 
+// If this broke, a bad block elsewhere could make it drop keys outside the range; see
+// findings/pebble-excise-read-error.sh.
 func TestPebbleAssumption_ExciseReadsOnlyCheckedBlocks(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "an excise reads only the blocks that the store has checked before it"}
@@ -453,6 +452,7 @@ func TestPebbleAssumption_ExciseReadsOnlyCheckedBlocks(t *testing.T) {
 	})
 }
 
+// If this broke, a read error during an excise would block the store, instead of stopping it.
 func TestPebbleAssumption_SSTablesCanBeListedDuringAnExcise(t *testing.T) {
 	a := assumption{t, "DB.SSTables does not wait for a running excise"}
 	var db *pebble.DB
@@ -475,6 +475,8 @@ func TestPebbleAssumption_SSTablesCanBeListedDuringAnExcise(t *testing.T) {
 	}
 }
 
+// If this broke, a power failure could undo an installed snapshot. The store also flushes first, so both guards would
+// have to fail.
 func TestPebbleAssumption_IngestIsDurableOnReturn(t *testing.T) {
 	a := assumption{t, "with DisableIngestAsFlushable, an ingest that overlaps a memtable is durable when it returns"}
 	mem := vfs.NewCrashableMem()
@@ -496,6 +498,7 @@ func TestPebbleAssumption_IngestIsDurableOnReturn(t *testing.T) {
 	a.require(!flushedAsIngest.Load(), "it has left the ingest to a flush")
 }
 
+// If this broke, a quarantine could fail to keep a copy of an sstable, and compactions would not pause on a full disk.
 func TestPebbleAssumption_EveryCompactionAsksTheScheduler(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "no compaction runs without a grant of the scheduler, and a refused one runs when granted"}
@@ -518,6 +521,7 @@ func TestPebbleAssumption_EveryCompactionAsksTheScheduler(t *testing.T) {
 	})
 }
 
+// If this broke, each compaction that meets a bad block would block writes for 1 s.
 func TestPebbleAssumption_CompactionEndsBeforeItsErrorIsReported(t *testing.T) {
 	a := assumption{t, "CompactionEnd gets the error of a compaction first, and BackgroundError then gets the same"}
 	disk := newDisk(unlimited)
@@ -535,6 +539,7 @@ func TestPebbleAssumption_CompactionEndsBeforeItsErrorIsReported(t *testing.T) {
 	a.require(isSame, "BackgroundError got an unknown error")
 }
 
+// If this broke, writes would be blocked while an sstable cannot be opened.
 func TestPebbleAssumption_StatisticsJobMayWait(t *testing.T) {
 	a := assumption{t, "the job that collects statistics reports its errors without holding the mutex of the store"}
 	disk := newDisk(unlimited)
@@ -561,6 +566,7 @@ func TestPebbleAssumption_StatisticsJobMayWait(t *testing.T) {
 	check(t, err)
 }
 
+// If this broke, writes could stall after a repair.
 func TestPebbleAssumption_FailedCompactionsAreRetried(t *testing.T) {
 	for _, manual := range []bool{true, false} {
 		bubble.Test(t, func(t *testing.T) {
@@ -587,6 +593,7 @@ func TestPebbleAssumption_FailedCompactionsAreRetried(t *testing.T) {
 	}
 }
 
+// If this broke, the space of a dropped partition would be freed late, and a bad Bloom filter would stay.
 func TestPebbleAssumption_RangeKeyDeletionForcesARewrite(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := assumption{t, "a compaction rewrites an sstable under a deletion of range keys, and keeps its keys"}
@@ -603,6 +610,7 @@ func TestPebbleAssumption_RangeKeyDeletionForcesARewrite(t *testing.T) {
 	})
 }
 
+// If this broke, the cache would exceed CacheBytes by two memtables, at most 32 MiB.
 func TestPebbleAssumption_MemtablesAreChargedToTheCache(t *testing.T) {
 	const memtableSize = 256 << 10
 	a := assumption{t, "memtables take their size from the block cache"}

@@ -16,7 +16,7 @@
 //   - An sstable has a bad block. Reads of its keys return a *kv.DamageError until Drop or Install replaces them, and
 //     all other keys stay in use; see package salvage.
 //
-// The sizes are those for a disk of at least 1 GiB. They shrink with a smaller one. docs/dependencies.md lists what
+// The sizes are those for a disk of at least 1 GiB. They shrink with a smaller one. assumptions_test.go checks what
 // the package assumes about pebble beyond its documentation.
 package storage
 

@@ -2,13 +2,15 @@
 package snippets
 
 import (
-	"encoding/base64"
-	"os"
+	"net/http"
 
 	"github.com/skshohagmiah/clusterkit"
 )
 
 var (
+	ck        *clusterkit.ClusterKit
 	options   clusterkit.Options
 	shopToken string
+	mux       *http.ServeMux
+	carts     http.Handler
 )

@@ -6,7 +6,7 @@
 // of the file remain in use.
 //
 // The package has no state and changes no sstable. Package salvage decides what to do about a defect. Most of what the
-// store assumes about pebble's files is here; docs/dependencies.md has the list.
+// store assumes about pebble's files is here; ../assumptions_test.go has the list.
 package sstables
 
 import (

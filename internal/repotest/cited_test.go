@@ -1,6 +1,4 @@
-//go:build linux
-
-package attack
+package repotest
 
 import (
 	"io/fs"
@@ -11,20 +9,18 @@ import (
 	"testing"
 )
 
-// docs/security.md cites tests as evidence for each guarantee. Every cited test must exist.
-func TestSecurityDoc_CitedTestsExist(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+// Two pages cite tests as evidence for their guarantees. Every cited test must exist.
+func TestDocs_CitedTestsExist(t *testing.T) {
+	t.Parallel()
+	pages := readText(t, "docs/guarantees.md") + readText(t, "docs/security.md")
 	missing := make(map[string]bool)
-	for _, name := range regexp.MustCompile(`\bTest[A-Z_]\w*`).FindAllString(string(page), -1) {
+	for _, name := range regexp.MustCompile(`\bTest[A-Z_]\w*`).FindAllString(pages, -1) {
 		missing[name] = true
 	}
 	if len(missing) == 0 {
-		t.Fatal("docs/security.md cites no tests")
+		t.Fatal("the manual cites no tests")
 	}
-	err = filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && (d.Name() == "bin" || d.Name() == ".git") {
 			return fs.SkipDir // Other commands create and remove files there.
 		}
@@ -43,6 +39,6 @@ func TestSecurityDoc_CitedTestsExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name := range missing {
-		t.Errorf("docs/security.md cites %s, which does not exist", name)
+		t.Errorf("the manual cites %s, which does not exist", name)
 	}
 }
