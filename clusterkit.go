@@ -90,7 +90,7 @@ func (c *ClusterKit) Run(ctx context.Context, server *http.Server, options ...Wo
 // keeps trying in the background; use WaitReady to wait for it.
 //
 // If the files of its tables are damaged, Start first waits up to 30 seconds for the cluster to confirm
-// that other nodes have the data. The node then copies it again. Otherwise Start fails; see docs/repair.md.
+// that other nodes have the data. The node then copies it again. Otherwise Start fails; see docs/recovery.md.
 //
 // An error means that the node cannot run, and Start has released its resources. Typical causes are
 // an address in use, a DataDir that belongs to another node, ErrRefused and ErrLeft. A second call

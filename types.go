@@ -182,7 +182,7 @@ type NodeIntent = topology.NodeIntent
 //   - BalanceBy BalanceBy: what the planner evens out when it moves primary roles. Default: BalanceByLoad.
 type Settings = topology.Settings
 
-// BalanceBy says what the planner evens out when it moves primary roles. See docs/placement.md.
+// BalanceBy says what the planner evens out when it moves primary roles. See docs/deployment.md.
 type BalanceBy = topology.BalanceBy
 
 // The values of [BalanceBy].

@@ -35,7 +35,11 @@ const (
 )
 
 // Forwarding selects whether a client connects to a node's advertised addresses, or asks the node at a seed
-// address to forward the connection. docs/networking.md has the details.
+// address to forward the connection.
+//
+// Forwarding needs credentials, such as a token or a client certificate. They and TLS are end to end, so the target
+// authenticates the client itself. A load balancer at the seed address must pass TCP through, or pass on the Upgrade
+// header of plain HTTP/1.1. The check of an advertised address only prevents accidents; HTTPS authenticates the node.
 type Forwarding uint8
 
 const (

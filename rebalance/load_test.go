@@ -509,7 +509,7 @@ func simulateTenants(t *testing.T, kind tenants.Kind, partitions, nodes int) ten
 var allLoads = flag.Bool("all-loads", false, "run every row of TestLoad_SkewedTenants, which takes a minute")
 
 // TestLoad_SkewedTenants runs the planner and the state machine on a day of the load of 10,000 tenants.
-// docs/placement.md has its results, and make test-long runs all rows.
+// It logs its results, and make test-long runs all rows.
 func TestLoad_SkewedTenants(t *testing.T) {
 	t.Parallel()
 	tests := []struct {

@@ -134,7 +134,7 @@ func TestElection_RecordsALossBeforeALateReplicaIsOverwritten(t *testing.T) {
 
 // No later entry carries the commit index of the last write to the disks.
 func TestElection_RecordsTheLossOfASingleWrite(t *testing.T) {
-	const commitIndexDelay = 200 * time.Millisecond // as in docs/operations.md
+	const commitIndexDelay = 200 * time.Millisecond // by then, a replica has stored that the write is committed
 	for name, late := range map[string]int{"the primary is late": 1, "a follower is late": 2} {
 		t.Run(name, func(t *testing.T) {
 			runElection(t, func(c *electionCluster) {

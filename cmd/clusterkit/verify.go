@@ -115,9 +115,9 @@ func findingsError(findings []api.Finding) error {
 	}
 	switch {
 	case open[api.FindingMismatch]:
-		return errors.New(`some replicas differ without a majority: see "Scrubbing" in docs/repair.md`)
+		return errors.New(`some replicas differ without a majority: see "Replicas differ" in docs/recovery.md`)
 	case open[api.FindingDiverged]:
-		return errors.New(`the replicas of a state machine differ: see "State machines" in docs/repair.md`)
+		return errors.New(`the replicas of a state machine differ: see docs/state-machines.md`)
 	case open[api.FindingDamaged] || open[api.FindingOutvoted]:
 		return errors.New(`found damage whose repair is not confirmed: follow it with "clusterkit status"`)
 	case len(open) > 0:

@@ -1,4 +1,4 @@
-# Prometheus rules. docs/alerts.md explains each alert and how to respond.
+# Prometheus rules. Each description says what to do, and runbook_url leads to the steps of a longer procedure.
 # The rules use the standard target labels, and assume one job per cluster.
 groups:
   - name: clusterkit
@@ -16,20 +16,22 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of partitions accept writes"
-          description: "The other partitions are waiting for a quorum or for in-sync replicas. GET /ready and clusterkit status list the missing nodes."
+          description: "The other partitions are waiting for a quorum or for in-sync replicas. GET /ready and clusterkit status list the missing nodes. Start them."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md
       - alert: ClusterKitNotScraped
         expr: absent(clusterkit_build_info)
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape any ClusterKit node"
-          description: "All nodes are down, or Prometheus cannot reach their HTTPAddr."
+          description: "All nodes are down, or Prometheus cannot reach their HTTPAddr. Check the processes, and then the network."
       - alert: ClusterKitDataLost
         expr: max by (job) (increase(clusterkit_data_losses_total[1h])) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: a partition resumed from a replica that may be missing acknowledged writes"
-          description: "The timeline and the node logs name the partition and the reason."
+          description: "The timeline and the node logs name the partition and the reason. Restore the missing data from its source or a backup."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#writes-may-be-lost
 
       - alert: ClusterKitNodeDown
         expr: max by (job) (clusterkit_members{state="down"}) > 0
@@ -38,6 +40,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} nodes are down"
           description: "Restart or remove the nodes. clusterkit status lists them."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#a-lost-node
       - alert: ClusterKitNodeSuspended
         expr: max by (job, node, reason) (clusterkit_node_suspended) > 0
         for: 1m
@@ -45,6 +48,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.node }} is suspended ({{ $labels.reason }})"
           description: "Primary roles prefer other nodes. clusterkit status says what to do."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/failover.md#a-node-that-runs-but-cannot-serve
       - alert: ClusterKitJobFailing
         expr: max by (job, name) (clusterkit_problems{kind="job_failing"}) > 0
         for: 2m
@@ -66,6 +70,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the state machine {{ $labels.name }} has stopped on {{ $value }} nodes"
           description: "clusterkit status names the nodes, the partitions and the command. Roll back or fix the build. If no build can apply the command, use clusterkit machine skip. After a hang, also restart the nodes."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/state-machines.md#when-a-machine-stops
       - alert: ClusterKitMachineUnavailable
         expr: max by (job, name) (clusterkit_problems{kind=~"machine_stopped|machine_blocked", severity="critical"}) > 0
         for: 1m
@@ -73,6 +78,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: calls of the state machine {{ $labels.name }} fail"
           description: "It has stopped on all replicas of a partition, or waits for a slow read or a full log. clusterkit status has the cause."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/state-machines.md#when-a-machine-stops
       - alert: ClusterKitMachineSaveFailing
         expr: max by (job, name) (clusterkit_problems{kind="machine_save_failing"}) > 0
         for: 5m
@@ -94,6 +100,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the replicas of the state machine {{ $labels.name }} differ"
           description: "Stop the rollout, and fix the build. Then run clusterkit machine repair with the node whose state is right."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/state-machines.md#when-replicas-differ
       - alert: ClusterKitForwardsFailing
         expr: max by (job) (clusterkit_problems{kind=~"disconnected|forwards_failing"}) > 0
         for: 1m
@@ -107,7 +114,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: no node serves {{ $labels.name }} in some partitions"
-          description: "Their primaries do not declare it. Finish the rollout, or declare it on every node."
+          description: "Their primaries do not declare it. Finish the rollout, or declare it on every node. Set ForwardOnly on nodes that should run no work."
       - alert: ClusterKitTooFewInSync
         expr: max by (job) (clusterkit_partitions_below_min_in_sync) > 0
         for: 1m
@@ -115,6 +122,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} partitions reject writes to tables"
           description: "They have too few in-sync replicas. Bring the nodes back, or lower min-in-sync-replicas with clusterkit settings."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#partitions-refuse-writes
       - alert: ClusterKitNoIntactReplica
         expr: max by (job) (clusterkit_problems{kind="no_intact_replica"}) > 0
         for: 1m
@@ -122,6 +130,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} partitions have no intact replica"
           description: "Reads of damaged keys fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#damaged-data
       - alert: ClusterKitReplicaMismatch
         expr: max by (job) (clusterkit_problems{kind="mismatch"}) > 0
         for: 1m
@@ -129,19 +138,22 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the replicas of {{ $value }} partitions differ without a majority"
           description: "Reads may return wrong data. Replace the node with the wrong data, or restore a backup. Then run clusterkit verify."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#replicas-differ
       - alert: ClusterKitDamageFound
         expr: max by (job, node) (increase(clusterkit_damage_found_total[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.node }} has found damaged data, or a state machine has stopped there"
           description: "Its log says which. After damage, the repair is automatic: check the disk, and replace it if damage returns. For a state machine, the log has the error: fix its cause."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#damaged-data
       - alert: ClusterKitDamageNotRepaired
         expr: max by (job) (clusterkit_problems{kind=~"damaged|rebuilding"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} replicas are still damaged"
-          description: "clusterkit status names them. Check that their nodes run and have free disk space."
+          description: "clusterkit status names them. Check that their nodes run and have free disk space. Remove a node that will not return."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#damaged-data
       - alert: ClusterKitCopyFallingBehind
         expr: max by (job) (clusterkit_problems{kind="falling_behind"}) > 0
         for: 5m
@@ -162,49 +174,49 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} partitions are under-replicated"
-          description: "Healing is slow or blocked. GET /rebalance shows the copies in flight and what blocks them."
+          description: "Healing is slow or blocked. GET /rebalance shows the copies in flight and what blocks them. Check that there are at least as many nodes as the replication factor."
       - alert: ClusterKitHealingPaused
         expr: max by (job, reason) (clusterkit_rebalance_paused) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: healing and balancing are paused ({{ $labels.reason }})"
-          description: "A pause after a mass failure expires after ten minutes. POST /rebalance/resume ends any pause immediately."
+          description: "A pause after a mass failure expires after ten minutes. POST /rebalance/resume ends any pause immediately. Start the failed nodes first."
       - alert: ClusterKitCopyFails
         expr: max by (job) (clusterkit_replicas_in_error) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} partition copies have failed repeatedly"
-          description: "The copies are retried with backoff. The error is in the log of the receiving node."
+          description: "The copies are retried with backoff. The error is in the log of the receiving node. Look for a full disk or a failing hook."
       - alert: ClusterKitKeysParked
         expr: clusterkit_replica_parked_keys > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} keys of table {{ $labels.table }} are parked"
-          description: "Their Reconcile function crashes the process. The node's log names the keys. Write or delete a key to unpark it."
+          description: "Their Reconcile function crashes the process. The node's log names the keys. Write or delete a key to unpark it. Fix the function or the value first."
       - alert: ClusterKitCopyHangs
         expr: clusterkit_hook_oldest_seconds > 1800
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: a hook has been working on one partition for {{ $value | humanizeDuration }}"
-          description: "The copy is large or stuck. It is canceled after copy-timeout (see clusterkit settings)."
+          description: "The copy is large or stuck. It is canceled after copy-timeout (see clusterkit settings). Check the store of this node, or raise the timeout for a large partition."
       - alert: ClusterKitPlacementConflict
         expr: max by (job) (clusterkit_placement_conflicts) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: replicas cannot be placed as zones and weights require"
-          description: "GET /rebalance names the rule. The usual cause is a zone with too few nodes."
+          description: "GET /rebalance names the rule. The usual cause is a zone with too few nodes. Add nodes there."
       - alert: ClusterKitConnectionsRefused
         expr: sum by (instance, port, reason) (rate(clusterkit_connections_refused_total[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize }} connections per second are refused at {{ $labels.port }} ({{ $labels.reason }})"
-          description: "Handshakes fail (refused), or unauthenticated connections exceed the connection limit (full) or the open-file limit (files). The node's log names the address."
+          description: "Handshakes fail (refused), or unauthenticated connections exceed the connection limit (full) or the open-file limit (files). The node's log names the address. Look for a wrong certificate, a port scanner, or a client with too many connections."
       # Fires when a fifth of the longest validity seen in the last 30 days remains. The threshold is
       # relative, so that frequently renewed, short-lived certificates do not trigger it.
       - alert: ClusterKitCertificateEnds
@@ -242,6 +254,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: calls of table {{ $labels.table }} give up after their retries ({{ $labels.outcome }})"
           description: "The application receives errors. Their text names the partition and the cause."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md
       - alert: ClusterKitTableSlow
         expr: job_table:clusterkit_table_request_duration_seconds:p99_rate5m > 0.5
         for: 10m
@@ -249,20 +262,21 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the p99 latency of table {{ $labels.table }} is {{ $value | humanizeDuration }}"
           description: "Check the fsync latency, the replication lag and the hottest partitions."
+          runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/monitoring.md#metrics
       - alert: ClusterKitReplicaLag
         expr: avg_over_time(clusterkit_replica_lag_seconds[5m]) > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: commits wait {{ $value | humanizeDuration }} for a replica"
-          description: "A slow replica cannot leave the in-sync set, or all replicas are slow. GET /tables names slow nodes."
+          description: "A slow replica cannot leave the in-sync set, or all replicas are slow. GET /tables names slow nodes. Check their disks and links."
       - alert: ClusterKitReplicaQueue
         expr: avg_over_time(clusterkit_replica_queue_bytes[5m]) > 16 * 1024 * 1024
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B of writes wait for admission"
-          description: "Writes arrive faster than the replicas store them. The node refuses writes at 64 MiB."
+          description: "Writes arrive faster than the replicas store them. The node refuses writes at 64 MiB. Reduce the writes, or add nodes."
       - alert: ClusterKitScrubOverdue
         expr: clusterkit_replica_scrub_age_seconds > 2 * clusterkit_replica_scrub_interval_seconds
         for: 6h

@@ -25,6 +25,7 @@ tests:
             exp_annotations:
               summary: "kv: 1 nodes are down"
               description: "Restart or remove the nodes. clusterkit status lists them."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#a-lost-node
   - name: the quorum is lost, and the remaining node has no lease
     interval: 15s
     input_series:
@@ -38,7 +39,8 @@ tests:
           - exp_labels: {severity: critical, job: kv}
             exp_annotations:
               summary: "kv: 0% of partitions accept writes"
-              description: "The other partitions are waiting for a quorum or for in-sync replicas. GET /ready and clusterkit status list the missing nodes."
+              description: "The other partitions are waiting for a quorum or for in-sync replicas. GET /ready and clusterkit status list the missing nodes. Start them."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md
   - name: a client connects to the cluster port without a certificate
     interval: 15s
     input_series:
@@ -52,7 +54,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, port: RaftAddr, reason: refused}
             exp_annotations:
               summary: "a: 2 connections per second are refused at RaftAddr (refused)"
-              description: "Handshakes fail (refused), or unauthenticated connections exceed the connection limit (full) or the open-file limit (files). The node's log names the address."
+              description: "Handshakes fail (refused), or unauthenticated connections exceed the connection limit (full) or the open-file limit (files). The node's log names the address. Look for a wrong certificate, a port scanner, or a client with too many connections."
   - name: no node can be scraped
     interval: 15s
     alert_rule_test:
@@ -62,7 +64,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "Prometheus cannot scrape any ClusterKit node"
-              description: "All nodes are down, or Prometheus cannot reach their HTTPAddr."
+              description: "All nodes are down, or Prometheus cannot reach their HTTPAddr. Check the processes, and then the network."
   - name: a value crashes its Reconcile function
     interval: 15s
     input_series:
@@ -75,7 +77,7 @@ tests:
           - exp_labels: {severity: critical, job: kv, instance: a, table: jobs}
             exp_annotations:
               summary: "a: 1 keys of table jobs are parked"
-              description: "Their Reconcile function crashes the process. The node's log names the keys. Write or delete a key to unpark it."
+              description: "Their Reconcile function crashes the process. The node's log names the keys. Write or delete a key to unpark it. Fix the function or the value first."
   - name: a disk is full, and partitions have too few in-sync replicas
     interval: 15s
     input_series:
@@ -89,6 +91,7 @@ tests:
             exp_annotations:
               summary: "kv: n2 is suspended (disk full)"
               description: "Primary roles prefer other nodes. clusterkit status says what to do."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/failover.md#a-node-that-runs-but-cannot-serve
       - eval_time: 2m
         alertname: ClusterKitTooFewInSync
         exp_alerts:
@@ -96,3 +99,4 @@ tests:
             exp_annotations:
               summary: "kv: 4 partitions reject writes to tables"
               description: "They have too few in-sync replicas. Bring the nodes back, or lower min-in-sync-replicas with clusterkit settings."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#partitions-refuse-writes

@@ -15,6 +15,7 @@ tests:
             exp_annotations:
               summary: "kv: 2 partitions have no intact replica"
               description: "Reads of damaged keys fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#damaged-data
       - {eval_time: 70m, alertname: ClusterKitNoIntactReplica}
   - name: a repair begins and ends between two scrapes
     interval: 1m
@@ -29,6 +30,7 @@ tests:
             exp_annotations:
               summary: "kv: n2 has found damaged data, or a state machine has stopped there"
               description: "Its log says which. After damage, the repair is automatic: check the disk, and replace it if damage returns. For a state machine, the log has the error: fix its cause."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#damaged-data
       - {eval_time: 70m, alertname: ClusterKitDamageFound}
   - name: 2 replicas are still damaged
     interval: 1m
@@ -42,7 +44,8 @@ tests:
           - exp_labels: {severity: warning, job: kv}
             exp_annotations:
               summary: "kv: 2 replicas are still damaged"
-              description: "clusterkit status names them. Check that their nodes run and have free disk space."
+              description: "clusterkit status names them. Check that their nodes run and have free disk space. Remove a node that will not return."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#damaged-data
       - {eval_time: 70m, alertname: ClusterKitDamageNotRepaired}
   - name: 2 copies are slower than the writes
     interval: 1m

@@ -1,5 +1,5 @@
 // Package monitoring tests the Prometheus configuration and alert rules in this directory, which
-// docs/alerts.md describes. The test runs a real Prometheus against a cluster and kills nodes. Run it
+// docs/monitoring.md describes. The test runs a real Prometheus against a cluster and kills nodes. Run it
 // with `scripts/test.sh monitoring`.
 package monitoring
 

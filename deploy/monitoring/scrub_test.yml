@@ -31,3 +31,4 @@ tests:
             exp_annotations:
               summary: "kv: the replicas of 2 partitions differ without a majority"
               description: "Reads may return wrong data. Replace the node with the wrong data, or restore a backup. Then run clusterkit verify."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md#replicas-differ

@@ -72,7 +72,7 @@ tests:
           - exp_labels: {severity: warning, job: kv, name: rooms}
             exp_annotations:
               summary: "kv: no node serves rooms in some partitions"
-              description: "Their primaries do not declare it. Finish the rollout, or declare it on every node."
+              description: "Their primaries do not declare it. Finish the rollout, or declare it on every node. Set ForwardOnly on nodes that should run no work."
       - {eval_time: 37m, alertname: ClusterKitWorkloadNotServed}
   - name: the replicas of a state machine differ
     interval: 1m
@@ -87,6 +87,7 @@ tests:
             exp_annotations:
               summary: "kv: the replicas of the state machine ledger differ"
               description: "Stop the rollout, and fix the build. Then run clusterkit machine repair with the node whose state is right."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/state-machines.md#when-replicas-differ
   - name: calls of the state machine ledger fail
     interval: 1m
     input_series:
@@ -100,6 +101,7 @@ tests:
             exp_annotations:
               summary: "kv: calls of the state machine ledger fail"
               description: "It has stopped on all replicas of a partition, or waits for a slow read or a full log. clusterkit status has the cause."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/state-machines.md#when-a-machine-stops
       - {eval_time: 70m, alertname: ClusterKitMachineUnavailable}
   - name: the state machine ledger cannot save snapshots
     interval: 1m
@@ -143,11 +145,12 @@ tests:
             exp_annotations:
               summary: "kv: the state machine ledger has stopped on 3 nodes"
               description: "clusterkit status names the nodes, the partitions and the command. Roll back or fix the build. If no build can apply the command, use clusterkit machine skip. After a hang, also restart the nodes."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/state-machines.md#when-a-machine-stops
       - eval_time: 20m
         alertname: ClusterKitWorkloadNotServed
         exp_alerts:
           - exp_labels: {severity: warning, job: kv, name: search}
             exp_annotations:
               summary: "kv: no node serves search in some partitions"
-              description: "Their primaries do not declare it. Finish the rollout, or declare it on every node."
+              description: "Their primaries do not declare it. Finish the rollout, or declare it on every node. Set ForwardOnly on nodes that should run no work."
       - {eval_time: 37m, alertname: ClusterKitMachineStopped}

@@ -33,6 +33,7 @@ tests:
             exp_annotations:
               summary: "kv: calls of table users give up after their retries (unknown)"
               description: "The application receives errors. Their text names the partition and the cause."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/recovery.md
   - name: writes are slow in one table, and only scans in another
     interval: 1m
     input_series:
@@ -51,6 +52,7 @@ tests:
             exp_annotations:
               summary: "kv: the p99 latency of table users is 1.99s"
               description: "Check the fsync latency, the replication lag and the hottest partitions."
+              runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/monitoring.md#metrics
   - name: one node waits for a replica continuously, and another once
     interval: 1m
     input_series:
@@ -64,7 +66,7 @@ tests:
           - exp_labels: {severity: warning, job: kv, instance: a}
             exp_annotations:
               summary: "a: commits wait 500ms for a replica"
-              description: "A slow replica cannot leave the in-sync set, or all replicas are slow. GET /tables names slow nodes."
+              description: "A slow replica cannot leave the in-sync set, or all replicas are slow. GET /tables names slow nodes. Check their disks and links."
   - name: writes queue up
     interval: 1m
     input_series:
@@ -78,7 +80,7 @@ tests:
           - exp_labels: {severity: warning, job: kv, instance: a}
             exp_annotations:
               summary: "a: 32MiB of writes wait for admission"
-              description: "Writes arrive faster than the replicas store them. The node refuses writes at 64 MiB."
+              description: "Writes arrive faster than the replicas store them. The node refuses writes at 64 MiB. Reduce the writes, or add nodes."
   - name: one disk is slow
     interval: 1m
     input_series:

@@ -115,6 +115,23 @@ func TestDocs_LinksResolve(t *testing.T) {
 	}
 }
 
+func TestDocs_RunbooksOfAlertsResolve(t *testing.T) {
+	t.Parallel()
+	const repository = "https://github.com/skshohagmiah/clusterkit/blob/main/"
+	rules := readText(t, "deploy/monitoring/alerts.yml")
+	runbooks := regexp.MustCompile(`runbook_url: (\S+)`).FindAllStringSubmatch(rules, -1)
+	if len(runbooks) == 0 {
+		t.Fatal("no alert has a runbook_url")
+	}
+	for _, runbook := range runbooks {
+		page, anchor, _ := strings.Cut(strings.TrimPrefix(runbook[1], repository), "#")
+		headings := anchors(t, page) // fails if the page is missing
+		if anchor != "" && !slices.Contains(headings, anchor) {
+			t.Errorf("broken runbook_url: %s has no heading %q", page, anchor)
+		}
+	}
+}
+
 func TestDocs_IndexReachesEveryPage(t *testing.T) {
 	t.Parallel()
 	const index = "docs/README.md"

@@ -14,7 +14,7 @@ const Release = "0.1.0"
 // FirstCluster is the cluster version of release 0.1.0. Only unreleased builds had versions 1 and 2.
 const FirstCluster = 3
 
-// Cluster returns the cluster versions that this release supports. docs/upgrades.md says when they change.
+// Cluster returns the cluster versions that this release supports. .github/CONTRIBUTING.md says when they change.
 func Cluster() Range { return Range{Min: FirstCluster, Max: maxCluster} }
 
 // A Range is a closed interval of versions. Versions start at 1, so the zero Range contains no valid version.

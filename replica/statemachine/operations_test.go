@@ -104,17 +104,16 @@ func (c *cluster) awaitProblems(kind topology.ProblemKind, count int) (problems 
 	return problems
 }
 
-// checkMetricNames checks that the documentation and the Grafana dashboard name the metrics of machines.
+// checkMetricNames checks that the Grafana dashboard names the metrics of machines.
 func (c *cluster) checkMetricNames(metrics string) {
 	namesIn := func(text string) []string {
 		names := regexp.MustCompile(`clusterkit_machine_\w+`).FindAllString(text, -1)
 		slices.Sort(names)
 		return slices.Compact(names)
 	}
-	for _, file := range []string{"../../docs/alerts.md", "../../deploy/monitoring/dashboard.json"} {
-		if got, want := namesIn(string(must(os.ReadFile(file)))), namesIn(metrics); !slices.Equal(got, want) {
-			c.t.Errorf("%s has %q, and the node exports %q", file, got, want)
-		}
+	const file = "../../deploy/monitoring/dashboard.json"
+	if got, want := namesIn(string(must(os.ReadFile(file)))), namesIn(metrics); !slices.Equal(got, want) {
+		c.t.Errorf("%s has %q, and the node exports %q", file, got, want)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 )
 
-// Collect sends the current metrics. docs/alerts.md describes them.
+// Collect sends the current metrics. Their help texts are their documentation.
 func (r *Reporter) Collect(out chan<- prometheus.Metric) {
 	status := r.engineStatus()
 	r.collectTables(out, &status)
