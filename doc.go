@@ -76,16 +76,16 @@
 // and [ClusterKit.Read] close that gap: they succeed only if the node owned the key
 // for the whole call, and a planned move waits for Write. [ClusterKit.OnTransition]
 // is the hook for a copy that can fail, and for deleting a partition that has left.
-// [Bring your own storage] has the rules, and compares this way with the two above.
+// [Bring your own storage] has the rules.
 //
 // # If code must run on one node
 //
 // [ClusterKit.Route] serves each HTTP request on the primary of its key, so all
-// members of a chat room meet in one process. For background work there are
-// [ClusterKit.Singleton], [ClusterKit.RunOnPrimary], the
-// Reconcile method of a table, and the locks of package
-// [github.com/skshohagmiah/clusterkit/replica/lock]. The table [Which call to choose]
-// compares the four by need, guarantee and failover time.
+// members of a chat room meet in one process. [ClusterKit.Singleton] runs a
+// background job on one node. Both can overlap with their successors after a
+// network cut. [Routes and jobs] says what to do about that, and when to choose
+// [ClusterKit.RunOnPrimary], the Reconcile method of a table, or the locks of
+// package [github.com/skshohagmiah/clusterkit/replica/lock].
 //
 // # If you operate the cluster
 //
@@ -96,5 +96,5 @@
 // [github.com/skshohagmiah/clusterkit/client].
 //
 // [Bring your own storage]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/own-storage.md
-// [Which call to choose]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/owner.md#which-call-to-choose
+// [Routes and jobs]: https://github.com/skshohagmiah/clusterkit/blob/main/docs/routes-and-jobs.md
 package clusterkit

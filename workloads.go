@@ -73,6 +73,12 @@ func (c *ClusterKit) Mount(handler http.Handler, options ...WorkloadOption) {
 // and a WebSocket with the close code 1001. An event stream ends. The client of any other response gets a read
 // error, and the route then panics with http.ErrAbortHandler.
 //
+// The handler may be a *grpc.Server. Stop the node before you call its GracefulStop, which discards the replies of the
+// calls in flight. A client's retry policy retries the route's Unavailable, but never the handler's own errors.
+//
+// A route that is never idle, and calls itself within one partition in every request, cannot finish its requests for a
+// move. Give the inner calls their own route.
+//
 // The name has 1 to 64 characters from A-Z, a-z, 0-9, ".", "_" and "-". A node may declare 256 routes and jobs.
 // Like http.Handle, Route panics if the name is invalid or taken, or if another argument is nil.
 func (c *ClusterKit) Route(
@@ -191,6 +197,11 @@ func WithGracePeriod(period time.Duration) WorkloadOption {
 // WithStreamGracePeriod is like [WithGracePeriod] for the requests whose response is a stream, such as server-sent
 // events or a WebSocket. The default is 200 ms, because most streams last until one side ends them. Set a longer period
 // for streams that end by themselves, such as exports or generated text. It does not apply to jobs.
+//
+// A response is a stream if the handler has hijacked the connection, or if it is still open 100 ms after a flush.
+// Flush within the first 4 KiB, so that a forwarding node notices too. A flush does not make a stream of a response
+// with a Content-Length, a Content-Disposition or a status other than 200, or of a gRPC or Connect call that has sent
+// only its header. A response that the handler compresses is a stream only if it has events or the messages of a call.
 func WithStreamGracePeriod(period time.Duration) WorkloadOption {
 	return WorkloadOption{optionStreamGracePeriod, func(o *route.Options) error {
 		return setPeriod(&o.Grace.Stream, period)

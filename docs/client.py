@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""The routing of docs/client.md in Python's standard library, checked against the vectors:
+"""The routing of client/doc.go in Python's standard library, checked against the vectors:
 
     python3 docs/client.py
 
-A second implementation, so that the page and not the Go code is the specification.
+A second implementation, so that that text and not the Go code is the specification.
 """
 import hashlib
 import json

@@ -1,7 +1,7 @@
 // Command kv is a sharded, replicated key-value store whose storage engine is a Go map.
 // It keeps every acknowledged write through joins, restarts and crashes, and has no replication code.
 //
-// It shows the commands and queries of package statemachine. docs/own-storage.md explains it. To run it:
+// It shows the commands and queries of package statemachine. docs/state-machines.md explains them. To run it:
 //
 //	go build
 //	./kv -id node-1 -http 127.0.0.1:8080 -kv 127.0.0.1:9080 &

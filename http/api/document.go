@@ -1,6 +1,6 @@
 // Package api defines the JSON documents of a node's HTTP API: the topology ([Document]), the settings
 // ([SettingsDocument]) and the statistics of tables ([TableReport]). A Go program can decode responses into them
-// without linking the server. docs/api.md lists the endpoints.
+// without linking the server. http/openapi.yaml lists the endpoints.
 package api
 
 import (

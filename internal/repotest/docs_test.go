@@ -180,7 +180,8 @@ func TestDocs_PagesStartWithCode(t *testing.T) {
 
 // TestDocs_SnippetsCompile type-checks every Go block against the packages of this checkout. A block is a whole file,
 // declarations, or statements that may use ctx and err. The file testdata/snippets/docs-NAME.go has the imports and
-// the other names that the blocks of docs/NAME.md use without introducing them.
+// the other names that the blocks of docs/NAME.md use without introducing them. A whole file that imports
+// package testing is checked together with the block before it, which is the program that it tests.
 //
 // A block that starts with "// From FILE:" is instead compared with that file, which the tests of its package compile.
 func TestDocs_SnippetsCompile(t *testing.T) {
@@ -199,6 +200,7 @@ func TestDocs_SnippetsCompile(t *testing.T) {
 			}
 			checker := checkers[module]
 			preamble := readPreamble(t, page)
+			var previous string
 			for _, block := range blocks {
 				code := text[block[2]:block[3]]
 				line := strings.Count(text[:block[2]], "\n") + 1
@@ -210,9 +212,14 @@ func TestDocs_SnippetsCompile(t *testing.T) {
 					continue
 				}
 				source := completeSnippet(preamble, code, fmt.Sprintf("%s:%d", page, line))
-				if err := checker.check(t, source); err != nil {
+				sources := []string{source}
+				if previous != "" && strings.HasPrefix(code, "package ") && strings.Contains(code, `"testing"`) {
+					sources = append(sources, previous)
+				}
+				if err := checker.check(t, sources...); err != nil {
 					t.Error(err)
 				}
+				previous = source
 			}
 		})
 	}
@@ -314,12 +321,16 @@ type snippetChecker struct {
 	importer types.Importer // created by the first check; it caches the packages
 }
 
-// check returns the syntax and type errors of a file, except for unused variables and imports.
-func (c *snippetChecker) check(t *testing.T, source string) error {
+// check returns the syntax and type errors of the files of a package, except for unused variables and imports.
+func (c *snippetChecker) check(t *testing.T, sources ...string) error {
 	t.Helper()
-	file, err := parser.ParseFile(c.fset, "preamble.go", source, parser.SkipObjectResolution)
-	if err != nil {
-		return err
+	var files []*ast.File
+	for _, source := range sources {
+		file, err := parser.ParseFile(c.fset, "preamble.go", source, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		files = append(files, file)
 	}
 	if c.importer == nil {
 		c.importer = importer.ForCompiler(c.fset, "gc", c.openExportData)
@@ -333,7 +344,7 @@ func (c *snippetChecker) check(t *testing.T, source string) error {
 			}
 		},
 	}
-	_, _ = config.Check("snippet", c.fset, []*ast.File{file}, nil) // config.Error has seen every error
+	_, _ = config.Check("snippet", c.fset, files, nil) // config.Error has seen every error
 	return errors.Join(errs...)
 }
 

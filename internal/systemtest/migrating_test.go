@@ -16,7 +16,8 @@ import (
 )
 
 // DistributedKV is the complete example of the original README, with its migration hook. The comments that start
-// with "Changed" mark the differences that docs/migrating.md lists. The original omits the HTTP code.
+// with "Changed" mark the smallest fix, and docs/own-storage.md says what it can still lose. The original omits the
+// HTTP code.
 type DistributedKV struct {
 	ck     *clusterkit.ClusterKit
 	store  map[string]string

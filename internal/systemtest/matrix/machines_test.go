@@ -244,7 +244,7 @@ func (a *machinesApp) fillLog(ctx context.Context, key string) error {
 
 func (a *machinesApp) extraStore() store { return a.extra }
 
-// machineStore is one state machine. It reads through a route, as docs/own-storage.md says.
+// machineStore is one state machine. It reads through a route.
 type machineStore struct {
 	proposer *statemachine.Proposer[[]byte, int]
 	read     http.Handler

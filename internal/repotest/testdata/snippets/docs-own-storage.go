@@ -4,15 +4,20 @@ package snippets
 import (
 	"context"
 	"errors"
+	"log"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 )
 
 var (
-	ck         *clusterkit.ClusterKit
-	key, value string
-	store      interface {
+	ck                *clusterkit.ClusterKit
+	key, value        string
+	partition         *clusterkit.Partition
+	copyPartitionData func(partitionID string, from *clusterkit.Node)
+	storeLocally      func(key, value string)
+	httpPost          func(to *clusterkit.Node, key, value string) error
+	store             interface {
 		CopyFrom(ctx context.Context, primary clusterkit.Node, partition int, version uint64) error
 		Delete(partition int) error
 		Put(token clusterkit.FencingToken, key, value string) (change []byte, err error)

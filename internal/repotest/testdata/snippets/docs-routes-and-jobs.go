@@ -13,13 +13,13 @@ import (
 )
 
 var (
-	ck *clusterkit.ClusterKit
-	options clusterkit.Options
-	token clusterkit.FencingToken
-	tx *sql.Tx
-	mux *http.ServeMux
+	ck                                   *clusterkit.ClusterKit
+	options                              clusterkit.Options
+	token                                clusterkit.FencingToken
+	tx                                   *sql.Tx
+	mux                                  *http.ServeMux
 	handler, reports, longPolls, exports http.Handler
-	loadSession func(http.Handler) http.Handler
-	roomOf, keyOf func(*http.Request) string
-	sendDueInvoices func(ctx context.Context, epoch uint64) error
+	loadSession                          func(http.Handler) http.Handler
+	roomOf, keyOf                        func(*http.Request) string
+	sendDueInvoices                      func(ctx context.Context, epoch uint64) error
 )
