@@ -2,7 +2,6 @@ package kubernetes
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +13,7 @@ import (
 )
 
 // podClient is a cluster.Client that sends each request to a random ready pod. It does not retry,
-// and its keys and values must not need escaping.
+// and its keys must not need escaping.
 type podClient struct {
 	names *resolver
 	http  *http.Client
@@ -27,11 +26,11 @@ func newPodClient(names *resolver) podClient {
 }
 
 func (c podClient) Get(ctx context.Context, key string) (string, error) {
-	return c.do(ctx, http.MethodGet, "/kv/get?key="+key, "")
+	return c.do(ctx, http.MethodGet, "/"+key, "")
 }
 
 func (c podClient) Set(ctx context.Context, key, value string) error {
-	_, err := c.do(ctx, http.MethodPost, "/kv/set", fmt.Sprintf(`{"key":%q,"value":%q}`, key, value))
+	_, err := c.do(ctx, http.MethodPut, "/"+key, value)
 	return err
 }
 
@@ -41,30 +40,28 @@ func (c podClient) Close() error { return nil }
 
 // do returns the value in the response, or "" if there is none.
 func (c podClient) do(ctx context.Context, method, path, body string) (string, error) {
-	pods := c.names.lookup("kv")
+	pods := c.names.lookup("app")
 	if len(pods) == 0 {
 		return "", errors.New("no pod is ready")
 	}
 	pod := pods[rand.IntN(len(pods))] //#nosec G404 -- load balancing
-	status, content, err := send(ctx, c.http, method, "http://"+net.JoinHostPort(pod.String(), "8180")+path, "", body)
+	status, content, err := send(ctx, c.http, method, "http://"+net.JoinHostPort(pod.String(), "9080")+path, "", body)
 	if err != nil || (status == http.StatusNotFound && method == http.MethodGet) {
 		return "", err
 	}
 	if status != http.StatusOK {
 		return "", fmt.Errorf("%s: status %d: %s", path, status, content)
 	}
-	var response struct{ Value string }
-	err = json.Unmarshal(content, &response)
-	return response.Value, err
+	return string(content), nil
 }
 
-// send returns the status and body of the response to a JSON request. The token may be empty.
+// send returns the status and body of the response to a request. The token may be empty.
 func send(ctx context.Context, client *http.Client, method, url, token, body string) (int, []byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return 0, nil, err
 	}
-	req.Header.Set("Content-Type", "application/json")
+	req.Host = "app.example.com" // An ingress controller passes on the name that the client has used.
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}

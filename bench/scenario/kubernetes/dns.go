@@ -32,7 +32,7 @@ type resolver struct {
 	token  string
 }
 
-// lookup returns the addresses of a service, or of one of its pods such as kv-0.kv-nodes.
+// lookup returns the addresses of a service, or of one of its pods such as app-0.app-nodes.
 func (n *resolver) lookup(name string) []net.IP { return (*n.ips.Load())[name+domain] }
 
 // ServeDNS implements dns.Handler.
@@ -79,14 +79,10 @@ func (l *lab) serveDNS(ctx context.Context) error {
 	return nil
 }
 
-// callAPI sends a request to the API server.
-func (n *resolver) callAPI(ctx context.Context, method, path, body string) (int, []byte, error) {
-	return send(ctx, &n.client, method, apiServer+path, n.token, body)
-}
-
 // read returns the addresses by name. It omits unready pods, unless their service publishes them.
 func (n *resolver) read(ctx context.Context) (map[string][]net.IP, error) {
-	status, b, err := n.callAPI(ctx, http.MethodGet, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", "")
+	const url = apiServer + "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
+	status, b, err := send(ctx, &n.client, http.MethodGet, url, n.token, "")
 	if err != nil || status != http.StatusOK {
 		return nil, fmt.Errorf("%d, %w", status, err)
 	}

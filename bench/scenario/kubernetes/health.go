@@ -3,7 +3,6 @@ package kubernetes
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,56 +12,42 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// podUIDs identifies the current set of pods.
-func (l *lab) podUIDs(ctx context.Context) string {
-	out, _ := l.kubectl(ctx, "get pods -l app=kv -o jsonpath={.items[*].metadata.uid}") // checkPods reports failures
-	return out
-}
-
-// waitHealthy waits until the UIDs of the pods differ from before, and both Kubernetes and ClusterKit
-// report exactly the named pods as healthy.
-func (l *lab) waitHealthy(ctx context.Context, pods, before string) error {
-	names := strings.Fields(pods)
-	err := wait(ctx, "a healthy cluster of "+pods, 3*time.Minute, func() error {
-		if l.podUIDs(ctx) == before {
-			return errors.New("no pod has been added, removed or replaced")
-		}
-		if err := l.checkPods(ctx, names); err != nil {
+// waitHealthy waits until both Kubernetes and ClusterKit report count pods as healthy.
+func (l *lab) waitHealthy(ctx context.Context, k kind, count int) error {
+	return wait(ctx, "a healthy cluster", 3*time.Minute, func() error {
+		names, err := l.readyPods(ctx)
+		if err != nil {
 			return err
 		}
-		return l.checkMembers(ctx, names)
+		if len(names) != count {
+			return fmt.Errorf("the pods are %v, want %d", names, count)
+		}
+		return l.checkMembers(ctx, k, names)
 	})
-	if err != nil {
-		logs, _ := l.kubectl(context.WithoutCancel(ctx), "logs -l app=kv --tail=5 --prefix")
-		state, _ := l.kubectl(context.WithoutCancel(ctx), "get pods -o wide")
-		err = fmt.Errorf("%w\n%s\n%s", err, state, logs)
-	}
-	return err
 }
 
-// checkPods checks that only the named pods exist, that they are ready, and that none is terminating.
-func (l *lab) checkPods(ctx context.Context, names []string) error {
-	const states = `{range.items[*]}{.metadata.name}={.metadata.deletionTimestamp}` +
-		`{.status.conditions[?(@.type=="Ready")].status}{"\n"}{end}`
-	out, err := l.kubectl(ctx, "get pods -l app=kv -o jsonpath="+states)
-	if err != nil {
-		return err
+// readyPods returns the sorted names of the pods, or an error if one is unready or terminating.
+func (l *lab) readyPods(ctx context.Context) (names []string, err error) {
+	out, err := l.shell(ctx, `pods "{.metadata.name}={.metadata.deletionTimestamp}$ready"`)
+	for state := range strings.FieldsSeq(out) {
+		name, isReady := strings.CutSuffix(state, "=True")
+		if !isReady {
+			return nil, fmt.Errorf("the readiness of the pods is %v", strings.Fields(out))
+		}
+		names = append(names, name)
 	}
-	if out != strings.Join(names, "=True\n")+"=True" {
-		return fmt.Errorf("the readiness of the pods is %v", strings.Fields(out))
-	}
-	return nil
+	return names, err
 }
 
-// checkMembers checks that the named pods are the only members of one cluster, that it has as many
-// voters as it can, and that every partition is healthy.
-func (l *lab) checkMembers(ctx context.Context, names []string) error {
-	out, err := l.kubectl(ctx, "exec "+names[0]+" -- /clusterkit status --addr=127.0.0.1:8080 -o json")
+// checkMembers checks that the named pods are the only members of one cluster, that they know their zone,
+// that it has as many voters as it can, and that every partition is healthy.
+func (l *lab) checkMembers(ctx context.Context, k kind, names []string) error {
+	out, err := l.shell(ctx, `clusterkit status -o json --addr "$(pods {.status.podIP} | tail -1):8080"`)
 	if err != nil {
 		return err
 	}
 	var status struct {
-		Nodes           []struct{ ID, Status, Suffrage string }
+		Nodes           []struct{ ID, Status, Suffrage, Zone string }
 		PartitionCount  int                             `json:"partition_count"`
 		PartitionStates map[topology.PartitionState]int `json:"partition_states"`
 	}
@@ -72,8 +57,11 @@ func (l *lab) checkMembers(ctx context.Context, names []string) error {
 	var members []string
 	voters := 0
 	for _, node := range status.Nodes {
-		if node.Status != topology.NodeActive.String() {
-			return fmt.Errorf("%s is %s", node.ID, node.Status)
+		if !k.hasData && node.Status == topology.NodeDown.String() && node.Suffrage != "voter" {
+			continue // The record of a deleted pod stays until it expires.
+		}
+		if node.Status != topology.NodeActive.String() || node.Zone != k.zone {
+			return fmt.Errorf("%s is %s in zone %q", node.ID, node.Status, node.Zone)
 		}
 		members = append(members, node.ID)
 		if node.Suffrage == "voter" {
@@ -96,7 +84,7 @@ func (l *lab) checkMembers(ctx context.Context, names []string) error {
 // default of max-voters allow.
 func wantVoters(members int) int {
 	if members < 5 {
-		return 3
+		return min(members, 3)
 	}
 	return 5
 }
@@ -111,7 +99,7 @@ func wait(ctx context.Context, description string, timeout time.Duration, check 
 		if problem == nil {
 			return nil
 		}
-		if err := cluster.Sleep(ctx, 200*time.Millisecond); err != nil {
+		if err := cluster.Sleep(ctx, time.Second); err != nil {
 			return fmt.Errorf("waiting for %s: %w: %w", description, err, problem)
 		}
 	}

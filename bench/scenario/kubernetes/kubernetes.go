@@ -1,12 +1,12 @@
 // Package kubernetes tests deploy/kubernetes on a real control plane and kubelet, which lab.sh
 // builds and starts on this machine. Pods are updated, killed, evicted, scaled and replaced while
-// a client writes, and no acknowledged write may be lost. "make kubernetes" prepares the images and
-// runs it.
+// a client writes. No acknowledged write may be lost, and no request may fail in a planned change.
+// "make kubernetes" builds the pods' programs from examples/kubernetes, and runs it.
 package kubernetes
 
 import (
 	"context"
-	_ "embed" // lab.sh
+	_ "embed" // the scripts
 	"errors"
 	"fmt"
 	"os"
@@ -20,6 +20,9 @@ import (
 
 //go:embed lab.sh
 var labScript string
+
+//go:embed operator.sh
+var operatorScript string
 
 // Command is the kubernetes subcommand. If the machine lacks a prerequisite, it only reports that.
 var Command = command.Command{
@@ -69,15 +72,15 @@ func (l *lab) bash(ctx context.Context, script string, args ...string) *exec.Cmd
 	cmd := exec.CommandContext(ctx, "bash", append([]string{"-c", script, "bash"}, args...)...)
 	cmd.Dir = l.dir
 	cmd.Env = append(os.Environ(), "K="+l.dir, "KUBECONFIG="+filepath.Join(l.dir, "pki", "kubeconfig"),
-		"PATH="+filepath.Join(l.dir, "image")+":"+os.Getenv("PATH"))
+		"PATH="+filepath.Join(l.dir, "bin")+":"+os.Getenv("PATH"))
 	return cmd
 }
 
-// kubectl runs a command line and returns its output.
-func (l *lab) kubectl(ctx context.Context, line string) (string, error) {
-	out, err := l.bash(ctx, `kubectl "$@"`, strings.Fields(line)...).CombinedOutput()
+// shell runs commands that may call the functions of operator.sh, and returns their output.
+func (l *lab) shell(ctx context.Context, commands string) (string, error) {
+	out, err := l.bash(ctx, operatorScript+commands).CombinedOutput()
 	if err != nil {
-		err = fmt.Errorf("kubectl %s: %w: %s", line, err, out)
+		err = fmt.Errorf("%s: %w: %s", commands, err, out)
 	}
 	return strings.TrimSpace(string(out)), err
 }
@@ -110,72 +113,14 @@ func run(ctx context.Context, env *command.Env, keep bool) (err error) {
 		}
 		err = errors.Join(err, l.script(context.WithoutCancel(ctx), "down"))
 	}()
-	if err := l.script(ctx, "up"); err != nil {
+	if err := l.script(ctx, "up", "prepare"); err != nil {
 		return err
 	}
 	if err := l.serveDNS(ctx); err != nil {
 		return err
 	}
-	if err := l.prepare(ctx); err != nil {
+	if err := l.runSteps(ctx, env, statefulSet); err != nil {
 		return err
 	}
-	return l.runSteps(ctx, env)
-}
-
-// createSecrets follows docs/kubernetes.md.
-//
-// #nosec G101 -- the script generates the secrets and contains none
-const createSecrets = `set -e; cd "$K/pki"
-clusterkit cert ca
-clusterkit cert node --any
-kubectl create secret generic kv-certificate \
-	--from-file=ca.crt=certs/ca.pem --from-file=tls.crt=certs/node.pem --from-file=tls.key=certs/node-key.pem
-kubectl create secret generic kv-keys \
-	--from-literal=gossip-keys="$(clusterkit keys generate)" --from-literal=auth-token="$(clusterkit keys generate)"
-`
-
-const volumeManifest = `apiVersion: v1
-kind: PersistentVolume
-metadata: {name: volume-%d}
-spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: %s, type: Directory}}
----
-`
-
-// volumeCount covers five blue pods, one of them again with a new claim, and three green pods.
-// Kubernetes does not reuse the volume of a deleted claim.
-const volumeCount = 5 + 1 + 3
-
-// overlay sets the image of the manifests in a directory of deploy.
-const overlay = `resources: [../../../deploy/%s]
-images: [{name: clusterkit-tableserver, newName: test.local/tableserver, newTag: "1"}]
-`
-
-// prepare creates the secrets and volumes that the manifests need, and the Kustomize overlays in the
-// directories blue and green.
-func (l *lab) prepare(ctx context.Context) error {
-	if out, err := l.bash(ctx, createSecrets).CombinedOutput(); err != nil {
-		return fmt.Errorf("create secrets: %w: %s", err, out)
-	}
-	var volumes []byte
-	for i := range volumeCount {
-		path := filepath.Join(l.dir, "volumes", fmt.Sprint(i))
-		if err := errors.Join(os.MkdirAll(path, 0o700), os.Chown(path, 65532, 65532)); err != nil {
-			return err
-		}
-		volumes = fmt.Appendf(volumes, volumeManifest, i, path)
-	}
-	return errors.Join(
-		l.writeFile("volumes.yaml", volumes),
-		l.writeFile("blue/kustomization.yaml", fmt.Appendf(nil, overlay, "kubernetes")),
-		l.writeFile("green/kustomization.yaml", fmt.Appendf(nil, overlay, "kubernetes-green")),
-	)
-}
-
-// writeFile writes a file below the lab's directory.
-func (l *lab) writeFile(name string, content []byte) error {
-	path := filepath.Join(l.dir, name)
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return err
-	}
-	return os.WriteFile(path, content, 0o600)
+	return l.runSteps(ctx, env, deployment)
 }

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # A Kubernetes on one machine: etcd, the control plane, and a kubelet with a containerd of
 # its own, all in the directory K. It needs root.
-# usage: K=DIRECTORY lab.sh build | up | down
+# usage: K=DIRECTORY lab.sh build | up | prepare | down
 set -euo pipefail
 version=1.34.4
 K=$(realpath -m "${K:?a directory for programs, images and volumes}")
 api=10.96.0.1 dns=10.96.0.10 # of this machine, on a bridge without ports: they never leave it
-mkdir -p "$K"/{bin,cd,cni,run,logs,pki,etcd,deb,image/data,volumes}
+mkdir -p "$K"/{bin,cd,cni,run,logs,pki,etcd,deb,volumes}
 cd "$K"
 
 # build makes the programs of Kubernetes from its module's source, for half an hour the first time.
@@ -105,12 +105,16 @@ configure() {
 	JSON
 }
 
-# images builds the images from the directory image, and imports them into containerd.
+# images builds an image for each program in the directory images, and imports them into containerd.
 images() {
-	printf 'FROM scratch\nCOPY kubernetes /pause\nENTRYPOINT ["/pause", "kubernetes", "-pause"]\n' | docker build -q -t test.local/pause:1 -f - image
-	docker build -q -t test.local/tableserver:1 image
-	docker save -o images.tar test.local/pause:1 test.local/tableserver:1
-	docker rmi test.local/pause:1 test.local/tableserver:1 >/dev/null
+	local names=(test.local/pause:1)
+	printf 'FROM scratch\nCOPY bench /pause\nENTRYPOINT ["/pause", "kubernetes", "-pause"]\n' | docker build -q -t "${names[0]}" -f - pause
+	for directory in images/*; do
+		names+=("test.local/app:${directory#*/}")
+		docker build -q -t "${names[-1]}" -f ../../examples/kubernetes/Dockerfile "$directory"
+	done
+	docker save -o images.tar "${names[@]}"
+	docker rmi "${names[@]}" >/dev/null
 	for _ in {1..40}; do [ -S run/containerd.sock ] && break; sleep 0.25; done
 	ctr -a run/containerd.sock -n k8s.io images import images.tar
 	rm images.tar
@@ -130,7 +134,7 @@ up() {
 	start apiserver bin/kube-apiserver --etcd-servers $client --bind-address $api --advertise-address $api --cert-dir pki \
 		--service-cluster-ip-range 10.97.0.0/16 --endpoint-reconciler-type none --service-account-issuer https://kubernetes.default.svc \
 		--service-account-signing-key-file pki/sa.key --service-account-key-file pki/sa.pub --token-auth-file pki/tokens.csv --allow-privileged \
-		--kubelet-preferred-address-types InternalIP
+		--kubelet-preferred-address-types InternalIP --feature-gates PodTopologyLabelsAdmission=true # the default from 1.35 on
 	export KUBECONFIG=$K/pki/kubeconfig
 	for _ in {1..240}; do kubectl get --raw /readyz >/dev/null 2>&1 && break; sleep 0.5; done
 	start controllers bin/kube-controller-manager --kubeconfig "$KUBECONFIG" --service-account-private-key-file pki/sa.key --leader-elect=false --bind-address $api --cert-dir pki
@@ -139,6 +143,37 @@ up() {
 	sysctl vm.overcommit_memory vm.panic_on_oom kernel.panic kernel.panic_on_oops kernel.keys.root_maxkeys kernel.keys.root_maxbytes >sysctls
 	iptables -I FORWARD -i k8s0 -o k8s0 -j ACCEPT
 	start kubelet bin/kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --root-dir "$K/kubelet" --cert-dir pki --hostname-override node-a --node-ip $api
+}
+
+# prepare creates the Secrets as in docs/deployment.md, the volumes, and a Kustomize overlay for each kind.
+prepare() {
+	for _ in {1..120}; do kubectl get node/node-a serviceaccount/default >/dev/null 2>&1 && break; sleep 0.5; done
+	overlay statefulset stateful-1
+	overlay deployment stateless-1
+	for i in {1..9}; do # Kubernetes does not reuse the volume of a deleted claim.
+		mkdir "volumes/$i" # Root owns it, like a new disk.
+		kubectl create -f - <<-YAML
+			apiVersion: v1
+			kind: PersistentVolume
+			metadata: {name: volume-$i}
+			spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], local: {path: "$K/volumes/$i"}, nodeAffinity:
+			  {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]}}}
+		YAML
+	done
+	cd pki
+	clusterkit cert ca && clusterkit cert node --any
+	clusterkit keys generate >gossip-keys && clusterkit keys generate >auth-token
+	kubectl create secret generic app-keys --from-file=gossip-keys --from-file=auth-token
+	kubectl create secret generic app-certificate --from-file=ca.crt=certs/ca.pem \
+		--from-file=tls.crt=certs/node.pem --from-file=tls.key=certs/node-key.pem
+} >logs/prepare.log
+
+overlay() { # overlay KIND TAG
+	mkdir -p "$1"
+	cat >"$1/kustomization.yaml" <<-YAML
+		resources: [../../../deploy/kubernetes/$1]
+		images: [{name: registry.example.com/app, newName: test.local/app, newTag: $2}]
+	YAML
 }
 
 down() {

@@ -2,8 +2,8 @@ package kubernetes
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -12,135 +12,139 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
+// kind is a directory of deploy/kubernetes, with its test.
+type kind struct {
+	name    string
+	hasData bool
+	zone    string // of the machine, or empty
+	deploy  string // the commands that start three pods
+	steps   []step
+}
+
 // step is a disruption of the cluster.
 type step struct {
-	name string
-	do   func(context.Context, *lab) error
-	pods string // the names of the pods afterwards, sorted and separated by spaces
+	name     string
+	pods     int    // the number of pods afterwards
+	isOutage bool   // requests may fail
+	commands string // see operator.sh
 }
 
-func kubectl(lines ...string) func(context.Context, *lab) error {
-	return func(ctx context.Context, l *lab) error {
-		for _, line := range lines {
-			if _, err := l.kubectl(ctx, line); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
+var statefulSet = kind{
+	name: "statefulset", hasData: true, zone: "zone-a",
+	deploy: "kubectl label node node-a topology.kubernetes.io/zone=zone-a; kubectl apply -k statefulset",
+	steps: []step{
+		{name: "rolling update", pods: 3, commands: "roll_out statefulset stateful-2"},
+		{name: "a build whose state machine fails", pods: 3, commands: `
+			stall statefulset broken-machine "has stopped, and works on another node"
+			roll_back statefulset`},
+		{name: "a build that changes a table's type", pods: 3, commands: `
+			stall statefulset changed-type "declare the table as before"
+			roll_back statefulset`},
+		{name: "evict two pods", pods: 3, commands: `
+			evict app-0
+			expect "the second eviction" "$(evict app-2 2>&1)" "disruption budget"`},
+		{name: "delete two pods", pods: 3, commands: "kubectl delete pod app-0 app-2"},
+		{name: "lose one pod", pods: 3, isOutage: true, commands: "lose app-1"},
+		{name: "scale out", pods: 5, commands: "kubectl scale statefulset/app --replicas=5"},
+		{name: "scale in", pods: 3, commands: `
+			for node in app-4 app-3; do operate leave $node --wait --timeout=2m; done
+			kubectl scale statefulset/app --replicas=3
+			kubectl delete pvc data-app-3 data-app-4`},
+		{name: "recover a lost quorum", pods: 3, isOutage: true, commands: `
+			kubectl cordon node-a; lose app-0 app-1; stop_all statefulset; kubectl uncordon node-a
+			kubectl set env statefulset/app BOOTSTRAP_EXPECT-
+			offline inspect; offline recover; offline recover,--yes
+			kubectl delete pvc data-app-0 data-app-1
+			kubectl scale statefulset/app --replicas=3`},
+		{name: "reuse the name of a node that left", pods: 4, commands: "kubectl scale statefulset/app --replicas=4"},
+		{name: "lose all pods", pods: 4, isOutage: true, commands: "lose app-{0..3}"},
+	},
 }
 
-// leave returns the kubectl command with which the node in one pod makes another node leave.
-func leave(pod, node string) string {
-	return "exec " + pod + " -- /clusterkit leave " + node + " --addr=127.0.0.1:8080 --wait --timeout=2m"
+var deployment = kind{
+	name:   "deployment",
+	deploy: "kubectl label node node-a topology.kubernetes.io/zone-; kubectl apply -k deployment",
+	steps: []step{
+		{name: "rolling update", pods: 3, commands: "roll_out deployment stateless-2"},
+		{name: "a build that cannot join", pods: 3, commands: `
+			stall deployment renamed-cluster "not a member yet.*other"
+			roll_back deployment`},
+		{name: "scale out", pods: 5, commands: "kubectl scale deployment/app --replicas=5"},
+		{name: "scale in", pods: 3, commands: "kubectl scale deployment/app --replicas=3"},
+		{name: "delete two pods", pods: 3, commands: "kubectl delete pod $(pods {.metadata.name} | tail -2)"},
+		{name: "lose one pod", pods: 3, isOutage: true, commands: "lose $(pods {.metadata.name} | tail -1)"},
+		{name: "delete all pods", pods: 3, isOutage: true, commands: "kubectl delete pod -l app=app"},
+		{name: "recover a lost quorum", pods: 3, isOutage: true, commands: `
+			lose $(pods {.metadata.name} | tail -2)
+			stop_all deployment
+			kubectl scale deployment/app --replicas=3`},
+	},
 }
 
-const (
-	bluePods  = "kv-0 kv-1 kv-2"
-	greenPods = "kv-green-0 kv-green-1 kv-green-2"
-)
-
-// steps uses the commands of docs/kubernetes.md for scaling and for the blue/green deployment.
-var steps = []step{
-	{"rolling update", kubectl(
-		"rollout restart statefulset/kv", "rollout status statefulset/kv --timeout=3m"), bluePods},
-	{"kill one pod", kubectl("delete pod kv-1 --grace-period=0 --force"), bluePods},
-	{"evict two pods", evictTwo, bluePods},
-	{"delete two pods", kubectl("delete pod kv-0 kv-2"), bluePods},
-	{"scale out to five pods", kubectl("scale statefulset/kv --replicas=5"), bluePods + " kv-3 kv-4"},
-	{"scale in to three pods", kubectl(
-		leave("kv-0", "kv-4"), leave("kv-0", "kv-3"),
-		"scale statefulset/kv --replicas=3",
-		"delete pvc data-kv-3 data-kv-4"), bluePods},
-	{"reuse the name of a node that left", kubectl("scale statefulset/kv --replicas=4"), bluePods + " kv-3"},
-	{"kill all pods", kubectl("delete pod -l app=kv --grace-period=0 --force"), bluePods + " kv-3"},
-	{"start green", kubectl(
-		"apply -k green", "rollout status statefulset/kv-green --timeout=3m"), bluePods + " kv-3 " + greenPods},
-	{"retire blue", kubectl(
-		leave("kv-green-0", "kv-3"), leave("kv-green-0", "kv-2"),
-		leave("kv-green-0", "kv-1"), leave("kv-green-0", "kv-0"),
-		"delete statefulset/kv"), greenPods},
-	// The green pods get new addresses, and the nodes that formed the cluster no longer exist.
-	{"kill all green pods", kubectl("delete pod -l app=kv --grace-period=0 --force"), greenPods},
-}
-
-// evictTwo requests two evictions, as kubectl drain would. The disruption budget allows only one.
-func evictTwo(ctx context.Context, l *lab) error {
-	var got []int
-	for _, pod := range []string{"kv-0", "kv-2"} {
-		body := `{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"` + pod + `","namespace":"default"}}`
-		path := "/api/v1/namespaces/default/pods/" + pod + "/eviction"
-		status, _, err := l.names.callAPI(ctx, http.MethodPost, path, body)
-		if err != nil {
-			return err
-		}
-		got = append(got, status)
-	}
-	if got[0] != http.StatusCreated || got[1] != http.StatusTooManyRequests {
-		return fmt.Errorf("the evictions returned %v, want one 201 and one 429", got)
-	}
-	return nil
-}
-
-// runSteps forms a cluster, runs every step under writes, and reads the writes back.
-func (l *lab) runSteps(ctx context.Context, env *command.Env) error {
-	err := wait(ctx, "a Kubernetes node", time.Minute, func() error {
-		_, err := l.kubectl(ctx, "get node node-a")
-		return err
-	})
-	if err != nil {
+// runSteps forms a cluster, runs every step under writes, reads the writes back, and deletes the cluster.
+func (l *lab) runSteps(ctx context.Context, env *command.Env, k kind) error {
+	if err := l.runStep(ctx, k, step{name: "deploy", pods: 3, commands: k.deploy}); err != nil {
 		return err
 	}
-	start := time.Now()
-	if err := kubectl("apply -f volumes.yaml", "apply -k blue")(ctx, l); err != nil {
-		return err
-	}
-	if err := l.waitHealthy(ctx, bluePods, ""); err != nil {
-		return err
-	}
-	env.Report.AddDuration("kubernetes", report.Metric{Name: "form a cluster: duration"}, time.Since(start))
-
 	client := newPodClient(&l.names)
 	var written check.Acknowledged
-	writing, cancel := context.WithCancel(ctx)
-	config := workload.Config{Keys: workload.Unique("key-"), Pause: 5 * time.Millisecond, Timeout: time.Hour}
-	load := workload.Start(writing, config, func(ctx context.Context, op *workload.Op) error {
-		return written.Write(ctx, client.Set, op.Key, workload.Value(op.Sequence, 0))
+	config := workload.Config{Workers: 4, Keys: workload.Unique("key-"), Pause: 40 * time.Millisecond}
+	load := workload.Start(ctx, config, func(ctx context.Context, op *workload.Op) error {
+		value := workload.Value(op.Sequence, 0)
+		err := client.Set(ctx, op.Key, value)
+		if err == nil {
+			written.Add(op.Key, value)
+		}
+		return err
 	})
 	defer load.Stop()
-	defer cancel()
-	for _, s := range steps {
-		env.Logf("%s", s.name)
+	for _, s := range k.steps {
 		start := time.Now()
-		if err := l.runStep(ctx, s, &written); err != nil {
-			return fmt.Errorf("%s: %w", s.name, err)
+		if err := l.runStep(ctx, k, s); err != nil {
+			return err
 		}
-		writes := load.Result().Where(func(write workload.Sample) bool { return write.End().After(start) })
-		env.Report.AddDuration("kubernetes", report.Metric{Name: s.name + ": duration"}, time.Since(start))
-		env.Report.AddDuration("kubernetes", report.Metric{Name: s.name + ": longest write"}, writes.Percentile(100))
+		if err := awaitWrites(ctx, &written); err != nil {
+			return fmt.Errorf("%s: %s: %w", k.name, s.name, err)
+		}
+		requests := load.Result().CompletedBetween(start, time.Now())
+		env.Logf("%s: %s: %d of %d requests failed", k.name, s.name, requests.Failed().Count(), requests.Count())
+		env.Report.AddDuration(k.name, report.Metric{Name: s.name + ": duration"}, time.Since(start))
+		if !s.isOutage {
+			env.Report.AddDuration(k.name, report.Metric{Name: s.name + ": longest request"}, requests.Percentile(100))
+			env.Report.Check(k.name, s.name+": no failed request", requests.Err())
+		}
 	}
-	cancel()
 	load.Stop()
 
-	reading, stopReading := context.WithTimeout(ctx, 5*time.Minute)
-	defer stopReading()
-	env.Report.Add("kubernetes", report.Metric{Name: "acknowledged", Unit: "writes"}, float64(written.Len()))
-	env.Report.Check("kubernetes", "no lost writes", written.Verify(reading, client))
+	env.Report.Add(k.name, report.Metric{Name: "acknowledged", Unit: "requests"}, float64(written.Len()))
+	if k.hasData {
+		reading, cancel := context.WithTimeout(ctx, 5*time.Minute)
+		defer cancel()
+		env.Report.Check(k.name, "no lost writes", written.Verify(reading, client))
+	}
+	_, err := l.shell(ctx, "kubectl delete --cascade=foreground -k "+k.name)
+	return err
+}
+
+// runStep returns when the cluster is healthy again. Its error has the state and the logs of the pods.
+func (l *lab) runStep(ctx context.Context, k kind, s step) error {
+	_, err := l.shell(ctx, s.commands)
+	if err == nil {
+		err = l.waitHealthy(ctx, k, s.pods)
+	}
+	if err != nil {
+		state, _ := l.shell(ctx, "kubectl get pods -o wide; kubectl logs -l app=app --tail=15 --prefix")
+		return fmt.Errorf("%s: %s: %w\n%s", k.name, s.name, err, state)
+	}
 	return nil
 }
 
-func (l *lab) runStep(ctx context.Context, s step, written *check.Acknowledged) error {
-	before := l.podUIDs(ctx)
-	if err := s.do(ctx, l); err != nil {
-		return err
-	}
-	if err := l.waitHealthy(ctx, s.pods, before); err != nil {
-		return err
-	}
+// awaitWrites waits until the cluster has acknowledged some more writes.
+func awaitWrites(ctx context.Context, written *check.Acknowledged) error {
 	count := written.Len()
 	return wait(ctx, "writes to succeed", time.Minute, func() error {
-		if acknowledged := written.Len() - count; acknowledged < 10 {
-			return fmt.Errorf("only %d were acknowledged", acknowledged)
+		if written.Len() < count+10 {
+			return errors.New("fewer than 10 were acknowledged")
 		}
 		return nil
 	})

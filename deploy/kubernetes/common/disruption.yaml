@@ -1,9 +1,9 @@
 # kubectl drain and cluster autoscalers evict one pod at a time, and wait until it is ready again.
-# Rolling updates and kubectl delete ignore this budget; the preStop hook covers them.
+# Rolling updates and kubectl delete ignore this budget.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: {name: kv}
+metadata: {name: app}
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow # an unready pod must not block draining its machine
-  selector: {matchLabels: {app: kv}}
+  selector: {matchLabels: {app: app}}

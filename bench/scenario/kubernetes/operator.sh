@@ -1,0 +1,64 @@
+# shellcheck shell=bash
+# The functions that the steps call. They follow docs/deployment.md. KIND is statefulset or deployment.
+set -euo pipefail
+ready='{.status.conditions[?(@.type=="Ready")].status}'
+
+# pods JSONPATH prints one line for each pod.
+pods() { kubectl get pods -l app=app -o "jsonpath={range .items[*]}$1{'\n'}{end}"; }
+
+# expect WHAT GOT PATTERN
+expect() { [[ $2 =~ $3 ]] || { echo "$1: got '$2', want '$3'" && exit 1; }; }
+
+roll_out() { # roll_out KIND TAG
+	kubectl set image "$1/app" "app=test.local/app:$2"
+	kubectl rollout status "$1/app" --timeout=4m
+}
+
+# stall KIND TAG REASON rolls out a faulty build. It must stop at one unready pod, which logs the reason.
+stall() {
+	kubectl set image "$1/app" "app=test.local/app:$2"
+	expect "the rollout" "$(kubectl rollout status "$1/app" --timeout=45s 2>&1)" "timed out"
+	local faulty
+	faulty=$(pods "{.metadata.name} $ready {.spec.containers[0].image}" | grep ":$2")
+	expect "the faulty pods" "$faulty" "^[^ ]+ False [^ ]+$"
+	expect "the log" "$(kubectl logs "${faulty%% *}")" "$3"
+}
+
+roll_back() { # roll_back KIND
+	kubectl rollout undo "$1/app"
+	kubectl rollout status "$1/app" --timeout=4m
+}
+
+# evict POD does what kubectl drain would.
+evict() {
+	kubectl create --raw "/api/v1/namespaces/default/pods/$1/eviction" -f - \
+		<<<'{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'"$1"'"}}'
+}
+
+# operate ARGUMENT… runs the CLI from outside of Kubernetes.
+operate() (
+	coproc { exec kubectl port-forward app-0 :8080; }
+	trap 'kill $COPROC_PID' EXIT
+	read -r _ _ address _ <&"${COPROC[0]}" # Forwarding from 127.0.0.1:PORT -> 8080
+	CLUSTERKIT_TOKEN_FILE=pki/auth-token clusterkit "$@" --addr "$address"
+)
+
+# offline ARGUMENTS runs the CLI on the volume of app-2. Commas separate the arguments.
+offline() {
+	sed "s|image: .*|image: test.local/app:cli|; s|inspect|$1|" ../../deploy/kubernetes/offline.yaml | kubectl create -f -
+	kubectl wait pod/offline --for='jsonpath={.status.phase}=Succeeded' --timeout=1m || { kubectl logs offline && exit 1; }
+	kubectl delete pod offline
+}
+
+stop_all() { # stop_all KIND
+	kubectl scale "$1/app" --replicas=0
+	kubectl wait pods -l app=app --for=delete --timeout=2m
+}
+
+# lose POD… kills pods as a lost machine would: they hand nothing over.
+lose() {
+	local containers
+	containers=$(for pod; do kubectl get pod "$pod" -o 'jsonpath={.status.containerStatuses[0].containerID} '; done)
+	for id in $containers; do ctr -a run/containerd.sock -n k8s.io tasks kill -s SIGSTOP "${id#*//}"; done
+	kubectl delete pod "$@" --grace-period=1
+}

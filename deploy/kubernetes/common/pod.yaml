@@ -1,0 +1,79 @@
+# The pods of both kinds. The program must call OptionsFromEnv, serve on port 9080, and stop its node on SIGTERM.
+apiVersion: apps/v1
+kind: StatefulSet # Kustomize applies this patch to the Deployment too.
+metadata: {name: app}
+spec:
+  minReadySeconds: 5 # A build that crashes just after it has become ready also stops its rollout.
+  selector: {matchLabels: {app: app}}
+  template:
+    metadata: {labels: {app: app}}
+    spec:
+      # Prefer different zones and machines. DoNotSchedule would insist, but needs a zone label on the machines.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {app: app}}
+          matchLabelKeys: [pod-template-hash] # In the rollout of a Deployment, count only the pods that stay.
+      affinity: # The scheduler would ignore a second constraint on machines that have no zone.
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector: {matchLabels: {app: app}}
+                matchLabelKeys: [pod-template-hash]
+      terminationGracePeriodSeconds: 50 # 30 s for Run, after up to 20 s in which a pod with data waits for its turn
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch # Otherwise each start opens the node's private files to the group.
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: app
+          image: app
+          env:
+            - {name: NODE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            # Kubernetes 1.35 copies this label from the pod's machine. Without the label, the node has no zone.
+            - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: RAFT_ADDR, value: "$(POD_IP):9001"} # The other nodes learn a new address by themselves.
+            - {name: HTTP_ADDR, value: ":8080"}
+            - {name: DATA_DIR, value: /data}
+            - {name: JOIN_ADDR, value: "app-nodes:8080"}
+            # Three new pods that find no cluster form one. Keep this above half of the pods, or remove it afterwards.
+            - {name: BOOTSTRAP_EXPECT, value: "3"}
+            - {name: PARTITION_COUNT, value: "64"} # for a new cluster; "clusterkit split" doubles it
+            - {name: WITHDRAW, value: 4s} # A pod that stops keeps serving until the load balancers have noticed.
+            - {name: TLS_CA, value: /secrets/ca.crt}
+            - {name: TLS_CERT, value: /secrets/tls.crt}
+            - {name: TLS_KEY, value: /secrets/tls.key}
+            - {name: GOSSIP_KEYS_FILE, value: /secrets/gossip-keys}
+            - {name: AUTH_TOKEN_FILE, value: /secrets/auth-token}
+          ports: # Only the first may pass through a service mesh.
+            - {name: http, containerPort: 9080} # your server
+            - {name: api, containerPort: 8080} # the node's API, dashboard and metrics
+            - {name: cluster, containerPort: 9001}
+            - {name: gossip, containerPort: 10001, protocol: TCP}
+            - {name: gossip-udp, containerPort: 10001, protocol: UDP}
+          # Liveness never depends on other nodes, or a lost quorum would restart the very pods that could restore it.
+          livenessProbe: {httpGet: {path: /health, port: api}, periodSeconds: 5, timeoutSeconds: 3, failureThreshold: 6}
+          # Readiness fails until the node has caught up, while it has no quorum, and while it stops.
+          readinessProbe: {httpGet: {path: /ready, port: api}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 2}
+          resources: # no CPU limit, because a throttled node loses its lease
+            requests: {cpu: 250m, memory: 256Mi}
+            limits: {memory: 1Gi}
+          securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: secrets, mountPath: /secrets, readOnly: true} # no subPath, which would block Secret updates
+      volumes:
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            # cert-manager can issue the certificate, with the DNS name node.clusterkit. Nodes reload it when it changes.
+            sources: [{secret: {name: app-certificate}}, {secret: {name: app-keys}}]
