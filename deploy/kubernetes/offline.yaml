@@ -1,4 +1,4 @@
-# Runs one command of the CLI on the volume of a stopped pod, to recover a lost quorum; see docs/deployment.md.
+# Runs one command of the CLI on the volume of a stopped pod, to recover a lost quorum; see docs/recovery.md.
 apiVersion: v1
 kind: Pod
 metadata: {name: offline}

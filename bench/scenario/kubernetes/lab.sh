@@ -150,7 +150,7 @@ prepare() {
 	for _ in {1..120}; do kubectl get node/node-a serviceaccount/default >/dev/null 2>&1 && break; sleep 0.5; done
 	overlay statefulset stateful-1
 	overlay deployment stateless-1
-	for i in {1..9}; do # Kubernetes does not reuse the volume of a deleted claim.
+	for i in {1..10}; do # Kubernetes does not reuse the volume of a deleted claim.
 		mkdir "volumes/$i" # Root owns it, like a new disk.
 		kubectl create -f - <<-YAML
 			apiVersion: v1

@@ -35,12 +35,12 @@ evict() {
 		<<<'{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'"$1"'"}}'
 }
 
-# operate ARGUMENT… runs the CLI from outside of Kubernetes.
+# operate POD ARGUMENT… runs the CLI from outside of Kubernetes.
 operate() (
-	coproc { exec kubectl port-forward app-0 :8080; }
+	coproc { exec kubectl port-forward "$1" :8080; }
 	trap 'kill $COPROC_PID' EXIT
 	read -r _ _ address _ <&"${COPROC[0]}" # Forwarding from 127.0.0.1:PORT -> 8080
-	CLUSTERKIT_TOKEN_FILE=pki/auth-token clusterkit "$@" --addr "$address"
+	CLUSTERKIT_TOKEN_FILE=pki/auth-token clusterkit "${@:2}" --addr "$address"
 )
 
 # offline ARGUMENTS runs the CLI on the volume of app-2. Commas separate the arguments.

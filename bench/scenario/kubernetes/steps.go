@@ -47,7 +47,7 @@ var statefulSet = kind{
 		{name: "lose one pod", pods: 3, isOutage: true, commands: "lose app-1"},
 		{name: "scale out", pods: 5, commands: "kubectl scale statefulset/app --replicas=5"},
 		{name: "scale in", pods: 3, commands: `
-			for node in app-4 app-3; do operate leave $node --wait --timeout=2m; done
+			for node in app-4 app-3; do operate app-0 leave $node --wait --timeout=2m; done
 			kubectl scale statefulset/app --replicas=3
 			kubectl delete pvc data-app-3 data-app-4`},
 		{name: "recover a lost quorum", pods: 3, isOutage: true, commands: `
@@ -55,9 +55,15 @@ var statefulSet = kind{
 			kubectl set env statefulset/app BOOTSTRAP_EXPECT-
 			offline inspect; offline recover; offline recover,--yes
 			kubectl delete pvc data-app-0 data-app-1
-			kubectl scale statefulset/app --replicas=3`},
-		{name: "reuse the name of a node that left", pods: 4, commands: "kubectl scale statefulset/app --replicas=4"},
-		{name: "lose all pods", pods: 4, isOutage: true, commands: "lose app-{0..3}"},
+			kubectl patch statefulset app -p '{"spec":{"replicas":1,"ordinals":{"start":2}}}'
+			kubectl rollout status statefulset/app --timeout=2m
+			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":0}}}'`},
+		{name: "reuse the names of nodes that left", pods: 6, commands: "kubectl scale statefulset/app --replicas=6"},
+		{name: "retire the first volumes", pods: 3, commands: `
+			for node in app-{0..2}; do operate app-3 leave $node --wait --timeout=2m; done
+			kubectl patch statefulset app -p '{"spec":{"replicas":3,"ordinals":{"start":3}}}'`},
+		// The pods get new addresses, and the nodes that formed the cluster no longer exist.
+		{name: "lose all pods", pods: 3, isOutage: true, commands: "lose app-{3..5}"},
 	},
 }
 

@@ -31,7 +31,6 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch # Otherwise each start opens the node's private files to the group.
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: app
