@@ -80,7 +80,7 @@ type Cache[V any] struct {
 }
 
 // New declares a cache on a node. Call it on every node, before Start. The cache stops with the node.
-// The name has 1 to 40 characters from A-Z a-z 0-9 . _ -. V is any type that a table can store; see docs/values.md.
+// The name has 1 to 40 characters from A-Z a-z 0-9 . _ -. V is any type that a table can store; see package replica.
 //
 // The function load reads a value from the data source. It runs concurrently, and on any node, so it must not depend
 // on the values in the caller's context. It should return when its context is done. It may call Get of any cache

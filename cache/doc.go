@@ -12,5 +12,5 @@
 // there is no owner or no quorum, the caller's node runs the loader and caches nothing. In all cases, Options.MaxLoads
 // limits the loads of each node.
 //
-// docs/cache.md describes failures, deployments and metrics.
+// The names of a cache's metrics start with clusterkit_cache_. docs/cache-and-locks.md is a guide.
 package cache

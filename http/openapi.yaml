@@ -502,15 +502,36 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
   /tables/{table}/keys:
-    description: >
-      The keys and values of a table, as JSON. docs/tables-http.md describes the parameters, the headers and the table's own
-      error codes. The response header Value-Type is string, bytes or json.
+    description: |
+      The keys and values of a table, as JSON. It always needs credentials, even if other reads are open. The response
+      header Value-Type is string, bytes (in base64) or json. A body has at most 8 MiB. An unknown or repeated parameter
+      or field is an error.
+
+      An entry has a key, a value, a revision as a string, and a ttl such as "90s". A key or a string that is not UTF-8
+      is also in key_base64 or value_base64. If JSON cannot show the value, the entry has a text or an error instead.
+
+      A node that does not declare the table lacks its Go type. It shows every stored field, even one with the tag
+      json:"-", or else the stored bytes. It accepts a PUT only for strings and bytes.
     parameters:
       - {name: table, in: path, required: true, schema: {type: string}}
       - {name: key, in: query, schema: {type: string}, description: Selects one key}
+      - {name: If-Match, in: header, schema: {type: string}, description: The ETag that the key must still have}
+      - {name: If-None-Match, in: header, schema: {type: string}, description: "With *, the key must not exist"}
+      - name: Idempotency-Key
+        in: header
+        schema: {type: string, minLength: 1, maxLength: 256}
+        description: For ten minutes, a repetition of a successful write of the key succeeds without an effect
     get:
       security: [{token: []}]
       summary: Read, list or watch keys
+      description: |
+        A listing is in key order. Continue while the response has a cursor.
+
+        A watch of a prefix sends resync (drop your state), a put for each entry, and synced. Each change then follows as
+        put, delete or expire, and an error as failure. To resume, send the last id as Last-Event-ID or as cursor. If it
+        is too old, the stream starts with resync. Without a hash tag, a cursor grows by 5 to 12 bytes per partition, so
+        give a proxy the same header limit as the server. A comment line comes every 15 s, and a client that stops
+        reading for a minute is disconnected. A watch of one key has no cursors, and may skip all but the latest state.
       parameters:
         - {name: entry, in: query, schema: {const: true}, description: Return the key's entry instead of only its value}
         - {name: prefix, in: query, schema: {type: string}}
@@ -520,19 +541,23 @@ paths:
         - {name: watch, in: query, schema: {const: true}}
       responses:
         "200": {description: "A value, an entry, a page of entries or a stream of events", content: {application/json: {}, text/event-stream: {}}}
-        default: {description: An error, content: {application/json: {}}}
+        default: {$ref: "#/components/responses/TableError"}
     put:
       security: [{token: []}]
       summary: Write the value of a key, after checking it against the table's type
+      description: >
+        It stores the body exactly, or fails. An omitted field gets its zero value. It never erases what a GET does not
+        show, such as the fields of a newer program. Without ttl, the key keeps its own TTL setting.
       parameters:
         - {name: ttl, in: query, schema: {type: string}, description: "A duration such as 90s, or 0 for no expiry"}
       requestBody: {required: true, content: {application/json: {}}}
       responses:
         "204": {description: The value is committed}
-        default: {description: An error, content: {application/json: {}}}
+        default: {$ref: "#/components/responses/TableError"}
     delete:
       security: [{token: []}]
       summary: Delete a key, or the keys with a prefix
+      description: Deleting many keys is not atomic, and may be repeated after an error.
       parameters:
         - {name: prefix, in: query, schema: {type: string, minLength: 1}}
         - {name: all, in: query, schema: {const: true}}
@@ -541,7 +566,7 @@ paths:
       responses:
         "200": {description: "The number of deleted keys, and a cursor if more may remain", content: {application/json: {}}}
         "204": {description: The key is deleted}
-        default: {description: An error, content: {application/json: {}}}
+        default: {$ref: "#/components/responses/TableError"}
   /consensus/leader:
     get:
       summary: The Raft leader
@@ -867,6 +892,32 @@ components:
     Error:
       description: An error, with a stable code and a message that explains how to fix it
       content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    TableError:
+      description: |
+        An error of a table. Only 504 means that a write of one key, or a transaction, may have had an effect.
+
+        | Status | Code | Meaning |
+        |---|---|---|
+        | 400 | `invalid_request` | A parameter, a header or the form of a transaction is wrong. |
+        | 400 | `invalid_value` | The JSON does not match the table's type. |
+        | 400 | `cross_partition` | A key of a transaction lacks the tag. |
+        | 403 | `denied` | The client's role lacks the permission, or the cluster refuses the program that serves the table. |
+        | 404 | `not_found` | The key does not exist. |
+        | 405 | `method_not_allowed` | `Allow` lists the methods. |
+        | 409 | `needs_type` | Only a node that declares the table can convert the value. |
+        | 410 | `table_dropped` | An operator has dropped the table. |
+        | 412 | `condition_failed` | A condition does not hold. |
+        | 413 | `too_large` | A key, a value or the request exceeds a limit. |
+        | 422 | `idempotency_key_reused` | A different request has used the `Idempotency-Key`. |
+        | 429 | `overloaded` | The primary sheds load, or the client has reached a limit. Wait for `Retry-After`. |
+        | 500 | `damaged` | No reachable replica has an intact copy of the data. |
+        | 500 | `no_json` | JSON cannot represent the stored value, or a `PUT` would erase a part of it. |
+        | 500 | `type_mismatch` | The stored value does not match the table's type. |
+        | 500 | `internal` | Any other error. |
+        | 503 | `unavailable` | The request may succeed later. Wait for `Retry-After`. |
+        | 504 | `unknown_outcome` | The write may or may not have taken effect. |
+        | 507 | `full` | The storage is full. Reads and deletes still work. |
+      content: {application/json: {}}
   schemas:
     TableStats:
       type: object

@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 )
 
-// The tests in this file use each limit of docs/tables.md at its value and just above it. They spell the values
+// The tests in this file use each documented limit at its value and just above it. They spell the values
 // out, so that a change of a constant fails them.
 
 // boundsCaller is a node or a client.

@@ -15,7 +15,7 @@
 // [Table.Update] and [Method] change one key atomically, and [Transact] changes several keys that share a hash
 // tag. [Table.Scan] lists keys in order. [Table.Watch] and [Table.WatchPrefix] follow changes, and
 // [Table.Reconcile] acts on them. Other programs use [Dial] or [Table.ServeHTTP]. Package clustertest runs a
-// cluster inside a test. docs/tables.md is a guide, and lists all guarantees and limits.
+// cluster inside a test. docs/tables.md is a guide.
 //
 // # Guarantees
 //
@@ -31,6 +31,30 @@
 //
 // A key is any string of up to [MaxKeyBytes] bytes. If it contains a hash tag such as "{acme}", only the
 // tag determines its partition, as in Redis Cluster. Keys with the same tag are therefore stored together.
+//
+// # Values
+//
+// What Set accepts, Get returns equal. Otherwise the declaration or the write fails with [ErrType], as for an
+// unexported field, an interface other than any, or more than 1,000 levels of nesting. Equal means reflect.DeepEqual,
+// with these exceptions:
+//
+//   - A nil slice or map equals an empty one, and NaN equals NaN.
+//   - A time.Time keeps its instant and its offset, but not the name of its location or its monotonic reading.
+//   - A type with its own marshaler keeps what that marshaler writes.
+//   - A field tagged cbor:"-", or json:"-" with the JSON codec, is not stored.
+//   - Two pointers to one object come back as two objects.
+//
+// A new build may add and remove fields, and widen integers. These additions are not compatible:
+//
+//   - A field in a struct that is a map key, or anywhere inside a struct with the CBOR option toarray.
+//   - A field whose marshaler rejects the zero value. Make it a pointer, or tag it omitzero.
+//   - With JSON, a field whose name differs from another only in case.
+//   - With protobuf, a required field, or a oneof around existing fields.
+//
+// An update preserves the stored fields that its program does not know. It fails with [ErrTypeMismatch] if it cannot
+// tell where they belong, for example because it has changed or removed the element of a slice that had them.
+// The package cannot detect a custom codec that converts values silently, or two marshalers that accept each other's
+// bytes.
 //
 // # Storage
 //

@@ -14,7 +14,11 @@ import (
 // Idempotency-Key. A PUT works like Update: it keeps the key's TTL setting and the fields that V lacks, and it
 // refuses to erase data that GET does not show. The empty path lists, watches or deletes the keys with a prefix.
 // Status 504 means that the outcome is unknown, and any other error means that the request had no effect.
-// docs/tables-http.md describes the whole interface.
+//
+// testdata/curl.txt shows each request. The parameters and error codes are those of /tables/{table}/keys in
+// http/openapi.yaml, except that the key is the path, and that an error is a plain {"code", "message"}. Percent-encode
+// the key, including its slashes if http.ServeMux would clean them. For watches, middleware that wraps the
+// ResponseWriter must provide Unwrap.
 //
 // The handler does not authenticate, so any client that reaches it can access every key. Wrap it with
 // ClusterKit.Authenticate to require credentials and apply their roles.
@@ -31,8 +35,17 @@ type AnyTable interface {
 func (t *Table[V]) httpHandler() *tablehttp.Table { return t.handler }
 
 // TransactionHandler returns a handler that runs transactions on the given tables, for programs in other
-// languages. A request is a POST with conditions and writes in JSON; see docs/tables-http.md. Like
-// [Table.ServeHTTP], the handler needs ClusterKit.Authenticate to check credentials and roles.
+// languages. Like [Table.ServeHTTP], it needs ClusterKit.Authenticate to check credentials and roles. A request is
+// a POST with the Content-Type application/json, and may have an Idempotency-Key:
+//
+//	{"tag": "acme",
+//	 "conditions": [{"table": "orders", "key": "{acme}/1042", "exists": false}],
+//	 "writes": [{"table": "orders", "key": "{acme}/1042", "value": "placed", "ttl": "720h"},
+//	            {"table": "carts", "key": "{acme}/bob", "delete": true}]}
+//
+// If all conditions hold, it applies all writes and responds with their revision. Otherwise it fails with 412. Instead
+// of "exists", a condition may have a "revision" as a string, where "0" means absent. A request has at most 4,096
+// conditions and writes, and the limits of [Transact] apply.
 //
 // The error is [ErrInvalid] unless there is at least one table, and all have distinct names and belong to the same
 // node or client.

@@ -43,7 +43,7 @@ func declareLargeWebShop(node *clusterkit.ClusterKit) webShop {
 	return shop
 }
 
-// The checks share one node. They state each limit as docs/tables-http.md does, and not through its constant.
+// The checks share one node. They state each limit as the documentation does, and not through its constant.
 func TestServeHTTP_KeepsTheDocumentedLimits(t *testing.T) {
 	runLab(t, 1, true, declareLargeWebShop, func(l *lab[webShop]) {
 		for _, check := range []func(*testing.T, webShop){

@@ -115,14 +115,12 @@ func (s webShop) curl(t *testing.T, command string) string {
 }
 
 func TestServeHTTP_MatchesTheDocumentation(t *testing.T) {
-	document, err := os.ReadFile("../docs/tables-http.md")
+	document, err := os.ReadFile("testdata/curl.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var examples []string
-	for _, block := range regexp.MustCompile("(?s)```console\n(.*?)```").FindAllStringSubmatch(string(document), -1) {
-		examples = append(examples, strings.Split(block[1], "$ curl ")[1:]...)
-	}
+	withoutComments := regexp.MustCompile(`(?m)^#.*\n`).ReplaceAllString(string(document), "")
+	examples := strings.Split(withoutComments, "$ curl ")[1:]
 	if len(examples) < 10 {
 		t.Fatalf("found only %d examples", len(examples))
 	}

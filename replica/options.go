@@ -31,7 +31,7 @@ type Codec interface {
 	Unmarshal(data []byte, v any) error
 }
 
-// The built-in codecs. docs/values.md lists what each does with common types.
+// The built-in codecs. internal/codec/testdata/types.golden lists what each does with common types.
 var (
 	// CBOR stores values as deterministic CBOR (RFC 8949). It honors cbor and json field tags.
 	CBOR Codec = codec.CBOR
@@ -47,7 +47,7 @@ var (
 type Options struct {
 	// TTL is how long a key exists after its last write, unless the write sets another TTL. Without WallClockTTL,
 	// it counts only time in which the key's partition accepts writes, so an outage does not expire keys.
-	// Default: keys do not expire.
+	// The maximum is 100 years. Default: keys do not expire.
 	TTL time.Duration
 	// WallClockTTL makes every TTL in the table a deadline on the wall clock, which also passes during an outage
 	// and in a backup. Use it for sessions and tokens, and not for locks. The clock of the key's primary decides, so

@@ -83,7 +83,7 @@ func newTable[V any](raw *rawtable.Table, typed *codec.Typed[V]) *Table[V] {
 // The first declaration records the table in the cluster's catalog. All nodes then serve it, including those that do
 // not declare it, until an operator drops it. If a later declaration would misread the stored values, the cluster
 // refuses the node with clusterkit.ErrRefused. If only its options differ, the node logs a warning, and the recorded
-// options apply. docs/catalog.md has the rules.
+// options apply. docs/tables.md describes such changes. A cluster has at most 4,096 tables.
 //
 // A cluster's first tables start to work when every node that owns partitions declares one.
 func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Table[V] {

@@ -26,7 +26,7 @@ const (
 
 func valueTypeOf(header http.Header) valueType { return valueType(header.Get("Value-Type")) }
 
-// tableEntry is a key with its value, as docs/tables-http.md describes it.
+// tableEntry is a key with its value, as http/openapi.yaml describes it.
 type tableEntry struct {
 	Key   string          `json:"key"`
 	Value json.RawMessage `json:"value,omitempty"`

@@ -10,9 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
-	"os"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
@@ -111,7 +109,7 @@ func row[V any](t *testing.T, name string, v V) string {
 	return fmt.Sprintf("| %s | %s | %s | %s |\n", name, byDefault, outcome(t, JSON, v), overHTTP)
 }
 
-func TestDocs_ListCommonTypes(t *testing.T) {
+func TestCodecs_KeepOrRefuseCommonTypes(t *testing.T) {
 	newYear := time.Date(2027, 1, 1, 0, 30, 0, 1, time.FixedZone("CET", 3600))
 	address := netip.MustParseAddr("127.0.0.1")
 	type stamp struct {
@@ -165,14 +163,7 @@ func TestDocs_ListCommonTypes(t *testing.T) {
 		fmt.Sprintf("| field tagged `json:\"-\" cbor:\"Hash\"` | %s | not stored | %s |\n",
 			outcome(t, nil, hidden{"x"}), httpOutcome(t, hidden{"x"}))
 
-	const path, begin, end = "../../docs/values.md", "<!-- begin types -->\n", "<!-- end types -->"
-	page, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, rest, _ := strings.Cut(string(page), begin)
-	_, after, _ := strings.Cut(rest, end)
-	golden.Check(t, path, []byte(before+begin+table+end+after))
+	golden.Check(t, "testdata/types.golden", []byte(table))
 }
 
 func TestEncode_HasOnlyTheDocumentedExceptionsToEquality(t *testing.T) {

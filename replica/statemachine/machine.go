@@ -91,7 +91,6 @@ type Checksummer interface {
 	// ClusterKit calls it on a machine that it has opened from a snapshot, and on the running one in a graceful stop,
 	// so commands do not wait. All builds should return the same for one state, before and after it is saved.
 	// An error that other replicas do not have replaces the state.
-	// should return the same for one state. An error that other replicas do not have replaces the state.
 	// It may take 120 times the limit of WithApplyTimeout.
 	Checksum() (uint64, error)
 }

@@ -97,7 +97,7 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 		return err
 	}
 	const advice = "declare the table as before, and copy its values into a table with a new name; " +
-		"docs/catalog.md describes the steps"
+		"docs/tables.md describes the steps"
 	recorded := t.Table(c.Name)
 	if recorded == nil {
 		return nil

@@ -29,7 +29,7 @@ func TestServeHTTP_TellsNoEffectFromAnUnknownOutcome(t *testing.T) {
 }
 
 func TestErrors_AreDocumented(t *testing.T) {
-	document, err := os.ReadFile("../../../docs/tables-http.md")
+	document, err := os.ReadFile("../../../http/openapi.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

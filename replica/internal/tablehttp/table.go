@@ -1,4 +1,4 @@
-// Package tablehttp serves tables over HTTP, with values in JSON. docs/tables-http.md specifies the interface.
+// Package tablehttp serves tables over HTTP, with values in JSON. http/openapi.yaml specifies the interface.
 package tablehttp
 
 import (

@@ -46,7 +46,7 @@ func TestRetries_WorkAgainAfterTooManyHadNoEffect(t *testing.T) {
 		return n.submit(writeRequest(call, protocol.Mutation{Key: protocol.Key{Table: "t"}})).Response.Status
 	}
 	start := applied()
-	const limit = 16_384 // from docs/tables.md
+	const limit = 16_384 // the value of maxRetries
 	for id := range limit {
 		op := n.submit(writeRequest(protocol.Call{ID: callID(id), Attempt: 2, Since: start}))
 		if op.Response.Status != protocol.StatusOK {

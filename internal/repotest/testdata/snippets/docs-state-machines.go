@@ -2,34 +2,39 @@
 package snippets
 
 import (
-	"database/sql"
-	"path/filepath"
+	"context"
+	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/statemachine"
+	"github.com/skshohagmiah/clusterkit/replica/statemachine/machinetest"
 )
+
+type DistributedKV struct {
+	statemachine.Machine[Change, bool]
+	Store map[string]string
+}
+
+type Change struct {
+	Value  []byte
+	Delete bool
+}
 
 type Deposit struct{ Amount int }
 
-type Receipt struct {
-	Balance int
-	Refused bool
-}
+type Receipt struct{ Refused bool }
 
 type Ledger struct {
 	Balances map[string]int
-	Fees     map[string]int
 	Last     uint64
 }
 
-type Database struct {
-	db *sql.DB
-	tx *sql.Tx
-}
-
 var (
-	ledgers    *statemachine.Proposer[Deposit, Receipt]
-	paymentID  string
+	t          *testing.T
 	ck         *clusterkit.ClusterKit
+	l          *Ledger
+	command    statemachine.Command[Deposit]
+	fee        int
+	openKV     func(string) (*DistributedKV, error)
 	openLedger func(string) (statemachine.Machine[Deposit, Receipt], error)
 )
