@@ -33,44 +33,60 @@ func main() {
 }
 
 // cli defines the command line for the kong parser. Each command has a method Run(*env) error.
+// The help lists the groups in this order, with the everyday commands first.
 type cli struct {
-	Status   statusCmd   `cmd:"" help:"Show the nodes, the leader, and partition health and balance."`
-	Watch    watchCmd    `cmd:"" help:"Stream cluster changes, one per line."`
-	Key      keyCmd      `cmd:"" help:"Show the partition, primary and replicas of a key."`
-	Promote  promoteCmd  `cmd:"" help:"Force a node to become primary of offline partitions. May lose data."`
-	Settings settingsCmd `cmd:"" help:"Show or change cluster settings, such as the replication factor."`
+	Observe struct {
+		Status  statusCmd  `cmd:"" help:"Show the nodes, the leader, and partition health and balance."`
+		Watch   watchCmd   `cmd:"" help:"Stream cluster changes, one per line."`
+		Key     keyCmd     `cmd:"" help:"Show the partition, primary and replicas of a key."`
+		Version versionCmd `cmd:"" help:"Print the release of this program."`
+	} `embed:"" group:"See what the cluster does"`
 
-	Table   tableCmd   `cmd:"" help:"List, alter and drop tables, and read, write, scan and watch their keys."`
-	Machine machineCmd `cmd:"" help:"Operate a state machine."`
-	Verify  verifyCmd  `cmd:"" help:"Read all replicas of all tables from disk, and compare their checksums."`
+	Nodes struct {
+		Restart  restartCmd `cmd:"" help:"Check that a node can restart safely, and hand over its primary roles."`
+		Upgrade  upgradeCmd `cmd:"" help:"Raise the cluster version after every node runs a new release."`
+		Leave    drainCmd   `cmd:"" help:"Drain a node, remove it from the cluster, and shut it down."`
+		Drain    drainCmd   `cmd:"" help:"Move all primaries and replicas off a node."`
+		Cordon   nodeCmd    `cmd:"" help:"Stop assigning new replicas to a node. It keeps its current ones."`
+		Uncordon nodeCmd    `cmd:"" help:"Cancel a cordon or a drain."`
+	} `embed:"" group:"Restart, upgrade and retire nodes"`
 
-	Restart  restartCmd `cmd:"" help:"Check that a node can restart safely, and hand over its primary roles."`
-	Upgrade  upgradeCmd `cmd:"" help:"Raise the cluster version after every node runs a new release."`
-	Drain    drainCmd   `cmd:"" help:"Move all primaries and replicas off a node."`
-	Leave    drainCmd   `cmd:"" help:"Drain a node, remove it from the cluster, and shut it down."`
-	Remove   removeCmd  `cmd:"" help:"Remove a permanently failed node from the cluster."`
-	Cordon   nodeCmd    `cmd:"" help:"Stop assigning new replicas to a node. It keeps its current ones."`
-	Uncordon nodeCmd    `cmd:"" help:"Cancel a cordon or a drain."`
-	Weight   weightCmd  `cmd:"" help:"Set a node's share of replicas and primaries."`
+	Data struct {
+		Table   tableCmd   `cmd:"" help:"List, alter and drop tables, and read, write, scan and watch their keys."`
+		Machine machineCmd `cmd:"" help:"Upgrade or repair a state machine, or skip a command that stops it."`
+	} `embed:"" group:"Work with tables and state machines"`
 
-	Plan      planCmd      `cmd:"" help:"Preview the moves after a change of nodes, weights or replication factor."`
-	Move      moveCmd      `cmd:"" help:"Move a partition from one node to another, and pin it there."`
-	Unpin     unpinCmd     `cmd:"" help:"Let the planner move a pinned partition again."`
-	Split     splitCmd     `cmd:"" help:"Split every partition in two, without moving data."`
-	Reset     resetCmd     `cmd:"" help:"Retry the failed data copy of a replica."`
-	Rebalance rebalanceCmd `cmd:"" help:"Start rebalancing now."`
-	Pause     pauseCmd     `cmd:"" help:"Pause healing and balancing. Failover stays active."`
-	Resume    rebalanceCmd `cmd:"" help:"Resume healing and balancing."`
+	Placement struct {
+		Settings  settingsCmd  `cmd:"" help:"Show or change cluster settings, such as the replication factor."`
+		Plan      planCmd      `cmd:"" help:"Preview the moves after a change of nodes, weights or replication factor."`
+		Weight    weightCmd    `cmd:"" help:"Set a node's share of replicas and primaries."`
+		Move      moveCmd      `cmd:"" help:"Move a partition from one node to another, and pin it there."`
+		Unpin     unpinCmd     `cmd:"" help:"Let the planner move a pinned partition again."`
+		Split     splitCmd     `cmd:"" help:"Split every partition in two, without moving data."`
+		Rebalance rebalanceCmd `cmd:"" help:"Start rebalancing now."`
+		Pause     pauseCmd     `cmd:"" help:"Pause healing and balancing. Failover stays active."`
+		Resume    rebalanceCmd `cmd:"" help:"Resume healing and balancing."`
+	} `embed:"" group:"Change settings and placement"`
 
-	Backup       backupCmd       `cmd:"" help:"Write a backup of settings, metadata and tables to standard output."`
-	VerifyBackup verifyBackupCmd `cmd:"" help:"Verify and describe a backup file, without a cluster."`
-	Restore      restoreCmd      `cmd:"" help:"Restore a backup into a cluster."`
-	Inspect      inspectCmd      `cmd:"" help:"Show the Raft state in the data directory of a stopped node."`
-	Recover      recoverCmd      `cmd:"" help:"Recover a cluster that has permanently lost its Raft quorum."`
+	Backups struct {
+		Backup       backupCmd       `cmd:"" help:"Write a backup of settings, metadata and tables to standard output."`
+		VerifyBackup verifyBackupCmd `cmd:"" help:"Verify and describe a backup file, without a cluster."`
+		Restore      restoreCmd      `cmd:"" help:"Restore a backup into a cluster."`
+	} `embed:"" group:"Back up and restore"`
 
-	Keys    keysCmd    `cmd:"" help:"Generate gossip encryption keys."`
-	Cert    certCmd    `cmd:"" help:"Create a CA, and certificates for nodes and clients."`
-	Version versionCmd `cmd:"" help:"Print the release of this program."`
+	Recovery struct {
+		Remove  removeCmd  `cmd:"" help:"Remove a permanently failed node from the cluster."`
+		Verify  verifyCmd  `cmd:"" help:"Read all replicas of all tables from disk, and compare their checksums."`
+		Reset   resetCmd   `cmd:"" help:"Retry the failed data copy of a replica."`
+		Promote promoteCmd `cmd:"" help:"Force a node to become primary of offline partitions. May lose data."`
+		Inspect inspectCmd `cmd:"" help:"Show the Raft state in the data directory of a stopped node."`
+		Recover recoverCmd `cmd:"" help:"Recover a cluster that has permanently lost its Raft quorum."`
+	} `embed:"" group:"Recover from a failure"`
+
+	Security struct {
+		Cert certCmd `cmd:"" help:"Create a CA, and certificates for nodes and clients."`
+		Keys keysCmd `cmd:"" help:"Generate gossip encryption keys."`
+	} `embed:"" group:"Create certificates and keys"`
 
 	VersionFlag kong.VersionFlag `name:"version" hidden:"" help:"Print the release of this program."`
 }
@@ -136,7 +152,7 @@ func newParser(stdout, stderr io.Writer) (*kong.Kong, error) {
 		kong.Vars{"version": versionLine},
 		kong.Writers(stdout, stderr),
 		kong.Exit(func(code int) { panic(exitPanic(code)) }),
-		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}),
+		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true, WrapUpperBound: 100}),
 		kong.KindMapper(reflect.String, kong.MapperFunc(decodeExactString)),
 	)
 }
