@@ -285,14 +285,29 @@ func TestPage_Tables(t *testing.T) {
 		document.querySelector(".chart").children.length === 30`)
 	page.eval(`document.body.hidden = false`)
 	page.checkFits()
-	const nodeList = `document.querySelector(".nodes .scroll")`
-	if page.eval(nodeList+".scrollWidth > "+nodeList+".clientWidth") != "false" {
-		t.Error("the list of nodes hides its last column in a wide window")
-	}
 	page.saveScreenshot(*screenshot)
 
-	page.call(page.session, "Emulation.setDeviceMetricsOverride", map[string]any{
-		"width": 400, "height": 800, "deviceScaleFactor": 1, "mobile": false,
-	}, nil)
+	for _, width := range []int{1440, 1300, 1100, 1024} {
+		page.resize(width)
+		page.checkFits()
+		if page.eval(`[...document.querySelectorAll(".scroll")].some(e => e.scrollWidth > e.clientWidth)`) != "false" {
+			t.Errorf("a table hides its last column in a window of %d pixels", width)
+		}
+	}
+	page.resize(400)
 	page.checkFits()
+}
+
+// Colours tell the nodes apart, so a dead replica needs a shape of its own.
+func TestPage_CrossesOutDeadReplicas(t *testing.T) {
+	page := openShop(t)
+	page.await(shows("#tables", "3.10 ms"))
+	page.eval(`document.querySelector('[value="primary"]').click()`)
+	page.await(`[...document.querySelectorAll("#grid .reps i")].filter(e => e.innerText === "✕").length === 24`)
+}
+
+func (page tab) resize(width int) {
+	page.call(page.session, "Emulation.setDeviceMetricsOverride", map[string]any{
+		"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false,
+	}, nil)
 }

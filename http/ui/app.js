@@ -548,7 +548,7 @@ function nodeRow(node, counts, bar) {
     name,
     statusCell,
     isLeader ? el("td", "", "★ leader") : el("td", "dim", suffrage),
-    el("td", "dim", address, zone, weight),
+    el("td", "dim", address, " ", el("span", "note", zone, weight)),
     releaseCell(details),
     el("td", "num", String(counts.primaries)),
     replicasCell(counts),
@@ -678,7 +678,8 @@ function describeReplica(r) {
 }
 
 function replicaMarker(replica) {
-  return setNodeColour(el("i", isActive(replica.node) ? replica.state : "gone"), replica.node);
+  if (!isActive(replica.node)) return el("i", "gone", "✕");
+  return setNodeColour(el("i", replica.state), replica.node);
 }
 
 // drawCell draws partition p in its cell. If flash is set, it animates a change of primary.
