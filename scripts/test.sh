@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 quick="vet components features"
 ci="lint system models race crashes redis"
 long="full matrix matrix-short-lease sequences mutations histories engine-histories race-system race-tables race-rest
-	portable peers gin sqlite cross release-check faults upgrade monitoring attack page"
+	portable peers gin sqlite cross release-check faults upgrade soak monitoring attack page"
 
 # The directory of a test decides its tier. Most tests in these directories run whole clusters or compile programs,
 # like those of the other modules. All other directories of the library are in the quick tier.
@@ -199,6 +199,10 @@ step_faults() { ## process, network and disk faults; needs root
 step_upgrade() { ## upgrade a cluster under writes to a newer format (TIMING=false ignores slow writes, SEED=n)
 	go test -tags clusterkit_next -count=1 -run 'ClusterVersion|NextBuild' ./internal/control/fsm ./raftstore
 	make -s bench ARGS="upgrade -check=${TIMING:-true} ${SEED:+-seed $SEED}"
+}
+
+step_soak() { ## 3 GB under load for 15 minutes, with rolling restarts and a join; needs 15 GB of disk
+	make -s bench ARGS=soak-data
 }
 
 step_monitoring() { ## the alert rules, with promtool and a real Prometheus

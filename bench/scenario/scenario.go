@@ -16,7 +16,7 @@ func All(peers Peers) []command.Group {
 			lookupCommand, formCommand, slowCommand, balanceCommand, scaleCommand,
 		}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
-			faults.Command, faults.SoakCommand, jepsenCommand, upgradeCommand, kubernetes.Command,
+			faults.Command, faults.SoakCommand, soakDataCommand, jepsenCommand, upgradeCommand, kubernetes.Command,
 		}},
 	}
 }

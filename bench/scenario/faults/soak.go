@@ -171,9 +171,6 @@ func reportLeaks(r *report.Report, baseline, final usage, memory []float64) {
 		r.Check("soak", "enough faults", fmt.Errorf("only %d faults in the second half: raise -duration", len(memory)))
 		return
 	}
-	third := report.Series{Samples: memory[:len(memory)/2]}
-	r.Add("soak", report.Metric{Name: "memory in the third quarter", Unit: "MB"}, third.Samples...)
-	last := report.Metric{Name: "memory in the last quarter", Unit: "MB"}.AtMost(maxGrowth * third.Median())
-	r.Add("soak", last, memory[len(memory)/2:]...)
+	r.AddGrowth("soak", report.Metric{Name: "memory", Unit: "MB"}, memory, maxGrowth)
 	r.Check("soak", "no leaks", r.MissedTargets()) // A leak fails the run even without -check.
 }

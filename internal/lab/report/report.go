@@ -156,6 +156,17 @@ func (r *Report) Add(system string, metric Metric, samples ...float64) {
 	}
 }
 
+// AddGrowth adds samples from the second half of a run, in order of time, as one series for each quarter. The target of
+// the last quarter is at most maxFactor times the median of the third. It needs two samples or more.
+func (r *Report) AddGrowth(system string, metric Metric, samples []float64, maxFactor float64) {
+	third, last := metric, metric
+	third.Name += " in the third quarter"
+	last.Name += " in the last quarter"
+	earlier := Series{Samples: samples[:len(samples)/2]}
+	r.Add(system, third, earlier.Samples...)
+	r.Add(system, last.AtMost(maxFactor*earlier.Median()), samples[len(samples)/2:]...)
+}
+
 // AddDuration appends a sample in milliseconds, and sets the metric's unit accordingly.
 func (r *Report) AddDuration(system string, metric Metric, d time.Duration) {
 	metric.Unit = "ms"
