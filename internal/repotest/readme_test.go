@@ -44,7 +44,7 @@ func TestReadme_StartsWithTheTwoCommands(t *testing.T) {
 
 func TestReadme_StaysShort(t *testing.T) {
 	t.Parallel()
-	const maxLines = 200
+	const maxLines = 150
 	if lines := strings.Count(readText(t, "README.md"), "\n"); lines > maxLines {
 		t.Errorf("README.md has %d lines, want at most %d: move details to the manual", lines, maxLines)
 	}
