@@ -4,9 +4,9 @@
 // It shows ClusterKit.Route with WebSockets. To run it:
 //
 //	go build
-//	./chat -id node-1 -http 127.0.0.1:8080 -chat 127.0.0.1:9080 &
-//	./chat -id node-2 -http 127.0.0.1:8081 -chat 127.0.0.1:9081 -join 127.0.0.1:8080 &
-//	./chat -id node-3 -http 127.0.0.1:8082 -chat 127.0.0.1:9082 -join 127.0.0.1:8080 &
+//	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./chat &
+//	NODE_ID=node-2 DATA_DIR=data/2 HTTP_ADDR=127.0.0.1:8081 APP_ADDR=127.0.0.1:9081 JOIN_ADDR=127.0.0.1:8080 ./chat &
+//	NODE_ID=node-3 DATA_DIR=data/3 HTTP_ADDR=127.0.0.1:8082 APP_ADDR=127.0.0.1:9082 JOIN_ADDR=127.0.0.1:8080 ./chat &
 //	websocat ws://127.0.0.1:9081/rooms/lobby # or any other WebSocket client
 //
 // If the room moves or its node dies, the connections close. A client that reconnects first receives
@@ -14,9 +14,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"hash/crc32"
 	"log"
 	"net/http"
@@ -53,19 +53,16 @@ type hub struct {
 }
 
 func main() {
-	id := flag.String("id", "node-1", "unique ID of this node")
-	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
-	addr := flag.String("chat", "127.0.0.1:9080", "address of the chat service")
-	join := flag.String("join", "", "-http address of any member; empty for the first node")
-	flag.Parse()
-
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
-	})
+	options, err := clusterkit.OptionsFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
-	server := &http.Server{Addr: *addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		log.Fatal(err)
+	}
+	addr := cmp.Or(os.Getenv("APP_ADDR"), "127.0.0.1:9080")
+	server := &http.Server{Addr: addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.

@@ -4,18 +4,18 @@
 // It shows the commands and queries of package statemachine. docs/state-machines.md explains them. To run it:
 //
 //	go build
-//	./kv -id node-1 -http 127.0.0.1:8080 -kv 127.0.0.1:9080 &
-//	./kv -id node-2 -http 127.0.0.1:8081 -kv 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./kv &
+//	NODE_ID=node-2 DATA_DIR=data/2 HTTP_ADDR=127.0.0.1:8081 APP_ADDR=127.0.0.1:9081 JOIN_ADDR=127.0.0.1:8080 ./kv &
 //	curl -X PUT -d blue localhost:9080/color
 //	curl localhost:9081/color # blue
 //	curl -X DELETE localhost:9081/color
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/gob"
 	"errors"
-	"flag"
 	"fmt"
 	"hash/fnv"
 	"io"
@@ -99,19 +99,16 @@ func (kv *DistributedKV) Checksum() (uint64, error) {
 }
 
 func main() {
-	id := flag.String("id", "node-1", "unique ID of this node")
-	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
-	addr := flag.String("kv", "127.0.0.1:9080", "address of the key-value store")
-	join := flag.String("join", "", "-http address of any member; empty for the first node")
-	flag.Parse()
-
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
-	})
+	options, err := clusterkit.OptionsFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
-	server := &http.Server{Addr: *addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		log.Fatal(err)
+	}
+	addr := cmp.Or(os.Getenv("APP_ADDR"), "127.0.0.1:9080")
+	server := &http.Server{Addr: addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.

@@ -4,8 +4,8 @@
 // It shows a state machine with deadlines, and a Query that waits. To run it:
 //
 //	go build
-//	./queue -id node-1 -http 127.0.0.1:8080 -queue 127.0.0.1:9080 &
-//	./queue -id node-2 -http 127.0.0.1:8081 -queue 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./queue &
+//	NODE_ID=node-2 DATA_DIR=data/2 HTTP_ADDR=127.0.0.1:8081 APP_ADDR=127.0.0.1:9081 JOIN_ADDR=127.0.0.1:8080 ./queue &
 //	curl -d 'work=write to ann' localhost:9080/mail  # adds a job to the queue "mail"
 //	curl -X POST 'localhost:9081/mail/take?hold=30s' # prints a receipt and the work; 204 if there is no job
 //	curl -X DELETE localhost:9080/mail/RECEIPT       # completes the job; 409 if the hold has expired
@@ -18,7 +18,6 @@ import (
 	"crypto/rand"
 	"encoding/gob"
 	"errors"
-	"flag"
 	"fmt"
 	"hash/fnv"
 	"io/fs"
@@ -177,19 +176,16 @@ func (q *Queues) Checksum() (uint64, error) {
 }
 
 func main() {
-	id := flag.String("id", "node-1", "unique ID of this node")
-	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
-	addr := flag.String("queue", "127.0.0.1:9080", "address of the queue service")
-	join := flag.String("join", "", "-http address of any member; empty for the first node")
-	flag.Parse()
-
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
-	})
+	options, err := clusterkit.OptionsFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
-	server := &http.Server{Addr: *addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		log.Fatal(err)
+	}
+	addr := cmp.Or(os.Getenv("APP_ADDR"), "127.0.0.1:9080")
+	server := &http.Server{Addr: addr, Handler: newHandler(ck), ReadHeaderTimeout: 5 * time.Second}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.

@@ -4,8 +4,9 @@
 // It shows Table.Reconcile. To run it:
 //
 //	go build
-//	./scheduler -id node-1 -http 127.0.0.1:8080 -jobs 127.0.0.1:9080 &
-//	./scheduler -id node-2 -http 127.0.0.1:8081 -jobs 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./scheduler &
+//	NODE_ID=node-2 DATA_DIR=data/2 HTTP_ADDR=127.0.0.1:8081 APP_ADDR=127.0.0.1:9081 \
+//		JOIN_ADDR=127.0.0.1:8080 ./scheduler &
 //	curl -X PUT 'localhost:9080/jobs/report?every=5s' # schedules the job through any node
 //	curl -X DELETE localhost:9081/jobs/report         # removes it
 //
@@ -15,8 +16,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"flag"
 	"log"
 	"net/http"
 	"os"
@@ -39,15 +40,11 @@ type job struct {
 type workFunc func(ctx context.Context, name string, run uint64) error
 
 func main() {
-	id := flag.String("id", "node-1", "unique ID of this node")
-	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
-	addr := flag.String("jobs", "127.0.0.1:9080", "address of the scheduler")
-	join := flag.String("join", "", "-http address of any member; empty for the first node")
-	flag.Parse()
-
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
-	})
+	options, err := clusterkit.OptionsFromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	ck, err := clusterkit.NewClusterKit(options)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -55,7 +52,8 @@ func main() {
 		log.Printf("running job %q on %s (run %d)", name, ck.GetMyNodeID(), run)
 		return nil
 	})
-	server := &http.Server{Addr: *addr, Handler: routes(jobs), ReadHeaderTimeout: 5 * time.Second}
+	addr := cmp.Or(os.Getenv("APP_ADDR"), "127.0.0.1:9080")
+	server := &http.Server{Addr: addr, Handler: routes(jobs), ReadHeaderTimeout: 5 * time.Second}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.

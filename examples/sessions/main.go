@@ -5,19 +5,21 @@
 // It shows Set, Update and Delete of a table with WallClockTTL. To run it:
 //
 //	go build
-//	./sessions -id node-1 -http 127.0.0.1:8080 -site 127.0.0.1:9080 &
-//	./sessions -id node-2 -http 127.0.0.1:8081 -site 127.0.0.1:9081 -join 127.0.0.1:8080 &
-//	./sessions -id node-3 -http 127.0.0.1:8082 -site 127.0.0.1:9082 -join 127.0.0.1:8080 &
+//	NODE_ID=node-1 DATA_DIR=data/1 HTTP_ADDR=127.0.0.1:8080 ./sessions &
+//	NODE_ID=node-2 DATA_DIR=data/2 HTTP_ADDR=127.0.0.1:8081 APP_ADDR=127.0.0.1:9081 \
+//		JOIN_ADDR=127.0.0.1:8080 ./sessions &
+//	NODE_ID=node-3 DATA_DIR=data/3 HTTP_ADDR=127.0.0.1:8082 APP_ADDR=127.0.0.1:9082 \
+//		JOIN_ADDR=127.0.0.1:8080 ./sessions &
 //	curl -c jar -X POST 'localhost:9080/login?user=ann' # a real site would check a password
 //	curl -b jar localhost:9081/                         # another node finds the session
 //	curl -b jar -X POST localhost:9082/logout
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
-	"flag"
 	"fmt"
 	"log"
 	"net/http"
@@ -49,19 +51,16 @@ func declareSessions(ck *clusterkit.ClusterKit) *replica.Table[session] {
 }
 
 func main() {
-	id := flag.String("id", "node-1", "unique ID of this node")
-	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
-	addr := flag.String("site", "127.0.0.1:9080", "address of the web site")
-	join := flag.String("join", "", "-http address of any member; empty for the first node")
-	flag.Parse()
-
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
-	})
+	options, err := clusterkit.OptionsFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
-	server := &http.Server{Addr: *addr, Handler: routes(declareSessions(ck)), ReadHeaderTimeout: 5 * time.Second}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		log.Fatal(err)
+	}
+	addr := cmp.Or(os.Getenv("APP_ADDR"), "127.0.0.1:9080")
+	server := &http.Server{Addr: addr, Handler: routes(declareSessions(ck)), ReadHeaderTimeout: 5 * time.Second}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.

@@ -14,19 +14,20 @@ const examplesDir = "../.."
 
 // program is a small example, and an HTTP request that uses its node. The method is empty if it speaks no plain HTTP.
 type program struct {
-	name     string
-	addrFlag string
-	method   string
-	path     string
+	name   string
+	method string
+	path   string
 }
 
 var programs = []program{
-	{"sessions", "-site", "POST", "/login?user=ann"},
-	{"queue", "-queue", "POST", "/mail?work=a"},
-	{"scheduler", "-jobs", "PUT", "/jobs/report?every=1h"},
-	{"shop", "-shop", "PUT", "/acme/stock/anvil/5"},
-	{"chat", "-chat", "", ""},
-	{"kv", "-kv", "PUT", "/color"},
+	{"sessions", "POST", "/login?user=ann"},
+	{"queue", "POST", "/mail?work=a"},
+	{"scheduler", "PUT", "/jobs/report?every=1h"},
+	{"shop", "PUT", "/acme/stock/anvil/5"},
+	{"chat", "", ""},
+	{"kv", "PUT", "/color"},
+	{"files", "PUT", "/files/empty"},
+	{"cache", "GET", "/reports/sales"},
 }
 
 // A command without a README is a small program. It must be in the list above, and need no other file of the examples.

@@ -58,7 +58,7 @@ func TestPrograms_RunInAnotherModuleUntilASignal(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer func() { _ = seed.Close() }()
-				proc := startProcess(t, bin, p, "-id", "node-2", "-join", seed.Addr().String())
+				proc := startProcess(t, bin, p, "NODE_ID=node-2", "JOIN_ADDR="+seed.Addr().String())
 				rejectJoin(t, seed)
 				proc.stop(t, sig)
 				if strings.Contains(proc.log.String(), "node is ready") {
@@ -120,12 +120,12 @@ type process struct {
 }
 
 // startProcess runs p on free ports. The process is killed after a minute or when the test ends.
-func startProcess(t *testing.T, bin string, p program, args ...string) *process {
+func startProcess(t *testing.T, bin string, p program, env ...string) *process {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	args = append(args, "-http", "127.0.0.1:0", p.addrFlag, "127.0.0.1:0")
-	cmd := exec.CommandContext(ctx, filepath.Join(bin, p.name), args...)
+	cmd := exec.CommandContext(ctx, filepath.Join(bin, p.name))
+	cmd.Env = append([]string{"NODE_ID=node-1", "HTTP_ADDR=127.0.0.1:0", "APP_ADDR=127.0.0.1:0"}, env...)
 	cmd.Dir = t.TempDir()
 	stderr, err := cmd.StderrPipe()
 	if err != nil {
