@@ -141,6 +141,13 @@ func TestAdvanceTime_ExpiresKeysOfAllPartitions(t *testing.T) {
 				t.Errorf("key %d: %v, want ErrNotFound", key, err)
 			}
 		}
+		_, err := sessions.Update(t.Context(), "new", func(_ *string, state *replica.KeyState) error {
+			if state.Clock < time.Hour {
+				t.Errorf("the clock is at %v, want at least an hour", state.Clock)
+			}
+			return nil
+		})
+		must(t, err)
 	})
 }
 
