@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
@@ -132,22 +130,21 @@ func TestTableServer_MutualTLSCoversStoreAndHealthCheck(t *testing.T) {
 	n := c.Nodes()[0]
 	n.Setenv("TLS_HTTP", "mutual")
 	must(t, n.Start())
-	healthCheck := func(security string) error {
-		ca, cert, key := files.Paths(n.ID)
-		cmd := exec.CommandContext(ctx, n.Args[0], "-healthcheck")
-		cmd.Env = append(os.Environ(), "HTTP_ADDR="+n.Addr(cluster.HTTP),
-			"TLS_CA="+ca, "TLS_CERT="+cert, "TLS_KEY="+key, "TLS_HTTP="+security)
-		return cmd.Run()
-	}
-	must(t, cluster.Poll(ctx, "the health check", func() error { return healthCheck("mutual") }))
-	if healthCheck("") == nil {
+	ca, cert, key := files.Paths("ops")
+	config, err := certs.LoadClientConfig(ca, cert, key, certs.DefaultDomain)
+	must(t, err)
+	health := n.Addr(cluster.HTTP) + "/health"
+	must(t, cluster.Poll(ctx, "the health check", func() error {
+		if status, body := fetch("https://"+health, config); status != http.StatusOK {
+			return fmt.Errorf("got %d %s", status, body)
+		}
+		return nil
+	}))
+	if status, _ := fetch("http://"+health, nil); status == http.StatusOK {
 		t.Error("a health check without TLS succeeded")
 	}
 	must(t, dialWithCertificate(t, TableServer, c, files).Set(ctx, "key", "value"))
 
-	ca, cert, key := files.Paths("ops")
-	config, err := certs.LoadClientConfig(ca, cert, key, certs.DefaultDomain)
-	must(t, err)
 	target := n.Addr(cluster.KV) + "/kv/get?key=key"
 	status, body := fetch("https://"+target, config)
 	if status != http.StatusOK || body != `{"key":"key","value":"value"}`+"\n" {

@@ -19,15 +19,16 @@ import (
 const maxValueBytes = 64 << 10
 
 func main() {
-	self := clusterkit.Node{ID: os.Getenv("NODE_ID"), Services: map[string]string{"redis": os.Getenv("REDIS_ADDR")}}
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: self.ID, Services: self.Services, DataDir: os.Getenv("DATA_DIR"), JoinAddr: os.Getenv("JOIN_ADDR"),
-		HTTPAddr: os.Getenv("HTTP_ADDR"), RaftAddr: os.Getenv("RAFT_ADDR"), GossipAddr: os.Getenv("GOSSIP_ADDR"),
-	})
+	options, err := clusterkit.OptionsFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
-	s := &store{ck: ck, self: self}
+	options.Services = map[string]string{"redis": os.Getenv("REDIS_ADDR")}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		log.Fatal(err)
+	}
+	s := &store{ck: ck, self: clusterkit.Node{ID: options.NodeID, Services: options.Services}}
 	ck.OnTransition(s.onTransition)
 	if err := s.check(context.Background()); err != nil { // The server may have restarted while the node was down.
 		log.Fatalf("cannot use the server at REDIS_ADDR: %v", err)

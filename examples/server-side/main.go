@@ -4,15 +4,49 @@ package main
 
 import (
 	"context"
+	"log"
 	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/examples/internal/mapstore"
 	"github.com/skshohagmiah/clusterkit/examples/internal/replicator"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
 )
 
-func main() { os.Exit(mapstore.Main("server-side", open)) }
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := run(ctx); err != nil {
+		log.Fatal("server-side: ", err)
+	}
+}
+
+func run(ctx context.Context) error {
+	options, err := clusterkit.OptionsFromEnv()
+	if err != nil {
+		return err
+	}
+	if err := mapstore.Configure(&options); err != nil {
+		return err
+	}
+	server, err := kvapi.NewServer(&options)
+	if err != nil {
+		return err
+	}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		return err
+	}
+	api, err := open(context.WithoutCancel(ctx), ck) // The store must keep working while the node hands over.
+	if err != nil {
+		return err
+	}
+	server.Handler = kvapi.EnforceRoles(ck, options, kvapi.NewMux(api, options.Logger))
+	return ck.Run(ctx, server)
+}
 
 type node struct {
 	ck         *clusterkit.ClusterKit

@@ -1,20 +1,12 @@
 // Command sqlite is a ledger for many tenants over HTTP. Each partition is a SQLite database, which ClusterKit
-// replicates as a state machine. README.md explains it. To run it:
-//
-//	go build
-//	./sqlite -id node-1 -http 127.0.0.1:8080 -ledger 127.0.0.1:9080 &
-//	./sqlite -id node-2 -http 127.0.0.1:8081 -ledger 127.0.0.1:9081 -join 127.0.0.1:8080 &
-//	curl -X PUT 'localhost:9080/acme/entries/sale?amount=100'  # {"outcome":"accepted","balance":100}
-//	curl -X PUT 'localhost:9081/acme/entries/rent?amount=-130' # {"outcome":"overdraft","balance":100}
-//	curl localhost:9081/acme                                   # the balance and the entries
-//	curl -X DELETE localhost:9080/acme/entries/sale            # {"outcome":"accepted","balance":0}
+// replicates as a state machine. README.md explains it.
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"log"
 	"net/http"
 	"os"
@@ -36,20 +28,17 @@ type service struct {
 }
 
 func main() {
-	id := flag.String("id", "node-1", "unique ID of this node")
-	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
-	addr := flag.String("ledger", "127.0.0.1:9080", "address of the ledger service")
-	join := flag.String("join", "", "-http address of any member; empty for the first node")
-	flag.Parse()
-
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
-	})
+	options, err := clusterkit.OptionsFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		log.Fatal(err)
+	}
+	addr := cmp.Or(os.Getenv("APP_ADDR"), "127.0.0.1:9080")
 	handler := newHandler(ck, ledger.LatestVersion)
-	server := &http.Server{Addr: *addr, Handler: handler, ReadHeaderTimeout: 5 * time.Second}
+	server := &http.Server{Addr: addr, Handler: handler, ReadHeaderTimeout: 5 * time.Second}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.

@@ -16,7 +16,7 @@ CGO_ENABLED=0 go build -o "$dir/sqlite" .
 cd "$dir"
 
 start() {
-	./sqlite -id "$@" >"$1.log" 2>&1 &
+	env NODE_ID="$1" DATA_DIR="data-$1" "${@:2}" ./sqlite >"$1.log" 2>&1 &
 	pids+=($!)
 }
 
@@ -35,9 +35,9 @@ await() {
 }
 
 echo "Starting three nodes."
-start node-1 -http 127.0.0.1:8080 -ledger 127.0.0.1:9080
-start node-2 -http 127.0.0.1:8081 -ledger 127.0.0.1:9081 -join 127.0.0.1:8080
-start node-3 -http 127.0.0.1:8082 -ledger 127.0.0.1:9082 -join 127.0.0.1:8080
+start node-1 HTTP_ADDR=127.0.0.1:8080 APP_ADDR=127.0.0.1:9080
+start node-2 HTTP_ADDR=127.0.0.1:8081 APP_ADDR=127.0.0.1:9081 JOIN_ADDR=127.0.0.1:8080
+start node-3 HTTP_ADDR=127.0.0.1:8082 APP_ADDR=127.0.0.1:9082 JOIN_ADDR=127.0.0.1:8080
 # A cluster survives the loss of a node once it has three voters, and all replicas are in sync.
 await '"voters":[^]]*,[^]]*,' 127.0.0.1:8080/consensus/stats >/dev/null
 await '"healthy": *16' 127.0.0.1:8080/partitions/stats >/dev/null

@@ -14,6 +14,6 @@ VOLUME /data
 ENV DATA_DIR=/data HTTP_ADDR=:8080 KV_ADDR=:8180
 EXPOSE 8080 8180 9001 10001/tcp 10001/udp
 
-# The server binary checks /health at HTTP_ADDR, so the image needs no curl.
-HEALTHCHECK --interval=2s --timeout=3s --start-period=10s --retries=3 CMD ["/tableserver", "-healthcheck"]
+# With TLS_HTTP or AUTH_READS, give the CLI its credentials: CLUSTERKIT_CA, _CERT and _KEY, or CLUSTERKIT_TOKEN.
+HEALTHCHECK --interval=2s --timeout=3s --start-period=10s --retries=3 CMD ["/clusterkit", "status"]
 ENTRYPOINT ["/tableserver"]

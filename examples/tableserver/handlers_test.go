@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 )
 
@@ -21,10 +20,7 @@ func newAPI(t *testing.T) http.Handler {
 	o := clusterkit.Options{DataDir: t.TempDir(), Config: &clusterkit.Config{PartitionCount: 4}}
 	var a http.Handler
 	nodetest.Start(t, o, func(ck *clusterkit.ClusterKit) {
-		var err error
-		if a, err = open(ck, launch.Env{Options: o}, slog.New(slog.DiscardHandler)); err != nil {
-			t.Fatal(err)
-		}
+		a = newHandler(ck, slog.New(slog.DiscardHandler))
 	})
 	return a
 }
@@ -132,11 +128,11 @@ func TestRun_KeepsDataAcrossRestart(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
-	for run := range 2 { // the second run must find the key that the first one stored
+	for round := range 2 { // the second run must find the key that the first one stored
 		ctx, stop := contextWithTestTimeout(t)
 		exited := make(chan error, 1)
-		go func() { exited <- launch.Run(ctx, clusterkit.StorageDurable, open) }()
-		if run == 0 {
+		go func() { exited <- run(ctx) }()
+		if round == 0 {
 			postUntilOK(t, "http://"+addr+"/kv/set", `{"key":"k","value":"v"}`)
 		}
 		for {

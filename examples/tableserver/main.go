@@ -4,24 +4,59 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"log"
 	"log/slog"
 	"net/http"
 	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
-	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
 // requestTimeout limits a request, including its retries during a failover.
 const requestTimeout = 5 * time.Second
 
-func main() { os.Exit(launch.Main("tableserver", clusterkit.StorageDurable, open)) }
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the process immediately.
+	if err := run(ctx); err != nil {
+		log.Fatal("tableserver: ", err)
+	}
+}
+
+func run(ctx context.Context) error {
+	options, err := clusterkit.OptionsFromEnv()
+	if err != nil {
+		return err
+	}
+	server, err := kvapi.NewServer(&options)
+	if err != nil {
+		return err
+	}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		return err
+	}
+	cacheBytes, err := strconv.ParseInt(cmp.Or(os.Getenv("CACHE_BYTES"), "0"), 10, 64)
+	if err == nil {
+		err = replica.Configure(ck, replica.NodeOptions{CacheBytes: cacheBytes})
+	}
+	if err != nil {
+		return fmt.Errorf("CACHE_BYTES: %w", err)
+	}
+	server.Handler = kvapi.EnforceRoles(ck, options, newHandler(ck, options.Logger))
+	return ck.Run(ctx, server)
+}
 
 // app is the store on one node. It implements kvapi.Store.
 type app struct {
@@ -29,15 +64,13 @@ type app struct {
 	table *replica.Table[string]
 }
 
-func open(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (http.Handler, error) {
-	if err := replica.Configure(ck, replica.NodeOptions{CacheBytes: env.CacheBytes}); err != nil {
-		return nil, err
-	}
+// newHandler declares the table. Call it before the node starts.
+func newHandler(ck *clusterkit.ClusterKit, logger *slog.Logger) http.Handler {
 	table := replica.New[string](ck, "kv", replica.Options{Timeout: requestTimeout})
 	a := &app{ck: ck, table: table}
 	mux := kvapi.NewMux(a, logger)
 	mux.HandleFunc("GET /kv/primaries", a.servePrimaries)
-	return mux, nil
+	return mux
 }
 
 // Set implements kvapi.Store.

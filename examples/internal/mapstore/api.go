@@ -5,32 +5,24 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"log/slog"
 	"maps"
-	"net/http"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
-	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
 )
 
 // OpenFunc sets up an example before its node starts. ctx lasts until the node has stopped.
 type OpenFunc func(ctx context.Context, ck *clusterkit.ClusterKit) (API, error)
 
-// Main runs an example as a process, and returns the exit code.
-func Main(name string, open OpenFunc) int {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	handler := func(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (http.Handler, error) {
-		if env.Options.Failover.OnQuorumLoss == clusterkit.Serve {
-			return nil, errors.New("ON_QUORUM_LOSS would let a restarted node serve its empty map: unset it")
-		}
-		api, err := open(ctx, ck)
-		return kvapi.NewMux(api, logger), err
+// Configure declares that a map ends with its process, so that the cluster does not count on the replicas of a node
+// that restarts. It returns an error if the options contradict that.
+func Configure(options *clusterkit.Options) error {
+	options.Storage = clusterkit.StorageVolatile
+	if options.Failover.OnQuorumLoss == clusterkit.Serve {
+		return errors.New("ON_QUORUM_LOSS would let a restarted node serve its empty map: unset it")
 	}
-	// A map ends with its process, so the cluster must not count on the replicas of a node that restarts.
-	return launch.Main(name, clusterkit.StorageVolatile, handler)
+	return nil
 }
 
 // API serves /kv/set, /kv/get, /kv/delete and /kv/stats. It implements kvapi.Store.
