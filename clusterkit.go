@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -52,7 +53,7 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 //	return ck.Run(ctx, &http.Server{Addr: ":9080", Handler: mux, ReadHeaderTimeout: 5 * time.Second})
 //
 // Run listens on server.Addr, and passes the server and the options to [ClusterKit.Serve], which adds the node's
-// TLS settings and its checks of origins and host names. It then calls Start, unless the application has done so.
+// TLS settings and its check of origins. It then calls Start, unless the application has done so.
 // The server accepts requests before the node is ready, so point the load balancer's probe at GET /ready of
 // Options.HTTPAddr. Until the node is ready, Run logs the reason every ten seconds.
 //
@@ -60,8 +61,8 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 // the node's advertised host. An entry "http" in Options.Services wins. Set it if you call Start first, if you use
 // Serve, or if clients reach the server through a proxy.
 //
-// If plain HTTP requests arrive for a name such as shop.example.com, add it to Security.HTTPNames, or they get status
-// 421. Do not return ctx from server.BaseContext: the signal would then cancel the requests that Run waits for.
+// If server.Addr is not an address of this machine yet, as when DNS is stale, Run logs that and waits for it.
+// Do not return ctx from server.BaseContext: the signal would then cancel the requests that Run waits for.
 //
 // When ctx is done, Run calls [ClusterKit.Shutdown] with Options.ShutdownTimeout. Suppose that Options.Withdraw is
 // 4 s. The node fails its probe and hands over its partitions, and the server accepts requests for another 4 s.
@@ -79,7 +80,7 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 // if Options.Withdraw is not shorter than ShutdownTimeout, if the server has been passed to Run or Serve before, or if
 // server.TLSConfig is set, which Serve would ignore.
 func (c *ClusterKit) Run(ctx context.Context, server *http.Server, options ...WorkloadOption) error {
-	return c.node.Run(ctx, server, resolveOptions("Run", options, optionHashTags).Grace)
+	return sanitize.Error(c.node.Run(ctx, server, resolveOptions("Run", options, optionHashTags).Grace))
 }
 
 // Start opens the node's listeners and stores, and bootstraps or joins a cluster. Register hooks and
@@ -96,7 +97,7 @@ func (c *ClusterKit) Run(ctx context.Context, server *http.Server, options ...Wo
 // an address in use, a DataDir that belongs to another node, ErrRefused and ErrLeft. A second call
 // returns ErrStarted, and a call after Stop returns ErrStopped.
 func (c *ClusterKit) Start() error {
-	return c.node.Start()
+	return sanitize.Error(c.node.Start())
 }
 
 // WaitReady blocks until the node is ready, which is when GET /ready returns 200:
@@ -176,7 +177,7 @@ func (c *ClusterKit) Done() <-chan struct{} {
 // Err returns the fatal error that stopped the node, or ErrLeft if the node has left its cluster.
 // It returns nil while the node runs and after a normal Stop.
 func (c *ClusterKit) Err() error {
-	return c.node.Err()
+	return sanitize.Error(c.node.Err())
 }
 
 // PrepareRestart announces that this node is about to restart and will be down for at most ttl.
@@ -254,7 +255,7 @@ func (c *ClusterKit) Handler() http.Handler {
 }
 
 // Serve runs the application's own HTTP server on l. [ClusterKit.Run] calls it; call it yourself for a listener of
-// your own, or for a second server. The server gets the protections of the node's API:
+// your own, or for a second server. The server gets these protections:
 //
 //   - With Security.TLS, the listener uses the node's certificate and reloads it when the files
 //     change. TLS.HTTP decides whether clients must use TLS and present a certificate.
@@ -264,11 +265,17 @@ func (c *ClusterKit) Handler() http.Handler {
 //     has a low file limit. A new connection evicts the one that has been idle longest.
 //   - A cross-origin browser request that could change state gets status 403, unless its origin is
 //     in Security.TrustedOrigins. Preflights and WebSocket handshakes reach the handler from any origin.
-//   - A plain HTTP request for an unknown host name gets status 421, which prevents DNS rebinding.
-//     Known hosts are IP addresses, names without a dot, this machine's name, and the hosts in
-//     server.Addr, Security.HTTPNames and Options.Services.
 //   - A request with a client certificate passes through [ClusterKit.Authenticate], so tables
 //     and [CheckAccess] apply the certificate's role.
+//
+// Your handlers accept any host name, such as shop.example.com. Unlike the node's API, they are therefore not
+// protected against DNS rebinding, in which a web page points its own name at your server and then calls it through a
+// visitor's browser. If only a private network protects a handler, require credentials or check Request.Host.
+//
+// A server that listens only on loopback is protected, and so are [ClusterKit.Handler] and the HTTP handlers of tables
+// in every server. They respond to plain HTTP for an unknown name with status 421; add your name to
+// Security.HTTPNames. IP addresses, names without a dot, this machine's name and the hosts in Options.Services are
+// always known. Tables recognize such a request by the header Clusterkit-Unknown-Host, which Serve adds.
 //
 // The node shuts the server down as a part of its own stop, exactly as it does with a mounted handler; see
 // [ClusterKit.Mount]. The options set the grace periods of the requests. If the node fails, they get one second.

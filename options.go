@@ -307,7 +307,8 @@ type Security struct {
 	// or a server that mounts Handler. The machine's name and the hosts in Options are always
 	// allowed. Requests for other names are rejected, to prevent DNS rebinding. Health probes and
 	// HTTPS requests are exempt. A page at https://NAME belongs to the service, so it counts as one
-	// of TrustedOrigins.
+	// of TrustedOrigins. The list also applies to Mount and to the HTTP handlers of tables. Your own handlers
+	// under Run or Serve need it only if their server listens on loopback.
 	HTTPNames []string
 	// TrustedOrigins lists the origins of the application's front ends, such as "https://app.example.com"
 	// or "http://localhost:5173". Their pages may send POST and other requests that change state to the

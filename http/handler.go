@@ -187,7 +187,7 @@ func (h *Handler) checkOrigin(r *http.Request, required permission) error {
 	err := h.originGuard.Check(r, r.TLS != nil)
 	switch {
 	case errors.Is(err, httpauth.ErrUnknownHost):
-		return codeMisdirected.errorf("%v: use an IP address or localhost, or add the name to Security.HTTPNames", err)
+		return codeMisdirected.errorf("%v", err)
 	case err != nil:
 		return codeForbidden.errorf("%v", err)
 	}

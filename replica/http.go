@@ -21,7 +21,9 @@ import (
 // ResponseWriter must provide Unwrap.
 //
 // The handler does not authenticate, so any client that reaches it can access every key. Wrap it with
-// ClusterKit.Authenticate to require credentials and apply their roles.
+// ClusterKit.Authenticate to require credentials and apply their roles. In a server of ClusterKit.Run or Serve,
+// plain HTTP for a name such as shop.example.com gets status 421 unless Security.HTTPNames lists it. That keeps
+// a web page from reaching the table by DNS rebinding.
 func (t *Table[V]) ServeHTTP(w http.ResponseWriter, r *http.Request) { t.handler.ServeHTTP(w, r) }
 
 // AnyTable is a [*Table] with any type of values.

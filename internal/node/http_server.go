@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
 // Handler returns the HTTP API, which the application can also mount in its own server.
@@ -92,7 +93,7 @@ func (n *Node) dispatchHTTP(w http.ResponseWriter, r *http.Request) {
 func (n *Node) Mount(application http.Handler, grace inflight.Grace) error {
 	handler := n.workloads.mount.admit(&n.workloads.requests, grace, application)
 	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
-	handler = n.guardApplication(n.config.HostNames(), handler)
+	handler = n.guardApplication(n.config.HostNames(), false, handler)
 	if !n.workloads.mount.handler.CompareAndSwap(nil, &handler) {
 		return fmt.Errorf("%w: a handler is already mounted: combine the handlers with an http.ServeMux",
 			topology.ErrConflict)
@@ -156,7 +157,9 @@ func (n *Node) Serve(server *http.Server, l net.Listener, grace inflight.Grace) 
 	}
 	handler = n.workloads.mount.admit(&n.workloads.requests, grace, handler)
 	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
-	server.Handler = n.guardApplication(hosts, handler)
+	// A server on loopback relies on being out of reach, which DNS rebinding would undo. Any other has public names.
+	acceptsAnyHost := !netutil.AddrPort(l.Addr()).Addr().IsLoopback()
+	server.Handler = n.guardApplication(hosts, acceptsAnyHost, handler)
 	return n.workloads.mount.own.Serve(server, l)
 }
 
@@ -165,16 +168,19 @@ func (n *Node) Authenticate(next http.Handler) http.Handler {
 	return n.ports.HTTPAccess().Authenticate(next)
 }
 
-// guardApplication sets Request.TLS and rejects the requests for other hosts, or from untrusted pages.
-func (n *Node) guardApplication(hosts []string, next http.Handler) http.Handler {
+// guardApplication sets Request.TLS and rejects the requests from untrusted pages. It also rejects those for other
+// hosts, or only marks them if acceptsAnyHost is set.
+func (n *Node) guardApplication(hosts []string, acceptsAnyHost bool, next http.Handler) http.Handler {
 	guard := httpauth.NewGuard(hosts...).TrustOrigins(n.config.ApplicationOrigins()...)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r = withTLSState(r)
 		err := guard.Check(r, r.TLS != nil)
 		switch {
+		case errors.Is(err, httpauth.ErrUnknownHost) && acceptsAnyHost:
+			httpauth.MarkUnknownHost(r)
+			next.ServeHTTP(w, r)
 		case errors.Is(err, httpauth.ErrUnknownHost):
-			http.Error(w, err.Error()+": use an IP address or localhost, or add the name to Security.HTTPNames",
-				http.StatusMisdirectedRequest)
+			http.Error(w, err.Error(), http.StatusMisdirectedRequest)
 		case err != nil:
 			http.Error(w, err.Error()+": add the origin of your own front end to Security.TrustedOrigins",
 				http.StatusForbidden)

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/keyed"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
@@ -41,8 +42,8 @@ func (n *Node) Run(ctx context.Context, server *http.Server, grace inflight.Grac
 	var tasks sync.WaitGroup
 	var serveErr, startErr error
 	if server != nil {
-		listener, err := n.listenForServer(server)
-		if err != nil {
+		listener, err := n.listenForServer(ctx, server)
+		if listener == nil {
 			return errors.Join(err, n.endRun())
 		}
 		n.logger.Info("server is listening", "addr", listener.Addr().String())
@@ -104,18 +105,27 @@ func (n *Node) checkRun(server *http.Server) error {
 	return nil
 }
 
-// listenForServer opens the address of server.
-func (n *Node) listenForServer(server *http.Server) (listener net.Listener, err error) {
+// listenForServer opens the address of server. Like the node's own ports, it waits until that is an address of this
+// machine. It returns neither a listener nor an error if ctx is done or the node stops first.
+func (n *Node) listenForServer(ctx context.Context, server *http.Server) (listener net.Listener, err error) {
 	addr := cmp.Or(server.Addr, ":80") // as in net/http
-	if n.config.Network != nil {
-		listener, err = n.config.Network.Listen(addr)
-	} else {
-		listener, err = net.Listen("tcp", addr)
+	for failures := 1; ; failures++ {
+		if n.config.Network != nil {
+			listener, err = n.config.Network.Listen(addr)
+		} else {
+			listener, err = new(net.ListenConfig).Listen(ctx, "tcp", addr)
+		}
+		if err == nil {
+			return listener, nil
+		}
+		if !listen.IsAwaitingAddress(err) {
+			return nil, fmt.Errorf("clusterkit: %w (is another process using it? choose another server.Addr)", err)
+		}
+		n.logger.Warn("server.Addr is not an address of this machine yet, retrying", "addr", addr, "error", err)
+		if !backOff(ctx, failures) || n.hasStopped() {
+			return nil, nil
+		}
 	}
-	if err != nil {
-		return nil, fmt.Errorf("clusterkit: %w (is another process using it? choose another server.Addr)", err)
-	}
-	return listener, nil
 }
 
 // publishServer adds the address of the server to the node's services, unless the application has set that entry.

@@ -532,3 +532,118 @@ func TestServe_EndsOnANodeThatStopsBeforeItStarts(t *testing.T) {
 		}
 	})
 }
+
+// failingNetwork fails to listen on programAddr until a given time.
+type failingNetwork struct {
+	clusterkit.Network
+	err   error
+	until time.Time
+}
+
+func (n failingNetwork) Listen(addr string) (net.Listener, error) {
+	if addr == programAddr && time.Now().Before(n.until) {
+		return nil, n.err
+	}
+	return n.Network.Listen(addr)
+}
+
+// startWithListenError calls Run with a server whose address fails with err for a minute.
+func startWithListenError(t *testing.T, err error) (*clusterkit.ClusterKit, program) {
+	t.Helper()
+	ck, _ := newLoneNode(t, func(o *clusterkit.Options) {
+		o.Network = failingNetwork{o.Network, err, time.Now().Add(time.Minute)}
+	})
+	return ck, startProgram(ck, &http.Server{Addr: programAddr})
+}
+
+func TestRun_WaitsForTheAddressOfTheServer(t *testing.T) {
+	for _, end := range []string{"address", "signal", "stop"} {
+		t.Run(end, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				began := time.Now()
+				ck, p := startWithListenError(t, &net.DNSError{Err: "no such host"})
+				switch end {
+				case "address":
+					if err := ck.WaitReady(t.Context()); err != nil {
+						t.Error(err)
+					}
+					p.signal()
+				case "signal":
+					p.signal()
+				case "stop":
+					_ = ck.Stop()
+				}
+				p.wantExit(t, nil)
+				if took := time.Since(began); (took >= time.Minute) != (end == "address") {
+					t.Errorf("Run returned after %v, and the address appears after a minute", took)
+				}
+			})
+		})
+	}
+}
+
+func TestRun_EscapesControlCharactersInItsError(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		cause := errors.New("\x1b[31mred")
+		_, p := startWithListenError(t, cause)
+		if err := <-p.result; !errors.Is(err, cause) || !strings.Contains(err.Error(), `\x1b[31mred`) {
+			t.Errorf("Run = %q, want the cause as printable text", err)
+		}
+	})
+}
+
+// TestServe_RejectsForeignPages has the opposite case, a server on loopback.
+func TestRun_AcceptsAnyHostNameOnlyForTheApplication(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clustertest.NewCluster(t, 2, func(ck *clusterkit.ClusterKit) http.Handler {
+			table := replica.New[int](ck, "visits", replica.Options{})
+			transactions, err := replica.TransactionHandler(table)
+			if err != nil {
+				t.Fatal(err)
+			}
+			own := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+			key := func(*http.Request) string { return "key" }
+			mux := http.NewServeMux()
+			mux.Handle("/own", own)
+			mux.Handle("/routed-own", ck.Route("own", key, own))
+			mux.Handle("/table", table)
+			mux.Handle("/routed-table", ck.Route("table", key, table))
+			mux.Handle("/txn", transactions)
+			mux.Handle("/", ck.Handler())
+			return mux
+		}, func(_ int, o *clusterkit.Options) { o.Security.HTTPNames = []string{"known.example"} })
+		for i := range c.Len() { // One of the nodes forwards the routed requests.
+			p := startProgram(c.Node(i), &http.Server{Addr: ":9080", Handler: c.App(i)})
+			defer p.wantExit(t, nil)
+			defer p.signal()
+			for _, tc := range []struct {
+				method, target, origin string
+				known, unknown         int
+			}{
+				{"POST", ":9080/own", "", 200, 200},
+				{"POST", ":9080/routed-own", "", 200, 200},
+				{"POST", ":9080/own", "https://page.example", 403, 403},
+				{"GET", ":9080/table", "", 404, 421},
+				{"GET", ":9080/routed-table", "", 404, 421},
+				{"POST", ":9080/txn", "", 400, 421},
+				{"GET", ":9080/cluster", "", 200, 421},
+				{"GET", ":9080/tables/visits/keys?key=a", "", 404, 421},
+				{"GET", ":8080/cluster", "", 200, 421},
+			} {
+				for host, want := range map[string]int{"known.example": tc.known, "shop.example": tc.unknown} {
+					url := fmt.Sprint("http://10.0.0.", i+1, tc.target)
+					request, err := http.NewRequestWithContext(t.Context(), tc.method, url, nil)
+					if err != nil {
+						t.Fatal(err)
+					}
+					request.Host = host
+					request.Header.Set("Origin", tc.origin)
+					got := readReply(clientOn(c.Network(i)).Do(request))
+					if got.status != want || (want == 421 && !strings.Contains(got.body, "HTTP_NAMES")) {
+						t.Errorf("%s as %s: got %+v, want status %d, and the fix for a 421", url, host, got, want)
+					}
+				}
+			}
+		}
+	})
+}

@@ -42,3 +42,16 @@ func Lines(s string) string {
 	}
 	return strings.Join(lines, "\n")
 }
+
+// Error applies Lines to the message of an error that may quote another node. The result is err, or wraps it.
+func Error(err error) error {
+	if err == nil || Lines(err.Error()) == err.Error() {
+		return err
+	}
+	return escapedError{err}
+}
+
+type escapedError struct{ cause error }
+
+func (e escapedError) Error() string { return Lines(e.cause.Error()) }
+func (e escapedError) Unwrap() error { return e.cause }

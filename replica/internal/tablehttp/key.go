@@ -15,6 +15,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -34,6 +35,9 @@ func (t *Table) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (t *Table) serve(w http.ResponseWriter, r *http.Request) error {
+	if err := httpauth.CheckHostMark(r); err != nil {
+		return err
+	}
 	if err := t.raw.Err(); err != nil {
 		return fmt.Errorf("the table is declared incorrectly: %s", err.Error()) // The client is not at fault.
 	}
