@@ -908,6 +908,7 @@ components:
         | 410 | `table_dropped` | An operator has dropped the table. |
         | 412 | `condition_failed` | A condition does not hold. |
         | 413 | `too_large` | A key, a value or the request exceeds a limit. |
+        | 421 | `misdirected` | The host name is unknown. Add it to `Security.HTTPNames`. |
         | 422 | `idempotency_key_reused` | A different request has used the `Idempotency-Key`. |
         | 429 | `overloaded` | The primary sheds load, or the client has reached a limit. Wait for `Retry-After`. |
         | 500 | `damaged` | No reachable replica has an intact copy of the data. |
