@@ -24,7 +24,15 @@
 //
 // # Costs
 //
-// @COSTS
+// We uploaded and downloaded 200 MB of random bytes with three processes and the default options. Each node:
+//
+//   - stored 200 MB, in addition to the 131 MB that it takes when it is empty;
+//   - wrote 740 to 790 MB to its disk, because a chunk goes through the log, a flush and compactions;
+//   - grew from 40 MB of resident memory to a peak of 270 to 390 MB. A file of 800 MB stayed in that range.
+//
+// All chunks of a file are in one partition, and are written one at a time. More nodes therefore hold more files, but
+// not larger or faster ones. A replaced or deleted file keeps its space for ten minutes, and a download that needs
+// longer than that fails with a read error. A delete writes a record, so a full disk may refuse it.
 package main
 
 import (
