@@ -265,6 +265,7 @@ func TestUsage_ExitCodesAndMessages(t *testing.T) {
 		"empty survivor":  {[]string{"recover", "--data-dir", "x", "--keep", "=a:1"}, exitUsage, "NODE=RAFT_ADDR"},
 		"help":            {[]string{"--help"}, exitOK, "recover"},
 		"recover help":    {[]string{"recover", "--help"}, exitOK, "recover-backup-"},
+		"recover copies":  {[]string{"recover", "--help"}, exitOK, "2. Copy every data directory"},
 		"inspect help":    {[]string{"inspect", "--help"}, exitOK, "highest term"},
 	}
 	for name, tt := range tests {

@@ -39,13 +39,15 @@ Procedure:
 
  1. Stop every surviving node. Make sure that no supervisor restarts the lost nodes.
 
- 2. Run "clusterkit inspect --data-dir DIR" on each survivor. Choose the node whose last entry has the highest term. If the terms are equal, choose the highest index.
+ 2. Copy every data directory that you can still read, and your own store if you have one. A node that rejoins later discards its data, even if that is newer.
 
- 3. Run "clusterkit recover --data-dir DIR" on that node, and review what would be lost. Then run the command again with --yes.
+ 3. Run "clusterkit inspect --data-dir DIR" on each survivor. Choose the node whose last entry has the highest term. If the terms are equal, choose the highest index.
 
- 4. Start the node. It elects itself, and serves every partition for which it has an in-sync replica.
+ 4. Run "clusterkit recover --data-dir DIR" on that node, and review what would be lost. Then run the command again with --yes.
 
- 5. Start the other survivors one at a time. Wait until "clusterkit status" shows each one as active. They rejoin and become voters automatically. A node that lost its data directory joins as a new node, with JoinAddr.
+ 5. Start the node. It elects itself, and serves every partition for which it has an in-sync replica.
+
+ 6. Start the other survivors one at a time. Wait until "clusterkit status" shows each one as active. They rejoin and become voters automatically. A node that lost its data directory joins as a new node, with JoinAddr.
 
 Recover only one node this way. Two separately recovered nodes form two clusters (split brain). If two nodes survive, keep both, so that each partition resumes from the newer replica. Stop all survivors and run the command on both with the same list, for example:
 
