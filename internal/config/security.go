@@ -29,6 +29,12 @@ func (c *Config) validateAuth(reject rejectFunc) {
 	if c.AuthReads && c.AuthToken == "" && c.Authorize == nil && len(c.Roles) == 0 {
 		reject("Security.AuthReads needs AuthToken, Authorize or Roles: without one, remote clients could not read")
 	}
+	for i, name := range c.HTTPNames {
+		if strings.ContainsAny(name, "*/ ") {
+			reject("Security.HTTPNames[%d] %q: use one name such as shop.example.com, without a scheme or wildcards",
+				i, name)
+		}
+	}
 	for i, origin := range c.TrustedOrigins {
 		if err := httpauth.CheckOrigin(origin); err != nil {
 			reject("Security.TrustedOrigins[%d] %q: %v", i, origin, err)
