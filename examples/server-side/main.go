@@ -44,7 +44,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	server.Handler = kvapi.EnforceRoles(ck, options, kvapi.NewMux(api, options.Logger))
+	server.Handler = kvapi.Protect(ck, options, kvapi.NewMux(api, options.Logger))
 	return ck.Run(ctx, server)
 }
 

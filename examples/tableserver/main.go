@@ -54,7 +54,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("CACHE_BYTES: %w", err)
 	}
-	server.Handler = kvapi.EnforceRoles(ck, options, newHandler(ck, options.Logger))
+	server.Handler = kvapi.Protect(ck, options, newHandler(ck, options.Logger))
 	return ck.Run(ctx, server)
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -17,7 +18,8 @@ import (
 const portOffset = 2000
 
 // NewServer returns a server for KV_ADDR, without a handler, and registers its address in options as the service "kv".
-// It also sets the stores' defaults for WITHDRAW and LOG_LEVEL. ../../tableserver/README.md explains the variables.
+// It also sets the stores' defaults for WITHDRAW and LOG_LEVEL, and keeps a node without certificates on loopback.
+// ../../tableserver/README.md explains the variables.
 func NewServer(options *clusterkit.Options) (*http.Server, error) {
 	host, port, _ := splitAddr(cmp.Or(options.Bind.HTTPAddr, options.HTTPAddr))
 	host, port, err := splitAddr(cmp.Or(os.Getenv("KV_ADDR"), joinAddr(host, port+portOffset)))
@@ -25,6 +27,11 @@ func NewServer(options *clusterkit.Options) (*http.Server, error) {
 		return nil, fmt.Errorf("KV_ADDR: %w", err)
 	}
 	if options.Security.TLS == nil && !options.Security.Insecure {
+		for _, addr := range []*string{&options.HTTPAddr, &options.Bind.HTTPAddr} {
+			if strings.HasPrefix(*addr, ":") {
+				*addr = "127.0.0.1" + *addr
+			}
+		}
 		host = cmp.Or(host, "127.0.0.1")
 		if host != "localhost" && !net.ParseIP(host).IsLoopback() {
 			return nil, fmt.Errorf("KV_ADDR: %s is not a loopback address, so any client could read and write every "+
@@ -56,12 +63,19 @@ func NewServer(options *clusterkit.Options) (*http.Server, error) {
 	}, nil
 }
 
-// EnforceRoles requires credentials if the node has roles. Otherwise a client could escape its role by sending none.
-func EnforceRoles(ck *clusterkit.ClusterKit, options clusterkit.Options, next http.Handler) http.Handler {
-	if len(options.Security.Roles) == 0 {
-		return next
+// Protect refuses unknown host names, under which a web page could reach the store by DNS rebinding. It also requires
+// credentials if the node has roles. Otherwise a client could escape its role by sending none.
+func Protect(ck *clusterkit.ClusterKit, options clusterkit.Options, next http.Handler) http.Handler {
+	if len(options.Security.Roles) > 0 {
+		next = ck.Authenticate(next)
 	}
-	return ck.Authenticate(next)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Clusterkit-Unknown-Host") != "" { // Run adds it.
+			http.Error(w, "the host name is unknown: add it to HTTP_NAMES", http.StatusMisdirectedRequest)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 func splitAddr(addr string) (host string, port int, err error) {

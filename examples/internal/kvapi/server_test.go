@@ -2,6 +2,7 @@ package kvapi
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -50,7 +51,60 @@ func TestNewServer_ChoosesAddresses(t *testing.T) {
 	}
 }
 
-func TestEnforceRoles_RefusesAnonymousClients(t *testing.T) {
+func TestNewServer_KeepsANodeWithoutCertificatesOnLoopback(t *testing.T) {
+	t.Parallel()
+	for want, options := range map[string]clusterkit.Options{
+		"127.0.0.1:80 ":        {HTTPAddr: ":80"},
+		"db-1:80 127.0.0.1:81": {HTTPAddr: "db-1:80", Bind: clusterkit.Bind{HTTPAddr: ":81"}},
+		":82 ":                 {HTTPAddr: ":82", Security: clusterkit.Security{Insecure: true}},
+		":83 ":                 {HTTPAddr: ":83", Security: clusterkit.Security{TLS: &clusterkit.TLS{}}},
+	} {
+		_, err := NewServer(&options)
+		if got := options.HTTPAddr + " " + options.Bind.HTTPAddr; got != want || err != nil {
+			t.Errorf("HTTPAddr and Bind.HTTPAddr = %q, %v, want %q", got, err, want)
+		}
+	}
+}
+
+// publishedPort is a listener in a container: it reports all interfaces, but clients reach it over loopback.
+type publishedPort struct{ net.Listener }
+
+func (publishedPort) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero, Port: 8180} }
+
+func TestProtect_RefusesUnknownHostNames(t *testing.T) {
+	t.Parallel()
+	options := clusterkit.Options{NodeID: "n", HTTPAddr: ":8080"}
+	options.Security.HTTPNames = []string{"kv.example"}
+	ck, err := clusterkit.NewClusterKit(options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: Protect(ck, options, http.NotFoundHandler())}
+	go func() { _ = ck.Serve(server, publishedPort{listener}) }()
+	defer func() { _ = ck.Stop() }()
+
+	for host, want := range map[string]int{"localhost": 404, "kv.example": 404, "page.example": 421} {
+		request, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+listener.Addr().String(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.Host, request.Close = host, true
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = response.Body.Close()
+		if response.StatusCode != want {
+			t.Errorf("as %s: status = %d, want %d", host, response.StatusCode, want)
+		}
+	}
+}
+
+func TestProtect_RefusesAnonymousClients(t *testing.T) {
 	t.Parallel()
 	for want, roles := range map[int][]clusterkit.ClientRole{
 		http.StatusNotFound: nil, http.StatusUnauthorized: {{Name: "app", Tokens: []string{"0123456789abcdef"}}},
@@ -61,7 +115,7 @@ func TestEnforceRoles_RefusesAnonymousClients(t *testing.T) {
 			t.Fatal(err)
 		}
 		w := httptest.NewRecorder()
-		EnforceRoles(ck, options, http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+		Protect(ck, options, http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
 		if w.Code != want {
 			t.Errorf("with %d roles: status = %d, want %d", len(roles), w.Code, want)
 		}
