@@ -270,12 +270,13 @@ func (c *ClusterKit) Handler() http.Handler {
 //
 // Your handlers accept any host name, such as shop.example.com. Unlike the node's API, they are therefore not
 // protected against DNS rebinding, in which a web page points its own name at your server and then calls it through a
-// visitor's browser. If only a private network protects a handler, require credentials or check Request.Host.
+// visitor's browser. If only a private network protects a handler, require credentials, or refuse requests with the
+// header Clusterkit-Unknown-Host. Serve adds it to plain HTTP requests for an unknown name, and routes pass it on.
 //
 // A server that listens only on loopback is protected, and so are [ClusterKit.Handler] and the HTTP handlers of tables
 // in every server. They respond to plain HTTP for an unknown name with status 421; add your name to
 // Security.HTTPNames. IP addresses, names without a dot, this machine's name and the hosts in Options.Services are
-// always known. Tables recognize such a request by the header Clusterkit-Unknown-Host, which Serve adds.
+// always known.
 //
 // The node shuts the server down as a part of its own stop, exactly as it does with a mounted handler; see
 // [ClusterKit.Mount]. The options set the grace periods of the requests. If the node fails, they get one second.

@@ -70,7 +70,10 @@ import (
 //	TOTAL_CLIENT_LIMITS  Security.TotalClientLimits  {"watches":5000}
 //
 // GOSSIP_KEYS, AUTH_TOKEN and ROLES hold secrets. An environment leaks more easily than a file, so prefer
-// GOSSIP_KEYS_FILE, AUTH_TOKEN_FILE and ROLES_FILE, which name a file that holds the value.
+// GOSSIP_KEYS_FILE, AUTH_TOKEN_FILE and ROLES_FILE, which name a file that holds the value. AUTH_TOKEN and ROLES
+// require credentials for your own handlers only if you wrap them with [ClusterKit.Authenticate].
+//
+// BOOTSTRAP=false is the same as no value, so "node-1" still creates a cluster unless it is told whom to join.
 //
 // Commas separate the items of a list, and spaces around an item are ignored. An IPv6 address needs no brackets, so
 // "$(POD_IP):9001" works in any pod. WITHDRAW also sets ShutdownTimeout, to 21 s more, so that a longer wait for the
