@@ -33,6 +33,9 @@
 // All chunks of a file are in one partition, and are written one at a time. More nodes therefore hold more files, but
 // not larger or faster ones. A replaced or deleted file keeps its space for ten minutes, and a download that needs
 // longer than that fails with a read error. A delete writes a record, so a full disk may refuse it.
+//
+// A transfer survives the restart of any other node. If its own node stops, it has Options.ShutdownTimeout to finish,
+// which is 25 s by default. After that, the client must repeat an upload, or resume a download with a range.
 package main
 
 import (
