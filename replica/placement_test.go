@@ -12,7 +12,7 @@ import (
 
 func TestWatermarks_LargePartitionLeavesASmallNodeBeforeItIsFull(t *testing.T) {
 	skipUnderRace(t)
-	// The test is sequential. Among the package's parallel tests, the node has become full for an unknown reason.
+	t.Parallel()
 	const small = "node-4"
 	setup := func(node *clusterkit.ClusterKit) *Table[[]byte] {
 		table := New[[]byte](node, "blobs", Options{})

@@ -161,6 +161,7 @@ func (db *DB) monitor() {
 // refreshStatus takes a new status. It may wait for the disk.
 func (db *DB) refreshStatus() {
 	counted := db.uncounted.Load()
+	freeBefore := db.freeBytes()
 	metrics := db.pebble.Metrics()
 	next := &status{
 		Stats: Stats{
@@ -182,9 +183,16 @@ func (db *DB) refreshStatus() {
 	for _, level := range metrics.Levels[:len(metrics.Levels)-1] {
 		next.unmerged += level.TablesSize
 	}
-	// The headroom already covers the output of the running compaction.
-	compacting := metrics.Compact.InProgressBytes
-	db.updateSpace(next.FreeBytes, db.headroom(next.DiskBytes-compacting)-compacting)
+	// A compaction holds a second copy of its data, which the headroom already covers. That copy is first its output,
+	// and then its input, until pebble has deleted those files.
+	free, secondCopy := next.FreeBytes, metrics.Compact.InProgressBytes
+	if !db.Full() {
+		// The copy may grow or shrink between the metrics and either reading of the free space. Taking the better
+		// reading can count deleted files twice, so a Full store waits until the space is really free.
+		free = max(free, freeBefore)
+		secondCopy += byteCount(metrics.Table.Local.ObsoleteSize)
+	}
+	db.updateSpace(free, db.headroom(next.DiskBytes-secondCopy)-secondCopy)
 	// On a full disk, compactions may depend on the deletes that a stall would block.
 	// A stall cannot help compactions that damage blocks.
 	if !db.Full() && !db.healer.IsBlocked() {
