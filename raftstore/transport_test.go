@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -82,6 +83,27 @@ func TestClose_WaitsForConnectionHandlers(t *testing.T) {
 		trans.Wait()
 		if _, err := conn.Read(make([]byte, 1)); err == nil {
 			t.Error("the connection is still open")
+		}
+	})
+}
+
+// No later commit prompts the leader to send the entry again, and Raft's own timer would take 2 to 4 s.
+func TestReplication_ResumesRightAfterAShortOutage(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		leader := c.leader()
+		follower := c.follower(leader)
+		c.net.setPartitioned(follower.addr, true)
+		if _, err := c.commitName(leader, "missed"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second) // the outage
+		c.net.setPartitioned(follower.addr, false)
+
+		healed := time.Now()
+		c.waitUntil("the follower has the entry", func() bool { return appliedName(follower) == "missed" })
+		if d := time.Since(healed); d > 600*time.Millisecond {
+			t.Errorf("the entry arrived %v after the outage, want at most 600ms", d)
 		}
 	})
 }

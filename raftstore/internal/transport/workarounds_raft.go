@@ -36,6 +36,10 @@ func limitBatchSize(args *raft.AppendEntriesRequest) (size int) {
 // the server returns. If Raft saw the failures, it would back off for up to 10 s, even after the server
 // responds to heartbeats again. A restarted node would have no topology during that time.
 //
+// Even one failure matters, because Raft repeats the request only with the next entry, or after 2 to 4 s. Suppose that
+// a firewall rejects a node for a second, and that the lost entry gives its replicas new sessions. The node can store
+// no write until it has that entry, and the primaries would soon have it suspended as slow.
+//
 // Upstream: https://github.com/hashicorp/raft/pull/494 limits the backoff only for heartbeats;
 // findings/raft-follower-returns.sh shows the delay. Remove this when a successful heartbeat ends the
 // backoff.
