@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
 // TestRegister_ReportsUnreachableClusterPort checks that a joining node learns that a firewall drops
@@ -28,6 +29,34 @@ func testRegisterReportsUnreachableClusterPort(t *testing.T, c *cluster) {
 	err := c.add().Register(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "node-1 cannot reach this node at its RaftAddr "+blockedAddr) {
 		t.Errorf("registration error = %v, want one that names the unreachable RaftAddr", err)
+	}
+}
+
+// After quick restarts or a network partition, gossip may list an earlier process of a node as alive for seconds.
+func TestStop_IsNotDelayedByGossipAboutEarlierProcesses(t *testing.T) {
+	for name, outdated := range map[string][]int{"of the stopping leader": {0}, "of its successors": {1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, c *cluster) {
+				nodes := c.form(3)
+				awaitCondition(t, "three voters", func() bool { return len(nodes[0].Store().Voters()) == 3 })
+				for _, n := range nodes {
+					awaitReady(t, n)
+				}
+				for _, i := range outdated {
+					earlier := nodes[i].Record()
+					earlier.Incarnation--
+					earlier.RaftAddr = hostIP(i) + ":9000"
+					for _, n := range nodes {
+						n.Gossip().MarkVerified(fsm.MemberOf(&earlier))
+					}
+				}
+
+				began := time.Now()
+				if err := c.Stop(0); err != nil || time.Since(began) > time.Second {
+					t.Errorf("Stop returned %v after %v, want nil within 1s", err, time.Since(began))
+				}
+			})
+		})
 	}
 }
 

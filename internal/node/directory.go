@@ -8,9 +8,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/gossip"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/raftstore"
@@ -31,6 +33,8 @@ type directory struct {
 	// Gossip and Raft call the directory, so openGossip and openRaft set these fields later.
 	gossip *gossip.Gossip
 	store  *raftstore.Store
+	// leases is nil at first, because Raft already runs when the node creates them.
+	leases atomic.Pointer[lease.Leases]
 
 	mu        sync.Mutex
 	unapplied unappliedRecords // used by serverName; guarded by mu
@@ -75,10 +79,10 @@ func (d *directory) serverAddr(server raftstore.Server) string {
 	return server.Address
 }
 
-// resolveRaftAddr returns a node's RaftAddr from gossip if the node is alive, or else from the topology.
+// resolveRaftAddr returns the result of liveAddr, or else the node's RaftAddr in the topology.
 func (d *directory) resolveRaftAddr(uuid string) (string, bool) {
-	if peer, ok := d.gossip.Member(uuid); ok && peer.State == fsm.MemberAlive {
-		return peer.RaftAddr, true
+	if addr, ok := d.liveAddr(uuid); ok {
+		return addr, true
 	}
 	if n := d.topology().NodeByUUID(uuid); n != nil {
 		return n.RaftAddr, true
@@ -86,10 +90,29 @@ func (d *directory) resolveRaftAddr(uuid string) (string, bool) {
 	return "", false
 }
 
-// hasMoved reports whether gossip knows the node to be alive at a RaftAddr other than addr.
+// hasMoved reports whether the node is known to be alive at a RaftAddr other than addr.
 func (d *directory) hasMoved(uuid, addr string) bool {
-	peer, ok := d.gossip.Member(uuid)
-	return ok && peer.State == fsm.MemberAlive && peer.RaftAddr != addr
+	current, ok := d.liveAddr(uuid)
+	return ok && current != addr
+}
+
+// liveAddr returns the RaftAddr of a node that gossip reports as alive.
+//
+// Suppose that node-2 has restarted at a new address and registered. Gossip may list its previous process as alive for
+// several more seconds. A leader that dialed that address could send node-2 no topology, so the later process wins.
+// That holds only while this node has a quorum. Without one, the registered process may be long gone, and a node that
+// was restored from an old DataDir, with an earlier incarnation, may be needed for an election.
+func (d *directory) liveAddr(uuid string) (string, bool) {
+	gossiped, ok := d.gossip.Member(uuid)
+	if !ok || gossiped.State != fsm.MemberAlive {
+		return "", false
+	}
+	n := d.topology().NodeByUUID(uuid)
+	isSuperseded := n != nil && n.State == topology.NodeActive && n.Incarnation > gossiped.Incarnation
+	if leases := d.leases.Load(); isSuperseded && leases != nil && leases.HasQuorum() {
+		return n.RaftAddr, true
+	}
+	return gossiped.RaftAddr, true
 }
 
 // livePeers returns the other nodes that gossip reports as alive, sorted by UUID.

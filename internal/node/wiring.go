@@ -46,6 +46,7 @@ func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 		return err
 	}
 	m.leases = m.newLeases()
+	m.peers.leases.Store(m.leases)
 	m.loads = m.newLoadMonitor()
 	m.summaries = newSummaryCache(m.fetchLoadSummary)
 	m.rebalancer = m.newRebalancer()
