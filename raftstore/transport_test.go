@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"context"
 	"errors"
 	"net"
 	"slices"
@@ -104,6 +105,30 @@ func TestReplication_ResumesRightAfterAShortOutage(t *testing.T) {
 		c.waitUntil("the follower has the entry", func() bool { return appliedName(follower) == "missed" })
 		if d := time.Since(healed); d > 600*time.Millisecond {
 			t.Errorf("the entry arrived %v after the outage, want at most 600ms", d)
+		}
+	})
+}
+
+// The leader accepts no commit during a transfer, so the retries of an append must not keep a transfer from ending.
+func TestTransferLeadership_EndsIfTheSuccessorStoresNothing(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		leader, successor, other := c.members[0], c.members[1].store, c.members[2].store
+		successor.transport.Intercept(func(_ context.Context, rpc raft.RPC) *raft.RPCResponse {
+			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && len(req.Entries) > 0 {
+				return &raft.RPCResponse{Response: &raft.AppendEntriesResponse{}, Error: errors.New("on purpose")}
+			}
+			return nil
+		})
+		defer successor.transport.Intercept(successor.intercept)
+		c.put(leader, "key", []byte("value"))
+		for range 2 {
+			err := leader.store.transferExcluding(t.Context(), map[raft.ServerID]bool{other.id: true})
+			wantError(t, err, "transfer leadership")
+			c.waitUntil("the leader commits again", func() bool {
+				_, err := c.commitName(leader, "after the transfer")
+				return err == nil
+			})
 		}
 	})
 }
