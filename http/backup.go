@@ -31,6 +31,8 @@ type BackupChunk struct {
 	Data json.RawMessage `json:"data,omitempty"`
 	// Next is the cursor of the next chunk, or "" if this chunk is the last.
 	Next string `json:"next,omitempty"`
+	// Revision bounds the fencing tokens that the cluster has issued, even if it has no tables.
+	Revision uint64 `json:"revision,omitempty"`
 	// OmitsOwnStore reports that the program of a node has a store of its own, which no chunk includes.
 	OmitsOwnStore bool `json:"omits_own_store,omitempty"`
 }
@@ -64,6 +66,7 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	chunk.OmitsOwnStore = slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool { return n.HasOwnStore })
+	chunk.Revision, _ = fsm.FirstUnusedRevision(t)
 	body, err := encodeChunk(chunk)
 	if err != nil {
 		return err
@@ -84,8 +87,10 @@ func encodeChunk(chunk BackupChunk) ([]byte, error) {
 	if len(chunk.Data) == 0 {
 		return json.Marshal(chunk)
 	}
-	envelope, err := json.Marshal(BackupChunk{Store: chunk.Store, Next: chunk.Next, OmitsOwnStore: chunk.OmitsOwnStore})
-	return fmt.Appendf(bytes.TrimSuffix(envelope, []byte("}")), `,"data":%s}`, chunk.Data), err
+	data := chunk.Data
+	chunk.Data = nil
+	envelope, err := json.Marshal(chunk)
+	return fmt.Appendf(bytes.TrimSuffix(envelope, []byte("}")), `,"data":%s}`, data), err
 }
 
 // beginRestore serves POST /backup/begin. It raises the fencing tokens, and applies those settings of a backup that
@@ -93,6 +98,7 @@ func encodeChunk(chunk BackupChunk) ([]byte, error) {
 func (h *Handler) beginRestore(w http.ResponseWriter, r *http.Request) error {
 	var in struct {
 		Settings api.SettingsDocument `json:"settings"`
+		Revision uint64               `json:"revision"`
 	}
 	if err := decodeJSON(w, r, &in, maxJSON); err != nil {
 		return err
@@ -105,7 +111,8 @@ func (h *Handler) beginRestore(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := h.node.Operate(r.Context(), fsm.RaiseTokens{}, fsm.RestoreSettings(t, settings)); err != nil {
+	raise := fsm.RaiseTokens{Revision: in.Revision}
+	if err := h.node.Operate(r.Context(), raise, fsm.RestoreSettings(t, settings)); err != nil {
 		return err
 	}
 	t = h.node.Topology()

@@ -683,7 +683,7 @@ paths:
       security: [{token: []}]
       summary: Start a restore
       description: Raises all epochs and revisions. Applies the settings of the backup, unless they would weaken this cluster or block its writes. Call it before the first chunk.
-      requestBody: {content: {application/json: {schema: {type: object, properties: {settings: {$ref: "#/components/schemas/Settings"}}}}}}
+      requestBody: {content: {application/json: {schema: {type: object, properties: {revision: {type: integer}, settings: {$ref: "#/components/schemas/Settings"}}}}}}
       responses:
         "200":
           description: The topology version and the settings in effect
@@ -1017,6 +1017,7 @@ components:
         store: {type: string, description: "replica, or empty if the program has no tables"}
         data: {description: "Data in a format that the store defines."}
         next: {type: string, description: The cursor of the next chunk}
+        revision: {type: integer, description: "Bounds the fencing tokens that the cluster has issued. Pass it to /backup/begin"}
         omits_own_store: {type: boolean, description: "The program of a node has a store of its own, which no chunk includes"}
     Settings:
       type: object

@@ -95,9 +95,9 @@ type apiClient struct {
 
 // tlsFlags configure HTTPS connections to the API.
 type tlsFlags struct {
-	CA     string `name:"ca" env:"CLUSTERKIT_CA" type:"path" placeholder:"FILE" help:"Use HTTPS, and verify nodes with this CA certificate (TLS.CA)."`
-	Cert   string `env:"CLUSTERKIT_CERT" type:"path" placeholder:"FILE" help:"Client certificate, if the API requires one."`
-	Key    string `name:"key" env:"CLUSTERKIT_KEY" type:"path" placeholder:"FILE" help:"Private key of --cert."`
+	CA     string `name:"ca" env:"CLUSTERKIT_CA" placeholder:"FILE" help:"Use HTTPS, and verify nodes with this CA certificate (TLS.CA)."`
+	Cert   string `env:"CLUSTERKIT_CERT" placeholder:"FILE" help:"Client certificate, if the API requires one."`
+	Key    string `name:"key" env:"CLUSTERKIT_KEY" placeholder:"FILE" help:"Private key of --cert."`
 	Domain string `default:"clusterkit" help:"DNS suffix of the role names in certificates (TLS.Domain)."`
 }
 
@@ -236,6 +236,10 @@ func (a apiClient) send(
 	if err == nil && json.Unmarshal(text, &failure) == nil && failure.Error != nil && failure.Error.Code != "" {
 		failure.Error.header = resp.Header
 		return nil, fmt.Errorf("%s returned an error: %w", u.Host, failure.Error)
+	}
+	if u.Scheme == "http" && resp.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("HTTPS")) {
+		return nil, fmt.Errorf("%s uses HTTPS: set --ca or CLUSTERKIT_CA to the CA's file, "+
+			"and give the address without http://", u.Host)
 	}
 	return nil, a.notAPIError(u, resp.Status)
 }

@@ -204,6 +204,8 @@ func TestAPIClient_ReportsUnexpectedResponses(t *testing.T) {
 	t.Parallel()
 	const closed = "127.0.0.1:1" // another test could reuse a recently closed ephemeral port
 	const notAPI = "not a ClusterKit API"
+	secure := httptest.NewTLSServer(http.NotFoundHandler())
+	t.Cleanup(secure.Close)
 	serve := func(h http.HandlerFunc) string {
 		s := httptest.NewServer(h)
 		t.Cleanup(s.Close)
@@ -216,6 +218,7 @@ func TestAPIClient_ReportsUnexpectedResponses(t *testing.T) {
 		"connection refused": {closed, []string{closed, "cannot be reached", "refused"}},
 		"web page":           {serve(respondWith(200, "text/html", "<html>")), []string{notAPI, "text/html"}},
 		"not found":          {serve(respondWith(404, "text/plain", "nope")), []string{notAPI, "404"}},
+		"HTTPS":              {secure.Listener.Addr().String(), []string{"uses HTTPS", "--ca"}},
 		"redirect": {serve(func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "/elsewhere", http.StatusFound)
 		}), []string{notAPI, "302"}},
@@ -321,4 +324,12 @@ func TestBackup_RefusesUnknownTopologyFormat(t *testing.T) {
 		}
 		wantContains(t, "the error", stderr, "format version 2, but ClusterKit")
 	}
+}
+
+func TestAPIClient_TreatsEmptyVariablesAsUnset(t *testing.T) {
+	for _, name := range []string{"CA", "CERT", "KEY", "TOKEN", "TOKEN_FILE"} {
+		t.Setenv("CLUSTERKIT_"+name, "")
+	}
+	_, _, stderr := runCLI(t.Context(), "status", "--addr", "127.0.0.1:1")
+	wantContains(t, "the error", stderr, "cannot be reached")
 }

@@ -91,13 +91,14 @@ func (c *backupCmd) printBackup(e *env, header backupHeader) (err error) {
 		var page struct {
 			backupChunk
 			Next          string `json:"next"` // empty in the last page
+			Revision      uint64 `json:"revision"`
 			OmitsOwnStore bool   `json:"omits_own_store"`
 		}
 		if err := c.post(e.ctx, "backup/export", map[string]string{"from": cursor}, &page); err != nil {
 			return err
 		}
 		if file == nil { // The first page completes the header.
-			header.OmitsOwnStore = page.OmitsOwnStore
+			header.Revision, header.OmitsOwnStore = page.Revision, page.OmitsOwnStore
 			noteOwnStore(e.stderr, header.OmitsOwnStore)
 			if file, err = newBackupWriter(e.stdout, header); err != nil {
 				return err

@@ -42,6 +42,8 @@ type backupHeader struct {
 	Created   time.Time            `json:"created"` // when the backup began
 	Settings  api.SettingsDocument `json:"settings"`
 	Data      map[string][]byte    `json:"data"` // the replicated metadata
+	// Revision bounds the fencing tokens that the cluster had issued when the backup began.
+	Revision uint64 `json:"revision,omitempty"`
 	// OmitsOwnStore reports that the program had a store of its own.
 	OmitsOwnStore bool `json:"omits_own_store,omitempty"`
 }

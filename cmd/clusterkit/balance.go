@@ -51,7 +51,7 @@ func (c *removeCmd) Run(e *env) error {
 			out = e.stderr
 		}
 		isAffected := func(p httpjson.Partition) bool { return isOfflineOn(p, c.Node) }
-		if err := showPositions(e.ctx, &c.apiClient, out, isAffected); err != nil || c.DryRun {
+		if err := showPositions(e.ctx, &c.apiClient, out, isAffected, 1); err != nil || c.DryRun {
 			return err
 		}
 	}

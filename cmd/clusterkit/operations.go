@@ -219,7 +219,7 @@ type promoteCmd struct {
 	apiClient
 	dryRunFlag
 	Node       string   `arg:"" help:"ID of the node to promote."`
-	Partitions []string `arg:"" optional:"" placeholder:"PARTITION" help:"Partitions to promote, such as partition-3. Default: all offline partitions that have a replica on the node."`
+	Partitions []string `arg:"" optional:"" placeholder:"PARTITION" help:"Partitions to promote, such as partition-3. Default: all offline partitions that have a replica on the node, or none at all. The latter restart empty."`
 }
 
 // Help implements kong.HelpProvider.
@@ -238,9 +238,12 @@ func (*promoteCmd) Help() string {
 // Run promotes the node's replicas.
 func (c *promoteCmd) Run(e *env) error {
 	isAffected := func(p httpjson.Partition) bool {
-		return slices.Contains(c.Partitions, p.ID) || (len(c.Partitions) == 0 && isOfflineOn(p, c.Node))
+		if len(c.Partitions) > 0 {
+			return slices.Contains(c.Partitions, p.ID)
+		}
+		return isOfflineOn(p, c.Node) || (isOffline(p) && len(p.Replicas) == 0)
 	}
-	if err := showPositions(e.ctx, &c.apiClient, e.stdout, isAffected); err != nil {
+	if err := showPositions(e.ctx, &c.apiClient, e.stdout, isAffected, 0); err != nil {
 		return err
 	}
 	if err := c.showStoppedMachines(e); err != nil {

@@ -18,14 +18,19 @@ type dryRunFlag struct {
 	DryRun bool `help:"Show the positions of the affected replicas, and change nothing."`
 }
 
+func isOffline(p httpjson.Partition) bool { return p.State == string(topology.StateOffline) }
+
 // isOfflineOn reports whether p is offline and has a replica on the node.
 func isOfflineOn(p httpjson.Partition, nodeID string) bool {
 	onNode := func(r httpjson.Replica) bool { return r.Node == nodeID }
-	return p.State == string(topology.StateOffline) && slices.ContainsFunc(p.Replicas, onNode)
+	return isOffline(p) && slices.ContainsFunc(p.Replicas, onNode)
 }
 
 // showPositions prints the replicas of the partitions that match, so that the operator sees what a command may lose.
-func showPositions(ctx context.Context, c *apiClient, out io.Writer, match func(httpjson.Partition) bool) error {
+// givenUp is the number of replicas that the command removes from each of them.
+func showPositions(
+	ctx context.Context, c *apiClient, out io.Writer, match func(httpjson.Partition) bool, givenUp int,
+) error {
 	var affected []httpjson.Partition
 	for offset := 0; ; {
 		var page struct {
@@ -43,12 +48,12 @@ func showPositions(ctx context.Context, c *apiClient, out io.Writer, match func(
 			}
 		}
 		if isLastPage {
-			return printPositions(out, affected)
+			return printPositions(out, affected, givenUp)
 		}
 	}
 }
 
-func printPositions(out io.Writer, partitions []httpjson.Partition) error {
+func printPositions(out io.Writer, partitions []httpjson.Partition, givenUp int) error {
 	if len(partitions) == 0 {
 		safePrintf(out, "No offline partition has a replica on this node.\n")
 		return nil
@@ -58,6 +63,11 @@ func printPositions(out io.Writer, partitions []httpjson.Partition) error {
 	for _, p := range partitions {
 		for _, r := range p.Replicas {
 			safePrintf(w, "%s\t%s\t%s\t%s\n", p.ID, r.Node, r.State, describePosition(r))
+		}
+	}
+	for _, p := range partitions {
+		if len(p.Replicas) == givenUp {
+			safePrintf(w, "%s restarts EMPTY with this command, because no replica of it remains.\n", p.ID)
 		}
 	}
 	return w.Flush()

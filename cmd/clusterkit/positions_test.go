@@ -36,3 +36,18 @@ func TestPositions_PrecedeACommandThatMayLoseData(t *testing.T) {
 		}
 	}
 }
+
+func TestPositions_NameThePartitionsThatRestartEmpty(t *testing.T) {
+	const partitions = `{"count":3,"partitions":[{"id":"partition-0","state":"offline","replicas":[]},
+{"id":"partition-1","state":"offline","replicas":[{"node":"b","state":"in_sync"}]},
+{"id":"partition-2","state":"offline","replicas":[{"node":"b","state":"in_sync"},{"node":"c","state":"in_sync"}]}]}`
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/partitions": respondWith(http.StatusOK, "application/json", partitions),
+	})
+	for command, want := range map[string]string{"promote a": "partition-0", "remove b --force": "partition-1"} {
+		_, stdout, _ := runCLI(t.Context(), append(strings.Fields(command), "--dry-run", "--addr", addr)...)
+		if !strings.Contains(stdout, want+" restarts EMPTY") || strings.Count(stdout, "EMPTY") != 1 {
+			t.Errorf("%s: got %q, want a warning only about %s", command, stdout, want)
+		}
+	}
+}

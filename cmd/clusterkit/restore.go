@@ -329,7 +329,8 @@ func (r *restoration) writeSettings(ctx context.Context) error {
 		operationResult
 		Settings api.SettingsDocument `json:"settings"`
 	}
-	if err := r.post(ctx, "backup/begin", map[string]any{"settings": header.Settings}, &begun); err != nil {
+	request := map[string]any{"settings": header.Settings, "revision": header.Revision}
+	if err := r.post(ctx, "backup/begin", request, &begun); err != nil {
 		return err
 	}
 	r.result = begun.operationResult

@@ -238,3 +238,35 @@ func TestBackup_ContinuesOnAnotherNode(t *testing.T) {
 	}
 	wantContains(t, "the backup", stdout.String(), `"numbers"`)
 }
+
+// A recovery puts the tokens ahead of the clock. Without tables, no chunk of the backup shows that.
+func TestRestore_ExceedsTheTokensOfABackupWithoutTables(t *testing.T) {
+	t.Parallel()
+	start := func() (*clusterkit.ClusterKit, string) {
+		config := &clusterkit.Config{PartitionCount: 2, ReplicationFactor: 1}
+		ck := startNode(t, clusterkit.Options{NodeID: "node-1", Config: config}, func(*clusterkit.ClusterKit) {})
+		if err := ck.WaitReady(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return ck, ck.Snapshot().Node("node-1").IP
+	}
+	_, source := start()
+	const ahead = 1 << 62 // the year 2116
+	if code, output := restoreHeader(t, source, backupHeader{Revision: ahead}); code != exitOK {
+		t.Fatal(output)
+	}
+	_, file, _ := runCLI(t.Context(), "backup", "--addr", source)
+	header, _, err := decodeBackup(t, file)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	ck, target := start()
+	if code, output := restoreHeader(t, target, header); code != exitOK {
+		t.Fatal(output)
+	}
+
+	if p, err := ck.GetPartition("key"); err != nil || p.Epoch <= ahead/1000 {
+		t.Errorf("got %+v, %v, want an epoch above that of the source", p, err)
+	}
+}

@@ -12,7 +12,6 @@ import (
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/health"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
@@ -226,7 +225,7 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 		local := p.Replica(nodeID)
 		isInSync := local != nil && local.State == topology.ReplicaInSync
 		switch {
-		case p.Primary == "" && (isInSync || isNewOwner) && fsm.CanElect(t, p):
+		case p.Primary == "" && (isInSync || isNewOwner) && t.CanElect(p):
 			return p.ID + " is about to be served by its newest copy"
 		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
 		case local != nil && local.HasBadData(): // The node's other replicas keep serving during the repair.

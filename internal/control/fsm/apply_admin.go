@@ -263,7 +263,7 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return invalid(reasonForwardOnly(c.Node))
 	case d.next.IsLostDisk(p, c.Node):
 		return invalid("node " + c.Node + " has lost its data: promote another replica, or remove the others")
-	case c.Node == "" && !CanElect(&d.next, p):
+	case c.Node == "" && !d.next.CanElect(p):
 		return conflict("too few replicas are running to elect one")
 	}
 	if e, _ := d.next.Election(p); c.Node != "" && len(e.Silent) > 0 {

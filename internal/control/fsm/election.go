@@ -93,52 +93,15 @@ func (d *draft) tryBringOnline(p *topology.Partition, opts onlineOptions) {
 	switch {
 	case !comparesPositions:
 		d.resume(p, d.bestByState(p, opts.lossAccepted || p.Lost || d.next.Config.AllowUncleanPromotion))
-	case (opts.skipWait || len(e.Silent)+len(e.Down) == 0) && CanElect(&d.next, p):
+	case (opts.skipWait || len(e.Silent)+len(e.Down) == 0) && d.next.CanElect(p):
 		d.resume(p, d.newestReplica(p))
 	}
-}
-
-// CanElect reports whether enough replicas of the offline partition p are running to elect one of them. It ignores
-// whether they have reported their positions.
-func CanElect(t *topology.Topology, p *topology.Partition) bool {
-	e, comparesPositions := t.Election(p)
-	isCandidate := func(r topology.Replica) bool { return mayWin(&r, t.Node(r.Node)) && !p.HasFullerReplica(&r) }
-	switch {
-	case !comparesPositions:
-		return hasElectableInSync(t, p)
-	case !slices.ContainsFunc(p.Replicas, isCandidate):
-		return false
-	case t.Config.AllowUncleanPromotion:
-		return true
-	}
-	isNeeded := func(nodeID string) bool { return hasOnlyCopy(t, p, p.Replica(nodeID)) }
-	hasAllWrites := e.HasInSync || e.StandIn != ""
-	return e.Running >= e.Needed && (hasAllWrites || p.Lost) && !slices.ContainsFunc(e.Down, isNeeded)
-}
-
-func hasElectableInSync(t *topology.Topology, p *topology.Partition) bool {
-	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		return r.State == topology.ReplicaInSync && t.Node(r.Node).Electable()
-	})
-}
-
-// hasOnlyCopy reports whether a replica has reported committed writes that no running replica has reported, and has
-// failed again before the election could end.
-func hasOnlyCopy(t *topology.Topology, p *topology.Partition, down *topology.Replica) bool {
-	return !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		return t.Node(r.Node).Electable() && r.Position.Compare(down.Committed) >= 0
-	})
-}
-
-// mayWin reports whether a replica can be promoted without an operator who names it.
-func mayWin(r *topology.Replica, n *topology.Node) bool {
-	return n.Electable() && (!r.Rebuilding() || r.MayBeComplete())
 }
 
 // bestReplica returns the best primary among the running replicas that match, or nil.
 func (d *draft) bestReplica(p *topology.Partition, match func(*topology.Replica) bool) *topology.Replica {
 	best := BestPrimary(&d.next, p, d.primaryCounts(), func(r *topology.Replica, n *topology.Node) bool {
-		return mayWin(r, n) && match(r)
+		return r.MayWin(n) && match(r)
 	})
 	if best == nil {
 		return nil
@@ -404,7 +367,7 @@ func checkElection(t *topology.Topology, p *topology.Partition, report reportFun
 	if len(p.Absentees) > maxAbsentees {
 		report("%d absentees, at most %d", len(p.Absentees), maxAbsentees)
 	}
-	if p.Primary != "" || !hasElectableInSync(t, p) {
+	if p.Primary != "" || !t.HasElectableInSync(p) {
 		return
 	}
 	if e, _ := t.Election(p); len(e.Silent)+len(e.Down) == 0 {

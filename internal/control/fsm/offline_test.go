@@ -45,3 +45,28 @@ func TestOfflinePartitions_ReportAwaitedNodes(t *testing.T) {
 		t.Errorf("after promotion: got %v, want no offline partitions", offline)
 	}
 }
+
+func TestOffline_AdvisesNoLossWhileAnElectionWillEnd(t *testing.T) {
+	t.Parallel()
+	s := &script{t: t, topo: &topology.Topology{}}
+	for _, line := range []string{
+		"bootstrap partitions=2", "register a b c positions stores=replica",
+		"place 0 a b", "ack 0 b copied", "place 1 b c", "ack 1 c copied",
+	} {
+		s.run(line)
+	}
+	s.index += RecoveryGap
+	s.topo = Recover(s.topo, s.index, 1, []string{"u-a"})
+	check := func(when string) {
+		offline := health.Offline(s.topo)
+		if len(offline) != 2 || strings.Contains(offline[0].Advice, "loss") ||
+			!strings.Contains(offline[1].Advice, "loss") {
+			t.Errorf("%s: got %v, want advice to accept a loss only for partition-1", when, offline)
+		}
+	}
+	check("before the survivor registers")
+	s.run("register a inc=2 positions stores=replica")
+	check("before it reports")
+	s.run("position a 5")
+	check("while the leader waits for late replicas")
+}

@@ -80,7 +80,7 @@ func (c RebuildTables) checkSources(t *topology.Topology, isMember bool) Outcome
 		case own != nil && p.Primary == "" && slices.ContainsFunc(p.Replicas, isSilent):
 			// The command may end the election, and a winner that has failed would be the only in-sync replica.
 			outcome = conflict("a node in the election of " + p.ID + " does not respond")
-		case own != nil && hasOnlyCopy(t, p, own):
+		case own != nil && t.HasOnlyCopy(p, own):
 			outcome = conflict("the running replicas of " + p.ID + " lack writes that this node has reported")
 		}
 	}

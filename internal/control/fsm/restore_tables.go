@@ -161,7 +161,7 @@ func (c BeginRestore) apply(d *draft) Outcome {
 	}
 	DiscardRestore{}.apply(d)
 
-	firstUnused, perEpoch := firstUnusedRevision(&d.next)
+	firstUnused, perEpoch := FirstUnusedRevision(&d.next)
 	restore := &topology.Restore{
 		ID: c.ID, Source: c.Source, Overwrite: c.Overwrite,
 		Revision: max(firstUnused, c.Revision) + epochsPerRestore*perEpoch,
@@ -185,8 +185,8 @@ func (c BeginRestore) apply(d *draft) Outcome {
 	return changed()
 }
 
-// firstUnusedRevision returns a revision that no current or earlier primary can issue, and the revisions of one epoch.
-func firstUnusedRevision(t *topology.Topology) (revision, perEpoch uint64) {
+// FirstUnusedRevision returns a revision that no current or earlier primary can issue, and the revisions of one epoch.
+func FirstUnusedRevision(t *topology.Topology) (revision, perEpoch uint64) {
 	return RevisionRange(t.Offsets, firstUnusedEpoch(t))
 }
 
@@ -252,7 +252,7 @@ func CheckPublication(t *topology.Topology) error {
 			return fmt.Errorf("%s may have lost keys during the restore: restore again", p.ID)
 		}
 	}
-	if firstUnused, _ := firstUnusedRevision(t); firstUnused > t.Restore.Revision {
+	if firstUnused, _ := FirstUnusedRevision(t); firstUnused > t.Restore.Revision {
 		return errors.New("failovers have used up the revisions that the restore has left room for: restore again")
 	}
 	return checkFit(t, tables)

@@ -30,6 +30,14 @@ func describeOffline(t *topology.Topology, g topology.OfflineGroup) public.Probl
 	}
 	isDown := func(node string) bool { return !slices.Contains(g.Candidates, node) }
 	switch {
+	case g.Electing:
+		p.Message += " for the election of " + strings.Join(g.Candidates, " or ")
+		p.Advice = "wait, because it ends by itself"
+		return p
+	case g.AwaitsSurvivor:
+		p.Message += " for a node that the recovery has kept"
+		p.Advice = "start all of those nodes, and wait until they are active"
+		return p
 	case len(g.AwaitedNodes) == 0:
 		p.Message += " for an operator, because every in-sync replica is lost"
 	case !slices.ContainsFunc(g.AwaitedNodes, isDown):

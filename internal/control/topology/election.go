@@ -114,6 +114,44 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 	return e, true
 }
 
+// CanElect reports whether enough replicas of the offline partition p are running to elect one of them. It ignores
+// whether they have reported their positions.
+func (t *Topology) CanElect(p *Partition) bool {
+	e, comparesPositions := t.Election(p)
+	isCandidate := func(r Replica) bool { return r.MayWin(t.Node(r.Node)) && !p.HasFullerReplica(&r) }
+	switch {
+	case !comparesPositions:
+		return t.HasElectableInSync(p)
+	case !slices.ContainsFunc(p.Replicas, isCandidate):
+		return false
+	case t.Config.AllowUncleanPromotion:
+		return true
+	}
+	isNeeded := func(nodeID string) bool { return t.HasOnlyCopy(p, p.Replica(nodeID)) }
+	hasAllWrites := e.HasInSync || e.StandIn != ""
+	return e.Running >= e.Needed && (hasAllWrites || p.Lost) && !slices.ContainsFunc(e.Down, isNeeded)
+}
+
+// HasElectableInSync reports whether an in-sync replica of p is on a node that is [Node.Electable].
+func (t *Topology) HasElectableInSync(p *Partition) bool {
+	return slices.ContainsFunc(p.Replicas, func(r Replica) bool {
+		return r.State == ReplicaInSync && t.Node(r.Node).Electable()
+	})
+}
+
+// HasOnlyCopy reports whether a replica has reported committed writes that no running replica has reported, and has
+// failed again before the election could end.
+func (t *Topology) HasOnlyCopy(p *Partition, down *Replica) bool {
+	return !slices.ContainsFunc(p.Replicas, func(r Replica) bool {
+		return t.Node(r.Node).Electable() && r.Position.Compare(down.Committed) >= 0
+	})
+}
+
+// MayWin reports whether a replica can be promoted without an operator who names it.
+func (r *Replica) MayWin(n *Node) bool {
+	return n.Electable() && (!r.Rebuilding() || r.MayBeComplete())
+}
+
 // canStandIn reports whether r is [Replica.UpToDate], and its data agrees: it is undamaged, not outdated, and from the
 // last epoch or the one before. The failure of r itself may have begun the last epoch, but a larger gap could hide an
 // older disk. No replica stands in for those that an operator has given up, because they can never be compared with it.

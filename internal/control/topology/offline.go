@@ -19,6 +19,10 @@ type OfflineGroup struct {
 	// NoStoreDeclared reports that the partitions wait for a disk, although no node declares a store. The program
 	// may have no data, and lack StorageNone.
 	NoStoreDeclared bool
+	// Electing reports that enough replicas are running, so the leader will elect a primary without an operator.
+	Electing bool
+	// AwaitsSurvivor reports that a replica is on a node that a recovery has kept, and that has yet to register.
+	AwaitsSurvivor bool
 }
 
 // OfflineStatus reports whether p is offline and, if so, which nodes it waits for.
@@ -53,6 +57,9 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 	default:
 		status.AwaitedNodes = e.Silent
 	}
+	isKept := func(id string) bool { return !t.Node(id).Abandoned && !t.Active(id) }
+	status.Electing = t.CanElect(p)
+	status.AwaitsSurvivor = p.Recovered && slices.ContainsFunc(down, isKept)
 	hasDisk := func(id string) bool { return t.Node(id).Storage == StorageDurable }
 	status.NoStoreDeclared = slices.ContainsFunc(status.AwaitedNodes, hasDisk) &&
 		!slices.ContainsFunc(t.Nodes, (*Node).DeclaresStore)
@@ -82,7 +89,8 @@ func (t *Topology) OfflinePartitions() []OfflineGroup {
 		}
 		i := slices.IndexFunc(groups, func(group OfflineGroup) bool {
 			return slices.Equal(group.AwaitedNodes, status.AwaitedNodes) &&
-				slices.Equal(group.Candidates, status.Candidates)
+				slices.Equal(group.Candidates, status.Candidates) &&
+				group.Electing == status.Electing && group.AwaitsSurvivor == status.AwaitsSurvivor
 		})
 		if i < 0 {
 			groups = append(groups, status)

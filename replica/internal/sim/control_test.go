@@ -290,7 +290,7 @@ func (s *simulation) planPartition(p *topology.Partition) {
 	case len(p.Replicas) == 0:
 		s.commit(fsm.Place{Partition: p.Index, Replicas: []string{pick(s, s.machines...).id}})
 	case p.Primary == "":
-		if fsm.CanElect(t, p) && s.chance(0.1) {
+		if t.CanElect(p) && s.chance(0.1) {
 			s.commit(fsm.PromoteReplica{Partition: p.Index})
 		} else if p.InSync() == 0 || (s.acceptLoss && t.ActiveInSync(p) == 0 && s.chance(0.3)) {
 			s.commit(fsm.PromoteReplica{Partition: p.Index, Node: pick(s, p.Replicas...).Node})
