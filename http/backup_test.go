@@ -21,7 +21,7 @@ func (exportingNode) Topology() *topology.Topology { return &topology.Topology{C
 
 func TestExport_RefusesAChunkThatIsTooLargeToRestore(t *testing.T) {
 	t.Parallel()
-	const largest = maxBackupChunkBytes - len(`{"store":"s","data":""}`+"\n")
+	const largest = maxBackupChunkBytes - len(`{"store":"s","revision":1099511627776,"data":""}`+"\n")
 	for _, size := range []int{largest, largest + 1} {
 		chunk := BackupChunk{Store: "s", Data: []byte(`"` + strings.Repeat("x", size) + `"`)}
 		h := &Handler{node: exportingNode{chunk: chunk}}

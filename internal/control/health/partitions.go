@@ -12,10 +12,18 @@ import (
 	public "github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Offline returns a problem for each group of offline partitions that wait for the same nodes.
+// Offline returns a problem for each group of offline partitions that wait for the same nodes, or for an election.
 func Offline(t *topology.Topology) (problems []public.Problem) {
+	electing := topology.OfflineGroup{Electing: true}
 	for _, group := range t.OfflinePartitions() {
+		if group.Electing {
+			electing.Partitions = append(electing.Partitions, group.Partitions...)
+			continue
+		}
 		problems = append(problems, describeOffline(t, group))
+	}
+	if len(electing.Partitions) > 0 {
+		problems = slices.Insert(problems, 0, describeOffline(t, electing))
 	}
 	return problems
 }
@@ -31,7 +39,7 @@ func describeOffline(t *topology.Topology, g topology.OfflineGroup) public.Probl
 	isDown := func(node string) bool { return !slices.Contains(g.Candidates, node) }
 	switch {
 	case g.Electing:
-		p.Message += " for the election of " + strings.Join(g.Candidates, " or ")
+		p.Message += " for the election of a primary"
 		p.Advice = "wait, because it ends by itself"
 		return p
 	case g.AwaitsSurvivor:
