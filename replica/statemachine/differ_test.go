@@ -194,6 +194,36 @@ func TestVerify_ReplacesAStateWhoseChecksumFails(t *testing.T) {
 	})
 }
 
+// The faulty build cannot open the snapshots of other nodes either, so no copy replaces its state.
+func TestDiffer_ARollbackRecoversAStateThatOnlyTheBuildCouldNotRead(t *testing.T) {
+	var isFaulty atomic.Bool
+	declare := func(node *clusterkit.ClusterKit, f *faults) app {
+		set := statemachine.New(node, machineName, func(dir string) (*counters, error) {
+			if node.GetMyNodeID() == nodeID(1) && isFaulty.Load() {
+				return nil, errors.New("the build is faulty")
+			}
+			return f.open(node.GetMyNodeID(), dir)
+		})
+		return app{Proposer: &set.Proposer, read: set.Read}
+	}
+	runCustom(t, 3, 3, declare, func(t *testing.T, c *cluster) {
+		c.add(0, "alice", 1)
+		c.check()
+		isFaulty.Store(true)
+		if f := c.verifyFindings(); len(f) != 1 || f[0].Kind != api.FindingDamaged || f[0].Repaired {
+			t.Fatalf("got %+v, want one damage that is not repaired", f)
+		}
+		c.awaitProblems(topology.ProblemMachineDiffers, 1)
+
+		c.succeed(c.Stop(1))
+		isFaulty.Store(false)
+		c.Restart(1)
+		c.await("the node is in sync", func() bool { return c.isInSync(1, "alice") })
+		c.await("the replicas agree", func() bool { return len(c.verifyFindings()) == 0 })
+		c.check()
+	})
+}
+
 func TestVerify_ComparesOnePartitionAtATimeWhileCommandsContinue(t *testing.T) {
 	var running, overlaps atomic.Int32
 	var isSlow atomic.Bool

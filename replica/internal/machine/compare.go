@@ -122,7 +122,7 @@ func decideVerdicts(answers map[string]Answer, primary string) map[string]instru
 		verdict := instruction{Kind: requestVerdict}
 		switch {
 		case answer.IsUnreadable && voters > 0:
-			verdict.Difference = "its state cannot be read: " + answer.Problem
+			verdict.Difference = unreadableDifference + answer.Problem
 			if trusted >= 0 {
 				verdict.Source = reference[trusted]
 			}
@@ -153,7 +153,7 @@ func judgeChecksums(
 			finding.Detail = "its build has no Checksum method for the machine"
 		case answer.IsUnreadable && voters > 0:
 			finding.Kind, finding.Repaired = api.FindingDamaged, answer.IsReplaced
-			finding.Detail = "its state cannot be read: " + answer.Problem
+			finding.Detail = unreadableDifference + answer.Problem
 		case answer.Problem != "":
 			finding.Detail = "skipped its checksum: " + answer.Problem
 		case !slices.Contains(reference, node):

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,6 +40,8 @@ const (
 	maxStopChecksumBytes = 64 << 20
 
 	stopDifference = "its checksum is not the one that the previous build had when it stopped"
+	// unreadableDifference is followed by the error.
+	unreadableDifference = "its state cannot be read: "
 )
 
 // UnknownBuild returns an identity that no other process has.
@@ -70,6 +73,38 @@ func (c *comparer) firstChecks() statedir.Checks {
 		return statedir.Checks{IsNew: err != nil || isUsed}
 	}
 	return statedir.Checks{Build: r.manager.config.Build()}
+}
+
+// rereadState ends an unreadableDifference from before the start, if this process can read the state.
+//
+// Suppose that a faulty build opens no snapshot. A comparison takes that for a damaged state, and no copy can replace
+// it. The state is intact, however, so after a rollback it only needs the usual comparison of a new build.
+func (c *comparer) rereadState() {
+	r, self := c.replica, c.replica.manager.host.ID()
+	for attempt := 1; r.ctx.Err() == nil; attempt++ {
+		r.mu.Lock()
+		difference := r.state.Checks.ChecksumDiffers
+		r.mu.Unlock()
+		if !strings.HasPrefix(difference, unreadableDifference) {
+			return
+		}
+		in := r.manager.inspect(r.ctx, r.machine.record, r.partition, []string{self})
+		in.computeChecksums()
+		err := in.err()
+		if err == nil {
+			err = c.recordChecks(func(checks *statedir.Checks) {
+				if checks.ChecksumDiffers == difference {
+					checks.ChecksumDiffers, checks.Build = "", 0
+					c.isCompared.Store(false)
+				}
+			})
+		}
+		in.close()
+		if err == nil || in.answers[self].IsUnreadable {
+			return
+		}
+		wakeup.Sleep(r.ctx, wakeup.Backoff(attempt, buildPollInterval, maxComparePause))
+	}
 }
 
 // compareNewBuild returns when the replica has been compared under this binary, or has ended.

@@ -40,6 +40,7 @@ func (c *comparer) run() {
 		r.update(func() { c.build = build })
 	}
 	if c.compareWhileNew(); r.machine.Checksums {
+		c.rereadState()
 		c.compareNewBuild()
 	}
 }
