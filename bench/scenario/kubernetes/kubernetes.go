@@ -119,8 +119,8 @@ func run(ctx context.Context, env *command.Env, keep bool) (err error) {
 	if err := l.serveDNS(ctx); err != nil {
 		return err
 	}
-	if err := l.runSteps(ctx, env, statefulSet); err != nil {
+	if err := l.runSteps(ctx, env, deployment); err != nil {
 		return err
 	}
-	return l.runSteps(ctx, env, deployment)
+	return l.runSteps(ctx, env, statefulSet)
 }

@@ -69,11 +69,11 @@ var statefulSet = kind{
 
 var deployment = kind{
 	name:   "deployment",
-	deploy: "kubectl label node node-a topology.kubernetes.io/zone-; kubectl apply -k deployment",
+	deploy: "kubectl apply -k deployment",
 	steps: []step{
 		{name: "rolling update", pods: 3, commands: "roll_out deployment stateless-2"},
 		{name: "a build that cannot join", pods: 3, commands: `
-			stall deployment renamed-cluster "not a member yet.*other"
+			stall deployment renamed-cluster "belongs to a cluster with the ClusterName"
 			roll_back deployment`},
 		{name: "scale out", pods: 5, commands: "kubectl scale deployment/app --replicas=5"},
 		{name: "scale in", pods: 3, commands: "kubectl scale deployment/app --replicas=3"},
