@@ -29,9 +29,9 @@ const (
 
 var soakDataCommand = command.Command{
 	Name:    "soak-data",
-	Summary: "keep a table of 3 GB under load through rolling restarts and a join, and check that resource use levels off",
+	Summary: "keep 3 GB under load through rolling restarts and a join, and check that resource use levels off",
 	Setup: func(flags command.Flags) command.Run {
-		keys := flags.Int("keys", 300_000, "number of values of 10 kB; the nodes need about five times their size on disk")
+		keys := flags.Int("keys", 300_000, "number of values of 10 kB; the nodes need five times their size on disk")
 		duration := flags.Duration("duration", 15*time.Minute, "length of the load; slow restarts extend it")
 		return func(ctx context.Context, env *command.Env) error {
 			spec := cluster.Spec{Nodes: 3}
