@@ -74,5 +74,5 @@ spec:
         - name: secrets
           projected:
             defaultMode: 0440
-            # cert-manager can issue the certificate, with the DNS name node.clusterkit. Nodes reload it when it changes.
+            # The certificate needs the DNS name node.clusterkit. The nodes reload it when it changes.
             sources: [{secret: {name: app-certificate}}, {secret: {name: app-keys}}]
