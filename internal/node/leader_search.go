@@ -25,9 +25,15 @@ type leaderSearch struct {
 // next returns the RaftAddr for the next proposal, or "" if there is none. If the leader is unknown, successive calls
 // alternate between the seeds and the other live peers. The seeds may know no leader for a moment, and a walk through
 // 97 joining nodes would then take 20 s. But the seeds may also have been cut off from the rest.
-func (s *leaderSearch) next(livePeers []fsm.Member) string {
+//
+// A registered node searches only during a change of leaders, so it presumes none. The last one that it has used may be
+// a pod that was deleted long ago. Nothing responds at that address, so the proposal would wait for its timeout.
+func (s *leaderSearch) next(livePeers []fsm.Member, isRegistered bool) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if isRegistered {
+		s.leader = ""
+	}
 	if s.leader != "" || len(livePeers) == 0 {
 		return s.leader
 	}

@@ -20,7 +20,7 @@ func TestLeaderSearch_ReturnsToTheMembers(t *testing.T) {
 	s := leaderSearch{seeds: []string{"seed"}}
 	asked := make(map[string]bool)
 	for attempt := range len(peers) {
-		first, second := s.next(peers), s.next(peers)
+		first, second := s.next(peers, false), s.next(peers, false)
 		if first != "member" && second != "member" {
 			t.Fatalf("attempts %d and %d went to %s and %s", 2*attempt+1, 2*attempt+2, first, second)
 		}
@@ -40,7 +40,7 @@ func TestLeaderSearch(t *testing.T) {
 		}
 	}
 	s := leaderSearch{seeds: []string{"g2"}}
-	if got := s.next(nil); got != "" {
+	if got := s.next(nil, false); got != "" {
 		t.Errorf("without peers: got %q", got)
 	}
 	for _, step := range []struct {
@@ -60,8 +60,17 @@ func TestLeaderSearch(t *testing.T) {
 		if step.from != "" {
 			s.record(step.from, step.response)
 		}
-		if got := s.next(livePeers()); got != step.want {
+		if got := s.next(livePeers(), false); got != step.want {
 			t.Errorf("%s: got %q, want %q", step.why, got, step.want)
 		}
+	}
+}
+
+func TestLeaderSearch_MemberForgetsAnEarlierLeader(t *testing.T) {
+	t.Parallel()
+	var search leaderSearch
+	search.record("old-pod:9001", nil)
+	if got := search.next([]fsm.Member{{RaftAddr: "new-pod:9001"}}, true); got != "new-pod:9001" {
+		t.Errorf("the proposal goes to %s, want the only live peer", got)
 	}
 }

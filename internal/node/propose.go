@@ -129,7 +129,7 @@ func (m *member) proposeOnce(
 		_, addr = m.store.Leader()
 	}
 	if addr == "" {
-		addr = m.search.next(m.peers.livePeers())
+		addr = m.search.next(m.peers.livePeers(), m.isRegistered(m.topology()))
 	}
 	if addr == "" || addr == m.record.RaftAddr {
 		return fsm.Result{}, &fsm.NotLeaderError{}
