@@ -176,7 +176,7 @@ var mutations = []mutation{
 		defect: "a trim ignores what a follower has synced",
 		edits: []edit{{
 			"replica/internal/machine/progress/tracker.go", "	if through <= floor {",
-			"	through = durableIndex(t.own)\n	if through <= floor {",
+			"	through = t.own.Synced\n	if through <= floor {",
 		}},
 		cell: "synced-machines/last-state-unsynced/3-nodes", symptom: "until all partitions accept calls",
 	},
