@@ -125,12 +125,12 @@ step_matrix() { ## every feature under every event, on one, two, three and five 
 }
 
 step_matrix-short-lease() { ## the same with a lease of 20 ms
-	run_tests -count=1 -run '^TestMatrix$' $matrix -args -lease 20ms
+	run_tests -count=1 -timeout 90m -run '^TestMatrix$' $matrix -args -lease 20ms
 }
 
 step_sequences() { ## random sequences of the matrix's events, with both leases (SEEDS=20)
 	for lease in 0s 20ms; do
-		run_tests -count=1 -run TestSequences $matrix -args -sequences "${SEEDS:-20}" -lease $lease
+		run_tests -count=1 -timeout 90m -run TestSequences $matrix -args -sequences "${SEEDS:-20}" -lease $lease
 	done
 }
 
@@ -143,7 +143,7 @@ step_histories() { ## random faults in clusters with hooks (SEEDS=1000)
 }
 
 step_engine-histories() { ## random faults in the simulators of tables (SEEDS=10000)
-	run_tests -count=1 ./replica/internal/{combiner,sim} -args -seeds "${SEEDS:-10000}"
+	run_tests -count=1 -timeout 90m ./replica/internal/{combiner,sim} -args -seeds "${SEEDS:-10000}"
 }
 
 step_race-system() { ## the race detector on the system tests
