@@ -133,11 +133,8 @@ var mutations = []mutation{
 		cell:   "tables/kill-two-of-five/5-nodes", symptom: "until all partitions accept calls",
 	},
 	{
-		defect: "an evicted follower becomes a learner",
-		edits: []edit{{
-			"replica/internal/replication/lag/state.go",
-			"if facts.Recorded == InSync && facts.Progress == NeedsSnapshot {", "if true {",
-		}},
+		defect: "an evicted follower becomes a learner, and stays one",
+		edits:  []edit{{"replica/internal/replication/lag/membership.go", "case AskLagging:", "case AskNothing:"}},
 		cell: "tables/distant-node/3-nodes", symptom: "FAILED: (split|drain|the verification)",
 	},
 	{
