@@ -199,6 +199,32 @@ func TestRedis_RefusesAWriteWithOneCopy(t *testing.T) {
 	}))
 }
 
+func TestRedis_ARefusedWriteLeavesTheReplicasInSync(t *testing.T) {
+	t.Parallel()
+	ctx, d := deploy(t)
+	before, err := d.Topology(ctx)
+	must(t, err)
+	// A string in place of a partition's hash makes each replica refuse writes, while its server passes the probe.
+	for _, p := range before.Cluster.PartitionMap.Partitions {
+		for _, nodeID := range p.ReplicaNodes {
+			must(t, d.servers[nodeID].Set(ctx, nodeID+":"+p.ID, "not a hash", 0).Err())
+		}
+	}
+
+	_, err = d.try(ctx, http.MethodPut, "color", "blue")
+
+	if err == nil || !strings.Contains(err.Error(), "too few servers") {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	after, err := d.Topology(ctx)
+	must(t, err)
+	for _, p := range after.Cluster.PartitionMap.Partitions {
+		if len(p.Learners) > 0 {
+			t.Errorf("%v can no longer take over %s", p.Learners, p.ID)
+		}
+	}
+}
+
 func TestRedis_WaitsForAnOperatorAfterAllServersRestart(t *testing.T) {
 	t.Parallel()
 	ctx, d := deploy(t)

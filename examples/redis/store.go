@@ -85,19 +85,23 @@ func (s *store) replicate(ctx context.Context, t clusterkit.FencingToken, lastCo
 	}
 	partition := s.ck.Snapshot().Partitions[t.Partition]
 	copies := 1
+	var missed []string
 	for _, node := range s.ck.GetReplicas(partition) {
 		switch replica := partition.Replica(node.ID); {
 		case replica == nil: // It is newer than the record, so its copy will bring it.
 		case s.call(ctx, node, "merge", t.PartitionID, t.Epoch, key, record).Err() != nil:
-			if err := s.ck.MarkOutOfSync(ctx, t, node.ID); err != nil {
-				return err
-			}
+			missed = append(missed, node.ID)
 		case replica.State == topology.ReplicaInSync: // A learner does not count, because it could not take over.
 			copies++
 		}
 	}
-	if copies < minCopies {
+	if copies < minCopies { // This node may be the faulty one, so the others must stay able to replace it.
 		return errors.New("the write is on too few servers, and may be lost: repeat it when more are in sync")
+	}
+	for _, nodeID := range missed {
+		if err := s.ck.MarkOutOfSync(ctx, t, nodeID); err != nil {
+			return err
+		}
 	}
 	return nil
 }

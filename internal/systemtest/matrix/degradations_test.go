@@ -55,11 +55,17 @@ func delayGrows(choose victims) func(*world) {
 // reachesOnlyLeader cuts a follower off from all other followers. It still renews its lease.
 func reachesOnlyLeader(w *world) {
 	followers := w.followers()
-	w.begin("%s reaches only the leader", nodeID(followers[0]))
-	for _, other := range followers[1:] {
-		w.cut(followers[0], other)
+	victim := followers[0]
+	for _, p := range w.topology().Partitions {
+		if p.Replica(nodeID(w.leader())) == nil {
+			victim = nodeNumber(p.Primary) // The harder case is a primary that reaches none of its replicas.
+		}
 	}
-	w.expectTakeoverAndReturn(followers[0])
+	w.begin("%s reaches only the leader", nodeID(victim))
+	for _, other := range except(followers, victim) {
+		w.cut(victim, other)
+	}
+	w.expectTakeoverAndReturn(victim)
 }
 
 // expectTakeoverAndReturn checks that the other nodes do the work of a node for as long as its fault lasts. It then

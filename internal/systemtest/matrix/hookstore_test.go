@@ -223,16 +223,21 @@ func (s *hookStore) write(ctx context.Context, token clusterkit.FencingToken, ke
 	p := s.node.Snapshot().Partitions[token.Partition]
 	message := request{Op: "replicate", Key: key, Record: written, Version: p.Version}
 	replicas := s.node.GetReplicas(p)
-	errs := make([]error, len(replicas))
+	delivered := make([]bool, len(replicas))
 	var sends sync.WaitGroup
 	for i, replica := range replicas {
-		sends.Go(func() {
-			if !s.deliver(ctx, replica.ID, p, message) {
-				errs[i] = s.node.MarkOutOfSync(ctx, token, replica.ID)
-			}
-		})
+		sends.Go(func() { delivered[i] = s.deliver(ctx, replica.ID, p, message) })
 	}
 	sends.Wait()
+	if len(replicas) > 1 && !slices.Contains(delivered, true) {
+		return errors.New("no replica responds, so the fault is probably on this node")
+	}
+	var errs []error
+	for i, replica := range replicas {
+		if !delivered[i] {
+			errs = append(errs, s.node.MarkOutOfSync(ctx, token, replica.ID))
+		}
+	}
 	return errors.Join(errs...)
 }
 

@@ -138,6 +138,11 @@ var mutations = []mutation{
 		cell: "tables/distant-node/3-nodes", symptom: "FAILED: (split|drain|the verification)",
 	},
 	{
+		defect: "the store of a primary that is cut off marks all its replicas out of sync",
+		edits:  []edit{{"internal/systemtest/matrix/hookstore_test.go", "if len(replicas) > 1 &&", "if false &&"}},
+		cell:   "durable-hooks/reaches-only-leader/5-nodes", symptom: "until the other nodes have taken over",
+	},
+	{
 		defect: "the restore of one table ends the locks in another",
 		// The original cause was a shift of the partitions' clocks, and no code for that is left.
 		edits: []edit{{
