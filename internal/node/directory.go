@@ -55,11 +55,11 @@ func (u *unappliedRecords) refresh(store *raftstore.Store) {
 	}
 }
 
-// candidateServerAddrs returns the set of addresses at which the other members may be listening.
+// candidateServerAddrs returns the set of addresses at which members may be listening that gossip has not found.
 func (d *directory) candidateServerAddrs(unapplied *unappliedRecords) []string {
 	addrs := make(map[string]bool)
 	for _, server := range d.store.Members() {
-		if server.UUID == d.self {
+		if _, isAlive := d.liveAddr(server.UUID); isAlive || server.UUID == d.self {
 			continue
 		}
 		addrs[d.serverAddr(server)] = true
@@ -124,6 +124,15 @@ func (d *directory) livePeers() []fsm.Member {
 
 // hasLivePeer reports whether gossip reports any other node as alive.
 func (d *directory) hasLivePeer() bool { return len(d.livePeers()) > 0 }
+
+// hasFoundCluster reports whether the node can stop searching for peers. A new node needs only one, because it has
+// joined through a member. A restarted node also needs a leader: two that start early may find each other, while the
+// voters that start later have a quorum without them, and so search for nobody.
+func (d *directory) hasFoundCluster() bool {
+	leader, _ := d.store.Leader()
+	isNew := len(d.store.Servers()) == 0
+	return d.hasLivePeer() && (isNew || leader != "")
+}
 
 // authenticateConn calls authenticateCaller for the remote end of a stream.
 func (d *directory) authenticateConn(conn net.Conn, uuids ...string) error {

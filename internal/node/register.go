@@ -135,7 +135,7 @@ func (r *registration) attempt(ctx context.Context) error {
 	return nil
 }
 
-// submit proposes the node's record. If no peer is known, it searches for peers at the same time.
+// submit proposes the node's record. It searches for missing peers at the same time.
 func (r *registration) submit(ctx context.Context) error {
 	m := r.member
 	if m.hooksCtx.Err() != nil {
@@ -259,11 +259,11 @@ func (m *member) logIgnoredOptions(ctx context.Context) {
 // The delay doubles after each search.
 const discoveryDelay = 300 * time.Millisecond
 
-// discoverPeers searches for gossip seeds until a live peer is known or ctx is canceled. Gossip
+// discoverPeers searches for gossip seeds until the node has found its cluster or ctx is canceled. Gossip
 // alone may find none, because all peers may have changed their addresses while this node was down.
 func (r *registration) discoverPeers(ctx context.Context) {
 	m := r.member
-	for delay := discoveryDelay; wakeup.Sleep(ctx, delay) && !m.peers.hasLivePeer(); delay *= 2 {
+	for delay := discoveryDelay; wakeup.Sleep(ctx, delay) && !m.peers.hasFoundCluster(); delay *= 2 {
 		r.unapplied.refresh(m.store)
 		m.joiner.RequestSeeds(ctx, m.client, m.peers.candidateServerAddrs(&r.unapplied), m.gossip.AddSeeds)
 	}

@@ -105,6 +105,29 @@ func TestStorageNone_StartsInOrderAfterAllNodesHaveStopped(t *testing.T) {
 	}
 }
 
+// The last voter needs nobody for a quorum, so the nodes that have started before it must keep searching for it.
+func TestStorageNone_EarlyNodesFindTheLastVoter(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 5, declareRoute, withoutStorage, func(i int, o *clusterkit.Options) {
+			o.GossipAddr = fmt.Sprintf("10.0.0.%d:0", i+1) // Like a pod, each process has a new address.
+			if i == 0 {
+				o.Bootstrap, o.JoinAddr = true, ""
+			}
+		})
+		stopInWaves(t, c, [][]int{{4}, {3}})
+		time.Sleep(2 * time.Minute) // After HealAfter, the cluster no longer calls these two.
+		stopInWaves(t, c, [][]int{{2}, {1}, {0}})
+		c.Restart(3, 4)
+		c.Restart(0)
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for _, i := range c.Running() {
+			must(t, c.Node(i).WaitReady(ctx))
+		}
+	})
+}
+
 func TestStorageNone_FormerVoterPreventsASecondCluster(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 3, declareRoute, withoutStorage, func(i int, o *clusterkit.Options) {
