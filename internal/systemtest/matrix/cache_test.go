@@ -33,6 +33,7 @@ type database struct {
 
 // nextRows returns a row to change and a row to read. Each takes all rows in turn.
 func (d *database) nextRows() (changed, read int) {
+	const readStride = 7919 // a prime, so that the reads reach every row
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.turns++

@@ -3,6 +3,7 @@ package matrix
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -86,13 +87,10 @@ func (l *load) launch() {
 			return
 		}
 		if keys := l.world.ledger.keys(); len(keys) > 0 {
-			_ = l.read(e, keys[int(l.lastTurn.Load())*readStride%len(keys)]) // The audit reads all keys again.
+			_ = l.read(e, keys[rand.N(len(keys))]) // The audit reads all keys again.
 		}
 	})
 }
-
-// readStride is a prime that spreads the background reads over old and new keys.
-const readStride = 7919
 
 func (l *load) newKey() string { return fmt.Sprintf("key-%05d", l.lastKey.Add(1)) }
 
