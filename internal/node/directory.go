@@ -127,7 +127,7 @@ func (d *directory) hasLivePeer() bool { return len(d.livePeers()) > 0 }
 
 // hasFoundCluster reports whether the node can stop searching for peers. A new node needs only one, because it has
 // joined through a member. A restarted node also needs a leader: two that start early may find each other, while the
-// voters that start later have a quorum without them, and so search for nobody.
+// voters that start later have a quorum without them, and so do not search.
 func (d *directory) hasFoundCluster() bool {
 	leader, _ := d.store.Leader()
 	isNew := len(d.store.Servers()) == 0

@@ -105,7 +105,7 @@ func TestStorageNone_StartsInOrderAfterAllNodesHaveStopped(t *testing.T) {
 	}
 }
 
-// The last voter needs nobody for a quorum, so the nodes that have started before it must keep searching for it.
+// The last voter is a quorum by itself, so the nodes that have started before it must keep searching for it.
 func TestStorageNone_EarlyNodesFindTheLastVoter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOwnerCluster(t, 5, declareRoute, withoutStorage, func(i int, o *clusterkit.Options) {

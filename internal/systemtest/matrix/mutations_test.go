@@ -135,7 +135,7 @@ var mutations = []mutation{
 	{
 		defect: "an evicted follower becomes a learner, and stays one",
 		edits:  []edit{{"replica/internal/replication/lag/membership.go", "case AskLagging:", "case AskNothing:"}},
-		cell: "tables/distant-node/3-nodes", symptom: "FAILED: (split|drain|the verification)",
+		cell:   "tables/distant-node/3-nodes", symptom: "FAILED: (split|drain|the verification)",
 	},
 	{
 		defect: "the store of a primary that is cut off marks all its replicas out of sync",
