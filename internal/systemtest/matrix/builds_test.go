@@ -3,6 +3,7 @@ package matrix
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -51,7 +52,14 @@ func upgrade(w *world) {
 	w.expectMigrated()
 }
 
+// raiseVersion first removes the members that earlier events have stopped for good. The cluster would refuse the
+// upgrade, because they could return with the old build.
 func (w *world) raiseVersion() {
+	for _, n := range w.topology().Nodes {
+		if i := nodeNumber(n.ID); !slices.Contains(w.cluster.Running(), i) {
+			w.removeByForce(i)
+		}
+	}
 	w.operate("upgrade", func() error { return w.machines(w.anyNode()).entries.upgrade(w.within(operationLimit)) })
 }
 
