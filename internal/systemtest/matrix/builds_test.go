@@ -52,7 +52,7 @@ func upgrade(w *world) {
 	w.expectMigrated()
 }
 
-// raiseVersion first removes the members that earlier events have stopped for good. The cluster would refuse the
+// raiseVersion first removes the members that earlier events have stopped permanently. The cluster would refuse the
 // upgrade, because they could return with the old build.
 func (w *world) raiseVersion() {
 	for _, n := range w.topology().Nodes {
