@@ -332,3 +332,17 @@ func TestExample_Hooks(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, testLostDisk)
 }
+
+func TestRestart_KeepsTheAddressesOfANode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		cluster := clustertest.NewCluster(t, 3, declareSessions)
+		before := cluster.Node(1).Snapshot().Node("node-1")
+		cluster.Kill(1)
+		cluster.Restart(1)
+		cluster.WaitHealthy()
+		after := cluster.Node(1).Snapshot().Node("node-1")
+		if after.RaftAddr != before.RaftAddr || after.GossipAddr != before.GossipAddr {
+			t.Errorf("the node was %+v, and is now %+v", before, after)
+		}
+	})
+}

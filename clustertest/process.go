@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
-// clusterPort is the port that a node gets when it first asks for any port. It is the same after a restart.
+// clusterPort is the port that a node gets when it asks for any port, if it is free. A restart thus keeps the address.
 const clusterPort = "9001"
 
 var errKilled = errors.New("clustertest: the node was killed")
@@ -47,8 +47,7 @@ type processNetwork struct {
 	crashed chan struct{}
 
 	// mu orders the opening of sockets and the crash.
-	mu             sync.Mutex
-	hasClusterPort bool
+	mu sync.Mutex
 }
 
 func newProcessNetwork(host *simnet.Host) *processNetwork {
@@ -80,10 +79,11 @@ func (n *processNetwork) Listen(addr string) (net.Listener, error) {
 	if n.hasCrashed() {
 		return nil, errKilled
 	}
-	if host, anyPort := strings.CutSuffix(addr, ":0"); anyPort && !n.hasClusterPort {
-		addr = net.JoinHostPort(host, clusterPort)
+	if host, anyPort := strings.CutSuffix(addr, ":0"); anyPort {
+		if listener, err := n.host.Listen(net.JoinHostPort(host, clusterPort)); err == nil {
+			return listener, nil
+		}
 	}
-	n.hasClusterPort = n.hasClusterPort || strings.HasSuffix(addr, ":"+clusterPort)
 	return n.host.Listen(addr)
 }
 
