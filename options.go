@@ -100,7 +100,8 @@ type Options struct {
 	//
 	//   - StorageDurable, the default, is for data on the node's disk. The partition waits for those nodes.
 	//   - StorageVolatile is for data in memory, which a restarted node copies again. The partition starts
-	//     empty. OnEvent, the log and the metric clusterkit_data_losses_total report that.
+	//     empty. OnEvent, the log and the metric clusterkit_data_losses_total report that. It first waits
+	//     for an in-sync node whose exit the leader has not seen, because that node may only be cut off.
 	//   - StorageNone is for a program with only routes, jobs or caches, or with its data in an external
 	//     database. The partition continues on any other node.
 	//

@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // failures are events that no operator has planned.
@@ -142,6 +145,9 @@ func cutBetweenFollowers(w *world) {
 // leader is killed, so it returns.
 func lostQuorum(w *world) {
 	nodes := append(w.followers()[:(w.size-1)/2], w.leader())
+	survives := func(r topology.Replica) bool { return !slices.Contains(nodes, nodeNumber(r.Node)) }
+	losesAllReplicas := func(p *clusterkit.Partition) bool { return !slices.ContainsFunc(p.Replicas, survives) }
+	losesData := w.feature.isVolatile() && slices.ContainsFunc(w.topology().Partitions, losesAllReplicas)
 	w.kill(nodes...)
 	began := time.Now()
 	survivors := w.cluster.Running()
@@ -149,9 +155,14 @@ func lostQuorum(w *world) {
 	w.pass(5 * time.Second)
 	returning := nodes[:max(1, len(nodes)-1)]
 	w.start(returning...)
+	startTheRest := func() { w.start(except(nodes, w.cluster.Running()...)...) }
+	if losesData && slices.Contains(returning, w.leader()) {
+		// This leader has not seen the crash. The last node may only be cut off, with the data in its memory.
+		startTheRest()
+	}
 	w.expectService()
 	w.expectReportedOutage(survivors, began)
-	w.start(except(nodes, returning...)...)
+	startTheRest()
 }
 
 func powerFailure(w *world) {
