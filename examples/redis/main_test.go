@@ -199,7 +199,7 @@ func TestRedis_RefusesAWriteWithOneCopy(t *testing.T) {
 	}))
 }
 
-func TestRedis_ARefusedWriteLeavesTheReplicasInSync(t *testing.T) {
+func TestRedis_APrimaryThatReachesNoReplicaMarksAllButOne(t *testing.T) {
 	t.Parallel()
 	ctx, d := deploy(t)
 	before, err := d.Topology(ctx)
@@ -216,13 +216,18 @@ func TestRedis_ARefusedWriteLeavesTheReplicasInSync(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "too few servers") {
 		t.Fatalf("got %v, want a refusal", err)
 	}
-	after, err := d.Topology(ctx)
-	must(t, err)
-	for _, p := range after.Cluster.PartitionMap.Partitions {
-		if len(p.Learners) > 0 {
-			t.Errorf("%v can no longer take over %s", p.Learners, p.ID)
+	must(t, cluster.Poll(ctx, "one replica that reports the fault, and one that can take over", func() error {
+		after, err := d.Topology(ctx)
+		must(t, err)
+		var learners []string
+		for _, p := range after.Cluster.PartitionMap.Partitions {
+			learners = append(learners, p.Learners...)
 		}
-	}
+		if len(learners) != 1 {
+			return fmt.Errorf("the learners are %v", learners)
+		}
+		return nil
+	}))
 }
 
 func TestRedis_WaitsForAnOperatorAfterAllServersRestart(t *testing.T) {

@@ -26,6 +26,8 @@ const (
 	tombstone = "-"
 )
 
+var errTooFewCopies = errors.New("the write is on too few servers, and may be lost: repeat it when more are in sync")
+
 //go:embed store.lua
 var scriptSource string
 var script = redis.NewScript(scriptSource)
@@ -95,15 +97,24 @@ func (s *store) replicate(ctx context.Context, t clusterkit.FencingToken, lastCo
 			copies++
 		}
 	}
-	if copies < minCopies { // This node may be the faulty one, so the others must stay able to replace it.
-		return errors.New("the write is on too few servers, and may be lost: repeat it when more are in sync")
-	}
 	for _, nodeID := range missed {
+		if len(missed) > 1 && isLastSuccessor(s.ck.Snapshot().Partitions[t.Partition], nodeID) {
+			return errTooFewCopies // This node may be the faulty one, so another must stay able to replace it.
+		}
 		if err := s.ck.MarkOutOfSync(ctx, t, nodeID); err != nil {
 			return err
 		}
 	}
+	if copies < minCopies {
+		return errTooFewCopies
+	}
 	return nil
+}
+
+// isLastSuccessor reports whether a node has the only in-sync replica besides the primary's.
+func isLastSuccessor(p *clusterkit.Partition, nodeID string) bool {
+	replica := p.Replica(nodeID)
+	return p.InSync() == 2 && replica != nil && replica.State == topology.ReplicaInSync
 }
 
 // onTransition needs no server to give up a role, so the roles can leave a node whose server is down.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -229,16 +230,29 @@ func (s *hookStore) write(ctx context.Context, token clusterkit.FencingToken, ke
 		sends.Go(func() { delivered[i] = s.deliver(ctx, replica.ID, p, message) })
 	}
 	sends.Wait()
-	if len(replicas) > 1 && !slices.Contains(delivered, true) {
-		return errors.New("no replica responds, so the fault is probably on this node")
-	}
-	var errs []error
+	var missed []string
 	for i, replica := range replicas {
 		if !delivered[i] {
-			errs = append(errs, s.node.MarkOutOfSync(ctx, token, replica.ID))
+			missed = append(missed, replica.ID)
 		}
 	}
-	return errors.Join(errs...)
+	return s.markMissed(ctx, token, missed)
+}
+
+// markMissed marks the replicas that lack a write. If there are several, it keeps one that can replace this node.
+func (s *hookStore) markMissed(ctx context.Context, token clusterkit.FencingToken, missed []string) error {
+	for _, nodeID := range missed {
+		p := s.node.Snapshot().Partitions[token.Partition]
+		replica := p.Replica(nodeID)
+		isLastSuccessor := p.InSync() == 2 && replica != nil && replica.State == topology.ReplicaInSync
+		if len(missed) > 1 && isLastSuccessor {
+			return errors.New("no replica responds, so the fault is probably on this node")
+		}
+		if err := s.node.MarkOutOfSync(ctx, token, nodeID); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // deliver sends a write to a replica of p. It returns false if the replica still needs it after replicaLimit.

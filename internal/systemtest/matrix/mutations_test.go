@@ -139,7 +139,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "the store of a primary that is cut off marks all its replicas out of sync",
-		edits:  []edit{{"internal/systemtest/matrix/hookstore_test.go", "if len(replicas) > 1 &&", "if false &&"}},
+		edits:  []edit{{"internal/systemtest/matrix/hookstore_test.go", "if len(missed) > 1 &&", "if false &&"}},
 		cell:   "durable-hooks/reaches-only-leader/5-nodes", symptom: "until the other nodes have taken over",
 	},
 	{

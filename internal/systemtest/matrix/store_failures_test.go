@@ -12,6 +12,7 @@ import (
 var storeFailures = []event{
 	{name: "store-down", shortSize: 3, needs: []requirement{ownStore}, play: storeDown},
 	{name: "store-down-unreported", shortSize: 3, needs: []requirement{ownStore, allOnAll}, play: storeDownUnreported},
+	{name: "replica-stores-down", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: replicaStoresDown},
 	{name: "all-stores-down", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: allStoresDown},
 	{name: "store-restarts-empty", shortSize: 3, needs: []requirement{ownStore}, play: storeRestartsEmpty},
 }
@@ -72,6 +73,14 @@ func storeDownUnreported(w *world) {
 	w.pass(30 * time.Second)
 	w.expectService()
 	w.setStores(clusterkit.ImpairmentNone, node)
+}
+
+// replicaStoresDown leaves a partition with only the store of its primary, which must go on alone.
+func replicaStoresDown(w *world) {
+	replicas := w.replicasOfAPartition()[1:]
+	w.setStores(clusterkit.ImpairmentStoreDown, replicas...)
+	w.expectService()
+	w.setStores(clusterkit.ImpairmentNone, replicas...)
 }
 
 func allStoresDown(w *world) {
