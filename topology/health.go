@@ -109,7 +109,8 @@ const (
 	// ProblemDisconnected means that a node has failed to connect to an active node for a second, or has missed its
 	// heartbeats for three, so all calls to that node fail.
 	ProblemDisconnected ProblemKind = "disconnected"
-	// ProblemRecovering follows a loss of quorum, until every primary has confirmed that it serves.
+	// ProblemRecovering follows a loss of quorum, until every primary has confirmed that it serves. A node that
+	// has just restarted also reports it, for up to 3 s, while it has not found the process of an active node.
 	ProblemRecovering ProblemKind = "recovering"
 	// ProblemUnderReplicated means that partitions have fewer in-sync replicas than the replication factor.
 	ProblemUnderReplicated ProblemKind = "under_replicated"

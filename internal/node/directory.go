@@ -134,6 +134,15 @@ func (d *directory) hasFoundCluster() bool {
 	return d.hasLivePeer() && (isNew || leader != "")
 }
 
+// listsFormerProcess reports whether the topology has an active node that gossip has not found, or has found with a
+// newer process.
+func (d *directory) listsFormerProcess() bool {
+	return slices.ContainsFunc(d.topology().Nodes, func(n *topology.Node) bool {
+		gossiped, isKnown := d.gossip.Member(n.UUID)
+		return n.State == topology.NodeActive && (!isKnown || gossiped.Incarnation > n.Incarnation)
+	})
+}
+
 // authenticateConn calls authenticateCaller for the remote end of a stream.
 func (d *directory) authenticateConn(conn net.Conn, uuids ...string) error {
 	return d.authenticateCaller(d.port.RemoteCaller(conn), uuids...)

@@ -99,13 +99,21 @@ func (n *Node) Disconnected() []string {
 // Observations returns what this node knows about the cluster's health besides its topology. It does not block.
 func (n *Node) Observations() health.Observations {
 	seen := health.Observations{
-		Node: n.ID(), NoQuorum: !n.member.hasQuorum(), Recovering: n.failovers.IsRecovering(),
+		Node: n.ID(), NoQuorum: !n.member.hasQuorum(), Recovering: n.isRecovering(),
 		Disconnected: n.Disconnected(),
 	}
 	if seen.NoQuorum {
 		seen.NoQuorumCause = n.Readiness.explainNoQuorum()
 	}
 	return seen
+}
+
+// isRecovering reports whether the topology may still hide the failures of a lost quorum. After a power failure, no
+// process has seen the loss. A node that has just restarted therefore compares the topology with gossip.
+func (n *Node) isRecovering() bool {
+	m := n.member.Load()
+	hasJustRestarted := m != nil && m.identity.Incarnation() > 1 && n.failovers.IsStarting()
+	return n.failovers.IsRecovering() || hasJustRestarted && m.peers.listsFormerProcess()
 }
 
 // Health returns the cluster's health as this node sees it.

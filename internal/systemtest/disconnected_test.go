@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -67,4 +68,44 @@ func TestHealth_NamesAnActiveNodeThatCannotBeDialed(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		wantHealth("after the node has failed", clusterkit.Degraded)
 	})
+}
+
+// After a power failure, the new leader waits for the old leases. Until then, the topology lists the old processes.
+func TestHealth_IsNotHealthyWhileTheTopologyListsAFormerProcess(t *testing.T) {
+	for name, restarted := range map[string][]int{"most nodes restart": {0}, "all nodes restart": {0, 1}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newOwnerCluster(t, 3, declareRoute, withoutStorage, func(i int, o *clusterkit.Options) {
+					o.ForwardOnly, o.NonVoter = i == 2, i > 0
+					o.Config.ReplicationFactor = 2
+				})
+				time.Sleep(61 * time.Second)
+				must(t, c.Stop(2)) // It has no lease to wait for, so it is the first to register again.
+				before := c.Node(0).Snapshot()
+				c.Kill(0, 1)
+				c.Restart(2)
+				witness := c.Node(2)
+				var checks sync.WaitGroup
+				defer checks.Wait()
+				checks.Go(func() { wantNotHealthyWithFormerProcesses(t, witness, before) })
+				c.Restart(restarted...)
+			})
+		})
+	}
+}
+
+// wantNotHealthyWithFormerProcesses watches a node for five seconds. All processes in before have ended.
+func wantNotHealthyWithFormerProcesses(t *testing.T, witness *clusterkit.ClusterKit, before *clusterkit.Topology) {
+	for range 100 {
+		time.Sleep(50 * time.Millisecond)
+		if witness.Health().Status != clusterkit.Healthy {
+			continue
+		}
+		for _, n := range witness.Snapshot().Nodes {
+			if n.State == topology.NodeActive && n.Incarnation == before.Node(n.ID).Incarnation {
+				t.Errorf("the cluster is healthy, although it counts on a process of %s that has ended", n.ID)
+				return
+			}
+		}
+	}
 }

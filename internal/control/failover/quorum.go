@@ -101,6 +101,14 @@ func (r *Recorder) IsRecovering() bool {
 	return last != nil && !last.IsServed && r.find(last.ID) != nil
 }
 
+// IsStarting reports whether this process has only just joined a quorum, or not yet. The cluster may then still
+// discover failures that happened before the process began.
+func (r *Recorder) IsStarting() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.quorum.wasStartingAt(time.Now())
+}
+
 // applyOwnAbsence handles a commit during which this process is not active.
 func (r *Recorder) applyOwnAbsence() {
 	r.quorum.isMarkedDown = true
