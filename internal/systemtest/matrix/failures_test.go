@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // failures are events that no operator has planned.
@@ -145,7 +144,7 @@ func cutBetweenFollowers(w *world) {
 // leader is killed, so it returns.
 func lostQuorum(w *world) {
 	nodes := append(w.followers()[:(w.size-1)/2], w.leader())
-	survives := func(r topology.Replica) bool { return !slices.Contains(nodes, nodeNumber(r.Node)) }
+	survives := func(r clusterkit.Replica) bool { return !slices.Contains(nodes, nodeNumber(r.Node)) }
 	losesAllReplicas := func(p *clusterkit.Partition) bool { return !slices.ContainsFunc(p.Replicas, survives) }
 	losesData := w.feature.isVolatile() && slices.ContainsFunc(w.topology().Partitions, losesAllReplicas)
 	w.kill(nodes...)

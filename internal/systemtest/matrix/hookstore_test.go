@@ -17,7 +17,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -244,7 +243,7 @@ func (s *hookStore) markMissed(ctx context.Context, token clusterkit.FencingToke
 	for _, nodeID := range missed {
 		p := s.node.Snapshot().Partitions[token.Partition]
 		replica := p.Replica(nodeID)
-		isLastSuccessor := p.InSync() == 2 && replica != nil && replica.State == topology.ReplicaInSync
+		isLastSuccessor := p.InSync() == 2 && replica != nil && replica.State == clusterkit.ReplicaInSync
 		if len(missed) > 1 && isLastSuccessor {
 			return errors.New("no replica responds, so the fault is probably on this node")
 		}

@@ -75,8 +75,15 @@ func restartsUnderSkew(w *world) {
 }
 
 // partitionsOfOneNode returns the indexes of the partitions of the node with the most primary roles. They are at least
-// two, because there are more partitions than nodes.
+// two, because there are more partitions than nodes. It first lets suspended nodes get their roles back, because that
+// would spread the partitions without any load.
 func (w *world) partitionsOfOneNode() (most []int) {
+	w.await("no node is suspended", balanceLimit, func() error {
+		if suspended := w.cluster.Node(w.leader()).Health().Find(topology.ProblemSuspended); len(suspended) > 0 {
+			return fmt.Errorf("health reports %v", suspended)
+		}
+		return w.checkSettled()
+	})
 	byPrimary := make(map[string][]int)
 	for _, p := range w.topology().Partitions {
 		byPrimary[p.Primary] = append(byPrimary[p.Primary], p.Index)
