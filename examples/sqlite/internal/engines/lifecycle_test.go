@@ -2,6 +2,7 @@ package engines
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -77,8 +78,14 @@ func testLifecycle[M machine](t *testing.T, open func(string) (M, error), read f
 		finishStep(fmt.Sprint("killed node ", node))
 	}
 
+	check(Retry(func() error {
+		err := cluster.Node(0).Admin().SplitPartitions(t.Context(), 12)
+		if !errors.Is(err, clusterkit.ErrConflict) { // Under load, the planner may begin a move at any time.
+			check(err)
+		}
+		return err
+	}))
 	// The machines divide their states after SplitPartitions has returned, so this kill may interrupt one.
-	check(cluster.Node(0).Admin().SplitPartitions(t.Context(), 12))
 	cluster.Restart(1)
 	finishStep("split")
 
