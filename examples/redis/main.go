@@ -28,10 +28,9 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	s := &store{ck: ck, self: clusterkit.Node{ID: options.NodeID, Services: options.Services}}
-	ck.OnTransition(s.onTransition)
-	if err := s.check(context.Background()); err != nil { // The server may have restarted while the node was down.
-		log.Fatalf("cannot use the server at REDIS_ADDR: %v", err)
+	s, err := newStore(ck, options.Services)
+	if err != nil {
+		log.Fatal(err)
 	}
 	go s.watch(context.Background())
 

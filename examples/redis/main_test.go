@@ -199,37 +199,6 @@ func TestRedis_RefusesAWriteWithOneCopy(t *testing.T) {
 	}))
 }
 
-func TestRedis_APrimaryThatReachesNoReplicaMarksAllButOne(t *testing.T) {
-	t.Parallel()
-	ctx, d := deploy(t)
-	before, err := d.Topology(ctx)
-	must(t, err)
-	// A string in place of a partition's hash makes each replica refuse writes, while its server passes the probe.
-	for _, p := range before.Cluster.PartitionMap.Partitions {
-		for _, nodeID := range p.ReplicaNodes {
-			must(t, d.servers[nodeID].Set(ctx, nodeID+":"+p.ID, "not a hash", 0).Err())
-		}
-	}
-
-	_, err = d.try(ctx, http.MethodPut, "color", "blue")
-
-	if err == nil || !strings.Contains(err.Error(), "too few servers") {
-		t.Fatalf("got %v, want a refusal", err)
-	}
-	must(t, cluster.Poll(ctx, "one replica that reports the fault, and one that can take over", func() error {
-		after, err := d.Topology(ctx)
-		must(t, err)
-		var learners []string
-		for _, p := range after.Cluster.PartitionMap.Partitions {
-			learners = append(learners, p.Learners...)
-		}
-		if len(learners) != 1 {
-			return fmt.Errorf("the learners are %v", learners)
-		}
-		return nil
-	}))
-}
-
 func TestRedis_WaitsForAnOperatorAfterAllServersRestart(t *testing.T) {
 	t.Parallel()
 	ctx, d := deploy(t)

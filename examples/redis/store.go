@@ -40,6 +40,21 @@ type store struct {
 	clients  sync.Map      // a *redis.Client for each address
 }
 
+// newStore connects a node that has not started to its server. services is the node's Options.Services.
+func newStore(ck *clusterkit.ClusterKit, services map[string]string) (*store, error) {
+	s := &store{ck: ck, self: clusterkit.Node{ID: ck.GetMyNodeID(), Services: services}}
+	ck.OnTransition(s.onTransition)
+	if err := s.check(context.Background()); err != nil { // The server may have restarted while the node was down.
+		return nil, fmt.Errorf("cannot use the server at REDIS_ADDR: %w", err)
+	}
+	listener, err := ck.Streams().Listen(reachProtocol)
+	if err != nil {
+		return nil, err
+	}
+	go s.serveReachChecks(listener)
+	return s, nil
+}
+
 // call runs an operation of store.lua on the server alongside a node.
 func (s *store) call(
 	ctx context.Context, node clusterkit.Node, operation, partition string, epoch uint64, args ...any,
@@ -98,7 +113,8 @@ func (s *store) replicate(ctx context.Context, t clusterkit.FencingToken, lastCo
 		}
 	}
 	for _, nodeID := range missed {
-		if len(missed) > 1 && isLastSuccessor(s.ck.Snapshot().Partitions[t.Partition], nodeID) {
+		// A partition with only minCopies replicas must mark one, or health would not show that its writes fail.
+		if len(partition.Replicas) > minCopies && isLastSuccessor(s.ck.Snapshot().Partitions[t.Partition], nodeID) {
 			return errTooFewCopies // This node may be the faulty one, so another must stay able to replace it.
 		}
 		if err := s.ck.MarkOutOfSync(ctx, t, nodeID); err != nil {
@@ -121,6 +137,9 @@ func isLastSuccessor(p *clusterkit.Partition, nodeID string) bool {
 func (s *store) onTransition(ctx context.Context, t clusterkit.Transition) error {
 	switch t.After {
 	case clusterkit.RoleLearner:
+		if err := s.checkReachableFrom(ctx, t.Primary.ID); err != nil {
+			return err
+		}
 		return s.copyPartition(ctx, t)
 	case clusterkit.RolePrimary:
 		return s.call(ctx, s.self, "promote", t.PartitionID, t.Epoch, digits(t.Version)).Err()

@@ -50,6 +50,8 @@ type hookStore struct {
 	lastSequence atomic.Uint64
 	// isDown makes the store refuse all calls, like a server next to the node that has stopped.
 	isDown atomic.Bool
+	// cannotDial is a firewall that blocks the connections that this store opens, but not those that it accepts.
+	cannotDial atomic.Bool
 
 	mu      sync.Mutex
 	records map[string]record
@@ -114,6 +116,7 @@ type request struct {
 	Record    record
 	Partition int
 	Version   uint64
+	Learner   string
 }
 
 type response struct {
@@ -149,6 +152,9 @@ func (s *hookStore) askPrimary(ctx context.Context, r request) (response, error)
 }
 
 func (s *hookStore) send(ctx context.Context, nodeID string, r request) (result response, err error) {
+	if s.cannotDial.Load() && r.Op != "write" && r.Op != "read" { // Those come from clients, which take another path.
+		return result, errors.New("a firewall rejects the connection")
+	}
 	stream, err := s.node.Streams().Dial(ctx, nodeID, storeProtocol)
 	if err != nil {
 		return result, err
@@ -208,7 +214,9 @@ func (s *hookStore) handle(ctx context.Context, r request) (result response, err
 			err = s.putFenced(r.Key, r.Record)
 		}
 	case "copy":
-		result.Records, err = s.serveCopy(ctx, r.Partition, r.Version)
+		result.Records, err = s.serveCopy(ctx, r)
+	case "ping":
+		err = s.ping()
 	}
 	return result, err
 }
@@ -272,16 +280,19 @@ func (s *hookStore) deliver(ctx context.Context, nodeID string, p *clusterkit.Pa
 	}
 }
 
-// serveCopy returns the records of a partition to the learner that was added in the given topology version.
+// serveCopy returns the records of a partition to the learner that was added in the topology version r.Version.
 // Once the primary has that version, it sends all later writes to the learner.
-func (s *hookStore) serveCopy(ctx context.Context, partition int, version uint64) (map[string]record, error) {
-	if err := s.node.WaitVersion(ctx, version); err != nil {
+func (s *hookStore) serveCopy(ctx context.Context, r request) (map[string]record, error) {
+	if err := s.node.WaitVersion(ctx, r.Version); err != nil {
 		return nil, err
 	}
-	if !s.node.IsPrimary(s.node.Snapshot().Partitions[partition]) {
+	if !s.node.IsPrimary(s.node.Snapshot().Partitions[r.Partition]) {
 		return nil, clusterkit.ErrNotPrimary
 	}
-	return s.partition(partition), s.ping()
+	if _, err := s.send(ctx, r.Learner, request{Op: "ping"}); err != nil {
+		return nil, err // A learner that cannot receive writes must not count as in sync.
+	}
+	return s.partition(r.Partition), s.ping()
 }
 
 // transition is the OnTransition hook.
@@ -328,7 +339,9 @@ func (s *hookStore) copyPartition(ctx context.Context, t clusterkit.Transition) 
 	}
 	attempt, cancel := context.WithTimeout(ctx, attemptLimit)
 	defer cancel()
-	copied, err := s.send(attempt, t.Primary.ID, request{Op: "copy", Partition: t.Partition, Version: t.Version})
+	copied, err := s.send(attempt, t.Primary.ID, request{
+		Op: "copy", Partition: t.Partition, Version: t.Version, Learner: s.node.GetMyNodeID(),
+	})
 	if err != nil {
 		return err
 	}

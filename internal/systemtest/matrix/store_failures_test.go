@@ -13,6 +13,7 @@ var storeFailures = []event{
 	{name: "store-down", shortSize: 3, needs: []requirement{ownStore}, play: storeDown},
 	{name: "store-down-unreported", shortSize: 3, needs: []requirement{ownStore, allOnAll}, play: storeDownUnreported},
 	{name: "replica-stores-down", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: replicaStoresDown},
+	{name: "store-cannot-dial", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: storeCannotDial},
 	{name: "all-stores-down", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: allStoresDown},
 	{name: "store-restarts-empty", shortSize: 3, needs: []requirement{ownStore}, play: storeRestartsEmpty},
 }
@@ -81,6 +82,17 @@ func replicaStoresDown(w *world) {
 	w.setStores(clusterkit.ImpairmentStoreDown, replicas...)
 	w.expectService()
 	w.setStores(clusterkit.ImpairmentNone, replicas...)
+}
+
+// storeCannotDial lets the replicas fetch copies from a primary that cannot send them writes. Such copies must fail,
+// or the cluster would look healthy. Writes to that primary may fail until the firewall is repaired.
+func storeCannotDial(w *world) {
+	node := w.replicasOfAPartition()[0]
+	w.begin("the store of %s accepts connections, but cannot open any", nodeID(node))
+	w.hookStore(node).cannotDial.Store(true)
+	w.pass(90 * time.Second) // The load checks the health after each failed call.
+	w.hookStore(node).cannotDial.Store(false)
+	w.expectService()
 }
 
 func allStoresDown(w *world) {
