@@ -109,8 +109,9 @@ const (
 	// ProblemDisconnected means that a node has failed to connect to an active node for a second, or has missed its
 	// heartbeats for three, so all calls to that node fail.
 	ProblemDisconnected ProblemKind = "disconnected"
-	// ProblemRecovering follows a loss of quorum, until every primary has confirmed that it serves. A node that
-	// has just restarted also reports it, for up to 3 s, while it has not found the process of an active node.
+	// ProblemRecovering follows a loss of quorum, until every primary has confirmed that it serves. A node also
+	// reports it while the topology lists a process that has been replaced. For up to 3 s after its own restart, it
+	// assumes that of each active node that it has not found.
 	ProblemRecovering ProblemKind = "recovering"
 	// ProblemUnderReplicated means that partitions have fewer in-sync replicas than the replication factor.
 	ProblemUnderReplicated ProblemKind = "under_replicated"

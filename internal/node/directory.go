@@ -134,12 +134,12 @@ func (d *directory) hasFoundCluster() bool {
 	return d.hasLivePeer() && (isNew || leader != "")
 }
 
-// listsFormerProcess reports whether the topology has an active node that gossip has not found, or has found with a
-// newer process.
-func (d *directory) listsFormerProcess() bool {
+// listsFormerProcess reports whether the topology has an active node that gossip has found with a newer process.
+// Just after this node has restarted, one that gossip has not found counts too.
+func (d *directory) listsFormerProcess(hasJustRestarted bool) bool {
 	return slices.ContainsFunc(d.topology().Nodes, func(n *topology.Node) bool {
 		gossiped, isKnown := d.gossip.Member(n.UUID)
-		return n.State == topology.NodeActive && (!isKnown || gossiped.Incarnation > n.Incarnation)
+		return n.State == topology.NodeActive && (hasJustRestarted && !isKnown || gossiped.Incarnation > n.Incarnation)
 	})
 }
 

@@ -108,12 +108,12 @@ func (n *Node) Observations() health.Observations {
 	return seen
 }
 
-// isRecovering reports whether the topology may still hide the failures of a lost quorum. After a power failure, no
-// process has seen the loss. A node that has just restarted therefore compares the topology with gossip.
+// isRecovering reports whether the topology may still hide the failures of a lost quorum. No process sees the loss
+// if all nodes fail, or if they return quickly. Each node therefore also compares the topology with gossip.
 func (n *Node) isRecovering() bool {
 	m := n.member.Load()
 	hasJustRestarted := m != nil && m.identity.Incarnation() > 1 && n.failovers.IsStarting()
-	return n.failovers.IsRecovering() || hasJustRestarted && m.peers.listsFormerProcess()
+	return n.failovers.IsRecovering() || m != nil && m.peers.listsFormerProcess(hasJustRestarted)
 }
 
 // Health returns the cluster's health as this node sees it.

@@ -94,7 +94,22 @@ func TestHealth_IsNotHealthyWhileTheTopologyListsAFormerProcess(t *testing.T) {
 	}
 }
 
-// wantNotHealthyWithFormerProcesses watches a node for five seconds. All processes in before have ended.
+// Most nodes return so quickly that the survivor never reports the loss of quorum.
+func TestHealth_OfASurvivorIsNotHealthyWhileTheTopologyListsAFormerProcess(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOwnerCluster(t, 3, declareRoute, withoutStorage)
+		time.Sleep(61 * time.Second)
+		survivor := c.Node(2)
+		before := survivor.Snapshot()
+		c.Kill(0, 1)
+		var checks sync.WaitGroup
+		defer checks.Wait()
+		checks.Go(func() { wantNotHealthyWithFormerProcesses(t, survivor, before) })
+		c.Restart(0, 1)
+	})
+}
+
+// wantNotHealthyWithFormerProcesses watches a node for five seconds. The processes of its peers in before have ended.
 func wantNotHealthyWithFormerProcesses(t *testing.T, witness *clusterkit.ClusterKit, before *clusterkit.Topology) {
 	for range 100 {
 		time.Sleep(50 * time.Millisecond)
@@ -102,7 +117,8 @@ func wantNotHealthyWithFormerProcesses(t *testing.T, witness *clusterkit.Cluster
 			continue
 		}
 		for _, n := range witness.Snapshot().Nodes {
-			if n.State == topology.NodeActive && n.Incarnation == before.Node(n.ID).Incarnation {
+			isPeer := n.ID != witness.GetMyNodeID()
+			if isPeer && n.State == topology.NodeActive && n.Incarnation == before.Node(n.ID).Incarnation {
 				t.Errorf("the cluster is healthy, although it counts on a process of %s that has ended", n.ID)
 				return
 			}
