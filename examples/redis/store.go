@@ -113,8 +113,9 @@ func (s *store) replicate(ctx context.Context, t clusterkit.FencingToken, lastCo
 		}
 	}
 	for _, nodeID := range missed {
-		// A partition with only minCopies replicas must mark one, or health would not show that its writes fail.
-		if len(partition.Replicas) > minCopies && isLastSuccessor(s.ck.Snapshot().Partitions[t.Partition], nodeID) {
+		// With a replication factor of 2, only a mark lets health show that the writes fail.
+		latest := s.ck.Snapshot()
+		if latest.Config.ReplicationFactor > 2 && isLastSuccessor(latest.Partitions[t.Partition], nodeID) {
 			return errTooFewCopies // This node may be the faulty one, so another must stay able to replace it.
 		}
 		if err := s.ck.MarkOutOfSync(ctx, t, nodeID); err != nil {

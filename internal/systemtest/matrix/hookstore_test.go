@@ -252,7 +252,7 @@ func (s *hookStore) markMissed(ctx context.Context, token clusterkit.FencingToke
 		p := s.node.Snapshot().Partitions[token.Partition]
 		replica := p.Replica(nodeID)
 		isLastSuccessor := p.InSync() == 2 && replica != nil && replica.State == clusterkit.ReplicaInSync
-		if len(missed) > 1 && isLastSuccessor {
+		if len(missed) > 1 && isLastSuccessor && s.node.Snapshot().Config.ReplicationFactor > 2 {
 			return errors.New("no replica responds, so the fault is probably on this node")
 		}
 		if err := s.node.MarkOutOfSync(ctx, token, nodeID); err != nil {
