@@ -70,7 +70,8 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 // when the replica has failed to accept a write. The primary may acknowledge that write only after
 // MarkOutOfSync returns nil, because until then the replica could become the primary. If several replicas
 // miss a write, fail it rather than mark the last one that is in sync: this node may be the faulty one,
-// and only an in-sync replica can replace it.
+// and only an in-sync replica can replace it. With a replication factor of 2, always mark the replica,
+// because Health would otherwise not show the fault.
 //
 // The replica's hook is then called to copy the partition again, and the replica is back in sync when the hook
 // succeeds. A learner restarts its copy, because the data that it has copied may be missing the write.
