@@ -102,8 +102,8 @@ func (a Admin) UnpinPartition(ctx context.Context, partitionID string) error {
 	return a.operator.UnpinPartition(ctx, partitionID)
 }
 
-// ResetReplica lets a replica in the state ReplicaError try to copy its partition again.
-// Replica.Problem holds the error that stopped it.
+// ResetReplica starts the copy of a replica in the state ReplicaOut now. The leader would otherwise
+// wait for a free slot of Settings.NodeCopies, and for up to 30 s after a failure.
 func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) error {
 	return a.operator.ResetReplica(ctx, partitionID, nodeID)
 }

@@ -45,6 +45,7 @@ import (
 //	WEIGHT               Weight                      2
 //	FORWARD_ONLY         ForwardOnly                 true
 //	NON_VOTER            NonVoter                    true
+//	SLOW_STORE           SlowStoreThreshold          200ms
 //	WITHDRAW             Withdraw                    4s
 //	LOG_LEVEL            Logger, as text on stderr   debug, info, warn or error
 //	CLUSTER_NAME         Config.ClusterName          orders
@@ -142,6 +143,7 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"WEIGHT", "Weight", into(&o.Weight, parseCount)},
 		{"FORWARD_ONLY", "ForwardOnly", into(&o.ForwardOnly, parseBool)},
 		{"NON_VOTER", "NonVoter", into(&o.NonVoter, parseBool)},
+		{"SLOW_STORE", "SlowStoreThreshold", into(&o.SlowStoreThreshold, parseDuration)},
 		{"WITHDRAW", "Withdraw", into(&o.Withdraw, parseDuration)},
 		{"LOG_LEVEL", "Logger", into(&o.Logger, parseLogLevel)},
 		{"CLUSTER_NAME", "Config.ClusterName", into(&o.Config.ClusterName, parseText)},

@@ -117,7 +117,8 @@ func (c *ClusterKit) OnEvent(f func(topology.Event)) {
 //	             In a planned move, returning nil transfers the primary role. The move does not
 //	             wait for a store that is reported as down, or whose hook keeps failing.
 //	RoleLeaving  Keep the data. Another node has replaced this one, but not all nodes know yet.
-//	RoleError    Copying failed too many times and is not retried. Keep any older data.
+//	RoleOut      Keep the data, and do not act as the primary. The replica may lack writes, and gets
+//	             none. RoleLearner follows when it is the replica's turn to copy.
 //	RoleNone     Delete the data.
 type Transition struct {
 	// PartitionID is "partition-" followed by Partition.
@@ -153,7 +154,7 @@ type Transition struct {
 	// Resumed means that the assignment is older than this process or this hook, so the
 	// application may have handled it before.
 	Resumed bool
-	// Attempt counts the calls for this assignment, starting at 1.
+	// Attempt counts the calls for this assignment, starting at 1. A copy that is retried keeps counting.
 	Attempt int
 }
 

@@ -108,6 +108,11 @@ type Options struct {
 	// Start returns ErrInvalid if a program with StorageNone declares a store: a table, a state machine, locks,
 	// OnPartitionChange, OnTransition or OnPosition.
 	Storage Storage
+	// SlowStoreThreshold is how much longer than the others a follower may take in [ClusterKit.Replicate].
+	// A follower that exceeds it, and takes three times as long, is marked out of sync once it has kept
+	// writes waiting for 3 s. The last follower stays, as does the last one outside the primary's zone.
+	// Raise it above the round trip to a distant third zone that should keep its copies. Default: 50 ms.
+	SlowStoreThreshold time.Duration
 	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps
 	// serving while load balancers detect this and stop sending it requests. Set it to their probe
 	// interval times their failure threshold. Stop waits for at most 4.5 s of it, so use Run or
@@ -447,6 +452,8 @@ func internalOptions(o Options) config.Options {
 		TracerProvider:  o.TracerProvider,
 		Network:         o.Network,
 		Clock:           o.Clock,
+
+		SlowStoreThreshold: o.SlowStoreThreshold,
 	}
 	converted.Roles = convertEach(o.Security.Roles, internalRole)
 	converted.ClientLimits = access.Limits(o.Security.ClientLimits)

@@ -27,9 +27,12 @@ type FencingToken struct {
 // loses the partition. A gap in a short lease does not cancel it, so a node that is cut off notices
 // the loss up to 300 ms after its last renewal, when a new primary may already serve.
 //
-// Write does not store or replicate anything, and Settings.MinInSyncReplicas does not apply to it.
-// If the data is on the nodes, the write function must bring it to each node of GetReplicas, or
-// call MarkOutOfSync for that node. docs/own-storage.md has the rules.
+// Write does not store or replicate anything. If the data is on the nodes, the write function stores
+// it and then calls [ClusterKit.Replicate]. docs/own-storage.md has the rules.
+//
+// The partition must have Settings.MinInSyncReplicas in-sync replicas before and after the call. There
+// is no minimum for a program without tables and data hooks, such as one with StorageNone, or for the
+// writes that OnTransition makes while it promotes the partition.
 //
 // Writes of the same key run one at a time, and writes of different keys run concurrently.
 // A planned move waits up to three seconds for the writes in flight.
@@ -38,8 +41,9 @@ type FencingToken struct {
 //   - A *NotPrimaryError if another node owns the partition, or if for five seconds it has no
 //     owner or OnTransition has not succeeded for RolePrimary. The write function was not called.
 //   - ErrNotReady, ErrStopped or ctx.Err() while waiting. The write function was not called.
-//   - ErrUnknown if the node lost the partition during the call. The value may or may not be
-//     stored, so retry the write.
+//   - ErrUnavailable if the partition lacks its minimum. The write function was not called.
+//   - ErrUnknown if the node lost the partition, or the partition lost its minimum, during the call.
+//     The value may or may not be stored, so retry the write.
 //   - The error of write. If that claims that nothing was done, as ErrUnavailable, ErrNotPrimary,
 //     ErrConflict and ErrInvalid do, it matches ErrUnknown instead, because write may have stored
 //     the value before that step failed. Your own errors still match.
@@ -54,7 +58,7 @@ func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.C
 // before Read was called, and possibly a write in flight.
 //
 // Read may call read more than once, so use the result only after Read has returned.
-// The errors are those of Write, except for ErrUnknown.
+// The errors are those of Write, except for ErrUnknown. Read needs no minimum of replicas.
 func (c *ClusterKit) Read(ctx context.Context, key string, read func(*Partition) error) error {
 	return c.node.Ownership.Read(ctx, key, read)
 }
@@ -66,16 +70,36 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 	return FencingToken(token), err
 }
 
-// MarkOutOfSync removes a replica from the in-sync set of a partition that this node owns. Call it
-// when the replica has failed to accept a write. The primary may acknowledge that write only after
-// MarkOutOfSync returns nil, because until then the replica could become the primary. If several replicas
-// miss a write, fail it rather than mark the last one that is in sync: this node may be the faulty one,
-// and only an in-sync replica can replace it. With a replication factor of 2, always mark the replica,
-// because Health would otherwise not show the fault.
+// Replicate brings a change to the other replicas of the token's partition. Call it in the function of
+// [ClusterKit.Write], after this node has stored the change, and return its error.
 //
-// The replica's hook is then called to copy the partition again, and the replica is back in sync when the hook
-// succeeds. A learner restarts its copy, because the data that it has copied may be missing the write.
-// Each restart is a Raft commit. A node avoids them by reporting ImpairmentStoreDown.
+// It calls send concurrently for each node of GetReplicas. Send returns nil once that node has stored
+// the change. Replicate marks a node out of sync if send fails or panics, or if the node is lastingly
+// slower than the others; see Options.SlowStoreThreshold. It returns nil when every replica that could
+// become the primary has the change, and they are at least Settings.MinInSyncReplicas.
+//
+// Canceling ctx does not stop the change between two replicas. Each send has five seconds, or until the
+// deadline of ctx if that is later, and may set a shorter timeout itself. Replicate cancels a send that
+// it no longer needs, and does not wait for it, so do not reuse the memory that send reads.
+//
+// The error is ErrInvalid for a bad argument. Any other matches ErrUnknown, because some replicas may
+// have the change, and also the error of a failed send. It is safe to repeat the call.
+func (c *ClusterKit) Replicate(
+	ctx context.Context, token FencingToken, send func(ctx context.Context, to Node) error,
+) error {
+	return c.node.Ownership.Replicate(ctx, node.Token(token), send)
+}
+
+// MarkOutOfSync takes a replica out that has missed a write to a partition which this node owns. Only a
+// store that cannot use [ClusterKit.Replicate] needs it. The primary may acknowledge the write only after
+// MarkOutOfSync returns nil, because until then the replica could become the primary.
+//
+// The replica gets no more writes until the leader starts its copy, and is back in sync when its hook has
+// succeeded. A learner must begin its copy again, because the data that it has copied may lack the write.
+//
+// MarkOutOfSync returns ErrUnavailable rather than leave fewer than Settings.MinInSyncReplicas in sync. This
+// node may be the faulty one, and only an in-sync replica can replace it. Fail the write then. A store that
+// has already acknowledged it must keep the change, and send it again. Marking a learner is never refused.
 //
 // The error is ErrNotPrimary if the token's epoch has ended, ErrInvalid, ErrUnavailable or
 // ErrUnknown. It is safe to repeat the call, and concurrent writes may all make it for one replica.

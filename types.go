@@ -96,14 +96,14 @@ type Partition = topology.Partition
 //
 // Fields:
 //   - Node string: the node's ID.
-//   - State ReplicaState: whether the replica is copying, in-sync, lagging, leaving or failed.
+//   - State ReplicaState: whether the replica is copying, in-sync, lagging, leaving or out.
 //   - Session uint64: identifies the current attempt to copy the partition or to leave it.
-//   - Problem string: the error that last put the replica into ReplicaError, until it has a complete copy.
+//   - Problem string: why its store or its copies have failed for HealAfter, until it has a complete copy.
 //   - Pin Pin: what a manual move has fixed on the node, or PinNone.
 type Replica = topology.Replica
 
 // ReplicaState is the state of a replica: ReplicaLearner, ReplicaInSync, ReplicaLagging,
-// ReplicaLeaving or ReplicaError.
+// ReplicaLeaving or ReplicaOut.
 type ReplicaState = topology.ReplicaState
 
 // The states of a replica.
@@ -117,8 +117,8 @@ const (
 	ReplicaLagging = topology.ReplicaLagging
 	// ReplicaLeaving was replaced. It keeps its data until all nodes have applied the change.
 	ReplicaLeaving = topology.ReplicaLeaving
-	// ReplicaError failed to copy too many times. The leader restarts the copy after five seconds.
-	ReplicaError = topology.ReplicaError
+	// ReplicaOut may lack writes, and receives none until the leader starts its copy.
+	ReplicaOut = topology.ReplicaOut
 )
 
 // Pin is what [Admin.MovePartition] has fixed on a replica's node: PinNone, PinReplica or PinPrimary.
@@ -147,7 +147,7 @@ const (
 	RolePrimary = topology.RolePrimary
 	RoleRevoked = topology.RoleRevoked
 	RoleLeaving = topology.RoleLeaving
-	RoleError   = topology.RoleError
+	RoleOut     = topology.RoleOut
 )
 
 // Move is a planned transfer of one replica or of the primary role.
@@ -177,7 +177,7 @@ type NodeIntent = topology.NodeIntent
 //   - MaxVoters int: the maximum number of Raft voters; odd and at most 9. Default: 5.
 //   - ReplicationFactor int: a new value for Config.ReplicationFactor.
 //   - MinInSyncReplicas int: the in-sync replicas, including the primary, that a partition needs to
-//     accept writes to tables. It is capped at the replication factor. ResetToDefault removes the
+//     accept writes. It is capped at the replication factor. ResetToDefault removes the
 //     setting. Default: 1 until the partition first has three in-sync replicas, and then 2.
 //   - BalanceBy BalanceBy: what the planner evens out when it moves primary roles. Default: BalanceByLoad.
 type Settings = topology.Settings

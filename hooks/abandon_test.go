@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
-// TestAbandon_DeliversErrorRole checks that the dispatcher delivers and retries a transition to RoleError
+// TestAbandon_DeliversErrorRole checks that the dispatcher delivers and retries a transition to RoleOut
 // like any other transition, and that a reset or a restart begins a new copy.
 func TestAbandon_DeliversErrorRole(t *testing.T) {
 	t.Parallel()
@@ -79,7 +79,7 @@ func TestAbandon_PausesCopyWhileOffline(t *testing.T) {
 			t.Errorf("state = %s 50s after the source returned, want learner", state())
 		}
 		advance(2 * time.Minute)
-		if state() != topology.ReplicaError || d.Stats().Abandoned != 1 {
+		if state() != topology.ReplicaOut || d.Stats().Abandoned != 1 {
 			t.Errorf("state = %s, stats = %+v; want error and 1 abandoned copy", state(), d.Stats())
 		}
 	})
@@ -101,11 +101,11 @@ func TestAbandon_SlowCopyGetsAllAttempts(t *testing.T) {
 		})
 		defer startDispatcher(t, d)()
 		advance(9*time.Hour + 30*time.Minute)
-		if cluster.replicaStates()[topology.ReplicaError] != 0 {
+		if cluster.replicaStates()[topology.ReplicaOut] != 0 {
 			t.Errorf("the copy was abandoned after %d calls, want 10", calls.Load())
 		}
 		advance(2 * time.Hour)
-		if cluster.replicaStates()[topology.ReplicaError] != 1 || calls.Load() != 10 {
+		if cluster.replicaStates()[topology.ReplicaOut] != 1 || calls.Load() != 10 {
 			t.Errorf("states = %v after %d calls, want 1 error after 10", cluster.replicaStates(), calls.Load())
 		}
 	})
@@ -176,12 +176,12 @@ func TestDispatcher_BackoffReleasesSlot(t *testing.T) {
 			t.Errorf("%d in-sync, want %d", got, partitions/10)
 		}
 		advance(5 * time.Minute)
-		got := cluster.replicaStates()[topology.ReplicaError]
+		got := cluster.replicaStates()[topology.ReplicaOut]
 		if got != partitions*9/10 || d.Stats().Abandoned != partitions*9/10 {
 			t.Errorf("%d replicas in error, stats = %+v; want every failing copy abandoned", got, d.Stats())
 		}
 		for _, p := range cluster.Topology().Partitions {
-			if r := p.Replica("b"); r.State == topology.ReplicaError && r.Problem != "hooks: panic: a bug" {
+			if r := p.Replica("b"); r.State == topology.ReplicaOut && r.Problem != "hooks: panic: a bug" {
 				t.Errorf("%s: Problem = %q, want the first line of the panic", p.ID, r.Problem)
 			}
 		}

@@ -44,7 +44,7 @@ type delivery struct {
 
 	calls        failures.Run  // the attempts since the last delivery, for any assignment
 	failedRole   topology.Role // the role against which their failures count
-	failedCopies copyFailures
+	failedCopies int           // consecutive failures; it spans sessions, so that a retry gets one attempt
 
 	// current is the assignment being delivered. The fields after it describe the progress of that
 	// delivery, and setCurrent resets them.
@@ -52,18 +52,11 @@ type delivery struct {
 	previousRole topology.Role // the value of Transition.Before
 	attempts     int
 	ackFailures  int
+	copyError    string // the hook's last error, once the copy has given up its turn
 
 	// Hooks run in registration order, so these counts identify the hooks that have succeeded.
 	transitionsDone int
 	changesDone     int
-}
-
-// copyFailures describes a learner's consecutive failed attempts. It spans sessions, because each write that a broken
-// store refuses begins a new one.
-type copyFailures struct {
-	count         int
-	since         time.Time
-	abandonReason string // the hook's last error if the copy was abandoned, otherwise empty
 }
 
 // setCurrent switches the delivery to an assignment. It keeps the progress if the assignment is
@@ -79,6 +72,7 @@ func (progress *delivery) setCurrent(assignment topology.Assignment) {
 	}
 	progress.attempts = 0
 	progress.ackFailures = 0
+	progress.copyError = ""
 	progress.transitionsDone = 0
 	progress.changesDone = 0
 }
@@ -88,7 +82,6 @@ func (progress *delivery) markDelivered(assignment topology.Assignment) {
 	progress.delivered = assignment
 	progress.attempted = topology.Assignment{}
 	progress.calls, progress.failedRole = failures.Run{}, ""
-	progress.failedCopies = copyFailures{}
 	progress.resumed = false
 	progress.mayBePrimary = assignment.Role == topology.RolePrimary
 	progress.attempts = 0
@@ -112,19 +105,10 @@ func (d *Dispatcher) beginAttempt(j *job, progress *delivery) {
 	progress.mayBePrimary = progress.mayBePrimary || j.assignment.Role == topology.RolePrimary
 	j.transition.Before = progress.previousRole
 	j.transition.Attempt = progress.attempts
-	j.transition.Resumed = progress.resumed
-}
-
-// countFailedCopy records a failed attempt, and abandons a copy that has exhausted its retries. Other
-// assignments are retried indefinitely, because no other node can do their work.
-// The caller must hold d.mu.
-func (d *Dispatcher) countFailedCopy(failed *copyFailures, errorText string) {
-	failed.count++
-	failed.since = cmp.Or(failed.since, time.Now())
-	if failed.count >= d.config.AbandonAfterAttempts && time.Since(failed.since) >= d.config.AbandonAfter {
-		failed.abandonReason = errorText
-		d.stats.Abandoned++
+	if j.assignment.Role == topology.RoleLearner {
+		j.transition.Attempt = max(progress.attempts, progress.failedCopies+1)
 	}
+	j.transition.Resumed = progress.resumed
 }
 
 // summarizeError returns an error's text in a form that can be stored in the topology: one printable,

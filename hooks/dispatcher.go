@@ -48,20 +48,16 @@ type Config struct {
 	// Parallel is the number of worker slots for role changes, and also that for all other calls. Each
 	// slot runs the hooks of one partition. The default is 16.
 	Parallel int
-	// AbandonAfterAttempts and AbandonAfter limit the retries of a failing copy. The dispatcher
-	// abandons the copy once it has made that many attempts and that much time has passed since the
-	// first failure, provided that a source replica is available. The replica then enters the error
-	// state, so that the planner can choose another node. The defaults are 10 attempts and one minute.
-	AbandonAfterAttempts int
-	AbandonAfter         time.Duration
 	// Logger receives hook failures.
 	Logger *slog.Logger
 }
 
 const (
-	defaultParallel             = 16
-	defaultAbandonAfterAttempts = 10
-	defaultAbandonAfter         = time.Minute
+	defaultParallel = 16
+
+	// quickCopyAttempts is how often a copy may fail before it gives up its turn. The pauses between those attempts
+	// cover a source that is in a handover. Longer ones are up to the planner, which lets other copies run meanwhile.
+	quickCopyAttempts = 4
 
 	// backoffMin and backoffMax bound the delay before a failed hook or acknowledgement is retried.
 	backoffMin = 50 * time.Millisecond
@@ -113,8 +109,6 @@ type lane struct {
 // New returns a Dispatcher with no hooks. It delivers nothing until Run is called.
 func New(config Config) *Dispatcher {
 	config.Parallel = cmp.Or(config.Parallel, defaultParallel)
-	config.AbandonAfterAttempts = cmp.Or(config.AbandonAfterAttempts, defaultAbandonAfterAttempts)
-	config.AbandonAfter = cmp.Or(config.AbandonAfter, defaultAbandonAfter)
 	d := &Dispatcher{config: config, deliveries: make(map[int]*delivery)}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	return d

@@ -8,7 +8,7 @@
 //  1. The topology lists this node as a learner. The dispatcher calls the hook with that role, and the
 //     hook starts to copy the data.
 //  2. The source is unreachable, so the hook returns an error. The dispatcher calls it again within
-//     50 ms, and doubles that delay after each further error, up to 10 s.
+//     50 ms, and doubles that delay after each further error.
 //  3. The hook returns nil. The dispatcher acknowledges that to the leader, and the commit makes the
 //     replica in sync.
 //  4. The dispatcher calls the hook with the role replica. The source's hook later gets the role none,
@@ -32,7 +32,7 @@
 //	assignment changes ──▶ call hooks ──nil──▶ delivered ──▶ acknowledge (learner or revoked)
 //	                        ▲      │ error or panic
 //	                        │      ▼
-//	                        backoff ──▶ copy keeps failing: abandon it
+//	                        backoff ──▶ copy keeps failing: give up its turn
 //
 // For each node and partition, the dispatcher guarantees the following:
 //
@@ -60,11 +60,9 @@
 //
 // # Failed copies
 //
-// The dispatcher abandons a copy when its hook has failed [Config.AbandonAfterAttempts] times, over
-// at least [Config.AbandonAfter], although a source replica was available. The topology then puts the
-// replica in the error state and records the hook's error text, and the hook receives the role
-// error. The copy starts again when an operator resets the replica or the node restarts. An attempt that
-// a new session interrupts counts as failed. So does each one while the node reports its store as down.
+// A learner receives writes and occupies one of its node's NodeCopies, so it must not wait long between
+// attempts. After four failures the dispatcher tells the leader, and the hook receives the role out. The
+// planner starts the copy again later, for one attempt each time, and replaces a replica that keeps failing.
 //
 // The dispatcher retries every other assignment indefinitely, because no other node can do that
 // work. [Dispatcher.Stats] reports the retries and the age of the oldest undelivered assignment.

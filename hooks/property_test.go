@@ -265,7 +265,7 @@ func (h *history) runSteps(steps int) {
 			time.Sleep(time.Duration(pause*pause) * 100 * time.Millisecond)
 		}
 		for _, p := range h.Topology().Partitions {
-			if r := p.Replica(self); r != nil && r.State == topology.ReplicaError {
+			if r := p.Replica(self); r != nil && r.State == topology.ReplicaOut {
 				h.errorStates++
 			}
 		}

@@ -130,7 +130,7 @@ func needsDelivery(delivered, attempted, assignment topology.Assignment, pending
 // the newest. An offline partition has yet to find its newest replica, and an absentee has yet to report its position.
 func mustKeepData(p *topology.Partition, self string, assignment topology.Assignment) bool {
 	switch assignment.Role {
-	case topology.RoleLearner:
+	case topology.RoleLearner, topology.RoleOut:
 		return p.Primary == "" || p.Absentee(self) != nil
 	case topology.RoleNone:
 		return p.Absentee(self) != nil

@@ -3,7 +3,6 @@ package hooks
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -24,7 +23,6 @@ type job struct {
 
 	// Step 2: if deliver is set, call the hooks that have not yet succeeded for the assignment.
 	deliver         bool
-	awaitsStore     bool // the step fails without a call, because the copy would lack writes
 	transitionHooks []TransitionFunc
 	transition      Transition // the argument for transitionHooks
 	changeHooks     []ChangeFunc
@@ -32,7 +30,7 @@ type job struct {
 
 	// Step 3: if ack is not empty, send the acknowledgement.
 	ack       fsm.AckStep
-	ackDetail string // the hook's error text, for fsm.AckFailed
+	ackDetail string // the hook's error text, for fsm.AckPostponed
 }
 
 // jobResult is the outcome of a job.
@@ -114,10 +112,8 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 
 	j.assignment = d.latestAssignment(p)
 	progress.setCurrent(j.assignment)
-	isLearner := j.assignment.Role == topology.RoleLearner
-	j.awaitsStore = isLearner && t.AwaitsStore(p.Replica(self))
-	if !isLearner || p.Primary == "" || !t.Active(self) { // The next copy gets all its attempts.
-		progress.failedCopies = copyFailures{}
+	if own := p.Replica(self); own == nil || !own.NeedsCopy() || p.Primary == "" || !t.Active(self) {
+		progress.failedCopies = 0 // The next copy gets all its attempts.
 	}
 	j.transitionHooks, j.changeHooks = applicableHooks(j.assignment,
 		d.transitionHooks[progress.transitionsDone:], d.changeHooks[progress.changesDone:])
@@ -133,10 +129,10 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 	} else if mustKeepData(p, self, j.assignment) {
 		j.deliver = false
 		j.ack = ""
-	} else if progress.failedCopies.abandonReason != "" {
+	} else if progress.copyError != "" {
 		j.deliver = false
-		j.ack = fsm.AckFailed
-		j.ackDetail = progress.failedCopies.abandonReason
+		j.ack = fsm.AckPostponed
+		j.ackDetail = progress.copyError
 	} else if d.skipsRevocation(j.partition, progress) {
 		j.deliver = false
 	}
@@ -177,15 +173,16 @@ func (d *Dispatcher) finishJob(progress *delivery, j job, result jobResult) (kee
 	superseded := d.latestAssignment(d.topology.Partitions[j.partition]) != j.assignment
 
 	if result.hookErr != nil {
-		if j.assignment.Role == topology.RoleLearner {
-			d.countFailedCopy(&progress.failedCopies, errorText)
-		}
 		if superseded {
 			return true
 		}
 		progress.recordFailure(errorText)
-		if progress.failedCopies.abandonReason != "" {
-			return true // the next job reports the failure to the leader
+		if j.assignment.Role == topology.RoleLearner && !result.canceled {
+			if progress.failedCopies++; progress.failedCopies >= quickCopyAttempts {
+				progress.copyError = errorText
+				d.stats.Abandoned++
+				return true // the next job reports the failure to the leader
+			}
 		}
 		d.retryAfter(j.partition, progress, retryDelay(progress.attempts))
 		return false
@@ -274,9 +271,6 @@ func (d *Dispatcher) runJob(ctx context.Context, j job) (result jobResult) {
 // returns nil after ctx was canceled counts as failed, because it may have copied the data for an
 // assignment that has since been superseded.
 func (d *Dispatcher) deliverAssignment(ctx context.Context, j job) (result jobResult) {
-	if j.awaitsStore {
-		return jobResult{hookErr: errors.New("the node reports that its store is down")}
-	}
 	for _, hook := range j.transitionHooks {
 		transition := j.transition.clone()
 		err := d.callHook(func() error { return hook(ctx, transition) })

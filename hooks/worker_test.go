@@ -83,7 +83,7 @@ func TestDispatcher_AbandonsFailingCopy(t *testing.T) {
 		}
 		advance(2 * time.Minute)
 		r := cluster.Topology().Partitions[0].Replica("b")
-		if r.State != topology.ReplicaError || r.Problem != `disk \x1b[31mfull` {
+		if r.State != topology.ReplicaOut || r.Problem != `disk \x1b[31mfull` {
 			t.Fatalf("replica after %d calls = %+v, want the error state with the sanitized text", calls.Load(), r)
 		}
 		if n := d.Stats().Abandoned; n != 1 || calls.Load() < 10 {

@@ -102,7 +102,7 @@ type Operator interface {
 	MovePartition(ctx context.Context, partition, from, to string) error
 	// UnpinPartition releases the pins that manual moves have set on a partition.
 	UnpinPartition(ctx context.Context, partition string) error
-	// ResetReplica retries the data copy of a replica that is in the error state.
+	// ResetReplica starts the copy of a replica that is out.
 	ResetReplica(ctx context.Context, partition, node string) error
 	// PromoteReplica makes node the primary of offline partitions, even though its data may be stale.
 	// Without partitions, it promotes every offline partition that the node has a replica of.

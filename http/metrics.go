@@ -174,7 +174,7 @@ func (s scrape) collectHooks(stats fsm.HookStats) {
 	s.counter("hook_failures_total", "Hook calls that failed.", stats.Failures)
 	s.counter("hook_panics_total", "Hook calls that panicked.", stats.Panics)
 	s.counter("hook_retries_total", "Hook calls that retry an earlier call for the same assignment.", stats.Retries)
-	s.counter("hook_copies_abandoned_total", "Copies abandoned, leaving the replica in the error state.",
+	s.counter("hook_copies_abandoned_total", "Copies that failed, and left the replica out until its next turn.",
 		stats.Abandoned)
 	s.gauge("hooks_running", "Hooks currently running.", float64(stats.Running))
 	s.gauge("hook_queue_length", "Partitions whose hook is waiting for a slot or a retry.", float64(stats.Waiting))

@@ -1152,6 +1152,7 @@ components:
         primary_node: {type: string, description: Empty if the partition has no primary}
         replica_nodes: {type: array, items: {type: string}, description: The in-sync replicas other than the primary}
         learner_nodes: {type: array, items: {type: string}}
+        out_nodes: {type: array, items: {type: string}}
         lagging_nodes: {type: array, items: {type: string}}
         epoch: {type: integer}
         state: {enum: [healthy, degraded, moving, offline, unplaced, unknown]}

@@ -147,7 +147,7 @@ func nodeLoads(t *topology.Topology) map[string]httpjson.ReplicaCounts {
 			switch r.State {
 			case topology.ReplicaInSync:
 				load.Replicas++
-			case topology.ReplicaLearner:
+			case topology.ReplicaLearner, topology.ReplicaOut:
 				load.Learners++
 			case topology.ReplicaLagging:
 				load.Lagging++

@@ -55,9 +55,9 @@
 // A pause stops every priority below handover. But a pause after a mass failure still ends
 // outages immediately, and heals partitions that have a single live replica after HealAfter.
 //
-// A replica whose copy failed does not count toward the replication factor, and the planner chooses
-// another node. The failed replica stays in the topology until it is reset or its node restarts. This
-// keeps the planner from choosing the same node again.
+// A replica whose store is down, or whose copies fail, for HealAfter does not count toward the replication
+// factor, and the planner chooses another node. The failed replica stays in the topology, and is retried. This
+// keeps the planner from choosing the same node again. See out.go.
 //
 // [Admin.Plan]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.Plan
 // [Admin.Drain]: https://pkg.go.dev/github.com/skshohagmiah/clusterkit#Admin.Drain

@@ -25,7 +25,7 @@ func findEvidence(t *topology.Topology, m Memory, now time.Duration) findings {
 	found := make(findings)
 	found.addFailingJobs(t)
 	found.addFlapping(t, m, now)
-	found.addLagging(t)
+	found.addMissedWrites(t)
 	found.addUnreachable(t)
 	return found
 }
@@ -89,13 +89,48 @@ func (f findings) addUnreachable(t *topology.Topology) {
 	}
 }
 
-// addLagging finds the nodes that miss the writes of their primaries, until they have caught up everywhere.
-func (f findings) addLagging(t *topology.Topology) {
+// addMissedWrites finds the nodes that miss the writes of their primaries, until they have caught up everywhere.
+//
+// Every peer counts, whether or not it is a primary now. Otherwise a node that has gathered all roles could keep
+// them by accusing the others.
+func (f findings) addMissedWrites(t *topology.Topology) {
 	evictors := t.PrimariesOf(func(r *topology.Replica) bool { return r.Missed && t.Active(r.Node) })
 	all := t.PrimariesOf(func(r *topology.Replica) bool { return evictors[r.Node] != nil })
+	peers := t.InServiceCount() - 1
 	for id, primaries := range evictors {
-		if isAtFault(id, evictors, len(all[id])) || t.Node(id).IsUnfit() {
+		if isAtFault(id, evictors, max(len(all[id]), peers)) || t.Node(id).IsUnfit() {
 			f.add(id, topology.SuspendedLagging, "it fell behind %d of its %d primaries", len(primaries), len(all[id]))
+		}
+	}
+	f.addIsolated(t, evictors, peers)
+}
+
+// addIsolated finds the primaries whose own link is the likely reason why their followers miss writes. It adds the
+// reports of failing writes to accusersOf.
+//
+// Suppose that a firewall keeps node-3 from reaching the other stores. It takes node-1 out, and reports that its writes
+// fail because of node-2, which has to stay. No other node has trouble with either, so node-3 is the suspect.
+func (f findings) addIsolated(t *topology.Topology, accusersOf map[string][]string, peers int) {
+	failsWrites := make(map[string]bool)
+	for _, n := range t.Nodes {
+		for _, p := range n.Problems {
+			if p.Kind == topology.ProblemReplicationFailing && t.Active(n.ID) && t.Active(p.Peer) {
+				failsWrites[n.ID] = true
+				if !slices.Contains(accusersOf[p.Peer], n.ID) {
+					accusersOf[p.Peer] = append(accusersOf[p.Peer], n.ID)
+				}
+			}
+		}
+	}
+	unconfirmed := make(map[string]int) // by accuser
+	for id, accusers := range accusersOf {
+		if n := t.Node(id); len(accusers) == 1 && n.HasOwnStore && !n.IsUnfit() {
+			unconfirmed[accusers[0]]++
+		}
+	}
+	for id, count := range unconfirmed {
+		if count >= 2 && (count >= peers || failsWrites[id]) {
+			f.add(id, topology.SuspendedIsolated, "it alone failed to replicate to %d of its %d peers", count, peers)
 		}
 	}
 }

@@ -34,7 +34,8 @@ func planHousekeeping(in *Input, out *Output) []fsm.Command {
 	cmds = append(cmds, cancelLeavesIfAllLeaving(in)...)
 	cmds = append(cmds, expireRestartAnnouncements(in, out)...)
 	cmds = append(cmds, planPauses(in, out)...)
-	cmds = append(cmds, planCopyRecovery(in, out)...)
+	cmds = append(cmds, planCopyFailures(in, out)...)
+	cmds = append(cmds, planCopyStarts(in, out)...)
 	return append(cmds, planNodeRemovals(in, out)...)
 }
 

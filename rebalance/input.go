@@ -132,8 +132,12 @@ const (
 	factPause
 	// factCopy: a replica is being copied. Session identifies the replica.
 	factCopy
-	// factCopyFailed: the copy of a replica has failed. Session identifies the replica.
-	factCopyFailed
+	// factOut: a replica waits for its copy. Session identifies the replica.
+	factOut
+	// factBackoff: a copy has failed, or a write was missed. Session is backoff.earlier; see backoffKey for the rest.
+	factBackoff
+	// factStoreDown: the incarnation reports that its store is down.
+	factStoreDown
 	// factLeading: this node is the Raft leader. Its age is the duration of the leadership.
 	factLeading
 	// factFastCopies: Session is the number of consecutive fast copies to or from the node, or in the whole
@@ -214,6 +218,7 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 	if t.Pause != nil {
 		record(fact{Kind: factPause, Session: t.Pause.Session})
 	}
+	recordBackoffs(m, next, t, now)
 	fastCopies := countFastCopies(m, next, t, now)
 	recordFastCopies := func(incarnation Incarnation) {
 		if n := fastCopies[incarnation]; n > 0 {
@@ -235,6 +240,9 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		recordFastCopies(incarnation)
 		if isFullOrRecovering(m, t, n) {
 			record(diskFullFact(n))
+		}
+		if !n.Electable() {
+			record(storeDownFact(n))
 		}
 		if n.RestartTTL > 0 {
 			record(restartFact(n))

@@ -340,7 +340,7 @@ func TestCopy_FailureChoosesAnotherNode(t *testing.T) {
 	for _, p := range sim.topo.Partitions {
 		live := 0
 		for _, r := range p.Replicas {
-			if r.State == topology.ReplicaError {
+			if r.State == topology.ReplicaOut {
 				failedReplicas++
 			} else if r.State == topology.ReplicaInSync {
 				live++
@@ -368,7 +368,7 @@ func TestCopy_FailedReplicaStaysWithoutAlternative(t *testing.T) {
 	sim.converge()
 	inError := 0
 	for _, p := range sim.topo.Partitions {
-		if r := p.Replica(nodeID(2)); r != nil && r.State == topology.ReplicaError {
+		if r := p.Replica(nodeID(2)); r != nil && r.State == topology.ReplicaOut {
 			inError++
 		}
 	}

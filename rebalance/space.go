@@ -41,7 +41,7 @@ func isFullOrRecovering(before Memory, t *topology.Topology, n *topology.Node) b
 	_, wasFull := before[diskFullFact(n)]
 	return wasFull && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
 		r := p.Replica(n.ID)
-		return r != nil && r.CatchingUp()
+		return r != nil && (r.CatchingUp() || r.IsExpectedBack())
 	})
 }
 

@@ -59,7 +59,7 @@ func handoverSendLimit(limits copyLimits, t *topology.Topology, p *topology.Part
 // isReachingSuccessor reports whether a node that can take over from the stopping one is already catching up on p.
 func isReachingSuccessor(t *topology.Topology, p *topology.Partition, stopping *topology.Node) bool {
 	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-		return r.CatchingUp() && !r.CopyFailed() && fsm.CanTakeOverFrom(t.Node(r.Node), stopping)
+		return r.IsExpectedBack() && fsm.CanTakeOverFrom(t.Node(r.Node), stopping)
 	})
 }
 

@@ -43,6 +43,8 @@ func timing(reason topology.SuspensionReason) (delay, firstWait time.Duration) {
 		return 2 * time.Second, 10 * time.Second
 	case topology.SuspendedFlapping, topology.SuspendedSlowLink: // Such evidence has already lasted.
 		return 0, 30 * time.Second
+	case topology.SuspendedIsolated: // Each failed trial fails writes, and costs a follower a copy.
+		return 2 * time.Second, time.Minute
 	case topology.SuspendedJob:
 		// A failing job pauses for up to 30 s, so all nodes see a database return before the last of them is blamed.
 		// Each failed trial interrupts the job for that long, so trials are rare.

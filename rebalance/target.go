@@ -39,16 +39,16 @@ func mayKeepReplicas(in *Input, n *topology.Node) bool {
 func newPlacementModel(in *Input) *placementModel {
 	t := in.Topology
 	m := &placementModel{index: make(map[string]int32), usage: t.DiskUsage(), topo: t}
-	slow := slowNodes(in)
+	slow, backoffs := slowNodes(in), backoffsIn(in.Memory)
 	for _, n := range t.Nodes {
 		if !mayKeepReplicas(in, n) {
 			continue
 		}
-		down := n.State != topology.NodeActive
+		_, missesWrites := backoffs[backoffKey{n.Process(), allPartitions}]
 		m.index[n.ID] = int32(len(m.nodes)) //#nosec G115 -- at most topology.MaxNodes
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
-			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: down || slow[n.ID] || !fsm.AcceptsReplicas(n),
+			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: missesWrites || slow[n.ID] || !fsm.AcceptsReplicas(n),
 		})
 	}
 	m.problem.ReplicationFactor = t.Config.ReplicationFactor
@@ -90,7 +90,7 @@ func (m *placementModel) replicas(t *topology.Topology, p *topology.Partition, u
 		if urgent && isGoingAway(t, r) {
 			continue
 		}
-		if !r.TakesWrites() || r.CopyFailed() || (p.Move != nil && !p.Move.RoleOnly && r.Node == p.Move.From) {
+		if r.CopyFailed() || (p.Move != nil && !p.Move.RoleOnly && r.Node == p.Move.From) {
 			continue
 		}
 		if k, ok := m.index[r.Node]; ok {
@@ -105,7 +105,7 @@ func (m *placementModel) replicas(t *topology.Topology, p *topology.Partition, u
 // A replica that is catching up counts as live, because a new copy would not finish sooner.
 func (in *Input) isAtRisk(p *topology.Partition) bool {
 	t := in.Topology
-	isCatchingUp := func(r topology.Replica) bool { return r.CatchingUp() && !r.CopyFailed() && !isGoingAway(t, r) }
+	isCatchingUp := func(r topology.Replica) bool { return r.IsExpectedBack() && !isGoingAway(t, r) }
 	return in.Settings.HealAfter >= 0 && t.Pause == nil && p.Primary != "" &&
 		t.Config.ReplicationFactor >= 3 && t.ActiveInSync(p) == 1 && !slices.ContainsFunc(p.Replicas, isCatchingUp)
 }
@@ -121,7 +121,7 @@ func (m *placementModel) barFailedNodes(p *topology.Partition) {
 
 // barNodesWithoutStore keeps the partitions of a store off the nodes that have none. See topology.Topology.CanHold.
 func (m *placementModel) barNodesWithoutStore(t *topology.Topology) {
-	if !slices.ContainsFunc(t.Nodes, (*topology.Node).DeclaresStore) {
+	if !t.HasStores() {
 		return
 	}
 	for _, n := range m.nodes {

@@ -16,8 +16,8 @@ const (
 	notUrgent urgency = iota
 	// urgentForNewcomer means that a new node is not ready without the copy. See topology.Topology.LacksSpareCopy.
 	urgentForNewcomer
-	// urgentForWrites means an outage: the partition has a primary, but too few in-sync replicas to accept writes to
-	// tables. It heals even in the pause after a mass failure.
+	// urgentForWrites means an outage: the partition has a primary, but too few in-sync replicas to accept writes.
+	// It heals even in the pause after a mass failure.
 	// Only an operator's pause or a negative HealAfter stops that.
 	urgentForWrites
 )
@@ -35,7 +35,7 @@ func findUrgent(in *Input) map[int]urgency {
 	for _, p := range t.Partitions {
 		switch {
 		case p.Primary == "" || (forming && !isLosingReplica(t, p)):
-		case hasOutage && p.InSync() < t.MinInSyncReplicas(p):
+		case hasOutage && t.LacksMinimum(p):
 			urgent[p.Index] = urgentForWrites
 		case hasNewcomer && t.LacksSpareCopy(p):
 			urgent[p.Index] = urgentForNewcomer
@@ -46,11 +46,16 @@ func findUrgent(in *Input) map[int]urgency {
 
 func isNewcomer(n *topology.Node) bool { return n.Newcomer && n.Stays() }
 
-// isGoingAway reports whether an urgent partition cannot count on r, because its node is down or stopping, or because
-// a full disk keeps it from catching up.
+// isGoingAway reports whether an urgent partition cannot count on r, because its node is down or stopping, its store is
+// down, or a full disk keeps it from catching up.
 func isGoingAway(t *topology.Topology, r topology.Replica) bool {
 	n := t.Node(r.Node)
-	return !n.Stays() || (r.State != topology.ReplicaInSync && n.Impairment == topology.ImpairmentDiskFull)
+	return !n.Stays() || !n.Electable() || (r.State != topology.ReplicaInSync && !canStore(n))
+}
+
+// canStore reports whether a copy to n can succeed.
+func canStore(n *topology.Node) bool {
+	return n.Electable() && n.Impairment != topology.ImpairmentDiskFull
 }
 
 func isLosingReplica(t *topology.Topology, p *topology.Partition) bool {

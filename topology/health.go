@@ -91,7 +91,7 @@ const (
 	ProblemNoQuorum ProblemKind = "no_quorum"
 	// ProblemOffline means that partitions have no primary, and wait for a node or for an operator.
 	ProblemOffline ProblemKind = "offline"
-	// ProblemTooFewInSync means that partitions refuse writes to tables; see Settings.MinInSyncReplicas.
+	// ProblemTooFewInSync means that partitions refuse writes; see Settings.MinInSyncReplicas.
 	ProblemTooFewInSync ProblemKind = "too_few_in_sync"
 	// ProblemNoIntactReplica means that every in-sync replica is damaged, so some keys may be unreadable.
 	ProblemNoIntactReplica ProblemKind = "no_intact_replica"
@@ -149,6 +149,9 @@ const (
 	ProblemJobWaiting ProblemKind = "job_waiting"
 	// ProblemForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
 	ProblemForwardsFailing ProblemKind = "forwards_failing"
+	// ProblemReplicationFailing means that writes to the program's own store keep failing, because a follower misses
+	// them that Settings.MinInSyncReplicas needs. Subject.Node is the primary.
+	ProblemReplicationFailing ProblemKind = "replication_failing"
 	// ProblemMachineStopped means that replicas of a state machine do not apply their logs: the machine has returned an
 	// error, panics, hangs, or has lost its state. It is critical if no other replica can take over.
 	ProblemMachineStopped ProblemKind = "machine_stopped"

@@ -69,7 +69,8 @@ type Replica struct {
 	// Session identifies the replica's latest attempt to copy the partition, or to leave it. It is the topology
 	// version in which the attempt began. The cluster uses it to reject the result of an earlier attempt.
 	Session uint64
-	// Problem is the error that last put the replica into ReplicaError. It stays set while the copy is retried.
+	// Problem says why the cluster no longer counts on the replica: its store has been down, or its copies have failed,
+	// for Settings.HealAfter. It stays set while the copy is retried, and is otherwise empty.
 	Problem string
 	// Pin is what a manual move has fixed on this node, or PinNone.
 	Pin Pin
@@ -92,10 +93,9 @@ const (
 	ReplicaInSync
 	// ReplicaLeaving has been replaced. It keeps its data until every node has applied the change.
 	ReplicaLeaving
-	// ReplicaError means that the copy failed permanently, because the application's hook failed repeatedly. The
-	// planner assigns the partition to another node. The state lasts until the replica is replaced or reset, or its
-	// node restarts.
-	ReplicaError
+	// ReplicaOut has missed a write to the program's own store, has restarted, has a store that is down, or has failed
+	// to copy. It keeps its data and receives no writes, until the leader starts its copy within Settings.NodeCopies.
+	ReplicaOut
 	// ReplicaLagging has a complete copy, but its tables may lack the latest acknowledged writes. The primary has
 	// stopped waiting for it, for example because its node is far away or has paused. It follows the log of the tables,
 	// and is in-sync again when it keeps up. Until then it does not count toward the replication factor, and a failover
@@ -106,9 +106,9 @@ const (
 	ReplicaLagging
 )
 
-// String returns "learner", "in_sync", "leaving", "error" or "lagging", as in the JSON documents.
+// String returns "learner", "in_sync", "leaving", "out" or "lagging", as in the JSON documents.
 func (s ReplicaState) String() string {
-	return enumName("ReplicaState", s, "learner", "in_sync", "leaving", "error", "lagging")
+	return enumName("ReplicaState", s, "learner", "in_sync", "leaving", "out", "lagging")
 }
 
 // Pin records that an operator has moved a replica or the primary role to a node, so that balancing leaves it there.
@@ -150,8 +150,8 @@ const (
 	RolePrimary Role = "primary"
 	// RoleRevoked means that the primary must stop accepting writes: for a move, a split, a stop or a lost lease.
 	RoleRevoked Role = "revoked"
-	// RoleError means that the node failed to copy the partition. See [ReplicaError].
-	RoleError Role = "error"
+	// RoleOut means that the node waits for its turn to copy the partition. See [ReplicaOut].
+	RoleOut Role = "out"
 	// RoleLeaving means that the node's replica was replaced. The node keeps its data until the move settles.
 	RoleLeaving Role = "leaving"
 )

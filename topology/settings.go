@@ -38,8 +38,8 @@ type Config struct {
 // topology, so they do not depend on which node is the leader. In a request to change them, a zero field keeps its
 // value.
 type Settings struct {
-	// HealAfter is how long a node can be down before its replicas are reassigned to other nodes. The default is 60 s.
-	// A negative value disables healing.
+	// HealAfter is how long a node or its store can be down, or its copies can fail, before its replicas are
+	// reassigned to other nodes. The default is 60 s. A negative value disables healing.
 	HealAfter time.Duration `json:",omitempty"`
 	// CopyTimeout is how long the copy of one partition can take before the planner aborts it and picks another node.
 	// The default is 2 h, and the minimum is 1 s.
@@ -56,8 +56,9 @@ type Settings struct {
 	// ReplicationFactor sets Config.ReplicationFactor. The planner then adds or removes replicas with ordinary moves.
 	ReplicationFactor int `json:",omitempty"`
 	// MinInSyncReplicas is the number of in-sync replicas, including the primary, that a partition needs to accept
-	// writes to tables. It is at most 16, and is capped at the replication factor. By default a partition needs 1 until
-	// it first has three in-sync replicas, and 2 from then on. [ResetToDefault] restores the default.
+	// writes, to tables and to the program's own store. It is at most 16, and is capped at the replication factor. By
+	// default a partition needs 1 until it first has three in-sync replicas, and 2 from then on. [ResetToDefault]
+	// restores the default.
 	MinInSyncReplicas int `json:",omitempty"`
 	// BalanceBy is what the planner evens out when it moves primary roles. The default is BalanceByLoad.
 	BalanceBy BalanceBy `json:",omitempty"`

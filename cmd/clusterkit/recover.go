@@ -123,10 +123,10 @@ func printRecoveryPlan(out io.Writer, state raftstore.StoredState, plan raftstor
 	printMinInSync(out, state.Topology)
 }
 
-// printMinInSync explains how to let tables accept writes with the replicas that remain.
+// printMinInSync explains how to let partitions accept writes with the replicas that remain.
 func printMinInSync(out io.Writer, t *topology.Topology) {
 	minimum := t.EffectiveSettings().MinInSyncReplicas
-	if !t.HasTables() || minimum == 1 {
+	if !t.HasStores() || minimum == 1 {
 		return
 	}
 	safePrintf(out, "- Tables reject writes to partitions with fewer than %d in-sync replicas. To accept writes with\n",

@@ -24,7 +24,7 @@ type settingsCmd struct {
 	BalanceBy     string        `placeholder:"load" help:"What to even out when primary roles move: load or count."`
 
 	ReplicationFactor int `placeholder:"3" help:"Number of replicas per partition. The cluster adds or removes replicas to match."`
-	MinInSyncReplicas int `placeholder:"2" help:"Number of in-sync replicas that a partition needs to accept writes to tables. -1 restores the default."`
+	MinInSyncReplicas int `placeholder:"2" help:"Number of in-sync replicas that a partition needs to accept writes. -1 restores the default."`
 }
 
 // Run applies the changes and, with --wait, waits for the resulting moves.

@@ -102,7 +102,7 @@ groups:
           description: "Stop the rollout, and fix the build. Then run clusterkit machine repair with the node whose state is right."
           runbook_url: https://github.com/skshohagmiah/clusterkit/blob/main/docs/state-machines.md#when-replicas-differ
       - alert: ClusterKitForwardsFailing
-        expr: max by (job) (clusterkit_problems{kind=~"disconnected|forwards_failing"}) > 0
+        expr: max by (job) (clusterkit_problems{kind=~"disconnected|forwards_failing|replication_failing"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:

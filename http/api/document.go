@@ -76,6 +76,8 @@ type PartitionDocument struct {
 	State        string   `json:"state"`
 	// Learners lists the nodes that are still copying the partition.
 	Learners []string `json:"learner_nodes,omitempty"`
+	// Out lists the nodes that wait for their turn to copy it, and receive no writes. See topology.ReplicaOut.
+	Out []string `json:"out_nodes,omitempty"`
 	// Lagging lists the nodes that have a complete copy, but whose tables are behind. See topology.ReplicaLagging.
 	Lagging []string `json:"lagging_nodes,omitempty"`
 }

@@ -26,6 +26,8 @@ const (
 	defaultWeight            = 1
 	defaultDataDir           = "./clusterkit-data"
 
+	// defaultSlowStoreThreshold is five times that of the tables, because an eviction costs a whole copy.
+	defaultSlowStoreThreshold = 50 * time.Millisecond
 	// defaultShutdownTimeout, and the 5 s that a node may need afterwards, fit into the 30 s of a pod in Kubernetes.
 	defaultShutdownTimeout = 25 * time.Second
 
@@ -79,6 +81,10 @@ func New(o Options) (*Config, error) {
 	c.setCluster(reject)
 	c.setBootstrap(reject)
 	c.validateAuth(reject)
+	c.SlowStoreThreshold = cmp.Or(o.SlowStoreThreshold, defaultSlowStoreThreshold)
+	if o.SlowStoreThreshold < 0 {
+		reject("SlowStoreThreshold %v: use a positive time, or 0 for the default", o.SlowStoreThreshold)
+	}
 	if o.Withdraw < 0 {
 		reject("Withdraw %v: use 0 or more", o.Withdraw)
 	}

@@ -68,6 +68,7 @@ func TestNew_ErrorNamesInvalidField(t *testing.T) {
 		{func(o *Options) { o.Hash = "crc" }, "Options.Config.Hash"},
 		{func(o *Options) { o.Config = &topology.Config{PartitionCount: -1} }, "Options.Config.PartitionCount"},
 		{func(o *Options) { o.Config = &topology.Config{ReplicationFactor: 99} }, "Options.Config.ReplicationFactor"},
+		{func(o *Options) { o.SlowStoreThreshold = -time.Second }, "Options.SlowStoreThreshold"},
 		{func(o *Options) { o.Withdraw = -time.Second }, "Options.Withdraw"},
 		{func(o *Options) { o.RideThrough = time.Hour }, "Options.Failover.RideThrough"},
 		{func(o *Options) { o.MinLease = time.Millisecond }, "Options.Failover.MinLease"},

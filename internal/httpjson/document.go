@@ -59,6 +59,8 @@ func NewPartitionDocument(p *topology.Partition, replicationFactor int) api.Part
 			d.ReplicaNodes = append(d.ReplicaNodes, r.Node)
 		case r.State == topology.ReplicaLearner:
 			d.Learners = append(d.Learners, r.Node)
+		case r.State == topology.ReplicaOut:
+			d.Out = append(d.Out, r.Node)
 		case r.State == topology.ReplicaLagging:
 			d.Lagging = append(d.Lagging, r.Node)
 		}

@@ -108,6 +108,8 @@ func New(c *config.Config) *Node {
 		Commit: n.Operator.Operate,
 		Go:     goDetached,
 		Logger: n.logger,
+
+		SlowThreshold: c.SlowStoreThreshold,
 	})
 	n.hooks = hooks.New(hooks.Config{
 		NodeID: c.NodeID, Source: &n.Ownership, MayLead: n.Ownership.AllowsWork, Logger: n.logger,

@@ -47,7 +47,7 @@ func (n *Node) ownProblems(t *topology.Topology) (problems []topology.ServicePro
 			problems = append(problems, problem)
 		}
 	}
-	problems = append(problems, n.hooks.Problems()...)
+	problems = slices.Concat(problems, n.hooks.Problems(), n.Ownership.Problems())
 	for _, job := range n.workloads.allJobs() {
 		if problem, isFailing := job.Problem(); isFailing {
 			problems = append(problems, problem)

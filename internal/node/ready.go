@@ -229,7 +229,7 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 			return p.ID + " is about to be served by its newest copy"
 		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
 		case local != nil && local.HasBadData(): // The node's other replicas keep serving during the repair.
-		case local != nil && local.State == topology.ReplicaLearner && !local.CopyFailed(),
+		case local != nil && local.NeedsCopy() && !local.CopyFailed(),
 			isNewOwner && t.LacksSpareCopy(p):
 			waiting = append(waiting, p)
 		}
@@ -243,7 +243,7 @@ func pendingReplicaWork(t *topology.Topology, nodeID string, isNewOwner bool) st
 
 // describeCopies names one copy of the given partitions. It prefers a failed one, because that may need an operator.
 func describeCopies(t *topology.Topology, partitions []*topology.Partition) string {
-	var running string
+	var running, waiting string
 	for _, p := range partitions {
 		for _, r := range p.Replicas {
 			switch {
@@ -253,10 +253,12 @@ func describeCopies(t *topology.Topology, partitions []*topology.Partition) stri
 					p.ID, r.Node)
 			case r.State == topology.ReplicaLearner && running == "":
 				running = p.ID + " is still copying to " + r.Node
+			case r.State == topology.ReplicaOut && waiting == "":
+				waiting = p.ID + " waits for its copy to " + r.Node + "; if that lasts, see that node's log"
 			}
 		}
 	}
-	return cmp.Or(running, "none is copying; if that lasts, check the disk space with clusterkit status")
+	return cmp.Or(running, waiting, "none is copying; if that lasts, check the disk space with clusterkit status")
 }
 
 // mustWaitForVote reports whether the node is not a voter while the loss of one more voter would

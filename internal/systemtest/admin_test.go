@@ -170,10 +170,10 @@ func checkReturnToSync(t *testing.T, c *faultyCopies) {
 
 func checkResetReplica(t *testing.T, c *faultyCopies) {
 	c.evictFollower(t)
-	eventually(t, "the copy to fail", func() bool { return c.replica().State == topology.ReplicaError })
+	eventually(t, "the copy to fail", func() bool { return c.replica().State == topology.ReplicaOut })
 	c.failing.Store(false)
 	must(t, c.Node(2).Admin().ResetReplica(t.Context(), c.partition.ID, c.follower))
-	if c.replica().State == topology.ReplicaError {
+	if c.replica().State == topology.ReplicaOut {
 		t.Fatal("ResetReplica has left the replica in the error state")
 	}
 	eventually(t, "the copy to succeed", func() bool { return c.replica().State == topology.ReplicaInSync })

@@ -83,17 +83,24 @@ func (d *draft) completeEntry() {
 	d.completeEnabledStores()
 	d.forgetUndeclaredSingletons()
 	d.completePartitions()
+	if d.next.Splitting != nil && d.affectsAllPartitions() { // A store that is down may have left the in-sync sets.
+		d.abortSplitIfBlocked()
+	}
 	for _, n := range d.next.SettledNewcomers() {
 		d.mutableNode(n).Newcomer = false
 	}
 	d.next.Version = d.index
 }
 
+// affectsAllPartitions reports whether the entry has changed something on which the rules of any partition depend.
+func (d *draft) affectsAllPartitions() bool {
+	return d.nodesCloned || d.next.Settings != d.base.Settings || d.next.Config != d.base.Config
+}
+
 // completePartitions applies the rules for the flags of replicas. It skips the partitions that the entry cannot
 // have affected.
 func (d *draft) completePartitions() {
-	affectsAll := d.nodesCloned || d.next.Settings != d.base.Settings ||
-		len(d.next.Partitions) != len(d.base.Partitions)
+	affectsAll := d.affectsAllPartitions()
 	if !affectsAll && !d.partitionsCloned {
 		return
 	}
@@ -103,6 +110,7 @@ func (d *draft) completePartitions() {
 			if reached := d.next.HasReachedThreeReplicas(p); reached != p.ReachedThreeReplicas {
 				d.mutablePartition(i).ReachedThreeReplicas = reached
 			}
+			d.takeOutDownStores(i)
 			d.clearFallingBehindIfCopyEnded(i)
 			d.demoteDamagedReplicas(i)
 			d.markPartialCopies(i)

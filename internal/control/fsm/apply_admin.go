@@ -187,11 +187,11 @@ func (c ResetReplica) apply(d *draft) Outcome {
 		return notFound("partition")
 	}
 	r := p.Replica(c.Node)
-	if r == nil || r.State != topology.ReplicaError {
-		return conflict("the replica is not in the error state")
+	if r == nil || r.State != topology.ReplicaOut {
+		return conflict("the replica is not out")
 	}
 	p = d.mutablePartition(c.Partition)
-	d.advanceReplica(p.Replica(c.Node), topology.EventRestarted)
+	d.advanceReplica(p.Replica(c.Node), topology.EventCopyStarted)
 	return changed()
 }
 
@@ -219,6 +219,8 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		return changed()
 	case c.InSync && r.State == topology.ReplicaInSync:
 		return unchanged("the replica is already in-sync")
+	case c.KeepsMinimum && d.next.MustStayInSync(p, r):
+		return conflict("the partition would have too few in-sync replicas")
 	case !c.InSync && r.TakesWrites():
 		// A learner must restart too. Otherwise it would become in-sync without the write that it missed.
 		p = d.mutablePartition(c.Partition)

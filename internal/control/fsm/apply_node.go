@@ -245,8 +245,10 @@ func (c ReportImpairment) apply(d *draft) Outcome {
 	}
 	d.setSuspension(n, next)
 	if n.Electable() != wasElectable {
-		d.interruptLearners(n.ID)
 		d.retryElections(n)
+	}
+	if n.Electable() && !wasElectable {
+		d.forgetFailedCopies(n.ID)
 	}
 	return changed()
 }
@@ -266,14 +268,26 @@ func (d *draft) retryElections(n *topology.Node) {
 	}
 }
 
-// interruptLearners gives each learner of a node a new session. See [topology.Topology.AwaitsStore].
-func (d *draft) interruptLearners(nodeID string) {
+// forgetFailedCopies treats the return of a store like that of its node: the cluster counts on its replicas again.
+func (d *draft) forgetFailedCopies(nodeID string) {
 	for i, p := range d.next.Partitions {
-		if r := p.Replica(nodeID); r != nil && r.State == topology.ReplicaLearner {
-			p = d.mutablePartition(i)
-			d.advanceReplica(p.Replica(nodeID), topology.EventInterrupted)
-			d.cancelMoveIfInvalid(p)
+		if r := p.Replica(nodeID); r != nil && r.State == topology.ReplicaOut {
+			d.advanceReplica(d.mutablePartition(i).Replica(nodeID), topology.EventNodeReturned)
 		}
+	}
+}
+
+// takeOutDownStores takes out the followers of partition i whose stores are down, as far as it can spare them.
+func (d *draft) takeOutDownStores(i int) {
+	isDue := func(r topology.Replica) bool {
+		p, n := d.next.Partitions[i], d.next.Node(r.Node)
+		return n.HasOwnStore && n.Impairment == topology.ImpairmentStoreDown && r.TakesWrites() &&
+			p.Primary != "" && p.Primary != r.Node && !d.next.MustStayInSync(p, &r)
+	}
+	for slices.ContainsFunc(d.next.Partitions[i].Replicas, isDue) {
+		p := d.mutablePartition(i)
+		d.restartCopies(p, isDue)
+		d.cancelMoveIfInvalid(p)
 	}
 }
 

@@ -203,7 +203,7 @@ func moveViolation(t *topology.Topology, p *topology.Partition) string {
 	target, source := p.Replica(move.To), p.Replica(move.From)
 	switch move.Stage {
 	case topology.StagePrepare:
-		if target == nil || target.State != topology.ReplicaLearner || !t.Active(move.To) {
+		if target == nil || !target.NeedsCopy() || !t.Active(move.To) {
 			return "is in the prepare stage, but its target is not an active learner"
 		}
 		if move.From != "" && source == nil {

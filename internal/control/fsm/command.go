@@ -154,7 +154,9 @@ const (
 	AckReleased AckStep = "released"
 	// AckRevoked means that the revoked primary has stopped accepting writes and has finished those in flight.
 	AckRevoked AckStep = "revoked"
-	// AckFailed means that the learner's hook has failed permanently. Detail gives the cause.
+	// AckPostponed means that the learner's hook has failed. The replica is out until the planner tries again.
+	AckPostponed AckStep = "postponed"
+	// AckFailed means that the planner no longer counts on the replica's copy, and replaces it if it can.
 	AckFailed AckStep = "failed"
 )
 
@@ -166,7 +168,7 @@ type Ack struct {
 	// Session is the move's session for AckReleased and AckRevoked, and the replica's session otherwise.
 	Session uint64
 	Step    AckStep
-	// Detail is the hook's error message for AckFailed. It has at most 256 printable bytes.
+	// Detail is the cause of AckPostponed or AckFailed. It has at most 256 printable bytes.
 	Detail string `json:",omitempty"`
 }
 

@@ -61,7 +61,7 @@ type ResumeMoves struct {
 	Session uint64
 }
 
-// ResetReplica makes a replica in state ReplicaError copy the partition again.
+// ResetReplica makes a replica in state ReplicaOut copy the partition again.
 type ResetReplica struct {
 	Partition int
 	Node      string
@@ -76,6 +76,9 @@ type MarkReplica struct {
 	Node      string
 	Session   uint64 // must be the replica's current Session for a removal, and its LogSession for an addition
 	InSync    bool
+	// KeepsMinimum refuses the removal of a replica that must stay; see topology.Topology.MustStayInSync. Tables decide
+	// that themselves, because even a needed follower has to leave if it has lost its log.
+	KeepsMinimum bool `json:",omitempty"`
 	// Transient keeps a removal from counting toward a suspension of the node.
 	Transient bool `json:",omitempty"`
 }

@@ -115,6 +115,7 @@ func (d *draft) bestByState(p *topology.Partition, allowUnclean bool) *topology.
 	// Lagging and leaving replicas have complete copies, so they are better choices than a learner.
 	preference := []topology.ReplicaState{
 		topology.ReplicaInSync, topology.ReplicaLagging, topology.ReplicaLeaving, topology.ReplicaLearner,
+		topology.ReplicaOut,
 	}
 	for _, state := range preference {
 		best := d.bestReplica(p, func(r *topology.Replica) bool { return r.State == state && !p.HasFullerReplica(r) })
@@ -348,7 +349,8 @@ func (d *draft) hasFoundRollback(nodeID string) bool {
 	return before != nil && d.next.Node(nodeID).Rollbacks > before.Rollbacks
 }
 
-// hasOwnStore reports whether r has data besides tables. Writes to that data need no minimum of in-sync replicas.
+// hasOwnStore reports whether r has data besides tables. A program can change that data without Write, and so
+// without the minimum of in-sync replicas.
 func (d *draft) hasOwnStore(r topology.Replica) bool { return d.next.Node(r.Node).HasOwnStore }
 
 // checkElection verifies the invariants of positions, and that a partition without a primary has a reason to wait.

@@ -13,6 +13,8 @@ func (d *draft) primaryCounts() map[string]int {
 
 // setPrimary makes the node the primary of p in a new epoch.
 func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
+	former := d.next.Node(p.Primary)
+	wasIsolated := former != nil && former.Suspension.Reason == topology.SuspendedIsolated
 	d.clearPrimary(p)
 	d.endRecovery(p)
 	p.Epoch = max(p.Epoch+1, d.next.Offsets.Epoch)
@@ -21,7 +23,8 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	// Positions are needed only while the partition is offline.
 	for i := range p.Replicas {
 		p.Replicas[i].ClearPositions()
-		p.Replicas[i].FallingBehind = false // The new primary measures its own copies.
+		p.Replicas[i].FallingBehind = false                         // The new primary measures its own copies.
+		p.Replicas[i].Missed = p.Replicas[i].Missed && !wasIsolated // That was not the fault of the follower.
 	}
 	if d.cachedPrimaryCounts != nil {
 		d.cachedPrimaryCounts[nodeID]++
@@ -52,7 +55,7 @@ func (d *draft) failOver(p *topology.Partition) {
 	d.restartCopies(p, func(r topology.Replica) bool { return r.State == topology.ReplicaLearner })
 }
 
-// restartCopies turns each matching replica into a learner with a new session.
+// restartCopies makes each matching replica copy the partition again, in a new session.
 func (d *draft) restartCopies(p *topology.Partition, match func(topology.Replica) bool) {
 	for i, r := range p.Replicas {
 		if match(r) {

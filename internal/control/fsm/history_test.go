@@ -288,7 +288,7 @@ func (h *history) randomAdminCommand(p *topology.Partition, node string) Command
 	}
 	c := MarkReplica{Partition: p.Index, Epoch: p.Epoch, Node: node, InSync: coinFlip}
 	for _, r := range p.Replicas {
-		if r.State == topology.ReplicaError {
+		if r.State == topology.ReplicaOut {
 			return ResetReplica{Partition: p.Index, Node: r.Node}
 		}
 		if r.Node != p.Primary && h.pick(2) == 0 {

@@ -255,7 +255,7 @@ func formatTopology(t *topology.Topology) string {
 			switch {
 			case r.Node == p.Primary:
 				b.WriteString("*")
-			case r.State == topology.ReplicaError:
+			case r.State == topology.ReplicaOut:
 				fmt.Fprintf(&b, "(%s %d: %s)", r.State, r.Session, r.Problem)
 			case r.State != topology.ReplicaInSync:
 				fmt.Fprintf(&b, "(%s %d)", r.State, r.Session)

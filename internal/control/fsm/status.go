@@ -34,7 +34,7 @@ type HookStats struct {
 	Waiting int `json:"waiting"`
 	// Retries counts the calls that repeat an earlier call for the same assignment.
 	Retries uint64 `json:"retries"`
-	// Abandoned counts the copies that failed permanently.
+	// Abandoned counts the copies that failed, and left the replica out until its next turn.
 	Abandoned uint64 `json:"abandoned"`
 	// Oldest is the age in seconds of the oldest undelivered assignment, or 0 if there is none. An assignment is
 	// undelivered until its hook returns.

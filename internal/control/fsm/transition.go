@@ -10,6 +10,10 @@ import "github.com/skshohagmiah/clusterkit/internal/control/topology"
 func (d *draft) advanceReplica(r *topology.Replica, event topology.ReplicaEvent) {
 	before := *r
 	*r, _ = before.Next(event, d.index)
+	needsNewCopy := r.State == topology.ReplicaLearner && r.Session == d.index
+	if needsNewCopy && event != topology.EventCopyStarted && d.hasOwnStore(*r) {
+		*r, _ = r.Next(topology.EventTakenOut, d.index) // The planner decides when the copy starts.
+	}
 
 	// A rebuild counts as damage too, unless it only continues the repair of known damage.
 	startsRebuild := !before.Rebuilding() && r.Rebuilding()

@@ -83,7 +83,7 @@ var healthCases = []struct {
 	{"degraded under_replicated", "the cluster has only 3", func(c *cluster) { c.Config.ReplicationFactor = 4 }},
 	{"degraded under_replicated lagging@b", "", func(c *cluster) { c.follower.State = topology.ReplicaLagging }},
 	{"degraded copy_failed@b", "(last error: a bug)", func(c *cluster) {
-		c.Config.ReplicationFactor, c.follower.State, c.follower.Problem = 1, topology.ReplicaError, "a bug"
+		c.Config.ReplicationFactor, c.follower.State, c.follower.Problem = 1, topology.ReplicaOut, "a bug"
 	}},
 	{"degraded falling_behind@b", "reduce the writes", func(c *cluster) { c.follower.FallingBehind = true }},
 	{"degraded rebuilding@b", "partition-0", func(c *cluster) { c.follower.Integrity = topology.IntegrityRebuilding }},

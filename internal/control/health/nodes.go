@@ -37,11 +37,13 @@ func downNodes(t *topology.Topology) (problems []public.Problem) {
 // suspensionAdvice omits the impairments, which all have the same advice.
 var suspensionAdvice = map[topology.SuspensionReason]string{
 	topology.SuspendedUnreachable: "open its RaftAddr to all nodes",
-	topology.SuspendedLagging:     "check its disk, link, Apply and service port, or raise SlowReplicaThreshold",
-	topology.SuspendedSlowLink:    "check it for a congested network and busy CPUs",
-	topology.SuspendedFlapping:    "check it for crashes, a lack of memory and network faults",
-	topology.SuspendedJob:         "see its log, and fix the cause",
-	topology.SuspendedHook:        "see its log, and check its store",
+	topology.SuspendedLagging: "check its disk, link, Apply and service port, or raise SlowReplicaThreshold " +
+		"(SlowStoreThreshold for your own store)",
+	topology.SuspendedIsolated: "check that it can reach the stores of the other nodes, and that they run",
+	topology.SuspendedSlowLink: "check it for a congested network and busy CPUs",
+	topology.SuspendedFlapping: "check it for crashes, a lack of memory and network faults",
+	topology.SuspendedJob:      "see its log, and fix the cause",
+	topology.SuspendedHook:     "see its log, and check its store",
 }
 
 // suspendedNodes only warns of a node that seems to work again, so that its wait does not block a rollout.
@@ -202,6 +204,9 @@ func Describe(s topology.ServiceProblem) public.Problem {
 	case public.ProblemDisconnected:
 		p.Message = fmt.Sprintf("%s cannot connect to %s, so those calls fail", s.Node, s.Peer)
 		p.Advice = fmt.Sprintf("open the RaftAddr of %s to %s", s.Peer, s.Node)
+	case public.ProblemReplicationFailing:
+		p.Message = fmt.Sprintf("%s cannot replicate to %s, so the writes that need that replica fail", s.Node, s.Peer)
+		p.Advice = fmt.Sprintf("check the store of %s, and that %s can reach it", s.Peer, s.Node)
 	case public.ProblemLeaseGrowing:
 		message, advice, _ := strings.Cut(s.Error, ": ")
 		if s.Peer != "" {

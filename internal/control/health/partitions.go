@@ -87,10 +87,10 @@ func formatTimeOfDay(unixMillis int64) string {
 // counts the replicas, because the state "moving" can hide a missing one.
 func missingReplicas(t *topology.Topology) (problems []public.Problem) {
 	var refusing, serving []string
-	hasTables := t.HasTables()
+	hasStores := t.HasStores()
 	for _, p := range t.Partitions {
 		switch isOffline := p.Primary == "" && p.Epoch > 0; {
-		case hasTables && p.Primary != "" && p.InSync() < t.MinInSyncReplicas(p):
+		case hasStores && p.Primary != "" && t.LacksMinimum(p):
 			refusing = append(refusing, p.ID)
 		case !isOffline && p.InSync() < t.Config.ReplicationFactor:
 			serving = append(serving, p.ID)

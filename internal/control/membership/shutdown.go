@@ -132,7 +132,7 @@ func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied 
 		}
 		total++
 		if slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-			return r.CatchingUp() && !r.CopyFailed() && fsm.CanBecomePrimary(t.Node(r.Node))
+			return r.IsExpectedBack() && fsm.CanBecomePrimary(t.Node(r.Node))
 		}) {
 			beingCopied++
 		}

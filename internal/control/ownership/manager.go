@@ -19,6 +19,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/inflight"
@@ -48,6 +49,8 @@ type Config struct {
 	Go func(func())
 	// Logger receives warnings about work that delays a move.
 	Logger *slog.Logger
+	// SlowThreshold is how much longer than the others a follower may take to store a change. See Replicate.
+	SlowThreshold time.Duration
 }
 
 // Manager tracks which partitions this node owns. Call Init before any other method. After that,
@@ -58,6 +61,7 @@ type Manager struct {
 	writes      inflight.Writes // the writes that this node is executing as a primary
 	holds       holdSet         // the jobs and routed requests that this node is running
 	leaseHolds  leaseHoldSet    // the locks that this node holds
+	followers   followerSet     // the nodes that this node replicates to
 	meter       load.Meter
 	stranded    atomic.Bool
 

@@ -39,6 +39,8 @@ type view struct {
 	nodeCache []atomic.Pointer[[]public.Node]
 	// conflicts returns the violated placement rules. It computes them on first use.
 	conflicts func() []string
+	// copying returns the nodes that send or receive a copy. It computes them on first use.
+	copying func() map[string]bool
 }
 
 // localRole is this node's role in a partition.
@@ -61,6 +63,7 @@ func newView(t *topology.Topology, prev *view, nodeID string, process Process) (
 		roles:             make([]localRole, len(t.Partitions)),
 		nodeCache:         make([]atomic.Pointer[[]public.Node], len(t.Partitions)),
 		conflicts:         sync.OnceValue(func() []string { return rebalance.Conflicts(t) }),
+		copying:           sync.OnceValue(func() map[string]bool { return copyingNodes(t) }),
 	}
 	if n := t.Node(nodeID); n != nil && n.State == topology.NodeActive && n.Incarnation == process.Incarnation {
 		v.registration = n.StateIndex

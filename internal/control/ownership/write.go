@@ -58,9 +58,13 @@ func (m *Manager) tryWrite(
 		return false, nil
 	}
 	p := before.topology.Partitions[partition]
+	if err := before.checkMinimum(ctx, partition); err != nil {
+		return false, err
+	}
 	err = write(writeCtx, Token{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch})
 	if err == nil {
 		m.awaitEndOfGap(ctx)
+		err = m.view.Load().checkMinimum(ctx, partition) // A follower may have failed before it had the write.
 	}
 
 	after := m.view.Load()
@@ -73,6 +77,24 @@ func (m *Manager) tryWrite(
 		err = &partialWriteError{cause: err}
 	}
 	return true, err
+}
+
+// checkMinimum returns topology.ErrUnavailable if a partition has too few in-sync replicas to accept a write.
+//
+// The writes of a promotion are exempt. After a full restart only the primary is in-sync, and the others may be unable
+// to copy from it until its hook has succeeded.
+func (v *view) checkMinimum(ctx context.Context, partition int) error {
+	t, p := v.topology, v.topology.Partitions[partition]
+	if p.Primary != v.nodeID || !t.LacksMinimum(p) || !t.Node(v.nodeID).DeclaresStore() {
+		return nil
+	}
+	if call := v.promotions[partition].Load(); call != nil && ctx.Value(promotionKey{}) == call &&
+		call.confirmedBy.Load() == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: %s has fewer than %d in-sync replicas with a working store: "+
+		"restore a node, wait for its copy, or lower MinInSyncReplicas",
+		topology.ErrUnavailable, p.ID, t.MinInSyncReplicas(p))
 }
 
 // deniesEffect reports whether err promises that an operation had no effect.

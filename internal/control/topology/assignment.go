@@ -30,8 +30,8 @@ func (t *Topology) Assignment(node *Node, p *Partition) Assignment {
 		a.Role = RoleLearner
 	case r.State == ReplicaLeaving:
 		a.Role = RoleLeaving
-	case r.State == ReplicaError:
-		a.Role = RoleError
+	case r.State == ReplicaOut:
+		a.Role = RoleOut
 	case p.Primary != node.ID:
 		a.Role, a.Epoch = RoleReplica, p.Epoch
 	case p.Serving() == "":

@@ -147,9 +147,9 @@ func (n *Node) Process() Incarnation { return Incarnation{UUID: n.UUID, Number: 
 func (n *Node) DeclaresStore() bool { return n.HasOwnStore || slices.Contains(n.Stores, TableStore) }
 
 // Eligible reports whether the node can be assigned new replicas: it is active, neither cordoned nor draining, and
-// its disk is not full.
+// neither its disk is full nor its store down.
 func (n *Node) Eligible() bool {
-	return n.InService() && n.Intent == IntentNone && n.Impairment != ImpairmentDiskFull
+	return n.InService() && n.Electable() && n.Intent == IntentNone && n.Impairment != ImpairmentDiskFull
 }
 
 // Draining reports whether the node should hold no replicas, because an operator has asked for that or because it is

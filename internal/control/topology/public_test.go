@@ -80,7 +80,7 @@ func TestProjection_BuildsOnlyChangedRecords(t *testing.T) {
 // The public records repeat a few rules, because they cannot import this package.
 func TestProjection_PublicRulesAgree(t *testing.T) {
 	t.Parallel()
-	states := []ReplicaState{ReplicaLearner, ReplicaInSync, ReplicaLeaving, ReplicaError, ReplicaLagging}
+	states := []ReplicaState{ReplicaLearner, ReplicaInSync, ReplicaLeaving, ReplicaOut, ReplicaLagging}
 	p := &Partition{Primary: "a"}
 	for _, state := range states {
 		p.Replicas = append(p.Replicas, Replica{Node: state.String(), State: state})

@@ -10,8 +10,11 @@ import "errors"
 // a learner, in a new session, as soon as it may have a gap, and only a complete copy in that session makes it in-sync
 // again. Damage does not change State by itself, because a damaged replica still stores new writes.
 //
-//	                CopyFailed           CaughtUp            Replaced
-//	   error ◀──────────────── learner ───────────▶ in_sync ──────────▶ leaving
+// A table catches up from the log, which is cheap. A program's own store has to copy the whole partition, so package
+// fsm takes such a learner out until the planner starts its copy. A replica that is out receives nothing.
+//
+//	                 TakenOut            CaughtUp            Replaced
+//	    out ◀───────────────── learner ───────────▶ in_sync ──────────▶ leaving
 //	     │                      ▲   │                │   ▲
 //	     │                      │   │ Evicted        │   │ CaughtUp
 //	     └──────────────────────┤   ▼       Evicted  │   │
@@ -54,8 +57,8 @@ type Replica struct {
 	// EvictedAt is the Raft index at which the primary's tables last stopped waiting for the replica, or 0.
 	// See [Replica.LogSession].
 	EvictedAt uint64 `json:",omitempty"`
-	// Problem is the error that last put the replica into ReplicaError. It stays set while the copy is retried,
-	// until the replica has a complete copy.
+	// Problem is why the planner has stopped counting on the replica, or the last error of a copy since then. It stays
+	// set while the copy is retried, until the replica has a complete copy, or its node or its store returns.
 	Problem string `json:",omitempty"`
 
 	// The next five fields are not states. They are independent observations about a replica that is not in-sync, and
@@ -132,10 +135,14 @@ func (r *Replica) CatchingUp() bool { return r.State == ReplicaLearner || r.Stat
 // reject a request that arrives after a later eviction, when the replica may lack writes again.
 func (r *Replica) LogSession() uint64 { return max(r.Session, r.EvictedAt) }
 
-// CopyFailed reports whether the replica's copy has failed, and no retry has succeeded yet.
-func (r *Replica) CopyFailed() bool {
-	return r.State == ReplicaError || (r.State == ReplicaLearner && r.Problem != "")
-}
+// NeedsCopy reports whether the replica is a learner or out.
+func (r *Replica) NeedsCopy() bool { return r.State == ReplicaLearner || r.State == ReplicaOut }
+
+// CopyFailed reports whether the planner has stopped counting on the replica's copy, and no retry has succeeded yet.
+func (r *Replica) CopyFailed() bool { return r.Problem != "" }
+
+// IsExpectedBack reports whether the replica is not in-sync, and the planner counts on it to catch up.
+func (r *Replica) IsExpectedBack() bool { return (r.NeedsCopy() || r.CatchingUp()) && !r.CopyFailed() }
 
 // Intact reports whether the replica is in-sync and has no known damage.
 func (r *Replica) Intact() bool { return r.State == ReplicaInSync && !r.Damaged() }

@@ -6,8 +6,10 @@ type ReplicaEvent uint8
 const (
 	// EventCaughtUp makes a learner or a lagging replica in-sync, because it has every acknowledged write.
 	EventCaughtUp ReplicaEvent = iota + 1
-	// EventCopyFailed puts a learner into ReplicaError, because the application's hook keeps failing.
-	EventCopyFailed
+	// EventTakenOut makes a replica wait for a copy, without receiving writes.
+	EventTakenOut
+	// EventCopyStarted makes a replica that is out a learner, in a new session.
+	EventCopyStarted
 	// EventEvicted makes a replica with a complete copy lagging, because the primary's tables no longer wait for it.
 	EventEvicted
 	// EventTargetEvicted is EventEvicted for the target of a move. It stays a learner, so that CopyTimeout applies.
@@ -45,9 +47,11 @@ func (r *Replica) Allows(event ReplicaEvent) bool {
 	switch event {
 	case EventCaughtUp:
 		return r.CatchingUp()
-	case EventCopyFailed, EventTargetEvicted:
+	case EventCopyStarted:
+		return r.State == ReplicaOut
+	case EventTargetEvicted:
 		return r.State == ReplicaLearner
-	case EventEvicted:
+	case EventEvicted, EventTakenOut:
 		return r.TakesWrites()
 	case EventReplaced:
 		return r.State != ReplicaLeaving
@@ -77,14 +81,15 @@ func (r Replica) Next(event ReplicaEvent, index uint64) (Replica, bool) {
 	switch event {
 	case EventCaughtUp:
 		r.enter(ReplicaInSync)
-	case EventCopyFailed:
-		r.enter(ReplicaError)
+	case EventTakenOut:
+		r.enter(ReplicaOut)
+		r.Session, r.EvictedAt = index, 0
 	case EventEvicted:
 		r.enter(ReplicaLagging)
 		r.EvictedAt = index
 	case EventTargetEvicted:
 		r.EvictedAt = index
-	case EventRestarted:
+	case EventRestarted, EventCopyStarted:
 		r.restart(index)
 	case EventReplaced:
 		r.enter(ReplicaLeaving)
@@ -137,9 +142,9 @@ func (r *Replica) enter(state ReplicaState) {
 	}
 }
 
-// restart makes r a learner in a new session. A replica that was taking writes still lacks the one that it missed.
+// restart makes r a learner in a new session. It still lacks a write that it has missed, unless it was leaving.
 func (r *Replica) restart(index uint64) {
-	r.Missed = r.Missed && r.TakesWrites()
+	r.Missed = r.Missed && r.State != ReplicaLeaving
 	r.enter(ReplicaLearner)
 	r.Session, r.EvictedAt, r.FallingBehind = index, 0, false
 	r.ClearPositions()
@@ -159,11 +164,11 @@ func (r *Replica) interrupt(index uint64) {
 // rejoin gives the replica to a new registration of its node. That process retries a failed copy, reports its own
 // position, and has not missed a write yet.
 func (r *Replica) rejoin(index uint64) {
-	if r.State == ReplicaError {
+	if r.State == ReplicaOut {
 		r.restart(index)
 	}
 	r.interrupt(index)
-	r.Missed = false
+	r.Missed, r.Problem = false, ""
 	r.ClearPositions()
 }
 

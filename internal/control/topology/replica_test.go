@@ -32,10 +32,10 @@ func ExampleReplica_Next() {
 func TestReplica_NextState(t *testing.T) {
 	t.Parallel()
 	// "-" means that the event is rejected, and "*" that the replica gets a new session.
-	states := []ReplicaState{ReplicaLearner, ReplicaInSync, ReplicaLagging, ReplicaLeaving, ReplicaError}
+	states := []ReplicaState{ReplicaLearner, ReplicaInSync, ReplicaLagging, ReplicaLeaving, ReplicaOut}
 	for event, row := range map[ReplicaEvent]string{
 		EventCaughtUp:          "in_sync   -         in_sync   -         -",
-		EventCopyFailed:        "error     -         -         -         -",
+		EventTakenOut:          "error     -         -         -         -",
 		EventEvicted:           "lagging   lagging   lagging   -         -",
 		EventTargetEvicted:     "learner   -         -         -         -",
 		EventRestarted:         "learner*  learner*  learner*  learner*  learner*",

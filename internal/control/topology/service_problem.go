@@ -30,7 +30,7 @@ type ServiceProblem struct {
 	Machine string `json:",omitempty"`
 	// Command is the index of the command that the machine of Partition cannot apply, or 0 if no command is the cause.
 	Command uint64 `json:",omitempty"`
-	// Peer is the ID of the node that is called (ProblemDisconnected, ProblemForwardsFailing), or that is slow.
+	// Peer is the ID of the node that Node fails to call or to replicate to, or that is slow.
 	Peer string `json:",omitempty"`
 	// Partitions counts the affected partitions, for the kinds that have no Peer.
 	Partitions int `json:",omitempty"`
@@ -199,7 +199,8 @@ func ValidateProblems(nodeID string, problems []ServiceProblem) error {
 		hasHook := p.Workload == HookFor(Role(p.Workload.Name)) && textcheck.IsID(p.Workload.Name)
 		fitsKind := (p.Kind == ProblemJobFailing && hasWorkload && p.Peer == "") ||
 			((p.Kind == ProblemHookFailing || p.Kind == ProblemHookSlow) && hasHook && p.Peer == "") ||
-			(p.Kind == ProblemDisconnected && p.Workload == Workload{} && hasPeer) ||
+			((p.Kind == ProblemDisconnected || p.Kind == ProblemReplicationFailing) &&
+				p.Workload == Workload{} && hasPeer) ||
 			(p.Kind == ProblemLeaseGrowing && p.Workload == Workload{} && (hasPeer || p.Peer == "")) ||
 			(p.Kind == ProblemForwardsFailing && hasWorkload && hasPeer)
 		isOfMachine := p.Kind == ProblemMachineStopped || p.Kind == ProblemMachineCopyFailing ||

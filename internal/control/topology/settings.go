@@ -2,8 +2,8 @@ package topology
 
 import "slices"
 
-// MinInSyncReplicas returns the number of in-sync replicas, including the primary, that p needs to accept writes to
-// tables. An [Election] waits for the same number.
+// MinInSyncReplicas returns the number of in-sync replicas, including the primary, that p needs to accept writes.
+// An [Election] waits for the same number.
 //
 // The default starts at 1, and becomes 2 once p has had three in-sync replicas; see [Topology.HasReachedThreeReplicas].
 // A cluster that grows therefore accepts writes while it copies. Settings.MinInSyncReplicas replaces the default
@@ -49,13 +49,33 @@ func (t *Topology) isSizedForThreeReplicas() bool {
 	return false
 }
 
-// BelowMinInSync returns the number of partitions that reject writes to tables, because they have fewer than
-// [Topology.MinInSyncReplicas] in-sync replicas on active nodes. It returns 0 for a cluster without tables.
+// LacksMinimum reports whether fewer than [Topology.MinInSyncReplicas] in-sync replicas of p can store a write.
+// A follower whose store is down cannot, although it may stay in-sync as the primary's successor.
+func (t *Topology) LacksMinimum(p *Partition) bool {
+	canStore := func(r Replica) bool {
+		return r.State == ReplicaInSync && (r.Node == p.Primary || t.Node(r.Node).Electable())
+	}
+	return countFunc(p.Replicas, canStore) < t.MinInSyncReplicas(p)
+}
+
+// MustStayInSync reports whether r is in-sync, and p would have fewer than [Topology.MinInSyncReplicas] such replicas
+// with a working store without it. Neither a missed write nor a store that is down then takes r out. The writes fail
+// instead, and the primary keeps a successor.
+func (t *Topology) MustStayInSync(p *Partition, r *Replica) bool {
+	remains := func(other Replica) bool {
+		return other.Node != r.Node && other.State == ReplicaInSync && t.Node(other.Node).Electable()
+	}
+	return r.State == ReplicaInSync && t.Node(r.Node).DeclaresStore() &&
+		countFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)
+}
+
+// BelowMinInSync returns the number of partitions that reject writes because of [Topology.LacksMinimum]. It returns 0
+// for a cluster without stores.
 func (t *Topology) BelowMinInSync() int {
-	if !t.HasTables() {
+	if !t.HasStores() {
 		return 0
 	}
-	return countFunc(t.Partitions, func(p *Partition) bool { return t.ActiveInSync(p) < t.MinInSyncReplicas(p) })
+	return countFunc(t.Partitions, t.LacksMinimum)
 }
 
 // EffectiveSettings returns the settings that are in effect, including the defaults and the replication factor.

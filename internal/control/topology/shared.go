@@ -53,7 +53,7 @@ const (
 	ReplicaLearner = public.ReplicaLearner
 	ReplicaInSync  = public.ReplicaInSync
 	ReplicaLeaving = public.ReplicaLeaving
-	ReplicaError   = public.ReplicaError
+	ReplicaOut     = public.ReplicaOut
 	ReplicaLagging = public.ReplicaLagging
 
 	PinNone    = public.PinNone
@@ -65,7 +65,7 @@ const (
 	RoleReplica = public.RoleReplica
 	RolePrimary = public.RolePrimary
 	RoleRevoked = public.RoleRevoked
-	RoleError   = public.RoleError
+	RoleOut     = public.RoleOut
 	RoleLeaving = public.RoleLeaving
 
 	StateUnplaced = public.StateUnplaced
@@ -107,6 +107,7 @@ const (
 	ProblemJobWaiting         = public.ProblemJobWaiting
 	ProblemDisconnected       = public.ProblemDisconnected
 	ProblemLeaseGrowing       = public.ProblemLeaseGrowing
+	ProblemReplicationFailing = public.ProblemReplicationFailing
 	ProblemForwardsFailing    = public.ProblemForwardsFailing
 	ProblemMachineBlocked     = public.ProblemMachineBlocked
 	ProblemMachineSaveFailing = public.ProblemMachineSaveFailing

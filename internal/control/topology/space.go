@@ -78,7 +78,7 @@ func (t *Topology) LacksReplica(p *Partition) bool {
 	for i := range p.Replicas {
 		r := &p.Replicas[i]
 		n := t.Node(r.Node)
-		canCatchUp := r.CatchingUp() && !r.CopyFailed() && n.Impairment != ImpairmentDiskFull
+		canCatchUp := r.IsExpectedBack() && n.Impairment != ImpairmentDiskFull
 		if n.State == NodeActive && (r.State == ReplicaInSync || canCatchUp) {
 			usable++
 		}

@@ -28,7 +28,7 @@ const (
 	NeedRepair Need = "has no other intact replica: wait for its repair"
 	// NeedMachine means that a state machine has stopped on the other replicas.
 	NeedMachine Need = "has a state machine that has stopped on the other replicas: fix or roll back those nodes first"
-	// NeedWrites means that the partition would refuse writes to tables. See [Topology.MinInSyncReplicas].
+	// NeedWrites means that the partition would refuse writes. See [Topology.MinInSyncReplicas].
 	NeedWrites Need = "would have too few in-sync replicas to accept writes"
 	// NeedReplacement means that the partition would stay below the replication factor.
 	NeedReplacement Need = "has no in-sync replacement for the replica"
@@ -91,7 +91,7 @@ func (t *Topology) Needs(p *Partition, nodeID string, absence Absence) Need {
 		return NeedNone // The partition has never counted on this data.
 	case unassigns && !p.survivesDeletionOf(r):
 		return NeedRepair
-	case remaining+standby < t.MinInSyncReplicas(p) && t.HasTables():
+	case remaining+standby < t.MinInSyncReplicas(p) && t.HasStores():
 		return NeedWrites
 	case unassigns && remaining < t.Config.ReplicationFactor && remaining < t.replicasToKeep(p, r):
 		return NeedReplacement

@@ -10,6 +10,10 @@ func (t *Topology) HasTables() bool {
 	return slices.ContainsFunc(t.Nodes, func(n *Node) bool { return slices.Contains(n.Stores, TableStore) })
 }
 
+// HasStores reports whether any node has tables or a store of its own, so that writes need
+// [Topology.MinInSyncReplicas]. It takes O(nodes) time.
+func (t *Topology) HasStores() bool { return slices.ContainsFunc(t.Nodes, (*Node).DeclaresStore) }
+
 // NodeWithoutStore returns a node that does not declare the store, whether that node is active or down. It
 // ignores retired nodes and [Topology.DatalessNodes], and returns nil if the store is enabled. It takes O(nodes) time,
 // or O(nodes + partitions) if a node without the store is down or ForwardOnly.

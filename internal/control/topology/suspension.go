@@ -42,6 +42,7 @@ type SuspensionReason string
 const (
 	SuspendedUnreachable SuspensionReason = "unreachable"  // Its peers cannot call it.
 	SuspendedLagging     SuspensionReason = "lagging"      // Primaries have removed it from their in-sync sets.
+	SuspendedIsolated    SuspensionReason = "isolated"     // It alone fails to replicate to its followers.
 	SuspendedSlowLink    SuspensionReason = "slow link"    // Its round trips to the Raft leader endanger its lease.
 	SuspendedFlapping    SuspensionReason = "flapping"     // It fails and returns repeatedly.
 	SuspendedJob         SuspensionReason = "job failing"  // A job or singleton keeps failing on it.

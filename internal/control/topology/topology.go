@@ -184,19 +184,12 @@ func (t *Topology) Sources(p *Partition, target string) []*Node {
 	return sources
 }
 
-// AwaitsStore reports whether r is a learner whose node reports that the application's store is down. Writes skip such
-// a learner. That is safe, because its node fails the copy, and the session begins and ends with the report.
-func (t *Topology) AwaitsStore(r *Replica) bool {
-	n := t.Node(r.Node)
-	return r.State == ReplicaLearner && n.HasOwnStore && n.Impairment == ImpairmentStoreDown
-}
-
 // WriteTargets returns the nodes to which the primary of p must replicate its writes: the other active nodes whose
-// replica is in-sync, lagging or a learner that does not await its store.
+// replica is in-sync, lagging or a learner.
 func (t *Topology) WriteTargets(p *Partition) []Node {
 	var targets []Node
 	for _, r := range p.Replicas {
-		if r.Node != p.Primary && r.TakesWrites() && t.Active(r.Node) && !t.AwaitsStore(&r) {
+		if r.Node != p.Primary && r.TakesWrites() && t.Active(r.Node) {
 			targets = append(targets, *t.Node(r.Node))
 		}
 	}

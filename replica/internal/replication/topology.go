@@ -302,7 +302,7 @@ func (n *Node) rememberConfirmed(previous *topology.Topology, index int) {
 		}
 		// A follower does not know which other followers a commit has waited for.
 		hasCommitted := isOfThisEpoch && (p.primary != nil || r.Node == before.Primary)
-		if hasCommitted && r.State == topology.ReplicaInSync && now.CatchingUp() {
+		if hasCommitted && r.State == topology.ReplicaInSync && (now.CatchingUp() || now.NeedsCopy()) {
 			if p.confirmed == nil {
 				p.confirmed = make(map[string]replog.Position)
 			}

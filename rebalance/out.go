@@ -1,0 +1,227 @@
+package rebalance
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+)
+
+// Replicas that are out
+//
+// Suppose that node-3 restarts with 16 replicas of the program's own store. They are all out, and the planner starts
+// two copies at a time. If one fails, that replica is out again, and waits while the others copy. Its pauses double
+// from 250 ms to 30 s. Once they add up to HealAfter, the planner stops counting on it, and heals the partition on
+// another node. The time for copying and for waiting for a slot does not count, so a large store is never replaced
+// for its size.
+//
+// Now suppose that a firewall blocks the store of node-3. Each learner there makes a write wait, so 16 separate
+// retries would be costly. The replicas of a node that have missed a write therefore share one pause, which grows
+// twice as fast, and a single copy then probes the store for all of them.
+
+const (
+	// minCopyPause and maxCopyPause bound the pause after a failure.
+	minCopyPause = 250 * time.Millisecond
+	maxCopyPause = 30 * time.Second
+	// urgentCopyPause replaces maxCopyPause for a copy that writes are waiting for.
+	urgentCopyPause = 5 * time.Second
+	// probePeriod is how long after a shared pause a node gets one copy at a time. A write usually finds a store that
+	// is still faulty within that time.
+	probePeriod = 3 * time.Second
+)
+
+// backoffKey identifies the replicas that share a backoff: one replica, or allPartitions.
+type backoffKey struct {
+	node      Incarnation
+	partition int
+}
+
+// allPartitions stands for all replicas of a node that have missed a write.
+const allPartitions = -1
+
+// backoffKeyOf returns the key of a replica whose factCopy or factOut is f.
+func backoffKeyOf(f fact, r *topology.Replica) backoffKey {
+	if r.Missed {
+		return backoffKey{f.Incarnation, allPartitions}
+	}
+	return backoffKey{f.Incarnation, f.Partition}
+}
+
+// backoff is the latest pause in a series of failures. The zero value means that nothing has failed.
+type backoff struct {
+	start, pause time.Duration
+	earlier      time.Duration // the sum of the pauses before this one
+}
+
+func (b backoff) end() time.Duration { return b.start + b.pause }
+
+// backoffsIn returns the backoffs that recordBackoffs has stored in m.
+func backoffsIn(m Memory) map[backoffKey]backoff {
+	backoffs := make(map[backoffKey]backoff)
+	for f, since := range m {
+		if f.Kind != factBackoff {
+			continue
+		}
+		earlier, factor := time.Duration(f.Session), time.Duration(2) //#nosec G115 -- it was a duration
+		if f.Partition == allPartitions {
+			factor = 4
+		}
+		pause := min(minCopyPause+(factor-1)*earlier, maxCopyPause) // That is factor times the pause before.
+		backoffs[backoffKey{f.Incarnation, f.Partition}] = backoff{start: since, pause: pause, earlier: earlier}
+	}
+	return backoffs
+}
+
+// recordBackoffs adds a factBackoff to next for the replicas that have missed a write or failed a copy. Failures during
+// a pause belong to it. A series ends with the report that the store is down, because another report will tell when to
+// try again. It also ends when its replicas are in-sync, but not immediately: a slow store completes its copies, and
+// fails the writes after them.
+func recordBackoffs(before, next Memory, t *topology.Topology, now time.Duration) {
+	sessions := make(map[backoffKey]uint64) // of the replicas that needed a copy before
+	for f := range before {
+		if f.Kind == factCopy || f.Kind == factOut {
+			sessions[backoffKey{f.Incarnation, f.Partition}] = f.Session
+		}
+	}
+	backoffs, isInUse := backoffsIn(before), make(map[backoffKey]bool)
+	for _, kind := range []factKind{factCopy, factOut} {
+		for f, node := range replicasWithFact(t, kind) {
+			r := t.Partitions[f.Partition].Replica(node)
+			key := backoffKeyOf(f, r)
+			isInUse[key] = true
+			session, neededCopy := sessions[backoffKey{f.Incarnation, f.Partition}]
+			hasFailed := kind == factOut && session != f.Session && (neededCopy || r.Missed)
+			if last := backoffs[key]; hasFailed && now >= last.end() {
+				backoffs[key] = backoff{start: now, pause: minCopyPause, earlier: last.earlier + last.pause}
+			}
+		}
+	}
+	for key, b := range backoffs {
+		_, wasStoreDown := before[fact{Kind: factStoreDown, Incarnation: key.node}]
+		mayRelapse := key.partition == allPartitions && now < b.end()+b.pause+probePeriod
+		if !wasStoreDown && (isInUse[key] || mayRelapse) {
+			earlier := uint64(b.earlier) //#nosec G115 -- never negative
+			next[fact{Kind: factBackoff, Incarnation: key.node, Partition: key.partition, Session: earlier}] = b.start
+		}
+	}
+}
+
+func storeDownFact(n *topology.Node) fact { return fact{Kind: factStoreDown, Incarnation: n.Process()} }
+
+// planCopyFailures stops counting on the replicas that should be replaced: those whose copy exceeds CopyTimeout, and
+// those whose store has been down, or whose copies have failed, for HealAfter.
+func planCopyFailures(in *Input, out *Output) (cmds []fsm.Command) {
+	t := in.Topology
+	fail := func(f fact, node, format string, limit time.Duration) {
+		cmds = append(cmds, fsm.Ack{
+			Partition: f.Partition, Node: node, Incarnation: f.Incarnation.Number, Session: f.Session,
+			Step: fsm.AckFailed, Detail: fmt.Sprintf(format, limit),
+		})
+	}
+	for f, node := range replicasWithFact(t, factCopy) {
+		if in.hasHeldFor(f, in.Settings.CopyTimeout, out) {
+			fail(f, node, "the copy did not finish within %v (CopyTimeout)", in.Settings.CopyTimeout)
+		}
+	}
+	backoffs := backoffsIn(in.Memory)
+	for f, node := range replicasWithFact(t, factOut) {
+		p, limit := t.Partitions[f.Partition], in.Settings.HealAfter
+		if limit < 0 && isMoveTarget(p, node) { // A move must end even if healing is disabled.
+			limit = topology.Settings{}.WithDefaults().HealAfter
+		}
+		b := backoffs[backoffKeyOf(f, p.Replica(node))]
+		switch n := t.Node(node); {
+		case limit < 0 || p.Replica(node).CopyFailed():
+		case !n.Electable() && in.hasHeldFor(storeDownFact(n), limit, out):
+			fail(f, node, "its store has been down for %v (HealAfter)", limit)
+		case b.earlier+b.pause >= limit && in.hasReached(b.start+limit-b.earlier, out):
+			fail(f, node, "it has failed its copies or missed writes for %v (HealAfter): see the logs", limit)
+		}
+	}
+	return cmds
+}
+
+func isMoveTarget(p *topology.Partition, nodeID string) bool {
+	return p.Move != nil && p.Move.To == nodeID
+}
+
+// hasReached is like hasHeldFor, for a time on the clock of Input.Now.
+func (in *Input) hasReached(deadline time.Duration, out *Output) bool {
+	out.replanAfter(deadline - in.Now)
+	return in.Now >= deadline
+}
+
+// waitingCopy is a replica that is out, and whose pause is over.
+type waitingCopy struct {
+	partition *topology.Partition
+	replica   *topology.Replica
+	isProbe   bool
+}
+
+// dueCopies returns the replicas that only wait for a slot, in the order in which they went out.
+func dueCopies(in *Input, out *Output) (due []waitingCopy) {
+	t, backoffs := in.Topology, backoffsIn(in.Memory)
+	holdsRetries := t.Pause != nil && t.Pause.Reason == topology.PauseOperator
+	for f, node := range replicasWithFact(t, factOut) {
+		p := t.Partitions[f.Partition]
+		r, isUrgent := p.Replica(node), t.LacksMinimum(p)
+		if !t.Node(node).Electable() || !t.Node(p.Primary).Electable() || (holdsRetries && r.CopyFailed()) {
+			continue
+		}
+		b, hasFailed := backoffs[backoffKeyOf(f, r)]
+		if !hasFailed || in.hasReached(b.end(), out) || (isUrgent && in.hasHeldFor(f, urgentCopyPause, out)) {
+			isProbe := r.Missed && b.earlier > 0 && !isUrgent && !in.hasReached(b.end()+probePeriod, out)
+			due = append(due, waitingCopy{partition: p, replica: r, isProbe: isProbe})
+		}
+	}
+	slices.SortStableFunc(due, func(a, b waitingCopy) int { return cmp.Compare(a.replica.Session, b.replica.Session) })
+	return due
+}
+
+// planCopyStarts starts the copies of replicas that are out, within the limits of their nodes.
+//
+// The copies that writes are waiting for go first. After a full restart, every partition thus gets its second replica
+// before any gets its third. As in healUrgent, those do not wait for the moves of a rebalance.
+func planCopyStarts(in *Input, out *Output) (cmds []fsm.Command) {
+	t, due := in.Topology, dueCopies(in, out)
+	if len(due) == 0 {
+		return nil
+	}
+	all, withoutMoves, learners := newCopyCounts(), newCopyCounts(), make(map[int]int)
+	count := func(p *topology.Partition, node string) {
+		learners[p.Index]++
+		all.add(p, node)
+		if !isMoveTarget(p, node) || t.LacksMinimum(p) {
+			withoutMoves.add(p, node)
+		}
+	}
+	for f, node := range replicasWithFact(t, factCopy) {
+		if p := t.Partitions[f.Partition]; !p.Replica(node).Damaged() { // That one is a learner until its repair.
+			count(p, node)
+		}
+	}
+	start := func(c waitingCopy) {
+		count(c.partition, c.replica.Node)
+		cmds = append(cmds, fsm.ResetReplica{Partition: c.partition.Index, Node: c.replica.Node})
+	}
+	var others []waitingCopy
+	for _, c := range due {
+		p := c.partition
+		isUrgent := t.LacksMinimum(p) && learners[p.Index] < max(1, t.MinInSyncReplicas(p)-p.InSync())
+		if isUrgent && in.limits.allowNodes(t, withoutMoves, p, c.replica.Node) {
+			start(c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	for _, c := range others {
+		node := c.replica.Node
+		if in.limits.allowNodes(t, all, c.partition, node) && (!c.isProbe || all.byTarget[node] == 0) {
+			start(c)
+		}
+	}
+	return cmds
+}
