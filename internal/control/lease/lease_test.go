@@ -538,3 +538,18 @@ func TestLeaderSilent_EachLeaderHasTimeForItsFirstGrant(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaderSilent_ARestartedVoterOutwaitsTheStartingGrace(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		voter := cluster.nodes[1]
+		voter.registration.Store(0)
+		voter.acknowledgeRound(0, MaxDuration)
+		cluster.elect(0, 1)
+		cluster.consistently(startingGrace(MaxDuration)+MaxDuration, "the voter waits",
+			func() bool { return !voter.LeaderSilent(1) })
+		cluster.eventually(time.Second, "the voter would replace the leader",
+			func() bool { return voter.LeaderSilent(1) })
+	})
+}
