@@ -112,6 +112,10 @@ type NodeOptions struct {
 	// takes longer leaves the in-sync sets and loses its primary roles, until it keeps up again. To keep a replica
 	// 80 ms away in sync, set 100 ms or more on all nodes. A follower that stops blocks writes for the threshold plus
 	// about 30 ms, unless it fails or reports a faulty disk sooner. Default: 10 ms.
+	//
+	// The last in-sync replica outside the primary's Zone is exempt, so that the partition survives the loss of that
+	// zone. It stays unless a write takes it a second, or the threshold if that is longer, and returns at half of that
+	// time. To prefer speed, give all nodes the same Zone.
 	SlowReplicaThreshold time.Duration
 	// ScrubInterval is how often the node reads each of its replicas from disk, and compares the checksums of the
 	// partitions that it is the primary of. The first pass begins within a minute of Start. The minimum is one

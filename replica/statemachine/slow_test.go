@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -106,6 +108,32 @@ func TestSlowApply_ReturnsWhenWritesNeedIt(t *testing.T) {
 		c.serve(20*time.Second, 100*time.Millisecond)
 		if inSync := len(c.replicasOn(2, topology.ReplicaInSync)); inSync != 4 {
 			t.Errorf("the slow node is in-sync in %d of 4 partitions", inSync)
+		}
+		c.slowDown(0)
+	})
+}
+
+// Each partition has a replica on all four nodes, so writes never need the slow one.
+func TestSlowApply_LastReplicaOfTheOtherZoneReturnsAndStays(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, faults: &faults{}, totals: make(map[string]int64)}
+		setup := func(node *clusterkit.ClusterKit) app { return inMemory.declare(node, c.faults, smallLog) }
+		c.Cluster = clustertest.NewCluster(t, 4, setup, func(i int, o *clusterkit.Options) {
+			o.Config.PartitionCount, o.Config.ReplicationFactor = 4, 4
+			o.Zone = fmt.Sprint("zone-", i/2)
+		})
+		c.slowDown(500*time.Millisecond, 2)
+		c.serve(30*time.Second, 100*time.Millisecond)
+		if left := len(c.replicasOn(2, topology.ReplicaLagging)); left != 4 {
+			t.Fatalf("the slow node has left %d of 4 partitions", left)
+		}
+		c.Kill(3) // Its primary roles move to the other zone.
+		c.serve(10*time.Second, 100*time.Millisecond)
+		joined := c.replicasOn(2, topology.ReplicaInSync)
+		c.serve(10*time.Second, 100*time.Millisecond)
+		if now := c.replicasOn(2, topology.ReplicaInSync); len(joined) != 4 || !slices.Equal(joined, now) {
+			t.Errorf("its in-sync replicas were %+v and are %+v, want the same four", joined, now)
 		}
 		c.slowDown(0)
 	})

@@ -186,7 +186,7 @@ var replicaFaults = []struct {
 		public.ProblemLagging, public.SeverityWarning,
 		func(r *topology.Replica) bool { return r.State == topology.ReplicaLagging },
 		"%s is behind in %s, and writes do not wait for it",
-		"check its load and its link; raise SlowReplicaThreshold for a distant zone, or that may have no in-sync copy",
+		"check its load and its link; to keep a distant node in sync, raise SlowReplicaThreshold",
 	},
 }
 

@@ -427,15 +427,16 @@ func (a *applier) applyAll(commands []format.Command) error {
 	return nil
 }
 
-// mustCopyNow reports whether writes need a slow replica that the trims have passed. It would otherwise first apply the
-// commands that it has in memory, which saves copies while it is slow, but may take hours.
+// mustCopyNow reports whether the partition needs a slow replica that the trims have passed. It would otherwise first
+// apply the commands that it has in memory, which saves copies while it is slow, but may take hours.
 func (a *applier) mustCopyNow() bool {
 	t := a.manager.host.Topology()
 	p := a.partitionIn(t)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.log.fits && a.last < a.log.floor && a.feed.lag() > a.machine.ApplyTimeout &&
-		(p.InSync() < t.MinInSyncReplicas(p) || stopNeeds(t, p) != topology.NeedNone)
+		(p.InSync() < t.MinInSyncReplicas(p) || stopNeeds(t, p) != topology.NeedNone ||
+			t.IsLastOutsideZone(p, a.manager.host.ID(), nil))
 }
 
 // applyBatch applies the first command, and some that follow it. It returns their number.

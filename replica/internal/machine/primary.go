@@ -83,6 +83,7 @@ func (l *leader) lead(
 	reportOf := func(node string) progress.Report { return received[node][r.id()] }
 	role.tracker.PrimaryLeaves = !t.Node(p.Primary).Stays() || !t.Node(p.Primary).Eligible()
 	role.tracker.StopNeeds = stopNeeds(t, p)
+	role.tracker.LastOutsideZone = lastOutsideZone(t, p)
 	role.tracker.Update(time.Since(r.manager.started), p, r.log.floor, own, reportOf)
 	if role.statelessSince.IsZero() || !log.IsOpenPrimary || role.tracker.HasFollowerWithState() {
 		role.statelessSince = time.Now()
@@ -118,6 +119,16 @@ func stopNeeds(t *topology.Topology, p *topology.Partition) topology.Need {
 		}
 	}
 	return topology.NeedNone
+}
+
+// lastOutsideZone returns the nodes whose replicas p needs in-sync to survive the loss of its primary's zone.
+func lastOutsideZone(t *topology.Topology, p *topology.Partition) (nodes []string) {
+	for _, r := range p.Replicas {
+		if t.IsLastOutsideZone(p, r.Node, nil) {
+			nodes = append(nodes, r.Node)
+		}
+	}
+	return nodes
 }
 
 // expendableLocked returns the last command that the log does not keep for replicas outside the in-sync set. They must

@@ -44,6 +44,32 @@ func TestCharge(t *testing.T) {
 	}
 }
 
+func TestMayJoin_AcceptsASlowerReplicaThatIsTheLastOutsideTheZone(t *testing.T) {
+	t.Parallel()
+	own := with(applying(900, 900), func(r *Report) { r.Commands = 900 })
+	behind := with(applying(500, 500), func(r *Report) { r.Lag = time.Minute })
+	slower := with(behind, func(r *Report) { r.Pace = [3]time.Duration{time.Second, time.Second, time.Second} })
+	for _, tc := range []struct {
+		name, last string
+		report     Report
+		want       bool
+	}{
+		{"the last", "c", slower, true},
+		{"another is the last", "b", slower, false},
+		{"it can catch up first", "c", behind, false},
+		{"it has failed", "c", with(slower, func(r *Report) { r.Activity = Paused }), false},
+		{"not compared", "c", with(slower, func(r *Report) { r.AwaitsComparison = true }), false},
+	} {
+		s := newScene(topology.ReplicaInSync, topology.ReplicaLagging)
+		s.reports = map[string]Report{"a": own, "b": own, "c": tc.report}
+		s.LastOutsideZone = []string{tc.last}
+		s.update()
+		if got := s.MayJoin(s.partition.Replica("c"), false); got != tc.want {
+			t.Errorf("%s: MayJoin = %v, want %v", tc.name, got, tc.want)
+		}
+	}
+}
+
 func TestAdmit_WaitsForASlowerReplicaOnlyIfItHasToCatchUp(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {

@@ -72,6 +72,8 @@ type Tracker struct {
 	PrimaryLeaves bool
 	// StopNeeds is why the partition cannot spare a node that is stopping or draining. The caller sets it.
 	StopNeeds topology.Need
+	// LastOutsideZone has the nodes for which topology.Topology.IsLastOutsideZone is true. The caller sets it.
+	LastOutsideZone []string
 	// slowTimeout is how long a follower may be behind before it slows the primary.
 	slowTimeout time.Duration
 	partition   *topology.Partition
@@ -211,7 +213,8 @@ func (t *Tracker) Restart() { t.floor, t.recent, t.latest = 0, 0, 0 }
 // A damaged replica may always join, because the cluster adds it only if writes need it or no replica is intact. The
 // partition's tables must not stop for a machine. For the same reason, a replica with a state need not keep up, or even
 // have opened it, if isNeeded says that the partition lacks MinInSyncReplicas. A slower replica may be hours behind,
-// so it counts as needed even before a stop causes that lack, if another replica remains to be the primary.
+// so it counts as needed even before a stop causes that lack, if another replica remains to be the primary. Nor
+// does a slower replica have to keep up if it would be the only one outside the primary's zone.
 func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 	f := t.followers[r.Node]
 	if f == nil {
@@ -220,7 +223,10 @@ func (t *Tracker) MayJoin(r *topology.Replica, isNeeded bool) bool {
 	report := f.report
 	hasState := report.Activity != Missing && report.Session == r.Session && report.Synced >= t.floor
 	keepsUp := report.Activity == Applying && report.Applied >= t.recent && !t.isBehind(report)
-	isNeeded = isNeeded || (t.StopNeeds == topology.NeedWrites && extraTime(report, t.own) > 0)
+	if extraTime(report, t.own) > 0 {
+		isNeeded = isNeeded || t.StopNeeds == topology.NeedWrites
+		keepsUp = keepsUp || (report.Activity == Applying && slices.Contains(t.LastOutsideZone, r.Node))
+	}
 	if t.isSuspect(report) { // It may help the primary to commit, but must not succeed it.
 		keepsUp, isNeeded = false, isNeeded && !t.PrimaryLeaves
 	}

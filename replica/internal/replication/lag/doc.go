@@ -19,6 +19,8 @@
 // half a second of writes. The scripts follower-*.txt in replica/internal/sim/testdata/scripts tell such stories.
 //
 // Availability overrides the rule: a follower that MinInSyncReplicas needs stays, and joins, however slow it is.
+// The last follower, and the last one outside the primary's zone, count as timely: they stay unless an entry takes them
+// [Timeout], and join if it takes half of that.
 // [Next] makes these changes, and [Standing] defines their words.
 //
 //	from               to        when                                           who decides
@@ -53,8 +55,9 @@
 //
 //   - Each primary's node keeps its own costs, in memory. A node that restarts or goes down starts without a cost.
 //   - Some delays are expected, cost nothing and extend the deadline; see expectedDelay.
-//   - The deadline is [Timeout] for followers that stop together, and for the last one, which stays whatever it costs.
+//   - The deadline is [Timeout] for followers that stop together, and for a last one, which stays whatever it costs.
 //   - A primary finds no follower slow if it writes to only one, or if over two thirds of them are slow.
+//   - If a primary has followers in other zones, they alone define what is usual; see measureUsual.
 //   - Even a needed follower leaves if it needs a snapshot, or has kept the partition from serving reads for 3 s.
 //   - A follower is awaited while a move or a drain cannot end without it. It is then timely unless it is later than
 //     Timeout, or its disk is full or stuck; see awaitsFollower.

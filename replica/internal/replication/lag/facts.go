@@ -31,8 +31,10 @@ func (f *Follower) standing() Standing {
 	config, impairment := &f.group.monitor.config, f.node.impairment
 	reportsSlow := impairment == topology.ImpairmentDiskSlow || impairment == topology.ImpairmentApplySlow
 	isBearable := f.node.latency <= config.catchUpLatency() || (f.commitsWait() && f.node.latency <= config.timeout())
+	// A follower that has become the last one since its deadline was set gets the whole timeout too.
+	isLate := f.sample.isOverdue() && (f.sample.deadline == config.timeout() || f.isBlocking() || !f.isLast())
 	switch {
-	case f.sample.isOverdue() || (f.isImpaired() && !reportsSlow):
+	case isLate || (f.isImpaired() && !reportsSlow):
 		return Unfit
 	case f.isAwaited || (isBearable && f.isLast()):
 		return Timely
@@ -44,9 +46,16 @@ func (f *Follower) standing() Standing {
 	return Timely
 }
 
-// isLast reports whether no other follower stays in-sync, so that a failover would have no other replica to promote.
+// isLast reports whether a failover would have no other replica to promote, after the loss of the primary or its zone.
 func (f *Follower) isLast() bool {
-	return !slices.ContainsFunc(f.group.followers(), func(o *Follower) bool { return o != f && o.state == InSync })
+	g := f.group
+	return !slices.ContainsFunc(g.followers(), func(o *Follower) bool { return o != f && o.state == InSync }) ||
+		g.monitor.topology.IsLastOutsideZone(g.assignment(), f.node.id, g.isLeaving)
+}
+
+// isLeaving reports whether the follower on a node is Leaving.
+func (g *Group) isLeaving(node string) bool {
+	return slices.ContainsFunc(g.followers(), func(f *Follower) bool { return f.node.id == node && f.state == Leaving })
 }
 
 func (f *Follower) logProgress() Progress {

@@ -112,6 +112,7 @@ func (m *Monitor) SetTopology(t *topology.Topology) {
 			*n = node{id: n.id, incarnation: recorded.Incarnation}
 		}
 		n.impairment, n.isCopying = recorded.Impairment, false
+		n.isInOtherZone = t.InDifferentZones(m.config.NodeID, n.id)
 	}
 	m.hasLagging = false
 	for _, p := range t.Partitions {

@@ -23,6 +23,8 @@ type node struct {
 	incarnation uint64
 	// impairment is what the node reports about its own disk.
 	impairment topology.Impairment
+	// isInOtherZone means that the node's zone is not that of the monitor's node.
+	isInOtherZone bool
 	// isCopying means that the node has a learner, whose copy may delay its other replicas.
 	isCopying bool
 	// pacedUntil is in the future while the node's storage slows writes down on purpose.
@@ -87,10 +89,18 @@ func judge(previous Standing, excess time.Duration) Standing {
 
 // measureUsual ranks the followers' nodes that have stored an entry recently. What the best third achieves is usual, so
 // two slow ones of three stand out. If this node is the distant one, all seem slow, which costs them nothing.
+//
+// If some of them are in other zones, only those count. Commits wait for another zone anyway, so they would gain
+// nothing from the removal of a follower that is no slower.
 func (m *Monitor) measureUsual() {
+	isRecent := func(n *node) bool { return n.latency > 0 && m.storedAt-n.storedAt < m.config.timeout() }
+	spansZones := false
+	for _, n := range m.nodes {
+		spansZones = spansZones || (isRecent(n) && n.isInOtherZone)
+	}
 	var latencies, costs []time.Duration
 	for _, n := range m.nodes {
-		if n.latency > 0 && m.storedAt-n.storedAt < m.config.timeout() {
+		if isRecent(n) && (n.isInOtherZone || !spansZones) {
 			latencies, costs = append(latencies, n.latency), append(costs, n.cost)
 		}
 	}

@@ -122,7 +122,7 @@ func (f *Follower) expectedDelay() time.Duration {
 }
 
 // setDeadlineIfAlone sets a deadline if all other replicas that commits wait for have the entry of the sample. One of
-// them must be a follower that stays, because a partition cannot fail over without one.
+// them must be a follower that stays, because a partition cannot fail over without one; see isLast.
 func (f *Follower) setDeadlineIfAlone() {
 	isBehind := func(other *Follower) bool { return other != f && other.commitsWait() && other.match < f.sample.index }
 	if slices.ContainsFunc(f.group.replicas, isBehind) || f.isLast() {
