@@ -106,6 +106,9 @@ func TestHandover_SlowNodeRegainsRolesOnlyAfterItsWait(t *testing.T) {
 	sim.converge()
 	sim.advance(laggingWait)
 	sim.converge()
+	sim.wantPrimaries([]int{1}, 1)
+	sim.advance(minTrial + time.Second)
+	sim.converge()
 	sim.checkHealthy(t, "after the wait")
 }
 

@@ -151,7 +151,7 @@ const (
 	factDeclared
 	// factEvidence: the reports justify a suspension of the node. Label is the reason.
 	factEvidence
-	// factPhase: the node has a suspension. Label is its phase.
+	// factPhase: the node has a suspension. Label is its phase. In a trial, Session is the epoch of its partition.
 	factPhase
 )
 
@@ -224,7 +224,7 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 	for _, n := range t.Nodes {
 		incarnation := n.Process()
 		if n.Suspension.Phase != "" {
-			record(phaseFact(n))
+			record(phaseFact(t, n))
 		}
 		if n.State == topology.NodeDown {
 			record(downFact(n))

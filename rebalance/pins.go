@@ -78,7 +78,7 @@ func planPinReturns(in *Input) []fsm.Command {
 	var cmds []fsm.Command
 	for _, p := range in.Topology.Partitions {
 		r := p.PinnedPrimary()
-		if r == nil || p.Primary == "" || r.Node == p.Primary || !r.Intact() {
+		if r == nil || p.Primary == "" || r.Node == p.Primary || !r.Intact() || in.keepsRole(p) {
 			continue
 		}
 		if n := in.Topology.Node(r.Node); fsm.CanBecomePrimary(n) && !n.Suspension.Covers(p.Index) {

@@ -75,7 +75,7 @@ func newPrimaryBalancer(in *Input, model *placementModel) *primaryBalancer {
 
 // primaryCandidates returns the nodes to which balancing may give the primary role of p, as indexes into model.nodes.
 func primaryCandidates(in *Input, model *placementModel, p *topology.Partition) []int32 {
-	if hasPinnedPrimary(p) {
+	if hasPinnedPrimary(p) || in.keepsRole(p) {
 		return nil // Its load still counts, so other roles leave the node instead.
 	}
 	candidates := make([]int32, 0, len(p.Replicas))

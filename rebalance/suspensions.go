@@ -12,13 +12,13 @@ import (
 //
 // A node that cannot serve gives its primary roles and the Raft leadership to nodes that can. Suppose that node-3 is
 // 80 ms away, so the primaries evict it whenever they have writes. After 0.5 s the leader suspends it. When the writes
-// end, it catches up, and 10 s later it gets its roles back on trial. The next writes cause a relapse, after which it
+// end, it catches up, and 10 s later it gets one role back on trial. The next writes cause a relapse, after which it
 // waits for 40 s, and then for 160 s. Writes that come every minute now keep it suspended.
 //
-//	       evidence lasts            it ends             the wait ends           good service
-//	none ────────────────▶ failing ──────────▶ waiting ───────────────▶ trial ────────────────▶ none
-//	                          ▲───── evidence ────┘                       │
-//	                          └───── evidence lasts: a relapse ───────────┘
+//	      evidence lasts          it ends          the wait ends        it passes            good service
+//	none ───────────────▶ failing ───────▶ waiting ─────────────▶ trial ─────────▶ probation ────────────▶ none
+//	                         ▲─── evidence ───┘                     │                  │
+//	                         └─── evidence lasts: a relapse ────────┴──────────────────┘
 //
 // The phase and the relapses are committed, so a new leader restarts only the timer of the phase. See evidence.go for
 // what counts. The roles then move in handover.go if the node is topology.Unfit, and otherwise in work.go.
@@ -27,8 +27,8 @@ const (
 	// Each of the first maxRelapses relapses multiplies the wait by relapseFactor.
 	relapseFactor = 4
 	maxRelapses   = 3
-	// trialPeriod is how long a node must serve before the leader forgets its relapses.
-	trialPeriod = 30 * time.Minute
+	// probationPeriod is how long a node must serve before the leader forgets its relapses.
+	probationPeriod = 30 * time.Minute
 	// evidenceMemory is how long after its start evidence may pause and still count as lasting. A slow node can catch
 	// up and fall behind several times a second.
 	evidenceMemory = 10 * time.Second
@@ -57,8 +57,12 @@ func evidenceFact(n *topology.Node, evidence topology.Suspension) fact {
 	return fact{Kind: factEvidence, Incarnation: Incarnation{UUID: n.UUID}, Label: string(evidence.Reason)}
 }
 
-func phaseFact(n *topology.Node) fact {
-	return fact{Kind: factPhase, Incarnation: Incarnation{UUID: n.UUID}, Label: string(n.Suspension.Phase)}
+func phaseFact(t *topology.Topology, n *topology.Node) fact {
+	f := fact{Kind: factPhase, Incarnation: Incarnation{UUID: n.UUID}, Label: string(n.Suspension.Phase)}
+	if n.Suspension.Phase == topology.PhaseTrial {
+		f.Session = t.Partitions[n.Suspension.Trial].Epoch // The time counts from the promotion.
+	}
+	return f
 }
 
 // planSuspensions returns the changes to suspensions that are due.
@@ -70,6 +74,9 @@ func planSuspensions(in *Input, out *Output) (cmds []fsm.Command) {
 		}
 		if next, isDue := nextSuspension(in, n, evidence[n.ID], out); isDue {
 			cmds = append(cmds, fsm.SetSuspension{Node: n.ID, Incarnation: n.Incarnation, Suspension: next})
+			if p := in.Topology.Partitions[next.Trial]; next.Tries(p.Index) && p.Primary != n.ID {
+				return append(cmds, trialMove(p, n)) // The next plan sees this move, so other trials avoid p.
+			}
 		}
 	}
 	return cmds
@@ -84,20 +91,26 @@ func nextSuspension(
 	switch {
 	case n.Impairment != topology.ImpairmentNone: // The report itself has suspended the node, which saves a commit.
 		return s, false
-	case s.InForce() && s.Reason == evidence.Reason && slices.Equal(s.Partitions, evidence.Partitions):
+	case s.InForce() && s.Phase != topology.PhaseTrial && s.Reason == evidence.Reason &&
+		slices.Equal(s.Partitions, evidence.Partitions):
 		return s.Renewed(evidence), s.Phase == topology.PhaseWaiting
 	case evidence.Reason != "" && in.hasHeldFor(evidenceFact(n, evidence), delay, out):
 		return s.Renewed(evidence), true
 	case s.Phase == topology.PhaseFailing:
 		s.Phase = topology.PhaseWaiting
 		return s, true
-	case s.Phase == topology.PhaseWaiting && !slices.ContainsFunc(n.Problems, isFailingHook): // A trial would fail.
+	case s.Phase == topology.PhaseWaiting && !hasHookProblem(n): // A trial would fail.
 		_, wait := timing(s.Reason)
 		for range min(s.Relapses, maxRelapses) {
 			wait *= relapseFactor
 		}
-		s.Phase = topology.PhaseTrial
-		return s, in.hasHeldFor(phaseFact(n), wait, out) && !hasFailureFollowed(in.Topology, s)
+		if in.hasHeldFor(phaseFact(in.Topology, n), wait, out) && !hasFailureFollowed(in.Topology, s) {
+			return startTrial(in, n)
+		}
+	case s.Phase == topology.PhaseTrial && evidence.Reason == "":
+		return endTrial(in, n, out)
+	case s.Phase == topology.PhaseProbation:
+		return topology.Suspension{}, in.age(phaseFact(in.Topology, n)) >= probationPeriod
 	}
-	return topology.Suspension{}, s.Phase == topology.PhaseTrial && in.age(phaseFact(n)) >= trialPeriod
+	return s, false
 }

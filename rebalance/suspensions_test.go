@@ -323,12 +323,15 @@ func TestSuspension_WaitGrowsAcrossLeadersUntilGoodService(t *testing.T) {
 		}
 		sim.advance(time.Second)
 		sim.converge()
+		sim.wantPrimaries([]int{1}, 1)
+		sim.advance(minTrial + time.Second)
+		sim.converge()
 		sim.wantPrimaries([]int{1}, 2)
 	}
 	for _, seconds := range []int{10, 40, 160, 640, 640} {
 		relapse(time.Duration(seconds) * time.Second)
 	}
-	sim.advance(trialPeriod)
+	sim.advance(probationPeriod)
 	sim.converge()
 	relapse(laggingWait)
 }

@@ -103,7 +103,7 @@ const (
 	ProblemNodeDown ProblemKind = "node_down"
 	// ProblemSuspended means that an active node cannot serve, so primary roles and the Raft leadership prefer other
 	// nodes. The message has the reason, such as an [Impairment], "lagging", "slow link", "flapping" or "job failing".
-	// It is only a warning while the node seems to work again, and waits for its trial. It is critical while a node
+	// It is only a warning while the node seems to work again, until its trial has ended. It is critical while a node
 	// whose store is down leads a partition.
 	ProblemSuspended ProblemKind = "suspended"
 	// ProblemDisconnected means that a node has failed to connect to an active node for a second, or has missed its

@@ -39,7 +39,8 @@ func TestSuitability_CountsWhatANodeCannotDo(t *testing.T) {
 			Node{}, Node{Workloads: singleton, ForwardOnly: true}, []Shortfall{0, 0},
 		},
 		"a suspension in one partition": {in(PhaseWaiting, 1), Node{}, []Shortfall{0, suspended}},
-		"a suspension that has ended":   {in(PhaseTrial), Node{}, []Shortfall{0, 0}},
+		"a suspension that has ended":   {in(PhaseProbation), Node{}, []Shortfall{0, 0}},
+		"a trial":                       {in(PhaseTrial), Node{}, []Shortfall{0, suspended}},
 	} {
 		test.node.ID, test.node.State, test.other.ID = "a", NodeActive, "b"
 		if test.other.State != NodeDown {

@@ -21,7 +21,9 @@ type Suspension struct {
 	Job, Error string `json:",omitempty"`
 	// Partitions has the indexes of the partitions that avoid the node. If it is empty, they all do.
 	Partitions []int `json:",omitempty"`
-	// Relapses counts the trials that the node has failed.
+	// Trial is the index of the one partition that the node leads in PhaseTrial. Other phases ignore it.
+	Trial int `json:",omitempty"`
+	// Relapses counts how often the node has failed its trial or its probation.
 	Relapses int `json:",omitempty"`
 }
 
@@ -30,9 +32,10 @@ type SuspensionPhase string
 
 // The phases, in their order. New evidence leads back to the first.
 const (
-	PhaseFailing SuspensionPhase = "failing" // The evidence lasts.
-	PhaseWaiting SuspensionPhase = "waiting" // It has ended, but perhaps only because the roles or the load have.
-	PhaseTrial   SuspensionPhase = "trial"   // The node serves again. The record remains to count a relapse.
+	PhaseFailing   SuspensionPhase = "failing"   // The evidence lasts.
+	PhaseWaiting   SuspensionPhase = "waiting"   // It has ended, but perhaps only because the roles or the load have.
+	PhaseTrial     SuspensionPhase = "trial"     // The node leads one partition, and the others still avoid it.
+	PhaseProbation SuspensionPhase = "probation" // The node serves again. The record remains to count a relapse.
 )
 
 // SuspensionReason is the kind of evidence against a node: its own [Impairment], or one of the constants.
@@ -49,17 +52,25 @@ const (
 )
 
 // InForce reports whether some or all partitions avoid the node.
-func (s Suspension) InForce() bool { return s.Phase == PhaseFailing || s.Phase == PhaseWaiting }
+func (s Suspension) InForce() bool {
+	return s.Phase == PhaseFailing || s.Phase == PhaseWaiting || s.Phase == PhaseTrial
+}
+
+// Tries reports whether the node is on trial in the partition with the given index.
+func (s Suspension) Tries(partition int) bool { return s.Phase == PhaseTrial && s.Trial == partition }
 
 // Covers reports whether the partition with the given index avoids the node.
 func (s Suspension) Covers(partition int) bool {
-	return s.InForce() && (len(s.Partitions) == 0 || slices.Contains(s.Partitions, partition))
+	return s.InForce() && !s.Tries(partition) && (len(s.Partitions) == 0 || slices.Contains(s.Partitions, partition))
 }
 
 // Renewed returns the suspension that follows s because of new evidence, whose Phase and Relapses it ignores.
 func (s Suspension) Renewed(evidence Suspension) Suspension {
 	evidence.Phase, evidence.Relapses = PhaseFailing, s.Relapses
-	if s.Phase == PhaseTrial {
+	if s.Phase == PhaseTrial && len(s.Partitions) == 0 {
+		evidence.Partitions = nil // The partition of the trial stands for all.
+	}
+	if s.Phase == PhaseTrial || s.Phase == PhaseProbation {
 		evidence.Relapses++
 	}
 	return evidence
@@ -68,8 +79,9 @@ func (s Suspension) Renewed(evidence Suspension) Suspension {
 // Validate checks the value of Node.Suspension in a cluster with the given number of partitions.
 func (s Suspension) Validate(partitions int) error {
 	isUnknown := func(index int) bool { return index < 0 || index >= partitions }
-	hasPhase := s.InForce() || s.Phase == PhaseTrial
-	if hasPhase != (s.Reason != "") || s.Relapses < 0 || slices.ContainsFunc(s.Partitions, isUnknown) {
+	hasPhase := s.InForce() || s.Phase == PhaseProbation
+	if hasPhase != (s.Reason != "") || s.Relapses < 0 || isUnknown(s.Trial) ||
+		slices.ContainsFunc(s.Partitions, isUnknown) {
 		return fmt.Errorf("suspension for %.80q: give it a phase, a reason, a count and existing partitions", s.Reason)
 	}
 	return nil
@@ -92,7 +104,7 @@ func (s Suspension) Fitness() Fitness {
 	switch {
 	case !s.InForce() || len(s.Partitions) > 0:
 		return Fit
-	case s.Phase == PhaseWaiting || s.Reason == SuspendedFlapping || s.Reason == SuspendedJob ||
+	case s.Phase != PhaseFailing || s.Reason == SuspendedFlapping || s.Reason == SuspendedJob ||
 		s.Reason == SuspendedHook:
 		return Doubted
 	case s.Reason == SuspensionReason(ImpairmentDiskStuck) || s.Reason == SuspensionReason(ImpairmentStoreDown):
