@@ -52,6 +52,7 @@ import (
 //	REPLICATION_FACTOR   Config.ReplicationFactor    3
 //	HASH                 Config.Hash                 xxhash64, fnv1a or md5
 //	MIN_LEASE            Failover.MinLease           50ms
+//	ROLE_CHANGE_TIMEOUT  Failover.RoleChangeTimeout  2m
 //	ON_QUORUM_LOSS       Failover.OnQuorumLoss       fence or serve
 //	TLS_CA               Security.TLS.CA             /tls/ca.pem
 //	TLS_CERT             Security.TLS.Cert           /tls/node.pem
@@ -149,6 +150,7 @@ func envVariables(o *Options, files *TLS) []envVariable {
 		{"REPLICATION_FACTOR", "Config.ReplicationFactor", into(&o.Config.ReplicationFactor, parseCount)},
 		{"HASH", "Config.Hash", into(&o.Config.Hash, parseText)},
 		{"MIN_LEASE", "Failover.MinLease", into(&o.Failover.MinLease, parseDuration)},
+		{"ROLE_CHANGE_TIMEOUT", "Failover.RoleChangeTimeout", into(&o.Failover.RoleChangeTimeout, parseDuration)},
 		{"ON_QUORUM_LOSS", "Failover.OnQuorumLoss", into(&o.Failover.OnQuorumLoss, parseText)},
 		{"TLS_CA", "Security.TLS.CA", into(&files.CA, parsePath)},
 		{"TLS_CERT", "Security.TLS.Cert", into(&files.Cert, parsePath)},

@@ -46,6 +46,9 @@ func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node
 // If the hook fails or panics, the node calls it again after a backoff, so it must be idempotent.
 // Any transition but the newest may be skipped, so a primary can get RoleReplica without RoleRevoked.
 //
+// Promotions and demotions never wait for the calls of other partitions, so hundreds may run
+// concurrently. One that outlasts Failover.RoleChangeTimeout counts as failing.
+//
 // Register the hook before Start. You may register several OnTransition and OnPartitionChange
 // hooks. A replica becomes in-sync when all of them have succeeded. Like OnPartitionChange, the hook
 // excludes StorageNone.

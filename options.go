@@ -223,6 +223,17 @@ type Failover struct {
 	// 100 ms to return before a successor that waits for it starts. Nodes may have different
 	// values. Default: 3 s.
 	RideThrough time.Duration
+	// RoleChangeTimeout is how long this node's OnTransition hooks may take to promote or demote a
+	// partition, from 1 s to 1 h. The partition serves nothing during that time. Copies have
+	// Settings.CopyTimeout instead.
+	//
+	// A late promotion counts as failing, so about 12 s later the cluster gives the role to another
+	// in-sync replica, which cancels the hook. If there is no such replica, the hook continues.
+	//
+	// A late demotion is canceled. If the role must move, as in a drain, it moves without the hook.
+	// Otherwise it stays, and balancing takes no role from this node for 5 min, and for longer after
+	// each further failure. Nodes may have different values. Default: 30 s.
+	RoleChangeTimeout time.Duration
 	// Profile selects the timeouts of gossip's failure detector. Default: ProfileLAN.
 	Profile Profile
 	// CrashLinksOff disables crash links, the idle TCP connections whose closing reveals a crashed
@@ -448,6 +459,7 @@ func internalOptions(o Options) config.Options {
 		Network:         o.Network,
 		Clock:           o.Clock,
 	}
+	converted.RoleChangeTimeout = o.Failover.RoleChangeTimeout
 	converted.Roles = convertEach(o.Security.Roles, internalRole)
 	converted.ClientLimits = access.Limits(o.Security.ClientLimits)
 	converted.TotalClientLimits = access.Limits(o.Security.TotalClientLimits)

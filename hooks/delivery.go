@@ -42,6 +42,9 @@ type delivery struct {
 	awaitingAck  bool                // an acknowledgement was sent, and is resent until the assignment changes
 	pendingSince time.Time           // when an undelivered assignment was first seen; zero if there is none
 
+	assigned   topology.Assignment // the newest assignment, which a running call may not have made way for yet
+	assignedAt time.Time           // when it became the newest
+
 	calls        failures.Run  // the attempts since the last delivery, for any assignment
 	failedRole   topology.Role // the role against which their failures count
 	failedCopies copyFailures

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -45,9 +46,11 @@ type Config struct {
 	MayLead func() bool
 	// Acker proposes this node's acknowledgements. It may be set later, with SetSelf.
 	Acker Acker
-	// Parallel is the number of worker slots for role changes, and also that for all other calls. Each
-	// slot runs the hooks of one partition. The default is 16.
+	// Parallel is the number of worker slots for followers, and also that for copies and other calls. Each
+	// slot runs the hooks of one partition. Promotions and demotions have no limit. The default is 16.
 	Parallel int
+	// RoleChangeTimeout is the time after which a promotion or a demotion counts as failing. The default is 30 s.
+	RoleChangeTimeout time.Duration
 	// AbandonAfterAttempts and AbandonAfter limit the retries of a failing copy. The dispatcher
 	// abandons the copy once it has made that many attempts and that much time has passed since the
 	// first failure, provided that a source replica is available. The replica then enters the error
@@ -96,16 +99,19 @@ type Dispatcher struct {
 	deliveries map[int]*delivery  // by partition index; created on first use and never removed
 	mayLead    bool               // last reconciled result of Config.MayLead
 	stopping   bool               // Run is delivering its last revocations
-	roleLane   lane               // for role changes, which requests wait for
+	roleLane   lane               // for promotions and demotions, which requests wait for
+	followLane lane               // for the role replica, whose hooks may copy from a new primary
 	dataLane   lane               // for copies, deletions and notifications, which can take hours
 	workers    sync.WaitGroup
+	watchers   sync.WaitGroup  // the calls of watchRevocation
 	ctx        context.Context // the parent context of all calls
 	cancel     context.CancelFunc
 	stats      fsm.HookStats
 }
 
-// lane is a set of Config.Parallel worker slots.
+// lane is a set of worker slots.
 type lane struct {
+	slots   int
 	queue   []int // indexes of the partitions that are waiting for a slot
 	running int   // number of occupied slots
 }
@@ -115,7 +121,9 @@ func New(config Config) *Dispatcher {
 	config.Parallel = cmp.Or(config.Parallel, defaultParallel)
 	config.AbandonAfterAttempts = cmp.Or(config.AbandonAfterAttempts, defaultAbandonAfterAttempts)
 	config.AbandonAfter = cmp.Or(config.AbandonAfter, defaultAbandonAfter)
+	config.RoleChangeTimeout = cmp.Or(config.RoleChangeTimeout, topology.DefaultRoleChangeTimeout)
 	d := &Dispatcher{config: config, deliveries: make(map[int]*delivery)}
+	d.roleLane.slots, d.followLane.slots, d.dataLane.slots = math.MaxInt, config.Parallel, config.Parallel
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	return d
 }
@@ -171,7 +179,7 @@ func (d *Dispatcher) catchUpNewHook() {
 	}
 	for index, progress := range d.deliveries {
 		if progress.delivered.Role != topology.RoleNone {
-			progress.resumed = true
+			progress.resumed, progress.assignedAt = true, time.Now()
 		}
 		d.schedule(index)
 	}
@@ -188,7 +196,7 @@ func (d *Dispatcher) Stats() fsm.HookStats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	stats := d.stats
-	stats.Running = d.roleLane.running + d.dataLane.running
+	stats.Running = d.roleLane.running + d.followLane.running + d.dataLane.running
 	for _, progress := range d.deliveries {
 		if progress.state == stateQueued || (progress.state == stateBackoff && !progress.awaitingAck) {
 			stats.Waiting++
@@ -216,6 +224,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 
 // shutdown supersedes every assignment with localRevocation, and waits for the workers. ctx must be done.
 func (d *Dispatcher) shutdown(ctx context.Context) {
+	defer d.watchers.Wait()
 	defer d.cancel()
 	defer time.AfterFunc(lastRevocationTimeout, d.cancel).Stop()
 	d.mu.Lock()
@@ -330,12 +339,13 @@ func (d *Dispatcher) latestAssignment(p *topology.Partition) topology.Assignment
 func (d *Dispatcher) laneFor(index int) *lane {
 	progress := d.deliveries[index]
 	latest := d.latestAssignment(d.topology.Partitions[index])
-	switch latest.Role {
-	case topology.RolePrimary, topology.RoleRevoked, topology.RoleReplica:
-		count := len(d.transitionHooks)
-		if count > 0 && (latest != progress.current || progress.transitionsDone < count) {
-			return &d.roleLane
-		}
+	count := len(d.transitionHooks)
+	isPending := count > 0 && (latest != progress.current || progress.transitionsDone < count)
+	switch {
+	case isPending && (latest.Role == topology.RolePrimary || latest.Role == topology.RoleRevoked):
+		return &d.roleLane
+	case isPending && latest.Role == topology.RoleReplica:
+		return &d.followLane
 	}
 	return &d.dataLane
 }
@@ -347,6 +357,12 @@ func (d *Dispatcher) schedule(index int) {
 	latest := d.latestAssignment(d.topology.Partitions[index])
 	if progress.pendingSince.IsZero() && latest != progress.delivered {
 		progress.pendingSince = time.Now()
+	}
+	if latest != progress.assigned {
+		progress.assigned, progress.assignedAt = latest, time.Now()
+		if latest.Role == topology.RoleRevoked && latest != localRevocation && len(d.transitionHooks) > 0 {
+			d.watchers.Go(func() { d.watchRevocation(index, latest) })
+		}
 	}
 	switch progress.state {
 	case stateRunning:
@@ -375,7 +391,7 @@ func (d *Dispatcher) schedule(index int) {
 // startWorkers starts a worker for each queued partition while slots are free. The caller must hold
 // d.mu.
 func (d *Dispatcher) startWorkers(l *lane) {
-	for l.running < d.config.Parallel && len(l.queue) > 0 {
+	for l.running < l.slots && len(l.queue) > 0 {
 		index := l.queue[0]
 		l.queue = l.queue[1:]
 		progress := d.deliveries[index]

@@ -47,8 +47,8 @@
 //     call succeeded. A failed copy may have left data that the application must delete.
 //
 // A slow hook delays only its own partition, unless slow hooks occupy all [Config.Parallel] worker
-// slots. The roles primary, revoked and replica have slots of their own, so that a failover does not wait
-// for the copies of other partitions. A partition that is waiting to retry does not occupy a slot.
+// slots. Followers have slots of their own, so that they do not wait for copies. The roles primary and
+// revoked never wait for a slot. A partition that is waiting to retry does not occupy one.
 //
 // # Restarts
 //

@@ -1,10 +1,13 @@
 package hooks
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/workload/failures"
 )
 
@@ -17,7 +20,7 @@ var slowHook = map[topology.Role]time.Duration{
 
 // recordFailure notes that the hooks have failed for the current assignment.
 //
-// The cluster aborts a handover whose revocation fails, and soon tries again. A broken store thus alternates between
+// The cluster aborts a handover whose revocation fails, and may try again. A broken store thus alternates between
 // two roles. All of that counts against the promotion, so that the report lasts.
 func (progress *delivery) recordFailure(errorText string) {
 	progress.calls.Fail(time.Now(), errorText)
@@ -36,7 +39,39 @@ func (d *Dispatcher) skipsRevocation(index int, progress *delivery) bool {
 	return progress.current.Role == topology.RoleRevoked && isBroken
 }
 
-// Problems returns one problem for each role whose hooks keep failing, and one for each role whose hooks are slow.
+// watchRevocation acknowledges a revocation in place of a hook that hangs. The commit gives the role to another
+// replica, and thereby cancels the hook. The partition's worker cannot do this, because a hook may ignore its context.
+func (d *Dispatcher) watchRevocation(index int, revocation topology.Assignment) {
+	for wakeup.Sleep(d.ctx, ackResendInterval) {
+		d.mu.Lock()
+		isCurrent, isOverdue := d.deliveries[index].assigned == revocation, d.isRevocationOverdue(index)
+		d.mu.Unlock()
+		if !isCurrent {
+			return
+		}
+		if isOverdue {
+			d.config.Logger.Warn("handover continues without a hook that is late: check the store, "+
+				"or raise Failover.RoleChangeTimeout", "partition", topology.PartitionID(index))
+			d.runJob(d.ctx, job{partition: index, assignment: revocation, ack: fsm.AckRevoked})
+		}
+	}
+}
+
+// isRevocationOverdue reports whether a role that must move has waited long enough for one call. A store that is known
+// to be broken gets little time. For hooks that return errors, see skipsRevocation. The caller must hold d.mu.
+func (d *Dispatcher) isRevocationOverdue(index int) bool {
+	progress, self := d.deliveries[index], d.topology.Node(d.config.NodeID)
+	limit := d.config.RoleChangeTimeout
+	if self.Impairment == topology.ImpairmentStoreDown ||
+		(self.Suspension.Reason == topology.SuspendedHook && self.Suspension.Covers(index)) {
+		limit = min(limit, slowHook[topology.RoleRevoked])
+	}
+	hasRefused := progress.current == progress.assigned && progress.attempts > 1
+	return progress.state == stateRunning && !hasRefused && fsm.MustHandOver(self, index) &&
+		time.Since(progress.assignedAt) >= limit
+}
+
+// Problems returns one problem for each role whose hooks keep failing or are late, and one for each with slow hooks.
 // It covers the in-sync replicas. A copy may take hours, and one that keeps failing is abandoned.
 func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 	d.mu.Lock()
@@ -44,22 +79,30 @@ func (d *Dispatcher) Problems() (problems []topology.ServiceProblem) {
 	now := time.Now()
 	for _, role := range []topology.Role{topology.RolePrimary, topology.RoleRevoked, topology.RoleReplica} {
 		runs := make(map[int]*failures.Run)
-		var slow []int
+		var slow, late []int
 		for index, progress := range d.deliveries {
 			if progress.failedRole == role {
 				runs[index] = &progress.calls
 			}
-			isLate := !progress.pendingSince.IsZero() && now.Sub(progress.pendingSince) >= slowHook[role]
-			if isLate && !progress.calls.IsFailing(now) &&
-				d.latestAssignment(d.topology.Partitions[index]).Role == role {
+			isPending := !progress.pendingSince.IsZero() && progress.assigned.Role == role
+			switch {
+			case !isPending || progress.calls.IsFailing(now) || len(d.transitionHooks) == 0:
+			case role != topology.RoleReplica && now.Sub(progress.assignedAt) >= d.config.RoleChangeTimeout:
+				late = append(late, index)
+			case now.Sub(progress.pendingSince) >= slowHook[role]:
 				slow = append(slow, index)
 			}
 		}
-		if problem, isFailing := failures.JobProblem(now, d.config.NodeID, topology.HookFor(role), runs); isFailing {
+		problem, isFailing := failures.JobProblem(now, d.config.NodeID, topology.HookFor(role), runs)
+		if !isFailing && len(late) > 0 {
+			problem.Partition, problem.Failures = slices.Min(late), uint64(len(late))
+			problem.Error = fmt.Sprintf("no success within %v (Failover.RoleChangeTimeout)", d.config.RoleChangeTimeout)
+		}
+		if problem.Partitions += len(late); problem.Partitions > 0 {
 			problem.Kind = topology.ProblemHookFailing
 			problems = append(problems, problem)
 		}
-		if len(slow) > 0 && len(d.transitionHooks) > 0 {
+		if len(slow) > 0 {
 			problems = append(problems, topology.ServiceProblem{
 				Kind: topology.ProblemHookSlow, Node: d.config.NodeID, Workload: topology.HookFor(role),
 				Partition: slices.Min(slow), Partitions: len(slow),

@@ -144,9 +144,10 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 		j.ack = "" // The cluster would refuse it, and gives the node new assignments when it returns.
 	}
 
-	// A notification may block, so the first attempt at a role change goes ahead of it. A handover does not, because
-	// the notified node could then become the primary, whose copy is not reported.
-	goesFirst := progress.lane == &d.roleLane && j.deliver && progress.attempts == 0 && j.ack == ""
+	// A notification may block, so promotions and the first attempts at other role changes go ahead of it. A handover
+	// does not, because the notified node could then become the primary, whose copy is not reported.
+	goesFirst := progress.lane != &d.dataLane && j.deliver && j.ack == "" &&
+		(progress.attempts == 0 || j.assignment.Role == topology.RolePrimary)
 	if len(d.changeHooks) == 0 || goesFirst || d.stopping {
 		return
 	}

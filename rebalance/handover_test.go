@@ -116,10 +116,14 @@ func TestHandover_RepeatedEvictionsCountAsLasting(t *testing.T) {
 	t.Parallel()
 	sim := newBalancedCluster(t, 16, 3, 3)
 	sim.evict(1)
+	sim.plan()
+	sim.advance(400 * time.Millisecond)
 	sim.converge() // The node catches up before it is suspended.
 	sim.advance(time.Second)
 	primaries := sim.load(1).Primaries
 	sim.evict(1)
+	sim.plan()
+	sim.advance(300 * time.Millisecond)
 	sim.apply(sim.plan().Commands...)
 	if got := len(sim.plan().Commands); got != primaries || got == 0 {
 		t.Errorf("got %d commands, want a handover for each of %d primaries", got, primaries)

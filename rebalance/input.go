@@ -27,9 +27,7 @@ const (
 	standInDelay = 30 * time.Second
 	// positionTimeout is how long an offline partition waits for a running replica to report its position.
 	positionTimeout = 30 * time.Second
-	// revokeTimeout is how long a primary may take to release its role before the move is aborted.
-	revokeTimeout = 10 * time.Second
-	// splitTimeout replaces revokeTimeout while partitions are being split. It is short because a split
+	// splitTimeout replaces handoverTimeout while partitions are being split. It is short because a split
 	// blocks all writes.
 	splitTimeout = 150 * time.Millisecond
 	// tableSplitTimeout replaces splitTimeout in a cluster with tables. Their primaries wait for every replica, which
@@ -151,8 +149,12 @@ const (
 	factDeclared
 	// factEvidence: the reports justify a suspension of the node. Label is the reason.
 	factEvidence
+	// factEvidencePaused: a factEvidence has ended. Duration is how much of its age still counts.
+	factEvidencePaused
 	// factPhase: the node has a suspension. Label is its phase. In a trial, Session is the epoch of its partition.
 	factPhase
+	// factFailedHandover: a handover from the incarnation has timed out. Duration is how long optional moves wait.
+	factFailedHandover
 )
 
 // fact is a condition whose age the planner needs to know. Facts are map keys, so a change to any field
@@ -165,6 +167,7 @@ type fact struct {
 	Session     uint64
 	Stage       topology.MoveStage
 	Label       string
+	Duration    time.Duration
 }
 
 func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Process()} }
@@ -244,14 +247,13 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		}
 	}
 	for f, since := range m {
-		if (f.Kind == factFlap && now-since < flapWindow) || (f.Kind == factEvidence && now-since < evidenceMemory) {
+		if f.Kind == factFlap && now-since < flapWindow {
 			next[f] = since
 		}
 	}
 	recordFlaps(m, next, t, now)
-	for id, evidence := range findEvidence(t, next, now) {
-		record(evidenceFact(t.Node(id), evidence))
-	}
+	recordEvidence(m, next, t, now)
+	recordFailedHandovers(m, next, t, now)
 	recordCooldowns(m, next, t, now)
 	return next
 }

@@ -29,9 +29,8 @@ const (
 	maxRelapses   = 3
 	// probationPeriod is how long a node must serve before the leader forgets its relapses.
 	probationPeriod = 30 * time.Minute
-	// evidenceMemory is how long after its start evidence may pause and still count as lasting. A slow node can catch
-	// up and fall behind several times a second.
-	evidenceMemory = 10 * time.Second
+	// evidenceMemory is the pause after which the leader has forgotten even evidence that had lasted.
+	evidenceMemory = 5 * time.Second
 )
 
 // timing returns how long evidence must last to suspend a node, and the wait before its first trial.
@@ -53,8 +52,42 @@ func timing(reason topology.SuspensionReason) (delay, firstWait time.Duration) {
 	return 0, time.Second // The node has withdrawn an impairment, which is evidence of its recovery.
 }
 
+// longerWait returns what a first wait has grown to after a number of relapses.
+func longerWait(wait time.Duration, relapses int) time.Duration {
+	for range min(relapses, maxRelapses) {
+		wait *= relapseFactor
+	}
+	return wait
+}
+
 func evidenceFact(n *topology.Node, evidence topology.Suspension) fact {
 	return fact{Kind: factEvidence, Incarnation: Incarnation{UUID: n.UUID}, Label: string(evidence.Reason)}
+}
+
+// recordEvidence adds the evidence against each node to next. Its age works like a leaky bucket: it grows while the
+// evidence holds, and drains during a pause. A node that is unreachable every other second is therefore suspended, but
+// one whose firewall reloads for a second now and then is not.
+func recordEvidence(before, next Memory, t *topology.Topology, now time.Duration) {
+	for id, evidence := range findEvidence(t, next, now) {
+		next[evidenceFact(t.Node(id), evidence)] = now
+	}
+	for f, since := range before {
+		if f.Kind != factEvidence && f.Kind != factEvidencePaused {
+			continue
+		}
+		delay, _ := timing(topology.SuspensionReason(f.Label))
+		age := min(now-since, delay)
+		if f.Kind == factEvidencePaused {
+			age = f.Duration - time.Duration(float64(now-since)*delay.Seconds()/evidenceMemory.Seconds())
+		}
+		f.Kind, f.Duration = factEvidence, 0
+		if _, holds := next[f]; holds {
+			next[f] = now - max(age, 0)
+		} else if age > 0 {
+			f.Kind, f.Duration = factEvidencePaused, age
+			next[f] = now
+		}
+	}
 }
 
 func phaseFact(t *topology.Topology, n *topology.Node) fact {
@@ -101,9 +134,7 @@ func nextSuspension(
 		return s, true
 	case s.Phase == topology.PhaseWaiting && !hasHookProblem(n): // A trial would fail.
 		_, wait := timing(s.Reason)
-		for range min(s.Relapses, maxRelapses) {
-			wait *= relapseFactor
-		}
+		wait = longerWait(wait, s.Relapses)
 		if in.hasHeldFor(phaseFact(in.Topology, n), wait, out) && !hasFailureFollowed(in.Topology, s) {
 			return startTrial(in, n)
 		}

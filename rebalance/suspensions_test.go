@@ -356,3 +356,34 @@ func TestSuspension_StuckDiskYieldsToASlowOne(t *testing.T) {
 	sim.converge()
 	sim.wantPrimaries([]int{0, 1}, 6, 0)
 }
+
+func TestSuspension_OnlyTimeWithEvidenceCounts(t *testing.T) {
+	t.Parallel()
+	const step = 100 * time.Millisecond
+	for name, test := range map[string]struct {
+		holds, period time.Duration
+		want          bool
+	}{
+		"a firewall reloads every 8 s": {1500 * time.Millisecond, 8 * time.Second, false},
+		"a firewall reloads every 4 s": {time.Second, 4 * time.Second, false},
+		"the link fails half the time": {time.Second, 2 * time.Second, true},
+		"the link flaps quickly":       {2 * step, 5 * step, true},
+	} {
+		sim, got := newBalancedCluster(t, 3, 3, 3), false
+		for elapsed := time.Duration(0); elapsed < 30*time.Second; elapsed += step {
+			var accused []int
+			if elapsed%test.period < test.holds {
+				accused = []int{1}
+			}
+			sim.accuse(0, topology.ProblemDisconnected, accused...)
+			sim.accuse(2, topology.ProblemDisconnected, accused...)
+			sim.converge()
+			got = got || sim.hasSuspension()
+			sim.advance(step)
+			sim.converge()
+		}
+		if got != test.want {
+			t.Errorf("%s: the node was suspended: %v, want %v", name, got, test.want)
+		}
+	}
+}

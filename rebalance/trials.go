@@ -82,9 +82,3 @@ func hasHookProblem(n *topology.Node) bool {
 		return isFailingHook(p) || p.Kind == topology.ProblemHookSlow
 	})
 }
-
-// keepsRole reports whether optional moves must leave the primary role of p where it is.
-func (in *Input) keepsRole(p *topology.Partition) bool {
-	n := in.Topology.Node(p.Primary)
-	return n != nil && n.Suspension.Tries(p.Index)
-}

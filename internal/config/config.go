@@ -93,6 +93,10 @@ func New(o Options) (*Config, error) {
 	if c.RideThrough > topology.MaxRideThrough {
 		reject("Failover.RideThrough %v: use at most %v", o.RideThrough, topology.MaxRideThrough)
 	}
+	c.RoleChangeTimeout = cmp.Or(o.RoleChangeTimeout, topology.DefaultRoleChangeTimeout)
+	if c.RoleChangeTimeout < time.Second || c.RoleChangeTimeout > time.Hour {
+		reject("Failover.RoleChangeTimeout %v: use 1s to 1h", o.RoleChangeTimeout)
+	}
 	c.Profile = cmp.Or(o.Profile, ProfileLAN)
 	if !slices.Contains([]Profile{ProfileLocal, ProfileLAN, ProfileWAN}, c.Profile) {
 		reject("Failover.Profile %q: use local, lan or wan", o.Profile)

@@ -68,6 +68,8 @@ type Options struct {
 	Roles             []access.Role
 	ClientLimits      access.Limits
 	TotalClientLimits access.Limits
+
+	RoleChangeTimeout time.Duration
 }
 
 // QuorumLoss selects how a primary behaves without a lease. See clusterkit.QuorumLoss.

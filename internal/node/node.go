@@ -111,6 +111,7 @@ func New(c *config.Config) *Node {
 	})
 	n.hooks = hooks.New(hooks.Config{
 		NodeID: c.NodeID, Source: &n.Ownership, MayLead: n.Ownership.AllowsWork, Logger: n.logger,
+		RoleChangeTimeout: c.RoleChangeTimeout,
 	})
 	n.Connections = newConnections(n.ctx, c, n.logger, n.ports, &n.Ownership, &n.member)
 	n.workloads.router = n.newRouter()

@@ -201,6 +201,7 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Tables:        fsm.DeclaredNames(n.Stores.declarations),
 		Storage:       n.config.Storage,
 
+		RoleChangeTimeout: n.config.RoleChangeTimeout,
 		Release:           version.Release,
 		MinClusterVersion: version.Cluster().Min,
 		MaxClusterVersion: version.Cluster().Max,

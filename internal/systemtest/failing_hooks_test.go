@@ -31,7 +31,7 @@ type faultyHooks struct {
 	fault atomic.Pointer[hookFault]
 }
 
-func newFaultyHooks(t *testing.T) *faultyHooks {
+func newFaultyHooks(t *testing.T, changes ...func(*clusterkit.Options)) *faultyHooks {
 	c := &faultyHooks{t: t}
 	c.Cluster = clustertest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) any {
 		ck.OnTransition(func(ctx context.Context, tr clusterkit.Transition) error {
@@ -41,7 +41,12 @@ func newFaultyHooks(t *testing.T) *faultyHooks {
 			return nil
 		})
 		return nil
-	}, func(_ int, o *clusterkit.Options) { o.Config = &clusterkit.Config{PartitionCount: 18} })
+	}, func(_ int, o *clusterkit.Options) {
+		o.Config = &clusterkit.Config{PartitionCount: 18}
+		for _, change := range changes {
+			change(o)
+		}
+	})
 	time.Sleep(12 * time.Second)
 	return c
 }
@@ -128,7 +133,7 @@ func TestFailingHook_RolesLeaveABrokenStoreAndReturn(t *testing.T) {
 				if moves := c.promotions() - before; moves > 0 {
 					t.Fatalf("%d roles have moved while the store was still down", moves)
 				}
-				c.repair(20 * time.Second)
+				c.repair(45 * time.Second) // The trial takes 22 s of that.
 			})
 		})
 	}
@@ -179,26 +184,6 @@ func TestFailingHook_RolesRestIfItFailsOnEveryNode(t *testing.T) {
 			})
 		})
 	}
-}
-
-// A long promotion may be at work, and would have to begin again on another node.
-func TestFailingHook_SlowPromotionIsReportedAndStays(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newFaultyHooks(t)
-		c.setFault(func(ctx context.Context, node string, tr clusterkit.Transition) error {
-			if node == nodeID(1) && tr.After == clusterkit.RolePrimary {
-				<-ctx.Done()
-			}
-			return nil
-		})
-		c.Kill(2)
-		time.Sleep(8 * time.Second)
-		c.wantProblem(topology.ProblemHookSlow, clusterkit.RolePrimary, "")
-		time.Sleep(hookTakeover)
-		if roles := c.rolesOf(1); len(roles) != 9 {
-			t.Errorf("node 1 leads %v, want half of the partitions", roles)
-		}
-	})
 }
 
 // A follower may copy in its hook, so it gets more time than a primary.

@@ -84,6 +84,11 @@ func CanStayPrimary(n *topology.Node) bool {
 	return n.InService() && n.RestartTTL == 0 && !n.IsUnfit()
 }
 
+// MustHandOver reports whether the primary role of a partition has to leave n, so that its move is not optional.
+func MustHandOver(n *topology.Node, partition int) bool {
+	return !CanStayPrimary(n) || n.Suspension.Covers(partition)
+}
+
 // Placeable reports whether p can be given a new set of empty replicas. The partition must have no replicas. If it
 // had data before, it must be marked as Lost, or the cluster must allow unclean promotion.
 func Placeable(t *topology.Topology, p *topology.Partition) bool {

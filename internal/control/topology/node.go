@@ -72,6 +72,8 @@ type Node struct {
 	// RideThrough is how long the process's jobs, locks and routed requests continue without a lease, or 0 if they
 	// outlast only a gap. See [Straggler].
 	RideThrough time.Duration `json:",omitempty"`
+	// RoleChangeTimeout is how long the process's hooks may take for a promotion or a demotion.
+	RoleChangeTimeout time.Duration `json:",omitempty"`
 	// Release is the ClusterKit release with which the node last registered, such as "0.1.0".
 	Release string `json:",omitempty"`
 	// MinClusterVersion and MaxClusterVersion are the lowest and highest values of Topology.ClusterVersion that this
@@ -184,3 +186,6 @@ func (t *Topology) OnlyForwards() bool {
 	return slices.ContainsFunc(t.Nodes, func(n *Node) bool { return n.State == NodeActive }) &&
 		!slices.ContainsFunc(t.Nodes, func(n *Node) bool { return n.State == NodeActive && !n.ForwardOnly })
 }
+
+// DefaultRoleChangeTimeout is the default of the option that sets Node.RoleChangeTimeout.
+const DefaultRoleChangeTimeout = 30 * time.Second

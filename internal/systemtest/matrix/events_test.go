@@ -8,6 +8,7 @@ import (
 // events are the columns of the matrix.
 var events = slices.Concat(
 	failures, degradations, storeFailures, absences, planned(slices.Concat(deployments, builds, operations, shifts)),
+	lateHooks,
 )
 
 // event is something that happens to a cluster.

@@ -46,6 +46,7 @@ type hookStore struct {
 	// copyDuration is the least time that the copy of a partition takes.
 	copyDuration time.Duration
 	copies       *copies
+	delay        atomic.Pointer[hookDelay]
 	// lastSequence counts the writes of this process. A restarted primary has a new epoch, so it may start at 0.
 	lastSequence atomic.Uint64
 	// isDown makes the store refuse all calls, like a server next to the node that has stopped.
@@ -298,6 +299,9 @@ func (s *hookStore) serveCopy(ctx context.Context, r request) (map[string]record
 // transition is the OnTransition hook.
 func (s *hookStore) transition(ctx context.Context, t clusterkit.Transition) error {
 	if err := s.ping(); err != nil {
+		return err
+	}
+	if err := s.awaitDelay(ctx, t.After); err != nil {
 		return err
 	}
 	switch t.After {

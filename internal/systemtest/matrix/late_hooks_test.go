@@ -1,0 +1,57 @@
+package matrix
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+// lateHooks are events in which a store works, but takes long to change its role.
+var lateHooks = []event{
+	{name: "promotion-hangs", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: promotionHangs},
+	{name: "slow-demotion", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: slowDemotion},
+}
+
+// hookDelay makes the hook for one role slow.
+type hookDelay struct {
+	role     clusterkit.Role
+	duration time.Duration
+}
+
+// awaitDelay returns when the store's delay for a role has passed or was removed.
+func (s *hookStore) awaitDelay(ctx context.Context, role clusterkit.Role) error {
+	for began := time.Now(); ; {
+		if d := s.delay.Load(); d == nil || d.role != role || time.Since(began) >= d.duration {
+			return nil
+		}
+		if !wakeup.Sleep(ctx, time.Second) {
+			return ctx.Err()
+		}
+	}
+}
+
+// promotionHangs restarts a node, which then gets its share of the roles back, and cannot take them.
+func promotionHangs(w *world) {
+	node := w.replicasOfAPartition()[0]
+	w.kill(node)
+	w.expectService()
+	w.start(node)
+	w.begin("the promotions of %s hang", nodeID(node))
+	w.hookStore(node).delay.Store(&hookDelay{clusterkit.RolePrimary, time.Hour})
+	w.pass(time.Minute)
+	w.expectService()
+	w.hookStore(node).delay.Store(nil)
+}
+
+// slowDemotion replaces a node whose demotions take a good part of RoleChangeTimeout.
+func slowDemotion(w *world) {
+	node := w.replicasOfAPartition()[0]
+	w.begin("the demotions of %s take 12 s", nodeID(node))
+	w.hookStore(node).delay.Store(&hookDelay{clusterkit.RoleRevoked, 12 * time.Second})
+	w.add(1)
+	w.settle()
+	w.drain(node)
+	w.leave(node)
+}
