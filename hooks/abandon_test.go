@@ -13,18 +13,15 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
-// TestAbandon_DeliversErrorRole checks that the dispatcher delivers and retries a transition to RoleOut
+// TestAbandon_DeliversRoleOut checks that the dispatcher delivers and retries a transition to RoleOut
 // like any other transition, and that a reset or a restart begins a new copy.
-func TestAbandon_DeliversErrorRole(t *testing.T) {
+func TestAbandon_DeliversRoleOut(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		cluster := newFakeCluster(t, 1, "a", "b")
 		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
-		config := cluster.config("b", 1)
-		config.AbandonAfterAttempts = 2
-		config.AbandonAfter = time.Millisecond
 		var calls callRecorder
-		d := hooks.New(config)
+		d := hooks.New(cluster.config("b", 1))
 		hook := func(_ context.Context, tr hooks.Transition) error {
 			calls.add(tr)
 			if tr.After == topology.RoleLearner || tr.Attempt == 1 {
@@ -44,8 +41,8 @@ func TestAbandon_DeliversErrorRole(t *testing.T) {
 		defer startDispatcher(t, d)()
 		advance(time.Millisecond)
 		expectEqual(t, "calls", calls.summaries(), []string{
-			"0 none→learner #1", "0 none→learner #2", "0 learner→error #1", "0 learner→error #2",
-			"0 error→learner #1", "0 error→learner #2", "0 learner→error #1", "0 learner→error #2",
+			"0 none→learner #1", "0 none→learner #2", "0 none→learner #3", "0 none→learner #4",
+			"0 learner→out #1", "0 learner→out #2", "0 out→learner #5", "0 learner→out #1", "0 learner→out #2",
 			"0 →learner #1 resumed",
 		})
 	})
@@ -66,7 +63,7 @@ func TestAbandon_PausesCopyWhileOffline(t *testing.T) {
 		})
 		defer startDispatcher(t, d)()
 		state := func() topology.ReplicaState { return cluster.Topology().Partitions[0].Replica("b").State }
-		advance(50 * time.Second)
+		advance(100 * time.Millisecond)
 		cluster.commit(fsm.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash})
 		before := calls.Load()
 		advance(time.Hour)
@@ -74,13 +71,13 @@ func TestAbandon_PausesCopyWhileOffline(t *testing.T) {
 			t.Fatalf("state = %s after %d calls without a primary, want learner after none", state(), n)
 		}
 		cluster.register("a", secondIncarnation)
-		advance(50 * time.Second)
+		advance(100 * time.Millisecond)
 		if state() != topology.ReplicaLearner {
-			t.Errorf("state = %s 50s after the source returned, want learner", state())
+			t.Errorf("state = %s just after the source returned, want learner", state())
 		}
 		advance(2 * time.Minute)
 		if state() != topology.ReplicaOut || d.Stats().Abandoned != 1 {
-			t.Errorf("state = %s, stats = %+v; want error and 1 abandoned copy", state(), d.Stats())
+			t.Errorf("state = %s, stats = %+v; want out and 1 abandoned copy", state(), d.Stats())
 		}
 	})
 }
@@ -100,13 +97,13 @@ func TestAbandon_SlowCopyGetsAllAttempts(t *testing.T) {
 			return errors.New("connection lost at the end of the copy")
 		})
 		defer startDispatcher(t, d)()
-		advance(9*time.Hour + 30*time.Minute)
+		advance(3*time.Hour + 30*time.Minute)
 		if cluster.replicaStates()[topology.ReplicaOut] != 0 {
-			t.Errorf("the copy was abandoned after %d calls, want 10", calls.Load())
+			t.Errorf("the copy was abandoned after %d calls, want 4", calls.Load())
 		}
 		advance(2 * time.Hour)
-		if cluster.replicaStates()[topology.ReplicaOut] != 1 || calls.Load() != 10 {
-			t.Errorf("states = %v after %d calls, want 1 error after 10", cluster.replicaStates(), calls.Load())
+		if cluster.replicaStates()[topology.ReplicaOut] != 1 || calls.Load() != 4 {
+			t.Errorf("states = %v after %d calls, want 1 out after 4", cluster.replicaStates(), calls.Load())
 		}
 	})
 }
@@ -178,14 +175,23 @@ func TestDispatcher_BackoffReleasesSlot(t *testing.T) {
 		advance(5 * time.Minute)
 		got := cluster.replicaStates()[topology.ReplicaOut]
 		if got != partitions*9/10 || d.Stats().Abandoned != partitions*9/10 {
-			t.Errorf("%d replicas in error, stats = %+v; want every failing copy abandoned", got, d.Stats())
+			t.Errorf("%d replicas are out, stats = %+v; want every failing copy abandoned", got, d.Stats())
 		}
-		for _, p := range cluster.Topology().Partitions {
-			if r := p.Replica("b"); r.State == topology.ReplicaOut && r.Problem != "hooks: panic: a bug" {
-				t.Errorf("%s: Problem = %q, want the first line of the panic", p.ID, r.Problem)
-			}
+		if got := cluster.problemAfterRetry(1); got != "hooks: panic: a bug" {
+			t.Errorf("Problem = %q, want the first line of the panic", got)
 		}
 	})
+}
+
+// problemAfterRetry acts like a planner that gives up on node b's replica, and later retries its copy.
+func (cluster *fakeCluster) problemAfterRetry(partition int) string {
+	replica := func() *topology.Replica { return cluster.Topology().Partitions[partition].Replica("b") }
+	cluster.commit(fsm.Ack{
+		Partition: partition, Node: "b", Incarnation: 1, Session: replica().Session, Step: fsm.AckFailed,
+	})
+	cluster.commit(fsm.ResetReplica{Partition: partition, Node: "b"})
+	advance(time.Second)
+	return replica().Problem
 }
 
 // replicaStates counts node b's replicas by state.

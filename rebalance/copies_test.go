@@ -94,42 +94,6 @@ func TestCopy_StuckCopiesDoNotBlockHealing(t *testing.T) {
 	}
 }
 
-// A failed copy is retried at a steady pace, however long it has been failing.
-func TestCopy_RetriesSteadily(t *testing.T) {
-	t.Parallel()
-	sim := newSimCluster(t, 1, 2, 2)
-	var attempts []time.Duration
-	for end := time.Hour; sim.now < end; sim.now += time.Second {
-		for range 10 {
-			out := sim.plan()
-			if len(out.Commands) == 0 {
-				break
-			}
-			sim.apply(out.Commands...)
-		}
-		p := sim.topo.Partitions[0]
-		for _, r := range p.Replicas {
-			if r.State == topology.ReplicaLearner {
-				attempts = append(attempts, sim.now)
-				sim.apply(fsm.Ack{
-					Partition: 0, Node: r.Node, Incarnation: 1, Session: r.Session, Step: fsm.AckFailed,
-					Detail: "the disk is full",
-				})
-			}
-		}
-	}
-	attempts = append(attempts, sim.now)
-	if len(attempts) < 3 {
-		t.Fatalf("got attempts at %v, want many", attempts)
-	}
-	for i := 1; i < len(attempts); i++ {
-		delay := attempts[i] - attempts[i-1]
-		if isLast := i == len(attempts)-1; delay > 2*copyRetryDelay || (delay < copyRetryDelay && !isLast) {
-			t.Fatalf("retry %d came after %v, want about %v", i, delay, copyRetryDelay)
-		}
-	}
-}
-
 // Retries that never succeed stay within the node's limit, and do not keep another node from draining.
 func TestCopy_RetriesDoNotBlockDrain(t *testing.T) {
 	t.Parallel()

@@ -65,7 +65,7 @@ func backoffsIn(m Memory) map[backoffKey]backoff {
 		if f.Kind != factBackoff {
 			continue
 		}
-		earlier, factor := time.Duration(f.Session), time.Duration(2) //#nosec G115 -- it was a duration
+		earlier, factor := f.Duration, time.Duration(2)
 		if f.Partition == allPartitions {
 			factor = 4
 		}
@@ -103,8 +103,8 @@ func recordBackoffs(before, next Memory, t *topology.Topology, now time.Duration
 		_, wasStoreDown := before[fact{Kind: factStoreDown, Incarnation: key.node}]
 		mayRelapse := key.partition == allPartitions && now < b.end()+b.pause+probePeriod
 		if !wasStoreDown && (isInUse[key] || mayRelapse) {
-			earlier := uint64(b.earlier) //#nosec G115 -- never negative
-			next[fact{Kind: factBackoff, Incarnation: key.node, Partition: key.partition, Session: earlier}] = b.start
+			f := fact{Kind: factBackoff, Incarnation: key.node, Partition: key.partition, Duration: b.earlier}
+			next[f] = b.start
 		}
 	}
 }
