@@ -80,12 +80,12 @@ func TestNewTransition_EveryMoveStage(t *testing.T) {
 	check("move complete", "a", "none of c, sources [c b], targets []")
 	commit(fsm.MoveStart{Partition: 0, Version: topo.Partitions[0].Version, To: "a", Reason: topology.ReasonHeal})
 	commit(ack("a", fsm.AckFailed, session("a")))
-	check("copy abandoned", "a", "error of c, sources [c b], targets []")
+	check("copy abandoned", "a", "out of c, sources [c b], targets []")
 	check("copy abandoned", "c", "primary of c, sources [b], targets [b]")
 	commit(fsm.FailNode{Node: "b", UUID: "u-b", Incarnation: 1, Reason: topology.DownCrash})
 	check("a replica is down", "c", "primary of c, sources [], targets []")
 	commit(fsm.FailNode{Node: "c", UUID: "u-c", Incarnation: 1, Reason: topology.DownCrash})
-	check("offline", "a", "error of no primary, sources [], targets []")
+	check("offline", "a", "out of no primary, sources [], targets []")
 }
 
 func formatIDs(nodes []public.Node) string {

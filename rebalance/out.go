@@ -93,7 +93,7 @@ func recordBackoffs(before, next Memory, t *topology.Topology, now time.Duration
 			key := backoffKeyOf(f, r)
 			isInUse[key] = true
 			session, neededCopy := sessions[backoffKey{f.Incarnation, f.Partition}]
-			hasFailed := kind == factOut && session != f.Session && (neededCopy || r.Missed)
+			hasFailed := kind == factOut && session != f.Session && (neededCopy || r.Missed || r.CopyFailed())
 			if last := backoffs[key]; hasFailed && now >= last.end() {
 				backoffs[key] = backoff{start: now, pause: minCopyPause, earlier: last.earlier + last.pause}
 			}

@@ -59,7 +59,7 @@ func TestStop_CopiesOnlyPartitionsThatWouldStopToo(t *testing.T) {
 		"staggered":            {storage: durable, replicas: 3, stopped: []int{1, 2}, stopping: []int{0}, copies: all},
 		"whole cluster":        {storage: volatile, replicas: 3, stopping: []int{0, 1, 2, 3, 4, 5}},
 		"rolling restart":      {storage: volatile, replicas: 2, stopping: []int{0}},
-		"one replica remains":  {storage: volatile, replicas: 3, stopping: []int{0, 1}},
+		"one replica remains":  {storage: volatile, replicas: 3, stopping: []int{0, 1}, copies: all},
 		"only copy on disk":    {storage: durable, replicas: 1, stopping: []int{0}},
 		"only copy in memory":  {storage: volatile, replicas: 1, stopping: []int{0}, copies: all / 3},
 		"no data":              {storage: none, replicas: 1, stopping: []int{0}, copies: all / 3},

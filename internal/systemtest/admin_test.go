@@ -132,8 +132,8 @@ func (c *faultyCopies) evictFollower(t *testing.T) {
 	token, err := c.Node(2).Token(c.partition)
 	must(t, err)
 	must(t, c.Node(2).MarkOutOfSync(t.Context(), token, c.follower))
-	if got := c.replica().State; got != topology.ReplicaLearner {
-		t.Fatalf("the replica is %v after MarkOutOfSync, want a learner", got)
+	if got := c.replica().State; got != topology.ReplicaOut {
+		t.Fatalf("the replica is %v after MarkOutOfSync, want out", got)
 	}
 }
 
@@ -170,7 +170,7 @@ func checkReturnToSync(t *testing.T, c *faultyCopies) {
 
 func checkResetReplica(t *testing.T, c *faultyCopies) {
 	c.evictFollower(t)
-	eventually(t, "the copy to fail", func() bool { return c.replica().State == topology.ReplicaOut })
+	eventually(t, "the copy to fail", func() bool { return c.replica().Problem != "" })
 	c.failing.Store(false)
 	must(t, c.Node(2).Admin().ResetReplica(t.Context(), c.partition.ID, c.follower))
 	if c.replica().State == topology.ReplicaOut {

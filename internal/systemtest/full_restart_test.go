@@ -34,6 +34,7 @@ var timingRanges = map[string]func(o *timings, end int){
 	"Withdraw":             func(o *timings, end int) { o.Withdraw = span{0, noUpperEnd}[end] },
 	"ShutdownTimeout":      func(o *timings, end int) { o.ShutdownTimeout = span{1, noUpperEnd}[end] },
 	"SlowReplicaThreshold": func(o *timings, end int) { o.tables.SlowReplicaThreshold = span{1, noUpperEnd}[end] },
+	"SlowStoreThreshold":   func(o *timings, end int) { o.SlowStoreThreshold = span{1, noUpperEnd}[end] },
 	"ScrubInterval":        func(o *timings, end int) { o.tables.ScrubInterval = span{time.Second, noUpperEnd}[end] },
 }
 

@@ -119,7 +119,7 @@ func TestReplicate_Outcomes(t *testing.T) {
 func TestReplicate_SlownessKeepsASecondZone(t *testing.T) {
 	for zones, want := range map[int]int{1: 2, 2: 3, 3: 2} {
 		bubble.Test(t, func(t *testing.T) {
-			c := newOnePartition(t, func(i int, o *clusterkit.Options) { o.Zone = fmt.Sprint("zone-", min(2-i, zones-1)) })
+			c := newOnePartition(t, func(i int, o *clusterkit.Options) { o.Zone = fmt.Sprint(min(2-i, zones-1)) })
 			if c.followers[1] != 2 {
 				t.Fatal("the distant node is the primary")
 			}
@@ -181,15 +181,20 @@ func TestReplicate_HealthShowsRefusedMarks(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOnePartition(t)
 		must(t, c.primary.Admin().Configure(t.Context(), clusterkit.Settings{MinInSyncReplicas: 3}))
-		for want, store := range []receiver{takes(0), refuses, takes(0)} {
+		for _, isBroken := range []bool{false, true, false} {
+			store := takes(0)
+			if isBroken {
+				store = refuses
+			}
 			for range 30 {
-				if err := c.write(t.Context(), takes(0), store); errors.Is(err, errStoreRefuses) != (want == 1) {
+				if err := c.write(t.Context(), takes(0), store); errors.Is(err, errStoreRefuses) != isBroken {
 					t.Fatalf("got the error %v, want that of the store", err)
 				}
 				time.Sleep(100 * time.Millisecond)
 			}
-			if got := c.Node(c.followers[0]).Health().Find(topology.ProblemReplicationFailing); len(got) != want%2 {
-				t.Errorf("got the problems %v, want %d", got, want%2)
+			got := c.Node(c.followers[0]).Health().Find(topology.ProblemReplicationFailing)
+			if (len(got) > 0) != isBroken {
+				t.Errorf("got the problems %v, want one only while the store is broken", got)
 			}
 		}
 	})

@@ -73,6 +73,7 @@ func TestStateless_GetsNoReplicaOfAStore(t *testing.T) {
 				c.WaitHealthy()
 				wantOnCanary("the absence of a node", 0)
 
+				must(t, c.Node(canary).Admin().Configure(ctx, clusterkit.Settings{MinInSyncReplicas: 1}))
 				drain(0)
 				drain(1)
 				wantOnCanary("the drain of all but one node with the store", 0)

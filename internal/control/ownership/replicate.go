@@ -130,11 +130,15 @@ func (r *replication) finish(ctx context.Context, result sendResult) {
 	m.followers.update(t.Node(result.nodeID), func(f *follower) { f.recordStored(time.Now(), wasLate) })
 	if replica.State == topology.ReplicaInSync {
 		r.stored = append(r.stored, result.nodeID)
-		if r.usual == 0 && 1+len(r.stored) >= t.MinInSyncReplicas(r.partition) {
+		keepsZone := func(id string) bool { return t.IsLastOutsideZone(r.partition, id, r.lacksChange) }
+		hasMinimum := 1+len(r.stored) >= t.MinInSyncReplicas(r.partition)
+		if r.usual == 0 && hasMinimum && !slices.ContainsFunc(r.pending, keepsZone) {
 			r.usual = max(result.taken, time.Nanosecond)
 		}
 	}
 }
+
+func (r *replication) lacksChange(nodeID string) bool { return !slices.Contains(r.stored, nodeID) }
 
 // checkPending ends the waits that have become useless or too long.
 func (r *replication) checkPending(ctx context.Context, hasTimedOut bool) {
@@ -158,9 +162,8 @@ func (r *replication) checkPending(ctx context.Context, hasTimedOut bool) {
 func (r *replication) chargeIfLate(v *view, p *topology.Partition, nodeID string) (shouldEvict bool) {
 	t, replica := v.topology, p.Replica(nodeID)
 	taken, threshold := time.Since(r.started), r.manager.config.SlowThreshold
-	lacksChange := func(id string) bool { return !slices.Contains(r.stored, id) }
 	if r.usual == 0 || !isLate(taken, r.usual, threshold) ||
-		t.MustStayInSync(p, replica) || t.IsLastOutsideZone(p, nodeID, lacksChange) {
+		t.MustStayInSync(p, replica) || t.IsLastOutsideZone(p, nodeID, r.lacksChange) {
 		return false
 	}
 	isExcused := r.partition.Replica(nodeID).State == topology.ReplicaLearner ||

@@ -82,6 +82,9 @@ func (t *Topology) Election(p *Partition) (e Election, comparesPositions bool) {
 		n := t.Node(r.Node)
 		comparesPositions = comparesPositions || n.ReportsPositions
 		if !n.Electable() {
+			if n.State == NodeActive {
+				r.ClearPositions() // OnPosition could not ask the store, so zeros do not mean that it is empty.
+			}
 			if r.MayBeComplete() && n.Storage == StorageDurable {
 				e.Down = append(e.Down, r.Node)
 			}

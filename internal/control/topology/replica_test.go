@@ -35,17 +35,18 @@ func TestReplica_NextState(t *testing.T) {
 	states := []ReplicaState{ReplicaLearner, ReplicaInSync, ReplicaLagging, ReplicaLeaving, ReplicaOut}
 	for event, row := range map[ReplicaEvent]string{
 		EventCaughtUp:          "in_sync   -         in_sync   -         -",
-		EventTakenOut:          "error     -         -         -         -",
+		EventTakenOut:          "out*      out*      out*      -         -",
+		EventCopyStarted:       "-         -         -         -         learner*",
 		EventEvicted:           "lagging   lagging   lagging   -         -",
 		EventTargetEvicted:     "learner   -         -         -         -",
 		EventRestarted:         "learner*  learner*  learner*  learner*  learner*",
 		EventReplaced:          "leaving*  leaving*  leaving*  -         leaving*",
 		EventElected:           "in_sync*  in_sync   in_sync*  in_sync*  in_sync*",
-		EventInterrupted:       "learner*  in_sync   learner*  leaving*  error*",
+		EventInterrupted:       "learner*  in_sync   learner*  leaving*  out*",
 		EventNodeReturned:      "learner*  in_sync   -         leaving*  learner*",
 		EventNodeReturnedEmpty: "learner*  learner*  -         leaving*  learner*",
 		EventStoreEmptied:      "learner*  learner*  -         leaving*  learner*",
-		EventDamageFound:       "learner   in_sync   lagging   leaving   error",
+		EventDamageFound:       "learner   in_sync   lagging   leaving   out",
 		EventStoreReplaced:     "learner*  learner*  learner*  learner*  learner*",
 	} {
 		for i, want := range strings.Fields(row) {
