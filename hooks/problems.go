@@ -67,8 +67,8 @@ func (d *Dispatcher) isRevocationOverdue(index int) bool {
 		limit = min(limit, slowHook[topology.RoleRevoked])
 	}
 	hasRefused := progress.current == progress.assigned && progress.attempts > 1
-	return progress.state == stateRunning && !hasRefused && fsm.MustHandOver(self, index) &&
-		time.Since(progress.assignedAt) >= limit
+	return progress.state == stateRunning && !hasRefused && time.Since(progress.assignedAt) >= limit &&
+		fsm.MustHandOver(d.topology, d.topology.Partitions[index], self)
 }
 
 // Problems returns one problem for each role whose hooks keep failing or are late, and one for each with slow hooks.

@@ -68,7 +68,7 @@ func recordFailedHandovers(before, next Memory, t *topology.Topology, now time.D
 // node has failed, or because that node is on trial in p.
 func (in *Input) keepsRole(p *topology.Partition) bool {
 	n := in.Topology.Node(p.Primary)
-	if n == nil || fsm.MustHandOver(n, p.Index) {
+	if n == nil || fsm.MustHandOver(in.Topology, p, n) {
 		return false
 	}
 	_, end := in.Memory.handoverWait(n)

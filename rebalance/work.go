@@ -57,7 +57,7 @@ func (s *scheduler) leaveUnsuitableNodes() {
 	}
 	roles := fsm.PrimaryCounts(s.topo)
 	for _, p := range s.topo.Partitions {
-		if budget <= 0 || p.Move != nil || p.Primary == "" || hasPinnedPrimary(p) || s.in.keepsRole(p) {
+		if budget <= 0 || p.Move != nil || p.Primary == "" || hasPinnedPrimary(p) {
 			continue
 		}
 		current := s.topo.Shortfall(p, s.topo.Node(p.Primary))

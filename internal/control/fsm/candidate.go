@@ -84,9 +84,9 @@ func CanStayPrimary(n *topology.Node) bool {
 	return n.InService() && n.RestartTTL == 0 && !n.IsUnfit()
 }
 
-// MustHandOver reports whether the primary role of a partition has to leave n, so that its move is not optional.
-func MustHandOver(n *topology.Node, partition int) bool {
-	return !CanStayPrimary(n) || n.Suspension.Covers(partition)
+// MustHandOver reports whether the primary role of p has to leave n, so that its move is not optional.
+func MustHandOver(t *topology.Topology, p *topology.Partition, n *topology.Node) bool {
+	return !CanStayPrimary(n) || t.Shortfall(p, n) > 0
 }
 
 // Placeable reports whether p can be given a new set of empty replicas. The partition must have no replicas. If it
