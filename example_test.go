@@ -696,6 +696,35 @@ func ExampleClusterKit_Write() {
 	// Output: 3 visits
 }
 
+func ExampleClusterKit_Replicate() {
+	ck, stop := newExampleNode()
+	defer stop()
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	// A real program calls the store of that node, which rejects the token of a former primary.
+	storeOn := func(_ context.Context, nodeID string, _ clusterkit.FencingToken) error {
+		fmt.Println("stored on", nodeID)
+		return nil
+	}
+	err := ck.Write(context.Background(), "color", func(ctx context.Context, token clusterkit.FencingToken) error {
+		if err := storeOn(ctx, ck.GetMyNodeID(), token); err != nil {
+			return err
+		}
+		// With three nodes, this would call storeOn for both followers concurrently.
+		return ck.Replicate(ctx, token, func(ctx context.Context, to clusterkit.Node) error {
+			return storeOn(ctx, to.ID, token)
+		})
+	})
+	fmt.Println("acknowledged:", err == nil)
+	// Output:
+	// stored on node-1
+	// acknowledged: true
+}
+
 func ExampleClusterKit_Read() {
 	ck, stop := newExampleNode()
 	defer stop()

@@ -282,7 +282,7 @@ paths:
   /partitions/{id}/reset:
     post:
       security: [{token: []}]
-      summary: Retry the data copy of a replica that is in the error state
+      summary: Start the copy of a replica that is out, without waiting for its turn
       parameters: [{$ref: "#/components/parameters/id"}]
       requestBody: {content: {application/json: {schema: {type: object, properties: {node: {type: string}}}}}}
       responses:
@@ -319,7 +319,7 @@ paths:
         "504": {$ref: "#/components/responses/Error"}
   /rebalance:
     get:
-      summary: The pause state, the latest rebalance, moves in flight, pins and replicas in the error state
+      summary: The pause state, the latest rebalance, moves in flight, pins and replicas whose copies keep failing
       responses:
         "200": {description: The rebalance status, content: {application/json: {}}}
         "404": {$ref: "#/components/responses/Error"}
@@ -1169,7 +1169,7 @@ components:
                 required: [node, state]
                 properties:
                   node: {type: string}
-                  state: {enum: [learner, in_sync, lagging, leaving, error]}
+                  state: {enum: [learner, in_sync, lagging, leaving, out]}
                   pin: {type: string, enum: [replica, primary], description: What a manual move has pinned on this node.}
                   damaged: {type: boolean, description: The replica has data that is unreadable or wrong.}
                   machine_stopped: {type: boolean, description: A state machine of the replica does not apply its log.}

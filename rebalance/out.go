@@ -190,6 +190,7 @@ func planCopyStarts(in *Input, out *Output) (cmds []fsm.Command) {
 	if len(due) == 0 {
 		return nil
 	}
+	limits := in.limits.forReturningNodes()
 	all, withoutMoves, learners := newCopyCounts(), newCopyCounts(), make(map[int]int)
 	count := func(p *topology.Partition, node string) {
 		learners[p.Index]++
@@ -211,7 +212,7 @@ func planCopyStarts(in *Input, out *Output) (cmds []fsm.Command) {
 	for _, c := range due {
 		p := c.partition
 		isUrgent := t.LacksMinimum(p) && learners[p.Index] < max(1, t.MinInSyncReplicas(p)-p.InSync())
-		if isUrgent && in.limits.allowNodes(t, withoutMoves, p, c.replica.Node) {
+		if isUrgent && limits.allowNodes(t, withoutMoves, p, c.replica.Node) {
 			start(c)
 		} else {
 			others = append(others, c)
@@ -219,7 +220,7 @@ func planCopyStarts(in *Input, out *Output) (cmds []fsm.Command) {
 	}
 	for _, c := range others {
 		node := c.replica.Node
-		if in.limits.allowNodes(t, all, c.partition, node) && (!c.isProbe || all.byTarget[node] == 0) {
+		if limits.allowNodes(t, all, c.partition, node) && (!c.isProbe || all.byTarget[node] == 0) {
 			start(c)
 		}
 	}

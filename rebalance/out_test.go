@@ -98,6 +98,19 @@ func TestOut_RestartedNodeCopiesWithinItsLimit(t *testing.T) {
 	}
 }
 
+func TestOut_FastCopiesRaiseOnlyTheDefaultLimit(t *testing.T) {
+	t.Parallel()
+	for nodeCopies, want := range map[int]int{0: 14, 2: 2} {
+		sim := newOwnStoreCluster(t, 16, 3)
+		sim.settings.NodeCopies = nodeCopies
+		sim.join(2)
+		sim.runCopies(750*time.Millisecond, copiesTake(500*time.Millisecond))
+		if got := sim.countInState(2, topology.ReplicaLearner); got != want {
+			t.Errorf("with NodeCopies %d, the second round has %d copies, want %d", nodeCopies, got, want)
+		}
+	}
+}
+
 func TestOut_EveryPartitionGetsItsMinimumFirst(t *testing.T) {
 	t.Parallel()
 	sim := newOwnStoreCluster(t, 16, 3)

@@ -46,6 +46,39 @@ func TestPlan_ConvergesAfterRandomOperations(t *testing.T) {
 	}
 }
 
+// The programs have their own stores, so replicas go out, and the planner has to start every copy.
+func TestPlan_ConvergesWithOwnStores(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(40) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			h := &randomHistory{rng: rand.New(rand.NewPCG(seed, 4)), failing: make(map[int]bool), nodes: 4}
+			h.simCluster = newOwnStoreCluster(t, 1+h.rng.IntN(12), h.nodes)
+			for range 30 {
+				h.randomEvent()
+				switch i := h.rng.IntN(h.nodes); {
+				case !h.topo.Active(nodeID(i)):
+				case h.rng.IntN(6) == 0:
+					h.reportStore(i, topology.ImpairmentStoreDown)
+				case h.rng.IntN(4) == 0:
+					h.missWrites(i, nodeID(h.rng.IntN(h.nodes)))
+				default:
+					h.reportStore(i, topology.ImpairmentNone)
+				}
+				if h.apply(h.plan().Commands...); h.rng.IntN(3) == 0 {
+					h.convergeWithFaults()
+				}
+			}
+			for i := range h.nodes {
+				if h.topo.Active(nodeID(i)) {
+					h.reportStore(i, topology.ImpairmentNone)
+				}
+			}
+			h.recoverAndCheck()
+		})
+	}
+}
+
 // The nodes run different programs, on some of which a job fails. The planner must converge, and must leave no primary
 // role on a node that a replica could replace with a more suitable one.
 func TestPlan_ConvergesWithRandomPrograms(t *testing.T) {

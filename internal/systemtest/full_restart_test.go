@@ -29,6 +29,9 @@ var timingRanges = map[string]func(o *timings, end int){
 	"RideThrough": func(o *timings, end int) {
 		o.Failover.RideThrough = span{-1, topology.MaxRideThrough}[end]
 	},
+	"RoleChangeTimeout": func(o *timings, end int) {
+		o.Failover.RoleChangeTimeout = span{time.Second, time.Hour}[end]
+	},
 	"HealAfter":            func(o *timings, end int) { o.Config.HealAfter = span{1, -1}[end] },
 	"CopyTimeout":          func(o *timings, end int) { o.settings.CopyTimeout = span{time.Second, noUpperEnd}[end] },
 	"Withdraw":             func(o *timings, end int) { o.Withdraw = span{0, noUpperEnd}[end] },

@@ -94,7 +94,7 @@ func (h *history) run(steps int) error {
 		first = append(first, RegisterNode{
 			Node: topology.Node{
 				ID: nodeName(i), UUID: nodeName(i) + "-0", Incarnation: 1, Weight: 1 + h.pick(3),
-				ReportsPositions: h.pick(3) != 0, RideThrough: time.Second,
+				ReportsPositions: h.pick(3) != 0, RideThrough: time.Second, HasOwnStore: h.pick(3) == 0,
 			},
 		})
 	}
@@ -205,7 +205,7 @@ func (h *history) randomCommand() Command {
 		session--
 	}
 	if h.pick(5) == 0 {
-		return h.randomAck(p, node, session, AckFailed)
+		return h.randomAck(p, node, session, []AckStep{AckFailed, AckPostponed}[h.pick(2)])
 	}
 	return h.randomAck(p, node, session, AckCopied)
 }
@@ -240,7 +240,12 @@ func (h *history) randomFailNodes(first FailNode) Command {
 // randomAdminCommand returns a random command that is not part of registration, failure detection or a move.
 func (h *history) randomAdminCommand(p *topology.Partition, node string) Command {
 	coinFlip := h.pick(2) == 0
-	switch h.pick(17) {
+	switch h.pick(19) {
+	case 17, 18:
+		if n := h.topo.Node(node); n != nil {
+			impairment := []topology.Impairment{topology.ImpairmentStoreDown, topology.ImpairmentNone}[h.pick(2)]
+			return ReportImpairment{Node: node, Incarnation: n.Incarnation, Impairment: impairment}
+		}
 	case 0, 1, 2:
 		return SetIntent{
 			Node: node, Intent: []topology.NodeIntent{
