@@ -178,7 +178,7 @@ func TestRedis_WritesLeaveAFailedServerAlone(t *testing.T) {
 	after, err := d.Topology(ctx)
 	must(t, err)
 	if changes := after.Cluster.Version - before.Cluster.Version; changes >= writes {
-		t.Errorf("%d writes have changed the topology %d times, want no MarkOutOfSync for each", writes, changes)
+		t.Errorf("%d writes have changed the topology %d times, want no commit for each", writes, changes)
 	}
 }
 
@@ -192,7 +192,7 @@ func TestRedis_RefusesAWriteWithOneCopy(t *testing.T) {
 		if err == nil {
 			t.Fatal("a write was acknowledged while only one server runs")
 		}
-		if strings.Contains(err.Error(), "too few servers") {
+		if strings.Contains(err.Error(), "fewer than 2 in-sync replicas") {
 			return nil
 		}
 		return err

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	_ "embed"
-	"errors"
 	"fmt"
 	"log"
 	"strings"
@@ -14,19 +13,15 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	minCopies     = 2
 	redisTimeout  = time.Second
 	checkInterval = 100 * time.Millisecond
 	// A record is a version, followed by valueMark and the value, or by tombstone.
 	valueMark = "="
 	tombstone = "-"
 )
-
-var errTooFewCopies = errors.New("the write is on too few servers, and may be lost: repeat it when more are in sync")
 
 //go:embed store.lua
 var scriptSource string
@@ -47,11 +42,6 @@ func newStore(ck *clusterkit.ClusterKit, services map[string]string) (*store, er
 	if err := s.check(context.Background()); err != nil { // The server may have restarted while the node was down.
 		return nil, fmt.Errorf("cannot use the server at REDIS_ADDR: %w", err)
 	}
-	listener, err := ck.Streams().Listen(reachProtocol)
-	if err != nil {
-		return nil, err
-	}
-	go s.serveReachChecks(listener)
 	return s, nil
 }
 
@@ -83,7 +73,7 @@ func (s *store) read(ctx context.Context, key string) (value string, found bool,
 	return value, found, err
 }
 
-// write stores a value or a tombstone on all replicas, even if the client hangs up between two of them.
+// write stores a value or a tombstone on all replicas, even if the client hangs up after the first.
 func (s *store) write(ctx context.Context, key, content string) error {
 	return s.ck.Write(context.WithoutCancel(ctx), key, func(ctx context.Context, token clusterkit.FencingToken) error {
 		record := digits(token.Epoch) + digits(s.sequence.Add(1)) + content
@@ -91,56 +81,20 @@ func (s *store) write(ctx context.Context, key, content string) error {
 		if err != nil {
 			return err
 		}
-		return s.replicate(ctx, token, lastCopy, key, record)
-	})
-}
-
-// replicate sends a stored record to the replicas. lastCopy is the topology version of the last copy that may lack it.
-func (s *store) replicate(ctx context.Context, t clusterkit.FencingToken, lastCopy uint64, key, record string) error {
-	if err := s.ck.WaitVersion(ctx, lastCopy); err != nil { // GetReplicas must include the learner of that copy.
-		return err
-	}
-	partition := s.ck.Snapshot().Partitions[t.Partition]
-	copies := 1
-	var missed []string
-	for _, node := range s.ck.GetReplicas(partition) {
-		switch replica := partition.Replica(node.ID); {
-		case replica == nil: // It is newer than the record, so its copy will bring it.
-		case s.call(ctx, node, "merge", t.PartitionID, t.Epoch, key, record).Err() != nil:
-			missed = append(missed, node.ID)
-		case replica.State == topology.ReplicaInSync: // A learner does not count, because it could not take over.
-			copies++
-		}
-	}
-	for _, nodeID := range missed {
-		// With a replication factor of 2, only a mark lets health show that the writes fail.
-		latest := s.ck.Snapshot()
-		if latest.Config.ReplicationFactor > 2 && isLastSuccessor(latest.Partitions[t.Partition], nodeID) {
-			return errTooFewCopies // This node may be the faulty one, so another must stay able to replace it.
-		}
-		if err := s.ck.MarkOutOfSync(ctx, t, nodeID); err != nil {
+		// The last copy may lack the record, so this node must know its learner before it chooses the receivers.
+		if err := s.ck.WaitVersion(ctx, lastCopy); err != nil {
 			return err
 		}
-	}
-	if copies < minCopies {
-		return errTooFewCopies
-	}
-	return nil
-}
-
-// isLastSuccessor reports whether a node has the only in-sync replica besides the primary's.
-func isLastSuccessor(p *clusterkit.Partition, nodeID string) bool {
-	replica := p.Replica(nodeID)
-	return p.InSync() == 2 && replica != nil && replica.State == topology.ReplicaInSync
+		return s.ck.Replicate(ctx, token, func(ctx context.Context, to clusterkit.Node) error {
+			return s.call(ctx, to, "merge", token.PartitionID, token.Epoch, key, record).Err()
+		})
+	})
 }
 
 // onTransition needs no server to give up a role, so the roles can leave a node whose server is down.
 func (s *store) onTransition(ctx context.Context, t clusterkit.Transition) error {
 	switch t.After {
 	case clusterkit.RoleLearner:
-		if err := s.checkReachableFrom(ctx, t.Primary.ID); err != nil {
-			return err
-		}
 		return s.copyPartition(ctx, t)
 	case clusterkit.RolePrimary:
 		return s.call(ctx, s.self, "promote", t.PartitionID, t.Epoch, digits(t.Version)).Err()
