@@ -6,26 +6,25 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/internal/lab/check"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/internal/lab/fault"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 	"github.com/skshohagmiah/clusterkit/internal/lab/workload"
 )
 
 var slowCommand = command.Command{
 	Name:    "slow",
-	Summary: "writes per second while one node becomes slow, and then recovers",
+	Summary: "writes per second while one node is slow, or only its store is slow or blocked",
 	Setup: func(flags command.Flags) command.Run {
 		var rounds command.Rounds
-		flags.Rounds(&rounds, "table")
-		return func(ctx context.Context, env *command.Env) error { return rounds.Run(ctx, env, measureSlowNode) }
+		flags.Rounds(&rounds, "table,store-blocked,store-slow")
+		return func(ctx context.Context, env *command.Env) error { return rounds.Run(ctx, env, measureSlow) }
 	},
 }
 
-// measureSlowNode throttles a Raft follower for 10 s, as a CPU limit would. Its pauses are far shorter than a lease, so
-// it never counts as down. Each write has a new key, because overwriting a key would hide a lost write.
-func measureSlowNode(ctx context.Context, t *command.Trial) error {
-	const window, faultDuration = 5 * time.Second, 10 * time.Second
+func measureSlow(ctx context.Context, t *command.Trial) error {
 	if t.Cluster == nil || len(t.Nodes()) < 3 {
 		return errors.New("no primary roles can move: choose a ClusterKit system with at least three nodes")
 	}
@@ -36,6 +35,16 @@ func measureSlowNode(ctx context.Context, t *command.Trial) error {
 		return err
 	}
 	slow := t.Cluster.Running(leader)[0]
+	if t.System.Name == system.StoreBlocked.Name || t.System.Name == system.StoreSlow.Name {
+		return measureSlowStore(ctx, t, slow)
+	}
+	return measureSlowNode(ctx, t, leader, slow)
+}
+
+// measureSlowNode throttles a Raft follower for 10 s, as a CPU limit would. Its pauses are far shorter than a lease, so
+// it never counts as down. Each write has a new key, because overwriting a key would hide a lost write.
+func measureSlowNode(ctx context.Context, t *command.Trial, leader, slow *cluster.Node) error {
+	const window, faultDuration = 5 * time.Second, 10 * time.Second
 	watcher := cluster.Watch(ctx, []*cluster.Node{leader})
 	defer watcher.Stop()
 	var written check.Acknowledged
@@ -70,4 +79,42 @@ func measureSlowNode(ctx context.Context, t *command.Trial) error {
 	plotTimeline(t, "slow node", result, onset, faultDuration)
 	t.Check("slow node: no lost writes", written.Verify(ctx, t.Client))
 	return result.Err()
+}
+
+// measureSlowStore impairs the store of a Raft follower, and measures the 20 s that begin 10 s later.
+//
+// The share of delayed writes comes from a second load with a fixed rate. Callers that wait send nothing meanwhile, so
+// their share would be too low.
+func measureSlowStore(ctx context.Context, t *command.Trial, slow *cluster.Node) error {
+	const healthyWindow, reactionTime, window = 10 * time.Second, 10 * time.Second, 20 * time.Second
+	callers := workload.Start(ctx, workload.Config{Workers: 16, Warmup: loadWarmup},
+		workload.Mix{Writes: 1, ValueSize: 100}.Func(t.Client))
+	defer callers.Stop()
+	var written check.Acknowledged
+	config := workload.Config{Workers: 256, Rate: 100, Keys: workload.Unique("steady-")}
+	steady := workload.Start(ctx, config, func(ctx context.Context, op *workload.Op) error {
+		return written.Write(ctx, t.Client.Set, op.Key, op.Key)
+	})
+	defer steady.Stop()
+	_ = cluster.Sleep(ctx, loadWarmup+healthyWindow) // The next call reports a cancellation.
+
+	onset := time.Now()
+	if err := system.ImpairStore(ctx, slow); err != nil {
+		return err
+	}
+	from, to := onset.Add(reactionTime), onset.Add(reactionTime+window)
+	if err := cluster.Sleep(ctx, time.Until(to)); err != nil {
+		return err
+	}
+
+	result, sampled := callers.Stop(), steady.Stop().Between(from, to)
+	delayed := sampled.Where(func(s workload.Sample) bool { return s.Err != nil || s.Latency > 100*time.Millisecond })
+	t.AddLimited("slow store: writes over 100 ms", "%", 1, 100*float64(delayed.Count())/float64(sampled.Count()))
+	healthyRate := result.CompletedBetween(onset.Add(-healthyWindow), onset).PerSecond()
+	t.AddGain("slow store: healthy rate", "ops/s", healthyRate)
+	ratio := report.Metric{Name: "slow store: impaired / healthy rate", Unit: "×", HigherIsBetter: true}
+	t.Report.Add(t.System.Name, ratio.AtLeast(0.8), result.CompletedBetween(from, to).PerSecond()/healthyRate)
+	plotTimeline(t, "slow store", result, onset, to.Sub(onset))
+	t.Check("slow store: no lost writes", written.Verify(ctx, t.Client))
+	return nil
 }

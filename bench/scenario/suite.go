@@ -54,7 +54,7 @@ func suiteCommand(peers Peers) command.Command {
 		"form -system plain -joins 1 -kill",
 		"failover " + systems(peers.Faults) + " -kinds kill-follower,kill-leader,pause-follower -trials 5",
 		"run " + systems(peers.Faults) + " -workload write -rate 2000 -fault kill,pause -duration 4500ms",
-		"slow",
+		"slow -system table",
 		"run " + systems(peers.Loads) + " -workload write,read -keys 100000 -callers 1,4,16,64,256 -duration 3s",
 	}
 	run := func(ctx context.Context, env *command.Env) error {
