@@ -175,8 +175,8 @@ func (h *history) register(id string, incarnation uint64) {
 func (h *history) start() {
 	d := hooks.New(hooks.Config{
 		NodeID: self, UUID: "u-" + self, Incarnation: h.Topology().Node(self).Incarnation, Source: h, Acker: h,
-		Parallel: 1 + h.random(4), AbandonAfterAttempts: 1 + h.random(3), AbandonAfter: 300 * time.Millisecond,
-		Logger: slog.New(slog.DiscardHandler),
+		Parallel: 1 + h.random(4),
+		Logger:   slog.New(slog.DiscardHandler),
 	})
 	d.OnTransition(h.onTransition)
 	d.OnPartitionChange(h.onPartitionChange)

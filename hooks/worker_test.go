@@ -52,8 +52,8 @@ func TestDispatcher_DeliversRoleNoneForCopyAbortedWhileDown(t *testing.T) {
 	})
 }
 
-// TestDispatcher_AbandonsFailingCopy checks that a copy that keeps failing puts the replica in the
-// error state with the hook's error text. Other partitions must be unaffected, and a reset must
+// TestDispatcher_AbandonsFailingCopy checks that a copy that keeps failing takes the replica out,
+// and reports the hook's error text. Other partitions must be unaffected, and a reset must
 // restart the copy.
 func TestDispatcher_AbandonsFailingCopy(t *testing.T) {
 	t.Parallel()
@@ -78,26 +78,19 @@ func TestDispatcher_AbandonsFailingCopy(t *testing.T) {
 		if r := cluster.Topology().Partitions[1].Replica("b"); r.State != topology.ReplicaInSync {
 			t.Errorf("the other partition's replica is %v, want in-sync", r.State)
 		}
-		if r := cluster.Topology().Partitions[0].Replica("b"); r.State != topology.ReplicaLearner {
-			t.Errorf("replica after 5s = %+v, want it still to be a learner", r)
+		if r := cluster.Topology().Partitions[0].Replica("b"); r.State != topology.ReplicaOut || r.CopyFailed() {
+			t.Fatalf("replica = %+v, want it out, and the planner still to count on it", r)
 		}
-		advance(2 * time.Minute)
-		r := cluster.Topology().Partitions[0].Replica("b")
-		if r.State != topology.ReplicaOut || r.Problem != `disk \x1b[31mfull` {
-			t.Fatalf("replica after %d calls = %+v, want the error state with the sanitized text", calls.Load(), r)
-		}
-		if n := d.Stats().Abandoned; n != 1 || calls.Load() < 10 {
-			t.Errorf("abandoned %d copies after %d calls, want 1 after at least 10", n, calls.Load())
+		if n := d.Stats().Abandoned; n != 1 || calls.Load() != 4 {
+			t.Errorf("abandoned %d copies after %d calls, want 1 after 4", n, calls.Load())
 		}
 		before := calls.Load()
 		advance(time.Hour)
 		if calls.Load() != before {
 			t.Error("the hook was called for an abandoned copy")
 		}
-		cluster.commit(fsm.ResetReplica{Partition: 0, Node: "b"})
-		advance(time.Second)
-		if calls.Load() == before {
-			t.Error("the hook was not called after the reset")
+		if got := cluster.problemAfterRetry(0); got != `disk \x1b[31mfull` || calls.Load() != before+1 {
+			t.Errorf("Problem = %q after %d more calls, want the sanitized text after one", got, calls.Load()-before)
 		}
 	})
 }

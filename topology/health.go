@@ -103,7 +103,7 @@ const (
 	ProblemNodeDown ProblemKind = "node_down"
 	// ProblemSuspended means that an active node cannot serve, so primary roles and the Raft leadership prefer other
 	// nodes. The message has the reason, such as an [Impairment], "lagging", "slow link", "flapping" or "job failing".
-	// It is only a warning while the node seems to work again, and waits for its trial. It is critical while a node
+	// It is only a warning while the node seems to work again, until its trial has ended. It is critical while a node
 	// whose store is down leads a partition.
 	ProblemSuspended ProblemKind = "suspended"
 	// ProblemDisconnected means that a node has failed to connect to an active node for a second, or has missed its
@@ -140,7 +140,8 @@ const (
 	ProblemUndeclared ProblemKind = "undeclared"
 	// ProblemJobFailing means that a job or singleton keeps returning errors or panicking.
 	ProblemJobFailing ProblemKind = "job_failing"
-	// ProblemHookFailing means that an OnTransition hook keeps returning errors or panicking. Subject.Name is the role.
+	// ProblemHookFailing means that an OnTransition hook keeps returning errors or panicking, or has outlasted
+	// Failover.RoleChangeTimeout. Subject.Name is the role.
 	ProblemHookFailing ProblemKind = "hook_failing"
 	// ProblemHookSlow means that a primary has waited 3.5 s for its hooks, and so cannot serve, or a follower 30 s.
 	ProblemHookSlow ProblemKind = "hook_slow"
