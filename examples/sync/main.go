@@ -133,7 +133,7 @@ func (n *node) mergePairs(ctx context.Context) {
 	merged := make(map[string]uint64) // the partition's version at its last merge
 	for wire.Sleep(ctx, mergeInterval) {
 		for _, p := range n.ck.Snapshot().Partitions {
-			inPair := len(p.Replicas) == 2 && p.Replica(n.ck.GetMyNodeID()) != nil
+			inPair := len(p.Replicas) == 2 && (n.ck.IsPrimary(p) || n.ck.IsReplica(p)) // One that is out must wait.
 			if inPair && merged[p.ID] != p.Version && n.copyPartition(ctx, p.ID) == nil {
 				merged[p.ID] = p.Version
 			}
