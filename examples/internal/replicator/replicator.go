@@ -7,6 +7,7 @@ package replicator
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -19,7 +20,7 @@ import (
 const (
 	// batchInterval is how often the primary sends its writes. A shorter one loses less in a crash, and costs more.
 	batchInterval = 25 * time.Millisecond
-	// retryPause follows a batch that a replica has missed, if the cluster could not record that.
+	// retryPause follows a batch that a replica has missed, if the cluster has not taken that replica out.
 	retryPause = 100 * time.Millisecond
 )
 
@@ -112,7 +113,8 @@ func (r *Replicator) Transition(ctx context.Context, t clusterkit.Transition) er
 	r.mu.Unlock()
 	switch {
 	case t.After == clusterkit.RoleRevoked && unsent != nil:
-		// Write has ended, and the role moves when the hook returns. The next primary thus has every write.
+		// Write has ended, and the role moves when the hook returns. The next primary thus has every write,
+		// unless this takes longer than Failover.RoleChangeTimeout or the shutdown.
 		select {
 		case <-unsent.drained:
 		case <-ctx.Done():
@@ -143,10 +145,13 @@ func (r *Replicator) drain(partitionID string) {
 		if len(keys) == 0 {
 			return
 		}
-		for r.replicate(partitionID, keys) != nil {
-			if !wire.Sleep(r.ctx, retryPause) {
-				return
+		if r.replicate(partitionID, keys) != nil {
+			// These writes are acknowledged, so they join the next batch. Repeating only them would keep the newer
+			// writes from the replicas that work.
+			for key := range keys {
+				r.enqueue(partitionID, key)
 			}
+			wire.Sleep(r.ctx, retryPause)
 		}
 	}
 }
@@ -166,6 +171,9 @@ func (r *Replicator) takeKeys(partitionID string) map[string]bool {
 }
 
 // replicate sends the records of keys to all replicas. It returns nil when each has them or is out of sync.
+//
+// ClusterKit.Replicate is for a write that can still fail. It returns an error while the partition lacks its minimum,
+// even if all remaining replicas have the change, so the backlog would not end and a handover would wait in vain.
 func (r *Replicator) replicate(partitionID string, keys map[string]bool) error {
 	p, err := r.ck.PartitionByID(partitionID)
 	if err != nil || p.Primary != r.ck.GetMyNodeID() {
@@ -180,36 +188,35 @@ func (r *Replicator) replicate(partitionID string, keys map[string]bool) error {
 	if err != nil {
 		return err
 	}
-	for _, batch := range wire.Chunks(changed) {
-		if err := r.sendBatch(p, batch); err != nil {
+	token := clusterkit.FencingToken{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch}
+	replicas := r.ck.GetReplicas(p)
+	errs := make([]error, len(replicas))
+	var sends sync.WaitGroup
+	for i, replica := range replicas {
+		sends.Go(func() {
+			// A replica with a gap must not become the primary. The cluster refuses the mark if too few would remain.
+			if r.send(p, replica.ID, changed) != nil {
+				errs[i] = r.ck.MarkOutOfSync(r.ctx, token, replica.ID)
+			}
+		})
+	}
+	sends.Wait()
+	return errors.Join(errs...)
+}
+
+// send stores records on one replica.
+func (r *Replicator) send(p *clusterkit.Partition, nodeID string, records []wire.Record) error {
+	for _, batch := range wire.Chunks(records) {
+		request := wire.Request{
+			Op: wire.Replicate, Partition: p.ID, Epoch: p.Epoch, Topology: r.ck.Snapshot().Version, Batch: batch,
+		}
+		_, err := r.pool.Call(r.ctx, nodeID, request)
+		if err != nil { // The connection may be from before the replica's restart. The pool now dials a new one.
+			_, err = r.pool.Call(r.ctx, nodeID, request)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func (r *Replicator) sendBatch(p *clusterkit.Partition, batch []wire.Record) error {
-	var replicas []string
-	for _, replica := range r.ck.GetReplicas(p) {
-		replicas = append(replicas, replica.ID)
-	}
-	request := wire.Request{
-		Op: wire.Replicate, Partition: p.ID, Epoch: p.Epoch, Topology: r.ck.Snapshot().Version, Batch: batch,
-	}
-	next := r.pool.Send(request, replicas...)
-	token := clusterkit.FencingToken{PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch}
-	for range replicas {
-		result := next(r.ctx)
-		if result.Err != nil && r.ctx.Err() == nil {
-			// The connection may be from before the replica's restart. The pool now dials a new one.
-			_, result.Err = r.pool.Call(r.ctx, result.Node, request)
-		}
-		// A replica with a gap must not become the primary. Its OnPartitionChange hook copies the partition again.
-		if result.Err != nil {
-			if err := r.ck.MarkOutOfSync(r.ctx, token, result.Node); err != nil {
-				return err
-			}
-		}
-	}
-	return r.ctx.Err()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/mapstore"
 	"github.com/skshohagmiah/clusterkit/examples/internal/storetest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
@@ -29,9 +30,9 @@ type fixture struct {
 	broken    sync.Map // has the *ClusterKit of each node that fails its batches and copies
 }
 
-func newFixture(t *testing.T) *fixture {
+func newFixture(t *testing.T, options ...clustertest.Option) *fixture {
 	f := &fixture{t: t}
-	f.Cluster = storetest.Start(t, 3, f.open)
+	f.Cluster = storetest.Start(t, 3, f.open, options...)
 	p, nodes := f.Locate(firstKey)
 	f.partition, f.primary, f.followers = p, nodes[0], nodes[1:]
 	return f
@@ -126,24 +127,28 @@ func TestReplicator_HandoverWaitsForAChangeWhoseMarkWasRefused(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		successor := f.missOnBothFollowers()
-		time.AfterFunc(2*time.Second, func() { f.broken.Delete(f.Node(successor)) })
+		time.AfterFunc(time.Second, f.broken.Clear)
 		must(t, f.Stop(f.primary))
-		if _, found, err := f.App(successor).Get(t.Context(), firstKey); !found {
-			t.Errorf("the next primary lacks the write: %v", err)
-		}
+		f.WaitHealthy()
+		f.awaitKey(successor, firstKey)
 	})
 }
 
 // The cluster suspends a primary that reaches no follower, and so begins a handover by itself.
-func TestReplicator_SuspendedPrimaryKeepsItsChange(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		f := newFixture(t)
-		f.missOnBothFollowers()
-		time.Sleep(20 * time.Second) // the duration of the fault
-		f.broken.Clear()
-		f.WaitHealthy()
-		for _, node := range f.Running() {
-			f.awaitKey(node, firstKey)
-		}
-	})
+func TestReplicator_SuspendedPrimaryKeepsItsChangeForRoleChangeTimeout(t *testing.T) {
+	const faultDuration = 45 * time.Second
+	for _, timeout := range []time.Duration{30 * time.Second, time.Minute} {
+		bubble.Test(t, func(t *testing.T) {
+			f := newFixture(t, func(_ int, o *clusterkit.Options) { o.Failover.RoleChangeTimeout = timeout })
+			f.missOnBothFollowers()
+			time.Sleep(faultDuration)
+			f.broken.Clear()
+			f.WaitHealthy()
+			for _, node := range f.Running() {
+				if got, want := f.Merge(node, f.partition)[firstKey].Exists, timeout > faultDuration; got != want {
+					t.Errorf("with a timeout of %v, node %d has the write: %v, want %v", timeout, node, got, want)
+				}
+			}
+		})
+	}
 }
