@@ -2,10 +2,12 @@ package matrix
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // lateHooks are events in which a store works, but takes long to change its role.
@@ -40,7 +42,12 @@ func promotionHangs(w *world) {
 	w.start(node)
 	w.begin("the promotions of %s hang", nodeID(node))
 	w.hookStore(node).delay.Store(&hookDelay{clusterkit.RolePrimary, time.Hour})
-	w.pass(time.Minute)
+	w.await("the node is suspended", 2*time.Minute, func() error {
+		if health := w.cluster.Node(node).Health(); !health.Has(topology.ProblemSuspended) {
+			return fmt.Errorf("health is %+v", health)
+		}
+		return nil
+	})
 	w.expectService()
 	w.hookStore(node).delay.Store(nil)
 }
