@@ -85,6 +85,7 @@ func TestLearners_DoNotOccupyTheHookWorkers(t *testing.T) {
 			primary := l.kit(nodeNumber(p.Primary))
 			token, _ := primary.Token(p)
 			must(l.T, primary.MarkOutOfSync(l.ctx, token, "node-3"))
+			must(l.T, primary.Admin().ResetReplica(l.ctx, p.ID, "node-3")) // The planner would wait for disk space.
 		}
 		l.Await(time.Second, "the hook has seen every learner", func() bool { return learners.Load() >= partitions })
 	})

@@ -80,12 +80,14 @@ func (r *replication) run(ctx context.Context, send SendFunc) error {
 	defer cancel()
 	results := make(chan sendResult, len(r.partition.Replicas))
 	for _, to := range r.view.partitionNodes(r.partition.Index) {
-		if to.ID != r.partition.Primary {
-			r.pending = append(r.pending, to.ID)
-			go guard.Report(func() error { return send(sendCtx, to) }, func(err error) {
-				results <- sendResult{nodeID: to.ID, taken: time.Since(r.started), err: guard.WithStack(err)}
-			})
+		if to.ID == r.partition.Primary {
+			continue
 		}
+		r.pending = append(r.pending, to.ID)
+		done := func(err error) {
+			results <- sendResult{nodeID: to.ID, taken: time.Since(r.started), err: guard.WithStack(err)}
+		}
+		r.manager.config.Go(func() { guard.Report(func() error { return send(sendCtx, to) }, done) })
 	}
 	checks := time.NewTicker(checkInterval)
 	defer checks.Stop()
