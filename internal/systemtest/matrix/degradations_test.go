@@ -79,6 +79,12 @@ func (w *world) expectTakeoverAndReturn(faulty int) {
 	w.await("the other nodes still serve", recoveryLimit, func() error { return w.checkTakeover(faulty) })
 
 	w.resume()
+	w.awaitRecovery(faulty)
+}
+
+// awaitRecovery waits until the cluster is healthy, and a node whose fault has ended has its share of the roles.
+func (w *world) awaitRecovery(faulty int) {
+	w.t.Helper()
 	w.await("the node has recovered", settleLimit, func() error {
 		for _, i := range w.cluster.Running() {
 			if health := w.cluster.Node(i).Health(); health.Status != clusterkit.Healthy {

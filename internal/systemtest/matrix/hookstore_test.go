@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,7 +27,7 @@ const (
 	fastCopy = 100 * time.Millisecond
 	// promotionDuration gives a request the chance to overtake the promotion of the store.
 	promotionDuration = 10 * time.Millisecond
-	// replicaLimit is how long a primary tries to send a write before it marks the replica out of sync.
+	// replicaLimit is how long a primary waits for a replica to store a write.
 	replicaLimit = time.Second
 	// attemptLimit is how long a caller waits for one node, and retryPause how long it waits before the next attempt.
 	attemptLimit = 2 * time.Second
@@ -36,8 +35,8 @@ const (
 )
 
 // hookStore is a key-value store that replicates itself by the rules of docs/own-storage.md. The primary stores a
-// write, and sends it to each replica or marks that replica out of sync. A replica rejects former primaries by their
-// epochs. A learner replaces its data with that of the primary, and a node without a role deletes the partition.
+// write, and calls Replicate. A replica rejects former primaries by their epochs. A learner replaces its data with
+// that of the primary, and a node without a role deletes the partition.
 type hookStore struct {
 	t    *testing.T
 	node *clusterkit.ClusterKit
@@ -52,6 +51,8 @@ type hookStore struct {
 	isDown atomic.Bool
 	// cannotDial is a firewall that blocks the connections that this store opens, but not those that it accepts.
 	cannotDial atomic.Bool
+	// delay is the time.Duration for which the requests of other stores wait. From attemptLimit on, they get no response.
+	delay atomic.Int64
 
 	mu      sync.Mutex
 	records map[string]record
@@ -116,8 +117,10 @@ type request struct {
 	Record    record
 	Partition int
 	Version   uint64
-	Learner   string
 }
+
+// isFromStore is false for the requests of clients, which take another path through the network.
+func (r request) isFromStore() bool { return r.Op == "replicate" || r.Op == "copy" }
 
 type response struct {
 	Err     string
@@ -152,7 +155,7 @@ func (s *hookStore) askPrimary(ctx context.Context, r request) (response, error)
 }
 
 func (s *hookStore) send(ctx context.Context, nodeID string, r request) (result response, err error) {
-	if s.cannotDial.Load() && r.Op != "write" && r.Op != "read" { // Those come from clients, which take another path.
+	if s.cannotDial.Load() && r.isFromStore() {
 		return result, errors.New("a firewall rejects the connection")
 	}
 	stream, err := s.node.Streams().Dial(ctx, nodeID, storeProtocol)
@@ -186,6 +189,9 @@ func (s *hookStore) serve(listener net.Listener) {
 			if json.NewDecoder(stream).Decode(&r) != nil {
 				return
 			}
+			if r.isFromStore() && !wakeup.Sleep(ctx, time.Duration(s.delay.Load())) {
+				return
+			}
 			result, err := s.handle(ctx, r)
 			if err != nil {
 				result.Err = err.Error()
@@ -215,69 +221,24 @@ func (s *hookStore) handle(ctx context.Context, r request) (result response, err
 		}
 	case "copy":
 		result.Records, err = s.serveCopy(ctx, r)
-	case "ping":
-		err = s.ping()
 	}
 	return result, err
 }
 
-// write runs on the primary. It stores the value before it looks up the replicas. A learner that the lookup omits is
-// added later, so its copy has the value.
+// write runs on the primary. It stores the value first. A learner that Replicate omits begins its copy later, so that
+// copy has the value.
 func (s *hookStore) write(ctx context.Context, token clusterkit.FencingToken, key, value string) error {
 	written := record{Value: value, Partition: token.Partition, Epoch: token.Epoch, Sequence: s.lastSequence.Add(1)}
 	if err := s.putFenced(key, written); err != nil {
 		return err
 	}
-	p := s.node.Snapshot().Partitions[token.Partition]
-	message := request{Op: "replicate", Key: key, Record: written, Version: p.Version}
-	replicas := s.node.GetReplicas(p)
-	delivered := make([]bool, len(replicas))
-	var sends sync.WaitGroup
-	for i, replica := range replicas {
-		sends.Go(func() { delivered[i] = s.deliver(ctx, replica.ID, p, message) })
-	}
-	sends.Wait()
-	var missed []string
-	for i, replica := range replicas {
-		if !delivered[i] {
-			missed = append(missed, replica.ID)
-		}
-	}
-	return s.markMissed(ctx, token, missed)
-}
-
-// markMissed marks the replicas that lack a write. If there are several, it keeps one that can replace this node.
-func (s *hookStore) markMissed(ctx context.Context, token clusterkit.FencingToken, missed []string) error {
-	for _, nodeID := range missed {
-		p := s.node.Snapshot().Partitions[token.Partition]
-		replica := p.Replica(nodeID)
-		isLastSuccessor := p.InSync() == 2 && replica != nil && replica.State == clusterkit.ReplicaInSync
-		if len(missed) > 1 && isLastSuccessor && s.node.Snapshot().Config.ReplicationFactor > 2 {
-			return errors.New("no replica responds, so the fault is probably on this node")
-		}
-		if err := s.node.MarkOutOfSync(ctx, token, nodeID); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// deliver sends a write to a replica of p. It returns false if the replica still needs it after replicaLimit.
-func (s *hookStore) deliver(ctx context.Context, nodeID string, p *clusterkit.Partition, message request) bool {
-	ctx, cancel := context.WithTimeout(ctx, replicaLimit)
-	defer cancel()
-	isReceiver := func(n clusterkit.Node) bool { return n.ID == nodeID }
-	for {
-		if _, err := s.send(ctx, nodeID, message); err == nil {
-			return true
-		}
-		if !slices.ContainsFunc(s.node.GetReplicas(p), isReceiver) {
-			return true // The node is down, or its replica has moved.
-		}
-		if !wakeup.Sleep(ctx, retryPause) {
-			return false
-		}
-	}
+	message := request{Op: "replicate", Key: key, Record: written, Version: s.node.Snapshot().Version}
+	return s.node.Replicate(ctx, token, func(ctx context.Context, to clusterkit.Node) error {
+		ctx, cancel := context.WithTimeout(ctx, replicaLimit)
+		defer cancel()
+		_, err := s.send(ctx, to.ID, message)
+		return err
+	})
 }
 
 // serveCopy returns the records of a partition to the learner that was added in the topology version r.Version.
@@ -288,9 +249,6 @@ func (s *hookStore) serveCopy(ctx context.Context, r request) (map[string]record
 	}
 	if !s.node.IsPrimary(s.node.Snapshot().Partitions[r.Partition]) {
 		return nil, clusterkit.ErrNotPrimary
-	}
-	if _, err := s.send(ctx, r.Learner, request{Op: "ping"}); err != nil {
-		return nil, err // A learner that cannot receive writes must not count as in sync.
 	}
 	return s.partition(r.Partition), s.ping()
 }
@@ -339,9 +297,7 @@ func (s *hookStore) copyPartition(ctx context.Context, t clusterkit.Transition) 
 	}
 	attempt, cancel := context.WithTimeout(ctx, attemptLimit)
 	defer cancel()
-	copied, err := s.send(attempt, t.Primary.ID, request{
-		Op: "copy", Partition: t.Partition, Version: t.Version, Learner: s.node.GetMyNodeID(),
-	})
+	copied, err := s.send(attempt, t.Primary.ID, request{Op: "copy", Partition: t.Partition, Version: t.Version})
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,10 @@ package matrix
 
 import (
 	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -16,7 +20,17 @@ var storeFailures = []event{
 	{name: "store-cannot-dial", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: storeCannotDial},
 	{name: "all-stores-down", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: allStoresDown},
 	{name: "store-restarts-empty", shortSize: 3, needs: []requirement{ownStore}, play: storeRestartsEmpty},
+	{name: "store-down-for-good", shortSize: 5, needs: []requirement{ownStore, spareNode}, play: storeDownForGood},
+	{name: "stores-pause-in-turn", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: storesPauseInTurn},
+	{name: "store-blocked", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: storeLate(time.Hour)},
+	{name: "store-slow", shortSize: 3, needs: []requirement{ownStore, thirdStore}, play: storeLate(slowStore)},
+	{name: "sole-accuser", shortSize: 3, needs: []requirement{ownStore, thirdStore}, play: soleAccuser},
 }
+
+var (
+	spareNode  = nodes(defaultReplicationFactor+1, 5, "no other node can take a replica")
+	thirdStore = nodes(3, 5, "no third replica shows which of two stores is at fault")
+)
 
 func ownStore(f feature, _ int) string {
 	if !f.hasHooks {
@@ -43,7 +57,7 @@ func (w *world) setStores(state clusterkit.Impairment, nodes ...int) {
 	}
 }
 
-// storeDown lasts long enough for the node to abandon its copies. The store then returns with its data.
+// storeDown lasts longer than HealAfter. The store then returns with its data.
 func storeDown(w *world) {
 	node := w.replicasOfAPartition()[0]
 	w.setStores(clusterkit.ImpairmentStoreDown, node)
@@ -76,23 +90,165 @@ func storeDownUnreported(w *world) {
 	w.setStores(clusterkit.ImpairmentNone, node)
 }
 
-// replicaStoresDown leaves a partition with only the store of its primary, which must go on alone.
-func replicaStoresDown(w *world) {
-	replicas := w.replicasOfAPartition()[1:]
-	w.setStores(clusterkit.ImpairmentStoreDown, replicas...)
+// storeDownForGood has no writes to miss, so only the report tells the cluster that the replicas are useless.
+func storeDownForGood(w *world) {
+	node := w.replicasOfAPartition()[0]
+	w.load.interval.Store(int64(aMinute))
+	w.setStores(clusterkit.ImpairmentStoreDown, node)
+	w.pass(aMinute / 2)
+	w.expect(w.replicaCount(node) > 0, "%s keeps its replicas until HealAfter", nodeID(node))
+	w.load.interval.Store(int64(usualInterval))
+	w.await("other nodes have replaced the store", aMinute/2+recoveryLimit, func() error {
+		return w.checkInSyncWithout(defaultReplicationFactor, node)
+	})
 	w.expectService()
-	w.setStores(clusterkit.ImpairmentNone, replicas...)
+	w.kill(node)
+	w.wipe(node)
+	w.start(node)
 }
 
-// storeCannotDial lets the replicas fetch copies from a primary that cannot send them writes. Such copies must fail,
-// or the cluster would look healthy. Writes to that primary may fail until the firewall is repaired.
-func storeCannotDial(w *world) {
-	node := w.replicasOfAPartition()[0]
+// checkInSyncWithout returns nil if each partition has at least want in-sync replicas, apart from the given nodes.
+func (w *world) checkInSyncWithout(want int, omitted ...int) error {
+	for _, p := range w.topology().Partitions {
+		var inSync []int
+		for _, r := range p.Replicas {
+			if r.State == clusterkit.ReplicaInSync {
+				inSync = append(inSync, nodeNumber(r.Node))
+			}
+		}
+		if len(except(inSync, omitted...)) < want {
+			return fmt.Errorf("%s is in sync only on the nodes %v", p.ID, inSync)
+		}
+	}
+	return nil
+}
+
+// passWithSuccessors lets time pass, and checks meanwhile that each primary has an in-sync follower.
+func (w *world) passWithSuccessors(d time.Duration) {
+	w.t.Helper()
+	for range d / pollInterval {
+		time.Sleep(pollInterval)
+		w.must("each primary keeps a successor", w.checkInSyncWithout(2))
+	}
+}
+
+// replicaStoresDown leaves a partition with only the store of its primary. On two nodes, that store goes on alone, and
+// on five, the partition heals immediately. On three, it serves only reads, and keeps its successor.
+func replicaStoresDown(w *world) {
+	nodes := w.replicasOfAPartition()
+	w.setStores(clusterkit.ImpairmentStoreDown, nodes[1:]...)
+	if w.size == defaultReplicationFactor {
+		w.passWithSuccessors(recoveryLimit)
+		s, key := w.hookStore(nodes[0]), w.load.newKey()
+		_, err := s.handle(w.within(callLimit), request{Op: "write", Key: key})
+		w.expect(errors.Is(err, clusterkit.ErrUnavailable), "Write refuses: %v", err)
+		found, err := s.has(w.within(callLimit), key)
+		w.expect(err == nil && !found, "a read shows that the refused write had no effect: %v", err)
+	} else {
+		w.expectService()
+	}
+	w.setStores(clusterkit.ImpairmentNone, nodes[1:]...)
+	w.expectService()
+}
+
+// storesPauseInTurn lets each store miss writes, and then crashes the node on which most roles have gathered.
+func storesPauseInTurn(w *world) {
+	const pause = 3 * time.Second
+	w.load.interval.Store(int64(2 * busyInterval))
+	w.pass(usualInterval)
+	w.copies.areSlow.Store(true) // No replica is back in sync before the next store pauses.
+	for _, i := range w.replicasOfAPartition() {
+		w.begin("the store of %s pauses for %v", nodeID(i), pause)
+		w.hookStore(i).delay.Store(int64(pause))
+		w.pass(pause)
+		w.hookStore(i).delay.Store(0)
+	}
+	w.load.interval.Store(int64(usualInterval))
+	w.expect(w.checkInSyncWithout(defaultReplicationFactor) != nil, "a replica has missed a write")
+	roles := w.primaryCounts()
+	busiest := slices.MaxFunc(w.cluster.Running(), func(a, b int) int { return roles[nodeID(a)] - roles[nodeID(b)] })
+	w.kill(busiest)
+	w.awaitDown(busiest)
+	w.must("no partition is offline", w.checkInSyncWithout(1, busiest))
+	w.copies.areSlow.Store(false)
+	w.expectService()
+	w.start(busiest)
+}
+
+// slowStore is a delay that fails no write, because it is below replicaLimit.
+const slowStore = 600 * time.Millisecond
+
+// storeLate delays the requests of other stores to one whose own probe passes, and whose copies succeed.
+func storeLate(delay time.Duration) func(*world) {
+	return func(w *world) {
+		node := w.replicasOfAPartition()[1]
+		w.begin("the store of %s responds after %v", nodeID(node), delay)
+		w.hookStore(node).delay.Store(int64(delay))
+		waited, _ := w.countWaitingWrites(10 * time.Second)
+		w.expect(waited > 0, "the first writes wait")
+		waited, total := w.countWaitingWrites(50 * time.Second)
+		w.expect(100*waited < total, "under 1 %% of the writes wait: %d of %d do", waited, total)
+		w.expectNoFailedCall()
+		w.begin("the store of %s recovers", nodeID(node))
+		w.hookStore(node).delay.Store(0)
+		w.await("all replicas are back in sync", aMinute, func() error {
+			return w.checkInSyncWithout(min(w.size, defaultReplicationFactor))
+		})
+		w.awaitRecovery(node)
+	}
+}
+
+// countWaitingWrites makes 20 writes a second, and counts those that fail or take more than half of slowStore.
+func (w *world) countWaitingWrites(d time.Duration) (waited, total int64) {
+	w.t.Helper()
+	const interval = 50 * time.Millisecond
+	var late atomic.Int64
+	var writes sync.WaitGroup
+	total = int64(d / interval)
+	for range total {
+		e, began := w.load.entryOf(w.anyNode()), time.Now()
+		writes.Go(func() {
+			if w.load.call(e, w.load.newKey()) != nil || time.Since(began) > slowStore/2 {
+				late.Add(1)
+			}
+		})
+		time.Sleep(interval)
+	}
+	writes.Wait()
+	w.logf("%d of %d writes have waited", late.Load(), total)
+	return late.Load(), total
+}
+
+// firewallPrimary keeps the store of a primary from sending writes, although its followers can still fetch copies.
+// Service must return: on two nodes the primary goes on alone, and otherwise its followers take over.
+func (w *world) firewallPrimary() (node int) {
+	w.t.Helper()
+	node = w.replicasOfAPartition()[0]
 	w.begin("the store of %s accepts connections, but cannot open any", nodeID(node))
 	w.hookStore(node).cannotDial.Store(true)
+	w.expectService()
+	return node
+}
+
+// storeCannotDial lasts long enough for a trial of the suspended node.
+func storeCannotDial(w *world) {
+	node := w.firewallPrimary()
 	w.pass(90 * time.Second) // The load checks the health after each failed call.
+	w.expectService()
 	w.hookStore(node).cannotDial.Store(false)
 	w.expectService()
+}
+
+// soleAccuser restarts a sound node while a firewalled one reports that all its followers miss writes. With fewer
+// primaries to contradict it, the accuser must still not gather the roles.
+func soleAccuser(w *world) {
+	accuser := w.firewallPrimary()
+	w.restartInTurn(except(w.replicasOfAPartition(), accuser)[0])
+	w.expectService()
+	w.passWithSuccessors(20 * time.Second)
+	w.await("the other nodes have taken over", recoveryLimit, func() error { return w.checkTakeover(accuser) })
+	w.hookStore(accuser).cannotDial.Store(false)
+	w.awaitRecovery(accuser)
 }
 
 func allStoresDown(w *world) {
