@@ -70,6 +70,7 @@ type Options struct {
 	TotalClientLimits access.Limits
 
 	SlowStoreThreshold time.Duration
+	RoleChangeTimeout  time.Duration
 }
 
 // QuorumLoss selects how a primary behaves without a lease. See clusterkit.QuorumLoss.

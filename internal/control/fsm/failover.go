@@ -14,7 +14,7 @@ func (d *draft) primaryCounts() map[string]int {
 // setPrimary makes the node the primary of p in a new epoch.
 func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	former := d.next.Node(p.Primary)
-	wasIsolated := former != nil && former.Suspension.Reason == topology.SuspendedIsolated
+	wasIsolated := former != nil && former.IsUnfit() && former.Suspension.Reason == topology.SuspendedIsolated
 	d.clearPrimary(p)
 	d.endRecovery(p)
 	p.Epoch = max(p.Epoch+1, d.next.Offsets.Epoch)
