@@ -197,6 +197,15 @@ func allStopTogether(w *world) {
 	}
 	slices.Reverse(all)
 	w.startInTurn(all...)
+	if w.feature.hasHooks && w.size >= defaultReplicationFactor {
+		// Only the elected replica is in sync. It serves reads, but writes need a second one, and so a whole copy.
+		e := w.load.entryOf(w.anyNode())
+		w.must("read", w.inEachPartition(e, func(key string) error {
+			_, err := e.app.(store).has(w.within(recoveryLimit), key)
+			return err
+		}))
+		w.pass(slowCopy)
+	}
 }
 
 // allStopInTurn starts the nodes again in the order in which they stopped, so the oldest data returns first.

@@ -52,8 +52,8 @@ type hookStore struct {
 	isDown atomic.Bool
 	// cannotDial is a firewall that blocks the connections that this store opens, but not those that it accepts.
 	cannotDial atomic.Bool
-	// delay is the time.Duration for which the requests of other stores wait. From attemptLimit on, they get no response.
-	delay atomic.Int64
+	// latency is the time.Duration for which the requests of other stores wait. They end after attemptLimit.
+	latency atomic.Int64
 
 	mu      sync.Mutex
 	records map[string]record
@@ -190,7 +190,7 @@ func (s *hookStore) serve(listener net.Listener) {
 			if json.NewDecoder(stream).Decode(&r) != nil {
 				return
 			}
-			if r.isFromStore() && !wakeup.Sleep(ctx, time.Duration(s.delay.Load())) {
+			if r.isFromStore() && !wakeup.Sleep(ctx, time.Duration(s.latency.Load())) {
 				return
 			}
 			result, err := s.handle(ctx, r)

@@ -138,9 +138,27 @@ var mutations = []mutation{
 		cell:   "tables/distant-node/3-nodes", symptom: "FAILED: (split|drain|the verification)",
 	},
 	{
-		defect: "the store of a primary that is cut off marks all its replicas out of sync",
-		edits:  []edit{{"internal/systemtest/matrix/hookstore_test.go", "if len(missed) > 1 &&", "if false &&"}},
-		cell:   "durable-hooks/reaches-only-leader/5-nodes", symptom: "until the other nodes have taken over",
+		defect: "a primary marks its last successor out of sync",
+		edits: []edit{{
+			"internal/control/topology/settings.go", "countFunc(p.Replicas, remains) < t.MinInSyncReplicas(p)",
+			"countFunc(p.Replicas, remains) < 1",
+		}},
+		cell: "durable-hooks/stores-pause-in-turn/3-nodes", symptom: "no partition is offline",
+	},
+	{
+		defect: "a store that has missed a write gets the next one",
+		edits:  []edit{{"internal/control/fsm/transition.go", "if needsNewCopy &&", "if false && needsNewCopy &&"}},
+		cell:   "durable-hooks/store-blocked/3-nodes", symptom: "not true that under 1 % of the writes wait",
+	},
+	{
+		defect: "writes keep waiting for a slow store",
+		edits:  []edit{{"internal/control/ownership/followers.go", "return f.cost == maxCost", "return false"}},
+		cell:   "durable-hooks/store-slow/3-nodes", symptom: "not true that under 1 % of the writes wait",
+	},
+	{
+		defect: "a primary that accuses all its followers is never a suspect",
+		edits:  []edit{{"rebalance/evidence.go", "f.addIsolated(t, evictors, peers)", ""}},
+		cell:   "durable-hooks/sole-accuser/3-nodes", symptom: "until all partitions accept calls",
 	},
 	{
 		defect: "the restore of one table ends the locks in another",

@@ -159,9 +159,9 @@ func storesPauseInTurn(w *world) {
 	w.copies.areSlow.Store(true) // No replica is back in sync before the next store pauses.
 	for _, i := range w.replicasOfAPartition() {
 		w.begin("the store of %s pauses for %v", nodeID(i), pause)
-		w.hookStore(i).delay.Store(int64(pause))
+		w.hookStore(i).latency.Store(int64(pause))
 		w.pass(pause)
-		w.hookStore(i).delay.Store(0)
+		w.hookStore(i).latency.Store(0)
 	}
 	w.load.interval.Store(int64(usualInterval))
 	w.expect(w.checkInSyncWithout(defaultReplicationFactor) != nil, "a replica has missed a write")
@@ -183,14 +183,14 @@ func storeLate(delay time.Duration) func(*world) {
 	return func(w *world) {
 		node := w.replicasOfAPartition()[1]
 		w.begin("the store of %s responds after %v", nodeID(node), delay)
-		w.hookStore(node).delay.Store(int64(delay))
+		w.hookStore(node).latency.Store(int64(delay))
 		waited, _ := w.countWaitingWrites(10 * time.Second)
 		w.expect(waited > 0, "the first writes wait")
 		waited, total := w.countWaitingWrites(50 * time.Second)
 		w.expect(100*waited < total, "under 1 %% of the writes wait: %d of %d do", waited, total)
 		w.expectNoFailedCall()
 		w.begin("the store of %s recovers", nodeID(node))
-		w.hookStore(node).delay.Store(0)
+		w.hookStore(node).latency.Store(0)
 		w.await("all replicas are back in sync", aMinute, func() error {
 			return w.checkInSyncWithout(min(w.size, defaultReplicationFactor))
 		})
