@@ -28,8 +28,8 @@ const (
 	maxCopyPause = 30 * time.Second
 	// urgentCopyPause replaces maxCopyPause for a copy that writes are waiting for.
 	urgentCopyPause = 5 * time.Second
-	// probePeriod is how long after a shared pause a node gets one copy at a time. A write usually finds a store that
-	// is still faulty within that time.
+	// probePeriod is how long after a shared pause a node gets only one copy, however soon that ends. A write usually
+	// finds a store that is still faulty within that time.
 	probePeriod = 3 * time.Second
 )
 
@@ -181,6 +181,19 @@ func dueCopies(in *Input, out *Output) (due []waitingCopy) {
 	return due
 }
 
+// probedNodes returns the nodes that have begun a copy since their last replica went out. That copy may have ended.
+func probedNodes(t *topology.Topology) map[string]bool {
+	probed, newest := make(map[string]bool), make(map[string]uint64)
+	for _, p := range t.Partitions {
+		for _, r := range p.Replicas {
+			if r.Session > newest[r.Node] {
+				probed[r.Node], newest[r.Node] = r.State != topology.ReplicaOut, r.Session
+			}
+		}
+	}
+	return probed
+}
+
 // planCopyStarts starts the copies of replicas that are out, within the limits of their nodes.
 //
 // The copies that writes are waiting for go first. After a full restart, every partition thus gets its second replica
@@ -217,9 +230,11 @@ func planCopyStarts(in *Input, out *Output) (cmds []fsm.Command) {
 			others = append(others, c)
 		}
 	}
+	probed := probedNodes(t)
 	for _, c := range others {
 		node := c.replica.Node
-		if in.limits.allowNodes(t, all, c.partition, node) && (!c.isProbe || all.byTarget[node] == 0) {
+		awaitsProbe := c.isProbe && (probed[node] || all.byTarget[node] > 0)
+		if in.limits.allowNodes(t, all, c.partition, node) && !awaitsProbe {
 			start(c)
 		}
 	}
