@@ -281,6 +281,11 @@ func slowNode(w *world) {
 // distantNode puts one follower 80 ms away. The operator's work must still finish: a verification, a split,
 // and the replacement of a near node.
 func distantNode(w *world) {
+	if w.feature.hasHooks && w.size == defaultReplicationFactor {
+		// By default the distant store would be out. No other node could replace it, so the drain would wait for it.
+		w.deploySlowStoreThreshold(time.Second)
+		defer w.deploySlowStoreThreshold(0)
+	}
 	distant := aFollower(w)[0]
 	near := except(w.cluster.Running(), distant)[0]
 	w.load.interval.Store(int64(busyInterval))
@@ -301,4 +306,11 @@ func distantNode(w *world) {
 	w.resume()
 	w.leave(near)
 	w.expectNoFailedCall()
+}
+
+func (w *world) deploySlowStoreThreshold(threshold time.Duration) {
+	w.t.Helper()
+	w.slowStoreThreshold = threshold
+	rollingRestart(w)
+	w.settle()
 }

@@ -187,14 +187,20 @@ func storeLate(delay time.Duration) func(*world) {
 		waited, _ := w.countWaitingWrites(10 * time.Second)
 		w.expect(waited > 0, "the first writes wait")
 		waited, total := w.countWaitingWrites(50 * time.Second)
-		w.expect(100*waited < total, "under 1 %% of the writes wait: %d of %d do", waited, total)
+		percent := int64(1)
+		if w.size == 2 { // No other follower shows that this one is late, so each probe takes the whole replicaLimit.
+			percent = 2
+		}
+		w.expect(100*waited < percent*total, "under %d %% of the writes wait: %d of %d do", percent, waited, total)
 		w.expectNoFailedCall()
 		w.begin("the store of %s recovers", nodeID(node))
 		w.hookStore(node).latency.Store(0)
 		w.await("all replicas are back in sync", aMinute, func() error {
 			return w.checkInSyncWithout(min(w.size, defaultReplicationFactor))
 		})
-		w.awaitRecovery(node)
+		if w.size >= defaultReplicationFactor { // A smaller cluster is never healthy.
+			w.awaitRecovery(node)
+		}
 	}
 }
 

@@ -48,6 +48,8 @@ type world struct {
 	minLease time.Duration
 	// withdraw is the Options.Withdraw of the nodes that start next.
 	withdraw time.Duration
+	// slowStoreThreshold is their Options.SlowStoreThreshold.
+	slowStoreThreshold time.Duration
 	// releases has the program for the next start of each node, and zones has its Options.Zone.
 	releases map[int]release
 	zones    map[int]string
@@ -98,6 +100,7 @@ func (w *world) configure(i int, options *clusterkit.Options) {
 	options.Storage = w.feature.storage
 	options.Failover.MinLease = w.minLease
 	options.Withdraw = w.withdraw
+	options.SlowStoreThreshold = w.slowStoreThreshold
 	options.Network = slowNetwork{Network: options.Network, copies: &w.copies}
 	options.Zone = w.zones[i]
 	options.ForwardOnly, options.NonVoter = w.webPods[i], w.webPods[i]
