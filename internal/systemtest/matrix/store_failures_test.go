@@ -204,7 +204,7 @@ func storeLate(delay time.Duration) func(*world) {
 	}
 }
 
-// countWaitingWrites makes 20 writes a second, and counts those that fail or take more than half of slowStore.
+// countWaitingWrites makes 20 writes a second, and counts those that fail or last until the next one begins.
 func (w *world) countWaitingWrites(d time.Duration) (waited, total int64) {
 	w.t.Helper()
 	const interval = 50 * time.Millisecond
@@ -214,7 +214,7 @@ func (w *world) countWaitingWrites(d time.Duration) (waited, total int64) {
 	for range total {
 		e, began := w.load.entryOf(w.anyNode()), time.Now()
 		writes.Go(func() {
-			if w.load.call(e, w.load.newKey()) != nil || time.Since(began) > slowStore/2 {
+			if w.load.call(e, w.load.newKey()) != nil || time.Since(began) >= interval {
 				late.Add(1)
 			}
 		})
