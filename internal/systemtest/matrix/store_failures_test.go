@@ -20,7 +20,7 @@ var storeFailures = []event{
 	{name: "store-cannot-dial", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: storeCannotDial},
 	{name: "all-stores-down", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: allStoresDown},
 	{name: "store-restarts-empty", shortSize: 3, needs: []requirement{ownStore}, play: storeRestartsEmpty},
-	{name: "store-down-for-good", shortSize: 5, needs: []requirement{ownStore, spareNode}, play: storeDownForGood},
+	{name: "store-stays-down", shortSize: 5, needs: []requirement{ownStore, spareNode}, play: storeStaysDown},
 	{name: "stores-pause-in-turn", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: storesPauseInTurn},
 	{name: "store-blocked", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: storeLate(time.Hour)},
 	{name: "store-slow", shortSize: 3, needs: []requirement{ownStore, thirdStore}, play: storeLate(slowStore)},
@@ -90,8 +90,8 @@ func storeDownUnreported(w *world) {
 	w.setStores(clusterkit.ImpairmentNone, node)
 }
 
-// storeDownForGood has no writes to miss, so only the report tells the cluster that the replicas are useless.
-func storeDownForGood(w *world) {
+// storeStaysDown has no writes to miss, so only the report tells the cluster that the replicas are useless.
+func storeStaysDown(w *world) {
 	node := w.replicasOfAPartition()[0]
 	w.load.interval.Store(int64(aMinute))
 	w.setStores(clusterkit.ImpairmentStoreDown, node)
@@ -123,7 +123,7 @@ func (w *world) checkInSyncWithout(want int, omitted ...int) error {
 	return nil
 }
 
-// passWithSuccessors lets time pass, and checks meanwhile that each primary has an in-sync follower.
+// passWithSuccessors lets time pass, and checks that each primary always has an in-sync follower.
 func (w *world) passWithSuccessors(d time.Duration) {
 	w.t.Helper()
 	for range d / pollInterval {
@@ -132,8 +132,8 @@ func (w *world) passWithSuccessors(d time.Duration) {
 	}
 }
 
-// replicaStoresDown leaves a partition with only the store of its primary. On two nodes, that store goes on alone, and
-// on five, the partition heals immediately. On three, it serves only reads, and keeps its successor.
+// replicaStoresDown leaves a partition with only the store of its primary. On two nodes, that store continues alone.
+// On five, the partition heals immediately. On three, it serves only reads, and keeps its successor.
 func replicaStoresDown(w *world) {
 	nodes := w.replicasOfAPartition()
 	w.setStores(clusterkit.ImpairmentStoreDown, nodes[1:]...)
@@ -226,7 +226,7 @@ func (w *world) countWaitingWrites(d time.Duration) (waited, total int64) {
 }
 
 // firewallPrimary keeps the store of a primary from sending writes, although its followers can still fetch copies.
-// Service must return: on two nodes the primary goes on alone, and otherwise its followers take over.
+// Service must return: on two nodes the primary continues alone, and otherwise its followers take over.
 func (w *world) firewallPrimary() (node int) {
 	w.t.Helper()
 	node = w.replicasOfAPartition()[0]
