@@ -59,7 +59,7 @@ const (
 	defaultParallel = 16
 
 	// quickCopyAttempts is how often a copy may fail before it gives up its turn. The pauses between those attempts
-	// cover a source that is in a handover. Longer ones are up to the planner, which lets other copies run meanwhile.
+	// cover a source that is in a handover. Longer ones are up to the planner, so that other copies can run.
 	quickCopyAttempts = 4
 
 	// backoffMin and backoffMax bound the delay before a failed hook or acknowledgement is retried.

@@ -66,6 +66,11 @@ func (d *Dispatcher) isRevocationOverdue(index int) bool {
 		(self.Suspension.Reason == topology.SuspendedHook && self.Suspension.Covers(index)) {
 		limit = min(limit, slowHook[topology.RoleRevoked])
 	}
+	// A hook may be waiting to send acknowledged changes, which the successor is known to lack.
+	failsToReplicate := func(p topology.ServiceProblem) bool { return p.Kind == topology.ProblemReplicationFailing }
+	if self.Electable() && slices.ContainsFunc(self.Problems, failsToReplicate) {
+		return false
+	}
 	hasRefused := progress.current == progress.assigned && progress.attempts > 1
 	return progress.state == stateRunning && !hasRefused && time.Since(progress.assignedAt) >= limit &&
 		fsm.MustHandOver(d.topology, d.topology.Partitions[index], self)

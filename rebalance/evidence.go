@@ -89,50 +89,60 @@ func (f findings) addUnreachable(t *topology.Topology) {
 	}
 }
 
-// addMissedWrites finds the nodes that miss the writes of their primaries, until they have caught up everywhere.
+// addMissedWrites finds the end of a link that is the likely reason why followers miss writes.
 //
-// Every peer counts, whether or not it is a primary now. Otherwise a node that has gathered all roles could keep
-// them by accusing the others.
+// Usually that is the follower, until it has caught up everywhere. Every peer counts, whether or not it is a primary
+// now. Otherwise a node that has gathered all roles could keep them by accusing the others.
+//
+// But suppose that a firewall keeps node-3 from reaching the other stores. It takes node-1 out, and reports that its
+// writes fail because of node-2, which has to stay. No other node has trouble with either, so node-3 is the suspect.
 func (f findings) addMissedWrites(t *topology.Topology) {
-	evictors := t.PrimariesOf(func(r *topology.Replica) bool { return r.Missed && t.Active(r.Node) })
-	all := t.PrimariesOf(func(r *topology.Replica) bool { return evictors[r.Node] != nil })
+	accusersOf, isFailing := findAccusers(t)
+	all := t.PrimariesOf(func(r *topology.Replica) bool { return accusersOf[r.Node] != nil })
 	peers := t.InServiceCount() - 1
-	for id, primaries := range evictors {
-		if isAtFault(id, evictors, max(len(all[id]), peers)) || t.Node(id).IsUnfit() {
-			f.add(id, topology.SuspendedLagging, "it fell behind %d of its %d primaries", len(primaries), len(all[id]))
-		}
-	}
-	f.addIsolated(t, evictors, peers)
-}
-
-// addIsolated finds the primaries whose own link is the likely reason why their followers miss writes. It adds the
-// reports of failing writes to accusersOf.
-//
-// Suppose that a firewall keeps node-3 from reaching the other stores. It takes node-1 out, and reports that its writes
-// fail because of node-2, which has to stay. No other node has trouble with either, so node-3 is the suspect.
-func (f findings) addIsolated(t *topology.Topology, accusersOf map[string][]string, peers int) {
-	failsWrites := make(map[string]bool)
-	for _, n := range t.Nodes {
-		for _, p := range n.Problems {
-			if p.Kind == topology.ProblemReplicationFailing && t.Active(n.ID) && t.Active(p.Peer) {
-				failsWrites[n.ID] = true
-				if !slices.Contains(accusersOf[p.Peer], n.ID) {
-					accusersOf[p.Peer] = append(accusersOf[p.Peer], n.ID)
-				}
-			}
-		}
-	}
 	unconfirmed := make(map[string]int) // by accuser
 	for id, accusers := range accusersOf {
-		if n := t.Node(id); len(accusers) == 1 && n.HasOwnStore && !n.IsUnfit() {
+		n := t.Node(id)
+		isKnownBad := n.IsUnfit() && n.Suspension.Reason != topology.SuspendedIsolated // That one may receive well.
+		isUnconfirmed := len(accusers) == 1 && n.HasOwnStore && !isKnownBad
+		if isUnconfirmed {
 			unconfirmed[accusers[0]]++
+		}
+		if isUnconfirmed && isFailing[accusers[0]] {
+			continue
+		}
+		primaries := max(len(all[id]), len(accusers))
+		if isAtFault(id, accusersOf, max(primaries, peers)) || isKnownBad {
+			f.add(id, topology.SuspendedLagging, "it fell behind %d of its %d primaries", len(accusers), primaries)
 		}
 	}
 	for id, count := range unconfirmed {
-		if count >= 2 && (count >= peers || failsWrites[id]) {
+		needed := max(peers, 2)
+		if isFailing[id] { // It may lead too few partitions to meet all its peers.
+			needed = min(peers, 2)
+		}
+		if count >= needed {
 			f.add(id, topology.SuspendedIsolated, "it alone failed to replicate to %d of its %d peers", count, peers)
 		}
 	}
+}
+
+// findAccusers returns the primaries whose writes each node has missed, and those whose writes fail for that reason.
+func findAccusers(t *topology.Topology) (accusersOf map[string][]string, isFailing map[string]bool) {
+	accusersOf = t.PrimariesOf(func(r *topology.Replica) bool { return r.Missed && t.Active(r.Node) })
+	isFailing = make(map[string]bool)
+	for _, n := range t.Nodes {
+		for _, p := range n.Problems {
+			if p.Kind != topology.ProblemReplicationFailing || !t.Active(n.ID) || !t.Active(p.Peer) {
+				continue
+			}
+			isFailing[n.ID] = true
+			if !slices.Contains(accusersOf[p.Peer], n.ID) {
+				accusersOf[p.Peer] = append(accusersOf[p.Peer], n.ID)
+			}
+		}
+	}
+	return accusersOf, isFailing
 }
 
 // recordFlaps adds a factFlap to next for each node that has failed since the previous observation. A graceful stop or

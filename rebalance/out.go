@@ -33,19 +33,27 @@ const (
 	probePeriod = 3 * time.Second
 )
 
-// backoffKey identifies the replicas that share a backoff: one replica, or allPartitions.
+// backoffKey identifies the replicas that share a backoff: one replica, allMissed or allFailed.
 type backoffKey struct {
 	node      Incarnation
 	partition int
 }
 
-// allPartitions stands for all replicas of a node that have missed a write.
-const allPartitions = -1
+const (
+	// allMissed stands for the replicas of a node that have missed a write.
+	allMissed = -1
+	// allFailed stands for its other replicas on which the planner no longer counts. They may never succeed, so their
+	// retries must stay cheap however many they are.
+	allFailed = -2
+)
 
 // backoffKeyOf returns the key of a replica whose factCopy or factOut is f.
 func backoffKeyOf(f fact, r *topology.Replica) backoffKey {
-	if r.Missed {
-		return backoffKey{f.Incarnation, allPartitions}
+	switch {
+	case r.Missed:
+		return backoffKey{f.Incarnation, allMissed}
+	case r.CopyFailed():
+		return backoffKey{f.Incarnation, allFailed}
 	}
 	return backoffKey{f.Incarnation, f.Partition}
 }
@@ -65,12 +73,16 @@ func backoffsIn(m Memory) map[backoffKey]backoff {
 		if f.Kind != factBackoff {
 			continue
 		}
-		earlier, factor := f.Duration, time.Duration(2)
-		if f.Partition == allPartitions {
-			factor = 4
+		b := backoff{start: since, earlier: f.Duration}
+		switch f.Partition {
+		case allFailed:
+			b.pause = maxCopyPause
+		case allMissed:
+			b.pause = min(minCopyPause+3*b.earlier, maxCopyPause) // four times the pause before
+		default:
+			b.pause = min(minCopyPause+b.earlier, maxCopyPause) // twice the pause before
 		}
-		pause := min(minCopyPause+(factor-1)*earlier, maxCopyPause) // That is factor times the pause before.
-		backoffs[backoffKey{f.Incarnation, f.Partition}] = backoff{start: since, pause: pause, earlier: earlier}
+		backoffs[backoffKey{f.Incarnation, f.Partition}] = b
 	}
 	return backoffs
 }
@@ -101,7 +113,7 @@ func recordBackoffs(before, next Memory, t *topology.Topology, now time.Duration
 	}
 	for key, b := range backoffs {
 		_, wasStoreDown := before[fact{Kind: factStoreDown, Incarnation: key.node}]
-		mayRelapse := key.partition == allPartitions && now < b.end()+b.pause+probePeriod
+		mayRelapse := key.partition == allMissed && now < b.end()+b.pause+probePeriod
 		if !wasStoreDown && (isInUse[key] || mayRelapse) {
 			f := fact{Kind: factBackoff, Incarnation: key.node, Partition: key.partition, Duration: b.earlier}
 			next[f] = b.start
@@ -158,6 +170,7 @@ func (in *Input) hasReached(deadline time.Duration, out *Output) bool {
 type waitingCopy struct {
 	partition *topology.Partition
 	replica   *topology.Replica
+	isUrgent  bool // writes are waiting for it
 	isProbe   bool
 }
 
@@ -168,13 +181,14 @@ func dueCopies(in *Input, out *Output) (due []waitingCopy) {
 	for f, node := range replicasWithFact(t, factOut) {
 		p := t.Partitions[f.Partition]
 		r, isUrgent := p.Replica(node), t.LacksMinimum(p)
-		if !t.Node(node).Electable() || !t.Node(p.Primary).Electable() || (holdsRetries && r.CopyFailed()) {
+		isHeld := holdsRetries && r.CopyFailed() && !isUrgent
+		if isHeld || !t.Node(node).Electable() || !t.Node(p.Primary).Electable() {
 			continue
 		}
 		b, hasFailed := backoffs[backoffKeyOf(f, r)]
 		if !hasFailed || in.hasReached(b.end(), out) || (isUrgent && in.hasHeldFor(f, urgentCopyPause, out)) {
-			isProbe := r.Missed && b.earlier > 0 && !isUrgent && !in.hasReached(b.end()+probePeriod, out)
-			due = append(due, waitingCopy{partition: p, replica: r, isProbe: isProbe})
+			isProbe := r.Missed && b.earlier > 0 && !in.hasReached(b.end()+probePeriod, out)
+			due = append(due, waitingCopy{partition: p, replica: r, isUrgent: isUrgent, isProbe: isProbe})
 		}
 	}
 	slices.SortStableFunc(due, func(a, b waitingCopy) int { return cmp.Compare(a.replica.Session, b.replica.Session) })
@@ -197,47 +211,64 @@ func probedNodes(t *topology.Topology) map[string]bool {
 // planCopyStarts starts the copies of replicas that are out, within the limits of their nodes.
 //
 // The copies that writes are waiting for go first. After a full restart, every partition thus gets its second replica
-// before any gets its third. As in healUrgent, those do not wait for the moves of a rebalance.
+// before any gets its third. As in healUrgent, those do not wait for the moves of a rebalance. Their sender has often
+// inherited every role, so it gets the limit of handoverSendLimit.
+//
+// As in healing, a slow copy no longer counts against its sender. One receiver that hangs would otherwise keep all
+// others from returning.
 func planCopyStarts(in *Input, out *Output) (cmds []fsm.Command) {
 	t, due := in.Topology, dueCopies(in, out)
 	if len(due) == 0 {
 		return nil
 	}
-	limits := in.limits.forReturningNodes()
-	all, withoutMoves, learners := newCopyCounts(), newCopyCounts(), make(map[int]int)
-	count := func(p *topology.Partition, node string) {
-		learners[p.Index]++
-		all.add(p, node)
-		if !isMoveTarget(p, node) || t.LacksMinimum(p) {
-			withoutMoves.add(p, node)
-		}
-	}
-	for f, node := range replicasWithFact(t, factCopy) {
-		if p := t.Partitions[f.Partition]; !p.Replica(node).Damaged() { // That one is a learner until its repair.
-			count(p, node)
-		}
-	}
-	start := func(c waitingCopy) {
-		count(c.partition, c.replica.Node)
-		cmds = append(cmds, fsm.ResetReplica{Partition: c.partition.Index, Node: c.replica.Node})
-	}
-	var others []waitingCopy
-	for _, c := range due {
-		p := c.partition
-		isUrgent := t.LacksMinimum(p) && learners[p.Index] < max(1, t.MinInSyncReplicas(p)-p.InSync())
-		if isUrgent && limits.allowNodes(t, withoutMoves, p, c.replica.Node) {
-			start(c)
-		} else {
-			others = append(others, c)
-		}
-	}
 	probed := probedNodes(t)
-	for _, c := range others {
-		node := c.replica.Node
-		awaitsProbe := c.isProbe && (probed[node] || all.byTarget[node] > 0)
-		if limits.allowNodes(t, all, c.partition, node) && !awaitsProbe {
-			start(c)
+	received, optional, sent := make(map[string]int), make(map[string]int), make(map[string]int) // by node
+	hasLearner := make(map[int]bool)
+	for f, node := range replicasWithFact(t, factCopy) {
+		p := t.Partitions[f.Partition]
+		if p.Replica(node).Damaged() {
+			continue // It stays a learner until its repair.
 		}
+		hasLearner[p.Index] = true
+		received[node]++
+		if isMoveTarget(p, node) && !t.LacksMinimum(p) {
+			optional[node]++
+		}
+		if !in.hasHeldFor(f, slowCopyThreshold, out) {
+			sent[p.Primary]++
+		}
+	}
+	tryStart := func(c waitingCopy) bool {
+		p, node, limits := c.partition, c.replica.Node, in.limits
+		if !c.replica.CopyFailed() {
+			limits = limits.forReturningNodes()
+		}
+		receiveLimit, sendLimit := limits.forNode(t.Node(node)), limits.forNode(t.Node(p.Primary))
+		if c.isUrgent {
+			receiveLimit, sendLimit = receiveLimit+optional[node], handoverSendLimit(limits, t, p)
+		}
+		awaitsProbe := c.isProbe && !c.isUrgent && (probed[node] || received[node] > 0)
+		if awaitsProbe || received[node] >= receiveLimit || sent[p.Primary] >= sendLimit {
+			return false
+		}
+		hasLearner[p.Index] = true
+		received[node]++
+		sent[p.Primary]++
+		cmds = append(cmds, fsm.ResetReplica{Partition: p.Index, Node: node})
+		return true
+	}
+	for _, hasTurn := range []func(waitingCopy) bool{
+		func(c waitingCopy) bool { return c.isUrgent && !hasLearner[c.partition.Index] },
+		func(c waitingCopy) bool { return c.isUrgent },
+		func(waitingCopy) bool { return true },
+	} {
+		var remaining []waitingCopy
+		for _, c := range due {
+			if !hasTurn(c) || !tryStart(c) {
+				remaining = append(remaining, c)
+			}
+		}
+		due = remaining
 	}
 	return cmds
 }

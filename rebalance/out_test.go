@@ -116,9 +116,50 @@ func TestOut_EveryPartitionGetsItsMinimumFirst(t *testing.T) {
 	sim := newOwnStoreCluster(t, 16, 3)
 	sim.join(1)
 	sim.join(2)
-	sim.runCopies(17*time.Second, copiesTake(2*time.Second)) // node-00 sends 16 copies, two at a time.
+	sim.runCopies(9*time.Second, copiesTake(2*time.Second)) // Each receives 8 copies, two at a time.
 	if below := sim.topo.BelowMinInSync(); below > 0 {
 		t.Errorf("%d partitions still refuse writes", below)
+	}
+}
+
+func TestOut_AReceiverThatHangsDelaysNoOther(t *testing.T) {
+	t.Parallel()
+	sim := newOwnStoreCluster(t, 16, 3)
+	for _, i := range []int{2, 1} {
+		sim.join(i)
+		sim.runCopies(17*time.Second, func(node string, age time.Duration) fsm.AckStep {
+			if node == nodeID(2) {
+				return ""
+			}
+			return copiesTake(2*time.Second)(node, age)
+		})
+	}
+	if below := sim.topo.BelowMinInSync(); below > 0 {
+		t.Errorf("%d partitions still refuse writes", below)
+	}
+}
+
+func TestOut_APauseHoldsNoCopyThatWritesNeed(t *testing.T) {
+	t.Parallel()
+	sim := newOwnStoreCluster(t, 4, 3)
+	sim.apply(fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
+	sim.join(2)
+	sim.runCopies(2*time.Minute, func(string, time.Duration) fsm.AckStep { return fsm.AckPostponed })
+	sim.failTogether(topology.DownCrash, 1)
+	if sim.runCopies(time.Second, copiesTake(0)); sim.topo.BelowMinInSync() > 0 {
+		t.Error("partitions still refuse writes")
+	}
+}
+
+func TestOut_ANeededFollowerThatFailsWritesIsReplaced(t *testing.T) {
+	t.Parallel()
+	sim := newOwnStoreCluster(t, 8, 4)
+	sim.apply(fsm.Configure{Settings: topology.Settings{MinInSyncReplicas: 3}})
+	for i := range 3 {
+		sim.accuse(i, topology.ProblemReplicationFailing, 3)
+	}
+	if sim.runFor(5*time.Second, -1); sim.topo.HasReplicas(nodeID(3)) {
+		t.Error("writes still depend on the node that no primary reaches")
 	}
 }
 
@@ -128,7 +169,8 @@ func TestOut_FailingCopyWaitsLonger(t *testing.T) {
 		minimum int
 		want    []float64 // in seconds
 	}{
-		"usually":           {2, []float64{0.25, 0.5, 1, 2, 4, 8, 16, 30, 30}},
+		// The eighth pause ends with HealAfter.
+		"usually":           {2, []float64{0.25, 0.5, 1, 2, 4, 8, 16, 28.25, 30}},
 		"below the minimum": {3, nil},
 	} {
 		sim := newOwnStoreCluster(t, 1, 3)
@@ -218,9 +260,7 @@ func TestOut_StoresThatAreDownLeaveTheMinimum(t *testing.T) {
 func TestEvidence_MissedWritesBlameTheRightEnd(t *testing.T) {
 	t.Parallel()
 	refuse := func(sim *simCluster, primary, follower int) {
-		sim.apply(fsm.ReportProblems{Node: nodeID(primary), Incarnation: 1, Problems: []topology.ServiceProblem{
-			{Kind: topology.ProblemReplicationFailing, Node: nodeID(primary), Peer: nodeID(follower)},
-		}})
+		sim.accuse(primary, topology.ProblemReplicationFailing, follower)
 	}
 	for name, tc := range map[string]struct {
 		fault func(*simCluster)
@@ -234,6 +274,10 @@ func TestEvidence_MissedWritesBlameTheRightEnd(t *testing.T) {
 			sim.ackHooks()
 			sim.missWrites(0, nodeID(2))
 		}},
+		"one node accuses the only other": {
+			func(sim *simCluster) { sim.failTogether(topology.DownCrash, 0); refuse(sim, 2, 1) },
+			[3]topology.SuspensionReason{2: topology.SuspendedIsolated},
+		},
 		"both peers accuse one node": {
 			func(sim *simCluster) { sim.missWrites(0, nodeID(1), nodeID(2)); refuse(sim, 2, 1) },
 			[3]topology.SuspensionReason{0: topology.SuspendedLagging},

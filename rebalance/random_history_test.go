@@ -61,6 +61,8 @@ func TestPlan_ConvergesWithOwnStores(t *testing.T) {
 				case h.rng.IntN(6) == 0:
 					h.reportStore(i, topology.ImpairmentStoreDown)
 				case h.rng.IntN(4) == 0:
+					h.accuse(i, topology.ProblemReplicationFailing, (i+1+h.rng.IntN(h.nodes-1))%h.nodes)
+				case h.rng.IntN(4) == 0:
 					h.missWrites(i, nodeID(h.rng.IntN(h.nodes)))
 				default:
 					h.reportStore(i, topology.ImpairmentNone)
@@ -72,6 +74,7 @@ func TestPlan_ConvergesWithOwnStores(t *testing.T) {
 			for i := range h.nodes {
 				if h.topo.Active(nodeID(i)) {
 					h.reportStore(i, topology.ImpairmentNone)
+					h.accuse(i, topology.ProblemReplicationFailing)
 				}
 			}
 			h.recoverAndCheck()

@@ -97,7 +97,8 @@ func byFewestStayingReplicas(t *topology.Topology, diffs []replicaDiff) []replic
 // stayingReplicas counts the in-sync replicas of p on nodes that neither drain nor stop, and whose stores work.
 func stayingReplicas(t *topology.Topology, p *topology.Partition) (count int) {
 	for _, r := range p.Replicas {
-		if n := t.Node(r.Node); r.State == topology.ReplicaInSync && n.Stays() && n.Electable() && !n.Draining() {
+		if r.State == topology.ReplicaInSync && !isGoingAway(t, r) && !failsWrites(t, p, r) &&
+			!t.Node(r.Node).Draining() {
 			count++
 		}
 	}

@@ -44,7 +44,8 @@ func newPlacementModel(in *Input) *placementModel {
 		if !mayKeepReplicas(in, n) {
 			continue
 		}
-		_, missesWrites := backoffs[backoffKey{n.Process(), allPartitions}]
+		_, missesWrites := backoffs[backoffKey{n.Process(), allMissed}]
+		missesWrites = missesWrites || (n.HasOwnStore && n.IsUnfit())
 		m.index[n.ID] = int32(len(m.nodes)) //#nosec G115 -- at most topology.MaxNodes
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
@@ -55,9 +56,10 @@ func newPlacementModel(in *Input) *placementModel {
 	m.problem.Replicas = make([][]int32, len(t.Partitions))
 	m.problem.Primary = make([]int32, len(t.Partitions))
 	for i, p := range t.Partitions {
-		m.problem.Replicas[i] = m.replicas(t, p, in.urgent[i] != notUrgent || in.isAtRisk(p))
+		urgent := in.urgent[i] != notUrgent || in.isAtRisk(p)
+		m.problem.Replicas[i] = m.replicas(t, p, urgent)
 		m.problem.Primary[i] = -1
-		m.barFailedNodes(p)
+		m.barFailedNodes(p, urgent)
 		m.pinReplicas(p)
 		if k, ok := m.index[p.Primary]; ok {
 			m.problem.Primary[i] = k
@@ -87,7 +89,7 @@ func (m *placementModel) solve() placement.Placement {
 func (m *placementModel) replicas(t *topology.Topology, p *topology.Partition, urgent bool) []int32 {
 	out := make([]int32, 0, len(p.Replicas))
 	for _, r := range p.Replicas {
-		if urgent && isGoingAway(t, r) {
+		if urgent && (isGoingAway(t, r) || failsWrites(t, p, r)) {
 			continue
 		}
 		if r.CopyFailed() || (p.Move != nil && !p.Move.RoleOnly && r.Node == p.Move.From) {
@@ -110,10 +112,10 @@ func (in *Input) isAtRisk(p *topology.Partition) bool {
 		t.Config.ReplicationFactor >= 3 && t.ActiveInSync(p) == 1 && !slices.ContainsFunc(p.Replicas, isCatchingUp)
 }
 
-// barFailedNodes prevents the solver from placing p on a node where a copy of p has failed.
-func (m *placementModel) barFailedNodes(p *topology.Partition) {
+// barFailedNodes prevents the solver from placing p on a node where its copy has failed, or its writes do.
+func (m *placementModel) barFailedNodes(p *topology.Partition, urgent bool) {
 	for _, r := range p.Replicas {
-		if k, ok := m.index[r.Node]; ok && r.CopyFailed() {
+		if k, ok := m.index[r.Node]; ok && (r.CopyFailed() || (urgent && failsWrites(m.topo, p, r))) {
 			m.bar(p, k)
 		}
 	}

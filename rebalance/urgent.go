@@ -26,16 +26,17 @@ const (
 // get their replicas, so such a cluster still batches its joins.
 func findUrgent(in *Input) map[int]urgency {
 	t := in.Topology
-	hasNewcomer, hasOutage := slices.ContainsFunc(t.Nodes, isNewcomer), t.BelowMinInSync() > 0
-	if in.Settings.HealAfter < 0 || (!hasNewcomer && !hasOutage) {
+	hasNewcomer, hasStores := slices.ContainsFunc(t.Nodes, isNewcomer), t.HasStores()
+	if in.Settings.HealAfter < 0 || (!hasNewcomer && !hasStores) {
 		return nil
 	}
 	forming := hasInitialNewcomer(t)
 	urgent := make(map[int]urgency)
 	for _, p := range t.Partitions {
+		isFailing := func(r topology.Replica) bool { return failsWrites(t, p, r) }
 		switch {
 		case p.Primary == "" || (forming && !isLosingReplica(t, p)):
-		case hasOutage && t.LacksMinimum(p):
+		case hasStores && (t.LacksMinimum(p) || slices.ContainsFunc(p.Replicas, isFailing)):
 			urgent[p.Index] = urgentForWrites
 		case hasNewcomer && t.LacksSpareCopy(p):
 			urgent[p.Index] = urgentForNewcomer
@@ -51,6 +52,16 @@ func isNewcomer(n *topology.Node) bool { return n.Newcomer && n.Stays() }
 func isGoingAway(t *topology.Topology, r topology.Replica) bool {
 	n := t.Node(r.Node)
 	return !n.Stays() || !n.Electable() || (r.State != topology.ReplicaInSync && !canStore(n))
+}
+
+// failsWrites reports whether the writes of p fail because of r, which the minimum keeps in-sync. The word of the
+// primary is not enough for that, so the node must also be suspended.
+func failsWrites(t *topology.Topology, p *topology.Partition, r topology.Replica) bool {
+	namesReplica := func(problem topology.ServiceProblem) bool {
+		return problem.Kind == topology.ProblemReplicationFailing && problem.Peer == r.Node
+	}
+	return p.Primary != "" && slices.ContainsFunc(t.Node(p.Primary).Problems, namesReplica) &&
+		t.Node(r.Node).IsUnfit() && t.MustStayInSync(p, &r)
 }
 
 // canStore reports whether a copy to n can succeed.

@@ -151,7 +151,7 @@ const (
 	// ProblemForwardsFailing means that the requests of a route that a node forwards to an active node keep failing.
 	ProblemForwardsFailing ProblemKind = "forwards_failing"
 	// ProblemReplicationFailing means that writes to the program's own store keep failing, because a follower misses
-	// them that Settings.MinInSyncReplicas needs. Subject.Node is the primary.
+	// them that Settings.MinInSyncReplicas needs. Subject.Node is the primary. It is critical.
 	ProblemReplicationFailing ProblemKind = "replication_failing"
 	// ProblemMachineStopped means that replicas of a state machine do not apply their logs: the machine has returned an
 	// error, panics, hangs, or has lost its state. It is critical if no other replica can take over.

@@ -108,7 +108,8 @@ func TestLateHook_OptionalMove(t *testing.T) {
 				first := canceled.Load()
 				time.Sleep(2 * time.Minute)
 				if canceled.Load() > first || (first == 0) != test.moves || (len(c.rolesOf(1)) == 6) != test.moves {
-					t.Fatalf("%d and then %d calls were canceled; node 1 leads %v", first, canceled.Load(), c.rolesOf(1))
+					t.Fatalf("%d and then %d calls were canceled; node 1 leads %v",
+						first, canceled.Load(), c.rolesOf(1))
 				}
 			})
 		})

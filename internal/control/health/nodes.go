@@ -205,6 +205,7 @@ func Describe(s topology.ServiceProblem) public.Problem {
 		p.Message = fmt.Sprintf("%s cannot connect to %s, so those calls fail", s.Node, s.Peer)
 		p.Advice = fmt.Sprintf("open the RaftAddr of %s to %s", s.Peer, s.Node)
 	case public.ProblemReplicationFailing:
+		p.Severity = public.SeverityCritical
 		p.Message = fmt.Sprintf("%s cannot replicate to %s, so the writes that need that replica fail", s.Node, s.Peer)
 		p.Advice = fmt.Sprintf("check the store of %s, and that %s can reach it", s.Peer, s.Node)
 	case public.ProblemLeaseGrowing:

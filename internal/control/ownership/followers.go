@@ -29,13 +29,15 @@ const (
 	maxServiceTime = time.Second
 	// copyDelay is the delay that a copy may add to the other partitions of its sender and its receiver.
 	copyDelay = 200 * time.Millisecond
-	// slowPeriod limits how long a follower counts as slow. Its copies are not excused meanwhile, so one that has
+	// slowPeriod limits how long a follower counts as slow. Its copies are not excused during it, so one that has
 	// recovered, and is late only because it copies, could otherwise never return.
 	slowPeriod = 5 * time.Minute
 
-	// Refused marks are a problem once they have lasted for minRefusalSpan, and until none has come for refusalMemory.
-	minRefusalSpan = time.Second
-	refusalMemory  = 10 * time.Second
+	// Refused marks are a problem once they have lasted for minRefusalSpan. It ends when the follower stores a change,
+	// or when no refusal has come for refusalMemory. Only Replicate sees the former, so MarkOutOfSync forgets sooner.
+	minRefusalSpan    = time.Second
+	refusalMemory     = time.Minute
+	markRefusalMemory = 10 * time.Second
 )
 
 // follower is what a primary knows about the store of another process, from all partitions together. Its methods are
@@ -48,6 +50,7 @@ type follower struct {
 	slowSince    time.Time // zero unless cost has reached maxCost, and has stayed above half of it
 
 	firstRefusal, lastRefusal time.Time // of the marks since it last stored a change
+	refusalsEnd               time.Time // when those no longer count
 }
 
 // isLate reports whether a follower that has taken the given time is late, if the others have needed usual.
@@ -72,7 +75,7 @@ func (f *follower) charge(now time.Time, wait time.Duration, isExcused bool) (sh
 
 // recordStored records that the follower has stored a change.
 func (f *follower) recordStored(now time.Time, wasLate bool) {
-	f.firstRefusal, f.lastRefusal = time.Time{}, time.Time{}
+	f.refusalsEnd = time.Time{}
 	if wasLate {
 		return
 	}
@@ -84,15 +87,15 @@ func (f *follower) recordStored(now time.Time, wasLate bool) {
 }
 
 // recordRefusal records that the follower has missed a write, and had to stay in-sync.
-func (f *follower) recordRefusal(now time.Time) {
-	if now.Sub(f.lastRefusal) >= refusalMemory {
+func (f *follower) recordRefusal(now time.Time, memory time.Duration) {
+	if !now.Before(f.refusalsEnd) {
 		f.firstRefusal = now
 	}
-	f.lastRefusal = now
+	f.lastRefusal, f.refusalsEnd = now, now.Add(memory)
 }
 
 func (f *follower) keepsFailingWrites(now time.Time) bool {
-	return f.lastRefusal.Sub(f.firstRefusal) >= minRefusalSpan && now.Sub(f.lastRefusal) < refusalMemory
+	return f.lastRefusal.Sub(f.firstRefusal) >= minRefusalSpan && now.Before(f.refusalsEnd)
 }
 
 // followerSet is safe for concurrent use. Its zero value is empty.
@@ -121,10 +124,16 @@ func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(s.byID)) {
+		needsFollower := func(p *topology.Partition) bool {
+			return p.Primary == m.config.NodeID && p.Replica(id) != nil && t.MustStayInSync(p, p.Replica(id))
+		}
 		switch n, f := t.Node(id), s.byID[id]; {
 		case n == nil || !n.Electable() || n.Incarnation != f.incarnation:
 			delete(s.byID, id)
-		case f.keepsFailingWrites(time.Now()):
+		case !f.keepsFailingWrites(time.Now()):
+		case !slices.ContainsFunc(t.Partitions, needsFollower):
+			f.refusalsEnd = time.Time{}
+		default:
 			problems = append(problems, topology.ServiceProblem{
 				Kind: topology.ProblemReplicationFailing, Node: m.config.NodeID, Peer: id,
 			})

@@ -13,6 +13,8 @@ import (
 // removalTimeout limits the wait for a committed removal, which a node that has lost the quorum never applies.
 const removalTimeout = 5 * time.Second
 
+var errMarked = errors.New("the program has called MarkOutOfSync")
+
 // MarkOutOfSync removes a replica from the in-sync set of the token's partition. It returns topology.ErrNotPrimary if
 // the token is stale, and topology.ErrUnavailable if the partition needs the replica. It commits nothing in those
 // cases, or if the replica takes no writes.
@@ -26,7 +28,7 @@ func (m *Manager) MarkOutOfSync(ctx context.Context, token Token, nodeID string)
 	case p.Replica(nodeID) == nil:
 		return nil
 	}
-	return m.takeOut(ctx, token, p.Replica(nodeID), errors.New("the program has called MarkOutOfSync"))
+	return m.takeOut(ctx, token, p.Replica(nodeID), errMarked)
 }
 
 // partitionOfToken returns the partition of t for which this node has the token.
@@ -43,6 +45,10 @@ func (m *Manager) partitionOfToken(t *topology.Topology, token Token) (*topology
 
 // takeOut ends the session in which a replica has missed a write.
 func (m *Manager) takeOut(ctx context.Context, token Token, missed *topology.Replica, cause error) error {
+	memory := refusalMemory
+	if errors.Is(cause, errMarked) {
+		memory = markRefusalMemory
+	}
 	isDecided := func() (bool, error) {
 		t := m.Topology()
 		p, err := m.partitionOfToken(t, token)
@@ -53,7 +59,7 @@ func (m *Manager) takeOut(ctx context.Context, token Token, missed *topology.Rep
 			return false, nil
 		}
 		if n := t.Node(missed.Node); n.Electable() { // Otherwise the cause is known.
-			m.followers.update(n, func(f *follower) { f.recordRefusal(time.Now()) })
+			m.followers.update(n, func(f *follower) { f.recordRefusal(time.Now(), memory) })
 		}
 		return true, fmt.Errorf("%w: %s has missed a write, but %s needs it for its %d in-sync replicas: "+
 			"send the write again", topology.ErrUnavailable, missed.Node, p.ID, t.MinInSyncReplicas(p))

@@ -122,13 +122,16 @@ func (r *replication) finish(ctx context.Context, result sendResult) {
 		return
 	}
 	r.pending = slices.Delete(r.pending, i, i+1)
+	wasLate := r.usual > 0 && isLate(result.taken, r.usual, m.config.SlowThreshold)
 	if result.err != nil {
+		if wasLate { // No copy excuses a wait that was in vain.
+			m.followers.update(t.Node(result.nodeID), func(f *follower) { f.charge(time.Now(), result.taken, false) })
+		}
 		if err := m.takeOut(ctx, r.token, replica, result.err); err != nil && r.err == nil {
 			r.err = fmt.Errorf("send to %s: %w; %w", result.nodeID, result.err, err)
 		}
 		return
 	}
-	wasLate := r.usual > 0 && isLate(result.taken, r.usual, m.config.SlowThreshold)
 	m.followers.update(t.Node(result.nodeID), func(f *follower) { f.recordStored(time.Now(), wasLate) })
 	if replica.State == topology.ReplicaInSync {
 		r.stored = append(r.stored, result.nodeID)
@@ -152,7 +155,7 @@ func (r *replication) checkPending(ctx context.Context, hasTimedOut bool) {
 			r.pending, r.err = nil, topology.ErrNotPrimary
 			return
 		case hasTimedOut || !stillReceives(p, r.partition.Replica(id)):
-			r.finish(ctx, sendResult{nodeID: id, err: errSendTimedOut})
+			r.finish(ctx, sendResult{nodeID: id, taken: time.Since(r.started), err: errSendTimedOut})
 		case r.chargeIfLate(v, p, id):
 			r.finish(ctx, sendResult{nodeID: id, err: errSlowFollower})
 		}
