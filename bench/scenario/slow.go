@@ -83,7 +83,7 @@ func measureSlowNode(ctx context.Context, t *command.Trial, leader, slow *cluste
 
 // measureSlowStore impairs the store of a Raft follower, and measures the 20 s that begin 10 s later.
 //
-// The share of delayed writes comes from a second load with a fixed rate. Callers that wait send nothing meanwhile, so
+// The share of delayed writes comes from a second load with a fixed rate. Callers that wait send no more writes, so
 // their share would be too low.
 func measureSlowStore(ctx context.Context, t *command.Trial, slow *cluster.Node) error {
 	const healthyWindow, reactionTime, window = 10 * time.Second, 10 * time.Second, 20 * time.Second
