@@ -107,9 +107,10 @@ func measureSlowStore(ctx context.Context, t *command.Trial, slow *cluster.Node)
 		return err
 	}
 
-	result, sampled := callers.Stop(), steady.Stop().Between(from, to)
-	delayed := sampled.Where(func(s workload.Sample) bool { return s.Err != nil || s.Latency > 100*time.Millisecond })
-	t.AddLimited("slow store: writes over 100 ms", "%", 1, 100*float64(delayed.Count())/float64(sampled.Count()))
+	result, sampled := callers.Stop(), steady.Stop()
+	t.AddCost("slow store: healthy writes over 100 ms", "%",
+		percentDelayed(sampled.Between(onset.Add(-healthyWindow), onset))) // A busy machine delays writes too.
+	t.AddLimited("slow store: writes over 100 ms", "%", 1, percentDelayed(sampled.Between(from, to)))
 	healthyRate := result.CompletedBetween(onset.Add(-healthyWindow), onset).PerSecond()
 	t.AddGain("slow store: healthy rate", "ops/s", healthyRate)
 	ratio := report.Metric{Name: "slow store: impaired / healthy rate", Unit: "×", HigherIsBetter: true}
@@ -117,4 +118,10 @@ func measureSlowStore(ctx context.Context, t *command.Trial, slow *cluster.Node)
 	plotTimeline(t, "slow store", result, onset, to.Sub(onset))
 	t.Check("slow store: no lost writes", written.Verify(ctx, t.Client))
 	return nil
+}
+
+// percentDelayed returns the share of operations that have failed or taken more than 100 ms.
+func percentDelayed(r workload.Result) float64 {
+	delayed := r.Where(func(s workload.Sample) bool { return s.Err != nil || s.Latency > 100*time.Millisecond })
+	return 100 * float64(delayed.Count()) / float64(r.Count())
 }
