@@ -161,6 +161,11 @@ var mutations = []mutation{
 		cell:   "durable-hooks/sole-accuser/3-nodes", symptom: "until all partitions accept calls",
 	},
 	{
+		defect: "roles wait for the copies of a store that misses writes",
+		edits:  []edit{{"rebalance/schedule.go", " && !r.Missed", ""}},
+		cell:   "durable-hooks/next-store-down/3-nodes", symptom: "until all partitions accept calls",
+	},
+	{
 		defect: "the restore of one table ends the locks in another",
 		// The original cause was a shift of the partitions' clocks, and no code for that is left.
 		edits: []edit{{

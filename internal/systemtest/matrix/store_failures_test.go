@@ -21,6 +21,7 @@ var storeFailures = []event{
 	{name: "all-stores-down", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: allStoresDown},
 	{name: "store-restarts-empty", shortSize: 3, needs: []requirement{ownStore}, play: storeRestartsEmpty},
 	{name: "store-stays-down", shortSize: 5, needs: []requirement{ownStore, spareNode}, play: storeStaysDown},
+	{name: "next-store-down", shortSize: 3, needs: []requirement{ownStore, onlyThree}, play: nextStoreDown},
 	{name: "stores-pause-in-turn", shortSize: 3, needs: []requirement{ownStore, spareVote}, play: storesPauseInTurn},
 	{name: "store-blocked", shortSize: 3, needs: []requirement{ownStore, severalNodes}, play: storeLate(time.Hour)},
 	{name: "store-slow", shortSize: 3, needs: []requirement{ownStore, thirdStore}, play: storeLate(slowStore)},
@@ -29,6 +30,7 @@ var storeFailures = []event{
 
 var (
 	spareNode  = nodes(defaultReplicationFactor+1, 5, "no other node can take a replica")
+	onlyThree  = nodes(3, 3, "the roles do not gather on exactly two nodes")
 	thirdStore = nodes(3, 5, "no third replica shows which of two stores is at fault")
 )
 
@@ -88,6 +90,13 @@ func storeDownUnreported(w *world) {
 	w.pass(30 * time.Second)
 	w.expectService()
 	w.setStores(clusterkit.ImpairmentNone, node)
+}
+
+// nextStoreDown stops a store while another node still lacks its roles. The word of the only other primary is not
+// enough for a suspension, so the roles must spread first.
+func nextStoreDown(w *world) {
+	storeDown(w)
+	storeDownUnreported(w)
 }
 
 // storeStaysDown has no writes to miss, so only the report tells the cluster that the replicas are useless.
