@@ -235,9 +235,9 @@ type Failover struct {
 	// A late promotion counts as failing, so about 12 s later the cluster gives the role to another
 	// in-sync replica, which cancels the hook. If there is no such replica, the hook continues.
 	//
-	// A late demotion is canceled. If the role must move, as in a drain, it moves without the hook.
-	// Otherwise it stays, and balancing takes no role from this node for 5 min, and for longer after
-	// each further failure. Nodes may have different values. Default: 30 s.
+	// A late demotion is canceled. If the role must move, as in a drain, it moves without the hook,
+	// unless this node fails to replicate. Otherwise it stays, and balancing takes no role from this node
+	// for 5 min, and for longer after each further failure. Nodes may have different values. Default: 30 s.
 	RoleChangeTimeout time.Duration
 	// Profile selects the timeouts of gossip's failure detector. Default: ProfileLAN.
 	Profile Profile

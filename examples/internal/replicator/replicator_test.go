@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/mapstore"
 	"github.com/skshohagmiah/clusterkit/examples/internal/storetest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
@@ -30,9 +29,9 @@ type fixture struct {
 	broken    sync.Map // has the *ClusterKit of each node that fails its batches and copies
 }
 
-func newFixture(t *testing.T, options ...clustertest.Option) *fixture {
+func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t}
-	f.Cluster = storetest.Start(t, 3, f.open, options...)
+	f.Cluster = storetest.Start(t, 3, f.open)
 	p, nodes := f.Locate(firstKey)
 	f.partition, f.primary, f.followers = p, nodes[0], nodes[1:]
 	return f
@@ -135,20 +134,18 @@ func TestReplicator_HandoverWaitsForAChangeWhoseMarkWasRefused(t *testing.T) {
 }
 
 // The cluster suspends a primary that reaches no follower, and so begins a handover by itself.
-func TestReplicator_SuspendedPrimaryKeepsItsChangeForRoleChangeTimeout(t *testing.T) {
-	const faultDuration = 45 * time.Second
-	for _, timeout := range []time.Duration{30 * time.Second, time.Minute} {
-		bubble.Test(t, func(t *testing.T) {
-			f := newFixture(t, func(_ int, o *clusterkit.Options) { o.Failover.RoleChangeTimeout = timeout })
-			f.missOnBothFollowers()
-			time.Sleep(faultDuration)
-			f.broken.Clear()
-			f.WaitHealthy()
-			for _, node := range f.Running() {
-				if got, want := f.Merge(node, f.partition)[firstKey].Exists, timeout > faultDuration; got != want {
-					t.Errorf("with a timeout of %v, node %d has the write: %v, want %v", timeout, node, got, want)
-				}
+// It outlasts RoleChangeTimeout, but the successor lacks the change.
+func TestReplicator_SuspendedPrimaryKeepsItsChange(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.missOnBothFollowers()
+		time.Sleep(2 * time.Minute)
+		f.broken.Clear()
+		f.WaitHealthy()
+		for _, node := range f.Running() {
+			if !f.Merge(node, f.partition)[firstKey].Exists {
+				t.Errorf("node %d lacks the acknowledged write", node)
 			}
-		})
-	}
+		}
+	})
 }
