@@ -105,7 +105,9 @@ func (f findings) addMissedWrites(t *topology.Topology) {
 		n := t.Node(id)
 		isKnownBad := n.IsUnfit() && n.Suspension.Reason != topology.SuspendedIsolated // That one may receive well.
 		isUnconfirmed := len(accusers) == 1 && n.HasOwnStore && !isKnownBad
-		if isUnconfirmed {
+		// If the trouble has followed the roles, a second suspect would only send them back.
+		wasSuspect := n.Suspension.InForce() && n.Suspension.Reason == topology.SuspendedIsolated
+		if isUnconfirmed && !wasSuspect {
 			unconfirmed[accusers[0]]++
 		}
 		if isUnconfirmed && isFailing[accusers[0]] {
@@ -117,11 +119,8 @@ func (f findings) addMissedWrites(t *topology.Topology) {
 		}
 	}
 	for id, count := range unconfirmed {
-		needed := max(peers, 2)
-		if isFailing[id] { // It may lead too few partitions to meet all its peers.
-			needed = min(peers, 2)
-		}
-		if count >= needed {
+		// One bad link does not show its faulty end. A node on trial leads too few partitions to meet all its peers.
+		if count >= 2 && (count >= peers || isFailing[id]) {
 			f.add(id, topology.SuspendedIsolated, "it alone failed to replicate to %d of its %d peers", count, peers)
 		}
 	}

@@ -138,15 +138,15 @@ func planCopyFailures(in *Input, out *Output) (cmds []fsm.Command) {
 			fail(f, node, "the copy did not finish within %v (CopyTimeout)", in.Settings.CopyTimeout)
 		}
 	}
-	backoffs := backoffsIn(in.Memory)
+	backoffs, limit := backoffsIn(in.Memory), in.Settings.HealAfter
+	if limit < 0 { // Even without healing, a move must end, and health must show the failure.
+		limit = topology.Settings{}.WithDefaults().HealAfter
+	}
 	for f, node := range replicasWithFact(t, factOut) {
-		p, limit := t.Partitions[f.Partition], in.Settings.HealAfter
-		if limit < 0 && isMoveTarget(p, node) { // A move must end even if healing is disabled.
-			limit = topology.Settings{}.WithDefaults().HealAfter
-		}
+		p := t.Partitions[f.Partition]
 		b := backoffs[backoffKeyOf(f, p.Replica(node))]
 		switch n := t.Node(node); {
-		case limit < 0 || p.Replica(node).CopyFailed():
+		case p.Replica(node).CopyFailed():
 		case !n.Electable() && in.hasHeldFor(storeDownFact(n), limit, out):
 			fail(f, node, "its store has been down for %v (HealAfter)", limit)
 		case b.earlier+b.pause >= limit && in.hasReached(b.start+limit-b.earlier, out):
@@ -180,7 +180,7 @@ func dueCopies(in *Input, out *Output) (due []waitingCopy) {
 	holdsRetries := t.Pause != nil && t.Pause.Reason == topology.PauseOperator
 	for f, node := range replicasWithFact(t, factOut) {
 		p := t.Partitions[f.Partition]
-		r, isUrgent := p.Replica(node), t.LacksMinimum(p)
+		r, isUrgent := p.Replica(node), refusesWrites(t, p)
 		isHeld := holdsRetries && r.CopyFailed() && !isUrgent
 		if isHeld || !t.Node(node).Electable() || !t.Node(p.Primary).Electable() {
 			continue
@@ -212,17 +212,15 @@ func probedNodes(t *topology.Topology) map[string]bool {
 //
 // The copies that writes are waiting for go first. After a full restart, every partition thus gets its second replica
 // before any gets its third. As in healUrgent, those do not wait for the moves of a rebalance. Their sender has often
-// inherited every role, so it gets the limit of handoverSendLimit.
-//
-// As in healing, a slow copy no longer counts against its sender. One receiver that hangs would otherwise keep all
-// others from returning.
+// inherited every role, so its default limit rises to handoverSendLimit. One receiver that hangs then cannot keep the
+// others waiting.
 func planCopyStarts(in *Input, out *Output) (cmds []fsm.Command) {
 	t, due := in.Topology, dueCopies(in, out)
 	if len(due) == 0 {
 		return nil
 	}
 	probed := probedNodes(t)
-	received, optional, sent := make(map[string]int), make(map[string]int), make(map[string]int) // by node
+	all, optional := newCopyCounts(), newCopyCounts()
 	hasLearner := make(map[int]bool)
 	for f, node := range replicasWithFact(t, factCopy) {
 		p := t.Partitions[f.Partition]
@@ -230,12 +228,9 @@ func planCopyStarts(in *Input, out *Output) (cmds []fsm.Command) {
 			continue // It stays a learner until its repair.
 		}
 		hasLearner[p.Index] = true
-		received[node]++
+		all.add(p, node)
 		if isMoveTarget(p, node) && !t.LacksMinimum(p) {
-			optional[node]++
-		}
-		if !in.hasHeldFor(f, slowCopyThreshold, out) {
-			sent[p.Primary]++
+			optional.add(p, node)
 		}
 	}
 	tryStart := func(c waitingCopy) bool {
@@ -245,15 +240,18 @@ func planCopyStarts(in *Input, out *Output) (cmds []fsm.Command) {
 		}
 		receiveLimit, sendLimit := limits.forNode(t.Node(node)), limits.forNode(t.Node(p.Primary))
 		if c.isUrgent {
-			receiveLimit, sendLimit = receiveLimit+optional[node], handoverSendLimit(limits, t, p)
+			receiveLimit += optional.byTarget[node]
+			sendLimit += optional.bySource[p.Primary]
 		}
-		awaitsProbe := c.isProbe && !c.isUrgent && (probed[node] || received[node] > 0)
-		if awaitsProbe || received[node] >= receiveLimit || sent[p.Primary] >= sendLimit {
+		if c.isUrgent && limits.isDefault() {
+			sendLimit = handoverSendLimit(limits, t, p)
+		}
+		awaitsProbe := c.isProbe && !c.isUrgent && (probed[node] || all.byTarget[node] > 0)
+		if awaitsProbe || all.byTarget[node] >= receiveLimit || all.bySource[p.Primary] >= sendLimit {
 			return false
 		}
 		hasLearner[p.Index] = true
-		received[node]++
-		sent[p.Primary]++
+		all.add(p, node)
 		cmds = append(cmds, fsm.ResetReplica{Partition: p.Index, Node: node})
 		return true
 	}

@@ -122,6 +122,18 @@ func TestOut_EveryPartitionGetsItsMinimumFirst(t *testing.T) {
 	}
 }
 
+func TestOut_ExplicitLimitHoldsForTheSender(t *testing.T) {
+	t.Parallel()
+	sim := newOwnStoreCluster(t, 16, 3)
+	sim.settings.NodeCopies = 1
+	sim.join(1)
+	sim.join(2)
+	sim.runCopies(time.Minute, copiesTake(time.Hour))
+	if sent := sim.countInState(1, topology.ReplicaLearner) + sim.countInState(2, topology.ReplicaLearner); sent != 1 {
+		t.Errorf("the only primary sends %d copies, want 1", sent)
+	}
+}
+
 func TestOut_AReceiverThatHangsDelaysNoOther(t *testing.T) {
 	t.Parallel()
 	sim := newOwnStoreCluster(t, 16, 3)
@@ -235,6 +247,12 @@ func TestOut_IsReplacedAfterHealAfter(t *testing.T) {
 				t.Errorf("%s: a replica was replaced within %v, although HealAfter is %v", name, before, healAfter)
 			}
 			sim.runCopies(2*time.Second, outcome)
+			hasFailed := func(p *topology.Partition) bool {
+				return p.Replica(nodeID(2)) != nil && p.Replica(nodeID(2)).CopyFailed()
+			}
+			if !slices.ContainsFunc(sim.topo.Partitions, hasFailed) {
+				t.Errorf("%s: no replica shows the failure with a HealAfter of %v", name, healAfter)
+			}
 			isDegraded := func(p *topology.Partition) bool { return p.InSync() < 3 }
 			if healAfter > 0 && slices.ContainsFunc(sim.topo.Partitions, isDegraded) {
 				t.Errorf("%s: a partition lacks a replica after %v", name, healAfter)
@@ -275,9 +293,15 @@ func TestEvidence_MissedWritesBlameTheRightEnd(t *testing.T) {
 			sim.missWrites(0, nodeID(2))
 		}},
 		"one node accuses the only other": {
-			func(sim *simCluster) { sim.failTogether(topology.DownCrash, 0); refuse(sim, 2, 1) },
-			[3]topology.SuspensionReason{2: topology.SuspendedIsolated},
+			fault: func(sim *simCluster) { sim.failTogether(topology.DownCrash, 0); refuse(sim, 2, 1) },
 		},
+		"the trouble follows the roles": {fault: func(sim *simCluster) {
+			sim.apply(fsm.SetSuspension{Node: nodeID(1), Incarnation: 1, Suspension: topology.Suspension{
+				Phase: topology.PhaseWaiting, Reason: topology.SuspendedIsolated,
+			}})
+			sim.missWrites(0, nodeID(2))
+			refuse(sim, 2, 1)
+		}},
 		"both peers accuse one node": {
 			func(sim *simCluster) { sim.missWrites(0, nodeID(1), nodeID(2)); refuse(sim, 2, 1) },
 			[3]topology.SuspensionReason{0: topology.SuspendedLagging},

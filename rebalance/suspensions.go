@@ -42,8 +42,8 @@ func timing(reason topology.SuspensionReason) (delay, firstWait time.Duration) {
 		return 2 * time.Second, 10 * time.Second
 	case topology.SuspendedFlapping, topology.SuspendedSlowLink: // Such evidence has already lasted.
 		return 0, 30 * time.Second
-	case topology.SuspendedIsolated: // Each failed trial fails writes, and costs a follower a copy.
-		return 2 * time.Second, time.Minute
+	case topology.SuspendedIsolated: // A report outlasts its fault by 3 s. A failed trial costs writes and a copy.
+		return 5 * time.Second, time.Minute
 	case topology.SuspendedJob:
 		// A failing job pauses for up to 30 s, so all nodes see a database return before the last of them is blamed.
 		// Each failed trial interrupts the job for that long, so trials are rare.

@@ -56,10 +56,9 @@ func newPlacementModel(in *Input) *placementModel {
 	m.problem.Replicas = make([][]int32, len(t.Partitions))
 	m.problem.Primary = make([]int32, len(t.Partitions))
 	for i, p := range t.Partitions {
-		urgent := in.urgent[i] != notUrgent || in.isAtRisk(p)
-		m.problem.Replicas[i] = m.replicas(t, p, urgent)
+		m.problem.Replicas[i] = m.replicas(in, p)
 		m.problem.Primary[i] = -1
-		m.barFailedNodes(p, urgent)
+		m.barFailedNodes(in, p)
 		m.pinReplicas(p)
 		if k, ok := m.index[p.Primary]; ok {
 			m.problem.Primary[i] = k
@@ -84,15 +83,16 @@ func (m *placementModel) solve() placement.Placement {
 	return target
 }
 
-// replicas returns the nodes that will hold p after its current move. If urgent is set, it does not wait
+// replicas returns the nodes that will hold p after its current move. If p is urgent, it does not wait
 // for the replicas that are going away.
-func (m *placementModel) replicas(t *topology.Topology, p *topology.Partition, urgent bool) []int32 {
+func (m *placementModel) replicas(in *Input, p *topology.Partition) []int32 {
+	t, urgent := in.Topology, in.urgent[p.Index] != notUrgent || in.isAtRisk(p)
 	out := make([]int32, 0, len(p.Replicas))
 	for _, r := range p.Replicas {
-		if urgent && (isGoingAway(t, r) || failsWrites(t, p, r)) {
+		if urgent && isGoingAway(t, r) {
 			continue
 		}
-		if r.CopyFailed() || (p.Move != nil && !p.Move.RoleOnly && r.Node == p.Move.From) {
+		if in.hasFailed(p, r) || (p.Move != nil && !p.Move.RoleOnly && r.Node == p.Move.From) {
 			continue
 		}
 		if k, ok := m.index[r.Node]; ok {
@@ -112,10 +112,17 @@ func (in *Input) isAtRisk(p *topology.Partition) bool {
 		t.Config.ReplicationFactor >= 3 && t.ActiveInSync(p) == 1 && !slices.ContainsFunc(p.Replicas, isCatchingUp)
 }
 
+// hasFailed reports whether another node should take the place of r, because its copies or its writes fail.
+// Without healing, that applies only to a surplus replica, such as the target of a failed move.
+func (in *Input) hasFailed(p *topology.Partition, r topology.Replica) bool {
+	mayReplace := in.Settings.HealAfter >= 0 || len(p.Replicas) > in.Topology.Config.ReplicationFactor
+	return mayReplace && (r.CopyFailed() || failsWrites(in.Topology, p, r))
+}
+
 // barFailedNodes prevents the solver from placing p on a node where its copy has failed, or its writes do.
-func (m *placementModel) barFailedNodes(p *topology.Partition, urgent bool) {
+func (m *placementModel) barFailedNodes(in *Input, p *topology.Partition) {
 	for _, r := range p.Replicas {
-		if k, ok := m.index[r.Node]; ok && (r.CopyFailed() || (urgent && failsWrites(m.topo, p, r))) {
+		if k, ok := m.index[r.Node]; ok && in.hasFailed(p, r) {
 			m.bar(p, k)
 		}
 	}

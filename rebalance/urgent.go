@@ -33,10 +33,9 @@ func findUrgent(in *Input) map[int]urgency {
 	forming := hasInitialNewcomer(t)
 	urgent := make(map[int]urgency)
 	for _, p := range t.Partitions {
-		isFailing := func(r topology.Replica) bool { return failsWrites(t, p, r) }
 		switch {
 		case p.Primary == "" || (forming && !isLosingReplica(t, p)):
-		case hasStores && (t.LacksMinimum(p) || slices.ContainsFunc(p.Replicas, isFailing)):
+		case hasStores && refusesWrites(t, p):
 			urgent[p.Index] = urgentForWrites
 		case hasNewcomer && t.LacksSpareCopy(p):
 			urgent[p.Index] = urgentForNewcomer
@@ -52,6 +51,12 @@ func isNewcomer(n *topology.Node) bool { return n.Newcomer && n.Stays() }
 func isGoingAway(t *topology.Topology, r topology.Replica) bool {
 	n := t.Node(r.Node)
 	return !n.Stays() || !n.Electable() || (r.State != topology.ReplicaInSync && !canStore(n))
+}
+
+// refusesWrites reports whether the writes of p need another in-sync replica.
+func refusesWrites(t *topology.Topology, p *topology.Partition) bool {
+	isFailing := func(r topology.Replica) bool { return failsWrites(t, p, r) }
+	return t.LacksMinimum(p) || slices.ContainsFunc(p.Replicas, isFailing)
 }
 
 // failsWrites reports whether the writes of p fail because of r, which the minimum keeps in-sync. The word of the

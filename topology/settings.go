@@ -46,7 +46,8 @@ type Settings struct {
 	CopyTimeout time.Duration `json:",omitempty"`
 	// NodeCopies limits the concurrent copies that a node receives, and separately those that it sends. The default
 	// is 2. The planner raises the default while the node's copies take less than a second each, because small
-	// partitions are cheap to copy.
+	// partitions are cheap to copy. A copy that writes are waiting for does not wait for those of a rebalance, and
+	// multiplies the default of its sender by the replication factor.
 	NodeCopies int `json:",omitempty"`
 	// ClusterCopies is the percentage of all partitions that can be copied concurrently. At least one copy is always
 	// allowed. The default is 10, and the planner raises it in the same way as for NodeCopies.

@@ -186,7 +186,7 @@ func TestReplicate_HealthShowsRefusedMarks(t *testing.T) {
 			if isBroken {
 				store = refuses
 			}
-			for range 30 {
+			for range 50 {
 				if err := c.write(t.Context(), takes(0), store); errors.Is(err, errStoreRefuses) != isBroken {
 					t.Fatalf("got the error %v, want that of the store", err)
 				}

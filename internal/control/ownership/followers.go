@@ -33,10 +33,12 @@ const (
 	// recovered, and is late only because it copies, could otherwise never return.
 	slowPeriod = 5 * time.Minute
 
-	// Refused marks are a problem once they have lasted for minRefusalSpan. It ends when the follower stores a change,
-	// or when no refusal has come for refusalMemory. Only Replicate sees the former, so MarkOutOfSync forgets sooner.
+	// Refused marks are a problem once they have lasted for minRefusalSpan, and until none has come for refusalMemory.
+	// That shrinks to recoveryTime if the follower stores other changes. MarkOutOfSync cannot see those, so its time
+	// lies in between.
 	minRefusalSpan    = time.Second
 	refusalMemory     = time.Minute
+	recoveryTime      = 3 * time.Second
 	markRefusalMemory = 10 * time.Second
 )
 
@@ -49,7 +51,7 @@ type follower struct {
 	countedUntil time.Time // cost covers the time until then
 	slowSince    time.Time // zero unless cost has reached maxCost, and has stayed above half of it
 
-	firstRefusal, lastRefusal time.Time // of the marks since it last stored a change
+	firstRefusal, lastRefusal time.Time // of the latest series of refused marks
 	refusalsEnd               time.Time // when those no longer count
 }
 
@@ -75,7 +77,7 @@ func (f *follower) charge(now time.Time, wait time.Duration, isExcused bool) (sh
 
 // recordStored records that the follower has stored a change.
 func (f *follower) recordStored(now time.Time, wasLate bool) {
-	f.refusalsEnd = time.Time{}
+	f.refusalsEnd = f.lastRefusal.Add(recoveryTime)
 	if wasLate {
 		return
 	}

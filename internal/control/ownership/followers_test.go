@@ -49,3 +49,16 @@ func TestFollower_SlowOneHasNoExcuseForAWhile(t *testing.T) {
 		t.Error("a learner that is late while it copies can never return")
 	}
 }
+
+func TestFollower_SuccessesDoNotHideFailingWrites(t *testing.T) {
+	t.Parallel()
+	f, now := new(follower), time.Unix(0, 0)
+	for range 3 {
+		now = now.Add(time.Second)
+		f.recordRefusal(now, refusalMemory)
+		f.recordStored(now, false)
+	}
+	if !f.keepsFailingWrites(now) || f.keepsFailingWrites(now.Add(recoveryTime)) {
+		t.Errorf("got %+v, want a problem that ends %v after the last refusal", f, recoveryTime)
+	}
+}

@@ -157,7 +157,7 @@ var mutations = []mutation{
 	},
 	{
 		defect: "a primary that accuses all its followers is never a suspect",
-		edits:  []edit{{"rebalance/evidence.go", "if count >= needed {", "if false && count >= needed {"}},
+		edits:  []edit{{"rebalance/evidence.go", "if count >= 2 &&", "if false &&"}},
 		cell:   "durable-hooks/sole-accuser/3-nodes", symptom: "until all partitions accept calls",
 	},
 	{
