@@ -104,7 +104,8 @@ func (f findings) addMissedWrites(t *topology.Topology) {
 	for id, accusers := range accusersOf {
 		n := t.Node(id)
 		isKnownBad := n.IsUnfit() && n.Suspension.Reason != topology.SuspendedIsolated // That one may receive well.
-		isUnconfirmed := len(accusers) == 1 && n.HasOwnStore && !isKnownBad
+		servesOthers := len(all[id]) > 1 && !n.Impaired()
+		isUnconfirmed := len(accusers) == 1 && n.HasOwnStore && (servesOthers || !isKnownBad)
 		// If the trouble has followed the roles, a second suspect would only send them back.
 		wasSuspect := n.Suspension.InForce() && n.Suspension.Reason == topology.SuspendedIsolated
 		if isUnconfirmed && !wasSuspect {

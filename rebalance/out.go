@@ -73,15 +73,12 @@ func backoffsIn(m Memory) map[backoffKey]backoff {
 		if f.Kind != factBackoff {
 			continue
 		}
-		b := backoff{start: since, earlier: f.Duration}
-		switch f.Partition {
-		case allFailed:
-			b.pause = maxCopyPause
-		case allMissed:
-			b.pause = min(minCopyPause+3*b.earlier, maxCopyPause) // four times the pause before
-		default:
-			b.pause = min(minCopyPause+b.earlier, maxCopyPause) // twice the pause before
+		factor := time.Duration(2)
+		if f.Partition == allMissed {
+			factor = 4
 		}
+		b := backoff{start: since, earlier: f.Duration}
+		b.pause = min(minCopyPause+(factor-1)*b.earlier, maxCopyPause) // That is factor times the pause before.
 		backoffs[backoffKey{f.Incarnation, f.Partition}] = b
 	}
 	return backoffs
@@ -102,9 +99,12 @@ func recordBackoffs(before, next Memory, t *topology.Topology, now time.Duration
 	for _, kind := range []factKind{factCopy, factOut} {
 		for f, node := range replicasWithFact(t, kind) {
 			r := t.Partitions[f.Partition].Replica(node)
-			key := backoffKeyOf(f, r)
+			key, own := backoffKeyOf(f, r), backoffKey{f.Incarnation, f.Partition}
+			if key.partition == allFailed && backoffs[own].pause > backoffs[key].pause {
+				backoffs[key] = backoffs[own] // The series continues.
+			}
 			isInUse[key] = true
-			session, neededCopy := sessions[backoffKey{f.Incarnation, f.Partition}]
+			session, neededCopy := sessions[own]
 			hasFailed := kind == factOut && session != f.Session && (neededCopy || r.Missed || r.CopyFailed())
 			if last := backoffs[key]; hasFailed && now >= last.end() {
 				backoffs[key] = backoff{start: now, pause: minCopyPause, earlier: last.earlier + last.pause}

@@ -181,8 +181,7 @@ func TestOut_FailingCopyWaitsLonger(t *testing.T) {
 		minimum int
 		want    []float64 // in seconds
 	}{
-		// The eighth pause ends with HealAfter.
-		"usually":           {2, []float64{0.25, 0.5, 1, 2, 4, 8, 16, 28.25, 30}},
+		"usually":           {2, []float64{0.25, 0.5, 1, 2, 4, 8, 16, 30, 30}},
 		"below the minimum": {3, nil},
 	} {
 		sim := newOwnStoreCluster(t, 1, 3)
@@ -294,6 +293,16 @@ func TestEvidence_MissedWritesBlameTheRightEnd(t *testing.T) {
 		}},
 		"one node accuses the only other": {
 			fault: func(sim *simCluster) { sim.failTogether(topology.DownCrash, 0); refuse(sim, 2, 1) },
+		},
+		"one node alone keeps a suspension alive": {
+			func(sim *simCluster) {
+				sim.apply(fsm.SetSuspension{Node: nodeID(0), Incarnation: 1, Suspension: topology.Suspension{
+					Phase: topology.PhaseFailing, Reason: topology.SuspendedLagging,
+				}})
+				sim.missWrites(0, nodeID(2))
+				refuse(sim, 2, 1)
+			},
+			[3]topology.SuspensionReason{2: topology.SuspendedIsolated},
 		},
 		"the trouble follows the roles": {fault: func(sim *simCluster) {
 			sim.apply(fsm.SetSuspension{Node: nodeID(1), Incarnation: 1, Suspension: topology.Suspension{

@@ -45,7 +45,8 @@ func newPlacementModel(in *Input) *placementModel {
 			continue
 		}
 		_, missesWrites := backoffs[backoffKey{n.Process(), allMissed}]
-		missesWrites = missesWrites || (n.HasOwnStore && n.IsUnfit())
+		failsToReach := func(primary *topology.Node) bool { return primary.FailsToReplicateTo(n.ID) }
+		missesWrites = missesWrites || (n.IsUnfit() && slices.ContainsFunc(t.Nodes, failsToReach))
 		m.index[n.ID] = int32(len(m.nodes)) //#nosec G115 -- at most topology.MaxNodes
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{

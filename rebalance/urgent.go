@@ -62,10 +62,7 @@ func refusesWrites(t *topology.Topology, p *topology.Partition) bool {
 // failsWrites reports whether the writes of p fail because of r, which the minimum keeps in-sync. The word of the
 // primary is not enough for that, so the node must also be suspended.
 func failsWrites(t *topology.Topology, p *topology.Partition, r topology.Replica) bool {
-	namesReplica := func(problem topology.ServiceProblem) bool {
-		return problem.Kind == topology.ProblemReplicationFailing && problem.Peer == r.Node
-	}
-	return p.Primary != "" && slices.ContainsFunc(t.Node(p.Primary).Problems, namesReplica) &&
+	return p.Primary != "" && t.Node(p.Primary).FailsToReplicateTo(r.Node) &&
 		t.Node(r.Node).IsUnfit() && t.MustStayInSync(p, &r)
 }
 

@@ -13,8 +13,6 @@ func (d *draft) primaryCounts() map[string]int {
 
 // setPrimary makes the node the primary of p in a new epoch.
 func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
-	former := d.next.Node(p.Primary)
-	wasIsolated := former != nil && former.IsUnfit() && former.Suspension.Reason == topology.SuspendedIsolated
 	d.clearPrimary(p)
 	d.endRecovery(p)
 	p.Epoch = max(p.Epoch+1, d.next.Offsets.Epoch)
@@ -23,8 +21,10 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	// Positions are needed only while the partition is offline.
 	for i := range p.Replicas {
 		p.Replicas[i].ClearPositions()
-		p.Replicas[i].FallingBehind = false                         // The new primary measures its own copies.
-		p.Replicas[i].Missed = p.Replicas[i].Missed && !wasIsolated // That was not the fault of the follower.
+		p.Replicas[i].FallingBehind = false // The new primary measures its own copies.
+		if p.Replicas[i].NeedsCopy() && d.hasOwnStore(p.Replicas[i]) {
+			p.Replicas[i].Missed = false // The former primary may have been at fault, and the new one has seen nothing.
+		}
 	}
 	if d.cachedPrimaryCounts != nil {
 		d.cachedPrimaryCounts[nodeID]++

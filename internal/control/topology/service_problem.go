@@ -49,6 +49,12 @@ func (n *Node) HasMachineProblem(machine string, kind ProblemKind) bool {
 	return slices.ContainsFunc(n.Problems, matches)
 }
 
+// FailsToReplicateTo reports whether the node is active, and has reported that its writes fail because of a peer.
+func (n *Node) FailsToReplicateTo(peer string) bool {
+	matches := func(p ServiceProblem) bool { return p.Kind == ProblemReplicationFailing && p.Peer == peer }
+	return n.State == NodeActive && slices.ContainsFunc(n.Problems, matches)
+}
+
 // ServiceProblems returns the workloads and state machines that primaries do not declare, the jobs that wait for
 // stragglers, and then the problems that the active nodes have reported, sorted by node. It omits
 // failing calls to nodes that are down, because a failover ends those.
