@@ -67,8 +67,7 @@ func (d *Dispatcher) isRevocationOverdue(index int) bool {
 		limit = min(limit, slowHook[topology.RoleRevoked])
 	}
 	// A hook may be waiting to send acknowledged changes, which the successor is known to lack.
-	failsToReplicate := func(p topology.ServiceProblem) bool { return p.Kind == topology.ProblemReplicationFailing }
-	if self.Electable() && slices.ContainsFunc(self.Problems, failsToReplicate) {
+	if self.Electable() && self.FailsToReplicate() {
 		return false
 	}
 	hasRefused := progress.current == progress.assigned && progress.attempts > 1

@@ -13,6 +13,7 @@ func (d *draft) primaryCounts() map[string]int {
 
 // setPrimary makes the node the primary of p in a new epoch.
 func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
+	former := d.next.Node(p.Primary)
 	d.clearPrimary(p)
 	d.endRecovery(p)
 	p.Epoch = max(p.Epoch+1, d.next.Offsets.Epoch)
@@ -22,8 +23,8 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	for i := range p.Replicas {
 		p.Replicas[i].ClearPositions()
 		p.Replicas[i].FallingBehind = false // The new primary measures its own copies.
-		if p.Replicas[i].NeedsCopy() && d.hasOwnStore(p.Replicas[i]) {
-			p.Replicas[i].Missed = false // The former primary may have been at fault, and the new one has seen nothing.
+		if former != nil && former.FailsToReplicate() {
+			p.Replicas[i].Missed = false // It may be at fault, so the new primary inherits no accusation.
 		}
 	}
 	if d.cachedPrimaryCounts != nil {

@@ -49,6 +49,11 @@ func (n *Node) HasMachineProblem(machine string, kind ProblemKind) bool {
 	return slices.ContainsFunc(n.Problems, matches)
 }
 
+// FailsToReplicate reports whether the node has reported that its writes fail because of any follower.
+func (n *Node) FailsToReplicate() bool {
+	return slices.ContainsFunc(n.Problems, func(p ServiceProblem) bool { return p.Kind == ProblemReplicationFailing })
+}
+
 // FailsToReplicateTo reports whether the node is active, and has reported that its writes fail because of a peer.
 func (n *Node) FailsToReplicateTo(peer string) bool {
 	matches := func(p ServiceProblem) bool { return p.Kind == ProblemReplicationFailing && p.Peer == peer }
