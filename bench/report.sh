@@ -50,6 +50,7 @@ step failover $peers failover -keys 100000 -trials 5 -kinds kill-follower,kill-l
 step plots $peers run -system table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
 	cp bin/plots/throughput-through-a-fault-write-2000-s-kill.svg docs/failover.svg
 step slow bin/bench slow -system table -rounds 3
+step slow-store bin/bench slow -system store-blocked,store-slow -rounds 3
 step lookup bin/bench lookup
 step hook bin/bench form -system plain -joins 1 -kill -rounds 3
 

@@ -65,6 +65,10 @@ var tables = map[string]table{
 		{title: "roles moved, s", metric: "slow node: roles moved"},
 		{title: "roles returned, s", metric: "slow node: roles returned"},
 	}},
+	"slow-store": {all: line{title: "system", step: "slow-store"}, columns: []line{
+		{title: "writes over 100 ms, %", metric: "slow store: writes over 100 ms"},
+		{title: "impaired / healthy rate", metric: "slow store: impaired / healthy rate"},
+	}},
 	"machines": {
 		all: line{title: "64 callers"},
 		rows: []line{
