@@ -185,6 +185,36 @@ func TestTransferLeadership_CompletesQuickly(t *testing.T) {
 	})
 }
 
+// One follower has just stopped, so its last response is recent. The other one is stopping, like the leader.
+func TestTransferLeadership_SkipsAVoterThatIsDown(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		leader, stopping, down := c.members[0], c.members[1].node(), c.members[2].node()
+		c.members[2].crash()
+		entry := fsm.Entry{Commands: []fsm.Command{
+			fsm.FailNode{Node: down.ID, UUID: down.UUID, Incarnation: down.Incarnation, Reason: topology.DownStopped},
+			fsm.ExpectRestart{Node: stopping.ID, UUID: stopping.UUID, TTL: time.Minute, Force: true},
+			fsm.ExpectRestart{Node: leader.name, UUID: leader.id.UUID(), TTL: time.Minute, Force: true},
+		}}
+		if _, err := leader.store.Commit(t.Context(), entry); err != nil {
+			t.Fatal(err)
+		}
+
+		start := time.Now()
+		err := leader.store.ReconcileVoters(t.Context(), c.live)
+		if d := time.Since(start); err != nil || d > 100*time.Millisecond {
+			t.Fatalf("got %v after %v, want nil within 100ms", err, d)
+		}
+		c.put(leader, "key", []byte("value")) // A transfer would block this commit.
+
+		// A leader that is about to exit still hands over to the voter that runs.
+		if err := leader.store.TransferLeadership(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		c.waitUntil("the running voter leads", c.members[1].store.IsLeader)
+	})
+}
+
 // Only the leader has the longer timeout that spaces out its heartbeats. A node that steps down returns to
 // the normal timeout.
 func TestHeartbeatInterval_LongerOnLeader(t *testing.T) {
