@@ -103,12 +103,12 @@ func (f findings) addMissedWrites(t *topology.Topology) {
 	unconfirmed := make(map[string]int) // by accuser
 	for id, accusers := range accusersOf {
 		n := t.Node(id)
-		isKnownBad := n.IsUnfit() && n.Suspension.Reason != topology.SuspendedIsolated // That one may receive well.
+		isKnownBad := n.IsUnfit() && !n.IsIsolated() // That one may receive well.
 		servesOthers := len(all[id]) > 1 && !n.Impaired()
 		isUnconfirmed := len(accusers) == 1 && n.HasOwnStore && (servesOthers || !isKnownBad)
-		// If the trouble has followed the roles, a second suspect would only send them back.
-		wasSuspect := n.Suspension.InForce() && n.Suspension.Reason == topology.SuspendedIsolated
-		if isUnconfirmed && !wasSuspect {
+		// If the trouble has followed the roles, a second suspect would only send them back. That is not the case
+		// while another primary reaches the first suspect.
+		if isUnconfirmed && (servesOthers || !n.IsIsolated()) {
 			unconfirmed[accusers[0]]++
 		}
 		if isUnconfirmed && isFailing[accusers[0]] {

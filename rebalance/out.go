@@ -174,7 +174,7 @@ type waitingCopy struct {
 	isProbe   bool
 }
 
-// dueCopies returns the replicas that only wait for a slot, in the order in which they went out.
+// dueCopies returns the replicas that only wait for a slot, in the order of sortByTurn.
 func dueCopies(in *Input, out *Output) (due []waitingCopy) {
 	t, backoffs := in.Topology, backoffsIn(in.Memory)
 	holdsRetries := t.Pause != nil && t.Pause.Reason == topology.PauseOperator
@@ -191,8 +191,28 @@ func dueCopies(in *Input, out *Output) (due []waitingCopy) {
 			due = append(due, waitingCopy{partition: p, replica: r, isUrgent: isUrgent, isProbe: isProbe})
 		}
 	}
-	slices.SortStableFunc(due, func(a, b waitingCopy) int { return cmp.Compare(a.replica.Session, b.replica.Session) })
+	sortByTurn(due)
 	return due
+}
+
+// sortByTurn sorts replicas by when they went out. For those that have missed a write, the latest failure between the
+// same two nodes counts. They share a pause, so each replica behind a bad link would otherwise cost the others one.
+func sortByTurn(due []waitingCopy) {
+	type link struct{ primary, follower string }
+	linkOf := func(c waitingCopy) link { return link{c.partition.Primary, c.replica.Node} }
+	lastFailure := make(map[link]uint64)
+	for _, c := range due {
+		lastFailure[linkOf(c)] = max(lastFailure[linkOf(c)], c.replica.Session)
+	}
+	turn := func(c waitingCopy) uint64 {
+		if c.replica.Missed {
+			return lastFailure[linkOf(c)]
+		}
+		return c.replica.Session
+	}
+	slices.SortStableFunc(due, func(a, b waitingCopy) int {
+		return cmp.Or(cmp.Compare(turn(a), turn(b)), cmp.Compare(a.replica.Session, b.replica.Session))
+	})
 }
 
 // probedNodes returns the nodes that have begun a copy since their last replica went out. That copy may have ended.

@@ -219,6 +219,23 @@ func TestOut_MissedWritesShareOneProbe(t *testing.T) {
 	}
 }
 
+// The store of node 2 has recovered, but node 1 still cannot reach it.
+func TestOut_ABadLinkDoesNotHoldUpTheOthers(t *testing.T) {
+	t.Parallel()
+	sim := newOwnStoreCluster(t, 32, 3)
+	sim.missWrites(2, nodeID(0), nodeID(1))
+	sim.runCopies(time.Minute, func(string, time.Duration) fsm.AckStep { return fsm.AckPostponed })
+	for end := sim.now + 3*maxCopyPause; sim.now < end; {
+		sim.runCopies(minCopyPause, copiesTake(time.Second))
+		sim.missWrites(2, nodeID(1))
+	}
+	for _, p := range sim.topo.Partitions {
+		if r := p.Replica(nodeID(2)); p.Primary == nodeID(0) && r.State != topology.ReplicaInSync {
+			t.Errorf("%s has a sound primary, but its replica is %s after three pauses", p.ID, r.State)
+		}
+	}
+}
+
 func TestOut_IsReplacedAfterHealAfter(t *testing.T) {
 	t.Parallel()
 	faults := map[string]func(*simCluster){
@@ -274,10 +291,37 @@ func TestOut_StoresThatAreDownLeaveTheMinimum(t *testing.T) {
 	}
 }
 
+// The marks alone can suspend a primary, before it has reported that its writes fail.
+func TestEvidence_AnIsolatedPrimaryLeavesNoAccusations(t *testing.T) {
+	t.Parallel()
+	sim := newOwnStoreCluster(t, 8, 3)
+	sim.missWrites(0, nodeID(2))
+	sim.apply(fsm.SetSuspension{Node: nodeID(2), Incarnation: 1, Suspension: topology.Suspension{
+		Phase: topology.PhaseFailing, Reason: topology.SuspendedIsolated,
+	}})
+	sim.failTogether(topology.DownCrash, 2)
+	if accusersOf, _ := findAccusers(sim.topo); len(accusersOf) > 0 {
+		t.Errorf("got the accusers %v, although the new primary has seen no failure", accusersOf)
+	}
+}
+
 func TestEvidence_MissedWritesBlameTheRightEnd(t *testing.T) {
 	t.Parallel()
 	refuse := func(sim *simCluster, primary, follower int) {
 		sim.accuse(primary, topology.ProblemReplicationFailing, follower)
+	}
+	gatherRoles := func(sim *simCluster, primary int) {
+		for _, p := range sim.topo.Partitions {
+			sim.apply(primaryMove(p, nodeID(primary), topology.ReasonManual))
+		}
+		sim.ackHooks()
+	}
+	accuseFormerSuspect := func(sim *simCluster) {
+		sim.apply(fsm.SetSuspension{Node: nodeID(1), Incarnation: 1, Suspension: topology.Suspension{
+			Phase: topology.PhaseWaiting, Reason: topology.SuspendedIsolated,
+		}})
+		sim.missWrites(0, nodeID(2))
+		refuse(sim, 2, 1)
 	}
 	for name, tc := range map[string]struct {
 		fault func(*simCluster)
@@ -285,10 +329,7 @@ func TestEvidence_MissedWritesBlameTheRightEnd(t *testing.T) {
 	}{
 		"one link": {fault: func(sim *simCluster) { sim.missWrites(0, nodeID(2)) }},
 		"one link of the only primary": {fault: func(sim *simCluster) {
-			for _, p := range sim.topo.Partitions {
-				sim.apply(primaryMove(p, nodeID(2), topology.ReasonManual))
-			}
-			sim.ackHooks()
+			gatherRoles(sim, 2)
 			sim.missWrites(0, nodeID(2))
 		}},
 		"one node accuses the only other": {
@@ -305,12 +346,12 @@ func TestEvidence_MissedWritesBlameTheRightEnd(t *testing.T) {
 			[3]topology.SuspensionReason{2: topology.SuspendedIsolated},
 		},
 		"the trouble follows the roles": {fault: func(sim *simCluster) {
-			sim.apply(fsm.SetSuspension{Node: nodeID(1), Incarnation: 1, Suspension: topology.Suspension{
-				Phase: topology.PhaseWaiting, Reason: topology.SuspendedIsolated,
-			}})
-			sim.missWrites(0, nodeID(2))
-			refuse(sim, 2, 1)
+			gatherRoles(sim, 2)
+			accuseFormerSuspect(sim)
 		}},
+		"another primary reaches the former suspect": {
+			accuseFormerSuspect, [3]topology.SuspensionReason{2: topology.SuspendedIsolated},
+		},
 		"both peers accuse one node": {
 			func(sim *simCluster) { sim.missWrites(0, nodeID(1), nodeID(2)); refuse(sim, 2, 1) },
 			[3]topology.SuspensionReason{0: topology.SuspendedLagging},

@@ -13,7 +13,6 @@ func (d *draft) primaryCounts() map[string]int {
 
 // setPrimary makes the node the primary of p in a new epoch.
 func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
-	former := d.next.Node(p.Primary)
 	d.clearPrimary(p)
 	d.endRecovery(p)
 	p.Epoch = max(p.Epoch+1, d.next.Offsets.Epoch)
@@ -23,9 +22,6 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	for i := range p.Replicas {
 		p.Replicas[i].ClearPositions()
 		p.Replicas[i].FallingBehind = false // The new primary measures its own copies.
-		if former != nil && former.FailsToReplicate() {
-			p.Replicas[i].Missed = false // It may be at fault, so the new primary inherits no accusation.
-		}
 	}
 	if d.cachedPrimaryCounts != nil {
 		d.cachedPrimaryCounts[nodeID]++
@@ -36,6 +32,11 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 func (d *draft) clearPrimary(p *topology.Partition) {
 	if d.cachedPrimaryCounts != nil && p.Primary != "" {
 		d.cachedPrimaryCounts[p.Primary]--
+	}
+	if former := d.next.Node(p.Primary); former != nil && (former.FailsToReplicate() || former.IsIsolated()) {
+		for i := range p.Replicas {
+			p.Replicas[i].Missed = false // It may be at fault, so the next primary inherits no accusation.
+		}
 	}
 	p.Primary = ""
 	p.PrimaryIncarnation = 0

@@ -117,6 +117,11 @@ func (s Suspension) Fitness() Fitness {
 // IsUnfit reports whether the node is [Unfit] or worse, so that its roles must leave immediately.
 func (n *Node) IsUnfit() bool { return n.Suspension.Fitness() <= Unfit }
 
+// IsIsolated reports whether a suspension with the reason [SuspendedIsolated] is in force.
+func (n *Node) IsIsolated() bool {
+	return n.Suspension.InForce() && n.Suspension.Reason == SuspendedIsolated
+}
+
 // SuspensionFor returns the suspension of a node that reports i, which is not ImpairmentNone.
 func SuspensionFor(i Impairment) Suspension {
 	return Suspension{Phase: PhaseFailing, Reason: SuspensionReason(i), Detail: "it has reported that impairment"}
