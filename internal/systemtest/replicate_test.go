@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,21 +22,23 @@ type onePartition struct {
 	*clustertest.Cluster[*clusterkit.ClusterKit]
 	primary   *clusterkit.ClusterKit
 	followers []int
+	copyTime  atomic.Int64 // a time.Duration
 }
 
 func newOnePartition(t *testing.T, options ...clustertest.Option) *onePartition {
-	formed := time.Now().Add(15 * time.Second)
+	c, formed := new(onePartition), time.Now().Add(15*time.Second)
+	c.copyTime.Store(int64(time.Minute))
 	setup := func(ck *clusterkit.ClusterKit) *clusterkit.ClusterKit {
 		ck.OnTransition(func(ctx context.Context, tr clusterkit.Transition) error {
 			if tr.After == clusterkit.RoleLearner && !time.Now().Before(formed) {
-				wakeup.Sleep(ctx, time.Minute)
+				wakeup.Sleep(ctx, time.Duration(c.copyTime.Load()))
 			}
 			return nil
 		})
 		return ck
 	}
 	options = append(options, func(_ int, o *clusterkit.Options) { o.Config.PartitionCount = 1 })
-	c := &onePartition{Cluster: clustertest.NewCluster(t, 3, setup, options...)}
+	c.Cluster = clustertest.NewCluster(t, 3, setup, options...)
 	time.Sleep(time.Until(formed))
 	for i := range 3 {
 		if c.Node(0).Snapshot().Partitions[0].Primary == nodeID(i) {
@@ -198,6 +202,37 @@ func TestReplicate_HealthShowsRefusedMarks(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A firewall drops the sends of one node, but its followers can still fetch copies from it. Each is in-sync again long
+// before the next send times out, so the topology hardly ever shows the fault.
+func TestReplicate_FastCopiesDoNotHideAnIsolatedPrimary(t *testing.T) {
+	for _, writers := range []int{1, 4} {
+		t.Run(fmt.Sprint(writers, " writers"), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newOnePartition(t)
+				c.copyTime.Store(int64(100 * time.Millisecond))
+				var writes sync.WaitGroup
+				for range writers {
+					writes.Go(func() {
+						for range 5 {
+							_ = c.write(t.Context(), takes(time.Hour), takes(time.Hour)) // A copy may save it.
+							time.Sleep(400 * time.Millisecond)
+						}
+					})
+					time.Sleep(130 * time.Millisecond)
+				}
+				time.Sleep(7 * time.Second) // Each writer has timed out once.
+				if health := c.primary.Health(); len(health.Find(topology.ProblemReplicationFailing)) == 0 {
+					t.Errorf("got the health %+v, want failing replication", health)
+				}
+				writes.Wait()
+				if p := c.primary.Snapshot().Partitions[0]; p.Primary == c.primary.GetMyNodeID() {
+					t.Errorf("%s still has its role after five timeouts", p.Primary)
+				}
+			})
+		})
+	}
 }
 
 func TestReady_WaitsForReplicasThatAreOut(t *testing.T) {

@@ -33,7 +33,8 @@ const (
 	// recovered, and is late only because it copies, could otherwise never return.
 	slowPeriod = 5 * time.Minute
 
-	// Refused marks are a problem once they have lasted for minRefusalSpan, and until none has come for refusalMemory.
+	// A refusal is a write that a follower has missed, although the minimum needed it.
+	// Refusals are a problem once they have lasted for minRefusalSpan, and until none has come for refusalMemory.
 	// That shrinks to recoveryTime if the follower stores other changes. MarkOutOfSync cannot see those, so its time
 	// lies in between.
 	minRefusalSpan    = time.Second
@@ -51,7 +52,7 @@ type follower struct {
 	countedUntil time.Time // cost covers the time until then
 	slowSince    time.Time // zero unless cost has reached maxCost, and has stayed above half of it
 
-	firstRefusal, lastRefusal time.Time // of the latest series of refused marks
+	firstRefusal, lastRefusal time.Time // of the latest series of refusals
 	refusalsEnd               time.Time // when those no longer count
 }
 
@@ -88,10 +89,11 @@ func (f *follower) recordStored(now time.Time, wasLate bool) {
 	}
 }
 
-// recordRefusal records that the follower has missed a write, and had to stay in-sync.
-func (f *follower) recordRefusal(now time.Time, memory time.Duration) {
-	if !now.Before(f.refusalsEnd) {
-		f.firstRefusal = now
+// recordRefusal records that the follower has missed a write that needed it for the minimum. The time for which that
+// write has waited counts towards minRefusalSpan, so a single timeout is a problem.
+func (f *follower) recordRefusal(now time.Time, waited, memory time.Duration) {
+	if began := now.Add(-waited); !now.Before(f.refusalsEnd) || began.Before(f.firstRefusal) {
+		f.firstRefusal = began
 	}
 	f.lastRefusal, f.refusalsEnd = now, now.Add(memory)
 }
@@ -120,19 +122,26 @@ func (s *followerSet) update(n *topology.Node, change func(*follower)) {
 }
 
 // Problems returns a problem for each follower because of which writes keep failing. The topology does not show those,
-// because they stay in-sync. Problems also forgets the followers whose process or store is down.
+// because they stay in-sync, or return with each copy. Problems also forgets the followers whose process or store is
+// down.
 func (m *Manager) Problems() (problems []topology.ServiceProblem) {
-	t, s := m.Topology(), &m.followers
+	t, s, now := m.Topology(), &m.followers, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	var failing []string
 	for _, id := range slices.Sorted(maps.Keys(s.byID)) {
-		needsFollower := func(p *topology.Partition) bool {
-			return p.Primary == m.config.NodeID && p.Replica(id) != nil && t.MustStayInSync(p, p.Replica(id))
-		}
-		switch n, f := t.Node(id), s.byID[id]; {
-		case n == nil || !n.Electable() || n.Incarnation != f.incarnation:
+		if n, f := t.Node(id), s.byID[id]; n == nil || !n.Electable() || n.Incarnation != f.incarnation {
 			delete(s.byID, id)
-		case !f.keepsFailingWrites(time.Now()):
+		} else if n.DeclaresStore() && now.Before(f.refusalsEnd) {
+			failing = append(failing, id)
+		}
+	}
+	for _, id := range failing {
+		needsFollower := func(p *topology.Partition) bool {
+			return p.Primary == m.config.NodeID && p.Replica(id) != nil && !hasMinimumWithout(t, p, failing)
+		}
+		switch f := s.byID[id]; {
+		case !f.keepsFailingWrites(now):
 		case !slices.ContainsFunc(t.Partitions, needsFollower):
 			f.refusalsEnd = time.Time{}
 		default:
@@ -142,6 +151,17 @@ func (m *Manager) Problems() (problems []topology.ServiceProblem) {
 		}
 	}
 	return problems
+}
+
+// hasMinimumWithout reports whether p could accept writes if all the given nodes were out.
+func hasMinimumWithout(t *topology.Topology, p *topology.Partition, nodeIDs []string) bool {
+	remaining := 0
+	for _, r := range p.Replicas {
+		if r.State == topology.ReplicaInSync && t.Node(r.Node).Electable() && !slices.Contains(nodeIDs, r.Node) {
+			remaining++
+		}
+	}
+	return remaining >= t.MinInSyncReplicas(p)
 }
 
 // copyingNodes returns the IDs of the nodes that send or receive a copy.

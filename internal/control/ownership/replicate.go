@@ -59,8 +59,9 @@ type replication struct {
 	partition *topology.Partition
 	started   time.Time
 
-	pending []string // the receivers that the write waits for
-	stored  []string // the in-sync followers that have the change
+	pending []string     // the receivers that the write waits for
+	stored  []string     // the in-sync followers that have the change
+	failed  []sendResult // of the receivers that have not confirmed it
 	// usual is how long it took until the write could do without the pending receivers, or 0 if it cannot yet.
 	usual time.Duration
 	err   error // of the first receiver that lacks the change and is not out
@@ -103,7 +104,20 @@ func (r *replication) run(ctx context.Context, send SendFunc) error {
 			return ErrStopped
 		}
 	}
+	if !r.hasMinimum() && !errors.Is(r.err, topology.ErrNotPrimary) {
+		// The write needed each of them. Chance decides which are out now, and a fast copy brings those back.
+		for _, result := range r.failed {
+			r.manager.followers.update(r.view.topology.Node(result.nodeID), func(f *follower) {
+				f.recordRefusal(time.Now(), result.taken, refusalMemory)
+			})
+		}
+	}
 	return r.err
+}
+
+// hasMinimum reports whether enough in-sync replicas have confirmed the change.
+func (r *replication) hasMinimum() bool {
+	return 1+len(r.stored) >= r.view.topology.MinInSyncReplicas(r.partition)
 }
 
 // timeoutFor returns how long the sends of a caller may take.
@@ -124,6 +138,7 @@ func (r *replication) finish(ctx context.Context, result sendResult) {
 	r.pending = slices.Delete(r.pending, i, i+1)
 	wasLate := r.usual > 0 && isLate(result.taken, r.usual, m.config.SlowThreshold)
 	if result.err != nil {
+		r.failed = append(r.failed, result)
 		if wasLate { // No copy excuses a wait that was in vain.
 			m.followers.update(t.Node(result.nodeID), func(f *follower) { f.charge(time.Now(), result.taken, false) })
 		}
@@ -136,8 +151,7 @@ func (r *replication) finish(ctx context.Context, result sendResult) {
 	if replica.State == topology.ReplicaInSync {
 		r.stored = append(r.stored, result.nodeID)
 		keepsZone := func(id string) bool { return t.IsLastOutsideZone(r.partition, id, r.lacksChange) }
-		hasMinimum := 1+len(r.stored) >= t.MinInSyncReplicas(r.partition)
-		if r.usual == 0 && hasMinimum && !slices.ContainsFunc(r.pending, keepsZone) {
+		if r.usual == 0 && r.hasMinimum() && !slices.ContainsFunc(r.pending, keepsZone) {
 			r.usual = max(result.taken, time.Nanosecond)
 		}
 	}
