@@ -220,7 +220,7 @@ func TestOut_MissedWritesShareOneProbe(t *testing.T) {
 }
 
 // The store of node 2 has recovered, but node 1 still cannot reach it.
-func TestOut_ABadLinkDoesNotHoldUpTheOthers(t *testing.T) {
+func TestOut_ABadLinkDoesNotStallTheOthers(t *testing.T) {
 	t.Parallel()
 	sim := newOwnStoreCluster(t, 32, 3)
 	sim.missWrites(2, nodeID(0), nodeID(1))
