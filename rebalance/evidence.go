@@ -107,8 +107,11 @@ func (f findings) addMissedWrites(t *topology.Topology) {
 		servesOthers := len(all[id]) > 1 && !n.Impaired()
 		isUnconfirmed := len(accusers) == 1 && n.HasOwnStore && (servesOthers || !isKnownBad)
 		// If the trouble has followed the roles, a second suspect would only send them back. That is not the case
-		// while another primary reaches the first suspect.
-		if isUnconfirmed && (servesOthers || !n.IsIsolated()) {
+		// while another primary of the first suspect is fit to take them.
+		isFitWitness := func(primary string) bool {
+			return primary != accusers[0] && t.Node(primary).Suspension.Fitness() == topology.Fit
+		}
+		if isUnconfirmed && (!n.IsIsolated() || slices.ContainsFunc(all[id], isFitWitness)) {
 			unconfirmed[accusers[0]]++
 		}
 		if isUnconfirmed && isFailing[accusers[0]] {

@@ -316,10 +316,13 @@ func TestEvidence_MissedWritesBlameTheRightEnd(t *testing.T) {
 		}
 		sim.ackHooks()
 	}
-	accuseFormerSuspect := func(sim *simCluster) {
-		sim.apply(fsm.SetSuspension{Node: nodeID(1), Incarnation: 1, Suspension: topology.Suspension{
+	isolate := func(sim *simCluster, i int) {
+		sim.apply(fsm.SetSuspension{Node: nodeID(i), Incarnation: 1, Suspension: topology.Suspension{
 			Phase: topology.PhaseWaiting, Reason: topology.SuspendedIsolated,
 		}})
+	}
+	accuseFormerSuspect := func(sim *simCluster) {
+		isolate(sim, 1)
 		sim.missWrites(0, nodeID(2))
 		refuse(sim, 2, 1)
 	}
@@ -352,6 +355,10 @@ func TestEvidence_MissedWritesBlameTheRightEnd(t *testing.T) {
 		"another primary reaches the former suspect": {
 			accuseFormerSuspect, [3]topology.SuspensionReason{2: topology.SuspendedIsolated},
 		},
+		"the other primary is a suspect too": {fault: func(sim *simCluster) {
+			isolate(sim, 0)
+			accuseFormerSuspect(sim)
+		}},
 		"both peers accuse one node": {
 			func(sim *simCluster) { sim.missWrites(0, nodeID(1), nodeID(2)); refuse(sim, 2, 1) },
 			[3]topology.SuspensionReason{0: topology.SuspendedLagging},

@@ -222,7 +222,7 @@ func TestReplicate_FastCopiesDoNotHideAnIsolatedPrimary(t *testing.T) {
 					})
 					time.Sleep(130 * time.Millisecond)
 				}
-				time.Sleep(7 * time.Second) // Each writer has timed out once.
+				time.Sleep(14 * time.Second) // Each writer has timed out twice.
 				if health := c.primary.Health(); len(health.Find(topology.ProblemReplicationFailing)) == 0 {
 					t.Errorf("got the health %+v, want failing replication", health)
 				}
@@ -233,6 +233,19 @@ func TestReplicate_FastCopiesDoNotHideAnIsolatedPrimary(t *testing.T) {
 			})
 		})
 	}
+}
+
+// No later write shows that the fault has ended.
+func TestReplicate_OneTimeoutSuspendsNobody(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newOnePartition(t)
+		c.copyTime.Store(int64(100 * time.Millisecond))
+		wantOnlyOutcome(t, c.write(t.Context(), takes(time.Hour), takes(time.Hour)), clusterkit.ErrUnknown)
+		time.Sleep(20 * time.Second) // A suspension would be in force by now.
+		if problems := c.primary.Health().Problems; len(problems) > 0 {
+			t.Errorf("got the problems %+v, want none", problems)
+		}
+	})
 }
 
 func TestReady_WaitsForReplicasThatAreOut(t *testing.T) {

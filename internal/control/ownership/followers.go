@@ -89,11 +89,10 @@ func (f *follower) recordStored(now time.Time, wasLate bool) {
 	}
 }
 
-// recordRefusal records that the follower has missed a write that needed it for the minimum. The time for which that
-// write has waited counts towards minRefusalSpan, so a single timeout is a problem.
-func (f *follower) recordRefusal(now time.Time, waited, memory time.Duration) {
-	if began := now.Add(-waited); !now.Before(f.refusalsEnd) || began.Before(f.firstRefusal) {
-		f.firstRefusal = began
+// recordRefusal records that the follower has missed a write that needed it for the minimum.
+func (f *follower) recordRefusal(now time.Time, memory time.Duration) {
+	if !now.Before(f.refusalsEnd) {
+		f.firstRefusal = now
 	}
 	f.lastRefusal, f.refusalsEnd = now, now.Add(memory)
 }

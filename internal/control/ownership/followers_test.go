@@ -55,7 +55,7 @@ func TestFollower_SuccessesDoNotHideFailingWrites(t *testing.T) {
 	f, now := new(follower), time.Unix(0, 0)
 	for range 3 {
 		now = now.Add(time.Second)
-		f.recordRefusal(now, 0, refusalMemory)
+		f.recordRefusal(now, refusalMemory)
 		f.recordStored(now, false)
 	}
 	if !f.keepsFailingWrites(now) || f.keepsFailingWrites(now.Add(recoveryTime)) {

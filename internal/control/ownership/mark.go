@@ -59,7 +59,7 @@ func (m *Manager) takeOut(ctx context.Context, token Token, missed *topology.Rep
 			return false, nil
 		}
 		if n := t.Node(missed.Node); n.Electable() { // Otherwise the cause is known.
-			m.followers.update(n, func(f *follower) { f.recordRefusal(time.Now(), 0, memory) })
+			m.followers.update(n, func(f *follower) { f.recordRefusal(time.Now(), memory) })
 		}
 		return true, fmt.Errorf("%w: %s has missed a write, but %s needs it for its %d in-sync replicas: "+
 			"send the write again", topology.ErrUnavailable, missed.Node, p.ID, t.MinInSyncReplicas(p))

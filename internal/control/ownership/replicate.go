@@ -59,9 +59,9 @@ type replication struct {
 	partition *topology.Partition
 	started   time.Time
 
-	pending []string     // the receivers that the write waits for
-	stored  []string     // the in-sync followers that have the change
-	failed  []sendResult // of the receivers that have not confirmed it
+	pending []string // the receivers that the write waits for
+	stored  []string // the in-sync followers that have the change
+	failed  []string // the receivers that have not confirmed it
 	// usual is how long it took until the write could do without the pending receivers, or 0 if it cannot yet.
 	usual time.Duration
 	err   error // of the first receiver that lacks the change and is not out
@@ -106,9 +106,9 @@ func (r *replication) run(ctx context.Context, send SendFunc) error {
 	}
 	if !r.hasMinimum() && !errors.Is(r.err, topology.ErrNotPrimary) {
 		// The write needed each of them. Chance decides which are out now, and a fast copy brings those back.
-		for _, result := range r.failed {
-			r.manager.followers.update(r.view.topology.Node(result.nodeID), func(f *follower) {
-				f.recordRefusal(time.Now(), result.taken, refusalMemory)
+		for _, id := range r.failed {
+			r.manager.followers.update(r.view.topology.Node(id), func(f *follower) {
+				f.recordRefusal(time.Now(), refusalMemory)
 			})
 		}
 	}
@@ -138,7 +138,7 @@ func (r *replication) finish(ctx context.Context, result sendResult) {
 	r.pending = slices.Delete(r.pending, i, i+1)
 	wasLate := r.usual > 0 && isLate(result.taken, r.usual, m.config.SlowThreshold)
 	if result.err != nil {
-		r.failed = append(r.failed, result)
+		r.failed = append(r.failed, result.nodeID)
 		if wasLate { // No copy excuses a wait that was in vain.
 			m.followers.update(t.Node(result.nodeID), func(f *follower) { f.charge(time.Now(), result.taken, false) })
 		}
