@@ -236,7 +236,7 @@ func TestReplicate_FastCopiesDoNotHideAnIsolatedPrimary(t *testing.T) {
 }
 
 // No later write shows that the fault has ended.
-func TestReplicate_OneTimeoutSuspendsNobody(t *testing.T) {
+func TestReplicate_OneTimeoutSuspendsNoNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newOnePartition(t)
 		c.copyTime.Store(int64(100 * time.Millisecond))
