@@ -248,7 +248,6 @@ func TestCopyLimits_GrowPerNode(t *testing.T) {
 			sim.converge()
 			sim.join(4)
 			sim.plan()
-			sim.advance(joinQuietPeriod)
 			for i, want := range tc.want {
 				for out := sim.plan(); len(out.Commands) > 0; out = sim.plan() {
 					sim.apply(out.Commands...)
@@ -299,11 +298,12 @@ func TestCopyLimits_StayLowForSlowCopies(t *testing.T) {
 				for out := sim.plan(); len(out.Commands) > 0; out = sim.plan() {
 					sim.apply(out.Commands...)
 				}
-				copying := 0
+				copying, bySource := 0, make(map[string]int)
 				for _, p := range sim.topo.Partitions {
 					for _, r := range p.Replicas {
 						if r.State == topology.ReplicaLearner {
-							copying++
+							bySource[p.Primary]++
+							copying = max(copying, bySource[p.Primary])
 						}
 					}
 				}

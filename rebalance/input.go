@@ -10,15 +10,6 @@ import (
 )
 
 const (
-	// Replicas move to new nodes only after no node has joined for joinQuietPeriod, so that several joins
-	// cause one round of moves. maxJoinDelay bounds the total wait.
-	joinQuietPeriod = 2 * time.Second
-	maxJoinDelay    = 10 * time.Second
-	// A cluster is forming if all its nodes became active within formationPeriod. It then holds little data,
-	// so needless moves are cheap, and the quiet period is only formingQuietPeriod for each new node. A larger
-	// group of nodes takes longer to start.
-	formationPeriod    = 10 * time.Second
-	formingQuietPeriod = 50 * time.Millisecond
 	// promotionDelay is how long an offline partition waits for a replica with newer data to return, before the
 	// planner promotes the newest one that runs.
 	promotionDelay = 2 * time.Second
@@ -58,8 +49,8 @@ type Input struct {
 	Leases map[Incarnation]Lease
 	// Load is the measured load of the partitions, or nil until the leader has a first estimate.
 	Load *load.Estimate
-	// SkipJoinDelay disables the wait for more nodes to join.
-	SkipJoinDelay bool
+	// SkipDelays ends the waits of balancing: after a failure, in a series of joins, and for declarations.
+	SkipDelays bool
 	// Applied is a version that every active node is known to have applied.
 	Applied uint64
 	// Settings are the effective settings. A zero field selects its default.
@@ -116,8 +107,8 @@ type factKind uint8
 const (
 	// factDown: the incarnation is committed as down.
 	factDown factKind = iota + 1
-	// factEmptyNode: the node is eligible for replicas but holds none. A node that lacks work may be meant to stay so.
-	factEmptyNode
+	// factJoined: the incarnation is active, and had no replicas when it joined other nodes that did.
+	factJoined
 	// factStage: the move with this Session is in this Stage.
 	factStage
 	// factActive: the incarnation is committed as active. Session is the log index of its activation.
@@ -250,8 +241,9 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		if n.RestartTTL > 0 {
 			record(restartFact(n))
 		}
-		if !holdsReplicas[n.ID] && n.Eligible() && n.Suspension.Fitness() == topology.Fit {
-			record(fact{Kind: factEmptyNode, Incarnation: incarnation})
+		joined := fact{Kind: factJoined, Incarnation: incarnation}
+		if _, hasJoined := m[joined]; hasJoined || (len(holdsReplicas) > 0 && !holdsReplicas[n.ID] && n.Eligible()) {
+			record(joined)
 		}
 	}
 	for f, since := range m {

@@ -39,7 +39,7 @@ func newLoadedCluster(t testing.TB, partitions, nodes int) *loadedCluster {
 func (c *loadedCluster) settle() {
 	c.countMoves(func() {
 		c.converge()
-		c.advance(maxJoinDelay)
+		c.advance(joinSeriesLimit)
 		c.converge()
 	})
 }

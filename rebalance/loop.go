@@ -52,11 +52,11 @@ type Loop struct {
 	plans      planCache
 	background sync.WaitGroup // goroutines started by confirmApplied
 
-	replan        chan struct{} // capacity 1; requests another reconciliation
-	skipJoinDelay atomic.Bool   // sets Input.SkipJoinDelay for the next reconciliation
-	applied       atomic.Uint64 // a version that every active node has confirmed
-	confirming    atomic.Bool   // a confirmation is in flight
-	advanced      atomic.Int64  // the sum of the arguments of Advance
+	replan     chan struct{} // capacity 1; requests another reconciliation
+	skipDelays atomic.Bool   // sets Input.SkipDelays for the next reconciliation
+	applied    atomic.Uint64 // a version that every active node has confirmed
+	confirming atomic.Bool   // a confirmation is in flight
+	advanced   atomic.Int64  // the sum of the arguments of Advance
 }
 
 // LoopConfig holds the dependencies of a Loop. All fields except Load and Settings are required.
@@ -122,24 +122,24 @@ func (l *Loop) Run(ctx context.Context) error {
 // reconcile plans and commits until there is nothing to do. It returns how long to sleep if no event
 // arrives.
 func (l *Loop) reconcile(ctx context.Context) time.Duration {
-	skipJoinDelay := false
+	skipDelays := false
 	for ctx.Err() == nil {
-		skipJoinDelay = l.skipJoinDelay.Swap(false) || skipJoinDelay
+		skipDelays = l.skipDelays.Swap(false) || skipDelays
 		t := l.config.Store.Topology()
 		members := l.config.Members()
 		now := time.Since(l.start) + time.Duration(l.advanced.Load())
 		l.memory = Observe(l.memory, t, now)
 		in := Input{
-			Topology:      t,
-			Members:       members,
-			Self:          l.config.Self,
-			Now:           now,
-			Memory:        l.memory,
-			Leases:        l.activeLeases(t),
-			SkipJoinDelay: skipJoinDelay,
-			Applied:       l.applied.Load(),
-			Settings:      t.Settings.Or(l.config.Settings),
-			Ideal:         l.owners.get,
+			Topology:   t,
+			Members:    members,
+			Self:       l.config.Self,
+			Now:        now,
+			Memory:     l.memory,
+			Leases:     l.activeLeases(t),
+			SkipDelays: skipDelays,
+			Applied:    l.applied.Load(),
+			Settings:   t.Settings.Or(l.config.Settings),
+			Ideal:      l.owners.get,
 		}
 		if l.config.Load != nil {
 			in.Load = l.config.Load()
@@ -160,8 +160,8 @@ func (l *Loop) reconcile(ctx context.Context) time.Duration {
 			return pollInterval
 		}
 		if !l.commit(ctx, out.Commands) {
-			if skipJoinDelay {
-				l.skipJoinDelay.Store(true)
+			if skipDelays {
+				l.skipDelays.Store(true)
 			}
 			return retryInterval
 		}
@@ -255,10 +255,9 @@ func (l *Loop) activeLeases(t *topology.Topology) map[Incarnation]Lease {
 	return out
 }
 
-// PlanNow triggers a reconciliation that does not wait for more nodes to join. It does not block and is safe
-// for concurrent use.
+// PlanNow triggers a reconciliation with Input.SkipDelays. It does not block and is safe for concurrent use.
 func (l *Loop) PlanNow() {
-	l.skipJoinDelay.Store(true)
+	l.skipDelays.Store(true)
 	wakeup.Signal(l.replan)
 }
 

@@ -178,30 +178,27 @@ func TestLoop_Converges(t *testing.T) {
 	})
 }
 
-func TestLoop_JoinDelayCanBeSkippedOnce(t *testing.T) {
+func TestLoop_DelaysCanBeSkippedOnce(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		fixture := newLoopFixture(32, 2)
+		roles := func(node int) int { return fsm.PrimaryCounts(fixture.Topology())[nodeID(node)] }
 		fixture.run(t, func() {
 			advanceClock(30 * time.Second)
 			fixture.update(func() { fixture.join(2) })
-			advanceClock(1900 * time.Millisecond)
-			if fixture.replicaCount(2) != 0 {
-				t.Fatal("replicas moved before the join delay expired")
-			}
-			advanceClock(time.Minute)
-			if held := fixture.replicaCount(2); held < 21 {
-				t.Fatalf("the third node holds %d replicas, want at least 21", held)
-			}
+			advanceClock(time.Second)
 			fixture.update(func() { fixture.join(3) })
+			if roles(2) == 0 || roles(3) != 0 {
+				t.Fatalf("two nodes of a series have %d and %d roles, want only the second to wait", roles(2), roles(3))
+			}
 			fixture.loop.PlanNow()
 			synctest.Wait()
-			if held := fixture.replicaCount(3); held != 16 {
-				t.Errorf("the fourth node holds %d replicas, want 16 without a delay", held)
+			if roles(3) != 8 {
+				t.Errorf("the fourth node has %d roles, want 8 without a delay", roles(3))
 			}
 			fixture.update(func() { fixture.join(4) })
-			if fixture.replicaCount(4) != 0 {
-				t.Error("the next join also skipped the join delay")
+			if roles(4) != 0 {
+				t.Error("the next join also skipped the delay")
 			}
 		})
 	})

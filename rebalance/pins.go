@@ -85,5 +85,5 @@ func planPinReturns(in *Input) []fsm.Command {
 			cmds = append(cmds, primaryMove(p, n.ID, topology.ReasonPin))
 		}
 	}
-	return cmds[:min(len(cmds), in.limits.cluster)]
+	return cmds[:min(len(cmds), in.limits.roleMoves)]
 }

@@ -32,7 +32,7 @@ func (c *planCache) plan(in Input) Output {
 func (c *planCache) isValid(in *Input) bool {
 	cached := &c.in
 	return len(c.out.Commands) == 0 && c.out.Wait == 0 && in.Now-cached.Now < planCacheTTL &&
-		in.Topology == cached.Topology && in.Applied == cached.Applied && in.SkipJoinDelay == cached.SkipJoinDelay &&
+		in.Topology == cached.Topology && in.Applied == cached.Applied && in.SkipDelays == cached.SkipDelays &&
 		slices.Equal(in.Members, cached.Members) && maps.Equal(in.Memory, cached.Memory) && isSteadyState(in.Memory) &&
 		(in.Load == cached.Load || !in.Topology.PrimariesFollowLoad && !in.mayRelieve()) &&
 		maps.EqualFunc(in.Leases, cached.Leases, func(a, b Lease) bool {
@@ -44,7 +44,7 @@ func (c *planCache) isValid(in *Input) bool {
 func isSteadyState(m Memory) bool {
 	for f := range m {
 		switch f.Kind {
-		case factLeading, factActive, factDeclared, factFastCopies, factCooldown, factPhase:
+		case factLeading, factActive, factJoined, factDeclared, factFastCopies, factCooldown, factPhase:
 		default:
 			return false
 		}

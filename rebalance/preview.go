@@ -24,10 +24,7 @@ const maxPreviewRounds = 64
 // Preview is pure and does not modify its arguments.
 func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settings) (topology.Preview, error) {
 	out := topology.Preview{Before: t.Public().Loads()}
-	settings = t.Settings.Or(settings)
-	settings.NodeCopies = len(t.Partitions)
-	settings.ClusterCopies = 100 // percent
-	run := &dryRun{topo: t, index: t.Version, settings: settings, memory: Memory{}}
+	run := &dryRun{topo: t, index: t.Version, settings: t.Settings.Or(settings), memory: Memory{}}
 	for _, n := range t.Nodes {
 		if n.State != topology.NodeActive {
 			run.memory[downFact(n)] = 0 // The node has been down for all of dryRunTime.
@@ -127,7 +124,8 @@ func (d *dryRun) applyScenario(s topology.Scenario) error {
 
 // planAndApply runs the planner once, applies its commands and returns the moves that it started.
 func (d *dryRun) planAndApply() []fsm.MoveStart {
-	out := Plan(d.input())
+	all := len(d.topo.Partitions)
+	out := planWithin(d.input(), copyLimits{cluster: all, perNode: all, roleMoves: all})
 	var moves []fsm.MoveStart
 	for _, c := range out.Commands {
 		if m, ok := c.(fsm.MoveStart); ok {
@@ -141,7 +139,7 @@ func (d *dryRun) planAndApply() []fsm.MoveStart {
 func (d *dryRun) input() Input {
 	return Input{
 		Topology: d.topo, Now: dryRunTime, Memory: d.memory, Settings: d.settings,
-		Applied: d.topo.Version, SkipJoinDelay: true, Ideal: d.owners.get, Load: new(load.Estimate),
+		Applied: d.topo.Version, SkipDelays: true, Ideal: d.owners.get, Load: new(load.Estimate),
 	}
 }
 

@@ -50,7 +50,7 @@ func recordCooldowns(previous, next Memory, t *topology.Topology, now time.Durat
 	}
 }
 
-// primaryBalancer plans the moves of primary roles. No copy or move may be in flight.
+// primaryBalancer plans the moves of primary roles.
 type primaryBalancer struct {
 	in *Input
 	// nodes has the nodes that problem refers to by index.
@@ -104,6 +104,7 @@ func mayTakeRole(r *topology.Replica, n *topology.Node) bool {
 }
 
 // plan returns the next commands. isPending is true if it cannot tell yet, because a new leader has no loads.
+// No copy or move may be in flight.
 func (b *primaryBalancer) plan() (cmds []fsm.Command, isPending bool) {
 	in, t := b.in, b.in.Topology
 	hasBeenIdle := in.Load != nil && in.Load.IdleFor >= idleTimeout
@@ -124,22 +125,31 @@ func (b *primaryBalancer) plan() (cmds []fsm.Command, isPending bool) {
 }
 
 // even returns the moves that even out the counts.
+func (b *primaryBalancer) even() []primaries.Move {
+	problem := b.problem
+	if b.in.Topology.PrimariesFollowLoad {
+		problem = b.in.restrict(problem, b.hasEnough())
+	}
+	return b.singletons.preserve(problem, func(p primaries.Problem) []primaries.Move {
+		return primaries.Even(p, b.in.limits.roleMoves)
+	})
+}
+
+// hasEnough returns a test for the nodes that get no roles just because they have few.
 //
 // While the primaries follow the load, only a node that has joined or returned takes roles. Such a node has none. Its
 // first ones start a rebalance, in which it gets more until it has its share of the roles or of the load. A node that
 // has few roles in a cluster at rest gets none: it may have one hot partition, whose load a new leader has not seen.
-func (b *primaryBalancer) even() []primaries.Move {
-	problem := b.problem
-	if t := b.in.Topology; t.PrimariesFollowLoad {
-		isUnsettled := t.Rebalance != nil && !t.Rebalance.Done && t.Rebalance.Trigger != topology.ReasonLoad
-		roles, loads := fsm.PrimaryCounts(t), primaries.Loads(b.withLoads(b.in.Load.Resized(len(t.Partitions)).Rates))
-		problem = b.in.restrict(problem, func(node int32) bool {
-			return roles[b.nodes[node].ID] > 0 && (!isUnsettled || loads[node].Ratio >= 1-primaries.Tolerance)
-		})
+func (b *primaryBalancer) hasEnough() func(node int32) bool {
+	t := b.in.Topology
+	if !t.PrimariesFollowLoad {
+		return func(int32) bool { return false }
 	}
-	return b.singletons.preserve(problem, func(p primaries.Problem) []primaries.Move {
-		return primaries.Even(p, b.in.limits.cluster)
-	})
+	isUnsettled := t.Rebalance != nil && !t.Rebalance.Done && t.Rebalance.Trigger != topology.ReasonLoad
+	roles, loads := fsm.PrimaryCounts(t), primaries.Loads(b.withRates())
+	return func(node int32) bool {
+		return roles[b.nodes[node].ID] > 0 && (!isUnsettled || loads[node].Ratio >= 1-primaries.Tolerance)
+	}
 }
 
 // relieve returns the moves that take load from the nodes that have been busy with more than their share for most of
@@ -168,7 +178,7 @@ func (b *primaryBalancer) relieve() []primaries.Move {
 	problem := b.in.restrict(b.withLoads(estimate.Rates), func(k int32) bool { return recent[k].pressure() > ceiling })
 	isSustained := func(node int32) bool { return busyRounds[node] >= minBusyRounds }
 	return b.singletons.preserve(problem, func(p primaries.Problem) []primaries.Move {
-		return primaries.Relieve(p, isSustained, b.in.limits.cluster)
+		return primaries.Relieve(p, isSustained, b.in.limits.roleMoves)
 	})
 }
 
@@ -211,6 +221,11 @@ func (in *Input) restrict(problem primaries.Problem, isExcluded func(node int32)
 func (in *Input) mayRelieve() bool {
 	return in.Load != nil && in.Settings.BalanceBy != topology.BalanceByCount &&
 		len(in.Load.Recent) == load.RecentRounds && in.Load.IdleFor < load.RecentRounds*load.SampleInterval
+}
+
+// withRates returns a copy of the problem with the loads of Input.Load, which must not be nil.
+func (b *primaryBalancer) withRates() primaries.Problem {
+	return b.withLoads(b.in.Load.Resized(len(b.problem.Partitions)).Rates)
 }
 
 // withLoads returns a copy of the problem with the given load for each partition.

@@ -86,7 +86,7 @@ func (s *singletonSpread) candidatesAmong(p *topology.Partition, nodes []int32) 
 // plan returns the role moves that make the spread more even. No copy or move may be in flight.
 func (s *singletonSpread) plan() []fsm.Command {
 	var cmds []fsm.Command
-	for _, move := range primaries.Even(s.problem(), s.in.limits.cluster) {
+	for _, move := range primaries.Even(s.problem(), s.in.limits.roleMoves) {
 		cmds = append(cmds, primaryMove(s.homes[move.Partition], s.model.nodes[move.To].ID, topology.ReasonSingleton))
 	}
 	return cmds
@@ -95,6 +95,9 @@ func (s *singletonSpread) plan() []fsm.Command {
 // reserveReplicas finds the node that should run the singletons of each home, and pins a replica there in the model.
 // It uses the replicas that exist as far as they go, and only then asks for copies.
 func (s *singletonSpread) reserveReplicas() {
+	if len(s.homes) == 1 {
+		s.model.singletonHosts[s.homes[0].Index] = s.model.problem.Primary[s.homes[0].Index]
+	}
 	if len(s.homes) < 2 {
 		return
 	}
@@ -114,6 +117,7 @@ func (s *singletonSpread) reserveReplicas() {
 	}
 	for i, p := range s.homes {
 		home := problem.Partitions[i]
+		s.model.singletonHosts[p.Index] = home.Primary
 		if slices.Contains(holders[p.Index], home.Primary) || slices.Contains(home.Candidates, home.Primary) {
 			s.reserve(p, home.Primary)
 		}

@@ -23,7 +23,7 @@ func newSingletonCluster(t *testing.T, partitions, replicas, nodes, singletons, 
 	for i := 1; i < nodes; i++ {
 		sim.join(i)
 	}
-	sim.convergeAfterJoinDelay()
+	sim.convergeAfterDelays()
 	return sim
 }
 
@@ -76,7 +76,7 @@ func TestSingletons_SpreadThroughLossAndReturn(t *testing.T) {
 					sim.converge() // The clock stands still, so this does not wait for the node's replacement.
 					sim.checkSingletonsSpread("after the loss")
 					sim.join(lost)
-					sim.convergeAfterJoinDelay()
+					sim.convergeAfterDelays()
 					sim.checkSingletonsSpread("after the return")
 					preview, err := Preview(sim.topo, topology.Scenario{}, sim.settings)
 					if err != nil || len(preview.Moves) > 0 {
@@ -106,7 +106,7 @@ func TestSingletons_CopiesRespectTheZones(t *testing.T) {
 		for i := range 12 {
 			sim.editNode(i, func(n *topology.Node) { n.Zone = fmt.Sprint("zone-", i%2) })
 		}
-		sim.convergeAfterJoinDelay()
+		sim.convergeAfterDelays()
 		sim.checkSingletonsSpread("with zones")
 		for _, p := range sim.topo.Partitions {
 			zoneOf := func(replica int) string { return sim.topo.Node(p.Replicas[replica].Node).Zone }
@@ -142,7 +142,7 @@ func TestSingletons_AvoidANodeThatDoesNotDeclareThem(t *testing.T) {
 	sim := newSingletonCluster(t, 16, 3, 2, 6, 0)
 	sim.singletons = nil
 	sim.join(2)
-	sim.convergeAfterJoinDelay()
+	sim.convergeAfterDelays()
 	if got := sim.singletonsByNode(); !slices.Equal(got, []int{3, 3, 0}) {
 		t.Errorf("the nodes have %v singletons", got)
 	}
@@ -244,7 +244,7 @@ func TestSingletons_ConvergeWithMixedDeclarations(t *testing.T) {
 				h.join(1 + h.rng.IntN(h.nodes-1))
 				h.randomEvent()
 				h.convergeWithFaults()
-				h.advance(maxJoinDelay)
+				h.advance(joinSeriesLimit)
 				h.convergeWithFaults()
 			}
 		})

@@ -47,11 +47,11 @@ func (sim *simCluster) editNode(i int, edit func(*topology.Node)) {
 	sim.apply(fsm.RegisterNode{Node: n})
 }
 
-// convergeAfterJoinDelay also waits for the join delay, which starts whenever a node becomes empty.
-func (sim *simCluster) convergeAfterJoinDelay() {
+// convergeAfterDelays also lets the short waits of balancing pass.
+func (sim *simCluster) convergeAfterDelays() {
 	for range 3 {
 		sim.converge()
-		sim.advance(maxJoinDelay)
+		sim.advance(joinSeriesLimit)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestWatermarks_LargePartitionLeavesAndStaysAway(t *testing.T) {
 	sim.converge()
 	sim.join(3)
 	sim.memory = nil
-	sim.convergeAfterJoinDelay()
+	sim.convergeAfterDelays()
 	sim.checkHealthy(t, "after a restart and a change of leader")
 	p := sim.topo.Partitions[large]
 	if p.Replica(nodeID(3)) != nil || sim.copies != 2 {
@@ -130,7 +130,7 @@ func TestWatermarks_MissingReplicasMayReachTheHighWatermark(t *testing.T) {
 	sim := newDiskCluster(t, 2)
 	sim.join(2)
 	sim.setCapacity(2, 100)
-	sim.convergeAfterJoinDelay()
+	sim.convergeAfterDelays()
 	if got := sim.topo.DiskUsage()[nodeID(2)]; got != 90 || !sim.health().Has(public.ProblemNoRoom) {
 		t.Errorf("got %d bytes and %v, want 90 and a lack of room", got, sim.health())
 	}
@@ -200,13 +200,13 @@ func TestWatermarks_ConvergeWithRandomDisks(t *testing.T) {
 				sim.setCapacity(rng.IntN(nodes), 1+rng.Int64N(600))
 				sim.setSize(rng.IntN(16), rng.Int64N(2<<rng.IntN(9)))
 				sim.copies = 0
-				sim.convergeAfterJoinDelay()
+				sim.convergeAfterDelays()
 				if sim.copies > 16*3 || slices.ContainsFunc(sim.topo.Partitions, sim.topo.LacksReplica) {
 					t.Fatalf("a replica is missing, or %d copies exceed the number of replicas", sim.copies)
 				}
 				sim.memory = nil
 				sim.copies = 0
-				sim.convergeAfterJoinDelay()
+				sim.convergeAfterDelays()
 				if sim.copies > 0 {
 					t.Fatalf("a new leader starts %d copies", sim.copies)
 				}
@@ -239,7 +239,7 @@ func TestFullNode_ReplicaThatKeepsFillingTheDiskIsReplaced(t *testing.T) {
 		t.Fatalf("the replica was not replaced: %+v", p.Replicas)
 	}
 	report(topology.ImpairmentNone)
-	sim.convergeAfterJoinDelay()
+	sim.convergeAfterDelays()
 	sim.advance(time.Hour)
 	sim.converge()
 	sim.checkHealthy(t, "after the node has space again")

@@ -138,7 +138,6 @@ func TestStateless_FormationCopiesNothing(t *testing.T) {
 		sim.join(i + 1)
 	}
 	sim.plan()
-	sim.advance(joinQuietPeriod)
 	before := sim.index
 	sim.converge()
 	sim.checkHealthy(t, "thirty nodes")

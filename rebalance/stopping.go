@@ -11,7 +11,7 @@ import (
 // Healing restores the other replicas later.
 //
 // The nodes will exit at a deadline that the cluster cannot extend. These copies therefore precede all others, and
-// wait neither for more nodes to join nor for the end of a pause. Only the limits of the nodes apply to them.
+// do not wait for the end of a pause. Only the limits of the nodes apply to them.
 func planHandoverCopies(in *Input) []fsm.Command {
 	t := in.Topology
 	var waiting []*topology.Partition

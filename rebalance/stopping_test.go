@@ -40,8 +40,7 @@ func (sim *simCluster) failTogether(reason topology.DownReason, nodes ...int) {
 	sim.apply(failures)
 }
 
-// In each case, nodes 0 to 2 have all the data, and nodes 3 to 5 have just joined. The clock stands still, so the
-// planner is still waiting for more nodes.
+// In each case, nodes 0 to 2 have all the data, and nodes 3 to 5 have just joined.
 func TestStop_CopiesOnlyPartitionsThatWouldStopToo(t *testing.T) {
 	t.Parallel()
 	const all = 12 // partitions
@@ -85,9 +84,9 @@ func TestStop_CopiesOnlyPartitionsThatWouldStopToo(t *testing.T) {
 			sim.copies = 0
 			sim.converge()
 
-			// Healing may add replicas once the data is safe. It does not count.
-			if test.copies == 0 && sim.copies != 0 || sim.copies < test.copies {
-				t.Errorf("got %d copies, want %d", sim.copies, test.copies)
+			// Healing and balancing copy too, but the stop does not wait for them.
+			if test.copies == 0 && sim.stopCopies != 0 || sim.copies < test.copies {
+				t.Errorf("got %d copies, %d of them for the stop, want %d", sim.copies, sim.stopCopies, test.copies)
 			}
 			sim.failTogether(topology.DownStopped, test.stopping...)
 			for _, p := range sim.topo.Partitions {

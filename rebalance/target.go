@@ -1,9 +1,7 @@
 package rebalance
 
 import (
-	"cmp"
 	"slices"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
@@ -24,6 +22,8 @@ type placementModel struct {
 	// manualPins has the nodes that an operator has pinned, for each partition with pins. problem.Pinned also has
 	// those that the planner adds.
 	manualPins [][]int32
+	// singletonHosts has the node that should be the primary of each partition that runs singletons.
+	singletonHosts map[int]int32
 }
 
 // mayKeepReplicas reports whether a node is active and not draining, or is down but expected to return.
@@ -39,6 +39,7 @@ func mayKeepReplicas(in *Input, n *topology.Node) bool {
 func newPlacementModel(in *Input) *placementModel {
 	t := in.Topology
 	m := &placementModel{index: make(map[string]int32), usage: t.DiskUsage(), topo: t}
+	m.singletonHosts = make(map[int]int32)
 	slow, backoffs := slowNodes(in), backoffsIn(in.Memory)
 	for _, n := range t.Nodes {
 		if !mayKeepReplicas(in, n) {
@@ -225,17 +226,7 @@ func planInitialPlacement(in *Input) []fsm.Command {
 func planNewMoves(in *Input, out *Output) []fsm.Command {
 	cmds := append(planHandovers(in), planHandoverCopies(in)...)
 	pause := in.Topology.Pause
-	if pause != nil && pause.Reason != topology.PauseMassFailure {
-		return cmds
-	}
-	joinWait := joinDelay(in)
-	out.replanAfter(joinWait)
-	if len(cmds) > 0 {
-		return cmds
-	}
-	// While nodes are joining, only a drain may proceed, and urgent healing.
-	mayDrain := pause == nil && slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)
-	if joinWait > 0 && !mayDrain && len(in.urgent) == 0 {
+	if len(cmds) > 0 || (pause != nil && pause.Reason != topology.PauseMassFailure) {
 		return cmds
 	}
 	for _, n := range in.Topology.Nodes {
@@ -249,18 +240,19 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	}
 	model.setIdealOwners(in)
 	newSingletonSpread(in, model).reserveReplicas()
+	earlyMoves := planRelief(in, model)
 	target := model.solve()
 	out.Conflicts = target.Conflicts
 	s := newScheduler(in, model, target.Replicas)
+	if s.expectsJoin = in.expectsJoin(out); !s.expectsJoin && !in.isQuietAfterFailure(out) {
+		s.earlyMoves = earlyMoves
+	}
 	s.healUrgent(urgentForWrites)
 	if len(s.cmds) == 0 {
 		s.healUrgent(urgentForNewcomer)
 	}
 	switch {
 	case len(s.cmds) > 0:
-	case joinWait > 0 && mayDrain: // A drain needs its copies regardless of which nodes join.
-		s.drain()
-	case joinWait > 0:
 	case pause != nil: // After a mass failure, heal only partitions with a single live replica.
 		s.heal(1)
 	default:
@@ -288,8 +280,11 @@ func (s *scheduler) planByPriority(out *Output) []fsm.Command {
 	if len(s.cmds) == 0 {
 		s.leaveUnsuitableNodes()
 	}
-	// Balance primaries only after all replicas are in place, or they might have to move twice.
-	if pending || len(s.cmds) > 0 || s.allCopies.total > 0 || slices.ContainsFunc(s.topo.Partitions, hasMove) {
+	if len(s.cmds) == 0 && (pending || s.allCopies.total > 0) {
+		return s.followCopies()
+	}
+	// The steps below need all replicas and roles in place, or a role might have to move twice.
+	if len(s.cmds) > 0 || s.expectsJoin || slices.ContainsFunc(s.topo.Partitions, hasMove) {
 		return s.cmds
 	}
 	if returns := planPinReturns(s.in); len(returns) > 0 {
@@ -316,42 +311,3 @@ func finishRebalance(t *topology.Topology) []fsm.Command {
 	}
 	return []fsm.Command{fsm.EndRebalance{Session: t.Rebalance.Session}}
 }
-
-// joinDelay returns how much longer to wait for more nodes to join before moving replicas to new nodes.
-// It returns 0 if no node is new, the wait is over, or SkipJoinDelay is set.
-func joinDelay(in *Input) time.Duration {
-	var ages []time.Duration
-	for f := range in.Memory {
-		if f.Kind == factEmptyNode {
-			ages = append(ages, in.age(f))
-		}
-	}
-	if len(ages) == 0 || in.SkipJoinDelay {
-		return 0
-	}
-	quietPeriod := joinQuietPeriod
-	if isForming(in) {
-		quietPeriod = min(quietPeriod, time.Duration(len(ages)+1)*formingQuietPeriod)
-	}
-	return max(0, min(quietPeriod-slices.Min(ages), maxJoinDelay-slices.Max(ages)))
-}
-
-// isForming reports whether all nodes became active within formationPeriod, and gossip knows no node that has yet
-// to register. It compares wall-clock times, so a wrong clock can change the number of moves, but nothing else.
-func isForming(in *Input) bool {
-	t := in.Topology
-	first, last := slices.MinFunc(t.Nodes, bySince), slices.MaxFunc(t.Nodes, bySince)
-	isRegistering := func(m fsm.Member) bool { return m.State == fsm.MemberAlive && t.NodeByUUID(m.UUID) == nil }
-	return last.Since-first.Since < formationPeriod.Milliseconds() && !slices.ContainsFunc(in.Members, isRegistering)
-}
-
-// hasInitialNewcomer reports whether a node that became active within formationPeriod of the first is still waiting
-// for its replicas. Unlike isForming, it stays true while a large cluster takes longer than that to start.
-func hasInitialNewcomer(t *topology.Topology) bool {
-	first := slices.MinFunc(t.Nodes, bySince)
-	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
-		return isNewcomer(n) && n.Since-first.Since < formationPeriod.Milliseconds()
-	})
-}
-
-func bySince(a, b *topology.Node) int { return cmp.Compare(a.Since, b.Since) }

@@ -8,7 +8,7 @@ import (
 
 // urgency is the reason why a partition heals immediately.
 //
-// Healing usually waits for HealAfter and for more nodes to join, because a node that returns is cheaper than a copy.
+// Healing usually waits for HealAfter, because a node that returns is cheaper than a copy.
 // That is the wrong choice if writes or a rollout are waiting for the copy.
 type urgency uint8
 
@@ -22,19 +22,17 @@ const (
 	urgentForWrites
 )
 
-// findUrgent returns the urgent partitions by index. Those of a forming cluster have lost nothing and only have yet to
-// get their replicas, so such a cluster still batches its joins.
+// findUrgent returns the urgent partitions by index.
 func findUrgent(in *Input) map[int]urgency {
 	t := in.Topology
 	hasNewcomer, hasStores := slices.ContainsFunc(t.Nodes, isNewcomer), t.HasStores()
 	if in.Settings.HealAfter < 0 || (!hasNewcomer && !hasStores) {
 		return nil
 	}
-	forming := hasInitialNewcomer(t)
 	urgent := make(map[int]urgency)
 	for _, p := range t.Partitions {
 		switch {
-		case p.Primary == "" || (forming && !isLosingReplica(t, p)):
+		case p.Primary == "":
 		case hasStores && refusesWrites(t, p):
 			urgent[p.Index] = urgentForWrites
 		case hasNewcomer && t.LacksSpareCopy(p):

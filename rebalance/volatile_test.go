@@ -78,7 +78,7 @@ func TestVolatile_NewerGossipOverridesTheDownReason(t *testing.T) {
 		sim.apply(fsm.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: 1, Reason: test.reason})
 		test.member.UUID = n.UUID
 		sim.members[n.UUID] = test.member
-		sim.convergeAfterJoinDelay()
+		sim.convergeAfterDelays()
 		if got := int(sim.topo.Partitions[0].Losses); got != test.losses {
 			t.Errorf("%s: got %d losses, want %d", name, got, test.losses)
 		}
@@ -89,7 +89,7 @@ func TestVolatile_LostPartitionTakesNoSpace(t *testing.T) {
 	t.Parallel()
 	sim := newVolatileCluster(t)
 	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
-	sim.convergeAfterJoinDelay()
+	sim.convergeAfterDelays()
 	if p := sim.topo.Partitions[0]; p.Primary == "" || sim.topo.SizeOf(p) != 0 {
 		t.Errorf("got primary %q and %d bytes, want an empty partition", p.Primary, sim.topo.SizeOf(p))
 	}

@@ -30,7 +30,7 @@ func declaredFact(n *topology.Node) fact {
 
 // awaitsDeclarations reports whether the nodes differ in their suitability, and may be about to declare more.
 func (s *scheduler) awaitsDeclarations(out *Output) bool {
-	if s.in.SkipJoinDelay || !s.topo.HasShortfall() {
+	if s.in.SkipDelays || !s.topo.HasShortfall() {
 		return false
 	}
 	return slices.ContainsFunc(s.model.nodes, func(n *topology.Node) bool {
@@ -49,12 +49,7 @@ func (s *scheduler) leaveUnsuitableNodes() {
 	for _, d := range s.diffs {
 		leaving[d.Index] = d.drop
 	}
-	budget := s.in.limits.cluster
-	for _, p := range s.topo.Partitions {
-		if p.Move != nil && p.Move.Reason == topology.ReasonWork {
-			budget--
-		}
-	}
+	budget := s.roleBudget(topology.ReasonWork)
 	roles := fsm.PrimaryCounts(s.topo)
 	for _, p := range s.topo.Partitions {
 		if budget <= 0 || p.Move != nil || p.Primary == "" || hasPinnedPrimary(p) {

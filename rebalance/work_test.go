@@ -34,7 +34,7 @@ func (sim *simCluster) declare(i int, workloads ...topology.Workload) {
 func (sim *simCluster) settle() {
 	sim.t.Helper()
 	sim.converge()
-	sim.advance(maxJoinDelay)
+	sim.advance(joinSeriesLimit)
 	sim.converge()
 }
 

@@ -50,7 +50,8 @@ type Settings struct {
 	// multiplies the default of its sender by the replication factor.
 	NodeCopies int `json:",omitempty"`
 	// ClusterCopies is the percentage of all partitions that can be copied concurrently. At least one copy is always
-	// allowed. The default is 10, and the planner raises it in the same way as for NodeCopies.
+	// allowed. The default is 100, because NodeCopies already protects each node. Lower it if many nodes share a thin
+	// link, such as one between zones.
 	ClusterCopies int `json:",omitempty"`
 	// MaxVoters is the maximum number of Raft voters. It must be odd and at most 9. The default is 5.
 	MaxVoters int `json:",omitempty"`
@@ -97,7 +98,7 @@ func (s Settings) Or(other Settings) Settings {
 // WithDefaults returns s with each unset field, except ReplicationFactor and MinInSyncReplicas, set to its default.
 func (s Settings) WithDefaults() Settings {
 	return s.Or(Settings{
-		HealAfter: time.Minute, CopyTimeout: 2 * time.Hour, NodeCopies: 2, ClusterCopies: 10, MaxVoters: 5,
+		HealAfter: time.Minute, CopyTimeout: 2 * time.Hour, NodeCopies: 2, ClusterCopies: 100, MaxVoters: 5,
 		BalanceBy: BalanceByLoad,
 	})
 }

@@ -19,7 +19,7 @@ type settingsCmd struct {
 	HealAfter     time.Duration `placeholder:"60s" help:"How long a node may be down before its replicas are reassigned. -1s disables reassignment."`
 	CopyTimeout   time.Duration `placeholder:"2h" help:"How long copying one partition may take before another node is chosen."`
 	NodeCopies    int           `placeholder:"2" help:"Number of partition copies that a node may receive, and may serve, concurrently."`
-	ClusterCopies int           `placeholder:"10" help:"Percentage of all partitions that may be copied concurrently."`
+	ClusterCopies int           `placeholder:"100" help:"Percentage of partitions that may be copied concurrently."`
 	MaxVoters     int           `placeholder:"5" help:"Maximum number of Raft voters. Must be odd."`
 	BalanceBy     string        `placeholder:"load" help:"What to even out when primary roles move: load or count."`
 

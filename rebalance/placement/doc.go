@@ -32,7 +32,7 @@
 //  3. fill assigns missing slots, starting with the partitions that miss the most. It prefers the
 //     ideal owner, and otherwise takes the least loaded node that fits.
 //  4. shed moves slots off nodes above their quota, and pull moves slots to nodes below it. Both move
-//     the replicas of primaries last.
+//     the replicas of primaries last. Steps 3 and 4 begin with the copies in Problem.Preferred.
 //  5. augment applies a sequence of moves (an augmenting path) where no single move fits.
 //  6. reduceImbalance moves the remaining nodes as close to their quota as possible.
 //

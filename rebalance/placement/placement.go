@@ -46,6 +46,17 @@ type Problem struct {
 	// Ideal is the node that the consistent hash ring prefers for each partition, or -1. The solver tries
 	// that node first when it assigns a missing replica. Nil means no preference.
 	Ideal []int32
+	// Preferred lists copies to make rather than others, the most wanted first. It only chooses among the copies that
+	// the quotas need, and causes none.
+	Preferred []Copy
+}
+
+// Copy is a replica of a partition on a node that does not hold it yet.
+type Copy struct {
+	// Partition is an index into Problem.Replicas.
+	Partition int
+	// To is an index into Problem.Nodes.
+	To int32
 }
 
 // Placement is the solver's result. The caller owns it.

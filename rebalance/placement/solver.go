@@ -97,6 +97,7 @@ func (s *solver) solve() {
 
 // balance assigns the missing slots and brings every node within its quota, as far as possible.
 func (s *solver) balance() {
+	s.copyPreferred(func(q quota) int32 { return q.hi })
 	s.fill()
 	if s.hasFreeMoves {
 		s.augment(s.overloadGoal(), 0)
@@ -108,6 +109,7 @@ func (s *solver) balance() {
 		// Try zero-cost fixes first: redirect planned copies to underloaded nodes, or restore trimmed replicas.
 		s.augment(s.underloadGoal(), 0)
 	}
+	s.copyPreferred(func(q quota) int32 { return q.lo })
 	s.pull()
 	s.augment(s.underloadGoal(), anyCost)
 	s.reduceImbalance()

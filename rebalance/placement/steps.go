@@ -28,6 +28,29 @@ func (s *solver) fill() {
 	}
 }
 
+// copyPreferred makes each copy of Problem.Preferred whose target is below the given bound of its quota. It uses a
+// missing slot, or else that of the holder furthest above the bound, and the primary's last.
+func (s *solver) copyPreferred(bound func(quota) int32) {
+	excess := func(n int32) int32 { return s.load[n] - bound(s.quota[n]) }
+	for _, c := range s.Preferred {
+		p, from, to := toInt32(c.Partition), int32(-1), s.rank[c.To]
+		primary := s.rankForPartition(s.Primary, p)
+		for _, n := range s.holders(p) {
+			isBetter := from < 0 || from == primary || (n != primary && excess(n) > excess(from))
+			if isBetter && excess(n) > 0 && s.fits(p, to, n) {
+				from = n
+			}
+		}
+		switch {
+		case excess(to) >= 0:
+		case s.count[p] < s.want[p] && s.fits(p, to, -1):
+			s.add(p, to)
+		case from >= 0 && !s.hasFreeMoves: // Keeping a trimmed replica may be cheaper.
+			s.move(p, from, to)
+		}
+	}
+}
+
 // shed moves slots from nodes above their maximum to the least loaded nodes that fit. It moves primaries
 // last.
 func (s *solver) shed() {

@@ -49,7 +49,8 @@ type exit struct {
 	partitions []int32
 }
 
-func newBalancer(p Problem) *balancer {
+// newBalancer returns a balancer in which the given nodes have a share even if they are no candidates.
+func newBalancer(p Problem, futureCandidates ...int32) *balancer {
 	nodes := len(p.Weights)
 	b := &balancer{
 		partitions: p.Partitions, weight: make([]float64, nodes), load: make([]float64, nodes),
@@ -69,6 +70,9 @@ func newBalancer(p Problem) *balancer {
 		for _, node := range partition.Candidates {
 			b.weight[node] = float64(p.Weights[node])
 		}
+	}
+	for _, node := range futureCandidates {
+		b.weight[node] = float64(p.Weights[node])
 	}
 	for _, weight := range b.weight {
 		b.totalWeight += weight

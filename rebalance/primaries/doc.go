@@ -11,6 +11,8 @@
 //	[Even]     no chain makes the nodes more equal       for counts, which are exact
 //	[Relieve]  no node is far above its share            for measured loads, which are noisy
 //
+// [Early] makes single moves while replicas are still being copied, and says which copies would allow more.
+//
 // A node's level is its load divided by its weight. Each chain lowers the level of its first node, and raises no other
 // node to the level that the first one had. So the highest level never rises, and repeated balancing of the same loads
 // ends.
