@@ -138,7 +138,3 @@ linters:
       - linters: [forbidigo]
         text: "wall-timestamp:"
         path: ^rebalance/housekeeping\.go
-      # The planner decides whether the cluster is still forming. An error here only changes how long it waits for more nodes.
-      - linters: [forbidigo]
-        text: "wall-timestamp:"
-        path: ^rebalance/target\.go

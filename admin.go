@@ -150,8 +150,9 @@ func (a Admin) ResumeRebalancing(ctx context.Context) error {
 	return a.operator.Operate(ctx, fsm.ResumeMoves{})
 }
 
-// Rebalance makes the leader plan moves immediately, instead of waiting for more nodes to join.
-// The leader rebalances automatically, so this call only skips that delay.
+// Rebalance makes the leader plan moves immediately, although it would rather wait: primary roles rest for a few
+// seconds while nodes join one after the other, and for a minute after a node with jobs or routes has failed.
+// The leader rebalances automatically, so this call only skips such delays.
 func (a Admin) Rebalance(ctx context.Context) error {
 	return a.operator.Operate(ctx)
 }

@@ -89,7 +89,7 @@ func (c *Cluster[A]) checkHealth(ctx context.Context) error {
 	}
 	// The plan assumes that the nodes that are down do not return, so it would copy their replicas.
 	if len(plan.Moves) > 0 && len(nodes) == len(t.Nodes) {
-		// Rebalance ends the wait for more nodes to join.
+		// Rebalance ends the short waits of the planner.
 		return errors.Join(fmt.Errorf("%d moves remain", len(plan.Moves)), admin.Rebalance(ctx))
 	}
 	expired, cancel := context.WithCancel(ctx)

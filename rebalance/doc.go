@@ -34,8 +34,9 @@
 //	urgent        copy partitions that refuse writes, or that keep a new node from being ready; throttled separately
 //	healing       restore the replica count, least replicated partition first; throttled
 //	drain         move replicas off draining nodes; throttled
-//	balance       even out replicas; throttled, and delayed to batch joins
+//	balance       even out replicas; throttled
 //	work          move primaries to replicas that declare their singleton, or that are not suspended
+//	relief        while copies remain, give primary roles to the nodes below their share; see relief.go
 //	pins          return primary roles to the nodes on which an operator has pinned them
 //	singletons    even out the singletons, by moving the primary roles of their home partitions
 //	primaries     even out the load of the primaries, or their counts in an idle cluster; copies no data

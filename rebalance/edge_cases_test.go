@@ -72,24 +72,16 @@ func TestHandover_NoMovesWithoutEligibleNode(t *testing.T) {
 	}
 }
 
-// A rebalance includes primary balancing, which waits until a restarted node has caught up.
+// A rebalance includes primary balancing, which cannot end until a restarted node has caught up.
 func TestRebalance_WaitsForCatchUp(t *testing.T) {
 	t.Parallel()
-	sim := newBalancedCluster(t, 12, 2, 3)
-	sim.join(3)
-	sim.plan()
-	sim.advance(3 * time.Second)
-	for range 1000 {
-		out := sim.plan()
-		if m := startedMoves(out); len(m) > 0 && m[0].RoleOnly {
-			break
-		}
-		sim.apply(out.Commands...)
-		sim.ackHooks()
-	}
-	sim.join(1) // restarts just before primaries are balanced, so its replicas must catch up
-	if out := sim.plan(); len(out.Commands) != 0 {
-		t.Errorf("got %+v while a node catches up, want no commands", out.Commands)
+	sim := newScaleOut(newBalancedCluster(t, 12, 2, 3), 1)
+	sim.endCopiesUntil(func() bool { return sim.ended == 5 })
+	sim.ackHooks() // the sixth and last copy
+	sim.join(1)    // a restart, after which the node's replicas must catch up
+	sim.runUntilOnlyCopiesRemain()
+	if r := sim.topo.Rebalance; r.Done {
+		t.Errorf("rebalance = %+v while a node catches up", r)
 	}
 	sim.converge()
 	if r := sim.topo.Rebalance; !r.Done {

@@ -35,7 +35,7 @@ func newLoadedCluster(t testing.TB, partitions, nodes int) *loadedCluster {
 	return c
 }
 
-// settle lets the planner finish its work, including that which waits for more nodes to join.
+// settle lets the planner finish its work, including that which waits for the end of a series of joins.
 func (c *loadedCluster) settle() {
 	c.countMoves(func() {
 		c.converge()

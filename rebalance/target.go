@@ -221,8 +221,8 @@ func planInitialPlacement(in *Input) []fsm.Command {
 }
 
 // planNewMoves starts moves toward the target placement, in this order: handovers, urgent healing, other healing,
-// freeing disks, draining, replica balancing, following the work and primary balancing. When nothing is left to do,
-// it marks the rebalance complete.
+// freeing disks, draining, replica balancing, following the work, relief and primary balancing. When nothing is left
+// to do, it marks the rebalance complete.
 func planNewMoves(in *Input, out *Output) []fsm.Command {
 	cmds := append(planHandovers(in), planHandoverCopies(in)...)
 	pause := in.Topology.Pause

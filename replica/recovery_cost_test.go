@@ -23,7 +23,7 @@ func runRecovery(t *testing.T, nodes, partitions, valueBytes int, test func(l *r
 	adjust := func(o *clusterkit.Options) { o.Config.PartitionCount = partitions }
 	setup := func(node *clusterkit.ClusterKit) *Table[[]byte] { return New[[]byte](node, "data", Options{}) }
 	runLabWith(t, nodes, false, adjust, setup, func(l *recoveryLab) {
-		time.Sleep(15 * time.Second) // A cluster that is still forming takes shortcuts.
+		time.Sleep(15 * time.Second) // The fast copies of a new cluster raise its limits for a while.
 		l.Healthy()
 		const writers = 100
 		var group sync.WaitGroup

@@ -43,7 +43,7 @@ type Operator struct {
 
 // Operate commits the commands as one entry, and waits until this node has applied it. It returns
 // the error of the first rejected command. A command that changes nothing is not an error.
-// Without commands, Operate makes the leader plan immediately instead of waiting for more nodes to join.
+// Without commands, Operate makes the leader plan immediately with rebalance.Input.SkipDelays.
 func (o *Operator) Operate(ctx context.Context, cmds ...fsm.Command) error {
 	for _, cmd := range cmds {
 		// Validate data here, because an oversized value could not even be sent to the leader.

@@ -24,3 +24,18 @@ func ExampleRelieve() {
 	// 1.5
 	// [{Partition:1 To:2}]
 }
+
+// Nodes 0 and 1 have three roles each, and node 2 has just finished its first copy, of partition 4.
+func ExampleEarly() {
+	old, all := []int32{0, 1}, []int32{0, 1, 2}
+	problem := primaries.Problem{Weights: []int{1, 1, 1}}
+	for _, primary := range []int32{0, 0, 0, 1, 1, 1} {
+		problem.Partitions = append(problem.Partitions, primaries.Partition{Primary: primary, Candidates: old, Load: 1})
+	}
+	problem.Partitions[4].Candidates = all
+	now, afterCopy := primaries.Early(primaries.Unfinished{Problem: problem, IsCopying: make([]bool, 6), Takers: all})
+	fmt.Printf("%+v\n%+v\n", now, afterCopy)
+	// Output:
+	// [{Partition:4 To:2}]
+	// [{Partition:0 To:2}]
+}

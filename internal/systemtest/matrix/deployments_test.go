@@ -18,6 +18,7 @@ var deployments = []event{
 	{name: "blue-green", shortSize: 2, play: blueGreen},
 	{name: "stop-copies", shortSize: 3, play: stopCopies},
 	{name: "scale-out", shortSize: 2, play: scaleOut},
+	{name: "kill-new-primary", shortSize: 3, needs: []requirement{spareVote}, play: killNewPrimary},
 	{name: "web-pods", shortSize: 2, play: webPodsComeAndGo},
 	{name: "most-stop-together", shortSize: 5, needs: []requirement{aMinority}, play: mostStopTogether},
 	{name: "all-stop-together", shortSize: 3, play: allStopTogether},
@@ -153,6 +154,29 @@ func scaleOut(w *world) {
 	}
 	w.expectSlowCopy()
 	w.leave(added...)
+}
+
+// killNewPrimary kills a new node as soon as it has a primary role, while its other copies are still running.
+func killNewPrimary(w *world) {
+	added := w.newNodes(1)[0]
+	w.start(added)
+	w.await("the new node has a role", time.Hour, func() error {
+		if counts := w.primaryCounts(); counts[nodeID(added)] == 0 {
+			return fmt.Errorf("the roles are %v", counts)
+		}
+		return nil
+	})
+	isCopying := func(p *clusterkit.Partition) bool { return p.Move != nil && !p.Move.RoleOnly }
+	w.expect(!w.feature.isStore() || slices.ContainsFunc(w.topology().Partitions, isCopying), "copies remain")
+	end := w.outage("the new primary is killed")
+	w.expectService() // Now it has acknowledged writes of its own.
+	w.kill(added)
+	w.expectFailover(added)
+	w.audit()
+	end()
+	w.start(added)
+	w.settle()
+	w.leave(added)
 }
 
 // webPodsComeAndGo adds as many nodes that neither own partitions nor vote as the cluster has nodes. They take calls,

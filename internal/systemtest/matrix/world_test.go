@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// clusterAge is how long a cluster runs before its first event. A younger one takes shortcuts: for example,
-	// it balances without waiting for more nodes.
+	// clusterAge is how long a cluster runs before its first event. A younger one is not typical: for example,
+	// its leader has no loads yet, and allows more copies because the first ones were fast.
 	clusterAge = 61 * time.Second
 	// zoneCount spreads five nodes over zones of two, two and one.
 	zoneCount = 3
