@@ -34,9 +34,7 @@ func TestPreferred_BreaksNoRuleAndMovesNothingAtRest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := withRandomPreferences(t, drawProblem(t))
 		got := placement.Replicas(p)
-		if !slices.ContainsFunc(p.Nodes, func(n placement.Node) bool { return n.Cordoned }) {
-			checkValid(t, p, got)
-		}
+		checkValidWithCordons(t, p, got)
 		p.Replicas, p.Preferred = got.Replicas, nil
 		if again := placement.Replicas(withRandomPreferences(t, p)); again.Copies > 0 {
 			t.Fatalf("the second run made %d copies: %+v", again.Copies, p)
