@@ -30,7 +30,7 @@ jepsen: bin/bench ## check histories under faults for linearizability, in 20 min
 kubernetes: ## test deploy/kubernetes on a real control plane; needs root, Docker, 15 minutes, and 30 more at first (KEEP=1)
 	@scripts/kubernetes.sh $(if $(KEEP),-keep)
 
-bench: bin/bench ## measure this machine in four minutes, and write bin/report.html (ARGS=-help lists more)
+bench: bin/bench ## measure this machine in five minutes, and write bin/report.html (ARGS=-help lists more)
 	@bin/bench $(ARGS)
 
 bench-peers: ## like bench, with etcd, dragonboat and Redis in the same report

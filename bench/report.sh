@@ -49,6 +49,8 @@ step failover $peers failover -keys 100000 -trials 5 -kinds kill-follower,kill-l
 	-system $leases,etcd-fastest,etcd
 step plots $peers run -system table,etcd -workload write -rate 2000 -fault kill,pause -duration 9s -plots bin/plots &&
 	cp bin/plots/throughput-through-a-fault-write-2000-s-kill.svg docs/failover.svg
+step join bin/bench join -megabytes 1000 -rounds 3 -plots bin/plots &&
+	cp bin/plots/requests-through-a-join-table.svg docs/join.svg
 step slow bin/bench slow -system table -rounds 3
 step slow-store bin/bench slow -system store-blocked,store-slow -rounds 3
 step lookup bin/bench lookup

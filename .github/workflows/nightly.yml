@@ -73,3 +73,4 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: make bench-peers ARGS='run -system table,etcd -workload write,read -rounds 3 -duration 2s -against bench/results/nightly-loads.json'
       - run: make bench-peers ARGS='failover -system table,etcd-fast -kinds kill-leader,pause-leader -trials 5 -against bench/results/nightly-outages.json'
+      - run: make bench-peers ARGS=regressions

@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/bench/scenario/regressions"
 	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
 
@@ -88,13 +89,13 @@ func (r results) renderPage(path string) (string, error) {
 	return text, err
 }
 
-// renderTable returns a declared table, or one of the two that cover all steps.
+// renderTable returns a declared table, or one of the two that have their own code.
 func (r results) renderTable(name string) (_ report.Table, ok bool) {
 	switch name {
 	case "steps":
 		return r.listSteps(), true
-	case "missed-targets":
-		return r.listMissedTargets(), true
+	case "regressions":
+		return r.listRegressionChecks(), true
 	}
 	declared, ok := tables[name]
 	rendered, _ := declared.render(r)
@@ -119,21 +120,17 @@ func (r results) listSteps() report.Table {
 	return list
 }
 
-// listMissedTargets lists every figure that has missed its target.
-func (r results) listMissedTargets() report.Table {
-	list := report.Table{{"system", "figure", "median", "target"}}
-	for _, step := range slices.Sorted(maps.Keys(r)) {
-		for _, s := range r[step].Series {
-			if s.Target == nil || !s.Missed() {
-				continue
+// listRegressionChecks shows each check beside the advantage in the published results.
+func (r results) listRegressionChecks() report.Table {
+	list := report.Table{{"check", "peer", "former target", "measured advantage", "fails below"}}
+	for _, c := range regressions.Checks {
+		measured := ""
+		if run := r[c.Step]; run != nil {
+			if advantage, ok := run.Advantage(c.System, c.Peer, c.Metric); ok {
+				measured = number(advantage)
 			}
-			bound := "≤ "
-			if s.HigherIsBetter {
-				bound = "≥ "
-			}
-			figure, target := number(s.Median())+" "+s.Unit, bound+number(*s.Target)
-			list = append(list, []string{code(s.System), s.Name, figure, target})
 		}
+		list = append(list, []string{c.Title, code(c.Peer), number(c.FormerTarget), measured, number(c.Minimum)})
 	}
 	return list
 }

@@ -66,16 +66,6 @@ func TestRender_ShowsOnlyWhatWasMeasured(t *testing.T) {
 	}
 }
 
-func TestListMissedTargets_OmitsThoseThatAreMet(t *testing.T) {
-	for target, wantRows := range map[float64]int{2: 0, 3: 1} {
-		run := twoRounds()
-		run.AddAdvantage("ours", "peer", "write: rate", target)
-		if list := (results{"loads": run}).listMissedTargets(); len(list[1:]) != wantRows {
-			t.Errorf("with the target %v, want %d rows, got:\n%s", target, wantRows, list)
-		}
-	}
-}
-
 func TestListSteps_SetsABusyMachineApart(t *testing.T) {
 	idle := twoRounds()
 	busy := &report.Report{Date: idle.Date, Machine: idle.Machine, Load: &report.MachineLoad{OtherCPU: 90}}

@@ -69,6 +69,20 @@ var tables = map[string]table{
 		{title: "writes over 100 ms, %", metric: "slow store: writes over 100 ms"},
 		{title: "impaired / healthy rate", metric: "slow store: impaired / healthy rate"},
 	}},
+	"join": {
+		all: line{title: "a fourth node joins", step: "join", system: "table"},
+		rows: []line{
+			{title: "size of the table, MB", metric: "scale-out: size of the table"},
+			{title: "until it has its first primary, s", metric: "scale-out: first primary"},
+			{title: "until it has its share of the primaries, s", metric: "scale-out: share of the primaries"},
+			{title: "until all is balanced and in sync, s", metric: "scale-out: balanced and in sync"},
+			{title: "changes of primary", metric: "scale-out: changes of primary"},
+			{title: "suspensions", metric: "scale-out: suspensions"},
+			{title: "median write before the join, ms", metric: "scale-out: median write before"},
+			{title: "median write during the join, ms", metric: "scale-out: median write during"},
+		},
+		columns: []line{{title: "measured"}},
+	},
 	"machines": {
 		all: line{title: "64 callers"},
 		rows: []line{

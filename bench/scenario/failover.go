@@ -98,9 +98,7 @@ func (o *failoverOptions) run(ctx context.Context, env *command.Env) error {
 			}
 		}
 	}
-	for _, peer := range []string{"etcd-fast", "etcd-fastest"} {
-		env.Report.AddAdvantage(system.Table.Name, peer, "outage, kill-leader", 2)
-	}
+	env.Report.AddAdvantage(system.Table.Name, "etcd-fast", "outage, kill-leader", 2)
 	const maxLagBehindEtcd = 1.25
 	env.Report.AddAdvantage(system.TableLease20ms.Name, "etcd-fastest", "outage, lose-leader", 1/maxLagBehindEtcd)
 	for _, metric := range []string{"outage, kill-follower", "outage, kill-leader"} {

@@ -39,14 +39,9 @@ var runTargets = []struct {
 	{"table", "etcd-batched", "write, 64 callers", 1_000_000, 1.3},
 	{"table", "dragonboat", "write, 64 callers", 1_000_000, 1.15},
 	{"table", "etcd-batched", "write, 512 callers", 1_000_000, 1},
-	{"table", "etcd-batched", "ycsb-a, 64 callers", 0, 2},
-	{"table", "etcd-batched", "ycsb-b, 64 callers", 0, 2},
-	{"table", "etcd-batched", "ycsb-e, 64 callers", 0, 2},
-	{"table", "etcd-batched", "ycsb-f, 64 callers", 0, 2},
 	{"table-forwarded", "table", "write, 64 callers", 0, 0.5},
 	{"table-forwarded", "table", "read, 64 callers", 0, 0.5},
 	{"server-side", "tableserver-http", "write, 64 callers", 0, 2},
-	{"statemachine", "dragonboat", "overwrite, 64 callers", 0, 1},
 	{"statemachine", "table", "overwrite, 64 callers", 0, 0.8},
 }
 

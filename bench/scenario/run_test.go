@@ -118,7 +118,7 @@ func TestSuite_ReportsEveryHeadlineAndPlot(t *testing.T) {
 	must(t, err)
 	for _, title := range []string{
 		"Throughput through a fault", "Latency through a fault", "Throughput through a fault: slow node",
-		"Distribution of failover times", "Latency against load",
+		"Distribution of failover times", "Latency against load", "Requests through a join",
 	} {
 		if !strings.Contains(string(html), title) {
 			t.Errorf("the report has no plot %q", title)

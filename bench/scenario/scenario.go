@@ -5,18 +5,22 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/scenario/faults"
 	"github.com/skshohagmiah/clusterkit/bench/scenario/kubernetes"
+	"github.com/skshohagmiah/clusterkit/bench/scenario/regressions"
 )
 
 // All returns the subcommands in the order of the help text. The first one is the default.
 func All(peers Peers) []command.Group {
 	return []command.Group{
-		{Title: "Start here", Commands: []command.Command{suiteCommand(peers), runCommand(peers), failoverCommand}},
+		{Title: "Start here", Commands: []command.Command{
+			suiteCommand(peers), runCommand(peers), failoverCommand, joinCommand,
+		}},
 		{Title: "Demonstrations", Commands: []command.Command{demoCommand, tourCommand}},
 		{Title: "The control plane", Commands: []command.Command{
 			lookupCommand, formCommand, slowCommand, balanceCommand, scaleCommand,
 		}},
 		{Title: "Tests of the guarantees", Commands: []command.Command{
 			faults.Command, faults.SoakCommand, soakDataCommand, jepsenCommand, upgradeCommand, kubernetes.Command,
+			regressions.Command,
 		}},
 	}
 }

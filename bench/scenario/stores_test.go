@@ -57,6 +57,7 @@ func TestStoreCommands_RejectBadArguments(t *testing.T) {
 		"tour -nodes 1":                     "use 3 or more",
 		"tour -system table":                "not an example",
 		"form -kill":                        "use -system plain",
+		"join -partitions 3":                "more -partitions than -nodes",
 		"demo -nodes 3":                     "use 5 or more",
 		"faults -only stop,typo":            `unknown name "typo"`,
 		"run -callers 0":                    "not a positive integer",

@@ -97,7 +97,8 @@ func visiblePoints(c report.Curve) (points plotter.XYs) {
 	return points
 }
 
-// drawPlot returns an svg element. A system has the same color in all plots, and dashes tell its curves apart.
+// drawPlot returns an svg element. A system has the same color in all plots, and dashes tell its curves apart,
+// unless the plot has ColorByLabel.
 func drawPlot(r *report.Report, description report.Plot) (string, error) {
 	const width, height, legendWidth = 590, 280, 170
 	p := plot.New()
@@ -119,11 +120,16 @@ func drawPlot(r *report.Report, description report.Plot) (string, error) {
 			return "", fmt.Errorf("plot %q: %w", description.Title, err)
 		}
 		line.Width = vg.Points(1.5)
-		line.Color = palette[max(slices.Index(r.Systems(), c.System), 0)%len(palette)]
-		line.Dashes = plotutil.Dashes(curvesOfSystem[c.System])
+		if description.ColorByLabel {
+			line.Color = palette[curvesOfSystem[c.System]%len(palette)]
+			legend.Add(c.Label, line)
+		} else {
+			line.Color = palette[max(slices.Index(r.Systems(), c.System), 0)%len(palette)]
+			line.Dashes = plotutil.Dashes(curvesOfSystem[c.System])
+			legend.Add(strings.TrimSpace(c.System+" "+c.Label), line)
+		}
 		curvesOfSystem[c.System]++
 		p.Add(line)
-		legend.Add(strings.TrimSpace(c.System+" "+c.Label), line)
 	}
 	setAxis(&p.X, description.X, description.LogX)
 	setAxis(&p.Y, description.Y, description.LogY)

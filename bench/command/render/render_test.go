@@ -61,6 +61,20 @@ func TestDrawPlot_ShadesOnlyOnRequest(t *testing.T) {
 	}
 }
 
+func TestDrawPlot_ColorsByLabelOnlyOnRequest(t *testing.T) {
+	const secondColor = "#D55E00"
+	for _, want := range []bool{false, true} {
+		r, plot := report.New("bench"), report.Plot{ColorByLabel: want}
+		for _, label := range []string{"node-1", "node-2"} {
+			r.AddCurve(report.Curve{Plot: plot, Label: label, Points: [][2]float64{{0, 5}, {3, 4}}})
+		}
+		svg, err := drawPlot(r, plot)
+		if got := strings.Contains(svg, secondColor); err != nil || got != want {
+			t.Errorf("with ColorByLabel %v, got a second color: %v, and the error %v", want, got, err)
+		}
+	}
+}
+
 func TestSavePlots_WritesValidXML(t *testing.T) {
 	dir := t.TempDir()
 	if err := SavePlots(sampleReport(), dir); err != nil {

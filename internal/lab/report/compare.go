@@ -23,18 +23,25 @@ func Compare(baseline, current *Report) Table {
 	return table
 }
 
-// AddAdvantage adds a series that says how many times better the median of a system is than that of a peer.
-// The target is the smallest acceptable factor. AddAdvantage does nothing unless both have the metric.
-func (r *Report) AddAdvantage(system, peer, metric string, target float64) {
+// Advantage returns how many times better the median of a system is than that of a peer. For example, twice the
+// throughput and half the latency are both an advantage of 2. ok is false unless both have the metric.
+func (r *Report) Advantage(system, peer, metric string) (factor float64, ok bool) {
 	ours, theirs := r.Find(system, metric), r.Find(peer, metric)
 	if ours == nil || theirs == nil {
-		return
+		return 0, false
 	}
-	factor := theirs.Median() / ours.Median()
 	if ours.HigherIsBetter {
-		factor = ours.Median() / theirs.Median()
+		return ours.Median() / theirs.Median(), true
 	}
-	r.Add(system, Metric{Name: metric + ", advantage over " + peer, Unit: "×"}.AtLeast(target), factor)
+	return theirs.Median() / ours.Median(), true
+}
+
+// AddAdvantage adds a series with the Advantage of a system over a peer. The target is the smallest acceptable factor.
+// AddAdvantage does nothing unless both have the metric.
+func (r *Report) AddAdvantage(system, peer, metric string, target float64) {
+	if factor, ok := r.Advantage(system, peer, metric); ok {
+		r.Add(system, Metric{Name: metric + ", advantage over " + peer, Unit: "×"}.AtLeast(target), factor)
+	}
 }
 
 // AddPercentile adds a series with one percentile of another series, which must exist. The limit is its upper target.

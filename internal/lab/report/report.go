@@ -89,6 +89,8 @@ type Plot struct {
 	LogY bool `json:"log_y,omitempty"`
 	// ShadeUntil, if positive, shades the background from x = 0 to this value, such as the time of a fault.
 	ShadeUntil float64 `json:"shade_until,omitempty"`
+	// ColorByLabel gives each curve its own color, for a plot that compares the parts of one system, such as its nodes.
+	ColorByLabel bool `json:"color_by_label,omitempty"`
 }
 
 // FileName returns the name of the plot's SVG file, such as "latency-against-load.svg".
@@ -178,7 +180,7 @@ func (r *Report) AddCurve(c Curve) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	isSame := func(other Curve) bool {
-		return other.Plot == c.Plot && other.System == c.System && other.Label == c.Label
+		return other.Title == c.Title && other.System == c.System && other.Label == c.Label
 	}
 	if !slices.ContainsFunc(r.Curves, isSame) {
 		r.Curves = append(r.Curves, c)

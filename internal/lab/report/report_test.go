@@ -97,6 +97,15 @@ func TestSeries_Percentile(t *testing.T) {
 	}
 }
 
+func TestAddCurve_KeepsTheFirstRoundEvenIfTheShadeDiffers(t *testing.T) {
+	var r Report
+	r.AddCurve(Curve{Plot: Plot{Title: "Join", ShadeUntil: 3}})
+	r.AddCurve(Curve{Plot: Plot{Title: "Join", ShadeUntil: 4}})
+	if len(r.Curves) != 1 || r.Curves[0].ShadeUntil != 3 {
+		t.Errorf("got %v, want only the first curve", r.Curves)
+	}
+}
+
 func TestAddAdvantage(t *testing.T) {
 	var r Report
 	throughput := Metric{Name: "throughput", HigherIsBetter: true}

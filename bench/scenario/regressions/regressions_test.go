@@ -1,0 +1,48 @@
+package regressions
+
+import (
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
+)
+
+// halveSpeed makes every sample twice as bad.
+func halveSpeed(series *report.Series) {
+	for i := range series.Samples {
+		if series.HigherIsBetter {
+			series.Samples[i] /= 2
+		} else {
+			series.Samples[i] *= 2
+		}
+	}
+}
+
+func TestChecks_TellARegressionFromASlowerMachine(t *testing.T) {
+	for _, c := range Checks {
+		t.Run(c.Title, func(t *testing.T) {
+			run, err := report.Load("../../results/" + c.Step + ".json")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := c.Verify(run); err != nil {
+				t.Fatalf("the published results fail: %v", err)
+			}
+			halveSpeed(run.Find(c.System, c.Metric))
+			if c.Verify(run) == nil {
+				t.Error("half of the published speed passes: raise the minimum")
+			}
+			halveSpeed(run.Find(c.Peer, c.Metric))
+			if err := c.Verify(run); err != nil {
+				t.Errorf("a slower machine fails: %v", err)
+			}
+		})
+	}
+}
+
+func TestVerify_FailsWithoutThePeer(t *testing.T) {
+	c, run := Checks[0], report.New("bench")
+	run.Add(c.System, report.Metric{Name: c.Metric}, 1)
+	if c.Verify(run) == nil {
+		t.Error("a run without the peer has passed")
+	}
+}
