@@ -120,7 +120,7 @@ func (r results) listSteps() report.Table {
 	return list
 }
 
-// listRegressionChecks shows each check beside the advantage in the published results.
+// listRegressionChecks shows each check alongside the advantage in the published results.
 func (r results) listRegressionChecks() report.Table {
 	list := report.Table{{"check", "peer", "former target", "measured advantage", "fails below"}}
 	for _, c := range regressions.Checks {
