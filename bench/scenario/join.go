@@ -193,7 +193,7 @@ func plotShares(t *command.Trial, scraped scrapes, start, end time.Time) error {
 	for _, n := range t.Nodes() {
 		points := scraped.shares(n.ID, start)
 		if len(points) == 0 {
-			return errors.New("the nodes have counted no requests: choose a system with a table")
+			return errors.New("the nodes have reported no requests in time: use a table, and an idle machine")
 		}
 		t.AddCurve(plot, n.ID, points)
 	}

@@ -19,8 +19,10 @@ func TestShares_FollowTheCounters(t *testing.T) {
 		{"old": 1275, "new": 125},
 		{"old": 1275, "new": 125}, // No request completes.
 	} {
-		scraped = scraped.add(scrape{at: time.Unix(int64(second), 0), served: served})
+		scraped = append(scraped, scrape{at: time.Unix(int64(second), 0), served: served})
 	}
+	slow := scrape{at: time.Unix(6, 0), took: time.Second, served: map[string]float64{"old": 1325, "new": 225}}
+	scraped = append(scraped, slow)
 	for id, want := range map[string][][2]float64{
 		"old": {{-0.5, 100}, {0.5, 75}, {2, 50}},
 		"new": {{-0.5, 0}, {0.5, 25}, {2, 50}},
@@ -35,7 +37,7 @@ func TestSuspensions_FailTheJoinEvenIfTheyHaveEnded(t *testing.T) {
 	for want, gauge := range map[float64][]float64{0: {0, 0}, 1: {0, 1, 1, 0}, 3: {0, 2, 1, 2, 0}} {
 		var scraped scrapes
 		for _, suspended := range gauge {
-			scraped = scraped.add(scrape{suspended: suspended})
+			scraped = append(scraped, scrape{suspended: suspended})
 		}
 		run, got := report.New("join"), scraped.countSuspensions()
 		reportSuspensions(&command.Trial{Env: &command.Env{Report: run}}, got)

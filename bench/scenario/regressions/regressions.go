@@ -1,5 +1,5 @@
 // Package regressions checks that ClusterKit does not become slower relative to its peers. Each check compares two
-// systems within one run, so the speed of the machine matters little.
+// systems within one run, because absolute figures depend far more on the machine.
 package regressions
 
 import (
