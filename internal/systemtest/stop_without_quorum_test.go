@@ -77,7 +77,9 @@ func TestRun_StopsPromptlyWithoutAQuorum(t *testing.T) {
 					for key := 0; len(p.result) == 0; key++ {
 						url := fmt.Sprintf("http://%s/%s?key=%d", programAddr, path, key)
 						requests.Go(func() { readReply(client.Get(url)) })
-						time.Sleep(100 * time.Millisecond)
+						if key >= 20 { // The node owns some of the first keys, and accepts them before its lease ends.
+							time.Sleep(100 * time.Millisecond)
+						}
 					}
 					p.wantExit(t, nil)
 					if took := time.Since(began); took > 8*time.Second {

@@ -284,7 +284,11 @@ func (e *Evaluator) Cancel(op *Operation) {
 	}
 }
 
-// expireOperations completes the operations whose timeout has passed, and the watches that have to end.
+// maxWaitWithoutLease is the age from which a primary without a lease gives an operation back to its router. The
+// commit may never come, and only the router can turn to a successor, or give up because its node is stopping.
+const maxWaitWithoutLease = 2 * time.Second
+
+// expireOperations completes the operations that have waited too long, and the watches that have to end.
 func (p *partition) expireOperations(hasLease bool) {
 	e := p.evaluator
 	primary := p.primary
@@ -295,8 +299,10 @@ func (p *partition) expireOperations(hasLease bool) {
 		if op.state == operationParked {
 			margin = 2 * timeoutScanInterval
 		}
-		timedOut := op.Timeout > 0 && e.clock.Monotonic()-op.submitted+margin >= op.Timeout
-		if timedOut || (op.state == operationParked && !hasLease && !primary.IsRevoked()) {
+		age := e.clock.Monotonic() - op.submitted
+		timedOut := op.Timeout > 0 && age+margin >= op.Timeout
+		needsLease := op.state == operationParked || age >= maxWaitWithoutLease
+		if timedOut || (needsLease && !hasLease && !primary.IsRevoked()) {
 			due = append(due, op)
 		}
 	}
