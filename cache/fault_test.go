@@ -190,6 +190,7 @@ func TestRollingDeployment_OwnerLacksTheCacheOrHasAnotherType(t *testing.T) {
 		c.Restart(2)
 		c.WaitHealthy()
 		key = keyOwnedBy(t, c.Node(2))
+		must(t, c.App(0).Invalidate(t.Context(), key)) // The partition may have brought an entry from node 0.
 		c.expect(0, key, 4)
 		c.expect(2, key, 4)
 

@@ -77,6 +77,8 @@ func TestLateHook_PromotionWithoutASuccessorContinues(t *testing.T) {
 			o.Config.ReplicationFactor, o.Config.HealAfter, o.Failover.RoleChangeTimeout = 2, -1, time.Second
 		})
 		canceled := c.delay(clusterkit.RolePrimary, time.Minute)
+		// Balancing could give node 1 another role, which would have a successor.
+		must(t, c.Node(0).Admin().PauseRebalancing(t.Context(), 0, "only the failover moves roles"))
 		c.Kill(2)
 		time.Sleep(5 * time.Second)
 		c.wantProblem(topology.ProblemHookFailing, clusterkit.RolePrimary, "RoleChangeTimeout")
