@@ -121,7 +121,7 @@ func (s *scheduler) orderForRelief() {
 }
 
 // mayFindBetterCopy reports whether d should wait for the other copies, because it would take a role to a node that
-// has no need for it. Once more roles have left its source, the solver usually takes a follower from there instead.
+// has no need for it. After more roles have left its source, the solver usually takes a follower from there instead.
 func (s *scheduler) mayFindBetterCopy(d replicaDiff) bool {
 	hasOtherWork := s.diffs[0].priority >= 0 && s.allCopies.total > 0
 	return d.takesRoleAlong() && d.priority < 0 && hasOtherWork
