@@ -73,7 +73,7 @@ func (h *Handler) serveCached(
 	if checkNotModified(w, r, cache.etag) {
 		return nil
 	}
-	if err := h.throttleElements(r, len(t.Partitions)+len(t.Nodes)); err != nil {
+	if err := waitForTokens(r, h.limiters.downloads, len(t.Partitions)+len(t.Nodes)); err != nil {
 		return err
 	}
 	cache = h.cacheFor(h.node.Topology()) // the topology may have changed while the request was throttled

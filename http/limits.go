@@ -68,13 +68,15 @@ func connOf(r *http.Request) connInfo {
 }
 
 // rateLimiters has one limiter per class of request, so that a flood of one class does not delay another.
-type rateLimiters struct{ requests, scrapes, probes *rate.Limiter }
+// A token of downloads stands for one node or partition in a response of serveCached.
+type rateLimiters struct{ requests, downloads, scrapes, probes *rate.Limiter }
 
 func newRateLimiters() rateLimiters {
 	return rateLimiters{
-		requests: rate.NewLimiter(requestRate, requestBurst),
-		scrapes:  rate.NewLimiter(scrapeRate, scrapeRate),
-		probes:   rate.NewLimiter(requestRate, requestBurst),
+		requests:  rate.NewLimiter(requestRate, requestBurst),
+		downloads: rate.NewLimiter(requestRate*elementsPerToken, requestBurst*elementsPerToken),
+		scrapes:   rate.NewLimiter(scrapeRate, scrapeRate),
+		probes:    rate.NewLimiter(requestRate, requestBurst),
 	}
 }
 
@@ -90,8 +92,10 @@ func (h *Handler) throttle(r *http.Request, path string) error {
 		return nil
 	}
 	switch path {
-	case tunnel.IdentityPath:
-		return nil // A client asks before each new connection. The response is as cheap as a rejection.
+	case tunnel.IdentityPath, "/cluster":
+		// All clients ask at once after a crash, and even those with a token do not send it. The response is about as
+		// cheap as a rejection, except for the body of a topology, for which serveCached charges.
+		return nil
 	case "/metrics":
 		return waitForTokens(r, h.limiters.scrapes, h.scanCost())
 	case "/status", "/partitions/stats", "/rebalance", "/tables", tablePath, "/health/detailed",

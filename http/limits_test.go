@@ -145,7 +145,10 @@ func TestListener_ServesNewClientsAtLimit(t *testing.T) {
 func TestThrottle_ExemptsProbesAndOperators(t *testing.T) {
 	t.Parallel()
 	h := newHandlerWithAccess(&recordingOperator{}, Access{Authorize: BearerTokens(testToken), ProtectReads: true})
-	h.limiters = rateLimiters{requests: exhaustedLimiter(), scrapes: exhaustedLimiter(), probes: exhaustedLimiter()}
+	h.limiters = rateLimiters{
+		requests: exhaustedLimiter(), downloads: exhaustedLimiter(),
+		scrapes: exhaustedLimiter(), probes: exhaustedLimiter(),
+	}
 	addr := listen(t, h, nil)
 	const auth = "Authorization: Bearer " + testToken + "\r\n"
 	for _, c := range []struct{ request, header, want string }{
@@ -156,6 +159,24 @@ func TestThrottle_ExemptsProbesAndOperators(t *testing.T) {
 		line := statusLine(t, addr, c.request+" HTTP/1.1\r\nHost: localhost\r\n"+c.header+"\r\n")
 		if !strings.Contains(line, c.want) {
 			t.Errorf("%s: %q, want %s", c.request, line, c.want)
+		}
+	}
+}
+
+func TestThrottle_ChargesOnlyForTheBodyOfATopology(t *testing.T) {
+	t.Parallel()
+	h := newTestHandler(newFakeNode())
+	elements := len(h.node.Topology().Nodes) + len(h.node.Topology().Partitions)
+	h.limiters.requests = exhaustedLimiter()
+	h.limiters.downloads = rate.NewLimiter(rate.Every(time.Hour), 2*elements)
+	addr := listen(t, h, nil)
+	for i, c := range []struct{ query, header, want string }{
+		{"", "", "200"}, {"", "", "200"}, {"", "", "503"},
+		{"", "If-None-Match: *\r\n", "304"}, {"?version=99&wait=1ms", "", "304"},
+	} {
+		line := statusLine(t, addr, "GET /cluster"+c.query+" HTTP/1.1\r\nHost: localhost\r\n"+c.header+"\r\n")
+		if !strings.Contains(line, c.want) {
+			t.Errorf("request %d: %q, want %s", i, line, c.want)
 		}
 	}
 }
@@ -334,7 +355,7 @@ func TestThrottle_ServesScrapesDuringRequestFlood(t *testing.T) {
 	h := newTestHandler(newFakeNode())
 	h.limiters.requests = exhaustedLimiter()
 	addr := listen(t, h, nil)
-	for path, want := range map[string]string{"/metrics": "200", "/cluster": "503"} {
+	for path, want := range map[string]string{"/metrics": "200", "/cluster": "200", "/settings": "503"} {
 		line := statusLine(t, addr, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		if !strings.Contains(line, want) {
 			t.Errorf("%s: %q, want %s", path, line, want)
