@@ -59,6 +59,7 @@ type Client struct {
 	tunneled        apiClient    // reaches a node through a seed
 	firstSeed       atomic.Int64 // the index of the seed to ask for the next tunnel
 	reachedDirectly atomic.Bool  // a node has responded at its advertised address
+	checks          identityChecks
 
 	clusterChanged atomic.Pointer[ClusterChangedError] // see Err
 
@@ -204,6 +205,7 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		refresh:   make(chan struct{}, 1),
 		createdAt: time.Now(),
 		changed:   make(chan struct{}),
+		checks:    identityChecks{byNode: make(map[string]*identityCheck)},
 		inFlight:  make(map[*attempt]struct{}),
 		forwarded: make(map[string]time.Duration),
 	}
@@ -251,8 +253,20 @@ func (c *Client) newAPIClient(
 	return apiClient{&http.Client{Transport: transport, CheckRedirect: noRedirects}, isTunnel}
 }
 
-// dialTCP opens a direct connection.
+// dialTCP opens a direct connection. If the dial or the connection fails, the address needs a new check.
 func (c *Client) dialTCP(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := c.dialSocket(ctx, network, addr)
+	if err == nil {
+		return observe(conn, func() { c.checks.forgetAddr(addr) }), nil
+	}
+	if !errors.Is(ctx.Err(), context.Canceled) {
+		c.checks.forgetAddr(addr)
+	}
+	return nil, err
+}
+
+// dialSocket dials with the function of WithDialer, or with the default.
+func (c *Client) dialSocket(ctx context.Context, network, addr string) (net.Conn, error) {
 	if c.opts.dial != nil {
 		return callOption(func() (net.Conn, error) { return c.opts.dial(ctx, network, addr) })
 	}
@@ -409,6 +423,7 @@ func (c *Client) publish(routes *Routes) error {
 		return nil
 	}
 	c.routes.Store(routes)
+	c.checks.review(routes)
 	for _, w := range c.watches {
 		if w.cancel != nil && !routes.isActiveAddr(w.addr) {
 			// The watched node is down, or the watch has no node. A down node may be partitioned,

@@ -73,6 +73,7 @@ func (c *fakeCluster) handler() http.Handler {
 	mux.HandleFunc("/cluster", c.serveTopology)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c.token != "" && r.Header.Get("Authorization") != "Bearer "+c.token {
+			w.Header().Set("WWW-Authenticate", `Bearer realm="clusterkit"`)
 			http.Error(w, "unauthorized", http.StatusUnauthorized)
 			return
 		}

@@ -55,4 +55,7 @@
 // to a node's ip, ask GET /identity whether that address leads to the node. If not, open a tunnel with
 // POST /forward?node=ID at a seed address. Use it like a new connection: start TLS if the API uses it, and authenticate
 // again. POST /forward?service=NAME over that connection leads on to one of the node's services.
+//
+// One check lasts until the node's incarnation or status changes, or a connection to it fails. Another server may take
+// over the address unnoticed, so send the token only after a 401 with the challenge Bearer realm="clusterkit".
 package client

@@ -3,10 +3,8 @@ package client
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -29,6 +27,8 @@ const (
 	headStartInterval = 30 * time.Second
 	// verifyTimeout limits the check of an advertised address.
 	verifyTimeout = 3 * time.Second
+	// workingAddrTimeout limits a connection to an address that has worked so far. It leaves time for a tunnel.
+	workingAddrTimeout = 2 * time.Second
 	// minTunnelAttempts is how often the client tries to open a tunnel, even with a single seed. A load
 	// balancer sends each attempt to another node.
 	minTunnelAttempts = 3
@@ -45,6 +45,13 @@ type Forwarding uint8
 const (
 	// ForwardAuto connects directly if the node responds at its advertised address. It uses forwarding if that
 	// address is unreachable, belongs to something else, or takes 250 ms longer than forwarding does.
+	//
+	// The client checks an address once for each process of its node, so 100 connections need one check. While the
+	// address works, the client tries no forwarding. It checks again after a connection to the node has failed or the
+	// node has closed one, and after the node was down.
+	//
+	// If another server takes over the address before the client has noticed any of that, it can receive the
+	// application's requests, but not the token of WithAuthToken. See docs/security.md.
 	ForwardAuto Forwarding = iota
 	// ForwardAlways connects only to the seeds.
 	ForwardAlways
@@ -85,9 +92,9 @@ func (c *Client) DialContext(ctx context.Context, network, addr string) (net.Con
 func (c *Client) dialNode(ctx context.Context, routes *Routes, node *Node, addr string) (net.Conn, error) {
 	direct := func(ctx context.Context) (net.Conn, error) { return c.dialTCP(ctx, "tcp", addr) }
 	if addr == node.HTTP {
-		return c.connect(ctx, routes, node, direct, c.tunnelDialer(routes, node))
+		return c.connect(ctx, routes, node, addr, direct, c.tunnelDialer(routes, node))
 	}
-	conn, err := c.connect(ctx, routes, node, direct, func(ctx context.Context) (net.Conn, error) {
+	conn, err := c.connect(ctx, routes, node, addr, direct, func(ctx context.Context) (net.Conn, error) {
 		path := tunnel.Path + "?service=" + url.QueryEscape(cmp.Or(c.opts.service, keyed.Service))
 		return c.upgradeInTunnel(ctx, routes, node, path, tunnel.Upgrade)
 	})
@@ -101,9 +108,10 @@ func (c *Client) dialNode(ctx context.Context, routes *Routes, node *Node, addr 
 	return conn, err
 }
 
-// connect opens a connection to a node with one of two functions, according to the forwarding mode.
+// connect opens a connection to a node with one of two functions, according to the forwarding mode. addr is the
+// address that direct dials.
 func (c *Client) connect(
-	ctx context.Context, routes *Routes, node *Node, direct, forwarded dialFunc,
+	ctx context.Context, routes *Routes, node *Node, addr string, direct, forwarded dialFunc,
 ) (net.Conn, error) {
 	if !c.beginRequest() {
 		return nil, ErrClosed
@@ -116,15 +124,36 @@ func (c *Client) connect(
 		return forwarded(ctx)
 	case !c.verifiesAddresses(routes):
 		return direct(ctx)
+	case c.checks.works(node, addr):
+		// A slow node is probably busy, and a tunnel would add to its work.
+		directCtx, cancel := context.WithTimeout(ctx, workingAddrTimeout)
+		defer cancel()
+		if conn, err := direct(directCtx); err == nil {
+			c.recordPath(node, false, false)
+			return conn, nil
+		}
+		c.checks.forgetAddr(addr) // Even a denial may have come from a stranger.
 	}
+	return c.raceTunnel(ctx, routes, node, addr, direct, forwarded)
+}
 
+// raceTunnel implements connect for an address that is not known to work. It checks the node and connects directly.
+// If that fails or is slow, it also tries forwarding.
+func (c *Client) raceTunnel(
+	ctx context.Context, routes *Routes, node *Node, addr string, direct, forwarded dialFunc,
+) (net.Conn, error) {
 	verified := false
 	verifyAndDial := func(ctx context.Context) (net.Conn, error) {
-		if err := c.verify(ctx, routes, node); err != nil {
+		check, err := c.verify(ctx, routes, node)
+		if err != nil {
 			return nil, err
 		}
 		verified = true
-		return direct(ctx)
+		conn, err := direct(ctx)
+		if err == nil {
+			c.checks.markReached(check, addr)
+		}
+		return conn, err
 	}
 	headStart := c.headStartFor(node)
 	conn, winner, errs := hedge(ctx, headStart, verifyAndDial, forwarded)
@@ -177,51 +206,13 @@ func (e *unreachableError) isOnlyUnverified() bool {
 	return !e.verified && !errors.Is(e.direct, errWrongNode) && isPermanent(e.forwarded)
 }
 
-// verifiesAddresses reports whether the client checks an advertised address before it uses it.
-func (c *Client) verifiesAddresses(routes *Routes) bool {
-	return c.opts.forwarding == ForwardAuto && routes.canForward
-}
-
-// verify returns an error unless the node responds at its advertised HTTP address. It sends no token, because
-// the address may belong to anything on the client's network.
-func (c *Client) verify(ctx context.Context, routes *Routes, node *Node) error {
-	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
-	defer cancel()
-	query := url.Values{"cluster": {routes.ClusterID}, "node": {node.ID}}
-	path := tunnel.IdentityPath + "?" + query.Encode()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(node.HTTP, path), nil)
-	if err != nil {
-		return err
-	}
-	req.Close = true
-	resp, err := c.plain.Do(req)
-	if urlErr, ok := errors.AsType[*url.Error](err); ok {
-		return fmt.Errorf("%s: %w", node.HTTP, urlErr.Err)
-	}
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	var body struct{ Match *bool }
-	_ = json.NewDecoder(io.LimitReader(resp.Body, maxErrorBytes)).Decode(&body) // Another server may send anything.
-	switch {
-	case body.Match == nil:
-		return fmt.Errorf("%s is not the API of %s: GET %s returned %d",
-			node.HTTP, node.ID, tunnel.IdentityPath, resp.StatusCode)
-	case !*body.Match:
-		return fmt.Errorf("%s: %w", node.HTTP, errWrongNode)
-	}
-	c.reachedDirectly.Store(true)
-	return nil
-}
-
 // dialVerified dials the HTTP address of a node directly, after it has checked the address.
 func (c *Client) dialVerified(ctx context.Context, network, addr string) (net.Conn, error) {
 	routes := c.Routes()
 	if nodes := routes.nodesAt(addr); len(nodes) > 0 && c.verifiesAddresses(routes) {
 		ctx, cancel := c.dialScope(ctx)
 		defer cancel()
-		if err := c.verify(ctx, routes, nodes[0]); err != nil {
+		if _, err := c.verify(ctx, routes, nodes[0]); err != nil {
 			return nil, err
 		}
 	}

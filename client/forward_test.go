@@ -40,6 +40,8 @@ type site struct {
 	cluster *clustertest.Cluster[any]
 	// change, if set, changes the options of the two nodes of the current deployment.
 	change func(*clusterkit.Options)
+	// loneToken, if set, is the token that loneNode requires, even for reads.
+	loneToken string
 }
 
 // runSite runs a test in virtual time. It starts no node.
@@ -67,11 +69,12 @@ func (s *site) deploy(change func(*clusterkit.Options)) {
 }
 
 func (s *site) configure(i int, o *clusterkit.Options) {
-	if i != 1 {
+	if i == 0 || i == loneNode {
 		o.JoinAddr, o.Bootstrap = "", true
 	}
 	if i == loneNode {
 		o.NodeID = "node-2"
+		o.Security.AuthToken, o.Security.AuthReads = s.loneToken, s.loneToken != ""
 		return
 	}
 	o.NodeID = fmt.Sprint("node-", i+1)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -223,6 +224,9 @@ func (c *Client) fetchHedged(sources []source) (source, error) {
 				cancelAll()
 				return
 			}
+			if ctx.Err() == nil {
+				c.checks.forgetAddr(from.addr)
+			}
 			errs[i] = fmt.Errorf("%s: %w", from.addr, err)
 			if other, ok := errors.AsType[*otherClusterError](err); ok && from.isSeed {
 				replacement.Store(other)
@@ -255,9 +259,24 @@ func (c *Client) url(addr, path string) string {
 
 // send sends a request to a node's HTTP API, and adds the token if the node requires it. It must not
 // be used for other services, which must not see the token.
+//
+// The check of the address may be hours old, and seeds have none. So only the challenge of a node obtains the token.
+// If the request has streams.ClusterHeader, the nodes of other clusters send no challenge.
 func (c *Client) send(client apiClient, req *http.Request) (*http.Response, error) {
+	if c.opts.token != "" {
+		req.Header.Set(httpauth.HasTokenHeader, "true")
+	}
+	resp, err := client.Do(req)
+	if err != nil || resp.StatusCode != http.StatusUnauthorized || c.opts.token == "" {
+		return resp, err
+	}
+	_, _ = io.CopyN(io.Discard, resp.Body, maxErrorBytes) // The retry can then reuse the connection.
+	_ = resp.Body.Close()
+	if resp.Header.Get("WWW-Authenticate") != httpauth.Challenge {
+		return nil, errForeignChallenge
+	}
 	// The URL says nothing about the path of a tunnel. openTunnel has checked that path.
-	resp, err := httpauth.DoWithToken(client.Client, req, c.opts.token, c.opts.insecureToken || client.isTunnel)
+	resp, err = httpauth.RetryWithToken(client.Client, req, c.opts.token, c.opts.insecureToken || client.isTunnel)
 	if errors.Is(err, httpauth.ErrPlaintext) {
 		return nil, &permanentError{errPlaintextToken}
 	}
@@ -267,6 +286,8 @@ func (c *Client) send(client apiClient, req *http.Request) (*http.Response, erro
 var (
 	errPlaintextToken = fmt.Errorf("%w: use WithCertificates or WithTLS, or WithInsecureToken on a trusted network",
 		httpauth.ErrPlaintext)
+	errForeignChallenge = errors.New("a server that is not a node asks for credentials: " +
+		"check the address, and let proxies pass on the header WWW-Authenticate")
 	errStaleNode = errors.New("the node is stale")
 )
 
@@ -290,6 +311,9 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 	}
 	if etag != "" {
 		req.Header.Set("If-None-Match", etag)
+	}
+	if !from.isSeed { // A seed must be able to show that another cluster has replaced this one.
+		req.Header.Set(streams.ClusterHeader, c.Routes().ClusterID)
 	}
 	resp, err := c.send(from.api, req)
 	if err != nil {

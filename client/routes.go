@@ -27,7 +27,8 @@ type Node struct {
 	// Active is false while the cluster considers the node down.
 	Active bool
 
-	hasFailed bool // it is down, and has not stopped gracefully
+	hasFailed   bool   // it is down, and has not stopped gracefully
+	incarnation uint64 // identifies its process
 }
 
 // Partition is one part of the key space and the nodes that serve it.
@@ -142,7 +143,7 @@ func newRoutes(doc *api.Document, service string) (*Routes, error) {
 	for _, n := range doc.Cluster.Nodes {
 		node := &Node{
 			ID: n.ID, HTTP: n.IP, Addr: cmp.Or(n.Services[keyed.Service], n.IP), Zone: n.Zone,
-			Active: n.Status == topology.NodeActive.String(), hasFailed: n.Failed,
+			Active: n.Status == topology.NodeActive.String(), hasFailed: n.Failed, incarnation: n.Incarnation,
 		}
 		if service != "" {
 			node.Addr = n.Services[service]

@@ -57,7 +57,7 @@ func (c *Client) DialStream(ctx context.Context, nodeID, protocol string) (net.C
 	forwarded := func(ctx context.Context) (net.Conn, error) {
 		return c.upgradeInTunnel(ctx, routes, node, streams.Path, streams.Upgrade)
 	}
-	conn, err := c.connect(ctx, routes, node, direct, forwarded)
+	conn, err := c.connect(ctx, routes, node, node.HTTP, direct, forwarded)
 	if err != nil {
 		if errors.Is(err, errWrongNode) {
 			c.Refresh() // The cluster may have been redeployed.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
@@ -92,7 +93,7 @@ func writeError(w http.ResponseWriter, err error) {
 	case http.StatusServiceUnavailable, http.StatusTooManyRequests:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusUnauthorized:
-		w.Header().Set("WWW-Authenticate", `Bearer realm="clusterkit"`)
+		w.Header().Set("WWW-Authenticate", httpauth.Challenge)
 	}
 	message := err.Error()
 	message = message[:min(len(message), maxMessageBytes)]

@@ -1045,7 +1045,7 @@ components:
             message: {type: string}
     Node:
       type: object
-      required: [id, name, ip, status, services, zone, weight]
+      required: [id, name, ip, status, services, zone, weight, incarnation]
       properties:
         id: {type: string}
         name: {type: string}
@@ -1054,14 +1054,14 @@ components:
         services: {type: object, additionalProperties: {type: string}}
         zone: {type: string}
         weight: {type: integer, minimum: 1}
+        incarnation: {type: integer, description: Increases with each start of the node}
     NodeRecord:
       allOf:
         - {$ref: "#/components/schemas/Node"}
         - type: object
-          required: [uuid, incarnation, raft_addr, gossip_addr]
+          required: [uuid, raft_addr, gossip_addr]
           properties:
             uuid: {type: string}
-            incarnation: {type: integer}
             raft_addr: {type: string}
             gossip_addr: {type: string}
             down_reason: {enum: [crash, silence, stopped, restarted]}

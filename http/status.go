@@ -157,7 +157,7 @@ func nodeIDs(t *topology.Topology, uuids []string) []string {
 
 func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
 	return httpjson.NodeRecord{
-		NodeDocument: httpjson.NewNodeDocument(n), UUID: n.UUID, Incarnation: n.Incarnation,
+		NodeDocument: httpjson.NewNodeDocument(n), UUID: n.UUID,
 		RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr, DownReason: string(n.Reason),
 		ForwardOnly: n.ForwardOnly, NonVoter: n.NonVoter,
 		Release: n.Release, MinClusterVersion: n.MinClusterVersion, MaxClusterVersion: n.MaxClusterVersion,

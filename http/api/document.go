@@ -57,6 +57,8 @@ type NodeDocument struct {
 	Services map[string]string `json:"services"`
 	Zone     string            `json:"zone"`
 	Weight   int               `json:"weight"`
+	// Incarnation identifies one start of the node, and increases with each start.
+	Incarnation uint64 `json:"incarnation"`
 	// Failed is true if the node is down, and has not stopped gracefully. Its requests in flight may never end.
 	Failed bool `json:"failed,omitempty"`
 }

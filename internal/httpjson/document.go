@@ -42,7 +42,7 @@ func NewNodeDocument(n *topology.Node) api.NodeDocument {
 	}
 	return api.NodeDocument{
 		ID: n.ID, Name: n.Name, IP: n.IP, Status: n.State.String(), Services: services, Zone: n.Zone, Weight: n.Weight,
-		Failed: n.State == topology.NodeDown && n.Reason != topology.DownStopped,
+		Incarnation: n.Incarnation, Failed: n.State == topology.NodeDown && n.Reason != topology.DownStopped,
 	}
 }
 

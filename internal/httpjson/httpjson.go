@@ -82,11 +82,10 @@ type FailoverPartition struct {
 // NodeRecord is the committed record of a node, including the details that only operators need.
 type NodeRecord struct {
 	api.NodeDocument
-	UUID        string `json:"uuid"`
-	Incarnation uint64 `json:"incarnation"`
-	RaftAddr    string `json:"raft_addr"`
-	GossipAddr  string `json:"gossip_addr"`
-	DownReason  string `json:"down_reason,omitempty"`
+	UUID       string `json:"uuid"`
+	RaftAddr   string `json:"raft_addr"`
+	GossipAddr string `json:"gossip_addr"`
+	DownReason string `json:"down_reason,omitempty"`
 	// ForwardOnly and NonVoter are the node's options of the same names.
 	ForwardOnly bool `json:"forward_only,omitempty"`
 	NonVoter    bool `json:"non_voter,omitempty"`

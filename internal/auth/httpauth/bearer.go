@@ -17,6 +17,9 @@ const maxChallengeBytes = 4 << 10
 // more rights.
 const HasTokenHeader = "Clusterkit-Has-Token" //#nosec G101 -- the name of a header
 
+// Challenge is the header WWW-Authenticate with which a node asks for the token.
+const Challenge = `Bearer realm="clusterkit"`
+
 // ErrPlaintext means that a remote node requires the token, but the connection is not encrypted.
 var ErrPlaintext = errors.New("the node requires the token, but plain HTTP would expose it to the network")
 
