@@ -132,7 +132,7 @@ func (c *Client) connect(
 			c.recordPath(node, false, false)
 			return conn, nil
 		}
-		c.checks.forgetAddr(addr) // Even a denial may have come from a stranger.
+		c.checks.forgetAddr(addr) // Even a denial may have come from another server.
 	}
 	return c.raceTunnel(ctx, routes, node, addr, direct, forwarded)
 }

@@ -21,8 +21,8 @@ import (
 const (
 	secondAPI     = "10.0.0.2:8080"
 	secondService = "10.0.0.2:80"
-	strangerIP    = "10.0.8.1"
-	strangerAddr  = strangerIP + ":80"
+	impostorIP    = "10.0.8.1"
+	impostorAddr  = impostorIP + ":80"
 )
 
 // tappedClient is a client whose connections a test observes and diverts.
@@ -163,7 +163,7 @@ func TestIdentity_CheckOutlastsTheDialThatStartedIt(t *testing.T) {
 func TestIdentity_FailureRepeatsTheCheck(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		s.deploy(nil)
-		s.serve(strangerIP, askForToken)
+		s.serve(impostorIP, askForToken)
 		s.network.Cut(siteClient, "10.0.8.2")
 		for what, fail := range map[string]func(*tappedClient){
 			"a refused dial": func(c *tappedClient) {
@@ -179,7 +179,7 @@ func TestIdentity_FailureRepeatsTheCheck(t *testing.T) {
 				s.must(err)
 			},
 			"a failed fetch": func(c *tappedClient) {
-				c.successor.Store(strangerAddr)
+				c.successor.Store(impostorAddr)
 				c.refreshOften()
 			},
 		} {
@@ -187,17 +187,17 @@ func TestIdentity_FailureRepeatsTheCheck(t *testing.T) {
 			c := s.tap("10.0.0.1:8080")
 			c.wantService(t)
 			fail(c)
-			c.successor.Store(strangerAddr)
+			c.successor.Store(impostorAddr)
 			c.wantService(t)
 		}
 	})
 }
 
-// A stranger takes over a checked address, and the client has seen no sign of that.
-func TestIdentity_StrangerGetsNoToken(t *testing.T) {
+// An impostor takes over a checked address, and the client has seen no sign of that.
+func TestIdentity_ImpostorGetsNoToken(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		s.deploy(func(o *clusterkit.Options) { o.Security.AuthReads = true })
-		s.serve(strangerIP, askForToken)
+		s.serve(impostorIP, askForToken)
 		s.loneToken = "the-token-of-another-cluster"
 		s.cluster.Restart(loneNode)
 		openStream := func(c *tappedClient) {
@@ -206,7 +206,7 @@ func TestIdentity_StrangerGetsNoToken(t *testing.T) {
 			}
 		}
 		uses := map[string]func(*tappedClient){"a stream": openStream, "a fetch": (*tappedClient).refreshOften}
-		for _, successor := range []string{strangerAddr, loneAddr} {
+		for _, successor := range []string{impostorAddr, loneAddr} {
 			for what, use := range uses {
 				c := s.tap("10.0.0.1:8080")
 				c.wantService(t)
@@ -220,19 +220,19 @@ func TestIdentity_StrangerGetsNoToken(t *testing.T) {
 	})
 }
 
-func TestIdentity_StrangerAtASeedGetsNoToken(t *testing.T) {
+func TestIdentity_ImpostorAtASeedGetsNoToken(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		s.deploy(nil)
-		s.serve(strangerIP, askForToken)
+		s.serve(impostorIP, askForToken)
 		c := s.tap(secondAPI)
-		c.successor.Store(strangerAddr)
+		c.successor.Store(impostorAddr)
 		s.cluster.Kill(0, 1)
 		c.refreshOften()
 		if _, err := streamName(t.Context(), c.Client, "node-2"); err == nil || errors.Is(err, client.ErrDenied) {
 			t.Errorf("got %v, want a temporary error", err)
 		}
 		if n := c.leaks.Load(); n > 0 {
-			t.Errorf("the stranger got %d tokens", n)
+			t.Errorf("the impostor got %d tokens", n)
 		}
 	})
 }

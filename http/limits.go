@@ -93,7 +93,7 @@ func (h *Handler) throttle(r *http.Request, path string) error {
 	}
 	switch path {
 	case tunnel.IdentityPath, "/cluster":
-		// All clients ask at once after a crash, and even those with a token do not send it. The response is about as
+		// All clients ask together after a crash, and even those with a token do not send it. The response is about as
 		// cheap as a rejection, except for the body of a topology, for which serveCached charges.
 		return nil
 	case "/metrics":
