@@ -167,6 +167,8 @@ type fact struct {
 
 func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Process()} }
 
+func joinedFact(n *topology.Node) fact { return fact{Kind: factJoined, Incarnation: n.Process()} }
+
 func activeFact(n *topology.Node) fact {
 	return fact{Kind: factActive, Incarnation: n.Process(), Session: n.StateIndex}
 }
@@ -241,7 +243,7 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		if n.RestartTTL > 0 {
 			record(restartFact(n))
 		}
-		joined := fact{Kind: factJoined, Incarnation: incarnation}
+		joined := joinedFact(n)
 		if _, hasJoined := m[joined]; hasJoined || (len(holdsReplicas) > 0 && !holdsReplicas[n.ID] && n.Eligible()) {
 			record(joined)
 		}

@@ -130,12 +130,26 @@ func (s *scheduler) mayFindBetterCopy(d replicaDiff) bool {
 // followCopies returns those of s.earlyMoves that the limit allows. The plan must have no other moves, because
 // planRelief has not counted the roles that they take along.
 func (s *scheduler) followCopies() (cmds []fsm.Command) {
+	if !s.topo.PrimariesFollowLoad && s.in.mayRelieve() && s.isSkewed() {
+		return []fsm.Command{fsm.SetFollowLoad{Follow: true}}
+	}
 	count := min(len(s.earlyMoves), s.roleBudget(topology.ReasonBalance))
 	for _, move := range s.earlyMoves[:count] {
 		p, to := s.topo.Partitions[move.Partition], s.model.nodes[move.To]
 		cmds = append(cmds, primaryMove(p, to.ID, topology.ReasonBalance))
 	}
 	return cmds
+}
+
+// isSkewed reports whether a node would need relief even with its share of the roles, because its partitions are busier
+// than the others. A join puts all old nodes above their share, so this weighs each node by the roles that it has.
+func (s *scheduler) isSkewed() bool {
+	b, roles := newPrimaryBalancer(s.in, s.model), fsm.PrimaryCounts(s.topo)
+	b.problem = b.in.restrict(b.problem, func(k int32) bool { return roles[b.nodes[k].ID] == 0 })
+	for k, n := range b.nodes {
+		b.problem.Weights[k] = max(1, roles[n.ID])
+	}
+	return len(b.relieve()) > 0
 }
 
 // roleBudget returns how many more roles may start to move for the given reason.

@@ -238,3 +238,52 @@ func TestJoin_RolesWaitOnlyInASeries(t *testing.T) {
 		sim.checkHealthy(t, name)
 	}
 }
+
+func TestJoin_WaitsUntilTheNodeDeclaresAsMuchAsTheOthers(t *testing.T) {
+	t.Parallel()
+	for name, declare := range map[string]func(sim *simCluster, i int){
+		"a store": func(sim *simCluster, i int) { sim.setStorage(topology.StorageDurable, i) },
+		"a job": func(sim *simCluster, i int) {
+			sim.editNode(i, func(n *topology.Node) { n.Workloads = []topology.Workload{importJob} })
+		},
+	} {
+		for _, declaresIt := range []bool{true, false} {
+			sim := newBalancedCluster(t, 16, 3, 3)
+			for i := range 3 {
+				declare(sim, i)
+			}
+			sim.join(3)
+			sim.converge()
+			if l := sim.load(3); l.Replicas > 0 {
+				t.Errorf("a node that has yet to declare %s holds %+v", name, l)
+			}
+			if declaresIt {
+				declare(sim, 3)
+			} else {
+				sim.advance(sim.plan().Wait)
+			}
+			sim.converge()
+			sim.checkHealthy(t, name)
+		}
+	}
+}
+
+// People add a node as soon as one gets hot, which may be before the leader has begun to follow the load.
+func TestRelief_NoticesAHotNodeDuringTheCopies(t *testing.T) {
+	t.Parallel()
+	for _, factor := range []float64{1, 3} {
+		c := newLoadedCluster(t, 64, 5)
+		rates := c.skewedTo(1, factor)
+		c.serve(30*time.Second, rates)
+		s := newScaleOut(c.simCluster, 1)
+		for range 10 {
+			c.sample(rates)
+			c.sample(rates)
+			s.endCopy()
+		}
+		if peak := c.hottest(rates); peak > 1.7 || c.topo.PrimariesFollowLoad != (factor > 1) {
+			t.Errorf("factor %v: a node has %.2f times its share, and PrimariesFollowLoad is %t",
+				factor, peak, c.topo.PrimariesFollowLoad)
+		}
+	}
+}

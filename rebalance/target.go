@@ -238,6 +238,7 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	if !slices.ContainsFunc(model.nodes, (*topology.Node).InService) {
 		return nil
 	}
+	model.cordonUntilHooksAreRegistered(in, out)
 	model.setIdealOwners(in)
 	newSingletonSpread(in, model).reserveReplicas()
 	earlyMoves := planRelief(in, model)

@@ -28,15 +28,37 @@ func declaredFact(n *topology.Node) fact {
 	return fact{Kind: factDeclared, Incarnation: n.Process(), Session: uint64(len(n.Workloads))}
 }
 
-// awaitsDeclarations reports whether the nodes differ in their suitability, and may be about to declare more.
+// awaitsDeclarations reports whether nodes may be about to declare more: a new node that lacks routes or jobs of
+// another, or any node while they differ in their suitability.
 func (s *scheduler) awaitsDeclarations(out *Output) bool {
-	if s.in.SkipDelays || !s.topo.HasShortfall() {
-		return false
+	hasShortfall, most := s.topo.HasShortfall(), 0
+	for _, n := range s.model.nodes {
+		most = max(most, len(n.Workloads))
 	}
-	return slices.ContainsFunc(s.model.nodes, func(n *topology.Node) bool {
-		return n.State == topology.NodeActive && !n.Suspension.InForce() &&
+	return !s.in.SkipDelays && slices.ContainsFunc(s.model.nodes, func(n *topology.Node) bool {
+		if len(n.Workloads) < most && s.in.hasJustJoined(n, out) {
+			return true
+		}
+		return hasShortfall && n.State == topology.NodeActive && !n.Suspension.InForce() &&
 			!s.in.hasHeldFor(declaredFact(n), declarationQuietPeriod, out)
 	})
+}
+
+// hasJustJoined reports whether n has joined within declarationQuietPeriod.
+func (in *Input) hasJustJoined(n *topology.Node, out *Output) bool {
+	_, hasJoined := in.Memory[joinedFact(n)]
+	return hasJoined && !in.hasHeldFor(joinedFact(n), declarationQuietPeriod, out)
+}
+
+// cordonUntilHooksAreRegistered gives no replicas to a node that has just joined nodes with a store, and has declared
+// nothing yet. Its program may register the hooks just after Start, and a copy before that would copy nothing.
+func (m *placementModel) cordonUntilHooksAreRegistered(in *Input, out *Output) {
+	hasStores := m.topo.HasStores()
+	for k, n := range m.nodes {
+		if hasStores && !n.DeclaresStore() && !n.LacksStore() && in.hasJustJoined(n, out) {
+			m.problem.Nodes[k].Cordoned = true
+		}
+	}
 }
 
 // leaveUnsuitableNodes moves primary roles to more suitable replicas. Unlike balancing, it does not wait for the

@@ -154,3 +154,28 @@ func checkRebalanceHooks(t *testing.T, c *clustertest.Cluster[*lifecycle]) {
 		t.Errorf("OnEvent got %+v, want a drain with %d copies", end, len(replicas))
 	}
 }
+
+// The original quick start registers its hook after Start. A copy to such a node would end without copying anything.
+func TestOnPartitionChange_RegisteredSoonAfterStartMissesNoCopy(t *testing.T) {
+	for _, nodes := range []int{1, 3} { // The copies from a single node are urgent.
+		bubble.Test(t, func(t *testing.T) {
+			c := clustertest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) *sync.Map {
+				if node.GetMyNodeID() != nodeID(nodes) {
+					node.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) {})
+				}
+				return new(sync.Map)
+			})
+			time.Sleep(time.Minute)
+			c.Restart(nodes)
+			time.Sleep(4 * time.Second)
+			added, copied := c.Node(nodes), c.App(nodes)
+			added.OnPartitionChange(func(partition string, _, _ *clusterkit.Node) { copied.Store(partition, true) })
+			c.WaitHealthy()
+			for _, p := range added.Snapshot().Partitions {
+				if _, ok := copied.Load(p.ID); !ok && p.Replica(nodeID(nodes)) != nil {
+					t.Fatalf("%d nodes: the new one holds %s, but has never copied it", nodes, p.ID)
+				}
+			}
+		})
+	}
+}
