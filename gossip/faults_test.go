@@ -195,6 +195,53 @@ func TestJoin_SkipsSeedsAlreadyDiscovered(t *testing.T) {
 	})
 }
 
+// In a large cluster, one member list reveals the missing peers, so the node downloads no second one.
+func TestJoin_LargeClusterDownloadsOneList(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		network := simnet.New(1)
+		defer time.Sleep(time.Minute) // let memberlist's last probes finish
+		var members []*simNode
+		var peers []Peer
+		for i := range largeCluster {
+			member := startSimNode(t, network, i+2, 1)
+			defer member.stop()
+			members = append(members, member)
+			peers = append(peers, Peer{UUID: member.Self().UUID, GossipAddr: member.Self().GossipAddr})
+		}
+		for range 2 { // The first member learns of all others, and then they learn of each other.
+			for _, member := range members[1:] {
+				join(t, member.Gossip, members[0].Gossip)
+			}
+		}
+		dials := new(atomic.Int64)
+		g, stop := runWithSeeds(t, countingNetwork{network.Host("10.0.0.1"), dials})
+		defer stop()
+		g.SetPeers(peers, "", nil)
+		time.Sleep(minRejoinInterval + joinHeadStart)
+		if n := len(g.Members()); n != len(peers)+1 || dials.Load() != 1 {
+			t.Errorf("got %d members from %d dials, want %d from one", n, dials.Load(), len(peers)+1)
+		}
+	})
+}
+
+func TestJoin_SilentPeersOfLargeClusterAreDialedInParallel(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Minute) // let memberlist's last probes finish
+		var peers []Peer
+		for i := range largeCluster {
+			peers = append(peers, Peer{UUID: fmt.Sprint(i), GossipAddr: fmt.Sprintf("10.9.9.%d:1", i+1)})
+		}
+		hole := blackhole{simnet.New(1).Host("10.0.0.1"), make(chan struct{}, len(peers))}
+		g, stop := runWithSeeds(t, hole)
+		defer stop()
+		g.SetPeers(peers, "", nil)
+		time.Sleep(time.Second) // a join times out after two seconds
+		if n := len(hole.dialed); n != maxConcurrentJoins {
+			t.Errorf("dialed %d peers, want %d", n, maxConcurrentJoins)
+		}
+	})
+}
+
 func TestRun_CancelAbortsJoins(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var seeds []string

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -89,6 +90,9 @@ const (
 	minRejoinInterval = 250 * time.Millisecond
 	// maxConcurrentJoins limits how many addresses are joined in parallel.
 	maxConcurrentJoins = 8
+	// largeCluster is the number of peers from which a join gets joinHeadStart before the next one begins.
+	largeCluster  = 50
+	joinHeadStart = 50 * time.Millisecond
 	// retransmitMult is memberlist's RetransmitMult. Each node forwards an update this many times per
 	// decimal digit of the cluster size, to random nodes that may be dead. The default of 4 was too low
 	// in a five-node cluster with one dead node: one update in 25 missed a live node. That node then had
@@ -267,19 +271,39 @@ func (g *Gossip) RequestRejoin() { wakeup.Signal(g.rejoin) }
 //
 // Each join returns the peer's full member list, so joinMissing skips addresses that an earlier join
 // has revealed. A new node knows every address, and would otherwise download the list once per member.
+//
+// Suppose that 1,000 nodes start together. Each then misses hundreds of peers, and a list has over 100 kB. A node of a
+// large cluster therefore waits briefly for one list before it asks for the next. It picks the addresses at random, so
+// that the nodes do not all ask the same peer.
 func (g *Gossip) joinMissing(ctx context.Context) {
 	slots := make(chan struct{}, maxConcurrentJoins)
 	var joins sync.WaitGroup
-	for _, addr := range g.missingAddrs() {
+	defer joins.Wait()
+	for untried := g.missingAddrs(); len(untried) > 0; {
 		slots <- struct{}{}
+		missing := g.missingAddrs()
+		maps.DeleteFunc(untried, func(addr string, _ bool) bool { return !missing[addr] })
+		if len(untried) == 0 || ctx.Err() != nil {
+			return
+		}
+		addr := slices.Collect(maps.Keys(untried))[rand.N(len(untried))] //#nosec G404 -- it only spreads the load
+		delete(untried, addr)
+		headStart, endHeadStart := context.WithTimeout(ctx, joinHeadStart)
 		joins.Go(func() {
-			defer func() { <-slots }()
-			if ctx.Err() == nil && slices.Contains(g.missingAddrs(), addr) {
-				g.join(ctx, addr)
-			}
+			g.join(ctx, addr)
+			endHeadStart()
+			<-slots
 		})
+		if g.isLargeCluster() {
+			<-headStart.Done()
+		}
 	}
-	joins.Wait()
+}
+
+func (g *Gossip) isLargeCluster() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.peers) >= largeCluster
 }
 
 // join exchanges member lists with the node at addr.
@@ -305,26 +329,32 @@ func (g *Gossip) LastJoinError() error {
 	return g.lastJoinErr
 }
 
-// missingAddrs returns the sorted seed and peer addresses that have no live member. It also matches
+// missingAddrs returns the set of seed and peer addresses that have no live member. It also matches
 // peers by UUID, because the topology may hold host names while memberlist knows only IP addresses.
-func (g *Gossip) missingAddrs() []string {
+func (g *Gossip) missingAddrs() map[string]bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	alive := make(map[string]bool)
-	for _, r := range g.table.rows {
-		if r.alive() {
-			alive[r.member.GossipAddr] = true
-		}
+	missing := make(map[string]bool)
+	for _, addr := range g.seeds {
+		missing[addr] = true
 	}
-	known := slices.Clone(g.seeds)
+	alive := []string{""} // An empty address is never missing.
 	for _, p := range g.peers {
 		if r := g.table.rows[p.UUID]; r != nil && r.alive() {
-			alive[p.GossipAddr] = true
+			alive = append(alive, p.GossipAddr)
+		} else {
+			missing[p.GossipAddr] = true
 		}
-		known = append(known, p.GossipAddr)
 	}
-	slices.Sort(known)
-	return slices.DeleteFunc(slices.Compact(known), func(addr string) bool { return addr == "" || alive[addr] })
+	for _, r := range g.table.rows {
+		if r.alive() {
+			delete(missing, r.member.GossipAddr)
+		}
+	}
+	for _, addr := range alive {
+		delete(missing, addr)
+	}
+	return missing
 }
 
 // Leave announces a graceful shutdown on every crash link and through memberlist. It blocks until
