@@ -282,7 +282,7 @@ func TestRejoin_IsPromptAndRateLimited(t *testing.T) {
 		last := <-network.dialed
 		for range 4 {
 			for len(network.dialed) == 0 {
-				g.RequestRejoin()
+				g.AddSeeds([]string{"10.9.9.1:1"})
 				time.Sleep(10 * time.Millisecond)
 			}
 			at := <-network.dialed

@@ -261,11 +261,6 @@ func (g *Gossip) Run(ctx context.Context) error {
 	}
 }
 
-// RequestRejoin requests an early attempt to join the addresses that have no live member. Call it
-// when other traffic shows that a network partition has healed. It does not block, and attempts
-// are rate-limited.
-func (g *Gossip) RequestRejoin() { wakeup.Signal(g.rejoin) }
-
 // joinMissing joins every known address that has no live member. Joins run in parallel, so that an
 // unreachable address does not delay the rest.
 //
@@ -445,7 +440,8 @@ func (g *Gossip) MarkVerified(m fsm.Member) bool {
 	return g.update(func(t *table) bool { return t.recordVerified(m) }) || restored
 }
 
-// AddSeeds adds gossip addresses and requests an early attempt to join them.
+// AddSeeds adds gossip addresses and requests an early attempt to join all that have no live member.
+// It does not block, and attempts are rate-limited.
 func (g *Gossip) AddSeeds(addrs []string) {
 	g.mu.Lock()
 	for _, addr := range addrs {

@@ -65,6 +65,38 @@ func TestJoin_RetriesUnreachableSeedForever(t *testing.T) {
 	})
 }
 
+// avoidingNetwork opens no connection to one address.
+type avoidingNetwork struct {
+	clusterkit.Network
+	avoided string
+}
+
+func (n avoidingNetwork) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+	if addr == n.avoided {
+		return nil, netutil.ErrRefused
+	}
+	return n.Network.DialContext(ctx, addr)
+}
+
+// In a large cluster, the leader is rarely among the few members with which a new node begins to gossip.
+func TestJoin_LeaderDoesNotWaitForGossip(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.configure = func(o *clusterkit.Options) { o.Failover.Profile = clusterkit.ProfileLAN }
+		leader := c.form(2)[0]
+		for range 3 {
+			time.Sleep(time.Second) // The leader limits the rate of its attempts.
+			began := time.Now()
+			node := c.add(func(o *clusterkit.Options) {
+				o.Network = avoidingNetwork{o.Network, c.ip(leader) + ":10001"}
+			})
+			awaitTopology(t, leader, "the join", func(topo *topology.Topology) bool { return topo.Active(node.ID()) })
+			if took := time.Since(began); took > 200*time.Millisecond { // A round of gossip takes a second.
+				t.Errorf("%s registered after %v, want at most 200ms", node.ID(), took)
+			}
+		}
+	})
+}
+
 func TestRestart_KeepsIdentity(t *testing.T) {
 	runWithFixedAddresses(t, testRestartKeepsIdentity)
 }
