@@ -3,6 +3,7 @@ module github.com/skshohagmiah/clusterkit/bench
 go 1.26.0
 
 require (
+	github.com/google/pprof v0.0.0-20261016150608-1facf8f91b50
 	github.com/skshohagmiah/clusterkit v0.1.0
 	github.com/skshohagmiah/clusterkit/examples v0.0.0
 	gonum.org/v1/plot v0.17.0

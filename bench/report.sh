@@ -80,6 +80,9 @@ step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system 
 # Balancing by load, with the seeds 0, 1 and 2. Its capacity is simulated, so only a change of the planner affects it.
 step balance bin/bench balance -seed 0 -rounds 3
 
+# Up to 1,000 nodes in virtual time. This needs 12 GB of memory, and 6 GB in TMPDIR.
+step scale-virtual env GOMEMLIMIT=11GiB bin/bench scale -virtual -nodes 100,300,1000 -kills 2 -idle 10s
+
 # The nightly build compares its results with these.
 step nightly-loads $peers run -system table,etcd -workload write,read -rounds 3 -duration 2s
 step nightly-outages $peers failover -system table,etcd-fast -kinds kill-leader,pause-leader -trials 5

@@ -153,6 +153,32 @@ var tables = map[string]table{
 			{title: "100 nodes", step: "scale-100", system: "100 nodes"},
 		},
 	},
+	"scale-virtual": {
+		all: line{title: "256 partitions, in virtual time", step: "scale-virtual"},
+		rows: []line{
+			{title: "all nodes start at once: virtual ms", metric: "formation: virtual time"},
+			{title: "… CPU of the leader, ms", metric: "formation: CPU of the leader"},
+			{title: "… CPU of another node, ms", metric: "formation: CPU of another node"},
+			{title: "… sent by the leader, MB", metric: "formation: sent by the leader"},
+			{title: "one node joins: virtual ms", metric: "join: virtual time"},
+			{title: "… CPU of the leader, ms", metric: "join: CPU of the leader"},
+			{title: "… sent by the leader, MB", metric: "join: sent by the leader"},
+			{title: "the Raft leader is killed: virtual ms", metric: "failover of the leader: virtual time"},
+			{title: "… CPU of the new leader, ms", metric: "failover of the leader: CPU of the leader"},
+			{title: "… sent by the new leader, MB", metric: "failover of the leader: sent by the leader"},
+			{title: "another node is killed: virtual ms", metric: "failover of a follower: virtual time"},
+			{title: "… CPU of the leader, ms", metric: "failover of a follower: CPU of the leader"},
+			{title: "… sent by the leader, MB", metric: "failover of a follower: sent by the leader"},
+			{title: "10 idle seconds: CPU of the leader, ms", metric: "idle: CPU of the leader"},
+			{title: "… CPU of another node, ms", metric: "idle: CPU of another node"},
+			{title: "… sent by the leader, MB", metric: "idle: sent by the leader"},
+		},
+		columns: []line{
+			{title: "100 nodes", system: "100 nodes"},
+			{title: "300 nodes", system: "300 nodes"},
+			{title: "1,000 nodes", system: "1000 nodes"},
+		},
+	},
 }
 
 var (

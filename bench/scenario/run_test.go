@@ -136,6 +136,7 @@ func TestMeasurements_ReportTheirMetrics(t *testing.T) {
 		{"run -workload write -rate 200 -fault stall -duration 3s", "stall: p99"},
 		{"failover -kinds kill-all -trials 1", "outage, kill-all"},
 		{"scale -nodes 4 -kills 2 -idle 1s", "failover of a follower"},
+		{"scale -virtual -nodes 4 -kills 2 -idle 1s", "failover of a follower: sent by the leader"},
 		{"balance -nodes 3 -partitions 16 -rounds 1 -warmup 1s -stage 1s", "advantage over limited-by-count"},
 	} {
 		if output, err := runStoreCommand(t, test.args); err != nil || !strings.Contains(output, test.want) {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -15,7 +17,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/internal/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/internal/lab/report"
 )
+
+// scalePartitions is the number of partitions at every size.
+const scalePartitions = 256
 
 type scaleOptions struct {
 	sizes           []int
@@ -34,18 +40,46 @@ var scaleCommand = command.Command{
 		flags.AtLeast("kills", 0)
 		flags.DurationVar(&o.idle, "idle", 15*time.Second, "length of the idle measurement; 0 skips it")
 		flags.AtLeast("idle", 0)
+		virtual := flags.Bool("virtual", false, "start up to 1,000 nodes at once, in one process and in virtual time")
 		return func(ctx context.Context, env *command.Env) error {
 			if slices.Min(o.sizes) < 3 {
 				return errors.New("-nodes contains a size below 3: use larger clusters")
 			}
+			measure := o.measureSize
+			if *virtual {
+				measure = o.measureInVirtualTime
+			}
 			for _, nodes := range o.sizes {
-				if err := o.measureSize(ctx, env, nodes); err != nil {
+				if err := measure(ctx, env, nodes); err != nil {
 					return fmt.Errorf("%d nodes: %w", nodes, err)
 				}
 			}
 			return nil
 		}
 	},
+}
+
+// measureInVirtualTime runs the program bench/virtual, and adds its results to the report.
+func (o scaleOptions) measureInVirtualTime(ctx context.Context, env *command.Env, nodes int) error {
+	program, buildErr := cluster.Build(ctx, "bench/virtual")
+	dir, dirErr := env.TempDir("virtual")
+	if err := cmp.Or(buildErr, dirErr); err != nil {
+		return err
+	}
+	env.Logf("running %d nodes in virtual time", nodes)
+	//#nosec G204 -- the program is our own
+	cmd := exec.CommandContext(ctx, program, "-dir", dir, "-nodes", strconv.Itoa(nodes),
+		"-partitions", strconv.Itoa(scalePartitions), "-kills", strconv.Itoa(o.kills), "-idle", o.idle.String())
+	cmd.Env = append(os.Environ(), "GOTMPDIR="+dir) // Package clustertest keeps the nodes' data there.
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, output)
+	}
+	results, err := report.Load(filepath.Join(dir, "report.json"))
+	if err != nil {
+		return err
+	}
+	env.Report.Merge(results)
+	return os.RemoveAll(dir)
 }
 
 // scaleRun measures one cluster size.
@@ -60,7 +94,7 @@ func (o scaleOptions) measureSize(ctx context.Context, env *command.Env, nodes i
 	defer cancel()
 	start := time.Now()
 	// With more than one thread each, a hundred processes would all search every core for work.
-	spec := cluster.Spec{Nodes: 3, Partitions: 256, Env: map[string]string{"GOMAXPROCS": "1"}}
+	spec := cluster.Spec{Nodes: 3, Partitions: scalePartitions, Env: map[string]string{"GOMAXPROCS": "1"}}
 	return env.With(ctx, system.Plain, spec, func(ctx context.Context, t *command.Trial) error {
 		t.System.Name = fmt.Sprintf("%d nodes", nodes) // each size has its own rows in the report
 		return (&scaleRun{o, t, nodes}).measure(ctx, start)
