@@ -29,8 +29,8 @@ func (e InUseError) Error() string { return e.Message }
 
 // Admit returns nil if the leader may commit the registration of n. It returns [ErrNotSeen] if the node
 // should retry, and an [InUseError] if another node conflicts with it. Any other error is permanent and
-// includes advice for the operator. Admit is pure.
-func Admit(t *topology.Topology, members []fsm.Member, n topology.Node) error {
+// includes advice for the operator. Admit is pure. member returns what gossip knows about a UUID.
+func Admit(t *topology.Topology, member func(uuid string) (fsm.Member, bool), n topology.Node) error {
 	if err := n.Validate(); err != nil {
 		return err
 	}
@@ -43,9 +43,8 @@ func Admit(t *topology.Topology, members []fsm.Member, n topology.Node) error {
 	if other, err := fsm.CheckStores(t, &n); err != nil {
 		return InUseError{other, err.Error()}
 	}
-	membersByUUID := indexMembers(members)
 	if old := t.Node(n.ID); old != nil && old.UUID != n.UUID {
-		m, seen := membersByUUID[old.UUID]
+		m, seen := member(old.UUID)
 		oldAlive := old.State == topology.NodeActive ||
 			(seen && m.Incarnation >= old.Incarnation && m.State == fsm.MemberAlive)
 		// Two processes cannot listen on one address. The old process must have exited,
@@ -69,7 +68,7 @@ func Admit(t *topology.Topology, members []fsm.Member, n topology.Node) error {
 			}
 		}
 	}
-	m, seen := membersByUUID[n.UUID]
+	m, seen := member(n.UUID)
 	if !seen || m.Incarnation != n.Incarnation || m.State == fsm.MemberDead || m.State == fsm.MemberLeft {
 		return ErrNotSeen
 	}

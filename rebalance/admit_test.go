@@ -56,7 +56,11 @@ func TestAdmit(t *testing.T) {
 		{"stale DataDir", restarted(1, 1), nil, "DataDir of node node-01 is older"},
 		{"no id", with(func(n *topology.Node) { n.ID = "" }), seen, "node ID"},
 	} {
-		err := Admit(sim.topo, tc.members, tc.node)
+		member := func(uuid string) (fsm.Member, bool) {
+			m, ok := indexMembers(tc.members)[uuid]
+			return m, ok
+		}
+		err := Admit(sim.topo, member, tc.node)
 		if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("%s: got %v, want %q", tc.name, err, tc.want)
 		}
