@@ -106,7 +106,8 @@ func (d *Dispatcher) beginAttempt(j *job, progress *delivery) {
 	}
 	progress.attempted = j.assignment
 	progress.mayBePrimary = progress.mayBePrimary || j.assignment.Role == topology.RolePrimary
-	j.transition.Before = progress.previousRole
+	p := d.topology.Partitions[j.partition]
+	j.transition = newTransition(d.topology, d.config.NodeID, p, progress.previousRole, j.assignment)
 	j.transition.Attempt = progress.attempts
 	if j.assignment.Role == topology.RoleLearner {
 		j.transition.Attempt = max(progress.attempts, progress.failedCopies+1)

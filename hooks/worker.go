@@ -119,7 +119,7 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 		d.transitionHooks[progress.transitionsDone:], d.changeHooks[progress.changesDone:])
 	pendingHooks := len(j.transitionHooks) + len(j.changeHooks)
 	j.deliver = needsDelivery(progress.delivered, progress.attempted, j.assignment, pendingHooks)
-	j.transition = newTransition(t, self, p, progress.previousRole, j.assignment)
+	j.transition.PartitionID = p.ID // Most jobs only notify. beginAttempt adds the rest for those that deliver.
 	if j.deliver || progress.awaitingAck {
 		j.ack = ackStepFor(j.assignment)
 	}
@@ -147,7 +147,9 @@ func (d *Dispatcher) planJob(j *job, progress *delivery) {
 	if len(d.changeHooks) == 0 || goesFirst || d.stopping {
 		return
 	}
-	j.localCopy = newCopyRequest(t, p, self)
+	if j.deliver {
+		j.localCopy = newCopyRequest(t, p, self)
+	}
 	j.notifyHooks = d.changeHooks
 	copies := remoteCopies(t, p, self)
 	for _, remoteCopy := range copies {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"math"
+	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 	public "github.com/skshohagmiah/clusterkit/topology"
@@ -23,6 +24,9 @@ func (d *diff) addNode(kind public.EventKind, n *topology.Node, action string, e
 
 // compareNodes reports the departures first, so that a node leaves before another one joins under its ID.
 func (d *diff) compareNodes() {
+	if slices.Equal(d.before.Nodes, d.after.Nodes) {
+		return // Most entries change only partitions.
+	}
 	for _, old := range d.before.Nodes {
 		n, wasActive := d.after.Node(old.ID), old.State == topology.NodeActive
 		switch {
