@@ -14,8 +14,13 @@ const (
 	maxMembers    = 1 << 14
 )
 
-// virtualNodes is how many points each member has on the ring.
-const virtualNodes = 20
+// virtualNodes returns how many points each member has on the ring: 20 for up to 100 members, and 2 for 1,000.
+// The library sorts all points again for each member, so a fixed number would take quadratic time. The bound on the
+// loads keeps the result even with few points.
+func virtualNodes(members int) int {
+	const perMember, perRing = 20, 2000
+	return max(1, min(perMember, perRing/members))
+}
 
 // IdealOwners returns the ideal owner of each partition: the first member clockwise
 // on the ring that owns fewer than ceil(partitions/members) partitions so far. No
@@ -23,7 +28,7 @@ const virtualNodes = 20
 // the partition count and the set of members, not on their order.
 //
 // IdealOwners is too slow for lookups. It takes about 2 ms for 4,096 partitions on
-// 20 members, 10 ms on 100 members, and 0.7 s for 65,536 partitions on 1,000 members.
+// 20 members, and 10 ms on 100 members.
 // Cache the result while the members stay the same. The caller owns the result.
 //
 // It returns an error if a count is out of range, or a name is empty or duplicated.
@@ -46,7 +51,7 @@ func IdealOwners(partitions int, members []string) (owners []string, err error) 
 	c := consistent.New(ringMembers, consistent.Config{
 		Hasher:            hasher{},
 		PartitionCount:    partitions,
-		ReplicationFactor: virtualNodes,
+		ReplicationFactor: virtualNodes(len(sorted)),
 		Load:              1, // the library rounds up: at most ceil(partitions/members) each
 	})
 	owners = make([]string, partitions)
