@@ -59,6 +59,7 @@ step hook bin/bench form -system plain -joins 1 -kill -rounds 3
 # Large clusters.
 step scale bin/bench scale -nodes 10,30 -kills 6 -idle 5s
 step scale-100 bin/bench scale -nodes 100 -kills 6 -idle 5s
+step scale-virtual bin/bench scale -virtual -nodes 100,300 -kills 2 -idle 5s
 
 # Further systems and workloads, in short runs.
 step systems $peers run -workload write -callers 1,64 -duration 2s -system table,table-volatile,etcd,redis-fast-sync
@@ -80,8 +81,8 @@ step machine-ledger $peers run -workload deposit -rounds 3 -duration 6s -system 
 # Balancing by load, with the seeds 0, 1 and 2. Its capacity is simulated, so only a change of the planner affects it.
 step balance bin/bench balance -seed 0 -rounds 3
 
-# Up to 1,000 nodes in virtual time. This needs 12 GB of memory, and 6 GB in TMPDIR.
-step scale-virtual env GOMEMLIMIT=11GiB bin/bench scale -virtual -nodes 100,300,1000 -kills 2 -idle 10s
+# A thousand nodes in one process need 12 GB of memory, and 6 GB in TMPDIR.
+step scale-virtual-1000 env GOMEMLIMIT=11GiB bin/bench scale -virtual -nodes 1000 -kills 2 -idle 5s
 
 # The nightly build compares its results with these.
 step nightly-loads $peers run -system table,etcd -workload write,read -rounds 3 -duration 2s

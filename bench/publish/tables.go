@@ -154,7 +154,7 @@ var tables = map[string]table{
 		},
 	},
 	"scale-virtual": {
-		all: line{title: "256 partitions, in virtual time", step: "scale-virtual"},
+		all: line{title: "256 partitions, in virtual time"},
 		rows: []line{
 			{title: "all nodes start at once: virtual ms", metric: "formation: virtual time"},
 			{title: "… CPU of the leader, ms", metric: "formation: CPU of the leader"},
@@ -169,14 +169,14 @@ var tables = map[string]table{
 			{title: "another node is killed: virtual ms", metric: "failover of a follower: virtual time"},
 			{title: "… CPU of the leader, ms", metric: "failover of a follower: CPU of the leader"},
 			{title: "… sent by the leader, MB", metric: "failover of a follower: sent by the leader"},
-			{title: "10 idle seconds: CPU of the leader, ms", metric: "idle: CPU of the leader"},
+			{title: "5 idle seconds: CPU of the leader, ms", metric: "idle: CPU of the leader"},
 			{title: "… CPU of another node, ms", metric: "idle: CPU of another node"},
 			{title: "… sent by the leader, MB", metric: "idle: sent by the leader"},
 		},
 		columns: []line{
-			{title: "100 nodes", system: "100 nodes"},
-			{title: "300 nodes", system: "300 nodes"},
-			{title: "1,000 nodes", system: "1000 nodes"},
+			{title: "100 nodes", step: "scale-virtual", system: "100 nodes"},
+			{title: "300 nodes", step: "scale-virtual", system: "300 nodes"},
+			{title: "1,000 nodes", step: "scale-virtual-1000", system: "1000 nodes"},
 		},
 	},
 }

@@ -61,6 +61,17 @@ func TestIdealOwners_MoreMembersThanPartitions(t *testing.T) {
 	}
 }
 
+func TestIdealOwners_LargeRingStaysEven(t *testing.T) {
+	t.Parallel()
+	for _, n := range []int{101, 2001} { // The members of the second ring have one point each.
+		owners, err := hashring.IdealOwners(n, nodeIDs(n))
+		slices.Sort(owners)
+		if distinct := len(slices.Compact(owners)); err != nil || distinct != n {
+			t.Errorf("got %d distinct owners and error %v, want %d", distinct, err, n)
+		}
+	}
+}
+
 func TestIdealOwners_RejectsInvalidInput(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -28,7 +28,7 @@ func virtualNodes(members int) int {
 // the partition count and the set of members, not on their order.
 //
 // IdealOwners is too slow for lookups. It takes about 2 ms for 4,096 partitions on
-// 20 members, and 10 ms on 100 members.
+// 20 members, 10 ms on 100 members, and 0.1 s for 65,536 partitions on 1,000 members.
 // Cache the result while the members stay the same. The caller owns the result.
 //
 // It returns an error if a count is out of range, or a name is empty or duplicated.
