@@ -156,7 +156,7 @@ var tables = map[string]table{
 	"scale-virtual": {
 		all: line{title: "256 partitions, in virtual time"},
 		rows: []line{
-			{title: "all nodes start at once: virtual ms", metric: "formation: virtual time"},
+			{title: "all nodes start together: virtual ms", metric: "formation: virtual time"},
 			{title: "… CPU of the leader, ms", metric: "formation: CPU of the leader"},
 			{title: "… CPU of another node, ms", metric: "formation: CPU of another node"},
 			{title: "… sent by the leader, MB", metric: "formation: sent by the leader"},

@@ -40,7 +40,7 @@ var scaleCommand = command.Command{
 		flags.AtLeast("kills", 0)
 		flags.DurationVar(&o.idle, "idle", 15*time.Second, "length of the idle measurement; 0 skips it")
 		flags.AtLeast("idle", 0)
-		virtual := flags.Bool("virtual", false, "start up to 1,000 nodes at once, in one process and in virtual time")
+		virtual := flags.Bool("virtual", false, "start up to 1,000 nodes together, in one process and in virtual time")
 		return func(ctx context.Context, env *command.Env) error {
 			if slices.Min(o.sizes) < 3 {
 				return errors.New("-nodes contains a size below 3: use larger clusters")

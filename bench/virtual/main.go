@@ -43,6 +43,7 @@ func main() {
 		os.Exit(0)
 	}
 	matchAll := func(_, _ string) (bool, error) { return true, nil }
+	//nolint:forbidigo // the harness may not import package bubble, and this program already has one thread
 	test := testing.InternalTest{Name: "virtual", F: func(t *testing.T) { synctest.Test(t, measure) }}
 	testing.Main(matchAll, []testing.InternalTest{test}, nil, nil)
 }

@@ -41,7 +41,7 @@ func chargeTo(ctx context.Context, nodeID string, f func()) {
 	pprof.Do(ctx, pprof.Labels(nodeLabel, nodeID), func(context.Context) { f() })
 }
 
-// measure calls f, and returns the CPU time that each node has used meanwhile, by ID.
+// measure calls f, and returns the CPU time that each node has used during the call, by ID.
 func (p *profiler) measure(event string, f func() error) (map[string]time.Duration, error) {
 	var data bytes.Buffer
 	p.calls <- func() error { return pprof.StartCPUProfile(&data) }
