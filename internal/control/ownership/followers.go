@@ -17,7 +17,8 @@ import (
 //
 // Suppose that changes take 2 ms. If node-3 freezes for 2 s, it stays in-sync, and its cost is gone 10 s later. If it
 // takes 600 ms for every change, it is slow after 3 s. From then on, a write takes it out as soon as it is late, also
-// during its next copies.
+// during its next copies. The library cannot make a store's copy rest, so unlike the tables, it cannot tell whether a
+// copy is the cause of a delay below copyDelay.
 
 const (
 	// maxCost is how long a follower may keep writes waiting. Concurrent waits count once.
@@ -161,17 +162,4 @@ func hasMinimumWithout(t *topology.Topology, p *topology.Partition, nodeIDs []st
 		}
 	}
 	return remaining >= t.MinInSyncReplicas(p)
-}
-
-// copyingNodes returns the IDs of the nodes that send or receive a copy.
-func copyingNodes(t *topology.Topology) map[string]bool {
-	copying := make(map[string]bool)
-	for _, p := range t.Partitions {
-		for _, r := range p.Replicas {
-			if r.State == topology.ReplicaLearner {
-				copying[r.Node], copying[p.Primary] = true, true
-			}
-		}
-	}
-	return copying
 }

@@ -63,7 +63,7 @@ func newView(t *topology.Topology, prev *view, nodeID string, process Process) (
 		roles:             make([]localRole, len(t.Partitions)),
 		nodeCache:         make([]atomic.Pointer[[]public.Node], len(t.Partitions)),
 		conflicts:         sync.OnceValue(func() []string { return rebalance.Conflicts(t) }),
-		copying:           sync.OnceValue(func() map[string]bool { return copyingNodes(t) }),
+		copying:           sync.OnceValue(t.CopyingNodes),
 	}
 	if n := t.Node(nodeID); n != nil && n.State == topology.NodeActive && n.Incarnation == process.Incarnation {
 		v.registration = n.StateIndex

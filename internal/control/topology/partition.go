@@ -1,5 +1,7 @@
 package topology
 
+import "slices"
+
 // Partition is one shard of the key space. A Partition inside a Topology is immutable and shared between versions.
 type Partition struct {
 	// ID is "partition-<Index>".
@@ -130,4 +132,19 @@ func isDoublingOf(n, count int) bool {
 		n /= 2
 	}
 	return n == count
+}
+
+// CopyingNodes returns the IDs of the nodes that may be sending or receiving a copy. A learner copies from its primary,
+// but takes the state of a machine from any other replica.
+func (t *Topology) CopyingNodes() map[string]bool {
+	copying, hasMachines := make(map[string]bool), t.HasMachines()
+	receives := func(r Replica) bool { return r.State == ReplicaLearner && t.Active(r.Node) && !r.isStandby() }
+	for _, p := range t.Partitions {
+		for _, r := range p.Replicas {
+			if receives(r) || ((r.Node == p.Primary || hasMachines) && slices.ContainsFunc(p.Replicas, receives)) {
+				copying[r.Node] = true
+			}
+		}
+	}
+	return copying
 }
