@@ -132,3 +132,41 @@ func TestCopy_FinishesOrReportsOnSlowLink(t *testing.T) {
 		})
 	}
 }
+
+// Node 4 needs minutes for its first copies. Even a sender whose own partitions get no writes must notice its disk.
+func TestCopy_DoesNotHideTheSlowDiskOfItsSender(t *testing.T) {
+	for _, role := range []string{"primary", "follower"} {
+		t.Run(role, func(t *testing.T) {
+			runAPI(t, copySources["snapshot"], func(l *apiLab) {
+				l.writeBlobs(l.on(1), 24, 24)
+				l.Net.SetRate(nodeIP(4), 20e3)
+				defer l.Net.Heal()
+				l.Start(4)
+				var copied *topology.Partition
+				l.Await(time.Minute, "a copy has begun", func() bool {
+					hasLearner := func(p *topology.Partition) bool { return p.Replica("node-4") != nil }
+					partitions := raftState(l.kit(1)).Partitions
+					if i := slices.IndexFunc(partitions, hasLearner); i >= 0 {
+						copied = partitions[i]
+					}
+					return copied != nil
+				})
+				sender := nodeNumber(copied.Primary)
+				key := l.keyOn(sender)
+				if role == "follower" {
+					key = l.keyOn(sender%3 + 1)
+				}
+				defer l.keepWriting(key, 8, 10*time.Millisecond)()
+				l.disks[sender].delay.Store(int64(20 * time.Millisecond))
+				l.Await(6*time.Second, "the sender reports its disk", func() bool {
+					current := raftState(l.kit(1))
+					isReported := current.Node(copied.Primary).Impairment == topology.ImpairmentDiskSlow
+					if !isReported && !current.CopyingNodes()[copied.Primary] {
+						l.T.Fatal("the copy has ended too early")
+					}
+					return isReported
+				})
+			})
+		})
+	}
+}

@@ -14,7 +14,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/jsonstream"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/machine/statedir"
-	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
 // Snapshots
@@ -128,7 +127,7 @@ func (c *copier) fetchFrom(
 	}
 	if err = c.awaitOffer(stream); err == nil {
 		r.update(func() { c.failures.unoffered = 0 })
-		err = server.ReceivePaced(stream.Rest(), func(archive io.Reader) (err error) {
+		err = r.manager.server.ReceivePaced(stream.Rest(), func(archive io.Reader) (err error) {
 			fetched.path, fetched.header, err = r.temps.extract(archive)
 			return err
 		})

@@ -79,7 +79,7 @@ func (s *Server) SubscribeToState() (<-chan struct{}, func()) { return s.stateCh
 // SendPaced copies data to a node that calls ReceivePaced, and returns that node's error. The copy yields to
 // replication as a snapshot does. SendPaced closes conn.
 func (s *Server) SendPaced(conn net.Conn, node string, data io.Reader) error {
-	return exchangeSnapshot(conn, s.pacerFor(node), func(paced net.Conn) error {
+	return exchangeSnapshot(conn, s.pacerFor(node), s.restOfNewCopy(), func(paced net.Conn) error {
 		_, err := io.CopyBuffer(paced, data, make([]byte, snapshotChunkBytes))
 		return err
 	})
@@ -87,8 +87,8 @@ func (s *Server) SendPaced(conn net.Conn, node string, data io.Reader) error {
 
 // ReceivePaced calls store with the data of SendPaced, and tells the sender the result. The function must know where
 // the data ends.
-func ReceivePaced(conn net.Conn, store func(io.Reader) error) error {
-	err := store(&ackingConn{Conn: conn})
+func (s *Server) ReceivePaced(conn net.Conn, store func(io.Reader) error) error {
+	err := store(&ackingConn{Conn: conn, rest: s.restOfNewCopy()})
 	var reason []byte
 	if err != nil {
 		reason = []byte(err.Error())

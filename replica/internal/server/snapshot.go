@@ -24,7 +24,7 @@ import (
 // A snapshot has its own stream, so that it does not delay replication. The stream consists of chunks,
 // each preceded by its length in four big-endian bytes: a replication.SnapshotHeader, chunks of length-prefixed
 // keys and values, and an empty chunk. The receiver then responds with one chunk. That is empty if it has
-// installed the snapshot, and otherwise holds the reason. The sender's bytes travel in segments; see ackChunk.
+// installed the snapshot, and otherwise holds the reason. The sender's bytes travel in segments; see pacedConn.
 const (
 	snapshotChunkBytes    = 256 << 10
 	maxSnapshotChunkBytes = 4 << 20
@@ -95,7 +95,7 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *replication.Out
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	return exchangeSnapshot(conn, s.pacerFor(snapshot.Node), func(paced net.Conn) error {
+	return exchangeSnapshot(conn, s.pacerFor(snapshot.Node), s.restOfNewCopy(), func(paced net.Conn) error {
 		return s.writeSnapshot(ctx, paced, snapshot)
 	})
 }
@@ -149,7 +149,7 @@ type pendingInstall struct {
 func (s *Server) receiveSnapshot(stream tablehost.Stream) {
 	defer stream.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = stream.Close() })()
-	err := s.storeSnapshot(&ackingConn{Conn: stream})
+	err := s.storeSnapshot(&ackingConn{Conn: stream, rest: s.restOfNewCopy()})
 	var reason []byte
 	if err != nil {
 		reason = []byte(err.Error())

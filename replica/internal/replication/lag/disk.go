@@ -14,6 +14,11 @@ const (
 	storageTimeout = 1500 * time.Millisecond
 	// reportTime is how long the report of a slow or stuck disk outlasts the last sign of the fault.
 	reportTime = 4 * time.Second
+	// maxLateWrites is the number of late log writes after which a copy no longer explains them. That takes at least
+	// 1.5 s by default, and copies reach MaxRest in 0.6 s.
+	maxLateWrites = 150
+	// timelyWriteCredit is how many late log writes a timely one makes up for.
+	timelyWriteCredit = 3
 )
 
 // Disk is what this node knows about its own disk.
@@ -22,6 +27,10 @@ const (
 // its followers take 2 ms. The node is then slow by the same rule as a follower, and reports a slow disk. The cluster
 // moves its primary roles, and the new primaries remove it from their in-sync sets. The report ends 4 s after the last
 // slow sync.
+//
+// While a node sends or receives a copy, the others excuse its delays, because they cannot tell a slow disk from a full
+// link. The node can. Its copies rest if commits suffer, and a sound disk is on time at least during those rests. If
+// more than three of four log writes stay late, they count despite the copy. With syncs of 20 ms, that takes 3 s.
 type Disk struct {
 	// LogWrites, StorageWrites and Reads time the node's I/O. StorageWrites are those that should not need the disk.
 	// They exclude the pauses with which storage slows its writer down, because a deliberate wait is no fault.
@@ -29,6 +38,8 @@ type Disk struct {
 
 	monitor *Monitor
 	isFull  bool
+	// lateWrites counts the late log writes, less the credit for timely ones, from 0 to maxLateWrites.
+	lateWrites int
 	// The reports of a stuck and of a slow disk end at these times. reported is the last announced Impairment.
 	stuckUntil, slowUntil uptime.Time
 	reported              topology.Impairment
@@ -48,9 +59,17 @@ func (w *Work) Start() { w.inFlight++ }
 func (w *Work) Finish() { *w = Work{inFlight: w.inFlight - 1} }
 
 // LogWriteFinished finishes one of LogWrites. A node with a slow disk has no primary roles and thus no samples, so its
-// log writes stand in for them. A sample spans up to two of them.
+// log writes stand in for them. A sample spans up to two of them. They also stand in for the samples that a copy
+// should not have excused.
 func (d *Disk) LogWriteFinished() {
-	if m := d.monitor; m.own.isSlow() {
+	m := d.monitor
+	if m.delay(d.LogWrites.blocked) > m.catchUpTime && !d.IsPacing() && !m.isHurried {
+		d.lateWrites = min(d.lateWrites+1, maxLateWrites)
+	} else {
+		d.lateWrites = max(d.lateWrites-timelyWriteCredit, 0)
+	}
+	canCompare := m.usualLatency > 0 && m.now()-m.storedAt < m.config.timeout()
+	if m.own.isSlow() || (m.own.isCopying && d.lateWrites == maxLateWrites && canCompare) {
 		m.own.addWait(m.delay(2*d.LogWrites.blocked), m.now())
 		m.own.hasEvidence = true
 	}

@@ -32,6 +32,12 @@
 //	Learner            Lagging   caught up, but not timely                      the cluster, on request
 //	Lagging, Leaving   Learner   stalled for a minute, or it has lost its log   the cluster, on request
 //
+// # Copies
+//
+// Suppose node-2 sends a partition to a new node-4. That keeps both busy, so each may be 200 ms late at no cost. In
+// return, the copy rests for up to three quarters of the time while commits on either node suffer; see [Monitor.Rest].
+// If the log of node-2 stays late even so, the copy is not the cause, and node-2 reports its disk; see [Disk].
+//
 // # Why a wrong decision loses no write
 //
 // Only the cluster changes the in-sync set, and a failover promotes any replica in it. Commits must therefore wait for
@@ -55,6 +61,7 @@
 //
 //   - Each primary's node keeps its own costs, in memory. A node that restarts or goes down starts without a cost.
 //   - Some delays are expected, cost nothing and extend the deadline; see expectedDelay.
+//   - A node that becomes distant during a copy, by less than 200 ms, is found slow only after its copies.
 //   - The deadline is [Timeout] for followers that stop together, and for a last one, which stays whatever it costs.
 //   - A primary finds no follower slow if it writes to only one, or if over two thirds of them are slow.
 //   - If a primary has followers in other zones, they alone define what is usual; see measureUsual.

@@ -30,6 +30,8 @@ type Group struct {
 	log       *replog.Replica
 	// replicas has this node's replica first, and then the followers.
 	replicas []*Follower
+	// commit is the entry whose commit is being timed.
+	commit sample
 }
 
 // AddGroup reports that this node has become the primary of a partition. The caller then calls SetFollowers.
@@ -100,12 +102,13 @@ func (g *Group) Tick() {
 
 // NeedsTestEntry reports whether the primary should append an empty entry, to time a node that gets no writes.
 // While any replica lags, all primaries test all their followers: the cluster needs the verdict of most primaries, and
-// each of them needs other nodes to compare with.
+// each of them needs other nodes to compare with. So does a node whose log is late during a copy; see Disk.
 func (g *Group) NeedsTestEntry() bool {
 	isDue := func(f *Follower) bool {
 		return f.IsTimed() && !f.sample.isRunning() && g.monitor.now() >= f.node.testAt
 	}
-	return g.monitor.hasLagging && g.log.Commit() == g.lastIndex() && slices.ContainsFunc(g.followers(), isDue)
+	hasSuspect := g.monitor.hasLagging || (g.monitor.own.isCopying && g.monitor.disk.lateWrites > 0)
+	return hasSuspect && g.log.Commit() == g.lastIndex() && slices.ContainsFunc(g.followers(), isDue)
 }
 
 // IsBlocked reports whether commits have been waiting for a replica that makes no progress. It may be this node's.

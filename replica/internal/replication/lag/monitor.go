@@ -18,6 +18,9 @@ const (
 	Timeout = time.Second
 	// catchUpTimePerByte assumes that a learner copies 33 MB per second from each primary.
 	catchUpTimePerByte = 30 * time.Nanosecond
+	// copyDiscount divides the delays of a state machine on a node that copies. The node is then slow if it loses half
+	// of the time instead of a sixth. A machine that is twice as slow as the others, and cannot keep up, does that.
+	copyDiscount = 3
 )
 
 // Config holds the parameters of a Monitor.
@@ -71,6 +74,11 @@ type Monitor struct {
 	storedAt                uptime.Time
 	// hasLagging means that a replica lags somewhere in the cluster, for another reason than a full disk.
 	hasLagging bool
+	// hasCopies means that any node is copying, and isHurried that any partition needsCopyNow.
+	hasCopies, isHurried bool
+	pace                 pace
+	// commitLatencies has the commits that were timed since the last tick.
+	commitLatencies []time.Duration
 
 	// toCheck are the partitions that may have a deadline. Unless it is empty, a check is scheduled.
 	toCheck worklist.Queue
@@ -105,24 +113,24 @@ func (m *Monitor) node(id string) *node {
 func (m *Monitor) SetTopology(t *topology.Topology) {
 	m.topology = t
 	maps.DeleteFunc(m.nodes, func(id string, _ *node) bool { return t.Node(id) == nil })
+	copying := t.CopyingNodes()
 	for _, recorded := range t.Nodes {
 		n := m.node(recorded.ID)
 		// The control plane handles a node that is down. Its silence must not delay its return.
 		if n.incarnation != recorded.Incarnation || recorded.State == topology.NodeDown {
 			*n = node{id: n.id, incarnation: recorded.Incarnation}
 		}
-		n.impairment, n.isCopying = recorded.Impairment, false
+		n.impairment, n.isCopying = recorded.Impairment, copying[n.id]
 		n.isInOtherZone = t.InDifferentZones(m.config.NodeID, n.id)
 	}
-	m.hasLagging = false
+	m.hasLagging, m.isHurried = false, false
 	for _, p := range t.Partitions {
+		m.isHurried = m.isHurried || needsCopyNow(t, p)
 		for _, r := range p.Replicas {
-			n := m.node(r.Node)
-			n.isCopying = n.isCopying || r.State == topology.ReplicaLearner
-			m.hasLagging = m.hasLagging || (r.State == topology.ReplicaLagging && !n.isFull())
+			m.hasLagging = m.hasLagging || (r.State == topology.ReplicaLagging && !m.node(r.Node).isFull())
 		}
 	}
-	m.own.isCopying = m.node(m.config.NodeID).isCopying
+	m.own.isCopying, m.hasCopies = copying[m.config.NodeID], len(copying) > 0
 }
 
 // ObserveProposal reports that a primary on this node has appended an entry of that many bytes.
@@ -134,6 +142,9 @@ func (m *Monitor) ObserveProposal(bytes int) {
 func (m *Monitor) Charge(delays map[string]time.Duration) {
 	for id, delay := range delays {
 		n := m.node(id)
+		if n.isCopying && !n.isSlow() {
+			delay /= copyDiscount
+		}
 		n.charge, n.hasEvidence = n.charge+delay, n.hasEvidence || delay > 0 // A learner has no other evidence.
 	}
 }
@@ -142,6 +153,7 @@ func (m *Monitor) Charge(delays map[string]time.Duration) {
 func (m *Monitor) Tick() {
 	m.catchUpTime -= m.catchUpTime / (time.Second / uptime.TickInterval)
 	m.measureUsual()
+	m.tickPace()
 	wasDelayed := m.own.charge > 0
 	if m.own.tick(m.usualCost); wasDelayed && m.own.isSlow() {
 		m.disk.slowUntil = m.now() + reportTime

@@ -12,7 +12,7 @@ import (
 const (
 	// deadlineMargin is the time from Config.SlowThreshold to the deadline. It covers a hiccup of a healthy node.
 	deadlineMargin = 30 * time.Millisecond
-	// copyDelay is the delay that a paced copy may add to the other traffic to its node.
+	// copyDelay is the delay that a paced copy may add to the other work of its sender and its receiver.
 	copyDelay = 200 * time.Millisecond
 	// probeInterval is the time between the probes of a silent follower, and between the test entries for an idle one.
 	probeInterval = 250 * time.Millisecond
@@ -35,6 +35,7 @@ func (g *Group) Measure() {
 	for _, f := range g.replicas {
 		f.updateSample()
 	}
+	g.timeCommit()
 	for _, f := range g.replicas {
 		if f.sample.isRunning() && f.sample.deadline == 0 && f.commitsWait() {
 			f.setDeadlineIfAlone()
