@@ -49,6 +49,7 @@ func (w *world) kill(nodes ...int) {
 	w.begin("kill %v", nodes)
 	for _, i := range nodes {
 		w.load.withdraw(i)
+		w.unsound[i] = true
 		isKilled, _ := w.killed.Load(i)
 		isKilled.(*atomic.Bool).Store(true)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -176,6 +177,20 @@ func (w *world) expectNoFailedCall() {
 	w.t.Helper()
 	if failures := w.load.failedCalls(); len(failures) > 0 {
 		w.fatalf("a planned change has failed %d calls; %s", len(failures), failures[0])
+	}
+}
+
+// suspensionLine matches the warning that every node logs when a suspension begins.
+var suspensionLine = regexp.MustCompile(`level=WARN .* event=suspension .*node=(node-\d+)`)
+
+// expectNoSuspension checks that the cluster has suspended no sound node since the event began. It reads the logs,
+// because a suspension may have ended by now.
+func (w *world) expectNoSuspension() {
+	w.t.Helper()
+	for _, line := range w.log.take() {
+		if match := suspensionLine.FindStringSubmatch(line); match != nil && !w.unsound[nodeNumber(match[1])] {
+			w.fatalf("a planned change has suspended a sound node: %s", line)
+		}
 	}
 }
 

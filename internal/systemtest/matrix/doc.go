@@ -16,6 +16,7 @@
 //     The type ledger explains how the test knows which disks have a write.
 //   - A planned change never removes the last copy, although copies are slow; the type copies explains how.
 //   - A planned change fails no call, unless its event calls world.outage with the reason.
+//   - A planned change suspends no node, except for one that its event has killed.
 //   - The event has had its effect. For example, a drained node has no replicas.
 //   - The replicas end equal, and a state machine applies no command twice.
 //   - No Write or Read runs on a store before its hook has promoted it.

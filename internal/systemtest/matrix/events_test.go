@@ -21,7 +21,8 @@ type event struct {
 	// play begins on a settled cluster. It must end with the same number of running nodes, the usual release and the
 	// default settings, so that any other event can follow. The world then waits for the cluster and checks it.
 	play func(*world)
-	// isPlanned means that copies are slow, and that no call may fail outside of world.outage.
+	// isPlanned means that copies are slow, that no sound node may be suspended, and that no call may fail outside of
+	// world.outage.
 	isPlanned bool
 }
 

@@ -39,6 +39,16 @@ var mutations = []mutation{
 		cell:   "volatile-hooks/rolling-restart/2-nodes", symptom: "lose their data",
 	},
 	{
+		defect: "a planned restart counts as a failure of the node",
+		edits: []edit{{
+			"rebalance/evidence.go", "holds || f.Kind != factActive || announced[f.Incarnation] {",
+			`!holds && f.Kind == factActive {
+				next[fact{Kind: factFlap, Incarnation: f.Incarnation, Session: f.Session}] = now
+			} else {`,
+		}},
+		cell: "tables/drop/3-nodes", symptom: "has suspended a sound node",
+	},
+	{
 		defect: "requests do not count as load",
 		edits:  []edit{{"internal/load/meter.go", "m.add(partition, key, unitsPerRequest)", ""}},
 		cell:   "tables/load-shift/3-nodes", symptom: "the calls count as load",

@@ -59,6 +59,8 @@ type world struct {
 	webPods map[int]bool
 	// hung has the nodes that exchange no messages.
 	hung map[int]bool
+	// unsound has the nodes that the current event has killed.
+	unsound map[int]bool
 	// killed has the process.isKilled of each node.
 	killed sync.Map
 	// database is the source of the cache.
@@ -117,6 +119,8 @@ func (w *world) play(e event) {
 	if e.isPlanned {
 		w.trimLogs()
 	}
+	w.log.take()
+	w.unsound = make(map[int]bool)
 	w.copies.areSlow.Store(e.isPlanned)
 	w.copies.wasSlow.Store(false)
 	stopLoad := w.load.start()
@@ -128,6 +132,7 @@ func (w *world) play(e event) {
 	w.audit()
 	if e.isPlanned {
 		w.expectNoFailedCall()
+		w.expectNoSuspension()
 	}
 	w.feature.check(w)
 	if running := w.cluster.Running(); len(running) != w.size {
