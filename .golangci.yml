@@ -121,6 +121,10 @@ linters:
       - linters: [forbidigo]
         text: "wall-clock:"
         path: ^replica/internal/(backup/restore|server/server)\.go
+      # The phase in which copies rest. A jump shifts one rest, and cannot lengthen it.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^replica/internal/server/snapshot_pacing\.go
       # The time of a command is a number in the log, and the same on every replica.
       - linters: [forbidigo]
         text: "wall-clock:"
