@@ -134,14 +134,14 @@ func isDoublingOf(n, count int) bool {
 	return n == count
 }
 
-// CopyingNodes returns the IDs of the nodes that may be sending or receiving a copy. A learner copies from its primary,
-// but takes the state of a machine from any other replica.
+// CopyingNodes returns the IDs of the nodes that a copy may keep busy, which are all replicas of its partition. The
+// primary sends the data, any replica may send the state of a machine, and the source of a move deletes its data.
 func (t *Topology) CopyingNodes() map[string]bool {
-	copying, hasMachines := make(map[string]bool), t.HasMachines()
+	copying := make(map[string]bool)
 	receives := func(r Replica) bool { return r.State == ReplicaLearner && t.Active(r.Node) && !r.isStandby() }
 	for _, p := range t.Partitions {
-		for _, r := range p.Replicas {
-			if receives(r) || ((r.Node == p.Primary || hasMachines) && slices.ContainsFunc(p.Replicas, receives)) {
+		if slices.ContainsFunc(p.Replicas, receives) {
+			for _, r := range p.Replicas {
 				copying[r.Node] = true
 			}
 		}

@@ -23,22 +23,19 @@ func (c *cluster) startCopy(primary string) *topology.Partition {
 
 func TestFollower_IsExcusedWhileItSendsACopy(t *testing.T) {
 	for name, test := range map[string]struct {
-		primary    string
-		latency    time.Duration
-		hasMachine bool
-		learner    topology.NodeState
-		want       State
+		primary string
+		latency time.Duration
+		learner topology.NodeState
+		want    State
 	}{
-		"it sends":              {"node-3", 100 * ms, false, topology.NodeActive, InSync},
-		"it is too late":        {"node-3", 300 * ms, false, topology.NodeActive, Lagging},
-		"the learner is down":   {"node-3", 100 * ms, false, topology.NodeDown, Lagging},
-		"another node sends":    {"node-2", 100 * ms, false, topology.NodeActive, Lagging},
-		"it may send a machine": {"node-2", 100 * ms, true, topology.NodeActive, InSync},
+		"it sends":              {"node-3", 100 * ms, topology.NodeActive, InSync},
+		"it is too late":        {"node-3", 300 * ms, topology.NodeActive, Lagging},
+		"the learner is down":   {"node-3", 100 * ms, topology.NodeDown, Lagging},
+		"it is another replica": {"node-2", 100 * ms, topology.NodeActive, InSync},
 	} {
-		c, table := newCluster(), &topology.Table{}
+		c := newCluster()
 		c.startCopy(test.primary)
-		table.Options.StateMachine = test.hasMachine
-		c.topology.Tables, c.topology.Node("node-4").State = []*topology.Table{table}, test.learner
+		c.topology.Node("node-4").State = test.learner
 		c.applyTopology()
 		c.latency["node-3"] = test.latency
 		c.run(5 * time.Second)

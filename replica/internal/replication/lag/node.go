@@ -25,7 +25,7 @@ type node struct {
 	impairment topology.Impairment
 	// isInOtherZone means that the node's zone is not that of the monitor's node.
 	isInOtherZone bool
-	// isCopying means that the node sends or receives a copy, which may delay its other replicas.
+	// isCopying means that the node has a partition that is being copied, which may delay its other replicas.
 	isCopying bool
 	// pacedUntil is in the future while the node's storage slows writes down on purpose.
 	pacedUntil uptime.Time
