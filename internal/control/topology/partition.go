@@ -1,5 +1,7 @@
 package topology
 
+import "slices"
+
 // Partition is one shard of the key space. A Partition inside a Topology is immutable and shared between versions.
 type Partition struct {
 	// ID is "partition-<Index>".
@@ -130,4 +132,19 @@ func isDoublingOf(n, count int) bool {
 		n /= 2
 	}
 	return n == count
+}
+
+// CopyingNodes returns the IDs of the nodes that a copy may keep busy, which are all replicas of its partition. The
+// primary sends the data, any replica may send the state of a machine, and the source of a move deletes its data.
+func (t *Topology) CopyingNodes() map[string]bool {
+	copying := make(map[string]bool)
+	receives := func(r Replica) bool { return r.State == ReplicaLearner && t.Active(r.Node) && !r.isStandby() }
+	for _, p := range t.Partitions {
+		if slices.ContainsFunc(p.Replicas, receives) {
+			for _, r := range p.Replicas {
+				copying[r.Node] = true
+			}
+		}
+	}
+	return copying
 }
