@@ -22,7 +22,7 @@ import (
 // another node has kept serving. The hook cannot report an error; use OnTransition if a copy can fail.
 //
 // Register the hook before Start. Without a hook, a new replica becomes in-sync immediately. The leader waits at
-// most 5 s for the hook of a new node, and not at all for that of a restarted one.
+// most 5 s for the first hook of a new node, and not at all for further hooks or for a restarted node.
 // A program with StorageNone has nothing to copy, so Start returns ErrInvalid if it has this hook.
 // A registration after Start stops such a node with the same error; see [ClusterKit.Err].
 func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node, copyTo *Node)) {

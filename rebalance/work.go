@@ -50,15 +50,12 @@ func (in *Input) hasJustJoined(n *topology.Node, out *Output) bool {
 	return hasJoined && !in.hasHeldFor(joinedFact(n), declarationQuietPeriod, out)
 }
 
-// cordonUntilHooksAreRegistered gives no replicas to a node that has just joined nodes with a store, and has declared
-// nothing yet. Its program may register the hooks just after Start, and a copy before that would copy nothing.
-func (m *placementModel) cordonUntilHooksAreRegistered(in *Input, out *Output) {
-	hasStores := m.topo.HasStores()
-	for k, n := range m.nodes {
-		if hasStores && !n.DeclaresStore() && !n.LacksStore() && in.hasJustJoined(n, out) {
-			m.problem.Nodes[k].Cordoned = true
-		}
-	}
+// awaitsHooks reports whether n has just joined without the hooks of a store, which other nodes have. Its program may
+// register them just after Start. It gets no replicas until then, because their copies would copy nothing.
+func (in *Input) awaitsHooks(n *topology.Node, out *Output) bool {
+	hasHooks := func(n *topology.Node) bool { return n.HasOwnStore }
+	return !hasHooks(n) && !n.LacksStore() && slices.ContainsFunc(in.Topology.Nodes, hasHooks) &&
+		in.hasJustJoined(n, out)
 }
 
 // leaveUnsuitableNodes moves primary roles to more suitable replicas. Unlike balancing, it does not wait for the

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/clustertest"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -157,23 +158,38 @@ func checkRebalanceHooks(t *testing.T, c *clustertest.Cluster[*lifecycle]) {
 
 // The original quick start registers its hook after Start. A copy to such a node would end without copying anything.
 func TestOnPartitionChange_RegisteredSoonAfterStartMissesNoCopy(t *testing.T) {
-	for _, nodes := range []int{1, 3} { // The copies from a single node are urgent.
+	for _, test := range []struct {
+		nodes           int // The copies from a single node are urgent.
+		hasTable, stops bool
+	}{{nodes: 1}, {nodes: 3}, {nodes: 3, hasTable: true}, {nodes: 3, stops: true}} {
+		nodes := test.nodes
 		bubble.Test(t, func(t *testing.T) {
 			c := clustertest.NewCluster(t, nodes, func(node *clusterkit.ClusterKit) *sync.Map {
 				if node.GetMyNodeID() != nodeID(nodes) {
 					node.OnPartitionChange(func(string, *clusterkit.Node, *clusterkit.Node) {})
 				}
+				if test.hasTable {
+					replica.New[int](node, "visits", replica.Options{})
+				}
 				return new(sync.Map)
 			})
 			time.Sleep(time.Minute)
 			c.Restart(nodes)
-			time.Sleep(4 * time.Second)
+			var stops sync.WaitGroup
+			if test.stops {
+				stops.Go(func() { _ = c.Stop(1, 2) }) // Only the copies matter here.
+			}
+			time.Sleep(time.Second)
 			added, copied := c.Node(nodes), c.App(nodes)
 			added.OnPartitionChange(func(partition string, _, _ *clusterkit.Node) { copied.Store(partition, true) })
-			c.WaitHealthy()
+			stops.Wait()
+			eventually(t, "copies to the new node", func() bool {
+				return added.Snapshot().Loads()[nodeID(nodes)].Primaries > 0
+			})
 			for _, p := range added.Snapshot().Partitions {
-				if _, ok := copied.Load(p.ID); !ok && p.Replica(nodeID(nodes)) != nil {
-					t.Fatalf("%d nodes: the new one holds %s, but has never copied it", nodes, p.ID)
+				r := p.Replica(nodeID(nodes))
+				if _, ok := copied.Load(p.ID); !ok && r != nil && r.State == topology.ReplicaInSync {
+					t.Fatalf("%+v: the new node holds %s, but has never copied it", test, p.ID)
 				}
 			}
 		})
