@@ -288,3 +288,26 @@ func TestDialContext_DirectConnectionCanBeHalfClosed(t *testing.T) {
 		}
 	})
 }
+
+func TestIdentity_IsCheckedAgainAfterAnotherNodeHasAnswered(t *testing.T) {
+	runSite(t, func(t *testing.T, s *site) {
+		s.deploy(nil)
+		var isSwapped atomic.Bool
+		c := s.connect(func(addr string) string {
+			if isSwapped.Load() && addr == "10.0.0.2:8080" {
+				return "10.0.0.1:8080"
+			}
+			return addr
+		}, client.WithAuthToken(siteToken), client.WithInsecureToken())
+		conn, err := c.DialContext(t.Context(), "tcp", "10.0.0.2:80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = conn.Close()
+		isSwapped.Store(true)
+		_, _ = streamName(t.Context(), c, "node-2") // This attempt reveals the swap.
+		if _, err := streamName(t.Context(), c, "node-2"); err != nil {
+			t.Errorf("the second attempt did not use a tunnel: %v", err)
+		}
+	})
+}

@@ -66,6 +66,7 @@ func (c *Client) DialStream(ctx context.Context, nodeID, protocol string) (net.C
 	}
 	stream, err := streams.Open(ctx, conn, protocol, "", nodeID)
 	if err != nil {
+		c.checks.forgetAddr(node.HTTP) // Another node of the cluster may have the address now.
 		return nil, fmt.Errorf("client: dial stream %q to %s: %w", protocol, nodeID, err)
 	}
 	return stream, nil

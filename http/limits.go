@@ -20,7 +20,7 @@ import (
 )
 
 // Limits for all unauthenticated clients together. One token stands for a simple request, about
-// 250 µs of CPU time, so requestRate is about 2 % of a core.
+// 250 µs of CPU time, so requestRate is about 2 % of a core. Downloads of the topology have as much again.
 const (
 	maxConns     = 2048
 	requestRate  = 80 // tokens per second
