@@ -68,6 +68,28 @@ func TestDisk_OfASenderIsSlowUnlessRestsHelp(t *testing.T) {
 	}
 }
 
+func TestDisk_OfAReceiverIsExcusedIfHooksCopy(t *testing.T) {
+	for hasHooks, want := range map[bool]topology.Impairment{
+		true: topology.ImpairmentNone, false: topology.ImpairmentDiskSlow,
+	} {
+		c := newCluster()
+		c.startCopy("node-2").Replica("node-1").State = topology.ReplicaLearner
+		c.topology.Node("node-1").HasOwnStore = hasHooks
+		c.applyTopology()
+		c.latency["node-1"] = 20 * ms
+		disk := c.monitor.Disk()
+		for range 250 {
+			disk.LogWrites.Start()
+			c.run(20 * ms)
+			disk.Advance(20 * ms)
+			disk.LogWriteFinished()
+		}
+		if got := disk.Impairment(); got != want {
+			t.Errorf("hooks %t: the impairment is %q, want %q", hasHooks, got, want)
+		}
+	}
+}
+
 func TestMachine_OfASenderIsSlowIfItLosesHalfOfTheTime(t *testing.T) {
 	for percent, want := range map[time.Duration]State{40: InSync, 80: Lagging} {
 		c := newCluster()

@@ -63,7 +63,8 @@ func (w *Work) Finish() { *w = Work{inFlight: w.inFlight - 1} }
 // should not have excused.
 func (d *Disk) LogWriteFinished() {
 	m := d.monitor
-	if m.delay(d.LogWrites.blocked) > m.catchUpTime && !d.IsPacing() && !m.isHurried {
+	copiesCanRest := !m.isHurried && !m.copiesOwnStore
+	if m.delay(d.LogWrites.blocked) > m.catchUpTime && !d.IsPacing() && copiesCanRest {
 		d.lateWrites = min(d.lateWrites+1, maxLateWrites)
 	} else {
 		d.lateWrites = max(d.lateWrites-timelyWriteCredit, 0)

@@ -74,6 +74,8 @@ type Monitor struct {
 	storedAt                uptime.Time
 	// hasLagging means that a replica lags somewhere in the cluster, for another reason than a full disk.
 	hasLagging bool
+	// copiesOwnStore means that this node receives a copy with the program's hooks, which does not rest.
+	copiesOwnStore bool
 	// hasCopies means that any node is copying, and isHurried that any partition needsCopyNow.
 	hasCopies, isHurried bool
 	pace                 pace
@@ -123,9 +125,12 @@ func (m *Monitor) SetTopology(t *topology.Topology) {
 		n.impairment, n.isCopying = recorded.Impairment, copying[n.id]
 		n.isInOtherZone = t.InDifferentZones(m.config.NodeID, n.id)
 	}
-	m.hasLagging, m.isHurried = false, false
+	m.hasLagging, m.isHurried, m.copiesOwnStore = false, false, false
 	for _, p := range t.Partitions {
 		m.isHurried = m.isHurried || needsCopyNow(t, p)
+		if r := p.Replica(m.config.NodeID); r != nil && r.State == topology.ReplicaLearner {
+			m.copiesOwnStore = t.Node(r.Node).HasOwnStore
+		}
 		for _, r := range p.Replicas {
 			m.hasLagging = m.hasLagging || (r.State == topology.ReplicaLagging && !m.node(r.Node).isFull())
 		}
