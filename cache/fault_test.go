@@ -136,8 +136,9 @@ func (n stallingNetwork) DialContext(ctx context.Context, addr string) (net.Conn
 func TestGet_WaitsOnlyOnceForAnUnreachableOwner(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		var stalled atomic.Bool
-		c := newCluster(t, testOptions, countingLoader(0), func(_ int, o *clusterkit.Options) {
+		c := newCluster(t, testOptions, countingLoader(0), func(i int, o *clusterkit.Options) {
 			o.Network = stallingNetwork{o.Network, &stalled}
+			o.ForwardOnly = i == 1 // An owner could have a connection left from handing over a partition.
 		})
 		key := keyOwnedBy(t, c.Node(2))
 		stalled.Store(true)
