@@ -291,8 +291,10 @@ func TestSlowRead_StopsNoMachine(t *testing.T) {
 		time.Sleep(70 * time.Second) // Sync is due, and waits.
 		must(c.total("k"))
 		c.awaitProblems("", 0)
-		for range 2 { // The first command waits in the log, and the second is refused.
-			_, err := c.App(0).Propose(t.Context(), "k", add{})
+		// The first command waits in the log until its deadline, so only a caller on the primary learns why.
+		// The primary refuses the later ones, and tells every caller.
+		for _, caller := range []int{c.ownerOf("k"), 0, 1, 2} {
+			_, err := c.App(caller).Propose(t.Context(), "k", add{})
 			c.wantText("the error", fmt.Sprint(err), "slow read")
 		}
 		c.awaitProblems(topology.ProblemMachineBlocked, 1)
