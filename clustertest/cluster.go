@@ -64,6 +64,10 @@ type Option func(i int, options *clusterkit.Options)
 // The limit is 1,000 nodes. With 0 nodes, the first call of [Cluster.Start] creates the cluster.
 // By default the cluster has 6 partitions with 3 replicas each, and discards its log.
 //
+// The same arguments give the same placement in every run, so a key that starts on node 1 does so each time. That
+// can change with a new release, and with hooks that fail or take a second or more. After a later join or failure,
+// the placement depends on timing, as in production. Use GetPartition to find a key's nodes.
+//
 // The setup function runs on the calling goroutine before each start or restart of a node. It must not start
 // the node. It gets the node's directory from [DataDir].
 //
@@ -88,16 +92,9 @@ func NewCluster[A any](
 	}
 	c.removeDelay()
 	t.Cleanup(c.close)
-	if nodes == 0 {
-		return c
+	if nodes > 0 {
+		c.form(nodes)
 	}
-	c.Restart(0) // It starts alone, because a node that finds no cluster to join backs off.
-	var others []int
-	for i := 1; i < nodes; i++ {
-		others = append(others, i)
-	}
-	c.Restart(others...)
-	c.WaitHealthy()
 	return c
 }
 

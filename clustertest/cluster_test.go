@@ -38,6 +38,42 @@ func inBothClocks(t *testing.T, test func(*testing.T)) {
 	t.Run("virtual", func(t *testing.T) { bubble.Test(t, test) })
 }
 
+// describePlacement returns the primary and the holders of each partition.
+func describePlacement(t *clusterkit.Topology) string {
+	var text strings.Builder
+	for _, p := range t.Partitions {
+		var holders []string
+		for _, r := range p.Replicas {
+			holders = append(holders, r.Node)
+		}
+		fmt.Fprintln(&text, p.ID, p.Primary, holders)
+	}
+	return text.String()
+}
+
+func TestNewCluster_PlacesPartitionsAlikeInEveryRun(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		placements := make(map[string]int)
+		for run := range 4 {
+			// The copies end in a different order in each run.
+			copyPartition := func(_ context.Context, change clusterkit.Transition) error {
+				time.Sleep(time.Duration((change.Partition+run)%4) * 10 * time.Millisecond)
+				return nil
+			}
+			bubble.Test(t, func(t *testing.T) {
+				cluster := clustertest.NewCluster(t, size, func(node *clusterkit.ClusterKit) any {
+					node.OnTransition(copyPartition)
+					return nil
+				})
+				placements[describePlacement(cluster.Node(0).Snapshot())]++
+			})
+		}
+		if len(placements) != 1 {
+			t.Errorf("%d nodes have formed %d placements, want 1:\n%v", size, len(placements), placements)
+		}
+	}
+}
+
 func TestNewCluster_IsBalancedAndInSync(t *testing.T) {
 	for _, size := range []int{1, 2, 3, 6} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {

@@ -57,6 +57,8 @@ type Loop struct {
 	applied    atomic.Uint64 // a version that every active node has confirmed
 	confirming atomic.Bool   // a confirmation is in flight
 	advanced   atomic.Int64  // the sum of the arguments of Advance
+
+	gate atomic.Pointer[func(*topology.Topology) bool] // the argument of GateMoves
 }
 
 // LoopConfig holds the dependencies of a Loop. All fields except Load and Settings are required.
@@ -143,6 +145,9 @@ func (l *Loop) reconcile(ctx context.Context) time.Duration {
 		}
 		if l.config.Load != nil {
 			in.Load = l.config.Load()
+		}
+		if isOpen := l.gate.Load(); isOpen != nil && *isOpen != nil {
+			in.SkipDelays, in.HoldMoves = true, !(*isOpen)(t)
 		}
 		if in.Settings != t.Settings {
 			in.Adopt = in.Settings
@@ -268,6 +273,13 @@ func (l *Loop) Replan() { wakeup.Signal(l.replan) }
 // concurrently, and does not block.
 func (l *Loop) Advance(d time.Duration) {
 	l.advanced.Add(int64(d))
+	wakeup.Signal(l.replan)
+}
+
+// GateMoves lets a test decide when moves start: whenever isOpen returns true, without the delays of balancing. The
+// loop calls isOpen before each plan. Nil removes the gate. GateMoves may be called concurrently, and does not block.
+func (l *Loop) GateMoves(isOpen func(*topology.Topology) bool) {
+	l.gate.Store(&isOpen)
 	wakeup.Signal(l.replan)
 }
 

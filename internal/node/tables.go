@@ -147,6 +147,13 @@ func (h tableHost) Abort(cause error) {
 	h.terminate(cause)
 }
 
+// GateMoves implements tablehost.Node.
+func (h tableHost) GateMoves(isOpen func(*topology.Topology) bool) {
+	if m := h.member.Load(); m != nil {
+		m.rebalancer.GateMoves(isOpen)
+	}
+}
+
 // AdvancePlanner implements tablehost.Node.
 func (h tableHost) AdvancePlanner(d time.Duration) {
 	if m := h.member.Load(); m != nil {

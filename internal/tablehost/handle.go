@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/topology"
 )
 
 // Node is a Host that a Service can be attached to. Package cache also uses it.
@@ -36,6 +38,8 @@ type Node interface {
 	Abort(cause error)
 	// AdvancePlanner makes the planner of a running node act as if d had passed. Tests use it to skip hours.
 	AdvancePlanner(d time.Duration)
+	// GateMoves calls rebalance.Loop.GateMoves on a running node. Package clustertest uses it while a cluster forms.
+	GateMoves(isOpen func(*topology.Topology) bool)
 }
 
 // TestControls is the part of a Service that package clustertest uses. The interface lets that package control
