@@ -64,9 +64,10 @@ type Option func(i int, options *clusterkit.Options)
 // The limit is 1,000 nodes. With 0 nodes, the first call of [Cluster.Start] creates the cluster.
 // By default the cluster has 6 partitions with 3 replicas each, and discards its log.
 //
-// The same arguments give the same placement in every run, so a key that starts on node 1 does so each time. That
-// can change with a new release, and with hooks that fail or take a second or more. After a later join or failure,
-// the placement depends on timing, as in production. Use GetPartition to find a key's nodes.
+// The same arguments give the same placement in every run, so a key that starts on node 1 does so each time. For that,
+// the first copies run in rounds, and only a NodeCopies that you set limits them. The placement can still vary with
+// failing hooks, with several singletons, or if node 0 is NonVoter or ForwardOnly. It also depends on the release, and
+// after a later join or failure on timing, as in production. Use GetPartition to find a key's nodes.
 //
 // The setup function runs on the calling goroutine before each start or restart of a node. It must not start
 // the node. It gets the node's directory from [DataDir].

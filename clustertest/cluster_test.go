@@ -74,6 +74,22 @@ func TestNewCluster_PlacesPartitionsAlikeInEveryRun(t *testing.T) {
 	}
 }
 
+// At two copies in each round, this cluster would not form before NewCluster gives up.
+func TestNewCluster_FormsWithSlowCopies(t *testing.T) {
+	copySlowly := func(_ context.Context, change clusterkit.Transition) error {
+		if change.After == clusterkit.RoleLearner {
+			time.Sleep(2 * time.Second)
+		}
+		return nil
+	}
+	bubble.Test(t, func(t *testing.T) {
+		clustertest.NewCluster(t, 5, func(node *clusterkit.ClusterKit) any {
+			node.OnTransition(copySlowly)
+			return nil
+		}, func(_ int, options *clusterkit.Options) { options.Config.PartitionCount = 64 })
+	})
+}
+
 func TestNewCluster_IsBalancedAndInSync(t *testing.T) {
 	for _, size := range []int{1, 2, 3, 6} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {

@@ -51,8 +51,8 @@ type Input struct {
 	Load *load.Estimate
 	// SkipDelays ends the waits of balancing: after a failure, in a series of joins, and for declarations.
 	SkipDelays bool
-	// HoldMoves keeps new moves from starting. Those in flight continue. See [Loop.GateMoves].
-	HoldMoves bool
+	// gate is noGate, unless a test has called Loop.GateMoves.
+	gate gateState
 	// Applied is a version that every active node is known to have applied.
 	Applied uint64
 	// Settings are the effective settings. A zero field selects its default.

@@ -147,7 +147,10 @@ func (l *Loop) reconcile(ctx context.Context) time.Duration {
 			in.Load = l.config.Load()
 		}
 		if isOpen := l.gate.Load(); isOpen != nil && *isOpen != nil {
-			in.SkipDelays, in.HoldMoves = true, !(*isOpen)(t)
+			in.SkipDelays, in.gate = true, gateClosed
+			if (*isOpen)(t) {
+				in.gate = gateOpen
+			}
 		}
 		if in.Settings != t.Settings {
 			in.Adopt = in.Settings
@@ -276,7 +279,16 @@ func (l *Loop) Advance(d time.Duration) {
 	wakeup.Signal(l.replan)
 }
 
-// GateMoves lets a test decide when moves start: whenever isOpen returns true, without the delays of balancing. The
+// gateState is what the function given to GateMoves has decided for one plan.
+type gateState uint8
+
+const (
+	noGate     gateState = iota
+	gateClosed           // no move starts, and those in flight continue
+	gateOpen             // moves start without the delays and the adaptive limits, which depend on timing
+)
+
+// GateMoves lets a test decide when moves start: whenever isOpen returns true, and as many as the settings allow. The
 // loop calls isOpen before each plan. Nil removes the gate. GateMoves may be called concurrently, and does not block.
 func (l *Loop) GateMoves(isOpen func(*topology.Topology) bool) {
 	l.gate.Store(&isOpen)

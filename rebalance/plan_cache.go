@@ -25,13 +25,13 @@ func (c *planCache) plan(in Input) Output {
 }
 
 // isValid reports whether the cached plan can be reused for in. That requires all of the following:
-//   - The plan has no commands and no deadline, holds no moves back, and is younger than planCacheTTL.
+//   - The plan has no commands and no deadline, and is younger than planCacheTTL.
 //   - The input is unchanged, except for the clock, the time left on the leases, and the load of an idle cluster.
 //   - No failure or move is in progress.
 //   - Every node was renewing its lease then, and still is.
 func (c *planCache) isValid(in *Input) bool {
 	cached := &c.in
-	return len(c.out.Commands) == 0 && c.out.Wait == 0 && !cached.HoldMoves && in.Now-cached.Now < planCacheTTL &&
+	return len(c.out.Commands) == 0 && c.out.Wait == 0 && in.gate == cached.gate && in.Now-cached.Now < planCacheTTL &&
 		in.Topology == cached.Topology && in.Applied == cached.Applied && in.SkipDelays == cached.SkipDelays &&
 		slices.Equal(in.Members, cached.Members) && maps.Equal(in.Memory, cached.Memory) && isSteadyState(in.Memory) &&
 		(in.Load == cached.Load || !in.Topology.PrimariesFollowLoad && !in.mayRelieve()) &&
