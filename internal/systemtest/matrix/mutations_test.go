@@ -172,8 +172,12 @@ var mutations = []mutation{
 	},
 	{
 		defect: "roles wait for the copies of a store that misses writes",
-		edits:  []edit{{"rebalance/schedule.go", " && !r.Missed", ""}},
-		cell:   "durable-hooks/next-store-down/3-nodes", symptom: "until all partitions accept calls",
+		// Either rule alone lets the roles move.
+		edits: []edit{
+			{"rebalance/schedule.go", " && !r.Missed", ""},
+			{"rebalance/target.go", "return s.followCopies()", "return nil"},
+		},
+		cell: "durable-hooks/next-store-down/3-nodes", symptom: "until all partitions accept calls",
 	},
 	{
 		defect: "the restore of one table ends the locks in another",
