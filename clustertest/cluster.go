@@ -65,7 +65,7 @@ type Option func(i int, options *clusterkit.Options)
 // By default the cluster has 6 partitions with 3 replicas each, and discards its log.
 //
 // The same arguments give the same placement in every run, so a key that starts on node 1 does so each time. For that,
-// the first copies run in rounds, and only a NodeCopies that you set limits them. The placement can still vary with
+// the first copies run in rounds, without the default limit on their number. The placement can still vary with
 // failing hooks, with several singletons, or if node 0 is NonVoter or ForwardOnly. It also depends on the release, and
 // after a later join or failure on timing, as in production. Use GetPartition to find a key's nodes.
 //
